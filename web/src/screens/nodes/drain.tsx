@@ -1,4 +1,4 @@
-// The drain of a host, with what happens to each run.
+// The dialog for draining a node, which shows what will happen to each of its runs.
 import { type Signal, useSignal } from "@preact/signals";
 import { api, bodyOf } from "../../api";
 import { quote } from "../../commands";
@@ -10,12 +10,21 @@ import { now } from "../../live";
 import type { Node } from "../../model";
 import { consequence, type NodeRun } from "./drain-effect";
 
+/** The deadlines that the user can choose from, in seconds from now. */
 const deadlines = [0, 15 * 60, 3600, 4 * 3600, 8 * 3600, 24 * 3600, 3 * 24 * 3600];
 
-export const deadlineFlag = (seconds: number) =>
-  seconds ? `--deadline ${seconds % 3600 ? `${seconds / 60}m` : `${seconds / 3600}h`}` : "--now";
+/** Returns the CLI flag for a deadline that is the given number of seconds away. */
+export function deadlineFlag(seconds: number): string {
+  if (!seconds) return "--now";
 
-/** The choice of the time at which a drain stops the remaining runs. With mayWait, there is also Infinity: no deadline. */
+  const duration = seconds % 3600 === 0 ? `${seconds / 3600}h` : `${seconds / 60}m`;
+  return `--deadline ${duration}`;
+}
+
+/**
+ * Lets the user choose when a drain stops the remaining runs.
+ * If mayWait is set, they can also choose no deadline, which sets seconds to Infinity.
+ */
 export function Deadline({ seconds, mayWait }: { seconds: Signal<number>; mayWait?: boolean }) {
   return (
     <Field label="Deadline">
@@ -34,10 +43,13 @@ export function Deadline({ seconds, mayWait }: { seconds: Signal<number>; mayWai
 export function Drain({ node, onClose }: { node: Node; onClose: () => void }) {
   const seconds = useSignal(3600);
   const runs = node.runs ?? [];
+
   const drain = async () => {
-    await bodyOf(api.POST("/berth/v1/nodes/{id}/drain", { params: { path: { id: node.id } }, body: { deadline_seconds: seconds.value } }));
+    const body = { deadline_seconds: seconds.value };
+    await bodyOf(api.POST("/berth/v1/nodes/{id}/drain", { params: { path: { id: node.id } }, body }));
     onClose();
   };
+
   return (
     <Dialog title={`Drain ${node.name}`} onClose={onClose}>
       <div class="content">
@@ -59,6 +71,7 @@ export function Drain({ node, onClose }: { node: Node; onClose: () => void }) {
   );
 }
 
+/** Lists what will happen to each run if the node is drained by deadline, a timestamp in ms. */
 export function Affected({ runs, deadline }: { runs: NodeRun[]; deadline: number }) {
   return (
     <div class="scroll">

@@ -1,4 +1,4 @@
-// One GPU: its health with the remedy, and its measurements of the last hour.
+// The details of one GPU: its health, the actions that can fix it, and its metrics for the last hour.
 import { useEffect } from "preact/hooks";
 import { api, bodyOf } from "../../api";
 import { Badge } from "../../components/badges";
@@ -15,12 +15,20 @@ import type { Device } from "../../model";
 import { GpuDrainActions } from "./gpudrain";
 import { CancelRepair } from "./repair";
 
-export function GpuDetails({ device, index, refresh }: { device: Device; index: string; refresh: () => Promise<void> }) {
+interface GpuDetailsProps {
+  device: Device;
+  index: string;
+  refresh: () => Promise<void>;
+}
+
+export function GpuDetails({ device, index, refresh }: GpuDetailsProps) {
   const state = gpuState(device);
   const { uuid } = device;
   const clear = () => bodyOf(api.POST("/berth/v1/devices/{uuid}/clear", { params: { path: { uuid } } })).then(refresh);
-  // Links from other screens lead to a GPU, whose details are below the table.
+
+  // Other screens link straight to a GPU, and its details are below the table, so scroll to them.
   useEffect(() => document.querySelector(".gpu-details")?.scrollIntoView({ block: "nearest" }), []);
+
   return (
     <Section class="gpu-details" title={`GPU ${index}`} note={<Badge tone={state.tone}>{state.text}</Badge>}>
       {gpuProblem(device) && <p class={state.tone === "bad" ? "bad reason" : "reason"}>{gpuProblem(device)}</p>}
@@ -34,7 +42,8 @@ export function GpuDetails({ device, index, refresh }: { device: Device; index: 
       {mayManageCluster() && !device.parent && <GpuDrainActions device={device} refresh={refresh} />}
       {device.can_clear && mayManageCluster() && (
         <Confirm text="Clear fault…" title="Clear fault?" command={`berth admin device clear ${uuid}`} run={clear}>
-          This makes the GPU schedulable again. Use it after a reset or repair if the GPU wasn't marked healthy automatically.
+          This makes the GPU schedulable again. Use it after a reset or repair if the GPU wasn't marked healthy
+          automatically.
         </Confirm>
       )}
       <LastHour uuid={uuid} />
@@ -55,20 +64,22 @@ export function GpuDetails({ device, index, refresh }: { device: Device; index: 
 }
 
 function LastHour({ uuid }: { uuid: string }) {
-  const history = useResource(() => bodyOf(api.GET("/berth/v1/devices/{uuid}/metrics", { params: { path: { uuid } } })), [uuid], {
-    polls: true,
-  });
+  const readMetrics = () => bodyOf(api.GET("/berth/v1/devices/{uuid}/metrics", { params: { path: { uuid } } }));
+  const history = useResource(readMetrics, [uuid], { polls: true });
+
   const { times, values = {} } = history.value.value ?? {};
   if (history.error.value && !times) return <Problem of={history} />;
   if (!history.value.value) return null;
   if (!times?.length) return <Empty>No metrics for this GPU yet</Empty>;
-  const total = values.memory_total?.findLast((value) => value !== null) ?? undefined;
+
+  const totalMemory = values.memory_total?.findLast((value) => value !== null) ?? undefined;
   const plots = [
     { title: "Utilization", name: "utilization", format: percent, max: 1 },
-    { title: "Memory", name: "memory_used", format: bytes, max: total, isBinary: true },
+    { title: "Memory", name: "memory_used", format: bytes, max: totalMemory, isBinary: true },
     { title: "Power", name: "power", format: (value: number | null | undefined) => withUnit(value, "W") },
     { title: "Temperature", name: "temperature", format: (value: number | null | undefined) => withUnit(value, "°C") },
   ];
+
   return (
     <div class="gpu-plots">
       {plots.map(

@@ -1,4 +1,4 @@
-// The drain of one GPU, and its end.
+// The controls for draining a single GPU and enabling it again.
 import { useSignal } from "@preact/signals";
 import { api, bodyOf } from "../../api";
 import { quote } from "../../commands";
@@ -18,17 +18,27 @@ interface Props {
 export function GpuDrainActions({ device, refresh }: Props) {
   const isOpen = useSignal(false);
   const owners = [...new Set(drainsOf(device).map(({ by }) => by))];
-  const enable = () =>
-    bodyOf(api.POST("/berth/v1/devices/{uuid}/enable", { params: { path: { uuid: device.uuid } }, body: { all: true } })).then(refresh);
+
+  const enable = async () => {
+    const params = { path: { uuid: device.uuid } };
+    await bodyOf(api.POST("/berth/v1/devices/{uuid}/enable", { params, body: { all: true } }));
+    await refresh();
+  };
+
   return (
     <div class="tools plain">
       <button type="button" onClick={() => (isOpen.value = true)}>
         Drain GPU…
       </button>
       {owners.length > 0 && (
-        <Confirm text="Enable…" title={`Enable ${device.name}?`} command={`berth admin device enable ${quote(device.name)} --all`} run={enable}>
-          This cancels all drains on this GPU (set by {listOf(owners)}). The GPU becomes schedulable again unless it has a fault or fails its health
-          check.
+        <Confirm
+          text="Enable…"
+          title={`Enable ${device.name}?`}
+          command={`berth admin device enable ${quote(device.name)} --all`}
+          run={enable}
+        >
+          This cancels all drains on this GPU (set by {listOf(owners)}). The GPU becomes schedulable again unless it has
+          a fault or fails its health check.
         </Confirm>
       )}
       {isOpen.value && <DrainDialog device={device} refresh={refresh} onClose={() => (isOpen.value = false)} />}
@@ -36,25 +46,33 @@ export function GpuDrainActions({ device, refresh }: Props) {
   );
 }
 
-const hoursOfDrains = [0, 2, 8, 24, 7 * 24];
+/** How long a drain can last, in hours. Zero means until someone enables the GPU. */
+const drainHours = [0, 2, 8, 24, 7 * 24];
 
 function DrainDialog({ device, refresh, onClose }: Props & { onClose: () => void }) {
   const reason = useSignal("");
   const deadline = useSignal(3600);
   const hours = useSignal(0);
+
   const drain = async () => {
     const body = { reason: reason.value, deadline_seconds: deadline.value, duration_seconds: hours.value * 3600 };
     await bodyOf(api.POST("/berth/v1/devices/{uuid}/drain", { params: { path: { uuid: device.uuid } }, body }));
     await refresh();
     onClose();
   };
-  const flags = [deadlineFlag(deadline.value), hours.value && `--for ${hours.value}h`, reason.value && `--reason ${quote(reason.value)}`];
+
+  const flags = [
+    deadlineFlag(deadline.value),
+    hours.value && `--for ${hours.value}h`,
+    reason.value && `--reason ${quote(reason.value)}`,
+  ];
+
   return (
     <Dialog title={`Drain ${device.name}`} onClose={onClose}>
       <div class="content">
         <p>
-          No new runs will be scheduled on this GPU. Any runs still active at the deadline will be stopped, then restarted on another GPU
-          if their restart policy allows.
+          No new runs will be scheduled on this GPU. Any runs still active at the deadline will be stopped, then
+          restarted on another GPU if their restart policy allows.
         </p>
         <Field label="Reason" hint="Visible to all users.">
           <input value={reason} maxLength={200} onInput={(event) => (reason.value = event.currentTarget.value)} />
@@ -62,7 +80,7 @@ function DrainDialog({ device, refresh, onClose }: Props & { onClose: () => void
         <Deadline seconds={deadline} />
         <Field label="Re-enable">
           <select value={hours} onChange={(event) => (hours.value = Number(event.currentTarget.value))}>
-            {hoursOfDrains.map((choice) => (
+            {drainHours.map((choice) => (
               <option key={choice} value={choice}>
                 {choice ? `In ${span(choice * 3_600_000)}` : "Manually"}
               </option>

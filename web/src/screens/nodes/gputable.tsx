@@ -1,4 +1,4 @@
-// The GPUs of a host: who holds each GPU, and what the GPU measures.
+// The table of a node's GPUs, showing who is using each one and its latest metrics.
 import { Badge, Avatar } from "../../components/badges";
 import { Meter } from "../../components/small-charts";
 import { Elapsed } from "../../components/time";
@@ -33,7 +33,13 @@ export function GpuTable({ devices, samples, node }: GpuTableProps) {
         </thead>
         <tbody>
           {sortGpus(devices).map((device) => (
-            <Row key={device.uuid} device={device} index={gpuIndex(device, devices)} sample={samples?.get(device.uuid)} node={node} />
+            <Row
+              key={device.uuid}
+              device={device}
+              index={gpuIndex(device, devices)}
+              sample={samples?.get(device.uuid)}
+              node={node}
+            />
           ))}
         </tbody>
       </table>
@@ -41,15 +47,26 @@ export function GpuTable({ devices, samples, node }: GpuTableProps) {
   );
 }
 
-function Row({ device, index, sample, node }: { device: Device; index: string; sample: Sample | undefined; node: Node }) {
+interface RowProps {
+  device: Device;
+  index: string;
+  sample: Sample | undefined;
+  node: Node;
+}
+
+function Row({ device, index, sample, node }: RowProps) {
   const state = gpuState(device);
   const values = sample?.values ?? {};
-  const ink = colour(holdersOf(device, node)[0]?.user, "edge");
+  const holderColour = colour(holdersOf(device, node)[0]?.user, "edge");
+
+  // The link opens the GPU's details, or closes them if they're already open.
   const isSelected = query("gpu") === device.uuid;
+  const togglePath = isSelected ? `nodes/${device.node}` : `nodes/${device.node}?gpu=${device.uuid}`;
+
   return (
     <tr class={isSelected ? "selected" : ""}>
       <td>
-        <a href={href(`nodes/${device.node}${isSelected ? "" : `?gpu=${device.uuid}`}`)} aria-expanded={isSelected}>
+        <a href={href(togglePath)} aria-expanded={isSelected}>
           <b>GPU {index}</b>
         </a>
         <small class="p2"> {gpuName(device.type)}</small>
@@ -67,12 +84,12 @@ function Row({ device, index, sample, node }: { device: Device; index: string; s
         ))}
       </td>
       <td>
-        <Meter fraction={values.utilization} colour={ink}>
+        <Meter fraction={values.utilization} colour={holderColour}>
           {percent(values.utilization)}
         </Meter>
       </td>
       <td class="p2">
-        <Meter fraction={values.memory_used / values.memory_total || undefined} colour={ink}>
+        <Meter fraction={values.memory_used / values.memory_total || undefined} colour={holderColour}>
           {values.memory_total ? partOf(values.memory_used, values.memory_total) : "–"}
         </Meter>
       </td>

@@ -1,4 +1,4 @@
-// One host: its GPUs with their users, its runs, and the actions for administrators.
+// The screen for one node: its GPUs and who is using them, its runs, and the admin actions.
 import { Fragment } from "preact";
 import { api, bodyOf } from "../../api";
 import { Badge, Avatar } from "../../components/badges";
@@ -24,58 +24,74 @@ import { FreeGpus } from "./summary";
 const crumb = ["Nodes", "nodes"] as const;
 
 export function NodeScreen({ id }: { id: string }) {
-  const node = useNode(id);
+  const resource = useNode(id);
   const devices = useDevices(id);
   const samples = useDeviceMetrics(id);
-  const host = node.value.value;
-  if (node.error.value?.code === "not_found")
+  const node = resource.value.value;
+
+  if (resource.error.value?.code === "not_found") {
     return <Head crumb={crumb} title="Node not found" sentence="It may have been removed from the cluster." />;
-  if (!host) {
+  }
+
+  if (!node) {
     return (
       <>
         <Head
           crumb={crumb}
-          title={node.error.value ? "Node" : <Skeleton width={160} />}
-          sentence={!node.error.value && <Skeleton width={300} />}
+          title={resource.error.value ? "Node" : <Skeleton width={160} />}
+          sentence={!resource.error.value && <Skeleton width={300} />}
         />
-        <Problem of={node} />
+        <Problem of={resource} />
       </>
     );
   }
+
   const gpus = devices.value.value ?? [];
   const selected = gpus.find((device) => device.uuid === query("gpu"));
+  const firstFailed = [resource, devices, samples].find(({ error }) => error.value);
+
   return (
     <>
-      <Title node={host} devices={devices.value.value} />
-      <Problem of={[node, devices, samples].find(({ error }) => error.value) ?? node} />
+      <Title node={node} devices={devices.value.value} />
+      <Problem of={firstFailed ?? resource} />
       <div class="split node-screen">
         <div>
-          <WaitingHardware node={host} />
-          <Orphans node={host} />
-          {gpus.length > 0 && <GpuTable devices={gpus} samples={samples.value.value} node={host} />}
-          {selected && <GpuDetails key={selected.uuid} device={selected} index={gpuIndex(selected, gpus)} refresh={devices.refresh} />}
-          <Runs node={host} />
-          <Images node={host} />
+          <WaitingHardware node={node} />
+          <Orphans node={node} />
+          {gpus.length > 0 && <GpuTable devices={gpus} samples={samples.value.value} node={node} />}
+          {selected && (
+            <GpuDetails
+              key={selected.uuid}
+              device={selected}
+              index={gpuIndex(selected, gpus)}
+              refresh={devices.refresh}
+            />
+          )}
+          <Runs node={node} />
+          <Images node={node} />
         </div>
         <div>
           <Section title="Capacity">
-            <Capacity node={host} />
+            <Capacity node={node} />
           </Section>
-          <Software node={host} />
+          <Software node={node} />
         </div>
       </div>
     </>
   );
 }
 
-const useNode = (id: string) =>
-  useResource(async () => (await bodyOf(api.GET("/berth/v1/nodes/{id}", { params: { path: { id } } }))) as Node, [id], {
+function useNode(id: string) {
+  const read = async () => (await bodyOf(api.GET("/berth/v1/nodes/{id}", { params: { path: { id } } }))) as Node;
+  return useResource(read, [id], {
     changedBy: (event) => event.node === id || event.object === id || event.type.startsWith("run."),
   });
+}
 
 function Title({ node, devices }: { node: Node; devices: Device[] | undefined }) {
   const { tone, text, message } = nodeState(node);
   const sentence = devices ? <FreeGpus nodes={[node]} devices={devices} /> : <Skeleton width={200} />;
+
   return (
     <>
       <Head crumb={crumb} title={node.name} state={<Badge tone={tone}>{text}</Badge>} sentence={sentence}>
@@ -91,8 +107,21 @@ function Title({ node, devices }: { node: Node; devices: Device[] | undefined })
   );
 }
 
-const phaseWords: Record<string, string> = { running: "running", pulling: "pulling image", stopping: "stopping" };
-const startPhases = ["pending", "assigned", "starting"];
+function phaseText(phase: string | undefined): string {
+  switch (phase) {
+    case "pending":
+    case "assigned":
+    case "starting":
+      return "starting";
+    case "pulling":
+      return "pulling image";
+    case "running":
+    case "stopping":
+      return phase;
+    default:
+      return "finished";
+  }
+}
 
 function Runs({ node }: { node: Node }) {
   const runs = node.runs ?? [];
@@ -113,7 +142,7 @@ function Runs({ node }: { node: Node }) {
               )}
               {run.user && <span class="soft"> ({run.user})</span>}
             </span>
-            <span class="soft">{phaseWords[run.phase ?? ""] ?? (startPhases.includes(run.phase ?? "") ? "starting" : "finished")}</span>
+            <span class="soft">{phaseText(run.phase)}</span>
           </li>
         ))}
       </ul>
@@ -134,6 +163,7 @@ function Software({ node }: { node: Node }) {
     Architecture: facts.arch,
     berth: facts.version,
   };
+
   return (
     <Section title="Software">
       <dl class="facts">

@@ -1,4 +1,4 @@
-// Quarantined containers: they run on a host, but the cluster has no run for them.
+// Quarantined containers, which are running on a node but don't belong to any run that the cluster knows about.
 import { api, bodyOf } from "../../api";
 import { Confirm } from "../../components/confirm";
 import { Action } from "../../components/controls";
@@ -10,19 +10,23 @@ import type { Node } from "../../model";
 export function Orphans({ node }: { node: Node }) {
   const orphans = node.orphans ?? [];
   if (!orphans.length) return null;
+
   return (
     <Section title="Quarantined containers">
-      <p>These containers don't belong to any known run. Their GPUs stay allocated until an admin adopts or kills them.</p>
+      <p>
+        These containers don't belong to any known run. Their GPUs stay allocated until an admin adopts or kills them.
+      </p>
       <ul class="list">
         {orphans.map((orphan, at) => (
           <li key={orphan.container || at}>
             <p>
-              <code>{orphan.container || "container"}</code> {orphan.container && <Copy text={orphan.container} />} {orphan.reason}
+              <code>{orphan.container || "container"}</code> {orphan.container && <Copy text={orphan.container} />}{" "}
+              {orphan.reason}
             </p>
             {orphan.reaping ? (
               <p class="soft">Killing container…</p>
             ) : (
-              orphan.container && <Decision node={node.id} container={orphan.container} />
+              orphan.container && <OrphanActions node={node.id} container={orphan.container} />
             )}
           </li>
         ))}
@@ -31,17 +35,17 @@ export function Orphans({ node }: { node: Node }) {
   );
 }
 
-function Decision({ node, container }: { node: string; container: string }) {
+function OrphanActions({ node, container }: { node: string; container: string }) {
   if (!mayManageCluster()) return null;
-  const params = { params: { path: { id: node, container } } };
+
+  const params = { path: { id: node, container } };
+  const adopt = () => bodyOf(api.POST("/berth/v1/nodes/{id}/orphans/{container}/adopt", { params }));
+  const kill = () => bodyOf(api.POST("/berth/v1/nodes/{id}/orphans/{container}/reap", { params }));
+
   return (
     <span class="buttons">
-      <Action run={() => bodyOf(api.POST("/berth/v1/nodes/{id}/orphans/{container}/adopt", params))}>Adopt</Action>
-      <Confirm
-        text="Kill"
-        title="Kill container?"
-        run={() => bodyOf(api.POST("/berth/v1/nodes/{id}/orphans/{container}/reap", params))}
-      >
+      <Action run={adopt}>Adopt</Action>
+      <Confirm text="Kill" title="Kill container?" run={kill}>
         This kills all processes in the container and removes it.
       </Confirm>
     </span>

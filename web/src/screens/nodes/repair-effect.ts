@@ -2,28 +2,44 @@
 import { gpuState, isInRepair } from "../../gpus";
 import type { Device, Node } from "../../model";
 
-/** Reports whether a GPU has a fault that a repair may end. A MIG slice is repaired with its GPU. */
-export const isRepairable = (device: Device) =>
-  !device.parent && !device.replaced_by && !isInRepair(device) && (gpuState(device).tone === "bad" || !!device.repair);
+/** Reports whether a GPU has a fault that a repair might fix. A MIG slice is repaired through its parent GPU. */
+export function isRepairable(device: Device): boolean {
+  if (device.parent || device.replaced_by || isInRepair(device)) return false;
+  return gpuState(device).tone === "bad" || !!device.repair;
+}
 
-/** Reports whether a GPU has a fault that no reset ends. */
+/** Reports whether a GPU has a fault that a reset can't fix. */
 export const needsReboot = ({ missing, repair }: Device) => !!missing || repair === "reboot";
 
-/** The major compute capability (Ampere) from which on a GPU with NVLinks can be reset alone. */
-const firstSeparateReset = 8;
+/** Ampere's major compute capability. Starting with Ampere, a GPU with NVLinks can be reset on its own. */
+const ampere = 8;
 
-/** Returns the UUIDs of the GPUs that are reset together, as ResetGroup of the server does. */
+/** Returns the UUIDs of the GPUs that have to be reset together. It mirrors the server's ResetGroup. */
 function resetGroup({ uuid, cuda_compute_capability: capability }: Device, { links }: Node): Set<string> {
   const group = new Set([uuid]);
-  if (!(parseInt(capability ?? "") < firstSeparateReset)) return group;
-  // The loop also visits the GPUs that it adds.
-  for (const gpu of group) for (const { a, b, nvlink } of links ?? []) if (nvlink && [a, b].includes(gpu)) group.add(a).add(b);
+  const isBeforeAmpere = parseInt(capability ?? "") < ampere;
+  if (!isBeforeAmpere) return group;
+
+  // Follow NVLinks transitively: iterating over a Set also visits the items added along the way.
+  for (const gpu of group) {
+    for (const { a, b, nvlink } of links ?? []) {
+      if (nvlink && (a === gpu || b === gpu)) {
+        group.add(a);
+        group.add(b);
+      }
+    }
+  }
   return group;
 }
 
-/** Returns the runs that must end before a repair. devices are those of the host. */
+/** Returns the runs that must finish before device can be repaired. devices lists all of the node's devices. */
 export function runsInTheWay(device: Device, devices: Device[], node: Node, mayReboot: boolean) {
   const group = resetGroup(device, node);
-  const holders = devices.filter(({ uuid, parent }) => group.has(parent || uuid)).flatMap(({ holders }) => holders ?? []);
-  return (node.runs ?? []).filter(({ run }) => mayReboot || holders.some((holder) => holder.run === run && !holder.stuck));
+  const holders = devices
+    .filter(({ uuid, parent }) => group.has(parent || uuid))
+    .flatMap(({ holders }) => holders ?? []);
+  const blocksReset = (run: string | undefined) => holders.some((holder) => holder.run === run && !holder.stuck);
+
+  // A reboot affects every run on the node.
+  return (node.runs ?? []).filter(({ run }) => mayReboot || blocksReset(run));
 }

@@ -1,4 +1,4 @@
-// The repair of a broken GPU: a button for cluster admins, and for all others whom to ask.
+// Repairing a broken GPU. Cluster admins get a button and a dialog, and everyone else is told to ask an admin.
 import { useSignal } from "@preact/signals";
 import { api, bodyOf } from "../../api";
 import { quote } from "../../commands";
@@ -18,11 +18,12 @@ import { isRepairable, needsReboot, runsInTheWay } from "./repair-effect";
 
 const paramsOf = ({ uuid }: Device) => ({ params: { path: { uuid } } });
 
-/** Shows nothing for a GPU that needs no repair. */
+/** Offers to repair a GPU. Renders nothing if the GPU doesn't need a repair. */
 export function RepairOffer({ device }: { device: Device }) {
   const isOpen = useSignal(false);
   if (!isRepairable(device) || !me.value) return null;
   if (!mayManageCluster()) return <span class="soft">Ask a cluster admin to repair it.</span>;
+
   return (
     <>
       <button type="button" class="small" aria-label={`Repair ${device.name}…`} onClick={() => (isOpen.value = true)}>
@@ -33,12 +34,17 @@ export function RepairOffer({ device }: { device: Device }) {
   );
 }
 
-/** The offers for some GPUs of a host, given by their indexes. */
+/** Offers to repair several of a node's GPUs. gpus holds their indexes. */
 export function RepairOffers({ node, gpus }: { node: string; gpus: number[] }) {
-  const broken = (useDevices(node).value.value ?? []).filter((device) => gpus.includes(device.index) && isRepairable(device));
+  const devices = useDevices(node).value.value ?? [];
+  const broken = devices.filter((device) => gpus.includes(device.index) && isRepairable(device));
+
+  // Users who aren't admins only need to be told once to ask one.
+  const shown = mayManageCluster() ? broken : broken.slice(0, 1);
+
   return (
     <>
-      {broken.slice(0, mayManageCluster() ? undefined : 1).map((device) => (
+      {shown.map((device) => (
         <div key={device.uuid}>
           <RepairOffer device={device} /> {mayManageCluster() && broken.length > 1 && `GPU ${device.index}`}
         </div>
@@ -48,15 +54,26 @@ export function RepairOffers({ node, gpus }: { node: string; gpus: number[] }) {
 }
 
 function RepairDialog({ device, onClose }: { device: Device; onClose: () => void }) {
-  const [nodes, devices] = [useNodes(), useDevices(device.node)];
-  const node = nodes.value.value?.find(({ id }) => id === device.node);
-  const isOnlyServer = node?.role === "server" && nodes.value.value!.filter(({ role }) => role === "server").length === 1;
+  const nodes = useNodes();
+  const devices = useDevices(device.node);
+
+  const allNodes = nodes.value.value ?? [];
+  const node = allNodes.find(({ id }) => id === device.node);
+  const servers = allNodes.filter(({ role }) => role === "server");
+  const isOnlyServer = node?.role === "server" && servers.length === 1;
+
   return (
     <Dialog title={`Repair ${device.name}`} onClose={onClose}>
       <div class="content">
         <Problem of={nodes.error.value ? nodes : devices} />
         {node && devices.value.value ? (
-          <RepairForm device={device} devices={devices.value.value} node={node} isOnlyServer={isOnlyServer} onClose={onClose} />
+          <RepairForm
+            device={device}
+            devices={devices.value.value}
+            node={node}
+            isOnlyServer={isOnlyServer}
+            onClose={onClose}
+          />
         ) : (
           <Skeleton width="100%" height={160} />
         )}
@@ -73,21 +90,40 @@ interface FormProps {
   onClose: () => void;
 }
 
+/** Returns the services to stop during the reset. There are none unless the last repair failed and named some. */
+function servicesToStop({ repair_order: order }: Device): string[] {
+  if (order?.step !== "failed" || !order.needed_services) return [];
+  return [...(order.stop_services ?? []), ...order.needed_services];
+}
+
 function RepairForm({ device, devices, node, isOnlyServer, onClose }: FormProps) {
   const seconds = useSignal(Infinity);
   const allowsReboot = useSignal(false);
+
   const reboot = allowsReboot.value || needsReboot(device);
-  const order = device.repair_order;
-  const services = order?.step === "failed" && order.needed_services ? [...(order.stop_services ?? []), ...order.needed_services] : [];
+  const services = servicesToStop(device);
   const runs = runsInTheWay(device, devices, node, reboot);
-  const deadline = seconds.value < Infinity && runs.length > 0 ? seconds.value : undefined;
+  const hasDeadline = seconds.value < Infinity && runs.length > 0;
+  const deadline = hasDeadline ? seconds.value : undefined;
+
   const repair = async () => {
     const body = { reboot, deadline_seconds: deadline, stop_services: services };
     await bodyOf(api.POST("/berth/v1/devices/{uuid}/repair", { ...paramsOf(device), body }));
     toast(`Started repairing ${device.name}`);
     onClose();
   };
-  const flags = [reboot && "--reboot", deadline !== undefined && deadlineFlag(deadline), services.length && `--stop ${quote(services.join())}`];
+
+  const command = [
+    "berth admin device repair",
+    quote(device.name ?? device.uuid),
+    reboot && "--reboot",
+    deadline !== undefined && deadlineFlag(deadline),
+    services.length > 0 && `--stop ${quote(services.join())}`,
+  ]
+    .filter(Boolean)
+    .join(" ");
+  const causesOutage = reboot && isOnlyServer;
+
   return (
     <>
       <p>
@@ -95,7 +131,7 @@ function RepairForm({ device, devices, node, isOnlyServer, onClose }: FormProps)
           ? `This fault requires a reboot. Once ${node.name} has no active runs, berth will reboot it and run a GPU health check.`
           : "Once the GPU is free, berth will reset it and run a health check. Resetting removes any MIG slices."}
         {services.length > 0 && ` ${listOf(services)} will be stopped during the reset.`}
-        {reboot && isOnlyServer && ` ${node.name} is the only server, so the cluster will be unavailable while it reboots.`}
+        {causesOutage && ` ${node.name} is the only server, so the cluster will be unavailable while it reboots.`}
       </p>
       {!needsReboot(device) && (
         <label class="check">
@@ -108,7 +144,7 @@ function RepairForm({ device, devices, node, isOnlyServer, onClose }: FormProps)
       {runs.length > 0 && <Deadline seconds={seconds} mayWait />}
       {runs.length > 0 && <Affected runs={runs} deadline={now.value + seconds.value * 1000} />}
       <footer>
-        <Command text={["berth admin device repair", quote(device.name ?? device.uuid), ...flags].filter(Boolean).join(" ")} />
+        <Command text={command} />
         <Action kind="danger" run={repair}>
           Repair {device.name}
         </Action>
@@ -117,9 +153,13 @@ function RepairForm({ device, devices, node, isOnlyServer, onClose }: FormProps)
   );
 }
 
-/** Ends a repair in progress, or lets runs use a GPU whose repair has failed. */
+/** A button that cancels a repair in progress, or puts a GPU back in service after a failed repair. */
 export function CancelRepair({ device }: { device: Device }) {
-  if (!mayManageCluster() || !(isInRepair(device) || device.repair_order?.step === "failed")) return null;
+  if (!mayManageCluster()) return null;
+
+  const canCancel = isInRepair(device) || device.repair_order?.step === "failed";
+  if (!canCancel) return null;
+
   return (
     <Confirm
       text="Cancel repair…"

@@ -1,4 +1,4 @@
-// The servers that store the state of the cluster.
+// The table of servers, which store the cluster's state.
 import { api, bodyOf } from "../../api";
 import { Badge } from "../../components/badges";
 import { Section } from "../../components/sections";
@@ -7,12 +7,15 @@ import { useResource } from "../../live";
 import type { Server } from "../../model";
 import { href } from "../../router";
 
+const readServers = async () => (await bodyOf(api.GET("/berth/v1/cluster/servers"))).items;
+
 export function Servers() {
-  const servers = useResource(async () => (await bodyOf(api.GET("/berth/v1/cluster/servers"))).items, [], { polls: true });
+  const servers = useResource(readServers, [], { polls: true });
   const list = servers.value.value;
   if (!list) return null;
+
   return (
-    <Section title="Servers" class="block" note={<Majority servers={list} />}>
+    <Section title="Servers" class="block" note={<FaultTolerance servers={list} />}>
       <div class="scroll">
         <table>
           <thead>
@@ -31,9 +34,10 @@ export function Servers() {
                 <td class="text">
                   <a href={href(`nodes/${server.node}`)}>{server.name}</a>
                 </td>
-                <td>{server.leader ? "leader" : server.voter ? "voter" : "non-voter"}</td>
+                <td>{raftRole(server)}</td>
                 <td class="text">
-                  <Badge tone={server.healthy ? "good" : "bad"}>{server.healthy ? "healthy" : "unhealthy"}</Badge> {server.message}
+                  <Badge tone={server.healthy ? "good" : "bad"}>{server.healthy ? "healthy" : "unhealthy"}</Badge>{" "}
+                  {server.message}
                 </td>
                 <td class="p2 right">{server.missing_entries}</td>
                 <td class="p2 right">{server.clock_offset_ms}ms</td>
@@ -47,11 +51,22 @@ export function Servers() {
   );
 }
 
-function Majority({ servers }: { servers: Server[] }) {
+function raftRole({ leader, voter }: Server): string {
+  if (leader) return "leader";
+  return voter ? "voter" : "non-voter";
+}
+
+/** Says how many more servers can fail before the cluster loses quorum. */
+function FaultTolerance({ servers }: { servers: Server[] }) {
   const voters = servers.filter((server) => server.voter);
-  const spare = voters.filter((server) => server.healthy).length - (Math.floor(voters.length / 2) + 1);
-  if (voters.length === 1)
+  if (voters.length === 1) {
     return <span>This server is a single point of failure. Use three servers for high availability.</span>;
-  if (spare < 1) return <span class="bad">If one more server fails, the cluster will lose quorum and stop accepting changes.</span>;
+  }
+
+  const quorum = Math.floor(voters.length / 2) + 1;
+  const spare = voters.filter((server) => server.healthy).length - quorum;
+  if (spare < 1) {
+    return <span class="bad">If one more server fails, the cluster will lose quorum and stop accepting changes.</span>;
+  }
   return <span>The cluster can tolerate {count(spare, "server failure")}.</span>;
 }

@@ -1,4 +1,4 @@
-// How a host is doing, for people.
+// Describes a node's status in the words that users see.
 import type { Tone } from "../../components/badges";
 import { inLocalTime, withAdvice } from "../../format";
 import type { Node } from "../../model";
@@ -6,28 +6,38 @@ import type { Node } from "../../model";
 interface NodeState {
   tone: Tone;
   text: string;
-  /** Why the host has this state, and what happens to its runs. Empty if all is well. */
+  /** Why the node is in this state and what happens to its runs. Empty if there's nothing to explain. */
   message: string;
-  /** Whether new runs can start on the host. */
+  /** Whether new runs can start on the node. */
   isReady: boolean;
 }
 
-const waitingMessage = "This node has new or changed hardware. A cluster admin must accept it before runs can use it.";
+const newHardwareMessage =
+  "This node has new or changed hardware. A cluster admin must accept it before runs can use it.";
 
 export function nodeState(node: Node): NodeState {
   const message = [withAdvice(node), inLocalTime(node.runs_message)].filter(Boolean).join("\n");
-  const state = (tone: Tone, text: string, standard = "") => ({ tone, text, message: message || standard, isReady: false });
+  const state = (tone: Tone, text: string, defaultMessage = "") => ({
+    tone,
+    text,
+    message: message || defaultMessage,
+    isReady: false,
+  });
+
   if (node.fenced_at) return state("off", "Fenced");
   if (!node.reachable) return state("bad", "Unreachable");
   if (node.draining) return state("warn", node.runs?.length ? "Draining" : "Drained");
   if (!node.ready) return state("bad", "Not ready");
   if (node.no_runs) return state("off", "Runs disabled", "This node is configured not to accept runs.");
-  if (node.cordoned) return state("off", "Cordoned", "No new runs will be scheduled here. Active runs aren't affected.");
-  if (node.waiting_hardware) return { tone: "warn", text: "New hardware", message: waitingMessage, isReady: true };
+  if (node.cordoned) {
+    return state("off", "Cordoned", "No new runs will be scheduled here. Active runs aren't affected.");
+  }
+
+  if (node.waiting_hardware) return { tone: "warn", text: "New hardware", message: newHardwareMessage, isReady: true };
   return { ...state("good", "Ready"), isReady: true };
 }
 
-/** What a person should know about the host although runs can start there. */
+/** Returns warnings about the node that don't keep runs from starting on it. */
 export const nodeWarnings = ({ facts }: Node): string[] =>
   [
     facts.gpu_source === "simulated" ? "This node's GPUs are simulated." : undefined,

@@ -1,4 +1,4 @@
-// Sentences about the GPUs of hosts.
+// Short summaries of the GPUs on one or more nodes.
 import { count, gpuName, listOf } from "../../format";
 import { brokenGpus, gpuIndex, gpuState } from "../../gpus";
 import { groupBy } from "../../lists";
@@ -6,24 +6,31 @@ import type { Device, Node } from "../../model";
 import { href } from "../../router";
 import { nodeState } from "./state";
 
-/** Returns the GPUs of a host in a few words, such as "8 × H100". */
+/** Summarizes a node's GPUs, such as "8 × H100". */
 export function gpuSummary(devices: Device[]): string {
-  const byName = groupBy(
-    devices.filter(({ parent }) => !parent),
-    ({ type }) => gpuName(type),
-  );
+  const wholeGpus = devices.filter(({ parent }) => !parent);
+  const byName = groupBy(wholeGpus, ({ type }) => gpuName(type));
   return [...byName].map(([name, all]) => `${all.length} × ${name}`).join(", ") || "no GPUs";
 }
 
-/** Says how many GPUs a run could get now, and what is broken. */
+/** Above this many, unreachable nodes are counted instead of named. */
+const maxNamedNodes = 3;
+
+/** Says how many GPUs are available to a new run, and which GPUs and nodes have problems. */
 export function FreeGpus({ nodes, devices }: { nodes: Node[]; devices: Device[] }) {
-  const open = new Set(nodes.filter((node) => nodeState(node).isReady).map(({ id }) => id));
-  const split = new Set(devices.map(({ parent }) => parent)); // runs get the MIG slices of these GPUs
-  const all = devices.filter(({ uuid }) => !split.has(uuid));
-  const free = all.filter((device) => gpuState(device).tone === "good" && open.has(device.node)).length;
+  // A GPU that's split into MIG slices isn't counted itself, because runs get its slices.
+  const splitGpus = new Set(devices.map(({ parent }) => parent));
+  const all = devices.filter(({ uuid }) => !splitGpus.has(uuid));
+
+  const readyNodes = new Set(nodes.filter((node) => nodeState(node).isReady).map(({ id }) => id));
+  const free = all.filter((device) => gpuState(device).tone === "good" && readyNodes.has(device.node)).length;
+
   const broken = brokenGpus(devices);
-  const host = nodes.find(({ id }) => id === broken[0]?.node);
-  const silent = nodes.length > 1 ? nodes.filter((node) => !node.reachable && !node.fenced_at).map(({ name }) => name) : [];
+  const brokenNode = nodes.find(({ id }) => id === broken[0]?.node);
+
+  const isUnreachable = (node: Node) => !node.reachable && !node.fenced_at;
+  const unreachable = nodes.length > 1 ? nodes.filter(isUnreachable).map(({ name }) => name) : [];
+
   return (
     <>
       {all.length === 0 ? (
@@ -41,19 +48,20 @@ export function FreeGpus({ nodes, devices }: { nodes: Node[]; devices: Device[] 
           <b>{broken.length} GPUs</b> are unhealthy.{" "}
         </>
       )}
-      {broken.length === 1 && host && (
+      {broken.length === 1 && brokenNode && (
         <>
-          <a href={href(`nodes/${host.id}?gpu=${broken[0].uuid}`)}>
+          <a href={href(`nodes/${brokenNode.id}?gpu=${broken[0].uuid}`)}>
             <b>
-              GPU {gpuIndex(broken[0], devices)} on {host.name}
+              GPU {gpuIndex(broken[0], devices)} on {brokenNode.name}
             </b>
           </a>{" "}
           is unhealthy.{" "}
         </>
       )}
-      {silent.length > 0 && (
+      {unreachable.length > 0 && (
         <>
-          <b>{silent.length > 3 ? `${silent.length} nodes` : listOf(silent)}</b> {silent.length === 1 ? "is" : "are"} unreachable.
+          <b>{unreachable.length > maxNamedNodes ? `${unreachable.length} nodes` : listOf(unreachable)}</b>{" "}
+          {unreachable.length === 1 ? "is" : "are"} unreachable.
         </>
       )}
     </>

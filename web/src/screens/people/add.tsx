@@ -1,4 +1,4 @@
-// Adds a person to a workspace, and shows the line by which the person logs in.
+// The dialog that adds a member to a workspace and then shows how they can log in.
 import { useSignal } from "@preact/signals";
 import { api, ApiError, bodyOf } from "../../api";
 import { quote, workspaceOption } from "../../commands";
@@ -20,13 +20,21 @@ export function AddPerson({ workspace, onClose }: AddPersonProps) {
   const mayIssueKey = Boolean(me.value?.cluster_admin);
   const needsKey = useSignal(mayIssueKey);
   const issued = useSignal<IssuedKey | undefined>(undefined);
-  const roles = Object.keys(roleHints).filter((choice) => choice === "member" || roleIn(workspace.id) !== "admin") as Role[];
+
+  // Workspace admins can only add regular members.
+  const canAssign = (choice: Role) => choice === "member" || roleIn(workspace.id) !== "admin";
+  const roles = (Object.keys(roleHints) as Role[]).filter(canAssign);
   const name = user.value.trim();
+
   const add = async () => {
     await addMember(workspace.id, name, role.value, needsKey.value);
-    if (!needsKey.value) return onClose();
-    issued.value = await createKey(name);
+    if (needsKey.value) {
+      issued.value = await createKey(name);
+    } else {
+      onClose();
+    }
   };
+
   if (issued.value) {
     return (
       <Dialog title={`Added ${name} to ${workspace.slug}`} onClose={onClose}>
@@ -36,12 +44,24 @@ export function AddPerson({ workspace, onClose }: AddPersonProps) {
       </Dialog>
     );
   }
-  const options = [role.value === "member" ? "" : `--role ${role.value}`, needsKey.value ? "--key" : "", workspaceOption(workspace.id)];
+
+  const flags = [
+    role.value !== "member" && `--role ${role.value}`,
+    needsKey.value && "--key",
+    workspaceOption(workspace.id),
+  ];
+  const command = ["berth member add", quote(name || "NAME"), ...flags].filter(Boolean).join(" ");
+
   return (
     <Dialog title={`Add member to ${workspace.slug}`} onClose={onClose}>
       <div class="content">
         <Field label="Username" hint="Their username on the node or with your identity provider.">
-          <input value={user} autocomplete="off" spellcheck={false} onInput={(event) => (user.value = event.currentTarget.value)} />
+          <input
+            value={user}
+            autocomplete="off"
+            spellcheck={false}
+            onInput={(event) => (user.value = event.currentTarget.value)}
+          />
         </Field>
         <Field label="Role" hint={roleHints[role.value]}>
           <select value={role} onChange={(event) => (role.value = event.currentTarget.value as Role)}>
@@ -52,12 +72,16 @@ export function AddPerson({ workspace, onClose }: AddPersonProps) {
         </Field>
         {mayIssueKey && (
           <label class="check">
-            <input type="checkbox" checked={needsKey} onChange={(event) => (needsKey.value = event.currentTarget.checked)} /> Create an API
-            key and show login instructions
+            <input
+              type="checkbox"
+              checked={needsKey}
+              onChange={(event) => (needsKey.value = event.currentTarget.checked)}
+            />{" "}
+            Create an API key and show login instructions
           </label>
         )}
         <footer>
-          <Command text={["berth member add", quote(name || "NAME"), ...options].filter(Boolean).join(" ")} />
+          <Command text={command} />
           <Action kind="primary" disabled={!name} run={add}>
             Add {name || "member"}
           </Action>
@@ -67,16 +91,19 @@ export function AddPerson({ workspace, onClose }: AddPersonProps) {
   );
 }
 
-/** Adds a member. A member who exists already is no error if a new key is wanted. */
+/** Adds a member. If needsKey is set, it's fine for them to be a member already, since they still get a new key. */
 async function addMember(id: string, user: string, role: Role, needsKey: boolean) {
+  const body = { user, role, new_login: needsKey };
   try {
-    await bodyOf(api.POST("/berth/v1/workspaces/{id}/members", { params: { path: { id } }, body: { user, role, new_login: needsKey } }));
+    await bodyOf(api.POST("/berth/v1/workspaces/{id}/members", { params: { path: { id } }, body }));
   } catch (error) {
-    if (!(needsKey && error instanceof ApiError && error.code === "exists")) throw error;
+    const isAlreadyMember = error instanceof ApiError && error.code === "exists";
+    if (isAlreadyMember && needsKey) return;
+    throw error;
   }
 }
 
-/** Creates a key for all workspaces of a user. */
+/** Creates an API key that works in all of the user's workspaces. */
 async function createKey(user: string): Promise<IssuedKey> {
   const body = { kind: "user" as const, name: "login", user };
   return (await bodyOf(api.POST("/berth/v1/keys", { body }))) as IssuedKey;

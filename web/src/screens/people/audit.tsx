@@ -1,4 +1,4 @@
-// Who changed what, the latest change first. The filters are in the address.
+// The audit log, which shows who changed what, newest first. Its filters are kept in the URL.
 import { useSignal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
 import { api, type ApiError, bodyOf, listAll } from "../../api";
@@ -21,8 +21,15 @@ const filters = [
   { name: "object", label: "Object ID" },
 ];
 
+const pageSize = 100;
+
+/** Matches text that contains a UUID or a long hexadecimal ID. */
+const idPattern = /[0-9a-f]{8}-[0-9a-f]{4}-|[0-9a-f]{16}/;
+
 export function Audit() {
   const [actor, action, object] = filters.map(({ name }) => query(name) || undefined);
+  const filter = { actor, action: action?.replaceAll(" ", "_"), object };
+
   return (
     <>
       <div class="toolbar" role="search">
@@ -37,26 +44,34 @@ export function Audit() {
           />
         ))}
       </div>
-      <Changes key={JSON.stringify([actor, action, object])} filter={{ actor, action: action?.replaceAll(" ", "_"), object }} />
+      <Changes key={JSON.stringify([actor, action, object])} filter={filter} />
     </>
   );
 }
 
 /**
- * The changes that match a filter. A new filter needs a new component, so that late answers to old requests
- * aren't shown.
+ * Lists the changes that match a filter. Give it a new key whenever the filter changes, so that a late response for
+ * the old filter isn't shown.
  */
 function Changes({ filter }: { filter: { actor?: string; action?: string; object?: string } }) {
   const records = useSignal<AuditRecord[] | undefined>(undefined);
-  const known = useKnown();
+  const known = useKnownObjects();
   const cursor = useSignal<string | undefined>(undefined);
   const error = useSignal<ApiError | undefined>(undefined);
+
   const readMore = async () => {
-    const page = await bodyOf(api.GET("/berth/v1/audit", { params: { query: { ...filter, cursor: cursor.value, limit: 100 } } }));
+    const params = { query: { ...filter, cursor: cursor.value, limit: pageSize } };
+    const page = await bodyOf(api.GET("/berth/v1/audit", { params }));
+    const items = (page.items ?? []) as AuditRecord[];
+
     cursor.value = page.next_cursor || undefined;
-    records.value = [...(records.value ?? []), ...((page.items ?? []) as AuditRecord[])];
+    records.value = [...(records.value ?? []), ...items];
   };
-  useEffect(() => void readMore().catch((cause) => (error.value = cause)), []);
+
+  useEffect(() => {
+    readMore().catch((cause) => (error.value = cause));
+  }, []);
+
   return (
     <>
       <Failure error={error.value} />
@@ -71,7 +86,7 @@ function Changes({ filter }: { filter: { actor?: string; action?: string; object
   );
 }
 
-const Records = ({ records, known }: { records: AuditRecord[]; known: Known }) => (
+const Records = ({ records, known }: { records: AuditRecord[]; known: KnownObjects }) => (
   <div class="scroll">
     <table aria-label="Audit log">
       <thead>
@@ -114,36 +129,46 @@ const Records = ({ records, known }: { records: AuditRecord[]; known: Known }) =
   </div>
 );
 
-/** The names and screens of the keys, recent instances and hosts, by id. */
-type Known = Map<string, { name: string; to: string }>;
+/** The name and link for each API key, recent instance and node, keyed by ID. */
+type KnownObjects = Map<string, { name: string; to: string }>;
 
-function useKnown(): Known {
+const readKeys = () => listAll<Key>((page) => api.GET("/berth/v1/keys", { params: { query: page } }));
+
+function useKnownObjects(): KnownObjects {
   const instances = useResource(() => readRecentInstances({ workspace: "*" }), []).value.value ?? [];
   const nodes = useNodes().value.value ?? [];
-  const keys = useResource(() => listAll<Key>((page) => api.GET("/berth/v1/keys", { params: { query: page } })), []).value.value ?? [];
-  return new Map<string, { name: string; to: string }>([
-    ...keys.map(({ id, name, user }) => [id, { name: `key ${name ?? ""} (${user})`, to: href("people?tab=keys") }] as const),
-    ...instances.flatMap((instance) =>
-      [instance, ...ranksOf(instance)].map(({ id, name }) => [id, { name, to: instanceHref({ id, kind: instance.kind }) }] as const),
-    ),
-    ...nodes.map(({ id, name }) => [id, { name, to: href(`nodes/${id}`) }] as const),
-  ]);
+  const keys = useResource(readKeys, []).value.value ?? [];
+
+  const known: KnownObjects = new Map();
+  for (const { id, name, user } of keys) {
+    known.set(id, { name: `key ${name ?? ""} (${user})`, to: href("people?tab=keys") });
+  }
+  for (const instance of instances) {
+    for (const { id, name } of [instance, ...ranksOf(instance)]) {
+      known.set(id, { name, to: instanceHref({ id, kind: instance.kind }) });
+    }
+  }
+  for (const { id, name } of nodes) {
+    known.set(id, { name, to: href(`nodes/${id}`) });
+  }
+  return known;
 }
 
-/** The changed object by its name. An object that has only an id leads to its other changes. */
-function Target({ record: { target, action }, known }: { record: AuditRecord; known: Known }) {
+/** Shows the name of the changed object. If only its ID is known, it links to the instance or the object's history. */
+function Target({ record: { target, action }, known }: { record: AuditRecord; known: KnownObjects }) {
   if (!target) return <>–</>;
+
   const found = known.get(target);
   if (found) return <a href={found.to}>{found.name}</a>;
   if (findWorkspace(target)) return <>{workspaceName(target)}</>;
-  if (!/[0-9a-f]{8}-[0-9a-f]{4}-|[0-9a-f]{16}/.test(target)) return <>{target}</>;
+  if (!idPattern.test(target)) return <>{target}</>;
+
+  const isInstance = action.endsWith("_instance");
+  const path = isInstance ? `instances/${target}` : `people?tab=audit&object=${encodeURIComponent(target)}`;
   return (
     <>
-      <a
-        class="soft"
-        href={href(action.endsWith("_instance") ? `instances/${target}` : `people?tab=audit&object=${encodeURIComponent(target)}`)}
-      >
-        {action.endsWith("_instance") ? "View instance" : "View history"}
+      <a class="soft" href={href(path)}>
+        {isInstance ? "View instance" : "View history"}
       </a>{" "}
       <Copy text={target} label="ID" />
     </>

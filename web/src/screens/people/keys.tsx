@@ -1,4 +1,4 @@
-// API keys: create, replace the secret, revoke.
+// The API keys tab, where users create, rotate and revoke keys.
 import { useSignal } from "@preact/signals";
 import { api, bodyOf, listAll } from "../../api";
 import { Person } from "../../components/badges";
@@ -13,18 +13,22 @@ import type { IssuedKey, Key, OwnWorkspace } from "../../model";
 import { workspaceName } from "../workspaces";
 import { LoginLines } from "./login";
 
+const readKeys = () => listAll<Key>((page) => api.GET("/berth/v1/keys", { params: { query: page } }));
+
+const hasExpired = (key: Key) => Date.parse(key.expires_at ?? "") <= now.value;
+
 export function Keys({ workspace }: { workspace: OwnWorkspace }) {
-  const keys = useResource(() => listAll<Key>((page) => api.GET("/berth/v1/keys", { params: { query: page } })), [], {
-    changedBy: eventsOf("key."),
-  });
+  const keys = useResource(readKeys, [], { changedBy: eventsOf("key.") });
   const isCreating = useSignal(false);
   const issued = useSignal<IssuedKey | undefined>(undefined);
-  const valid = keys.value.value?.filter((key) => !key.revoked_at && !(Date.parse(key.expires_at ?? "") <= now.value));
-  const show = async (key: IssuedKey) => {
+  const active = keys.value.value?.filter((key) => !key.revoked_at && !hasExpired(key));
+
+  const showSecret = async (key: IssuedKey) => {
     issued.value = key;
     isCreating.value = false;
     await keys.refresh();
   };
+
   return (
     <>
       <div class="toolbar">
@@ -38,9 +42,11 @@ export function Keys({ workspace }: { workspace: OwnWorkspace }) {
         </div>
       </div>
       <Problem of={keys} />
-      {valid?.length === 0 && <Empty>No active API keys</Empty>}
-      {!!valid?.length && <KeyTable keys={valid} refresh={keys.refresh} onRotated={show} />}
-      {isCreating.value && <CreateKey workspace={workspace} onClose={() => (isCreating.value = false)} onCreated={show} />}
+      {active?.length === 0 && <Empty>No active API keys</Empty>}
+      {!!active?.length && <KeyTable keys={active} refresh={keys.refresh} onRotated={showSecret} />}
+      {isCreating.value && (
+        <CreateKey workspace={workspace} onClose={() => (isCreating.value = false)} onCreated={showSecret} />
+      )}
       {issued.value && (
         <Dialog title="Your new API key" onClose={() => (issued.value = undefined)}>
           <div class="content">
@@ -89,17 +95,36 @@ const scopes: Partial<Record<Key["kind"], string>> = {
   metrics: "/metrics only",
 };
 
+function restrictionsOf(key: Key): string {
+  const restrictions: string[] = [];
+  if (key.read_only) restrictions.push(key.read_contents ? "read-only (with logs and files)" : "read-only");
+  if (key.services_only) restrictions.push("services only");
+  restrictions.push(...(key.allowed_ips ?? []));
+  return restrictions.filter(Boolean).join(", ");
+}
+
+/** Reports whether the current user can rotate or revoke a key. */
+function canChange(key: Key): boolean {
+  if (me.value?.read_only) return false;
+  if (key.user === me.value?.user || me.value?.cluster_admin) return true;
+  return key.workspace !== undefined && mayManage(key.workspace);
+}
+
 function KeyRow({ apiKey: key, refresh, onRotated }: Omit<KeyTableProps, "keys"> & { apiKey: Key }) {
-  const params = { params: { path: { id: key.id } } };
-  const readOnly = key.read_only && (key.read_contents ? "read-only (with logs and files)" : "read-only");
-  const limits = [readOnly, key.services_only && "services only", ...(key.allowed_ips ?? [])].filter(Boolean).join(", ");
-  const mayChange =
-    !me.value?.read_only &&
-    (key.user === me.value?.user || me.value?.cluster_admin || (key.workspace !== undefined && mayManage(key.workspace)));
-  const rotate = async () => onRotated((await bodyOf(api.POST("/berth/v1/keys/{id}/rotate", params))) as IssuedKey);
   const keepsIssued = useSignal(false);
-  const revoke = () =>
-    bodyOf(api.DELETE("/berth/v1/keys/{id}", { params: { ...params.params, query: { keep_issued: keepsIssued.value } } })).then(refresh);
+  const path = { id: key.id };
+
+  const rotate = async () => {
+    const issued = await bodyOf(api.POST("/berth/v1/keys/{id}/rotate", { params: { path } }));
+    await onRotated(issued as IssuedKey);
+  };
+
+  const revoke = async () => {
+    const query = { keep_issued: keepsIssued.value };
+    await bodyOf(api.DELETE("/berth/v1/keys/{id}", { params: { path, query } }));
+    await refresh();
+  };
+
   return (
     <tr>
       <td class="text">
@@ -109,15 +134,15 @@ function KeyRow({ apiKey: key, refresh, onRotated }: Omit<KeyTableProps, "keys">
         <Person user={key.user} />
       </td>
       <td class="p2">{scopes[key.kind] ?? workspaceName(key.workspace)}</td>
-      <td class="p3 text">{limits || "–"}</td>
+      <td class="p3 text">{restrictionsOf(key) || "–"}</td>
       <td class="p2">{key.last_used_at ? <Time at={key.last_used_at} /> : "never"}</td>
       <td class="p2">{key.expires_at ? <Time at={key.expires_at} /> : "never"}</td>
       <td class="right">
-        {mayChange && (
+        {canChange(key) && (
           <span class="buttons">
             <Confirm text="Rotate" title="Rotate key?" command={`berth key rotate ${key.id}`} run={rotate}>
-              This replaces the secret for {key.user}'s key {key.name}. The old secret stops working immediately, but credentials issued
-              with it stay valid. If the key was compromised, revoke it instead.
+              This replaces the secret for {key.user}'s key {key.name}. The old secret stops working immediately, but
+              credentials issued with it stay valid. If the key was compromised, revoke it instead.
             </Confirm>
             <Confirm
               text="Revoke"
@@ -125,12 +150,16 @@ function KeyRow({ apiKey: key, refresh, onRotated }: Omit<KeyTableProps, "keys">
               command={`berth key revoke ${key.id}${keepsIssued.value ? " --keep-issued" : ""}`}
               run={revoke}
             >
-              {key.user}'s key {key.name} stops working immediately. This can't be undone. Any API keys, SSH keys, and join tokens issued
-              with it are also revoked, including those of other users.
+              {key.user}'s key {key.name} stops working immediately. This can't be undone. Any API keys, SSH keys, and
+              join tokens issued with it are also revoked, including those of other users.
               <br />
               <label class="check">
-                <input type="checkbox" checked={keepsIssued} onChange={(event) => (keepsIssued.value = event.currentTarget.checked)} /> Keep
-                issued credentials (this key wasn't compromised)
+                <input
+                  type="checkbox"
+                  checked={keepsIssued}
+                  onChange={(event) => (keepsIssued.value = event.currentTarget.checked)}
+                />{" "}
+                Keep issued credentials (this key wasn't compromised)
               </label>
             </Confirm>
           </span>
@@ -140,7 +169,10 @@ function KeyRow({ apiKey: key, refresh, onRotated }: Omit<KeyTableProps, "keys">
   );
 }
 
-const validities: [string, number][] = [
+const secondsPerDay = 86_400;
+
+/** The choices for when a key expires, each with its lifetime in days. */
+const expiryChoices: [string, number][] = [
   ["Never", 0],
   ["In 7 days", 7],
   ["In 30 days", 30],
@@ -160,19 +192,23 @@ function CreateKey({ workspace, onClose, onCreated }: CreateKeyProps) {
   const days = useSignal(0);
   const isReadOnly = useSignal(false);
   const readsContents = useSignal(false);
+
   const create = async () => {
     const kind: Key["kind"] = scope.value === "user" ? "user" : "workspace";
-    const service = scope.value === "service";
-    const rights = { read_only: isReadOnly.value, read_contents: isReadOnly.value && readsContents.value };
+    const workspaceFields = kind === "workspace" ? { workspace: workspace.id, service: scope.value === "service" } : {};
     const body = {
       kind,
       name: name.value.trim(),
-      ttl_seconds: days.value * 86_400,
-      ...rights,
-      ...(kind === "workspace" && { workspace: workspace.id, service }),
+      ttl_seconds: days.value * secondsPerDay,
+      read_only: isReadOnly.value,
+      read_contents: isReadOnly.value && readsContents.value,
+      ...workspaceFields,
     };
-    await onCreated((await bodyOf(api.POST("/berth/v1/keys", { body }))) as IssuedKey);
+
+    const issued = await bodyOf(api.POST("/berth/v1/keys", { body }));
+    await onCreated(issued as IssuedKey);
   };
+
   return (
     <Dialog title="Create API key" onClose={onClose}>
       <div class="content">
@@ -188,7 +224,7 @@ function CreateKey({ workspace, onClose, onCreated }: CreateKeyProps) {
         </Field>
         <Field label="Expires" hint="A key can't outlive the key or session that created it.">
           <select value={days} onChange={(event) => (days.value = Number(event.currentTarget.value))}>
-            {validities.map(([title, value]) => (
+            {expiryChoices.map(([title, value]) => (
               <option key={value} value={value}>
                 {title}
               </option>
@@ -196,13 +232,21 @@ function CreateKey({ workspace, onClose, onCreated }: CreateKeyProps) {
           </select>
         </Field>
         <label class="check">
-          <input type="checkbox" checked={isReadOnly} onChange={(event) => (isReadOnly.value = event.currentTarget.checked)} /> Read-only
-          (lists, status, and costs)
+          <input
+            type="checkbox"
+            checked={isReadOnly}
+            onChange={(event) => (isReadOnly.value = event.currentTarget.checked)}
+          />{" "}
+          Read-only (lists, status, and costs)
         </label>
         {isReadOnly.value && (
           <label class="check">
-            <input type="checkbox" checked={readsContents} onChange={(event) => (readsContents.value = event.currentTarget.checked)} /> Also
-            allow reading logs and files, which may contain secrets
+            <input
+              type="checkbox"
+              checked={readsContents}
+              onChange={(event) => (readsContents.value = event.currentTarget.checked)}
+            />{" "}
+            Also allow reading logs and files, which may contain secrets
           </label>
         )}
         <footer>

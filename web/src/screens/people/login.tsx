@@ -1,4 +1,4 @@
-// The secret of a new API key, with the lines by which its user logs in.
+// Shows a new API key along with the commands for logging in with it.
 import { quote } from "../../commands";
 import { Command } from "../../components/copy";
 import { Time } from "../../components/time";
@@ -6,27 +6,38 @@ import { useStatus } from "../../data";
 import { findWorkspace } from "../../me";
 import type { IssuedKey, Overview } from "../../model";
 
-/** Returns the login command for other hosts, or an empty text if the API isn't open to other hosts. */
+/** Returns the command for logging in from another machine, or "" if the API isn't exposed to other machines. */
 function remoteLogin({ address, authority }: Pick<Overview, "address" | "authority">): string {
   if (!address) return "";
-  return `berth login ${address}${authority ? ` --ca-hash ${authority}` : ""}`;
+
+  const caFlag = authority ? ` --ca-hash ${authority}` : "";
+  return `berth login ${address}${caFlag}`;
 }
 
-/** Shows a secret. The cluster stores only a hash, so the secret can't be shown again. */
+/** Returns the login flag that names the workspace, with a leading space, or "" if none is needed. */
+function workspaceFlag({ kind }: IssuedKey, workspace: string): string {
+  if (kind === "workspace") return ` --name ${quote(workspace)}`;
+
+  // A user key works in all of the user's workspaces, so the command may have to pick one.
+  if (kind === "user" && !findWorkspace(workspace)?.default) return ` -w ${quote(workspace)}`;
+  return "";
+}
+
+/** Shows a new key and how to use it. The cluster stores only a hash, so the key can't be shown again. */
 export function LoginLines({ issued, workspace }: { issued: IssuedKey; workspace: string }) {
   const status = useStatus().value.value;
   const remote = status && remoteLogin(status);
-  // The user of a key for all workspaces may be in several workspaces.
-  const choice = issued.kind === "user" && !findWorkspace(workspace)?.default ? ` -w ${quote(workspace)}` : "";
-  const name = issued.kind === "workspace" ? ` --name ${quote(workspace)}` : choice;
+  const flag = workspaceFlag(issued, workspace);
+
   if (issued.kind === "metrics") return <Line title="Key for scraping /metrics:" text={issued.key} />;
   if (issued.services_only) return <Line title="Key for calling services:" text={issued.key} />;
   if (issued.kind === "drain") return <Line title="Key for draining and enabling GPUs:" text={issued.key} />;
+
   return (
     <>
-      <Line title={`To log in as ${issued.user} on this node:`} text={`BERTH_TOKEN=${issued.key} berth login${name}`} />
-      {remote && <Line title="From another machine:" text={`BERTH_TOKEN=${issued.key} ${remote}${name}`} />}
-      {remote && <Line title="From Windows:" text={`echo ${issued.key} | ${remote}${name}`} />}
+      <Line title={`To log in as ${issued.user} on this node:`} text={`BERTH_TOKEN=${issued.key} berth login${flag}`} />
+      {remote && <Line title="From another machine:" text={`BERTH_TOKEN=${issued.key} ${remote}${flag}`} />}
+      {remote && <Line title="From Windows:" text={`echo ${issued.key} | ${remote}${flag}`} />}
       <Line title={`Or open ${location.origin}/ui/ and sign in with this key:`} text={issued.key} />
       {issued.expires_at && (
         <p>

@@ -1,4 +1,4 @@
-// The members of a workspace, with what each member runs now and has spent today.
+// The table of a workspace's members, showing what each one is running and has spent today.
 import { useSignal } from "@preact/signals";
 import { api, bodyOf } from "../../api";
 import { quote, workspaceOption } from "../../commands";
@@ -17,7 +17,7 @@ import type { Activity, Team } from "./team";
 
 export type Role = Exclude<OwnWorkspace["role"], "cluster_admin">;
 
-/** What a member with a role does. */
+/** Describes what each role can do. */
 export const roleHints: Record<Role, string> = {
   member: "Can create and manage their own instances and jobs.",
   admin: "Can also manage members, limits, and everyone's instances.",
@@ -25,16 +25,21 @@ export const roleHints: Record<Role, string> = {
 };
 
 const maxRows = 200;
+const maxRowsWithoutSearch = 10;
+const maxRunsPerRow = 3;
+
+const searchText = ({ user, role, blocked }: Member) => `${user} ${role} ${blocked ? "blocked" : ""}`;
 
 export function Members({ team: { members, activity } }: { team: Team }) {
   const matches = searchFilter();
   const list = members.value.value;
-  const found = list?.filter((member) => matches(`${member.user} ${member.role} ${member.blocked ? "blocked" : ""}`)) ?? [];
+  const found = list?.filter((member) => matches(searchText(member))) ?? [];
+
   return (
     <>
       <Problem of={members.error.value ? members : activity} />
       {list?.length === 0 && <Empty>No members yet. Cluster admins always have access.</Empty>}
-      {!!list && list.length > 10 && <Search label="Search members" />}
+      {!!list && list.length > maxRowsWithoutSearch && <Search label="Search members" />}
       {!!list?.length && (
         <div class="scroll">
           <table aria-label="Members">
@@ -58,7 +63,9 @@ export function Members({ team: { members, activity } }: { team: Team }) {
               ))}
             </tbody>
           </table>
-          {found.length > maxRows && <p class="soft">{found.length - maxRows} more not shown. Search by name to find them.</p>}
+          {found.length > maxRows && (
+            <p class="soft">{found.length - maxRows} more not shown. Search by name to find them.</p>
+          )}
           {found.length === 0 && <Empty>No matching members</Empty>}
         </div>
       )}
@@ -66,60 +73,85 @@ export function Members({ team: { members, activity } }: { team: Team }) {
   );
 }
 
-function Row({ member, activity, refresh }: { member: Member; activity: Activity | undefined; refresh: () => Promise<void> }) {
+interface MemberProps {
+  member: Member;
+  refresh: () => Promise<void>;
+}
+
+function Row({ member, activity, refresh }: MemberProps & { activity: Activity | undefined }) {
+  const isSelf = member.user === me.value?.user;
   const runs = activity?.runs.filter((run) => run.user === member.user) ?? [];
+
+  // The bar is scaled to the member who has spent the most.
   const spent = activity?.spent.get(member.user) ?? 0;
+  const mostSpent = Math.max(1, ...(activity?.spent.values() ?? []));
+  const barPercent = (100 * spent) / mostSpent;
+
   return (
     <tr>
       <td class="text">
-        <Person user={member.user} /> {member.user === me.value?.user && <small>(you)</small>}{" "}
+        <Person user={member.user} /> {isSelf && <small>(you)</small>}{" "}
         {member.blocked && <Badge tone="bad">blocked</Badge>}
       </td>
       <td>
         <RoleOf member={member} refresh={refresh} />
       </td>
       <td class="p2 text">
-        {runs.slice(0, 3).map((run, at) => (
+        {runs.slice(0, maxRunsPerRow).map((run, at) => (
           <span key={run.run}>
             {at > 0 && ", "}
             {run.instance ? <a href={href(`instances/${run.instance}`)}>{run.name}</a> : "external run"}
           </span>
         ))}
-        {runs.length > 3 && ` and ${runs.length - 3} more`}
+        {runs.length > maxRunsPerRow && ` and ${runs.length - maxRunsPerRow} more`}
         {runs.length === 0 && <span class="soft">–</span>}
       </td>
       <td class="p2 right">
         {activity ? money(spent) : "–"}
         <span class="spent-bar fades p3">
-          <i style={{ width: `${(100 * spent) / Math.max(1, ...(activity?.spent.values() ?? []))}%`, background: colour(member.user) }} />
+          <i style={{ width: `${barPercent}%`, background: colour(member.user) }} />
         </span>
       </td>
       <td class="right">
-        {mayManage(member.workspace) && member.user !== me.value?.user && <MemberActions member={member} refresh={refresh} />}
+        {mayManage(member.workspace) && !isSelf && <MemberActions member={member} refresh={refresh} />}
       </td>
     </tr>
   );
 }
 
-function RoleOf({ member, refresh }: { member: Member; refresh: () => Promise<void> }) {
+/** Reports whether the current user can change a member's role. Nobody can change their own. */
+function canChangeRole(member: Member): boolean {
+  if (me.value?.read_only || member.user === me.value?.user) return false;
+
+  const ownRole = roleIn(member.workspace);
+  return ownRole === "owner" || ownRole === "cluster_admin";
+}
+
+function RoleOf({ member, refresh }: MemberProps) {
   const problem = useSignal<Error | undefined>(undefined);
-  const mayAppoint =
-    !me.value?.read_only && member.user !== me.value?.user && ["owner", "cluster_admin"].includes(roleIn(member.workspace) ?? "");
-  if (!mayAppoint || !member.role) return <>{member.role || "not a member"}</>;
+  if (!canChangeRole(member) || !member.role) return <>{member.role || "not a member"}</>;
+
   const change = async (select: HTMLSelectElement) => {
     problem.value = undefined;
     const params = { path: { id: member.workspace, user: member.user } };
+    const body = { role: select.value as Role };
+
     try {
-      await bodyOf(api.PATCH("/berth/v1/workspaces/{id}/members/{user}", { params, body: { role: select.value as Role } }));
+      await bodyOf(api.PATCH("/berth/v1/workspaces/{id}/members/{user}", { params, body }));
       await refresh();
     } catch (error) {
       select.value = member.role ?? "";
       problem.value = error as Error;
     }
   };
+
   return (
     <>
-      <select aria-label={`Role for ${member.user}`} value={member.role} onChange={(event) => change(event.currentTarget)}>
+      <select
+        aria-label={`Role for ${member.user}`}
+        value={member.role}
+        onChange={(event) => change(event.currentTarget)}
+      >
         {Object.entries(roleHints).map(([role, hint]) => (
           <option key={role} value={role} title={hint}>
             {role}
@@ -131,18 +163,20 @@ function RoleOf({ member, refresh }: { member: Member; refresh: () => Promise<vo
   );
 }
 
-function MemberActions({ member, refresh }: { member: Member; refresh: () => Promise<void> }) {
+function MemberActions({ member, refresh }: MemberProps) {
   const { user, workspace } = member;
   const params = { params: { path: { id: workspace, user } } };
   const remove = () => bodyOf(api.DELETE("/berth/v1/workspaces/{id}/members/{user}", params)).then(refresh);
   const block = () => bodyOf(api.POST("/berth/v1/workspaces/{id}/members/{user}/block", params)).then(refresh);
   const unblock = () => bodyOf(api.POST("/berth/v1/workspaces/{id}/members/{user}/unblock", params)).then(refresh);
+  const toggleBlocked = member.blocked ? unblock : block;
+
   return (
     <span class="row-actions">
       <Menu text="⋯" kind="icon" label={`Actions for ${user}`}>
         {(close) => (
           <>
-            <Action run={() => (member.blocked ? unblock() : block()).then(close)}>{member.blocked ? "Unblock" : "Block"}</Action>
+            <Action run={() => toggleBlocked().then(close)}>{member.blocked ? "Unblock" : "Block"}</Action>
             {member.role && (
               <Confirm
                 text="Remove"
@@ -150,8 +184,8 @@ function MemberActions({ member, refresh }: { member: Member; refresh: () => Pro
                 command={`berth member rm ${quote(user)} ${workspaceOption(workspace)}`.trim()}
                 run={() => remove().then(close)}
               >
-                This stops {user}'s runs in this workspace and removes their keys and secrets, including service keys they issued. Their
-                files are kept so you can transfer them.
+                This stops {user}'s runs in this workspace and removes their keys and secrets, including service keys
+                they issued. Their files are kept so you can transfer them.
               </Confirm>
             )}
           </>

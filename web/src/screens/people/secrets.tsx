@@ -1,4 +1,4 @@
-// Secrets: values that containers get as environment variables. The server never returns a value.
+// The secrets tab. Containers get secrets as environment variables, and the server never returns their values.
 import { useSignal } from "@preact/signals";
 import { createPortal } from "preact";
 import { api, bodyOf } from "../../api";
@@ -14,13 +14,20 @@ import type { NamedSecret, OwnWorkspace } from "../../model";
 export function Secrets({ workspace: { id, slug } }: { workspace: OwnWorkspace }) {
   const secrets = useSecrets(id);
   const all = secrets.value.value;
-  const remove = ({ name, shared }: NamedSecret) =>
-    bodyOf(api.DELETE("/berth/v1/workspaces/{id}/secrets/{name}", { params: { path: { id, name }, query: { shared } } })).then(secrets.refresh);
+  const canChange = ({ shared }: NamedSecret) => (shared ? mayManage(id) : !me.value?.read_only);
+
+  const remove = async ({ name, shared }: NamedSecret) => {
+    const params = { path: { id, name }, query: { shared } };
+    await bodyOf(api.DELETE("/berth/v1/workspaces/{id}/secrets/{name}", { params }));
+    await secrets.refresh();
+  };
+
   return (
     <>
       <div class="toolbar">
         <p class="soft">
-          Store tokens such as <code>HF_TOKEN</code> here, then select them when you create a notebook or job. <HelpLink to="users/files" />
+          Store tokens such as <code>HF_TOKEN</code> here, then select them when you create a notebook or job.{" "}
+          <HelpLink to="users/files" />
         </p>
         <div class="rest">
           <SetSecret workspace={id} existing={all} onSaved={secrets.refresh} />
@@ -37,7 +44,7 @@ export function Secrets({ workspace: { id, slug } }: { workspace: OwnWorkspace }
                 {secret.shared ? `Shared with ${slug}` : "Only yours"}, updated <Time at={secret.updated_at} />
               </small>
             </span>
-            {(secret.shared ? mayManage(id) : !me.value?.read_only) && (
+            {canChange(secret) && (
               <span class="buttons">
                 <SetSecret workspace={id} replaces={secret} onSaved={secrets.refresh} />
                 <Confirm text="Delete" title={`Delete ${secret.name}?`} run={() => remove(secret)}>
@@ -55,51 +62,84 @@ export function Secrets({ workspace: { id, slug } }: { workspace: OwnWorkspace }
 interface SetSecretProps {
   workspace: string;
   existing?: NamedSecret[];
-  /** The secret to give a new value; by default, the user adds one. */
+  /** The secret whose value is being replaced. Leave it out to add a new secret. */
   replaces?: NamedSecret;
   onSaved: (name: string) => unknown;
 }
 
-/** A button that opens the dialog for a secret. The dialog is a portal, because the button may be inside another form. */
+/**
+ * A button that opens the dialog for adding or replacing a secret.
+ * The dialog is rendered in a portal, because the button may be inside another form.
+ */
 export function SetSecret(props: SetSecretProps) {
   const isOpen = useSignal(false);
   if (me.value?.read_only) return null;
+
+  const close = () => (isOpen.value = false);
   return (
     <>
       <button type="button" onClick={() => (isOpen.value = true)}>
         {props.replaces ? "Replace" : "Add secret"}
       </button>
-      {isOpen.value && createPortal(<SecretDialog {...props} onClose={() => (isOpen.value = false)} />, document.querySelector("main")!)}
+      {isOpen.value && createPortal(<SecretDialog {...props} onClose={close} />, document.querySelector("main")!)}
     </>
   );
 }
 
-function SecretDialog({ workspace: id, existing, replaces, onSaved, onClose }: SetSecretProps & { onClose: () => void }) {
+interface SecretDialogProps extends SetSecretProps {
+  onClose: () => void;
+}
+
+function SecretDialog({ workspace: id, existing, replaces, onSaved, onClose }: SecretDialogProps) {
   const name = useSignal(replaces?.name ?? "");
   const value = useSignal("");
   const shared = useSignal(!!replaces?.shared);
+
   const path = { id, name: name.value.trim() };
   const isTaken = existing?.some((secret) => secret.name === path.name && !!secret.shared === shared.value);
+  const nameHint = isTaken
+    ? "This secret already exists. Saving replaces its value."
+    : "The environment variable to set";
+
   const save = async () => {
-    const text = value.value.replace(/^(.*)\n$/, "$1"); // a pasted token often ends in a newline
-    await bodyOf(api.PUT("/berth/v1/workspaces/{id}/secrets/{name}", { params: { path }, body: { value: text, shared: shared.value } }));
+    // A pasted token often ends in a newline, so strip it from single-line values.
+    const body = { value: value.value.replace(/^(.*)\n$/, "$1"), shared: shared.value };
+    await bodyOf(api.PUT("/berth/v1/workspaces/{id}/secrets/{name}", { params: { path }, body }));
     await onSaved(path.name);
     onClose();
   };
+
   return (
     <Dialog title={replaces ? `Replace ${replaces.name}` : "Add secret"} onClose={onClose}>
       <div class="content">
         {!replaces && (
-          <Field label="Name" hint={isTaken ? "This secret already exists. Saving replaces its value." : "The environment variable to set"}>
-            <input name="secret-name" placeholder="HF_TOKEN" autocomplete="off" value={name} onInput={(event) => (name.value = event.currentTarget.value)} />
+          <Field label="Name" hint={nameHint}>
+            <input
+              name="secret-name"
+              placeholder="HF_TOKEN"
+              autocomplete="off"
+              value={name}
+              onInput={(event) => (name.value = event.currentTarget.value)}
+            />
           </Field>
         )}
         <Field label="Value" hint="You can't view it again. Running containers get the new value when they restart.">
-          <textarea name="secret-value" class="mono" autocomplete="off" spellcheck={false} value={value} onInput={(event) => (value.value = event.currentTarget.value)} />
+          <textarea
+            name="secret-value"
+            class="mono"
+            autocomplete="off"
+            spellcheck={false}
+            value={value}
+            onInput={(event) => (value.value = event.currentTarget.value)}
+          />
         </Field>
         {!replaces && mayManage(id) && (
           <label class="check">
-            <input type="checkbox" checked={shared} onChange={(event) => (shared.value = event.currentTarget.checked)} />
+            <input
+              type="checkbox"
+              checked={shared}
+              onChange={(event) => (shared.value = event.currentTarget.checked)}
+            />
             Share with everyone in the workspace
           </label>
         )}

@@ -1,4 +1,4 @@
-// The SSH keys of the user: they open the user's instances whose images have an SSH server.
+// The user's SSH keys, which let them connect to their instances if the image has an SSH server.
 import { useSignal } from "@preact/signals";
 import { api, bodyOf, listAll } from "../../api";
 import { Confirm } from "../../components/confirm";
@@ -9,19 +9,28 @@ import { now, useResource } from "../../live";
 import { me } from "../../me";
 import type { OwnWorkspace, SSHKey } from "../../model";
 
-export function SshKeys({ workspace: { id, slug } }: { workspace: OwnWorkspace }) {
-  const keys = useResource(
-    () => listAll<SSHKey>((page) => api.GET("/berth/v1/workspaces/{id}/ssh-keys", { params: { path: { id }, query: page } })),
-    [id],
+function readKeys(id: string) {
+  return listAll<SSHKey>((page) =>
+    api.GET("/berth/v1/workspaces/{id}/ssh-keys", { params: { path: { id }, query: page } }),
   );
+}
+
+export function SshKeys({ workspace: { id, slug } }: { workspace: OwnWorkspace }) {
+  const keys = useResource(() => readKeys(id), [id]);
   const text = useSignal("");
+
   const add = async () => {
-    await bodyOf(api.POST("/berth/v1/workspaces/{id}/ssh-keys", { params: { path: { id } }, body: { public_key: text.value.trim() } }));
+    const body = { public_key: text.value.trim() };
+    await bodyOf(api.POST("/berth/v1/workspaces/{id}/ssh-keys", { params: { path: { id } }, body }));
     text.value = "";
     await keys.refresh();
   };
-  const remove = (key: string) =>
-    bodyOf(api.DELETE("/berth/v1/workspaces/{id}/ssh-keys/{key}", { params: { path: { id, key } } })).then(keys.refresh);
+
+  const remove = async (key: string) => {
+    await bodyOf(api.DELETE("/berth/v1/workspaces/{id}/ssh-keys/{key}", { params: { path: { id, key } } }));
+    await keys.refresh();
+  };
+
   const list = keys.value.value;
   return (
     <div class="ssh-keys">

@@ -1,4 +1,4 @@
-// The members of a workspace with what they run and spend, and the sentences about them.
+// Loads a workspace's members along with their runs and spending, and summarizes them for the headline.
 import { api, bodyOf, listAll } from "../../api";
 import { Skeleton } from "../../components/placeholders";
 import { count, money } from "../../format";
@@ -7,12 +7,19 @@ import { openWorkspaces } from "../../me";
 import type { Member, OwnWorkspace } from "../../model";
 import { isMe } from "../../people";
 
+/** One cent, in micro-dollars. The headline ignores anyone who has spent less. */
+const oneCent = 10_000;
+
+/** Reads the workspace's active runs and what each user has spent today. */
 async function readActivity(id: string) {
-  const today = new Date().toISOString().slice(0, 10); // the days of budgets are days in UTC
+  const today = new Date().toISOString().slice(0, 10); // budgets count days in UTC
   const [usage, costs] = await Promise.all([
     bodyOf(api.GET("/berth/v1/workspaces/{id}/usage", { params: { path: { id } } })),
-    bodyOf(api.GET("/berth/v1/usage", { params: { query: { workspace: id, since: today, until: today, by: ["user"] } } })),
+    bodyOf(
+      api.GET("/berth/v1/usage", { params: { query: { workspace: id, since: today, until: today, by: ["user"] } } }),
+    ),
   ]);
+
   return {
     runs: usage.concurrency?.holders ?? [],
     spent: new Map((costs.items ?? []).map((row) => [row.user ?? "", row.spent_micro_usd])),
@@ -21,31 +28,38 @@ async function readActivity(id: string) {
 
 export type Activity = Awaited<ReturnType<typeof readActivity>>;
 
+function readMembers(id: string) {
+  return listAll<Member>((page) =>
+    api.GET("/berth/v1/workspaces/{id}/members", { params: { path: { id }, query: page } }),
+  );
+}
+
 export const useTeam = (id: string) => ({
-  members: useResource(
-    () => listAll<Member>((page) => api.GET("/berth/v1/workspaces/{id}/members", { params: { path: { id }, query: page } })),
-    [id],
-    {
-      changedBy: eventsOf("member."),
-    },
-  ),
+  members: useResource(() => readMembers(id), [id], { changedBy: eventsOf("member.") }),
   activity: useResource(() => readActivity(id), [id], { polls: true, changedBy: eventsOf("run.") }),
 });
 
 export type Team = ReturnType<typeof useTeam>;
 
 export function teamTitle({ members }: Team, workspace: OwnWorkspace): string {
-  const number = members.value.value?.filter(({ role }) => role).length;
-  if (number === undefined) return "Team";
-  const place = workspace.default && openWorkspaces().length === 1 ? "" : ` in ${workspace.slug}`;
-  return number === 0 ? `No members${place} yet` : `${count(number, "member")}${place}`;
+  const memberCount = members.value.value?.filter(({ role }) => role).length;
+  if (memberCount === undefined) return "Team";
+
+  const isOnlyWorkspace = workspace.default && openWorkspaces().length === 1;
+  const place = isOnlyWorkspace ? "" : ` in ${workspace.slug}`;
+  return memberCount === 0 ? `No members${place} yet` : `${count(memberCount, "member")}${place}`;
 }
 
 export function TeamSentence({ team: { activity } }: { team: Team }) {
   if (!activity.value.value) return activity.error.value ? null : <Skeleton width={280} />;
+
   const { runs, spent } = activity.value.value;
   const active = new Set(runs.map(({ user }) => user)).size;
-  const [top] = [...spent].filter(([user, amount]) => user && amount >= 10_000).sort((a, b) => b[1] - a[1]);
+  const [topSpender] = [...spent]
+    .map(([user, amount]) => ({ user, amount }))
+    .filter(({ user, amount }) => user && amount >= oneCent)
+    .sort((a, b) => b.amount - a.amount);
+
   return (
     <>
       {active === 0 ? (
@@ -55,16 +69,16 @@ export function TeamSentence({ team: { activity } }: { team: Team }) {
           <b>{count(active, "user")}</b> {active === 1 ? "has" : "have"} active runs.{" "}
         </>
       )}
-      {top && (
+      {topSpender && (
         <>
-          {isMe(top[0]) ? (
+          {isMe(topSpender.user) ? (
             "You've"
           ) : (
             <>
-              <b>{top[0]}</b> has
+              <b>{topSpender.user}</b> has
             </>
           )}{" "}
-          spent the most today: <b>{money(top[1])}</b>.
+          spent the most today: <b>{money(topSpender.amount)}</b>.
         </>
       )}
     </>

@@ -1,5 +1,5 @@
-// The columns of the table of a sweep (one task for each combination of parameter values). The goal is the metric by which the runs are
-// compared.
+// The columns of a sweep's table. A sweep runs one task for each combination of parameter values, and its goal is the
+// metric that the tasks are ranked by.
 import type { ComponentChildren } from "preact";
 import { LiveAmount } from "../../components/amount";
 import { money, span } from "../../format";
@@ -10,15 +10,15 @@ import type { SweepRun } from "./runs";
 import type { SweepView } from "./view";
 
 export interface Column {
-  /** The name in the address. Parameters begin with "p.", metrics with "m.". */
+  /** Identifies the column in the URL. Parameter keys start with "p." and metric keys with "m.". */
   key: string;
   title: string;
   cell: (run: SweepRun) => ComponentChildren;
-  /** Runs without a value come last in both directions. */
+  /** Returns the value to sort by. Runs without one come last in either direction. */
   sort?: (run: SweepRun) => number | string | undefined;
   /** Whether the column is shown by default. */
   isUsual: boolean;
-  /** A phone leaves out the column, unless the user has chosen columns. */
+  /** Whether the column is hidden on phones, unless the user turned it on. */
   isMinor?: boolean;
   class?: string;
 }
@@ -32,34 +32,35 @@ export const numberColumn: Column = {
   class: "left",
 };
 
+/** Returns every column that the table can show, apart from numberColumn. */
 export function columnsOf(view: SweepView, metrics: string[]): Column[] {
   const { parameters, goal, runs } = view;
-  const metric = (name: string, isUsual: boolean): Column => ({
-    key: `m.${name}`,
-    title: titleOf(name),
-    cell: ({ metrics }) => <span class={hasDiverged(metrics.get(name)) ? "bad" : undefined}>{formatMetric(metrics.get(name))}</span>,
-    sort: ({ metrics }) => metrics.get(name)?.value ?? (hasDiverged(metrics.get(name)) ? undefined : metrics.get(name)?.text),
-    isUsual,
-    isMinor: name !== goal.name,
-  });
-  const others = metrics.filter((name) => name !== goal.name);
-  const usualOthers = others
-    .filter((name) => importanceOf(name) >= 0 && !parameters.some((parameter) => parameter.name === name))
+
+  const columns = parameters.map(({ name }, at) => parameterColumn(name, at));
+  if (goal.name) columns.push(metricColumn(goal.name, { isUsual: true, isMinor: false }));
+  if (runs.some(({ curve }) => curve)) {
+    columns.push({
+      key: "curve",
+      title: "Trend",
+      cell: sparklineRenderer(view),
+      isUsual: true,
+      isMinor: parameters.length > 1,
+      class: "curve",
+    });
+  }
+
+  // Besides the goal, show one or two metrics by default, depending on how much space the parameters take.
+  const otherMetrics = metrics.filter((name) => name !== goal.name);
+  const isParameter = (name: string) => parameters.some((parameter) => parameter.name === name);
+  const shownByDefault = otherMetrics
+    .filter((name) => importanceOf(name) >= 0 && !isParameter(name))
     .slice(0, parameters.length > 2 ? 1 : 2);
+  for (const name of otherMetrics) {
+    columns.push(metricColumn(name, { isUsual: shownByDefault.includes(name), isMinor: true }));
+  }
+
   return [
-    ...parameters.map(({ name }, at): Column => ({
-      key: `p.${name}`,
-      title: titleOf(name),
-      cell: ({ values }) => values[name],
-      sort: ({ values }) => numberOrText(values[name]),
-      isUsual: at < 5,
-      isMinor: at > 1,
-    })),
-    ...(goal.name ? [metric(goal.name, true)] : []),
-    ...(runs.some(({ curve }) => curve)
-      ? [{ key: "curve", title: "Trend", cell: curveDrawer(view), isUsual: true, isMinor: parameters.length > 1, class: "curve" }]
-      : []),
-    ...others.map((name) => metric(name, usualOthers.includes(name))),
+    ...columns,
     { key: "state", title: "Status", cell: stateText, sort: ({ state }) => state, isUsual: !goal.name, class: "left" },
     {
       key: "node",
@@ -70,7 +71,14 @@ export function columnsOf(view: SweepView, metrics: string[]): Column[] {
       isMinor: true,
       class: "left",
     },
-    { key: "time", title: "Duration", cell: ({ time }) => span(time ?? NaN), sort: ({ time }) => time, isUsual: true, isMinor: true },
+    {
+      key: "time",
+      title: "Duration",
+      cell: ({ time }) => span(time ?? NaN),
+      sort: ({ time }) => time,
+      isUsual: true,
+      isMinor: true,
+    },
     {
       key: "cost",
       title: "Cost",
@@ -81,32 +89,84 @@ export function columnsOf(view: SweepView, metrics: string[]): Column[] {
   ];
 }
 
-export const numberOrText = (text = "") => (text.trim() && Number.isFinite(Number(text)) ? Number(text) : text);
+/** How many parameters get a column by default, on wide screens and on phones. */
+const defaultParameters = { wide: 5, phone: 2 };
 
-export const stateText = ({ kind, state, task }: SweepRun) =>
-  kind === "failed" && task.latest_run?.exit_code ? `Failed with exit code ${task.latest_run.exit_code}` : state;
+function parameterColumn(name: string, position: number): Column {
+  return {
+    key: `p.${name}`,
+    title: titleOf(name),
+    cell: ({ values }) => values[name],
+    sort: ({ values }) => numberOrText(values[name]),
+    isUsual: position < defaultParameters.wide,
+    isMinor: position >= defaultParameters.phone,
+  };
+}
+
+function metricColumn(name: string, visibility: Pick<Column, "isUsual" | "isMinor">): Column {
+  return {
+    key: `m.${name}`,
+    title: titleOf(name),
+    cell: ({ metrics }) => {
+      const metric = metrics.get(name);
+      return <span class={hasDiverged(metric) ? "bad" : undefined}>{formatMetric(metric)}</span>;
+    },
+    sort: ({ metrics }) => {
+      const metric = metrics.get(name);
+      const text = hasDiverged(metric) ? undefined : metric?.text;
+      return metric?.value ?? text;
+    },
+    ...visibility,
+  };
+}
+
+/** Converts text to a number if it is one, so that "1e-3" and "0.001" compare as equal. */
+export function numberOrText(text = "") {
+  const isNumber = text.trim() !== "" && Number.isFinite(Number(text));
+  return isNumber ? Number(text) : text;
+}
+
+export function stateText({ kind, state, task }: SweepRun) {
+  const exitCode = task.latest_run?.exit_code;
+  return kind === "failed" && exitCode ? `Failed with exit code ${exitCode}` : state;
+}
 
 function costOf({ kind, task: { cost_micro_usd: cost, latest_run: run } }: SweepRun) {
   if (kind === "running") return <LiveAmount micro={cost} perHour={run?.rate_micro_usd_per_hour} />;
   return cost || run?.started_at ? money(cost) : "–";
 }
 
-/** Returns a function that draws the curve of a run. All curves have the same axes. */
-function curveDrawer({ runs, best }: SweepView) {
+/** The size of a sparkline's viewBox, and the space kept clear above and below the line. */
+const sparkline = { width: 250, height: 20, padding: 1 };
+
+/** The vertical scale is computed from at most this many curves. */
+const maxCurvesForScale = 500;
+
+/** Returns a function that draws a run's curve as a sparkline. All of the sparklines share the same axes. */
+function sparklineRenderer({ runs, best }: SweepView) {
+  const { width, height, padding } = sparkline;
   const curves = runs.flatMap(({ curve }) => curve ?? []);
-  const { place } = scaleOf(curves.slice(0, 500).map(({ values }) => values));
-  const [first, last] = curves.reduce(
-    ([first, last], { steps }) => [Math.min(first, steps[0]), Math.max(last, steps.at(-1)!)],
-    [Infinity, -Infinity],
-  );
+  const { place } = scaleOf(curves.slice(0, maxCurvesForScale).map(({ values }) => values));
+
+  let firstStep = Infinity;
+  let lastStep = -Infinity;
+  for (const { steps } of curves) {
+    firstStep = Math.min(firstStep, steps[0]);
+    lastStep = Math.max(lastStep, steps.at(-1)!);
+  }
+
+  const pointAt = (step: number, value: number) => {
+    const x = (width * (step - firstStep)) / (lastStep - firstStep || 1);
+    const fraction = Math.max(0, Math.min(1, place(value)));
+    const y = height - padding - (height - 2 * padding) * fraction;
+    return [x, y];
+  };
+
   return (run: SweepRun) => {
-    const points = run.curve?.values.map((value, at) =>
-      value === null
-        ? undefined
-        : [(250 * (run.curve!.steps[at] - first)) / (last - first || 1), 19 - 18 * Math.max(0, Math.min(1, place(value)))],
-    );
+    const { curve } = run;
+    const points = curve?.values.map((value, at) => (value === null ? undefined : pointAt(curve.steps[at], value)));
     return (
-      <svg viewBox="0 0 250 20" preserveAspectRatio="none" aria-hidden="true">
+      <svg viewBox={`0 0 ${width} ${height}`} preserveAspectRatio="none" aria-hidden="true">
         <path
           d={pathOf(points ?? [])}
           fill="none"

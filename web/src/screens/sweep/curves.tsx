@@ -1,5 +1,5 @@
-// The curves of all runs of a sweep. Runs that have written only one value are dots above their parameter.
-// A sweep has one run for each combination of parameter values. The goal is the metric by which the runs are compared.
+// The chart of a sweep's goal, which is the metric that its runs are ranked by. Each run is a curve. If the runs have
+// each reported only one value, they're plotted as dots against a parameter instead.
 import { useMemo } from "preact/hooks";
 import { Section } from "../../components/sections";
 import { colour } from "../../people";
@@ -10,48 +10,82 @@ import { widenScale, scaleOf } from "../job/scale";
 import { byMerit, type SweepRun } from "./runs";
 import { describe, type SweepView } from "./view";
 
-/** More lines are only a grey area. */
-const mostLines = 150;
+/** With more lines than this, the chart is just a gray smear. */
+const maxLines = 150;
+const maxDots = 1000;
+
+/** A parameter with more values than this isn't used as the x axis. */
+const maxAxisValues = 60;
 
 export function Curves({ view }: { view: SweepView }) {
   const { runs, parameters, goal, best, pointed } = view;
   const hasCurves = runs.some(({ curve }) => curve);
-  const along = hasCurves ? undefined : parameters.find(({ values }) => values.length <= 60);
-  const curveOf = (run: SweepRun | undefined) =>
-    hasCurves || run?.value === undefined
-      ? run?.curve
-      : { steps: [along ? along.values.indexOf(run.values[along.name]) : run.number], values: [run.value] };
+  const xParameter = hasCurves ? undefined : parameters.find(({ values }) => values.length <= maxAxisValues);
+  const isBad = (run: SweepRun) => run.kind === "failed" || hasDiverged(run.metrics.get(goal.name));
+
+  // A dot is a curve with a single point.
+  const curveOf = (run: SweepRun | undefined) => {
+    if (hasCurves || run?.value === undefined) return run?.curve;
+
+    const x = xParameter ? xParameter.values.indexOf(run.values[xParameter.name]) : run.number;
+    return { steps: [x], values: [run.value] };
+  };
+
   const { shown, total, scale } = useMemo(() => {
     const all = runs.filter(curveOf).sort(byMerit);
-    const every = hasCurves ? Math.ceil(all.length / mostLines) : Math.ceil(all.length / 1000);
-    const extremes = [all.at(-1), all.findLast((run) => !isBad(run, goal.name)), all.find((run) => isBad(run, goal.name))];
-    const shown = all.filter((run, at) => at % every === 0 || run.kind === "running" || extremes.includes(run)).reverse();
-    const sound = shown.filter((run) => !isBad(run, goal.name));
-    const scale = scaleOf((sound.length ? sound : shown).map((run) => curveOf(run)!.values));
+
+    // Sample evenly from best to worst, but always keep the running tasks and the extremes.
+    const stride = Math.ceil(all.length / (hasCurves ? maxLines : maxDots));
+    const extremes = [all.at(-1), all.findLast((run) => !isBad(run)), all.find(isBad)];
+    const isKept = (run: SweepRun) => run.kind === "running" || extremes.includes(run);
+    const shown = all.filter((run, at) => at % stride === 0 || isKept(run)).reverse();
+
+    // Failed and diverged runs only affect the scale if there are no others.
+    const good = shown.filter((run) => !isBad(run));
+    const scaled = good.length ? good : shown;
+    const scale = scaleOf(scaled.map((run) => curveOf(run)!.values));
     return { shown, total: all.length, scale: widenScale(scale, curveOf(best)?.values ?? []) };
   }, [runs]);
 
-  const marked = runs.find(({ id }) => id === pointed.value);
-  const diverged = shown.find((run) => hasDiverged(run.metrics.get(goal.name)));
+  const highlighted = runs.find(({ id }) => id === pointed.value);
+  const firstDiverged = shown.find((run) => hasDiverged(run.metrics.get(goal.name)));
+
   const lineOf = (run: SweepRun): Line => {
     const line = { id: run.id, curve: curveOf(run)! };
-    if (run === marked) return { ...line, colour: "var(--accent)", weight: 2.2, label: `task ${run.number}` };
+    if (run === highlighted) return { ...line, colour: "var(--accent)", weight: 2.2, label: `task ${run.number}` };
     if (run === best) return { ...line, colour: "var(--ink)", weight: 2, label: `task ${run.number}` };
-    if (isBad(run, goal.name))
-      return { ...line, colour: "var(--bad)", weight: 1.2, label: run === diverged ? `task ${run.number} diverged` : undefined };
-    return run.kind === "running"
-      ? { ...line, colour: colour(view.owner, "edge"), weight: 1.4 }
-      : { ...line, colour: hasCurves ? "var(--line-strong)" : "var(--soft)", weight: hasCurves ? 1 : 0.5 };
+    if (isBad(run)) {
+      const label = run === firstDiverged ? `task ${run.number} diverged` : undefined;
+      return { ...line, colour: "var(--bad)", weight: 1.2, label };
+    }
+    if (run.kind === "running") return { ...line, colour: colour(view.owner, "edge"), weight: 1.4 };
+    if (hasCurves) return { ...line, colour: "var(--line-strong)", weight: 1 };
+    return { ...line, colour: "var(--soft)", weight: 0.5 };
   };
-  const layer = (run: SweepRun) => (run === marked ? 3 : run === best ? 2 : run.kind === "done" ? 0 : 1);
-  const lines = [...new Set([...shown, ...(marked && curveOf(marked) ? [marked] : [])])].sort((a, b) => layer(a) - layer(b)).map(lineOf);
-  const axes = new Set(shown.flatMap(({ curve }) => (curve ? titleOf(curve.axis ?? "entry").trim() : [])));
-  const title = `${titleOf(goal.name)} by ${hasCurves ? [...axes].join(" or ") : titleOf(along?.name ?? "task")}`;
-  const note = marked
-    ? `${describe(marked, parameters)} → ${formatMetric(marked.metrics.get(goal.name))}`
-    : shown.length < total
-      ? `Showing ${shown.length} of ${total} tasks, sampled from best to worst`
-      : "";
+
+  // Higher layers are drawn on top.
+  const layerOf = (run: SweepRun) => {
+    if (run === highlighted) return 3;
+    if (run === best) return 2;
+    return run.kind === "done" ? 0 : 1;
+  };
+
+  // The highlighted run is drawn even if sampling left it out.
+  const drawn = new Set(shown);
+  if (highlighted && curveOf(highlighted)) drawn.add(highlighted);
+  const lines = [...drawn].sort((a, b) => layerOf(a) - layerOf(b)).map(lineOf);
+
+  const stepTitles = new Set(shown.flatMap(({ curve }) => (curve ? titleOf(curve.axis ?? "entry").trim() : [])));
+  const xTitle = hasCurves ? [...stepTitles].join(" or ") : titleOf(xParameter?.name ?? "task");
+  const title = `${titleOf(goal.name)} by ${xTitle}`;
+
+  let note = "";
+  if (highlighted) {
+    note = `${describe(highlighted, parameters)} → ${formatMetric(highlighted.metrics.get(goal.name))}`;
+  } else if (shown.length < total) {
+    note = `Showing ${shown.length} of ${total} tasks, sampled from best to worst`;
+  }
+
   return (
     <Section title={title} note={note} end={<Direction view={view} />} class="sweep-curves">
       <Chart
@@ -60,7 +94,7 @@ export function Curves({ view }: { view: SweepView }) {
         scale={scale}
         height={240}
         margin={62}
-        stepNames={along?.values}
+        stepNames={xParameter?.values}
         onPoint={(id) => (pointed.value = id)}
         onOpen={(id) => navigate(`jobs/${id}`)}
       />
@@ -68,8 +102,7 @@ export function Curves({ view }: { view: SweepView }) {
   );
 }
 
-const isBad = (run: SweepRun, metric: string) => run.kind === "failed" || hasDiverged(run.metrics.get(metric));
-
+/** Lets the user choose whether lower or higher values of the goal are better. */
 function Direction({ view: { goal } }: { view: SweepView }) {
   return (
     <select

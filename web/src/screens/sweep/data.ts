@@ -1,5 +1,5 @@
-// Reads the tasks of a sweep and their metrics. A sweep is an array with one task for each combination of
-// parameter values.
+// Loads a sweep's tasks and their metrics. A sweep is a job array with one task for each combination of parameter
+// values.
 import { useEffect, useRef } from "preact/hooks";
 import { api, listAll } from "../../api";
 import { readInstance } from "../../data";
@@ -11,55 +11,80 @@ import { readMetrics, useMetrics } from "../job/data";
 import { isProgress, type Report } from "../job/metrics";
 import { namesOf } from "./runs";
 
-/** Returns when a budget will stop the tasks. The server forecasts that for each running task, counting all active runs. */
+/**
+ * Returns the forecast of when a budget will stop the tasks. The server includes all active runs in each running
+ * task's forecast, so reading one task is enough.
+ */
 export function useBudgetForecast(tasks: Instance[] = []) {
   const id = tasks.find(({ status }) => status === "RUNNING")?.id;
+  const readTask = async () => (id ? readInstance(id) : undefined);
   const changedBy = ({ type }: { type: string }) => /^(run|workspace)\./.test(type);
-  const price = useResource(async () => (id ? readInstance(id) : undefined), [id], { changedBy }).value.value?.price;
-  return price && { ...price, note: undefined }; // a note is about that one task
+  const task = useResource(readTask, [id], { changedBy });
+
+  // Drop the note, which only applies to that one task.
+  const price = task.value.value?.price;
+  return price && { ...price, note: undefined };
 }
+
+function readTasks(array: string) {
+  return listAll<Instance>((page) => api.GET("/berth/v1/instances", { params: { query: { array, ...page } } }));
+}
+
+/** Strips the "-RANK" suffix from the ID of a task's rank, leaving the task's own ID. */
+const taskIdOf = (instance: string | undefined) => instance?.replace(/(_\d+)-\d+$/, "$1");
 
 export function useTasks(array: Instance) {
   const tasks = useCollection<Instance>(
     {
-      all: () => listAll<Instance>((page) => api.GET("/berth/v1/instances", { params: { query: { array: array.id, ...page } } })),
+      all: () => readTasks(array.id),
       one: readInstance,
       idOf: ({ id }) => id,
-      changed: (event) => (event.job === array.id ? event.instance?.replace(/(_\d+)-\d+$/, "$1") : undefined),
+      changed: (event) => (event.job === array.id ? taskIdOf(event.instance) : undefined),
     },
     [array.id],
   );
-  // Tasks that aren't in the queue are cancelled, and are started again, without events.
+
+  // There's no event when a task that isn't queued is canceled or restarted, so watch the counts instead.
   const { cancelled, failed } = array.job_array!.counts;
-  const before = useRef({ cancelled, failed });
+  const previous = useRef({ cancelled, failed });
   useEffect(() => {
-    if (cancelled !== before.current.cancelled || failed < before.current.failed) void tasks.refresh();
-    before.current = { cancelled, failed };
+    if (cancelled !== previous.current.cancelled || failed < previous.current.failed) void tasks.refresh();
+    previous.current = { cancelled, failed };
   }, [cancelled, failed]);
+
   return tasks;
 }
 
-/** Reads the last values of all metrics, and the curves of the chosen metric. */
+/** Loads the latest value of every metric, and the full curves for the selected metric. */
 export function useReports(array: Instance) {
-  const curve = useRef(query("metric"));
+  const curveMetric = useRef(query("metric"));
   const reports = useMetrics(array, async () => {
     if (!mayReadResults(array)) return [];
-    // The choice depends on the names in the answer, so the curves may need a second request.
-    const asked = curve.current;
-    const answer = await readMetrics(array.id, asked);
-    curve.current = chosenMetric(answer);
-    return curve.current === asked ? answer : readMetrics(array.id, curve.current);
+
+    // Which metric is selected depends on the names in the response, so its curves may take a second request.
+    const requested = curveMetric.current;
+    const response = await readMetrics(array.id, requested);
+    curveMetric.current = chosenMetric(response);
+    return curveMetric.current === requested ? response : readMetrics(array.id, curveMetric.current);
   });
+
+  // Fetch new curves when the user selects a different metric.
   useEffect(() => {
-    if (!reports.value.value || chosenMetric(reports.value.value) === curve.current) return;
-    curve.current = chosenMetric(reports.value.value);
+    if (!reports.value.value) return;
+
+    const selected = chosenMetric(reports.value.value);
+    if (selected === curveMetric.current) return;
+
+    curveMetric.current = selected;
     void reports.refresh();
   }, [query("metric")]);
+
   return reports;
 }
 
-/** Returns the metric in the address, or else the most important metric. */
+/** Returns the metric named in the URL, falling back to the most important one, or "" if there is none. */
 export function chosenMetric(reports: Report[]): string {
   const names = namesOf(reports, true);
-  return names.includes(query("metric")) ? query("metric") : (names.find((name) => !isProgress(name)) ?? "");
+  if (names.includes(query("metric"))) return query("metric");
+  return names.find((name) => !isProgress(name)) ?? "";
 }

@@ -1,4 +1,4 @@
-// The owner, the resources and the cost of a sweep (an array of tasks), beside the table of its runs.
+// The sidebar next to a sweep's task table, which shows the sweep's owner, resources and cost.
 import { LiveAmount } from "../../components/amount";
 import { Person } from "../../components/badges";
 import { rateOf } from "../../data";
@@ -7,33 +7,42 @@ import type { Instance } from "../../model";
 import { WhatRuns } from "../job/source";
 import { forecastOf, type SweepRun } from "./runs";
 
+/** Describes the GPUs that each task gets, with a trailing comma. Returns "" if tasks get no GPUs. */
+function gpuPrefix({ gpu_count, gpu_type, gpu_fraction }: Instance["resources"]): string {
+  if (!gpu_count) return "";
+  if (gpu_fraction && gpu_fraction < 1000) return `${percent(gpu_fraction / 1000)} of a GPU, `;
+  if (gpu_type) return `${gpu_count} × ${gpuName(gpu_type)}, `;
+  return `${count(gpu_count, "GPU")}, `;
+}
+
+/** Estimates what the sweep will have cost once it finishes, capped at its budget. */
+function finalCost(array: Instance, remainingCost: number): number {
+  return Math.min(array.budget_micro_usd ?? Infinity, array.cost_micro_usd + remainingCost);
+}
+
 export function Facts({ array, runs }: { array: Instance; runs: SweepRun[] }) {
-  const { gpu_count, gpu_type, gpu_fraction, cpu_milli = 0, memory_mib } = array.resources;
-  const gpus = !gpu_count
-    ? ""
-    : gpu_fraction && gpu_fraction < 1000
-      ? `${percent(gpu_fraction / 1000)} of a GPU, `
-      : gpu_type
-        ? `${gpu_count} × ${gpuName(gpu_type)}, `
-        : `${count(gpu_count, "GPU")}, `;
-  const rate = rateOf(runs.flatMap(({ kind, task }) => (kind === "running" && task.latest_run) || []));
+  const { cpu_milli = 0, memory_mib } = array.resources;
+  const running = runs.filter(({ kind }) => kind === "running");
+  const rate = rateOf(running.flatMap(({ task }) => task.latest_run ?? []));
   const forecast = array.desired === "running" ? forecastOf(runs) : undefined;
-  const fixed = (array.job_array?.sweep ?? []).filter(({ values }) => new Set(values).size === 1);
+  const constants = (array.job_array?.sweep ?? []).filter(({ values }) => new Set(values).size === 1);
+
   const before = (
     <>
       <dt>Owner</dt>
       <dd>
         <Person user={array.owner} />
       </dd>
-      {fixed.length > 0 && <dt>Constants</dt>}
-      {fixed.length > 0 && <dd>{fixed.map(({ name, values }) => `${name}=${values[0]}`).join(", ")}</dd>}
+      {constants.length > 0 && <dt>Constants</dt>}
+      {constants.length > 0 && <dd>{constants.map(({ name, values }) => `${name}=${values[0]}`).join(", ")}</dd>}
       <dt>Per task</dt>
       <dd>
-        {gpus}
+        {gpuPrefix(array.resources)}
         {runCores(cpu_milli)}, {runMemory(memory_mib)}
       </dd>
     </>
   );
+
   const after = (
     <>
       <dt>Submitted</dt>
@@ -43,11 +52,12 @@ export function Facts({ array, runs }: { array: Instance; runs: SweepRun[] }) {
         <b>
           <LiveAmount micro={array.cost_micro_usd} perHour={rate} />
         </b>
-        {!!forecast?.cost && `, about ${roughMoney(Math.min(array.budget_micro_usd ?? Infinity, array.cost_micro_usd + forecast.cost))} when finished`}
+        {!!forecast?.cost && `, about ${roughMoney(finalCost(array, forecast.cost))} when finished`}
       </dd>
       {!!array.budget_micro_usd && <dt>Budget</dt>}
       {!!array.budget_micro_usd && <dd>{money(array.budget_micro_usd)}</dd>}
     </>
   );
+
   return <WhatRuns job={array} before={before} after={after} />;
 }

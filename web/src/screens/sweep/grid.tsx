@@ -1,6 +1,7 @@
-// The runs of a sweep as a grid: the darker a cell, the better its value.
-// With two or more parameters, two of them are the axes. Without axes, the cells fill the rows in order, and up to 40 cells get a
-// caption. Cells that are too small for a text show only their colour.
+// Shows a sweep's runs as a grid, where a darker cell means a better result.
+//
+// If the sweep has two or more parameters, two of them become the axes. Otherwise the cells fill the rows in order,
+// with a caption each if there aren't too many. Cells that are too small for text show only their color.
 import { computed, useSignal } from "@preact/signals";
 import { Fragment } from "preact";
 import { useMemo, useRef } from "preact/hooks";
@@ -12,58 +13,87 @@ import { axesOf, type Layout } from "./layout";
 import { byMerit, type SweepRun, usualTimeOf } from "./runs";
 import { describe, pointsAt, type SweepView } from "./view";
 
-/** Sizes in pixels: the smallest cell with a number, the height that the grid tries to keep, and the gap between cells. */
-const sizes = { width: 46, height: 22, grid: 240, gap: 3 };
+/** Sizes in pixels. */
+const sizes = {
+  /** The size of the smallest cell that fits a number. */
+  textWidth: 46,
+  textHeight: 22,
+  /** The width of the narrowest cell that fits a caption. */
+  captionWidth: 64,
+  /** The height of a row label, and the approximate width of one of its characters. */
+  labelHeight: 16,
+  labelCharWidth: 7,
+  /** The height that the whole grid aims for. */
+  gridHeight: 240,
+  /** The grid's width until it has been measured. */
+  initialWidth: 540,
+  gap: 3,
+};
 
-export function Grid({ view, layout: { cells, axes } }: { view: SweepView; layout: Layout }) {
+const maxCellsWithCaptions = 40;
+const maxRowsWithText = 16;
+
+export function Grid({ view, layout }: { view: SweepView; layout: Layout }) {
+  const { cells, axes } = layout;
   const box = useRef<HTMLDivElement>(null);
-  const width = useWidth(box) || 540;
+  const width = useWidth(box) || sizes.initialWidth;
   const focused = useSignal(0);
-  const labelWidth = axes ? Math.min(width / 5, 14 + 7 * Math.max(...axes.y.values.map(({ length }) => length))) : 0;
-  const hasCaptions = !axes && cells.length <= 40;
-  const perRow = Math.min(Math.floor(width / 64), Math.max(3, Math.ceil(Math.sqrt(2 * cells.length))));
-  const columns =
-    axes?.x.values.length ??
-    (hasCaptions ? Math.ceil(cells.length / Math.ceil(cells.length / perRow)) : Math.ceil(Math.sqrt((cells.length * width) / sizes.grid)));
+
+  const labelWidth = axes ? rowLabelWidth(axes.y.values, width) : 0;
+  const hasCaptions = !axes && cells.length <= maxCellsWithCaptions;
+  const columns = columnCount(layout, width, hasCaptions);
   const rows = Math.ceil(cells.length / columns);
   const cellWidth = (width - labelWidth) / columns - sizes.gap;
-  const fitting = Math.floor(sizes.grid / rows) - sizes.gap;
-  const hasText = hasCaptions || (!!axes && cellWidth >= sizes.width - 4 && rows <= 16);
-  const height = hasCaptions
-    ? Math.max(48, Math.min(width / 6, fitting))
-    : hasText
-      ? Math.min(rows <= 4 ? width / 7 : 40, Math.max(sizes.height, fitting))
-      : Math.max(5, Math.min(24, fitting));
-  const every = { x: Math.ceil(sizes.width / (cellWidth + sizes.gap + 2)), y: Math.ceil(16 / (height + sizes.gap)) };
-  const progressOf = progressMeter(view.runs);
+  const fitsText = cellWidth >= sizes.textWidth - 4 && rows <= maxRowsWithText;
+  const hasText = hasCaptions || (!!axes && fitsText);
+  const height = cellHeight(rows, width, { hasCaptions, hasText });
 
-  // The grid is one stop for the Tab key, and the arrows move inside.
-  const move = (event: KeyboardEvent) => {
+  // When the cells are small, only every nth column and row gets a label.
+  const labelStride = {
+    x: Math.ceil(sizes.textWidth / (cellWidth + sizes.gap + 2)),
+    y: Math.ceil(sizes.labelHeight / (height + sizes.gap)),
+  };
+  const rowLabel = (row: number) => (row % labelStride.y === 0 ? axes!.y.values[row] : "");
+  const columnLabels = axes?.x.values.map((text, at) => {
+    if (at % labelStride.x !== 0) return null;
+    return <Label key={at} class="x" text={text} columns={Math.min(labelStride.x, columns - at)} />;
+  });
+
+  // The whole grid is a single tab stop, and the arrow keys move the focus within it.
+  const moveFocus = (event: KeyboardEvent) => {
     const distance = { ArrowLeft: -1, ArrowRight: 1, ArrowUp: -columns, ArrowDown: columns }[event.key];
     if (!distance || event.altKey || event.metaKey) return;
     event.preventDefault();
+
     const links = [...box.current!.querySelectorAll("a")];
     const next = links.indexOf(event.target as HTMLAnchorElement) + distance;
-    links[next]?.focus();
-    if (links[next]) focused.value = next;
+    if (!links[next]) return;
+
+    links[next].focus();
+    focused.value = next;
   };
+
+  const progressOf = progressEstimator(view.runs);
+  const labelColumn = axes ? `${labelWidth}px ` : "";
+  const hasLargeCells = height > 64 && cellWidth > 100;
   const style = {
-    gridTemplateColumns: `${axes ? `${labelWidth}px ` : ""}repeat(${columns}, minmax(0, 1fr))`,
+    gridTemplateColumns: `${labelColumn}repeat(${columns}, minmax(0, 1fr))`,
     "--height": `${height}px`,
-    fontSize: height > 64 && cellWidth > 100 ? "16px" : undefined,
+    fontSize: hasLargeCells ? "16px" : undefined,
   };
+
   return (
     <div
       ref={box}
-      class={`sweep-grid fades${hasText ? "" : " dense"}`}
+      class={hasText ? "sweep-grid fades" : "sweep-grid fades dense"}
       style={style}
       role="group"
       aria-label="Tasks. Use the arrow keys to navigate."
-      onKeyDown={move}
+      onKeyDown={moveFocus}
     >
       {cells.map((runs, at) => (
         <Fragment key={at}>
-          {axes && at % columns === 0 && <Label class="y" text={(at / columns) % every.y ? "" : axes.y.values[at / columns]} />}
+          {axes && at % columns === 0 && <Label class="y" text={rowLabel(at / columns)} />}
           {runs.length ? (
             <Cell
               view={view}
@@ -79,24 +109,60 @@ export function Grid({ view, layout: { cells, axes } }: { view: SweepView; layou
         </Fragment>
       ))}
       {axes && <span />}
-      {axes?.x.values.map(
-        (text, at) => at % every.x === 0 && <Label key={at} class="x" text={text} columns={Math.min(every.x, columns - at)} />,
-      )}
+      {columnLabels}
     </div>
   );
 }
 
-const Label = ({ text, class: name, columns = 1 }: { text: string; class: string; columns?: number }) => (
-  <span class={name} title={text} style={columns > 1 ? { gridColumn: `span ${columns}`, textAlign: "left" } : undefined}>
-    {text}
-  </span>
-);
+/** Returns the width needed for the longest row label, up to a fifth of the grid. */
+function rowLabelWidth(labels: string[], gridWidth: number): number {
+  const padding = 14;
+  const longest = Math.max(...labels.map(({ length }) => length));
+  return Math.min(gridWidth / 5, padding + sizes.labelCharWidth * longest);
+}
 
-/** Returns a function that says how far a run has come, from 0 to 1, compared with the runs that have succeeded. */
-function progressMeter(runs: SweepRun[]): (run: SweepRun) => number | undefined {
-  const lastStep = runs.reduce((last, { kind, curve }) => (kind === "done" ? Math.max(last, curve?.steps.at(-1) ?? 0) : last), 0);
+function columnCount({ cells, axes }: Layout, gridWidth: number, hasCaptions: boolean): number {
+  if (axes) return axes.x.values.length;
+
+  // Without captions, fill the grid with roughly square cells.
+  if (!hasCaptions) return Math.ceil(Math.sqrt((cells.length * gridWidth) / sizes.gridHeight));
+
+  // Aim for twice as many columns as rows, and then spread the cells evenly over the rows.
+  const preferred = Math.max(3, Math.ceil(Math.sqrt(2 * cells.length)));
+  const maxPerRow = Math.min(Math.floor(gridWidth / sizes.captionWidth), preferred);
+  const rows = Math.ceil(cells.length / maxPerRow);
+  return Math.ceil(cells.length / rows);
+}
+
+/** Divides the grid's height among its rows, within limits that depend on what the cells show. */
+function cellHeight(rows: number, gridWidth: number, content: { hasCaptions: boolean; hasText: boolean }): number {
+  const available = Math.floor(sizes.gridHeight / rows) - sizes.gap;
+  if (content.hasCaptions) return Math.max(48, Math.min(gridWidth / 6, available));
+  if (!content.hasText) return Math.max(5, Math.min(24, available));
+
+  const maxHeight = rows <= 4 ? gridWidth / 7 : 40;
+  return Math.min(maxHeight, Math.max(sizes.textHeight, available));
+}
+
+function Label({ text, class: name, columns = 1 }: { text: string; class: string; columns?: number }) {
+  const style = columns > 1 ? { gridColumn: `span ${columns}`, textAlign: "left" } : undefined;
+  return (
+    <span class={name} title={text} style={style}>
+      {text}
+    </span>
+  );
+}
+
+/** Returns a function that estimates a run's progress, from 0 to 1, by comparing it with the runs that succeeded. */
+function progressEstimator(runs: SweepRun[]): (run: SweepRun) => number | undefined {
+  const succeeded = runs.filter(({ kind }) => kind === "done");
+  const lastStep = succeeded.reduce((last, { curve }) => Math.max(last, curve?.steps.at(-1) ?? 0), 0);
   const usualTime = usualTimeOf(runs);
-  return ({ curve, time = 0 }) => (curve && lastStep ? curve.steps.at(-1)! / lastStep : usualTime && time / usualTime);
+
+  return ({ curve, time = 0 }) => {
+    if (curve && lastStep) return curve.steps.at(-1)! / lastStep;
+    return usualTime ? time / usualTime : undefined;
+  };
 }
 
 interface CellProps {
@@ -109,14 +175,13 @@ interface CellProps {
   progressOf: (run: SweepRun) => number | undefined;
 }
 
-function Cell({ view, runs, hasText, hasCaption, isTabStop, progressOf }: CellProps) {
-  // Only the cells whose answer changes are drawn again when the pointer moves.
-  const isPointed = useMemo(() => computed(() => runs.some(({ id }) => id === view.pointed.value)), [runs]).value;
-  const run = runs.toSorted(byMerit)[0];
-  const metric = run.metrics.get(view.goal.name);
-  const kind = hasDiverged(metric) ? "failed" : run.kind;
-  const isShaded = run.merit !== undefined && kind !== "running" && kind !== "failed";
-  const words = {
+/** Returns the text in a run's cell: its value for the goal metric, or its status if it failed or has no value. */
+function cellText(run: SweepRun, goal: string): string {
+  const metric = run.metrics.get(goal);
+  if (hasDiverged(metric)) return `✕ ${metric!.text!.replace("Infinity", "∞")}`;
+  if (run.kind !== "failed" && run.value !== undefined) return formatNumber(run.value);
+
+  const statuses = {
     waiting: run.state.toLowerCase(),
     done: "✓ succeeded",
     failed: "✕ failed",
@@ -125,15 +190,23 @@ function Cell({ view, runs, hasText, hasCaption, isTabStop, progressOf }: CellPr
     idle: "running",
     sleeping: "stopped",
   };
-  const text =
-    kind === "failed"
-      ? hasDiverged(metric)
-        ? `✕ ${metric!.text!.replace("Infinity", "∞")}`
-        : words.failed
-      : run.value === undefined
-        ? words[kind]
-        : formatNumber(run.value);
+  return statuses[run.kind];
+}
+
+/** A running task's progress bar stops short of full, since its progress is only an estimate. */
+const maxProgressPercent = 97;
+
+function Cell({ view, runs, hasText, hasCaption, isTabStop, progressOf }: CellProps) {
+  // With a computed signal, moving the pointer rerenders only the cells that gain or lose the highlight.
+  const pointedHere = useMemo(() => computed(() => runs.some(({ id }) => id === view.pointed.value)), [runs]);
+  const isPointed = pointedHere.value;
+
+  const run = runs.toSorted(byMerit)[0];
+  const metric = run.metrics.get(view.goal.name);
+  const kind = hasDiverged(metric) ? "failed" : run.kind;
+  const isShaded = run.merit !== undefined && kind !== "running" && kind !== "failed";
   const progress = kind === "running" ? progressOf(run) : undefined;
+
   const label = [
     describe(run, view.parameters),
     run.state.toLowerCase(),
@@ -142,40 +215,61 @@ function Cell({ view, runs, hasText, hasCaption, isTabStop, progressOf }: CellPr
   ]
     .filter(Boolean)
     .join("; ");
+  const caption = view.parameters.length === 1 ? run.values[view.parameters[0].name] : run.number;
+
+  const classes = [
+    "cell",
+    kind,
+    isShaded && "shaded",
+    progress !== undefined && "measured",
+    run === view.best && "best",
+    isPointed && "on",
+  ];
+  const style = {
+    "--merit": (run.merit ?? 0) ** 1.6, // the exponent spreads out the shades of the best runs
+    "--progress": `${Math.min(maxProgressPercent, 100 * (progress ?? 0))}%`,
+  };
+
   return (
     <a
       href={instanceHref(run.task)}
-      class={["cell", kind, isShaded && "shaded", progress !== undefined && "measured", run === view.best && "best", isPointed && "on"]
-        .filter(Boolean)
-        .join(" ")}
-      style={{ "--merit": (run.merit ?? 0) ** 1.6, "--progress": `${Math.min(97, 100 * (progress ?? 0))}%` }}
+      class={classes.filter(Boolean).join(" ")}
+      style={style}
       title={label}
       tabIndex={isTabStop ? 0 : -1}
       {...pointsAt(view.pointed, run.id)}
     >
-      {hasCaption && <small>{view.parameters.length === 1 ? run.values[view.parameters[0].name] : run.number}</small>}
-      {hasText && <span>{text}</span>}
+      {hasCaption && <small>{caption}</small>}
+      {hasText && <span>{cellText(run, view.goal.name)}</span>}
       <span class="hidden-text">{label}</span>
     </a>
   );
 }
 
-/** Says what the columns and the rows are. With more than two parameters, the user chooses. */
+/** Names the grid's axes. If more than two parameters could be an axis, the user can choose among them. */
 export function Axes({ view: { parameters }, layout: { cells, axes } }: { view: SweepView; layout: Layout }) {
   const grouped = cells[0]?.length > 1 ? ` (best of ${cells[0].length} per cell)` : "";
-  if (!axes) return <>{(parameters.length === 1 ? `by ${titleOf(parameters[0].name)}` : "by task number") + grouped}</>;
+  if (!axes) {
+    const order = parameters.length === 1 ? `by ${titleOf(parameters[0].name)}` : "by task number";
+    return <>{order + grouped}</>;
+  }
+
   const choices = axesOf(parameters);
-  const choice = (axis: "x" | "y", other: "x" | "y", label: string) =>
-    choices.length === 2 ? (
-      titleOf(axes[axis].name)
-    ) : (
+  const choice = (axis: "x" | "y", other: "x" | "y", label: string) => {
+    if (choices.length === 2) return titleOf(axes[axis].name);
+
+    // Choosing the parameter that's already on the other axis swaps the two.
+    const select = (name: string) => {
+      const otherName = name === axes[other].name ? axes[axis].name : axes[other].name;
+      setQuery({ [axis]: name, [other]: otherName });
+    };
+
+    return (
       <select
         class="bare"
         aria-label={label}
         value={axes[axis].name}
-        onChange={({ currentTarget: { value } }) =>
-          setQuery({ [axis]: value, [other]: value === axes[other].name ? axes[axis].name : axes[other].name })
-        }
+        onChange={(event) => select(event.currentTarget.value)}
       >
         {choices.map(({ name }) => (
           <option key={name} value={name}>
@@ -184,6 +278,8 @@ export function Axes({ view: { parameters }, layout: { cells, axes } }: { view: 
         ))}
       </select>
     );
+  };
+
   return (
     <>
       columns: {choice("x", "y", "Column parameter")}, rows: {choice("y", "x", "Row parameter")}

@@ -1,8 +1,9 @@
-// The sentences at the top of the screen of a sweep. A sweep is an array with one task for each combination of
-// parameter values.
+// The summary at the top of a sweep's screen. A sweep is a job array with one task for each combination of parameter
+// values.
 import { Fragment } from "preact";
 import { NotifyMe } from "../../components/notify";
 import { count, listOf, when } from "../../format";
+import { groupBy } from "../../lists";
 import { now } from "../../live";
 import type { Instance } from "../../model";
 import { isMe } from "../../people";
@@ -13,21 +14,24 @@ import { formatNumber, titleOf } from "../job/metrics";
 import { forecastOf, titleOfBest, type SweepRun } from "./runs";
 import type { SweepView } from "./view";
 
-/** Says which run is the best, and how the sweep goes on. */
+const maxParametersInSentence = 4;
+
+/** Says which run is the best and how far along the sweep is. */
 export function Sentence({ array, view: { runs, best, goal, parameters } }: { array: Instance; view: SweepView }) {
-  const { total, succeeded, failed, cancelled, waiting } = array.job_array!.counts;
+  const { waiting } = array.job_array!.counts;
   const forecast = array.desired === "running" ? forecastOf(runs) : undefined;
-  const shown = parameters.slice(0, 4);
   const cause = causeOf(array);
-  const ended = listOf(
-    [failed && `${failed} failed`, cancelled && `${cancelled} canceled`].filter(
-      (text) => text !== 0,
-    ) as string[],
-  );
-  const progress =
-    succeeded === total
-      ? `${total === 1 ? "The task" : `All ${count(total, "task")}`} succeeded`
-      : `${succeeded} of ${count(total, "task")} succeeded${ended && `, ${ended}`}`;
+
+  const shown = parameters.slice(0, maxParametersInSentence);
+  const separator = (at: number) => {
+    if (at === 0) return " with";
+    return at === shown.length - 1 ? " and" : ",";
+  };
+
+  // Once a live sweep has a best run, what's left to do takes the place of what's done.
+  const hasOutlook = waiting > 0 || !!forecast;
+  const hidesProgress = !!best && isLive(array) && hasOutlook;
+
   return (
     <>
       {best && (
@@ -35,13 +39,13 @@ export function Sentence({ array, view: { runs, best, goal, parameters } }: { ar
           {titleOfBest(runs, isLive(array))}: {titleOf(goal.name)} <b>{formatNumber(best.value!)}</b>
           {shown.map(({ name }, at) => (
             <Fragment key={name}>
-              {at === 0 ? " with" : at === shown.length - 1 ? " and" : ","} {titleOf(name)} <b>{best.values[name]}</b>
+              {separator(at)} {titleOf(name)} <b>{best.values[name]}</b>
             </Fragment>
           ))}{" "}
           in <a href={instanceHref(best.task)}>task {best.number}</a>.{" "}
         </>
       )}
-      {(!best || !isLive(array) || (!waiting && !forecast)) && `${progress}. `}
+      {!hidesProgress && `${progressOf(array)}. `}
       {waiting > 0 && `${count(waiting, "task")} pending. `}
       {forecast && (
         <>
@@ -54,26 +58,48 @@ export function Sentence({ array, view: { runs, best, goal, parameters } }: { ar
   );
 }
 
-/** Returns why no run runs, if the counts of the runs don't explain it. */
+/** Says how many tasks have succeeded, failed and been canceled. */
+function progressOf(array: Instance): string {
+  const { total, succeeded, failed, cancelled } = array.job_array!.counts;
+  if (succeeded === total) return total === 1 ? "The task succeeded" : `All ${count(total, "task")} succeeded`;
+
+  const others: string[] = [];
+  if (failed) others.push(`${failed} failed`);
+  if (cancelled) others.push(`${cancelled} canceled`);
+
+  const progress = `${succeeded} of ${count(total, "task")} succeeded`;
+  return others.length ? `${progress}, ${listOf(others)}` : progress;
+}
+
+/** Returns why no task is running, or "" if some are or the task counts already explain it. */
 function causeOf({ cause = "", reason, job_array }: Instance): string {
   if (job_array!.counts.running || ["exited", "jobs_failed"].includes(reason)) return "";
   return cause;
 }
 
-/** Says why metrics are missing, once for each cause. */
+const maxProblems = 3;
+const maxNamedTasks = 3;
+
+/** Explains why metrics are missing, with one line for each cause. */
 export function Problems({ runs }: { runs: SweepRun[] }) {
-  const causes = new Map<string, SweepRun[]>();
-  for (const run of runs) if (run.problem) causes.set(run.problem, [...(causes.get(run.problem) ?? []).slice(0, 3), run]);
+  const withProblems = runs.filter(({ problem }) => problem);
+  const byProblem = groupBy(withProblems, ({ problem }) => problem);
+
   return (
     <>
-      {[...causes].slice(0, 3).map(([problem, some]) => (
+      {[...byProblem].slice(0, maxProblems).map(([problem, affected]) => (
         <p key={problem} class="warn">
-          {some.length > 3
-            ? count(runs.filter((run) => run.problem === problem).length, "task")
-            : `${some.length === 1 ? "Task" : "Tasks"} ${listOf(some.map(({ number }) => String(number)))}`}
-          : {problem}.
+          {nameTasks(affected)}: {problem}.
         </p>
       ))}
     </>
   );
+}
+
+/** Lists tasks by number, or just counts them if there are many. */
+function nameTasks(runs: SweepRun[]): string {
+  if (runs.length > maxNamedTasks) return count(runs.length, "task");
+
+  const numbers = listOf(runs.map(({ number }) => String(number)));
+  return runs.length === 1 ? `Task ${numbers}` : `Tasks ${numbers}`;
 }

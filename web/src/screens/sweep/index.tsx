@@ -1,5 +1,5 @@
-// The screen of an array or a sweep: the best run so far, a grid, curves and a table, which all point at the same run.
-// A sweep is an array with one task for each combination of parameter values.
+// The screen for a job array or a sweep, which is an array with one task for each combination of parameter values.
+// It shows the best run so far, a grid, a chart and a table. Pointing at a run in one highlights it in the others.
 import { useSignal } from "@preact/signals";
 import { useMemo } from "preact/hooks";
 import { State } from "../../components/badges";
@@ -8,8 +8,7 @@ import { Problem, Skeleton } from "../../components/placeholders";
 import { Head, Section } from "../../components/sections";
 import { lookOf, Status } from "../../components/status";
 import { now } from "../../live";
-import { mayReadResults, me } from "../../me";
-import { mayChange } from "../../me";
+import { mayChange, mayReadResults, me } from "../../me";
 import type { Instance } from "../../model";
 import type { Resource } from "../../resource";
 import { href, query, setQuery } from "../../router";
@@ -28,7 +27,8 @@ import { bestOf, namesOf, parametersOf, runsOf, usualTimeOf } from "./runs";
 import { RunsTable } from "./table";
 import type { SweepView } from "./view";
 
-const none: Report[] = [];
+/** Stands in until the reports load. It's a constant so that it doesn't invalidate the memos on every render. */
+const noReports: Report[] = [];
 
 export function Sweep({ array, resource }: { array: Instance; resource: Resource<Instance> }) {
   const tasks = useTasks(array);
@@ -36,25 +36,33 @@ export function Sweep({ array, resource }: { array: Instance; resource: Resource
   const metrics = useReports(array);
   const isSharing = useSignal(false);
   const pointed = useSignal<string | undefined>(undefined);
-  const reports = metrics.value.value ?? none;
-  const name = useMemo(() => chosenMetric(reports), [reports, query("metric")]);
-  const goal = { name, isLowerBetter: query("better") ? query("better") === "lower" : isLowerBetter(name) };
+
+  const reports = metrics.value.value ?? noReports;
+  const goalName = useMemo(() => chosenMetric(reports), [reports, query("metric")]);
+  const direction = query("better");
+  const goal = { name: goalName, isLowerBetter: direction ? direction === "lower" : isLowerBetter(goalName) };
+
   const runs = useMemo(
     () => runsOf(tasks.value.value ?? [], reports, goal, now.value, lookOf),
-    [tasks.value.value, reports, name, goal.isLowerBetter, now.value],
+    [tasks.value.value, reports, goalName, goal.isLowerBetter, now.value],
   );
   const parameters = parametersOf(array, runs).filter(({ values }) => values.length > 1);
   const view: SweepView = { owner: array.owner, runs, parameters, goal, best: bestOf(runs), pointed };
   const layout = layoutOf(runs, parameters, query("x"), query("y"));
-  const isRead = runs.length > 0 && !!(metrics.value.value ?? metrics.error.value);
+
+  const isLoaded = runs.length > 0 && !!(metrics.value.value ?? metrics.error.value);
   const { running } = array.job_array!.counts;
+  const isRunning = running > 0 && array.desired === "running";
+  const firstFailed = [resource, tasks].find(({ error }) => error.value);
+  const chart = goalName ? <Curves view={view} /> : <NoMetrics array={array} />;
+
   return (
     <>
       <Head
         title={array.name}
         crumb={["Jobs", "jobs"]}
-        state={running && array.desired === "running" ? <State kind="running">{running} running</State> : <Status instance={array} />}
-        sentence={isRead ? <Sentence array={array} view={view} /> : <Skeleton width={420} />}
+        state={isRunning ? <State kind="running">{running} running</State> : <Status instance={array} />}
+        sentence={isLoaded ? <Sentence array={array} view={view} /> : <Skeleton width={420} />}
       >
         <AgainButton job={array} usualTime={usualTimeOf(runs)} kind="primary" />
         {reports.some(({ file_count }) => file_count) && (
@@ -62,7 +70,7 @@ export function Sweep({ array, resource }: { array: Instance; resource: Resource
             Download results
           </a>
         )}
-        {name && (
+        {goalName && (
           <a class="button" href={href(`compare?jobs=${array.id}`)}>
             Compare
           </a>
@@ -72,32 +80,36 @@ export function Sweep({ array, resource }: { array: Instance; resource: Resource
             Share
           </button>
         )}
-        {isSharing.value && <Share instance={array} onChange={resource.refresh} onClose={() => (isSharing.value = false)} />}
+        {isSharing.value && (
+          <Share instance={array} onChange={resource.refresh} onClose={() => (isSharing.value = false)} />
+        )}
         <Lifecycle instance={array} onChange={resource.refresh} />
       </Head>
-      <Problem of={[resource, tasks].find(({ error }) => error.value) ?? metrics} />
+      <Problem of={firstFailed ?? metrics} />
       <Remarks instance={{ ...array, price }} onChange={resource.refresh} />
       <Problems runs={runs} />
       <div class="sweep block">
         <Section
-          title={isRead ? <MetricChoice view={view} names={namesOf(reports, true)} /> : <Skeleton width={120} />}
-          note={isRead && <Axes view={view} layout={layout} />}
+          title={isLoaded ? <MetricChoice view={view} names={namesOf(reports, true)} /> : <Skeleton width={120} />}
+          note={isLoaded && <Axes view={view} layout={layout} />}
         >
-          {isRead ? <Grid view={view} layout={layout} /> : <Skeleton width="100%" height={240} />}
+          {isLoaded ? <Grid view={view} layout={layout} /> : <Skeleton width="100%" height={240} />}
         </Section>
-        {!isRead ? (
-          <Section title={<Skeleton width={120} />}>{<Skeleton width="100%" height={240} />}</Section>
-        ) : name ? (
-          <Curves view={view} />
+        {isLoaded ? (
+          chart
         ) : (
-          <NoMetrics array={array} />
+          <Section title={<Skeleton width={120} />}>
+            <Skeleton width="100%" height={240} />
+          </Section>
         )}
       </div>
       <div class="split">
-        {isRead ? (
+        {isLoaded ? (
           <RunsTable view={view} metrics={namesOf(reports)} />
         ) : (
-          <Section title="Tasks">{<Skeleton width="100%" height={200} />}</Section>
+          <Section title="Tasks">
+            <Skeleton width="100%" height={200} />
+          </Section>
         )}
         <aside>
           <Facts array={array} runs={runs} />
@@ -109,6 +121,7 @@ export function Sweep({ array, resource }: { array: Instance; resource: Resource
 
 function MetricChoice({ view: { goal }, names }: { view: SweepView; names: string[] }) {
   if (!goal.name) return <>Progress</>;
+
   return (
     <select
       class="bare"
@@ -129,6 +142,7 @@ function MetricChoice({ view: { goal }, names }: { view: SweepView; names: strin
 const example = `with open(os.environ["BERTH_RESULTS"] + "/metrics.json", "a") as f:
     print(json.dumps({"step": step, "val_loss": loss}), file=f)`;
 
+/** Takes the chart's place, and explains either how to report metrics or why the user can't see them. */
 function NoMetrics({ array }: { array: Instance }) {
   if (!mayReadResults(array)) {
     return (
@@ -142,6 +156,7 @@ function NoMetrics({ array }: { array: Instance }) {
       </Section>
     );
   }
+
   return (
     <Section title={isLive(array) ? "No metrics yet" : "No metrics"} class="sweep-hint">
       <p class="soft">

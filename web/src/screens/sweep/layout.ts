@@ -1,29 +1,46 @@
-// Assigns the runs of a sweep (one task for each combination of parameter values) to the cells of a grid.
+// Assigns a sweep's runs to the cells of its grid. A sweep has one run for each combination of parameter values.
 import type { Parameter, SweepRun } from "./runs";
 
-/** The cells of the grid, row by row. Each cell stands for one or more runs. */
+/** The grid's cells, row by row. Each cell holds the runs that it stands for. */
 export interface Layout {
   cells: SweepRun[][];
-  /** Without axes, the cells follow each other like words. */
+  /** Without axes, the cells wrap from row to row like text. */
   axes?: { x: Parameter; y: Parameter };
 }
 
-const longestAxis = 60;
-const mostCells = 1000;
+const maxAxisValues = 60;
+const maxCells = 1000;
 
-/** Lays runs out by two parameters, or else in the order of their numbers. x and y are the names that the user has chosen. */
+/**
+ * Lays out the runs with one parameter on each axis, or in task order if fewer than two parameters qualify.
+ * xName and yName are the parameters that the user chose, if any.
+ */
 export function layoutOf(runs: SweepRun[], parameters: Parameter[], xName: string, yName: string): Layout {
   const usable = axesOf(parameters);
   const x = usable.find(({ name }) => name === xName) ?? usable.find(({ name }) => name !== yName) ?? usable[0];
-  const y = usable.find((other) => other !== x && other.name === yName) ?? usable.find((other) => other !== x);
-  if (!y) {
-    const size = Math.ceil(runs.length / mostCells);
-    return { cells: Array.from({ length: Math.ceil(runs.length / size) }, (_, at) => runs.slice(at * size, (at + 1) * size)) };
-  }
+  const remaining = usable.filter((parameter) => parameter !== x);
+  const y = remaining.find(({ name }) => name === yName) ?? remaining.at(0);
+  if (!y) return { cells: cellsInOrder(runs) };
+
   const cells = Array.from({ length: x.values.length * y.values.length }, (): SweepRun[] => []);
-  for (const run of runs) cells[y.values.indexOf(run.values[y.name]) * x.values.length + x.values.indexOf(run.values[x.name])]?.push(run);
+  for (const run of runs) {
+    const column = x.values.indexOf(run.values[x.name]);
+    const row = y.values.indexOf(run.values[y.name]);
+    cells[row * x.values.length + column]?.push(run);
+  }
   return { cells, axes: { x, y } };
 }
 
-/** Returns the parameters that can be an axis of the grid. */
-export const axesOf = (parameters: Parameter[]) => parameters.filter(({ values }) => values.length > 1 && values.length <= longestAxis);
+/** Gives each run its own cell, or groups consecutive runs if that would take more than maxCells. */
+function cellsInOrder(runs: SweepRun[]): SweepRun[][] {
+  const runsPerCell = Math.ceil(runs.length / maxCells);
+  const cells: SweepRun[][] = [];
+  for (let at = 0; at < runs.length; at += runsPerCell) {
+    cells.push(runs.slice(at, at + runsPerCell));
+  }
+  return cells;
+}
+
+/** Returns the parameters that can serve as an axis of the grid. */
+export const axesOf = (parameters: Parameter[]) =>
+  parameters.filter(({ values }) => values.length > 1 && values.length <= maxAxisValues);

@@ -1,29 +1,31 @@
-// The runs of a sweep with their parameters and results: which run is the best, and when all runs end.
-// A sweep is an array with one task for each combination of parameter values.
+// Combines a sweep's tasks with their results, ranks them, and forecasts when the sweep will finish.
+// A sweep is a job array with one task for each combination of parameter values.
 import type { StateKind } from "../../components/badges";
 import { count } from "../../format";
+import { sumOf } from "../../lists";
 import type { Instance } from "../../model";
 import { byImportance, isNumeric, type Metric, type MetricCurve, type Report } from "../job/metrics";
 
-/** A task of an array. */
+/** One task of a job array, together with its results. */
 export interface SweepRun {
   id: string;
   number: number;
   task: Instance;
   kind: StateKind;
-  /** The state in a word, such as "Waiting". */
+  /** The status as shown to the user, such as "Pending". */
   state: string;
+  /** The run's parameter values, keyed by name. */
   values: Record<string, string>;
   metrics: Map<string, Metric>;
   problem?: string;
-  /** The run may have metrics that can't be read. */
+  /** Whether the run may have metrics that couldn't be read. */
   isMissing?: boolean;
-  /** The last value and the curve of the chosen metric. */
+  /** The latest value and the curve of the selected metric. */
   value?: number;
   curve?: MetricCurve;
-  /** From 0 for the worst value to 1 for the best value. */
+  /** How value ranks among all runs, from near 0 for the worst to 1 for the best. */
   merit?: number;
-  /** In ms. */
+  /** How long the task has run, in ms. */
   time?: number;
 }
 
@@ -32,20 +34,36 @@ export interface Parameter {
   values: string[];
 }
 
-/** The metric by which runs are compared. */
+/** The metric that runs are ranked by. */
 export interface Goal {
   name: string;
   isLowerBetter: boolean;
 }
 
-/** Returns the names of all metrics, or of the metrics with numbers, the most important name first. */
+const maxMetricNames = 200;
+
+/** Returns the names of the reported metrics, most important first. onlyNumbers leaves out non-numeric metrics. */
 export function namesOf(reports: Report[], onlyNumbers = false): string[] {
   const names = new Set<string>();
-  for (const { metrics = [] } of reports)
-    for (const metric of metrics) if (names.size < 200 && (!onlyNumbers || isNumeric(metric))) names.add(metric.name);
+  for (const { metrics = [] } of reports) {
+    for (const metric of metrics) {
+      if (names.size >= maxMetricNames) break;
+      if (!onlyNumbers || isNumeric(metric)) names.add(metric.name);
+    }
+  }
   return byImportance([...names]);
 }
 
+/** Returns how long a task's latest run has lasted, in ms, or undefined if it hasn't started. */
+function durationOf(task: Instance, now: number): number | undefined {
+  const { started_at, ended_at } = task.latest_run ?? {};
+  if (!started_at) return undefined;
+
+  const end = ended_at ? Date.parse(ended_at) : now;
+  return Math.max(0, end - Date.parse(started_at));
+}
+
+/** Matches each task with its report, and ranks the tasks by the goal. */
 export function runsOf(
   tasks: Instance[],
   reports: Report[],
@@ -56,11 +74,12 @@ export function runsOf(
   const reportOf = new Map(reports.map((report) => [report.instance, report]));
   const runs = tasks.map((task): SweepRun => {
     const [kind, state] = lookOf(task);
-    const report = task.status === "PENDING" ? undefined : reportOf.get(task.id); // the report is of an earlier attempt
+
+    // If a pending task has a report, it's left over from an earlier attempt.
+    const report = task.status === "PENDING" ? undefined : reportOf.get(task.id);
     const metrics = new Map(report?.metrics?.map((metric) => [metric.name, metric]));
-    const { started_at, ended_at } = task.latest_run ?? {};
-    const time = started_at ? Math.max(0, (ended_at ? Date.parse(ended_at) : now) - Date.parse(started_at)) : undefined;
     const { value, curve } = metrics.get(goal.name) ?? {};
+
     return {
       id: task.id,
       number: Number(task.name.split("_").at(-1)),
@@ -73,60 +92,88 @@ export function runsOf(
       isMissing: report?.missing,
       value,
       curve,
-      time,
+      time: durationOf(task, now),
     };
   });
-  // Ranks instead of values, so that one run that is far off doesn't make all other runs look alike.
-  const values = [...new Set(runs.flatMap(({ value }) => value ?? []))].sort((a, b) => (goal.isLowerBetter ? b - a : a - b));
-  const ranks = new Map(values.map((value, at) => [value, (at + 1) / values.length]));
+
+  // Merit is based on rank rather than value, so that one outlier doesn't make all the other runs look alike.
+  const distinctValues = new Set(runs.flatMap(({ value }) => value ?? []));
+  const worstFirst = [...distinctValues].sort((a, b) => (goal.isLowerBetter ? b - a : a - b));
+  const ranks = new Map(worstFirst.map((value, at) => [value, (at + 1) / worstFirst.length]));
   for (const run of runs) run.merit = ranks.get(run.value!);
+
   return runs;
 }
 
-const standings: Record<StateKind, number> = { done: 0, running: 0, idle: 0, sleeping: 0, stopped: 0, failed: 1, waiting: 2 };
+/** Failed runs sort after the others, and waiting runs after those. */
+const stateOrder: Record<StateKind, number> = {
+  done: 0,
+  running: 0,
+  idle: 0,
+  sleeping: 0,
+  stopped: 0,
+  failed: 1,
+  waiting: 2,
+};
 
-/** Compares runs, the better run first. The value of a failed run counts only if no other run has a value. */
+/** Sorts runs from best to worst. A failed run's value only counts if no other run has one. */
 export function byMerit(a: SweepRun, b: SweepRun): number {
-  const group = ({ merit, kind }: SweepRun) => (merit === undefined ? 2 : 0) + standings[kind];
+  const noValuePenalty = 2;
+  const group = ({ merit, kind }: SweepRun) => stateOrder[kind] + (merit === undefined ? noValuePenalty : 0);
   return group(a) - group(b) || (b.merit ?? 0) - (a.merit ?? 0) || a.number - b.number;
 }
 
-/** Returns the best run that has a value. */
+/** Returns the best run, or undefined if no run has a value. */
 export function bestOf(runs: SweepRun[]): SweepRun | undefined {
-  const best = runs.reduce<SweepRun | undefined>((best, run) => (!best || byMerit(run, best) < 0 ? run : best), undefined);
+  let best: SweepRun | undefined;
+  for (const run of runs) {
+    if (!best || byMerit(run, best) < 0) best = run;
+  }
   return best?.value === undefined ? undefined : best;
 }
 
-/** Returns the parameters of the sweep, and the index if runs differ in the index alone. */
+/** Returns the sweep's parameters. If each combination runs once per array index, the index is a parameter too. */
 export function parametersOf({ job_array }: Instance, runs: SweepRun[]): Parameter[] {
   const sweep = (job_array?.sweep ?? []).map(({ name, values }) => ({ name, values: [...new Set(values)] }));
   const isRepeated = sweep.length > 0 && /^\d/.test(job_array?.indexes ?? "");
-  return isRepeated ? [...sweep, { name: "index", values: [...new Set(runs.map(({ values }) => values.index))] }] : sweep;
+  if (!isRepeated) return sweep;
+
+  const indexes = new Set(runs.map(({ values }) => values.index));
+  return [...sweep, { name: "index", values: [...indexes] }];
 }
 
-/** Returns the median time of the runs that have succeeded, in ms. */
+/** Returns the median duration of the runs that succeeded, in ms. */
 export function usualTimeOf(runs: SweepRun[]): number | undefined {
-  const times = runs.flatMap(({ kind, time }) => (kind === "done" && time ? [time] : [])).sort((a, b) => a - b);
-  return times[times.length >> 1];
+  const times = runs.flatMap(({ kind, time }) => (kind === "done" && time ? [time] : []));
+  times.sort((a, b) => a - b);
+  return times[Math.floor(times.length / 2)];
 }
+
+const msPerHour = 3_600_000;
 
 /**
- * Returns in how many ms all runs end, and what they will cost until then, if each run takes the usual time and as many
- * runs as now run at a time. Without a run that has succeeded and a run that runs, there is no forecast.
+ * Estimates the remaining time (in ms) and cost of the sweep. It assumes that every run takes the median time and that
+ * as many run in parallel as now. Returns undefined unless one run has succeeded and another is running.
  */
 export function forecastOf(runs: SweepRun[]): { time: number; cost: number } | undefined {
   const usual = usualTimeOf(runs);
   const running = runs.filter(({ kind }) => kind === "running");
   if (!usual || !running.length) return undefined;
-  const left = running.map(({ time = 0 }) => Math.max(0, usual - time)).sort((a, b) => a - b);
+
+  // Each running task occupies a slot. The waiting tasks are dealt out to the slots, starting with the first to finish.
+  const timesLeft = running.map(({ time = 0 }) => Math.max(0, usual - time)).sort((a, b) => a - b);
   const waiting = runs.filter(({ task }) => task.status === "PENDING").length;
-  // The waiting runs take the places of the running runs in turn. ends has the time until each place is free.
-  const ends = left.map((time, at) => time + usual * Math.ceil(Math.max(0, waiting - at) / left.length));
-  const rate = running.reduce((sum, { task }) => sum + (task.latest_run?.rate_micro_usd_per_hour ?? 0), 0) / running.length;
-  return { time: Math.max(...ends), cost: (ends.reduce((sum, time) => sum + time, 0) * rate) / 3_600_000 };
+  const slotTimes = timesLeft.map((timeLeft, slot) => {
+    const tasksInSlot = Math.ceil(Math.max(0, waiting - slot) / timesLeft.length);
+    return timeLeft + usual * tasksInSlot;
+  });
+
+  const averageRate = sumOf(running, ({ task }) => task.latest_run?.rate_micro_usd_per_hour) / running.length;
+  const totalTime = sumOf(slotTimes, (time) => time);
+  return { time: Math.max(...slotTimes), cost: (totalTime * averageRate) / msPerHour };
 }
 
-/** Returns the words before the best value. They say so if another run may be better. */
+/** Returns the label for the best value, which is hedged if another run might turn out to be better. */
 export function titleOfBest(runs: Pick<SweepRun, "isMissing">[], isLive: boolean): string {
   const missing = runs.filter((run) => run.isMissing).length;
   if (missing) return `Best (excluding ${count(missing, "task")} with unreadable metrics)`;

@@ -1,4 +1,4 @@
-// The table of a sweep: parameters beside results. Order, filter and columns are in the address.
+// The table of a sweep's parameters and results. Its sort order, filters and columns are kept in the URL.
 import { useComputed } from "@preact/signals";
 import { State } from "../../components/badges";
 import { Segments } from "../../components/controls";
@@ -10,7 +10,10 @@ import { type Column, columnsOf, numberColumn, numberOrText, stateText } from ".
 import { byMerit, type SweepRun } from "./runs";
 import { pointsAt, type SweepView } from "./view";
 
-const rowsAtFirst = 30;
+const initialRows = 30;
+const rowsPerClick = 200;
+const maxRowsWithoutSearch = 12;
+const maxTitleLength = 24;
 
 const filters = [
   ["done", "Succeeded"],
@@ -22,56 +25,70 @@ const filters = [
 
 export function RunsTable({ view, metrics }: { view: SweepView; metrics: string[] }) {
   const { runs, goal } = view;
-  const all = columnsOf(view, metrics);
-  // The address has the columns that differ from the usual choice, so a metric that appears later isn't hidden.
+  const allColumns = columnsOf(view, metrics);
+
+  // The URL lists only the columns that differ from the default, so a metric that appears later isn't hidden.
   const toggled = query("columns").split(" ").filter(Boolean).map(unescapeKey);
-  const columns = all
-    .filter(({ key, isUsual }) => isUsual !== toggled.includes(key))
-    .map((column) => ({ ...column, class: `${column.class ?? "right"}${column.isMinor && !toggled.includes(column.key) ? " hide" : ""}` }));
-  const toggle = (key: string) =>
-    setQuery({ columns: (toggled.includes(key) ? toggled.filter((other) => other !== key) : [...toggled, key]).map(escapeKey).join(" ") });
-  const sortColumn = [numberColumn, ...all].find(({ key, sort }) => sort && key === query("sort").replace(/^-/, ""));
-  const order = sortColumn ? query("sort") : !goal.name ? "run" : `${goal.isLowerBetter ? "" : "-"}m.${goal.name}`;
-  const found = runs.filter(
-    (run) => (!query("show") || run.kind === query("show")) && (!query("q").trim() || matches(run, query("q").trim())),
-  );
-  const rows = sorted(found, sortColumn ?? (goal.name ? undefined : numberColumn), order.startsWith("-")).slice(
-    0,
-    Number(query("rows")) || rowsAtFirst,
-  );
-  const options = filters.flatMap(([kind, text]) => {
-    const number = runs.filter((run) => run.kind === kind).length;
-    return number || kind === query("show") ? [[kind as string, `${text} ${number}`] as const] : [];
+  const isShown = ({ key, isUsual }: Column) => isUsual !== toggled.includes(key);
+  const columns = allColumns.filter(isShown).map((column) => {
+    const alignment = column.class ?? "right";
+    const isHiddenOnPhones = column.isMinor && !toggled.includes(column.key);
+    return { ...column, class: isHiddenOnPhones ? `${alignment} hide` : alignment };
   });
+  const toggle = (key: string) => {
+    const keys = toggled.includes(key) ? toggled.filter((other) => other !== key) : [...toggled, key];
+    setQuery({ columns: keys.map(escapeKey).join(" ") });
+  };
+
+  const { sortColumn, order } = sortingOf(allColumns, goal);
+  const found = runs.filter(matchesFilters);
+  const rowLimit = Number(query("rows")) || initialRows;
+  const rows = sorted(found, sortColumn, order.startsWith("-")).slice(0, rowLimit);
+  const showMore = () => setQuery({ rows: String(rows.length + rowsPerClick) });
+
+  // Offer the statuses that some run has, plus the selected one.
+  const statusOptions = filters.flatMap(([kind, text]) => {
+    const number = runs.filter((run) => run.kind === kind).length;
+    if (number === 0 && kind !== query("show")) return [];
+    return [[kind as string, `${text} ${number}`] as const];
+  });
+
+  const example = view.parameters.at(0);
   const tools = (
     <>
-      {(runs.length > 12 || query("q")) && (
+      {(runs.length > maxRowsWithoutSearch || query("q")) && (
         <input
           type="search"
           aria-label="Filter tasks"
-          placeholder={view.parameters[0] ? `${view.parameters[0].name}=${view.parameters[0].values[0]}` : "Task number"}
+          placeholder={example ? `${example.name}=${example.values[0]}` : "Task number"}
           value={query("q")}
           onInput={({ currentTarget }) => setQuery({ q: currentTarget.value })}
         />
       )}
       <Segments
         label="Status"
-        options={[["", `All ${runs.length}`], ...options]}
+        options={[["", `All ${runs.length}`], ...statusOptions]}
         value={query("show")}
         onChange={(show) => setQuery({ show })}
       />
       <Menu text="Columns" kind="small">
         {() =>
-          all.map(({ key, title, isUsual }) => (
-            <label key={key} class="check sweep-column">
-              <input type="checkbox" name={key} checked={isUsual !== toggled.includes(key)} onChange={() => toggle(key)} />{" "}
-              <span>{title}</span>
+          allColumns.map((column) => (
+            <label key={column.key} class="check sweep-column">
+              <input
+                type="checkbox"
+                name={column.key}
+                checked={isShown(column)}
+                onChange={() => toggle(column.key)}
+              />{" "}
+              <span>{column.title}</span>
             </label>
           ))
         }
       </Menu>
     </>
   );
+
   return (
     <Section title="Tasks" class="sweep-runs" end={tools}>
       <div class="scroll">
@@ -93,8 +110,8 @@ export function RunsTable({ view, metrics }: { view: SweepView; metrics: string[
       {!found.length && <p class="empty">No matching tasks</p>}
       {found.length > rows.length && (
         <p class="more">
-          <button type="button" class="small" onClick={() => setQuery({ rows: String(rows.length + 200) })}>
-            Show {count(Math.min(200, found.length - rows.length), "more task")}
+          <button type="button" class="small" onClick={showMore}>
+            Show {count(Math.min(rowsPerClick, found.length - rows.length), "more task")}
           </button>{" "}
           <small>
             {rows.length} of {count(found.length, "task")}
@@ -105,41 +122,82 @@ export function RunsTable({ view, metrics }: { view: SweepView; metrics: string[
   );
 }
 
+/**
+ * Reads the sort order from the URL. order is a column's key, with a leading "-" if it's descending. By default, runs
+ * are sorted best first, which takes no sortColumn, or by task number if there is no goal.
+ */
+function sortingOf(columns: Column[], goal: SweepView["goal"]): { sortColumn?: Column; order: string } {
+  const chosenKey = query("sort").replace(/^-/, "");
+  const chosen = [numberColumn, ...columns].find(({ key, sort }) => sort && key === chosenKey);
+  if (chosen) return { sortColumn: chosen, order: query("sort") };
+  if (!goal.name) return { sortColumn: numberColumn, order: "run" };
+  return { order: goal.isLowerBetter ? `m.${goal.name}` : `-m.${goal.name}` };
+}
+
+/** Sorts runs by a column, or best first if there is none. */
 function sorted(runs: SweepRun[], column: Column | undefined, isDescending: boolean): SweepRun[] {
   if (!column) return runs.toSorted(byMerit);
-  const compare = (a: number | string, b: number | string) =>
-    typeof a === "number" && typeof b === "number" ? a - b : String(a).localeCompare(String(b), "en", { numeric: true });
-  return runs
-    .map((run) => ({ run, key: column.sort!(run) }))
-    .sort(({ key: a }, { key: b }) =>
-      a === undefined || b === undefined ? Number(a === undefined) - Number(b === undefined) : compare(a, b) * (isDescending ? -1 : 1),
-    )
-    .map(({ run }) => run);
-}
 
-/** Whether a run has all words of a search: NAME=VALUE, or the number of the run, or a part of a value. */
-function matches({ number, values }: SweepRun, search: string): boolean {
-  return search.split(/\s+/).every((word) => {
-    const [name, value] = word.split(/=(.*)/);
-    if (value !== undefined) return name in values && (value === "" || numberOrText(values[name]) === numberOrText(value));
-    return (
-      word === String(number) ||
-      Object.entries(values).some(([name, text]) => name !== "index" && (text.includes(word) || name.startsWith(word)))
-    );
+  const keyed = runs.map((run) => ({ run, key: column.sort!(run) }));
+  keyed.sort(({ key: a }, { key: b }) => {
+    // Runs without a value come last in either direction.
+    if (a === undefined) return b === undefined ? 0 : 1;
+    if (b === undefined) return -1;
+    return isDescending ? -compare(a, b) : compare(a, b);
   });
+  return keyed.map(({ run }) => run);
 }
 
+function compare(a: number | string, b: number | string): number {
+  if (typeof a === "number" && typeof b === "number") return a - b;
+  return String(a).localeCompare(String(b), "en", { numeric: true });
+}
+
+/** Reports whether a run passes the status filter and matches every word of the search. */
+function matchesFilters(run: SweepRun): boolean {
+  if (query("show") && run.kind !== query("show")) return false;
+
+  const search = query("q").trim();
+  return !search || search.split(/\s+/).every((word) => matchesWord(run, word));
+}
+
+/** A search word can be NAME=VALUE, a task number, part of a parameter's value, or the start of its name. */
+function matchesWord({ number, values }: SweepRun, word: string): boolean {
+  const [name, value] = word.split(/=(.*)/);
+  if (value !== undefined) {
+    if (!(name in values)) return false;
+    return value === "" || numberOrText(values[name]) === numberOrText(value);
+  }
+
+  if (word === String(number)) return true;
+  return Object.entries(values)
+    .filter(([name]) => name !== "index")
+    .some(([name, text]) => text.includes(word) || name.startsWith(word));
+}
+
+// Column keys are separated by spaces in the URL, so a space within a key is written as a tab.
 const escapeKey = (key: string) => key.replaceAll(" ", "\t");
 const unescapeKey = (key: string) => key.replaceAll("\t", " ");
 
+const sortArrows = { ascending: " ↑", descending: " ↓" };
+
+function sortDirection(key: string, order: string) {
+  if (order === key) return "ascending";
+  if (order === `-${key}`) return "descending";
+  return undefined;
+}
+
 function Title({ column: { key, title, sort, class: name }, order }: { column: Column; order: string }) {
-  const direction = order === key ? "ascending" : order === `-${key}` ? "descending" : undefined;
+  const direction = sortDirection(key, order);
+  const nextOrder = direction === "ascending" ? `-${key}` : key;
+  const shortTitle = title.length > maxTitleLength ? `…${title.slice(-(maxTitleLength - 1))}` : title;
+
   return (
     <th class={name} aria-sort={direction}>
       {sort ? (
-        <button type="button" title={title} onClick={() => setQuery({ sort: direction === "ascending" ? `-${key}` : key })}>
-          {title.length > 24 ? `…${title.slice(-23)}` : title}
-          <span aria-hidden="true">{direction && (direction === "ascending" ? " ↑" : " ↓")}</span>
+        <button type="button" title={title} onClick={() => setQuery({ sort: nextOrder })}>
+          {shortTitle}
+          <span aria-hidden="true">{direction && sortArrows[direction]}</span>
         </button>
       ) : (
         title
@@ -148,19 +206,33 @@ function Title({ column: { key, title, sort, class: name }, order }: { column: C
   );
 }
 
+/** Returns a cell's tooltip: the full value for a parameter, or any problem with the report for a metric. */
+function tooltipOf(run: SweepRun, columnKey: string): string | undefined {
+  if (columnKey.startsWith("p.")) return run.values[columnKey.slice("p.".length)];
+  if (columnKey.startsWith("m.")) return run.problem;
+  return undefined;
+}
+
 function Row({ run, view, columns }: { run: SweepRun; view: SweepView; columns: Column[] }) {
   const isPointed = useComputed(() => view.pointed.value === run.id).value;
-  const open = ({ target }: MouseEvent) =>
-    !(target as Element).closest("a") && getSelection()?.isCollapsed !== false && navigate(`jobs/${run.id}`);
+  const classes = `${run === view.best ? "best" : ""} ${isPointed ? "on" : ""}`;
+
+  // Clicking anywhere in the row opens the task, unless the user clicked a link or was selecting text.
+  const open = ({ target }: MouseEvent) => {
+    if ((target as Element).closest("a")) return;
+    if (getSelection()?.isCollapsed === false) return;
+    navigate(`jobs/${run.id}`);
+  };
+
   return (
-    <tr class={`${run === view.best ? "best" : ""} ${isPointed ? "on" : ""}`} onClick={open} {...pointsAt(view.pointed, run.id)}>
+    <tr class={classes} onClick={open} {...pointsAt(view.pointed, run.id)}>
       <td>
         <a href={instanceHref(run.task)} title={run.task.name}>
           <State kind={run.kind} label={stateText(run)} /> {run.number}
         </a>
       </td>
       {columns.map(({ key, cell, class: name }) => (
-        <td key={key} class={name} title={key.startsWith("p.") ? run.values[key.slice(2)] : key.startsWith("m.") ? run.problem : undefined}>
+        <td key={key} class={name} title={tooltipOf(run, key)}>
           {cell(run)}
         </td>
       ))}

@@ -1,4 +1,4 @@
-// What the parts of the screen of a sweep share.
+// State and helpers shared by the parts of the sweep screen.
 import type { Signal } from "@preact/signals";
 import { titleOf } from "../job/metrics";
 import type { Goal, Parameter, SweepRun } from "./runs";
@@ -6,22 +6,30 @@ import type { Goal, Parameter, SweepRun } from "./runs";
 export interface SweepView {
   owner: string;
   runs: SweepRun[];
-  /** The parameters with more than one value. */
+  /** The parameters that have more than one value. */
   parameters: Parameter[];
-  /** The name is empty if no run has a metric with a number. */
+  /** The goal's name is empty if no run has reported a numeric metric. */
   goal: Goal;
   best: SweepRun | undefined;
-  /** The id of the run under the pointer or with the focus, in the grid, the curves or the table. */
+  /** The ID of the run that's hovered or focused in the grid, the chart or the table. */
   pointed: Signal<string | undefined>;
 }
 
-/** Returns a text such as "run 6: lr 2e-3, weight decay 0". */
-export const describe = (run: SweepRun, parameters: Parameter[]) =>
-  `task ${run.number}${parameters.length ? ": " : ""}${parameters.map(({ name }) => `${titleOf(name)} ${run.values[name]}`).join(", ")}`;
+/** Describes a run by its parameters, such as "task 6: lr 2e-3, weight decay 0". */
+export function describe(run: SweepRun, parameters: Parameter[]): string {
+  if (parameters.length === 0) return `task ${run.number}`;
 
-/** Returns the handlers with which an element points at a run. */
+  const settings = parameters.map(({ name }) => `${titleOf(name)} ${run.values[name]}`);
+  return `task ${run.number}: ${settings.join(", ")}`;
+}
+
+/** Returns event handlers that highlight a run while an element is hovered or focused. */
 export function pointsAt(pointed: SweepView["pointed"], id: string) {
-  const enter = () => void (pointed.value = id);
-  const leave = () => void (pointed.value === id && (pointed.value = undefined));
+  const enter = () => {
+    pointed.value = id;
+  };
+  const leave = () => {
+    if (pointed.value === id) pointed.value = undefined;
+  };
   return { onPointerEnter: enter, onFocusIn: enter, onPointerLeave: leave, onFocusOut: leave };
 }

@@ -1,4 +1,4 @@
-// The parts of an item in the list "Needs attention" on the home screen.
+// Building blocks for the items in the home screen's "Needs attention" list.
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { Dialog } from "../../components/controls";
@@ -6,15 +6,14 @@ import { CopyLine } from "../../components/copy";
 import { isPlainCommand, withAdvice } from "../../format";
 import { sumOf } from "../../lists";
 
-export function AttentionItem({
-  sign,
-  action,
-  children,
-}: {
+interface AttentionItemProps {
+  /** The icon in front of the text. */
   sign: ComponentChildren;
   action?: ComponentChildren;
   children: ComponentChildren;
-}) {
+}
+
+export function AttentionItem({ sign, action, children }: AttentionItemProps) {
   return (
     <li>
       {sign}
@@ -41,10 +40,25 @@ export function DialogButton({ text, title, children }: { text: string; title: s
   );
 }
 
-export function Advice({ command, more, ...parts }: { message: string; cause?: string; advice?: string; command?: string; more?: string }) {
-  const whole = withAdvice(parts);
+interface AdviceProps {
+  message: string;
+  cause?: string;
+  advice?: string;
+  command?: string;
+  /** The line to offer for copying if command isn't a plain command. */
+  more?: string;
+}
+
+/** Shows a message with its advice, followed by a command to copy. */
+export function Advice({ command, more, ...parts }: AdviceProps) {
   const line = isPlainCommand(command) ? command : more;
-  const text = command && line === command && whole.endsWith(command) ? whole.slice(0, -command.length).trimEnd() || whole : whole; // not twice
+
+  // Don't show the command twice if the text ends with it, unless the text would be left empty.
+  let text = withAdvice(parts);
+  if (command && line === command && text.endsWith(command)) {
+    text = text.slice(0, -command.length).trimEnd() || text;
+  }
+
   return (
     <>
       <p class="reason">{capitalize(text)}</p>
@@ -52,6 +66,7 @@ export function Advice({ command, more, ...parts }: { message: string; cause?: s
     </>
   );
 }
+
 export const capitalize = (text: string) => `${text[0].toUpperCase()}${text.slice(1)}`;
 
 export const countGpus = (items: { gpus: number[] }[]) => sumOf(items, ({ gpus }) => gpus.length);

@@ -1,4 +1,4 @@
-// What needs a person: idle runs, broken GPUs, the warnings of the cluster, and runs that end soon.
+// The home screen's "Needs attention" list: idle runs, broken GPUs, cluster warnings and runs that will end soon.
 import { about } from "../../commands";
 import { State } from "../../components/badges";
 import { when } from "../../format";
@@ -12,18 +12,22 @@ import { Faults } from "./faults";
 import { Name } from "./headline";
 import { OthersIdle, OwnIdle } from "./idle-runs";
 
+/** Returns a node's ongoing outages. An outage that's split over several blocks is returned once. */
+function ongoingOutages({ blocks }: Host) {
+  const outages = blocks.flatMap((block) => (block.kind === "outage" ? [block.outage] : []));
+  return [...new Set(outages)].filter(({ until }) => !until);
+}
+
 export function Attention({ hosts, status, now }: { hosts: Host[]; status: Overview | undefined; now: number }) {
+  // An idle span with no end is still going on.
   const idle = activeRuns(hosts)
     .map((run) => ({ run, spans: (run.idle ?? []).filter(({ until }) => !until) }))
     .filter(({ run, spans }) => spans.length > 0 && !run.hidden);
   const own = idle.filter(({ run }) => isMe(run.owner));
   const others = idle.filter(({ run }) => !isMe(run.owner));
-  const faults = hosts.flatMap((host) =>
-    [...new Set(host.blocks.flatMap((block) => (block.kind === "outage" && !block.outage.until ? [block.outage] : [])))].map((outage) => ({
-      host,
-      outage,
-    })),
-  );
+
+  const faults = hosts.flatMap((host) => ongoingOutages(host).map((outage) => ({ host, outage })));
+
   return (
     <ul class="slips" aria-label="Needs attention">
       {own.length > 0 && <OwnIdle idle={own} now={now} />}
@@ -34,37 +38,46 @@ export function Attention({ hosts, status, now }: { hosts: Host[]; status: Overv
   );
 }
 
-/** The runs that berth will end soon, if the user can prevent that. Idle runs have their own sentence. */
+/** Lists the runs that berth will stop soon, if the user can prevent it. Idle runs have an item of their own. */
 function EndingSoon({ status, runs, now }: { status: Overview | undefined; runs: LaneRun[]; now: number }) {
   const ending = (status?.ending_soon ?? []).filter(({ instance, workspace, reason }) => {
     const run = runs.find((one) => instance && one.instance === instance);
-    return !run || (reason !== "idle_timeout" && (isMe(run.owner) || mayManage(workspace)));
+    if (!run) return true;
+    if (reason === "idle_timeout") return false;
+    return isMe(run.owner) || mayManage(workspace);
   });
   if (ending.length === 0) return null;
-  const ends = ({ instance, name, ends_at }: (typeof ending)[number]) => (
+
+  const sentenceOf = ({ instance, name, ends_at }: (typeof ending)[number]) => (
     <>
       <Name to={instance && href(`instances/${instance}`)}>{name || "A run"}</Name> ends at {when(ends_at, now)}.
     </>
   );
+
   const details = (
     <DialogButton text="Details" title="Ending soon">
       <ul class="advice">
-        {ending.map((one) => (
-          <li key={one.instance ?? one.run}>
-            <p>{ends(one)}</p>
-            <Advice message={about({ name: "", owner: "", ...one }, one.message)} command={about({ name: "", owner: "", ...one }, one.command)} />
-          </li>
-        ))}
+        {ending.map((one) => {
+          const subject = { name: "", owner: "", ...one };
+          return (
+            <li key={one.instance ?? one.run}>
+              <p>{sentenceOf(one)}</p>
+              <Advice message={about(subject, one.message)} command={about(subject, one.command)} />
+            </li>
+          );
+        })}
       </ul>
     </DialogButton>
   );
+
+  const firstEnd = Math.min(...ending.map(({ ends_at }) => Date.parse(ends_at)));
   return (
     <AttentionItem sign={<State kind="stopped" label="Ending soon" />} action={details}>
       {ending.length === 1 ? (
-        ends(ending[0])
+        sentenceOf(ending[0])
       ) : (
         <>
-          <b>{ending.length} runs</b> end soon, the first at {when(Math.min(...ending.map(({ ends_at }) => Date.parse(ends_at))), now)}.
+          <b>{ending.length} runs</b> end soon, the first at {when(firstEnd, now)}.
         </>
       )}
     </AttentionItem>

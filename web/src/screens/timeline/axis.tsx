@@ -1,4 +1,4 @@
-// The time axis, which stays in sight. Dragging the axis moves the time.
+// The timeline's time axis, which stays visible while the page scrolls. Dragging it pans the timeline.
 import type { ComponentChildren } from "preact";
 import { useRef } from "preact/hooks";
 import { clock, day } from "../../format";
@@ -9,13 +9,23 @@ interface Props {
   layout: Layout;
   now: number;
   dragRange: (range: Range) => void;
-  /** What is above the names of the hosts. */
+  /** The content of the corner above the node names. */
   children: ComponentChildren;
 }
+
+/** The pointer has to move more than this many pixels to count as a drag. */
+const dragThreshold = 2;
+
+// The space that labels take up, in pixels. A day's label is to the right of its tick, and a time's is centered on it.
+const dayLabelWidth = 50;
+const dayLabelWithGap = 52;
+const timeLabelHalfWidth = 17;
+const nowLabelHalfWidth = 23;
 
 export function Axis({ layout, now, dragRange, children }: Props) {
   const { span, width } = layout;
   const length = span.to - span.from;
+
   const grabbed = useRef<{ x: number; from: number } | undefined>(undefined);
   const grab = (event: PointerEvent) => {
     grabbed.current = { x: event.clientX, from: span.from };
@@ -23,23 +33,30 @@ export function Axis({ layout, now, dragRange, children }: Props) {
   };
   const move = ({ clientX }: PointerEvent) => {
     const start = grabbed.current;
-    if (start && Math.abs(start.x - clientX) > 2) dragRange({ length, from: start.from + ((start.x - clientX) / width) * length });
+    if (!start) return;
+
+    const pixels = start.x - clientX;
+    if (Math.abs(pixels) > dragThreshold) dragRange({ length, from: start.from + (pixels / width) * length });
   };
+
   const hasNow = contains(span, now);
   const nowX = hasNow ? Math.round(xOf(layout, now)) : -Infinity;
   const ticks = ticksOf(span, width).map((tick) => ({ ...tick, x: Math.round(xOf(layout, tick.at)) }));
   const days = ticks.filter(({ isDay }) => isDay);
-  const dateWidth = hasNow ? 0 : 52; // without the present, nothing else says the month
-  // A day is named right of its mark, and a time above its mark.
-  const hasRoom = ({ x, isDay }: (typeof ticks)[number]) => {
-    const [left, right] = isDay ? [x, x + 50] : [x - 17, x + 17];
-    return (
-      left >= dateWidth &&
-      right <= width &&
-      (right < nowX - 23 || left > nowX + 23) &&
-      (isDay || !days.some((other) => other.x < x && left < other.x + 52))
-    );
+
+  // When the current time is out of view, the axis starts with a date, since nothing else would show the month.
+  const dateWidth = hasNow ? 0 : dayLabelWithGap;
+
+  const labelFits = ({ x, isDay }: (typeof ticks)[number]) => {
+    const left = isDay ? x : x - timeLabelHalfWidth;
+    const right = isDay ? x + dayLabelWidth : x + timeLabelHalfWidth;
+    if (left < dateWidth || right > width) return false;
+
+    const overlapsNow = right >= nowX - nowLabelHalfWidth && left <= nowX + nowLabelHalfWidth;
+    const overlapsDay = !isDay && days.some((other) => other.x < x && left < other.x + dayLabelWithGap);
+    return !overlapsNow && !overlapsDay;
   };
+
   return (
     <div class="axis">
       <div>{children}</div>
@@ -52,8 +69,12 @@ export function Axis({ layout, now, dragRange, children }: Props) {
       >
         {!hasNow && <span class="date">{day(span.from)}</span>}
         {ticks.map((tick) => (
-          <span key={tick.at} class={tick.isDay && tick.x >= dateWidth ? "tick day" : "tick"} style={{ left: `${tick.x}px` }}>
-            {hasRoom(tick) && <span>{tick.text}</span>}
+          <span
+            key={tick.at}
+            class={tick.isDay && tick.x >= dateWidth ? "tick day" : "tick"}
+            style={{ left: `${tick.x}px` }}
+          >
+            {labelFits(tick) && <span>{tick.text}</span>}
           </span>
         ))}
         {hasNow && (

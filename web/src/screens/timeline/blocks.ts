@@ -1,10 +1,15 @@
-// Converts the server's timeline and queue into blocks. A lane is the row of one GPU, with time from left to right. A block is a
-// rectangle on the lanes: a run, the expected place of a waiting run, a reservation, an outage, or free time. Times are in ms.
+// Converts the server's timeline and queue into blocks.
+//
+// A lane is one GPU's row on the timeline, with time running from left to right. A block is a rectangle on the lanes:
+// a run, the expected placement of a queued run, a reservation, an outage or free time. All times are in ms.
 import { groupBy } from "../../lists";
 import type { NodeLanes, IdleSpan, Lane, LaneReservation, LaneRun, Outage, QueueEntry, Timeline } from "../../model";
 import { contains, minute, overlaps, type Span } from "./span";
 
-/** Neighbouring lanes of a host for a time. first and last are positions in Host.lanes. Without an end, to is Infinity. */
+/**
+ * A group of adjacent lanes on one node over a span of time. first and last are indexes into Host.lanes.
+ * If the area is open-ended, to is Infinity.
+ */
 export interface Area extends Span {
   first: number;
   last: number;
@@ -15,7 +20,7 @@ export interface Idle extends Area {
 }
 
 interface Common extends Area {
-  /** Stays the same in later answers of the server. */
+  /** Identifies the block across refreshes. */
   key: string;
   host: Host;
 }
@@ -24,23 +29,24 @@ export interface RunBlock extends Common {
   kind: "run";
   run: LaneRun;
   idle: Idle[];
-  /** The top and the bottom within the lane, from 0 to 1, of a run that shares its GPU. */
+  /** For a run that shares its GPU, where its top and bottom edges are within the lane, from 0 to 1. */
   band?: [number, number];
 }
 
-/** count is the number of runs: tasks of an array that follow each other are one block. */
+/** Back-to-back tasks of a job array are merged into one block, and count is how many runs it stands for. */
 export type ExpectedBlock = Common & { kind: "expected"; entry: QueueEntry; count: number };
 export type OutageBlock = Common & { kind: "outage"; outage: Outage };
 export type ReservedBlock = Common & { kind: "reserved"; reservation: LaneReservation };
-/** slices is the number of free MIG slices of a GPU that isn't free as a whole. */
+/** slices is the number of free MIG slices, and is only set if the GPU as a whole isn't free. */
 export type FreeBlock = Common & { kind: "free"; slices?: number };
 export type Block = RunBlock | ExpectedBlock | OutageBlock | ReservedBlock | FreeBlock;
 
-/** Tasks of an array side by side and after each other, which share one label. */
+/** A cluster of adjacent tasks from the same job array, which share one label. */
 export interface Sweep extends Area {
   tasks: RunBlock[];
 }
 
+/** A node, as the timeline shows it. */
 export interface Host {
   id: string;
   name: string;
@@ -48,17 +54,18 @@ export interface Host {
   lanes: Lane[];
   /** The number of GPUs that are free now. */
   free: number;
-  /** Later blocks lie above earlier blocks. */
+  /** The blocks in drawing order, so later ones are on top. */
   blocks: Block[];
   sweeps: Sweep[];
 }
 
 const timeOr = (time: string | undefined, otherwise: number) => (time ? Date.parse(time) : otherwise);
 
-/** Returns the hosts with their blocks. freeSlices has the number of free MIG slices by the UUID of their GPU. */
+/** Returns the nodes with their blocks. freeSlices maps a GPU's UUID to its number of free MIG slices. */
 export function buildNodes(timeline: Timeline, queue: QueueEntry[], freeSlices = new Map<string, number>()): Host[] {
   const now = Date.parse(timeline.now);
   const expected = groupBy(queue, (entry) => entry.node);
+
   return timeline.nodes.map((source) => {
     const host: Host = {
       id: source.id,
@@ -69,6 +76,7 @@ export function buildNodes(timeline: Timeline, queue: QueueEntry[], freeSlices =
       blocks: [],
       sweeps: [],
     };
+
     const runs = runBlocks(host, source, now);
     const outages = source.outages.flatMap((outage): Block[] =>
       lanesOf(host, outage.gpus).map((lanes) => ({
@@ -92,6 +100,7 @@ export function buildNodes(timeline: Timeline, queue: QueueEntry[], freeSlices =
         to: Date.parse(reservation.until),
       })),
     );
+
     const planned = [...reserved, ...expectedBlocks(host, expected.get(host.id) ?? [], now)];
     host.blocks = [...freeBlocks(host, planned, runs, freeSlices, now), ...outages, ...planned, ...runs];
     host.sweeps = findSweeps(runs, now);
@@ -99,14 +108,18 @@ export function buildNodes(timeline: Timeline, queue: QueueEntry[], freeSlices =
   });
 }
 
-/** Splits GPU indexes into groups of neighbouring lanes. */
+/** Splits a list of GPU indexes into groups of adjacent lanes. */
 export function lanesOf({ lanes }: Host, gpus: number[]): { first: number; last: number }[] {
   const groups: { first: number; last: number }[] = [];
   lanes.forEach(({ index }, at) => {
     if (!gpus.includes(index)) return;
+
     const group = groups.at(-1);
-    if (group?.last === at - 1) group.last = at;
-    else groups.push({ first: at, last: at });
+    if (group?.last === at - 1) {
+      group.last = at;
+    } else {
+      groups.push({ first: at, last: at });
+    }
   });
   return groups;
 }
@@ -115,10 +128,16 @@ export const sharesLane = (a: Area, b: Area) => a.first <= b.last && b.first <= 
 
 function runBlocks(host: Host, { runs }: NodeLanes, now: number): RunBlock[] {
   const blocks = runs.flatMap((run) => {
-    const [from, to] = [Date.parse(run.from), timeOr(run.until, Math.max(now, timeOr(run.ends_by, Infinity)))];
-    const idle = (run.idle ?? []).flatMap((span) =>
-      lanesOf(host, span.gpus).map((lanes) => ({ ...lanes, span, from: Date.parse(span.from), to: timeOr(span.until, now) })),
-    );
+    // An active run extends to its deadline, or to now if the deadline has passed.
+    const latestEnd = Math.max(now, timeOr(run.ends_by, Infinity));
+    const from = Date.parse(run.from);
+    const to = timeOr(run.until, latestEnd);
+
+    const idle = (run.idle ?? []).flatMap((span) => {
+      const times = { from: Date.parse(span.from), to: timeOr(span.until, now) };
+      return lanesOf(host, span.gpus).map((lanes) => ({ ...lanes, span, ...times }));
+    });
+
     return lanesOf(host, run.gpus).map((lanes): RunBlock => {
       const area = { ...lanes, from, to };
       return {
@@ -131,109 +150,163 @@ function runBlocks(host: Host, { runs }: NodeLanes, now: number): RunBlock[] {
       };
     });
   });
+
   stackFractions(blocks.filter(({ run }) => run.fraction_milli));
   return blocks;
 }
 
-/** Gives each run that shares a GPU the highest band of its lane that is empty at its start. */
+/** Places each run that shares a GPU in the topmost band of its lane that's empty when the run starts. */
 function stackFractions(blocks: RunBlock[]) {
+  const roundingError = 0.001;
   let active: RunBlock[] = [];
+
   for (const block of blocks) {
     active = active.filter(({ to }) => to > block.from);
     const size = block.run.fraction_milli! / 1000;
     const taken = active.filter((other) => sharesLane(other, block)).map(({ band }) => band!);
+    taken.sort((a, b) => a[0] - b[0]);
+
+    // Move down past each band that's in the way, but stay inside the lane.
     let top = 0;
-    for (const [begin, end] of taken.sort((a, b) => a[0] - b[0])) if (begin < top + size - 0.001) top = Math.max(top, end);
+    for (const [bandTop, bandBottom] of taken) {
+      if (bandTop < top + size - roundingError) top = Math.max(top, bandBottom);
+    }
     top = Math.min(top, 1 - size);
+
     block.band = [top, top + size];
     active.push(block);
   }
 }
 
-/** The longest pause between two tasks of an array that still look like one piece of work. */
+/** Tasks of a job array still look like one piece of work if the gap between them is no longer than this. */
 const longestPause = 10 * minute;
 
+/** Reports whether next picks up where previous left off, on exactly the same lanes. */
+function continues(previous: Area, next: Area): boolean {
+  const hasSameLanes = previous.first === next.first && previous.last === next.last;
+  return hasSameLanes && next.from - previous.to <= longestPause;
+}
+
+const inSameArray = (a: QueueEntry, b: QueueEntry) => !!a.array && a.array === b.array && a.workspace === b.workspace;
+
+/** Returns blocks for where and when the queued runs are expected to run. */
 function expectedBlocks(host: Host, entries: QueueEntry[], now: number): ExpectedBlock[] {
+  const scheduled = entries
+    .filter((entry) => entry.starts_at)
+    .sort((a, b) => Date.parse(a.starts_at!) - Date.parse(b.starts_at!));
+
   const blocks: ExpectedBlock[] = [];
-  const starting = entries.filter((entry) => entry.starts_at).sort((a, b) => Date.parse(a.starts_at!) - Date.parse(b.starts_at!));
-  for (const entry of starting) {
-    const [from, to] = [Math.max(now, Date.parse(entry.starts_at!)), timeOr(entry.ends_at, Infinity)];
+  for (const entry of scheduled) {
+    const from = Math.max(now, Date.parse(entry.starts_at!));
+    const to = timeOr(entry.ends_at, Infinity);
+
     for (const lanes of lanesOf(host, entry.gpus ?? [])) {
-      const before = blocks.findLast((block) => sharesLane(block, { ...lanes, from, to }));
-      const isSameArray = entry.array && before?.entry.array === entry.array && before.entry.workspace === entry.workspace;
-      if (isSameArray && before.first === lanes.first && before.last === lanes.last && from - before.to <= longestPause) {
-        before.to = to;
-        before.count++;
-      } else {
-        blocks.push({
-          ...lanes,
-          from,
-          to,
-          kind: "expected",
-          host,
-          entry,
-          count: 1,
-          key: `${host.id} ${entry.run || entry.position} ${lanes.first}`,
-        });
+      const area = { ...lanes, from, to };
+      const previous = blocks.findLast((block) => sharesLane(block, area));
+      if (previous && inSameArray(previous.entry, entry) && continues(previous, area)) {
+        previous.to = to;
+        previous.count++;
+        continue;
       }
+
+      const key = `${host.id} ${entry.run || entry.position} ${lanes.first}`;
+      blocks.push({ ...area, kind: "expected", host, entry, count: 1, key });
     }
   }
   return blocks;
 }
 
-/** Returns what is free now, until the next planned block. Neighbouring GPUs with the same end are one block. */
-function freeBlocks(host: Host, planned: Block[], runs: RunBlock[], freeSlices: Map<string, number>, now: number): FreeBlock[] {
+/**
+ * Returns blocks for the GPUs that are free now, each lasting until the next planned block.
+ * Adjacent GPUs that are free until the same time share a block.
+ */
+function freeBlocks(
+  host: Host,
+  planned: Block[],
+  runs: RunBlock[],
+  freeSlices: Map<string, number>,
+  now: number,
+): FreeBlock[] {
   const blocks: FreeBlock[] = [];
   host.lanes.forEach((lane, at) => {
     const area = { first: at, last: at, from: now, to: Infinity };
+
+    // A GPU that isn't free still gets a block if it has free MIG slices and no run is drawn on its lane.
     const slices = lane.free ? undefined : freeSlices.get(lane.uuid ?? "");
-    if (!lane.free && (!slices || runs.some((run) => sharesLane(run, area) && contains(run, now)))) return;
-    for (const block of planned) if (sharesLane(block, area) && overlaps(block, area)) area.to = block.from;
+    if (!lane.free) {
+      if (!slices) return;
+      if (runs.some((run) => sharesLane(run, area) && contains(run, now))) return;
+    }
+
+    for (const block of planned) {
+      if (sharesLane(block, area) && overlaps(block, area)) area.to = block.from;
+    }
+
     const above = blocks.at(-1);
-    if (above?.last === at - 1 && above.to === area.to && !slices && !above.slices) above.last = at;
-    else if (area.to > now) blocks.push({ ...area, kind: "free", host, slices, key: `${host.id} free ${at}` });
+    const linesUp = above?.last === at - 1 && above.to === area.to;
+    if (linesUp && !slices && !above.slices) {
+      above.last = at;
+    } else if (area.to > now) {
+      blocks.push({ ...area, kind: "free", host, slices, key: `${host.id} free ${at}` });
+    }
   });
   return blocks;
 }
 
-/** Joins the members of arrays: first those that follow each other on their lanes, then the rows that are side by side. */
+/** Returns a key for the job array that a run belongs to, if any. */
+const arrayOf = ({ run }: RunBlock) => run.array && `${run.workspace} ${run.array}`;
+
+/** Reports whether two spans overlap for at least 60% of the time that they cover together. */
+function mostlyOverlap(a: Span, b: Span): boolean {
+  const shared = Math.min(a.to, b.to) - Math.max(a.from, b.from);
+  const total = Math.max(a.to, b.to) - Math.min(a.from, b.from);
+  return shared >= 0.6 * total;
+}
+
+/** Finds the groups of adjacent tasks that belong to the same job array. */
 function findSweeps(runs: RunBlock[], now: number): Sweep[] {
-  const arrayOf = ({ run }: RunBlock) => run.array && `${run.workspace} ${run.array}`;
+  // First, join tasks that run back to back on the same lanes into rows.
   const rows: Sweep[] = [];
-  const latest = new Map<number, Sweep | undefined>(); // by first lane
+  const openRows = new Map<number, Sweep>(); // keyed by first lane
   for (const block of runs.filter(({ band }) => !band)) {
     const to = Math.min(now, block.to);
-    let row = latest.get(block.first);
-    if (row && arrayOf(row.tasks[0]) === arrayOf(block) && row.last === block.last && block.from - row.to <= longestPause) {
+    const row = openRows.get(block.first);
+
+    if (row && arrayOf(row.tasks[0]) === arrayOf(block) && continues(row, block)) {
       row.to = to;
       row.tasks.push(block);
+    } else if (block.run.array) {
+      const newRow = { first: block.first, last: block.last, from: block.from, to, tasks: [block] };
+      rows.push(newRow);
+      openRows.set(block.first, newRow);
     } else {
-      row = block.run.array ? { first: block.first, last: block.last, from: block.from, to, tasks: [block] } : undefined;
-      if (row) rows.push(row);
+      openRows.delete(block.first);
     }
-    latest.set(block.first, row);
   }
+
+  // Then merge each row into the one above it, if they cover about the same time.
+  rows.sort((a, b) => a.first - b.first);
   const sweeps: Sweep[] = [];
-  for (const row of rows.sort((a, b) => a.first - b.first)) {
-    // Two rows are alike if they share at least 60 % of their time.
-    const isAlike = (other: Sweep) =>
-      Math.min(other.to, row.to) - Math.max(other.from, row.from) >= 0.6 * (Math.max(other.to, row.to) - Math.min(other.from, row.from));
+  for (const row of rows) {
+    const isSameArray = (other: Sweep) => arrayOf(other.tasks[0]) === arrayOf(row.tasks[0]);
     const above = sweeps.find(
-      (other) => other.last === row.first - 1 && arrayOf(other.tasks[0]) === arrayOf(row.tasks[0]) && isAlike(other),
+      (other) => other.last === row.first - 1 && isSameArray(other) && mostlyOverlap(other, row),
     );
-    if (above)
-      Object.assign(above, {
-        last: row.last,
-        from: Math.max(above.from, row.from),
-        to: Math.min(above.to, row.to),
-        tasks: [...above.tasks, ...row.tasks],
-      });
-    else sweeps.push(row);
+    if (!above) {
+      sweeps.push(row);
+      continue;
+    }
+
+    above.last = row.last;
+    above.from = Math.max(above.from, row.from);
+    above.to = Math.min(above.to, row.to);
+    above.tasks = [...above.tasks, ...row.tasks];
   }
+
   return sweeps.filter(({ tasks }) => tasks.length > 1);
 }
 
-/** Returns the user of a block. An empty text stands for nobody, or for somebody of another workspace. */
+/** Returns the user that a block belongs to, or "" if there is none or they're in another workspace. */
 export function ownerOf(block: Block): string {
   switch (block.kind) {
     case "run":
@@ -246,7 +319,11 @@ export function ownerOf(block: Block): string {
   return "";
 }
 
-/** Returns the runs that hold GPUs now. A run on lanes that aren't neighbours has several blocks, but counts once. */
-export const activeRuns = (hosts: Host[]): LaneRun[] => [
-  ...new Set(hosts.flatMap(({ blocks }) => blocks.flatMap((block) => (block.kind === "run" && !block.run.until ? [block.run] : [])))),
-];
+/** Returns the runs that hold GPUs now. A run on non-adjacent lanes has several blocks, but is returned once. */
+export function activeRuns(hosts: Host[]): LaneRun[] {
+  const runs = new Set<LaneRun>();
+  for (const block of hosts.flatMap(({ blocks }) => blocks)) {
+    if (block.kind === "run" && !block.run.until) runs.add(block.run);
+  }
+  return [...runs];
+}

@@ -1,5 +1,5 @@
-// The picture: the axis, the names of the hosts, and the lanes on a canvas.
-// A lane is the row of one GPU, with time from left to right. A block is a rectangle on the lanes, such as a run or free time.
+// The timeline chart: the time axis, the node names, and a canvas with the lanes.
+// A lane is one GPU's row, and a block is a rectangle on the lanes, such as a run or free time.
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { useEffect, useLayoutEffect, useMemo, useRef } from "preact/hooks";
@@ -15,7 +15,7 @@ import { type Layout, layOut, xOf } from "./layout";
 import { Names } from "./names";
 import { Pen } from "./pen";
 import { type Handlers, Pointer } from "./pointer";
-import { contains, type Span } from "./span";
+import { clamp, contains, type Span } from "./span";
 
 interface Props extends Handlers {
   hosts: Host[];
@@ -23,46 +23,62 @@ interface Props extends Handlers {
   span: Span;
   now: number;
   isFoldable: boolean;
-  /** The person or project whose blocks keep their colour; empty: all blocks do. */
+  /** The person or project to highlight. If it's empty, no blocks are faded. */
   only: string;
   colouring: Colouring;
-  /** Returns what is below the lanes and shares their axis. */
+  /** Renders content below the lanes that lines up with their time axis. */
   below: (layout: Layout) => ComponentChildren;
 }
 
-/** The height of everything above and below the lanes that should fit into the window with them, in px. */
-const otherParts = 350;
+/** The height to leave in the window for everything above and below the lanes, in pixels. */
+const reservedHeight = 350;
 
 export function Chart({ hosts, timeline, span, now, isFoldable, only, colouring, below, ...handlers }: Props) {
   const box = useRef<HTMLDivElement>(null);
   const width = useSignal(0);
   const height = useSignal(innerHeight);
+
   useLayoutEffect(() => {
     const measure = () => {
       width.value = box.current!.clientWidth;
       height.value = innerHeight;
     };
-    const observer = new ResizeObserver(() => requestAnimationFrame(() => box.current && measure()));
+    const measureIfMounted = () => {
+      if (box.current) measure();
+    };
+
+    const observer = new ResizeObserver(() => requestAnimationFrame(measureIfMounted));
     observer.observe(box.current!);
     addEventListener("resize", measure);
     measure();
+
     return () => {
       observer.disconnect();
       removeEventListener("resize", measure);
     };
   }, []);
+
+  // The URL lists the expanded nodes by name, or has "*" if all of them are expanded.
   const open = query("open");
   const layout = useMemo(() => {
     const isOpen = ({ name }: Host) => open === "*" || (!!name && open.split(",").includes(name));
-    return layOut(hosts, span, { width: width.value, height: height.value - otherParts, isFoldable, isOpen });
+    return layOut(hosts, span, { width: width.value, height: height.value - reservedHeight, isFoldable, isOpen });
   }, [hosts, span.from, span.to, width.value, height.value, isFoldable, open]);
   const scene = useMemo(() => ({ layout, now, timeline, only, colouring }), [layout, now, timeline, only, colouring]);
+
   const toggle = (host: Host) => {
     const openRows = layout.rows.filter((row) => (row.host === host ? row.isFolded : !row.isFolded));
     setQuery({ open: openRows.map((row) => row.host.name).join() });
   };
+
+  const nowLeft = layout.names + Math.round(xOf(layout, now));
   return (
-    <div ref={box} class={layout.isNarrow ? "lanes narrow" : "lanes"} style={{ "--names": `${layout.names}px` }} aria-busy={!timeline}>
+    <div
+      ref={box}
+      class={layout.isNarrow ? "lanes narrow" : "lanes"}
+      style={{ "--names": `${layout.names}px` }}
+      aria-busy={!timeline}
+    >
       {width.value > 0 && (
         <>
           <Axis layout={layout} now={now} dragRange={handlers.dragRange}>
@@ -79,42 +95,60 @@ export function Chart({ hosts, timeline, span, now, isFoldable, only, colouring,
             </Pointer>
           </div>
           {below(layout)}
-          {contains(span, now) && <i class="now-line fades" style={{ left: `${layout.names + Math.round(xOf(layout, now))}px` }} />}
+          {contains(span, now) && <i class="now-line fades" style={{ left: `${nowLeft}px` }} />}
         </>
       )}
     </div>
   );
 }
 
-/** The canvas covers the window and half a window around it. Scrolling draws only when it leaves this part. */
+/**
+ * Draws the lanes that are in the viewport, plus half a viewport above and below.
+ * Scrolling only triggers a redraw once it goes past the part that's already drawn.
+ */
 function Canvas({ scene }: { scene: Scene }) {
   const ref = useRef<HTMLCanvasElement>(null);
   const latest = useRef(scene);
   const drawn = useRef({ top: 0, bottom: 0 });
   latest.current = scene;
-  const scrolled = () => -ref.current!.parentElement!.getBoundingClientRect().top;
+
+  // Returns how far the top of the viewport is below the top of the lanes.
+  const scrollOffset = () => -ref.current!.parentElement!.getBoundingClientRect().top;
+
   const draw = () => {
     const canvas = ref.current!;
-    const { width, height } = latest.current.layout;
-    const part = Math.min(height, 2 * innerHeight);
-    const top = Math.round(Math.max(0, Math.min(height - part, scrolled() - innerHeight / 2)));
-    drawn.current = { top, bottom: top + part };
-    Object.assign(canvas.style, { top: `${top}px`, width: `${width}px`, height: `${part}px` });
-    Object.assign(canvas, { width: Math.round(width * devicePixelRatio), height: Math.round(part * devicePixelRatio) }); // also empties the canvas
+    const { layout } = latest.current;
+    const height = Math.min(layout.height, 2 * innerHeight);
+    const top = Math.round(clamp(scrollOffset() - innerHeight / 2, 0, layout.height - height));
+    const bottom = top + height;
+    drawn.current = { top, bottom };
+
+    // Setting the canvas's width and height also clears it.
+    Object.assign(canvas.style, { top: `${top}px`, width: `${layout.width}px`, height: `${height}px` });
+    canvas.width = Math.round(layout.width * devicePixelRatio);
+    canvas.height = Math.round(height * devicePixelRatio);
+
     const context = canvas.getContext("2d")!;
     context.scale(devicePixelRatio, devicePixelRatio);
     context.translate(0, -top);
-    drawLanes(new Pen(context, getComputedStyle(canvas).fontFamily), latest.current, top, top + part);
+    const pen = new Pen(context, getComputedStyle(canvas).fontFamily);
+    drawLanes(pen, latest.current, top, bottom);
   };
   useLayoutEffect(draw, [scene, isDark.value, colourNumbers.value]);
+
   useEffect(() => {
-    const follow = () => {
-      const [{ top, bottom }, y] = [drawn.current, scrolled()];
-      if ((top > 0 && y < top) || (bottom < latest.current.layout.height && y + innerHeight > bottom)) draw();
+    const followScroll = () => {
+      const { top, bottom } = drawn.current;
+      const y = scrollOffset();
+      const isMissingAbove = top > 0 && y < top;
+      const isMissingBelow = bottom < latest.current.layout.height && y + innerHeight > bottom;
+      if (isMissingAbove || isMissingBelow) draw();
     };
-    follow(); // Back may have restored the scroll position since the first drawing
-    addEventListener("scroll", follow, { passive: true });
-    return () => removeEventListener("scroll", follow);
+
+    followScroll(); // the Back button may have restored the scroll position since the first draw
+    addEventListener("scroll", followScroll, { passive: true });
+    return () => removeEventListener("scroll", followScroll);
   }, []);
+
   return <canvas ref={ref} class="fades" aria-hidden="true" />;
 }

@@ -1,32 +1,43 @@
-// The colour of a block, which is a rectangle of the timeline such as a run: that of its owner, or with many people that of its project.
+// Chooses the colors of the timeline's blocks, such as runs: by owner, or by project if there are many people.
 import type { LaneRun, Timeline } from "../../model";
 import { colour, colourOf, type Use } from "../../people";
 import { type Block, ownerOf } from "./blocks";
 
 export interface Colouring {
   isByProject: boolean;
-  /** Returns the person or the project of a block; empty: the block is grey. */
+  /** Returns the person or project that determines a block's color, or "" if the block is gray. */
   keyOf: (block: Block) => string;
   colourOf: (key: string, use?: Use) => string;
 }
 
-/** A few people more than colours are still easier to tell apart than their few projects. */
-const mostPeople = 24;
+/** A few more people than there are colors are still easier to tell apart than the handful of projects they share. */
+const maxPeople = 24;
 
 const projectOf = (run: LaneRun) => run.project || run.workspace_slug || "";
 
 export function colouringOf(timeline: Timeline | undefined): Colouring {
   const runs = timeline?.nodes.flatMap(({ runs }) => runs).filter(({ owner }) => owner) ?? [];
   const projects = [...new Set(runs.map(projectOf))].sort();
-  // Waiting runs and reservations don't say their project, so they get a project of their user.
-  const byUser = new Map(runs.map((run) => [run.owner, projectOf(run)]));
-  if (byUser.size <= mostPeople || projects.length < 2) return { isByProject: false, keyOf: ownerOf, colourOf: colour };
+
+  // Queued runs and reservations don't name a project, so they borrow one from their user's runs.
+  const projectByUser = new Map(runs.map((run) => [run.owner, projectOf(run)]));
+  if (projectByUser.size <= maxPeople || projects.length < 2) {
+    return { isByProject: false, keyOf: ownerOf, colourOf: colour };
+  }
+
   return {
     isByProject: true,
-    keyOf: (block) => (block.kind === "run" ? projectOf(block.run) : (byUser.get(ownerOf(block)) ?? "")),
-    colourOf: (key, use) => (key && projects.includes(key) ? colourOf(projects.indexOf(key), use) : colour("", use)),
+    keyOf: (block) => {
+      if (block.kind === "run") return projectOf(block.run);
+      return projectByUser.get(ownerOf(block)) ?? "";
+    },
+    colourOf: (key, use) => {
+      if (!key || !projects.includes(key)) return colour("", use);
+      return colourOf(projects.indexOf(key), use);
+    },
   };
 }
 
-/** Reports whether a block belongs to the chosen person or project. Without a choice, all blocks do. */
-export const isChosen = (block: Block, only: string, { keyOf }: Colouring) => !only || only === keyOf(block) || only === ownerOf(block);
+/** Reports whether a block belongs to the person or project named by only. If only is empty, every block does. */
+export const isChosen = (block: Block, only: string, { keyOf }: Colouring) =>
+  !only || only === keyOf(block) || only === ownerOf(block);

@@ -1,10 +1,10 @@
-// What the timeline reads. Other workspaces cause no events that the user may read, so everything is also polled.
+// Loads the timeline's data. The user gets no events from other workspaces, so the data is polled as well.
 import { signal } from "@preact/signals";
 import { useEffect, useMemo, useRef } from "preact/hooks";
 import { api, bodyOf, listAll } from "../../api";
 import { readDevices } from "../../data";
 import { asGang } from "../../gangs";
-import { groupBy } from "../../lists";
+import { groupBy, sumOf } from "../../lists";
 import { eventsOf, useResource } from "../../live";
 import type { Node, Reservation, Timeline } from "../../model";
 import { session } from "../../session";
@@ -13,128 +13,171 @@ import { day, fittingLength, hour, minute, type Range, type Span, spanOf, stepOf
 
 const live = { polls: true, changedBy: eventsOf("run.", "instance.", "node.", "device.", "reservation.") };
 
-/** The number of waiting runs that the timeline reads. */
+/** The maximum number of queued runs that the timeline loads. */
 export const mostWaiting = 200;
 
-const readQueue = async () =>
-  (await bodyOf(api.GET("/berth/v1/queue", { params: { query: { others: true, limit: mostWaiting } } }))).items.map(asGang);
+async function readQueue() {
+  const { items } = await bodyOf(
+    api.GET("/berth/v1/queue", { params: { query: { others: true, limit: mostWaiting } } }),
+  );
+  return items.map(asGang);
+}
 
-const usualLength = () => (innerWidth <= 640 ? 12 * hour : 2 * day);
+const maxPhoneWidth = 640;
+const usualLength = () => (innerWidth <= maxPhoneWidth ? 12 * hour : 2 * day);
 
-/** The start of the first run in the latest answer that had the whole past of the usual length; Infinity: there was no run. */
+/**
+ * When the earliest run started, or Infinity if there are no runs.
+ * It's only updated from responses that go back as far as the usual view does.
+ */
 const firstStart = signal(Infinity);
 
-/** Returns the length of the timeline until the user chooses one. A short history gets a short length, so that its runs can be seen. */
-export const defaultLength = () => (firstStart.value < Infinity ? fittingLength(serverTime() - firstStart.value, usualLength()) : usualLength());
+/** Returns how much time to show until the user picks a range. A short history is zoomed in so its runs are visible. */
+export function defaultLength() {
+  if (firstStart.value < Infinity) return fittingLength(serverTime() - firstStart.value, usualLength());
+  return usualLength();
+}
 
 export function useTimeline(range: Range) {
-  const { resource, answers } = useAnswers(range);
+  const { resource, responses } = useResponses(range);
   const queue = useResource(readQueue, [], live);
-  const freeSlices = useFreeSlices(answers?.present);
+  const freeSlices = useFreeSlices(responses?.present);
   const waiting = queue.value.value;
+
   const { hosts, presentNodes } = useMemo(() => {
-    if (!answers) return { hosts: emptyNodes(), presentNodes: [] };
-    const build = (timeline: Timeline) => buildNodes(timeline, waiting ?? [], freeSlices).filter(({ lanes }) => lanes.length > 0);
-    const hosts = build(answers.shown);
-    return {
-      hosts,
-      presentNodes: (answers.present === answers.shown ? hosts : build(answers.present)).filter(({ isRemoved }) => !isRemoved),
-    };
-  }, [answers, waiting, freeSlices]);
+    if (!responses) return { hosts: placeholderNodes(), presentNodes: [] };
+
+    const build = (timeline: Timeline) =>
+      buildNodes(timeline, waiting ?? [], freeSlices).filter(({ lanes }) => lanes.length > 0);
+    const hosts = build(responses.shown);
+    const present = responses.present === responses.shown ? hosts : build(responses.present);
+    return { hosts, presentNodes: present.filter(({ isRemoved }) => !isRemoved) };
+  }, [responses, waiting, freeSlices]);
+
   return {
     resource,
     queue,
-    timeline: answers?.shown,
+    timeline: responses?.shown,
     hosts,
     presentNodes,
-    freeSlices: [...(freeSlices?.values() ?? [])].reduce((sum, free) => sum + free, 0),
-    now: answers ? Date.parse(answers.shown.now) : serverTime(),
+    freeSlices: sumOf([...(freeSlices?.values() ?? [])], (free) => free),
+    now: responses ? Date.parse(responses.shown.now) : serverTime(),
   };
 }
 
-/** The answer for the chosen span, and an answer with the present for the sentences. Mostly these are the same answer. */
-interface Answers {
+interface Responses {
+  /** The timeline for the span that the user is looking at. */
   shown: Timeline;
+  /** A timeline that includes the current time, for the headline. It's usually the same object as shown. */
   present: Timeline;
 }
 
-/** By how many ms the server's clock is ahead of the browser's clock. */
+/** How far the server's clock is ahead of the browser's, in ms. Differences of up to a minute are ignored. */
 let clockOffset = 0;
 export const serverTime = () => Date.now() + clockOffset;
 
-/** The number of GPUs of each host at the last visit. The empty lanes of the first moment then have the right heights. */
+const maxPlaceholderLanes = 64;
+
+/** Remembers each node's GPU count between visits, so the placeholder shown while loading has the right height. */
 const laneCounts = {
-  read: () => (localStorage.getItem("lanes") || "8").split(",").map((text) => Math.min(64, Number(text) || 1)),
-  write: ({ nodes }: Timeline) => localStorage.setItem("lanes", nodes.map(({ lanes }) => lanes.length).join()),
+  read() {
+    const saved = localStorage.getItem("lanes") || "8";
+    return saved.split(",").map((text) => Math.min(maxPlaceholderLanes, Number(text) || 1));
+  },
+  write({ nodes }: Timeline) {
+    localStorage.setItem("lanes", nodes.map(({ lanes }) => lanes.length).join());
+  },
 };
 
+/** Reads the timeline for a span, with one utilization sample every step seconds. */
 async function readSpan({ from, to }: Span, step: number): Promise<Timeline> {
   const query = { from: new Date(from).toISOString(), to: new Date(to).toISOString(), step };
   return bodyOf(api.GET("/berth/v1/timeline", { params: { query } }));
 }
 
-async function readAnswers(range: Range): Promise<Answers> {
+async function readResponses(range: Range): Promise<Responses> {
   const now = serverTime();
   const span = spanOf(range, now);
-  // Folded hosts show no load, so a large cluster gets fewer values for each GPU.
-  const step = stepOf(span, laneCounts.read().reduce((sum, lanes) => sum + lanes) > 100 ? 200 : 1000);
+
+  // Collapsed nodes don't show utilization, so a large cluster gets by with fewer samples per GPU.
+  const isLargeCluster = sumOf(laneCounts.read(), (lanes) => lanes) > 100;
+  const samplesPerGpu = isLargeCluster ? 200 : 1000;
+  const step = stepOf(span, samplesPerGpu);
+
+  // If the span is entirely in the past, a second request gets the current state.
   const [shown, present] = await Promise.all([
     readSpan({ from: Math.min(span.from, now - minute), to: span.to + minute }, step),
-    span.to <= now ? readSpan({ from: now - minute, to: now + 24 * 60 * minute }, 3600) : undefined,
+    span.to <= now ? readSpan({ from: now - minute, to: now + day }, 3600) : undefined,
   ]);
+
   const offset = Date.parse(shown.now) - Date.now();
   clockOffset = Math.abs(offset) > minute ? offset : 0;
   laneCounts.write(shown);
-  if (span.from <= now - usualLength() / 2 && now < span.to)
-    firstStart.value = shown.nodes.flatMap(({ runs }) => runs).reduce((first, { from }) => Math.min(first, Date.parse(from)), Infinity);
+
+  const coversUsualPast = span.from <= now - usualLength() / 2 && now < span.to;
+  if (coversUsualPast) {
+    const runs = shown.nodes.flatMap((node) => node.runs);
+    firstStart.value = runs.reduce((first, { from }) => Math.min(first, Date.parse(from)), Infinity);
+  }
+
   return { shown, present: present ?? shown };
 }
 
-/** The latest answers stay while the user looks at another screen, so that Back shows the picture at once. */
-let remembered: { user: string | undefined; answers: Answers } | undefined;
+/** The latest responses are kept while the user is on another screen, so that going back shows the chart right away. */
+let remembered: { user: string | undefined; responses: Responses } | undefined;
 
-function useAnswers(range: Range) {
+function useResponses(range: Range) {
+  // One resource serves every range, so the old chart stays up until the new response arrives.
   const latest = useRef(range);
-  // One resource serves all ranges: the old picture stays until the new answer arrives.
-  const resource = useResource(() => readAnswers(latest.current), [], live);
+  const resource = useResource(() => readResponses(latest.current), [], live);
   useEffect(() => {
-    if (latest.current === range) return; // the resource reads the first range by itself
+    if (latest.current === range) return; // the resource loads the initial range on its own
+
     latest.current = range;
     void resource.refresh();
   }, [range.length, range.from]);
+
   const user = session.value?.user;
-  if (resource.value.value) remembered = { user, answers: resource.value.value };
-  return { resource, answers: remembered?.user === user ? remembered?.answers : undefined };
+  if (resource.value.value) remembered = { user, responses: resource.value.value };
+  return { resource, responses: remembered?.user === user ? remembered?.responses : undefined };
 }
 
-/** Reads the number of free MIG slices of each GPU, but only in a cluster that may have slices. */
+/** A GPU may be split into MIG slices if it isn't free, yet has neither an outage nor a run on the whole GPU. */
+function mayHaveSlices({ lanes, runs, outages }: Timeline["nodes"][number]): boolean {
+  const wholeGpuRuns = runs.filter((run) => !run.slice);
+  const ongoing = [...wholeGpuRuns, ...outages].filter(({ until }) => !until);
+  const isAccountedFor = (index: number) => ongoing.some(({ gpus }) => gpus.includes(index));
+  return lanes.some(({ index, free }) => !free && !isAccountedFor(index));
+}
+
+/** Returns the number of free MIG slices, keyed by GPU UUID. It skips the request if no GPU can have slices. */
 function useFreeSlices(present: Timeline | undefined) {
-  // A GPU may have slices if it isn't free although it has neither an outage nor a run on the whole GPU.
-  const isNeeded = !!present?.nodes.some(({ lanes, runs, outages }) =>
-    lanes.some(
-      ({ index, free }) =>
-        !free && ![...runs.filter((run) => !run.slice), ...outages].some(({ gpus, until }) => !until && gpus.includes(index)),
-    ),
-  );
+  const isNeeded = !!present?.nodes.some(mayHaveSlices);
   const read = async () => {
-    const slices = isNeeded ? (await readDevices()).filter(({ parent, state }) => parent && state === "free") : [];
-    return new Map([...groupBy(slices, ({ parent }) => parent!)].map(([gpu, free]) => [gpu, free.length]));
+    const devices = isNeeded ? await readDevices() : [];
+    const freeSlices = devices.filter(({ parent, state }) => parent && state === "free");
+    const byGpu = groupBy(freeSlices, ({ parent }) => parent!);
+    return new Map([...byGpu].map(([gpu, slices]) => [gpu, slices.length]));
   };
   return useResource(read, [isNeeded], { changedBy: live.changedBy }).value.value;
 }
 
-const emptyNodes = (): Host[] =>
-  laneCounts.read().map((count, at) => {
-    const lanes = Array.from({ length: count }, (_, index) => ({ index, type: "", rate_micro_usd_per_hour: 0, load: "" }));
+/** Returns nodes with empty lanes, to show until the first response arrives. */
+function placeholderNodes(): Host[] {
+  const emptyLane = (index: number) => ({ index, type: "", rate_micro_usd_per_hour: 0, load: "" });
+  return laneCounts.read().map((count, at) => {
+    const lanes = Array.from({ length: count }, (_, index) => emptyLane(index));
     return { id: String(at), name: "", isRemoved: false, lanes, free: 0, blocks: [], sweeps: [] };
   });
+}
 
-export const useReservations = () =>
-  useResource(() => listAll<Reservation>((page) => api.GET("/berth/v1/reservations", { params: { query: page } })), [], {
-    polls: true,
-    changedBy: eventsOf("reservation.", "run.ends_soon", "run.renewed"),
-  });
+export function useReservations() {
+  const read = () => listAll<Reservation>((page) => api.GET("/berth/v1/reservations", { params: { query: page } }));
+  return useResource(read, [], { polls: true, changedBy: eventsOf("reservation.", "run.ends_soon", "run.renewed") });
+}
 
-/** Reads all hosts, also the hosts without GPUs, which have no lanes. */
-export const useAllNodes = () =>
-  useResource(() => listAll<Node>((page) => api.GET("/berth/v1/nodes", { params: { query: page } })), [], { changedBy: eventsOf("node.") });
+/** Loads every node, including those without GPUs, which don't appear on the timeline. */
+export function useAllNodes() {
+  const read = () => listAll<Node>((page) => api.GET("/berth/v1/nodes", { params: { query: page } }));
+  return useResource(read, [], { changedBy: eventsOf("node.") });
+}

@@ -1,4 +1,4 @@
-// The dialog that explains the order of the queue. The server computes a fair-share score for each user from the use of GPUs.
+// The dialog that explains the queue's order. The server gives each user a fair-share score based on their GPU usage.
 import { useSignal } from "@preact/signals";
 import { api, bodyOf } from "../../api";
 import { withWorkspace } from "../../commands";
@@ -10,10 +10,11 @@ import { openWorkspaces } from "../../me";
 import type { FairShareUser } from "../../model";
 import { href } from "../../router";
 
-const shown = 20;
+const maxRows = 20;
 
 const hours = (ms = 0) => `${short(ms / 3_600_000)}h`;
 
+/** A button that opens the fair-share dialog. */
 export function Turns() {
   const isOpen = useSignal(false);
   return (
@@ -30,14 +31,14 @@ export function Turns() {
   );
 }
 
+const readReport = () => bodyOf(api.GET("/berth/v1/usage/fair", { params: { query: { workspace: "*" } } }));
+
 function Report() {
-  const fair = useResource(() => bodyOf(api.GET("/berth/v1/usage/fair", { params: { query: { workspace: "*" } } })), [], {
-    polls: true,
-    changedBy: eventsOf("run."),
-  });
+  const fair = useResource(readReport, [], { polls: true, changedBy: eventsOf("run.") });
   const report = fair.value.value;
   const rows = report?.items ?? [];
-  const hasWorkspaces = rows.some((row) => row.workspace !== rows[0].workspace);
+  const spansWorkspaces = rows.some((row) => row.workspace !== rows[0].workspace);
+
   return (
     <div class="content turns">
       <Problem of={fair} />
@@ -56,32 +57,38 @@ function Report() {
             </tr>
           </thead>
           <tbody>
-            {rows.slice(0, shown).map((row) => (
-              <Turn key={`${row.workspace}/${row.user}`} row={row} hasWorkspace={hasWorkspaces} />
+            {rows.slice(0, maxRows).map((row) => (
+              <UserRow key={`${row.workspace}/${row.user}`} row={row} showsWorkspace={spansWorkspaces} />
             ))}
           </tbody>
         </table>
       )}
       <p class="small soft">
-        {rows.length > shown && `${count(rows.length - shown, "more user")} not shown. `}
+        {rows.length > maxRows && `${count(rows.length - maxRows, "more user")} not shown. `}
         {report?.rule}
       </p>
     </div>
   );
 }
 
-function Turn({ row, hasWorkspace }: { row: FairShareUser; hasWorkspace: boolean }) {
+function workspaceLabel(id: string | undefined): string {
+  return openWorkspaces().find((workspace) => workspace.id === id)?.slug ?? "an archived workspace";
+}
+
+function UserRow({ row, showsWorkspace }: { row: FairShareUser; showsWorkspace: boolean }) {
   return (
     <tr>
       <td>{row.position}</td>
       <td class="text">
         {row.user}
-        {hasWorkspace && <small> in {openWorkspaces().find(({ id }) => id === row.workspace)?.slug ?? "an archived workspace"}</small>}
+        {showsWorkspace && <small> in {workspaceLabel(row.workspace)}</small>}
       </td>
       <td class="right hide">{hours(row.recent_gpu_ms)}</td>
       <td class="right hide">
         {short((row.held_gpu_milli ?? 0) / 1000)}
-        {row.counts_as_gpu_milli && <small> (counted as {short(row.counts_as_gpu_milli / 1000)} due to CPU or memory use)</small>}
+        {row.counts_as_gpu_milli && (
+          <small> (counted as {short(row.counts_as_gpu_milli / 1000)} due to CPU or memory use)</small>
+        )}
       </td>
       <td class="right">
         {hours(row.score_ms)}

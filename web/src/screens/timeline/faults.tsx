@@ -1,5 +1,5 @@
-// The item of the list "Needs attention" about warnings and outages. An outage is a time in which GPUs are broken, or their host is down
-// or in maintenance. A host has one lane for each GPU.
+// The "Needs attention" item for outages and cluster warnings.
+// An outage is a period when GPUs are broken, or their node is down or in maintenance.
 import { State } from "../../components/badges";
 import { count, inLocalTime, when } from "../../format";
 import { me } from "../../me";
@@ -15,33 +15,25 @@ interface Fault {
   outage: Outage;
 }
 
-/** The outages, and the warnings of "berth status" that say something else. */
+/** Reports whether id identifies what the fault is about: one of its broken GPUs, or otherwise its node. */
+function isAbout({ host, outage }: Fault, id: string | undefined): boolean {
+  if (outage.kind !== "broken") return host.id === id;
+  return host.lanes.some(({ uuid, index }) => uuid === id && outage.gpus.includes(index));
+}
+
+/** Shows the current outages, along with any warnings from "berth status" that are about something else. */
 export function Faults({ faults, status, now }: { faults: Fault[]; status: Overview | undefined; now: number }) {
-  const isAbout = ({ host, outage }: Fault, id: string | undefined) =>
-    outage.kind === "broken" ? host.lanes.some(({ uuid, index }) => uuid === id && outage.gpus.includes(index)) : host.id === id;
-  const all = status?.warnings.filter(({ severity }) => severity !== "info") ?? [];
-  const others = all.filter(({ id }) => !faults.some((fault) => isAbout(fault, id)));
-  if (faults.length + others.length === 0) return null;
-  const isError = faults.some(({ outage }) => outage.kind !== "maintenance") || others.some(({ severity }) => severity === "error");
+  const warnings = status?.warnings.filter(({ severity }) => severity !== "info") ?? [];
+  const others = warnings.filter(({ id }) => !faults.some((fault) => isAbout(fault, id)));
+  if (faults.length === 0 && others.length === 0) return null;
+
+  const hasUnplannedOutage = faults.some(({ outage }) => outage.kind !== "maintenance");
+  const isError = hasUnplannedOutage || others.some(({ severity }) => severity === "error");
+
   const details = (
     <DialogButton text="Details" title="Cluster issues">
       <ul class="advice">
-        {faults.map((fault, at) => {
-          // The warning about a broken GPU only repeats the advice, but a host can have other warnings too.
-          const warnings = fault.outage.kind === "broken" && fault.outage.advice ? [] : all.filter(({ id }) => isAbout(fault, id));
-          return (
-            <li key={at}>
-              <p>
-                {faultSentence(fault, now)}{" "}
-                <a href={faultHref(fault.host, fault.outage)}>View {fault.outage.kind === "broken" ? "GPU" : "node"}</a>
-              </p>
-              {warnings.length
-                ? warnings.map((warning) => <Advice key={warning.message} {...warning} />)
-                : fault.outage.advice && <Advice message={fault.outage.advice} command={fault.outage.command} />}
-              {fault.outage.kind === "broken" && <RepairOffers node={fault.host.id} gpus={fault.outage.gpus} />}
-            </li>
-          );
-        })}
+        {faults.map((fault, at) => faultItem(fault, at, warnings, now))}
         {others.map((warning) => (
           <li key={warning.message}>
             <Advice {...warning} />
@@ -56,6 +48,7 @@ export function Faults({ faults, status, now }: { faults: Fault[]; status: Overv
       )}
     </DialogButton>
   );
+
   return (
     <AttentionItem sign={isError ? <State kind="failed" label="Error" /> : warningSign} action={details}>
       {faults.length > 0 ? (
@@ -70,37 +63,68 @@ export function Faults({ faults, status, now }: { faults: Fault[]; status: Overv
   );
 }
 
+/** Returns the list item for one fault in the details dialog. */
+function faultItem(fault: Fault, key: number, allWarnings: Overview["warnings"], now: number) {
+  const { host, outage } = fault;
+  const isGpu = outage.kind === "broken";
+
+  // A broken GPU's warning only repeats the outage's advice, but a node can have other warnings too.
+  const warnings = isGpu && outage.advice ? [] : allWarnings.filter(({ id }) => isAbout(fault, id));
+
+  return (
+    <li key={key}>
+      <p>
+        {faultSentence(fault, now)} <a href={faultHref(host, outage)}>View {isGpu ? "GPU" : "node"}</a>
+      </p>
+      {warnings.length
+        ? warnings.map((warning) => <Advice key={warning.message} {...warning} />)
+        : outage.advice && <Advice message={outage.advice} command={outage.command} />}
+      {isGpu && <RepairOffers node={host.id} gpus={outage.gpus} />}
+    </li>
+  );
+}
+
 function faultSentence({ host, outage: { kind, gpus, from, cause } }: Fault, now: number) {
-  const [time, end] = [when(from, now), cause && kind !== "maintenance" ? `: ${inLocalTime(cause)}.` : "."];
-  if (kind === "broken")
+  const time = when(from, now);
+  const ending = cause && kind !== "maintenance" ? `: ${inLocalTime(cause)}.` : ".";
+
+  if (kind === "broken") {
+    const includesDay = time.includes(" ");
     return (
       <>
         <b>
           {gpuList(gpus)} on {host.name}
         </b>{" "}
-        failed {time.includes(" ") ? "on" : "at"} {time}
-        {end}
+        failed {includesDay ? "on" : "at"} {time}
+        {ending}
       </>
     );
+  }
+
   return (
     <>
       <b>{host.name}</b> has been {kind === "down" ? "down" : "in maintenance"} since {time}
-      {end}
+      {ending}
     </>
   );
 }
 
 function faultSummary(faults: Fault[], now: number) {
   if (faults.length === 1) return faultSentence(faults[0], now);
+
   const ofKind = (kind: string) => faults.filter(({ outage }) => outage.kind === kind);
-  const hosts = (found: Fault[], state: string) =>
-    found.length > 0 && (found.length === 1 ? `${found[0].host.name} is ${state}` : `${found.length} nodes are ${state}`);
+  const describeNodes = (found: Fault[], state: string) => {
+    if (found.length === 0) return "";
+    return found.length === 1 ? `${found[0].host.name} is ${state}` : `${found.length} nodes are ${state}`;
+  };
+
   const broken = countGpus(ofKind("broken").map(({ outage }) => outage));
   const [first, ...rest] = [
     broken > 0 && `${count(broken, "GPU")} ${broken === 1 ? "is" : "are"} unhealthy`,
-    hosts(ofKind("down"), "down"),
-    hosts(ofKind("maintenance"), "in maintenance"),
+    describeNodes(ofKind("down"), "down"),
+    describeNodes(ofKind("maintenance"), "in maintenance"),
   ].filter(Boolean);
+
   return (
     <>
       <b>{first}</b>
@@ -115,10 +139,16 @@ const warningSign = (
   </b>
 );
 
-/** Returns the cause of a single warning if the cause is short, and otherwise the number of warnings. */
+const maxCauseLength = 200;
+
+/** Returns the warning's cause if there's only one and it's short. Otherwise, it counts the warnings. */
 function warningSummary(warnings: Overview["warnings"]) {
   const { message, cause = message } = warnings[0];
-  if (warnings.length === 1 && cause.length <= 200) return `${capitalize(inLocalTime(cause)).replace(/\.$/, "")}.`;
+  if (warnings.length === 1 && cause.length <= maxCauseLength) {
+    const text = capitalize(inLocalTime(cause));
+    return text.endsWith(".") ? text : `${text}.`;
+  }
+
   return (
     <>
       <b>{count(warnings.length, "warning")}</b> {warnings.length === 1 ? "needs" : "need"} attention.
@@ -126,7 +156,8 @@ function warningSummary(warnings: Overview["warnings"]) {
   );
 }
 
+/** Returns the link to an outage's node, with the first affected GPU selected if GPUs are broken. */
 export function faultHref({ id, lanes }: Host, { kind, gpus }: Outage): string {
-  const uuid = kind === "broken" && lanes.find(({ index }) => index === gpus[0])?.uuid;
-  return href(`nodes/${id}${uuid ? `?gpu=${uuid}` : ""}`);
+  const uuid = kind === "broken" ? lanes.find(({ index }) => index === gpus[0])?.uuid : undefined;
+  return href(uuid ? `nodes/${id}?gpu=${uuid}` : `nodes/${id}`);
 }

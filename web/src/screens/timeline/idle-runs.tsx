@@ -1,4 +1,4 @@
-// The items of the list "Needs attention" about runs that hold GPUs without using them.
+// The "Needs attention" items for runs that are holding GPUs without using them.
 import { LiveAmount } from "../../components/amount";
 import { Action } from "../../components/controls";
 import { stopWithUndo } from "../../components/stop";
@@ -17,14 +17,18 @@ interface IdleRun {
   spans: IdleSpan[];
 }
 
+/** With more idle runs than this, the user gets a single item with a dialog instead of one item per run. */
+const maxSeparateItems = 2;
+
 export function OwnIdle({ idle, now }: { idle: IdleRun[]; now: number }) {
   const items = idle.map((one) => (
-    <AttentionItem key={one.run.run} sign={idleSign} action={giveBack(one)}>
+    <AttentionItem key={one.run.run} sign={idleSign} action={stopButton(one)}>
       <IdleSince idle={one} now={now} />
       <IdleCost idle={[one]} now={now} />
     </AttentionItem>
   ));
-  if (idle.length <= 2) return <>{items}</>;
+  if (idle.length <= maxSeparateItems) return <>{items}</>;
+
   const details = (
     <DialogButton text="Review…" title="Your idle runs">
       <ul class="slips">{items}</ul>
@@ -41,6 +45,7 @@ export function OwnIdle({ idle, now }: { idle: IdleRun[]; now: number }) {
 export function OthersIdle({ idle, now }: { idle: IdleRun[]; now: number }) {
   const spans = idle.flatMap(({ spans }) => spans);
   const rate = sumOf(spans, (span) => span.rate_micro_usd_per_hour);
+
   return (
     <AttentionItem sign={idleSign}>
       {idle.length === 1 ? (
@@ -63,6 +68,7 @@ function IdleCost({ idle, now }: { idle: IdleRun[]; now: number }) {
   const spans = idle.flatMap(({ spans }) => spans);
   const rate = sumOf(spans, (span) => span.rate_micro_usd_per_hour);
   if (!rate) return null;
+
   return (
     <>
       {" "}
@@ -87,10 +93,13 @@ function IdleSince({ idle: { run, spans }, now }: { idle: IdleRun; now: number }
       {!isMe(run.owner) && ` (${run.owner})`}
     </>
   );
-  const [gpus, since] = [countGpus(spans), when(Math.max(...spans.map(({ from }) => Date.parse(from))), now)];
-  return gpus < run.gpus.length ? (
+  const idleGpus = countGpus(spans);
+  const latestStart = Math.max(...spans.map(({ from }) => Date.parse(from)));
+  const since = when(latestStart, now);
+
+  return idleGpus < run.gpus.length ? (
     <>
-      {name} hasn't used {gpus} of its {run.gpus.length} GPUs since {since}.
+      {name} hasn't used {idleGpus} of its {run.gpus.length} GPUs since {since}.
     </>
   ) : (
     <>
@@ -99,13 +108,17 @@ function IdleSince({ idle: { run, spans }, now }: { idle: IdleRun; now: number }
   );
 }
 
-/** Returns the button that stops an idle run. A run whose other GPUs work gets no button. */
-function giveBack({ run, spans }: IdleRun) {
-  if (!me.value || me.value.read_only || !run.instance || countGpus(spans) < run.gpus.length) return undefined;
+/** Returns a button that stops an idle run. There's no button if some of the run's GPUs are still busy. */
+function stopButton({ run, spans }: IdleRun) {
+  const isReadOnly = !me.value || me.value.read_only;
+  const hasBusyGpus = countGpus(spans) < run.gpus.length;
+  if (isReadOnly || hasBusyGpus || !run.instance) return undefined;
+
   const stop = async () => {
     const instance = await readInstance(run.instance!);
     if (instance) await stopWithUndo([instance]);
   };
+
   return (
     <Action key={run.run} small run={stop}>
       Stop

@@ -1,11 +1,11 @@
-// The home screen: who has which GPU when, what is free, and what comes next. DESIGN.md explains the parts.
+// The home screen: a timeline of who has which GPU when, what's free and what's next. DESIGN.md explains the parts.
 import { useSignal } from "@preact/signals";
 import { useMemo, useRef } from "preact/hooks";
 import { Problem } from "../../components/placeholders";
 import { useStatus } from "../../data";
 import { count, listOf } from "../../format";
 import { useKey } from "../../keyboard";
-import type { Node } from "../../model";
+import type { Node, Overview, Timeline } from "../../model";
 import { href, query, setQuery } from "../../router";
 import { CostToday } from "../costs/today";
 import { Attention } from "./attention";
@@ -28,12 +28,14 @@ export function Home() {
   const { resource, queue, timeline, hosts, presentNodes, freeSlices, now } = useTimeline(settled);
   const status = useStatus().value.value;
   const reservations = useReservations();
-  // The GPUs and the time that the user wants to reserve. A value opens the dialog.
-  const wish = useSignal<Wish | undefined>(undefined);
+
+  // These hold what the user wants to reserve and the ID of the reservation they're viewing. Each opens a dialog.
+  const draft = useSignal<Wish | undefined>(undefined);
   const openReservation = useSignal("");
+
   const zoom = (direction: number) => setRange(zoomed(range, direction));
   useKey("+", () => zoom(-1));
-  useKey("=", () => zoom(-1)); // the key with + on many keyboards
+  useKey("=", () => zoom(-1)); // many keyboards have + and = on the same key
   useKey("-", () => zoom(1));
 
   const span = spanOf(range, now);
@@ -41,25 +43,23 @@ export function Home() {
   const isFoldable = isLarge(hosts);
   const isFiltered = isFoldable && !!timeline && query("nodes") === "free";
   const shownNodes = useMemo(() => (isFiltered ? hosts.filter(({ free }) => free > 0) : hosts), [hosts, isFiltered]);
-  const isNew =
-    !!timeline &&
-    !!status &&
-    !Object.values({ ...status.instances, ...status.runs }).some(Boolean) &&
-    !timeline.nodes.some(({ runs }) => runs.length);
+  const isNew = isNewCluster(timeline, status);
   const colouring = useMemo(() => colouringOf(timeline), [timeline]);
   const isTable = query("view") === "table";
   const reservation = reservations.value.value?.find(({ id }) => id === openReservation.value);
+
   const refresh = () => Promise.all([resource.refresh(), reservations.refresh()]);
   const choose = (block: Block) => {
     if (block.kind === "reserved") openReservation.value = block.reservation.id;
-    if (block.kind === "free" && !block.slices && mayAskToReserve()) wish.value = wishFor(block.host, block);
+    if (block.kind === "free" && !block.slices && mayAskToReserve()) draft.value = wishFor(block.host, block);
   };
-  const buttons = (
-    <Buttons
-      isTable={isTable}
-      onReserve={presentNodes.length > 0 && mayAskToReserve() ? () => (wish.value = wishFor(mostFree(presentNodes))) : undefined}
-    />
-  );
+
+  const canReserve = presentNodes.length > 0 && mayAskToReserve();
+  const reserve = () => {
+    draft.value = wishFor(mostFree(presentNodes));
+  };
+  const buttons = <Buttons isTable={isTable} onReserve={canReserve ? reserve : undefined} />;
+
   return (
     <div class="home">
       <div class="brief">
@@ -75,7 +75,14 @@ export function Home() {
         <CostToday />
       </div>
       {hosts.length > 0 && (
-        <Tools range={range} setRange={setRange} now={now} hosts={hosts} isFoldable={isFoldable && !!timeline} colouring={colouring}>
+        <Tools
+          range={range}
+          setRange={setRange}
+          now={now}
+          hosts={hosts}
+          isFoldable={isFoldable && !!timeline}
+          colouring={colouring}
+        >
           {buttons}
         </Tools>
       )}
@@ -100,17 +107,29 @@ export function Home() {
           setRange={setRange}
           dragRange={dragRange}
           onChoose={choose}
-          onWish={(value) => (wish.value = value)}
+          onWish={(value) => (draft.value = value)}
           onReserved={refresh}
           below={(layout) => <Waiting queue={waiting} layout={layout} now={now} isByProject={colouring.isByProject} />}
         />
       )}
       {!resource.error.value && <Problem of={queue} />}
-      <Reservations reservations={reservations.value.value ?? []} hosts={hosts} now={now} onOpen={(id) => (openReservation.value = id)} />
+      <Reservations
+        reservations={reservations.value.value ?? []}
+        hosts={hosts}
+        now={now}
+        onOpen={(id) => (openReservation.value = id)}
+      />
       {hosts.length > 0 && <div class="phone-buttons">{buttons}</div>}
       {isNew && <FirstSteps hasGpus={presentNodes.length > 0} />}
       {timeline && <Notes hosts={hosts} omitted={timeline.omitted_runs} />}
-      {wish.value && <ReserveDialog wish={wish.value} hosts={presentNodes} onReserved={refresh} onClose={() => (wish.value = undefined)} />}
+      {draft.value && (
+        <ReserveDialog
+          wish={draft.value}
+          hosts={presentNodes}
+          onReserved={refresh}
+          onClose={() => (draft.value = undefined)}
+        />
+      )}
       {reservation && (
         <ReservationDialog
           reservation={reservation}
@@ -124,22 +143,43 @@ export function Home() {
   );
 }
 
-/** Keeps the range in the address. During a drag, the address and the data follow after a pause: browsers limit changes of the address. */
+/** Reports whether nothing has run on the cluster yet. It's false while the data is loading. */
+function isNewCluster(timeline: Timeline | undefined, status: Overview | undefined): boolean {
+  if (!timeline || !status) return false;
+
+  const counts = Object.values({ ...status.instances, ...status.runs });
+  return !counts.some(Boolean) && !timeline.nodes.some(({ runs }) => runs.length);
+}
+
+/** How long a drag has to pause before the URL is updated, in ms. */
+const settleDelay = 200;
+
+/**
+ * Keeps the time range in the URL. Browsers limit how often the URL can change, so during a drag, range follows the
+ * pointer while the URL and settled, which the data is loaded for, only catch up after a pause.
+ */
 function useRange() {
   const dragged = useSignal<Range | undefined>(undefined);
   const timer = useRef(0);
   const settled = parseRange(query("range"), query("from"), defaultLength());
+
   const setRange = (range: Range) => {
     clearTimeout(timer.current);
     setQuery(formatRange(range));
     dragged.value = undefined;
   };
+
   const dragRange = (range: Range) => {
     const screen = location.pathname;
     dragged.value = range;
+
     clearTimeout(timer.current);
-    timer.current = setTimeout(() => location.pathname === screen && setRange(range), 200);
+    timer.current = setTimeout(() => {
+      // The user may have moved on to another screen by now.
+      if (location.pathname === screen) setRange(range);
+    }, settleDelay);
   };
+
   return { range: dragged.value ?? settled, settled, setRange, dragRange };
 }
 
@@ -147,7 +187,12 @@ function Buttons({ isTable, onReserve }: { isTable: boolean; onReserve: (() => v
   return (
     <>
       {onReserve && (
-        <button type="button" class="small" title="You can also drag across a free slot on the timeline" onClick={onReserve}>
+        <button
+          type="button"
+          class="small"
+          title="You can also drag across a free slot on the timeline"
+          onClick={onReserve}
+        >
           Reserve…
         </button>
       )}
@@ -160,23 +205,30 @@ function Buttons({ isTable, onReserve }: { isTable: boolean; onReserve: (() => v
 
 const mostFree = (hosts: Host[]) => hosts.reduce((best, host) => (host.free > best.free ? host : best));
 
-/** What the lanes don't show. */
+/** Above this many, nodes are counted instead of named. */
+const maxNamedNodes = 3;
+
+function nameNodes(nodes: Node[]): string {
+  if (nodes.length > maxNamedNodes) return count(nodes.length, "node");
+  return listOf(nodes.map(({ name }) => name));
+}
+
+/** Footnotes about what the timeline doesn't show: omitted runs, nodes without GPUs, and simulated GPUs. */
 function Notes({ hosts, omitted }: { hosts: Host[]; omitted: number | undefined }) {
   const nodes = useAllNodes().value.value ?? [];
   const hasLanes = (node: Node) => hosts.some(({ id }) => id === node.id);
-  const plain = nodes.filter((node) => !hasLanes(node)).map(({ name }) => name);
-  const simulated = nodes.filter((node) => hasLanes(node) && node.facts.gpu_source === "simulated").map(({ name }) => name);
-  const named = (names: string[]) => (names.length > 3 ? count(names.length, "node") : listOf(names));
+  const cpuOnly = nodes.filter((node) => !hasLanes(node));
+  const simulated = nodes.filter((node) => hasLanes(node) && node.facts.gpu_source === "simulated");
+
   return (
     <p class="small soft notes">
-      {!!omitted &&
-        `Too many runs in this range. Zoom in to see ${count(omitted, "shorter run")}. `}
-      {plain.length > 0 && hosts.length > 0 && (
+      {!!omitted && `Too many runs in this range. Zoom in to see ${count(omitted, "shorter run")}. `}
+      {cpuOnly.length > 0 && hosts.length > 0 && (
         <>
-          <a href={href("nodes")}>{named(plain)}</a> {plain.length === 1 ? "has" : "have"} no GPUs.{" "}
+          <a href={href("nodes")}>{nameNodes(cpuOnly)}</a> {cpuOnly.length === 1 ? "has" : "have"} no GPUs.{" "}
         </>
       )}
-      {simulated.length > 0 && `GPUs on ${named(simulated)} are simulated.`}
+      {simulated.length > 0 && `GPUs on ${nameNodes(simulated)} are simulated.`}
     </p>
   );
 }

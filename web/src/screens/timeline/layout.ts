@@ -1,6 +1,7 @@
-// Where hosts and blocks are in the chart, in CSS pixels from the top left corner of the lanes. Nothing here draws.
-// A lane is the row of one GPU, with time from left to right. A block is a rectangle on the lanes, such as a run or free time. A Row has
-// all lanes of one host. A folded row has thin lanes without labels.
+// Computes where nodes and blocks go in the chart, in CSS pixels from the top left of the lanes. Nothing here draws.
+//
+// A lane is one GPU's strip of the timeline, and a block is a rectangle on the lanes, such as a run or free time.
+// A Row holds all of a node's lanes. When it's folded, its lanes are thin and have no labels.
 import type { Area, Block, Host } from "./blocks";
 import { clamp, overlaps, type Span } from "./span";
 
@@ -16,23 +17,25 @@ export interface Row {
   isFolded: boolean;
   top: number;
   bottom: number;
-  /** The height of a lane, and the distance from one lane to the next. */
+  /** The height of a lane. */
   bar: number;
+  /** The distance from the top of one lane to the top of the next. */
   pitch: number;
 }
 
 export interface Layout {
   rows: Row[];
   span: Span;
-  /** The width of the names at the left, and the size of the lanes beside the names. */
+  /** The width of the column of node names on the left. */
   names: number;
+  /** The size of the lanes, not including the names. */
   width: number;
   height: number;
   isNarrow: boolean;
   isFoldable: boolean;
 }
 
-interface Room {
+interface LayoutOptions {
   width: number;
   /** The height that the lanes should fill. */
   height: number;
@@ -40,58 +43,111 @@ interface Room {
   isOpen: (host: Host) => boolean;
 }
 
-/** Reports whether a cluster has too many GPUs for one window, so that its hosts begin folded. */
-export const isLarge = (hosts: Host[]) => countLanes(hosts) > 48;
+/** With more GPUs than this, the lanes don't fit in one window. */
+const maxUnfoldedLanes = 48;
+
+/** Reports whether a cluster is large enough that its nodes start out folded. */
+export const isLarge = (hosts: Host[]) => countLanes(hosts) > maxUnfoldedLanes;
 
 export const countLanes = (hosts: Host[]) => hosts.reduce((sum, { lanes }) => sum + lanes.length, 0);
 
-const laneGap = 2;
+/** Below this width, the chart uses its phone layout. */
+const narrowWidth = 600;
 
-export function layOut(hosts: Host[], span: Span, { width, height, isFoldable, isOpen }: Room): Layout {
-  const isNarrow = width < 600;
-  const names = isFoldable ? (isNarrow ? 104 : 148) : isNarrow ? 18 : 172;
-  const openBar = isNarrow || isFoldable ? 20 : Math.round(clamp((height - 10 * hosts.length) / countLanes(hosts) - laneGap, 20, 40));
+const laneGap = 2;
+const minLaneHeight = 20;
+const maxLaneHeight = 40;
+
+/** The height that all the lanes of a folded row share. */
+const foldedHeight = 18;
+
+/** The height needed for a node's name on one line and on two. */
+const oneLineName = 24;
+const twoLineName = 34;
+
+function namesWidth(isNarrow: boolean, isFoldable: boolean): number {
+  if (isFoldable) return isNarrow ? 104 : 148;
+  return isNarrow ? 18 : 172;
+}
+
+/** Returns the lane height that makes the nodes fill the given height, within limits. */
+function stretchedLaneHeight(hosts: Host[], height: number): number {
+  const spaceBetweenNodes = 10 * hosts.length;
+  const pitch = (height - spaceBetweenNodes) / countLanes(hosts);
+  return Math.round(clamp(pitch - laneGap, minLaneHeight, maxLaneHeight));
+}
+
+export function layOut(hosts: Host[], span: Span, { width, height, isFoldable, isOpen }: LayoutOptions): Layout {
+  const isNarrow = width < narrowWidth;
+  const isCompact = isNarrow || isFoldable;
+  const names = namesWidth(isNarrow, isFoldable);
+  const openBar = isCompact ? minLaneHeight : stretchedLaneHeight(hosts, height);
+
+  const rows: Row[] = [];
   let top = 0;
-  const rows = hosts.map((host): Row => {
+  for (const host of hosts) {
+    // On phones, the node's name goes above its lanes.
+    if (isNarrow && !isFoldable) top += oneLineName;
+
     const isFolded = isFoldable && !isOpen(host);
-    const bar = isFolded ? Math.max(2, Math.floor(18 / host.lanes.length)) : openBar;
+    const bar = isFolded ? Math.max(2, Math.floor(foldedHeight / host.lanes.length)) : openBar;
     const pitch = isFolded ? bar : bar + laneGap;
-    if (isNarrow && !isFoldable) top += 24; // for the name of the host
-    const row = { host, isFolded, top, bottom: top + (host.lanes.length - 1) * pitch + bar, bar, pitch };
-    // Beside the lanes of a host with few GPUs, the name needs two lines.
-    top = isFolded ? Math.max(row.bottom + 6, top + 24) : isNarrow || isFoldable ? row.bottom + 8 : Math.max(row.bottom, top + 34) + 12;
-    return row;
-  });
+    const bottom = top + (host.lanes.length - 1) * pitch + bar;
+    rows.push({ host, isFolded, top, bottom, bar, pitch });
+
+    // Leave a gap before the next row. If a node has few GPUs, its name may be taller than its lanes.
+    if (isFolded) {
+      top = Math.max(bottom + 6, top + oneLineName);
+    } else if (isCompact) {
+      top = bottom + 8;
+    } else {
+      top = Math.max(bottom, top + twoLineName) + 12;
+    }
+  }
+
   return { rows, span, names, width: Math.max(1, width - names), height: top, isNarrow, isFoldable };
 }
 
 export const xOf = ({ span, width }: Layout, time: number) => ((time - span.from) / (span.to - span.from)) * width;
 export const timeAt = ({ span, width }: Layout, x: number) => span.from + (x / width) * (span.to - span.from);
 
-/** Returns the box of an area. The box ends a little outside of the chart, so that a cut block has no round corners. */
+/** How far a box can extend past the edge of the chart, so that a block that's cut off shows no rounded corners. */
+export const overhang = 4;
+
+/** Returns an area's box, which is always at least one pixel wide. */
 export function boxOf(layout: Layout, row: Row, area: Area & { band?: [number, number] }): Box {
-  const [left, right] = [area.from, area.to].map((time) => clamp(xOf(layout, time), -4, layout.width + 4));
+  const clampedX = (time: number) => clamp(xOf(layout, time), -overhang, layout.width + overhang);
+  const left = clampedX(area.from);
+  const right = Math.max(left + 1, clampedX(area.to));
+
   const top = row.top + area.first * row.pitch;
   const height = (area.last - area.first) * row.pitch + row.bar;
-  const [begin, end] = area.band ?? [0, 1];
-  return { left, right: Math.max(left + 1, right), top: top + begin * height, bottom: top + end * height };
+  const [bandTop, bandBottom] = area.band ?? [0, 1];
+  return { left, right, top: top + bandTop * height, bottom: top + bandBottom * height };
 }
 
 export const rowAt = ({ rows }: Layout, y: number) => rows.find(({ top, bottom }) => top <= y && y < bottom);
 export const rowOf = ({ rows }: Layout, host: string) => rows.find((row) => row.host.id === host);
 
-/** Returns the lane of a row that is nearest to a height. */
-export const laneAt = (row: Row, y: number) => clamp(Math.floor((y - row.top) / row.pitch), 0, row.host.lanes.length - 1);
+/** Returns the index of the row's lane that's closest to y. */
+export function laneAt(row: Row, y: number) {
+  const lane = Math.floor((y - row.top) / row.pitch);
+  return clamp(lane, 0, row.host.lanes.length - 1);
+}
 
 export const visibleBlocks = ({ span }: Layout, { host }: Row) => host.blocks.filter((block) => overlaps(block, span));
 
-/** Returns the topmost block at a point. A block that is too narrow to hit also counts if the point is near. */
+/** Narrower blocks are treated as this wide, so that the pointer can hit them. */
+const minHitWidth = 6;
+
+/** Returns the topmost block at a point. */
 export function blockAt(layout: Layout, x: number, y: number): Block | undefined {
   const row = rowAt(layout, y);
   if (!row) return undefined;
+
   return visibleBlocks(layout, row).findLast((block) => {
     const { left, right, top, bottom } = boxOf(layout, row, block);
-    const margin = Math.max(0, (6 - (right - left)) / 2);
+    const margin = Math.max(0, (minHitWidth - (right - left)) / 2);
     return left - margin <= x && x <= right + margin && top <= y && y < bottom;
   });
 }
@@ -99,30 +155,52 @@ export function blockAt(layout: Layout, x: number, y: number): Block | undefined
 export type Direction = "left" | "right" | "up" | "down";
 
 /**
- * Returns the block to which an arrow key leads: sideways on the same lanes, up and down to the nearest lane with a block.
- * Without a current block, the result is the first block at the present.
+ * Returns the block that an arrow key moves to. Left and right stay on the same lanes, while up and down go to the
+ * nearest lane that has a block. If there's no current block, it returns the first block at the current time.
  */
-export function neighbour(layout: Layout, current: Block | undefined, direction: Direction, now: number): Block | undefined {
-  const all = layout.rows.flatMap((row) => visibleBlocks(layout, row).map((block) => ({ block, box: boxOf(layout, row, block) })));
-  const x = clamp(xOf(layout, now), 0, layout.width);
-  const at = all.findIndex(({ block }) => block.key === current?.key);
-  const from = at < 0 ? { left: x, right: x, top: -1, bottom: -1 } : all[at].box;
-  const way = at < 0 ? "down" : direction;
-  const sign = way === "right" || way === "down" ? 1 : -1;
-  // The distance in the direction of the key decides; the offset across that direction only breaks ties.
-  const distanceOf = (box: Box, index: number) => {
-    if (way === "left" || way === "right") {
-      const ahead = sign * (box.left - from.left || (index - at) / all.length); // blocks can begin at the same place
-      return ahead > 0 && box.top < from.bottom && from.top < box.bottom ? ahead + Math.abs(box.top - from.top) / 1000 : Infinity;
-    }
-    const ahead = sign > 0 ? box.top - from.bottom : from.top - box.bottom;
-    const anchor = clamp(x, from.left, from.right);
-    return ahead > -0.01 ? ahead + Math.max(0, box.left - anchor, anchor - box.right) / layout.width : Infinity;
+export function neighbour(
+  layout: Layout,
+  current: Block | undefined,
+  direction: Direction,
+  now: number,
+): Block | undefined {
+  const all = layout.rows.flatMap((row) =>
+    visibleBlocks(layout, row).map((block) => ({ block, box: boxOf(layout, row, block) })),
+  );
+  const nowX = clamp(xOf(layout, now), 0, layout.width);
+
+  // Without a current block, search downward from just above the chart.
+  const currentIndex = all.findIndex(({ block }) => block.key === current?.key);
+  const hasCurrent = currentIndex >= 0;
+  const from = hasCurrent ? all[currentIndex].box : { left: nowX, right: nowX, top: -1, bottom: -1 };
+  const way = hasCurrent ? direction : "down";
+
+  // The distance in the key's direction decides. The offset across it is scaled down so that it only breaks ties.
+  const horizontalDistance = (box: Box, index: number) => {
+    // Blocks that start at the same x are visited in list order.
+    const toTheRight = box.left !== from.left ? box.left - from.left : (index - currentIndex) / all.length;
+    const ahead = way === "right" ? toTheRight : -toTheRight;
+    const isOnSameLanes = box.top < from.bottom && from.top < box.bottom;
+    const tieBreaker = Math.abs(box.top - from.top) / 1000;
+    return ahead > 0 && isOnSameLanes ? ahead + tieBreaker : Infinity;
   };
-  let [best, shortest] = [current, Infinity];
-  all.forEach(({ block, box }, index) => {
-    const distance = distanceOf(box, index);
-    if (distance < shortest) [best, shortest] = [block, distance];
-  });
-  return best;
+  const verticalDistance = (box: Box) => {
+    const roundingError = 0.01;
+    const ahead = way === "down" ? box.top - from.bottom : from.top - box.bottom;
+    const anchor = clamp(nowX, from.left, from.right);
+    const tieBreaker = Math.max(0, box.left - anchor, anchor - box.right) / layout.width;
+    return ahead > -roundingError ? ahead + tieBreaker : Infinity;
+  };
+  const distanceTo = way === "left" || way === "right" ? horizontalDistance : verticalDistance;
+
+  let nearest = current;
+  let shortest = Infinity;
+  for (const [index, { block, box }] of all.entries()) {
+    const distance = distanceTo(box, index);
+    if (distance < shortest) {
+      nearest = block;
+      shortest = distance;
+    }
+  }
+  return nearest;
 }

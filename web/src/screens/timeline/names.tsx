@@ -1,5 +1,5 @@
-// The names of the hosts and of their GPUs, beside the lanes.
-// A lane is the row of one GPU in the timeline. In a large cluster, a click on a name folds the lanes of the host to thin lines.
+// The node names and GPU numbers to the left of the timeline's lanes. Each lane is one GPU.
+// In a large cluster, clicking a node's name expands its lanes or folds them into thin lines.
 import { hourly } from "../../format";
 import { href } from "../../router";
 import { activeRuns, type Host } from "./blocks";
@@ -23,9 +23,22 @@ export function Names({ layout, onToggle }: { layout: Layout; onToggle: (host: H
   );
 }
 
-function Fold({ row: { host, isFolded }, isNarrow, onToggle }: { row: Row; isNarrow: boolean; onToggle: (host: Host) => void }) {
+interface FoldProps {
+  row: Row;
+  isNarrow: boolean;
+  onToggle: (host: Host) => void;
+}
+
+/** A node's name as a button that folds or expands its lanes. */
+function Fold({ row: { host, isFolded }, isNarrow, onToggle }: FoldProps) {
   return (
-    <button type="button" class="fold" aria-expanded={!isFolded} title={`${host.name}, ${hardwareOf(host)}`} onClick={() => onToggle(host)}>
+    <button
+      type="button"
+      class="fold"
+      aria-expanded={!isFolded}
+      title={`${host.name}, ${hardwareOf(host)}`}
+      onClick={() => onToggle(host)}
+    >
       <b>{host.name}</b>
       {host.free > 0 && (
         <small class="good">
@@ -41,7 +54,14 @@ const lineHeight = 17;
 
 function NodeName({ row: { host, top, bottom }, isNarrow }: { row: Row; isNarrow: boolean }) {
   const [rate, ...otherRates] = new Set(host.lanes.map((lane) => lane.rate_micro_usd_per_hour));
+  const hasSingleRate = !!rate && otherRates.length === 0;
+
+  // The taller the row, the more details fit next to it.
   const lines = (bottom - top) / lineHeight;
+  const showsRate = !isNarrow && lines >= 4 && hasSingleRate;
+  const showsAvailability = isNarrow || lines >= 3;
+  const availability = host.isRemoved ? "removed" : `${host.free || "none"} free`;
+
   return (
     <div class="node-name">
       {host.isRemoved ? (
@@ -52,20 +72,24 @@ function NodeName({ row: { host, top, bottom }, isNarrow }: { row: Row; isNarrow
         </a>
       )}
       <small title={hardwareOf(host)}>{hardwareOf(host)}</small>
-      {!isNarrow && lines >= 4 && !!rate && otherRates.length === 0 && <small title="Price per GPU">{hourly(rate)}</small>}
-      {(isNarrow || lines >= 3) && (
-        <small class={host.free ? "good" : undefined}>{host.isRemoved ? "removed" : `${host.free || "none"} free`}</small>
-      )}
+      {showsRate && <small title="Price per GPU">{hourly(rate)}</small>}
+      {showsAvailability && <small class={host.free ? "good" : undefined}>{availability}</small>}
     </div>
   );
 }
 
+/** Labels each lane with its GPU's index. If hasLoad is set, GPUs that are in use also show their utilization. */
 function LaneNames({ row: { host, bar, pitch }, hasLoad }: { row: Row; hasLoad: boolean }) {
   const held = new Set(activeRuns([host]).flatMap(({ gpus }) => gpus));
   return (
     <>
       {host.lanes.map(({ index, load_now: load }, at) => (
-        <span key={index} class="lane-name" aria-hidden="true" style={{ top: `${at * pitch}px`, lineHeight: `${bar}px` }}>
+        <span
+          key={index}
+          class="lane-name"
+          aria-hidden="true"
+          style={{ top: `${at * pitch}px`, lineHeight: `${bar}px` }}
+        >
           <span>{index}</span>
           {hasLoad && held.has(index) && load !== undefined && <span>{load}%</span>}
         </span>

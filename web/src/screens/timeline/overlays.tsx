@@ -1,15 +1,17 @@
-// HTML above the canvas of the timeline: the focus and the tooltip of a block, which is a rectangle such as a run or free time.
+// HTML that's layered over the timeline's canvas: the focus ring and tooltip for a block, such as a run or free time.
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import type { Block } from "./blocks";
 import type { Box } from "./layout";
 import { mayAskToReserve } from "./reserve";
+import { clamp } from "./span";
 import { describe } from "./words";
 
 export interface Point {
   x: number;
   y: number;
 }
+
 export const styleOf = ({ left, top, right, bottom }: Box) => ({
   left: `${left}px`,
   top: `${top}px`,
@@ -17,16 +19,21 @@ export const styleOf = ({ left, top, right, bottom }: Box) => ({
   height: `${bottom - top}px`,
 });
 
-/** The frame around the block that has the focus of the keyboard. */
+/** Outlines the block that has the keyboard focus, and scrolls it into view. */
 export function FocusRing({ box }: { box: Box }) {
   const ref = useRef<HTMLDivElement>(null);
-  useLayoutEffect(() => void ref.current!.scrollIntoView({ block: "nearest" }), []);
+  useLayoutEffect(() => {
+    ref.current!.scrollIntoView({ block: "nearest" });
+  }, []);
+
   return <div ref={ref} class="ring" style={styleOf(box)} />;
 }
 
 export function Tip({ block, now }: { block: Block; now: number }) {
   const { name, user, place, time, cost, notes } = describe(block, now);
-  const hint = block.kind === "free" && !block.slices && mayAskToReserve() ? ["Drag or click to reserve"] : [];
+  const isReservable = block.kind === "free" && !block.slices && mayAskToReserve();
+  const hint = isReservable ? ["Drag or click to reserve"] : [];
+
   return (
     <>
       <b>{name}</b>
@@ -39,16 +46,34 @@ export function Tip({ block, now }: { block: Block; now: number }) {
   );
 }
 
-/** A panel at a point of the lanes. At the edges of the window, the panel moves left, or ends at the height above. */
-export function Floating({ at, above, isLive, children }: { at: Point; above: number; isLive?: boolean; children: ComponentChildren }) {
+interface FloatingProps {
+  /** Where the panel's top left corner goes, relative to the lanes. */
+  at: Point;
+  /** Where the panel's bottom edge goes instead if it would run off the bottom of the window. */
+  above: number;
+  /** Whether the user can interact with the panel. */
+  isLive?: boolean;
+  children: ComponentChildren;
+}
+
+/** The space to keep between a panel and the edge of the window, in pixels. */
+const windowMargin = 8;
+
+/** A panel that floats over the lanes, and moves left or up as needed to stay inside the window. */
+export function Floating({ at, above, isLive, children }: FloatingProps) {
   const ref = useRef<HTMLDivElement>(null);
+
   useLayoutEffect(() => {
     const panel = ref.current!;
     const lanes = panel.parentElement!.getBoundingClientRect();
-    const fitsBelow = lanes.top + at.y + panel.offsetHeight < innerHeight - 8;
-    panel.style.left = `${Math.max(8 - lanes.left, Math.min(at.x, lanes.width - panel.offsetWidth))}px`;
+    const fitsBelow = lanes.top + at.y + panel.offsetHeight < innerHeight - windowMargin;
+    const minLeft = windowMargin - lanes.left;
+    const maxLeft = lanes.width - panel.offsetWidth;
+
+    panel.style.left = `${clamp(at.x, minLeft, maxLeft)}px`;
     panel.style.top = `${fitsBelow ? at.y : above - panel.offsetHeight}px`;
   });
+
   return (
     <div ref={ref} class={isLive ? "tip live" : "tip"}>
       {children}

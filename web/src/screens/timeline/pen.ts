@@ -1,4 +1,4 @@
-// Shapes and texts on a canvas, in CSS pixels.
+// Draws shapes and text on a canvas. All sizes are in CSS pixels.
 import type { Box } from "./layout";
 
 export interface TextStyle {
@@ -6,9 +6,18 @@ export interface TextStyle {
   size?: number;
   isBold?: boolean;
   align?: CanvasTextAlign;
-  /** The colour of an outline, which keeps a light text readable on a changing ground. */
+  /** The color of an outline that keeps light text readable on an uneven background. */
   halo?: string;
 }
+
+const frameRadius = 3;
+
+/** Text isn't drawn at all in less space than this, whether whole or shortened with an ellipsis. */
+const minTextWidth = 8;
+const minShortenedWidth = 16;
+
+/** Shortened text keeps at least this many characters. */
+const minShortenedLength = 4;
 
 export class Pen {
   private font = "";
@@ -24,32 +33,43 @@ export class Pen {
   fill({ left, top, right, bottom }: Box, ink: string, radius = 0) {
     const { context } = this;
     context.fillStyle = ink;
-    if (!radius || right - left < 2 * radius) return context.fillRect(left, top, right - left, bottom - top);
+    if (!radius || right - left < 2 * radius) {
+      context.fillRect(left, top, right - left, bottom - top);
+      return;
+    }
+
     context.beginPath();
     context.roundRect(left, top, right - left, bottom - top, radius);
     context.fill();
   }
 
-  /** Draws a line along the inside of a box. */
+  /** Outlines a box, keeping the line inside its edges. */
   frame({ left, top, right, bottom }: Box, ink: string, weight = 1, dashes: number[] = []) {
     const { context } = this;
+    const width = Math.max(0.5, right - left - weight);
+    const height = Math.max(0.5, bottom - top - weight);
+
     context.strokeStyle = ink;
     context.lineWidth = weight;
     context.setLineDash(dashes);
     context.beginPath();
-    context.roundRect(left + weight / 2, top + weight / 2, Math.max(0.5, right - left - weight), Math.max(0.5, bottom - top - weight), 3);
+    context.roundRect(left + weight / 2, top + weight / 2, width, height, frameRadius);
     context.stroke();
     context.setLineDash([]);
   }
 
-  /** Runs draw, which then can't paint outside of a box. draw must not write texts. */
+  /** Calls draw with the canvas clipped to a box. draw must not write text, or the cached font would go stale. */
   inside({ left, top, right, bottom }: Box, radius: number, draw: () => void) {
     const { context } = this;
     context.save();
     context.beginPath();
-    if (radius) context.roundRect(left, top, right - left, bottom - top, radius);
-    else context.rect(left, top, right - left, bottom - top);
+    if (radius) {
+      context.roundRect(left, top, right - left, bottom - top, radius);
+    } else {
+      context.rect(left, top, right - left, bottom - top);
+    }
     context.clip();
+
     draw();
     context.restore();
   }
@@ -61,65 +81,82 @@ export class Pen {
     this.context.globalAlpha = before;
   }
 
-  /** Fills a box with diagonal lines. The lines of neighbouring boxes meet. */
-  hatch(box: Box, ink: string, slope: "rising" | "falling", distance: number, weight: number) {
+  /** Fills a box with diagonal lines that are spacing pixels apart. The lines of adjacent boxes line up. */
+  hatch(box: Box, ink: string, slope: "rising" | "falling", spacing: number, weight: number) {
     const { context } = this;
     const height = box.bottom - box.top;
-    const [begin, end] = slope === "rising" ? [box.bottom, box.top] : [box.top, box.bottom];
-    const phase = (slope === "rising" ? -begin : begin) % distance;
+    const isRising = slope === "rising";
+    const startY = isRising ? box.bottom : box.top;
+    const endY = isRising ? box.top : box.bottom;
+
+    // Align the lines to a grid that covers the whole canvas, and start far enough left to fill the box's corner.
+    const phase = (isRising ? -startY : startY) % spacing;
+    const firstX = (Math.floor((box.left - height) / spacing) - 1) * spacing + phase;
+
     this.inside(box, 0, () => {
       context.strokeStyle = ink;
       context.lineWidth = weight;
       context.beginPath();
-      for (let x = (Math.floor((box.left - height) / distance) - 1) * distance + phase; x < box.right; x += distance) {
-        context.moveTo(x, begin);
-        context.lineTo(x + height, end);
+      for (let x = firstX; x < box.right; x += spacing) {
+        context.moveTo(x, startY);
+        context.lineTo(x + height, endY);
       }
       context.stroke();
     });
   }
 
-  /** Draws a small cross with its middle at the height y. Many fonts lack a character for the cross. */
+  /** Draws a small ✕, centered vertically on y. It's drawn with lines because many fonts lack the character. */
   cross(left: number, y: number, ink: string) {
     this.context.strokeStyle = ink;
     this.context.lineWidth = 1.5;
     this.context.stroke(new Path2D(`M${left} ${y - 3.5}l7 7m0-7l-7 7`));
   }
 
+  /** Returns the width of text, and leaves the canvas set to the style's font. */
   measure(text: string, { size = 11, isBold }: TextStyle): number {
     const font = `${isBold ? 600 : 400} ${size}px ${this.family}`;
-    if (font !== this.font) this.context.font = this.font = font;
+    if (font !== this.font) {
+      this.font = font;
+      this.context.font = font;
+    }
     return this.context.measureText(text).width;
   }
 
-  /** Returns the first of the texts that fits into a width. */
-  choose(texts: string[], room: number, style: TextStyle): string | undefined {
-    return room < 8 ? undefined : texts.find((text) => text && this.measure(text, style) <= room);
+  /** Returns the first non-empty candidate that fits in maxWidth, or undefined if none does. */
+  choose(candidates: string[], maxWidth: number, style: TextStyle): string | undefined {
+    if (maxWidth < minTextWidth) return undefined;
+    return candidates.find((text) => text && this.measure(text, style) <= maxWidth);
   }
 
-  /** Returns a text, shortened to a width. The result is empty if fewer than four letters would remain. */
-  shorten(text: string, room: number, style: TextStyle): string {
-    if (room < 16) return "";
+  /** Shortens text with an ellipsis until it fits in maxWidth. Returns "" if too little of it would be left. */
+  shorten(text: string, maxWidth: number, style: TextStyle): string {
+    if (maxWidth < minShortenedWidth) return "";
+
     const width = this.measure(text, style);
-    if (width <= room) return text;
-    for (let length = Math.floor((text.length * room) / width); length >= 4; length--) {
+    if (width <= maxWidth) return text;
+
+    const estimatedLength = Math.floor((text.length * maxWidth) / width);
+    for (let length = estimatedLength; length >= minShortenedLength; length--) {
       const short = `${text.slice(0, length)}…`;
-      if (this.measure(short, style) <= room) return short;
+      if (this.measure(short, style) <= maxWidth) return short;
     }
     return "";
   }
 
-  /** Writes a text with its middle at the height y, and returns its width. */
+  /** Draws text centered vertically on y, and returns its width. */
   write(text: string | undefined, x: number, y: number, style: TextStyle): number {
     if (!text) return 0;
+
     const { context } = this;
     const width = this.measure(text, style);
     context.textAlign = style.align ?? "left";
+
     if (style.halo) {
       context.strokeStyle = style.halo;
       context.lineWidth = 2.5;
       context.strokeText(text, x, y + 0.5);
     }
+
     context.fillStyle = style.ink;
     context.fillText(text, x, y + 0.5);
     return width;

@@ -1,5 +1,5 @@
-// What the mouse, a finger and the keyboard do on the lanes, and what appears above the lanes in answer.
-// A lane is the row of one GPU, with time from left to right. A block is a rectangle on the lanes, such as a run or free time.
+// Handles mouse, touch and keyboard input on the timeline's lanes, and shows the resulting tooltips and selections.
+// A lane is one GPU's row, and a block is a rectangle on the lanes, such as a run or free time.
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { useEffect, useRef } from "preact/hooks";
@@ -7,7 +7,18 @@ import { announcement } from "../../components/toasts";
 import { href, navigate } from "../../router";
 import type { Area, Block } from "./blocks";
 import { faultHref } from "./faults";
-import { blockAt, boxOf, type Direction, laneAt, type Layout, neighbour, rowAt, rowOf, timeAt } from "./layout";
+import {
+  blockAt,
+  type Box,
+  boxOf,
+  type Direction,
+  laneAt,
+  type Layout,
+  neighbour,
+  rowAt,
+  rowOf,
+  timeAt,
+} from "./layout";
 import { Floating, FocusRing, type Point, styleOf, Tip } from "./overlays";
 import { mayAskToReserve, QuickReserve, type Wish, wishFor } from "./reserve";
 import { clamp, type Range, rangeOf, snapped } from "./span";
@@ -16,146 +27,224 @@ import { blockHref, describe } from "./words";
 export interface Handlers {
   setRange: (range: Range) => void;
   dragRange: (range: Range) => void;
-  /** Opens a block that has no screen of its own. */
+  /** Opens a block that doesn't have its own screen. */
   onChoose: (block: Block) => void;
-  /** Opens the form for a reservation. */
+  /** Opens the reservation form. */
   onWish: (wish: Wish) => void;
   onReserved: () => Promise<unknown>;
 }
 
-/** Lanes and a time that the user has dragged over: free time to reserve, or any other time to zoom into. */
+/** The area that the user has dragged over. A drag that starts on free time reserves it, and any other drag zooms. */
 interface Selection extends Area {
   host: string;
   purpose: "reserve" | "zoom";
   isFinished?: boolean;
 }
 
-/** A block under the pointer or with the focus of the keyboard. The block is found again in each new answer. */
+/** The block that's hovered or focused. It's stored by key, so that it can be found again after each refresh. */
 interface Target {
   host: string;
   key: string;
+  /** Where the pointer is. It's not set if the block was reached with the keyboard. */
   point?: Point;
 }
 
-const directions: Record<string, Direction> = { ArrowLeft: "left", ArrowRight: "right", ArrowUp: "up", ArrowDown: "down" };
-const shortestDrag = 6; // px
+const directions: Record<string, Direction> = {
+  ArrowLeft: "left",
+  ArrowRight: "right",
+  ArrowUp: "up",
+  ArrowDown: "down",
+};
 
-const screenOf = (block: Block) =>
-  block.kind === "outage" && !block.host.isRemoved ? faultHref(block.host, block.outage) : blockHref(block);
+/** How far the pointer has to move before a press becomes a drag, in pixels. */
+const shortestDrag = 6;
 
-function isReservable(layout: Layout, { x, y }: Point, now: number): boolean {
-  const [row, block] = [rowAt(layout, y), blockAt(layout, x, y)];
-  return (
-    mayAskToReserve() && !!row && !row.host.isRemoved && timeAt(layout, x) > now && (!block || (block.kind === "free" && !block.slices))
-  );
+/** Returns the URL of the screen that a block opens, if it has one. */
+function screenOf(block: Block) {
+  if (block.kind === "outage" && !block.host.isRemoved) return faultHref(block.host, block.outage);
+  return blockHref(block);
 }
 
+/** Reports whether the user can start a reservation at a point, which has to be in the future and unoccupied. */
+function isReservable(layout: Layout, { x, y }: Point, now: number): boolean {
+  const row = rowAt(layout, y);
+  if (!mayAskToReserve() || !row || row.host.isRemoved) return false;
+
+  const block = blockAt(layout, x, y);
+  const isUnoccupied = !block || (block.kind === "free" && !block.slices);
+  return isUnoccupied && timeAt(layout, x) > now;
+}
+
+function cursorAt(layout: Layout, point: Point, block: Block | undefined, now: number): string {
+  if (isReservable(layout, point, now)) return "crosshair";
+
+  const isClickable = block && (screenOf(block) || block.kind === "reserved");
+  return isClickable ? "pointer" : "";
+}
+
+/** Returns the selection for a drag from start to end. It never leaves the node where the drag started. */
 function selectionOf(layout: Layout, start: Point, end: Point, now: number): Selection | undefined {
   const row = rowAt(layout, start.y);
   if (!row) return undefined;
-  const [from, to] = [start.x, clamp(end.x, 0, layout.width)].sort((a, b) => a - b).map((x) => timeAt(layout, x));
-  const [first, last] = [laneAt(row, start.y), laneAt(row, end.y)].sort((a, b) => a - b);
-  const lanes = { host: row.host.id, first, last };
+
+  const endX = clamp(end.x, 0, layout.width);
+  const from = timeAt(layout, Math.min(start.x, endX));
+  const to = timeAt(layout, Math.max(start.x, endX));
+  const lanes = {
+    host: row.host.id,
+    first: laneAt(row, Math.min(start.y, end.y)),
+    last: laneAt(row, Math.max(start.y, end.y)),
+  };
   if (!isReservable(layout, start, now)) return { ...lanes, purpose: "zoom", from, to };
-  return { ...lanes, purpose: "reserve", from: Math.max(now, snapped(from, layout.span)), to: Math.max(now, snapped(to, layout.span)) };
+
+  const snap = (time: number) => Math.max(now, snapped(time, layout.span));
+  return { ...lanes, purpose: "reserve", from: snap(from), to: snap(to) };
 }
 
-export function Pointer({
-  layout,
-  now,
-  children,
-  setRange,
-  dragRange,
-  onChoose,
-  onWish,
-  onReserved,
-}: Handlers & { layout: Layout; now: number; children: ComponentChildren }) {
+/** Returns how many pixels a wheel event pans the timeline. Mostly vertical scrolling doesn't, unless Shift is held. */
+function panDistance({ shiftKey, deltaX, deltaY }: WheelEvent): number {
+  if (shiftKey) return deltaX || deltaY;
+  return Math.abs(deltaX) > 2 * Math.abs(deltaY) ? deltaX : 0;
+}
+
+/** Positions the tooltip next to the pointer, or under the block's box if there is no pointer. */
+function tooltipPosition(box: Box, point: Point | undefined) {
+  if (point) return { at: { x: point.x + 12, y: point.y + 16 }, above: point.y - 8 };
+  return { at: { x: Math.max(0, box.left), y: box.bottom + 8 }, above: box.top - 8 };
+}
+
+interface PointerProps extends Handlers {
+  layout: Layout;
+  now: number;
+  children: ComponentChildren;
+}
+
+export function Pointer({ layout, now, children, setRange, dragRange, onChoose, onWish, onReserved }: PointerProps) {
   const target = useSignal<Target | undefined>(undefined);
   const selection = useSignal<Selection | undefined>(undefined);
-  const field = useRef<HTMLDivElement>(null);
+  const surface = useRef<HTMLDivElement>(null);
   const pressed = useRef<Point | undefined>(undefined);
-  const isClick = useRef(true); // false after a drag, and after a press that only closed something
+  const isClick = useRef(true); // false after a drag, or after a press that only dismissed a selection
 
   const targetRow = target.value && rowOf(layout, target.value.host);
   const block = targetRow?.host.blocks.find(({ key }) => key === target.value!.key);
+
   const pointOf = ({ clientX, clientY }: MouseEvent): Point => {
-    const { left, top } = field.current!.getBoundingClientRect();
+    const { left, top } = surface.current!.getBoundingClientRect();
     return { x: clientX - left, y: clientY - top };
   };
+
   const open = (chosen: Block, inNewTab = false) => {
-    const address = screenOf(chosen);
-    if (!address) onChoose(chosen);
-    else if (inNewTab) window.open(address);
-    else navigate(address.slice(href("").length));
+    const url = screenOf(chosen);
+    if (!url) {
+      onChoose(chosen);
+    } else if (inNewTab) {
+      window.open(url);
+    } else {
+      const basePath = href("");
+      navigate(url.slice(basePath.length));
+    }
   };
+
+  const cancelDrag = () => {
+    pressed.current = undefined;
+    selection.value = undefined;
+  };
+
   const press = (event: PointerEvent) => {
     isClick.current = !selection.value;
     selection.value = undefined;
-    if (event.button !== 0 || event.pointerType === "touch") return; // a finger scrolls
+    if (event.button !== 0 || event.pointerType === "touch") return; // dragging with a finger scrolls the page
+
     pressed.current = pointOf(event);
-    field.current!.setPointerCapture(event.pointerId);
+    surface.current!.setPointerCapture(event.pointerId);
   };
+
   const move = (event: PointerEvent) => {
-    const [point, start] = [pointOf(event), pressed.current];
-    if (start && (selection.value || Math.abs(point.x - start.x) >= shortestDrag)) {
+    const point = pointOf(event);
+    const start = pressed.current;
+    const isDragging = start && (selection.value || Math.abs(point.x - start.x) >= shortestDrag);
+    if (isDragging) {
       isClick.current = false;
       target.value = undefined;
       selection.value = selectionOf(layout, start, point, now);
-    } else if (!selection.value && event.pointerType !== "touch") {
-      const found = blockAt(layout, point.x, point.y);
-      target.value = found && { host: found.host.id, key: found.key, point };
-      field.current!.style.cursor = isReservable(layout, point, now)
-        ? "crosshair"
-        : found && (screenOf(found) || found.kind === "reserved")
-          ? "pointer"
-          : "";
+      return;
     }
+    if (selection.value || event.pointerType === "touch") return;
+
+    const hovered = blockAt(layout, point.x, point.y);
+    target.value = hovered && { host: hovered.host.id, key: hovered.key, point };
+    surface.current!.style.cursor = cursorAt(layout, point, hovered, now);
   };
+
   const release = () => {
-    const chosen = pressed.current && selection.value;
+    const dragged = pressed.current && selection.value;
     pressed.current = undefined;
-    if (!chosen) return;
-    selection.value = chosen.purpose === "reserve" && chosen.to > chosen.from ? { ...chosen, isFinished: true } : undefined;
-    if (chosen.purpose === "zoom") setRange(rangeOf(chosen));
+    if (!dragged) return;
+
+    // An area to reserve stays selected, so that the user can confirm it.
+    const staysSelected = dragged.purpose === "reserve" && dragged.to > dragged.from;
+    selection.value = staysSelected ? { ...dragged, isFinished: true } : undefined;
+    if (dragged.purpose === "zoom") setRange(rangeOf(dragged));
   };
+
   const click = (event: MouseEvent) => {
     if (!isClick.current) return;
+
+    // Touch screens can't hover, so a tap is the only way to get the tooltip there.
     const point = pointOf(event);
-    const [found, row] = [blockAt(layout, point.x, point.y), rowAt(layout, point.y)];
-    target.value = found && { host: found.host.id, key: found.key, point }; // a finger has no other way to the tooltip
-    if (found) return open(found, event.ctrlKey || event.metaKey);
+    const clicked = blockAt(layout, point.x, point.y);
+    target.value = clicked && { host: clicked.host.id, key: clicked.key, point };
+    if (clicked) {
+      open(clicked, event.ctrlKey || event.metaKey);
+      return;
+    }
+
+    // Clicking an empty spot in the future offers to reserve that GPU.
+    const row = rowAt(layout, point.y);
     if (!row || !isReservable(layout, point, now)) return;
+
     const lane = laneAt(row, point.y);
-    onWish(wishFor(row.host, { first: lane, last: lane, from: snapped(timeAt(layout, point.x), layout.span), to: Infinity }));
+    const from = snapped(timeAt(layout, point.x), layout.span);
+    onWish(wishFor(row.host, { first: lane, last: lane, from, to: Infinity }));
   };
+
   const onKey = (event: KeyboardEvent) => {
-    if (event.altKey || event.ctrlKey || event.metaKey) return; // Alt and an arrow is Back
+    if (event.altKey || event.ctrlKey || event.metaKey) return; // leave shortcuts such as Alt+Left to the browser
+
     if (event.key === "Enter" && block) {
       open(block);
     } else if (event.key === "Escape") {
-      target.value = selection.value = pressed.current = undefined;
+      cancelDrag();
+      target.value = undefined;
     } else if (directions[event.key]) {
       const next = neighbour(layout, block, directions[event.key], now);
       target.value = next && { host: next.host.id, key: next.key };
-      if (next) announcement.value = Object.values(describe(next, now)).flat().filter(Boolean).join(", ");
+      if (next) announce(next, now);
     } else {
       return;
     }
     event.preventDefault();
   };
+
   const wheel = (event: WheelEvent) => {
-    const pixels = event.shiftKey ? event.deltaX || event.deltaY : Math.abs(event.deltaX) > 2 * Math.abs(event.deltaY) ? event.deltaX : 0;
+    const pixels = panDistance(event);
     if (!pixels) return;
+
     event.preventDefault();
     dragRange({ length: layout.span.to - layout.span.from, from: timeAt(layout, pixels) });
   };
 
   const box = block && boxOf(layout, targetRow!, block);
   const point = target.value?.point;
+  const leave = (event: PointerEvent) => {
+    if (point && event.pointerType !== "touch") target.value = undefined;
+  };
+
   return (
     <div class="field-of-lanes">
       <div
-        ref={field}
+        ref={surface}
         class="surface"
         role="application"
         tabIndex={0}
@@ -163,8 +252,8 @@ export function Pointer({
         onPointerDown={press}
         onPointerMove={move}
         onPointerUp={release}
-        onPointerCancel={() => (selection.value = pressed.current = undefined)}
-        onPointerLeave={(event) => point && event.pointerType !== "touch" && (target.value = undefined)}
+        onPointerCancel={cancelDrag}
+        onPointerLeave={leave}
         onBlur={() => (target.value = undefined)}
         onClick={click}
         onKeyDown={onKey}
@@ -174,10 +263,7 @@ export function Pointer({
       </div>
       {box && !point && <FocusRing key={block.key} box={box} />}
       {box && (
-        <Floating
-          at={point ? { x: point.x + 12, y: point.y + 16 } : { x: Math.max(0, box.left), y: box.bottom + 8 }}
-          above={point ? point.y - 8 : box.top - 8}
-        >
+        <Floating {...tooltipPosition(box, point)}>
           <Tip block={block} now={now} />
         </Floating>
       )}
@@ -194,16 +280,31 @@ export function Pointer({
   );
 }
 
-function Selected({
-  layout,
-  selection,
-  onWish,
-  onReserved,
-  onClose,
-}: Pick<Handlers, "onWish" | "onReserved"> & { layout: Layout; selection: Selection; onClose: () => void }) {
+/** Reads a block's description to screen reader users. */
+function announce(block: Block, now: number) {
+  const parts = Object.values(describe(block, now)).flat();
+  announcement.value = parts.filter(Boolean).join(", ");
+}
+
+interface SelectedProps extends Pick<Handlers, "onWish" | "onReserved"> {
+  layout: Layout;
+  selection: Selection;
+  onClose: () => void;
+}
+
+/** The width that the reservation panel needs to fit next to the selection, in pixels. */
+const panelWidth = 300;
+
+/** Highlights the selection. An area to reserve also gets a panel for confirming the reservation. */
+function Selected({ layout, selection, onWish, onReserved, onClose }: SelectedProps) {
   useEffect(() => {
-    const closeOnEscape = ({ key }: KeyboardEvent) => key === "Escape" && onClose();
-    const closeOutside = ({ target }: Event) => (target as Element).closest(".field-of-lanes") || onClose();
+    const closeOnEscape = ({ key }: KeyboardEvent) => {
+      if (key === "Escape") onClose();
+    };
+    const closeOutside = ({ target }: Event) => {
+      if (!(target as Element).closest(".field-of-lanes")) onClose();
+    };
+
     addEventListener("keydown", closeOnEscape);
     addEventListener("pointerdown", closeOutside);
     return () => {
@@ -211,16 +312,22 @@ function Selected({
       removeEventListener("pointerdown", closeOutside);
     };
   }, []);
+
   const row = rowOf(layout, selection.host);
   if (!row) return null;
+
   const box = boxOf(layout, row, selection);
-  if (selection.purpose === "zoom") return <div class="pick zoom" style={styleOf({ ...box, top: 0, bottom: layout.height - 8 })} />;
+  if (selection.purpose === "zoom") {
+    return <div class="pick zoom" style={styleOf({ ...box, top: 0, bottom: layout.height - 8 })} />;
+  }
+
   const wish = wishFor(row.host, selection, Infinity);
-  const change = () => {
+  const openForm = () => {
     onClose();
     onWish(wish);
   };
-  const isBeside = box.right + 300 < layout.width;
+
+  const isBeside = box.right + panelWidth < layout.width;
   return (
     <>
       <div class="pick" style={styleOf(box)} />
@@ -229,7 +336,12 @@ function Selected({
         above={isBeside ? box.bottom : box.top - 8}
         isLive={selection.isFinished}
       >
-        <QuickReserve wish={wish} isFinished={!!selection.isFinished} onChange={change} onReserved={() => onReserved().then(onClose)} />
+        <QuickReserve
+          wish={wish}
+          isFinished={!!selection.isFinished}
+          onChange={openForm}
+          onReserved={() => onReserved().then(onClose)}
+        />
       </Floating>
     </>
   );

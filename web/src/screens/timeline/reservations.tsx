@@ -1,4 +1,4 @@
-// All reservations as a list, also those beyond the end of the picture, and the dialog of one reservation.
+// The list of all reservations, including those outside the timeline's range, and the dialog that shows one of them.
 import { useSignal } from "@preact/signals";
 import { api, bodyOf } from "../../api";
 import { Action, Dialog } from "../../components/controls";
@@ -12,25 +12,34 @@ import type { Host } from "./blocks";
 import { anotherWorkspace } from "./words";
 
 function holderOf({ user, workspace }: Reservation) {
-  return user ? youOr(user) : workspace ? `workspace ${findWorkspace(workspace)?.slug ?? ""}` : anotherWorkspace;
+  if (user) return youOr(user);
+  if (workspace) return `workspace ${findWorkspace(workspace)?.slug ?? ""}`;
+  return anotherWorkspace;
 }
 
 function gpusOf(reservation: Reservation, hosts: Host[]) {
-  const parts = (reservation.nodes ?? []).map(
-    ({ node, gpus }) => `${count(gpus?.length ?? 0, "GPU")} on ${hosts.find(({ id }) => id === node)?.name ?? "a node"}`,
-  );
+  const parts = (reservation.nodes ?? []).map(({ node, gpus }) => {
+    const nodeName = hosts.find(({ id }) => id === node)?.name ?? "a node";
+    return `${count(gpus?.length ?? 0, "GPU")} on ${nodeName}`;
+  });
   return parts.length ? listOf(parts) : "no GPUs";
 }
 
-const periodOf = ({ from, until, active }: Reservation, now: number) => `${active ? "now" : when(from, now)} to ${when(until, now)}`;
-
-interface Props {
-  hosts: Host[];
-  now: number;
+function periodOf({ from, until, active }: Reservation, now: number) {
+  const start = active ? "now" : when(from, now);
+  return `${start} to ${when(until, now)}`;
 }
 
-export function Reservations({ reservations, hosts, now, onOpen }: Props & { reservations: Reservation[]; onOpen: (id: string) => void }) {
+interface ReservationsProps {
+  reservations: Reservation[];
+  hosts: Host[];
+  now: number;
+  onOpen: (id: string) => void;
+}
+
+export function Reservations({ reservations, hosts, now, onOpen }: ReservationsProps) {
   if (reservations.length === 0) return null;
+
   return (
     <Section title="Reservations" class="beside reserved">
       <ul>
@@ -48,7 +57,9 @@ export function Reservations({ reservations, hosts, now, onOpen }: Props & { res
                   {gpusOf(reservation, hosts)}, {periodOf(reservation, now)}
                 </span>
                 {reservation.problem && <span class="bad"> Not enough healthy GPUs.</span>}
-                {!!reservation.in_the_way?.length && <span class="warn"> Will preempt {count(reservation.in_the_way.length, "run")}.</span>}
+                {!!reservation.in_the_way?.length && (
+                  <span class="warn"> Will preempt {count(reservation.in_the_way.length, "run")}.</span>
+                )}
               </p>
             </li>
           ))}
@@ -57,22 +68,31 @@ export function Reservations({ reservations, hosts, now, onOpen }: Props & { res
   );
 }
 
-export function ReservationDialog({
-  reservation,
-  hosts,
-  now,
-  onDeleted,
-  onClose,
-}: Props & { reservation: Reservation; onDeleted: () => Promise<unknown>; onClose: () => void }) {
-  const { id, name, user, workspace, problem, note, created_by: creator, in_the_way: inTheWay } = reservation;
-  const isAsking = useSignal(false);
-  const mayDelete = !!workspace && (mayManage(workspace) || (isMe(user) && !me.value?.read_only));
+/** Reports whether the current user can delete a reservation, as either a workspace admin or its holder. */
+function canDelete({ user, workspace }: Reservation): boolean {
+  if (!workspace) return false;
+  return mayManage(workspace) || (isMe(user) && !me.value?.read_only);
+}
+
+interface DialogProps {
+  reservation: Reservation;
+  hosts: Host[];
+  now: number;
+  onDeleted: () => Promise<unknown>;
+  onClose: () => void;
+}
+
+export function ReservationDialog({ reservation, hosts, now, onDeleted, onClose }: DialogProps) {
+  const { id, name, problem, note, created_by: creator, in_the_way: inTheWay } = reservation;
+  const isConfirming = useSignal(false);
+
   const remove = async () => {
     await bodyOf(api.DELETE("/berth/v1/reservations/{id}", { params: { path: { id } } }));
     toast(`Deleted reservation ${name}`);
     onClose();
     await onDeleted();
   };
+
   return (
     <Dialog title={`Reservation ${name}`} onClose={onClose}>
       <div class="content">
@@ -102,18 +122,18 @@ export function ReservationDialog({
             </>
           )}
         </dl>
-        {isAsking.value && (
+        {isConfirming.value && (
           <p role="alert">
-            Delete {name}? Its GPUs become available to everyone, and only a cluster admin can reserve them again. Active runs aren't
-            affected.
+            Delete {name}? Its GPUs become available to everyone, and only a cluster admin can reserve them again.
+            Active runs aren't affected.
           </p>
         )}
-        {mayDelete && (
+        {canDelete(reservation) && (
           <footer>
-            <button type="button" onClick={() => (isAsking.value = !isAsking.value)}>
-              {isAsking.value ? "Cancel" : "Delete…"}
+            <button type="button" onClick={() => (isConfirming.value = !isConfirming.value)}>
+              {isConfirming.value ? "Cancel" : "Delete…"}
             </button>
-            {isAsking.value && (
+            {isConfirming.value && (
               <Action kind="danger" run={remove}>
                 Delete reservation
               </Action>

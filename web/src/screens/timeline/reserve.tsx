@@ -1,4 +1,5 @@
-// Reserving GPUs: the panel after a drag, and the dialog with all fields. A dry run says what a reservation would do.
+// Reserving GPUs, either from the quick panel that appears after a drag or from the full dialog.
+// Both use a dry run to preview what the reservation would do.
 import { useSignal } from "@preact/signals";
 import { useEffect, useRef } from "preact/hooks";
 import { api, bodyOf } from "../../api";
@@ -20,38 +21,44 @@ import { hardwareOf, lanesIn } from "./words";
 export interface Wish {
   host: Host;
   gpus: number;
-  /** The UUIDs of the GPUs that the user has pointed at. */
+  /** The UUIDs of the GPUs that the user selected on the timeline. */
   preferred: string[];
   from: number;
   to: number;
 }
 
-/** Only cluster admins may reserve. Other users get the command that they can send to an admin. */
+/** Reports whether to offer reservations. Only cluster admins can make one. Others get a command to pass on. */
 export const mayAskToReserve = () => !!me.value && !me.value.read_only && openWorkspaces().length > 0;
 
-/** Returns the wish for an area of a host, or for one GPU. longest limits the time, in ms. */
+const quarterHour = 15 * minute;
+
+/**
+ * Proposes a reservation for an area of a node, or for one GPU starting now if there is no area.
+ * It lasts at most longest ms, with the end rounded up to a quarter hour.
+ */
 export function wishFor(host: Host, area?: Area, longest = 4 * hour): Wish {
   const from = Math.max(serverTime(), area?.from ?? 0);
   const lanes = area ? lanesIn(host, area) : [];
-  const roundEnd = Math.ceil((from + longest) / (15 * minute)) * 15 * minute;
+  const latestEnd = Math.ceil((from + longest) / quarterHour) * quarterHour;
+
   return {
     host,
     gpus: lanes.length || 1,
     preferred: lanes.flatMap(({ uuid }) => uuid ?? []),
     from,
-    to: Math.min(area?.to ?? Infinity, roundEnd),
+    to: Math.min(area?.to ?? Infinity, latestEnd),
   };
 }
 
 const defaultWorkspace = () => homeWorkspace()?.slug ?? "";
 
-/** Who gets a reservation, and its name. Without a user, the whole workspace is the holder. */
+/** Who a reservation is for, and its name. Without a user, it's for the whole workspace. */
 type Holder = Pick<CreateReservationRequest, "user" | "workspace" | "name">;
 
 const ownHolder = (): Holder => ({ user: me.value?.user, workspace: defaultWorkspace() });
 
 function requestOf({ host, gpus, preferred, from, to }: Wish, holder: Holder): CreateReservationRequest {
-  // A start that has passed while the dialog was open means "now". The server refuses a start that is long ago.
+  // A start time that passed while the dialog was open means "now". The server rejects one that's long past.
   const isNow = from <= serverTime() && from > serverTime() - hour;
   return {
     ...holder,
@@ -85,12 +92,17 @@ function Summary({ wish }: { wish: Wish }) {
   );
 }
 
-/** Says what the reservation would do to other runs, and has the button. A user who may not reserve gets the command instead. */
+/**
+ * Previews how the reservation would affect other runs, and shows the Reserve button.
+ * Users who can't make reservations get a command to send to an admin instead.
+ */
 function Outcome({ wish, holder, onReserved }: { wish: Wish; holder: Holder; onReserved: () => Promise<unknown> }) {
   const request = requestOf(wish, holder);
-  const trial = useResource(() => send({ ...request, dry_run: true }), [JSON.stringify(request)]);
-  const [result, error] = [trial.value.value, trial.error.value];
-  const command = error?.code === "denied" && error.command;
+  const dryRun = useResource(() => send({ ...request, dry_run: true }), [JSON.stringify(request)]);
+  const result = dryRun.value.value;
+  const error = dryRun.error.value;
+
+  const command = error?.code === "denied" ? error.command : undefined;
   if (command && !me.value?.cluster_admin) {
     return (
       <div class="stack">
@@ -104,16 +116,18 @@ function Outcome({ wish, holder, onReserved }: { wish: Wish; holder: Holder; onR
       </div>
     );
   }
+
   const reserve = async () => {
     const { name } = await send(requestOf(wish, holder));
     toast(`Reserved ${count(wish.gpus, "GPU")} on ${wish.host.name} (${name})`);
     await onReserved();
   };
-  const stopped = result?.in_the_way?.map((run) => `${run.instance_name} (${run.user})`) ?? [];
+
+  const preempted = result?.in_the_way?.map((run) => `${run.instance_name} (${run.user})`) ?? [];
   return (
     <div class="stack outcome">
       <Failure error={error} />
-      {stopped.length > 0 && <p class="warn">This reservation will preempt {listOf(stopped)} when it starts.</p>}
+      {preempted.length > 0 && <p class="warn">This reservation will preempt {listOf(preempted)} when it starts.</p>}
       {result?.note && <p class="warn">Note: {result.note}</p>}
       {me.value?.cluster_admin && (
         <Action kind="primary" disabled={!result} run={reserve}>
@@ -124,17 +138,16 @@ function Outcome({ wish, holder, onReserved }: { wish: Wish; holder: Holder; onR
   );
 }
 
-export function QuickReserve({
-  wish,
-  isFinished,
-  onChange,
-  onReserved,
-}: {
+interface QuickReserveProps {
   wish: Wish;
+  /** Whether the user has finished dragging. */
   isFinished: boolean;
+  /** Opens the full dialog. */
   onChange: () => void;
   onReserved: () => Promise<unknown>;
-}) {
+}
+
+export function QuickReserve({ wish, isFinished, onChange, onReserved }: QuickReserveProps) {
   return (
     <div class="stack quick-reserve" role="group" aria-label="Reserve GPUs">
       <Summary wish={wish} />
@@ -148,45 +161,60 @@ export function QuickReserve({
   );
 }
 
-/** Returns a time as the value of an input of the type datetime-local. */
-const localText = (time: number) => new Date(time - new Date(time).getTimezoneOffset() * minute).toISOString().slice(0, 16);
+/** Formats a time as the value of a datetime-local input. */
+function localInputValue(time: number): string {
+  const zoneOffset = new Date(time).getTimezoneOffset() * minute;
+  return new Date(time - zoneOffset).toISOString().slice(0, "YYYY-MM-DDTHH:MM".length);
+}
 
-export function ReserveDialog({
-  wish: first,
-  hosts,
-  onReserved,
-  onClose,
-}: {
+interface ReserveDialogProps {
   wish: Wish;
   hosts: Host[];
   onReserved: () => Promise<unknown>;
   onClose: () => void;
-}) {
+}
+
+export function ReserveDialog({ wish: initial, hosts, onReserved, onClose }: ReserveDialogProps) {
   const form = useSignal({
-    host: first.host.id,
-    gpus: String(first.gpus),
-    from: localText(first.from),
-    to: localText(first.to),
+    host: initial.host.id,
+    gpus: String(initial.gpus),
+    from: localInputValue(initial.from),
+    to: localInputValue(initial.to),
     user: me.value?.user ?? "",
     workspace: defaultWorkspace(),
     name: "",
   });
+
   const firstInput = useRef<HTMLInputElement>(null);
-  useEffect(() => void requestAnimationFrame(() => firstInput.current?.focus()), []);
+  useEffect(() => {
+    requestAnimationFrame(() => firstInput.current?.focus());
+  }, []);
+
+  // bind returns the props that connect an input to one of the form's fields.
   const values = form.value;
   const bind = (name: keyof typeof values) => ({
     name,
     value: values[name],
-    onInput: ({ currentTarget }: Event) => (form.value = { ...form.value, [name]: (currentTarget as HTMLInputElement).value }),
+    onInput: ({ currentTarget }: Event) => {
+      form.value = { ...form.value, [name]: (currentTarget as HTMLInputElement).value };
+    },
   });
-  const host = hosts.find(({ id }) => id === values.host) ?? first.host;
-  const wish = { host, gpus: Number(values.gpus), preferred: first.preferred, from: Date.parse(values.from), to: Date.parse(values.to) };
-  const gpuProblem =
-    Number.isInteger(wish.gpus) && wish.gpus >= 1 && wish.gpus <= host.lanes.length
-      ? undefined
-      : `Enter a number from 1 to ${host.lanes.length}.`;
+
+  const host = hosts.find(({ id }) => id === values.host) ?? initial.host;
+  const wish = {
+    host,
+    gpus: Number(values.gpus),
+    preferred: initial.preferred,
+    from: Date.parse(values.from),
+    to: Date.parse(values.to),
+  };
+
+  const isValidGpuCount = Number.isInteger(wish.gpus) && wish.gpus >= 1 && wish.gpus <= host.lanes.length;
+  const gpuProblem = isValidGpuCount ? undefined : `Enter a number from 1 to ${host.lanes.length}.`;
   const fromProblem = Number.isFinite(wish.from) ? undefined : "Enter a date and time.";
   const toProblem = wish.to > (wish.from || 0) ? undefined : "End time must be after the start time.";
+  const isValid = !gpuProblem && !fromProblem && !toProblem;
+
   return (
     <Dialog title="Reserve GPUs" onClose={onClose}>
       <div class="content">
@@ -223,12 +251,12 @@ export function ReserveDialog({
             <input type="text" placeholder="e.g. thesis" autocapitalize="none" {...bind("name")} />
           </Field>
         </div>
-        {!(gpuProblem || fromProblem || toProblem) && (
+        {isValid && (
           <div class="stack">
             <Summary wish={wish} />
             <p class="small soft">
-              You only pay for reserved GPUs while you use them. Other users' runs can start on them only if they'll finish before the
-              reservation begins.
+              You only pay for reserved GPUs while you use them. Other users' runs can start on them only if they'll
+              finish before the reservation begins.
             </p>
             <Outcome
               wish={wish}

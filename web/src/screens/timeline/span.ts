@@ -1,4 +1,4 @@
-// The time that the timeline shows, its form in the address, and the marks of its axis. Times are in ms.
+// The span of time that the timeline shows, how it's stored in the URL, and the ticks on its axis. Times are in ms.
 import { clock, day as dayName } from "../../format";
 
 export const minute = 60_000;
@@ -10,20 +10,32 @@ export interface Span {
   to: number;
 }
 
-/** What the user has chosen. Without from, the span moves with the present. */
+/** The time range that the user chose. If from isn't set, the range follows the current time. */
 export interface Range {
   length: number;
   from?: number;
 }
 
 const shortest = 15 * minute;
-const longest = 35 * day; // the server keeps five weeks
-const zoomLevels = [shortest, hour, 3 * hour, 6 * hour, 12 * hour, day, 2 * day, 4 * day, 7 * day, 14 * day, 30 * day];
+const longest = 35 * day; // the server keeps five weeks of history
+const zoomLevels = [
+  shortest,
+  hour,
+  3 * hour,
+  6 * hour,
+  12 * hour,
+  day,
+  2 * day,
+  4 * day,
+  7 * day,
+  14 * day,
+  30 * day,
+];
 const units: Record<string, number> = { d: day, h: hour, m: minute };
 
 export const clamp = (value: number, low: number, high: number) => Math.max(low, Math.min(high, value));
 
-/** Reads a range from the address, such as range=12h&from=2026-12-22T08:00Z. Invalid parts get their defaults. */
+/** Parses a range from the URL, such as range=12h&from=2026-12-22T08:00Z. Invalid parts fall back to the defaults. */
 export function parseRange(length: string, from: string, defaultLength: number): Range {
   const [, number, unit] = /^(\d+)([dhm])$/.exec(length) ?? [];
   const start = /^20\d\d-/.test(from) ? Date.parse(from) : NaN;
@@ -33,53 +45,76 @@ export function parseRange(length: string, from: string, defaultLength: number):
   };
 }
 
-/** Returns the values that parseRange reads. */
+/** Formats a range as the URL parameters that parseRange reads, using the largest unit that divides its length. */
 export function formatRange({ length, from }: Range) {
   const [unit, size] = Object.entries(units).find(([, size]) => length % size === 0) ?? ["m", minute];
-  return { range: `${Math.round(length / size)}${unit}`, from: from === undefined ? "" : `${new Date(from).toISOString().slice(0, 16)}Z` };
+  const range = `${Math.round(length / size)}${unit}`;
+  if (from === undefined) return { range, from: "" };
+
+  const withoutSeconds = new Date(from).toISOString().slice(0, "YYYY-MM-DDTHH:MM".length);
+  return { range, from: `${withoutSeconds}Z` };
 }
 
-/** Returns the span of a range. Long spans show mostly the past, because few things are planned for more than a day. */
+/** Returns the span that a range covers. Long ranges show mostly the past, as little is planned over a day ahead. */
 export function spanOf({ length, from }: Range, now: number): Span {
-  const start = from ?? now + Math.min(length / 2, length > 14 * day ? 2 * day : day) - length;
+  const maxFuture = length > 14 * day ? 2 * day : day;
+  const future = Math.min(length / 2, maxFuture);
+  const start = from ?? now + future - length;
   return { from: start, to: start + length };
 }
 
-/** Returns the shortest length, up to a limit, whose past has room for a history of the given age. */
-export const fittingLength = (age: number, limit: number) => zoomLevels.find((level) => level < limit && age <= level / 2) ?? limit;
+/** Returns the shortest zoom level, up to limit, that shows at least age ms of the past. */
+export const fittingLength = (age: number, limit: number) =>
+  zoomLevels.find((level) => level < limit && age <= level / 2) ?? limit;
 
 export const contains = ({ from, to }: Span, time: number) => from <= time && time < to;
 export const overlaps = (a: Span, b: Span) => a.from < b.to && b.from < a.to;
 
 /** Returns the range that shows a span. */
 export function rangeOf({ from, to }: Span): Range {
-  return { from, length: clamp(Math.round((to - from) / minute) * minute, shortest, longest) };
+  const length = Math.round((to - from) / minute) * minute;
+  return { from, length: clamp(length, shortest, longest) };
 }
 
-/** Returns the next shorter (direction -1) or longer (1) range, around the present or around the middle of a fixed range. */
+/**
+ * Zooms in (direction -1) or out (direction 1) by one level. A range that follows the current time keeps doing so, and
+ * a fixed range keeps its center.
+ */
 export function zoomed(range: Range, direction: number): Range {
-  const length =
-    (direction > 0 ? zoomLevels.find((level) => level > range.length) : zoomLevels.findLast((level) => level < range.length)) ??
-    range.length;
-  return { length, from: range.from === undefined ? undefined : range.from + (range.length - length) / 2 };
+  const longer = zoomLevels.find((level) => level > range.length);
+  const shorter = zoomLevels.findLast((level) => level < range.length);
+  const length = (direction > 0 ? longer : shorter) ?? range.length;
+
+  if (range.from === undefined) return { length, from: undefined };
+  return { length, from: range.from + (range.length - length) / 2 };
 }
 
-/** Moves a range by a time. A range that arrives near the present moves with the present again. */
+/** Shifts a range by the given number of ms. If it ends up close to the live view, it follows the clock again. */
 export function moved(range: Range, by: number, now: number): Range {
   const from = spanOf(range, now).from + by;
-  const present = spanOf({ length: range.length }, now).from;
-  return { length: range.length, from: Math.abs(from - present) < range.length / 50 ? undefined : from };
+  const liveFrom = spanOf({ length: range.length }, now).from;
+  const isNearLive = Math.abs(from - liveFrom) < range.length / 50;
+  return { length: range.length, from: isNearLive ? undefined : from };
 }
 
-/** Returns the seconds of one value of load, so that the span has at most about the given number of values. */
-export const stepOf = ({ from, to }: Span, values: number) =>
-  60 * ([1, 2, 3, 5, 10, 15, 30, 60, 120, 180].find((minutes) => (to - from) / (minutes * minute) <= values) ?? 360);
+/** Returns the first of the step sizes, in minutes, that divides a span into at most maxSteps, or else the last. */
+function chooseStep(sizes: number[], { from, to }: Span, maxSteps: number): number {
+  return sizes.find((minutes) => (to - from) / (minutes * minute) <= maxSteps) ?? sizes.at(-1)!;
+}
 
-/** Rounds a time to the local times at which people begin things. A longer span has larger steps. */
-export function snapped(time: number, { from, to }: Span): number {
-  const step = minute * ([5, 15, 30, 60].find((minutes) => (to - from) / (minutes * minute) <= 100) ?? 60);
-  const zone = new Date(time).getTimezoneOffset() * minute;
-  return Math.round((time - zone) / step) * step + zone;
+const sampleMinutes = [1, 2, 3, 5, 10, 15, 30, 60, 120, 180, 360];
+
+/** Returns the interval between utilization samples, in seconds, that gives a span at most about maxSamples. */
+export const stepOf = (span: Span, maxSamples: number) => 60 * chooseStep(sampleMinutes, span, maxSamples);
+
+const snapMinutes = [5, 15, 30, 60];
+const maxSnapPoints = 100;
+
+/** Rounds a time to a round local time, such as a quarter hour. The longer the span, the coarser the rounding. */
+export function snapped(time: number, span: Span): number {
+  const step = minute * chooseStep(snapMinutes, span, maxSnapPoints);
+  const zoneOffset = new Date(time).getTimezoneOffset() * minute;
+  return Math.round((time - zoneOffset) / step) * step + zoneOffset;
 }
 
 export interface Tick {
@@ -88,34 +123,52 @@ export interface Tick {
   isDay: boolean;
 }
 
-const tickDistance = 64; // px
+/** The minimum distance between ticks, in pixels. */
+const tickDistance = 64;
+const tickMinutes = [1, 2, 5, 10, 15, 30, 60, 120, 180, 360, 720];
+const minutesPerDay = 24 * 60;
 
-/** Returns the marks of an axis, at round times of the browser's time zone. */
+/** Formats a date like "Tue 22". */
+const weekdayAndDate = (date: Date) => `${date.toDateString().slice(0, 3)} ${date.getDate()}`;
+
+/** Returns the ticks for an axis of the given width. They fall on round times in the browser's time zone. */
 export function ticksOf(span: Span, width: number): Tick[] {
-  const least = ((span.to - span.from) / width) * tickDistance;
-  const minutes = [1, 2, 5, 10, 15, 30, 60, 120, 180, 360, 720].find((step) => step * minute >= least) ?? 1440;
-  const days = Math.ceil(least / day);
+  const minInterval = ((span.to - span.from) / width) * tickDistance;
+  const minutesPerTick = tickMinutes.find((step) => step * minute >= minInterval) ?? minutesPerDay;
+  const daysPerTick = Math.ceil(minInterval / day);
+
+  // Start from the midnight before the span, allowing for a 25-hour day when daylight saving time ends.
+  const midnights = midnightsOf({ from: span.from - day - hour, to: span.to });
+
   const ticks: Tick[] = [];
-  for (const midnight of midnightsOf({ from: span.from - day - hour, to: span.to })) {
+  for (const midnight of midnights) {
     const date = new Date(midnight);
-    if (Math.round((midnight - date.getTimezoneOffset() * minute) / day) % days) continue;
-    ticks.push({ at: midnight, text: days > 1 ? dayName(date) : `${date.toDateString().slice(0, 3)} ${date.getDate()}`, isDay: true });
-    for (let count = minutes; count < 1440; count += minutes) {
-      const at = new Date(date.getFullYear(), date.getMonth(), date.getDate(), 0, count).getTime();
-      // The hour that is skipped for summer time would repeat the marks of the next hour.
-      if (contains(span, at) && at > ticks[ticks.length - 1].at) ticks.push({ at, text: clock(at), isDay: false });
+    const daysSinceEpoch = Math.round((midnight - date.getTimezoneOffset() * minute) / day);
+    if (daysSinceEpoch % daysPerTick) continue;
+
+    ticks.push({ at: midnight, text: daysPerTick > 1 ? dayName(date) : weekdayAndDate(date), isDay: true });
+
+    for (let minutes = minutesPerTick; minutes < minutesPerDay; minutes += minutesPerTick) {
+      const at = new Date(date.getFullYear(), date.getMonth(), date.getDate(), 0, minutes).getTime();
+
+      // The hour that's skipped when daylight saving time starts would duplicate the next hour's ticks.
+      const isDuplicate = at <= ticks[ticks.length - 1].at;
+      if (contains(span, at) && !isDuplicate) ticks.push({ at, text: clock(at), isDay: false });
     }
   }
   return ticks.filter(({ at }) => contains(span, at));
 }
 
-/** Returns the beginnings of the local days in a span. */
+/** Returns every local midnight within a span. */
 export function midnightsOf(span: Span): number[] {
   const first = new Date(span.from);
-  const all: number[] = [];
-  for (let count = 0; ; count++) {
-    const at = new Date(first.getFullYear(), first.getMonth(), first.getDate() + count).getTime();
-    if (!(at < span.to)) return all;
-    if (at >= span.from) all.push(at);
+  const midnightAfter = (days: number) =>
+    new Date(first.getFullYear(), first.getMonth(), first.getDate() + days).getTime();
+
+  const midnights: number[] = [];
+  for (let days = 0; midnightAfter(days) < span.to; days++) {
+    const midnight = midnightAfter(days);
+    if (midnight >= span.from) midnights.push(midnight);
   }
+  return midnights;
 }

@@ -1,4 +1,4 @@
-// The blocks of the picture as a table, for screen readers and for exact times.
+// The timeline as a table, for screen readers and for anyone who wants exact times.
 import { useSignal } from "@preact/signals";
 import { when } from "../../format";
 import { query } from "../../router";
@@ -10,51 +10,74 @@ import { blockHref, describe } from "./words";
 
 const pageSize = 200;
 
-/** Returns what a block stands for. Lanes that aren't neighbours split one thing into several blocks. */
+/** Returns the thing that a block represents. Something on non-adjacent lanes has several blocks but one source. */
 function sourceOf(block: Block) {
-  if (block.kind === "run") return block.run;
-  if (block.kind === "expected") return block.entry;
-  if (block.kind === "outage") return block.outage;
-  return block.kind === "reserved" ? block.reservation : block;
+  switch (block.kind) {
+    case "run":
+      return block.run;
+    case "expected":
+      return block.entry;
+    case "outage":
+      return block.outage;
+    case "reserved":
+      return block.reservation;
+    case "free":
+      return block;
+  }
 }
 
-export function BlockTable({
-  hosts,
-  span,
-  now,
-  colouring,
-  onChoose,
-}: {
+/** Orders blocks for the table: current ones by node and lane, then future ones, then past ones, latest first. */
+function inTableOrder(blocks: Block[], hosts: Host[], now: number): Block[] {
+  const current = blocks.filter((block) => contains(block, now));
+  const future = blocks.filter((block) => block.from > now);
+  const past = blocks.filter((block) => block.from <= now && block.to <= now);
+
+  current.sort((a, b) => hosts.indexOf(a.host) - hosts.indexOf(b.host) || a.first - b.first);
+  future.sort((a, b) => a.from - b.from);
+  past.sort((a, b) => b.to - a.to);
+  return [...current, ...future, ...past];
+}
+
+interface Props {
   hosts: Host[];
   colouring: Colouring;
   span: Span;
   now: number;
   onChoose: (block: Block) => void;
-}) {
-  const most = useSignal(pageSize);
+}
+
+export function BlockTable({ hosts, span, now, colouring, onChoose }: Props) {
+  const rowLimit = useSignal(pageSize);
   const only = query("only");
-  const blocks = hosts.flatMap(({ blocks }) => blocks).filter((block) => overlaps(block, span) && isChosen(block, only, colouring));
-  // First the present in the order of the lanes, then the future, then the past from the latest run on.
-  const era = (block: Block) => (contains(block, now) ? 0 : block.from > now ? 1 : 2);
-  const order = (a: Block, b: Block) =>
-    era(a) - era(b) || [hosts.indexOf(a.host) - hosts.indexOf(b.host) || a.first - b.first, a.from - b.from, b.to - a.to][era(a)];
-  const rows = [...new Map(blocks.sort(order).map((block) => [sourceOf(block), block])).values()];
-  const name = (block: Block, text: string) => {
-    const address = block.kind === "outage" ? faultHref(block.host, block.outage) : blockHref(block);
-    if (address)
+  const blocks = hosts
+    .flatMap(({ blocks }) => blocks)
+    .filter((block) => overlaps(block, span) && isChosen(block, only, colouring));
+
+  // Keep one row for each source.
+  const bySource = new Map(inTableOrder(blocks, hosts, now).map((block) => [sourceOf(block), block]));
+  const rows = [...bySource.values()];
+
+  const nameCell = (block: Block, text: string) => {
+    const url = block.kind === "outage" ? faultHref(block.host, block.outage) : blockHref(block);
+    if (url) {
       return (
-        <a href={address}>
+        <a href={url}>
           <b>{text}</b>
         </a>
       );
-    return block.kind === "reserved" ? (
-      <button type="button" class="quiet" onClick={() => onChoose(block)}>
-        {text}
-      </button>
-    ) : (
-      text
-    );
+    }
+
+    if (block.kind === "reserved") {
+      return (
+        <button type="button" class="quiet" onClick={() => onChoose(block)}>
+          {text}
+        </button>
+      );
+    }
+
+    return text;
   };
+
   return (
     <div class="scroll block-table" tabIndex={0} role="group" aria-label="GPU timeline">
       <table>
@@ -73,11 +96,11 @@ export function BlockTable({
           </tr>
         </thead>
         <tbody>
-          {rows.slice(0, most.value).map((block) => {
+          {rows.slice(0, rowLimit.value).map((block) => {
             const about = describe(block, now);
             return (
               <tr key={block.key}>
-                <td>{name(block, about.name)}</td>
+                <td>{nameCell(block, about.name)}</td>
                 <td>{about.user}</td>
                 <td>{about.place}</td>
                 <td>{about.time}</td>
@@ -88,8 +111,8 @@ export function BlockTable({
           })}
         </tbody>
       </table>
-      {rows.length > most.value && (
-        <button type="button" class="small" onClick={() => (most.value += pageSize)}>
+      {rows.length > rowLimit.value && (
+        <button type="button" class="small" onClick={() => (rowLimit.value += pageSize)}>
           Show more ({rows.length} total)
         </button>
       )}

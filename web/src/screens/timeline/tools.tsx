@@ -1,4 +1,4 @@
-// The row above the lanes: which time, which hosts, whose runs, and what the patterns mean.
+// The toolbar above the timeline: controls for the time range, filters for nodes and owners, and the legend.
 import type { ComponentChildren } from "preact";
 import { Avatar } from "../../components/badges";
 import { Segments } from "../../components/controls";
@@ -24,19 +24,23 @@ interface Props {
   hosts: Host[];
   isFoldable: boolean;
   colouring: Colouring;
-  /** Buttons at the right end. */
+  /** The buttons at the right end of the toolbar. */
   children: ComponentChildren;
 }
 
 export function Tools({ range, setRange, now, hosts, isFoldable, colouring, children }: Props) {
   const isTable = query("view") === "table";
-  const step = (label: string, path: string, next: Range) => (
+  const isEmpty = hosts.every(({ blocks }) => blocks.every(({ kind }) => kind === "free"));
+  const showsLegend = !isTable && !isFoldable && !isEmpty;
+
+  const rangeButton = (label: string, iconPath: string, next: Range) => (
     <button type="button" aria-label={label} title={label} onClick={() => setRange(next)}>
       <svg viewBox="0 0 12 12" aria-hidden="true">
-        <path d={path} />
+        <path d={iconPath} />
       </svg>
     </button>
   );
+
   return (
     <div class="tools">
       <Segments<number>
@@ -46,10 +50,10 @@ export function Tools({ range, setRange, now, hosts, isFoldable, colouring, chil
         onChange={(length) => setRange({ length })}
       />
       <div class="time-steps" role="group" aria-label="Pan and zoom">
-        {step("Earlier", "M7.5 2.5L4 6l3.5 3.5", moved(range, -range.length / 2, now))}
-        {step("Zoom out (-)", "M2.5 6h7", zoomed(range, 1))}
-        {step("Zoom in (+)", "M2.5 6h7M6 2.5v7", zoomed(range, -1))}
-        {step("Later", "M4.5 2.5L8 6 4.5 9.5", moved(range, range.length / 2, now))}
+        {rangeButton("Earlier", "M7.5 2.5L4 6l3.5 3.5", moved(range, -range.length / 2, now))}
+        {rangeButton("Zoom out (-)", "M2.5 6h7", zoomed(range, 1))}
+        {rangeButton("Zoom in (+)", "M2.5 6h7M6 2.5v7", zoomed(range, -1))}
+        {rangeButton("Later", "M4.5 2.5L8 6 4.5 9.5", moved(range, range.length / 2, now))}
       </div>
       {range.from !== undefined && (
         <button type="button" class="link small" onClick={() => setRange({ length: range.length })}>
@@ -69,47 +73,61 @@ export function Tools({ range, setRange, now, hosts, isFoldable, colouring, chil
       )}
       <OwnerFilter hosts={hosts} span={spanOf(range, now)} colouring={colouring} />
       <div class="end hide">
-        {!isTable && !isFoldable && hosts.some(({ blocks }) => blocks.some(({ kind }) => kind !== "free")) && <Legend />}
+        {showsLegend && <Legend />}
         {children}
       </div>
     </div>
   );
 }
 
-/** The people, or the projects, with runs in the span. A click lets the runs of all others fade. */
-function OwnerFilter({ hosts, span, colouring: { isByProject, keyOf, colourOf } }: { hosts: Host[]; span: Span; colouring: Colouring }) {
+interface OwnerFilterProps {
+  hosts: Host[];
+  span: Span;
+  colouring: Colouring;
+}
+
+/** Shows a button for each person or project with runs in the span. Clicking one fades out all the other runs. */
+function OwnerFilter({ hosts, span, colouring: { isByProject, keyOf, colourOf } }: OwnerFilterProps) {
   const only = query("only");
+
+  // The current selection always gets a button, and so does the user, even when colors are by project.
   const keys = new Set([only]);
   for (const block of hosts.flatMap(({ blocks }) => blocks)) {
     if (!overlaps(block, span)) continue;
+
     keys.add(keyOf(block));
     if (isMe(ownerOf(block))) keys.add(ownerOf(block));
   }
   keys.delete("");
   if (keys.size < 2 && !only) return null;
+
   const user = session.value?.user;
+  const userFirst = (a: string, b: string) => {
+    if (a === user) return -1;
+    if (b === user) return 1;
+    return a.localeCompare(b);
+  };
+
   return (
     <div class="crew" role="group" aria-label={isByProject ? "Filter by project" : "Filter by user"}>
-      {[...keys]
-        .sort((a, b) => Number(b === user) - Number(a === user) || a.localeCompare(b))
-        .map((key) => (
-          <button
-            key={key}
-            type="button"
-            aria-pressed={key === only}
-            aria-label={key}
-            onClick={() => setQuery({ only: key === only ? "" : key })}
-          >
-            {isByProject && key !== user ? (
-              <span class="project">
-                <i style={{ background: colourOf(key) }} />
-                {key}
-              </span>
-            ) : (
-              <Avatar user={key} />
-            )}
-          </button>
-        ))}
+      {[...keys].sort(userFirst).map((key) => (
+        <button
+          key={key}
+          type="button"
+          aria-pressed={key === only}
+          aria-label={key}
+          onClick={() => setQuery({ only: key === only ? "" : key })}
+        >
+          {isByProject && key !== user ? (
+            <span class="project">
+              <i style={{ background: colourOf(key) }} />
+              {key}
+            </span>
+          ) : (
+            <Avatar user={key} />
+          )}
+        </button>
+      ))}
     </div>
   );
 }

@@ -1,10 +1,11 @@
-// The waiting runs in their order, below the timeline. If there is room, each run is a line on the time axis, from the beginning of its
-// wait to its expected start. Otherwise the runs are a list.
+// The queue, shown below the timeline. If there's enough space, each run is a line on the time axis, from when it was
+// queued to when it's expected to start. Otherwise, the queue is a plain list.
 import { withWorkspace } from "../../commands";
 import { Avatar } from "../../components/badges";
 import { Section } from "../../components/sections";
 import { count, inLocalTime, span, when } from "../../format";
 import { joinWaitingGangs, type WaitingJob } from "../../gangs";
+import { sumOf } from "../../lists";
 import type { QueueEntry } from "../../model";
 import { colour, isMe, youOr } from "../../people";
 import { query, setQuery } from "../../router";
@@ -15,12 +16,13 @@ import { type Layout, xOf } from "./layout";
 import { clamp } from "./span";
 import { anotherWorkspace, entryHref, needsOf } from "./words";
 
-/** A waiting run or gang, or the first of the tasks of an array, which stands for all members. */
+/** A queued run or gang. All the tasks of a job array share the first one's line, and runs says how many there are. */
 type Line = WaitingJob & { runs: number };
 
-const mostLines = 8;
+/** How many lines from the front of the queue are shown. The user's own lines can bring the total up to twice this. */
+const frontLines = 8;
 
-/** Returns the first lines and the user's own lines, or all lines, and the number of runs that these lines leave out. */
+/** Returns the lines to show, and how many runs they leave out. If isComplete is set, it returns every line. */
 function linesOf(queue: QueueEntry[], isComplete: boolean) {
   const lines = new Map<string, Line>();
   joinWaitingGangs(queue).forEach((entry, at) => {
@@ -28,31 +30,53 @@ function linesOf(queue: QueueEntry[], isComplete: boolean) {
     const line = lines.get(key) ?? { ...entry, runs: 0 };
     lines.set(key, { ...line, runs: line.runs + 1 });
   });
-  const all = [...lines.values()];
-  const shown = isComplete ? all : all.filter((line, at) => at < mostLines || isMe(line.user)).slice(0, 2 * mostLines);
-  return { shown, more: queue.length - shown.reduce((sum, { runs, ranks }) => sum + runs * ranks, 0) };
+
+  let shown = [...lines.values()];
+  if (!isComplete) {
+    shown = shown.filter((line, at) => at < frontLines || isMe(line.user)).slice(0, 2 * frontLines);
+  }
+
+  const shownRuns = sumOf(shown, ({ runs, ranks }) => runs * ranks);
+  return { shown, more: queue.length - shownRuns };
 }
 
-const nameOf = (line: Line) =>
-  line.hidden ? <span class="soft">{anotherWorkspace}</span> : <Name to={entryHref(line)}>{line.runs > 1 ? line.array : line.name}</Name>;
-const startOf = ({ starts_at: start }: Line, now: number) =>
-  !start ? "no estimate" : Date.parse(start) <= now ? "now" : `around ${when(start, now)}`;
+function nameOf(line: Line) {
+  if (line.hidden) return <span class="soft">{anotherWorkspace}</span>;
+  return <Name to={entryHref(line)}>{line.runs > 1 ? line.array : line.name}</Name>;
+}
+
+function startOf({ starts_at: start }: Line, now: number) {
+  if (!start) return "no estimate";
+  return Date.parse(start) <= now ? "now" : `around ${when(start, now)}`;
+}
 
 function whyOf({ workspace, why, runs }: Line) {
-  return [inLocalTime(withWorkspace(workspace, why)), runs > 1 && `${count(runs - 1, "more run")} queued`].filter(Boolean).join("; ");
+  const reason = inLocalTime(withWorkspace(workspace, why));
+  const others = runs > 1 ? `${count(runs - 1, "more run")} queued` : "";
+  return [reason, others].filter(Boolean).join("; ");
 }
 
+function ownerAndNeedsOf(line: Line) {
+  const owner = line.user && youOr(line.user);
+  return [owner, needsOf(line)].filter(Boolean).join(", ");
+}
+
+/** Tells the user about queued runs that aren't shown. */
 function More({ runs, queue }: { runs: number; queue: QueueEntry[] }) {
-  const isCut = queue.length >= mostWaiting;
-  if (runs === 0)
-    return isCut ? (
+  const isTruncated = queue.length >= mostWaiting;
+  if (runs === 0 && !isTruncated) return null;
+
+  if (runs === 0) {
+    return (
       <p class="small soft">
         Showing the first {mostWaiting} runs. To list them all: <code>berth queue -a</code>
       </p>
-    ) : null;
+    );
+  }
+
   return (
     <button type="button" class="quiet more" onClick={() => setQuery({ view: "table" })}>
-      {isCut && "at least "}
+      {isTruncated && "at least "}
       {count(runs, "more run")}
     </button>
   );
@@ -60,6 +84,7 @@ function More({ runs, queue }: { runs: number; queue: QueueEntry[] }) {
 
 export function WaitingList({ queue, now, isComplete }: { queue: QueueEntry[]; now: number; isComplete: boolean }) {
   if (queue.length === 0) return null;
+
   const { shown, more } = linesOf(queue, isComplete);
   return (
     <Section title="Queue" end={<Turns />} class="beside waiting-list">
@@ -69,7 +94,7 @@ export function WaitingList({ queue, now, isComplete }: { queue: QueueEntry[]; n
             <span class="soft">{line.position}</span>
             <Avatar user={line.user ?? ""} />
             <p>
-              {nameOf(line)} <span class="soft">{[line.user && youOr(line.user), needsOf(line)].filter(Boolean).join(", ")}</span>
+              {nameOf(line)} <span class="soft">{ownerAndNeedsOf(line)}</span>
             </p>
             <b>{startOf(line, now)}</b>
             <small>{whyOf(line)}</small>
@@ -81,32 +106,53 @@ export function WaitingList({ queue, now, isComplete }: { queue: QueueEntry[]; n
   );
 }
 
-/** The widths of the texts before and after the line of a wait, in px. */
-const [labelWidth, reasonWidth] = [330, 380];
+// Widths in pixels. Each line has a label on its left and the reason for the wait on its right.
+const labelWidth = 330;
+const labelGap = 14;
+const reasonWidth = 380;
 
-export function Waiting({ queue, layout, now, isByProject }: { queue: QueueEntry[]; isByProject: boolean; layout: Layout; now: number }) {
-  const nowX = xOf(layout, now);
+/** How far past the current time a line extends if the run has no estimated start, in pixels. */
+const stubWidth = 24;
+
+interface WaitingProps {
+  queue: QueueEntry[];
+  isByProject: boolean;
+  layout: Layout;
+  now: number;
+}
+
+/** Draws the queue as lines on the time axis, or falls back to a list if the text wouldn't fit around them. */
+export function Waiting({ queue, layout, now, isByProject }: WaitingProps) {
   if (queue.length === 0) return null;
-  if (nowX < labelWidth + 20 || nowX > layout.width - reasonWidth) return <WaitingList queue={queue} now={now} isComplete={false} />;
+
+  const nowX = xOf(layout, now);
+  const maxEndX = layout.width - reasonWidth;
+  const isTooTight = nowX < labelWidth + 20 || nowX > maxEndX;
+  if (isTooTight) return <WaitingList queue={queue} now={now} isComplete={false} />;
+
+  // The labels line up just to the left of the longest wait.
   const { shown, more } = linesOf(queue, false);
-  const labelEnd = Math.max(labelWidth, Math.min(nowX, ...shown.map(({ since }) => xOf(layout, Date.parse(since)))) - 14);
+  const queuedX = (line: Line) => xOf(layout, Date.parse(line.since));
+  const earliestX = Math.min(nowX, ...shown.map(queuedX));
+  const labelEnd = Math.max(labelWidth, earliestX - labelGap);
+
   const only = isByProject ? "" : query("only");
+  const colourOf = ({ user }: Line) => {
+    if (only && only !== user) return "var(--line-strong)";
+    if (isMe(user)) return "var(--accent)";
+    return colour(isByProject ? "" : user, "edge");
+  };
+
   return (
     <Section title="Queue" end={<Turns />} class="beside waiting-lines">
       <ol>
         {shown.map((line, at) => {
-          const since = clamp(xOf(layout, Date.parse(line.since)), labelEnd + 14, nowX);
+          const since = clamp(queuedX(line), labelEnd + labelGap, nowX);
           const start = line.starts_at ? Math.max(nowX, xOf(layout, Date.parse(line.starts_at))) : Infinity;
-          const end = start === Infinity ? nowX + 24 : Math.min(start, layout.width - reasonWidth);
-          const isFaded = !!only && only !== line.user;
+          const end = start === Infinity ? nowX + stubWidth : Math.min(start, maxEndX);
+
           return (
-            <li
-              key={line.run || at}
-              class={isMe(line.user) ? "own" : undefined}
-              style={{
-                "--c": isFaded ? "var(--line-strong)" : isMe(line.user) ? "var(--accent)" : colour(isByProject ? "" : line.user, "edge"),
-              }}
-            >
+            <li key={line.run || at} class={isMe(line.user) ? "own" : undefined} style={{ "--c": colourOf(line) }}>
               <span class="label" style={{ marginLeft: `${labelEnd - labelWidth}px`, width: `${labelWidth}px` }}>
                 <span class="soft">{line.position}</span>
                 <span title={line.user}>{line.user && youOr(line.user)}</span>
