@@ -199,8 +199,8 @@ func expandWildcards(env local.Env, sources []copyPath) (expanded []copyPath) {
 	for _, from := range sources {
 		var files []string
 		if platform.IsWindows && strings.ContainsAny(from.path, "*?") {
-			pattern := strings.ReplaceAll(env.Path(from.path), "[", "[[]")
-			files, _ = filepath.Glob(pattern) // with [ escaped, the pattern can't be malformed
+			// With [ escaped, the pattern can't be malformed.
+			files, _ = filepath.Glob(strings.ReplaceAll(env.Path(from.path), "[", "[[]"))
 		}
 
 		// As on Unix, * doesn't match hidden files such as .env and .git.

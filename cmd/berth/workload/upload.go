@@ -253,7 +253,7 @@ func (u *uploadFlags) open(env local.Env) (*archive.Source, error) {
 	if u.confinedTo != nil {
 		root, err = u.confinedTo.OpenDir(u.dir)
 	} else {
-		root, err = os.OpenRoot(dir)
+		root, err = os.OpenRoot(env.Path(dir))
 	}
 	if errors.Is(err, folder.ErrOutside) {
 		return nil, cli.Usagef("%s can only upload from its own directory: %v", berthFileName, err).
