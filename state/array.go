@@ -17,6 +17,9 @@ import (
 //
 //	waiting → stored → succeeded, failed or cancelled
 //
+// A task may itself be a gang, which runs on several nodes with one instance (a "rank") on each. A task's "position" is
+// its index in Array.States, which can differ from its number.
+//
 // Commands write only the array's desired state (see array_commands.go). After each command, updateAll removes the
 // rows of finished tasks, stops tasks, and creates the next ones.
 
@@ -29,10 +32,11 @@ const (
 	maxPendingTasks = 64
 )
 
-// noteInstance is called for each instance that's written or deleted. It queues the instance's array for updateAll.
+// noteInstance is called for each instance that's written or deleted. If the instance is an array or one of its tasks,
+// the array is queued for updateAll.
 func (t arrayRules) noteInstance(inst *model.Instance) {
-	id := inst.Array
-	if inst.JobArray != nil {
+	id := inst.Array          // set if inst is a task
+	if inst.JobArray != nil { // inst is the array itself
 		id = inst.ID
 	}
 	if id != "" && !slices.Contains(t.staleArrays, id) {
@@ -95,11 +99,12 @@ func (t arrayRules) update(old *model.Instance) {
 	}
 
 	u.addTasks()
-	if u.StopReason != "" {
+	if u.StopReason != "" { // the array is stopping
 		u.stopTasks()
 		u.removeEndedTasks()
 	}
 
+	// Refresh u.Counts. If that shows that the last task has ended, and one ran out of money, blame the budget.
 	u.Count(u.countTasks().active)
 	if u.HasEnded() && u.outOfMoney && u.StopReason == "" {
 		u.stopForBudget()
@@ -132,7 +137,7 @@ func storedTasks(in memdb.Reader, array string) iter.Seq[*model.Instance] {
 	return instances.Scan(in, "array", array)
 }
 
-// taskKey returns an instance's key in the "array" index, or nil if the instance isn't a task.
+// taskKey returns an instance's key in the "array" index, or nil if the instance isn't a task or is only a rank of one.
 func taskKey(i *model.Instance) []byte {
 	if i.Array == "" || i.Group != "" {
 		return nil
@@ -225,6 +230,7 @@ func (u *arrayUpdate) removeEndedTasks() {
 			u.outOfMoney = true
 		}
 
+		// Detach the volumes and delete the rows. A task that isn't a gang is its own only rank.
 		for _, rank := range gangRanks(u, task) {
 			u.volumes.keepForTask(u.inst, rank, succeeded)
 			instances.Delete(u, rank)
@@ -245,12 +251,14 @@ func (u *arrayUpdate) checkBudget() {
 		return
 	}
 
-	// While a task is active or restarting, reserved money may still be returned to the budget.
+	// While a task is active, or its place on a node is kept for a restart, reserved money may still be returned to the
+	// budget.
 	isTask := func(r *model.Run) bool { return r.Array == u.inst.ID }
 	if u.countTasks().active > 0 || slices.ContainsFunc(u.view().KeptPlaces(u.at), isTask) {
 		return
 	}
 
+	// The first queued task that the budget has denied decides for all of them.
 	for task := range storedTasks(u, u.inst.ID) {
 		if run := u.latestRun(task); run.Reason == string(model.CodeJobBudget) {
 			if u.runs.isOutOfBudget(run) {
@@ -292,8 +300,8 @@ func (u *arrayUpdate) addTasks() {
 // writes the task's position there, so that the tasks created by one entry are queued in order.
 const idOrderAt = len("01234567-89ab-8")
 
-// addTask creates a task's rows and its next runs, which are billed to the user who started the array. runID is empty
-// unless the task has a single run whose ID is already known.
+// addTask creates a task's rows and its next runs, which are billed to the user who started the array. runID is
+// normally empty, and IDs are generated. It's only set to recreate a known run after a cluster restore.
 func (u *arrayUpdate) addTask(position int, runID string) error {
 	task := u.inst.Task(u.layout, position)
 	task.Spec = u.inst.TaskSpec(u.layout.Values(position))
@@ -310,7 +318,7 @@ func (u *arrayUpdate) addTask(position int, runID string) error {
 	ranks := addEarlierRuns(u, task)
 	if task.IsGang() {
 		u.instances.put(task)
-		defer u.instances.put(task) // write it again afterward, to pick up the ranks' status
+		defer u.instances.put(task) // once the ranks exist, a second write derives the task's status from them
 	}
 
 	for _, m := range ranks {
@@ -363,10 +371,10 @@ func (t arrayRules) deleteTasks(inst *model.Instance) {
 			t.instances.delete(task, "deleted along with its array")
 		}
 	}
-	t.instances.afterRunEnded(inst.ID)
+	t.instances.afterRunEnded(inst.ID) // removes the array's row if no task is left
 }
 
-// deleteResults deletes the task volumes of an array that no longer exists. They're only kept as long as the array is.
+// deleteResults deletes the volumes, and so the results, that the tasks of a deleted array have left behind.
 func (t arrayRules) deleteResults(array string) {
 	for v := range volumes.Scan(t, "job", array) {
 		if v.Detached && !v.Purging {

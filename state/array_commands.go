@@ -44,6 +44,7 @@ func (u *arrayUpdate) resume() error {
 			Advise("Run `berth wait %s` and try again", u.inst.Name)
 	}
 
+	// Point the array at the newest jobs that it depends on, and make it wait for them if necessary.
 	keepsTasks := slices.Contains(u.States, model.TaskSucceeded) || slices.Contains(u.States, model.TaskStored)
 	u.inst = u.dependencies.renew(u.inst, keepsTasks)
 	if err := u.dependencies.holdArray(u.inst); err != nil {
@@ -55,7 +56,7 @@ func (u *arrayUpdate) resume() error {
 	u.User = cmp.Or(u.env.Principal, u.inst.Owner)
 	u.StopReason = ""
 	u.StopMessage = ""
-	u.Count(u.Counts.Running)
+	u.Count(u.Counts.Running) // refreshes u.Counts from u.States
 	u.instances.put(u.inst)
 
 	if err := u.instances.checkStartable(u.inst); err != nil {
@@ -108,7 +109,8 @@ func (t arrayRules) changeUnstored(id string, desired model.Desired, imageDigest
 	return true, nil
 }
 
-// cancelTask marks a task as canceled. by is the user who canceled it, or empty if the cluster did.
+// cancelTask marks a task as canceled. by is the user who canceled it, or empty if the cluster did. Unless the array's
+// owner canceled it, the reason is recorded as an interruption of the array.
 func (u *arrayUpdate) cancelTask(position int, reason, by string) {
 	u.States[position] = model.TaskCancelled
 	if by != u.inst.Owner {
@@ -133,6 +135,7 @@ func (t arrayRules) restart(inst *model.Instance, c *RestartInstance) error {
 		}
 	}
 
+	// The restarts above have overwritten the result, which should name the array and not its last task.
 	t.result.Object = inst.ID
 	t.result.Run = ""
 	return nil

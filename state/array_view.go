@@ -11,7 +11,8 @@ import (
 )
 
 // An array is one job with many numbered tasks. Only tasks that are queued or on a node have rows. The others are
-// reconstructed for readers from the array, the task's byte in Array.States, and its past runs.
+// reconstructed for readers from the array, the task's byte in Array.States, and its past runs. A job or task that runs
+// on several nodes is a gang, and has one instance, called a rank, for each node.
 
 // InstanceOrTask returns the instance with the given ID, or nil. It also finds tasks without a row, and their ranks.
 func InstanceOrTask(in memdb.Reader, id string) *model.Instance {
@@ -36,7 +37,7 @@ func InstanceOrTask(in memdb.Reader, id string) *model.Instance {
 
 // describeUnstored fills in the status of a task that has no row, or of one of its ranks, and returns it.
 func describeUnstored(in memdb.Reader, array, task *model.Instance, state model.TaskState) *model.Instance {
-	addEarlierRuns(in, task)
+	addEarlierRuns(in, task) // sets task.Run to the latest run, if there is one
 
 	run := runs.Get(in, "id", task.Run)
 	outcome := &deletedRun
@@ -61,6 +62,7 @@ func describeUnstored(in memdb.Reader, array, task *model.Instance, state model.
 				limit, array.Name)
 		}
 	case state == model.TaskCancelled && (run == nil || run.Phase != model.PhaseStopped):
+		// No run was stopped, so there's no more specific reason to show.
 		task.Desired = model.DesiredStopped
 		task.Status = model.StatusStopped
 		task.Reason = model.ReasonStopRequested

@@ -27,10 +27,10 @@ func (t volumeRules) keepForTask(array, task *model.Instance, succeeded bool) {
 
 	n := *v
 	n.Detached = true
-	n.AwaitsMember = true
+	n.AwaitsMember = true // the task gets the volume back if it starts again
 	n.Policy = model.PolicyWithJob
 	if !v.IsLost() {
-		n.TrimIndex = t.index
+		n.TrimIndex = t.index // a nonzero index asks the node to trim
 	}
 
 	// The "delete" storage policy asks for a successful task to keep only its results.
@@ -67,7 +67,7 @@ func (t volumeRules) returnToTask(task *model.Instance, run *model.Run) {
 	task.Volume = v.ID
 
 	// If an earlier attempt unpacked the user's upload, unpacking it again would overwrite the task's changes. So the
-	// upload is removed from both specs, and only remembered in Code.
+	// upload is removed from both specs. task.Code remembers it, in case the task needs a new volume later.
 	hasUnpacked := func(r *model.Run) bool {
 		return r.Volume == v.ID && (!r.Times.Running.IsZero() || r.ExitCode != nil)
 	}

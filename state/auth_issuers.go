@@ -11,8 +11,8 @@ import (
 // people who may have created it (model.Restrictions.IssuedBy), and removing a user revokes the credentials that list
 // them. The list is a copy, so rotating or revoking another key later doesn't change it.
 
-// peopleBehindCaller returns the people who may have sent the command, without duplicates. The caller comes last, or is
-// left out if it's a service key's user.
+// peopleBehindCaller returns the people who may have sent the command, without duplicates: those who issued the
+// caller's API key, and then the caller. A service key's user isn't a person, and is left out.
 func (t keyRules) peopleBehindCaller() (people []string) {
 	if k := keys.Get(t, "id", t.env.Key); k != nil {
 		people = slices.Clone(k.IssuedBy)
@@ -28,8 +28,8 @@ func (t keyRules) peopleBehindCaller() (people []string) {
 // hasIssued reports whether removing u revokes a credential in workspace whose IssuedBy list is people.
 //
 // If u was removed from the cluster, any position in the list counts. If u was removed from one workspace, only the
-// last position counts, which is the direct issuer. A user earlier in the list issued a colleague's key. Only cluster
-// admins can do that, and they keep all their rights after leaving a workspace.
+// last position counts, which is the direct issuer. To appear earlier in the list, u must have issued a key for a
+// colleague. Only cluster admins can do that, and since they keep their rights, revoking would protect nothing.
 func (u *removedUser) hasIssued(workspace string, people []string) bool {
 	if u.Scope == scopeCluster {
 		return slices.Contains(people, u.User)
@@ -49,6 +49,7 @@ func (r *removal) revokeIssuedBy(u *removedUser) {
 		case u.Scope != scopeCluster && !isServiceUser(r, k.User):
 			// A colleague's key stays valid when the user only leaves the workspace.
 		case k.ID == r.env.Key:
+			// Don't lock out the caller who is removing the user.
 			r.notes = append(r.notes,
 				u.User+" may know your API key, which is still valid. To rotate it: berth key rotate "+k.ID)
 		case k.Service && w != nil:

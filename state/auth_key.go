@@ -13,6 +13,9 @@ import (
 	"berth/state/memdb"
 )
 
+// An API key acts as one user. A "service key" is meant for automation, and gets a user of its own. If it's created by
+// someone who isn't a cluster admin, that person is its "sponsor", and the key's usage counts toward their fair share.
+
 var keys = &memdb.Table[model.Key]{
 	Name: "keys",
 	Indexes: []memdb.Index[model.Key]{
@@ -70,6 +73,7 @@ func (c *CreateKey) apply(t *entryTx) error {
 		n.User = serviceUser(c.ID)
 	}
 
+	// A cluster admin may not be a member of the workspace, so their key for calling services carries the role itself.
 	adminsOwnKey := n.User == t.env.Principal && t.env.isClusterAdmin()
 	n.ActsAsMember = c.ServicesOnly && c.Kind == model.KeyWorkspace && adminsOwnKey
 	if c.Service && !t.env.isClusterAdmin() {
@@ -154,7 +158,8 @@ func keyOfServiceUser(in memdb.Reader, user string) *model.Key {
 	return nil
 }
 
-// checkGrant returns an error unless the caller is allowed to hold a key with n's kind, user and workspace.
+// checkGrant returns an error unless the caller is allowed to know the secret of a key with n's kind, user and
+// workspace.
 func (t keyRules) checkGrant(n *model.Key) error {
 	switch n.Kind {
 	case model.KeyAdmin, model.KeyMetrics, model.KeyDrain:
@@ -166,6 +171,7 @@ func (t keyRules) checkGrant(n *model.Key) error {
 		return t.requireAdmin()
 	}
 
+	// It's a workspace key.
 	w, err := t.requireMember(n.Workspace)
 	if err != nil {
 		return err
@@ -293,6 +299,7 @@ func (t keyRules) prune() {
 			continue
 		}
 
+		// Delete the key, and every row about the user that was created for it.
 		user := serviceUser(k.ID)
 		t.removeServiceUser(k)
 		removedUsers.DeleteAll(t, "id", user)

@@ -14,8 +14,8 @@ import (
 // confine applies the caller's restrictions to a new credential. Every command that creates a credential must call it.
 // what names the credential in messages, such as "the API key".
 //
-// A later expiry is shortened, and a credential without AllowedIPs inherits the caller's. Both changes are reported in
-// Result.Notice. Addresses outside the caller's AllowedIPs are an error.
+// If the credential would expire after the caller's, its expiry is moved up. If it has no AllowedIPs, it inherits the
+// caller's. Both changes are reported in Result.Notice. Addresses outside the caller's AllowedIPs are an error.
 func (t keyRules) confine(what string, r *model.Restrictions) error {
 	own := t.callerRestrictions()
 	if own.HasExpired(t.at) {
@@ -60,6 +60,7 @@ func (t keyRules) callerRestrictions() *model.Restrictions {
 	if k := keys.Get(t, "id", t.env.Key); k != nil {
 		return &model.Restrictions{ExpiresAt: k.ExpiresAt, AllowedIPs: k.AllowedIPs, IssuedWith: []string{k.ID}}
 	}
+	// The caller has no API key. An SSO session limits only how long new credentials can last.
 	return &model.Restrictions{ExpiresAt: t.env.GrantsUntil.UTC()}
 }
 

@@ -65,7 +65,7 @@ func (t keyRules) revokeIssuedWith(issuers []*model.Key) (sshKeys, joinTokens, e
 	return sshKeys, joinTokens, endedTargets
 }
 
-// findRevocable returns first and the keys in its family that are revoked along with it. Two kinds of keys are spared,
+// findRevocable returns root and the keys in its family that are revoked along with it. Two kinds of keys are spared,
 // together with the keys that they issued:
 //   - keys that the caller isn't allowed to revoke, so that a former admin can't lock a team out
 //   - the caller's own key, so that a new key can revoke the key that created it

@@ -58,9 +58,9 @@ func roleOf(in memdb.Reader, by Caller, workspaceID string) model.Role {
 
 // checkOwner returns an error unless the caller can change an object and read its contents. Members can access their
 // own objects, and workspace owners and admins can access all of them. Former members have no access, even to their own
-// objects. Commands and readers share this rule.
+// objects. The same rule applies to commands and to read-only API requests.
 func checkOwner(in memdb.Reader, by Caller, x model.Owned) error {
-	if by.Run != "" {
+	if by.Run != "" { // the caller is a container, using its run token
 		return checkParent(in, by, x)
 	}
 

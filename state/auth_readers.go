@@ -37,7 +37,8 @@ func (v View) CheckReader(by Caller, x model.Owned) error {
 
 // CheckLogReader returns an error unless the caller can read an instance's log.
 func (v View) CheckLogReader(by Caller, inst *model.Instance) error {
-	// A port that was removed from the instance stays open until the run restarts.
+	// A log may contain the login token of an app on a public port. A port that was removed from the instance stays
+	// open until the run restarts, so check the active run too.
 	run := v.Run(inst.Run)
 	stillPublic := run != nil && run.Phase.IsActive() && len(run.Spec.PublicPorts()) > 0
 

@@ -30,9 +30,11 @@ func (v View) RunCaller(id string) (by Caller, level string) {
 		return by, ""
 	}
 
+	// The token is void if the owner was removed after the run was created. An owner who isn't a member may be a
+	// cluster admin, who needs no membership. For such an owner, any removal since the instance was created counts.
 	by = Caller{Principal: inst.Owner, Role: model.RoleMember, Workspace: inst.Workspace}
 	since := run.Times.Created
-	if roleOf(v, by, inst.Workspace) == "" { // the owner may be a cluster admin, who needs no membership
+	if roleOf(v, by, inst.Workspace) == "" {
 		since = inst.CreatedAt
 	}
 	if WasRemovedSince(v, by, since) {
@@ -49,8 +51,9 @@ func (v View) RunCaller(id string) (by Caller, level string) {
 	return by, level
 }
 
-// NameScope returns the scope for a caller's job names. run is Caller.Run. Most callers get the scope that they
-// requested. A run token gets its own, so that it can't replace the owner's other jobs or take over their dependents.
+// NameScope returns the namespace in which a caller's job names must be unique. run is Caller.Run, which is empty
+// unless the caller uses a run token. Most callers get the scope that they requested. A run token gets its own, so that
+// it can't replace the owner's other jobs or take over their dependents.
 func (v View) NameScope(run, requested string) string {
 	if run == "" {
 		return requested
@@ -125,6 +128,7 @@ func (t *entryTx) checkNewChild(child *model.Instance, volume string) error {
 		return model.InsideError("use a volume or backup")
 	}
 
+	// A child's results can be private, follow the workspace's default, or be shared as widely as its parent's.
 	allowedAccess := []model.ResultsAccess{
 		model.ResultsOwner,
 		t.workspace(child.Workspace).DefaultResultsAccess,
@@ -134,6 +138,7 @@ func (t *entryTx) checkNewChild(child *model.Instance, volume string) error {
 		return beyondParentError(child, "shared results")
 	}
 
+	// An upload's ID starts with a prefix that identifies who uploaded it.
 	upload := child.Spec.Upload
 	if upload != nil && !strings.HasPrefix(upload.ID, model.InsideUploaderID(upload.ID, child.Parent)) {
 		return model.InsideError("use files that were uploaded elsewhere")
@@ -161,8 +166,8 @@ func (t *entryTx) checkChild(child *model.Instance) error {
 	return checkSiblings(t, child)
 }
 
-// checkChangedChild checks an update from old to n. A parent can read its children, so this keeps the owner from
-// accidentally exposing something to the parent by giving it to a child.
+// checkChangedChild checks an update of an instance from old to n. A parent can read its children, so anything that the
+// owner gives to a child, such as a secret, would be exposed to the parent by accident.
 func checkChangedChild(in memdb.Reader, old, n *model.Instance) error {
 	if n.Parent == "" {
 		return nil
@@ -244,7 +249,8 @@ func (v View) canUseImage(by Caller, digest string) bool {
 	return memdb.Count(imageNames.Scan(v, "digest", digest), savedByCaller) > 0
 }
 
-// CheckImageReplacement keeps a run token from replacing or removing an image that its instance didn't save.
+// CheckImageReplacement keeps a run token from replacing or removing an image that its instance didn't save. stored is
+// the image's name with its scope prefix.
 func (v View) CheckImageReplacement(by Caller, stored string) error {
 	old := v.ImageName(stored)
 	if by.Run == "" || old == nil {
@@ -299,7 +305,8 @@ func (v View) waitsForParent(job *model.Instance, parent *model.Run) bool {
 		return true
 	}
 
-	// MIG slices count as GPUs on both sides.
+	// The limits allow both, but the cluster may have too few GPUs. MIG slices count as GPUs in both the supply and the
+	// demand.
 	gpus := int64(memdb.Count(devices.Scan(v, "id"), func(d *gpu.Device) bool { return !d.Missing }))
 	return needs.Resources.GPUMilli > 0 && held.plus(needs).Resources.GPUMilli > gpus*gpu.MilliPerDevice
 }
@@ -323,10 +330,12 @@ func (t runRules) resetIdleParent(child *model.Instance) {
 		n := *run
 		switch {
 		case run.IsIdleInBusyGang || run.IsIdleService():
+			// The run is only marked as idle, so clear the mark.
 			n.IsIdleInBusyGang = false
 			n.UnusedSince = time.Time{}
 			t.put(&n)
 		case run.IsIdle() && t.view().hasBusyChildren(run):
+			// The run is about to be stopped for being idle, so call that off.
 			t.withdrawWarning(&n, model.ReasonIdle, childrenAreActive)
 		}
 	}

@@ -14,7 +14,8 @@ const TopicSignOuts Topic = "sign_outs"
 const maxSignOuts = 64
 
 // signOutList holds a user's most recently ended browser sessions, oldest first. Sessions that are restricted to a
-// workspace have their own list, because its admins can sign in as the user and could push other sessions out.
+// workspace have their own list. Otherwise that workspace's admins, who can sign in as the user there, could sign out
+// repeatedly until the user's other sessions fell off the list and became valid again.
 type signOutList struct {
 	User      string   `cbor:"1,keyasint"`
 	Workspace string   `cbor:"2,keyasint,omitempty"`

@@ -152,9 +152,9 @@ func findSSHKey(in *model.AuthorizedKeys, id string) *model.SSHKey {
 	return nil
 }
 
-// restoreSSHKeys replaces a restored snapshot's SSH keys with those from before the restore, so that a key that was
-// deleted after the snapshot can't be used to log in again. The same goes for an instance's public key if the API key
-// that issued it was revoked. A snapshot from another cluster keeps its own keys.
+// restoreSSHKeys replaces a restored snapshot's SSH keys with those in present, which is the state from just before the
+// restore. Otherwise a key that was deleted after the snapshot could be used to log in again. A snapshot from another
+// cluster keeps its own keys.
 func (t restorer) restoreSSHKeys(present View) {
 	if present.Cluster().ID != t.cluster().ID {
 		return
@@ -167,6 +167,8 @@ func (t restorer) restoreSSHKeys(present View) {
 		}
 	}
 
+	// An instance can have public keys of its own. They keep the restrictions from before the restore. If the instance
+	// was gone by then, they expire unless the API key that created it still exists and wasn't revoked.
 	for inst := range instances.Scan(t, "issuer") {
 		n := *inst
 		if current := present.Instance(inst.ID); current != nil {

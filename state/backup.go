@@ -12,8 +12,13 @@ import (
 	"berth/state/memdb"
 )
 
-// backups holds the backups of all subjects: volumes, logs, results, uploads and images. A server writes and deletes
-// their data (see cluster/transfer). A row is deleted after its data is, or when its target is gone.
+// A backup is a copy of a "subject": a volume, log, results directory, upload or image blob. It's stored in a "target",
+// which is the cluster's bucket or another node. A backup is "open" while a server writes its data, then "complete",
+// and finally "deleting" while a server removes the data (see cluster/transfer). The state only tracks these phases.
+//
+// A volume (Subject.IsDisk) has a history of backups that share chunks. Other subjects keep only their newest backup.
+
+// backups holds the backups of all subjects. A row is deleted after its data is, or when its target is gone.
 var backups = &memdb.Table[model.Backup]{
 	Name: TopicBackups,
 	Indexes: []memdb.Index[model.Backup]{
@@ -45,6 +50,7 @@ var backups = &memdb.Table[model.Backup]{
 			return memdb.KeyIf(b.IsWithdrawn && b.Subject.IsDisk(), b.Owner, b.ID)
 		}},
 
+		// Intact backups, in the order that they're due for an integrity check.
 		{Name: "checked", Key: checkKey},
 	},
 }
@@ -65,6 +71,7 @@ var backupFailures = &memdb.Table[backupFailure]{
 	Name: "backup_failures",
 	Indexes: []memdb.Index[backupFailure]{
 		{Name: "id", Key: func(f *backupFailure) []byte { return memdb.Key(f.Subject.ID, string(f.Subject.Kind)) }},
+		// The failures that are making a full node evict other backups, by node.
 		{Name: "no room", Key: func(f *backupFailure) []byte {
 			return memdb.KeyIf(f.FullNode != "" && f.Latest.Count <= maxEvictingFailures, f.FullNode, f.Subject.ID)
 		}},
@@ -150,7 +157,7 @@ func (t *entryTx) startBackup(b *model.Backup) {
 type EndBackup struct {
 	ID         string `cbor:"1,keyasint"`
 	Error      string `cbor:"2,keyasint,omitempty"` // empty if the backup is complete and durable
-	Head       string `cbor:"3,keyasint,omitempty"`
+	Head       string `cbor:"3,keyasint,omitempty"` // identifies the data in the target, or empty if there is none
 	DataMiB    int64  `cbor:"4,keyasint,omitempty"`
 	StoredMiB  int64  `cbor:"5,keyasint,omitempty"`
 	HasMetrics bool   `cbor:"6,keyasint,omitempty"`
@@ -176,6 +183,7 @@ func (c *EndBackup) apply(t *entryTx) error {
 
 	// Discard the backup if it failed, or if its subject is gone.
 	if source == nil || failure != "" {
+		// Only the volume of an instance is important enough to have other backups evicted from a full node.
 		fullNode := ""
 		if targetFull && !isSecondary(open) {
 			fullNode = open.Target
@@ -185,7 +193,8 @@ func (c *EndBackup) apply(t *entryTx) error {
 		return nil
 	}
 
-	// A volume's first backup calls for a snapshot, because the last one may not include the volume's instance.
+	// A volume's first backup calls for a snapshot of the cluster's state, because the last snapshot may not include
+	// the volume's instance.
 	if source.IsDisk() && newestBackup(t, open.Subject, isComplete) == nil {
 		t.position.UrgentIndex = t.index
 	}
@@ -316,7 +325,8 @@ func (c *ForgetBackup) apply(t *entryTx) error {
 
 	backups.Delete(t, old)
 
-	// Chunks that a volume's newer backups share stay in the store, and now count toward the next backup.
+	// The chunks that a volume's newer backups share weren't freed, so they now count toward the next backup that has
+	// data in the same target.
 	isNext := func(b *model.Backup) bool { return b.Target == old.Target && b.Number > old.Number && b.Head != "" }
 	next := memdb.First(memdb.Filter(backupRowsOf(t, old.Subject), isNext))
 	if next != nil && old.Subject.IsDisk() {

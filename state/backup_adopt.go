@@ -8,10 +8,11 @@ import (
 	"berth/state/memdb"
 )
 
-// A snapshot is older than the contents of the backup stores. So after a cluster loses its latest state, it reads each
-// store, adopts the backups that were made since, and drops the ones that were deleted (see cluster/recovery).
+// A cluster that's restored from a snapshot loses the log entries since then, but its backup stores (the bucket or
+// other nodes) are up to date. So it reads each store, "adopts" the backups that were made after the snapshot by adding
+// rows for them, and drops the rows of those that were deleted (see cluster/recovery).
 
-// BackupRecord holds the rows that a restored cluster needs to adopt a backup. It's stored in the backup's head.
+// BackupRecord holds the rows that a restored cluster needs to adopt a backup. It's stored with the backup's data.
 type BackupRecord struct {
 	// Backup is the backup's row as it was while the backup was being written.
 	Backup model.Backup `cbor:"1,keyasint"`
@@ -65,8 +66,8 @@ func (c *AdoptBackup) apply(t *entryTx) error {
 		return nil
 	}
 
-	// A backup from before the lost entries was once known, and its row was dropped on purpose, for example along with
-	// its node.
+	// A backup that's older than the snapshot but has no row is a leftover: its row was dropped on purpose, for example
+	// along with its node.
 	leftover := b.CreatedAt.Before(t.cluster().Recovery.Since)
 	if isReplaced(t, &b) && (leftover || !b.Subject.IsDisk()) {
 		return nil
@@ -163,7 +164,7 @@ func (t *entryTx) adoptImage(name *model.ImageName) {
 // adoptRunOfTask queues the first run of a task that was still waiting in the snapshot, so that adoptEndOfRun can end
 // it. An array only has runs for its next few tasks.
 func (t arrayRules) adoptRunOfTask(ended *model.Run, v *model.Volume) {
-	firstRunOfTask := ended.Array != "" && ended.Group == "" && ended.Attempt == 1
+	firstRunOfTask := ended.Array != "" && ended.Group == "" && ended.Attempt == 1 // and the task isn't a gang
 	known := runs.Get(t, "id", ended.ID) != nil || volumes.Get(t, "id", v.ID) != nil
 	if !firstRunOfTask || known || nodes.Get(t, "id", ended.Node) == nil {
 		return
@@ -180,8 +181,8 @@ func (t arrayRules) adoptRunOfTask(ended *model.Run, v *model.Volume) {
 		return
 	}
 
-	// When an earlier task finished, this one may have been queued under a new run ID. Replace that run, because the
-	// log is stored under the old ID.
+	// Adopting an earlier task may have made the array queue this one, under a newly generated run ID. Remove that run,
+	// because the backup of the log is stored under the ID that the task really ran with.
 	if task := instances.Get(t, "id", ended.Instance); task != nil {
 		queued := t.latestRun(task)
 		if queued.Phase != model.PhasePending || queued.Attempt != 1 || task.Volume != "" {
@@ -211,7 +212,7 @@ func (t restorer) adoptEndOfRun(ended *model.Run, v *model.Volume) {
 	if run.Group != "" { // the other ranks may have no record, and a gang ends as a whole
 		return
 	}
-	// A run that was placed since the restore has a container of its own, or is about to.
+	// A different epoch means that the run was placed again after the restore. It has a new container, or soon will.
 	if run.Phase.IsActive() && run.Epoch != ended.Epoch {
 		return
 	}
@@ -238,8 +239,8 @@ func isSamePerson(a, b string) bool {
 	return strings.TrimPrefix(a, model.FormerUserPrefix) == strings.TrimPrefix(b, model.FormerUserPrefix)
 }
 
-// adopt adds a volume that was created after the snapshot. saved is the subject whose backup revealed it. If the
-// snapshot contains the volume's instance, the instance switches to this volume.
+// adopt adds a volume that was created after the snapshot. saved is the subject of the backup that v was found in: the
+// whole volume or its results. If the snapshot contains the volume's instance, the instance switches to this volume.
 func (t volumeRules) adopt(v *model.Volume, saved model.Subject) {
 	found := model.Volume{
 		ID:        v.ID,
@@ -266,7 +267,7 @@ func (t volumeRules) adopt(v *model.Volume, saved model.Subject) {
 	}
 
 	t.putFound(found)
-	if volumes.Get(t, "id", v.ID) == nil {
+	if volumes.Get(t, "id", v.ID) == nil { // putFound declined to add it
 		return
 	}
 
@@ -279,8 +280,8 @@ func (t volumeRules) adopt(v *model.Volume, saved model.Subject) {
 	_ = t.runs.abandonActive(switched) // can't fail, because canSwitchToVolume has checked the run
 }
 
-// canSwitchToVolume reports whether an instance had switched to the newer volume v, and can switch to it again now. inst
-// may be nil.
+// canSwitchToVolume reports whether an instance moved on to the volume v after the snapshot, and can repeat that switch
+// now. inst may be nil.
 func canSwitchToVolume(in memdb.Reader, inst *model.Instance, v *model.Volume) bool {
 	if inst == nil || inst.Desired == model.DesiredDeleted || inst.Owner != v.Owner {
 		return false

@@ -5,8 +5,9 @@ import (
 	"berth/state/memdb"
 )
 
-// Only one cluster can own a bucket, which backupstore.OpenStore enforces. The state tracks ownership too, so that a
-// cluster with read-only access doesn't schedule backups or deletions, and can explain why.
+// Only one cluster can own a backup bucket, by writing its "claim" there. backupstore.OpenStore enforces this. The
+// state tracks ownership too, so that a cluster with read-only access doesn't schedule backups or deletions, and can
+// explain why.
 
 // IsBucketReadOnly reports whether the cluster has a bucket that it doesn't own.
 func (v View) IsBucketReadOnly() bool { return isBucketReadOnly(v) }
@@ -16,7 +17,8 @@ func isBucketReadOnly(in memdb.Reader) bool {
 	return bucket != nil && bucket.IsReadOnly
 }
 
-// LoseBucket records that another cluster has taken over the bucket. Claim is the ID of the claim that it replaced.
+// LoseBucket records that another cluster has taken over the bucket. Claim is the ID of the claim that was overwritten.
+// The command does nothing if this cluster has made a new claim since.
 type LoseBucket struct {
 	Claim string `cbor:"1,keyasint"`
 }
@@ -40,6 +42,7 @@ func (*RereadBucket) apply(t *entryTx) error {
 	}
 
 	// Unless a recovery is under way, the state hasn't lost anything, so any unknown backup was deleted on purpose.
+	// Setting Since to now tells AdoptBackup to treat them that way.
 	if len(n.Recovery.UnreadStores) == 0 {
 		n.Recovery.Since = t.at
 	}

@@ -8,8 +8,11 @@ import (
 	"berth/state/memdb"
 )
 
-// An instance's volume keeps the last backup of each day for a week. The other backups are extras: only the newest few
-// are kept, and periodic ones are the first to go when space is short. So a short interval doesn't cost any history.
+// This file decides which old backups of an instance's volume are deleted. The last backup of each day is kept for a
+// week. The others are "extras", and only the newest few are kept. "Periodic" extras, which were triggered by the
+// backup interval and not by a request or a stop, are the first to go when space is short. So a short interval doesn't
+// cost any history. The newest backup and one from a day ago are "last resorts" (see isLastResort), and never go to
+// save space.
 
 const (
 	// recentBackups is how many backups to keep that were made on request or after a stop. Periodic backups don't push
@@ -54,13 +57,13 @@ func isSuperseded(in memdb.Reader, b *model.Backup, v *model.Volume, now time.Ti
 	lastOfDay := !isSameDay(b, newer[0])
 	switch {
 	case lastOfDay && now.Sub(b.CreatedAt) < backupDay:
-		// It's about to become the last resort. Without it, the current one would never be replaced.
+		// b becomes the day-old last resort soon. If it were deleted, the current one would never be replaced.
 		return false
 	case !lastOfDay && b.IsPeriodic:
 		// A periodic extra goes once there are enough newer backups, or as soon as its space is needed.
 		return len(newer) >= recentPeriodicBackups || isSpaceShort(in, b, newer[len(newer)-1])
 	case !lastOfDay && memdb.Count(slices.Values(newer), isNotPeriodic) >= recentBackups:
-		// Any other extra only goes once there are enough newer ones of its kind.
+		// Any other extra only goes once there are enough newer backups that aren't periodic.
 		return true
 	}
 
@@ -103,7 +106,7 @@ func isFirstBackupToEvict(in memdb.Reader, b *model.Backup, now time.Time) bool 
 			newer := newerBackups(in, other, v)
 			extra := len(newer) > 0 && isSameDay(other, newer[0])
 			if extra && other.IsPeriodic && !IsOutOfReach(in, v) && !isBackupNeeded(in, other) {
-				return false
+				return false // this periodic extra goes first
 			}
 
 			nextLastResort := !extra && now.Sub(other.CreatedAt) < backupDay

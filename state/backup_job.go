@@ -11,8 +11,9 @@ import (
 )
 
 // A running job's volume is backed up so that a restart can resume from it. These backups keep no history, and are
-// evicted to make space for the backups of instances. All ranks of a gang start their backups in the same log entry.
-// Those backups form a "set", and a gang only resumes from a complete set.
+// evicted to make space for the backups of instances. A job on several nodes is a gang, with one rank and one volume on
+// each node. All ranks start their backups in the same log entry. Those backups form a "set", and a gang only resumes
+// from a complete set. A job on one node has sets of one.
 
 const (
 	// jobBackupInterval is the longest time between two backups of a running job.
@@ -121,7 +122,7 @@ func (p *backupPlanner) planGang(rank *model.Instance) gangPlan {
 		retrySkewed := skewed && p.now.Sub(last.CreatedAt) >= skewedSetRetry
 		plan.due = plan.due || retrySkewed || isDueBy(backupDueAt(p.in, s), p.now)
 
-		// It can start only if every rank's backup can.
+		// A set can start only if every rank's backup can.
 		next, _ := p.planBackup(s, nil)
 		plan.canStart = plan.canStart && next != nil && openBackupOf(p.in, s.Subject) == nil &&
 			!p.isBackingOff(s.Subject)
@@ -149,8 +150,8 @@ func isJobBackupExpired(in memdb.Reader, b *model.Backup, v *model.Volume) bool 
 		return false
 	}
 
-	// The job may have left this volume behind and resumed from b, so keep it. That doesn't apply to a volume that's
-	// only waiting for its array task to start again.
+	// From here on, b is an older backup. If the job has left this volume behind, it may have resumed from b, so b is
+	// kept. A volume that's only waiting for its array task to start again wasn't left behind, so b can go.
 	if v.Detached {
 		return v.AwaitsMember
 	}
@@ -174,9 +175,9 @@ func lastRunOnVolume(in memdb.Reader, id string) *model.Run {
 	return runs.Get(in, "id", id) // a volume has the same ID as its first run
 }
 
-// isTargetOutOfSpace reports whether a target recently rejected an instance's volume for lack of space. While that's the case,
-// the backups of jobs and model services are evicted from the target. If that doesn't help after a few attempts, the
-// volume is simply too large, and they're allowed back.
+// isTargetOutOfSpace reports whether a target recently rejected an instance's volume for lack of space. While that's
+// the case, the backups of jobs and model services are evicted from the target. If that doesn't help after a few
+// attempts, the volume is simply too large, and they're allowed back.
 func isTargetOutOfSpace(in memdb.Reader, target string) bool {
 	return memdb.First(backupFailures.Scan(in, "no room", target)) != nil
 }
@@ -213,8 +214,8 @@ func findSetOfIdleGang(in memdb.Reader, inst *model.Instance) []*model.Backup {
 	return findResumeSet(in, all)
 }
 
-// nextResume returns a pending run that has to resume from a backup, or nil if there is none. The time is in the past,
-// so that a Tick handles the run right away. The run isn't placed until then.
+// nextResume returns a pending run that has to resume from a backup, or nil if there is none, and when that's due. The
+// time is always in the past, so that the next Tick handles the run. The scheduler doesn't place the run until then.
 func nextResume(in memdb.Reader) (*model.Run, time.Time) {
 	for run := range runs.Scan(in, "restarting") {
 		if resumeSetOf(in, run) != nil {
@@ -234,7 +235,7 @@ func (t volumeRules) resume(run *model.Run) {
 	for i, from := range findSetOfIdleGang(t, job) {
 		inst := *instances.Get(t, "id", ranks[i].ID)
 		old := volumes.Get(t, "id", ranks[i].Volume)
-		if old.Job == "" { // the volume was transferred, and may contain someone's work
+		if old.Job == "" { // the volume no longer expires with the job, and may contain someone's work
 			t.setAside(&inst)
 		} else {
 			t.keepWithJob(old)
@@ -244,7 +245,7 @@ func (t volumeRules) resume(run *model.Run) {
 		inst.FromBackup = from.ID
 		t.instances.put(&inst)
 		if pending := t.latestRun(&inst); pending.Phase == model.PhasePending {
-			t.runs.put(new(*pending)) // wakes the scheduler
+			t.runs.put(new(*pending)) // the run is unchanged, but writing it wakes the scheduler
 		}
 
 		t.addEventOf("instance.restored", &inst, "", fmt.Sprintf(

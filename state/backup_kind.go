@@ -8,8 +8,10 @@ import (
 	"berth/state/memdb"
 )
 
-// subjectKinds lists the kinds of data that must survive the loss of their node. Scheduling, quotas, integrity checks
-// and AtRisk all work from this list, so a kind only has to say where its originals are and when they need a backup.
+// A "subject" is something that gets backed up, and its "original" is the data that its backups are made from.
+
+// subjectKinds lists the kinds of subjects. Scheduling, quotas, integrity checks and AtRisk all work from this list, so
+// a kind only has to say where its originals are and when they need a backup.
 var subjectKinds = []subjectKind{volumeKind{}, logKind{}, resultsKind{}, uploadKind{}, blobKind{}}
 
 // subjectKind is one kind of data that gets backed up.
@@ -25,13 +27,15 @@ type subjectKind interface {
 	// or nil.
 	dueAt(in memdb.Reader, s *Source, last *model.Backup) time.Time
 
-	// all returns the IDs of the subjects. It avoids decoding the rows of those that isWanted rejects.
+	// all returns the IDs of the subjects. isWanted is only a hint that saves decoding rows: a kind can skip the IDs
+	// that it rejects, but doesn't have to.
 	all(in memdb.Reader, isWanted func(id string) bool) iter.Seq[string]
 
 	// changed returns the IDs of the subjects that may have become due since an earlier view.
 	changed(v, since View) iter.Seq[string]
 
-	// overdue returns the IDs of the subjects whose backup may be late, without scanning every completed job.
+	// overdue returns the IDs of the subjects whose backup may be late, without scanning every completed job. These are
+	// only candidates, which the caller checks.
 	overdue(in memdb.Reader) iter.Seq[string]
 }
 
@@ -64,7 +68,7 @@ type Source struct {
 	lost          bool      // no node has the original
 	away          bool      // the original is lost, or on an unreachable node
 	changedAt     time.Time // when the original's row last changed
-	slots         int64     // how many of maxOpenSlots a backup takes, where 0 counts as 1
+	slots         int64     // how much of its backupQueue's capacity a backup takes, where 0 counts as 1
 }
 
 // FindSource describes a subject's original. It returns nil if the subject was deleted or is no longer needed.

@@ -124,6 +124,7 @@ func (blobKind) source(in memdb.Reader, id string, _ time.Time) *Source {
 		changedAt: name.UpdatedAt,
 	}
 
+	// If no node has the original, s.Node stays empty, and FindSource reports the blob as lost.
 	holders := BlobHolders(in, BlobOf(name, link.Digest))
 	if len(holders) > 0 && holders[0].isOriginal {
 		s.Node = holders[0].Node.ID

@@ -92,8 +92,8 @@ func (logKind) changed(v, since View) iter.Seq[string] {
 	return mapToIDs(relevant, runID)
 }
 
-// overdue returns nothing. If a log's backup is late, then so is the backup of its job's results, or it has failed.
-// Both cases are found anyway.
+// overdue returns nothing. A late log needs no report of its own: either the backup of its job's results is late too,
+// or the log's backup has failed, and listSubjects includes all failures.
 func (logKind) overdue(memdb.Reader) iter.Seq[string] { return func(func(string) bool) {} }
 
 func runID(run *model.Run) string { return run.ID }

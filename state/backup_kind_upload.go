@@ -85,7 +85,7 @@ func (uploadKind) source(in memdb.Reader, id string, _ time.Time) (s *Source) {
 				Name:      inst.Name,
 				Node:      upload.Node,
 				SizeMiB:   model.MaxUploadBytes >> 20,
-				lost:      node != nil && node.Role != model.NodeServer,
+				lost:      node != nil && node.Role != model.NodeServer, // only servers store uploads
 				changedAt: inst.CreatedAt,
 				slots:     1 + mib/mibPerSlot,
 			}
@@ -106,6 +106,7 @@ func (uploadKind) dueAt(_ memdb.Reader, s *Source, last *model.Backup) time.Time
 	return s.changedAt
 }
 
+// all ignores the optional filter.
 func (uploadKind) all(in memdb.Reader, _ func(string) bool) iter.Seq[string] {
 	return mapToIDs(instances.Scan(in, "upload"), neededUploadID)
 }
@@ -114,6 +115,7 @@ func (uploadKind) changed(v, since View) iter.Seq[string] {
 	return mapToIDs(memdb.WrittenSince(instances, v, since), neededUploadID)
 }
 
+// overdue returns every needed upload as a candidate, and leaves it to the caller to find the late ones.
 func (k uploadKind) overdue(in memdb.Reader) iter.Seq[string] { return k.all(in, anyID) }
 
 func neededUploadID(inst *model.Instance) string {

@@ -10,6 +10,10 @@ import (
 	"berth/state/memdb"
 )
 
+// This file decides when a whole volume is backed up and when its backups expire, and has the commands that let users
+// make and delete backups. An instance's volume is backed up at an interval while it's in use, and once more after it
+// stops. A job's volume (Volume.Job is set) is only backed up while the job runs, so that a restart can resume from it.
+
 const (
 	// backupDelayAfterStop is how long a volume must be idle before it's backed up, so that a restart doesn't cause
 	// a backup.
@@ -54,7 +58,8 @@ func (volumeKind) dueAt(in memdb.Reader, s *Source, last *model.Backup) time.Tim
 	if interval == 0 || !getsBackups(v) {
 		return time.Time{}
 	}
-	if v.Job != "" && runUsingVolume(in, v) == nil { // a job's volume is only backed up while the job runs
+	// getsBackups only sees the volume's row, which lags behind the end of a job. So also look for the job's run.
+	if v.Job != "" && runUsingVolume(in, v) == nil {
 		return time.Time{}
 	}
 	if last != nil && !HasChangedSince(v, last) {
@@ -73,6 +78,7 @@ func (volumeKind) dueAt(in memdb.Reader, s *Source, last *model.Backup) time.Tim
 		return endOfBackup(last).Add(min(jobBackupInterval, interval))
 	}
 
+	// The volume belongs to a running instance, so it's due for a periodic backup.
 	due := endOfBackup(last).Add(interval)
 	if node := nodes.Get(in, "id", last.Target); node != nil && !node.Reachable {
 		backAt := node.Since.Add(min(rebootTime, interval))
@@ -84,6 +90,7 @@ func (volumeKind) dueAt(in memdb.Reader, s *Source, last *model.Backup) time.Tim
 // endOfBackup returns when a complete backup finished. The interval counts from then, so that a slow link gets a break.
 func endOfBackup(b *model.Backup) time.Time { return latestOf(b.CreatedAt, b.CompletedAt) }
 
+// all ignores the optional filter, because the index already leaves out the volumes of finished jobs.
 func (volumeKind) all(in memdb.Reader, _ func(string) bool) iter.Seq[string] {
 	return mapToIDs(volumes.Scan(in, "backed-up"), volumeID)
 }
@@ -99,6 +106,7 @@ func (k volumeKind) changed(v, since View) iter.Seq[string] {
 	return slices.Values(ids)
 }
 
+// overdue returns every volume that gets backups as a candidate, and leaves it to the caller to find the late ones.
 func (k volumeKind) overdue(in memdb.Reader) iter.Seq[string] { return k.all(in, anyID) }
 
 func volumeID(v *model.Volume) string { return v.ID }
@@ -116,6 +124,7 @@ func (v View) CountBackup(counts *model.BackupCounts, volume *model.Volume) {
 	if !volume.OnDisk || volume.Purging || volume.ShowsBackup != "" {
 		return
 	}
+	// A job's volume only counts while it's due regular backups. An instance's counts even if backups are turned off.
 	if volume.Job != "" && (backupSettings(v).Interval() == 0 || runUsingVolume(v, volume) == nil) {
 		return
 	}
@@ -187,7 +196,8 @@ func (c *BackUpVolume) apply(t *entryTx) error {
 		return err
 	}
 
-	// If the volume is already being read, reuse that backup, and keep it as long as a requested one.
+	// If an open backup is already reading the volume itself (it has no From), return that one. It now counts as
+	// requested, so it's kept longer than a periodic backup.
 	if open := openBackupOf(t, v.Subject()); open != nil && open.From == "" {
 		if open.IsPeriodic {
 			requested := *open
@@ -238,7 +248,8 @@ func (c *RemoveBackup) apply(t *entryTx) error {
 	t.result.Object = old.ID
 	t.deleteBackup(old)
 
-	// If the volume was deleted, its row only stays for its backups. Write it again, in case that was the last one.
+	// The row of a deleted volume only exists for the sake of its backups. Writing it back unchanged runs
+	// updateBackupProtection, which lets the row go if that was the last backup.
 	if v.KeepsBackups() {
 		stored := *volumes.Get(t, "id", v.ID)
 		t.volumes.put(&stored)
@@ -248,9 +259,10 @@ func (c *RemoveBackup) apply(t *entryTx) error {
 	return nil
 }
 
-// deleteShownBackups deletes the temporary volumes that ShowBackup created from removed backups, so that the files are really
-// gone.
+// deleteShownBackups deletes the temporary volumes that ShowBackup created from removed backups, so that the files are
+// really gone.
 func (t volumeRules) deleteShownBackups(v *model.Volume, isRemoved func(*model.Backup) bool) {
+	// The "lasting" index has the volumes that don't belong to a job, including these temporary ones.
 	for shown := range volumes.Scan(t, "lasting", v.Workspace) {
 		b := backups.Get(t, "id", shown.ShowsBackup)
 		if b != nil && isRemoved(b) && !shown.Purging {
@@ -271,7 +283,8 @@ func (t volumeRules) requireBackup(id string) (*model.Backup, *model.Volume, err
 		return nil, nil, notFound
 	}
 
-	// A withdrawn backup is hidden from the volume's new owner, so don't reveal that it exists.
+	// A withdrawn backup stayed with the previous owner when the volume was transferred. Don't reveal to anyone else
+	// that it exists.
 	err := checkOwner(t, t.env.Caller, v)
 	if err != nil && b.IsWithdrawn {
 		return nil, nil, notFound
@@ -279,6 +292,7 @@ func (t volumeRules) requireBackup(id string) (*model.Backup, *model.Volume, err
 	return b, v, err
 }
 
+// isLostOrFenced reports whether a volume is lost, or is on an unreachable node that an admin has fenced.
 func isLostOrFenced(in memdb.Reader, v *model.Volume) bool {
 	node := nodes.Get(in, "id", v.Node)
 	fenced := node != nil && !node.Reachable && !node.FencedAt.IsZero()

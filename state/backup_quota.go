@@ -7,6 +7,9 @@ import (
 	"berth/state/memdb"
 )
 
+// Without a bucket, backups are stored on other nodes. This file limits how much of such a node all backups can use,
+// and how much of that each user gets. A "target" is the ID of the node, or "" for the bucket.
+
 // backupPercent is the largest share of a node's storage that backups can use.
 const backupPercent = 20
 
@@ -54,11 +57,11 @@ func addBackupUse(txn *memdb.Txn, b *model.Backup, sign int64) {
 // freeBackupSpace returns how many more MiB of backups a target can store. A bucket has no limit.
 func freeBackupSpace(in memdb.Reader, target string) int64 {
 	node := nodes.Get(in, "id", target)
-	if node == nil {
+	if node == nil { // the target is the bucket
 		return math.MaxInt32
 	}
 
-	// Backups can use the node's reserve and any storage that runs don't need, up to backupCapacity.
+	// Backups can use the space that's reserved for them and any storage that runs don't need, up to backupCapacity.
 	stored := StorageOn(in, target).BackupsMiB
 	reserveLeft := max(0, node.Facts.BackupReserveMiB()-stored)
 	spare := max(0, spareStorage(in, node))

@@ -151,6 +151,7 @@ func (c *ShowBackup) apply(t *entryTx) error {
 		return err
 	}
 
+	// The "lasting" index has the volumes that don't belong to a job, including those from earlier calls.
 	for shown := range volumes.Scan(t, "lasting", v.Workspace) {
 		if shown.ShowsBackup == from.ID && shown.Owner == v.Owner && !shown.Purging && !IsOutOfReach(t, shown) {
 			t.result.Object = shown.ID
@@ -166,7 +167,7 @@ func (c *ShowBackup) apply(t *entryTx) error {
 		Owner:          v.Owner,
 		ShowsBackup:    from.ID,
 		SizeMiB:        from.SizeMiB,
-		IdleMiB:        max(1, from.DataMiB),
+		IdleMiB:        max(1, from.DataMiB), // 0 would mean that the volume is in use
 		CreatedAt:      t.at,
 		Detached:       true,
 		Policy:         "retain:1",
@@ -183,6 +184,7 @@ func (c *ShowBackup) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "can't open the backup of %s on any node: %s", v.Name, why)
 	}
 
+	// The data gets to the node in the same way as a moved volume's, but comes from the backup.
 	n.Node = node.ID
 	n.Incoming = &model.Move{Node: node.ID, Backup: from.ID, DataMiB: from.DataMiB}
 	t.volumes.startMove(n)

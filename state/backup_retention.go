@@ -34,14 +34,15 @@ func (t volumeRules) protectBackups(v *model.Volume) {
 	}
 }
 
-// updateBackupProtection is called before every write of a volume. It decides whether a deleted volume's backups are kept.
+// updateBackupProtection is called before every write of a volume. It decides whether a deleted volume's backups are
+// kept.
 func (t volumeRules) updateBackupProtection(v *model.Volume) {
 	old := volumes.Get(t, "id", v.ID)
 	if old == nil {
 		old = v
 	}
 
-	// Switching to the "delete" policy leads to a deletion later, which won't protect the backups itself.
+	// With the "delete" policy, the volume is deleted later without a request, so protect its backups now.
 	if v.Policy == "delete" && old.Policy != "delete" && !v.Detached {
 		t.protectBackups(v)
 	}

@@ -10,6 +10,9 @@ import (
 	"berth/state/memdb"
 )
 
+// This file answers two questions: what would be lost with a given node, and whose backups are late? A "subject" is
+// something that gets backed up, such as a volume or a log. A "target" stores backups, and is a node or the bucket.
+
 // Risk is a subject that depends on one node, because it has no up-to-date backup anywhere else.
 type Risk struct {
 	*Source
@@ -26,7 +29,8 @@ type Risk struct {
 // AtRisk returns the subjects that depend on a node, or on the bucket if node is empty. It avoids reading completed
 // jobs that have good backups elsewhere.
 func AtRisk(in memdb.Reader, node string, now time.Time) iter.Seq[*Risk] {
-	// A subject can only be at risk if it has a doubtful backup, or no complete one.
+	// A subject can only be at risk if it has no complete backup, or a doubtful one: a backup that's unusable,
+	// outdated, on this node, or on a target that's unsafe or unreachable.
 	doubtful := memdb.Filter(backups.Scan(in, "id"), func(b *model.Backup) bool {
 		if !b.IsUsable() || b.IsOutdated || b.Target == node {
 			return true
@@ -108,6 +112,8 @@ func (p *backupPlanner) assess(s *Source, node string) *Risk {
 	needsRetry := failing && !dueAt.IsZero()
 	missing := next != nil || problem != "" || needsRetry
 
+	// The subject doesn't depend on the node if it has no data there, or is up to date elsewhere. The exception is a
+	// backup on the node that an instance is about to start from.
 	hasDataHere := s.Node == node || backup.isHere
 	safeElsewhere := backup.elsewhere && !missing
 	if !backup.awaited && (!hasDataHere || safeElsewhere) {
@@ -118,9 +124,9 @@ func (p *backupPlanner) assess(s *Source, node string) *Risk {
 		problem = failure.Message
 	}
 
-	// Find out whether that backup is on its way, or late.
+	// Find out whether the missing backup is on its way, or late.
 	due := p.isDue(s)
-	readableSoon := due && !s.IsReadable() && !s.away
+	readableSoon := due && !s.IsReadable() && !s.away // the original is only busy
 	pastDeadline := !dueAt.IsZero() && !p.now.Before(dueAt.Add(backupPatience))
 	overdue := due && !s.lost && pastDeadline
 	blocked := due && next == nil && p.lacksSpace(s)
@@ -141,7 +147,7 @@ func hasOnlyCopy(node string, s *Source, backup backupLocation) bool {
 		return true
 	case backup.elsewhere:
 		return false
-	case backup.isHere && s.away:
+	case backup.isHere && s.away: // the node has the only backup, and the original is unavailable
 		return true
 	}
 	return node != "" && s.Node == node && !s.lost // the node has the original
@@ -154,6 +160,7 @@ type backupLocation struct {
 	awaited   bool // an instance is going to start from a backup on this node, even if it isn't the newest
 }
 
+// locate finds a subject's newest intact data, ignoring backups on other targets that are unreachable.
 func (p *backupPlanner) locate(subject model.Subject, node string) backupLocation {
 	var found backupLocation
 	var newest *model.Backup

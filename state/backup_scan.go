@@ -11,6 +11,10 @@ import (
 	"berth/state/memdb"
 )
 
+// The leader regularly scans for subjects (the things that get backed up) whose backups have to be started or deleted.
+// A full scan is expensive, so most scans only look at subjects that have changed or are "unsettled". A subject is
+// settled if it has the backups that it needs, and none of them will expire.
+
 // maxUpdatedSubjects limits the subjects in one UpdateBackups command.
 const maxUpdatedSubjects = 500
 
@@ -21,7 +25,7 @@ type BackupScan struct {
 	scanned View
 	// targets is what fingerprintTargets returned during the latest call to All.
 	targets string
-	// unsettled lists the subjects that had no complete backup in scanned, or whose backups needed to change.
+	// unsettled lists the subjects that weren't settled in the latest scan.
 	unsettled []model.Subject
 }
 
@@ -55,7 +59,8 @@ func (s *BackupScan) HaveTargetsChanged(v View, now time.Time) bool {
 // fingerprintTargets returns a fingerprint of the nodes and the bucket. It changes whenever a change to them could make
 // settled subjects need new backups.
 func fingerprintTargets(v View, now time.Time) string {
-	// With several targets, every subject has one besides its own node, and it doesn't matter which.
+	// Ignore the order of the targets, which changes with their free space. As long as there are several, every subject
+	// has one besides its own node, and it doesn't matter which.
 	targets := targetsByFreeSpace(v)
 	if len(targets) > 1 {
 		targets = []string{"several"}

@@ -9,8 +9,13 @@ import (
 	"berth/state/memdb"
 )
 
-// Every subject should exist in two places. The leader compares the state against that goal, so the commands that end
-// runs, move volumes, name images or remove nodes don't need to know about backups.
+// A "subject" is something that gets backed up, such as a volume or a log. Every subject should exist in two places:
+// normally the "original" on its node, and a backup in a "target", which is the bucket or another node. The leader
+// compares the state against that goal, so the commands that end runs, move volumes, name images or remove nodes don't
+// need to know about backups.
+//
+// A new backup either reads the original, or copies an existing backup (Backup.From) to another target. It's "open"
+// while it's being written, and takes up "slots" in a queue during that time.
 
 const (
 	// maxOpenSlots limits the open backups in one backupQueue, so that other queues don't have to wait long.
@@ -157,6 +162,7 @@ func (p *backupPlanner) isObsolete(open, next *model.Backup, s *Source) bool {
 		return false
 	}
 
+	// Cancel the backup if it's no longer needed, should read from somewhere else, or has lost its target.
 	if next == nil || next.From != open.From {
 		return true
 	}
@@ -292,8 +298,8 @@ func (p *backupPlanner) findBackupToCopy(s *Source) (from *model.Backup) {
 	return nil
 }
 
-// planBackup returns a new backup that copies from, or that reads the original if from is nil. If no backup can start,
-// it returns the reason instead.
+// planBackup returns a new backup that's a copy of the backup from, or that reads the original if from is nil. If no
+// backup can start, it returns the reason instead.
 func (p *backupPlanner) planBackup(s *Source, from *model.Backup) (next *model.Backup, why string) {
 	next = &model.Backup{Subject: s.Subject, CreatedAt: p.now}
 	switch {

@@ -59,7 +59,8 @@ func (v View) IsRestorable(b *model.Backup) bool {
 		return true
 	}
 
-	// A backup from the future was made before the clock was reset.
+	// The job is safe once there's a snapshot that's at least as new as the backup. A backup that seems to be from the
+	// future was made before the clock was set back, so it's older than it looks.
 	beforeClockReset := b.CreatedAt.After(v.At())
 	return beforeClockReset || b.CreatedAt.UnixMicro() <= positionOf(v.txn).SnapshotAt
 }

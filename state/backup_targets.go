@@ -127,18 +127,21 @@ func (c *UpdateCluster) changeBackupSettings(t *entryTx, s *model.BackupSettings
 	return err
 }
 
-// isRemounted reports whether next is the same backup directory at another path. The claim is stored in the directory.
+// isRemounted reports whether next is the same backup directory at another path. The claim, which records the cluster
+// that owns a directory, is stored inside it, so the same claim means the same directory.
 func isRemounted(old, next *model.Bucket) bool {
 	return old.IsDirectory() && next.IsDirectory() && old.Claim.ID != "" && old.Claim.ID == next.Claim.ID
 }
 
-// isOnNewDisk reports whether next is the same backup directory on a disk that had no claim.
+// isOnNewDisk reports whether the backup directory has kept its path but is on a different disk. That shows as a new
+// claim that didn't replace an earlier one.
 func isOnNewDisk(old, next *model.Bucket) bool {
 	return next.IsDirectory() && next.URL == old.URL && next.Claim.Replaces == "" && next.Claim.ID != old.Claim.ID
 }
 
-// leaveBucket forgets the backups in the old bucket, but leaves their data there. If any of them is the only copy of
-// something, it refuses, unless only the bucket's server changes. The backups are then expected on the new server.
+// leaveBucket forgets the backups in the old bucket, but leaves their data there. It fails if any of them is the only
+// copy of something. The exception is a URL with the same bucket name and prefix on another server: then the backups
+// are expected to be there, and keep their rows.
 func (t volumeRules) leaveBucket(oldURL, newURL string) error {
 	onlyCopies := describeOnlyCopies(t, "", t.at)
 	if len(onlyCopies) == 0 {

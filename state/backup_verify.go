@@ -8,6 +8,10 @@ import (
 	"berth/state/memdb"
 )
 
+// Each backup's integrity is checked at a fixed interval, counted from its creation. Its checks therefore always fall
+// at the same offset into an interval, which this file calls its "phase" (as in a wave, and unrelated to Backup.Phase).
+// An index by phase finds the backups that are due without reading the others.
+
 // checkInterval returns the time between two integrity checks of a backup. It isn't a whole number of days, so that a
 // node that's off at night doesn't miss every check. There are few volumes, so they're checked more often.
 func checkInterval(s model.Subject) time.Duration {
@@ -31,10 +35,11 @@ func checkKey(b *model.Backup) []byte {
 // BackupsToCheck returns the intact backups whose age will reach a multiple of their check interval within the window.
 // The schedule only depends on creation times, so a restart doesn't skip any checks.
 //
-// It reads no other backups. That's why the window is in the future: one in the past would include every new backup.
+// The window is in the future, because a window in the past would include every backup that was just created.
 func (v View) BackupsToCheck(now time.Time, window time.Duration) (due []*model.Backup) {
 	for _, kind := range SubjectKinds() {
 		interval := checkInterval(model.Subject{Kind: kind})
+		// addPhases adds this kind's backups with phases from first to last, inclusive.
 		addPhases := func(first, last uint64) {
 			for b := range backups.ScanFrom(v, "checked", string(kind), first) {
 				if b.Subject.Kind != kind || phaseOf(b.CreatedAt, interval) > last {

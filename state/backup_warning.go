@@ -14,7 +14,8 @@ import (
 const backupWarningInterval = 24 * time.Hour
 
 // backupWarning records the daily warning to a user about late backups. One warning covers all of their backups in a
-// workspace, so a sweep causes only one. The next comes early only if another instance's volume becomes late.
+// workspace, so a job array causes only one. A second warning comes on the same day only if the backup of an instance's
+// volume becomes late, and the user hasn't been warned about that volume yet.
 type backupWarning struct {
 	Workspace string    `cbor:"1,keyasint"`
 	Owner     string    `cbor:"2,keyasint"`

@@ -29,7 +29,8 @@ func (v View) effectiveTime(now time.Time) time.Time {
 	return now.UTC()
 }
 
-// books returns the budgets and money totals that this entry reads and changes. flushBooks writes the changes.
+// books returns the budgets and money totals that this entry reads and changes, opening them on first use. flushBooks
+// writes the changes.
 func (t *entryTx) books() *billing.Books {
 	if t.openBooks == nil {
 		t.openBooks = billing.Open(t.view(), t, t.at, t.index)

@@ -12,6 +12,9 @@ import (
 // Each active run has a meter (billing.Meter) that tracks how much time has been charged, and how much has been
 // granted, meaning reserved in the budgets by a lease. Charges are based on node heartbeats, so the views in this file
 // add an estimate for the time since the latest charge.
+//
+// In this file, a run's "lifetime" is its billable time so far, in milliseconds. That's the time since its process
+// started (LivedMS), plus the billable part of its startup, minus any time on a broken GPU.
 
 // ChargeRuns charges active runs for the times in their nodes' latest heartbeats, without renewing any leases.
 // Heartbeats aren't in the log, so without this command a run on a lost node would only pay up to its last renewal.
@@ -21,7 +24,7 @@ type ChargeRuns struct {
 
 func (c *ChargeRuns) apply(t *entryTx) error {
 	for _, r := range c.Runs {
-		if m := billing.Meters.Get(t, r.Run); m != nil && m.Node != "" {
+		if m := billing.Meters.Get(t, r.Run); m != nil && m.Node != "" { // external runs have no node
 			lifetime, unused := m.ClampTimes(r.LivedMS, r.Unused, t.at)
 			t.books().Charge(r.Run, lifetime, unused)
 			t.runs.limitStartup(&r)
@@ -40,13 +43,14 @@ func (t runRules) limitStartup(r *model.RunLifetime) {
 		return
 	}
 
+	// A budget has denied the renewal, and startup has used up all the time that was granted before.
 	m := billing.Meters.Get(t, r.Run)
 	if m.DenialCode != "" && m.Unused.StartupMS >= m.GrantedMS {
 		t.stop(run, string(m.DenialCode), "stopped during startup: "+m.DenialMessage)
 		return
 	}
 
-	// A rank that's ready is only waiting for a slower rank in its gang.
+	// A rank of a multi-node job that's ready is only waiting for a slower rank, so it doesn't time out.
 	if run.Group != "" && readinessOf(t, run) != rankUnprepared {
 		return
 	}
@@ -149,7 +153,7 @@ func (v View) estimateLifetime(m *billing.Meter, now time.Time) (lifetime, rate 
 	}
 
 	from := run.Times.Running
-	if d := v.UnchargedGPU(run); d != nil {
+	if d := v.UnchargedGPU(run); d != nil { // charging stopped when this GPU broke
 		return m.EstimateLifetime(from, d.FaultySince), 0
 	}
 

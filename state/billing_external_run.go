@@ -57,7 +57,7 @@ func (c *StartExternal) apply(t *entryTx) error {
 	t.result.Object = run.ID
 	t.result.Run = run.ID
 
-	t.claimBooks(run)
+	t.claimBooks(run) // makes admit apply the limits for external runs to the budgets
 	denial := t.admit(admissionRequest{
 		workspace:     w,
 		user:          run.User,
@@ -162,7 +162,8 @@ func alreadyFinishedError(run *model.Run) error {
 		"external run %s already finished (%s: %s)", run.ID, run.Phase, words.Reason(run.Reason))
 }
 
-// claimOf returns which limits the caller can use only half of for an external run.
+// claimOf returns whether the caller's external runs are restricted to half of the workspace's and the cluster's
+// limits.
 //
 // berth can't verify that an external run exists. So an ordinary member's external runs get at most half of what other
 // runs leave of a workspace's limit, and all external runs together get at most half of what other runs leave of the
@@ -183,6 +184,8 @@ func (t *entryTx) checkExternalRuns(run *model.Run, w *model.Workspace) *model.E
 	claim := t.claimOf(run)
 	month := model.Month(t.at)
 
+	// Each check compares the external runs with the unused part of a limit. Once there are as many as there are slots
+	// left, they hold half of what the other runs leave.
 	if limit := w.Limits.MaxConcurrentRuns; claim.HalfOfWorkspace && limit != nil {
 		own := CountRuns(t, RunScope{w.ID, run.User}, RunsActive).External
 		left := *limit - runCountOf(t, w.ID, RunsActive) - runCountOf(t, w.ID, RunsWaiting)

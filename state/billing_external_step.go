@@ -56,8 +56,8 @@ func (c *StartStep) apply(t *entryTx) error {
 		t.books().EndStep(run.ID, abandoned, model.StepUsage{})
 	}
 
-	// EndStep may add a cost record, and must not be rejected by the quota on the size of a user's rows. So that quota
-	// is checked now instead, through t.grown.
+	// Reporting the step's cost may add a row, and that report must not be rejected by the quota on how much state a
+	// user can have. So the quota is checked now instead, by listing the future row in t.grown.
 	t.grown = append(t.grown, spaceUse{workspace: run.Workspace, user: run.User, kind: spaceRuns})
 
 	t.result.Object = c.ID
@@ -65,6 +65,7 @@ func (c *StartStep) apply(t *entryTx) error {
 	if denial := t.claimBooks(run).StartStep(run.ID, c.ID, c.Model, c.Estimate); denial != nil {
 		return denial
 	}
+	// Make sure that a Tick releases the reserved money if the step is never reported.
 	if c.Estimate > 0 && run.StepsExpireAt.IsZero() {
 		t.runs.setStepsExpiry(run, t.at.Add(model.StepReservation))
 	}
@@ -80,8 +81,8 @@ func (t runRules) setStepsExpiry(run *model.Run, at time.Time) {
 // closeMeter closes the meter of a run that ended at endedAt after lifetime milliseconds. It updates the cost in n,
 // which the caller must store.
 //
-// Parallel calls can outlive their external run, so a meter with open steps stays until they're all reported, but at
-// most for model.StepReservation. EndStep and Tick call closeMeter again.
+// The steps of an external run can still be in progress when the run ends. So a meter with open steps stays until
+// they're all reported, but at most for model.StepReservation. EndStep and Tick call closeMeter again.
 func (t runRules) closeMeter(n *model.Run, lifetime int64, endedAt time.Time) {
 	m := billing.Meters.Get(t, n.ID)
 	deadline := endedAt.Add(model.StepReservation)

@@ -72,7 +72,7 @@ func (t runRules) foldAll(ids []string, before int64) {
 			continue
 		}
 
-		t.settle(r.Node, model.RunLifetime{Run: r.ID})
+		t.settle(r.Node, model.RunLifetime{Run: r.ID}) // stop waiting for the node to report the run's final time
 		t.books().DeleteEntries(r.ID)
 		runs.Delete(t, r)
 	}

@@ -7,9 +7,12 @@ import (
 	"berth/state/billing"
 )
 
+// A lease is the prepaid time that a run can continue without contacting the cluster. It's a "deadline" if the node
+// stops the run when it expires. Otherwise the run keeps going, and is charged once its node is back.
+
 // RenewLeases responds to a node's heartbeat. It charges the node's runs for the time that they've used, and renews
-// their leases as far as the budgets allow. A lease is the prepaid time that a run can continue without contacting the
-// cluster. Runs is ordered by lease end and then by ID, and earlier runs are funded first.
+// their leases as far as the budgets allow. Runs is ordered by lease end and then by ID, and earlier runs are funded
+// first.
 type RenewLeases struct {
 	Node  string              `cbor:"1,keyasint"`
 	Stamp model.BootTimestamp `cbor:"2,keyasint"` // when the heartbeat was sent
@@ -79,7 +82,8 @@ func (c *ExpireLeases) apply(t *entryTx) error {
 // ExpirableLease returns a run's lease if the leader can declare the run lost when it expires, and nil otherwise.
 //
 // The node must have confirmed the deadline, or the run could still be alive. A job may also have finished in time,
-// which only its node knows, so the cluster waits for the node unless the job is being stopped or is set to fail over.
+// which only its node knows. So the cluster waits for a job's node, unless the job is being stopped or is set to
+// restart on another node after a delay (FailoverMS).
 func (v View) ExpirableLease(run string) *model.Lease {
 	m := billing.Meters.Get(v, run)
 	if m == nil || m.Node == "" || !m.DeadlineConfirmed {
@@ -91,8 +95,9 @@ func (v View) ExpirableLease(run string) *model.Lease {
 	return &m.Lease
 }
 
-// OfflineDeadline returns when a node will stop an active or unsettled run without being told to, which is at the end
-// of its lease or its max duration. It returns the zero time if neither is certain.
+// OfflineDeadline returns when a node will stop a run without being told to, which is at the end of the run's lease or
+// its max duration. It returns the zero time if neither is certain. It also works for an unsettled run, which the
+// cluster has ended while its node was unreachable.
 func (v View) OfflineDeadline(run *model.Run) (end time.Time) {
 	if !run.IsEndPostponed {
 		end = run.LatestEnd()

@@ -65,7 +65,7 @@ func quoteFor(in memdb.Reader, r *model.Resources, s *Suggestion) (q billing.Quo
 			q.AddGPU(in, d, int64(a.Milli))
 		}
 	}
-	q.AddHost(in, s.Node, new(GrantOn(in, s.Node, *r)))
+	q.AddHost(in, s.Node, new(GrantOn(in, s.Node, *r))) // the CPUs and memory that the run would get there
 	return q
 }
 

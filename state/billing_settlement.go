@@ -13,6 +13,7 @@ import (
 
 // applyLifetime charges a run for the final run time that its node reported.
 func (t runRules) applyLifetime(node string, r model.RunLifetime) {
+	// A run that's still active is charged through its meter. One that the cluster has ended is settled instead.
 	if m := billing.Meters.Get(t, r.Run); m != nil && m.Node == node {
 		lifetime, unused := m.ClampTimes(r.LivedMS, r.Unused, t.at)
 		t.books().Charge(r.Run, lifetime, unused)
@@ -26,7 +27,8 @@ func (t runRules) applyLifetime(node string, r model.RunLifetime) {
 	}
 }
 
-// carryRestarts counts the local restarts of a job's lost run toward its limit, even if the next run already exists.
+// carryRestarts counts the restarts that a node made on its own, while it was unreachable, toward the job's restart
+// limit. If the lost run has already been replaced, the count goes to its replacement.
 func (t runRules) carryRestarts(lost *model.Run, count int) {
 	inst := instances.Get(t, "id", lost.Instance)
 	if inst == nil || inst.RestartPolicy.IsExceededBy(count) {

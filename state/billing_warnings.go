@@ -28,6 +28,7 @@ func (m Costs) BudgetWarning(run *model.Run, by Caller) *model.Warning {
 		return new(*denial)
 	}
 
+	// The first budget to run out stops the run. After a denied renewal, the stop time is exact instead of projected.
 	first := shortfalls[0]
 	w := &model.Warning{
 		Reason: string(first.Code),
@@ -68,7 +69,8 @@ func (m Costs) adviseRaise(w *model.Workspace, rate int64, shortfalls []billing.
 		i := slices.IndexFunc(model.Limits, func(l *model.Limit) bool { return l.Flag == s.Flag })
 		limit := model.Limits[i]
 
-		// Workspace owners can only raise a limit up to its ceiling.
+		// Workspace owners can only raise a limit up to the ceiling that a cluster admin has set. The ceiling is too
+		// low if it allows neither the suggested amount nor one more hour of the run.
 		ceiling := *model.LimitIn(&w.Limits.Ceilings, limit)
 		if !by.isClusterAdmin() {
 			ceilingTooLow := ceiling != nil && *ceiling < min(amount, s.Limit+rate)
@@ -120,8 +122,8 @@ func (m Costs) nameManagers(workspace string) string {
 // renewal is denied, and gives the exact time.
 func (t runRules) warnOfBudgets(costs Costs, before, after *billing.Meter) {
 	run := runs.Get(t, "id", after.Run)
-	switch after.DenialCode {
-	case before.DenialCode: // still denied, or still paid
+	switch after.DenialCode { // empty if the budgets paid for the renewal
+	case before.DenialCode: // no change, but a run that's still denied may have a later stop time
 		t.moveWarning(run, after.Lease.PaidUntil)
 	case "": // no longer denied
 		t.withdrawWarning(run, model.ReasonAnyBudget, "stop canceled: budget is available again")
