@@ -46,7 +46,10 @@ func (t arrayRules) noteInstance(inst *model.Instance) {
 
 // updateAll updates the arrays that this entry has touched.
 func (t arrayRules) updateAll() {
-	grown := len(t.grown)
+	// t.grown lists the rows that count against the quota on state size once the command is done. The tasks added below
+	// must not make the command fail, so they're removed from the list at the end. addTask checks the quota itself.
+	grownByCommand := len(t.grown)
+
 	for len(t.staleArrays) > 0 {
 		id := t.staleArrays[0]
 		if inst := instances.Get(t, "id", id); inst != nil {
@@ -64,9 +67,7 @@ func (t arrayRules) updateAll() {
 		t.staleArrays = t.staleArrays[1:]
 	}
 
-	// New tasks must not push the command over the state size quota, so they're dropped from t.grown. addTask checks
-	// the quota itself.
-	t.grown = t.grown[:grown]
+	t.grown = t.grown[:grownByCommand]
 }
 
 // arrayUpdate is a mutable copy of an array, for use within one entry.
@@ -92,9 +93,11 @@ func (t arrayRules) update(old *model.Instance) {
 	u.withdrawSurplusTasks()
 	u.removeEndedTasks()
 
-	// The budget check reads ShortestMS (the shortest successful task) from the stored array, so skip it until a new
-	// value has been stored. update runs again the next time a task is denied.
-	if u.ShortestMS == old.JobArray.ShortestMS {
+	// checkBudget reads ShortestMS (the shortest successful task) from the array's row, not from u. If the value has
+	// just changed, the row is out of date, so the check waits for the next update, which comes when a task is next
+	// denied.
+	rowIsCurrent := u.ShortestMS == old.JobArray.ShortestMS
+	if rowIsCurrent {
 		u.checkBudget()
 	}
 
@@ -162,7 +165,8 @@ func (u *arrayUpdate) countTasks() (n taskCounts) {
 		}
 
 		n.pending++
-		if FirstRank(u, task).Volume == "" && run.NotBefore.IsZero() {
+		restarting := FirstRank(u, task).Volume != "" || !run.NotBefore.IsZero()
+		if !restarting {
 			n.fresh++
 		}
 	}
@@ -277,8 +281,8 @@ func (u *arrayUpdate) stopForBudget() {
 // addTasks queues waiting tasks until the window is full. Limits, budgets and kill switches are checked at placement,
 // as for any other job.
 func (u *arrayUpdate) addTasks() {
-	n := u.countTasks()
-	free := min(ArrayWindow-n.fresh, maxPendingTasks-n.pending, u.layout.MaxActive-n.pending-n.active)
+	counts := u.countTasks()
+	free := min(ArrayWindow-counts.fresh, maxPendingTasks-counts.pending, u.layout.MaxActive-counts.pending-counts.active)
 	for range free {
 		if u.StopReason != "" || u.WaitReason != "" {
 			return

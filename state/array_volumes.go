@@ -87,10 +87,10 @@ func (t volumeRules) giveFreshVolumes(array *model.Instance, id string) {
 		task := instances.Get(t, "id", v.Instance)
 		waiting := array.JobArray.States[position] == model.TaskWaiting ||
 			(task != nil && t.latestRun(task).Phase == model.PhasePending)
-		selected := id == array.ID || id == v.Instance || strings.HasPrefix(v.Instance, id+"-")
-		current := v.AwaitsMember || !v.Detached
+		selected := id == array.ID || id == v.Instance || strings.HasPrefix(v.Instance, id+"-") // the prefix matches ranks
+		wouldBeReused := v.AwaitsMember || !v.Detached
 
-		if waiting && selected && current {
+		if waiting && selected && wouldBeReused {
 			t.removeFromInstance(v)
 			t.keepWithJob(v)
 		}

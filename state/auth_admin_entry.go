@@ -58,7 +58,8 @@ func (v View) EnteredObject(objectID string) (id string, o model.Ownership) {
 	}
 
 	inst := InstanceOrTask(v, instanceID)
-	if inst != nil && (id == "" || inst.Owner == o.Owner) {
+	isVolume := id != ""
+	if inst != nil && (!isVolume || inst.Owner == o.Owner) {
 		job := JobOf(v, inst)
 		return job.ID, job.Ownership()
 	}

@@ -165,7 +165,8 @@ func (t keyRules) checkGrant(n *model.Key) error {
 	case model.KeyAdmin, model.KeyMetrics, model.KeyDrain:
 		return t.requireAdmin()
 	case model.KeyUser:
-		if n.User == t.env.Principal && t.env.Workspace == "" && t.env.Role.IsMember() {
+		limitedToWorkspace := t.env.Workspace != ""
+		if n.User == t.env.Principal && !limitedToWorkspace && t.env.Role.IsMember() {
 			return nil
 		}
 		return t.requireAdmin()

@@ -22,28 +22,28 @@ type RevokeKey struct {
 }
 
 func (c *RevokeKey) apply(t *entryTx) error {
-	old, err := t.keys.require(c.ID)
+	key, err := t.keys.require(c.ID)
 	if err != nil {
 		return err
 	}
 
-	t.result.Object = old.ID
+	t.result.Object = key.ID
 	if c.KeepIssued {
-		t.keys.revoke(old)
+		t.keys.revoke(key)
 		return nil
 	}
 
-	family := t.keys.findRevocable(old)
-	endedKeys := 0
+	family := t.keys.findRevocable(key)
+	otherKeys := 0
 	for _, k := range family {
-		if k != old && k.Status(t.at) == "valid" {
-			endedKeys++
+		if k != key && k.Status(t.at) == "valid" {
+			otherKeys++
 		}
 		t.keys.revoke(k)
 	}
 
 	sshKeys, joinTokens, endedTargets := t.keys.revokeIssuedWith(family)
-	t.result.Notice = t.keys.describeRevocation(old, endedKeys, sshKeys, joinTokens, endedTargets)
+	t.result.Notice = t.keys.describeRevocation(key, otherKeys, sshKeys, joinTokens, endedTargets)
 	return nil
 }
 
@@ -69,8 +69,8 @@ func (t keyRules) revokeIssuedWith(issuers []*model.Key) (sshKeys, joinTokens, e
 // together with the keys that they issued:
 //   - keys that the caller isn't allowed to revoke, so that a former admin can't lock a team out
 //   - the caller's own key, so that a new key can revoke the key that created it
-func (t keyRules) findRevocable(first *model.Key) []*model.Key {
-	return first.Family(memdb.Filter(keys.Scan(t, "id"), func(k *model.Key) bool {
+func (t keyRules) findRevocable(root *model.Key) []*model.Key {
+	return root.Family(memdb.Filter(keys.Scan(t, "id"), func(k *model.Key) bool {
 		_, err := t.require(k.ID)
 		return err == nil && k.ID != t.env.Key
 	}))
@@ -78,11 +78,11 @@ func (t keyRules) findRevocable(first *model.Key) []*model.Key {
 
 // describeRevocation tells the caller what was revoked along with a key, and how many keys are still valid because the
 // caller isn't allowed to revoke them.
-func (t keyRules) describeRevocation(first *model.Key, apiKeys, sshKeys, joinTokens, endedTargets int) string {
+func (t keyRules) describeRevocation(root *model.Key, apiKeys, sshKeys, joinTokens, endedTargets int) string {
 	var sentences []string
 	if apiKeys+sshKeys+joinTokens > 0 {
 		sentences = append(sentences, fmt.Sprintf(
-			"also revoked the credentials issued with API key %s: %s, %s, %s", first.ID,
+			"also revoked the credentials issued with API key %s: %s, %s, %s", root.ID,
 			words.Count(apiKeys, "API key"), words.Count(sshKeys, "SSH key"), words.Count(joinTokens, "join token")))
 	}
 	if sshKeys > 0 {
@@ -94,12 +94,12 @@ func (t keyRules) describeRevocation(first *model.Key, apiKeys, sshKeys, joinTok
 	}
 
 	candidates := memdb.Filter(keys.Scan(t, "id"), func(k *model.Key) bool { return k.ID != t.env.Key })
-	descendants := first.Family(candidates)[1:]
+	descendants := root.Family(candidates)[1:] // the first element is root itself
 	stillValid := memdb.Count(slices.Values(descendants), func(k *model.Key) bool { return k.Status(t.at) == "valid" })
 	if stillValid > 0 {
 		sentences = append(sentences, fmt.Sprintf(
 			"API key %s was used to create %s that you don't have permission to revoke. If you suspect a leak, ask a cluster admin to run berth key revoke %[1]s",
-			first.ID, words.Count(stillValid, "valid key")))
+			root.ID, words.Count(stillValid, "valid key")))
 	}
 	return strings.Join(sentences, ". ")
 }

@@ -58,7 +58,7 @@ func instanceOfResults(in memdb.Reader, x model.Owned) (inst *model.Instance) {
 	case *model.Instance:
 		inst = JobOf(in, x)
 	case *model.Volume:
-		if x.ShowsBackup == "" {
+		if !isBackupForBrowsing(x) {
 			inst = instances.Get(in, "id", cmp.Or(x.Array, x.Instance))
 		}
 	}

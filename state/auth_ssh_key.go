@@ -41,35 +41,36 @@ func (c *AddAuthorizedKey) apply(t *entryTx) error {
 		return err
 	}
 
-	all := model.AuthorizedKeys{Workspace: w.ID, User: t.env.Principal}
+	// Start from the caller's keys, without those that have expired or that the new key replaces.
+	own := model.AuthorizedKeys{Workspace: w.ID, User: t.env.Principal}
 	if old := authorizedKeys.Get(t, "id", w.ID, t.env.Principal); old != nil {
-		all.Keys = slices.DeleteFunc(slices.Clone(old.Keys), func(k model.SSHKey) bool {
+		own.Keys = slices.DeleteFunc(slices.Clone(old.Keys), func(k model.SSHKey) bool {
 			replaced := k.PublicKey == n.PublicKey && n.Outlasts(&k.Restrictions)
 			return k.HasExpired(t.at) || replaced
 		})
 	}
 
-	for _, old := range all.Keys {
+	for _, existing := range own.Keys {
 		switch {
-		case old.Name == n.Name:
+		case existing.Name == n.Name:
 			return model.Errorf(model.CodeExists, "SSH key %q already exists in workspace %s", n.Name, w.Slug).
 				Advise("Choose a different name, or delete the existing key first")
-		case old.PublicKey == n.PublicKey:
+		case existing.PublicKey == n.PublicKey:
 			return model.Errorf(model.CodeExists,
-				"this SSH key was already added to workspace %s as %q", w.Slug, old.Name)
+				"this SSH key was already added to workspace %s as %q", w.Slug, existing.Name)
 		}
 	}
 
-	if len(all.Keys) >= model.MaxSSHKeys {
-		return model.Errorf(model.CodeConflict, "SSH key limit reached (%d) in workspace %s", len(all.Keys), w.Slug).
+	if len(own.Keys) >= model.MaxSSHKeys {
+		return model.Errorf(model.CodeConflict, "SSH key limit reached (%d) in workspace %s", len(own.Keys), w.Slug).
 			Advise("Delete one of your keys first")
 	}
-	if err := checkNewID("SSH key", c.ID, findSSHKey(&all, c.ID)); err != nil {
+	if err := checkNewID("SSH key", c.ID, findSSHKey(&own, c.ID)); err != nil {
 		return err
 	}
 
-	all.Keys = append(all.Keys, n)
-	authorizedKeys.Put(t, &all)
+	own.Keys = append(own.Keys, n)
+	authorizedKeys.Put(t, &own)
 	t.result.Object = n.ID
 	return nil
 }

@@ -100,13 +100,14 @@ func (v View) OpenBackups() iter.Seq[*model.Backup] {
 // BackupsToDelete returns the backups that a server has to delete now. It returns at most one per subject and target,
 // because two concurrent deletions would each leave their shared chunks for the other to delete.
 func (v View) BackupsToDelete() []*model.Backup {
-	var all []*model.Backup
+	var deletable []*model.Backup
 	for b := range backups.Scan(v, "unfinished", string(model.BackupDeleting)) {
-		if b.Target != "" || !v.IsBucketReadOnly() {
-			all = append(all, b)
+		inReadOnlyBucket := b.Target == bucketBackupTarget && v.IsBucketReadOnly()
+		if !inReadOnlyBucket {
+			deletable = append(deletable, b)
 		}
 	}
-	return slices.CompactFunc(all, func(a, b *model.Backup) bool {
+	return slices.CompactFunc(deletable, func(a, b *model.Backup) bool {
 		return a.Subject == b.Subject && a.Target == b.Target
 	})
 }
@@ -209,9 +210,10 @@ func (c *EndBackup) apply(t *entryTx) error {
 	n.StoredMiB = c.StoredMiB
 	n.HasMetrics = c.HasMetrics
 
+	readFromOriginal := open.From == "" // as opposed to copied from another target
 	if !source.IsDisk() {
 		t.deleteReplacedBackups(&n, source)
-	} else if open.From == "" {
+	} else if readFromOriginal {
 		n.SizeMiB = volumes.Get(t, "id", source.ID).SizeMiB // the volume may have grown
 		n.CapturedAt = t.at.Add(-time.Duration(c.AgeMS) * time.Millisecond)
 	}

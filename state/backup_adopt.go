@@ -69,7 +69,10 @@ func (c *AdoptBackup) apply(t *entryTx) error {
 	// A backup that's older than the snapshot but has no row is a leftover: its row was dropped on purpose, for example
 	// along with its node.
 	leftover := b.CreatedAt.Before(t.cluster().Recovery.Since)
-	if isReplaced(t, &b) && (leftover || !b.Subject.IsDisk()) {
+
+	// A backup that has been replaced is only wanted as part of a volume's history.
+	partOfHistory := b.Subject.IsDisk() && !leftover
+	if isReplaced(t, &b) && !partOfHistory {
 		return nil
 	}
 
@@ -325,7 +328,7 @@ func (c *EndStoreRead) apply(t *entryTx) error {
 	clusters.Put(t, &n)
 
 	// The bucket works, and may not be the same one as before, so earlier failures are no reason to delay backups.
-	if c.Target == "" {
+	if c.Target == bucketBackupTarget {
 		for failure := range backupFailures.Scan(t, "id") {
 			backupFailures.Delete(t, failure)
 		}
@@ -352,7 +355,7 @@ func (t *entryTx) startReadingStores() {
 	t.dropBucketClaim()
 
 	n := *t.cluster()
-	unfinished := n.Recovery
+	earlierRecovery := n.Recovery
 	n.Recovery = model.Recovery{Since: t.view().At()}
 
 	// An open backup may have finished in the lost entries. Without its row, it can be adopted like any other, and
@@ -363,7 +366,7 @@ func (t *entryTx) startReadingStores() {
 	}
 
 	if n.Bucket != nil {
-		n.Recovery.UnreadStores = []string{""}
+		n.Recovery.UnreadStores = []string{bucketBackupTarget}
 	} else if t.view().HasSeveralNodes() {
 		for node := range nodes.Scan(t, "id") {
 			n.Recovery.UnreadStores = append(n.Recovery.UnreadStores, node.ID)
@@ -371,8 +374,8 @@ func (t *entryTx) startReadingStores() {
 	}
 
 	// The state may come from an earlier restore, and still be missing the backups on a node that hasn't reconnected.
-	for _, target := range unfinished.UnreadStores {
-		n.Recovery.Since = earliest(n.Recovery.Since, unfinished.Since)
+	for _, target := range earlierRecovery.UnreadStores {
+		n.Recovery.Since = earliest(n.Recovery.Since, earlierRecovery.Since)
 		if !slices.Contains(n.Recovery.UnreadStores, target) {
 			n.Recovery.UnreadStores = append(n.Recovery.UnreadStores, target)
 		}

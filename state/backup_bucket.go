@@ -46,7 +46,7 @@ func (*RereadBucket) apply(t *entryTx) error {
 	if len(n.Recovery.UnreadStores) == 0 {
 		n.Recovery.Since = t.at
 	}
-	n.Recovery.UnreadStores = append(withoutTarget(n.Recovery.UnreadStores, ""), "") // the empty target is the bucket
+	n.Recovery.UnreadStores = append(withoutTarget(n.Recovery.UnreadStores, bucketBackupTarget), bucketBackupTarget)
 	clusters.Put(t, &n)
 
 	// The last snapshot may be gone from the bucket too, so ask for a new one.

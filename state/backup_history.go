@@ -82,7 +82,9 @@ func isNotPeriodic(b *model.Backup) bool { return !b.IsPeriodic }
 // isSpaceShort reports whether b could keep another backup out of its target. That's either the volume's next backup,
 // which is probably as large as newest, or anyone's backup that has already been rejected for lack of space.
 func isSpaceShort(in memdb.Reader, b, newest *model.Backup) bool {
-	return isQuotaNearlyFull(in, b) || SpaceForBackup(in, b, b.Target) < newest.StoredMiB || isTargetOutOfSpace(in, b.Target)
+	return isQuotaNearlyFull(in, b) ||
+		SpaceForBackup(in, b, b.Target) < newest.StoredMiB ||
+		isTargetOutOfSpace(in, b.Target)
 }
 
 // isFirstBackupToEvict reports whether b is the backup to delete to free up its owner's quota. That's the case if no

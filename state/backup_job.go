@@ -59,14 +59,14 @@ func rankOfVolume(in memdb.Reader, s model.Subject) *model.Instance {
 
 // findResumeSet returns the newest consistent set of backups, with one for each of the volumes, or nil if there is no
 // such set. Until a restored volume has a backup of its own, the backup that it was restored from counts.
-func findResumeSet(in memdb.Reader, all []*model.Volume) []*model.Backup {
-	if len(all) == 0 {
+func findResumeSet(in memdb.Reader, gangVolumes []*model.Volume) []*model.Backup {
+	if len(gangVolumes) == 0 {
 		return nil
 	}
 
 	// List each volume's usable backups, newest first.
-	candidates := make([][]*model.Backup, len(all))
-	for i, v := range all {
+	candidates := make([][]*model.Backup, len(gangVolumes))
+	for i, v := range gangVolumes {
 		own := slices.Collect(backupsOf(in, v.Subject()))
 		slices.Reverse(own)
 		own = append(own, backups.Get(in, "id", v.RestoredFrom))
@@ -75,13 +75,14 @@ func findResumeSet(in memdb.Reader, all []*model.Volume) []*model.Backup {
 		})
 	}
 
-	// The backups in a set were started by the same entry, so they have the same creation time.
-	for _, first := range candidates[0] {
-		isInSet := func(b *model.Backup) bool { return b.CreatedAt.Equal(first.CreatedAt) }
+	// For each backup of the first volume, look for the rest of its set. The backups in a set were started by the same
+	// entry, so they have the same creation time.
+	for _, anchor := range candidates[0] {
+		isInSet := func(b *model.Backup) bool { return b.CreatedAt.Equal(anchor.CreatedAt) }
 
 		var set []*model.Backup
-		earliest := first.CapturedAt
-		latest := first.CapturedAt
+		earliest := anchor.CapturedAt
+		latest := anchor.CapturedAt
 		for _, own := range candidates {
 			if i := slices.IndexFunc(own, isInSet); i >= 0 {
 				set = append(set, own[i])
@@ -90,7 +91,7 @@ func findResumeSet(in memdb.Reader, all []*model.Volume) []*model.Backup {
 			}
 		}
 
-		if len(set) == len(all) && latest.Sub(earliest) <= maxSetSkew {
+		if len(set) == len(gangVolumes) && latest.Sub(earliest) <= maxSetSkew {
 			return set
 		}
 	}
@@ -106,10 +107,10 @@ func (p *backupPlanner) planGang(rank *model.Instance) gangPlan {
 		return plan
 	}
 
-	all := volumesOfGang(p.in, rank)
+	gangVolumes := volumesOfGang(p.in, rank)
 	plan := gangPlan{canStart: true}
-	set := findResumeSet(p.in, all)
-	for _, v := range all {
+	set := findResumeSet(p.in, gangVolumes)
+	for _, v := range gangVolumes {
 		s := FindSource(p.in, v.Subject(), p.now)
 		last := LastBackup(p.in, v.ID)
 		if s == nil || (volumeKind{}).dueAt(p.in, s, nil).IsZero() { // the gang isn't running
@@ -185,8 +186,8 @@ func isTargetOutOfSpace(in memdb.Reader, target string) bool {
 // resumeSetOf returns the backups that a pending restart and the rest of its gang must resume from, because the run
 // can't take its volume along. It returns nil if the run keeps its volume, or if there is no set and it starts over.
 func resumeSetOf(in memdb.Reader, run *model.Run) []*model.Backup {
-	needsOtherNode := failoverReason(in, run) != "" || (run.Group != "" && awaitsLostNode(in, run))
-	if !needsOtherNode {
+	canLeaveNode := failoverReason(in, run) != "" || (run.Group != "" && awaitsLostNode(in, run))
+	if !canLeaveNode {
 		return nil
 	}
 
@@ -202,8 +203,8 @@ func resumeSetOf(in memdb.Reader, run *model.Run) []*model.Backup {
 // findSetOfIdleGang returns the set that an instance's gang can resume from. It returns nil while any of the gang's
 // volumes is being moved or is used by an active run.
 func findSetOfIdleGang(in memdb.Reader, inst *model.Instance) []*model.Backup {
-	all := volumesOfGang(in, inst)
-	for _, v := range all {
+	gangVolumes := volumesOfGang(in, inst)
+	for _, v := range gangVolumes {
 		if v.Incoming != nil {
 			return nil
 		}
@@ -211,7 +212,7 @@ func findSetOfIdleGang(in memdb.Reader, inst *model.Instance) []*model.Backup {
 			return nil
 		}
 	}
-	return findResumeSet(in, all)
+	return findResumeSet(in, gangVolumes)
 }
 
 // nextResume returns a pending run that has to resume from a backup, or nil if there is none, and when that's due. The

@@ -81,7 +81,7 @@ func withResults(in memdb.Reader, candidates iter.Seq[*model.Volume]) iter.Seq[s
 
 // hasResults reports whether the results on a volume should have a backup, or already have one.
 func hasResults(in memdb.Reader, v *model.Volume) bool {
-	if v.ShowsBackup == "" && IsVolumeOfJob(in, v) {
+	if !isBackupForBrowsing(v) && IsVolumeOfJob(in, v) {
 		return true
 	}
 	return memdb.First(backupsOf(in, ResultsOf(v.ID))) != nil
@@ -129,7 +129,8 @@ type OutdateBackups struct {
 }
 
 func (c *OutdateBackups) apply(t *entryTx) error {
-	if v := volumes.Get(t, "id", c.Volume); v != nil && v.IdleMiB != 0 {
+	// A volume counts as changed if it became idle after its last backup, so restart its idle time.
+	if v := volumes.Get(t, "id", c.Volume); v != nil && !mayBeInUse(v) {
 		n := *v
 		n.IdleSince = t.at
 		t.volumes.put(&n)
@@ -184,7 +185,7 @@ func idleSince(v *model.Volume) time.Time { return cmp.Or(v.IdleSince, v.Updated
 
 // holdsFinalResults reports whether v is a job's volume that's on disk and no longer in use. v may be nil.
 func holdsFinalResults(v *model.Volume) bool {
-	return v != nil && v.Job != "" && v.OnDisk && !v.Purging && v.IdleMiB != 0
+	return v != nil && v.Job != "" && v.OnDisk && !v.Purging && !mayBeInUse(v)
 }
 
 func lacksBackupOfResults(in memdb.Reader, v *model.Volume) bool {

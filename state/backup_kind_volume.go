@@ -25,6 +25,13 @@ const (
 	rebootTime = time.Hour
 )
 
+// mayBeInUse reports whether a run may be writing to a volume. The node only reports IdleMiB once the run has finished.
+func mayBeInUse(v *model.Volume) bool { return v.IdleMiB == 0 }
+
+// isBackupForBrowsing reports whether v is a temporary volume that ShowBackup created, so that a user can copy files
+// out of a backup.
+func isBackupForBrowsing(v *model.Volume) bool { return v.ShowsBackup != "" }
+
 // volumeKind is the subjectKind for whole volumes.
 type volumeKind struct{}
 
@@ -70,7 +77,7 @@ func (volumeKind) dueAt(in memdb.Reader, s *Source, last *model.Backup) time.Tim
 	case last == nil && v.RestoredFrom != "":
 		// Don't rely on the backup that it was restored from, which may be on the same node now, or may expire.
 		return v.CreatedAt
-	case v.IdleMiB != 0: // the volume isn't in use
+	case !mayBeInUse(v):
 		return cmp.Or(v.IdleSince, v.CreatedAt).Add(backupDelayAfterStop)
 	case last == nil:
 		return v.CreatedAt.Add(min(firstBackupAfter, interval))
@@ -111,9 +118,15 @@ func (k volumeKind) overdue(in memdb.Reader) iter.Seq[string] { return k.all(in,
 
 func volumeID(v *model.Volume) string { return v.ID }
 
-// getsBackups reports whether a volume gets regular backups. A job's volume only does while it's in use.
+// canBeBackedUp reports whether a volume has files of its own on a disk, and isn't being deleted.
+func canBeBackedUp(v *model.Volume) bool {
+	return v.OnDisk && !v.Purging && !isBackupForBrowsing(v)
+}
+
+// getsBackups reports whether a volume gets regular backups. A job's volume only does while it's in use. This defines
+// the "backed-up" index, so it can only look at the volume's own row.
 func getsBackups(v *model.Volume) bool {
-	return v.OnDisk && !v.Purging && v.ShowsBackup == "" && (v.Job == "" || v.IdleMiB == 0)
+	return canBeBackedUp(v) && (v.Job == "" || mayBeInUse(v))
 }
 
 // BackedUpVolumes returns the volumes that get regular backups. CountBackup ignores all others.
@@ -121,7 +134,7 @@ func (v View) BackedUpVolumes() iter.Seq[*model.Volume] { return volumes.Scan(v,
 
 // CountBackup adds a volume to counts, unless it needs no backup, like the volume of a finished job.
 func (v View) CountBackup(counts *model.BackupCounts, volume *model.Volume) {
-	if !volume.OnDisk || volume.Purging || volume.ShowsBackup != "" {
+	if !canBeBackedUp(volume) {
 		return
 	}
 	// A job's volume only counts while it's due regular backups. An instance's counts even if backups are turned off.
@@ -145,8 +158,7 @@ func (v View) CountBackup(counts *model.BackupCounts, volume *model.Volume) {
 
 // HasChangedSince reports whether a volume may have changed since one of its backups was made.
 func HasChangedSince(v *model.Volume, b *model.Backup) bool {
-	inUse := v.IdleMiB == 0
-	return inUse || v.IdleSince.After(b.CreatedAt)
+	return mayBeInUse(v) || v.IdleSince.After(b.CreatedAt)
 }
 
 // Backups returns the backups of a volume that its owner can see, in all phases, oldest first.
@@ -170,7 +182,7 @@ func describeDisk(in memdb.Reader, b *model.Backup) {
 	v := volumes.Get(in, "id", b.Subject.ID)
 	b.SizeMiB = v.SizeMiB
 	b.IsFromWorker = isWorker(in, v.Node)
-	b.IsPeriodic = v.Job == "" && v.IdleMiB == 0
+	b.IsPeriodic = v.Job == "" && mayBeInUse(v)
 
 	if inst := instances.Get(in, "id", v.Instance); inst != nil {
 		b.Origin = model.BackupOrigin{

@@ -91,7 +91,7 @@ func fingerprintTargets(v View, now time.Time) string {
 // scan checks the given subjects and those that were unsettled last time. It returns the command that updates their
 // backups, or nil if there's nothing to do.
 func (s *BackupScan) scan(v View, now time.Time, subjects iter.Seq[model.Subject]) []Command {
-	earlier := s.unsettled
+	previouslyUnsettled := s.unsettled
 	planner := newBackupPlanner(v, now)
 	s.scanned = v
 	s.unsettled = nil
@@ -101,7 +101,7 @@ func (s *BackupScan) scan(v View, now time.Time, subjects iter.Seq[model.Subject
 
 	// Find the unsettled subjects, and put those that have been due the longest first.
 	dueAt := map[model.Subject]time.Time{}
-	for _, subject := range slices.AppendSeq(earlier, subjects) {
+	for _, subject := range slices.AppendSeq(previouslyUnsettled, subjects) {
 		source := FindSource(v, subject, now)
 		_, listed := dueAt[subject]
 		if listed || planner.isSettled(subject, source) {
@@ -158,6 +158,7 @@ func (p *backupPlanner) isSettled(subject model.Subject, source *Source) bool {
 		return count == 1 && last != nil && !isBackupExpired(p.in, last, p.now)
 	}
 
-	// Keep watching an original without a backup that's only unreadable for the moment.
-	return count > 0 || source.IsReadable() || source.away
+	// An original that has no backup and is only busy may need one as soon as it's readable, so keep watching it.
+	busy := !source.IsReadable() && !source.away
+	return count > 0 || !busy
 }

@@ -96,7 +96,8 @@ func newBackupPlanner(in memdb.Reader, now time.Time) *backupPlanner {
 	for b := range backups.Scan(in, "unfinished", string(model.BackupOpen)) {
 		// An extra backup that a user requested takes no slots, so that it doesn't delay anyone.
 		s := FindSource(in, b.Subject, now)
-		if s != nil && (b.From != "" || p.isDue(s)) {
+		isCopy := b.From != ""
+		if s != nil && (isCopy || p.isDue(s)) {
 			p.slots[queueOf(s)] += max(1, s.slots)
 		}
 	}
@@ -213,9 +214,9 @@ func isDueBy(at, now time.Time) bool { return !at.IsZero() && !now.Before(at) }
 func backupDueAt(in memdb.Reader, s *Source) time.Time {
 	kind := kindOf(s.Subject)
 	last := newestBackup(in, s.Subject, isComplete)
-	first := kind.dueAt(in, s, nil)
-	if last == nil || first.IsZero() {
-		return first
+	dueWithoutBackup := kind.dueAt(in, s, nil)
+	if last == nil || dueWithoutBackup.IsZero() { // zero means that the subject gets no automatic backups at all
+		return dueWithoutBackup
 	}
 
 	// A backup that's unusable or in an unsafe place has to be replaced right away.
@@ -392,7 +393,7 @@ func (p *backupPlanner) chooseTarget(next *model.Backup, s *Source) (target, why
 	targets := slices.DeleteFunc(slices.Clone(p.targets), func(target string) bool {
 		isInTarget := func(b *model.Backup) bool { return b.Target == target }
 		hasCopy := next.From != "" && slices.ContainsFunc(latest, isInTarget)
-		hasOriginal := target != "" && target == s.Node
+		hasOriginal := target != bucketBackupTarget && target == s.Node
 		return hasCopy || hasOriginal || !backupMayFit(p.in, next, target)
 	})
 	if len(targets) == 0 {

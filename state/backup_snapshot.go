@@ -20,7 +20,7 @@ func (v View) SnapshotTargets() (targets []string) {
 		if bucket.IsReadOnly {
 			return nil
 		}
-		return []string{""}
+		return []string{bucketBackupTarget}
 	}
 
 	for n := range v.Nodes() {

@@ -12,6 +12,9 @@ import (
 // Backups are stored in the cluster's bucket. If there is none, each backup is stored on another node, called its
 // backup node. A "target" is one of these stores: a node ID, or "" for the bucket.
 
+// bucketBackupTarget is the target that stands for the bucket.
+const bucketBackupTarget = ""
+
 func backupSettings(in memdb.Reader) *model.BackupSettings {
 	cluster := clusters.Get(in, "id", "cluster")
 	if cluster == nil {
@@ -31,7 +34,7 @@ func targetsByFreeSpace(in memdb.Reader) (targets []string) {
 		return nil
 	}
 	if backupSettings(in).Bucket != nil {
-		return []string{""}
+		return []string{bucketBackupTarget}
 	}
 
 	freeMiB := map[string]int64{}
@@ -106,7 +109,7 @@ func (c *UpdateCluster) changeBackupSettings(t *entryTx, s *model.BackupSettings
 		}
 	}
 	if s.Bucket != nil && isOnNewDisk(s.Bucket, c.Bucket) {
-		if names := describeOnlyCopies(t, "", t.at); len(names) > 0 {
+		if names := describeOnlyCopies(t, bucketBackupTarget, t.at); len(names) > 0 {
 			t.result.Notice = "the previous disk has the only copy of " + shortList(names) +
 				". If it still works, mount it and take it over again"
 		}
@@ -143,9 +146,9 @@ func isOnNewDisk(old, next *model.Bucket) bool {
 // copy of something. The exception is a URL with the same bucket name and prefix on another server: then the backups
 // are expected to be there, and keep their rows.
 func (t volumeRules) leaveBucket(oldURL, newURL string) error {
-	onlyCopies := describeOnlyCopies(t, "", t.at)
+	onlyCopies := describeOnlyCopies(t, bucketBackupTarget, t.at)
 	if len(onlyCopies) == 0 {
-		t.forgetStore("")
+		t.forgetStore(bucketBackupTarget)
 		t.result.Notice = "existing backups in " + oldURL + " are no longer used and won't be deleted automatically"
 		return nil
 	}

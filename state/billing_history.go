@@ -25,10 +25,10 @@ type FoldHistory struct {
 const minHistory = 24 * time.Hour
 
 func (c *FoldHistory) apply(t *entryTx) error {
-	latest := t.at.Add(-minHistory).UnixMicro()
-	before := min(c.Before, latest)
+	latestCutoff := t.at.Add(-minHistory).UnixMicro()
+	before := min(c.Before, latestCutoff)
 	t.runs.foldAll(c.Runs, before)
-	t.runs.foldAll(c.Excess, latest)
+	t.runs.foldAll(c.Excess, latestCutoff)
 	t.pruneAudits(c.Audits)
 	t.foldDenials(model.DayOf(time.UnixMicro(before)))
 	return nil
@@ -52,8 +52,8 @@ func (t *entryTx) foldDenials(before model.Day) {
 		}
 
 		sum := denialCount{Workspace: old.Workspace, Code: old.Code, Count: old.Count}
-		if all := denials.Get(t, "id", old.Workspace, uint64(0), string(old.Code)); all != nil {
-			sum.Count += all.Count
+		if total := denials.Get(t, "id", old.Workspace, uint64(0), string(old.Code)); total != nil {
+			sum.Count += total.Count
 		}
 		denials.Delete(t, old)
 		denials.Put(t, &sum)

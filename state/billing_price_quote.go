@@ -80,7 +80,8 @@ func MaxRate(in memdb.Reader, workspace string, r *model.Resources) (rate int64)
 		}
 
 		for d := range devices.Scan(in, "node", node.ID) {
-			if d.Missing || fit.CheckHardware(&d.Info, r) != 0 {
+			unsuitable := d.Missing || fit.CheckHardware(&d.Info, r) != 0
+			if unsuitable {
 				continue
 			}
 			perGPU := billing.Quote{}
