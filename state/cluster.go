@@ -20,8 +20,8 @@ func (t *entryTx) epoch() gpu.Epoch {
 	return gpu.Epoch{Incarnation: t.cluster().Incarnation, Index: t.index}
 }
 
-// InitCluster is a cluster's first entry. It creates the cluster, its default workspace and the built-in templates. It
-// does nothing if the cluster already exists, so a server can propose it every time it starts.
+// InitCluster is the first entry in a cluster's log. It creates the cluster, its default workspace and the built-in
+// templates. It does nothing if the cluster already exists, so a server can propose it on every start.
 type InitCluster struct {
 	ID        string           `cbor:"1,keyasint"`
 	Name      string           `cbor:"2,keyasint"`
@@ -101,8 +101,10 @@ func (c *UpdateCluster) apply(t *entryTx) error {
 		return err
 	}
 
+	// Bucket is the cluster's backup store, which is either an object storage bucket or a directory.
 	if c.Bucket != nil {
-		t.position.UrgentIndex = t.index // a new store has no snapshot yet
+		// A new store has no snapshot of the state yet, so ask for one right away.
+		t.position.UrgentIndex = t.index
 
 		// Read the store if its contents may differ from the state. A previous owner has made and deleted backups, and
 		// a directory may be on a new disk or still contain older backups.

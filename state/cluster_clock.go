@@ -10,12 +10,13 @@ import (
 	"berth/state/billing"
 )
 
-// ResetClock sets the state's time back to the leader's clock. The state's time never goes backward otherwise, so after
-// a leader whose clock was ahead, it would stand still until real time caught up.
+// ResetClock sets the state's time back to the leader's clock. The state's time is the latest timestamp of any log
+// entry, so it never goes backward on its own. If an earlier leader's clock was ahead, the state's time stands still
+// until real time catches up, unless an admin sends this command.
 //
 // After the reset, timeouts and restart delays end no later than if they had started now. Only scheduled deletions may
 // happen late. Money that was charged to future days stays there, and reserved money moves to the days when the runs
-// will use it. Leases use the nodes' own clocks, so they don't change.
+// will use it. Leases (the prepaid time that a run may continue) are measured by the nodes' clocks, and don't change.
 type ResetClock struct{}
 
 func (c *ResetClock) apply(t *entryTx) error {
@@ -106,8 +107,8 @@ func (t runRules) redate(old *model.Run, ahead time.Duration) {
 	}
 }
 
-// redateOutcomes deletes the outcomes (stored request results) that had already expired at was, the time before the
-// reset. It shortens the others to the usual retention period.
+// redateOutcomes deletes the outcomes (stored request results) that had already expired before the clock was reset. It
+// shortens the others to the usual retention period.
 func (t *entryTx) redateOutcomes(was time.Time) {
 	longest := t.at.Add(idempotencyRetention).UnixMicro()
 	for old := range outcomes.Scan(t, "id") {

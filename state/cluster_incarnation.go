@@ -8,11 +8,12 @@ import (
 	"berth/model"
 )
 
-// A cluster's incarnation is a counter that increases with each restore or recovery, so that nodes can recognize
+// Restoring a snapshot, or recovering from a single server's data, can lose log entries that the nodes have already
+// acted on. So each restore or recovery increases a counter, the cluster's incarnation, which lets nodes recognize
 // outdated data.
 
-// incarnationGap is how much the incarnation is raised if there may have been later incarnations that the state doesn't
-// know about. Nodes that have seen those reject lower numbers.
+// incarnationGap is how much the incarnation is raised if the lost entries may have raised it too. Nodes reject an
+// incarnation that's lower than one they've seen, so the new one has to be safely above any that was lost.
 const incarnationGap = 1000
 
 // nextIncarnation returns the incarnation to use after a restore. If the snapshot is from another cluster, that cluster
@@ -27,9 +28,9 @@ func nextIncarnation(current, saved *model.Cluster) uint64 {
 // startIncarnation starts a new incarnation. The nodes may have seen entries that are missing from this state, so
 // nothing is placed on a node until it reports again.
 //
-// All leases (the times until which runs can continue) are granted again, as after a reboot. A lost entry may have
-// extended a lease, and the old deadline would stop the run too early. A lease can only expire once the node has
-// confirmed the new deadline.
+// All leases (the prepaid time that a run may continue) are granted again, as after a node reboot. A lost entry may
+// have extended a lease, so the deadline in this state could stop the run too early. A lease can't expire until the
+// node has confirmed the new deadline.
 func (t restorer) startIncarnation(number uint64) {
 	c := *t.cluster()
 	c.Incarnation = number
@@ -43,12 +44,12 @@ func (t restorer) startIncarnation(number uint64) {
 		nodes.Put(t, &n)
 	}
 
-	t.books().ResetDeadlines()
-	t.retention.repeatWarnings()
-	t.forgetMoves()
+	t.books().ResetDeadlines()   // grants the leases again
+	t.retention.repeatWarnings() // a user may have answered a deletion warning in a lost entry
+	t.forgetMoves()              // a volume move may have finished in a lost entry
 
-	// Clear the deadline for a placed gang's ranks to become ready, because the gang may have started in a lost entry.
-	// If it hasn't, the next report sets a new deadline.
+	// The ranks of a gang have a deadline for becoming ready. Clear it, because the gang may have started in a lost
+	// entry. If it hasn't, the next report sets a new deadline. The "connected" index holds the ranks of placed gangs.
 	for old := range runs.Scan(t, "connected") {
 		n := *old
 		n.GangDeadline = time.Time{}
@@ -57,7 +58,7 @@ func (t restorer) startIncarnation(number uint64) {
 	}
 }
 
-// reasonRestored is the reason for a node that hasn't reported in the current incarnation.
+// reasonRestored is the Node.Reason of a node that hasn't reported in the current incarnation.
 const reasonRestored = "restored"
 
 // markUnreported keeps new runs off a node until its agent reports again. The caller must store the node.
@@ -79,7 +80,7 @@ func (c *RaiseIncarnation) apply(t *entryTx) error {
 	parts.DeleteAll(t, "id")
 
 	t.restorer.startIncarnation(t.cluster().Incarnation + incarnationGap)
-	t.startReadingStores()
+	t.startReadingStores() // the backup stores may hold backups that only the lost entries knew about
 
 	n := *t.cluster()
 	n.RaftGroup = c.RaftGroup
@@ -94,5 +95,7 @@ func (s *Store) Recover(entry []byte) (Result, error) {
 	if p == nil {
 		return Result{}, errors.New("cluster state is empty")
 	}
+
+	// An offset of 1 places the entry right after the last one in the log.
 	return s.applyOne(Entry{Index: p.logIndex(), Data: entry}, 1)
 }

@@ -7,8 +7,9 @@ import (
 	"berth/model"
 )
 
-// A recovery restores a snapshot on one node after all servers have been lost (see cluster/recovery). The other nodes
-// get some time to connect, and then count as lost.
+// The commands in this file rebuild a cluster after all of its servers have been lost (see cluster/recovery). One node
+// restores a snapshot and becomes the only server (BeginRecovery). The other nodes get some time to connect, and those
+// that don't are declared lost (EndRecovery).
 
 // BeginRecovery is applied after RestoreSnapshot, and makes Node the only server.
 type BeginRecovery struct {
@@ -16,7 +17,8 @@ type BeginRecovery struct {
 	Recovery model.Recovery `cbor:"2,keyasint"`
 	// Bucket holds the address and credentials that were used to read the snapshot, or nil if it was in a directory.
 	Bucket *model.Bucket `cbor:"3,keyasint,omitempty"`
-	// MovedStore is the Backup.Target whose directory has been moved to this node, or nil if there is none.
+	// MovedStore names a backup store (by its Backup.Target) whose directory has been moved to Node. It's nil if no
+	// store was moved.
 	MovedStore *string `cbor:"4,keyasint,omitempty"`
 }
 
@@ -43,8 +45,8 @@ func (c *BeginRecovery) apply(t *entryTx) error {
 	return nil
 }
 
-// makeOnlyServer makes a node the only server, and turns the other servers into workers. That way nobody dials them,
-// and "berthd rejoin" can bring one back with its volumes.
+// makeOnlyServer makes a node the only server, and turns the other servers into workers. That way nobody tries to dial
+// the lost servers, and "berthd rejoin" can still bring one back with its volumes.
 func (t nodeRules) makeOnlyServer(id string) {
 	for old := range nodes.Scan(t, "id") {
 		n := *old
@@ -75,7 +77,7 @@ func (t nodeRules) makeOnlyServer(id string) {
 	}
 }
 
-// moveStore records that all backups in one target are now in another.
+// moveStore records that all backups in one store are now in another. from and to are values of Backup.Target.
 func (t *entryTx) moveStore(from, to string) {
 	for b := range backups.Scan(t, "id") {
 		if b.Target == from {
@@ -109,7 +111,7 @@ type EndRecovery struct{}
 func (*EndRecovery) apply(t *entryTx) error {
 	recovery := t.cluster().Recovery
 	if recovery.WaitSeconds == 0 {
-		return nil
+		return nil // the wait has already ended, or has no time limit
 	}
 
 	t.nodes.markLost(t.view().AwaitedNodes(), recovery.TrustsBackups)

@@ -19,11 +19,11 @@ import (
 // A snapshot is restored through the log. LoadSnapshot entries carry its bytes in parts, and change nothing else. Then
 // a single RestoreSnapshot entry replaces the state, so either all servers switch at the same index or none does.
 //
-// Raft's own restore isn't used, because it has the leader install the snapshot without a log entry. If that leader
-// failed before another server had the snapshot, its state would diverge for good.
+// Raft's own restore isn't used, because there the leader installs the snapshot without a log entry. If that leader
+// failed before another server had the snapshot, the leader's state would differ from the others' for good.
 //
-// In the restore code, present is the state that's being replaced, and saved is the snapshot. After replaceState, t
-// reads and writes the restored state.
+// In the restore code, "present" is the state that's being replaced, and "saved" is the snapshot. The transaction t
+// starts out on the present state. After replaceState, it reads and writes the restored state instead.
 
 // parts holds the parts of a snapshot that's about to be restored.
 var parts = memdb.NewTable("parts", func(p *LoadSnapshot) []byte { return memdb.Key(p.Number) })
@@ -45,7 +45,7 @@ func (c *LoadSnapshot) apply(t *entryTx) error {
 			parts.DeleteAll(t, "id")
 		}
 		return nil
-	case c.Number == 0:
+	case c.Number == 0: // a new restore starts
 		parts.DeleteAll(t, "id")
 	case !known:
 		return model.Errorf(model.CodeConflict,
@@ -154,6 +154,7 @@ func (t restorer) replaceState(db *database, txn *memdb.Txn) {
 	restoreAssignedTimes(txn)
 	t.Txn = txn
 	t.replacement = db
+	// Drop the billing totals that were cached from the replaced state.
 	t.openBooks = nil
 
 	// Move the entry's index and time past those of both states, so that events, epochs and versions stay in order.
@@ -164,7 +165,7 @@ func (t restorer) replaceState(db *database, txn *memdb.Txn) {
 	t.position.Index = t.index
 	t.result.Index = t.index
 	t.position.At = max(t.position.At, saved.At)
-	t.position.OutcomeCursor = ""
+	t.position.OutcomeCursor = "" // it pointed into a table of the replaced state
 	t.at = time.UnixMicro(t.position.At).UTC()
 
 	// The servers stay the same, so the cluster keeps its version and Raft group.
@@ -177,7 +178,8 @@ func (t restorer) replaceState(db *database, txn *memdb.Txn) {
 	// Gangs that were placed after the snapshot may still be using their VXLAN IDs, so the counter must not go back.
 	n.VNICounter = max(n.VNICounter, replaced.VNICounter)
 
-	// Keep the server addresses, or every node would switch to the snapshot's old ones.
+	// Keep the current server addresses, or every node would switch to the snapshot's old ones. The snapshot's are
+	// used only if it's from another cluster and this one has none.
 	if n.ID == replaced.ID || len(replaced.ServerAddresses) > 0 {
 		n.ServerAddresses = replaced.ServerAddresses
 	}
@@ -261,7 +263,7 @@ func (t restorer) restoreVolumeOwners(present View) {
 		n.Policy = "retain"
 		n.Incoming = nil
 
-		// The new owner's array isn't in the snapshot, and lists would hide a volume that belongs to an array.
+		// The volume may belong to a job array that isn't in the snapshot. Unlink it, since lists hide such volumes.
 		n.Array = ""
 		n.AwaitsMember = false
 		t.volumes.put(&n)
@@ -288,7 +290,7 @@ func (t restorer) endRunsEndedIn(present View) {
 				t.repeatEnd(r, current)
 				endedAny = true
 			case current.Node != "" && current.Epoch != r.Epoch:
-				// The run's container belongs to a placement that isn't in the snapshot.
+				// The epoch identifies the entry that placed the run, so it was placed after the snapshot was taken.
 				t.runs.end(r, model.PhaseLost, "restored",
 					"cluster was restored from a snapshot taken before this run was scheduled")
 				endedAny = true
@@ -314,8 +316,8 @@ func (t restorer) repeatEnd(run, ended *model.Run) {
 	t.runs.endAt(&n, ended.ChargedMS+ended.UnpaidMS, ended.Phase, ended.Reason, ended.Message)
 }
 
-// announceLostWork tells the owners of work that was going to continue before the restore, and now won't. The restore's
-// other events notify nobody, because most of them repeat earlier ends.
+// announceLostWork notifies the owners of instances that were queued, running or asleep before the restore, and no
+// longer are. The restore's other events notify nobody, because most are about runs that had already ended once.
 func (t restorer) announceLostWork(present View) {
 	continues := func(i *model.Instance) bool {
 		return i != nil && i.Desired == model.DesiredRunning && i.Reason != model.ReasonDependencyFailed &&
@@ -343,19 +345,21 @@ func (t restorer) announceLostWork(present View) {
 const eventRolledBack = "instance.rolled_back"
 
 // OrphansAfterRestore returns the containers on a node that a restore would quarantine, because they don't belong to
-// any run in the saved state.
+// any run in the saved state. Such containers are called orphans.
 func OrphansAfterRestore(present, saved View, node string) (all []model.Orphan) {
 	known := func(run string, epoch gpu.Epoch) bool {
 		r := saved.Run(run)
 		return r != nil && r.Epoch == epoch
 	}
 
+	// Existing orphans stay orphans, unless the snapshot brings their run back.
 	if n := present.Node(node); n != nil {
 		all = slices.DeleteFunc(slices.Clone(n.Orphans), func(o model.Orphan) bool {
 			return known(o.Container, o.Epoch)
 		})
 	}
 
+	// The containers of runs that were placed after the snapshot become orphans.
 	for r := range present.NodeRuns(node) {
 		if known(r.ID, r.Epoch) {
 			continue

@@ -22,6 +22,7 @@ func PreviewRestore(present, saved View) *model.RestoreResult {
 		}
 	}
 
+	// A volume that's newer than the snapshot survives as a detached volume, if the snapshot has its workspace.
 	for v := range volumes.Scan(present.txn, "id") {
 		if saved.Volume(v.ID) != nil || v.Purging {
 			continue
@@ -41,7 +42,7 @@ func PreviewRestore(present, saved View) *model.RestoreResult {
 	return r
 }
 
-// missingInstances lists, as "workspace/name", the instances that exist in one state but are missing from the other.
+// missingInstances lists, as "workspace/name", the instances that exist in source but not in target.
 func missingInstances(in, from View) []string {
 	names := []string{}
 	for i := range in.undeletedInstances() {

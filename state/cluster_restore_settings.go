@@ -9,8 +9,11 @@ import (
 	"berth/state/memdb"
 )
 
-// During a restore, t holds the snapshot's rows and present is the state that's being replaced. In this file, old is a
-// row from the snapshot, and current is the same object in present.
+// Restoring a snapshot would also bring back its outdated settings, such as a shorter retention period or wider access.
+// This file merges those settings with the ones that were in effect just before the restore.
+//
+// Throughout, t holds the snapshot's rows, and present is the state that's being replaced. old is a row from the
+// snapshot, and current is the same object in present.
 
 // keepSafeSettings picks the safer value wherever the snapshot and the current state differ: the later time for a stop
 // or deletion, and the narrower access. A stop, deletion or leak caused by an outdated setting couldn't be undone.
@@ -96,7 +99,8 @@ func (t restorer) mergeWorkspace(present View, w model.Workspace, current *model
 		}
 	}
 
-	// If ownership has changed hands since the snapshot, that may leave no owner. In that case the current owners stay.
+	// If ownership has changed hands since the snapshot, the loop above may have demoted every owner. In that case the
+	// current owners stay.
 	isOwner := func(m *model.Member) bool { return m.Role == model.RoleOwner }
 	if memdb.Count(t.view().Members(w.ID), isOwner) == 0 {
 		for owner := range memdb.Filter(present.Members(w.ID), isOwner) {

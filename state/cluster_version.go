@@ -11,14 +11,17 @@ import (
 	"berth/model"
 )
 
+// During a rolling upgrade, servers run different berthd releases but must apply the same log. The cluster version
+// determines which commands and fields the log and the state may contain. It's raised only once every node supports
+// the new version.
+
 // Version is the newest cluster version that this binary supports.
-// The cluster version determines which commands and fields the log and the state may contain.
 const Version = gate.Version
 
 // RaiseVersion raises the cluster version if all nodes support the new one. The version never goes down.
 type RaiseVersion struct {
 	To uint64 `cbor:"1,keyasint"`
-	// Release is the leader's berthd release. An older berthd names it in its error message.
+	// Release is the leader's berthd release. A berthd that's too old for this entry mentions it in its error message.
 	Release string `cbor:"480,keyasint,omitempty"`
 }
 
@@ -32,8 +35,9 @@ func (c *RaiseVersion) apply(t *entryTx) error {
 			Advise("First, %s", obstacles)
 	}
 
-	// This must come after the check for obstacles, because it shuts down a server that's too old. A server that was
-	// just rolled back counts as an obstacle, so it rejects the entry like all the others and keeps running.
+	// requireSupport shuts this server down if it's too old, so it must come after the check for obstacles. A server
+	// that was just downgraded is itself an obstacle. It therefore rejects the entry above, as all the other servers
+	// do, and keeps running.
 	if err := t.requireSupport(c.To, c.Release); err != nil {
 		return err
 	}
@@ -118,17 +122,17 @@ func (v View) nextUpgradeStep(version uint64) string {
 	return cmp.Or(v.VersionObstacles(version), "wait a moment")
 }
 
-// FitToVersion prepares a command and its caller for the log, which must not contain fields from a newer cluster
-// version because an older server would stop there. Such fields are silently removed from the commands of nodes and of
-// the system. A user gets an error instead, unless the field is optional. If the whole command is too new, every caller
-// gets an error.
+// FitToVersion prepares a command and its caller for the log. The log must not contain fields from a newer cluster
+// version, because an older server would shut down on reading them. Such fields are silently removed from commands
+// sent by nodes or by berthd itself. A user gets an error instead, unless the field is optional. If the whole command
+// is too new, every caller gets an error.
 func (v View) FitToVersion(cmd Command, by Caller) (Command, Caller, error) {
 	cluster := v.Cluster()
 	if cluster == nil {
 		if _, isFirst := cmd.(*InitCluster); isFirst {
 			return cmd, by, nil
 		}
-		cluster = &model.Cluster{Version: 1}
+		cluster = &model.Cluster{Version: 1} // until the cluster is initialized, allow only the oldest version
 	}
 
 	cmd, removed := gate.Remove(cmd, cluster.Version)

@@ -13,6 +13,9 @@ import (
 	"berth/state/memdb"
 )
 
+// An event records something that happened, such as a run starting or a node becoming unreachable. Its ID is the index
+// of the log entry that caused it and its position among that entry's events, as in "120.0".
+
 // eventRow holds the events of one log entry.
 type eventRow struct {
 	Index uint64 `cbor:"1,keyasint"`
@@ -107,6 +110,7 @@ func (t *entryTx) storeEvents() *eventRow {
 		row.Seq = last.nextSeq()
 	}
 
+	// Find the oldest rows that no longer fit. The difference is the number of events from that row to the newest.
 	var evicted []*eventRow
 	for oldest := range events.ScanFrom(t, "id") {
 		if row.nextSeq()-oldest.Seq <= capacityOf(t).Events {

@@ -8,8 +8,9 @@ import (
 	"berth/model"
 )
 
-// announceState implements announce.State, which is what notifications are written from. Its lookups also find the rows
-// that the entry has deleted, so that a notification about a deletion can name the object.
+// announceState implements announce.State, the lookups that package announce needs to turn events into notifications.
+// They also find the rows that the current log entry has deleted, so that a notification about a deletion can name the
+// object.
 type announceState struct {
 	View
 	deleted []any
@@ -27,6 +28,7 @@ func (s announceState) Reservation(id string) *model.Reservation {
 	return cmp.Or(reservations.Get(s.txn, "id", id), s.FormerReservation(id))
 }
 
+// FormerReservation returns a reservation that the entry has deleted, or nil if it didn't delete one with this ID.
 func (s announceState) FormerReservation(id string) *model.Reservation {
 	return orDeleted(nil, s.deleted, func(r *model.Reservation) bool { return r.ID == id })
 }
@@ -48,6 +50,7 @@ func (s announceState) GangRanks(inst *model.Instance) []*model.Instance {
 	return gangRanks(s.txn, inst)
 }
 
+// EventsSince returns the stored events from the given time on, starting with those of the newest log entry.
 func (s announceState) EventsSince(at time.Time) iter.Seq[*model.Event] {
 	return func(yield func(*model.Event) bool) {
 		for row := range events.ScanBackward(s.txn, "id") {
@@ -60,8 +63,8 @@ func (s announceState) EventsSince(at time.Time) iter.Seq[*model.Event] {
 	}
 }
 
-// WorkspaceFlag returns the value of -w for the commands that a notification suggests. It returns "" if the cluster has
-// no other workspace, since the flag isn't needed then.
+// WorkspaceFlag returns the value for the -w (workspace) flag in the berth commands that a notification suggests. It
+// returns "" if the cluster has no other workspace, since the flag isn't needed then.
 func (s announceState) WorkspaceFlag(id string) string {
 	w := s.Workspace(id)
 	if w == nil {

@@ -26,6 +26,7 @@ var audits = &memdb.Table[model.AuditRecord]{
 
 // addAuditRecord records who sent this entry's command, and how it turned out.
 func (t *entryTx) addAuditRecord(cmd Command, res Result) {
+	// Three things aren't audited: repeated requests, the cluster's own commands, and accepted steps (see isStep).
 	fromCluster := t.env.Role == model.RoleSystem || t.env.Role == model.RoleNode
 	allowedStep := res.Err == nil && isStep(cmd)
 	if res.Replay || fromCluster || allowedStep {
@@ -64,7 +65,7 @@ func (t *entryTx) addAuditRecord(cmd Command, res Result) {
 
 	n.Workspace = t.targetWorkspace(n.Target)
 
-	// Each record's hash covers the hash of the one before it.
+	// Each record's hash covers the hash of the one before it, so that changing or removing a record can be detected.
 	previousHash := ""
 	if last := audits.Last(t.Txn); last != nil {
 		n.Number = last.Number + 1
@@ -73,6 +74,7 @@ func (t *entryTx) addAuditRecord(cmd Command, res Result) {
 	n.Hash = n.ChainHash(previousHash)
 	audits.Put(t, n)
 
+	// A rejected command's event is added only along with its audit record, so the same daily limit applies to both.
 	if e := t.refusalEvent; e != nil && res.Err != nil {
 		t.addEvent(*e)
 	}
@@ -113,7 +115,7 @@ func commandTarget(cmd Command) string {
 		return ""
 	}
 
-	// The caller chooses the name, so cut it short. The cut may split a UTF-8 sequence.
+	// The caller can send a name of any length, so truncate it. That may split a UTF-8 sequence.
 	name := v.Field(0).String()
 	name = name[:min(len(name), model.MaxName)]
 	return strings.ToValidUTF8(name, "")

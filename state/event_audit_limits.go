@@ -25,7 +25,8 @@ const (
 	auditOther auditClass = "other"
 )
 
-// Up to these limits, every command gets its own audit record. They apply per caller, class and UTC day.
+// Up to these limits, every rejected command (singleRefusals) and every accepted one (singleChanges) gets its own audit
+// record. The limits apply per caller, class and UTC day.
 const (
 	singleRefusals = 100
 	singleChanges  = 1000
@@ -44,7 +45,7 @@ var auditCounts = memdb.NewTable("audit_counts", func(c *auditCount) []byte {
 })
 
 // classifyForAudit returns the class that a command will have if it succeeds. Call it before applying the command,
-// which may delete its target or change the owner.
+// because the command may delete its target or change the target's owner.
 func (t *entryTx) classifyForAudit(cmd Command) auditClass {
 	owner := ""
 	if inst := InstanceOrTask(t.view(), commandTarget(cmd)); inst != nil {
@@ -76,6 +77,7 @@ func (t *entryTx) classifyForAudit(cmd Command) auditClass {
 // auditCountOf returns the caller's count for today. A workspace's service keys are counted together, even though each
 // has its own user, because an admin can create any number of them.
 func (t *entryTx) auditCountOf(class auditClass) auditCount {
+	// Callers are identified the same way as the owners of metadata quotas (see fsm_quota.go).
 	caller := spaceUse{user: t.env.Principal}
 	if isServiceUser(t, caller.user) {
 		caller.workspace = t.env.Workspace
@@ -107,8 +109,9 @@ func (t *entryTx) checkAuditLimit() error {
 		Advise("Try again after midnight UTC, or ask a cluster admin")
 }
 
-// countForAudit counts the caller's command and reports whether it gets a record. Within the limit it always does, and
-// count is 0. Beyond the limit, there's a record only each time the count doubles, such as at 2000, 4000 and 8000.
+// countForAudit counts the caller's command and reports whether it gets an audit record. Within the limit it always
+// does, and count is 0. Beyond the limit, there's a record only each time the day's total doubles, such as at 2000,
+// 4000 and 8000, and count is that total.
 func (t *entryTx) countForAudit(res Result) (count uint64, recorded bool) {
 	class := t.auditClass
 	limit := uint64(singleChanges)

@@ -15,8 +15,8 @@ import (
 // that causes an event also queues it for every target that subscribes to it. The leader sends what's queued, and
 // stores the result with RecordDelivery.
 
-// QueuedNotification is an event that a target hasn't received yet. It holds a copy of the event, because other users'
-// runs could push the original out of the events table first.
+// QueuedNotification is an event that a target hasn't received yet. It holds a copy of the event, because the events
+// table has a fixed size, and newer events could push the original out before it's sent.
 type QueuedNotification struct {
 	Target string      `cbor:"1,keyasint"`
 	Place  QueuePlace  `cbor:"2,keyasint"`
@@ -55,6 +55,8 @@ func (t *entryTx) queueNotifications() {
 			continue
 		}
 
+		// A notification is for the cluster admins, for one user, or for a workspace's members. In the last case all
+		// targets are candidates, and MayReceive checks the membership.
 		candidates := targets.Scan(t, "admin")
 		if user := e.Notification.User; user != "" {
 			candidates = targets.Scan(t, "user", user)
@@ -89,8 +91,8 @@ func (t *entryTx) enqueue(target model.NotificationTarget, q *QueuedNotification
 	t.putTarget(&target)
 }
 
-// MayReceive reports whether a target may be notified of an event at the given time. It may if the credential that
-// added the target could still read the event, or if the event is about the user's own loss of access.
+// MayReceive reports whether a target may be notified of an event at the given time. That's allowed if the credential
+// that added the target could still read the event, or if the event is about the user's own loss of access.
 func (v View) MayReceive(n *model.NotificationTarget, e *model.Event, at time.Time) bool {
 	by := Caller{Principal: n.User, Role: model.RoleMember, Workspace: n.Workspace}
 	addressed := n.IsAdmin || e.Notification.User == n.User
@@ -101,7 +103,7 @@ func (v View) MayReceive(n *model.NotificationTarget, e *model.Event, at time.Ti
 		return false
 	}
 
-	// These events can take away both a user's work and their access to the workspace. They still need to hear of it.
+	// These events can remove a user from a workspace, and MayRead would then hide them from the very user they affect.
 	removesAccess := e.Type == eventRolledBack || e.Type == "member.removed"
 	inScope := n.Workspace == "" || n.Workspace == e.Workspace
 	if removesAccess && inScope && e.Notification.User == n.User {
@@ -121,7 +123,7 @@ type RecordDelivery struct {
 	Through QueuePlace `cbor:"2,keyasint,omitzero"`
 	// Dropped is the number of dropped notifications that the message told the user about.
 	Dropped int `cbor:"3,keyasint,omitempty"`
-	// Test is the target's PendingTest if the message was a test.
+	// Test is the value of NotificationTarget.PendingTest that the message answered, if it was a test message.
 	Test  uint64 `cbor:"4,keyasint,omitempty"`
 	Error string `cbor:"5,keyasint,omitempty"`
 	// IsDiscarded means that nothing was sent, because the user is no longer allowed to read the notifications.

@@ -71,8 +71,9 @@ func (c *AddTarget) apply(t *entryTx) error {
 	}
 	n.On = kinds
 
-	// confine gives the target the expiry of the caller's credential. A target has no clients, so AllowedIPs means
-	// nothing for it. It's set only during that call, so that confine doesn't tell the caller about narrowing it.
+	// confine copies the restrictions of the caller's credential to the target, and tells the caller about any that it
+	// had to tighten. Only the expiry matters here, since nobody connects to a target. To avoid a pointless notice
+	// about IP addresses, start with the caller's AllowedIPs, and clear them afterward.
 	n.Restrictions = model.Restrictions{AllowedIPs: t.keys.callerRestrictions().AllowedIPs}
 	if err := n.Validate(); err != nil {
 		return err

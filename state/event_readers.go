@@ -13,11 +13,12 @@ const (
 	readByAdmins   eventReaders = iota // cluster admins
 	readByManagers                     // owners and admins of the event's workspace
 	readByMembers                      // members of the event's workspace
-	readByAll                          // everyone, or only the members if the event has a workspace
+	readByAll                          // everyone, but only the members if the event belongs to a workspace
 )
 
-// readersOf maps each event type to its audience. A caller may read an event only if they may also list the changed
-// object and every other object that the message names. Types that aren't listed here are for cluster admins only.
+// readersOf maps each event type, such as "run.failed", to its audience. To avoid leaks, choose an audience that may
+// already list the changed object and every other object that the message names. Types that aren't listed here are for
+// cluster admins only.
 var readersOf = func() map[string]eventReaders {
 	all := map[string]eventReaders{}
 	for _, row := range []struct {
@@ -68,7 +69,7 @@ var readersOf = func() map[string]eventReaders {
 
 // MayRead reports whether a caller may read an event.
 func (v View) MayRead(by Caller, e *model.Event) bool {
-	role := v.RoleOf(by, e.Workspace)
+	role := v.RoleOf(by, e.Workspace) // empty if the caller has no access to the workspace
 	switch readersOf[e.Type] {
 	case readByAll:
 		return e.Workspace == "" || role != ""

@@ -2,9 +2,10 @@
 // uses no clock, randomness or I/O, so the same log produces identical bytes on every server. All hard invariants are
 // enforced here, where writes are serialized. See DESIGN.md for how an entry is applied.
 //
-// Start with fsm_commands.go, fsm_apply.go, fsm_transaction.go and fsm_followup.go. Stored rows are immutable, so rules
-// modify a copy and write that. runs is a table, and t.runs holds its rules; for example, t.runs.put also updates the
-// run's instance.
+// Start with fsm_commands.go, fsm_apply.go, fsm_transaction.go and fsm_followup.go. Two conventions apply throughout.
+// Stored rows are immutable, so code modifies a copy and writes that. And most tables have a set of methods, called
+// their rules, under the same name in the transaction: runs.Put only writes a row, whereas t.runs.put also updates
+// what depends on it, such as the run's instance.
 package state
 
 import (
@@ -54,10 +55,10 @@ type position struct {
 	Index uint64 `cbor:"1,keyasint"`
 	// At is the time of the last entry in Unix microseconds. Only ResetClock moves it backward.
 	At int64 `cbor:"2,keyasint"`
-	// OutcomeCursor is the ID of the outcome at which pruneOutcomes continues.
+	// OutcomeCursor is where pruneOutcomes resumes its search for expired outcomes (stored request results).
 	OutcomeCursor string `cbor:"3,keyasint,omitempty"`
-	// LogOffset is how far Index is ahead of the Raft log's index. Indexes in the state never decrease, so it grows
-	// when a snapshot of a longer log is restored.
+	// LogOffset is how far Index is ahead of the Raft log's index. Index must never decrease, so the offset grows when
+	// a restored snapshot comes from a longer log.
 	LogOffset uint64 `cbor:"4,keyasint,omitempty"`
 	// ClockResets counts the ResetClock commands that have changed At.
 	ClockResets uint64 `cbor:"5,keyasint,omitempty"`
@@ -73,6 +74,7 @@ func (p position) logIndex() uint64 { return p.Index - p.LogOffset }
 
 const metaKey = "position"
 
+// meta holds a single row, the state's position.
 var meta = memdb.NewTable("meta", func(*position) []byte { return memdb.Key(metaKey) })
 
 func positionOf(in memdb.Reader) position {

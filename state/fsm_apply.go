@@ -41,8 +41,8 @@ func (s *Store) applyOne(e Entry, offset uint64) (Result, error) {
 // on how the log is split into batches. An entry at or below the last applied index changes nothing, and its result
 // contains only that index.
 //
-// The batch stops early after an entry that replaces the whole state, or when stopAfter, which may be nil, returns true
-// for an entry's time. There's one result for each entry up to that point, and the caller must pass the rest again.
+// The batch stops early after an entry that restores a snapshot, or once stopAfter returns true for an entry's time.
+// stopAfter may be nil. There's one result for each entry up to that point, and the caller must pass the rest again.
 //
 // An error means that this server can't apply the next entry, because it's corrupt or its command is unknown. The
 // daemon must then exit.
@@ -72,7 +72,8 @@ type batch struct {
 	txn *memdb.Txn
 	// at is the time of the latest entry.
 	at time.Time
-	// replacement is set after a restore, and takes the place of db on commit. txn then belongs to it.
+	// replacement is the new database after a restore, and takes the place of db on commit. From the restore on, txn
+	// is a transaction on replacement.
 	replacement *database
 	hooks
 }
@@ -127,6 +128,7 @@ func (b *batch) apply(e Entry, offset uint64) (Result, error) {
 	b.reportEvents(e.Index, tx.storedEvents, announceState{tx.view(), tx.deletedRows})
 	meta.Put(tx, tx.position)
 
+	// If the entry was a restore, tx has switched to a new database, and the batch has to follow.
 	b.txn = tx.Txn
 	b.replacement = tx.replacement
 	b.at = time.UnixMicro(tx.position.At).UTC()
@@ -162,7 +164,7 @@ type Result struct {
 	Run string `cbor:"3,keyasint,omitempty"`
 	// Err tells the caller why the command was rejected.
 	Err *model.Error `cbor:"4,keyasint,omitempty"`
-	// Cost is what an EndStep command charged, in micro-USD.
+	// Cost is what an EndStep command charged for a paid call, such as to a language model, in micro-USD.
 	Cost int64 `cbor:"5,keyasint,omitempty"`
 	// Answer is the IdempotencyKey.Answer of the original request. It's set only in replays.
 	Answer string `cbor:"6,keyasint,omitempty"`
@@ -190,7 +192,8 @@ func (t *entryTx) applyOnce(cmd Command) Result {
 		return old
 	}
 
-	// A restore or clock reset changes these too, and finish only rolls back rows.
+	// If the command is rejected, finish rolls back its rows. But a restore or clock reset also changes these fields,
+	// so save them in order to put them back.
 	txn := t.Txn
 	at := t.at
 	position := *t.position
@@ -207,8 +210,8 @@ func (t *entryTx) applyOnce(cmd Command) Result {
 	return t.result
 }
 
-// applyCommand checks the caller, applies a command and runs the follow-up passes. It rejects every other command until
-// InitCluster has been applied.
+// applyCommand checks the caller, applies a command and works out its consequences (see followUp). Until the cluster
+// exists, it rejects every command except InitCluster.
 func (t *entryTx) applyCommand(cmd Command) error {
 	if _, isFirst := cmd.(*InitCluster); t.cluster() == nil && !isFirst {
 		return errNotInitialized()
@@ -244,6 +247,7 @@ func (t *entryTx) applyCommand(cmd Command) error {
 		return err
 	}
 
+	// Ask for a snapshot right away, so that restoring the latest one wouldn't bring back access that was just revoked.
 	if mayNarrowAccess(cmd, t.env.Role) {
 		t.position.UrgentIndex = t.index
 	}

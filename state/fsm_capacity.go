@@ -2,15 +2,15 @@ package state
 
 import "berth/state/memdb"
 
-// Capacity holds the limits that would be too expensive for tests to reach. They aren't configurable in production,
-// because all servers must agree on them.
+// Capacity holds the size limits that tests lower, because reaching the real values would take too long. They aren't
+// configurable in production, because all servers must agree on them.
 type Capacity struct {
 	// Events is the number of events that are stored.
 	Events uint64
-	// HeldLogs is the number of attempts whose logs a job holds on to. It's limited because a job can restart forever.
+	// HeldLogs is the most attempts of one job whose logs are kept. There's a limit because a job can restart forever.
 	HeldLogs int
 
-	// These are the metadata quotas for each owner, one per spaceKind.
+	// These limit how much memory one workspace's or user's rows may take, for each spaceKind (see fsm_quota.go).
 	ObjectBytes, ProjectBytes, RunBytes, HistoryBytes, RequestBytes int64
 }
 

@@ -19,8 +19,8 @@ type Command interface {
 // command with new semantics needs a new number.
 type Type uint16
 
-// checkNewID rejects the ID for a new object if it's empty or already in use, that is, if old isn't nil. The leader
-// generates IDs, and a duplicate would overwrite the other object's row.
+// checkNewID rejects the ID for a new object if it's empty or already in use. existing is the row that has this ID, or
+// nil if there is none. The leader generates IDs, and a duplicate would overwrite the other object's row.
 func checkNewID[T any](kind, id string, old *T) error {
 	if id == "" || old != nil {
 		return model.Errorf(model.CodeConflict, "%s ID %q is empty or already in use", kind, id).Advise("Try again")

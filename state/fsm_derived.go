@@ -14,8 +14,9 @@ var derivedTables = []memdb.AnyTable{
 	runCounts, usedSpaces, storageSums, dependencyLinks, statusCounts, unsavedResults, backupUses, blobLinks,
 }
 
-// updateDerived updates derivedTables after a write. was is nil for a new row, and row is nil for a deleted one. It
-// returns the row's quota usage if that has grown (see updateSpace).
+// updateDerived updates derivedTables after a write has replaced the row was with row. was is nil for a new row, and
+// row is nil for a deleted one. If the row now takes more of a metadata quota, updateDerived returns its new usage for
+// the caller to check (see updateSpace).
 func updateDerived(txn *memdb.Txn, was, row any) (grown spaceUse) {
 	updateStorageSums(txn, was, row)
 	updateStatusCounts(txn, was, row)
@@ -33,6 +34,7 @@ func updateDerived(txn *memdb.Txn, was, row any) (grown spaceUse) {
 	case *model.ImageName:
 		updateBlobLinks(txn, rowAs[model.ImageName](was), rowAs[model.ImageName](row))
 	case *model.Backup:
+		// Subtract the old row from the totals, and add the new one.
 		addBackupUse(txn, rowAs[model.Backup](was), -1)
 		addBackupUse(txn, rowAs[model.Backup](row), 1)
 		if written.Subject.Kind == model.SubjectResults {
@@ -61,7 +63,7 @@ func (t snapshotTx) PutRow(to memdb.AnyTable, row any) (was any) {
 	return was
 }
 
-// restoreAssignedTimes sets Meter.AssignedAt, which snapshots don't contain.
+// restoreAssignedTimes sets AssignedAt on each run's billing meter. Snapshots leave it out, as the run has it too.
 func restoreAssignedTimes(txn *memdb.Txn) {
 	billing.SetAssignedTimes(txn, func(run string) time.Time {
 		if r := runs.Get(txn, "id", run); r != nil {

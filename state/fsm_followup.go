@@ -56,7 +56,8 @@ type workLists struct {
 	// they'll cause later, at a point where it can't be rejected.
 	grown []spaceUse
 
-	// staleGuarantees holds the workspaces whose set of guaranteed runs may have changed, for applyGuarantees.
+	// staleGuarantees holds the workspaces in which a different set of runs may now fit into the GPUs that the
+	// workspace is guaranteed, for applyGuarantees.
 	staleGuarantees []string
 
 	// staleWarnings holds the nodes whose runs may need different stop warnings, for updatePlaceWarnings.

@@ -7,6 +7,10 @@ import (
 	"berth/state/memdb"
 )
 
+// A request can reach the log twice, for example when it's retried after a leader change. To carry it out only once,
+// the state stores its result, called an outcome, and returns that for the duplicate, which is called a replay.
+// Outcomes are stored briefly under the request ID, and for a day under the client's Idempotency-Key, if it sent one.
+
 // IdempotencyKey identifies a request that a client may send several times but wants carried out only once.
 type IdempotencyKey struct {
 	// Scope is a hash of the principal, method, path and key.
@@ -142,8 +146,8 @@ func (t *entryTx) pruneOutcomes() {
 	}
 }
 
-// StoreAnswer is a command that changes nothing. A request that does its work without a command proposes it afterward,
-// so that a result is stored under the request's idempotency key.
+// StoreAnswer is a command that changes nothing. Some API requests do their work without writing to the log. They
+// propose this command afterward, so that a result is still stored under their idempotency key.
 type StoreAnswer struct{}
 
 func (*StoreAnswer) apply(*entryTx) error { return nil }

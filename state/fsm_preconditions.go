@@ -49,13 +49,13 @@ func (t *entryTx) checkPrecondition(cmd Command) error {
 	}
 
 	row := reflect.ValueOf(t.rowOf(cmd))
-	if !row.IsValid() {
+	if !row.IsValid() { // rowOf returned an untyped nil
 		action := auditActions[typeOf(cmd)]
 		return model.Errorf(model.CodeVersionMismatch, "%s doesn't support conditional requests", action).
 			Advise("Omit If-Match and If-None-Match")
 	}
 
-	var index uint64
+	var index uint64 // stays 0 if the object doesn't exist
 	if !row.IsNil() {
 		index = row.Elem().FieldByName("ModifyIndex").Uint()
 	}
@@ -68,7 +68,7 @@ func (t *entryTx) rowOf(cmd Command) any {
 	id := commandTarget(cmd)
 	secret := func(workspace string, shared bool) *model.NamedSecret {
 		if shared {
-			return secrets.Get(t, "id", workspace, "", id)
+			return secrets.Get(t, "id", workspace, "", id) // a shared secret has no owner
 		}
 		return secrets.Get(t, "id", workspace, t.env.Principal, id)
 	}

@@ -88,8 +88,8 @@ const (
 	workspaceSpace = 256 << 10
 )
 
-// spaceUse is the size of one row and the quota that it counts toward. It's zero for rows that are bounded some other
-// way.
+// spaceUse is the size of one row and the quota that it counts toward. The zero value, with an empty kind, stands for a
+// row that counts toward no quota, because the number of such rows is limited in some other way.
 type spaceUse struct {
 	workspace string // empty if the row belongs to the user alone
 	user      string // empty if the row belongs to the whole workspace
@@ -123,6 +123,7 @@ func checkSpaceOf(in memdb.Reader, s spaceUse) error {
 		}
 	}
 
+	// An ordinary member must stay within their own share, and everyone within the owner's overall quota.
 	if user := limitedMember(in, s); user != "" {
 		sum, limit := spaceOf(in, s, user)
 		if sum.Bytes > limit.bytes {
@@ -156,7 +157,8 @@ func spaceUseOf(row any) spaceUse {
 	case *model.Instance:
 		size := rowSpace + r.TextSize() + networkSpace*len(r.SSHKeyRestrictions.AllowedIPs)
 		if r.Array != "" {
-			// A task's row comes and goes with its run, and adding a task checks only the quota for runs.
+			// The row of an array's task exists only as long as its run, so it counts toward the quota for runs.
+			// That's also the only quota that's checked when a task is added.
 			return spaceUse{r.Workspace, r.Owner, spaceRuns, size}
 		}
 		if !r.EndedAt.IsZero() {
@@ -235,7 +237,7 @@ func ownerName(in memdb.Reader, owner string) string {
 }
 
 // updateSpace updates the totals after a write. before is nil for a new row, and after is nil for a deleted one. If the
-// row has grown or has left the history, its quota needs checking, and updateSpace returns its new usage.
+// row has grown, or has moved from the history quota to another one, updateSpace returns its new usage for checkSpace.
 func updateSpace(txn *memdb.Txn, before, after any) (grown spaceUse) {
 	from := spaceUseOf(before)
 	to := spaceUseOf(after)
@@ -307,8 +309,8 @@ func limitedMember(in memdb.Reader, s spaceUse) string {
 }
 
 // historySpaceOf returns the history total and quota for the row's user. Each user has their own quota, so nobody is
-// rejected because of someone else's history. But once all users together exceed the workspace's quota, it's divided
-// equally among them. Otherwise enough users could fill the servers' memory.
+// rejected because of someone else's history. But enough users could then fill the servers' memory. So once their
+// combined history exceeds the workspace's quota, each of them gets only an equal share of that quota.
 func historySpaceOf(in memdb.Reader, s spaceUse) (sum usedSpace, limit spaceLimit) {
 	s.kind = spaceHistory
 	sum, limit = spaceOf(in, s, s.user)
@@ -318,6 +320,7 @@ func historySpaceOf(in memdb.Reader, s spaceUse) (sum usedSpace, limit spaceLimi
 		users := memdb.Count(usedSpaces.Scan(in, "id", total.Owner), func(u *usedSpace) bool {
 			return u.Kind == spaceHistory && u.User != ""
 		})
+		// With only a few users, an equal share would be more than the usual quota of one member.
 		limit.bytes = totalLimit.bytes / int64(max(users, memberDivisor))
 	}
 	return sum, limit
@@ -345,7 +348,7 @@ func (v View) NearlyFullSpaces(workspace string) iter.Seq2[string, string] {
 			if row.User != "" && row.Kind == spaceHistory {
 				sum, limit = historySpaceOf(v, s)
 			} else if row.User != limitedMember(v, s) {
-				continue // this user has no quota of their own
+				continue // an owner's or admin's total
 			}
 			if !isNearlyFull(sum, limit) {
 				continue
@@ -374,7 +377,9 @@ func (v View) ExcessRuns() iter.Seq[*model.Run] {
 			return
 		}
 
-		freed := map[usedSpace]int64{} // the bytes that the runs so far will take off each total
+		// FoldableRuns returns the finished runs that may be deleted. freed tracks how many bytes the runs yielded so
+		// far will take off each total.
+		freed := map[usedSpace]int64{}
 		for r := range v.FoldableRuns(v.At().Add(-minHistory)) {
 			s := spaceUseOf(r)
 			ownerSum, ownerLimit := spaceOf(v.txn, s, "")

@@ -22,7 +22,7 @@ func (v View) Snapshot() *Snapshot { return &Snapshot{v.txn} }
 
 // Write encodes the snapshot to w. Equal states produce identical bytes.
 func (s *Snapshot) Write(w io.Writer) error {
-	version := uint64(1)
+	version := uint64(1) // the cluster version, which is 1 until the cluster is initialized
 	if c := (View{txn: s.txn}).Cluster(); c != nil {
 		version = c.Version
 	}
@@ -44,8 +44,8 @@ func (s *Store) Restore(r io.Reader) error {
 	return nil
 }
 
-// ReadRaftGroup returns the Raft group that the latest `berthd recover` started, or the zero value if the cluster was
-// never recovered. It reads only the beginning of the snapshot.
+// ReadRaftGroup reads from a snapshot which Raft group (set of servers that share a log) the latest `berthd recover`
+// started. It returns the zero value if the cluster was never recovered. It reads only the beginning of the snapshot.
 func ReadRaftGroup(r io.Reader) (model.RaftGroup, error) {
 	txn := newDatabase().Begin()
 	if err := schema.ReadSnapshotUntil(clusters, r, txn); err != nil {

@@ -9,11 +9,12 @@ import (
 	"berth/state/memdb"
 )
 
-// The state never reads a clock, so nothing expires by itself. Everything that happens at a set time needs a Tick.
+// The state never reads a clock, so nothing expires by itself. Everything that happens at a set time needs a Tick in
+// the log. Each kind of scheduled work, such as deleting volumes or stopping idle runs, is a timer.
 
 // Tick does the work that has come due, such as deletions and warnings. The leader proposes it at View.NextTickAt, and
-// an earlier one changes nothing. Even if there was no leader for a while, a volume is deleted only after a warning
-// that came at least PurgeWarning before.
+// an earlier one changes nothing. A late Tick doesn't cut a warning short: even if there was no leader for a while, a
+// volume is deleted only once its owner has had PurgeWarning to react.
 type Tick struct {
 	// Part selects a single timer, from 1 to TickParts. If it's 0, all timers run.
 	Part int `cbor:"1,keyasint,omitempty"`
@@ -77,8 +78,8 @@ func (t *entryTx) timers() []timer {
 		newTimer(t, firstDue(runs, "ending", runWarningDueAt), t.runs.warnOfMaxDuration),
 		newTimer(t, firstDue(instances, "due", instanceDueAt), t.instances.tick),
 		newTimer(t, firstDue(nodes, "due", nodeDueAt), t.nodes.enforceDrainDeadline),
-		// This fires when a run that failed on one node or GPU has worked long enough elsewhere to show that the
-		// hardware is at fault.
+		// This fires once a run that failed on one node or GPU has worked long enough elsewhere to prove that the
+		// hardware was at fault.
 		newTimer(t, nextProof, t.runs.tickFailures),
 		{View.calendarDueAt, t.calendar.tick},
 		newTimer(t, firstDue(runs, "reclaimed", preemptionExpiresAt), t.runs.tickPreemption),
@@ -92,7 +93,7 @@ func (t *entryTx) timers() []timer {
 	}
 }
 
-// nextDue returns the object that's due first, and when. The time is zero if there is none.
+// nextDue is a function that returns the object that's due first, and when. The time is zero if nothing is scheduled.
 type nextDue[T any] = func(memdb.Reader) (T, time.Time)
 
 // newTimer returns a timer that calls tick for each object whose time has come.
@@ -134,9 +135,12 @@ func dueKey(at time.Time, id string) []byte {
 //   - deleting its log;
 //   - stopping it because it's idle;
 //   - giving up on the other ranks of its gang;
-//   - failing it because it has been queued too long;
-//   - for an external run, which works outside berth, ending it because its client didn't renew it, expiring a step
-//     whose cost wasn't reported (see StartStep and closeMeter), or removing it if it was denied.
+//   - failing it because it has been queued too long.
+//
+// An external run works outside berth, and makes paid calls known as steps (see StartStep). A Tick can also:
+//   - end it because its client didn't renew it;
+//   - expire a step whose cost wasn't reported in time (see closeMeter);
+//   - remove it if it was denied.
 func runDueAt(r *model.Run) time.Time {
 	if r.Log == model.LogKept && r.Phase.IsTerminal() {
 		return r.LogExpiresAt
@@ -150,7 +154,7 @@ func runDueAt(r *model.Run) time.Time {
 	return earliestKnown(r.ExpiresAt, r.StepsExpireAt)
 }
 
-// tick does the work that runDueAt has scheduled for a run.
+// tick does the work that runDueAt has scheduled for a run. The run's state shows which kind of work came due.
 func (t runRules) tick(r *model.Run) {
 	switch {
 	case r.Phase == model.PhasePending:
@@ -165,11 +169,14 @@ func (t runRules) tick(r *model.Run) {
 		nextExpiry := t.books().ExpireSteps(r.ID)
 		t.setStepsExpiry(r, nextExpiry)
 	case !r.Phase.IsTerminal():
+		// The client of an external run didn't renew it.
 		t.end(r, model.PhaseLost, model.ReasonLeaseExpired, "expired: not renewed in time")
 	case !r.StepsExpireAt.IsZero():
+		// The run has finished, but the cost of some steps was never reported.
 		t.settleSteps(r)
 	case r.Kind == model.KindExternal:
-		runs.Delete(t, r) // this is a denied run, which no count or total includes
+		// The run was denied. No count or total includes it, so it can simply be deleted.
+		runs.Delete(t, r)
 	default:
 		t.expireLog(r)
 	}

@@ -18,10 +18,10 @@ type entryTx struct {
 	rules
 
 	// These fields are set before the command is applied.
-	env      Envelope
-	index    uint64
-	term     uint64
-	at       time.Time
+	env      Envelope  // the entry's command type and caller
+	index    uint64    // the entry's index in the state, which can be ahead of its Raft index
+	term     uint64    // the entry's Raft term, or 0 if unknown
+	at       time.Time // the entry's time, which rules use in place of a clock
 	position *position // the position after this entry
 
 	// auditClass selects the limit on the caller's audit records. It's empty if there's no limit.
@@ -129,9 +129,10 @@ func withRules(t *entryTx) *entryTx {
 	return t
 }
 
-// withSavepoint calls do, and rolls back its writes and events if it returns a reason for failing.
+// withSavepoint calls do, which returns an empty reason if it succeeds. Otherwise its writes and events are rolled
+// back.
 func (t *entryTx) withSavepoint(do func() (string, message.Text)) (reason string, why message.Text) {
-	t.flushBooks() // changes from before the savepoint must survive the rollback
+	t.flushBooks() // write the cached billing totals, so that earlier changes survive a rollback
 	savepoint := t.Savepoint()
 	numEvents := len(t.events)
 	numNodes := len(t.changedNodes)

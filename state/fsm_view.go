@@ -34,7 +34,8 @@ func (v View) At() time.Time {
 	return time.Time{}
 }
 
-// WithTime returns a view whose time has advanced to now. In a quiet cluster, the last entry can be hours old.
+// WithTime returns a view whose time has advanced to now. Use it where the current time matters, because in a quiet
+// cluster the last entry, and so View.At, can be hours old.
 func (v View) WithTime(now time.Time) View {
 	p := positionOf(v.txn)
 	p.At = v.effectiveTime(now).UnixMicro()

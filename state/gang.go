@@ -10,7 +10,10 @@ import (
 
 // A gang is a job, or a task of an array, whose containers work together, as in distributed training. Each container is
 // a rank, with its own instance row, runs, logs and volume. One log entry places all ranks or none, and they stop
-// together. A gang always has all of its ranks, because their rows are created and deleted along with its own.
+// together.
+//
+// The gang has an instance row too, which summarizes the ranks. A rank's Group field holds the ID of that row, and is
+// empty for anything that isn't a rank. All of these rows are created and deleted together, so no rank is ever missing.
 
 // gangRanks returns a gang's ranks in order, given the gang or any of its ranks. For any other instance, it returns
 // just that instance.
@@ -40,8 +43,8 @@ func newRanks(inst *model.Instance) (ranks []*model.Instance) {
 	return ranks
 }
 
-// followRanks updates the fields of a gang that summarize its ranks, but doesn't store the gang. Its Run becomes the
-// decidingRun, which is a finished run only if all ranks have finished.
+// followRanks updates the fields of a gang that summarize its ranks, but doesn't store the gang. gang.Run becomes the
+// run chosen by decidingRun, so it's a finished run only if all ranks have finished.
 func followRanks(in memdb.Reader, gang *model.Instance, ranks []*model.Instance) {
 	var latest []*model.Run
 	desired := model.DesiredRunning
@@ -93,14 +96,15 @@ func (t instanceRules) updateGang(id string) {
 		}
 	}
 
-	// Check that a rank really changed, because the placement that queued this gang may have been rolled back.
+	// put recomputes the gang's summary of its ranks. Skip that unless this entry really wrote a rank: the gang may be
+	// on the work list because of a placement that was then rolled back.
 	ranks := gangRanks(t, gang)
 	writtenNow := func(rank *model.Instance) bool { return rank.ModifyIndex == t.index }
 	if slices.ContainsFunc(ranks, writtenNow) {
 		t.put(gang)
 	}
 
-	// The rows go all at once, when the last rank has finished.
+	// A deleted gang's rows are all removed at once, when the last rank has finished.
 	if deleted && !slices.ContainsFunc(ranks, t.isLive) {
 		rows := append(ranks, instances.Get(t, "id", id))
 		for _, row := range rows {
@@ -109,9 +113,12 @@ func (t instanceRules) updateGang(id string) {
 	}
 }
 
-// decidingRun returns the run whose status is shown as the gang's. That's the first run that's ready and waiting for
-// the other ranks, or else the first that hasn't started, or else the first that's still running. If all have finished,
-// it's the run that caused the gang to end.
+// decidingRun returns the run whose status is shown as the gang's. latest holds each rank's latest run. In order of
+// preference, the result is:
+//   - the first run that's ready and waiting for the other ranks;
+//   - the first that hasn't started;
+//   - the first that's still running;
+//   - the run that caused the gang to end, if all have finished.
 func decidingRun(inst *model.Instance, latest []*model.Run) *model.Run {
 	ready := func(r *model.Run) bool { return awaitsGang(r) && r.Reason == model.ReasonWaitingForGang }
 	if i := slices.IndexFunc(latest, ready); i >= 0 {
@@ -139,8 +146,11 @@ func FirstRank(in memdb.Reader, inst *model.Instance) *model.Instance {
 	return cmp.Or(first, inst)
 }
 
-// eachRank calls do for each of named's gangRanks, with an ID for that rank's next run. The named rank, or rank 0 if
-// named is the gang, gets the given run ID and determines t.result.Run. The other ranks get derived IDs.
+// eachRank applies a command to a whole gang. named is the instance that the command names: the gang, one of its ranks,
+// or an ordinary instance, which counts as a single rank. do is called for each rank, with an ID for its next run.
+//
+// A command carries only one run ID. That goes to the named rank, or to rank 0 if named is the gang, and that rank's
+// run is the one reported in t.result.Run. The other ranks get derived IDs.
 func (t instanceRules) eachRank(
 	named *model.Instance, run string, do func(rank *model.Instance, run string) error,
 ) error {

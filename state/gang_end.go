@@ -8,8 +8,9 @@ import (
 	"berth/state/memdb"
 )
 
-// If one rank of a gang fails or is stopped, all ranks stop. In a gang with a launcher, only rank 0 runs the command,
-// as with mpirun, so its success also stops the other ranks.
+// A gang is a job whose containers, called ranks, work together (see gang.go). If one rank fails or is stopped, all
+// ranks stop. In a gang with a launcher, only rank 0 runs the command, as with mpirun, so the other ranks also stop
+// when rank 0 succeeds.
 
 // stopGangs stops the remaining ranks of each gang in which this entry has stopped or ended a rank. It runs after the
 // command, so that any run the command itself stops keeps the command's reason.
@@ -59,7 +60,8 @@ func hasLauncherSucceeded(run *model.Run) bool {
 }
 
 // gangEndCause returns the run whose outcome decides whether the gang restarts. It returns nil until all ranks have
-// finished, and also if any rank is deleted or stopped for good. For an instance that isn't a rank, it returns last.
+// finished, and also if any rank is deleted or stopped for good. An instance that isn't a rank depends only on its own
+// last run, so that run is returned.
 func (t instanceRules) gangEndCause(inst *model.Instance, last *model.Run) *model.Run {
 	if inst.Group == "" {
 		return last

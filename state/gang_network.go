@@ -10,8 +10,8 @@ import (
 	"berth/state/memdb"
 )
 
-// The ranks of a gang share a VXLAN network, and ping each other before they start. If a ping fails, both nodes record
-// a "failed path", and gangs avoid that pair of nodes for a while.
+// The containers (ranks) of a gang share a VXLAN network, and ping each other before they start. If a ping fails, a
+// "failed path" is recorded on both nodes, and gangs avoid that pair of nodes for a while.
 
 // connectGang assigns each rank of a newly placed gang a VXLAN network identifier (VNI), and tells it where all the
 // other ranks are.
@@ -42,8 +42,8 @@ func (t placer) connectGang(placements []Placement) {
 	}
 }
 
-// commonRDMA returns the kind of RDMA that every rank's node offers to the gang's workspace, or "" if they don't all
-// offer the same.
+// commonRDMA returns the kind of RDMA link that every rank's node offers to the gang's workspace, or "" if the nodes
+// differ.
 func (t placer) commonRDMA(ranks []model.PlacedRank) model.RDMALink {
 	first := runs.Get(t, "id", ranks[0].Run)
 	w := workspaces.Get(t, "id", first.Workspace)
@@ -61,6 +61,7 @@ func (t placer) commonRDMA(ranks []model.PlacedRank) model.RDMALink {
 // a container that the cluster has given up on may still be sending to it. After wrapping, the counter skips the VNIs
 // that live ranks can send to.
 func (t placer) takeVNIs(count int) (vnis []uint32) {
+	// The "connected" index holds the ranks of placed gangs.
 	inUse := map[uint32]bool{}
 	for run := range runs.Scan(t, "connected") {
 		for i := range run.Ranks {
@@ -69,7 +70,7 @@ func (t placer) takeVNIs(count int) (vnis []uint32) {
 	}
 
 	c := *t.cluster()
-	skipped := (c.Incarnation - 1) * vnisPerIncarnation
+	skipped := (c.Incarnation - 1) * vnisPerIncarnation // jumps past the VNIs that a restore may have lost track of
 	for len(vnis) < count {
 		vni := uint32((c.VNICounter+skipped)%model.MaxRankVNI + 1) // #nosec G115 -- 24 bits
 		c.VNICounter++
@@ -104,7 +105,7 @@ func (t placer) checkGangPaths(ranks []Placement) (reason string, why message.Te
 }
 
 // noteFailedPaths keeps gangs off the pairs of nodes whose ranks couldn't reach each other. A report only affects
-// pairs that include the reporting node.
+// pairs that include the reporting node, so one node can't mark the paths between others as failed.
 func (t runRules) noteFailedPaths(run *model.Run, r *model.RunReport) {
 	if r.Reason != model.ReasonGangUnreachable || run.GangWait != model.GangAwaitsPings {
 		return
@@ -133,7 +134,7 @@ func hasStayedUp(in memdb.Reader, id string, since time.Time) bool {
 }
 
 // addFailedPath records that a node couldn't reach peer's node. It replaces any earlier record for that pair, and drops
-// expired ones.
+// expired ones. droppedMTU is the packet size that failed, or 0 if small pings failed too.
 func (t nodeRules) addFailedPath(node string, peer model.PlacedRank, droppedMTU int) {
 	n := *nodes.Get(t, "id", node)
 	n.FailedPaths = slices.DeleteFunc(slices.Clone(n.FailedPaths), func(p model.FailedPath) bool {

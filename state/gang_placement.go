@@ -9,7 +9,11 @@ import (
 	"berth/state/billing"
 )
 
-// placeGang places all ranks of a gang or none. If any rank can't be placed, they all keep waiting with its reason.
+// The scheduler suggests a node for each rank (container) of a gang, as one Placement per rank. This file carries out
+// those suggestions. A gang is useless without all of its ranks, so it's placed as a whole or not at all.
+
+// placeGang places all ranks of a gang or none. If one can't be placed, they all stay queued and show that rank's
+// reason.
 func (t placer) placeGang(ranks []Placement) {
 	reason, why := t.checkGangPaths(ranks)
 	if reason == "" {
@@ -29,7 +33,7 @@ func (t placer) placeGang(ranks []Placement) {
 	t.connectGang(ranks)
 }
 
-// placeFunc places a run, or returns why the run can't be placed.
+// placeFunc places a run and returns an empty reason, or returns why the run can't be placed.
 type placeFunc func(run *model.Run, s *Suggestion, q billing.Quote) (reason, message string)
 
 // tryPlaceGang places the ranks one at a time. If one can't be placed, it returns the reason, and the caller must roll
@@ -71,6 +75,7 @@ func (t placer) tryPlaceGang(ranks []Placement, place placeFunc) (reason string,
 			continue
 		}
 
+		// Rank i was refused. If earlier ranks did fit, say so.
 		if i > 0 {
 			why = why.Prefix("only %d of %d ranks fit: ", i, run.Size)
 		}
@@ -79,8 +84,8 @@ func (t placer) tryPlaceGang(ranks []Placement, place placeFunc) (reason string,
 	return "", message.Text{}
 }
 
-// leadingGangSize returns how many placements at the start of the list belong to one gang. It returns 0 if none of them
-// puts a run on a node, because they can then be applied one by one.
+// leadingGangSize returns how many placements at the start of the list belong to one gang, and so must be applied
+// together. It returns 0 if none of them puts a run on a node, because they can then be applied one by one.
 func (t placer) leadingGangSize(placements []Placement) (n int) {
 	group := ""
 	placed := false
@@ -104,8 +109,9 @@ func (t placer) leadingGangSize(placements []Placement) (n int) {
 	return n
 }
 
-// GangRefusal returns why the next log entry would refuse to place a gang on these nodes and devices. The reason is
-// empty if it would succeed. If ignoresDevices is true, the devices don't have to be free yet, and only limits count.
+// GangRefusal does a dry run of placing a gang on these nodes and devices, and returns why the next log entry would
+// refuse. The reason is empty if the placement would succeed. If ignoresDevices is true, the devices don't have to be
+// free yet, and only limits count.
 func (v View) GangRefusal(ranks []Placement, now time.Time, ignoresDevices bool) (reason, message string) {
 	t := v.forkAt(now)
 	place := t.placer.place

@@ -9,8 +9,10 @@ import (
 	"berth/state/memdb"
 )
 
-// A gang's processes start together. The ranks first wait until all containers exist, and then until they can all ping
-// each other. The nodes report each stage, and the log entry with the last report clears Run.GangWait on every rank.
+// The processes in a gang's containers (its ranks) start together. The ranks first wait until all containers exist, and
+// then until they can all ping each other. Run.GangWait holds the current stage, and is the same on every rank. The
+// nodes report their progress, and the last report clears GangWait, which lets the ranks start.
+//
 // The wait never starts over, so a rank that's delayed by a crash or leader change doesn't wait for ranks that are
 // already running.
 
@@ -21,7 +23,7 @@ const (
 	rankUnprepared readiness = iota // it has no container yet, or its node's report can't be trusted
 	rankCreated                     // its container exists
 	rankConnected                   // it can ping the other ranks
-	rankStarted                     // it's past the point of starting
+	rankStarted                     // it has started, or has already ended
 )
 
 // readinessOf returns the readiness of a rank's run. run is nil if the run was deleted from the history.
@@ -76,7 +78,7 @@ func unreadyRanks(in memdb.Reader, run *model.Run) (unready []*model.Run) {
 
 // advanceGangs advances every waiting gang that has a rank on the node. Call it when the node or its runs have changed.
 func (t runRules) advanceGangs(node string) {
-	for run := range runs.Scan(t, "connected", node) {
+	for run := range runs.Scan(t, "connected", node) { // the ranks of placed gangs
 		if awaitsGang(run) {
 			t.advanceGang(runs.Get(t, "id", run.ID))
 		}
@@ -104,7 +106,7 @@ func (t runRules) advanceGang(run *model.Run) {
 
 	wait := run.GangWait
 	if wait == "" {
-		return
+		return // the gang has already been allowed to start
 	}
 
 	// The timeout starts when the first rank is ready, but not while a volume is moving, which can take hours.
@@ -121,7 +123,7 @@ func (t runRules) advanceGang(run *model.Run) {
 		wait = model.GangAwaitsPings
 	case lacksVolume:
 		wait = model.GangAwaitsVolumes
-	case wait == model.GangAwaitsVolumes:
+	case wait == model.GangAwaitsVolumes: // the last volume has arrived
 		wait = model.GangAwaitsContainers
 	}
 
@@ -145,7 +147,7 @@ func (t runRules) setGangWait(run *model.Run, wait model.GangWait, deadline time
 // failUnreadyRanks fails the ranks that kept a gang waiting past its deadline, which ends the whole gang. It doesn't
 // need confirmation from their nodes, because no process has started.
 func (t runRules) failUnreadyRanks(run *model.Run) {
-	t.setGangWait(run, run.GangWait, time.Time{})
+	t.setGangWait(run, run.GangWait, time.Time{}) // clear the deadline, so that it doesn't come due again
 
 	for _, rank := range unreadyRanks(t, run) {
 		why := rank.Message

@@ -13,9 +13,12 @@ import (
 	"berth/state/memdb"
 )
 
-// A device is a GPU or a MIG slice, whose Parent is its GPU. A holder is a run that has a share of a device, measured
-// in thousandths ("milli"). Placing a run makes it a holder (reserve). It stays one after it ends (markReleasing),
-// until the node confirms that none of its processes are left (release).
+// A device is a GPU, or a MIG slice: a hardware partition of a GPU. A slice's Parent is the UUID of its GPU, and a
+// whole GPU's Parent is empty.
+//
+// A holder is a run that has a share of a device, measured in thousandths ("milli"). A run becomes a holder when it's
+// placed (reserve). It remains a holder after it ends (markReleasing), until the node confirms that none of its
+// processes are left (release). If the node can't confirm that, the holder is "stuck".
 
 var devices = &memdb.Table[gpu.Device]{
 	Name: "devices",
@@ -83,7 +86,8 @@ func matchesRequest(run *model.Run, want []model.DeviceAllocation) bool {
 	return len(want) == run.Resources.GPUCount
 }
 
-// acceptedDeviceProblems are the problems that check ignores. Only the scheduler avoids devices with these problems.
+// acceptedDeviceProblems are the problems that check ignores. The scheduler avoids devices with these problems, but the
+// state doesn't enforce that.
 const acceptedDeviceProblems = fit.DeviceVendor | fit.DeviceReleasing | fit.DeviceStuck
 
 // check returns why a run can't hold milli thousandths of a device right now. The reason is empty if it can.
@@ -110,7 +114,7 @@ func (t deviceRules) check(d *gpu.Device, run *model.Run, milli int) (reason, me
 		return "device_unhealthy", fmt.Sprintf("%s is unavailable: %s", t.name(d), problem)
 	case problems&fit.DeviceDrained != 0:
 		return "device_drained", t.name(d) + " has been " + d.DescribeDrains()
-	case fit.IsKeptOff(d, run, onFault):
+	case fit.IsKeptOff(d, run, onFault): // the run needs several GPUs, and this one can't work with others
 		return "device_unhealthy", fmt.Sprintf("%s is limited to single-GPU runs: %s", t.name(d), d.Message)
 	case problems&fit.DeviceUnaccepted != 0:
 		return model.ReasonWaitingForAcceptance, fmt.Sprintf(
@@ -250,9 +254,9 @@ func (t deviceRules) put(d *gpu.Device) {
 		d.FaultySince = t.at
 	}
 
-	// Nobody needs to hear about a missing MIG slice, a GPU that was replaced, or hardware that was never accepted.
+	// Nobody needs to hear about a missing MIG slice, a GPU that was replaced, or hardware that no admin ever approved.
 	forgettable := d.Parent != "" || d.ReplacedBy != "" || d.Unaccepted
-	unused := len(d.Holders) == 0 && d.Blocked == ""
+	unused := len(d.Holders) == 0 && d.Blocked == "" // Blocked names a quarantined container that's using the device
 	if d.Missing && forgettable && unused {
 		devices.Delete(t, d)
 		return

@@ -13,6 +13,9 @@ import (
 	"berth/state/memdb"
 )
 
+// A drain takes a GPU out of service. It has up to two times: at Deadline, the runs that are still on the GPU are
+// stopped, and at Until, the drain itself ends.
+//
 // A GPU can have several drains at once. Each is owned by a user and a "source", which is a name that the user chooses,
 // such as that of a monitoring tool. The GPU gets runs again once its last drain has ended.
 
@@ -54,7 +57,7 @@ func (c *DrainDevice) apply(t *entryTx) error {
 		Until:           c.Until.UTC(),
 		DeadlineSeconds: c.DeadlineSeconds,
 		Deadline:        t.at.Add(time.Duration(c.DeadlineSeconds) * time.Second),
-		IsRateLimited:   !t.env.isClusterAdmin(),
+		IsRateLimited:   !t.env.isClusterAdmin(), // any other caller is an automated tool (see enforceDeadlines)
 	}
 	if c.DurationSeconds > 0 {
 		drain.Until = t.at.Add(time.Duration(c.DurationSeconds) * time.Second)
@@ -62,7 +65,7 @@ func (c *DrainDevice) apply(t *entryTx) error {
 
 	limit := maxDrains
 	if drain.IsRateLimited {
-		// The caller is an automated tool, so leave some drains for the cluster admins.
+		// Tools may use only half of the GPU's drains, so that a cluster admin can always add one.
 		limit /= 2
 	}
 
@@ -88,7 +91,7 @@ func (t deviceRules) requireDrainable(uuid string) (*gpu.Device, error) {
 }
 
 // drain adds a drain to a GPU, or replaces the one with the same owner. A tool can safely repeat its request: that
-// doesn't postpone the deadline, and there's no new event if it only extends the drain.
+// doesn't postpone the deadline, and a request that only moves Until later causes no new event.
 func (t deviceRules) drain(d *gpu.Device, drain gpu.Drain) {
 	n := *d
 	n.Drains = slices.Clone(d.Drains)
@@ -102,6 +105,8 @@ func (t deviceRules) drain(d *gpu.Device, drain gpu.Drain) {
 		old := n.Drains[i]
 		drain.Since = old.Since
 		drain.Reason = cmp.Or(drain.Reason, old.Reason)
+
+		// If the request allows the runs as much time as before, keep the original deadline.
 		if drain.DeadlineSeconds == old.DeadlineSeconds && drain.Deadline.IsZero() == old.Deadline.IsZero() {
 			drain.Deadline = old.Deadline
 			drain.DeadlinePassed = old.DeadlinePassed
@@ -119,7 +124,8 @@ func (t deviceRules) drain(d *gpu.Device, drain gpu.Drain) {
 	t.enforceDeadlines(&n)
 }
 
-// putDrained stores a GPU whose drains have changed. It also rewrites the GPU's slices, which keep copies of them.
+// putDrained stores a GPU whose drains have changed. It also stores the GPU's slices again, which makes put copy the
+// new drains to them.
 func (t deviceRules) putDrained(d *gpu.Device) {
 	t.put(d)
 	for slice := range devices.Scan(t, "parent", d.UUID) {
@@ -230,7 +236,7 @@ func (t deviceRules) enforceDeadlines(d *gpu.Device) {
 			message := t.name(d) + " has been drained " + drain.Describe()
 			t.runs.stop(runs.Get(t, "id", run.ID), model.ReasonGPUDrained, message)
 		}
-		active = nil
+		active = nil // the remaining drains have nothing left to stop
 	}
 
 	if !slices.Equal(n.Drains, d.Drains) {
@@ -291,7 +297,7 @@ func (t deviceRules) endDrains(d *gpu.Device, matches func(gpu.Drain) bool, how 
 	enabled := slices.AppendSeq([]*gpu.Device{&n}, devices.Scan(t, "parent", d.UUID))
 	for _, device := range enabled {
 		tested := *device
-		t.requireTest(&tested, 0)
+		t.requireTest(&tested, 0) // without a delay
 		t.put(&tested)
 	}
 	t.addEventOf("device.enabled", &n, "", t.name(&n)+": "+note)

@@ -11,6 +11,10 @@ import (
 	"berth/state/memdb"
 )
 
+// To evict a run is to stop it because one of its GPUs is faulty, so that it starts again on other GPUs. The leader
+// picks the runs with PlanEvictions and proposes EvictRuns. Whether a run may be evicted depends on its fault policy
+// (OnFault, set on the run or its node), and on a cluster-wide rate limit (evictionLimit).
+
 // EvictRuns stops runs whose GPUs are broken, so that they start again on other GPUs. The leader proposes only runs
 // that would fit elsewhere. A run is left alone if its fault policy, the state of its GPUs or the evictionLimit doesn't
 // allow the eviction.
@@ -43,6 +47,7 @@ func (c *EvictRuns) apply(t *entryTx) error {
 // wantsEviction reports whether the fault policy calls for moving a run off its faulty GPUs. The run's OnFault takes
 // precedence over its node's. If neither is set, a started run moves only if it's a job and its GPU is lost.
 func wantsEviction(in memdb.Reader, run *model.Run) bool {
+	// There's no point if the run wouldn't be followed by another, or is being replaced already.
 	inst := instanceOfLatest(in, run)
 	if inst == nil || inst.Desired != model.DesiredRunning || inst.NextRun != "" {
 		return false
@@ -65,10 +70,10 @@ func wantsEviction(in memdb.Reader, run *model.Run) bool {
 
 	worst := faulty[0]
 	switch {
-	case !hasStarted(run): // nothing new starts on a faulty GPU
-		return true
+	case !hasStarted(run):
+		return true // nothing new may start on a faulty GPU, and no work is lost
 	case !worst.Problem().Severity.IsBroken():
-		return false
+		return false // the GPU needs repair, but still works
 	case runPolicy != "":
 		return runPolicy == model.FaultEvict
 	case nodePolicy != "":
@@ -78,7 +83,7 @@ func wantsEviction(in memdb.Reader, run *model.Run) bool {
 }
 
 // mayCauseGPUFaults reports whether so many attempts in a row have hit a broken GPU that the workload may be the cause.
-// gpus is the run's faultyDevicesOf, and must not be empty.
+// gpus holds the run's faulty devices, as returned by faultyDevicesOf, and must not be empty.
 func mayCauseGPUFaults(run *model.Run, gpus []*gpu.Device) bool {
 	return gpuFailuresUntil(run, gpus[0].FaultySince) >= maxGPUFailures
 }
@@ -190,7 +195,7 @@ func (v View) PlanEvictions(now time.Time, canMove func(*model.Run) bool) (plan 
 			continue
 		}
 
-		if run.Group != "" {
+		if run.Group != "" { // evicting one rank moves its whole gang
 			plannedGangs[run.Group] = true
 		}
 		if limit == nil {

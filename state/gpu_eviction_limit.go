@@ -9,8 +9,9 @@ import (
 	"berth/state/memdb"
 )
 
-// evictionLimit caps the number of GPUs whose runs are evicted within evictionWindow. It keeps a driver bug that
-// reports every GPU as broken from emptying the cluster.
+// evictionLimit is a rate limit on evictions, which stop runs in order to move them off a broken or drained GPU. It
+// caps the number of GPUs whose runs are evicted within evictionWindow. Without it, a driver bug that reports every GPU
+// as broken would empty the cluster.
 type evictionLimit struct {
 	maxGPUs int           // the number of GPUs allowed per window
 	recent  []*gpu.Device // the GPUs with an eviction in the window, oldest first
@@ -41,11 +42,11 @@ func newEvictionLimit(in memdb.Reader, at time.Time) *evictionLimit {
 	return l
 }
 
-// allowedAt returns the earliest time at which the runs on these GPUs may be evicted, or the zero time if they may be
-// now. If the window has no evictions, any number of GPUs is allowed at once. Otherwise a run with many GPUs could
-// never move.
+// allowedAt returns the earliest time at which the runs on these GPUs may be evicted, or the zero time if that's
+// allowed now. If the window has no evictions, any number of GPUs is allowed at once, because a run with more GPUs than
+// the limit could otherwise never move.
 func (l *evictionLimit) allowedAt(gpus []*gpu.Device) time.Time {
-	added := 0
+	added := 0 // the GPUs that don't count toward the limit yet
 	for _, d := range gpus {
 		if !slices.ContainsFunc(l.recent, isSameDevice(d)) {
 			added++
@@ -100,7 +101,8 @@ func isSameDevice(d *gpu.Device) func(*gpu.Device) bool {
 	return func(o *gpu.Device) bool { return o.UUID == d.UUID }
 }
 
-// count records an eviction on each GPU in l only. Use markEmptied to record it in the state.
+// count adds an eviction on each GPU to this in-memory limit, so that later calls to allowedAt take it into account. It
+// doesn't change the state, as markEmptied does.
 func (l *evictionLimit) count(gpus []*gpu.Device, at time.Time) {
 	for _, d := range gpus {
 		n := *d

@@ -12,6 +12,11 @@ import (
 	"berth/state/memdb"
 )
 
+// This file tells users about faults on the GPUs that their runs are using. There are two kinds of fault. Most affect
+// every run on the GPU, and Device.Problem returns those. Others affect only multi-GPU runs, because the GPU works
+// alone but not together with others. Despite its name, Device.MultiGPUProblem returns faults of both kinds: everything
+// that would be a problem for a multi-GPU run.
+
 // GPUFaultMessage describes a fault on a GPU that the instance is using, and what will happen to its run. It returns ""
 // if there's no fault. canMove reports whether a run would fit somewhere else.
 func (v View) GPUFaultMessage(inst *model.Instance, now time.Time, canMove func(*model.Run) bool) string {
@@ -22,12 +27,14 @@ func (v View) GPUFaultMessage(inst *model.Instance, now time.Time, canMove func(
 
 	faulty := faultyDevicesOf(v.txn, run)
 	if len(faulty) == 0 {
+		// The GPUs work, but the run may still be affected by another process or by a multi-GPU fault.
 		return cmp.Or(describeSharedGPU(v.txn, run), describeMultiGPUFault(v.txn, run))
 	}
 	return describeFault(v.txn, faulty[0]) + ". " + v.evictionOutlook(inst, run, faulty, now, canMove)
 }
 
-// evictionOutlook says what will happen to a run on a faulty GPU.
+// evictionOutlook says what will happen to a run on a faulty GPU: whether it will be evicted, which restarts it on
+// another GPU, and if not, why.
 func (v View) evictionOutlook(
 	inst *model.Instance, run *model.Run, faulty []*gpu.Device, now time.Time, canMove func(*model.Run) bool,
 ) string {
@@ -37,7 +44,7 @@ func (v View) evictionOutlook(
 		return fmt.Sprintf(
 			"The run won't be moved: its last %d attempts also hit GPU failures, so the workload may be the cause",
 			run.GPUFailures)
-	case node != nil && node.Facts.OnFault.AcceptsFaults(run.Spec.OnFault):
+	case node != nil && node.Facts.OnFault.AcceptsFaults(run.Spec.OnFault): // the fault policy allows faulty GPUs
 		return "The run won't be moved"
 	case !canMove(run):
 		return "The run won't be moved because no other GPU can run it"
@@ -58,7 +65,7 @@ func (v View) evictionOutlook(
 func describeFault(in memdb.Reader, d *gpu.Device) string {
 	name := deviceName(in, d)
 	since := words.Time(d.FaultySince)
-	problem := d.MultiGPUProblem()
+	problem := d.MultiGPUProblem() // a fault of either kind
 	switch {
 	case problem.Reason == gpu.ReasonDriverUnresponsive:
 		return fmt.Sprintf("the driver for %s has been unresponsive since %s", name, since)
@@ -104,8 +111,8 @@ func describeMultiGPUFault(in memdb.Reader, run *model.Run) string {
 	return ""
 }
 
-// setBrokenReasons notes on the billing meter of each run on a broken device why that time isn't charged. How long the
-// device is broken is measured and reported by the node.
+// setBrokenReasons records on the billing meter of each run on a broken device what went wrong. Users aren't charged
+// for the time that a GPU is broken, and this text explains why. The node measures and reports the time itself.
 func (t deviceRules) setBrokenReasons(d *gpu.Device) {
 	if !d.Problem().Severity.IsBroken() {
 		return
@@ -138,13 +145,12 @@ func (t deviceRules) addRunFaultEvents(faulty ...*gpu.Device) {
 				continue
 			}
 
-			// Unlike Problem, MultiGPUProblem includes the faults that affect only multi-GPU runs.
 			message := describeFault(t, d)
 			if d.Problem().Severity == "" {
 				message = describeMultiGPUFault(t, run)
 			}
 			if message == "" {
-				continue
+				continue // the fault doesn't affect this run
 			}
 
 			notified[run.ID] = true

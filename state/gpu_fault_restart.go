@@ -10,7 +10,8 @@ import (
 	"berth/state/memdb"
 )
 
-// A run whose GPU has failed is restarted, and that restart doesn't count toward max_restarts.
+// A run whose GPU has failed is restarted, and that restart doesn't count toward max_restarts, since the user isn't to
+// blame. Such restarts have their own counter, Run.GPUFailures.
 
 // maxGPUFailures is how many runs of an instance in a row can be lost to a GPU failure without using up a restart.
 // Beyond that, the workload may be what's causing the faults.
@@ -29,6 +30,8 @@ func (t restarter) restartAfterGPUFailure(inst *model.Instance, ended *model.Run
 		counts.gpuFailures++
 	}
 
+	// A run that berth evicted (stopped in order to move it off the GPU) always restarts. One that failed on its own
+	// restarts here only while it's within the limit, and only if the fault policy keeps it off the faulty GPU.
 	evicted := ended.StopReason == model.ReasonGPUFailed
 	node := nodes.Get(t, "id", ended.Node)
 	avoidsFaultyGPU := node != nil && !node.Facts.OnFault.AcceptsFaults(ended.Spec.OnFault)
@@ -42,8 +45,8 @@ func (t restarter) restartAfterGPUFailure(inst *model.Instance, ended *model.Run
 	return true
 }
 
-// gpuFailuresUntil returns how many runs in a row before this one were ended by a GPU failure. The count resets to 0 if
-// this run has been up for a long time (hasRunLong) as of at.
+// gpuFailuresUntil returns how many runs in a row before this one were ended by a GPU failure. It returns 0 if, by the
+// given time, this run had worked long enough to break the streak (see hasRunLong).
 func gpuFailuresUntil(run *model.Run, at time.Time) int {
 	if hasRunLong(run, at) {
 		return 0
@@ -79,8 +82,8 @@ func hasEndedBeforeStart(run *model.Run) bool {
 	return isRefusedByNode(run) || evictedEarly
 }
 
-// isRefusedByNode reports whether a run was handed back before it started, because of a GPU, host or network fault or
-// because it was requeued for its inputs.
+// isRefusedByNode reports whether a run was sent back to the queue before it started, either because of a GPU, host or
+// network fault, or because of its inputs (the results of the jobs that it depends on).
 func isRefusedByNode(run *model.Run) bool {
 	switch run.Reason {
 	case model.ReasonGPUNotReady, model.ReasonNodeNotReady, model.ReasonGangUnreachable, model.ReasonNodeUnreachable:

@@ -20,9 +20,9 @@ func (c *ClearDevice) apply(t *entryTx) error {
 	}
 
 	d := *old
-	d.Cleared = t.epoch()
+	d.Cleared = t.epoch() // the node clears its faults when it sees this value change
 	t.devices.put(&d)
-	t.devices.resume(&d)
+	t.devices.resume(&d) // if the device was excluded because runs kept failing on it, give it another chance
 	t.addEventOf("device.cleared", &d, "", t.devices.name(&d)+": faults cleared by "+t.env.Principal)
 	return nil
 }

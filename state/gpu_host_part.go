@@ -8,16 +8,20 @@ import (
 	"berth/state/memdb"
 )
 
-// Part of each node's CPU, memory and storage is set aside for the runs that use its GPUs (see fit.GPUPart). This file
-// applies that rule to the nodes and runs in the state.
+// Part of each node's CPU, memory and storage is set aside for the runs that use its GPUs, so that runs without a GPU
+// can't fill the node and leave the GPUs unusable. This is called the GPU part (see fit.GPUPart). This file applies
+// that rule to the nodes and runs in the state.
+//
+// A run's request may leave CPU and memory at 0, to be chosen automatically. Its "grant" is what it really gets on a
+// given node.
 
 func gpuPartOf(in memdb.Reader, node *model.Node) fit.GPUPart {
 	own := slices.Collect(devices.Scan(in, "node", node.ID))
 	return fit.GPUPartOf(&node.Facts, own)
 }
 
-// GrantOn returns the resources that a run requesting r would get on a node, with CPU and memory filled in if r leaves
-// them open. If the node is unknown, it returns r unchanged.
+// GrantOn returns the resources that a run requesting r would get on a node, with CPU and memory filled in where r has
+// 0. If the node is unknown, it returns r unchanged.
 func GrantOn(in memdb.Reader, node string, r model.Resources) model.Resources {
 	if r.CPUMilli != 0 && r.MemoryMiB != 0 {
 		return r
@@ -54,13 +58,14 @@ func keptForGPUs(in memdb.Reader, node *model.Node) fit.Capacity {
 	return part.Kept(active, freeStorage(in, node)).AtLeastZero()
 }
 
-// spareStorage returns how many MiB a node can spare for data without a run: backups, and moved or restored volumes.
+// spareStorage returns how many MiB a node can spare for data that doesn't belong to one of its runs: backups, and
+// volumes that are being moved or restored there.
 func spareStorage(in memdb.Reader, node *model.Node) int64 {
 	return freeStorage(in, node) - gpuPartOf(in, node).MinFreeStorage(ActiveResources(in, node.ID))
 }
 
 // keptFrom returns the node's free capacity that a run can't use because it's set aside for the GPUs. Runs with GPUs
-// can use everything. For a restart that keeps its place, previous is the run before it. Otherwise it's nil.
+// can use everything. previous is nil, unless the run is a restart that takes over the resources of an earlier run.
 func keptFrom(in memdb.Reader, node *model.Node, granted *model.Resources, previous *model.Run) fit.Capacity {
 	if granted.GPUCount > 0 {
 		return fit.Capacity{}
@@ -86,8 +91,8 @@ func keptFrom(in memdb.Reader, node *model.Node, granted *model.Resources, previ
 	return restricted
 }
 
-// FactsFor returns a copy of a node's facts, with memory and storage reduced to the most that a run requesting r could
-// get there.
+// FactsFor returns a copy of a node's facts (its reported hardware and settings), with memory and storage reduced to
+// the most that a run requesting r could get there.
 func FactsFor(in memdb.Reader, node *model.Node, r *model.Resources) *model.NodeFacts {
 	f := node.Facts
 	if r.GPUCount == 0 {

@@ -9,6 +9,10 @@ import (
 	"berth/model"
 )
 
+// Each node reports the GPUs and MIG slices that its driver lists, which is its inventory. A device that drops out of
+// the list is Missing: it may be broken, or gone. It has LeftHost as well once it's known to have been taken out of the
+// machine.
+
 // setInventory stores the devices that a node's driver lists. A device that's no longer listed is kept and marked as
 // missing, since a run may still hold it. A device that's registered on another node stays there, unless it's known to
 // have been removed from that node.
@@ -32,7 +36,7 @@ func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
 
 		old := devices.Get(t, "id", info.UUID)
 		switch {
-		case old == nil:
+		case old == nil: // new to the cluster
 			added[info.PCIBusID] = info.UUID
 		case old.Node == node.ID:
 			n = *old
@@ -48,7 +52,7 @@ func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
 			n.Drains = old.Drains // moving a GPU doesn't fix it, so it stays drained
 			t.nodes.revokeGPU(old)
 			added[info.PCIBusID] = info.UUID
-		default:
+		default: // still registered on another node
 			foreign = append(foreign, info.UUID)
 			continue
 		}

@@ -10,12 +10,15 @@ import (
 	"berth/model"
 )
 
-// While a run is over a GPU memory limit (see model/gpu_memory_limit.go), its node reports every measurement. Only such
-// a report can stop the run, never a Tick, so a run is never stopped while its usage is unknown. The other runs on the
-// same GPU are called its neighbors.
+// Runs can share a GPU, each with a fraction of its memory. The other runs on the same GPU are a run's neighbors.
+// Exceeding a GPU memory limit is called overuse (see model/gpu_memory_limit.go). The run gets a warning, and is
+// stopped once its overuse adds up to model.MaxOveruseTime.
+//
+// During overuse, the node reports every measurement. Only such a report can stop the run, never a timer, so a run is
+// never stopped while its usage is unknown.
 
-// neighborFailureTime is how long after a report of overuse a neighbor's failure is blamed on it. A process takes some
-// time to exit, and its node takes some time to report that.
+// neighborFailureTime is how long after a report of overuse a neighbor's failure is still blamed on that overuse. A
+// process takes some time to exit, and its node takes some time to report that.
 const neighborFailureTime = 2 * time.Minute
 
 // applyGPUMemory applies a node's measurement of a run's GPU memory usage.
@@ -44,9 +47,9 @@ func (t runRules) applyGPUMemory(node string, r *model.RunGPUMemory) {
 	}
 }
 
-// countOveruse adds up the time that a run has spent over its limit, and replaces its warning with w, which is nil if
-// the run is within its limits. When the allowed time is used up, it stops the instance. There's no restart, because
-// the next run would use just as much memory.
+// countOveruse adds up the time that a run has spent over its limit, and updates the run's warning. warning is nil if
+// the run is now within its limits. When the allowed time is used up, the instance is stopped. There's no restart,
+// because the next run would use just as much memory.
 func (t runRules) countOveruse(run *model.Run, w *model.Warning, countedByNodeMS int64) {
 	old := run.Warnings.ForOveruse()
 
@@ -75,8 +78,8 @@ func (t runRules) countOveruse(run *model.Run, w *model.Warning, countedByNodeMS
 	}
 }
 
-// followOveruseStop stops the instance if the report says that its node has already stopped the run for overuse. It
-// returns the run's current row.
+// followOveruseStop handles a report that a node has stopped a run for overuse on its own. It stops the instance too,
+// so that the run isn't restarted. It returns the run's current row.
 func (t runRules) followOveruseStop(run *model.Run, r *model.RunReport) *model.Run {
 	if !model.IsOveruse(r.Reason) || !run.Phase.IsActive() || run.StopReason != "" {
 		return run
@@ -99,7 +102,7 @@ func (t deviceRules) setOverFraction(d *gpu.Device, run string, over bool) {
 	t.put(&n)
 }
 
-// markNeighbors records on the device's other runs that overuser is taking some of their GPU memory right now.
+// markNeighbors records on the device's other runs that the run overuser is taking some of their GPU memory right now.
 func (t runRules) markNeighbors(d *gpu.Device, overuser string) {
 	for _, h := range d.Holders {
 		run := runs.Get(t, "id", h.Run)
@@ -127,8 +130,8 @@ func blameNeighbor(run *model.Run, r *model.RunReport, at time.Time) string {
 }
 
 // restartNeighbor restarts an instance whose run failed with model.ReasonGPUMemoryTaken, and reports whether it did.
-// If not, the caller applies the normal restart policy. Jobs are always requeued, and other instances are if they would
-// be after losing their node. The restart doesn't count toward max_restarts.
+// If not, the caller applies the normal restart policy. A job is always requeued. Any other instance restarts if it
+// would also restart after losing its node. The restart doesn't count toward max_restarts.
 func (t restarter) restartNeighbor(inst *model.Instance, ended *model.Run) bool {
 	canRestart := inst.Kind == model.KindJob || inst.RestartPolicy.WithDefault(inst.Kind).ShouldRestart(model.PhaseLost)
 	if ended.Reason != model.ReasonGPUMemoryTaken || !canRestart {

@@ -41,12 +41,12 @@ func (t deviceRules) serials(list ...*gpu.Device) []string {
 var hardwareCommand = regexp.MustCompile(`(berth admin (?:device (?:clear|enable|get|repair)|node accept) )([\w-]+)`)
 
 // WithHardwareNames replaces GPU UUIDs and node IDs with names in the commands that a message suggests. Agents and
-// package gpu only know the IDs. A GPU keeps its UUID if its name could mean another device.
+// package gpu only know the IDs. A GPU's UUID is left as it is if the name would be ambiguous.
 func (v View) WithHardwareNames(text string) string { return withHardwareNames(v.txn, text) }
 
 func withHardwareNames(in memdb.Reader, text string) string {
 	if !strings.Contains(text, "berth admin ") {
-		return text // most events end here, without the cost of the regexp
+		return text // most messages suggest no command, so skip the costly regexp
 	}
 
 	return hardwareCommand.ReplaceAllStringFunc(text, func(match string) string {

@@ -6,7 +6,10 @@ import (
 	"berth/model"
 )
 
-// applyProgramError tells a run's users that the GPU driver has reported an error in their program. The report may
+// A program error is a GPU error that the driver blames on a run's own code, rather than on the hardware. The run keeps
+// the latest one, to help explain a failure that follows.
+
+// applyProgramError stores a node's report of a program error, and tells the run's users about it. The report may
 // arrive after the run has ended.
 func (t runRules) applyProgramError(node string, r *model.RunProgramError) {
 	// Ignore reports about another placement of the run, and about external runs, which have no GPUs in the cluster.

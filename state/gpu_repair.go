@@ -13,16 +13,18 @@ import (
 	"berth/state/memdb"
 )
 
-// A repair (gpu.RepairOrder) goes through the steps waiting → resetting → testing, or draining → rebooting → testing if
-// the node has to reboot. The state handles the first step: it drains the GPU to keep new runs away, and moves on once
-// no run is in the way (advanceRepairs). The node carries out the other steps and reports back (applyRepairResult).
+// A repair resets a faulty GPU, or reboots its node, and then tests the GPU. Its progress is kept in a gpu.RepairOrder,
+// which goes through the steps waiting → resetting → testing, or draining → rebooting → testing if the node has to
+// reboot. The state machine handles the first step: it drains the GPU to keep new runs away, and moves on once no run
+// is in the way (advanceRepairs). The node carries out the other steps and reports back (applyRepairResult).
 
 // RepairDevice requests the repair of a GPU. Its node resets and tests it once no run is using it. If a repair is
-// already in progress, the command can only allow more or bring the deadline forward.
+// already in progress, the command can only allow a reboot, add services to stop, or bring the deadline forward.
 type RepairDevice struct {
 	UUID string `cbor:"1,keyasint"`
 	// Reboot allows rebooting the node if a reset doesn't help.
-	Reboot       bool     `cbor:"2,keyasint,omitempty"`
+	Reboot bool `cbor:"2,keyasint,omitempty"`
+	// StopServices lists the systemd services that may be stopped during the reset.
 	StopServices []string `cbor:"3,keyasint,omitempty"`
 	// DeadlineSeconds is how long to wait before stopping the runs that are in the way. If it's nil, they're never
 	// stopped.
@@ -42,7 +44,7 @@ func (c *RepairDevice) apply(t *entryTx) error {
 		By:     t.env.Principal,
 		Step:   gpu.RepairWaiting,
 		Since:  t.at,
-		GPUs:   gpu.ResetGroup(&d.Info, node.Links),
+		GPUs:   gpu.ResetGroup(&d.Info, node.Links), // the GPUs that have to be reset together
 		BootID: node.Stamp.BootID,
 	}
 	inProgress := d.RepairOrder.IsActive()
@@ -65,6 +67,7 @@ func (c *RepairDevice) apply(t *entryTx) error {
 		order.Deadline = earliestKnown(order.Deadline, deadline)
 	}
 
+	// With exactly two servers, Raft needs both for a quorum.
 	if c.Reboot && node.Role == model.NodeServer && memdb.Count(nodes.Scan(t, "id"), isServer) == 2 {
 		return model.Errorf(model.CodeConflict,
 			"rebooting %s could take down the cluster: it's one of only two servers", node.Name).
@@ -98,6 +101,8 @@ func (c *CancelRepair) apply(t *entryTx) error {
 	if !order.IsActive() && !order.HasFailed() {
 		return model.Errorf(model.CodeConflict, "%s isn't being repaired", t.devices.name(d))
 	}
+
+	// A step that the node is carrying out can't be canceled, unless it hangs or the node is unreachable.
 	if t.at.Before(order.CancelableAt()) && nodes.Get(t, "id", d.Node).Reachable {
 		return model.Errorf(model.CodeConflict,
 			"can't cancel the repair of %s at this step (%s)", t.devices.name(d), order.Step).
@@ -167,6 +172,7 @@ func (t deviceRules) advanceRepairs() {
 		}
 	}
 
+	// Update the drains on the nodes that this entry has changed.
 	// Iterate over a copy, because the writes below can add to changedNodes.
 	for _, id := range slices.Clone(t.changedNodes) {
 		node := nodes.Get(t, "id", id)
@@ -188,6 +194,7 @@ func (t deviceRules) advanceRepair(d *gpu.Device) {
 	order := *d.RepairOrder
 	node := nodes.Get(t, "id", d.Node)
 
+	// First react to what has happened since the last call.
 	switch {
 	case order.Epoch.Incarnation != t.epoch().Incarnation:
 		// The repair comes from a restored snapshot, and may have been canceled after that was taken.
@@ -203,6 +210,7 @@ func (t deviceRules) advanceRepair(d *gpu.Device) {
 		order.DrainsHost = true
 	}
 
+	// Then move on from a waiting step if nothing is in the way.
 	obstacle := ""
 	switch order.Step {
 	case gpu.RepairWaiting:
@@ -293,7 +301,8 @@ func (t deviceRules) whyNoReboot(node *model.Node, o *gpu.RepairOrder) string {
 		}
 	}
 
-	// Assume the worst, which is that every unreachable server is a voter.
+	// This node is about to go down too, so the unreachable servers must number fewer than the failures that Raft
+	// tolerates. Assume the worst, which is that all of them are voters.
 	voters := min(servers, maxVoters)
 	tolerated := (voters - 1) / 2
 	if servers > 1 && len(unreachable) >= tolerated {
@@ -317,7 +326,8 @@ func describeWait(node *model.Node, o *gpu.RepairOrder, runs int) string {
 	return words.Count(runs, "run") + " to finish (deadline " + words.Time(o.Deadline) + ")"
 }
 
-// updateRepairDrains gives each of a node's GPUs the drains that the node's repairs need. own is all of its devices.
+// updateRepairDrains gives each of a node's GPUs the drains that the node's repairs need. nodeDevices is all of the
+// node's devices.
 func (t deviceRules) updateRepairDrains(own []*gpu.Device) {
 	for _, d := range own {
 		n := *d
@@ -330,7 +340,7 @@ func (t deviceRules) updateRepairDrains(own []*gpu.Device) {
 }
 
 // updateRepairDrain keeps a node drained for as long as a repair needs to reboot it. It leaves an operator's drain
-// alone. own is all of the node's devices.
+// alone. nodeDevices is all of the node's devices.
 func (t nodeRules) updateRepairDrain(old *model.Node, own []*gpu.Device) {
 	needed := false
 	deadline := time.Time{}
