@@ -59,8 +59,9 @@ func (c *InitCluster) apply(t *entryTx) error {
 	w.IsDefault = true
 	workspaces.Put(t, &w)
 
+	const builtIn = true
 	for i := range c.Templates {
-		t.putTemplate(&c.Templates[i], true)
+		t.putTemplate(&c.Templates[i], builtIn)
 	}
 
 	t.result.Object = c.ID
@@ -90,14 +91,14 @@ type UpdateCluster struct {
 
 func (c *UpdateCluster) apply(t *entryTx) error {
 	old := t.cluster()
-	n := *old
-	if err := c.merge(&n); err != nil {
+	updated := *old
+	if err := c.merge(&updated); err != nil {
 		return err
 	}
-	if err := c.changeOfflineLimit(&n); err != nil {
+	if err := c.changeOfflineLimit(&updated); err != nil {
 		return err
 	}
-	if err := c.changeBackupSettings(t, &n.BackupSettings); err != nil {
+	if err := c.changeBackupSettings(t, &updated.BackupSettings); err != nil {
 		return err
 	}
 
@@ -106,31 +107,36 @@ func (c *UpdateCluster) apply(t *entryTx) error {
 		// A new store has no snapshot of the state yet, so ask for one right away.
 		t.position.UrgentIndex = t.index
 
-		// Read the store if its contents may differ from the state. A previous owner has made and deleted backups, and
-		// a directory may be on a new disk or still contain older backups.
-		if c.Bucket.Claim.Replaces != "" || c.Bucket.IsDirectory() {
-			n.Recovery.UnreadStores = append(withoutTarget(n.Recovery.UnreadStores, ""), "")
+		// Have the store's list of backups read if it may differ from the state's. A cluster that owned the store
+		// before may have made and deleted backups, and a directory may be on a new disk or contain older backups.
+		takesOver := c.Bucket.Claim.Replaces != ""
+		if takesOver || c.Bucket.IsDirectory() {
+			const bucketTarget = "" // the Backup.Target that stands for the bucket
+			otherStores := withoutTarget(updated.Recovery.UnreadStores, bucketTarget)
+			updated.Recovery.UnreadStores = append(otherStores, bucketTarget)
 		}
 	}
 
-	n.ModifyIndex = t.index
-	clusters.Put(t, &n)
-	t.result.Object = n.ID
-	t.addEventOf("cluster.updated", &n, "", "cluster "+n.Name+" updated")
+	updated.ModifyIndex = t.index
+	clusters.Put(t, &updated)
+	t.result.Object = updated.ID
+	t.addEventOf("cluster.updated", &updated, "", "cluster "+updated.Name+" updated")
 
 	// With AutoAcceptAlways, new hardware on workers no longer has to wait for a cluster admin to accept it.
 	for node := range nodes.Scan(t, "id") {
-		if n.AutoAccept == model.AutoAcceptAlways && node.HasWaitingHardware() {
+		if updated.AutoAccept == model.AutoAcceptAlways && node.HasWaitingHardware() {
 			t.nodes.acceptOffers(node, "when "+t.env.Principal+" turned on auto-accept")
 		}
 	}
 
-	if c.RequiresLogin != nil && n.RequiresLogin {
+	// Published ports are reachable without a berth login, so tell the admin about any that exist.
+	if c.RequiresLogin != nil && updated.RequiresLogin {
 		t.result.Notice = t.runs.describePublishedPorts()
 	}
 
-	t.addKillSwitchEvent(n.ID, "", "the cluster", old.KillSwitch, n.KillSwitch)
-	if n.KillSwitch && !old.KillSwitch {
+	// Turning the kill switch on stops the runs of every workspace.
+	t.addKillSwitchEvent(updated.ID, "", "the cluster", old.KillSwitch, updated.KillSwitch)
+	if updated.KillSwitch && !old.KillSwitch {
 		for w := range workspaces.Scan(t, "id") {
 			t.workspaces.stopRuns(w.ID, model.ReasonKillSwitch, "cluster kill switch turned on by "+t.env.Principal)
 		}
@@ -139,29 +145,29 @@ func (c *UpdateCluster) apply(t *entryTx) error {
 }
 
 // merge validates the command's general settings and limits, and applies them to n.
-func (c *UpdateCluster) merge(n *model.Cluster) error {
+func (c *UpdateCluster) merge(cluster *model.Cluster) error {
 	if c.Name != nil {
 		if err := model.ValidateLabel("name", *c.Name, model.MaxSlug); err != nil {
 			return err
 		}
-		n.Name = *c.Name
+		cluster.Name = *c.Name
 	}
 
 	if c.KillSwitch != nil {
-		n.KillSwitch = *c.KillSwitch
+		cluster.KillSwitch = *c.KillSwitch
 	}
 	if c.HoldsVersion != nil {
-		n.HoldsVersion = *c.HoldsVersion
+		cluster.HoldsVersion = *c.HoldsVersion
 	}
 	if c.RequiresLogin != nil {
-		n.RequiresLogin = *c.RequiresLogin
+		cluster.RequiresLogin = *c.RequiresLogin
 	}
 
 	if c.Creation != nil {
 		if *c.Creation != model.CreationByAdmins && *c.Creation != model.CreationByAnyone {
 			return model.InvalidField("workspace_creation", "must be admin or anyone (got %.40q)", *c.Creation)
 		}
-		n.Creation = *c.Creation
+		cluster.Creation = *c.Creation
 	}
 
 	if c.AutoAccept != nil {
@@ -169,7 +175,7 @@ func (c *UpdateCluster) merge(n *model.Cluster) error {
 		if !slices.Contains(valid, *c.AutoAccept) {
 			return model.InvalidField("auto_accept", "must be joining, always or never (got %.40q)", *c.AutoAccept)
 		}
-		n.AutoAccept = *c.AutoAccept
+		cluster.AutoAccept = *c.AutoAccept
 	}
 
 	if c.ServerAddresses != nil {
@@ -177,45 +183,45 @@ func (c *UpdateCluster) merge(n *model.Cluster) error {
 		if err != nil {
 			return err
 		}
-		n.ServerAddresses = addresses
+		cluster.ServerAddresses = addresses
 	}
 
 	if plan := c.Defaults.Plan; plan != nil {
 		if err := plan.Validate("new_workspace_defaults.plan"); err != nil {
 			return err
 		}
-		n.Defaults.Plan = *plan
+		cluster.Defaults.Plan = *plan
 	}
 
-	if err := model.ChangeLimits(&n.Limits, &c.Limits, "", checkClusterLimit); err != nil {
+	if err := model.ChangeLimits(&cluster.Limits, &c.Limits, "", checkClusterLimit); err != nil {
 		return err
 	}
-	err := model.ChangeLimits(&n.Defaults.LimitTable, &c.Defaults.LimitTable,
+	err := model.ChangeLimits(&cluster.Defaults.LimitTable, &c.Defaults.LimitTable,
 		"new_workspace_defaults.", checkDefaultLimit)
 	if err != nil {
 		return err
 	}
-	return model.ChangeLimits(&n.Defaults.Ceilings, &c.Defaults.Ceilings.LimitTable,
+	return model.ChangeLimits(&cluster.Defaults.Ceilings, &c.Defaults.Ceilings.LimitTable,
 		"new_workspace_defaults.ceilings.", checkCeiling)
 }
 
-func (c *UpdateCluster) changeOfflineLimit(n *model.Cluster) error {
+func (c *UpdateCluster) changeOfflineLimit(cluster *model.Cluster) error {
 	if c.OfflineLimitSeconds == nil {
 		return nil
 	}
-	n.OfflineLimitSeconds = *c.OfflineLimitSeconds
-	return model.ValidateRange("offline_limit_seconds", n.OfflineLimitSeconds,
+	cluster.OfflineLimitSeconds = *c.OfflineLimitSeconds
+	return model.ValidateRange("offline_limit_seconds", cluster.OfflineLimitSeconds,
 		int64(model.DefaultLeaseDuration/time.Second), int64(model.MaxOfflineLimit/time.Second))
 }
 
 // checkClusterLimit rejects a limit that can't apply to the cluster as a whole.
-func checkClusterLimit(l *model.Limit, n *int64) error {
+func checkClusterLimit(l *model.Limit, value *int64) error {
 	if l.IsForCluster {
 		return nil
 	}
 
 	// Don't suggest a default for a limit that can't have one either.
-	if err := checkDefaultLimit(l, n); err != nil {
+	if err := checkDefaultLimit(l, value); err != nil {
 		return err
 	}
 	return model.InvalidField(l.Name, "can't be set cluster-wide").

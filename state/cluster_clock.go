@@ -32,7 +32,8 @@ func (c *ResetClock) apply(t *entryTx) error {
 	t.position.ClockResets++
 
 	for r := range runs.Scan(t, "id") {
-		if !r.Phase.IsTerminal() || !r.ExpiresAt.IsZero() || !r.StepsExpireAt.IsZero() {
+		mayHaveTimers := !r.Phase.IsTerminal() || !r.ExpiresAt.IsZero() || !r.StepsExpireAt.IsZero()
+		if mayHaveTimers {
 			t.runs.redate(r, ahead)
 		}
 	}
@@ -40,25 +41,26 @@ func (c *ResetClock) apply(t *entryTx) error {
 	for m := range billing.Meters.All(t) {
 		t.books().Redate(m)
 	}
-	t.redateOutcomes(now.Add(ahead))
+	timeBeforeReset := now.Add(ahead)
+	t.redateOutcomes(timeBeforeReset)
 
-	n := *t.cluster()
-	n.ModifyIndex = t.index
-	clusters.Put(t, &n)
-	t.result.Object = n.ID
-	t.addEventOf("cluster.clock_reset", &n, "",
+	cluster := *t.cluster()
+	cluster.ModifyIndex = t.index
+	clusters.Put(t, &cluster)
+	t.result.Object = cluster.ID
+	t.addEventOf("cluster.clock_reset", &cluster, "",
 		fmt.Sprintf("%s set the cluster clock back %s to match the leader", t.env.Principal, words.Duration(ahead)))
 	return nil
 }
 
 // redate fixes a run's timestamps after the clock was set back by ahead.
 func (t runRules) redate(old *model.Run, ahead time.Duration) {
-	n := *old
+	run := *old
 
 	// Past events that now appear to be in the future move back by the clock's error.
-	times := &n.Times
+	times := &run.Times
 	pastEvents := []*time.Time{
-		&n.Since, &n.OverdueSince, &n.OvertookAt,
+		&run.Since, &run.OverdueSince, &run.OvertookAt,
 		&times.Created, &times.Assigned, &times.Pulling, &times.Starting, &times.Running, &times.Stopping,
 	}
 	for _, at := range pastEvents {
@@ -69,9 +71,11 @@ func (t runRules) redate(old *model.Run, ahead time.Duration) {
 	if e := old.ProgramError; e != nil && e.At.After(t.at) {
 		dated := *e
 		dated.At = e.At.Add(-ahead)
-		n.ProgramError = &dated
+		run.ProgramError = &dated
 	}
-	if m := billing.Meters.Get(t, n.ID); m != nil && !m.AssignedAt.Equal(times.Assigned) {
+
+	// The run's billing meter has its own copy of the assignment time.
+	if m := billing.Meters.Get(t, run.ID); m != nil && !m.AssignedAt.Equal(times.Assigned) {
 		dated := *m
 		dated.AssignedAt = times.Assigned
 		billing.Meters.Put(t, &dated)
@@ -79,41 +83,41 @@ func (t runRules) redate(old *model.Run, ahead time.Duration) {
 
 	// Timers are shortened to what they would be if they started now.
 	timeout := model.StartTimeout
-	if n.Kind == model.KindExternal {
+	if run.Kind == model.KindExternal {
 		timeout = model.ExternalLease
 	}
-	n.ExpiresAt = earliest(n.ExpiresAt, t.at.Add(timeout))
-	n.StepsExpireAt = earliest(n.StepsExpireAt, t.at.Add(model.StepReservation))
-	n.GangDeadline = earliest(n.GangDeadline, t.at.Add(model.GangStartTimeout))
-	n.NotBefore = earliest(n.NotBefore, t.at.Add(model.MaxRestartDelay))
-	n.KeptUntil = earliest(n.KeptUntil, t.at.Add(model.MaxIdleTimeout*time.Second))
-	n.UnusedSince = earliest(n.UnusedSince, t.at)
-	n.GPUMemoryTakenAt = earliest(n.GPUMemoryTakenAt, t.at)
-	n.Overuse.ReportedAt = earliest(n.Overuse.ReportedAt, t.at)
+	run.ExpiresAt = earliest(run.ExpiresAt, t.at.Add(timeout))
+	run.StepsExpireAt = earliest(run.StepsExpireAt, t.at.Add(model.StepReservation))
+	run.GangDeadline = earliest(run.GangDeadline, t.at.Add(model.GangStartTimeout))
+	run.NotBefore = earliest(run.NotBefore, t.at.Add(model.MaxRestartDelay))
+	run.KeptUntil = earliest(run.KeptUntil, t.at.Add(model.MaxIdleTimeout*time.Second))
+	run.UnusedSince = earliest(run.UnusedSince, t.at)
+	run.GPUMemoryTakenAt = earliest(run.GPUMemoryTakenAt, t.at)
+	run.Overuse.ReportedAt = earliest(run.Overuse.ReportedAt, t.at)
 
 	// Warnings are dropped if they'll be raised again, and shortened otherwise.
-	n.Warnings = n.Warnings.Without(model.ReasonIdle)          // the node reports the idle run again
-	n.Warnings = n.Warnings.Without(model.ReasonGPUsReclaimed) // the scheduler asks for the borrowed GPUs again
-	if w := n.Warnings.ForOveruse(); w != nil {
-		n.Warnings = n.Warnings.With(model.Warning{
+	run.Warnings = run.Warnings.Without(model.ReasonIdle)          // the node reports the idle run again
+	run.Warnings = run.Warnings.Without(model.ReasonGPUsReclaimed) // the scheduler asks for the borrowed GPUs again
+	if w := run.Warnings.ForOveruse(); w != nil {
+		run.Warnings = run.Warnings.With(model.Warning{
 			Reason: w.Reason,
 			Text:   w.Text,
 			EndsAt: earliest(w.EndsAt, t.at.Add(model.MaxOveruseTime)),
 		})
 	}
 
-	if !reflect.DeepEqual(&n, old) {
-		t.put(&n)
+	if !reflect.DeepEqual(&run, old) {
+		t.put(&run)
 	}
 }
 
 // redateOutcomes deletes the outcomes (stored request results) that had already expired before the clock was reset. It
 // shortens the others to the usual retention period.
-func (t *entryTx) redateOutcomes(was time.Time) {
+func (t *entryTx) redateOutcomes(timeBeforeReset time.Time) {
 	longest := t.at.Add(idempotencyRetention).UnixMicro()
 	for old := range outcomes.Scan(t, "id") {
 		switch {
-		case old.Until < was.UnixMicro():
+		case old.Until < timeBeforeReset.UnixMicro():
 			outcomes.Delete(t, old)
 		case old.Until > longest:
 			o := *old

@@ -82,9 +82,9 @@ func (c *RaiseIncarnation) apply(t *entryTx) error {
 	t.restorer.startIncarnation(t.cluster().Incarnation + incarnationGap)
 	t.startReadingStores() // the backup stores may hold backups that only the lost entries knew about
 
-	n := *t.cluster()
-	n.RaftGroup = c.RaftGroup
-	clusters.Put(t, &n)
+	cluster := *t.cluster()
+	cluster.RaftGroup = c.RaftGroup
+	clusters.Put(t, &cluster)
 	t.addEventOf("cluster.recovered", t.cluster(), "", "cluster recovered from a single server's data")
 	return nil
 }

@@ -32,16 +32,16 @@ func (c *BeginRecovery) apply(t *entryTx) error {
 		t.moveStore(*c.MovedStore, c.Node)
 	}
 
-	n := *t.cluster()
-	n.Recovery.WaitSeconds = c.Recovery.WaitSeconds
-	n.Recovery.TrustsBackups = c.Recovery.TrustsBackups
-	n.IsKeySaved = true // the operator has just supplied the key
+	cluster := *t.cluster()
+	cluster.Recovery.WaitSeconds = c.Recovery.WaitSeconds
+	cluster.Recovery.TrustsBackups = c.Recovery.TrustsBackups
+	cluster.IsKeySaved = true // the operator has just supplied the key
 	if c.Bucket != nil {
-		n.Bucket = c.Bucket
-		n.LastClaim = c.Bucket.Claim.ID
+		cluster.Bucket = c.Bucket
+		cluster.LastClaim = c.Bucket.Claim.ID // a claim marks which copy of the cluster owns the bucket
 	}
 
-	clusters.Put(t, &n)
+	clusters.Put(t, &cluster)
 	return nil
 }
 
@@ -49,12 +49,12 @@ func (c *BeginRecovery) apply(t *entryTx) error {
 // the lost servers, and "berthd rejoin" can still bring one back with its volumes.
 func (t nodeRules) makeOnlyServer(id string) {
 	for old := range nodes.Scan(t, "id") {
-		n := *old
-		n.Reachable = n.ID == id
-		n.NextRole = ""
-		t.put(&n)
-		if isServer(&n) && n.ID != id {
-			t.demote(&n)
+		node := *old
+		node.Reachable = node.ID == id
+		node.NextRole = ""
+		t.put(&node)
+		if isServer(&node) && node.ID != id {
+			t.demote(&node)
 		}
 	}
 
@@ -97,7 +97,8 @@ type ReplaceNamesake struct {
 
 func (c *ReplaceNamesake) apply(t *entryTx) error {
 	for n := range nodes.Scan(t, "id") {
-		if n.ID != c.Node && !n.Reachable && strings.EqualFold(n.Name, c.Name) {
+		isNamesake := n.ID != c.Node && strings.EqualFold(n.Name, c.Name)
+		if isNamesake && !n.Reachable {
 			t.nodes.markLost([]string{n.ID}, t.cluster().Recovery.TrustsBackups)
 		}
 	}
@@ -116,10 +117,10 @@ func (*EndRecovery) apply(t *entryTx) error {
 
 	t.nodes.markLost(t.view().AwaitedNodes(), recovery.TrustsBackups)
 
-	n := *t.cluster()
-	n.Recovery.WaitSeconds = 0
-	n.Recovery.TrustsBackups = false
-	clusters.Put(t, &n)
+	cluster := *t.cluster()
+	cluster.Recovery.WaitSeconds = 0
+	cluster.Recovery.TrustsBackups = false
+	clusters.Put(t, &cluster)
 	return nil
 }
 

@@ -38,16 +38,16 @@ type LoadSnapshot struct {
 
 func (c *LoadSnapshot) apply(t *entryTx) error {
 	stored := memdb.First(parts.Scan(t, "id"))
-	known := stored != nil && stored.Restore == c.Restore
+	sameRestore := stored != nil && stored.Restore == c.Restore
 	switch {
-	case len(c.Data) == 0:
-		if known || c.Restore == "" {
+	case len(c.Data) == 0: // a request to clean up
+		if sameRestore || c.Restore == "" {
 			parts.DeleteAll(t, "id")
 		}
 		return nil
 	case c.Number == 0: // a new restore starts
 		parts.DeleteAll(t, "id")
-	case !known:
+	case !sameRestore:
 		return model.Errorf(model.CodeConflict,
 			"restore interrupted by another restore or a leader change; nothing was restored").
 			Advise("Try again")
@@ -169,24 +169,26 @@ func (t restorer) replaceState(db *database, txn *memdb.Txn) {
 	t.at = time.UnixMicro(t.position.At).UTC()
 
 	// The servers stay the same, so the cluster keeps its version and Raft group.
-	n := *t.cluster()
-	incarnation := nextIncarnation(replaced, &n)
-	n.Version = max(n.Version, replaced.Version)
-	n.RaftGroup = replaced.RaftGroup
-	n.HoldsVersion = replaced.HoldsVersion // it must stay possible to downgrade berthd
+	restored := *t.cluster()
+	incarnation := nextIncarnation(replaced, &restored)
+	restored.Version = max(restored.Version, replaced.Version)
+	restored.RaftGroup = replaced.RaftGroup
+	restored.HoldsVersion = replaced.HoldsVersion // it must stay possible to downgrade berthd
 
 	// Gangs that were placed after the snapshot may still be using their VXLAN IDs, so the counter must not go back.
-	n.VNICounter = max(n.VNICounter, replaced.VNICounter)
+	restored.VNICounter = max(restored.VNICounter, replaced.VNICounter)
 
 	// Keep the current server addresses, or every node would switch to the snapshot's old ones. The snapshot's are
 	// used only if it's from another cluster and this one has none.
-	if n.ID == replaced.ID || len(replaced.ServerAddresses) > 0 {
-		n.ServerAddresses = replaced.ServerAddresses
+	sameCluster := restored.ID == replaced.ID
+	if sameCluster || len(replaced.ServerAddresses) > 0 {
+		restored.ServerAddresses = replaced.ServerAddresses
 	}
-	clusters.Put(t, &n)
+	clusters.Put(t, &restored)
 
 	t.startIncarnation(incarnation)
-	if n.ID != replaced.ID {
+	if !sameCluster {
+		// The other cluster's latest state is lost, so only the backup stores know which backups exist.
 		t.startReadingStores()
 	}
 	parts.DeleteAll(t, "id")
@@ -236,12 +238,12 @@ func (t restorer) reconcile(present View) {
 			continue
 		}
 
-		n := *old
-		n.Orphans = OrphansAfterRestore(present, t.view(), n.ID)
-		n.DrainDeadlinePassed = false // so that the next tick also stops runs that the restore brought back
-		nodes.Put(t, &n)
-		t.devices.setBlocked(n.ID, n.Orphans)
-		t.orphans.pruneReapRequests(&n)
+		node := *old
+		node.Orphans = OrphansAfterRestore(present, t.view(), node.ID)
+		node.DrainDeadlinePassed = false // a drain must also stop the runs that the restore brought back
+		nodes.Put(t, &node)
+		t.devices.setBlocked(node.ID, node.Orphans)
+		t.orphans.pruneReapRequests(&node)
 	}
 }
 
@@ -256,19 +258,19 @@ func (t restorer) restoreVolumeOwners(present View) {
 
 		t.volumes.removeFromInstance(old)
 
-		n := *current
-		n.Detached = true
-		n.Purging = false
-		n.PurgeAt = time.Time{}
-		n.Policy = "retain"
-		n.Incoming = nil
+		volume := *current
+		volume.Detached = true
+		volume.Purging = false
+		volume.PurgeAt = time.Time{}
+		volume.Policy = "retain"
+		volume.Incoming = nil
 
 		// The volume may belong to a job array that isn't in the snapshot. Unlink it, since lists hide such volumes.
-		n.Array = ""
-		n.AwaitsMember = false
-		t.volumes.put(&n)
+		volume.Array = ""
+		volume.AwaitsMember = false
+		t.volumes.put(&volume)
 
-		t.addEventOf("volume.detached", &n, "restored", "volume "+n.Name+" changed owner to "+n.Owner+
+		t.addEventOf("volume.detached", &volume, "restored", "volume "+volume.Name+" changed owner to "+volume.Owner+
 			" after the restored snapshot was taken; it will be kept until deleted")
 	}
 }
@@ -305,15 +307,15 @@ func (t restorer) endRunsEndedIn(present View) {
 
 // repeatEnd ends a restored run with the outcome that it really had after the snapshot.
 func (t restorer) repeatEnd(run, ended *model.Run) {
-	n := *run
-	n.ExitCode = ended.ExitCode
-	n.OOM = ended.OOM
-	n.StopReason = ended.StopReason
-	n.StopMessage = ended.StopMessage
-	n.Volume = cmp.Or(n.Volume, ended.Volume)
+	updated := *run
+	updated.ExitCode = ended.ExitCode
+	updated.OOM = ended.OOM
+	updated.StopReason = ended.StopReason
+	updated.StopMessage = ended.StopMessage
+	updated.Volume = cmp.Or(updated.Volume, ended.Volume)
 
-	t.books().Charge(n.ID, ended.ChargedMS, ended.Unused)
-	t.runs.endAt(&n, ended.ChargedMS+ended.UnpaidMS, ended.Phase, ended.Reason, ended.Message)
+	t.books().Charge(updated.ID, ended.ChargedMS, ended.Unused)
+	t.runs.endAt(&updated, ended.ChargedMS+ended.UnpaidMS, ended.Phase, ended.Reason, ended.Message)
 }
 
 // announceLostWork notifies the owners of instances that were queued, running or asleep before the restore, and no
@@ -324,44 +326,44 @@ func (t restorer) announceLostWork(present View) {
 			(i.Status == model.StatusPending || i.Status == model.StatusRunning || i.IsSleeping())
 	}
 
-	first := len(t.events)
-	for was := range present.undeletedInstances() {
-		restored := instances.Get(t, "id", was.ID)
-		if was.IsPart() || !continues(was) || continues(restored) {
+	firstNewEvent := len(t.events)
+	for before := range present.undeletedInstances() {
+		restored := instances.Get(t, "id", before.ID)
+		if before.IsPart() || !continues(before) || continues(restored) {
 			continue
 		}
 
 		if restored == nil {
-			t.addEventOf(eventRolledBack, was, "",
-				was.Name+" no longer exists: the cluster was restored from a snapshot taken before it was created")
+			t.addEventOf(eventRolledBack, before, "",
+				before.Name+" no longer exists: the cluster was restored from a snapshot taken before it was created")
 		} else {
-			t.addEventOf(eventRolledBack, was, "", was.Name+
+			t.addEventOf(eventRolledBack, before, "", before.Name+
 				" won't continue: the cluster was restored from an earlier snapshot. Details: berth get "+restored.Name)
 		}
 	}
-	announce.Annotate(announceState{View: present}, t.events[first:])
+	announce.Annotate(announceState{View: present}, t.events[firstNewEvent:]) // attaches the notifications
 }
 
 const eventRolledBack = "instance.rolled_back"
 
 // OrphansAfterRestore returns the containers on a node that a restore would quarantine, because they don't belong to
 // any run in the saved state. Such containers are called orphans.
-func OrphansAfterRestore(present, saved View, node string) (all []model.Orphan) {
-	known := func(run string, epoch gpu.Epoch) bool {
+func OrphansAfterRestore(present, saved View, node string) (orphans []model.Orphan) {
+	inSnapshot := func(run string, epoch gpu.Epoch) bool {
 		r := saved.Run(run)
 		return r != nil && r.Epoch == epoch
 	}
 
 	// Existing orphans stay orphans, unless the snapshot brings their run back.
 	if n := present.Node(node); n != nil {
-		all = slices.DeleteFunc(slices.Clone(n.Orphans), func(o model.Orphan) bool {
-			return known(o.Container, o.Epoch)
+		orphans = slices.DeleteFunc(slices.Clone(n.Orphans), func(o model.Orphan) bool {
+			return inSnapshot(o.Container, o.Epoch)
 		})
 	}
 
 	// The containers of runs that were placed after the snapshot become orphans.
 	for r := range present.NodeRuns(node) {
-		if known(r.ID, r.Epoch) {
+		if inSnapshot(r.ID, r.Epoch) {
 			continue
 		}
 
@@ -379,7 +381,7 @@ func OrphansAfterRestore(present, saved View, node string) (all []model.Orphan) 
 		for _, d := range r.Devices {
 			o.Devices = append(o.Devices, d.UUID)
 		}
-		all = append(all, o)
+		orphans = append(orphans, o)
 	}
-	return all
+	return orphans
 }

@@ -43,11 +43,11 @@ func PreviewRestore(present, saved View) *model.RestoreResult {
 }
 
 // missingInstances lists, as "workspace/name", the instances that exist in source but not in target.
-func missingInstances(in, from View) []string {
+func missingInstances(source, target View) []string {
 	names := []string{}
-	for i := range in.undeletedInstances() {
-		if other := from.Instance(i.ID); other == nil || other.Desired == model.DesiredDeleted {
-			names = append(names, in.Workspace(i.Workspace).Slug+"/"+i.Name)
+	for i := range source.undeletedInstances() {
+		if other := target.Instance(i.ID); other == nil || other.Desired == model.DesiredDeleted {
+			names = append(names, source.Workspace(i.Workspace).Slug+"/"+i.Name)
 		}
 	}
 	return names

@@ -56,19 +56,20 @@ func (t restorer) mergeVolume(old, current *model.Volume) {
 		return
 	}
 
-	keptSince := old.Policy == model.PolicyWithJob || isLaterEnd(current.PurgeAt, old.PurgeAt)
-	if !keptSince {
+	// In the snapshot, the volume is deleted along with its job, or earlier than it would be now.
+	snapshotDeletesSooner := old.Policy == model.PolicyWithJob || isLaterEnd(current.PurgeAt, old.PurgeAt)
+	if !snapshotDeletesSooner {
 		return
 	}
 
-	n := *old
-	n.Policy = current.Policy
-	n.PurgeAt = current.PurgeAt
-	n.Job = ""
-	if n.PurgeAt.IsZero() {
-		n.Policy = "retain"
+	merged := *old
+	merged.Policy = current.Policy
+	merged.PurgeAt = current.PurgeAt
+	merged.Job = ""
+	if merged.PurgeAt.IsZero() {
+		merged.Policy = "retain"
 	}
-	t.volumes.put(&n)
+	t.volumes.put(&merged)
 }
 
 // mergeWorkspace keeps the narrower access to results, the longer retention, and each member's lesser role.
@@ -86,22 +87,23 @@ func (t restorer) mergeWorkspace(present View, w model.Workspace, current *model
 		t.retention.followWorkspace(w.ID)
 	}
 
-	// The role with fewer rights wins, and a block stays. Removed users are left to repeatRemovals.
-	for member := range present.Members(w.ID) {
-		m := t.workspaces.copyMember(&w, member.User)
-		currentRole := cmp.Or(member.Role, m.Role)
-		role := firstAmong(m.Role, currentRole, "", model.RoleMember, model.RoleAdmin)
-		newlyBlocked := member.Blocked && !m.Blocked
-		if role != m.Role || newlyBlocked {
-			m.Role = role
-			m.Blocked = m.Blocked || member.Blocked
-			t.workspaces.putMember(&m)
+	// Each member gets the role with fewer rights, and stays blocked if either state blocks them. The roles below are
+	// in order of increasing rights, starting with none. Removed users are left to repeatRemovals.
+	for currentMember := range present.Members(w.ID) {
+		restored := t.workspaces.copyMember(&w, currentMember.User)
+		currentRole := cmp.Or(currentMember.Role, restored.Role)
+		role := firstAmong(restored.Role, currentRole, "", model.RoleMember, model.RoleAdmin)
+		newlyBlocked := currentMember.Blocked && !restored.Blocked
+		if role != restored.Role || newlyBlocked {
+			restored.Role = role
+			restored.Blocked = restored.Blocked || currentMember.Blocked
+			t.workspaces.putMember(&restored)
 		}
 	}
 
 	// If ownership has changed hands since the snapshot, the loop above may have demoted every owner. In that case the
 	// current owners stay.
-	isOwner := func(m *model.Member) bool { return m.Role == model.RoleOwner }
+	isOwner := func(restored *model.Member) bool { return restored.Role == model.RoleOwner }
 	if memdb.Count(t.view().Members(w.ID), isOwner) == 0 {
 		for owner := range memdb.Filter(present.Members(w.ID), isOwner) {
 			t.workspaces.putMember(new(*owner))
@@ -139,74 +141,76 @@ func (t restorer) mergeInstance(present View, old *model.Instance) {
 		current.ResultsAccess = model.ResultsOwner
 	}
 
-	n := *old
-	n.Spec.WebAccess = firstAmong(n.Spec.WebAccess, current.Spec.WebAccess, model.WebOwner, model.WebMembers)
-	n.ResultsAccess = firstAmong(n.ResultsAccess, current.ResultsAccess, model.ResultsOwner)
-	n.WebUsers = slices.DeleteFunc(slices.Clone(n.WebUsers), func(user string) bool {
+	// Access: firstAmong picks the narrower setting, and a web user must be listed in both states.
+	merged := *old
+	merged.Spec.WebAccess = firstAmong(merged.Spec.WebAccess, current.Spec.WebAccess, model.WebOwner, model.WebMembers)
+	merged.ResultsAccess = firstAmong(merged.ResultsAccess, current.ResultsAccess, model.ResultsOwner)
+	merged.WebUsers = slices.DeleteFunc(slices.Clone(merged.WebUsers), func(user string) bool {
 		return !slices.Contains(current.WebUsers, user)
 	})
 
-	// A priority above 0 was granted for the old time limits, which may grow here. So cap it at the current priority.
-	n.Priority = min(n.Priority, max(0, current.Priority))
-	n.Spec.MaxDuration = longerLimit(n.Spec.MaxDuration, current.Spec.MaxDuration)
-	n.Spec.StopGrace = max(n.Spec.StopGrace, current.Spec.StopGrace)
-	n.Spec.IdleTimeout = longerLimit(n.Spec.IdleTimeout, current.Spec.IdleTimeout)
+	// Time limits: the longer one wins. But a priority above 0 was granted on the basis of the snapshot's limits, so
+	// it's capped at the current priority.
+	merged.Priority = min(merged.Priority, max(0, current.Priority))
+	merged.Spec.MaxDuration = longerLimit(merged.Spec.MaxDuration, current.Spec.MaxDuration)
+	merged.Spec.StopGrace = max(merged.Spec.StopGrace, current.Spec.StopGrace)
+	merged.Spec.IdleTimeout = longerLimit(merged.Spec.IdleTimeout, current.Spec.IdleTimeout)
 
 	// Use whichever storage policy keeps the volume longer, since a purge can't be undone.
 	savedPurge, _ := model.PurgeTime(storagePolicy(old), t.at)
 	currentPurge, purgesAtOnce := model.PurgeTime(storagePolicy(current), t.at)
-	if !purgesAtOnce && (n.StoragePolicy == "delete" || isLaterEnd(currentPurge, savedPurge)) {
-		n.StoragePolicy = current.StoragePolicy
+	if !purgesAtOnce && (merged.StoragePolicy == "delete" || isLaterEnd(currentPurge, savedPurge)) {
+		merged.StoragePolicy = current.StoragePolicy
 	}
 
-	if !n.IsPart() {
-		n.Keep = n.Keep || current.Keep
-		n.KeptUntil = latestOf(n.KeptUntil, current.KeptUntil)
+	if !merged.IsPart() { // not an array's task or a gang's rank
+		merged.Keep = merged.Keep || current.Keep
+		merged.KeptUntil = latestOf(merged.KeptUntil, current.KeptUntil)
 	}
 
-	if isLaterEnd(current.ToBeDeletedAt, n.ToBeDeletedAt) {
-		n.ToBeDeletedAt = current.ToBeDeletedAt
+	if isLaterEnd(current.ToBeDeletedAt, merged.ToBeDeletedAt) {
+		merged.ToBeDeletedAt = current.ToBeDeletedAt
 	}
 
-	if len(old.ChangedFields(&n)) > 0 || !n.KeptUntil.Equal(old.KeptUntil) {
-		t.instances.put(&n)
-		t.volumes.followInstance(&n)
+	if len(old.ChangedFields(&merged)) > 0 || !merged.KeptUntil.Equal(old.KeptUntil) {
+		t.instances.put(&merged)
+		t.volumes.followInstance(&merged)
 	}
 
-	run := t.latestRun(&n)
-	if run != nil && !run.Phase.IsTerminal() && !n.IsGang() {
+	run := t.latestRun(&merged)
+	if run != nil && !run.Phase.IsTerminal() && !merged.IsGang() {
 		currentRun := cmp.Or(present.Run(run.ID), run)
-		t.mergeRun(&n, run, currentRun)
+		t.mergeRun(&merged, run, currentRun)
 	}
 }
 
 // mergeRun applies an instance's merged settings to its pending or active run.
 func (t restorer) mergeRun(inst *model.Instance, old, current *model.Run) {
-	n := old.WithSettingsOf(inst)
-	n.KeptUntil = latestOf(old.KeptUntil, current.KeptUntil)
+	merged := old.WithSettingsOf(inst)
+	merged.KeptUntil = latestOf(old.KeptUntil, current.KeptUntil)
 	if old.Phase.IsActive() {
-		// The instance's limits may be meant for its next run, so compare the run's own.
-		n.Spec.MaxDuration = longerLimit(old.Spec.MaxDuration, current.Spec.MaxDuration)
-		n.Spec.IdleTimeout = longerLimit(old.Spec.IdleTimeout, current.Spec.IdleTimeout)
+		// A change to the instance's limits may apply only from its next run, so compare the limits of the runs.
+		merged.Spec.MaxDuration = longerLimit(old.Spec.MaxDuration, current.Spec.MaxDuration)
+		merged.Spec.IdleTimeout = longerLimit(old.Spec.IdleTimeout, current.Spec.IdleTimeout)
 	}
 
-	n.FollowWorkspace(t.workspace(inst.Workspace))
+	merged.FollowWorkspace(t.workspace(inst.Workspace))
 
 	// The snapshot's idle warning is out of date. Replace it with the current one, if there is one.
 	if old.Warnings.Of(model.ReasonIdle) != nil {
-		n.Warnings = n.Warnings.Without(model.ReasonIdle)
+		merged.Warnings = merged.Warnings.Without(model.ReasonIdle)
 		if w := current.Warnings.Of(model.ReasonIdle); w != nil {
-			n.Warnings = n.Warnings.With(*w)
+			merged.Warnings = merged.Warnings.With(*w)
 		}
 	}
 
-	if reflect.DeepEqual(n, old) {
+	if reflect.DeepEqual(merged, old) {
 		return
 	}
 	if old.Phase.IsActive() {
-		t.runs.changeActive(old, n)
+		t.runs.changeActive(old, merged)
 	} else {
-		t.runs.put(n)
+		t.runs.put(merged)
 	}
 }
 

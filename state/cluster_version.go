@@ -42,12 +42,12 @@ func (c *RaiseVersion) apply(t *entryTx) error {
 		return err
 	}
 
-	n := *old
-	n.Version = c.To
-	n.ModifyIndex = t.index
-	clusters.Put(t, &n)
-	t.addEventOf("cluster.updated", &n, "",
-		fmt.Sprintf("cluster %s upgraded to cluster version %d; nodes can't roll back to a berthd that doesn't support it", n.Name, c.To))
+	cluster := *old
+	cluster.Version = c.To
+	cluster.ModifyIndex = t.index
+	clusters.Put(t, &cluster)
+	t.addEventOf("cluster.updated", &cluster, "",
+		fmt.Sprintf("cluster %s upgraded to cluster version %d; nodes can't roll back to a berthd that doesn't support it", cluster.Name, c.To))
 	return nil
 }
 
@@ -90,8 +90,8 @@ const maxListedNodes = 10
 
 func listNodes(names []string) string {
 	slices.Sort(names)
-	if more := len(names) - maxListedNodes; more > 0 {
-		return fmt.Sprintf("%s and %s", strings.Join(names[:maxListedNodes], ", "), words.Count(more, "more node"))
+	if omitted := len(names) - maxListedNodes; omitted > 0 {
+		return fmt.Sprintf("%s and %s", strings.Join(names[:maxListedNodes], ", "), words.Count(omitted, "more node"))
 	}
 	return strings.Join(names, ", ")
 }

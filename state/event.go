@@ -158,7 +158,7 @@ type EventRecord struct {
 
 // records returns the row's events, with the names that their objects have in s.
 func (e *eventRow) records(s announceState) []EventRecord {
-	all := make([]EventRecord, 0, len(e.Events))
+	records := make([]EventRecord, 0, len(e.Events))
 	for _, event := range e.Events {
 		r := EventRecord{Event: event}
 		if w := workspaces.Get(s.txn, "id", r.Workspace); w != nil {
@@ -180,9 +180,9 @@ func (e *eventRow) records(s announceState) []EventRecord {
 				r.OOM = run.OOM
 			}
 		}
-		all = append(all, r)
+		records = append(records, r)
 	}
-	return all
+	return records
 }
 
 // nextSeq returns the number of the first event after this row.
@@ -190,7 +190,7 @@ func (e *eventRow) nextSeq() uint64 { return e.Seq + uint64(len(e.Events)) }
 
 // parseEventID returns the position that follows the event with the given ID: the log index of its row, and the next
 // offset within that row. The empty ID stands for the very beginning.
-func parseEventID(after string) (index, n uint64, err error) {
+func parseEventID(after string) (index, nextOffset uint64, err error) {
 	if after == "" {
 		return 0, 0, nil
 	}
@@ -213,13 +213,14 @@ func (v View) HasDeletedEvents(after string) bool {
 	}
 
 	oldest := memdb.First(events.Scan(v.txn, "id"))
-	return oldest != nil && oldest.Seq > 0 && index < oldest.Index
+	anyDeleted := oldest != nil && oldest.Seq > 0
+	return anyDeleted && index < oldest.Index
 }
 
 // Events returns the events after the given ID, oldest first. If the ID is empty or its event has been deleted, it
 // returns all stored events. A malformed ID is an error with CodeInvalid.
 func (v View) Events(after string) (iter.Seq[*model.Event], error) {
-	index, n, err := parseEventID(after)
+	index, nextOffset, err := parseEventID(after)
 	if err != nil {
 		return nil, err
 	}
@@ -228,7 +229,7 @@ func (v View) Events(after string) (iter.Seq[*model.Event], error) {
 		for row := range events.ScanFrom(v.txn, "id", index) {
 			rest := row.Events
 			if row.Index == index {
-				rest = rest[min(n, uint64(len(rest))):]
+				rest = rest[min(nextOffset, uint64(len(rest))):]
 			}
 			for i := range rest {
 				if !yield(&rest[i]) {

@@ -33,7 +33,7 @@ func (t *entryTx) addAuditRecord(cmd Command, res Result) {
 		return
 	}
 
-	n := &model.AuditRecord{
+	record := &model.AuditRecord{
 		Number:    1,
 		Index:     t.index,
 		At:        t.at,
@@ -48,31 +48,31 @@ func (t *entryTx) addAuditRecord(cmd Command, res Result) {
 	}
 
 	if res.Err != nil {
-		n.Result = string(res.Err.Code)
+		record.Result = string(res.Err.Code)
 	}
-	if c, ok := cmd.(*EnterInstance); ok && res.Err == nil {
-		n.Action = "enter_" + string(c.Entrance)
+	if c, ok := cmd.(*EnterInstance); ok && res.Err == nil { // record how the user got into the instance
+		record.Action = "enter_" + string(c.Entrance)
 	}
 
 	// Everyone but cluster admins has a daily limit on records. Beyond it, one record stands for many commands.
 	if !t.env.isClusterAdmin() {
 		var recorded bool
-		n.Count, recorded = t.countForAudit(res)
+		record.Count, recorded = t.countForAudit(res)
 		if !recorded {
 			return
 		}
 	}
 
-	n.Workspace = t.targetWorkspace(n.Target)
+	record.Workspace = t.targetWorkspace(record.Target)
 
 	// Each record's hash covers the hash of the one before it, so that changing or removing a record can be detected.
 	previousHash := ""
 	if last := audits.Last(t.Txn); last != nil {
-		n.Number = last.Number + 1
+		record.Number = last.Number + 1
 		previousHash = last.Hash
 	}
-	n.Hash = n.ChainHash(previousHash)
-	audits.Put(t, n)
+	record.Hash = record.ChainHash(previousHash)
+	audits.Put(t, record)
 
 	// A rejected command's event is added only along with its audit record, so the same daily limit applies to both.
 	if e := t.refusalEvent; e != nil && res.Err != nil {

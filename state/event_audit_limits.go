@@ -83,11 +83,11 @@ func (t *entryTx) auditCountOf(class auditClass) auditCount {
 		caller.workspace = t.env.Workspace
 	}
 
-	n := auditCount{Owner: spaceOwnerOf(t, caller), Day: model.DayOf(t.at), Class: class}
-	if old := auditCounts.Get(t, "id", n.Owner, string(class)); old != nil && old.Day == n.Day {
+	today := auditCount{Owner: spaceOwnerOf(t, caller), Day: model.DayOf(t.at), Class: class}
+	if old := auditCounts.Get(t, "id", today.Owner, string(class)); old != nil && old.Day == today.Day {
 		return *old
 	}
-	return n
+	return today
 }
 
 // checkAuditLimit rejects a command of class auditOther once the caller has reached the limit. Call it after applying
@@ -120,14 +120,17 @@ func (t *entryTx) countForAudit(res Result) (count uint64, recorded bool) {
 		limit = singleRefusals
 	}
 
-	n := t.auditCountOf(class)
-	n.Count++
-	auditCounts.Put(t, &n)
-	if n.Count <= limit || class == auditOther {
+	today := t.auditCountOf(class)
+	today.Count++
+	auditCounts.Put(t, &today)
+
+	// Beyond the limit, checkAuditLimit lets through only those auditOther commands that revoke access. Record them
+	// all.
+	if today.Count <= limit || class == auditOther {
 		return 0, true
 	}
 
 	// The count has doubled if it's the limit times a power of two.
-	doubled := n.Count%limit == 0 && bits.OnesCount64(n.Count/limit) == 1
-	return n.Count, doubled
+	doubled := today.Count%limit == 0 && bits.OnesCount64(today.Count/limit) == 1
+	return today.Count, doubled
 }

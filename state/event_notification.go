@@ -43,7 +43,9 @@ var notificationQueue = memdb.NewTable("notification_queue", func(q *QueuedNotif
 // queueNotifications decides which of the entry's events are worth a notification, and queues those for the targets
 // that subscribe to them.
 func (t *entryTx) queueNotifications() {
-	if t.replacement != nil {
+	// Set Event.Notification on the events that deserve one. A restore has its own, narrower rule.
+	restored := t.replacement != nil
+	if restored {
 		t.restorer.announceLostWork(t.replaced)
 	} else if len(t.events) > 0 {
 		announce.Annotate(announceState{t.view(), t.deletedRows}, t.events)
@@ -93,24 +95,24 @@ func (t *entryTx) enqueue(target model.NotificationTarget, q *QueuedNotification
 
 // MayReceive reports whether a target may be notified of an event at the given time. That's allowed if the credential
 // that added the target could still read the event, or if the event is about the user's own loss of access.
-func (v View) MayReceive(n *model.NotificationTarget, e *model.Event, at time.Time) bool {
-	by := Caller{Principal: n.User, Role: model.RoleMember, Workspace: n.Workspace}
-	addressed := n.IsAdmin || e.Notification.User == n.User
+func (v View) MayReceive(target *model.NotificationTarget, e *model.Event, at time.Time) bool {
+	by := Caller{Principal: target.User, Role: model.RoleMember, Workspace: target.Workspace}
+	addressed := target.IsAdmin || e.Notification.User == target.User
 	if e.Notification.IsForMembers {
 		addressed = v.RoleOf(by, e.Workspace) != ""
 	}
-	if !addressed || n.HasExpired(at) {
+	if !addressed || target.HasExpired(at) {
 		return false
 	}
 
 	// These events can remove a user from a workspace, and MayRead would then hide them from the very user they affect.
 	removesAccess := e.Type == eventRolledBack || e.Type == "member.removed"
-	inScope := n.Workspace == "" || n.Workspace == e.Workspace
-	if removesAccess && inScope && e.Notification.User == n.User {
+	inScope := target.Workspace == "" || target.Workspace == e.Workspace
+	if removesAccess && inScope && e.Notification.User == target.User {
 		return true
 	}
 
-	if n.IsAdmin {
+	if target.IsAdmin {
 		by.Role = model.RoleClusterAdmin
 	}
 	return v.MayRead(by, e)
@@ -136,34 +138,34 @@ func (c *RecordDelivery) apply(t *entryTx) error {
 		return nil // the target was removed during the attempt
 	}
 
-	n := *old
-	if n.PendingTest == c.Test {
-		n.PendingTest = 0
+	target := *old
+	if target.PendingTest == c.Test {
+		target.PendingTest = 0
 	}
 
 	if c.Error != "" {
-		n.LastError = c.Error
-		n.FailingSince = cmp.Or(n.FailingSince, t.at)
-		t.putTarget(&n)
+		target.LastError = c.Error
+		target.FailingSince = cmp.Or(target.FailingSince, t.at)
+		t.putTarget(&target)
 		return nil
 	}
 
-	for q := range notificationQueue.Scan(t, "id", n.ID) {
+	for q := range notificationQueue.Scan(t, "id", target.ID) {
 		if q.Place.isAfter(c.Through) {
 			break
 		}
 		notificationQueue.Delete(t, q)
-		n.Queued--
+		target.Queued--
 	}
 
-	n.Dropped = max(0, n.Dropped-c.Dropped)
+	target.Dropped = max(0, target.Dropped-c.Dropped)
 	if !c.IsDiscarded {
-		n.DeliveredAt = t.at
-		n.LastError = ""
-		n.FailingSince = time.Time{}
+		target.DeliveredAt = t.at
+		target.LastError = ""
+		target.FailingSince = time.Time{}
 	}
 
-	t.putTarget(&n)
+	t.putTarget(&target)
 	return nil
 }
 

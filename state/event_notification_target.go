@@ -26,7 +26,7 @@ var targets = &memdb.Table[model.NotificationTarget]{
 }
 
 // targetSpace is how many bytes a target counts toward the metadata quota: 1 KiB for each item in a full queue.
-const targetSpace = model.MaxQueuedNotifications << 10
+const targetSpace = model.MaxQueuedNotifications * 1024
 
 // AddTarget adds a notification target for the caller. The target receives only what the caller's credential can read,
 // and expires with that credential. If the caller already has a target with the same URL, it's replaced but keeps its
@@ -48,52 +48,54 @@ func (c *AddTarget) apply(t *entryTx) error {
 		return err
 	}
 
-	n := model.NotificationTarget{ID: c.ID, User: t.env.Principal, Workspace: t.env.Workspace, CreatedAt: t.at}
+	// If the caller already has a target for this URL (the same fingerprint), update that one instead of adding
+	// another.
+	target := model.NotificationTarget{ID: c.ID, User: t.env.Principal, Workspace: t.env.Workspace, CreatedAt: t.at}
 	var takenNames []string
-	for old := range targets.Scan(t, "user", n.User) {
-		if old.Workspace != n.Workspace {
+	for existing := range targets.Scan(t, "user", target.User) {
+		if existing.Workspace != target.Workspace {
 			continue
 		}
-		if old.Fingerprint == c.Destination.Fingerprint {
-			n = *old
+		if existing.Fingerprint == c.Destination.Fingerprint {
+			target = *existing
 		} else {
-			takenNames = append(takenNames, old.Name)
+			takenNames = append(takenNames, existing.Name)
 		}
 	}
 
-	n.Name = cmp.Or(c.Name, n.Name, freeName(c.Destination.Service, takenNames))
-	n.Destination = c.Destination
-	n.IsAdmin = t.env.isClusterAdmin()
+	target.Name = cmp.Or(c.Name, target.Name, freeName(c.Destination.Service, takenNames))
+	target.Destination = c.Destination
+	target.IsAdmin = t.env.isClusterAdmin()
 
-	kinds, err := model.ChooseNotificationKinds(c.On, n.IsAdmin)
+	kinds, err := model.ChooseNotificationKinds(c.On, target.IsAdmin)
 	if err != nil {
 		return err
 	}
-	n.On = kinds
+	target.On = kinds
 
 	// confine copies the restrictions of the caller's credential to the target, and tells the caller about any that it
 	// had to tighten. Only the expiry matters here, since nobody connects to a target. To avoid a pointless notice
 	// about IP addresses, start with the caller's AllowedIPs, and clear them afterward.
-	n.Restrictions = model.Restrictions{AllowedIPs: t.keys.callerRestrictions().AllowedIPs}
-	if err := n.Validate(); err != nil {
+	target.Restrictions = model.Restrictions{AllowedIPs: t.keys.callerRestrictions().AllowedIPs}
+	if err := target.Validate(); err != nil {
 		return err
 	}
-	if err := t.keys.confine("the notification target", &n.Restrictions); err != nil {
+	if err := t.keys.confine("the notification target", &target.Restrictions); err != nil {
 		return err
 	}
-	n.AllowedIPs = nil
+	target.AllowedIPs = nil
 
-	if slices.Contains(takenNames, n.Name) {
-		return model.Errorf(model.CodeExists, "notification target %s already exists", n.Name).
-			Advise("Choose a different name, or remove it first: `berth notify rm %s`", n.Name)
+	if slices.Contains(takenNames, target.Name) {
+		return model.Errorf(model.CodeExists, "notification target %s already exists", target.Name).
+			Advise("Choose a different name, or remove it first: `berth notify rm %s`", target.Name)
 	}
 	if len(takenNames) >= model.MaxTargets {
 		return model.Errorf(model.CodeConflict, "notification target limit reached (%d)", len(takenNames)).
 			Advise("To list your targets: `berth notify ls`")
 	}
 
-	t.putTarget(&n)
-	t.result.Object = n.ID
+	t.putTarget(&target)
+	t.result.Object = target.ID
 	return nil
 }
 
@@ -112,30 +114,30 @@ func freeName(name string, taken []string) string {
 	return free
 }
 
-func (t *entryTx) putTarget(n *model.NotificationTarget) {
-	n.ModifyIndex = t.index
-	targets.Put(t, n)
+func (t *entryTx) putTarget(target *model.NotificationTarget) {
+	target.ModifyIndex = t.index
+	targets.Put(t, target)
 }
 
 // MaySeeTarget reports whether a caller may see, test and remove a target. A credential that's limited to one workspace
 // gives no access to the user's other targets.
-func MaySeeTarget(by Caller, n *model.NotificationTarget) bool {
+func MaySeeTarget(by Caller, target *model.NotificationTarget) bool {
 	if by.isClusterAdmin() {
 		return true
 	}
-	inScope := by.Workspace == "" || by.Workspace == n.Workspace
-	return by.Role.IsMember() && n.User == by.Principal && inScope
+	inScope := by.Workspace == "" || by.Workspace == target.Workspace
+	return by.Role.IsMember() && target.User == by.Principal && inScope
 }
 
 // requireTarget returns the target that a command names, and makes it the object of the result.
 func (t *entryTx) requireTarget(id string) (*model.NotificationTarget, error) {
-	n := targets.Get(t, "id", id)
-	if n == nil || !MaySeeTarget(t.env.Caller, n) {
+	target := targets.Get(t, "id", id)
+	if target == nil || !MaySeeTarget(t.env.Caller, target) {
 		return nil, model.Errorf(model.CodeNotFound, "notification target %.40q not found", id).
 			Advise("To list your targets: `berth notify ls`")
 	}
-	t.result.Object = n.ID
-	return n, nil
+	t.result.Object = target.ID
+	return target, nil
 }
 
 // RemoveTarget deletes a notification target and its queue.
@@ -144,23 +146,23 @@ type RemoveTarget struct {
 }
 
 func (c *RemoveTarget) apply(t *entryTx) error {
-	n, err := t.requireTarget(c.ID)
+	target, err := t.requireTarget(c.ID)
 	if err != nil {
 		return err
 	}
-	t.removeTarget(n)
+	t.removeTarget(target)
 	return nil
 }
 
-func (t *entryTx) removeTarget(n *model.NotificationTarget) {
-	notificationQueue.DeleteAll(t, "id", n.ID)
-	targets.Delete(t, n)
+func (t *entryTx) removeTarget(target *model.NotificationTarget) {
+	notificationQueue.DeleteAll(t, "id", target.ID)
+	targets.Delete(t, target)
 }
 
 // removeTargets deletes the targets that match, and returns how many there were.
 func (t *entryTx) removeTargets(matches func(*model.NotificationTarget) bool) (count int) {
-	for n := range memdb.Filter(targets.Scan(t, "id"), matches) {
-		t.removeTarget(n)
+	for target := range memdb.Filter(targets.Scan(t, "id"), matches) {
+		t.removeTarget(target)
 		count++
 	}
 	return count
@@ -183,9 +185,9 @@ func (c *TestTarget) apply(t *entryTx) error {
 			Advise("To add it again: `berth notify add`")
 	}
 
-	n := *old
-	n.PendingTest = t.index
-	t.putTarget(&n)
+	target := *old
+	target.PendingTest = t.index
+	t.putTarget(&target)
 	return nil
 }
 
@@ -197,15 +199,15 @@ func (t restorer) restoreTargets(present View) {
 	}
 
 	t.removeTargets(func(*model.NotificationTarget) bool { return true })
-	for n := range present.Targets() {
-		w := t.workspace(n.Workspace)
+	for target := range present.Targets() {
+		w := t.workspace(target.Workspace)
 		workspaceGone := w == nil || !w.DeletedAt.IsZero()
-		if n.Workspace != "" && workspaceGone {
+		if target.Workspace != "" && workspaceGone {
 			continue
 		}
 
-		targets.Put(t, n)
-		for q := range present.QueueOf(n.ID) {
+		targets.Put(t, target)
+		for q := range present.QueueOf(target.ID) {
 			notificationQueue.Put(t, q)
 		}
 	}

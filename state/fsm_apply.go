@@ -101,25 +101,28 @@ func (b *batch) apply(e Entry, offset uint64) (Result, error) {
 	}
 
 	// Indexes in the state never decrease, so after a restore or recovery they can be ahead of the Raft log's.
-	ahead := before.LogOffset + offset
-	now := before
-	now.Index = e.Index + ahead
-	now.At = max(before.At, env.At)
-	now.LogOffset = ahead
+	logOffset := before.LogOffset + offset
+	after := before
+	after.Index = e.Index + logOffset
+	after.At = max(before.At, env.At)
+	after.LogOffset = logOffset
 
 	// Forget the undo log of earlier entries, so that rolling back to 0 undoes only this one.
 	b.txn.DiscardUndo()
-	tx, res := b.applyOrRefuse(cmd, func() *entryTx {
+
+	// applyOrRefuse calls begin before it applies the command, and again to start over after a panic.
+	begin := func() *entryTx {
 		b.txn.RollbackTo(0)
 		return withRules(&entryTx{
 			Txn:      b.txn,
 			env:      env,
-			index:    now.Index,
+			index:    after.Index,
 			term:     e.Term,
-			at:       time.UnixMicro(now.At).UTC(),
-			position: new(now),
+			at:       time.UnixMicro(after.At).UTC(),
+			position: new(after),
 		})
-	})
+	}
+	tx, res := b.applyOrRefuse(cmd, begin)
 	if tx.fatal != nil {
 		b.txn.RollbackTo(0)
 		return Result{}, fmt.Errorf("apply index %d: %w", e.Index, tx.fatal)

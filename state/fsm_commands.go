@@ -21,8 +21,8 @@ type Type uint16
 
 // checkNewID rejects the ID for a new object if it's empty or already in use. existing is the row that has this ID, or
 // nil if there is none. The leader generates IDs, and a duplicate would overwrite the other object's row.
-func checkNewID[T any](kind, id string, old *T) error {
-	if id == "" || old != nil {
+func checkNewID[T any](kind, id string, existing *T) error {
+	if id == "" || existing != nil {
 		return model.Errorf(model.CodeConflict, "%s ID %q is empty or already in use", kind, id).Advise("Try again")
 	}
 	return nil

@@ -21,7 +21,8 @@ type IndexSet struct {
 }
 
 func (s *IndexSet) contains(index uint64) bool {
-	return index != 0 && (s.Any || slices.Contains(s.Indexes, index))
+	exists := index != 0
+	return exists && (s.Any || slices.Contains(s.Indexes, index))
 }
 
 // Check returns an error with CodeVersionMismatch unless the precondition holds for an object with this modify index.

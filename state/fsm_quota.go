@@ -345,7 +345,10 @@ func (v View) NearlyFullSpaces(workspace string) iter.Seq2[string, string] {
 		for row := range usedSpaces.Scan(v, "id", owner) {
 			s := spaceUse{workspace: workspace, user: row.User, kind: row.Kind}
 			sum, limit := spaceOf(v, s, row.User)
-			if row.User != "" && row.Kind == spaceHistory {
+
+			// Every user has a history quota. For the other kinds, only ordinary members have a quota of their own.
+			isUserTotal := row.User != ""
+			if isUserTotal && row.Kind == spaceHistory {
 				sum, limit = historySpaceOf(v, s)
 			} else if row.User != limitedMember(v, s) {
 				continue // an owner's or admin's total

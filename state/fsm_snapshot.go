@@ -83,9 +83,9 @@ func (v View) undeletedInstances() iter.Seq[*model.Instance] {
 // SealingKeys returns the sorted IDs of all keys that secrets in the state are encrypted with.
 func (v View) SealingKeys() []string {
 	ids := map[string]bool{}
-	for i := range instances.Scan(v.txn, "id") {
-		for _, name := range slices.Sorted(maps.Keys(i.Secrets)) {
-			ids[i.Secrets[name].KeyID] = true
+	for inst := range instances.Scan(v.txn, "id") {
+		for _, name := range slices.Sorted(maps.Keys(inst.Secrets)) {
+			ids[inst.Secrets[name].KeyID] = true
 		}
 	}
 
@@ -100,10 +100,10 @@ func (v View) SealingKeys() []string {
 		}
 	}
 
-	for n := range v.Targets() {
-		ids[n.URL.KeyID] = true
-		if n.SigningSecret != nil {
-			ids[n.SigningSecret.KeyID] = true
+	for target := range v.Targets() {
+		ids[target.URL.KeyID] = true
+		if target.SigningSecret != nil {
+			ids[target.SigningSecret.KeyID] = true
 		}
 	}
 

@@ -18,7 +18,8 @@ import (
 // gangRanks returns a gang's ranks in order, given the gang or any of its ranks. For any other instance, it returns
 // just that instance.
 func gangRanks(in memdb.Reader, inst *model.Instance) []*model.Instance {
-	if inst.Group == "" && !inst.IsGang() {
+	isRank := inst.Group != ""
+	if !isRank && !inst.IsGang() {
 		return []*model.Instance{inst}
 	}
 	return slices.Collect(instances.Scan(in, "gang", cmp.Or(inst.Group, inst.ID)))
@@ -69,16 +70,16 @@ func followRanks(in memdb.Reader, gang *model.Instance, ranks []*model.Instance)
 		gang.Desired = desired
 	}
 
-	first := ranks[0]
+	rank0 := ranks[0]
 	gang.Run = decidingRun(gang, latest).ID
 	gang.NextRun = ""
 	if gang.Desired == model.DesiredRunning {
-		gang.NextRun = first.NextRun
+		gang.NextRun = rank0.NextRun
 	}
 
-	gang.Spec.ImageDigest = first.Spec.ImageDigest
-	gang.Spec.Upload = first.Spec.Upload
-	gang.Code = first.Code
+	gang.Spec.ImageDigest = rank0.Spec.ImageDigest
+	gang.Spec.Upload = rank0.Spec.Upload
+	gang.Code = rank0.Code
 }
 
 // updateGang refreshes a gang after its ranks have changed, or carries out its deletion. It does nothing if id isn't a

@@ -16,28 +16,30 @@ import (
 // command, so that any run the command itself stops keeps the command's reason.
 func (t instanceRules) stopGangs() {
 	for len(t.gangEndingRuns) > 0 {
-		run := runs.Get(t, "id", t.gangEndingRuns[0])
+		cause := runs.Get(t, "id", t.gangEndingRuns[0])
 		t.gangEndingRuns = t.gangEndingRuns[1:]
 
 		how := "is stopping"
-		if run.Phase.IsTerminal() {
-			how = "ended (" + string(run.Phase) + ")"
+		if cause.Phase.IsTerminal() {
+			how = "ended (" + string(cause.Phase) + ")"
 		}
 
-		for other := range instances.Scan(t, "gang", run.Group) {
-			r := t.latestRun(other)
-			if r.Attempt != run.Attempt || endsGang(r) || r.Phase.IsTerminal() {
+		for other := range instances.Scan(t, "gang", cause.Group) {
+			otherRun := t.latestRun(other)
+			alreadyEnding := endsGang(otherRun) || otherRun.Phase.IsTerminal()
+			if otherRun.Attempt != cause.Attempt || alreadyEnding {
 				continue
 			}
 
 			switch {
-			case r.Phase == model.PhasePending:
+			case otherRun.Phase == model.PhasePending:
 				// The whole gang was still queued, so every rank ends for the same reason.
-				t.runs.end(r, run.Phase, run.Reason, run.Message)
-			case hasLauncherSucceeded(run):
-				t.runs.stop(r, model.ReasonLauncherEnded, "rank 0 finished successfully")
+				t.runs.end(otherRun, cause.Phase, cause.Reason, cause.Message)
+			case hasLauncherSucceeded(cause):
+				t.runs.stop(otherRun, model.ReasonLauncherEnded, "rank 0 finished successfully")
 			default:
-				t.runs.stop(r, model.ReasonGangRankEnded, fmt.Sprintf("rank %d %s: %s", run.Rank, how, run.Message))
+				t.runs.stop(otherRun, model.ReasonGangRankEnded,
+					fmt.Sprintf("rank %d %s: %s", cause.Rank, how, cause.Message))
 			}
 		}
 	}
@@ -76,15 +78,15 @@ func (t instanceRules) gangEndCause(inst *model.Instance, last *model.Run) *mode
 
 // WithGangs returns every run that would end if the given active runs were stopped: the runs themselves and the other
 // ranks of their gangs. It leaves out runs that were already told to stop.
-func WithGangs(in memdb.Reader, stopped []*model.Run) (all []*model.Run) {
+func WithGangs(in memdb.Reader, stopped []*model.Run) (affected []*model.Run) {
 	for _, run := range stopped {
 		inst := instances.Get(in, "id", run.Instance)
 		for _, rank := range gangRanks(in, inst) {
 			r := runs.Get(in, "id", rank.Run)
-			if r.Phase.IsActive() && r.Desired == model.RunDesiredRunning && !slices.Contains(all, r) {
-				all = append(all, r)
+			if r.Phase.IsActive() && r.Desired == model.RunDesiredRunning && !slices.Contains(affected, r) {
+				affected = append(affected, r)
 			}
 		}
 	}
-	return all
+	return affected
 }

@@ -34,11 +34,11 @@ func (t placer) connectGang(placements []Placement) {
 
 	rdma := t.commonRDMA(ranks)
 	for i := range ranks {
-		n := *runs.Get(t, "id", ranks[i].Run)
-		n.Ranks = ranks
-		n.GangWait = model.GangAwaitsContainers
-		n.RDMA = rdma
-		t.runs.put(&n)
+		updated := *runs.Get(t, "id", ranks[i].Run)
+		updated.Ranks = ranks
+		updated.GangWait = model.GangAwaitsContainers
+		updated.RDMA = rdma
+		t.runs.put(&updated)
 	}
 }
 
@@ -106,8 +106,8 @@ func (t placer) checkGangPaths(ranks []Placement) (reason string, why message.Te
 
 // noteFailedPaths keeps gangs off the pairs of nodes whose ranks couldn't reach each other. A report only affects
 // pairs that include the reporting node, so one node can't mark the paths between others as failed.
-func (t runRules) noteFailedPaths(run *model.Run, r *model.RunReport) {
-	if r.Reason != model.ReasonGangUnreachable || run.GangWait != model.GangAwaitsPings {
+func (t runRules) noteFailedPaths(run *model.Run, report *model.RunReport) {
+	if report.Reason != model.ReasonGangUnreachable || run.GangWait != model.GangAwaitsPings {
 		return
 	}
 	if !hasStayedUp(t, run.Node, run.Times.Assigned) {
@@ -116,12 +116,12 @@ func (t runRules) noteFailedPaths(run *model.Run, r *model.RunReport) {
 
 	own := run.Ranks[run.Rank]
 	for rank, peer := range run.Ranks {
-		if !slices.Contains(r.UnreachableRanks, rank) || peer.Node == own.Node {
+		if !slices.Contains(report.UnreachableRanks, rank) || peer.Node == own.Node {
 			continue
 		}
 		if hasStayedUp(t, peer.Node, run.Times.Assigned) {
-			t.nodes.addFailedPath(own.Node, peer, r.DroppedMTU)
-			t.nodes.addFailedPath(peer.Node, own, r.DroppedMTU)
+			t.nodes.addFailedPath(own.Node, peer, report.DroppedMTU)
+			t.nodes.addFailedPath(peer.Node, own, report.DroppedMTU)
 		}
 	}
 }
@@ -136,15 +136,15 @@ func hasStayedUp(in memdb.Reader, id string, since time.Time) bool {
 // addFailedPath records that a node couldn't reach peer's node. It replaces any earlier record for that pair, and drops
 // expired ones. droppedMTU is the packet size that failed, or 0 if small pings failed too.
 func (t nodeRules) addFailedPath(node string, peer model.PlacedRank, droppedMTU int) {
-	n := *nodes.Get(t, "id", node)
-	n.FailedPaths = slices.DeleteFunc(slices.Clone(n.FailedPaths), func(p model.FailedPath) bool {
+	updated := *nodes.Get(t, "id", node)
+	updated.FailedPaths = slices.DeleteFunc(slices.Clone(updated.FailedPaths), func(p model.FailedPath) bool {
 		return p.Node == peer.Node || !p.Until.After(t.at)
 	})
-	n.FailedPaths = append(n.FailedPaths, model.FailedPath{
+	updated.FailedPaths = append(updated.FailedPaths, model.FailedPath{
 		Node:       peer.Node,
 		Address:    peer.Address,
 		Until:      t.at.Add(model.FailedPathDuration),
 		DroppedMTU: droppedMTU,
 	})
-	t.put(&n)
+	t.put(&updated)
 }

@@ -23,9 +23,10 @@ func (t placer) placeGang(ranks []Placement) {
 	}
 
 	if reason != "" {
+		const placeReserved = false // no resources are kept free for the gang
 		for i := range ranks {
 			run := runs.Get(t, "id", ranks[i].Run)
-			t.runs.setWaitingReason(run, reason, why, false)
+			t.runs.setWaitingReason(run, reason, why, placeReserved)
 		}
 		return
 	}
@@ -86,27 +87,28 @@ func (t placer) tryPlaceGang(ranks []Placement, place placeFunc) (reason string,
 
 // leadingGangSize returns how many placements at the start of the list belong to one gang, and so must be applied
 // together. It returns 0 if none of them puts a run on a node, because they can then be applied one by one.
-func (t placer) leadingGangSize(placements []Placement) (n int) {
-	group := ""
-	placed := false
+func (t placer) leadingGangSize(placements []Placement) (size int) {
+	gangID := ""
+	placesAny := false
 	for i := range placements {
 		run := t.pendingRun(&placements[i])
-		if run == nil || run.Group == "" {
+		isRank := run != nil && run.Group != ""
+		if !isRank {
 			break
 		}
-		if i > 0 && run.Group != group {
+		if i > 0 && run.Group != gangID {
 			break
 		}
 
-		group = run.Group
-		n = i + 1
-		placed = placed || placements[i].Suggestion.Kind == SuggestPlace
+		gangID = run.Group
+		size = i + 1
+		placesAny = placesAny || placements[i].Suggestion.Kind == SuggestPlace
 	}
 
-	if !placed {
+	if !placesAny {
 		return 0
 	}
-	return n
+	return size
 }
 
 // GangRefusal does a dry run of placing a gang on these nodes and devices, and returns why the next log entry would

@@ -87,8 +87,9 @@ func (t runRules) advanceGangs(node string) {
 
 // advanceGang moves a run's gang to the stage of waiting that matches the readiness of its ranks.
 func (t runRules) advanceGang(run *model.Run) {
-	least := rankStarted
-	most := rankUnprepared
+	// Find the readiness of the slowest and the fastest rank, and whether any rank is still waiting for its volume.
+	slowest := rankStarted
+	fastest := rankUnprepared
 	lacksVolume := false
 	for i := range run.Ranks {
 		rank := runs.Get(t, "id", run.Ranks[i].Run)
@@ -97,8 +98,8 @@ func (t runRules) advanceGang(run *model.Run) {
 		}
 
 		r := readinessOf(t, rank)
-		least = min(least, r)
-		most = max(most, r)
+		slowest = min(slowest, r)
+		fastest = max(fastest, r)
 		if !lacksVolume && rank != nil {
 			lacksVolume = awaitsVolume(t, rank)
 		}
@@ -111,15 +112,16 @@ func (t runRules) advanceGang(run *model.Run) {
 
 	// The timeout starts when the first rank is ready, but not while a volume is moving, which can take hours.
 	deadline := run.GangDeadline
-	if most > rankUnprepared && deadline.IsZero() && !lacksVolume {
+	if fastest > rankUnprepared && deadline.IsZero() && !lacksVolume {
 		deadline = t.at.Add(model.GangStartTimeout)
 	}
 
 	switch {
-	case least >= rankConnected || most == rankStarted: // a rank may have started before a restore
+	case slowest >= rankConnected || fastest == rankStarted:
+		// The wait is over. One started rank is enough, because a restore may have lost the entry that ended the wait.
 		wait = ""
 		deadline = time.Time{}
-	case least == rankCreated:
+	case slowest == rankCreated:
 		wait = model.GangAwaitsPings
 	case lacksVolume:
 		wait = model.GangAwaitsVolumes

@@ -157,14 +157,14 @@ func (t deviceRules) markReleasing(run *model.Run) {
 			continue
 		}
 
-		n := *d
-		n.Holders = slices.Clone(n.Holders)
-		for i := range n.Holders {
-			if n.Holders[i].Run == run.ID {
-				n.Holders[i].Releasing = true
+		updated := *d
+		updated.Holders = slices.Clone(updated.Holders)
+		for i := range updated.Holders {
+			if updated.Holders[i].Run == run.ID {
+				updated.Holders[i].Releasing = true
 			}
 		}
-		t.put(&n)
+		t.put(&updated)
 	}
 }
 
@@ -188,15 +188,15 @@ func (t deviceRules) release(node string, rel *model.DeviceRelease) {
 		return // already reported
 	}
 
-	n := *d
-	n.Holders = slices.Clone(n.Holders)
+	updated := *d
+	updated.Holders = slices.Clone(updated.Holders)
 	if rel.Stuck {
-		n.Holders[i].Stuck = true
-		n.Holders[i].Text = withSafeCommand(t, node, rel.Text)
+		updated.Holders[i].Stuck = true
+		updated.Holders[i].Text = withSafeCommand(t, node, rel.Text)
 	} else {
-		n.Holders = slices.Delete(n.Holders, i, i+1)
+		updated.Holders = slices.Delete(updated.Holders, i, i+1)
 	}
-	t.put(&n)
+	t.put(&updated)
 
 	e := model.Event{
 		Type:    "device.released",
@@ -208,8 +208,8 @@ func (t deviceRules) release(node string, rel *model.DeviceRelease) {
 	if rel.Stuck {
 		e.Type = "device.stuck"
 		e.Reason = "release_unconfirmed"
-		e.Message = t.name(&n) + ": " + n.Holders[i].Message
-		e.Serials = t.serials(&n)
+		e.Message = t.name(&updated) + ": " + updated.Holders[i].Message
+		e.Serials = t.serials(&updated)
 	}
 
 	t.addEvent(e)
@@ -241,9 +241,9 @@ func (t deviceRules) put(d *gpu.Device) {
 		t.inheritDrains(d)
 	}
 
-	old := d.State
+	oldState := d.State
 	d.State = d.DeriveState()
-	if d.State != old {
+	if d.State != oldState {
 		d.Since = t.at
 	}
 

@@ -93,16 +93,16 @@ func (t deviceRules) requireDrainable(uuid string) (*gpu.Device, error) {
 // drain adds a drain to a GPU, or replaces the one with the same owner. A tool can safely repeat its request: that
 // doesn't postpone the deadline, and a request that only moves Until later causes no new event.
 func (t deviceRules) drain(d *gpu.Device, drain gpu.Drain) {
-	n := *d
-	n.Drains = slices.Clone(d.Drains)
+	updated := *d
+	updated.Drains = slices.Clone(d.Drains)
 	drain.Since = t.at
 	announce := true
 
-	i := slices.IndexFunc(n.Drains, func(o gpu.Drain) bool { return o.HasOwner(drain.By, drain.Source) })
+	i := slices.IndexFunc(updated.Drains, func(o gpu.Drain) bool { return o.HasOwner(drain.By, drain.Source) })
 	if i < 0 {
-		n.Drains = append(n.Drains, drain)
+		updated.Drains = append(updated.Drains, drain)
 	} else {
-		old := n.Drains[i]
+		old := updated.Drains[i]
 		drain.Since = old.Since
 		drain.Reason = cmp.Or(drain.Reason, old.Reason)
 
@@ -111,17 +111,18 @@ func (t deviceRules) drain(d *gpu.Device, drain gpu.Drain) {
 			drain.Deadline = old.Deadline
 			drain.DeadlinePassed = old.DeadlinePassed
 		}
-		n.Drains[i] = drain
+		updated.Drains[i] = drain
 
 		sameOrExtended := drain.Until.IsZero() == old.Until.IsZero() && !drain.Until.Before(old.Until)
 		announce = drain.Reason != old.Reason || !drain.Deadline.Equal(old.Deadline) || !sameOrExtended
 	}
 
-	t.putDrained(&n)
+	t.putDrained(&updated)
 	if announce {
-		t.addEventOf("device.drained", &n, gpu.ReasonDrained, t.name(&n)+" has been drained "+drain.Describe())
+		t.addEventOf("device.drained", &updated, gpu.ReasonDrained,
+			t.name(&updated)+" has been drained "+drain.Describe())
 	}
-	t.enforceDeadlines(&n)
+	t.enforceDeadlines(&updated)
 }
 
 // putDrained stores a GPU whose drains have changed. It also stores the GPU's slices again, which makes put copy the
@@ -143,17 +144,17 @@ func (t deviceRules) inheritDrains(slice *gpu.Device) {
 }
 
 // runsOnGPU returns the runs on a GPU or its slices that aren't being stopped.
-func runsOnGPU(in memdb.Reader, d *gpu.Device) (all []*model.Run) {
+func runsOnGPU(in memdb.Reader, d *gpu.Device) (active []*model.Run) {
 	for _, h := range holdersOf(in, d) {
 		run := runs.Get(in, "id", h.Run)
 		if run == nil || run.Node != d.Node {
 			continue
 		}
-		if isActiveAndNotStopping(run) && !slices.Contains(all, run) {
-			all = append(all, run)
+		if isActiveAndNotStopping(run) && !slices.Contains(active, run) {
+			active = append(active, run)
 		}
 	}
-	return all
+	return active
 }
 
 // describeDrain tells a drained GPU's users whether and when their runs will be stopped.
@@ -191,17 +192,17 @@ func (v View) GPUDrainMessage(inst *model.Instance) string {
 }
 
 // drainedGPUOf returns the run's drained device with the earliest deadline, or nil if none is drained.
-func drainedGPUOf(in memdb.Reader, run *model.Run) (first *gpu.Device) {
+func drainedGPUOf(in memdb.Reader, run *model.Run) (soonest *gpu.Device) {
 	for _, a := range run.Devices {
 		d := devices.Get(in, "id", a.UUID)
 		if d == nil || d.Node != run.Node || !d.IsDrained() {
 			continue
 		}
-		if first == nil || isLaterEnd(first.DrainDeadline(), d.DrainDeadline()) {
-			first = d
+		if soonest == nil || isLaterEnd(soonest.DrainDeadline(), d.DrainDeadline()) {
+			soonest = d
 		}
 	}
-	return first
+	return soonest
 }
 
 // enforceDeadlines stops a GPU's runs if the deadline of one of its drains has arrived. Their instances still want to
@@ -212,10 +213,10 @@ func drainedGPUOf(in memdb.Reader, run *model.Run) (first *gpu.Device) {
 func (t deviceRules) enforceDeadlines(d *gpu.Device) {
 	active := runsOnGPU(t, d)
 
-	n := *d
-	n.Drains = slices.Clone(d.Drains)
-	for i := range n.Drains {
-		drain := &n.Drains[i]
+	updated := *d
+	updated.Drains = slices.Clone(d.Drains)
+	for i := range updated.Drains {
+		drain := &updated.Drains[i]
 		due := !drain.Deadline.IsZero() && !drain.Deadline.After(t.at)
 		if !due || drain.DeadlinePassed || drain.HasEnded(t.at) {
 			continue
@@ -223,12 +224,13 @@ func (t deviceRules) enforceDeadlines(d *gpu.Device) {
 
 		if drain.IsRateLimited && len(active) > 0 {
 			emptied := emptiedGPUs(t, active...)
-			if at := newEvictionLimit(t, t.at).allowedAt(emptied); !at.IsZero() {
-				drain.Deadline = at
+			postponedUntil := newEvictionLimit(t, t.at).allowedAt(emptied)
+			if !postponedUntil.IsZero() {
+				drain.Deadline = postponedUntil
 				continue
 			}
 			t.markEmptied(emptied)
-			n.EvictedAt = t.at
+			updated.EvictedAt = t.at // markEmptied stored this too, but this earlier copy will overwrite that row
 		}
 
 		drain.DeadlinePassed = true
@@ -239,8 +241,8 @@ func (t deviceRules) enforceDeadlines(d *gpu.Device) {
 		active = nil // the remaining drains have nothing left to stop
 	}
 
-	if !slices.Equal(n.Drains, d.Drains) {
-		t.putDrained(&n)
+	if !slices.Equal(updated.Drains, d.Drains) {
+		t.putDrained(&updated)
 	}
 }
 
@@ -259,9 +261,9 @@ func (c *EnableDevice) apply(t *entryTx) error {
 	if c.All && !t.env.isClusterAdmin() {
 		return t.deniedError("removing other users' drains requires cluster admin rights")
 	}
-	if repaired := d.RepairDrain(); repaired != "" && c.All {
+	if gpuInRepair := d.RepairDrain(); gpuInRepair != "" && c.All {
 		return model.Errorf(model.CodeConflict, "%s is drained for a repair", t.devices.name(d)).
-			Advise("To cancel the repair: `berth admin device repair %s --cancel`", repaired)
+			Advise("To cancel the repair: `berth admin device repair %s --cancel`", gpuInRepair)
 	}
 
 	matches := func(o gpu.Drain) bool { return c.All || o.HasOwner(t.env.Principal, c.Source) }
@@ -271,36 +273,36 @@ func (c *EnableDevice) apply(t *entryTx) error {
 
 // endDrains removes the GPU's drains that match. how completes the event's message, as in "drain set by X expired".
 func (t deviceRules) endDrains(d *gpu.Device, matches func(gpu.Drain) bool, how string) {
-	n := *d
-	n.Drains = nil
+	updated := *d
+	updated.Drains = nil
 	owners := []string{}
 	for _, drain := range d.Drains {
 		if matches(drain) {
 			owners = append(owners, drain.Owner())
 		} else {
-			n.Drains = append(n.Drains, drain)
+			updated.Drains = append(updated.Drains, drain)
 		}
 	}
 	if len(owners) == 0 {
 		return
 	}
 
-	t.putDrained(&n)
+	t.putDrained(&updated)
 	note := fmt.Sprintf("drain set by %s %s", strings.Join(owners, " and "), how)
-	if n.IsDrained() {
-		note += ", but the GPU is still " + n.DescribeDrains()
-		t.addEventOf("device.drained", &n, gpu.ReasonDrained, t.name(&n)+": "+note)
+	if updated.IsDrained() {
+		note += ", but the GPU is still " + updated.DescribeDrains()
+		t.addEventOf("device.drained", &updated, gpu.ReasonDrained, t.name(&updated)+": "+note)
 		return
 	}
 
 	// That was the last drain. Have the node test the GPU and its slices before their next run.
-	enabled := slices.AppendSeq([]*gpu.Device{&n}, devices.Scan(t, "parent", d.UUID))
+	enabled := slices.AppendSeq([]*gpu.Device{&updated}, devices.Scan(t, "parent", d.UUID))
 	for _, device := range enabled {
 		tested := *device
 		t.requireTest(&tested, 0) // without a delay
 		t.put(&tested)
 	}
-	t.addEventOf("device.enabled", &n, "", t.name(&n)+": "+note)
+	t.addEventOf("device.enabled", &updated, "", t.name(&updated)+": "+note)
 }
 
 // drainDueAt returns when a Tick next has to stop a drained GPU's runs or end one of its drains. It returns the zero
@@ -337,24 +339,25 @@ func (t deviceRules) restoreDrains(present View) {
 		}
 
 		restored := devices.Get(t, "id", current.UUID)
-		wasDrained := restored != nil && restored.IsDrained()
-		if !current.IsDrained() && !wasDrained {
+		drainedInSnapshot := restored != nil && restored.IsDrained()
+		if !current.IsDrained() && !drainedInSnapshot {
 			continue
 		}
 
-		var n gpu.Device
+		var device gpu.Device
 		if restored != nil {
-			n = *restored
+			device = *restored
 		} else {
-			n = *current
-			n.Holders = nil
+			// The GPU is newer than the snapshot, so none of the restored runs holds it.
+			device = *current
+			device.Holders = nil
 		}
 
-		n.Drains = slices.Clone(current.Drains)
-		n.RepairOrder = current.RepairOrder
-		for i := range n.Drains {
-			n.Drains[i].DeadlinePassed = false // the next tick also stops runs that the restore brought back
+		device.Drains = slices.Clone(current.Drains)
+		device.RepairOrder = current.RepairOrder
+		for i := range device.Drains {
+			device.Drains[i].DeadlinePassed = false // the next tick also stops runs that the restore brought back
 		}
-		t.putDrained(&n)
+		t.putDrained(&device)
 	}
 }

@@ -31,7 +31,8 @@ func (c *EvictRuns) apply(t *entryTx) error {
 		}
 
 		gpus := emptiedGPUs(t, run)
-		if !limit.allowedAt(gpus).IsZero() {
+		allowedNow := limit.allowedAt(gpus).IsZero()
+		if !allowedNow {
 			continue
 		}
 
@@ -136,10 +137,10 @@ func faultyDevicesOf(in memdb.Reader, run *model.Run) (faulty []*gpu.Device) {
 		}
 
 		parent := devices.Get(in, "id", d.Parent)
-		if parent != nil && parent.Node == d.Node && parent.Problem().Severity != "" {
+		if parent != nil && parent.Node == d.Node && hasGPUFault(parent) {
 			d = parent
 		}
-		if d.Problem().Severity != "" && !slices.Contains(faulty, d) {
+		if hasGPUFault(d) && !slices.Contains(faulty, d) {
 			faulty = append(faulty, d)
 		}
 	}
@@ -148,9 +149,13 @@ func faultyDevicesOf(in memdb.Reader, run *model.Run) (faulty []*gpu.Device) {
 	return faulty
 }
 
+// hasGPUFault reports whether a device has a hardware or driver fault that affects every run. A problem that isn't such
+// a fault, like another process using the GPU, has no severity.
+func hasGPUFault(d *gpu.Device) bool { return d.Problem().Severity != "" }
+
 // compareFaults puts the most serious fault first.
 func compareFaults(a, b *gpu.Device) int {
-	rank := func(d *gpu.Device) int {
+	order := func(d *gpu.Device) int {
 		switch {
 		case d.IsLost():
 			return 0
@@ -159,21 +164,21 @@ func compareFaults(a, b *gpu.Device) int {
 		}
 		return 2
 	}
-	return cmp.Compare(rank(a), rank(b))
+	return cmp.Compare(order(a), order(b))
 }
 
 // runsOnFaultyGPUs returns the active runs that use faulty GPUs, sorted by ID.
-func runsOnFaultyGPUs(in memdb.Reader) (all []*model.Run) {
+func runsOnFaultyGPUs(in memdb.Reader) (affected []*model.Run) {
 	for d := range devices.Scan(in, "faulty") {
 		for _, h := range holdersOf(in, d) {
 			if run := runs.Get(in, "id", h.Run); run != nil && run.Phase.IsActive() {
-				all = append(all, run)
+				affected = append(affected, run)
 			}
 		}
 	}
 
-	slices.SortFunc(all, func(a, b *model.Run) int { return strings.Compare(a.ID, b.ID) })
-	return slices.Compact(all)
+	slices.SortFunc(affected, func(a, b *model.Run) int { return strings.Compare(a.ID, b.ID) })
+	return slices.Compact(affected)
 }
 
 // EvictionPlan says which runs to evict from broken GPUs, and when.

@@ -39,6 +39,7 @@ func (v View) evictionOutlook(
 	inst *model.Instance, run *model.Run, faulty []*gpu.Device, now time.Time, canMove func(*model.Run) bool,
 ) string {
 	node := v.Node(run.Node)
+	isGangRank := inst.Group != ""
 	switch {
 	case mayCauseGPUFaults(run, faulty):
 		return fmt.Sprintf(
@@ -55,7 +56,8 @@ func (v View) evictionOutlook(
 				words.Time(at), EvictionLimitMessage)
 		}
 		return "The run will restart on another GPU"
-	case inst.Group == "" && inst.Spec.Stoppable:
+	case !isGangRank && inst.Spec.Stoppable:
+		// berth won't move the run, but its owner is allowed to restart it.
 		return "To move to another GPU: berth restart " + inst.Name
 	}
 	return "The run won't be moved"
@@ -101,9 +103,12 @@ func describeMultiGPUFault(in memdb.Reader, run *model.Run) string {
 			continue
 		}
 
+		// IsKeptOff is true if the run uses several GPUs, d is fit only for single-GPU runs, and the run's own fault
+		// policy doesn't accept that. Passing FaultExclude leaves the node's policy out of it.
+		unfitForRun := fit.IsKeptOff(d, run, model.FaultExclude)
+
 		// A routine reason, such as waiting for a health check, isn't a fault.
-		singleGPUOnly := fit.IsKeptOff(d, run, model.FaultExclude)
-		if singleGPUOnly && !gpu.IsRoutine(d.Reason) {
+		if unfitForRun && !gpu.IsRoutine(d.Reason) {
 			return fmt.Sprintf("%s has a fault that affects multi-GPU runs (%s), so the run may be slow or hang",
 				deviceName(in, d), words.Reason(d.Reason))
 		}
@@ -135,7 +140,9 @@ func (t deviceRules) setBrokenReasons(d *gpu.Device) {
 func (t deviceRules) addRunFaultEvents(faulty ...*gpu.Device) {
 	notified := map[string]bool{}
 	for _, d := range faulty {
-		if d.MultiGPUProblem().Severity == "" {
+		fault := d.MultiGPUProblem()
+		hasFault := fault.Severity != ""
+		if !hasFault {
 			continue
 		}
 
@@ -146,7 +153,8 @@ func (t deviceRules) addRunFaultEvents(faulty ...*gpu.Device) {
 			}
 
 			message := describeFault(t, d)
-			if d.Problem().Severity == "" {
+			multiGPUOnly := !hasGPUFault(d)
+			if multiGPUOnly {
 				message = describeMultiGPUFault(t, run)
 			}
 			if message == "" {
@@ -154,7 +162,7 @@ func (t deviceRules) addRunFaultEvents(faulty ...*gpu.Device) {
 			}
 
 			notified[run.ID] = true
-			e := t.eventOf("run.gpu_faulty", run, d.MultiGPUProblem().Reason, message)
+			e := t.eventOf("run.gpu_faulty", run, fault.Reason, message)
 			e.Serials = t.serials(d)
 			t.addEvent(e)
 		}

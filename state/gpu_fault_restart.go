@@ -59,17 +59,18 @@ func gpuFailuresUntil(run *model.Run, at time.Time) int {
 // such failure causes no delay. Without the backoff, a node that accepts runs and fails them at once could cause a
 // fast, endless loop of placements.
 func (t restarter) delayAfterUnusableGPUs(ended *model.Run) (notBefore time.Time, text string) {
-	count := 0
+	// Count the runs in a row that ended that way, going back from this one.
+	streak := 0
 	run := ended
-	for run != nil && count < maxUnusableGPUs && hasEndedBeforeStart(run) {
-		count++
-		run = runs.Get(t, "id", run.Replaces)
+	for run != nil && streak < maxUnusableGPUs && hasEndedBeforeStart(run) {
+		streak++
+		run = runs.Get(t, "id", run.Replaces) // the instance's previous run
 	}
-	if count < 2 {
+	if streak <= 1 {
 		return time.Time{}, ""
 	}
 
-	notBefore = t.at.Add(model.RestartDelay(count - 1))
+	notBefore = t.at.Add(model.RestartDelay(streak - 1))
 	return notBefore, " at " + words.ExactTime(notBefore)
 }
 

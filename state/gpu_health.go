@@ -28,58 +28,61 @@ func (c *ClearDevice) apply(t *entryTx) error {
 }
 
 // setHealth stores a device's health as reported by its node, and adds events if it has changed.
-func (t deviceRules) setHealth(node string, h *model.DeviceHealth) {
-	d := devices.Get(t, "id", h.Device)
-	if d == nil || d.Node != node {
+func (t deviceRules) setHealth(node string, report *model.DeviceHealth) {
+	old := devices.Get(t, "id", report.Device)
+	if old == nil || old.Node != node {
 		return
 	}
 
-	d = t.setNotices(d, h.Notices)
+	old = t.setNotices(old, report.Notices)
 
-	n := *d
-	n.Tolerated = h.Tolerated
-	if h.HealthCheck != nil {
-		result := *h.HealthCheck
+	updated := *old
+	updated.Tolerated = report.Tolerated
+	if report.HealthCheck != nil {
+		result := *report.HealthCheck
 		result.At = t.at
-		n.HealthCheck = &result
+		updated.HealthCheck = &result
 	}
 
-	n.Health = h.Health
-	n.Reason = h.Reason
-	n.Text = h.Text
-	n.Severity = h.Severity
-	n.Repair = h.Repair
-	n.CanClear = h.CanClear
+	updated.Health = report.Health
+	updated.Reason = report.Reason
+	updated.Text = report.Text
+	updated.Severity = report.Severity
+	updated.Repair = report.Repair
+	updated.CanClear = report.CanClear
 
-	// Being tested isn't a fault, but a device that had a fault stays unhealthy until its test is over. A routine
-	// reason stands for a normal wait, such as for a test, and causes no event.
-	hadFault := d.Health != gpu.Healthy && (d.IsBeingTested() || !gpu.IsRoutine(d.Reason))
-	if n.IsBeingTested() && !hadFault {
-		n.Health = gpu.Healthy
+	// A node reports a device as unhealthy while it's being tested. That alone isn't a fault, so the device is stored
+	// as healthy, unless it had a fault before: then it stays unhealthy until the test is over. A "routine" reason is
+	// a normal wait, such as for a test. If the old row is unhealthy during a test, an earlier fault kept it that way.
+	hadFault := old.Health != gpu.Healthy && (old.IsBeingTested() || !gpu.IsRoutine(old.Reason))
+	if updated.IsBeingTested() && !hadFault {
+		updated.Health = gpu.Healthy
 	}
 
-	sameHealth := d.Health == n.Health && d.Reason == h.Reason && d.Severity == h.Severity
+	sameHealth := old.Health == updated.Health && old.Reason == report.Reason && old.Severity == report.Severity
 	if sameHealth {
-		detailsChanged := d.Message != h.Message || d.Repair != h.Repair || !slices.Equal(d.Tolerated, h.Tolerated)
-		if detailsChanged || h.HealthCheck != nil {
-			t.put(&n)
+		detailsChanged := old.Message != report.Message || old.Repair != report.Repair ||
+			!slices.Equal(old.Tolerated, report.Tolerated)
+		if detailsChanged || report.HealthCheck != nil {
+			t.put(&updated)
 		}
 		return
 	}
 
-	n.Since = t.at
-	t.put(&n)
-	t.setBrokenReasons(&n)
+	updated.Since = t.at
+	t.put(&updated)
+	t.setBrokenReasons(&updated)
 
-	healthy := h.Health == gpu.Healthy
-	if !gpu.IsRoutine(h.Reason) && (hadFault || !healthy) {
-		message := t.name(&n) + ": " + h.Message
+	// Announce a new fault or the recovery from one, but not the start or end of a routine wait.
+	healthy := report.Health == gpu.Healthy
+	if !gpu.IsRoutine(report.Reason) && (hadFault || !healthy) {
+		message := t.name(&updated) + ": " + report.Message
 		if healthy {
-			message = t.name(&n) + " is healthy again"
+			message = t.name(&updated) + " is healthy again"
 		}
-		t.addEventOf("device."+string(h.Health), &n, h.Reason, message)
+		t.addEventOf("device."+string(report.Health), &updated, report.Reason, message)
 	}
-	t.addRunFaultEvents(&n)
+	t.addRunFaultEvents(&updated)
 }
 
 // setNotices stores a device's notices and returns its current row. A notice is a finding that doesn't keep runs off
@@ -89,15 +92,15 @@ func (t deviceRules) setNotices(d *gpu.Device, notices []gpu.Notice) *gpu.Device
 		return d
 	}
 
-	n := *d
-	n.Notices = notices
-	t.put(&n)
+	updated := *d
+	updated.Notices = notices
+	t.put(&updated)
 
 	for _, notice := range notices {
 		known := slices.ContainsFunc(d.Notices, func(old gpu.Notice) bool { return old.Reason == notice.Reason })
 		if !known {
-			t.addEventOf("device.notice", &n, notice.Reason, t.name(&n)+": "+notice.Message)
+			t.addEventOf("device.notice", &updated, notice.Reason, t.name(&updated)+": "+notice.Message)
 		}
 	}
-	return &n
+	return &updated
 }

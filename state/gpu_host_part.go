@@ -16,8 +16,8 @@ import (
 // given node.
 
 func gpuPartOf(in memdb.Reader, node *model.Node) fit.GPUPart {
-	own := slices.Collect(devices.Scan(in, "node", node.ID))
-	return fit.GPUPartOf(&node.Facts, own)
+	nodeDevices := slices.Collect(devices.Scan(in, "node", node.ID))
+	return fit.GPUPartOf(&node.Facts, nodeDevices)
 }
 
 // GrantOn returns the resources that a run requesting r would get on a node, with CPU and memory filled in where r has

@@ -19,14 +19,15 @@ import (
 func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
 	listed := map[string]bool{}
 	added := map[string]string{} // the UUIDs of new devices, keyed by PCI address
-	var foreign, moved []string
+	var foreign []string         // the UUIDs of devices that still belong to another node
+	var moved []string           // the UUIDs of devices that were moved here from another node
 	movedFrom := ""
 	for _, info := range inv.Devices {
 		listed[info.UUID] = true
 
 		// A new device on a worker gets no runs until it's accepted, normally by a cluster admin. revokeGPU withdraws
 		// that acceptance when a GPU leaves its node.
-		n := gpu.Device{
+		device := gpu.Device{
 			Info:       info,
 			Node:       node.ID,
 			Health:     gpu.Healthy,
@@ -38,18 +39,18 @@ func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
 		switch {
 		case old == nil: // new to the cluster
 			added[info.PCIBusID] = info.UUID
-		case old.Node == node.ID:
-			n = *old
-			n.Info = info
-			n.Missing = false
-			n.LeftHost = false
-			n.ReplacedBy = ""
+		case old.Node == node.ID: // already known on this node
+			device = *old
+			device.Info = info
+			device.Missing = false
+			device.LeftHost = false
+			device.ReplacedBy = ""
 			// The driver may fail to read the serial number of a broken GPU, which is when its events need it.
-			n.Serial = cmp.Or(info.Serial, old.Serial)
-		case old.LeftHost && len(old.Holders) == 0:
+			device.Serial = cmp.Or(info.Serial, old.Serial)
+		case old.LeftHost && len(old.Holders) == 0: // moved here from another node
 			moved = append(moved, info.UUID)
 			movedFrom = old.Node
-			n.Drains = old.Drains // moving a GPU doesn't fix it, so it stays drained
+			device.Drains = old.Drains // moving a GPU doesn't fix it, so it stays drained
 			t.nodes.revokeGPU(old)
 			added[info.PCIBusID] = info.UUID
 		default: // still registered on another node
@@ -57,8 +58,8 @@ func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
 			continue
 		}
 
-		n.ListedAtBoot = node.Stamp.BootID
-		t.put(&n)
+		device.ListedAtBoot = node.Stamp.BootID
+		t.put(&device)
 	}
 
 	if len(moved) > 0 {
@@ -119,28 +120,29 @@ func (t deviceRules) markMissing(node *model.Node, listed map[string]bool, added
 			continue // nothing new
 		}
 
-		n := *d
-		n.Missing = true
-		n.LeftHost = removed
+		updated := *d
+		updated.Missing = true
+		updated.LeftHost = removed
 		if removed && d.Parent == "" && d.PCIBusID != "" {
-			n.ReplacedBy = added[d.PCIBusID]
+			updated.ReplacedBy = added[d.PCIBusID]
 		}
-		t.put(&n)
-		t.setBrokenReasons(&n)
+		t.put(&updated)
+		t.setBrokenReasons(&updated)
 
 		switch {
-		case n.ReplacedBy != "":
-			t.nodes.revokeGPU(&n)
+		case updated.ReplacedBy != "":
+			t.nodes.revokeGPU(&updated)
 			t.addEvent(model.Event{
 				Type:    "device.replaced",
-				Object:  n.ReplacedBy,
+				Object:  updated.ReplacedBy,
 				Node:    node.ID,
-				Serials: t.serials(&n),
-				Message: fmt.Sprintf("%s was replaced by %s (previously %s)", t.name(&n), n.ReplacedBy, n.UUID),
+				Serials: t.serials(&updated),
+				Message: fmt.Sprintf("%s was replaced by %s (previously %s)",
+					t.name(&updated), updated.ReplacedBy, updated.UUID),
 			})
 		case !d.Missing && devices.Get(t, "id", d.UUID) != nil: // newly missing, and put didn't delete it
-			missing = append(missing, &n)
-			names = append(names, t.name(&n))
+			missing = append(missing, &updated)
+			names = append(names, t.name(&updated))
 		}
 	}
 	if len(missing) == 0 {

@@ -22,9 +22,9 @@ import (
 const neighborFailureTime = 2 * time.Minute
 
 // applyGPUMemory applies a node's measurement of a run's GPU memory usage.
-func (t runRules) applyGPUMemory(node string, r *model.RunGPUMemory) {
-	run := runs.Get(t, "id", r.Run)
-	if run == nil || run.Node != node || run.Epoch != r.Epoch || len(run.Devices) == 0 {
+func (t runRules) applyGPUMemory(node string, report *model.RunGPUMemory) {
+	run := runs.Get(t, "id", report.Run)
+	if run == nil || run.Node != node || run.Epoch != report.Epoch || len(run.Devices) == 0 {
 		return
 	}
 
@@ -34,7 +34,7 @@ func (t runRules) applyGPUMemory(node string, r *model.RunGPUMemory) {
 		return
 	}
 
-	overFraction := run.Devices[0].IsExceededBy(r.UsedMiB, &d.Info)
+	overFraction := run.Devices[0].IsExceededBy(report.UsedMiB, &d.Info)
 	t.devices.setOverFraction(d, run.ID, overFraction)
 	if overFraction {
 		t.markNeighbors(d, run.ID)
@@ -42,39 +42,43 @@ func (t runRules) applyGPUMemory(node string, r *model.RunGPUMemory) {
 
 	if isActiveAndNotStopping(run) {
 		name := instances.Get(t, "id", run.Instance).JobName()
-		warning := r.Check(name, run.Resources.MemoryMiB, run.Devices[0], &d.Info)
-		t.countOveruse(run, warning, r.OveruseMS)
+		warning := report.Check(name, run.Resources.MemoryMiB, run.Devices[0], &d.Info)
+		t.countOveruse(run, warning, report.OveruseMS)
 	}
 }
 
 // countOveruse adds up the time that a run has spent over its limit, and updates the run's warning. warning is nil if
 // the run is now within its limits. When the allowed time is used up, the instance is stopped. There's no restart,
 // because the next run would use just as much memory.
-func (t runRules) countOveruse(run *model.Run, w *model.Warning, countedByNodeMS int64) {
-	old := run.Warnings.ForOveruse()
+func (t runRules) countOveruse(run *model.Run, warning *model.Warning, countedByNodeMS int64) {
+	oldWarning := run.Warnings.ForOveruse()
 
-	n := *run
-	n.Overuse = run.Overuse.Advance(old != nil, t.at)
+	updated := *run
+	wasOverLimit := oldWarning != nil
+	updated.Overuse = run.Overuse.Advance(wasOverLimit, t.at)
+
+	// The node keeps its own total. Use whichever is higher.
 	countedByNodeMS = min(countedByNodeMS, model.MaxOveruseTime.Milliseconds())
-	n.Overuse.TotalMS = max(n.Overuse.TotalMS, countedByNodeMS)
+	updated.Overuse.TotalMS = max(updated.Overuse.TotalMS, countedByNodeMS)
 
 	switch {
-	case w == nil && old == nil:
+	case warning == nil && oldWarning == nil:
 		// The run was within its limits and still is.
-	case w == nil:
-		t.withdrawWarning(&n, old.Reason, "GPU memory usage is back within the limit")
-	case old != nil && old.Reason == w.Reason:
+	case warning == nil:
+		t.withdrawWarning(&updated, oldWarning.Reason, "GPU memory usage is back within the limit")
+	case oldWarning != nil && oldWarning.Reason == warning.Reason:
 		// The warning still applies, so only store the time.
-		t.put(&n)
+		t.put(&updated)
 	default:
-		replaced := cmp.Or(old, w)
-		n.Warnings = n.Warnings.Without(replaced.Reason)
-		w.EndsAt = t.at.Add(n.Overuse.Left())
-		t.warn(&n, *w)
+		// The overuse is new, or is now of a different limit.
+		replaced := cmp.Or(oldWarning, warning)
+		updated.Warnings = updated.Warnings.Without(replaced.Reason)
+		warning.EndsAt = t.at.Add(updated.Overuse.Left())
+		t.warn(&updated, *warning)
 	}
 
-	if w != nil && n.Overuse.Left() == 0 {
-		t.instances.stop(instances.Get(t, "id", n.Instance), w.Reason, w.Message)
+	if warning != nil && updated.Overuse.Left() == 0 {
+		t.instances.stop(instances.Get(t, "id", updated.Instance), warning.Reason, warning.Message)
 	}
 }
 

@@ -11,10 +11,10 @@ import (
 
 // applyProgramError stores a node's report of a program error, and tells the run's users about it. The report may
 // arrive after the run has ended.
-func (t runRules) applyProgramError(node string, r *model.RunProgramError) {
+func (t runRules) applyProgramError(node string, report *model.RunProgramError) {
 	// Ignore reports about another placement of the run, and about external runs, which have no GPUs in the cluster.
-	run := runs.Get(t, "id", r.Run)
-	if run == nil || run.Node != node || run.Epoch != r.Epoch || run.Kind == model.KindExternal {
+	run := runs.Get(t, "id", report.Run)
+	if run == nil || run.Node != node || run.Epoch != report.Epoch || run.Kind == model.KindExternal {
 		return
 	}
 
@@ -28,26 +28,26 @@ func (t runRules) applyProgramError(node string, r *model.RunProgramError) {
 		}
 	}
 
-	n := *run
-	n.ProgramError = &model.ProgramError{Reason: r.Reason, Message: r.Message, At: t.at}
+	updated := *run
+	updated.ProgramError = &model.ProgramError{Reason: report.Reason, Message: report.Message, At: t.at}
 	if run.ProgramError != nil {
-		n.ProgramError.Events = run.ProgramError.Events
+		updated.ProgramError.Events = run.ProgramError.Events // how many events the run's earlier errors have caused
 	}
 
 	if ended {
-		n.ProgramError.At = run.Times.Ended
-		n.Message = explainFailure(&n, run.Message, run.Times.Ended)
+		updated.ProgramError.At = run.Times.Ended
+		updated.Message = explainFailure(&updated, run.Message, run.Times.Ended)
 	}
 
 	// Each run gets only a limited number of these events.
-	announce := n.ProgramError.Events < model.MaxProgramErrorEvents
+	announce := updated.ProgramError.Events < model.MaxProgramErrorEvents
 	if announce {
-		n.ProgramError.Events++
+		updated.ProgramError.Events++
 	}
 
-	t.put(&n)
+	t.put(&updated)
 	if announce {
-		t.addEventOf("run.program_error", &n, r.Reason, r.Message)
+		t.addEventOf("run.program_error", &updated, report.Reason, report.Message)
 	}
 }
 

@@ -182,9 +182,9 @@ func (t deviceRules) advanceRepairs() {
 
 		involved := node.IsDrainedForRepair || memdb.First(devices.Scan(t, "repair", id)) != nil
 		if involved {
-			own := slices.Collect(devices.Scan(t, "node", id))
-			t.updateRepairDrains(own)
-			t.nodes.updateRepairDrain(node, own)
+			nodeDevices := slices.Collect(devices.Scan(t, "node", id))
+			t.updateRepairDrains(nodeDevices)
+			t.nodes.updateRepairDrain(node, nodeDevices)
 		}
 	}
 }
@@ -236,7 +236,8 @@ func (t deviceRules) advanceRepair(d *gpu.Device) {
 func (t deviceRules) whyNoReset(node *model.Node, o *gpu.RepairOrder) string {
 	var holders []string
 	for d := range devices.Scan(t, "node", node.ID) {
-		if !slices.Contains(o.GPUs, cmp.Or(d.Parent, d.UUID)) {
+		wholeGPU := cmp.Or(d.Parent, d.UUID) // a MIG slice is reset along with its GPU
+		if !slices.Contains(o.GPUs, wholeGPU) {
 			continue
 		}
 		if d.Blocked != "" {
@@ -275,8 +276,8 @@ func (t deviceRules) whyNoReboot(node *model.Node, o *gpu.RepairOrder) string {
 		return "a quarantined container to be removed (see berth admin node orphans " + node.Name + ")"
 	}
 
-	live, _ := countActiveAndReleasing(t, node.ID)
-	if wait := describeWait(node, o, live); wait != "" {
+	activeRuns, _ := countActiveAndReleasing(t, node.ID)
+	if wait := describeWait(node, o, activeRuns); wait != "" {
 		return wait
 	}
 	if !isServer(node) {
@@ -328,23 +329,23 @@ func describeWait(node *model.Node, o *gpu.RepairOrder, runs int) string {
 
 // updateRepairDrains gives each of a node's GPUs the drains that the node's repairs need. nodeDevices is all of the
 // node's devices.
-func (t deviceRules) updateRepairDrains(own []*gpu.Device) {
-	for _, d := range own {
-		n := *d
-		n.Drains = gpu.WithRepairDrains(d, own, t.at)
-		if d.Parent == "" && !slices.Equal(n.Drains, d.Drains) {
-			t.putDrained(&n)
-			t.enforceDeadlines(&n)
+func (t deviceRules) updateRepairDrains(nodeDevices []*gpu.Device) {
+	for _, d := range nodeDevices {
+		updated := *d
+		updated.Drains = gpu.WithRepairDrains(d, nodeDevices, t.at)
+		if d.Parent == "" && !slices.Equal(updated.Drains, d.Drains) {
+			t.putDrained(&updated)
+			t.enforceDeadlines(&updated)
 		}
 	}
 }
 
 // updateRepairDrain keeps a node drained for as long as a repair needs to reboot it. It leaves an operator's drain
 // alone. nodeDevices is all of the node's devices.
-func (t nodeRules) updateRepairDrain(old *model.Node, own []*gpu.Device) {
+func (t nodeRules) updateRepairDrain(old *model.Node, nodeDevices []*gpu.Device) {
 	needed := false
 	deadline := time.Time{}
-	for _, d := range own {
+	for _, d := range nodeDevices {
 		if o := d.RepairOrder; o.IsActive() && o.DrainsHost {
 			needed = true
 			deadline = earliestKnown(deadline, o.Deadline)
@@ -357,16 +358,16 @@ func (t nodeRules) updateRepairDrain(old *model.Node, own []*gpu.Device) {
 		return
 	}
 
-	n := *old
-	n.Draining = needed
-	n.IsDrainedForRepair = needed
-	n.DrainDeadline = deadline
-	n.DrainDeadlinePassed = false
-	t.put(&n)
+	node := *old
+	node.Draining = needed
+	node.IsDrainedForRepair = needed
+	node.DrainDeadline = deadline
+	node.DrainDeadlinePassed = false
+	t.put(&node)
 
 	if needed {
-		t.addEventOf("node.draining", &n, "", "draining node "+n.Name+" for a reboot to repair a GPU")
+		t.addEventOf("node.draining", &node, "", "draining node "+node.Name+" for a reboot to repair a GPU")
 	} else {
-		t.addEventOf("node.undrained", &n, "", "node "+n.Name+" is no longer draining: GPU repair ended")
+		t.addEventOf("node.undrained", &node, "", "node "+node.Name+" is no longer draining: GPU repair ended")
 	}
 }
