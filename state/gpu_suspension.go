@@ -9,9 +9,12 @@ import (
 	"berth/state/memdb"
 )
 
-// A device or node (a "place") is suspended when runs fail there that work elsewhere. It then gets no new runs. The
-// suspension ends when a GPU passes the health check that its node runs after suspensionTime, when the node reboots, or
-// when an operator lifts it. gpu_suspension_evidence.go collects the failures that this file acts on.
+// A "place" is a device or a node. It's suspended, and gets no new runs, when runs fail there that work elsewhere. A
+// suspended device has RunsFailSince set. A suspended node is cordoned, and has a CordonReason to tell that apart from
+// an operator's cordon.
+//
+// The suspension ends when a GPU passes the health check that its node runs after suspensionTime, when the node
+// reboots, or when an operator lifts it. gpu_suspension_evidence.go collects the failures that this file acts on.
 
 const (
 	// provenRetries is how many failures in a row prove a fault if each failed run then worked on a retry elsewhere.
@@ -103,7 +106,7 @@ func hasWorkingRun(in memdb.Reader, p runPlace, at time.Time) bool {
 	return false
 }
 
-// failedRuns returns the runs behind those of a place's failures for which isProven is true.
+// failedRuns returns the runs that failed on a place, leaving out the failures that isProven rejects.
 func failedRuns(in memdb.Reader, p runPlace, isProven func(*gpu.RunFailure) bool) (failed []*model.Run) {
 	for _, f := range p.failures() {
 		if run := runs.Get(in, "id", f.Run); run != nil && isProven(&f) {
@@ -113,8 +116,8 @@ func failedRuns(in memdb.Reader, p runPlace, isProven func(*gpu.RunFailure) bool
 	return failed
 }
 
-// areIndependent reports whether the failed runs, of which there must be at least one, come from enough different
-// people to count as evidence.
+// areIndependent reports whether the failed runs come from enough different people to count as evidence, so that one
+// person can't get a place suspended. failed must not be empty.
 func areIndependent(in memdb.Reader, p runPlace, failed []*model.Run) bool {
 	// Runs that all used the same device say nothing about the node.
 	usedByAll := func(a model.DeviceAllocation) bool {
@@ -200,6 +203,7 @@ func (t deviceRules) applyHealthCheck(node string, h *model.DeviceHealth) {
 		return
 	}
 
+	// The result must answer this request for a test, and not an earlier one.
 	result := h.HealthCheck
 	passed := result != nil && result.Failure == "" && result.Order == d.TestOrder.Epoch
 	if !passed {
@@ -214,7 +218,6 @@ func (t deviceRules) applyHealthCheck(node string, h *model.DeviceHealth) {
 		t.addEventOf("device.healthy", &tested, "", t.name(d)+" passed a health check and is schedulable again")
 	}
 
-	// Only an automatic cordon has a CordonReason.
 	n := *nodes.Get(t, "id", node)
 	if n.CordonReason != "" {
 		resumeNode(&n)

@@ -41,6 +41,7 @@ func (t runRules) noteEndOnPlaces(run *model.Run, lived time.Duration) {
 			t.suspendIfAtFault(p)
 		}
 	case run.StopReason == "" && couldBePlaceFault(run):
+		// The run failed quickly, and nobody had asked it to stop.
 		for _, p := range places {
 			failures := addFailure(t, p.failures(), run)
 			p = t.setFailures(p, failures)
@@ -50,8 +51,8 @@ func (t runRules) noteEndOnPlaces(run *model.Run, lived time.Duration) {
 	}
 }
 
-// couldBePlaceFault reports whether a run's node or device could be why it failed. That's not the case if the run hit one
-// of its own limits, or if the failure is explained by a known GPU problem.
+// couldBePlaceFault reports whether a run's node or device could be why it failed. That's not the case if the run hit
+// one of its own limits, or if the failure is explained by a known GPU problem.
 func couldBePlaceFault(run *model.Run) bool {
 	switch run.Reason {
 	case model.ReasonPidsLimit, model.ReasonStorageFull, model.ReasonMaxDuration,
@@ -199,7 +200,7 @@ func personBehind(in memdb.Reader, run *model.Run) string {
 	return person
 }
 
-// noteWorkingRun stores the marks that a working run puts on a place's failures, and returns the updated place.
+// noteWorkingRun marks the failures on a place that workingRun proves, stores them, and returns the updated place.
 func (t runRules) noteWorkingRun(p runPlace, works *model.Run) runPlace {
 	marked := markFailures(t, p, works)
 	if slices.Equal(marked, p.failures()) {
@@ -208,8 +209,8 @@ func (t runRules) noteWorkingRun(p runPlace, works *model.Run) runPlace {
 	return t.setFailures(p, marked)
 }
 
-// markFailures returns a copy of a place's failures, marking each one that works, a run that's working elsewhere,
-// proves to be the place's fault.
+// markFailures returns a copy of a place's failures. If workingRun, which ran elsewhere, proves that a failure was the
+// place's fault, that failure is marked in the copy.
 func markFailures(in memdb.Reader, p runPlace, works *model.Run) gpu.RunFailures {
 	failures := slices.Clone(p.failures())
 	for i := range failures {
@@ -288,7 +289,7 @@ func hasWorked(run *model.Run, at time.Time) bool {
 	return !run.Times.Running.IsZero() && at.Sub(run.Times.Running) >= gpu.QuickFailureTime
 }
 
-// provesFaultOf reports whether works, a run that has worked, proves that p is what made the other run fail.
+// provesFaultOf reports whether the working run proves that p is what made the failed run fail.
 func provesFaultOf(in memdb.Reader, p runPlace, works, failed *model.Run) bool {
 	// The same user must have run the same image somewhere else.
 	similar := works.Workspace == failed.Workspace && works.User == failed.User &&

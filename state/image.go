@@ -13,8 +13,9 @@ import (
 // maxImageNames limits the number of cluster-wide image names.
 const maxImageNames = 10_000
 
-// imageNames maps the names of imported images to digests. The key is the full reference including its scope, which
-// says who the name applies to: the cluster, a workspace, or one member of a workspace.
+// imageNames maps the names of imported images to digests. Each name has a scope, which says who it applies to: the
+// cluster (Workspace is empty), a workspace (Owner is empty), or one member, whose image is then "private". The key is
+// the "stored name", which is the image reference with its scope added.
 var imageNames = &memdb.Table[model.ImageName]{
 	Name: TopicImageNames,
 	Indexes: []memdb.Index[model.ImageName]{
@@ -128,6 +129,7 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 		return nil
 	}
 
+	// Validate the new image.
 	if _, err := reference.WithDigest(image.Digest); err != nil {
 		return model.InvalidField("digest", "%v", err)
 	}
@@ -146,6 +148,7 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 			Advise("To remove an image: `berth image rm IMAGE`")
 	}
 
+	// Instances and backups may still need the image that the name pointed to so far.
 	if old != nil && old.Digest != image.Digest {
 		t.keepReplacedImage(old)
 	}
@@ -164,7 +167,7 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 		SavedInScope: t.view().NameScope(t.env.Run, ""),
 	}
 	imageNames.Put(t, row)
-	t.renewSetupImage(row)
+	t.renewSetupImage(row) // gives a setup image its expiry time
 
 	message := fmt.Sprintf("image %s now points to %s (set by %s)", name, image.Digest, t.env.Principal)
 	if scope.Owner != "" {

@@ -11,7 +11,10 @@ import (
 
 // When an import takes over the name of an existing image, the old image is kept under its oci.ReplacedName, both on
 // its node and in imageNames, for as long as an instance or backup needs it. That's how all tasks of an array get the
-// same image. The same happens when a member removes a published image that colleagues still use.
+// same image.
+//
+// The same happens when a member removes a "published" image that colleagues still use. That's an image that the member
+// has shared with the whole workspace, and that counts toward the member's own quota.
 
 // neededDigest returns the digest of the image that an instance needs for its runs, or "" if it needs none or inst is
 // nil. A finished job stays pinned to its image but doesn't keep it around. Once the image is deleted, the job can be
@@ -76,7 +79,8 @@ func publisherOf(name *model.ImageName) string {
 	return name.User
 }
 
-// removeImageName deletes a name without taking the image away from an instance or a volume backup. Colleagues can't
+// removeImageName deletes a name, but never takes an image away from an instance or a volume backup that needs it. It
+// either keeps the image under its oci.ReplacedName or returns an error, which undoes the deletion. Colleagues can't
 // prevent the removal of a published image, because it counts toward its publisher's quota.
 func (t *entryTx) removeImageName(name *model.ImageName) error {
 	_, shown := oci.CutScope(name.Reference)
@@ -100,7 +104,7 @@ func (t *entryTx) removeImageName(name *model.ImageName) error {
 		return nil
 	}
 
-	// No instance needs the image, but a volume backup can't be restored without it.
+	// No instance needs the image. What's left is whether a volume backup needs it in order to be restored.
 	if !isLastNameForBackup(t, name) {
 		return nil
 	}
@@ -128,7 +132,7 @@ func isLastNameForBackup(t *entryTx, name *model.ImageName) bool {
 	for b := range backups.Scan(t, "image", name.Digest) {
 		v := VolumeOfBackup(t, b)
 		if v == nil {
-			return true
+			return true // there's no telling whose backup it is, so assume that it's needed
 		}
 		if isImageFor(name, v.Workspace, v.Owner) && !t.view().IsImportedImage(name.Digest, v.Workspace, v.Owner) {
 			return true
@@ -154,9 +158,9 @@ func isImageNeededIn(in memdb.Reader, scope oci.Scope, digest string) bool {
 // NeededImages returns the digests of the workspace's images on a node that instances or backups in the scope still
 // need. These images are kept even if an import takes over their names.
 //
-// An old version of a published image counts toward its publisher's quota only if it's in the publisher's list. So a
-// member's list also has the old versions that nobody needs, until the node has deleted them. Otherwise a member who
-// delayed their deletion would get free space.
+// The result also decides who is charged: an old version of a published image counts toward its publisher's quota only
+// if it's returned for the publisher's scope. So for a member's scope, the result includes old versions that nobody
+// needs but that the node hasn't deleted yet. Otherwise a member who delayed their deletion would get free space.
 func NeededImages(in memdb.Reader, node *model.Node, scope oci.Scope) (digests []string) {
 	if scope.Workspace == "" {
 		return nil
@@ -177,8 +181,8 @@ func NeededImages(in memdb.Reader, node *model.Node, scope oci.Scope) (digests [
 	return digests
 }
 
-// ImagesToKeep returns the digests of the images that a node must keep, under their oci.ReplacedName, when it removes a
-// workspace image's stored name. If only volume backups need an image, the image's own backup is enough.
+// ImagesToKeep returns the digests of the images that a node must keep, under their oci.ReplacedName, when it removes
+// the name stored from a workspace's image. An image that only volume backups need isn't kept if it's backed up itself.
 func ImagesToKeep(in memdb.Reader, node *model.Node, stored string) (digests []string) {
 	for _, image := range node.Images {
 		if image.Reference != stored || oci.IsReplaced(stored, image.Digest) {

@@ -12,7 +12,9 @@ import (
 	"berth/state/memdb"
 )
 
-// setupImageLifetime is how long the image of a setup is kept after its last use. It's only a cache.
+// A setup image is the saved result of the setup commands in a project's berth.yaml. It's only a cache, so it expires.
+
+// setupImageLifetime is how long a setup image is kept after its last use.
 const setupImageLifetime = 30 * 24 * time.Hour
 
 // SetupImages returns a member's setup images, newest first.
@@ -25,7 +27,7 @@ func (v View) SetupImages(owner oci.Scope) []*model.ImageName {
 
 func setupImageDueAt(n *model.ImageName) time.Time { return n.ExpiresAt }
 
-// renewSetupImage restarts the lifetime of a setup image, at most once a minute. It ignores other images.
+// renewSetupImage postpones the expiry of a setup image, at most once a minute. It ignores other images.
 func (t *entryTx) renewSetupImage(name *model.ImageName) {
 	n := *name
 	n.ExpiresAt = t.at.Add(setupImageLifetime)
@@ -42,7 +44,7 @@ func (v View) FinishedJobsOf(name *model.ImageName) iter.Seq[*model.Instance] {
 	})
 }
 
-// expireSetupImage deletes the name of a setup image whose lifetime is over. If an instance, backup or finished job
+// expireSetupImage deletes the name of a setup image that has expired. If an instance, backup or finished job
 // still needs the image, it's renewed instead.
 func (t *entryTx) expireSetupImage(name *model.ImageName) {
 	if isImageNeeded(t, name) || memdb.First(t.view().FinishedJobsOf(name)) != nil {

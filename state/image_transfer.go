@@ -18,6 +18,8 @@ type ImageTransfer struct {
 
 // PlanImageTransfer works out how a new owner, to, gets access to an image that the current owner uses.
 func (v View) PlanImageTransfer(owner oci.Scope, digest, to string) ImageTransfer {
+	// Look for the current owner's private name, and for a name that the new owner can already use. A name that was set
+	// from inside an instance (SavedBy) doesn't qualify for the latter.
 	var private, usable *model.ImageName
 	for name := range imageNames.Scan(v, "digest", digest) {
 		switch {

@@ -64,7 +64,7 @@ func (t instanceRules) withdrawImage(w *model.WithdrawnImage) {
 	}
 
 	for _, inst := range slices.Collect(instances.Scan(t, "image", w.Digest)) {
-		t.withdrawnStarts.add(inst.ID)
+		t.withdrawnStarts.add(inst.ID) // for cancelWithdrawnStarts
 		if !inst.IsPart() {
 			t.addEventOf("instance.image_withdrawn", inst, model.ReasonImageWithdrawn, fmt.Sprintf(
 				"%s. %s keeps its files but needs a different image to start again. To update it: %s",
@@ -74,7 +74,8 @@ func (t instanceRules) withdrawImage(w *model.WithdrawnImage) {
 }
 
 // cancelWithdrawnStarts stops the instances that are about to start with a withdrawn image. A user's command to start
-// one is rejected, but restarts and promised runs are triggered by node reports, which can't be.
+// such an instance is simply rejected. But restarts and promised runs (see promiseNextRun) are created by node reports,
+// and a report must not be rejected.
 func (t instanceRules) cancelWithdrawnStarts() {
 	for len(t.withdrawnStarts.ids) > 0 {
 		id := t.withdrawnStarts.next()

@@ -10,6 +10,10 @@ import (
 
 // An instance is what a user creates: a job or an interactive container, with its settings and volume. Each time it
 // starts, it gets a new run (run.go). Commands set Instance.Desired, and the status is derived from the latest run.
+//
+// A job can be an array of tasks or a gang of ranks, which are instances too (job_parts.go). gangRanks returns any
+// other instance as its own only rank. A run is "live" while it's pending or active. A "promised" run has only an ID so
+// far (Instance.NextRun), and is created once the current run has stopped.
 
 var instances = &memdb.Table[model.Instance]{
 	Name:   "instances",
@@ -104,7 +108,7 @@ func (c *StartInstance) apply(t *entryTx) error {
 		return nil
 	}
 
-	// The waiting tasks of an array get their new volumes here. start has handled all other instances.
+	// start has detached all volumes except those of an array's waiting tasks, so handle those now.
 	inst := InstanceOrTask(t, c.ID)
 	array := instances.Get(t, "id", cmp.Or(inst.Array, inst.ID))
 	if array != nil && array.JobArray != nil {
@@ -141,6 +145,7 @@ func (c *StartInstance) start(t *entryTx) error {
 	}
 
 	t.result.Object = c.ID
+	// There are three cases: no rank has a live run, the runs are stopping, or the instance has already been started.
 	live := slices.DeleteFunc(gangRanks(t, inst), func(rank *model.Instance) bool { return !t.isLive(rank) })
 	stopping := slices.ContainsFunc(live, func(rank *model.Instance) bool {
 		return t.latestRun(rank).Desired != model.RunDesiredRunning
@@ -163,7 +168,7 @@ func (c *StartInstance) start(t *entryTx) error {
 			return t.instances.promiseNextRun(&n, runID, c.ImageDigest)
 		}
 
-		// The instance already has a run. If that's waiting out a restart delay, skip the rest of it.
+		// The instance already has a run. If that run is waiting out a restart delay, cut the delay short.
 		if run := t.latestRun(rank); run.IsDelayed(t.at) {
 			t.restarter.startNow(run)
 		}
@@ -202,7 +207,7 @@ func withDigest(inst *model.Instance, digest string) *model.Instance {
 // already reserved it stays, because an earlier caller is waiting for that run. Budgets and concurrency limits aren't
 // checked until the run is placed, because the end of the current run may change them.
 func (t instanceRules) promiseNextRun(inst *model.Instance, run, digest string) error {
-	// A blocked job can wait in the queue, so jobs are rejected only if the workspace is archived.
+	// If the user or workspace is blocked, a job can wait in the queue, unless the workspace is archived.
 	denial := checkBlocked(t, t.workspace(inst.Workspace), t.env.Principal)
 	if denial != nil && (inst.Kind != model.KindJob || denial.Code == model.CodeWorkspaceArchived) {
 		t.deniedWorkspace = inst.Workspace
@@ -235,8 +240,8 @@ func (t instanceRules) promiseNextRun(inst *model.Instance, run, digest string) 
 	t.result.Run = run
 	t.put(n)
 
-	// Have checkSpace check the next run's metadata quota now. The entry that ends the current run is what creates the
-	// next one, and that entry must not be rejected.
+	// Count the next run toward the user's quota in the cluster state now, by adding it to the rows that checkSpace
+	// checks. It can't be checked later: the log entry that ends the current run creates it, and must not be rejected.
 	next := t.runs.next(n, run)
 	t.grown = append(t.grown, spaceUseOf(next))
 	return nil
@@ -377,7 +382,7 @@ func (t instanceRules) stop(inst *model.Instance, reason, message string) {
 		n.StoppedBy = t.requesterOfStop(reason)
 	}
 
-	n.JobArray = n.JobArray.WithStop(reason, message, t.requesterOfStop(reason))
+	n.JobArray = n.JobArray.WithStop(reason, message, t.requesterOfStop(reason)) // stays nil if it isn't an array
 	t.put(&n)
 
 	run := t.latestRun(&n)
@@ -471,7 +476,7 @@ func (t instanceRules) put(inst *model.Instance) {
 	previous := rowAs[model.Instance](was)
 	t.reserveReleasedNames(previous, &n)
 	if run != nil {
-		// The scheduler's view of a node includes the lifetimes of the instances there.
+		// Tell the scheduler to reread the run's node, since it keeps track of when the instances there get deleted.
 		t.noteNodeChange(run)
 		t.runs.notePostponedEnd(previous, &n, run)
 	}

@@ -36,6 +36,7 @@ type CreateInstance struct {
 	Budget   *int64           `cbor:"181,keyasint,omitempty"`
 	WebUsers []string         `cbor:"310,keyasint,omitempty"`
 
+	// HasDefaultFailover is set if the failover time in Policies is a default, and wasn't chosen by the user.
 	HasDefaultFailover bool `cbor:"850,keyasint,omitempty"`
 	// Ranks makes the job, or each of its tasks, a gang. It holds the ID for each rank's first run. The tasks of an
 	// array derive their own run IDs.
@@ -102,12 +103,12 @@ func (c *CreateInstance) create(t *entryTx) error {
 		UpdatedAt:          t.at,
 	}
 
-	inst.Parent = t.env.Instance
+	inst.Parent = t.env.Instance // empty unless the request comes from inside a container
 	inst.LocalFolder.Scope = t.view().NameScope(t.env.Run, c.LocalFolder.Scope)
 	inst.RestartPolicy = inst.RestartPolicy.WithDefault(inst.Kind)
 
-	// Both errors are held back until after checkNewChild. Its error must win, so that a caller inside a container
-	// can't probe which secrets exist, and it needs the dependencies to be bound already.
+	// checkNewChild limits what a caller inside a container may create. It needs the dependencies to be bound first.
+	// But its error must win over the other two, or such a caller could probe which secrets exist.
 	settingsErr := t.instances.prepareNewSettings(inst)
 	bindErr := t.dependencies.bind(inst, c.After)
 	if err := t.checkNewChild(inst, c.Volume); err != nil {
@@ -123,6 +124,7 @@ func (c *CreateInstance) create(t *entryTx) error {
 	if err := t.view().CheckNotWithdrawn(inst.Spec.Image, inst.Spec.ImageDigest); err != nil {
 		return err
 	}
+	// These two checks compare old and new settings. A new instance is compared with empty ones.
 	if err := t.instances.checkLogin(&model.RunSpec{}, &inst.Spec); err != nil {
 		return err
 	}

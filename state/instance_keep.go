@@ -23,6 +23,7 @@ type KeepInstance struct {
 func (c *KeepInstance) apply(t *entryTx) error {
 	inst, err := t.instances.require(c.ID)
 	if err != nil {
+		// A task may have no row. Say that it's part of a job, rather than that it doesn't exist.
 		if partErr := t.instances.refusePart(c.ID); partErr != nil {
 			return partErr
 		}
@@ -127,6 +128,7 @@ func (c *KeepInstance) keepRuns(t *entryTx, inst *model.Instance, idle []*model.
 			continue
 		}
 
+		// If the run has been warned about its idle stop, warnIdle stores it with an updated warning.
 		if n.Warnings.Of(model.ReasonIdle) != nil {
 			t.runs.warnIdle(&n)
 		} else {
@@ -136,8 +138,8 @@ func (c *KeepInstance) keepRuns(t *entryTx, inst *model.Instance, idle []*model.
 	return nil
 }
 
-// postponeDeletion updates an instance's lifetime and retention. retentionRules.updateAll later computes the new
-// expiry, always leaving time for a warning.
+// postponeDeletion updates an instance's scheduled deletion (ToBeDeletedAt), or how long it's kept as a finished job
+// (Keep and KeptUntil). retentionRules.updateAll later computes the new expiry, always leaving time for a warning.
 func (c *KeepInstance) postponeDeletion(t *entryTx, old *model.Instance) {
 	n := *old
 	until := c.Until.UTC()
@@ -212,6 +214,7 @@ func (c *KeepVolume) apply(t *entryTx) error {
 		return nil
 	}
 
+	// The volume now stands on its own. It no longer expires with a job, and isn't a temporary view of a backup.
 	n.Job = ""
 	n.ShowsBackup = ""
 	n.PurgeAnnounced = v.PurgeAnnounced && n.PurgeAt.Equal(v.PurgeAt)
@@ -225,8 +228,8 @@ func (c *KeepVolume) apply(t *entryTx) error {
 	return nil
 }
 
-// retention returns the volume's new storage policy and deletion time. The policy must cover Until too, because it is
-// applied again when the volume changes owner or its node comes back.
+// retention returns the volume's new storage policy and deletion time. The deletion time alone isn't enough, because
+// it's recomputed from the policy when the volume changes owner or its node comes back.
 func (c *KeepVolume) retention(v *model.Volume, now time.Time) (policy string, purgeAt time.Time) {
 	if c.Undo {
 		// Undo can make the deletion happen sooner, but no sooner than the default policy would.
@@ -243,6 +246,7 @@ func (c *KeepVolume) retention(v *model.Volume, now time.Time) (policy string, p
 		return "retain", time.Time{}
 	}
 
+	// Extend the policy and the deletion time to cover Until, but never shorten either.
 	policy = v.Policy
 	byPolicy, immediate := model.PurgeTime(v.Policy, now)
 	if immediate || isLaterEnd(c.Until, byPolicy) {

@@ -22,9 +22,13 @@ type Lookup struct {
 // Find returns the instance that ref refers to. ref is NAME or OWNER/NAME. Both results are nil if the owner has no
 // instance with that name.
 //
-// Inside a repository, a name refers to that repository's job, or failing that, to an instance that belongs to no
-// repository. Outside a repository, the name must be unique, unless the newest instance with that name belongs to no
-// repository. A colleague may be working in a fork, so their names fall back to the second rule.
+// Jobs from different repositories can have the same name, so the result depends on where the user is:
+//
+//   - Inside a repository, it's that repository's job, or failing that, an instance that belongs to no repository.
+//   - Outside a repository, it's the newest instance with the name, if that's the only one or belongs to no repository.
+//     Otherwise the name is ambiguous.
+//
+// A colleague may be working in a fork. So if their job isn't found in the user's repository, the second rule applies.
 func (l Lookup) Find(in memdb.Reader, ref string) (*model.Instance, *model.Error) {
 	owner, name := model.SplitOwnedRef(ref)
 	owner = cmp.Or(owner, l.User)

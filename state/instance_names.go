@@ -12,6 +12,9 @@ import (
 // Instance names are unique per owner and workspace. When an owner reuses the name of a finished job, that job is
 // renamed: train becomes train-v1, and the next train becomes train-v2. Each repository has its own job names (see
 // model.Instance.CanShareName), and Lookup decides which job a name refers to.
+//
+// A URL that's based on a name can lead to only one instance in the workspace. The others with that name are called
+// "namesakes".
 
 // instancesNamed returns every owner's instances with the given name, except deleted ones.
 func instancesNamed(in memdb.Reader, workspace, name string) []*model.Instance {
@@ -108,8 +111,9 @@ func findNameConflict(in memdb.Reader, inst *model.Instance, name string) *model
 	return nil
 }
 
-// isNamesake reports whether inst must do without the URL for its name, usually because another instance took the name
-// first. An instance submitted from inside a container never gets the URL, because its owner would trust that address.
+// isNamesake reports whether inst is denied the URL that's based on its name, because another instance has that URL or
+// it's reserved for someone else. An instance that was submitted from inside a container is always denied. Otherwise
+// code in the container could serve its own content at a URL that the owner trusts.
 func (t instanceRules) isNamesake(inst *model.Instance) bool {
 	if inst.Parent != "" || t.reservationOf(inst, addressKey(inst.Name)) != nil {
 		return true
@@ -151,8 +155,8 @@ func (t instanceRules) retireName(old *model.Instance) (number int) {
 	return number
 }
 
-// versionedName returns the new name for a finished job whose name is being reused. It truncates name as needed to leave
-// space for the version and for a rank suffix.
+// versionedName returns the new name for a finished job whose name is being reused. It truncates name as needed to
+// leave space for the version and for a rank suffix.
 func versionedName(name string, number int) string {
 	suffix := fmt.Sprintf("-v%d", number)
 	maxLen := model.MaxInstanceName - len(suffix) - len("-63")
@@ -182,6 +186,7 @@ func (t instanceRules) nameTakenError(old, inst *model.Instance) error {
 		status += ", from " + dir
 	}
 
+	// Suggested commands use the ID if the name is ambiguous.
 	ref := old.Name
 	if len(instancesOf(t, old.Workspace, old.Owner, old.Name)) > 1 {
 		ref = old.ID

@@ -9,6 +9,9 @@ import (
 	"berth/model"
 )
 
+// A service is an instance that answers requests. After its idle timeout it "sleeps": its run is stopped, but its
+// desired state stays "running", and the next request wakes it.
+
 // WakeService starts a sleeping service on behalf of someone who is allowed to call it. The run belongs to the
 // service's owner and counts toward the owner's limits and budgets. It does nothing if the service isn't sleeping.
 type WakeService struct {
@@ -67,6 +70,7 @@ func (v View) Services(workspaceID string) iter.Seq[*model.Instance] {
 func (t runRules) applyServiceIdle(run *model.Run, idle bool) {
 	var since time.Time
 	if idle {
+		// The node reports a service as idle only after it has been unused for ServiceIdleAfter.
 		since = t.at.Add(-model.ServiceIdleAfter)
 	}
 	t.setUnusedSince(run, since)
@@ -77,7 +81,10 @@ func (t runRules) applyServiceIdle(run *model.Run, idle bool) {
 func (t runRules) setUnusedSince(run *model.Run, since time.Time) {
 	n := *run
 	n.UnusedSince = since
-	n.IdleWarningTerm = t.term
+	n.IdleWarningTerm = t.term // lets putToSleep notice a change of leader
+
+	// A service counts as in use while jobs that it submitted are busy. Despite its name, IsIdleInBusyGang also records
+	// that case.
 	n.IsIdleInBusyGang = !since.IsZero() && t.view().hasBusyChildren(run)
 	if n.IsIdleInBusyGang {
 		n.UnusedSince = time.Time{}
@@ -85,16 +92,17 @@ func (t runRules) setUnusedSince(run *model.Run, since time.Time) {
 	t.put(&n)
 }
 
-// putToSleep stops a service that has reached its idle timeout, unless its node may have been unable to report new
-// activity.
+// putToSleep stops a service that has reached its idle timeout. It holds off if jobs that the service submitted are
+// busy, or if the node may have been unable to report new activity.
 func (t runRules) putToSleep(run *model.Run) {
 	node := nodes.Get(t, "id", run.Node)
 	if !node.Reachable || t.view().hasBusyChildren(run) {
-		t.setUnusedSince(run, time.Time{})
+		t.setUnusedSince(run, time.Time{}) // treat it as in use
 		return
 	}
 
-	// The leader has changed since the node reported the service idle, so give the node one more minute.
+	// If the leader has changed since the node reported the service idle, a newer report may have been lost. Move the
+	// last use so that the timeout expires a minute from now.
 	if run.IdleWarningTerm != t.term {
 		timeout := time.Duration(run.Spec.IdleTimeout) * time.Second
 		t.setUnusedSince(run, t.at.Add(time.Minute-timeout))
@@ -131,6 +139,7 @@ func (v View) MightStartSoon(waiting *model.Run) bool {
 		endsSoon := preemptibleService || r.Desired == model.RunDesiredStopped
 		wouldHelp := len(r.Devices) > 0 || waiting.Resources.GPUCount == 0
 		if endsSoon && wouldHelp && v.Node(r.Node).Reachable {
+			// Free resources won't help a service that's waiting for money.
 			return !model.Code(waiting.Reason).IsAboutBudget()
 		}
 	}

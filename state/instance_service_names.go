@@ -8,8 +8,9 @@ import (
 	"berth/model"
 )
 
-// Clients keep sending requests to a service's name and models after it's deleted or renamed. Those names therefore
-// stay reserved for their last owner. Otherwise a colleague could take them over and read the requests.
+// Clients reach a service by its name, or by the name of an LLM that it serves (a "model"). They keep sending requests
+// after the service is deleted or renamed, so those names stay reserved for their last owner. Otherwise a colleague
+// could take them over and read the requests.
 const (
 	nameReservationTime = 30 * 24 * time.Hour
 	maxReservedNames    = 128 // per owner, so that nobody can evict someone else's reservations

@@ -71,9 +71,10 @@ func (c *TransferInstance) apply(t *entryTx) error {
 		renameImage(n, image)
 	}
 
+	// Replace the instance, and each rank if it's a gang. An array has finished by now, so its tasks have no rows.
 	t.dependencies.followOwnershipTransfer(old, c.NewID)
 	c.replace(t, old, n)
-	for _, rank := range storedParts(t, old) { // a finished array has no stored tasks
+	for _, rank := range storedParts(t, old) {
 		c.replace(t, rank, n.NewRank(rank.Rank))
 	}
 
@@ -118,8 +119,9 @@ func (c *TransferInstance) replace(t *entryTx, old, n *model.Instance) {
 	t.instances.put(n)
 }
 
-// followOwnershipTransfer points the dependents of a transferred job at its replacement, newID. Nothing changes if the
-// old job succeeded. A waiting dependent also keeps the old job if that job already meets its condition.
+// followOwnershipTransfer makes the instances that depend on a transferred job depend on its replacement, newID. The
+// replacement has never run, so the old job's outcome is kept where it's enough: for all dependents if the job
+// succeeded, and otherwise for each waiting dependent whose condition it already meets.
 func (t dependencyRules) followOwnershipTransfer(job *model.Instance, newID string) {
 	id := job.ID
 	if judgeDependency(t, model.Dependency{ID: id, Condition: model.AfterOK}).State == model.DependencyMet {
@@ -152,6 +154,7 @@ func (t volumeRules) transferLeftBehind(old, n *model.Instance) {
 		given.Owner = n.Owner
 		given.Scope = ""
 		if v.Array != "" {
+			// A task's ID is its array's ID plus a suffix.
 			given.Instance = n.ID + strings.TrimPrefix(v.Instance, old.ID)
 			given.Array = n.ID
 		}
@@ -208,7 +211,7 @@ func (c *TransferInstance) newInstance(t *entryTx, old *model.Instance) *model.I
 	// The old owner's code must not act as the new owner or reach the new owner's caches.
 	n.Spec.API = ""
 	if n.Spec.Cache != model.NoCache {
-		n.Spec.Cache = ""
+		n.Spec.Cache = "" // back to the default
 	}
 
 	n.Spec.Ports = slices.Clone(old.Spec.Ports)
@@ -312,6 +315,7 @@ func (c *TransferVolumeOwnership) apply(t *entryTx) error {
 		return err
 	}
 
+	// Cut the volume's ties to the old owner's job, backup and repository.
 	n := *v
 	n.Owner = c.To
 	n.Job = ""
@@ -320,7 +324,7 @@ func (c *TransferVolumeOwnership) apply(t *entryTx) error {
 	if n.Policy == model.PolicyWithJob { // the volume no longer has a job to expire with
 		n.Policy = model.DefaultStoragePolicy
 	}
-	fate := t.volumes.setPurgeTime(&n)
+	fate := t.volumes.setPurgeTime(&n) // also stores the volume
 	t.volumes.transferBackups(v, &n)
 
 	command := "berth up NAME --volume " + n.ID

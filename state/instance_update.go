@@ -69,7 +69,8 @@ func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 	n := c.merge(old, w)
 	changed := old.ChangedFields(n)
 
-	// Setting the failover time to its current value still turns a default into an explicit choice.
+	// Setting the failover time to its current value still turns a default into an explicit choice. Store that here if
+	// nothing else changes, because the function then returns before the write at the end.
 	n.HasDefaultFailover = old.HasDefaultFailover && c.Policies.FailoverAfter == nil
 	if n.HasDefaultFailover != old.HasDefaultFailover && len(changed) == 0 {
 		t.instances.putWithParts(old, n)
@@ -118,7 +119,8 @@ func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 	if t.env.Principal == n.Owner {
 		n.IsChangedByOwner = true
 		if n.JobArray != nil {
-			// Another user may have started the array, but only with the old settings.
+			// The owner pays for the remaining tasks. If another user started the array, they agreed only to the old
+			// settings.
 			n.JobArray = n.JobArray.Clone()
 			n.JobArray.User = n.Owner
 		}
@@ -292,6 +294,7 @@ func (c *UpdateInstance) checkIdleTimeout(old, n *model.Instance) error {
 // checkChangeable rejects changes that don't apply to the instance, or that the caller isn't allowed to make. n is the
 // updated instance.
 func (t instanceRules) checkChangeable(old, n *model.Instance, changed []model.InstanceField) error {
+	// Admins can change other people's instances, but only the owner can expose one further or change its secrets.
 	for _, field := range changed {
 		switch {
 		case !field.CanChange:
@@ -369,6 +372,7 @@ func (t instanceRules) checkUpdate(old, n *model.Instance) error {
 // checkChangeAtPriority rejects a priority above 0 that no cluster admin has granted. An admin grants a priority for
 // specific resources and time limits, so from then on only cluster admins can change those.
 func (t instanceRules) checkChangeAtPriority(old, n *model.Instance) error {
+	// That settles it, unless the caller couldn't have granted this priority and is leaving it as it is.
 	denial := t.checkPriority(n.Priority)
 	if denial == nil || n.Priority != old.Priority {
 		return denial
@@ -428,7 +432,7 @@ func (t instanceRules) addUpdateEvents(old, n *model.Instance, changed []model.I
 // changeRuns updates the current runs of a gang, or of a single instance, with the settings that can take effect right
 // away. Either all ranks get a new max duration or none does.
 func (c *UpdateInstance) changeRuns(t *entryTx, gang []*model.Instance) error {
-	blocker := ""
+	blocker := "" // why the max duration can't be changed, if it can't
 	for _, inst := range gang {
 		run := t.latestRun(inst)
 		if run != nil && run.Phase.IsActive() && run.Desired == model.RunDesiredRunning {
@@ -474,7 +478,8 @@ func (c *UpdateInstance) changeRuns(t *entryTx, gang []*model.Instance) error {
 	return nil
 }
 
-// changePending writes a pending run with new settings. The run keeps its ID, and with it its age in the queue.
+// changePending writes a pending run with new settings. The run keeps its ID, and with it its age in the queue. But it
+// loses the advantages that it earned with the old settings, such as a place (resources kept free for it).
 func (t runRules) changePending(inst *model.Instance, old, n *model.Run) error {
 	// The owner pays from now on, because another user who started the run only agreed to the old settings.
 	if t.env.Principal == inst.Owner {
@@ -487,8 +492,8 @@ func (t runRules) changePending(inst *model.Instance, old, n *model.Run) error {
 		n.PlaceReserved = false
 	}
 
-	// Start the wait for overdue status over. Otherwise the owner could preempt the same runs again and again without
-	// ever starting.
+	// A run that has been queued for model.OverdueAfter is overdue, and gets precedence. Restart that clock. Otherwise
+	// the owner could preempt the same runs again and again without ever starting.
 	restartsWait := asksForMore || (needsOtherPlace && old.IsPreempting())
 	if restartsWait && !n.OverdueSince.IsZero() {
 		n.OverdueSince = t.at.Add(model.OverdueAfter)
@@ -516,7 +521,7 @@ func (t runRules) changePending(inst *model.Instance, old, n *model.Run) error {
 // changeActive writes an active run with new settings, and clears the warnings that the old settings caused. They come
 // back later if the run is still about to be stopped.
 func (t runRules) changeActive(old, n *model.Run) {
-	t.books().RaiseGrace(n.ID, n.Spec.StopGrace)
+	t.books().RaiseGrace(n.ID, n.Spec.StopGrace) // the budget must also cover a longer grace period
 	if n.Spec.MaxDuration != old.Spec.MaxDuration {
 		t.books().SetMaxDuration(n.ID, n.Spec.MaxDuration)
 		if !nodes.Get(t, "id", n.Node).Reachable { // the node still enforces the old limit
@@ -539,7 +544,7 @@ func (t runRules) changeActive(old, n *model.Run) {
 
 // ChangesAtNextStart returns the instance's settings that won't take effect until its active run is restarted.
 func (v View) ChangesAtNextStart(inst *model.Instance) []model.Change {
-	// Only active runs have a meter.
+	// The meter, which is the run's billing record, holds the failover time in effect. Only active runs have one.
 	m := billing.Meters.Get(v, inst.Run)
 	if m == nil {
 		return nil

@@ -15,8 +15,8 @@ func (t runRules) isOutOfBudget(run *model.Run) bool {
 	return run.Phase == model.PhasePending && run.Reason == string(model.CodeJobBudget) && t.exceedsBudget(run)
 }
 
-// exceedsBudget reports whether the job's budget can't pay for the run, and has no reserved money that could still be
-// released.
+// exceedsBudget reports whether the job's budget can't pay for the run, now or later. Money that's reserved for the
+// job's other runs may still come back, so the answer is false while there is any.
 func (t runRules) exceedsBudget(run *model.Run) bool {
 	req := newAdmissionRequest(t, run, t.findAffordablePlace(run), t.at)
 	otherRanks := max(0, run.Size-1)
@@ -40,6 +40,7 @@ func (t instanceRules) checkBudgetLeft(job *model.Instance) error {
 		return nil
 	}
 
+	// Build the run that a start would create, only to price it.
 	run := t.runs.next(job, "")
 	if job.JobArray != nil {
 		run.Array = job.ID

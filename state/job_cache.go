@@ -9,8 +9,9 @@ import (
 	"berth/state/memdb"
 )
 
-// The cluster doesn't track which caches exist. It only assigns their IDs, and clears a cache by changing its ID so
-// that the old one is never used again. That way, clearing also works for nodes that are down.
+// A cache is storage on a node that a user's jobs reuse from one run to the next. The cluster doesn't track which
+// caches exist. It only assigns their IDs, and clears a cache by changing its ID so that the old one is never used
+// again. That way, clearing also works for nodes that are down.
 
 // cacheClear records a user's latest ClearCaches.
 type cacheClear struct {
@@ -37,15 +38,18 @@ func (c *ClearCaches) apply(t *entryTx) error {
 	return nil
 }
 
-// CacheID returns the ID of the cache for a run of inst, or "" if it gets none. The ID changes when the owner is
-// removed, because someone else may get the name, and after a restore, which may have lost a ClearCaches.
+// CacheID returns the ID of the cache for a run of inst, or "" if it gets none. Besides ClearCaches, two things change
+// the ID: removing the owner, because someone else may get the same user name, and restoring the cluster, because that
+// may lose a ClearCaches.
 func (v View) CacheID(inst *model.Instance, run *model.Run) string {
 	scope := inst.CacheScope()
 	if scope == "" {
 		return ""
 	}
 
-	if inst.Parent != "" { // its parent must not read or poison the owner's other caches
+	// Jobs submitted from inside a container get separate caches, so that the container can't read or poison the
+	// owner's other ones.
+	if inst.Parent != "" {
 		scope = "inside " + inst.Parent + " " + scope
 	}
 
@@ -54,6 +58,7 @@ func (v View) CacheID(inst *model.Instance, run *model.Run) string {
 		cleared = &cacheClear{Workspace: inst.Workspace, User: inst.Owner}
 	}
 
+	// Mix in the incarnation, which a restore increases, and when the owner was last removed.
 	changes := []uint64{run.Epoch.Incarnation}
 	for _, from := range []string{scopeCluster, inst.Workspace} {
 		var removedAt uint64

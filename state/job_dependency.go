@@ -14,7 +14,8 @@ import (
 // all dependencies are met (Run.AwaitsDependencies). An array creates no tasks until then (Array.WaitReason).
 //
 // A failed dependency doesn't end the wait. The dependent gets the reason dependency_failed, and can still start if the
-// failed job is rerun. A queued run leaves the queue again whenever its inputs become unavailable.
+// failed job is rerun. A queued run leaves the queue again whenever its inputs, which are the results of the jobs that
+// it waits for, become unavailable.
 
 // dependencyLink points from a job to one of its dependents. Every write of an instance updates the links. They aren't
 // stored in snapshots, so a restore rebuilds them.
@@ -68,8 +69,8 @@ func resolveDependencies(
 			return nil, err
 		}
 
-		// If the user pins a job that has been replaced, keep its old name. That's the input directory that the
-		// dependent's command reads.
+		// A job is "replaced" when a newer one takes its name. If the user asks for the older job anyway, keep its
+		// original name, because the dependent's command reads the input directory with that name.
 		if at := indexOfDependency(dependent.After, d.ID); at >= 0 && dependent.After[at].ReplacedBy != "" {
 			d.Job = dependent.After[at].Job
 		}
@@ -166,8 +167,9 @@ func BindDependencies(in memdb.Reader, inst *model.Instance, requested []model.D
 
 	refusal := model.Errorf(model.CodeConflict, "can't create %s: dependency %s %s",
 		inst.JobName(), failed.Job, cmp.Or(failed.problem, "can never start"))
+	// The advice depends on whether the failure can be fixed.
 	switch {
-	case failed.problem == "":
+	case failed.problem == "": // the job is itself blocked by a failed dependency
 		return "", refusal.Advise("To see why: `berth get %s`", failed.job.Name)
 	case failed.command != "":
 		remedy := withUniqueName(in, failed.job, failed.remedy(inst.Owner))
@@ -223,7 +225,8 @@ func (t dependencyRules) holdArray(inst *model.Instance) error {
 // hold keeps a new run out of the queue if its instance has unmet dependencies. The caller must write the run.
 func (t dependencyRules) hold(inst *model.Instance, run *model.Run) {
 	if reason, why := explainDependencies(t, inst); reason != "" {
-		// Even if a dependency has failed, leave it to update to say so, because update also adds the event.
+		// Use the waiting reason even if a dependency has failed. dependencyRules.update corrects it after the
+		// command, and adds an event when it does.
 		run.AwaitsDependencies = true
 		run.Reason = model.ReasonWaitingForDependency
 		run.Message = why.Message
@@ -388,8 +391,8 @@ func (t dependencyRules) noteInstance(before, after *model.Instance) {
 // noInstance stands in for a missing row. It must not be modified.
 var noInstance model.Instance
 
-// updateAll updates the dependents that this entry affects, and then theirs in turn. It runs after the command, so that
-// any runs that are restarted automatically already exist.
+// updateAll updates the dependents that this log entry affects, and then their own dependents. It runs after the
+// command, so that any runs that are restarted automatically already exist.
 func (t dependencyRules) updateAll() {
 	for len(t.staleDependents.ids) > 0 {
 		id := t.staleDependents.next()
@@ -473,7 +476,7 @@ func (t dependencyRules) setWait(run *model.Run, reason string, why message.Text
 func (t dependencyRules) release(run *model.Run) {
 	n := *run
 	n.AwaitsDependencies = false
-	n.QueueKey = t.derivedID()[:idTimeLength]
+	n.QueueKey = t.derivedID()[:idTimeLength] // sorts like a run created just now
 	n.Times.Created = t.at
 	n.Since = t.at
 

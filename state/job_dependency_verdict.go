@@ -53,7 +53,7 @@ func judgeDependency(in memdb.Reader, d model.Dependency) verdict {
 	switch {
 	case job.Attempts == 0 && job.JobArray == nil:
 		return result(model.DependencyWaiting, job, "was never started", "berth start "+job.Name)
-	case job.AwaitsDependencies() && job.Reason == model.ReasonDependencyFailed:
+	case job.AwaitsDependencies() && job.Reason == model.ReasonDependencyFailed: // blocked by a failure of its own
 		return result(model.DependencyFailed, job, "", "")
 	case needsSuccess && hasUnsuccessfulTasks(job): // no need to wait for the rest of the array
 		return result(model.DependencyFailed, job, "has failed or canceled tasks", "berth start "+job.Name)

@@ -13,6 +13,9 @@ import (
 // A volume lives on one node's disk, so an instance's next run normally waits for that node. Failover is the exception.
 // If the node is out of service, a job's automatic restart leaves the volume behind and starts elsewhere with a new
 // one. The volume isn't replaced until the run is placed on another node, so a job that finds no other node keeps it.
+//
+// Below, a "restart" is a run that the restart policy created. A "rerun" is either that or a run that a user started.
+// A node is "fenced" once an operator has confirmed that it's off, and "lost" if its disk isn't expected back either.
 
 // failoverReason returns why a pending run may leave its volume behind, as a phrase about the volume's node, such as
 // "is fenced". It returns "" if the run must wait for that node.
@@ -72,9 +75,9 @@ func awaitsNextMove(in memdb.Reader, run *model.Run, v *model.Volume) bool {
 	return whySourceIsUnusable(in, v) == "" && hasMoveTarget(in, v)
 }
 
-// isPendingJobRestart reports whether run is a pending job run that the restart policy created. Those are the only
-// pending runs with CountedForMonth set. They have it from the start, so that they don't count against the monthly run
-// limit.
+// isPendingJobRestart reports whether run is a pending job run that the restart policy created. CountedForMonth
+// identifies such runs: they are created with it set, which exempts them from the monthly run limit, while no other
+// pending run has it.
 func isPendingJobRestart(run *model.Run) bool {
 	return run.Kind == model.KindJob && run.Phase == model.PhasePending && run.CountedForMonth
 }
@@ -117,7 +120,8 @@ func failoverDueAt(in memdb.Reader, run *model.Run) time.Time {
 	return node.Since.Add(time.Duration(inst.FailoverAfter) * time.Second)
 }
 
-// isFailoverAhead reports whether tickFailover has yet to record that the failover time, due, has passed.
+// isFailoverAhead reports whether the failover time, due, is still in the future as far as the run knows. It compares
+// with the times stored in the run, which tickFailover advances, and not with a clock.
 func isFailoverAhead(run *model.Run, due time.Time) bool {
 	return due.After(run.Times.Created) && due.After(run.FailoverCheckedAt)
 }
@@ -187,8 +191,8 @@ func CanFollowGang(in memdb.Reader, run *model.Run) bool {
 	return slices.ContainsFunc(gangRanks(in, inst), func(rank *model.Instance) bool {
 		other := *runs.Get(in, "id", rank.Run)
 		if awaitsVolume(in, &other) {
-			// This entry has already placed the rank. Evaluate it as if it were still pending, because a move for lack
-			// of capacity doesn't count.
+			// This log entry has already placed the rank on another node, perhaps only for lack of capacity. To find
+			// out whether it's really failing over, evaluate the copy as if it were still pending.
 			other.Phase = model.PhasePending
 		}
 		return other.ReplacedVolume != "" || failoverReason(in, &other) != ""

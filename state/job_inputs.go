@@ -10,9 +10,9 @@ import (
 	"berth/state/memdb"
 )
 
-// A dependent's inputs are the results of the jobs it waits for. Its node fetches them before starting the run. A
-// dependency with NeedsResults fails if the results are deleted or made private, so that no run silently starts without
-// its inputs.
+// A dependent is an instance that waits for other jobs (--after), and its inputs are those jobs' results. Its node
+// fetches them before starting the run. A dependency with NeedsResults fails if the results are deleted or made private
+// ("closed"), so that no run silently starts without its inputs.
 
 // Input is a job whose results are given to a run.
 type Input struct {
@@ -34,7 +34,7 @@ func judgeInput(in memdb.Reader, v verdict, name, owner string, earlier []verdic
 	v.IsClosed = job != nil && job.CanHaveResults() && job.Owner != owner && job.ResultsAccess != model.ResultsMembers
 
 	if !v.AreResultsLost && hasResultsFor(in, v.ID, owner) {
-		// Add a number if the directory name is taken. Job names can't contain underscores, so that can't collide.
+		// Add a number if the directory name is taken. That can't match a job's name, which has no underscores.
 		v.Input = name
 		taken := func(other verdict) bool { return other.Input == v.Input }
 		for n := 2; slices.ContainsFunc(earlier, taken); n++ {
@@ -42,6 +42,7 @@ func judgeInput(in memdb.Reader, v verdict, name, owner string, earlier []verdic
 		}
 	}
 
+	// A dependency that's otherwise fine still fails if the results it needs are unavailable.
 	if !v.NeedsResults || v.State == model.DependencyFailed {
 		return v
 	}
@@ -136,7 +137,7 @@ func (t runRules) whyInputsHaveChanged(run *model.Run) string {
 
 	for _, input := range inputs {
 		// Ignore a finish time in the future, which is possible after a clock reset.
-		ended := input.Job.Since
+		ended := input.Job.Since // the job has finished, so that was its last change of status
 		if ended.After(run.Times.Assigned) && !ended.After(t.at) {
 			return input.Job.Name + " has new results"
 		}

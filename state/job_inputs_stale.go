@@ -8,8 +8,12 @@ import (
 	"berth/state/memdb"
 )
 
-// When a job is rerun, or replaced by a new job with its name, dependents that haven't started wait for the new
-// results. Those that have started are never stopped. Their inputs are marked stale until a user starts them again.
+// A dependent is an instance that waits for other jobs and reads their results, its inputs. When such a job is rerun,
+// or replaced by a new job with its name, dependents that haven't started wait for the new results. Those that have
+// started are never stopped. Their inputs are marked stale until a user starts them again.
+//
+// Each model.Dependency tracks this. IsUsed means that the dependent has started with the job's results, and IsStale
+// that those are now out of date. ReplacedBy names the newer job. FreedName is set if the old job was deleted.
 
 // trackInputs updates Dependency.IsUsed and IsStale, and returns the updated dependent.
 func (t dependencyRules) trackInputs(inst *model.Instance) *model.Instance {
@@ -100,8 +104,9 @@ func whyResultsAreStale(in memdb.Reader, dependent *model.Instance, d model.Depe
 	return ""
 }
 
-// renew prepares a dependent that a user is starting. It returns a copy that depends on the newest jobs, which the
-// caller must write, and sets a notice if any inputs remain stale. keepsTasks is true if only part of an array reruns.
+// renew prepares a dependent that a user is starting. It returns a copy that depends on the newest jobs, and the caller
+// must write that copy. It sets a notice if any inputs remain stale. keepsTasks is true if only part of an array is
+// rerun, so that the other tasks keep what they computed from the old inputs.
 func (t dependencyRules) renew(inst *model.Instance, keepsTasks bool) *model.Instance {
 	// A gang's dependencies are stored in its own row. Renew them once, along with rank 0.
 	gang := gangOf(t, inst)
@@ -146,6 +151,8 @@ func (t dependencyRules) followReplacement(dependent *model.Instance, d *model.D
 		return false
 	}
 
+	// Find the new job in the same repository as the old one. If the old one was deleted, the dependent's own
+	// repository qualifies too.
 	owner, name := model.SplitOwnedRef(d.ReplacedBy)
 	old := instances.Get(t, "id", d.ID)
 	named := instancesOf(t, dependent.Workspace, owner, name)

@@ -9,9 +9,12 @@ import (
 	"berth/state/memdb"
 )
 
-// A job consists of one or more tasks, each with one or more ranks (model.Shape). These are the job's parts. The job's
-// own row holds the name, settings, budget, dependencies and expiry. Its parts have rows for their runs and volumes.
-// Settings flow down to the parts (putWithParts), and status flows up to the job (updateJobs).
+// An array is a job with several tasks, which run independently. A gang is a job or task with several ranks, which run
+// together. Tasks and ranks are the job's "parts", and are instances themselves. A task isn't always "stored": it may
+// have no row while it's waiting or once it has finished.
+//
+// The job's own row holds the name, settings, budget, dependencies and expiry, and the parts' rows hold their runs and
+// volumes. Settings flow down to the parts (putWithParts), and status flows up to the job (updateJobs).
 
 // storedParts returns the ranks of a gang, or the tasks of an array that have rows.
 func storedParts(in memdb.Reader, inst *model.Instance) []*model.Instance {

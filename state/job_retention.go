@@ -16,7 +16,7 @@ import (
 // A finished job is deleted, along with its volumes, logs and results, after its workspace's retention period. The
 // job's model.Expiry records when it finished, when to warn its owner, and when to delete it. Commands don't have to
 // maintain the expiry: updateAll derives it from the job's status after each one. Tick then sends the warning and
-// deletes the job.
+// deletes the job. The warning clears WarnAt, and from then on the job's ExpiresSoon method returns true.
 
 // noteInstance queues a written or deleted job for updateAll if its expiry may need to change.
 func (t retentionRules) noteInstance(inst *model.Instance) {

@@ -103,7 +103,7 @@ func describeExcluded(in memdb.Reader, n *model.Node) string {
 			countedForm(count, "run is", "runs are"), n.Name))
 	}
 
-	// Interactive instances are tied to the node by their volumes.
+	// Interactive instances are tied to the node by their volumes, which are all in the "lasting" index.
 	var names []string
 	for v := range volumes.Scan(in, "lasting") {
 		if v.Node != n.ID || v.Detached {
@@ -166,11 +166,13 @@ func (c *SetReachable) apply(t *entryTx) error {
 	if c.Reachable {
 		t.volumes.announceReturned(&n)
 	} else {
+		// The node can't renew its runs' prepaid time now, so reserve budget for the extra time that they may run.
 		for run := range runs.Scan(t, "node", n.ID) {
 			t.books().ReserveExtension(run.ID)
 		}
 	}
 
+	// Gangs that are waiting to start may have a rank on this node.
 	t.runs.advanceGangs(n.ID)
 	return nil
 }
@@ -199,9 +201,9 @@ func (t nodeRules) put(n *model.Node) {
 	nodes.Put(t, n)
 }
 
-// restore carries the current nodes, removed nodes and join tokens over into a restored state. A server that joined
-// after the snapshot is still a Raft voter, a node removed since then must stay out, and a token used since then must
-// not become valid again.
+// restore carries the nodes, removed nodes and join tokens over from present, the state before the restore, into the
+// restored state. A server that joined after the snapshot is still a Raft voter, a node removed since then must stay
+// out, and a token used since then must not become valid again.
 func (t nodeRules) restore(present View) {
 	for current := range present.Nodes() {
 		n := *current

@@ -46,6 +46,7 @@ func (c *nodeChanges) since(index uint64) (nodes []string, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
+	// Walk back from the newest change.
 	for n := c.next; n > 0; n-- {
 		if c.next-n == nodeChangesSize {
 			return nil, false
@@ -81,7 +82,7 @@ func (v View) ChangedNodes(since ChangeCursor) (nodes []string, now ChangeCursor
 	return nodes, now, ok
 }
 
-// noteNodeChange adds the nodes that a row belongs to to this entry's changed nodes.
+// noteNodeChange records that this log entry has changed the node or nodes that a row belongs to.
 func (t *entryTx) noteNodeChange(row any) {
 	var node string
 	switch row := row.(type) {

@@ -30,6 +30,7 @@ func (c *CordonNode) apply(t *entryTx) error {
 		return nil
 	}
 
+	// The operator's command ends the suspension, but the GPUs must still pass a test, which can start right away.
 	if suspended {
 		t.devices.requireTests(old.ID, 0)
 	}

@@ -30,6 +30,7 @@ func (c *FenceNode) apply(t *entryTx) error {
 	t.addEventOf("node.fenced", &n, model.ReasonNodeFenced,
 		"node "+n.Name+" fenced by "+t.env.Principal+"; its runs are marked lost")
 
+	// If a volume was transferred, a backup from before the transfer may now be all that's left for its new owner.
 	for v := range volumes.Scan(t, "node", n.ID) {
 		t.volumes.offerWithdrawnBackup(v)
 	}
@@ -47,8 +48,10 @@ func (t nodeRules) endRuns(n *model.Node, reason, message string) {
 		}
 	}
 
+	// Release the budget that was held back until the node's final report on its runs.
 	t.books().ReleaseUnsettled(n.ID)
 
+	// The node can't confirm that its GPUs are free, so free them on its behalf.
 	for old := range devices.Scan(t, "node", n.ID) {
 		d := *old
 		d.Holders = nil

@@ -75,6 +75,7 @@ func (c *AdmitNode) apply(t *entryTx) error {
 		// A node that rejoins keeps its labels and the hardware that admins have accepted. The new token adds neither.
 		n = *old
 	case c.Role == model.NodeWorker:
+		// Runs can't use a new worker's hardware until it has been reported and accepted (node_offers.go).
 		n.Offers = &model.Offers{Unreported: model.AllReportParts}
 	}
 

@@ -10,14 +10,16 @@ import (
 	"berth/state/memdb"
 )
 
-// A lost node is a fenced node whose disk isn't expected back. Each of its instances continues from its latest backup
-// the next time it starts. Nothing is deleted, in case the node does come back. It then keeps the volumes that weren't
-// replaced, and offers the others to their owners.
+// A node is "fenced" once an operator has confirmed that it's off, and "lost" if its disk isn't expected back either.
+// Each instance on a lost node continues from its latest backup the next time it starts. Nothing is deleted, in case
+// the node does come back. The node then keeps the volumes that weren't replaced, and offers the others to their
+// owners.
 
-// RestoreNode declares an unreachable or removed node lost.
+// RestoreNode declares an unreachable or removed node lost, so that its instances are restored from backups.
 type RestoreNode struct {
-	Node         string `cbor:"1,keyasint"`
-	TrustBackups bool   `cbor:"2,keyasint,omitempty"`
+	Node string `cbor:"1,keyasint"`
+	// TrustBackups allows servers to restore the node's backups even if it was a worker.
+	TrustBackups bool `cbor:"2,keyasint,omitempty"`
 }
 
 func (c *RestoreNode) apply(t *entryTx) error {
@@ -54,6 +56,7 @@ func (t nodeRules) markLost(ids []string, trustsBackups bool) {
 				"node "+n.Name+" marked as lost; restoring its instances from backups")
 		}
 
+		// If a volume was transferred, a backup from before the transfer may now be all that's left for its new owner.
 		for v := range volumes.Scan(t, "node", id) {
 			t.volumes.offerWithdrawnBackup(v)
 			if trustsBackups {
@@ -108,8 +111,8 @@ func (t volumeRules) continuePendingRuns() {
 	}
 }
 
-// continueFromBackup makes a pending run start from the latest backup if its volume is on a lost node. A job whose
-// volume was created for it is handled by nextResume instead.
+// continueFromBackup makes a pending run start from the latest backup if its volume is on a lost node. It skips ranks,
+// and jobs that fail over, for which nextResume chooses the backup.
 func (t volumeRules) continueFromBackup(run *model.Run) {
 	if !awaitsLostNode(t, run) || failoverReason(t, run) != "" || run.Group != "" {
 		return
@@ -124,7 +127,7 @@ func (t volumeRules) continueFromBackup(run *model.Run) {
 
 	message := "restoring instance " + inst.Name + " from the backup taken at " + words.Time(from.CreatedAt) +
 		" because node " + nodeName(t, v.Node) + " was lost"
-	t.setAside(&inst)
+	t.setAside(&inst) // detaches the old volume, in case its node comes back
 	inst.FromBackup = from.ID
 	t.instances.put(&inst)
 	t.addEventOf("instance.restored", &inst, "", message)
@@ -151,7 +154,8 @@ func BackupToContinueFrom(in memdb.Reader, v *model.Volume) *model.Backup {
 
 // noteReturn clears the lost flag of a node that has reported again. The caller must write n.
 func noteReturn(n *model.Node) {
-	// If the node hasn't been ready since a restore, it was only fenced because the wait for it timed out.
+	// A node that hasn't been ready since a cluster restore was fenced by a timeout and not by an operator, so the
+	// fence can be lifted too.
 	if n.IsLost && n.Reason == reasonRestored {
 		n.FencedAt = time.Time{}
 	}
@@ -203,8 +207,9 @@ func (v View) RemovedNodeID(ref string) string {
 	return latest.Node
 }
 
-// WhyServersRefuse explains why a server won't accept an instance's files from a worker. That's normally
-// ServerRefusesDisk. If the worker is gone, it instead names the command that trusts just that worker's backups.
+// WhyServersRefuse explains why a server won't accept an instance's files from a worker, as a phrase that follows the
+// server's name. That's normally ServerRefusesDisk. If the worker is gone, the phrase instead gives the command that
+// trusts just that worker's backups.
 func WhyServersRefuse(in memdb.Reader, inst *model.Instance) string {
 	v := volumes.Get(in, "id", inst.Volume)
 	if b := backups.Get(in, "id", inst.FromBackup); b != nil {

@@ -11,7 +11,9 @@ import (
 
 // A node receives the secrets of its runs, so a compromised worker could attract secrets by reporting hardware that it
 // doesn't have. Any hardware or setting that lets more runs fit is therefore only an "offer". Runs can't use it until
-// a cluster admin or the AutoAccept policy has accepted it.
+// a cluster admin or the AutoAccept policy has accepted it. Until then, the offer is "waiting".
+//
+// Node.Offers holds everything that the worker reported. Node.Facts and Node.Shares hold only what was accepted.
 
 // AcceptNode lets runs use the new or changed hardware of a worker.
 type AcceptNode struct {
@@ -49,15 +51,15 @@ func (t nodeRules) addAcceptedEvent(n *model.Node, by string, offers []model.Off
 	t.addEventOf("node.hardware_accepted", n, "", fmt.Sprintf("hardware on node %s accepted %s: %s", n.Name, by, list))
 }
 
-// reviewOffers compares what a worker has reported with its accepted offers. Call it after applying the report to the
-// node and its devices.
+// reviewOffers updates a worker's offers from its report, accepts those that the AutoAccept policy allows, and
+// announces the rest. Call it after applying the report to the node and its devices.
 func (t nodeRules) reviewOffers(n *model.Node, r *model.Report) {
 	if n.Role != model.NodeWorker {
 		return
 	}
 
-	// Even a report that contains only readiness needs a review. A restore brings back old device rows, and such a
-	// report is enough for the node to get runs again.
+	// Skip a report that says nothing about hardware or readiness. Readiness counts because it lets the node get runs
+	// again after a restore, which may have brought back old device rows.
 	if r.Parts() == 0 && r.Ready == nil {
 		return
 	}
@@ -117,12 +119,14 @@ func (t nodeRules) storeOffers(old *model.Node, offers model.Offers, accept mode
 		offers.Accepted = fit.Accept(offers.Accepted, more, current)
 	}
 
+	// Every other offer has to wait.
 	accepted := fit.NewAccepted(offers.Accepted)
 	if waiting := accepted.Uncovered(current); !slices.Equal(waiting, offers.Waiting) {
 		offers.Waiting = waiting
 		offers.WaitingIndex = t.index
 	}
 
+	// The node's own fields show only what was accepted.
 	n := *old
 	n.Offers = &offers
 	n.Shares = accepted.LimitShares(offers.Shares)
