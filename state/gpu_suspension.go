@@ -83,15 +83,15 @@ func isAtFault(in memdb.Reader, p runPlace, at time.Time) bool {
 		return true
 	}
 
-	others := failedRuns(in, p, func(f *gpu.RunFailure) bool { return f.OtherWorked })
-	return len(p.failures()) >= manyFailures && len(others) > 0 && areIndependent(in, p, others)
+	othersWorked := failedRuns(in, p, func(f *gpu.RunFailure) bool { return f.OtherWorked })
+	return len(p.failures()) >= manyFailures && len(othersWorked) > 0 && areIndependent(in, p, othersWorked)
 }
 
 // hasWorkingRun reports whether a run that was placed after the first failure is working there. On a device, any
 // running run counts, because its outcome will show whether the device works. On a node, young runs don't count,
 // because a broken node may always have one that's about to fail.
 func hasWorkingRun(in memdb.Reader, p runPlace, at time.Time) bool {
-	first := runs.Get(in, "id", p.failures()[0].Run)
+	firstFailed := runs.Get(in, "id", p.failures()[0].Run)
 	for run := range runs.Scan(in, "node", p.node.ID) {
 		if run.Phase != model.PhaseRunning || !p.includes(run) {
 			continue
@@ -99,7 +99,7 @@ func hasWorkingRun(in memdb.Reader, p runPlace, at time.Time) bool {
 		if p.device == nil && !hasWorked(run, at) {
 			continue
 		}
-		if first == nil || run.Times.Assigned.After(first.Times.Assigned) {
+		if firstFailed == nil || run.Times.Assigned.After(firstFailed.Times.Assigned) {
 			return true
 		}
 	}
@@ -219,7 +219,8 @@ func (t deviceRules) applyHealthCheck(node string, h *model.DeviceHealth) {
 	}
 
 	n := *nodes.Get(t, "id", node)
-	if n.CordonReason != "" {
+	nodeSuspended := n.CordonReason != ""
+	if nodeSuspended {
 		resumeNode(&n)
 		t.nodes.put(&n)
 		t.addEventOf("node.uncordoned", &n, "", "node "+n.Name+" uncordoned after "+t.name(d)+" passed a health check")

@@ -162,7 +162,7 @@ const (
 // first failure, which shows how long runs have been failing.
 func addFailure(in memdb.Reader, failures gpu.RunFailures, run *model.Run) gpu.RunFailures {
 	person := personBehind(in, run)
-	byPerson := 1
+	personsFailures := 1 // counting the new one
 
 	// Build the list newest first, leaving one slot for the first failure.
 	kept := gpu.RunFailures{{Run: run.ID}}
@@ -170,12 +170,13 @@ func addFailure(in memdb.Reader, failures gpu.RunFailures, run *model.Run) gpu.R
 		failed := runs.Get(in, "id", f.Run)
 		samePerson := failed != nil && personBehind(in, failed) == person
 		if samePerson {
-			byPerson++
+			personsFailures++
 		}
 
-		overPersonLimit := samePerson && byPerson > maxFailuresPerPerson
+		overPersonLimit := samePerson && personsFailures > maxFailuresPerPerson
 		fits := failed != nil && len(kept) < maxFailures-1 && !overPersonLimit
-		if i == 0 || fits {
+		isOldest := i == 0
+		if isOldest || fits {
 			kept = append(kept, f)
 		}
 	}
@@ -201,8 +202,8 @@ func personBehind(in memdb.Reader, run *model.Run) string {
 }
 
 // noteWorkingRun marks the failures on a place that workingRun proves, stores them, and returns the updated place.
-func (t runRules) noteWorkingRun(p runPlace, works *model.Run) runPlace {
-	marked := markFailures(t, p, works)
+func (t runRules) noteWorkingRun(p runPlace, workingRun *model.Run) runPlace {
+	marked := markFailures(t, p, workingRun)
 	if slices.Equal(marked, p.failures()) {
 		return p
 	}
@@ -211,13 +212,13 @@ func (t runRules) noteWorkingRun(p runPlace, works *model.Run) runPlace {
 
 // markFailures returns a copy of a place's failures. If workingRun, which ran elsewhere, proves that a failure was the
 // place's fault, that failure is marked in the copy.
-func markFailures(in memdb.Reader, p runPlace, works *model.Run) gpu.RunFailures {
+func markFailures(in memdb.Reader, p runPlace, workingRun *model.Run) gpu.RunFailures {
 	failures := slices.Clone(p.failures())
 	for i := range failures {
 		f := &failures[i]
 		failed := runs.Get(in, "id", f.Run)
-		if failed != nil && provesFaultOf(in, p, works, failed) {
-			f.RetryWorked = f.RetryWorked || works.Replaces == failed.ID
+		if failed != nil && provesFaultOf(in, p, workingRun, failed) {
+			f.RetryWorked = f.RetryWorked || workingRun.Replaces == failed.ID
 			f.OtherWorked = true
 		}
 	}
@@ -290,24 +291,24 @@ func hasWorked(run *model.Run, at time.Time) bool {
 }
 
 // provesFaultOf reports whether the working run proves that p is what made the failed run fail.
-func provesFaultOf(in memdb.Reader, p runPlace, works, failed *model.Run) bool {
+func provesFaultOf(in memdb.Reader, p runPlace, working, failed *model.Run) bool {
 	// The same user must have run the same image somewhere else.
-	similar := works.Workspace == failed.Workspace && works.User == failed.User &&
-		works.Spec.Image == failed.Spec.Image
-	if p.includes(works) || !similar {
+	similar := working.Workspace == failed.Workspace && working.User == failed.User &&
+		working.Spec.Image == failed.Spec.Image
+	if p.includes(working) || !similar {
 		return false
 	}
 
 	// A run that was created after the failure could contain a fix for it.
-	if works.Times.Created.After(failed.Times.Ended) {
+	if working.Times.Created.After(failed.Times.Ended) {
 		return false
 	}
 
 	// A run that started before the failures began proves nothing either. The cause could be a later outage of a disk
 	// or server that every new run needs.
-	first := runs.Get(in, "id", p.failures()[0].Run)
-	started := cmp.Or(works.Times.Running, works.Times.Assigned) // a node may not report the start of a short run
-	return first == nil || !started.Before(first.Times.Assigned)
+	firstFailed := runs.Get(in, "id", p.failures()[0].Run)
+	started := cmp.Or(working.Times.Running, working.Times.Assigned) // a node may not report the start of a short run
+	return firstFailed == nil || !started.Before(firstFailed.Times.Assigned)
 }
 
 // nextProof returns the next suspicious place that will get new evidence against it, and when. That happens once a

@@ -63,7 +63,9 @@ func (c *SetWorkspaceImageNames) apply(t *entryTx) error {
 		return err
 	}
 
-	publishing := c.Owner == "" && t.env.Run == "" && len(c.Images) == 1 &&
+	// Publishing is open to every member, but not to code inside a container. Anything else takes ownership rights.
+	fromContainer := t.env.Run != ""
+	publishing := c.Owner == "" && !fromContainer && len(c.Images) == 1 &&
 		t.view().IsPublisherOf(t.env.Principal, c.Workspace, c.Images[0].Reference)
 	if !publishing {
 		name := &model.ImageName{Workspace: c.Workspace, Owner: c.Owner, SavedBy: t.env.Instance}
@@ -74,8 +76,8 @@ func (c *SetWorkspaceImageNames) apply(t *entryTx) error {
 
 	scope := oci.Scope{Workspace: c.Workspace, Owner: c.Owner}
 	for _, image := range c.Images {
-		// These checks don't apply to removing a name.
-		if image.Digest != "" {
+		settingName := image.Digest != "" // as opposed to removing it
+		if settingName {
 			if denial := checkArchived(w); denial != nil {
 				return denial
 			}
@@ -113,7 +115,8 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 		shown, _, _ = strings.Cut(name, "@")
 	}
 
-	if image.Digest == "" {
+	removing := image.Digest == ""
+	if removing {
 		if old == nil {
 			return nil
 		}
@@ -252,7 +255,8 @@ func (v View) canReturnTo(inst *model.Instance, origin model.BackupOrigin) bool 
 	if earlier == "" || earlier == current || origin.Image != inst.Spec.Image {
 		return false
 	}
-	if inst.Group != "" || inst.Array != "" || v.WithdrawnImage(earlier) != nil {
+	isRankOrTask := inst.Group != "" || inst.Array != ""
+	if isRankOrTask || v.WithdrawnImage(earlier) != nil {
 		return false
 	}
 

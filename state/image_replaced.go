@@ -30,7 +30,8 @@ func neededDigest(inst *model.Instance) string {
 // count, and a gang counts once.
 func ImageUsers(in memdb.Reader, name *model.ImageName) iter.Seq[*model.Instance] {
 	return memdb.Filter(instances.Scan(in, "image", name.Digest), func(i *model.Instance) bool {
-		return i.Group == "" && isInScopeOf(name, i.Workspace, i.Owner)
+		isRank := i.Group != ""
+		return !isRank && isInScopeOf(name, i.Workspace, i.Owner)
 	})
 }
 

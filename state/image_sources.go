@@ -35,7 +35,8 @@ func (v View) NodesGettingImage(run *model.Run) []*model.Node {
 		}
 
 		scope := v.ImageScope(other)
-		if scope == (oci.Scope{}) || scope == v.ImageScope(run) {
+		public := scope == (oci.Scope{})
+		if public || scope == v.ImageScope(run) {
 			others = append(others, other)
 		}
 	}

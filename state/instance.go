@@ -223,7 +223,8 @@ func (t instanceRules) promiseNextRun(inst *model.Instance, run, digest string) 
 		return t.view().checkImage(n)
 	}
 
-	n = t.dependencies.renew(n, false)
+	const keepsTasks = false // the whole instance runs again
+	n = t.dependencies.renew(n, keepsTasks)
 	if err := t.instances.checkStartable(n); err != nil {
 		return err
 	}
@@ -410,7 +411,8 @@ func (t instanceRules) afterRunEnded(id string) {
 	if run == nil || run.Phase.IsTerminal() {
 		switch {
 		case inst.Desired == model.DesiredDeleted:
-			if inst.Group == "" { // updateGang removes all ranks together
+			isRank := inst.Group != ""
+			if !isRank { // updateGang removes all ranks together
 				t.remove(inst)
 			}
 		case inst.NextRun != "":
@@ -447,7 +449,7 @@ func (t instanceRules) addPastCost(id string, cost int64) {
 // put stores an instance, after deriving its status from its latest run.
 func (t instanceRules) put(inst *model.Instance) {
 	n := *inst
-	old := n.Status
+	oldStatus := n.Status
 	if n.IsGang() {
 		followRanks(t, &n, gangRanks(t, &n))
 	}
@@ -462,7 +464,7 @@ func (t instanceRules) put(inst *model.Instance) {
 	}
 
 	n.Status, n.Reason, n.Message = deriveStatus(&n, run)
-	if n.Status != old {
+	if n.Status != oldStatus {
 		n.Since = t.at
 	}
 	if n.Status != model.StatusRunning {
@@ -471,9 +473,9 @@ func (t instanceRules) put(inst *model.Instance) {
 
 	n.UpdatedAt = t.at
 	n.ModifyIndex = t.index
-	was := t.PutRow(instances, &n)
+	replacedRow := t.PutRow(instances, &n)
 
-	previous := rowAs[model.Instance](was)
+	previous := rowAs[model.Instance](replacedRow)
 	t.reserveReleasedNames(previous, &n)
 	if run != nil {
 		// Tell the scheduler to reread the run's node, since it keeps track of when the instances there get deleted.

@@ -121,15 +121,16 @@ func instanceDueAt(i *model.Instance) time.Time {
 // tick warns that an instance is about to expire, or deletes it. An instance is never deleted without notice: if its
 // deletion time has passed with no warning, it gets one now and the deletion is postponed by endWarning.
 func (t instanceRules) tick(i *model.Instance) {
-	late := !i.ToBeDeletedAt.After(t.at)
-	if late && i.Warning != nil {
+	expired := !i.ToBeDeletedAt.After(t.at)
+	warned := i.Warning != nil
+	if expired && warned {
 		t.delete(i, "deleted (expired at "+words.Time(i.ToBeDeletedAt)+")")
 		return
 	}
 
 	n := *i
 	why := ""
-	if late {
+	if expired {
 		n.ToBeDeletedAt = t.at.Add(endWarning)
 		why = " (postponed from " + words.Time(i.ToBeDeletedAt) + " to give advance notice)"
 	}

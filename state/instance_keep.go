@@ -33,12 +33,13 @@ func (c *KeepInstance) apply(t *entryTx) error {
 		return err
 	}
 
-	idle := t.runsWithIdleTimeout(StoredContainers(t, inst))
+	// First postpone the idle stop, if there can be one. A task or rank has no deletion of its own to postpone.
+	timedRuns := t.runsWithIdleTimeout(StoredContainers(t, inst))
 	hasDeletion := !inst.IsPart() && (inst.Kind == model.KindJob || !inst.ToBeDeletedAt.IsZero())
 	switch {
-	case len(idle) > 0:
-		t.result.Run = idle[0].ID
-		if err := c.keepRuns(t, inst, idle, hasDeletion); err != nil {
+	case len(timedRuns) > 0:
+		t.result.Run = timedRuns[0].ID
+		if err := c.keepRuns(t, inst, timedRuns, hasDeletion); err != nil {
 			return err
 		}
 	case inst.IsPart():
@@ -163,11 +164,11 @@ func (c *KeepInstance) postponeDeletion(t *entryTx, old *model.Instance) {
 		n.KeptUntil = latestOf(old.KeptUntil, until)
 	}
 
-	sameLifetime := n.ToBeDeletedAt.Equal(old.ToBeDeletedAt)
-	if sameLifetime && n.Keep == old.Keep && n.KeptUntil.Equal(old.KeptUntil) {
+	sameDeletionTime := n.ToBeDeletedAt.Equal(old.ToBeDeletedAt)
+	if sameDeletionTime && n.Keep == old.Keep && n.KeptUntil.Equal(old.KeptUntil) {
 		return
 	}
-	if !sameLifetime {
+	if !sameDeletionTime {
 		n.Warning = nil
 	}
 

@@ -115,11 +115,12 @@ func findNameConflict(in memdb.Reader, inst *model.Instance, name string) *model
 // it's reserved for someone else. An instance that was submitted from inside a container is always denied. Otherwise
 // code in the container could serve its own content at a URL that the owner trusts.
 func (t instanceRules) isNamesake(inst *model.Instance) bool {
-	if inst.Parent != "" || t.reservationOf(inst, addressKey(inst.Name)) != nil {
+	fromContainer := inst.Parent != ""
+	if fromContainer || t.reservationOf(inst, addressKey(inst.Name)) != nil {
 		return true
 	}
-	hasAddress := func(other *model.Instance) bool { return other.ID != inst.ID && !other.IsNamesake }
-	return memdb.Count(instances.Scan(t, "name", inst.Workspace, inst.Name), hasAddress) > 0
+	hasURL := func(other *model.Instance) bool { return other.ID != inst.ID && !other.IsNamesake }
+	return memdb.Count(instances.Scan(t, "name", inst.Workspace, inst.Name), hasURL) > 0
 }
 
 // freeName makes name available to inst by renaming the finished job that has it. It returns the version number in that

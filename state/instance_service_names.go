@@ -45,21 +45,22 @@ func (t instanceRules) reserveReleasedNames(old, updated *model.Instance) {
 	}
 
 	w := *t.workspace(updated.Workspace)
-	var all []model.ReservedName // newest first
+	var reserved []model.ReservedName // newest first
 	for _, name := range had {
-		all = append(all, model.ReservedName{Key: name, Owner: old.Owner, Until: t.at.Add(nameReservationTime)})
+		r := model.ReservedName{Key: name, Owner: old.Owner, Until: t.at.Add(nameReservationTime)}
+		reserved = append(reserved, r)
 	}
-	all = append(all, w.ReservedNames...)
+	reserved = append(reserved, w.ReservedNames...)
 
 	// Drop names that are in use, expired reservations, and each owner's oldest ones beyond the limit.
 	counts := map[string]int{}
-	all = slices.DeleteFunc(all, func(r model.ReservedName) bool {
+	reserved = slices.DeleteFunc(reserved, func(r model.ReservedName) bool {
 		counts[r.Owner]++
 		return slices.Contains(has, r.Key) || r.Until.Before(t.at) || counts[r.Owner] > maxReservedNames
 	})
 
-	if !slices.Equal(all, w.ReservedNames) {
-		w.ReservedNames = append([]model.ReservedName(nil), all...)
+	if !slices.Equal(reserved, w.ReservedNames) {
+		w.ReservedNames = append([]model.ReservedName(nil), reserved...)
 		w.ModifyIndex = t.index
 		workspaces.Put(t, &w)
 	}

@@ -429,7 +429,8 @@ func (t dependencyRules) update(inst *model.Instance) {
 	}
 
 	// Once released, a dependent is only held back again if it loses an input before it is placed.
-	if oldReason == "" && (!pending || !lacksInputs(t, inst)) {
+	wasHeld := oldReason != ""
+	if !wasHeld && (!pending || !lacksInputs(t, inst)) {
 		return
 	}
 
@@ -468,7 +469,8 @@ func (t dependencyRules) setWait(run *model.Run, reason string, why message.Text
 		n := *run
 		n.AwaitsDependencies = true
 		n.Blockers = nil
-		t.runs.setWaitingReason(&n, reason, why, false)
+		const placeReserved = false // a run outside the queue has no resources kept free for it
+		t.runs.setWaitingReason(&n, reason, why, placeReserved)
 	}
 }
 

@@ -130,9 +130,10 @@ func explainDependencies(in memdb.Reader, dependent *model.Instance) (reason str
 		return explainWait(all, dependent.Owner)
 	}
 
-	// The job is itself blocked by a failed dependency. Its message names both the waiting job and the failed one, so
-	// it can be passed down the chain unchanged.
-	if failed.problem == "" {
+	// If the job is itself blocked by a failed dependency, pass its message down the chain unchanged. The message
+	// already names both the waiting job and the failed one.
+	blockedItself := failed.problem == ""
+	if blockedItself {
 		advice := ""
 		if run := runs.Get(in, "id", failed.job.Run); run != nil {
 			advice = run.Advice
@@ -171,35 +172,37 @@ func listDependencies(all []verdict) string {
 
 // explainWait describes the dependencies that aren't met yet. The reason is empty if all are met.
 func explainWait(all []verdict, owner string) (reason string, why message.Text) {
-	var ends []string
+	var awaited []string // phrases such as "train to succeed"
 	hint := ""
 	for _, v := range all {
 		if v.State == model.DependencyMet {
 			continue
 		}
 
-		end := v.Job + " to succeed"
+		phrase := v.Job + " to succeed"
 		if v.Condition == model.AfterAny {
-			end = v.Job + " to finish"
+			phrase = v.Job + " to finish"
 		}
+		awaited = append(awaited, phrase)
 
-		ends = append(ends, end)
 		if v.problem != "" {
 			hint = fmt.Sprintf("Job %s %s, so %s", v.Job, v.problem, v.remedy(owner))
 		}
 	}
 
-	if len(ends) == 0 {
+	if len(awaited) == 0 {
 		return "", message.Text{}
 	}
 
-	if len(ends) > maxNamedJobs {
-		ends = append(ends[:maxNamedJobs-1], fmt.Sprintf("%d more jobs", len(ends)-maxNamedJobs+1))
+	if len(awaited) > maxNamedJobs {
+		const named = maxNamedJobs - 1
+		awaited = append(awaited[:named], fmt.Sprintf("%d more jobs", len(awaited)-named))
 	}
 
-	list := ends[len(ends)-1]
-	if len(ends) > 1 {
-		list = strings.Join(ends[:len(ends)-1], ", ") + " and " + list
+	last := len(awaited) - 1
+	list := awaited[last]
+	if last > 0 {
+		list = strings.Join(awaited[:last], ", ") + " and " + list
 	}
 	return model.ReasonWaitingForDependency, message.Plain("waiting for "+list).Advise("%s", hint)
 }

@@ -169,7 +169,8 @@ func lacksWorkingGPUs(in memdb.Reader, run *model.Run, node *model.Node) bool {
 	}
 
 	working := memdb.Count(devices.Scan(in, "node", node.ID), func(d *gpu.Device) bool {
-		return d.Problem().Severity == "" && !d.IsDrained() && fit.CheckHardware(&d.Info, &run.Resources) == 0
+		healthy := d.Problem().Severity == ""
+		return healthy && !d.IsDrained() && fit.CheckHardware(&d.Info, &run.Resources) == 0 // 0 means no mismatches
 	})
 	return int64(working)*gpu.MilliPerDevice < int64(ranksOnNode)*run.Resources.GPUMilli()
 }

@@ -72,7 +72,8 @@ func carryOverUse(in memdb.Reader, dependent *model.Instance, d *model.Dependenc
 	}
 
 	// The dependency is new. If the dependent has already run, it did so without these results.
-	if !d.NeedsResults || dependent.ID == "" {
+	isBeingCreated := dependent.ID == ""
+	if !d.NeedsResults || isBeingCreated {
 		return
 	}
 	if dependent.HasStaleInputs() || hasReadInputs(in, dependent) {
@@ -124,10 +125,10 @@ func (t dependencyRules) renew(inst *model.Instance, keepsTasks bool) *model.Ins
 			d.IsStale = false
 		}
 
-		name := d.ReplacedBy
+		newJob := d.ReplacedBy // followReplacement clears the field
 		followed := t.followReplacement(&n, d)
 		if followed {
-			t.result.Notice = fmt.Sprintf("%s now depends on the new job %s", n.Name, name)
+			t.result.Notice = fmt.Sprintf("%s now depends on the new job %s", n.Name, newJob)
 		}
 	}
 

@@ -87,7 +87,8 @@ func (t instanceRules) putWithParts(old, n *model.Instance) {
 func (t instanceRules) noteInstance(before, after *model.Instance) {
 	inst := cmp.Or(after, before)
 	newlyDeleted := before != nil && before.Desired != inst.Desired && inst.Desired == model.DesiredDeleted
-	if inst.Group != "" || (inst.IsGang() && newlyDeleted) {
+	isRank := inst.Group != ""
+	if isRank || (inst.IsGang() && newlyDeleted) {
 		t.staleGangs.add(cmp.Or(inst.Group, inst.ID))
 	}
 

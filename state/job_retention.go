@@ -89,8 +89,8 @@ func (t retentionRules) put(job *model.Instance, e model.Expiry) {
 func (t retentionRules) followWorkspace(id string) (notice string) {
 	t.volumes.shortenProtection(t.workspace(id))
 
-	earlier := 0 // number of jobs that now expire sooner
-	var first time.Time
+	soonerCount := 0 // number of jobs that now expire sooner
+	var firstExpiry time.Time
 	for job := range instances.Scan(t, "workspace", id) {
 		if jobDueAt(job).IsZero() {
 			continue
@@ -100,16 +100,16 @@ func (t retentionRules) followWorkspace(id string) (notice string) {
 		e := t.expiryAfter(job, job.EndedAt, notBefore)
 		t.put(job, e)
 		if e.ExpiresAt.Before(job.ExpiresAt) {
-			earlier++
-			first = earliestKnown(first, e.ExpiresAt)
+			soonerCount++
+			firstExpiry = earliestKnown(firstExpiry, e.ExpiresAt)
 		}
 	}
 
-	if earlier == 0 {
+	if soonerCount == 0 {
 		return ""
 	}
 	return fmt.Sprintf("%s will now be deleted sooner (as early as %s)",
-		words.Count(earlier, "finished job"), words.Time(first))
+		words.Count(soonerCount, "finished job"), words.Time(firstExpiry))
 }
 
 // repeatWarnings resets all deletion warnings after a restore or recovery, so that they are sent again. A user may have
@@ -146,8 +146,9 @@ func jobDueAt(job *model.Instance) time.Time {
 // tick warns that a job is about to expire, or deletes it if the warning has been sent. The deletion is postponed while
 // the owner's other jobs still need its results.
 func (t retentionRules) tick(job *model.Instance) {
+	warned := job.ExpiresSoon()
 	switch {
-	case !job.ExpiresSoon():
+	case !warned:
 		t.warn(job)
 	case t.dependencies.isNeededByOwner(job):
 		t.put(job, model.Expiry{EndedAt: job.EndedAt, ExpiresAt: t.at.Add(inputRetention)})

@@ -48,7 +48,8 @@ func (c *nodeChanges) since(index uint64) (nodes []string, ok bool) {
 
 	// Walk back from the newest change.
 	for n := c.next; n > 0; n-- {
-		if c.next-n == nodeChangesSize {
+		wrappedAround := c.next-n == nodeChangesSize
+		if wrappedAround {
 			return nil, false
 		}
 

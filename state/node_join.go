@@ -240,8 +240,8 @@ func checkNodeName(in memdb.Reader, node, name string) error {
 // chooseName returns the name to give a node that asks for wanted. A worker keeps the name it joined with. A server can
 // take any free name.
 func (t nodeRules) chooseName(n *model.Node, wanted string) string {
-	fixed := n.Role == model.NodeWorker && n.Name != ""
-	if wanted == n.Name || fixed || checkNodeName(t, n.ID, wanted) != nil {
+	keepsName := n.Role == model.NodeWorker && n.Name != ""
+	if wanted == n.Name || keepsName || checkNodeName(t, n.ID, wanted) != nil {
 		return cmp.Or(n.Name, n.ID)
 	}
 	return wanted

@@ -114,7 +114,8 @@ func (t volumeRules) continuePendingRuns() {
 // continueFromBackup makes a pending run start from the latest backup if its volume is on a lost node. It skips ranks,
 // and jobs that fail over, for which nextResume chooses the backup.
 func (t volumeRules) continueFromBackup(run *model.Run) {
-	if !awaitsLostNode(t, run) || failoverReason(t, run) != "" || run.Group != "" {
+	isRank := run.Group != ""
+	if !awaitsLostNode(t, run) || failoverReason(t, run) != "" || isRank {
 		return
 	}
 

@@ -64,48 +64,51 @@ func (t nodeRules) reviewOffers(n *model.Node, r *model.Report) {
 		return
 	}
 
-	var old model.Offers
+	var previous model.Offers
 	if n.Offers != nil {
-		old = *n.Offers
+		previous = *n.Offers
 	}
-	offers := old
-	policy := t.cluster().AutoAccept
+
+	// Take over what the worker has just reported, which the caller has already copied to n.
+	reported := previous
 	if r.Facts != nil {
-		offers.Facts = new(n.Facts)
+		reported.Facts = new(n.Facts)
 	}
 	if r.Shares != nil {
-		offers.Shares = n.Shares
+		reported.Shares = n.Shares
 	}
 
 	// The hardware that a worker joins with is accepted automatically. It is reported in parts, such as the GPUs and
 	// the shared directories, and a worker could hold one back to get later hardware accepted. So each part is accepted
 	// this way only once, within JoiningTime, and only until the worker is ready.
-	var first model.ReportParts
-	if policy != model.AutoAcceptNever && !t.at.After(n.CreatedAt.Add(model.JoiningTime)) {
-		first = offers.Unreported & r.Parts()
+	policy := t.cluster().AutoAccept
+	stillJoining := !t.at.After(n.CreatedAt.Add(model.JoiningTime))
+	var partsToAccept model.ReportParts
+	if policy != model.AutoAcceptNever && stillJoining {
+		partsToAccept = reported.Unreported & r.Parts()
 	}
-
-	offers.Unreported &^= r.Parts()
+	reported.Unreported &^= r.Parts()
 	if n.Ready {
-		offers.Unreported = 0
+		reported.Unreported = 0
 	}
 
-	n = t.storeOffers(n, offers, first)
-	joined := fit.NewAccepted(old.Accepted).Uncovered(n.Offers.Accepted)
-	if len(joined) > 0 {
-		t.addAcceptedEvent(n, "on join", joined)
+	// From here on, n.Offers is up to date. Comparing it with previous shows what to announce.
+	n = t.storeOffers(n, reported, partsToAccept)
+	newlyAccepted := fit.NewAccepted(previous.Accepted).Uncovered(n.Offers.Accepted)
+	if len(newlyAccepted) > 0 {
+		t.addAcceptedEvent(n, "on join", newlyAccepted)
 	}
 
-	// Announce only the offers that weren't already waiting.
-	wasWaiting := fit.NewAccepted(old.Waiting).Covers
-	added := slices.DeleteFunc(slices.Clone(n.Offers.Waiting), wasWaiting)
+	// Offers that were already waiting have been announced before. fit.Accepted serves as a plain set of offers here.
+	wasWaiting := fit.NewAccepted(previous.Waiting).Covers
+	newlyWaiting := slices.DeleteFunc(slices.Clone(n.Offers.Waiting), wasWaiting)
 	switch {
 	case n.HasWaitingHardware() && policy == model.AutoAcceptAlways:
 		t.acceptOffers(n, "automatically")
-	case len(added) > 0:
+	case len(newlyWaiting) > 0:
 		t.addEventOf("node.hardware_waiting", n, gpu.ReasonUnaccepted, fmt.Sprintf(
 			"new or changed hardware on node %s won't be used until accepted: %s. If this is expected: berth admin node accept %s",
-			n.Name, shortList(model.DescribeOffers(added)), n.Name))
+			n.Name, shortList(model.DescribeOffers(newlyWaiting)), n.Name))
 	}
 }
 
@@ -115,8 +118,13 @@ func (t nodeRules) storeOffers(old *model.Node, offers model.Offers, accept mode
 	nodeDevices := slices.Collect(devices.Scan(t, "node", old.ID))
 	current := fit.OffersOf(offers.Facts, offers.Shares, nodeDevices)
 	if accept != 0 {
-		more := slices.DeleteFunc(slices.Clone(current), func(o model.Offer) bool { return o.Kind.Part()&accept == 0 })
-		offers.Accepted = fit.Accept(offers.Accepted, more, current)
+		var toAccept []model.Offer
+		for _, offer := range current {
+			if offer.Kind.Part()&accept != 0 {
+				toAccept = append(toAccept, offer)
+			}
+		}
+		offers.Accepted = fit.Accept(offers.Accepted, toAccept, current)
 	}
 
 	// Every other offer has to wait.
@@ -135,11 +143,12 @@ func (t nodeRules) storeOffers(old *model.Node, offers model.Offers, accept mode
 	}
 	t.put(&n)
 
-	uncovered := accepted.UncoveredDevices(nodeDevices)
+	// Flag the GPUs that runs can't use yet, and clear the flag on the others.
+	unaccepted := accepted.UncoveredDevices(nodeDevices)
 	for _, d := range nodeDevices {
-		if !d.Missing && d.Unaccepted != uncovered[d.UUID] {
+		if !d.Missing && d.Unaccepted != unaccepted[d.UUID] {
 			changed := *d
-			changed.Unaccepted = uncovered[d.UUID]
+			changed.Unaccepted = unaccepted[d.UUID]
 			t.devices.put(&changed)
 		}
 	}
