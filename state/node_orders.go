@@ -6,7 +6,8 @@ import (
 	"berth/state/billing"
 )
 
-// NodeOrders returns everything that a node must do other than its runs.
+// NodeOrders returns everything that the cluster wants a node's agent to do apart from starting and stopping runs, such
+// as testing GPUs, moving volumes, and deleting logs and images.
 func (v View) NodeOrders(node string) model.NodeOrders {
 	orders := model.NodeOrders{
 		ClearedDevices: map[string]gpu.Epoch{},
@@ -29,6 +30,8 @@ func (v View) NodeOrders(node string) model.NodeOrders {
 
 	v.addVolumeOrders(&orders, node)
 	orders.DeleteLogs = logsToDelete(v, node)
+
+	// A run is unsettled if it has ended but its final cost depends on a run time that the node has yet to report.
 	for m := range billing.Unsettled.Scan(v, "id", node) {
 		orders.UnsettledRuns = append(orders.UnsettledRuns, m.Run)
 	}
@@ -56,6 +59,7 @@ func (v View) NodeOrders(node string) model.NodeOrders {
 		orders.AcceptCommand = "berth admin node accept " + n.Name
 	}
 
+	// Tell the node which of its images to delete, which have been withdrawn, and which to keep (pin) for an instance.
 	for _, image := range n.Images {
 		if v.isObsolete(image) {
 			orders.DeleteImages = append(orders.DeleteImages, image.Reference)
@@ -77,7 +81,8 @@ func (v View) isPinnedOn(node, digest string) bool {
 			return true
 		}
 
-		// Without a volume, an instance could start anywhere. A gang's own row doesn't count, only its ranks do.
+		// Without a volume, an instance could start anywhere. The instance that represents a whole gang doesn't count,
+		// because only the gang's ranks run.
 		if volume == nil && !inst.IsGang() {
 			return true
 		}

@@ -45,6 +45,8 @@ func (c *AdoptOrphan) apply(t *entryTx) error {
 			Advise("Try again when it's reachable")
 	}
 
+	// The container knows its volume only by the name on the node's disk, which can differ from the volume's ID. Look up
+	// the ID, and give the volume back to the instance if it was detached.
 	volumeID := orphan.Volume
 	if v := volumeOfFile(t, orphan.Volume); v != nil {
 		volumeID = v.ID
@@ -84,6 +86,7 @@ func (c *AdoptOrphan) apply(t *entryTx) error {
 	return nil
 }
 
+// require returns the quarantined container with the given ID on a node, or a not-found error.
 func (t orphanRules) require(n *model.Node, container string) (*model.Orphan, error) {
 	i := slices.IndexFunc(n.Orphans, func(o model.Orphan) bool { return o.Container == container })
 	if i < 0 {
@@ -135,7 +138,7 @@ func (t orphanRules) instanceToAdopt(n *model.Node, o *model.Orphan) (*model.Ins
 	if run != nil && run.Phase == model.PhasePending {
 		t.runs.end(run, model.PhaseStopped, "adopted", "replaced by adopted container "+o.Container)
 	}
-	return instances.Get(t, "id", inst.ID), nil
+	return instances.Get(t, "id", inst.ID), nil // ending the run may have updated the instance
 }
 
 // mismatch describes how a container's volume or devices differ from what its instance requests, or returns "" if they
@@ -217,8 +220,8 @@ func (t orphanRules) pruneReapRequests(n *model.Node) {
 	}
 }
 
-// setBlocked marks the node's devices that quarantined containers are using, and unmarks the rest. It doesn't matter
-// whether the node reports its devices or its containers first.
+// setBlocked marks the node's devices that quarantined containers are using, and unmarks the rest. It runs whenever a
+// node reports either its devices or its containers, so the two can arrive in any order.
 func (t deviceRules) setBlocked(node string, orphans []model.Orphan) {
 	blockedBy := map[string]string{} // keyed by device UUID
 	for _, o := range orphans {

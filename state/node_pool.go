@@ -13,9 +13,10 @@ import (
 	"berth/state/memdb"
 )
 
-// A pool is the set of nodes that have the same value for the label "pool". Once any workspace lists a pool in
-// Workspace.Pools, the pool is closed: only the workspaces that list it can start runs there. In that list, label.Open
-// stands for all nodes that aren't in a closed pool.
+// Pools let a cluster admin set nodes aside for certain workspaces. A pool is the set of nodes that have the same value
+// for the label "pool". Once any workspace lists a pool in Workspace.Pools, the pool is "closed": only the workspaces
+// that list it can start runs there. In Workspace.Pools, the special name label.Open stands for all nodes that aren't
+// in a closed pool.
 
 // NodeRuleOf returns the rule for which nodes a workspace's run may use. An unknown workspace has no pools.
 func NodeRuleOf(in memdb.Reader, workspace string, r *model.Resources) fit.NodeRule {
@@ -53,7 +54,7 @@ func (t workspaceRules) changePools(w *model.Workspace, wanted *[]string) error 
 
 	pools := slices.Compact(slices.Sorted(slices.Values(*wanted)))
 	if slices.Equal(pools, []string{label.Open}) {
-		pools = nil
+		pools = nil // listing only the open nodes is the same as listing no pools
 	}
 	if !slices.Equal(pools, w.Pools) && !t.env.isClusterAdmin() {
 		return t.deniedError("changing a workspace's pools requires cluster admin rights")
@@ -71,6 +72,7 @@ func describePoolChange(in memdb.Reader, old, w *model.Workspace) string {
 		all = append(all, fit.SettingsOf(n))
 	}
 
+	// Describe the pools that were added, then the ones that were removed.
 	var parts []string
 	for _, pool := range w.Pools {
 		if pool == label.Open || slices.Contains(old.Pools, pool) {
@@ -108,8 +110,9 @@ func describeOpenedPool(pool string) string {
 	return fmt.Sprintf("pool %s is now open to all workspaces", pool)
 }
 
-// releasePools reports the pools that archiving a workspace has opened to everyone. It fails if there are any and the
-// caller isn't a cluster admin. Call it after writing the archived workspace.
+// releasePools tells the caller, in the result's notice, which pools have become open to everyone because a workspace
+// was archived. Only a cluster admin may open a pool, so for anyone else that is an error. Call releasePools after
+// writing the archived workspace.
 func (t workspaceRules) releasePools(old *model.Workspace) error {
 	var parts []string
 	for _, pool := range openedPools(t, old) {

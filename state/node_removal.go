@@ -32,9 +32,10 @@ func (c *RemoveNode) apply(t *entryTx) error {
 // drop deletes a node and its devices, gives up its volumes, and bars its ID from being used again. The node must have
 // no active runs.
 func (t nodeRules) drop(n *model.Node) {
-	t.forgetStore(n.ID)
-	t.runs.settleAll(n.ID)
+	t.forgetStore(n.ID)    // the backups stored on the node are gone
+	t.runs.settleAll(n.ID) // the node will never report its final run times, so close its runs' bills now
 
+	// Cancel the moves of volumes to this node.
 	for v := range volumes.Scan(t, "incoming") {
 		if v.Node == n.ID {
 			t.volumes.cancelMove(v, "the node was removed from the cluster")
@@ -49,7 +50,7 @@ func (t nodeRules) drop(n *model.Node) {
 	devices.DeleteAll(t, "node", n.ID)
 	reapRequests.DeleteAll(t, "id", n.ID)
 
-	// The logs that were on the node are gone with it.
+	// The logs that the node had yet to delete are gone with it.
 	for r := range runs.Scan(t, "expiring", n.ID) {
 		updated := *r
 		updated.Log = model.LogDeleted
@@ -112,9 +113,10 @@ func (t volumeRules) describeOn(node string) (all []string) {
 	return all
 }
 
-// drop handles a volume whose node is being removed. It either marks the volume as lost or deletes its row.
+// drop handles a volume whose node is being removed. The data is gone in any case. If something still needs the
+// volume's row, drop marks the volume as lost. Otherwise it deletes the row.
 func (t volumeRules) drop(v *model.Volume, node *model.Node) {
-	t.cancelOpenBackup(v.Subject())
+	t.cancelOpenBackup(v.Subject()) // a backup in progress can't finish
 	if v.KeepsBackups() {
 		t.keepOnlyBackups(v)
 		return
@@ -150,13 +152,13 @@ func (t volumeRules) drop(v *model.Volume, node *model.Node) {
 func (t volumeRules) isKeptAsLost(v *model.Volume) bool {
 	switch {
 	case !v.Detached:
-		// Its instance must wait for the owner to decide what to do, not start over with an empty volume.
+		// The volume's instance must wait for the owner to decide what to do, not start over with an empty volume.
 		return true
 	case v.Purging:
-		// It was being deleted anyway.
+		// The volume was being deleted anyway.
 		return false
 	case hasBackup(t, v):
-		// Its owner and storage policy still apply to the backups.
+		// The row records the owner and storage policy, which still apply to the backups.
 		return true
 	default:
 		// Downloading an array's results must report which task's files were lost.

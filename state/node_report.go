@@ -8,6 +8,8 @@ import (
 	"berth/model"
 )
 
+// This file applies the status reports that each node's agent sends to the leader.
+//
 // Reports can arrive out of order. They are ordered by Report.Stamp, which holds the node's boot ID and the time since
 // that boot. A report is "late" if a newer one from the same boot has already been applied.
 
@@ -31,6 +33,7 @@ func (c *Report) apply(t *entryTx) error {
 		return err
 	}
 
+	// This must come first: if the node has rebooted, the rest of the report marks all its active runs as lost.
 	t.runs.applyFinalTimes(&c.Report)
 
 	old := nodes.Get(t, "id", c.Node)
@@ -40,6 +43,7 @@ func (c *Report) apply(t *entryTx) error {
 			c.Stamp.BootID, c.Node, old.Stamp.BootID)
 	}
 
+	// The node's current status is taken only from the newest report.
 	late := old != nil && old.Stamp.BootID == c.Stamp.BootID && old.Stamp.BoottimeMS > c.Stamp.BoottimeMS
 	if !late {
 		t.nodes.applyNodeAndDevices(old, &c.Report)
@@ -56,14 +60,14 @@ func (c *Report) apply(t *entryTx) error {
 	}
 
 	// The remaining parts apply even if the report is late, because the node may send them only once. Anything about a
-	// run is ignored unless its epoch matches the run's current placement.
+	// run is ignored unless its epoch, which identifies one placement of the run, is the current one.
 	for i := range c.ProgramErrors {
 		t.runs.applyProgramError(c.Node, &c.ProgramErrors[i])
 	}
 	for i := range c.Runs {
 		t.runs.applyReport(c.Node, &c.Runs[i], late)
 	}
-	t.runs.advanceGangs(c.Node)
+	t.runs.advanceGangs(c.Node) // a gang may have been waiting for one of these runs
 
 	for i := range c.Released {
 		t.devices.release(c.Node, &c.Released[i])
@@ -79,8 +83,9 @@ func (c *Report) apply(t *entryTx) error {
 	return nil
 }
 
-// applyFinalTimes applies what a node reports about runs that have already ended. After a reboot, this must come before
-// the rest of the report, which marks all active runs as lost. A job may have finished while the node was unreachable.
+// applyFinalTimes applies what a node reports about runs that have already ended: how long their containers ran, and
+// the outcome of jobs that finished before the node rebooted. Such a job must keep its outcome instead of being marked
+// as lost, even if the node was unreachable when the job finished.
 func (t runRules) applyFinalTimes(r *model.Report) {
 	for _, lifetime := range r.Lifetimes {
 		t.applyLifetime(r.Node, lifetime)
@@ -97,7 +102,8 @@ func (t runRules) applyFinalTimes(r *model.Report) {
 	}
 }
 
-// applyNodeAndDevices applies the parts of a report that describe the node and its devices.
+// applyNodeAndDevices applies the parts of a report that describe the node and its devices. old is the node before the
+// report. The steps update the node's row, so each one reads it again.
 func (t nodeRules) applyNodeAndDevices(old *model.Node, r *model.Report) {
 	t.applyReport(old, r)
 	if old != nil && r.Facts != nil && r.Facts.DriverVersion != old.Facts.DriverVersion {
@@ -133,7 +139,7 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 		n = *old
 	}
 
-	noteReturn(&n)
+	noteReturn(&n) // a node that reports is no longer lost
 
 	// After a boot, whatever the node reported earlier is out of date.
 	first := old == nil || old.Stamp == model.BootTimestamp{}
@@ -230,7 +236,7 @@ func (t nodeRules) setBasicFacts(n *model.Node, basic *model.BasicFacts) {
 	n.Facts.Version = basic.Version
 	n.Facts.ClusterVersion = basic.ClusterVersion
 
-	// A worker's Facts are derived from Offers.Facts, so update those too.
+	// Offers.Facts holds what a worker advertises, and its Facts are derived from that, so update both.
 	if n.Offers != nil && n.Offers.Facts != nil {
 		facts := *n.Offers.Facts
 		facts.Version = basic.Version

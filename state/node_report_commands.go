@@ -20,6 +20,7 @@ var nodeCommand = regexp.MustCompile(`^berth admin (?:node check|device repair) 
 
 // isAboutOwnHardware reports whether command is one that the node is allowed to suggest.
 func isAboutOwnHardware(in memdb.Reader, node, command string) bool {
+	// "device clear" takes a device UUID. The other allowed commands take a node name.
 	lastWord := command[strings.LastIndex(command, " ")+1:]
 	if command == "berth admin device clear "+lastWord {
 		d := devices.Get(in, "id", lastWord)
@@ -30,8 +31,8 @@ func isAboutOwnHardware(in memdb.Reader, node, command string) bool {
 	return match != nil && match[1] == nodeName(in, node)
 }
 
-// withSafeCommand prepares a node's message for storage. It fills in the node's name, and drops the suggested command
-// if it isn't allowed.
+// withSafeCommand prepares a node's message for storage. It replaces the placeholder for the node's name, and drops the
+// suggested command unless isAboutOwnHardware allows it.
 func withSafeCommand(in memdb.Reader, node string, text message.Text) message.Text {
 	if text.Command == "" {
 		return text

@@ -8,6 +8,10 @@ import (
 	"berth/model"
 )
 
+// A node is either a server, which takes part in Raft and holds the cluster's secret keys, or a worker. Changing a
+// node's role takes two commands. SetNodeRole records the request in Node.NextRole. Once the node is ready, PromoteNode
+// or DemoteNode changes Node.Role.
+
 // SetNodeRole requests that a worker become a server, or a server a worker. The role doesn't change until PromoteNode
 // or DemoteNode. Requesting the node's current role cancels an earlier request.
 type SetNodeRole struct {
@@ -27,14 +31,14 @@ func (c *SetNodeRole) apply(t *entryTx) error {
 	nextRole := c.Role
 	verb := " will become a "
 	switch {
-	case c.Role == old.Role:
+	case c.Role == old.Role: // cancel any pending change
 		nextRole = ""
 		verb = " will remain a "
-	case c.Role == model.NodeWorker:
+	case c.Role == model.NodeWorker: // demotion
 		if err := t.nodes.checkDemotion(old); err != nil {
 			return err
 		}
-	case !old.Reachable:
+	case !old.Reachable: // promotion
 		return model.Errorf(model.CodeConflict, "can't make node %s a server: it's unreachable", old.Name).
 			Advise("Start berthd on the node first")
 	}
@@ -83,7 +87,7 @@ func (t nodeRules) checkDemotion(leaving *model.Node) error {
 	case staying == 0:
 		return model.Errorf(model.CodeConflict, "node %s is the only server", leaving.Name).
 			Advise("Promote another node first: `berth admin node set NODE --role server`")
-	case 2*len(unreachable) >= staying:
+	case 2*len(unreachable) >= staying: // half or more are unreachable
 		return model.Errorf(model.CodeConflict, "the cluster would lose quorum without node %s", leaving.Name).
 			Advise("Start berthd on %s first, or promote another node: `berth admin node set NODE --role server`",
 				shortList(unreachable))
@@ -113,6 +117,7 @@ func (c *PromoteNode) apply(t *entryTx) error {
 			old.Name)
 	}
 
+	// An invalid address cancels the promotion, just like a problem that the worker reported itself.
 	problem := c.Problem
 	if problem == "" {
 		if _, err := model.NormalizeServerAddresses("address", []string{c.Address}); err != nil {
@@ -178,6 +183,8 @@ func (t nodeRules) demote(old *model.Node) {
 	n.Address = ""
 	n.DemotedAt = t.at
 
+	// Only workers have offers: the hardware that they advertise, for an admin to accept.
+	// Start with what the node has now.
 	offers := model.Offers{Facts: new(old.Facts), Shares: old.Shares}
 	worker := t.storeOffers(&n, offers, model.AllReportParts)
 	t.addEventOf("node.role_changed", worker, "", "node "+n.Name+" is now a worker")

@@ -23,6 +23,8 @@ func (v View) DescribeNode(n *model.Node) *model.Node {
 		shown.Runs = append(shown.Runs, v.describeNodeRun(n, r))
 	}
 
+	// Work out the free CPU, memory and storage. Some of it is set aside for the node's GPUs, so less is available to
+	// runs without GPUs.
 	if !n.NoRuns {
 		free := fit.NodeCapacity(&n.Facts).Minus(UsedCapacity(v, n)) // negative if the capacity was lowered
 		freeWithoutGPUs := free.Minus(keptForGPUs(v, n))
@@ -30,6 +32,7 @@ func (v View) DescribeNode(n *model.Node) *model.Node {
 		shown.FreeWithoutGPUs = model.FreeCapacity(freeWithoutGPUs.AtLeastZero())
 	}
 
+	// Show the resources that a run with one GPU gets by default.
 	if part := gpuPartOf(v, n); part.GPUs > 0 {
 		shown.OneGPU = new(part.Grant(model.Resources{GPUCount: 1, StorageMiB: model.DefaultStorageMiB}))
 	}
@@ -45,6 +48,7 @@ func (v View) DescribeNode(n *model.Node) *model.Node {
 		shown.Message = "no heartbeat (the node is down, its network is down, or berthd isn't running)"
 	}
 
+	// Either part can be empty, so trim the separator.
 	shown.RunsMessage = strings.Trim(v.drainOutlook(n)+"; "+unreachableOutlook(&shown), "; ")
 	return &shown
 }
@@ -69,6 +73,7 @@ func (v View) describeNodeRun(n *model.Node, r *model.Run) model.NodeRun {
 		return shown
 	}
 
+	// A node that has lost contact stops a run by itself at the run's offline deadline, if it has one.
 	if !n.Reachable {
 		shown.EndsAt = v.OfflineDeadline(r)
 	} else if inst != nil {
@@ -84,6 +89,7 @@ func (v View) afterDrain(inst *model.Instance, run *model.Run) model.AfterStop {
 	if inst.Desired != model.DesiredRunning || !policy.ShouldRestart(model.PhaseLost) {
 		return model.AfterStopNone
 	}
+	// A run with a volume can start elsewhere only if it fails over (leaves the volume behind) or the volume can move.
 	if run.Volume != "" && !FailsOver(v, run) && !hasMoveTarget(v, v.Volume(run.Volume)) {
 		return model.AfterStopWaits
 	}
@@ -98,7 +104,7 @@ func (v View) drainOutlook(n *model.Node) string {
 
 	active, releasing := countActiveAndReleasing(v, n.ID)
 	switch {
-	case active > 0 && n.DrainDeadline.IsZero():
+	case active > 0 && n.DrainDeadline.IsZero(): // only a drain for a GPU repair has no deadline
 		return "waiting for " + words.Count(active, "run") + " to finish before rebooting to repair a GPU"
 	case active > 0 && !n.DrainDeadlinePassed:
 		return fmt.Sprintf("%s will be stopped at %s", words.Count(active, "run"), words.Time(n.DrainDeadline))
@@ -110,8 +116,9 @@ func (v View) drainOutlook(n *model.Node) string {
 	return "no runs left"
 }
 
-// unreachableOutlook describes what will happen to the runs on a lost, fenced or unreachable node. For any other node
-// it returns "". n.Runs must be filled in.
+// unreachableOutlook describes what will happen to the runs on a node that is unreachable (sends no heartbeats), fenced
+// (an operator has confirmed that nothing runs on it) or lost (fenced, and not expected back). For any other node it
+// returns "". n.Runs must be filled in.
 func unreachableOutlook(n *model.Node) string {
 	if n.IsLost {
 		return "instances will resume from their backups; the node will be removed at " +
@@ -191,6 +198,7 @@ func (v View) UnreachableMessage(inst *model.Instance, now time.Time) (message s
 		fate = "Unless it reconnects, the node stops the instance by " + words.Time(deadline)
 	}
 
+	// Unless the run has a lease that will expire by itself, only fencing the node frees the instance.
 	if v.ExpirableLease(run.ID) == nil {
 		fate += ". If the node is powered off, a cluster admin can fence it (berth admin node fence " + n.Name +
 			") so the instance can start elsewhere"
@@ -198,7 +206,8 @@ func (v View) UnreachableMessage(inst *model.Instance, now time.Time) (message s
 	return fmt.Sprintf("node %s has been unreachable since %s. %s", n.Name, words.Time(n.Since), fate)
 }
 
-// AdviseWithoutNode returns the advice that goes with an UnreachableMessage.
+// AdviseWithoutNode returns the advice that goes with an UnreachableMessage: what the user can do while the instance's
+// node is unreachable.
 func (v View) AdviseWithoutNode(inst *model.Instance) string {
 	advice := "A stop or restart can't reach the container, which is billed until it actually stops. " +
 		"The run is then marked lost once the node has been unreachable for " + words.Duration(abandonAfter)

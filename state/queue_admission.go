@@ -28,7 +28,7 @@ type admissionRequest struct {
 	gangSize int
 	// counted is true if the run has already been counted toward the monthly run limit.
 	counted bool
-	// countsWaiting counts queued interactive runs as active, so that users can't queue more than they may run.
+	// If countsWaiting is set, queued interactive runs count as active, so users can't queue more than they may run.
 	countsWaiting bool
 	// leaving lists active runs that will end before this one starts. It must not contain duplicates.
 	leaving []*model.Run
@@ -142,6 +142,8 @@ func (v View) IsAdmittedWithout(ranks []Placement, leaving []*model.Run, now tim
 	run := v.Run(ranks[0].Run)
 	q := newAdmissionRequest(v.txn, run, &ranks[0].Suggestion, v.effectiveTime(now))
 	q.leaving = leaving
+
+	// A gang's budgets must cover the price of all its ranks.
 	for i := 1; i < len(ranks); i++ {
 		q.quote.OtherRanksRate += quoteFor(v.txn, &run.Resources, &ranks[i].Suggestion).Rate
 	}
@@ -170,6 +172,7 @@ func (t runRules) findAffordablePlace(run *model.Run) (place *Suggestion) {
 	volume := VolumeOf(t, run)
 	rule := NodeRuleOf(t, run.Workspace, r)
 	for node := range memdb.Filter(nodes.Scan(t, "id"), rule.Allows) {
+		// Pick the first GPUs on this node that match the request.
 		s := &Suggestion{Node: node.ID}
 		for d := range devices.Scan(t, "node", node.ID) {
 			if len(s.Devices) < r.GPUCount && !d.Missing && fit.CheckHardware(&d.Info, r) == 0 {
@@ -184,7 +187,7 @@ func (t runRules) findAffordablePlace(run *model.Run) (place *Suggestion) {
 			continue
 		}
 
-		place = s
+		place = s // returned in the end if no candidate is affordable
 		q := newAdmissionRequest(t, run, s, t.at)
 		if t.books().CheckBudgets(run.Workspace, run.User, q.quote, q.minGrantMS) == nil {
 			return s
@@ -194,8 +197,8 @@ func (t runRules) findAffordablePlace(run *model.Run) (place *Suggestion) {
 }
 
 // waitsForCommittedMoney reports whether a denied run would be admitted if it weren't for the money committed to active
-// jobs. A commitment covers a job's whole max duration. Most jobs finish earlier and release the rest, so an
-// interactive run waits instead of being rejected.
+// jobs. A commitment is budget set aside for a job's whole max duration. Most jobs finish earlier and release the rest,
+// so an interactive run waits for that money instead of being rejected.
 func (t runRules) waitsForCommittedMoney(q admissionRequest) bool {
 	q.quote.IgnoresCommitments = true
 	q.quote.Run = nil

@@ -10,14 +10,15 @@ import (
 	"berth/state/memdb"
 )
 
-// A blocker is an active run that holds resources a pending run is waiting for. Its owner gets a notice. Nothing in
-// this file stops a run.
+// A blocker is an active run that holds resources a pending run is waiting for. The blocker's owner gets a notice
+// saying who is waiting, so that they can choose to stop it. Run.Notice records the latest one. Nothing in this file
+// stops a run.
 
 // MaxBlockers is the maximum number of blockers recorded for one pending run.
 const MaxBlockers = 64
 
-// These limit how often a blocker's owner gets a new notice. noticeInterval applies if the next waiting run belongs to
-// the same user as the previous one, and minNoticeInterval if it belongs to someone else.
+// These limit how often a blocker's owner gets a new notice. If the waiting run belongs to the same user as the run in
+// the previous notice, noticeInterval must have passed. If it belongs to another user, minNoticeInterval is enough.
 const (
 	noticeInterval    = 24 * time.Hour
 	minNoticeInterval = time.Hour
@@ -97,7 +98,8 @@ func nextNotice(in memdb.Reader, blocker, waiting *model.Run, now time.Time) *mo
 		return nil
 	}
 
-	// A different run is waiting now, but it's too soon to notify the owner again.
+	// A different run is waiting now, but it's too soon to notify the owner again. Keep the old user and time, which
+	// decide when the next notice is due.
 	return &model.Notice{Run: waiting.ID, User: old.User, At: old.At}
 }
 

@@ -10,7 +10,7 @@ import (
 // day.
 type denialCount struct {
 	Workspace string `cbor:"1,keyasint"`
-	// Day is 0 in the row that foldDenials sums old days into.
+	// Day is 0 in the row that holds the total for all old days, which foldDenials merges.
 	Day   model.Day  `cbor:"2,keyasint"`
 	Code  model.Code `cbor:"3,keyasint"`
 	Count int64      `cbor:"4,keyasint"`

@@ -9,8 +9,9 @@ import (
 	"berth/state/memdb"
 )
 
-// Even a long queue usually has only a few groups. A group is one user's runs that request the same resources and wait
-// for the same reason. As long as the first runs in a group can't start, the scheduler doesn't need to read the rest.
+// This file lets the scheduler skip most of a long queue. A queue group is one user's pending runs that request the
+// same resources and wait for the same reason. (It's unrelated to Run.Group, which identifies a gang.) Even a long
+// queue usually has only a few groups, and while the first runs in a group can't start, neither can the rest.
 
 // queueGroupKey returns the prefix of a pending run's key in the "live" index. All runs in a group share it.
 func queueGroupKey(r *model.Run) []byte {
@@ -22,6 +23,7 @@ func queueGroupKey(r *model.Run) []byte {
 		uniqueID = r.ID
 	}
 
+	// Hash everything that the runs in a group have in common.
 	needs := &r.Resources
 	text := memdb.Key(uniqueID, r.User, string(r.Kind), r.Array, r.Reason, r.Message,
 		needs.GPUVendor, needs.GPUType, needs.NodeSelector)

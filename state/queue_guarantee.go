@@ -12,7 +12,8 @@ import (
 
 // A guarantee is a number of GPUs that a workspace owns. Any GPUs that it uses beyond that are "borrowed", and a
 // workspace that is below its own guarantee may preempt the runs that use them. Run.Guaranteed marks the runs within
-// the guarantee. They keep the mark until they end, unless the guarantee is lowered.
+// the guarantee. They keep the mark until they end, unless the guarantee is lowered. A pending run has the mark while
+// it waits for the runs that it is preempting to stop.
 
 // GuaranteedGPUs returns the sum of all workspaces' guarantees.
 func GuaranteedGPUs(in memdb.Reader) (sum int64) {
@@ -34,6 +35,7 @@ func GuaranteeLeft(in memdb.Reader, workspace string) int64 {
 		return 0
 	}
 
+	// The "guaranteed" runs that aren't active are the pending ones that are preempting.
 	for r := range runs.Scan(in, "guaranteed", workspace) {
 		if !r.Phase.IsActive() {
 			left -= r.Resources.GPUMilli()
@@ -43,7 +45,8 @@ func GuaranteeLeft(in memdb.Reader, workspace string) int64 {
 	return max(0, left)
 }
 
-// lendersOf returns one rule for each other workspace that has a guarantee, matching the nodes where it can preempt.
+// lendersOf returns the nodes on which a workspace's runs can be preempted, as one rule for each "lender": each other
+// workspace that has a guarantee.
 func lendersOf(in memdb.Reader, workspace string) (lenders []fit.NodeRule) {
 	for w := range workspaces.Scan(in, "guaranteed") {
 		if w.ID != workspace {
@@ -66,8 +69,8 @@ func isWithinReach(in memdb.Reader, run *model.Run, rules ...fit.NodeRule) bool 
 	return slices.ContainsFunc(run.Ranks, func(rank model.PlacedRank) bool { return isAllowed(rank.Node) })
 }
 
-// isExposedTo reports whether one of the lenders could need a run's GPUs. If the cluster has a limit, that's true on
-// any node.
+// isExposedTo reports whether one of the lenders could need a run's GPUs. Normally the run must be on a node that the
+// lender can use. But if there is a cluster-wide limit, a run on any node can be what keeps the lender from starting.
 func isExposedTo(in memdb.Reader, run *model.Run, lenders []fit.NodeRule) bool {
 	return len(lenders) > 0 && (isWithinReach(in, run, lenders...) || hasClusterLimit(in))
 }
@@ -100,8 +103,8 @@ func GuaranteeUsageOf(in memdb.Reader, w *model.Workspace) *model.GuaranteeUsage
 	return u
 }
 
-// noteGuaranteeChange queues a row's workspace for applyGuarantees, if the write could change which runs are
-// guaranteed.
+// noteGuaranteeChange is called when a row is written, with its old value (was) and its new one. If the write could
+// change which runs are guaranteed, it queues the row's workspace for applyGuarantees.
 func (t *entryTx) noteGuaranteeChange(was, row any) {
 	workspace := ""
 	switch n := row.(type) {
@@ -125,7 +128,8 @@ func (t *entryTx) noteGuaranteeChange(was, row any) {
 	}
 }
 
-// applyGuarantees updates Run.Guaranteed in the workspaces that this entry has changed.
+// applyGuarantees updates Run.Guaranteed in the workspaces that this log entry has changed. It hands out each guarantee
+// in order of precedence. A gang gets it for all its ranks or for none.
 func (t runRules) applyGuarantees() {
 	for _, workspace := range t.staleGuarantees {
 		left := t.workspace(workspace).GuaranteedMilli()
@@ -135,7 +139,7 @@ func (t runRules) applyGuarantees() {
 
 			// A pending run or gang stays within the guarantee only while all its ranks are waiting for borrowed GPUs
 			// to be returned.
-			hasAllRanks := len(gang) == max(1, first.Size)
+			hasAllRanks := len(gang) == max(1, first.Size) // Size is 0 outside a gang
 			hasOtherReason := func(r *model.Run) bool { return r.Reason != model.ReasonWaitingForBorrowedGPUs }
 			preempting := hasAllRanks && !slices.ContainsFunc(gang, hasOtherReason)
 
@@ -152,9 +156,9 @@ func (t runRules) applyGuarantees() {
 	t.staleGuarantees = nil
 }
 
-// competingRuns returns the runs that compete for a workspace's guarantee, grouped by gang, in order of precedence.
-// Guaranteed runs come first, active before pending. If includesOthers is set, the other active runs with GPUs follow.
-// Ties go to the run that was placed first.
+// competingRuns returns the runs that compete for a workspace's guarantee, grouped by gang, in order of precedence. A
+// run that isn't in a gang is a group of one. Guaranteed runs come first, active before pending. If includesOthers is
+// set, the other active runs with GPUs follow. Ties go to the run that was placed first.
 func (t runRules) competingRuns(workspace string, includesOthers bool) (gangs [][]*model.Run) {
 	all := slices.Collect(runs.Scan(t, "guaranteed", workspace))
 	if includesOthers {
@@ -201,7 +205,7 @@ func (t runRules) setGuaranteed(run *model.Run, guaranteed bool) {
 	if guaranteed && n.Warnings.Of(model.ReasonGPUsReclaimed) != nil {
 		t.withdrawWarning(&n, model.ReasonGPUsReclaimed,
 			"preemption canceled: the run is now within the workspace's GPU guarantee")
-		return
+		return // withdrawWarning has written the run
 	}
 	t.put(&n)
 }

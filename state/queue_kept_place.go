@@ -13,8 +13,10 @@ import (
 	"berth/state/memdb"
 )
 
-// When a user restarts an instance, it keeps its place: its node, GPUs, CPUs and memory, and its share of the limits.
-// The state decides which instances qualify (Instance.KeptPlace), and the scheduler gives their places to nobody else.
+// When a user restarts an instance, it keeps its "place": its node, GPUs, CPUs and memory, and its share of the limits.
+// That way a restart doesn't send it to the back of the queue. This file decides which instances qualify and sets
+// Instance.KeptPlace to the ID of the old run. The scheduler then gives that run's place to nobody else.
+//
 // The next run isn't created until the old one has ended. Until then it is "promised": Instance.NextRun holds its ID.
 
 // keptPlaceSlack is how long a node has to release and test the GPUs during a restart.
@@ -39,11 +41,11 @@ func freeHoldAfter(old *model.Run) int64 {
 }
 
 // restartInPlace stops an instance's run, or all the runs of its gang, and promises the next ones. named is the
-// instance that the user asked to restart, and runID is the ID for its next run.
+// instance that the user asked to restart, runID is the ID for its next run, and digest identifies the image to use.
 func (t instanceRules) restartInPlace(named *model.Instance, runID, digest string) error {
 	ranks := gangRanks(t, named)
 
-	// A gang keeps its place only if every rank can.
+	// A gang keeps its place only if every rank can. obstacle is the first reason why one can't.
 	obstacle := ""
 	err := t.eachRank(named, runID, func(rank *model.Instance, id string) error {
 		obstacle = cmp.Or(obstacle, t.whyPlaceIsLost(rank, t.latestRun(rank)))
@@ -84,6 +86,7 @@ func (t instanceRules) whyPlaceIsLost(inst *model.Instance, run *model.Run) stri
 	case !hasCapacityToGrow(t, node, run, GrantOn(t, node.ID, inst.Resources)):
 		return "node " + node.Name + " doesn't have enough free CPU or memory for the new settings"
 	case fit.NodeStatus(node) != 0 || drainedGPUOf(t, run) != nil || len(faultyDevicesOf(t, run)) > 0:
+		// NodeStatus is zero only for a node that can take new runs.
 		return "its node or GPU isn't accepting new runs"
 	case run.Warnings.Of(model.ReasonGPUsReclaimed) != nil:
 		return "it's using borrowed GPUs that a queued run needs"
@@ -93,10 +96,12 @@ func (t instanceRules) whyPlaceIsLost(inst *model.Instance, run *model.Run) stri
 		return "it reached the workspace's max duration (" + words.Seconds(*limit) + ")"
 	}
 
-	// A restart resets the max duration, so the caller must be allowed to extend the current run by that much.
-	if run.Spec.MaxDuration == 0 {
+	if run.Spec.MaxDuration == 0 { // unlimited
 		return ""
 	}
+
+	// A restart starts the max duration over, which amounts to extending the current run. So the place is kept only if
+	// the caller would be allowed that extension.
 	var extended int64 // in seconds; zero means unlimited
 	if inst.Spec.MaxDuration != 0 {
 		elapsed := int64(t.at.Sub(run.Times.Assigned) / time.Second)
@@ -124,9 +129,12 @@ func needsMoreGPUs(inst *model.Instance, run *model.Run) bool {
 	return next.GPUCount > old.GPUCount || (next.GPUCount > 0 && next.MilliPerGPU() > old.MilliPerGPU())
 }
 
-// stillKeepsPlace reports whether an instance that is being written still keeps its place. It loses the place when its
-// next run is placed or canceled, or waits for anything but the release of its GPUs and volume. It also loses it if
-// its GPUs or max duration change, because whyPlaceIsLost checked only the old settings.
+// stillKeepsPlace reports whether an instance should still have KeptPlace set. inst is the version that is about to be
+// written, and latest is its latest run.
+//
+// An instance loses its place when its next run is placed or canceled, or waits for anything but the release of its
+// GPUs and volume. It also loses the place if it needs more GPUs or its max duration changes, because whyPlaceIsLost
+// checked only the old settings.
 func (t instanceRules) stillKeepsPlace(inst *model.Instance, latest *model.Run) bool {
 	kept := runs.Get(t, "id", inst.KeptPlace)
 	stored := instances.Get(t, "id", inst.ID)
@@ -137,7 +145,7 @@ func (t instanceRules) stillKeepsPlace(inst *model.Instance, latest *model.Run) 
 		return false
 	}
 
-	if inst.NextRun != "" {
+	if inst.NextRun != "" { // the next run is still only promised
 		return true
 	}
 	if latest.Phase != model.PhasePending {
@@ -164,7 +172,7 @@ func (t instanceRules) startPromisedRuns(ranks []*model.Instance) {
 
 	for _, rank := range ranks {
 		next := *rank
-		next.NextRun = ""
+		next.NextRun = "" // the promise is used up, whether or not the run starts
 		next.NextUser = ""
 		if canceled {
 			t.put(&next)
@@ -175,6 +183,7 @@ func (t instanceRules) startPromisedRuns(ranks []*model.Instance) {
 		run.User = cmp.Or(rank.NextUser, run.User)
 
 		old := t.latestRun(rank)
+		// A run that keeps its place continues the old one, so a restart must not reset what limits how long it stays.
 		if rank.KeptPlace != "" {
 			// Each restart resets the max duration, and the owner can keep restarting, so the scheduler can't rely on
 			// when the run will end.
@@ -186,11 +195,11 @@ func (t instanceRules) startPromisedRuns(ranks []*model.Instance) {
 			}
 		}
 
-		if old.Node == "" { // a run that was restarted while queued keeps its age in the queue
+		if old.Node == "" { // the old run was still queued, so the new one takes over its age in the queue
 			run.QueueKey = cmp.Or(old.QueueKey, old.ID)
 		}
 
-		t.dependencies.hold(&next, run)
+		t.dependencies.hold(&next, run) // wait for any jobs that it depends on
 		t.runs.add(&next, run, fmt.Sprintf("run %d of %s created", run.Attempt, next.Name))
 	}
 }

@@ -8,22 +8,25 @@ import (
 	"berth/state/memdb"
 )
 
-// There is a limit to how long smaller runs can overtake a queued run (see model/queue_overtaking.go). A run that has
-// waited long enough gets Run.OverdueSince. A run that is placed while a larger one is overdue gets Run.OvertookAt,
-// which allows queue_preempt.go to warn and stop it later.
+// A small run may "overtake" a larger one that is ahead of it in the queue, by starting first on GPUs that would
+// otherwise be idle. This file keeps that from starving the larger run (see also model/queue_overtaking.go).
+//
+// A run that has waited for model.OverdueAfter becomes "overdue", and gets Run.OverdueSince. A queued run that is
+// overdue or has an elevated priority is called "bound". Other runs can still overtake a bound run, but they get
+// Run.OvertookAt and must "yield" to it later: queue_preempt.go may warn and stop them.
 
 // CanBecomeOverdue reports whether a pending run can become overdue now.
 //
 // Overdue runs take precedence over fair share, so each user gets at most one per model.OverdueAfter. If the user's
-// previous one has started and has at least as many GPUs, that period counts from when it ends. Otherwise a series of
-// large jobs could hold a node forever.
+// previous overdue run has started and has at least as many GPUs as this one, that period counts from when the previous
+// run ends. Otherwise a series of large jobs could hold a node forever.
 func CanBecomeOverdue(in memdb.Reader, run *model.Run, now time.Time) bool {
 	if !HasWaitedLong(run, now) {
 		return false
 	}
 
 	isRecent := func(at time.Time) bool { return now.Sub(at) < model.OverdueAfter }
-	gpuMilli := func(r *model.Run) int64 { return r.Resources.GPUMilli() * int64(max(1, r.Size)) }
+	gpuMilli := func(r *model.Run) int64 { return r.Resources.GPUMilli() * int64(max(1, r.Size)) } // for all ranks
 
 	for _, other := range overdueRunsOf(in, run.User) {
 		if isRecent(other.OverdueSince) {
@@ -126,8 +129,8 @@ func hasBoundRun(in memdb.Reader, matches func(waiting *model.Run) bool) bool {
 	return false
 }
 
-// noteOvertaking sets OvertookAt on a run that is being placed, if it overtakes a larger run that it must later yield
-// to. A run that was itself overdue yields only to runs that became overdue earlier. The caller must write n.
+// noteOvertaking sets OvertookAt on n, a run that is being placed, if n overtakes a larger run that it must later yield
+// to. If n was itself overdue, it yields only to runs that became overdue earlier. The caller must write n.
 func (t placer) noteOvertaking(n *model.Run) {
 	if !n.OvertookAt.IsZero() {
 		return
@@ -143,8 +146,9 @@ func (t placer) noteOvertaking(n *model.Run) {
 	}
 }
 
-// competesWith reports whether a new run could delay a waiting one. That's normally true. But if the waiting run is
-// blocked by a limit that is used up by runs that won't yield, only a run under that same limit can delay it.
+// competesWith reports whether a new run could delay a waiting one. That's normally true. The exception is a waiting
+// run that would exceed a concurrency limit even if every run that overtook it were preempted. Free GPUs are no use to
+// such a run, so the new run delays it only if they are both subject to that limit.
 func competesWith(in memdb.Reader, run, waiting *model.Run) bool {
 	if model.Code(waiting.Reason) != model.CodeConcurrency {
 		return true
@@ -164,7 +168,7 @@ func competesWith(in memdb.Reader, run, waiting *model.Run) bool {
 			}
 		}
 
-		if held.milli(limit.Limit) > limit.value*1000 {
+		if held.milli(limit.Limit) > limit.value*1000 { // both in thousandths
 			if limit.scope.includes(run) {
 				return true
 			}
@@ -190,7 +194,8 @@ func isOvertaking(in memdb.Reader, run *model.Run) bool {
 			return false
 		}
 
-		// The run's node doesn't matter if the other run is waiting for a limit, or preemption has already begun.
+		// Normally only a run on a node that the waiting run can use has to yield. The node doesn't matter if the
+		// waiting run is held up by a limit, or if preemption has already begun.
 		waitsForLimit := model.Code(waiting.Reason) == model.CodeConcurrency
 		if waitsForLimit || run.Warnings.Of(model.ReasonGPUsReclaimed) != nil {
 			return true

@@ -15,6 +15,10 @@ import (
 	"berth/state/memdb"
 )
 
+// The scheduler runs on the leader and only suggests what to do with each pending run. This file applies those
+// suggestions. The state may have changed since the scheduler read it, so everything is checked again here. To "place"
+// a run is to assign it to a node and devices.
+
 // PlaceRuns applies the scheduler's suggestions for a batch of pending runs. It checks admission (limits, budgets and
 // so on) again for each run.
 type PlaceRuns struct {
@@ -37,7 +41,7 @@ const (
 	SuggestPlace SuggestionKind = 0
 	// SuggestWait leaves the run in the queue, with Reason and Message.
 	SuggestWait SuggestionKind = 1
-	// SuggestFail says that no node could ever run it. The run fails with Reason and Message, unless it's a restart.
+	// SuggestFail means that no node could ever take the run. It fails with Reason and Message, unless it's a restart.
 	SuggestFail SuggestionKind = 2
 	// SuggestPreempt preempts Victims for PreemptReason. The run waits for Node and Devices, with Message.
 	SuggestPreempt SuggestionKind = 3
@@ -162,14 +166,15 @@ func (s *Suggestion) FailsRun(run *model.Run) bool {
 }
 
 // place assigns an admitted run to a node and devices, or returns why it can't be placed there. Every run with a
-// container is placed through this function. It also fixes the run's price and reserves the money for its first lease.
+// container is placed through this function. It also locks in the run's price, and reserves the money for its first
+// lease (the run time that is paid for in advance).
 func (t placer) place(run *model.Run, s *Suggestion, q billing.Quote) (reason, message string) {
 	node := nodes.Get(t, "id", s.Node)
 	if node == nil {
 		return "node_unknown", "the selected node is no longer in the cluster"
 	}
 
-	run = withGrantOn(t, node.ID, run)
+	run = withGrantOn(t, node.ID, run) // fill in the CPUs and memory that the run gets on this node
 	volume, reason, message := t.volumes.plan(node, run)
 	if reason != "" {
 		return reason, message
@@ -203,11 +208,11 @@ func (t placer) assign(
 	n.Node = node.ID
 	n.Devices = s.Devices
 	n.Epoch = epoch
-	n.Unreleased = len(s.Devices) > 0
+	n.Unreleased = len(s.Devices) > 0 // until the node confirms that the run no longer uses its devices
 	n.IsBackfill = s.IsBackfill
 	n.IsPlacedByPriority = n.Priority > 0
 	n.Rate = q.Rate
-	n.ExpiresAt = time.Time{}
+	n.ExpiresAt = time.Time{} // cancel the start timeout
 	n.PlaceReserved = false
 	n.Blockers = nil
 	n.RequiresLogin = t.cluster().RequiresLogin
@@ -220,6 +225,7 @@ func (t placer) assign(
 		t.volumes.attach(volume, &n)
 	}
 
+	// Apply the rules on overtaking (see queue_overtaking.go), which need to see the run as already placed.
 	n.Phase = model.PhaseAssigned
 	n.Times.Assigned = t.at
 	t.endOtherOverdueRuns(&n)
@@ -250,7 +256,8 @@ func (t placer) checkNode(node *model.Node, run *model.Run, volume *model.Volume
 		StorageMiB: addedStorage(t, run, volume),
 	}
 
-	// Capacity set aside for the node's GPUs counts as used, unless the run is adopted and so is already on the node.
+	// Each GPU comes with a share of the node's CPUs and memory. What is set aside for other GPUs counts as used. That
+	// doesn't apply to an adopted run, whose container is already on the node. Only such a run has an epoch this early.
 	adopted := run.Epoch != (gpu.Epoch{})
 	inst := instances.Get(t, "id", run.Instance)
 	previous := runs.Get(t, "id", inst.KeptPlace)
@@ -266,6 +273,7 @@ func (t placer) checkNode(node *model.Node, run *model.Run, volume *model.Volume
 		Runs:       CountNodeRuns(t, node.ID),
 		Free:       fit.NodeCapacity(facts).Minus(used),
 	}
+	// Likewise, part of the node's limit on the number of runs is set aside for runs with GPUs.
 	if needs.GPUCount == 0 && !adopted {
 		candidate.Runs += gpuPartOf(t, node).KeptRuns(needs)
 	}
@@ -317,7 +325,7 @@ func (t placer) checkNode(node *model.Node, run *model.Run, volume *model.Volume
 // addedStorage returns how much more storage a node commits to by taking a run, in MiB. If the run's volume is already
 // on the node, only its growth counts.
 func addedStorage(in memdb.Reader, run *model.Run, volume *model.Volume) (mib int64) {
-	if volume != nil && volume.Incoming != nil {
+	if volume != nil && volume.Incoming != nil { // being moved or restored to the node
 		return volume.SizeMiB
 	}
 	old := instanceVolume(in, run)
@@ -343,6 +351,7 @@ func UsedCapacity(in memdb.Reader, n *model.Node) (used fit.Capacity) {
 		used.StorageMiB += max(0, stored.BackupsMiB-n.Facts.BackupReserveMiB())
 	}
 
+	// Files that are no longer needed take up space until the node has deleted them.
 	for f := range obsoleteFiles.Scan(in, "id", node) {
 		used.StorageMiB += f.MiB
 	}

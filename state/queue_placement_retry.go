@@ -38,6 +38,7 @@ func (v View) FailedPlaces(run *model.Run) *FailedPlaces {
 
 	failed := &FailedPlaces{}
 	for _, rank := range gangRanks(v.txn, inst) {
+		// Start from the rank's last finished run.
 		previous := v.Run(rank.Run)
 		if previous != nil && !previous.Phase.IsTerminal() {
 			previous = v.Run(previous.Replaces)
@@ -110,12 +111,12 @@ func (f *FailedPlaces) add(in memdb.Reader, run *model.Run) {
 	}
 }
 
-// waitUntil returns the time until which a restart of the failed run own avoids a node or device, given the failures
-// recorded there. The wait is model.MaxRestartDelay per failure, counted from the latest one. It is bounded because
-// the workload itself may be at fault. A successful run in that place clears its failures, which ends the wait.
+// waitUntil returns the time until which the restart of failedRun avoids a node or device, given the failures recorded
+// there. The wait is model.MaxRestartDelay per failure, counted from the latest one. It is bounded because the
+// workload itself may be at fault. A successful run in that place clears its failures, which ends the wait.
 //
-// The place is only suspect if another job or task failed there too, either at about the same time as own or as part
-// of a longer series. Otherwise waitUntil returns the zero time.
+// The place is only suspect if another job or task failed there too, either at about the same time as failedRun or as
+// part of a longer series. Otherwise waitUntil returns the zero time.
 func waitUntil(in memdb.Reader, failures gpu.RunFailures, own *model.Run) time.Time {
 	implicatesPlace := func(f gpu.RunFailure) bool {
 		other := runs.Get(in, "id", f.Run)

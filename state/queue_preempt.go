@@ -14,8 +14,9 @@ import (
 	"berth/state/memdb"
 )
 
-// A pending run can preempt active runs for one of the reasons in model/queue_preempt.go. The runs that it preempts
-// are called its victims.
+// A pending run can preempt active runs, which are then called its "victims". model/queue_preempt.go defines the
+// reasons for doing so: to claim a workspace's GPU guarantee, for a higher priority, to stop runs that overtook it, or
+// to let an interactive run start ahead of the same user's array tasks.
 //
 // Preemption takes two steps, each of which the scheduler suggests in a log entry. The first suggestion warns the
 // victims. The second, sent once the warning has run out, stops them. Both steps check every condition (see
@@ -33,8 +34,8 @@ func MightPreemptForLimit(in memdb.Reader, waiting *model.Run) bool {
 }
 
 // HasPreemptReason is a cheap test of whether a search for victims could succeed for the given reason. Set limited if
-// the waiting run is held back by a limit. To test a new claim on a guarantee when no limit is in the way, use
-// GuaranteeLeft instead.
+// the waiting run is held back by a limit. If limited is false, HasPreemptReason doesn't consider starting a new
+// preemption for a guarantee. The caller checks that with GuaranteeLeft.
 func HasPreemptReason(in memdb.Reader, waiting *model.Run, reason model.PreemptReason, limited bool) bool {
 	hasVictimIn := func(index string) bool {
 		isVictim := func(r *model.Run) bool { return reason.Against(r, waiting) == reason }
@@ -42,7 +43,7 @@ func HasPreemptReason(in memdb.Reader, waiting *model.Run, reason model.PreemptR
 	}
 
 	switch reason {
-	case waiting.ActivePreemptReason():
+	case waiting.ActivePreemptReason(): // the run is already preempting for this reason
 		return true
 	case model.PreemptForGuarantee:
 		needs := waiting.Resources.GPUMilli() * int64(max(1, waiting.Size))
@@ -56,7 +57,7 @@ func HasPreemptReason(in memdb.Reader, waiting *model.Run, reason model.PreemptR
 	case model.PreemptOvertakers:
 		return isBound(waiting) && hasVictimIn("overtaking")
 	case model.PreemptOwnArray:
-		return limited && waiting.Kind == model.KindInteractive && hasVictimIn("node")
+		return limited && waiting.Kind == model.KindInteractive && hasVictimIn("node") // that index has all active runs
 	default:
 		return false
 	}
@@ -117,7 +118,7 @@ func (t placer) preempt(ranks []Placement) {
 		}
 	}
 
-	// Warn the victims, or stop them if their warning has run out.
+	// Warn the victims, or stop them if their warning has run out. If the preemption was refused, there are none.
 	end, allWarned := PreemptionEnd(reason, victims, t.at)
 	rule := reason.Rule()
 	for _, victim := range victims {
@@ -132,8 +133,10 @@ func (t placer) preempt(ranks []Placement) {
 		case reason == model.PreemptForPriority && victim.IsIdleService():
 			t.runs.stop(victim, model.ReasonIdle, "preempted by another run while idle")
 		case rule.Requeues(inst) || victim.Spec.IsService():
+			// Stop only the run, so that the instance starts again.
 			t.runs.stop(victim, rule.StopReason, why)
 		default:
+			// Stop the instance, which then stays stopped until its owner starts it.
 			t.instances.stop(inst, rule.StopReason, why)
 		}
 	}
@@ -171,6 +174,7 @@ func PreemptionEnd(reason model.PreemptReason, victims []*model.Run, now time.Ti
 	for _, victim := range victims {
 		warning := victim.Warnings.Of(rule.StopReason)
 		if warning == nil {
+			// This victim is owed the full warning time, so all of them wait that long.
 			return now.Add(rule.WarningTime), rule.WarningTime == 0
 		}
 		if warning.EndsAt.After(end) {
@@ -190,6 +194,7 @@ func (t placer) checkPreemption(ranks []Placement) (victims []*model.Run, reason
 		run := runs.Get(t, "id", ranks[i].Run)
 		s := &ranks[i].Suggestion
 
+		// A gang preempts as a whole, so each of its ranks must be listed exactly once.
 		duplicate := slices.ContainsFunc(ranks[:i], func(p Placement) bool { return p.Run == run.ID })
 		if len(ranks) != max(1, run.Size) || duplicate {
 			return nil, "waiting_for_gang", fmt.Sprintf("waiting for resources for %d ranks", run.Size)
@@ -199,6 +204,7 @@ func (t placer) checkPreemption(ranks []Placement) (victims []*model.Run, reason
 				"can't preempt: all ranks in a gang must have the same reason for preempting other runs"
 		}
 
+		// A preemption for a guarantee must fit within what is left of the guarantee.
 		if !run.Guaranteed {
 			added += run.Resources.GPUMilli()
 		}
@@ -213,6 +219,8 @@ func (t placer) checkPreemption(ranks []Placement) (victims []*model.Run, reason
 		}
 
 		victims = WithGangs(t, append(victims, named...))
+
+		// A run that keeps crashing must not keep stopping the runs that start in its place.
 		if !SparedUntil(t, run, victims, t.at).IsZero() {
 			return nil, model.ReasonCrashLoop, "can't preempt newly started runs after a crash"
 		}
@@ -228,7 +236,7 @@ func (t placer) checkPreemption(ranks []Placement) (victims []*model.Run, reason
 // checkStartWithout returns why a run or gang still couldn't start once the leaving runs are gone. The reason is
 // empty if it could start.
 func (t placer) checkStartWithout(ranks []Placement, leaving []*model.Run) (reason, message string) {
-	t.flushBooks()
+	t.flushBooks() // so that the view includes this entry's charges
 	books := t.view().booksWithout(leaving, t.at)
 
 	var planned []*model.Run // the ranks checked so far, as if they had been placed
@@ -237,8 +245,8 @@ func (t placer) checkStartWithout(ranks []Placement, leaving []*model.Run) (reas
 		s := &ranks[i].Suggestion
 
 		request := newAdmissionRequest(t, &run, s, t.at)
-		request.needs.Add(&run.Resources, int64(i))
-		request.gangSize = 0 // request.needs already includes the earlier ranks of the gang
+		request.needs.Add(&run.Resources, int64(i)) // add the i earlier ranks
+		request.gangSize = 0                        // request.needs already includes the earlier ranks of the gang
 		request.leaving = leaving
 		if denial := checkAdmission(t, books, request); denial != nil {
 			return string(denial.Code), denial.Message
@@ -267,6 +275,7 @@ func (t placer) victimsOf(run *model.Run, s *Suggestion) (victims []*model.Run, 
 		if v == nil || v.Phase.IsTerminal() || v.Desired == model.RunDesiredStopped {
 			continue
 		}
+		// Against returns zero if the reason doesn't let run preempt v.
 		if s.PreemptReason.Against(v, run) == 0 {
 			return nil, false
 		}
@@ -305,6 +314,8 @@ func (t placer) victimsOf(run *model.Run, s *Suggestion) (victims []*model.Run, 
 // and the pending runs that have a reserved place.
 func (t placer) fullClusterLimits(run *model.Run) []activeLimit {
 	limits := activeLimitsOf(t, t.workspace(run.Workspace), run.User)
+
+	// Drop the limits that aren't cluster-wide, and those that still have room.
 	return slices.DeleteFunc(limits, func(limit activeLimit) bool {
 		if limit.scope.Workspace != "" {
 			return true
@@ -313,7 +324,7 @@ func (t placer) fullClusterLimits(run *model.Run) []activeLimit {
 		held := CountRuns(t, limit.scope, RunsActive).RunTotals
 		held.Add(&run.Resources, int64(max(1, run.Size)))
 		for pending := range t.view().PendingRuns() {
-			alreadyCounted := cmp.Or(pending.Group, pending.ID) == cmp.Or(run.Group, run.ID)
+			alreadyCounted := cmp.Or(pending.Group, pending.ID) == cmp.Or(run.Group, run.ID) // same run or gang
 			if pending.PlaceReserved && limit.scope.includes(pending) && !alreadyCounted {
 				held.Add(&pending.Resources, 1)
 			}
@@ -374,7 +385,8 @@ func (t placer) fitsWithout(run *model.Run, leaving, planned []*model.Run) bool 
 			return false
 		}
 
-		// A device that is being released will be free soon, and IsKeptOff has already dealt with faults.
+		// A device that is being released will be free soon. IsKeptOff, above, has rejected the faults that matter to
+		// this run.
 		const tolerated = fit.DeviceReleasing | fit.DeviceFaulty
 		problems := fit.DeviceStatus(d) | fit.CheckHardware(&d.Info, &run.Resources)
 		if problems&^tolerated != 0 {
@@ -386,7 +398,7 @@ func (t placer) fitsWithout(run *model.Run, leaving, planned []*model.Run) bool 
 
 // explainPreemption returns the message that tells a victim's owner why the run is being stopped and what happens next.
 func (t runRules) explainPreemption(victim, waiting *model.Run, reason model.PreemptReason) string {
-	// The victim may fall under another reason that this one includes.
+	// One reason can cover several kinds of victim, so use the message for the kind that this victim is.
 	victimReason := cmp.Or(reason.Against(victim, waiting), reason)
 	why := strings.ReplaceAll(victimReason.Rule().StopMessage, "{run}", instanceName(t, waiting))
 	if reason == model.PreemptForGuarantee && victim.Resources.GPUCount == 0 {
@@ -419,12 +431,13 @@ func preemptionExpiresAt(r *model.Run) time.Time {
 	return warning.EndsAt.Add(preemptionSlack)
 }
 
+// tickPreemption withdraws a preemption warning that has expired without the run being stopped.
 func (t runRules) tickPreemption(r *model.Run) {
 	t.withdrawWarning(r, model.ReasonGPUsReclaimed, "preemption canceled")
 }
 
-// NextPreemptionEnd returns the first time later than after at which a preemption warning runs out, or the zero time
-// if there is none.
+// NextPreemptionEnd returns when the next preemption warning runs out, counting only times later than after. It returns
+// the zero time if there is none.
 func NextPreemptionEnd(in memdb.Reader, after time.Time) time.Time {
 	for r := range runs.Scan(in, "reclaimed") {
 		if end := r.Warnings.Of(model.ReasonGPUsReclaimed).EndsAt; end.After(after) {

@@ -27,6 +27,7 @@ func (t runRules) isStuck(run *model.Run) bool {
 		}
 
 		// The run exceeds a limit all by itself, so it can only start in a reservation, now or later.
+		// withLaterReservation returns a different denial only if it finds a later one.
 		fitsLater := withLaterReservation(t, denial, run, t.at) != denial
 		return !fitsLater && !fitsInReservations(t, run, t.at)
 	default:
@@ -42,6 +43,7 @@ func (t runRules) announceIfStuck(n *model.Run) {
 	}
 	n.StuckReason = n.Reason
 
+	// An array or gang has many runs. Announce only the first that gets stuck for this reason.
 	job := instances.Get(t, "id", cmp.Or(n.JobID(), n.Instance))
 	if job != nil && memdb.First(runs.Scan(t, "stuck", job.ID, n.Reason)) == nil {
 		t.addEventOf("instance.never_starts", job, n.Reason, n.Message)

@@ -15,6 +15,10 @@ import (
 	"berth/state/memdb"
 )
 
+// A reservation sets aside specific GPUs for a period of time. Its "holder" is the user or workspace that may use them.
+// This file has the commands that create, change and delete reservations, and the timer that starts and ends them.
+// reservation_gpus.go picks the GPUs, and reservation_displacement.go stops other runs that are using them.
+
 var reservations = &memdb.Table[model.Reservation]{
 	Name: "reservations",
 	Indexes: []memdb.Index[model.Reservation]{
@@ -58,6 +62,7 @@ func (c *CreateReservation) apply(t *entryTx) error {
 		return err
 	}
 
+	// Build the reservation before checking permission, so that the error can show the command for an admin to run.
 	r := c.newReservation(t)
 	if !t.env.isClusterAdmin() {
 		return model.ErrorOf(t.deniedError("reserving GPUs requires cluster admin rights")).
@@ -84,7 +89,8 @@ func (c *CreateReservation) apply(t *entryTx) error {
 	return nil
 }
 
-// put stores and announces a reservation that a command created or changed, and then updates the runs in its way.
+// put stores and announces a reservation that a command created or changed, and then updates the runs in its way. event
+// is the suffix of the event's type, and verb goes before the caller's name in the message, as in "created by".
 func (t calendarRules) put(r *model.Reservation, event, verb string) {
 	r.ModifyIndex = t.index
 	t.result.Object = r.ID
@@ -165,7 +171,7 @@ func (t calendarRules) checkHolder(r *model.Reservation, w *model.Workspace) err
 		return checkArchived(w)
 	}
 
-	// The caller is a cluster admin, and so doesn't need to be a member.
+	// There's no membership to check if the holder is the whole workspace, or is the caller, who is a cluster admin.
 	if r.User == "" || r.User == t.env.Principal {
 		return nil
 	}
@@ -219,6 +225,7 @@ func (t calendarRules) explainShortfall(r *model.Reservation, free int) error {
 			Advise("Request fewer GPUs or a different time. To list reservations: `berth admin reservation ls`")
 	}
 
+	// No other reservation is to blame, so say whether the GPUs don't exist or just can't be reserved.
 	existing := memdb.Count(devices.Scan(t, "id"), isWanted)
 	switch {
 	case existing == 0 && r.Node == "":
@@ -275,7 +282,7 @@ func (c *UpdateReservation) apply(t *entryTx) error {
 	if err := t.calendar.chooseGPUs(r, reservedGPUs(old)); err != nil {
 		return err
 	}
-	if holderChanged {
+	if holderChanged { // tell the previous holder that they have lost the reservation
 		t.calendar.delete(old, "withdrawn", "reassigned by "+t.env.Principal)
 	}
 	t.calendar.put(r, "changed", "updated by")
@@ -386,6 +393,7 @@ func WithReservation(in memdb.Reader, d *gpu.Device) *gpu.Device {
 		shown.State = gpu.Unavailable
 	}
 
+	// The bookings are in order, so the first that has this GPU is the current or next one.
 	for _, b := range bookingsOn(in, d.Node) {
 		if slices.Contains(b.Host.GPUs, d.UUID) {
 			shown.Reservation = b.Name
@@ -421,6 +429,7 @@ func (t calendarRules) update(old *model.Reservation) (changed bool) {
 		return true
 	}
 
+	// Recheck the reservation's GPUs, and try to replace any that have become unusable.
 	r := new(*old)
 	r.IsActive = r.Covers(t.at)
 	usable := t.setGPUs(r, reservedGPUs(old))
@@ -459,6 +468,8 @@ func (v View) calendarDueAt() time.Time {
 		return v.At()
 	}
 
+	// Otherwise find the next time that something will change: a final warning, a start, an end, or the move of a
+	// reservation off a node that has been away too long.
 	for r := range Reservations(v) {
 		times := []time.Time{r.From.Add(-endWarning), r.From, r.Until}
 		for _, h := range r.Nodes {

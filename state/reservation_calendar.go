@@ -12,8 +12,9 @@ import (
 )
 
 // A reservation sets aside GPUs, along with their share of the node's cores and memory, for a user or workspace during
-// a period of time. A node's calendar lists its reservations and when its runs are expected to end. This file builds
-// calendars from the tables. Package fit uses them to decide whether a run would overlap a reservation.
+// a period of time. A node's "calendar" lists its "bookings" (the part of each reservation that is on the node) and its
+// "occupants" (its runs, and when they are expected to end). This file builds calendars from the tables. Package fit
+// uses them to decide whether a run would overlap a reservation.
 
 // CalendarOf returns a node's reservations and runs, or nil if the node has no reservations.
 func CalendarOf(in memdb.Reader, node *model.Node) *fit.Calendar {
@@ -79,6 +80,7 @@ func occupantOf(in memdb.Reader, run *model.Run, placed time.Time) fit.Occupant 
 		Uses:       fit.Capacity{CPUMilli: run.Resources.CPUMilli, MemoryMiB: run.Resources.MemoryMiB},
 	}
 
+	// If the run has a known latest end, use that instead of the estimate from its time limits.
 	if end := run.LatestEnd(); !end.IsZero() {
 		o.End = earliestKnown(end, term.Deadline)
 	}
@@ -97,7 +99,7 @@ func occupantOf(in memdb.Reader, run *model.Run, placed time.Time) fit.Occupant 
 func (t calendarRules) check(
 	run *model.Run, node *model.Node, want []model.DeviceAllocation, leaving ...*model.Run,
 ) (reason, message string) {
-	// A run only has an Epoch before it is placed if it adopts an existing container. That container is already using
+	// A run that has an Epoch before it is placed is adopting an existing container. That container is already using
 	// the node, so the run is allowed here, and is then warned like any other run that is in the way.
 	c := CalendarOf(t, node)
 	if c == nil || run.Epoch != (gpu.Epoch{}) {

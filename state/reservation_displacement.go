@@ -15,6 +15,7 @@ import (
 // updateRuns warns or stops the runs that are in the way of a reservation, and withdraws the warnings of runs that no
 // longer are. It reports whether it changed anything.
 func (t calendarRules) updateRuns() (changed bool) {
+	// Check each node that has reservations, once.
 	seen := map[string]bool{}     // keyed by node ID
 	inTheWay := map[string]bool{} // keyed by run ID
 	for r := range Reservations(t) {
@@ -34,6 +35,7 @@ func (t calendarRules) updateRuns() (changed bool) {
 		}
 	}
 
+	// Withdraw the warnings of runs that are no longer in the way.
 	for run := range runs.Scan(t, "displaced") {
 		if !inTheWay[run.ID] {
 			n := *run
@@ -52,8 +54,8 @@ func (t calendarRules) displace(run *model.Run, d fit.Displacement) (changed boo
 	grace := stopGrace(run)
 	old := run.Warnings.Of(model.ReasonReserved)
 
-	// The run always gets the minimum warning time, even if the reservation starts immediately or has just moved
-	// here from a broken GPU.
+	// d.At is when the run must be gone. Postpone that if necessary to give the run the minimum warning time, even if
+	// the reservation starts immediately or has just moved here from a broken GPU. An earlier warning counts.
 	soonest := t.at.Add(model.PreemptWarningTime + grace)
 	if old != nil {
 		soonest = earliest(soonest, old.EndsAt)

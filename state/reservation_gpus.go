@@ -35,8 +35,8 @@ func (t calendarRules) works(d *gpu.Device) bool {
 		return false
 	}
 
-	// Conditions that pass quickly don't count as problems: cleanup after a run (DeviceReleasing), a test in progress,
-	// a run that exceeds its GPU fraction, and NVSwitch initialization.
+	// Conditions that pass quickly don't count as problems: cleanup after a run (DeviceReleasing), a test in progress
+	// and NVSwitch initialization. A run that exceeds its GPU fraction doesn't make the GPU unusable either.
 	problems := fit.DeviceStatus(d) &^ (fit.DeviceReleasing | fit.DeviceDrained)
 	if d.IsBeingTested() || d.Reason == gpu.ReasonFabricStarting {
 		problems &^= fit.DeviceUnhealthy | fit.DeviceFaulty
@@ -56,7 +56,7 @@ func (t calendarRules) isReservable(r *model.Reservation, d *gpu.Device) bool {
 		return false
 	}
 
-	// Another run could take a reserved GPU by way of one of its MIG slices.
+	// A GPU with MIG slices can't be reserved as a whole, because another run could take one of the slices.
 	if memdb.First(devices.Scan(t, "parent", d.UUID)) != nil {
 		return false
 	}
@@ -67,7 +67,7 @@ func (t calendarRules) isReservable(r *model.Reservation, d *gpu.Device) bool {
 		return false
 	}
 
-	// Another run could take a reserved slice by way of its parent GPU, unless that GPU is unusable.
+	// Likewise, a slice can't be reserved while its parent GPU is usable, because another run could take the parent.
 	if parent := devices.Get(t, "id", d.Parent); parent != nil && parent.Unusable == "" {
 		return false
 	}
@@ -111,7 +111,7 @@ func (t calendarRules) isInUse(r *model.Reservation, d *gpu.Device) bool {
 // the device. If the node's GPUs don't come with cores and memory, the whole node is split evenly among its GPUs, and
 // each GPU's share is split evenly among its MIG slices.
 func (t calendarRules) portionOf(d *gpu.Device) fit.Capacity {
-	if d.LeftHost {
+	if d.LeftHost { // the GPU is no longer in the node
 		return fit.Capacity{}
 	}
 
@@ -161,11 +161,13 @@ func (t calendarRules) chooseGPUs(r *model.Reservation, preferred []string) erro
 		}
 	}
 
+	// Start with the current GPUs that the holder is using.
 	current := slices.DeleteFunc(reservedGPUs(r), func(uuid string) bool {
 		return !t.canKeepGPU(r, devices.Get(t, "id", uuid)) || slices.Contains(taken, uuid)
 	})
 	uuids := fillUp(nil, t.filterInUse(r, current), r.GPUCount)
 
+	// Choose the rest. PreferGPUs narrows the candidates only if enough of them remain.
 	missing := r.GPUCount - len(uuids)
 	candidates := t.findFreeNodes(r, node, uuids)
 	candidates = fit.PreferGPUs(candidates, preferred, missing)
@@ -243,7 +245,7 @@ func (t calendarRules) addStops(r *model.Reservation, node *fit.FreeNode) {
 	}
 }
 
-// setGPUs sets r.Hosts and r.Problem from a list of GPUs, and returns how many of them are usable. It drops GPUs that
+// setGPUs sets r.Nodes and r.Problem from a list of GPUs, and returns how many of them are usable. It drops GPUs that
 // no longer exist. It also drops unused GPUs on nodes that the workspace has lost access to, because other workspaces
 // need them. The caller must store r.
 func (t calendarRules) setGPUs(r *model.Reservation, uuids []string) (usable int) {
@@ -292,6 +294,7 @@ func (t calendarRules) withBetterGPUs(old *model.Reservation, usable int) *model
 		node = ""
 	}
 
+	// Keep the GPUs that the holder is using, choose the rest again, and make up any shortfall from the old GPUs.
 	uuids := t.filterInUse(old, reservedGPUs(old))
 	candidates := t.findFreeNodes(old, node, uuids)
 	uuids = append(uuids, fit.ChooseGPUs(old, candidates, old.GPUCount-len(uuids), t.at)...)

@@ -12,7 +12,7 @@ import (
 	"berth/state/memdb"
 )
 
-// A reservation is a cluster admin's grant of GPUs to its holder, so concurrency limits (on active runs and GPUs)
+// A cluster admin has already approved a reservation's GPUs for its holder, so concurrency limits (on runs and GPUs)
 // don't block a run that starts on GPUs currently reserved for its user. The run still counts toward those limits,
 // which continue to apply to runs that start elsewhere. Budgets and all other admission rules apply as usual.
 
@@ -50,8 +50,8 @@ func fitsInReservations(in memdb.Reader, run *model.Run, at time.Time) bool {
 	return ranks >= int64(max(1, run.Size))
 }
 
-// isExemptFromLimits reports whether every GPU in place is reserved for run's user, which exempts the run from
-// concurrency limits. If place is empty, it reports whether the run could get such a place.
+// isExemptFromLimits reports whether every GPU in place, the run's allocation, is reserved for run's user. That exempts
+// the run from concurrency limits. If place is empty, it reports whether the run could get such GPUs.
 func isExemptFromLimits(in memdb.Reader, run *model.Run, place []model.DeviceAllocation, at time.Time) bool {
 	if len(place) == 0 {
 		return fitsInReservations(in, run, at)
@@ -126,6 +126,7 @@ func (m Costs) FindObstacle(r *model.Reservation) string {
 	w := m.Workspace(r.Workspace)
 	from := latestOf(r.From, m.at)
 
+	// Work out the hourly price of using the whole reservation.
 	var quote billing.Quote
 	for _, h := range r.Nodes {
 		for _, uuid := range h.GPUs {

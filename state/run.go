@@ -13,7 +13,10 @@ import (
 
 // A run is one attempt to execute an instance, in one container. A restart is a new run. A run goes through the phases
 // pending → assigned → pulling → starting → running → stopping, and finishes as succeeded, failed, stopped or lost.
-// Run.Phase records what has happened so far, and Run.Desired tells the node what to do.
+// Run.Phase records what has happened so far, and Run.Desired tells the node what to do. A run is "active" from the
+// time it's assigned to a node until it finishes.
+//
+// The methods of runRules never modify a stored run. They write a copy, which by convention is called n.
 
 var runs = &memdb.Table[model.Run]{
 	Name:   "runs",
@@ -65,7 +68,7 @@ var runs = &memdb.Table[model.Run]{
 			return memdb.KeyIf(!r.OverdueSince.IsZero(), r.User, r.ID)
 		}},
 
-		// Pending runs that others can overtake only on borrowed GPUs.
+		// Pending runs that are overdue or have an elevated priority (see queue_overtaking.go).
 		{Name: "bound", Key: boundKey},
 
 		// Active runs that have overtaken a run in the "bound" index.
@@ -103,6 +106,7 @@ var runs = &memdb.Table[model.Run]{
 			return nil
 		}},
 
+		// Each workspace's external runs, which execute outside berth but count toward its limits and budgets.
 		{Name: "external", Key: func(r *model.Run) []byte {
 			return memdb.KeyIf(r.Kind == model.KindExternal, r.Workspace, r.ID)
 		}},
@@ -144,11 +148,13 @@ func (t runRules) start(inst *model.Instance, id string) error {
 
 	request := newAdmissionRequest(t, run, t.findAffordablePlace(run), t.at)
 	request.countsWaiting = true
-	// Concurrency limits don't apply to a run that fits on its user's reserved GPUs.
+	// Concurrency limits don't apply to a run that fits on its user's reserved GPUs. A job can wait for those GPUs, but
+	// any other run needs them to be free.
 	request.exempt = fitsInReservations(t, run, t.at) && (run.Kind == model.KindJob || t.hasFreeReservedGPUs(run))
 	denial := t.admit(request)
 
-	t.dependencies.hold(inst, run)
+	// A denial doesn't always reject the start. Some runs are queued anyway, to be admitted later.
+	t.dependencies.hold(inst, run) // sets run.AwaitsDependencies if the run must wait for other jobs
 	if run.AwaitsDependencies && denial != nil && denial.Code == model.CodeConcurrency {
 		// The jobs that the run depends on may be what is filling the limit.
 		denial = nil
@@ -249,13 +255,14 @@ func (t runRules) next(inst *model.Instance, id string) *model.Run {
 	if prev := t.latestRun(inst); prev != nil {
 		run.Replaces = prev.ID
 
-		// Restarting with the same limits doesn't reset how long the run has been over them.
+		// Restarting with the same GPU fraction and memory doesn't reset the record of exceeding them.
 		was := prev.RequestedResources()
 		if was.GPUFraction == run.Resources.GPUFraction && was.MemoryMiB == run.Resources.MemoryMiB {
 			run.Overuse = prev.Overuse
 		}
 	}
 
+	// A run that the cluster or a node starts, such as an automatic restart, belongs to the instance's owner.
 	if run.User == "" || t.env.Role == model.RoleNode {
 		run.User = inst.Owner
 	}
@@ -273,7 +280,7 @@ func (t runRules) add(inst *model.Instance, run *model.Run, message string) {
 	n.Spec.FreshRoot = false // applies to this run only
 	t.instances.put(&n)
 
-	t.shrinkReplaced(run.Replaces)
+	t.shrinkReplaced(run.Replaces) // drop the previous run's large options to save space
 	t.addEventOf("run.pending", run, run.Reason, message)
 	t.volumes.continueFromBackup(run)
 	if t.view().WithdrawnImage(run.Spec.ImageDigest) != nil {
@@ -324,6 +331,7 @@ func (t runRules) updateStartTimeout(n *model.Run, oldReason string) {
 // other work. The owner was promised that it would resume, so it has no start timeout.
 func (t runRules) replacesPreemptedRun(run *model.Run) bool {
 	previous := runs.Get(t, "id", run.Replaces)
+	// Only an automatic restart has CountedForMonth set while it's pending. Any other run is a new start.
 	if !run.CountedForMonth || previous == nil {
 		return false
 	}
@@ -366,19 +374,20 @@ func (t *entryTx) requesterOfStop(reason string) string {
 	return ""
 }
 
-// end finishes a run without a final report from its node. The time charged so far is taken as the run's lifetime. If
-// the node is unreachable, that charge is settled when the node comes back.
+// end finishes a run without a final report from its node. The run is assumed to have lasted for the time charged so
+// far. If the node is unreachable, the charge is corrected ("settled") when the node comes back.
 func (t runRules) end(run *model.Run, phase model.Phase, reason, message string) {
 	lived := int64(0)
 	if m := billing.Meters.Get(t, run.ID); m != nil {
 		lived = m.ChargedMS
 		node := nodes.Get(t, "id", run.Node)
 		if node != nil && !node.Reachable && !hasNeverStarted(t, run) {
-			run = new(*run)
+			run = new(*run) // CloseUnsettled modifies the run
 			t.books().CloseUnsettled(run)
 		}
 	}
 
+	// A run that hadn't reached the starting phase no longer needs the space that was set aside for its volume.
 	if run.Phase.CanBecome(model.PhaseStarting) {
 		t.volumes.releaseSpace(run.Volume)
 	}
@@ -392,7 +401,7 @@ func (t runRules) endAt(run *model.Run, livedMS int64, phase model.Phase, reason
 	n.Desired = model.RunDesiredStopped
 	n.ExpiresAt = time.Time{}
 
-	// If the run's prepaid time ran out, report why it wasn't extended.
+	// If the run's lease (its prepaid time) ran out, report why it wasn't extended.
 	m := billing.Meters.Get(t, run.ID)
 	if m != nil && phase == model.PhaseStopped && reason == model.ReasonLeaseExpired {
 		switch {
@@ -400,7 +409,7 @@ func (t runRules) endAt(run *model.Run, livedMS int64, phase model.Phase, reason
 			reason = string(m.DenialCode)
 			message = "prepaid time ran out: " + m.DenialMessage
 		case run.StopReason == "" || run.StopReason == model.ReasonGangRankEnded:
-			// Nothing but an outage stopped the run.
+			// No budget refused and nobody asked for the stop, so the node must have lost contact with the cluster.
 			phase = model.PhaseLost
 		}
 	}
@@ -426,6 +435,7 @@ func (t runRules) endAt(run *model.Run, livedMS int64, phase model.Phase, reason
 	t.keepLog(&n)
 	t.setPhase(&n, phase, reason, message)
 	t.askGangForIdleReports(&n)
+	// Count the outcome for or against the run's node and GPUs, so that faulty ones are noticed.
 	t.noteEndOnPlaces(&n, time.Duration(livedMS-n.Unused.StartupMS)*time.Millisecond)
 	t.instances.afterRunEnded(n.Instance)
 }
@@ -441,6 +451,7 @@ func (t runRules) setPhase(n *model.Run, phase model.Phase, reason, message stri
 	t.put(n)
 	t.addEventOf("run."+string(phase), n, reason, message)
 
+	// Once a run has started, its uploaded files are on the volume, so the instance no longer needs the upload.
 	started := phase == model.PhaseRunning || n.ExitCode != nil
 	if started && n.Volume != "" && n.Spec.Upload != nil {
 		t.instances.forgetUpload(n.Instance)
@@ -452,6 +463,7 @@ func (t runRules) put(run *model.Run) {
 	run.Devices = slices.Clip(run.Devices)
 	run.ModifyIndex = t.index
 
+	// If the max duration was extended or removed, the scheduler can no longer rely on when the run will end.
 	old := runs.Get(t, "id", run.ID)
 	if old != nil && old.Phase.IsActive() && old.Spec.MaxDuration > 0 {
 		extended := run.Spec.MaxDuration == 0 || run.Spec.MaxDuration > old.Spec.MaxDuration
@@ -462,13 +474,14 @@ func (t runRules) put(run *model.Run) {
 	if isRunOver(run) {
 		run.Ranks = nil
 	}
+	// If this change must stop the rest of the run's gang, note that for the end of the log entry.
 	if run.Group != "" && stopsOtherRanks(run) && !stopsOtherRanks(old) {
 		t.gangEndingRuns = append(t.gangEndingRuns, run.ID)
 	}
 
 	runs.Put(t, run)
 	if inst := instanceOfLatest(t, run); inst != nil {
-		t.instances.put(inst)
+		t.instances.put(inst) // writing the instance recomputes its status from its latest run
 	}
 }
 
@@ -492,6 +505,7 @@ func hasNeverStarted(in memdb.Reader, run *model.Run) bool {
 	if hasStarted(run) || run.ExitCode != nil {
 		return false
 	}
+	// The incarnation changes with every restore.
 	return run.Epoch.Incarnation == c.Incarnation && run.Times.Created.After(c.IncarnationSince)
 }
 

@@ -52,6 +52,7 @@ func (v View) OfflineRuns(now time.Time) (all []*model.Run) {
 				all = append(all, run)
 			}
 		}
+		// Runs that the cluster has given up on stay "unsettled" until their node reports how long they really ran.
 		for m := range billing.Unsettled.Scan(v, "id", node.ID) {
 			all = append(all, v.Run(m.Run))
 		}
@@ -62,6 +63,8 @@ func (v View) OfflineRuns(now time.Time) (all []*model.Run) {
 	})
 }
 
+// isPastOfflineDeadline reports whether the run's node must have stopped it by now, even without contact with the
+// cluster.
 func (v View) isPastOfflineDeadline(run *model.Run, now time.Time) bool {
 	deadline := v.OfflineDeadline(run)
 	return !deadline.IsZero() && now.After(deadline)
@@ -106,7 +109,8 @@ func nextAbandonment(in memdb.Reader) (next *model.Run, at time.Time) {
 	return next, at
 }
 
-// tickAbandonment finishes the run that nextAbandonment found, once it is due.
+// tickAbandonment finishes the run that nextAbandonment found, once it is due. A run that can be rescheduled is only
+// marked as stopped here, and its instance then starts a new run.
 func (t runRules) tickAbandonment(run *model.Run) {
 	if !canReschedule(t, run) {
 		t.abandon(run)
@@ -148,6 +152,7 @@ func (t volumeRules) setAside(inst *model.Instance) (fate string) {
 // announceReturned notifies the owners of the volumes that were set aside while node was unreachable, and starts the
 // retention period of those volumes.
 func (t volumeRules) announceReturned(node *model.Node) {
+	// Volumes that are waiting for their node are among those in the "lasting" index.
 	for v := range volumes.Scan(t, "lasting") {
 		if v.Node != node.ID || !v.AwaitsNode || v.Purging {
 			continue

@@ -5,11 +5,14 @@ import (
 	"berth/state/memdb"
 )
 
+// This file keeps running totals of the runs in each workspace and of each user, so that checking a limit doesn't have
+// to scan the runs.
+
 // RunCount holds the totals for either the active or the waiting runs in a scope. Commands never change the counts
 // directly: every write to the runs table updates them. They aren't stored in snapshots, so a restore recomputes them.
 type RunCount struct {
 	RunScope
-	Group string // RunsActive or RunsWaiting
+	Group string // RunsActive or RunsWaiting; unrelated to Run.Group, which identifies a gang
 	RunTotals
 	Preemptible int64 // number of preemptible runs
 	External    int64 // number of external runs
@@ -116,10 +119,11 @@ func updateRunCounts(txn *memdb.Txn, before, after *model.Run) {
 		return
 	}
 
+	// add adds a run to all its scopes if runs is 1, and subtracts it if runs is -1.
 	add := func(group string, r *model.Run, runs int64) {
 		for _, scope := range ScopesOf(r.Workspace, r.User) {
-			// A workspace admin can attribute such a run to any user, so it must not use up that user's
-			// cluster-wide limit.
+			// If the user is unverified, a workspace admin could have attributed the run to anyone, so it must not use
+			// up that user's cluster-wide limit.
 			if r.IsUserUnverified && scope == (RunScope{User: r.User}) {
 				continue
 			}

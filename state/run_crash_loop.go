@@ -10,7 +10,8 @@ import (
 
 // A job that keeps crashing frees its GPUs after each crash, and would then preempt whichever run got them before that
 // run made any progress. An array of short tasks can do the same without ever failing. To prevent this, such a job
-// waits while its victims are still new. It doesn't look for older victims instead, since they would lose more work.
+// waits while its victims (the runs that it would preempt) are still new: they are "spared" for a time. The job doesn't
+// look for older victims instead, since they would lose more work.
 
 // Victims are spared for minSpareTime after one crash. The time doubles with each further crash, up to 320 minutes.
 const (
@@ -24,7 +25,8 @@ func crashLoopHolder(in memdb.Reader, run *model.Run) *model.Instance {
 	return instances.Get(in, "id", cmp.Or(run.Array, run.Group, run.Instance))
 }
 
-// isStartedByUser reports whether a run is neither a counted restart nor the next task of an array.
+// isStartedByUser reports whether a user started the run directly. That excludes restarts after a failure or timeout,
+// and the tasks of an array.
 func isStartedByUser(run *model.Run) bool {
 	return run.Restarts == 0 && run.Timeouts == 0 && run.Array == ""
 }
@@ -32,7 +34,7 @@ func isStartedByUser(run *model.Run) bool {
 // countCrash updates Instance.CrashLoop after a run of inst, or its whole gang, has finished.
 func (t restarter) countCrash(inst *model.Instance, ended *model.Run) {
 	holder := crashLoopHolder(t, ended)
-	if holder == nil || ended.Node == "" {
+	if holder == nil || ended.Node == "" { // a run that was never placed can't have crashed
 		return
 	}
 
@@ -44,6 +46,7 @@ func (t restarter) countCrash(inst *model.Instance, ended *model.Run) {
 	case ranLong || isStartedByUser(ended):
 		n.CrashLoop = model.CrashLoop{}
 	case completed:
+		// Keep PreemptingSince, because short tasks that succeed can still keep preempting other runs.
 		n.CrashLoop.Count = 0
 		n.CrashLoop.LastAt = time.Time{}
 	}
@@ -70,8 +73,8 @@ func (t restarter) notePreemption(waiting *model.Run) {
 	}
 }
 
-// SparedUntil returns how long the victims are protected from a waiting run whose job keeps exiting early. It returns
-// the zero time if the run can preempt them now.
+// SparedUntil returns the time until which the victims are protected from a waiting run whose job keeps exiting early.
+// It returns the zero time if the run can preempt them now.
 func SparedUntil(in memdb.Reader, waiting *model.Run, victims []*model.Run, now time.Time) (until time.Time) {
 	if len(victims) == 0 || isStartedByUser(waiting) {
 		return time.Time{}
@@ -93,7 +96,8 @@ func SparedUntil(in memdb.Reader, waiting *model.Run, victims []*model.Run, now 
 // sparedFromCrashes returns the time until which victim is protected from a job that keeps crashing, or the zero time
 // if it isn't protected.
 func sparedFromCrashes(loop model.CrashLoop, waiting, victim *model.Run) time.Time {
-	// A single crash, or crashes of other tasks, only protect a victim that has already had to start over.
+	// If the waiting run has itself crashed more than once, every victim is protected. After a single crash, or crashes
+	// of the array's other tasks, only a victim that has already had to start over is.
 	victimRestarted := loop.Count > 0 && victim.Attempt > 1
 	crashedRepeatedly := loop.Count > 1 && waiting.Restarts+waiting.Timeouts > 1
 	if !victimRestarted && !crashedRepeatedly {

@@ -10,13 +10,18 @@ import (
 	"berth/model"
 )
 
+// A node reports a run as idle once its GPUs have been unused for its idle timeout. The cluster then warns the owner,
+// who can use the GPUs again or run `berth keep`. If the warning runs out, the instance is stopped. An idle service
+// gets no warning: it is put to sleep instead.
+
 // A job's owner is notified once its GPUs have been idle for idleNoticeAfter, and again every idleNoticeEvery.
 const (
 	idleNoticeAfter = 2 * time.Hour
 	idleNoticeEvery = 24 * time.Hour
 )
 
-// announceIdleJob tells the owner about a job that may be hung, long before an idle timeout would stop it.
+// announceIdleJob tells the owner about a job that may be hung, long before an idle timeout would stop it. id is the
+// job's run, and idleMS is its total idle time so far.
 func (t runRules) announceIdleJob(id string, idleMS int64) {
 	if idleMS < idleNoticeAfter.Milliseconds() {
 		return
@@ -69,7 +74,8 @@ func (t runRules) applyIdle(node string, report *model.RunIdle) {
 		return
 	}
 
-	// Stopping one rank stops the whole gang, so a gang is only idle while all of its ranks are.
+	// Stopping one rank stops the whole gang, so a gang is only idle while all of its ranks are. A run that isn't in a
+	// gang is treated as a gang of one.
 	gang := WithGangs(t, []*model.Run{run})
 	isBusy := func(rank *model.Run) bool {
 		if rank.ID == run.ID {
@@ -95,8 +101,8 @@ func (t runRules) applyIdle(node string, report *model.RunIdle) {
 	}
 }
 
-// askGangForIdleReports is called when a rank finishes. That rank may have been the gang's last busy one, so this
-// makes the nodes report the idle ranks again.
+// askGangForIdleReports is called when a rank finishes. That rank may have been the gang's last busy one. Clearing
+// IsIdleInBusyGang on the other ranks makes their nodes report them as idle again, so that applyIdle reconsiders.
 func (t runRules) askGangForIdleReports(ended *model.Run) {
 	if ended.Group == "" {
 		return
@@ -145,8 +151,9 @@ func (v View) keepDeadline(run *model.Run, now time.Time) time.Time {
 	return from.Add(time.Duration(*limit) * time.Second)
 }
 
-// KeepCommand returns a `berth keep` command for an idle run, which will be accepted at any time up to the announced
-// stop. It returns the empty string if the run can't be kept any longer.
+// KeepCommand returns a `berth keep` command for an idle run that is due to be stopped at the time stop. The duration
+// in the command is short enough to be accepted at any time until then. KeepCommand returns the empty string if the run
+// can't be kept any longer.
 func (v View) KeepCommand(run *model.Run, stop time.Time) string {
 	span := model.DefaultIdleKeep
 	if deadline := v.keepDeadline(run, stop); !deadline.IsZero() {

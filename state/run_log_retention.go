@@ -17,15 +17,16 @@ const maxLogDeletions = 500
 // isLogHeld reports whether a run's log is kept for as long as its job exists.
 func isLogHeld(r *model.Run) bool { return r.Log == model.LogKept && r.LogExpiresAt.IsZero() }
 
-// heldKey is a run's key in the "held" index. memdb.ScanByID requires a string just before the ID, hence the empty one.
+// heldKey is a run's key in the "held" index, which lists each job's held logs by task and attempt. The empty string in
+// the key is there because memdb.ScanByID requires a string just before the ID.
 func heldKey(r *model.Run) []byte {
 	job := cmp.Or(r.Array, r.Instance)
 	attempt := uint64(max(0, r.Attempt)) // #nosec G115 -- not negative
 	return memdb.KeyIf(isLogHeld(r), job, taskOrEmpty(job, r.Instance), attempt, "", r.ID)
 }
 
-// taskOrEmpty returns instance if it is a task of the array job, or the empty string if it is the job itself. That
-// keeps the index keys of most jobs short.
+// taskOrEmpty returns the task part of a key in the "held" index: the instance ID for an array's task, or the empty
+// string for any other job. Not repeating the job's ID keeps most keys short.
 func taskOrEmpty(job, instance string) string {
 	if instance == job {
 		return ""

@@ -26,6 +26,7 @@ func (v View) MaxDurationBlocker(run *model.Run, seconds int64, by Caller, now t
 	n := *run
 	n.Spec.MaxDuration = seconds
 
+	// Shortening is allowed as long as there's still time to stop the run gracefully.
 	if isShorterTime(seconds, old) {
 		end := n.LatestEnd()
 		if !end.IsZero() && !end.Add(-n.Spec.MaxDurationGrace()).After(now) {
@@ -34,13 +35,14 @@ func (v View) MaxDurationBlocker(run *model.Run, seconds int64, by Caller, now t
 		return ""
 	}
 
+	// An extension costs the run's user more, so only they or a workspace manager may ask for one.
 	if run.User != by.Principal && !roleOf(v, by, run.Workspace).IsManager() {
 		return "the run was started by and is billed to " + run.User
 	}
 
 	denial := checkBlocked(v, v.Workspace(run.Workspace), run.User)
 	if denial == nil {
-		denial = v.checkLimitsWithout(run, run)
+		denial = v.checkLimitsWithout(run, run) // the run doesn't count against itself
 	}
 	if denial != nil {
 		return "the run wouldn't be allowed to start now (" + words.Reason(string(denial.Code)) + ")"
@@ -50,6 +52,7 @@ func (v View) MaxDurationBlocker(run *model.Run, seconds int64, by Caller, now t
 			r.Name, r.Period())
 	}
 
+	// A run that was allowed to start ahead of others must not make them wait longer than planned.
 	const later = ". Try again once that run has started"
 	reservedOrLarger := func(waiting *model.Run) bool { return waiting.PlaceReserved || isLarger(waiting, run) }
 	if run.IsBackfill && v.hasOvertaken(run, reservedOrLarger) {
@@ -70,6 +73,7 @@ func (v View) findCrossedReservation(extended *model.Run, now time.Time) *model.
 		return nil
 	}
 
+	// Compare the runs that would be displaced with and without the extension.
 	before := c.Displacements(now)
 	for i := range c.Runs {
 		if c.Runs[i].Run == extended.ID {
@@ -134,7 +138,7 @@ func (v View) waitsForGPUsOf(waiting, active *model.Run) bool {
 		}
 
 		// A run that exceeds the limit all by itself isn't waiting for other runs.
-		allowed := limit.value * 1000
+		allowed := limit.value * 1000 // in thousandths of a GPU
 		if needs <= allowed && needs+CountRuns(v, limit.scope, RunsActive).milli(limit.Limit) > allowed {
 			return true
 		}
@@ -142,7 +146,8 @@ func (v View) waitsForGPUsOf(waiting, active *model.Run) bool {
 	return false
 }
 
-// isLarger reports whether a belongs to a gang, or needs more of some resource than b.
+// isLarger reports whether a belongs to a gang, or needs more of some resource than b. That must be true both of the
+// runs' current resources, which for a placed run include what its node filled in, and of what they requested.
 func isLarger(a, b *model.Run) bool {
 	if a.Size > 0 {
 		return true

@@ -7,14 +7,18 @@ import (
 	"berth/state/billing"
 )
 
+// This file applies the part of a node's report (see node_report.go) that describes a single run.
+
 // applyReport applies a node's report of a run's phase. late is true if a newer report has already been applied.
 func (t runRules) applyReport(node string, r *model.RunReport, late bool) {
 	run := runs.Get(t, "id", r.Run)
+	// Ignore a report about an earlier placement of the run. Each placement has its own epoch.
 	samePlacement := run != nil && run.Node == node && run.Epoch == r.Epoch
 	if !samePlacement || run.Kind == model.KindExternal || !r.Phase.IsReportedByAgent() || run.Phase.IsTerminal() {
 		return
 	}
 
+	// Record what the report says regardless of the phase, including the time to charge for.
 	run = t.followOveruseStop(run, r)
 	livedMS, unused := billing.Meters.Get(t, run.ID).ClampTimes(r.LivedMS, r.Unused, t.at)
 	t.books().Charge(run.ID, livedMS, unused)
@@ -41,7 +45,7 @@ func (t runRules) applyReport(node string, r *model.RunReport, late bool) {
 // applySamePhaseReport applies a report that leaves the run in its current phase, but may change its reason, its
 // message or how users reach it.
 func (t runRules) applySamePhaseReport(run *model.Run, r *model.RunReport, late bool) {
-	// An outdated reason would make the gang wait for a rank that is actually ready.
+	// A gang reads each rank's readiness from its reason, so an outdated one could make it wait for a ready rank.
 	if late && awaitsGang(run) {
 		return
 	}
@@ -67,7 +71,8 @@ func (t runRules) applyFinalReport(run *model.Run, r *model.RunReport, livedMS i
 	n.ExitCode = r.ExitCode
 	n.OOM = r.OOM
 
-	// A node that is offline stops a rank on its own when the gang ends, so the stop isn't recorded yet.
+	// A node that is offline stops a rank on its own when the gang ends. The cluster didn't ask for that stop, so take
+	// its reason from the report.
 	stoppedWithGang := r.Reason == model.ReasonGangRankEnded || r.Reason == model.ReasonLauncherEnded
 	if n.Group != "" && n.StopReason == "" && stoppedWithGang {
 		n.StopReason = r.Reason
@@ -132,6 +137,7 @@ func (t runRules) findFailureCause(run *model.Run, r *model.RunReport) (reason, 
 	if d := blamedGPUOf(t, run); d != nil && model.IsProcessFailure(r.Reason) {
 		return model.ReasonGPUFailed, describeFault(t, d) + ": " + r.Message
 	}
+	// Another run on the same GPU may have taken this run's memory.
 	if blame := blameNeighbor(run, r, t.at); blame != "" {
 		return model.ReasonGPUMemoryTaken, blame
 	}

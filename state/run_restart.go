@@ -15,12 +15,15 @@ import (
 // counts toward max_restarts (Run.Restarts), and delays the next run by a growing amount. A stop for an external
 // reason, such as a drain or a preemption, doesn't count: the run is simply requeued. GPU failures, lost nodes and
 // reaching the max duration each have their own counter: Run.GPUFailures, Run.Losses and Run.Timeouts.
+//
+// A "local restart" is different: a node that is offline restarts the process itself, within the same run.
 
 // restart applies the restart policy to an instance that should be running, but whose run has finished. A run that was
 // never placed isn't restarted, and one that reached its max duration is restarted only under TimeoutRestarts.
 // All other failures count the same, whether the process or the node failed, because there's no telling which ones a
 // restart will fix. The delay between restarts limits the waste.
 func (t restarter) restart(inst *model.Instance, ended *model.Run) {
+	// For a gang, the run that caused it to end decides what happens to all ranks.
 	ended = t.instances.gangEndCause(inst, ended)
 	if ended == nil {
 		return
@@ -29,6 +32,7 @@ func (t restarter) restart(inst *model.Instance, ended *model.Run) {
 	// Count the crash last. Adding the next run stores a copy of inst, which would overwrite the count.
 	defer t.countCrash(inst, ended)
 
+	// Each of these handles one special cause.
 	if ended.Reason == model.ReasonAbandoned && ended.Phase == model.PhaseLost {
 		t.requeue(inst, ended, "because node "+nodeName(t, ended.Node)+" is unreachable")
 		return
@@ -76,7 +80,8 @@ func (t restarter) restart(inst *model.Instance, ended *model.Run) {
 		return
 	}
 
-	// Local restarts share one max duration, so after any of them the last process hasn't had the full time.
+	// A run that used its whole max duration isn't restarted. But local restarts share one max duration, so if there
+	// were any, the last process didn't get the full time.
 	usedMaxDuration := ended.Reason == model.ReasonMaxDuration && ended.LocalRestarts.Total == 0
 	if ended.Node == "" || usedMaxDuration || !policy.ShouldRestart(ended.Phase) {
 		return
@@ -92,12 +97,13 @@ func (t restarter) restartAfterTimeout(inst *model.Instance, ended *model.Run) b
 		return false
 	}
 
-	// Check every rank, because one can crash, and report that first, when a peer exits at the time limit.
+	// Check every rank. When one rank exits at the time limit, another may crash and be the first to report.
 	timedOut := func(rank *model.Instance) bool { return t.latestRun(rank).Reason == model.ReasonMaxDuration }
 	if !slices.ContainsFunc(gangRanks(t, inst), timedOut) {
 		return false
 	}
 
+	// Count the timeout on a copy of the run, from which addNextRuns passes it on.
 	n := *ended
 	n.Timeouts++
 	if n.Timeouts > inst.TimeoutRestarts {
@@ -117,6 +123,7 @@ func (t restarter) restartAfterTimeout(inst *model.Instance, ended *model.Run) b
 
 // wasLostBeforeStart reports whether a run was lost with its node before it, or any rank of its gang, had a process.
 func wasLostBeforeStart(in memdb.Reader, run *model.Run) bool {
+	// A gang starts no process while GangWait is set.
 	return run.Phase == model.PhaseLost && hasNeverStarted(in, run) && (run.Group == "" || run.GangWait != "")
 }
 
@@ -162,8 +169,8 @@ type failureCounts struct{ restarts, gpuFailures int }
 func (t restarter) addNextRuns(
 	inst *model.Instance, ended *model.Run, counts failureCounts, notBefore time.Time, message string,
 ) {
-	// In these cases no process has started. Discard the volumes that were never used, which would otherwise tie the
-	// next runs to the same nodes.
+	// If the gang was still waiting to start, or the run was rescheduled off an unreachable node, no process has
+	// started. Discard the volumes that were never used, which would otherwise tie the next runs to the same nodes.
 	if ended.GangWait != "" || ended.Reason == model.ReasonNodeUnreachable {
 		for _, rank := range gangRanks(t, inst) {
 			t.volumes.discardUnused(t.latestRun(rank))
@@ -182,8 +189,8 @@ func (t restarter) addNextRuns(
 		n.NotBefore = notBefore
 		n.Message = message
 
-		// Run.User pays for the run. The previous user only asked for the old settings, so if the owner has changed
-		// them, the owner pays.
+		// Run.User pays for the run, and may not be the instance's owner. That user only agreed to the old settings, so
+		// if the owner has changed them, the owner pays.
 		n.User = user
 		changed := n.Resources != *ended.RequestedResources() || n.Spec.MaxDuration != ended.Spec.MaxDuration
 		if changed && rank.IsChangedByOwner {
@@ -194,6 +201,7 @@ func (t restarter) addNextRuns(
 		if ended.Phase == model.PhaseStopped {
 			n.QueueKey = cmp.Or(ended.QueueKey, ended.ID)
 		}
+		// It also keeps its status under the rules on overtaking (see queue_overtaking.go).
 		switch ended.StopReason {
 		case model.ReasonGPUsReclaimed:
 			n.OvertookAt = ended.OvertookAt
@@ -267,7 +275,7 @@ func (t restarter) startNow(run *model.Run) {
 
 // resetsCounts reports whether a finished run worked long enough to reset the counts of consecutive failures.
 //
-// For a lost job, only the lifetime that its node reported counts. Otherwise a job that immediately crashes its node
+// For a lost job, only the run time that its node reported counts. Otherwise a job that immediately crashes its node
 // would appear to have worked until the leader declared it lost, and would go on to crash one node after another.
 // After local restarts, only the last process counts.
 func resetsCounts(inst *model.Instance, ended *model.Run) bool {
@@ -308,9 +316,9 @@ func countLosses(inst *model.Instance, ended *model.Run) (count int) {
 	return count
 }
 
-// restartAfterLoss restarts a job with a failover time whose run was lost because its node was cut off from the
-// cluster. The restart is immediate and doesn't count toward max_restarts. If restartAfterLoss returns false, the
-// caller applies the normal restart policy.
+// restartAfterLoss restarts a job whose run was lost because its node was cut off from the cluster, if the job is set
+// to fail over to another node. The restart is immediate and doesn't count toward max_restarts. If restartAfterLoss
+// returns false, the caller applies the normal restart policy.
 func (t restarter) restartAfterLoss(inst *model.Instance, ended *model.Run) bool {
 	if !inst.IsLostJobRun(ended) || !inst.RestartPolicy.ShouldRestart(model.PhaseLost) {
 		return false
@@ -350,7 +358,8 @@ func (t runRules) shrinkReplaced(id string) {
 // restartsOnLowQuota is how many restarts an instance still gets when its user's history quota is nearly used up.
 const restartsOnLowQuota = 3
 
-// giveUpIfQuotaLow cuts off a loop of quick restarts that is about to fill the quota, and reports whether it did.
+// giveUpIfQuotaLow cuts off a loop of quick restarts that is about to fill the quota, and reports whether it did. count
+// is the number of the restart that would come next.
 func (t restarter) giveUpIfQuotaLow(inst *model.Instance, ended *model.Run, count int) bool {
 	if count <= restartsOnLowQuota || resetsCounts(inst, ended) || !isHistoryQuotaLow(t, ended) {
 		return false

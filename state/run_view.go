@@ -23,6 +23,7 @@ func (v View) Runs(workspaceID, from string) iter.Seq[*model.Run] {
 // ranks or tasks.
 func (v View) InstanceRuns(id string) iter.Seq[*model.Run] {
 	var all []*model.Run
+	// A gang or an array has no runs of its own, so collect those of its ranks or tasks.
 	if job := InstanceOrTask(v, id); job != nil && job.HasParts() {
 		if job.IsGang() {
 			for rank := range job.Size {
@@ -41,7 +42,7 @@ func (v View) InstanceRuns(id string) iter.Seq[*model.Run] {
 		return runs.Scan(v.txn, "task", id)
 	}
 
-	// Following the Run.Replaces links saves the runs table an index by instance.
+	// The runs table has no index by instance, to save memory. Walk back from the latest run instead.
 	if inst := v.Instance(id); inst != nil {
 		for run := v.Run(inst.Run); run != nil; run = v.Run(run.Replaces) {
 			all = append(all, run)

@@ -40,8 +40,8 @@ func (t runRules) putWarned(n *model.Run, w *model.Warning) {
 	t.addEventOf("run.ends_soon", n, w.Reason, message)
 }
 
-// describeGrace returns a suffix for a warning that gives the time of SIGKILL. It points out that the stop signal comes
-// earlier, since most processes exit on SIGTERM.
+// describeGrace returns a phrase to append to a warning. A warning gives the time of SIGKILL, but most processes exit
+// on the stop signal, so the phrase says how much earlier that is sent.
 func describeGrace(run *model.Run, grace time.Duration) string {
 	if grace == 0 {
 		return ""
@@ -101,9 +101,10 @@ func findGPUDrain(in memdb.Reader, run *model.Run) model.Warning {
 func findLeaseEnd(in memdb.Reader, run *model.Run) model.Warning {
 	node := nodes.Get(in, "id", run.Node)
 	m := billing.Meters.Get(in, run.ID)
-	if node.Reachable || !m.Lease.IsDeadline {
+	if node.Reachable || !m.Lease.IsDeadline { // only some leases are enforced as deadlines
 		return model.Warning{}
 	}
+	// If the run is paid for up to its max duration, the end of the lease doesn't cut it short.
 	paidToMaxDuration := m.MaxDurationMS > 0 && max(m.GrantedMS, m.ExtendedMS) >= m.MaxDurationMS
 	if paidToMaxDuration {
 		return model.Warning{}

@@ -9,7 +9,8 @@ import (
 	"berth/state/memdb"
 )
 
-// secrets holds the secrets of users and workspaces. Their values are encrypted in the Raft log and in snapshots.
+// secrets holds the secrets of users and workspaces. A secret with an empty Owner is "shared": it belongs to the whole
+// workspace. The values are encrypted in the Raft log and in snapshots.
 var secrets = memdb.NewTable("secrets", func(s *model.NamedSecret) []byte {
 	return memdb.Key(s.Workspace, s.Owner, s.Name)
 })
@@ -48,8 +49,8 @@ func (c *SetSecret) apply(t *entryTx) error {
 	if old := secrets.Get(t, "id", w.ID, owner, c.Name); old != nil {
 		s.CreatedAt = old.CreatedAt
 
-		// Remember a user's last few values. They may still be valid and still be in files, so berth keeps
-		// searching for them.
+		// Remember the last few values of a user's own secret. They may still be valid and still be in files, so berth
+		// keeps searching for them.
 		if owner != "" {
 			kept := min(len(old.Earlier), model.MaxEarlierValues-1)
 			s.Earlier = append([]model.SealedSecret{old.Value}, old.Earlier[:kept]...)
@@ -150,6 +151,7 @@ func (v View) SecretsOfRun(inst *model.Instance, run *model.Run) (map[string]mod
 	all := map[string]model.SealedSecret{}
 	maps.Copy(all, inst.Secrets)
 	for _, r := range run.Spec.Secrets {
+		// Run.Epoch.Index is the log index at which the run was placed.
 		s, err := v.Secret(inst, r.Name)
 		if err != nil || (s.Owner != "" && s.ModifyIndex > run.Epoch.Index) {
 			return nil, model.Errorf(model.CodeDenied,

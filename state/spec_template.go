@@ -36,6 +36,7 @@ func (c *PutTemplate) apply(t *entryTx) error {
 	return nil
 }
 
+// putTemplate stores a copy of a template. If it replaces one, it keeps the original creation time.
 func (t *entryTx) putTemplate(from *model.Template, builtIn bool) {
 	n := *from
 	n.BuiltIn = builtIn

@@ -10,7 +10,8 @@ import (
 )
 
 // knownUser records that a user exists, from their first membership or API key until RemoveUser. Service accounts have
-// no row, since they exist only as long as their key does. That keeps workspace admins from adding rows.
+// no row, since they exist only as long as their key does. Workspace admins can create service accounts, so this also
+// keeps them from adding rows here.
 type knownUser struct {
 	Name string `cbor:"1,keyasint"`
 	// IsOperator is true once the user, acting as a cluster admin, has created a workspace or a key for themselves.
@@ -52,8 +53,9 @@ func (v View) UserNames() iter.Seq[string] {
 	}
 }
 
-// PersonOf returns the person whose fair share a user's runs count against. A service account maps to its sponsor and
-// a former member to their original name, so neither a new key nor leaving a workspace earns a fresh share.
+// PersonOf returns the person whose fair share a user's runs count against. A service account maps to the person who
+// sponsors its key, and a removed member ("former:NAME") maps to NAME. That way neither creating a key nor leaving a
+// workspace earns a fresh share.
 func PersonOf(in memdb.Reader, user string) string {
 	user = strings.TrimPrefix(user, model.FormerUserPrefix)
 	if k := keyOfServiceUser(in, user); k != nil && k.Sponsor != "" {

@@ -9,6 +9,11 @@ import (
 	"berth/state/memdb"
 )
 
+// members has a row for each user who has a role in a workspace, or is blocked there. A row without a role means that
+// the user isn't a member.
+//
+// A membership is "confirmed" if a cluster admin or the identity provider set it, which gives the member a fair share
+// of their own. It is "unsolicited" if a workspace admin added the user and the user hasn't accepted it yet.
 var members = &memdb.Table[model.Member]{
 	Name: "members",
 	Indexes: []memdb.Index[model.Member]{
@@ -64,7 +69,7 @@ func (c *SetMember) apply(t *entryTx) error {
 	if !m.IsConfirmed && t.env.isClusterAdmin() {
 		m.IsConfirmed = true
 		m.IsUnsolicited = false
-		t.workspaces.putMember(new(m))
+		t.workspaces.putMember(new(m)) // store it now, in case the role is unchanged and we return below
 	}
 
 	if oldRole == c.Role {
@@ -91,8 +96,8 @@ func (c *SetMember) apply(t *entryTx) error {
 }
 
 // acceptMembership is called when the caller creates work in w. If they were added to w without being asked and have
-// no home workspace yet, w becomes their home workspace. Using a workspace-scoped key doesn't count as consent,
-// because the workspace's admins can issue such keys.
+// no home workspace yet (see HomeWorkspaces), that counts as accepting, and w becomes their home workspace. Using a
+// workspace-scoped key doesn't count as consent, because the workspace's admins can issue such keys.
 func (t workspaceRules) acceptMembership(w *model.Workspace) {
 	m := t.copyMember(w, t.env.Principal)
 	if m.IsUnsolicited && t.env.Workspace == "" && len(t.view().HomeWorkspaces(m.User)) == 0 {
@@ -129,7 +134,7 @@ func (t workspaceRules) putMember(m *model.Member) {
 		return
 	}
 
-	if m.Color == 0 {
+	if m.Color == 0 { // not assigned yet
 		m.Color = chartColorFor(t, m.User)
 	}
 	if m.Role != "" {
@@ -138,7 +143,8 @@ func (t workspaceRules) putMember(m *model.Member) {
 	members.Put(t, m)
 }
 
-// chartColorFor returns the color that a user already has in another workspace, or else the least used color.
+// chartColorFor returns the color that represents a user in charts: the one that they already have in another
+// workspace, or else the least used one.
 func chartColorFor(in memdb.Reader, user string) int {
 	for m := range members.Scan(in, "user", user) {
 		if m.Color != 0 {
@@ -153,7 +159,7 @@ func chartColorFor(in memdb.Reader, user string) int {
 	counted := 0
 	lastUser := ""
 	for m := range members.Scan(in, "user") {
-		if m.User == lastUser {
+		if m.User == lastUser { // the rows are sorted by user, so this counts each user once
 			continue
 		}
 		counted++
@@ -263,6 +269,7 @@ func (c *BlockUser) apply(t *entryTx) error {
 func (t workspaceRules) checkBlock(m *model.Member) (err error) {
 	switch m.Role {
 	case model.RoleOwner:
+		// With no roles listed, only a cluster admin passes.
 		_, err = t.requireRole(m.Workspace, "only cluster admins can block or unblock an owner")
 	case model.RoleAdmin:
 		_, err = t.requireRole(m.Workspace, "only workspace owners can block or unblock an admin", model.RoleOwner)
@@ -282,8 +289,8 @@ func (t *entryTx) workspacesOf(user string) (slugs []string) {
 }
 
 // checkNewMember checks that the caller can add user to w. Only cluster admins can introduce a new name to the cluster.
-// A new login is refused for an existing user, because someone who needs a login probably isn't the person who
-// already has that name.
+// newLogin is true if the caller is about to create an API key for the user. That is refused for an existing user,
+// because someone who needs a new login probably isn't the person who already has that name.
 func (t workspaceRules) checkNewMember(w *model.Workspace, user string, newLogin bool) error {
 	if isServiceUser(t, user) {
 		return nil

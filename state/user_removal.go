@@ -11,8 +11,11 @@ import (
 	"berth/state/memdb"
 )
 
-// This file removes users, following docs/internals/rules/users.md. Every kind of row that gives a user access, or
-// sends them something, needs a method on removal that revokes it.
+// This file removes users, following docs/internals/rules/users.md. Their access is revoked and their work is stopped,
+// but their data is kept under the name "former:NAME", so that a later user with the same name doesn't inherit it.
+//
+// Every kind of row that gives a user access, or sends them something, needs a method of the removal type that revokes
+// it.
 
 // TopicRemovals changes when a user is removed from a workspace or from the cluster.
 const TopicRemovals Topic = "removed_users"
@@ -34,6 +37,7 @@ var removedUsers = memdb.NewTable(TopicRemovals, func(r *removedUser) []byte { r
 
 // WasRemovedSince reports whether the caller has been removed since the given time, and so lost the rights they had.
 func WasRemovedSince(in memdb.Reader, by Caller, since time.Time) bool {
+	// Removal from a workspace doesn't affect a cluster admin, whose rights don't come from membership.
 	scopes := []string{scopeCluster}
 	if !by.isClusterAdmin() {
 		scopes = append(scopes, by.Workspace)
@@ -161,8 +165,8 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 	why := user + " was removed from the workspace"
 	former := model.FormerUserPrefix + user
 
-	// Scan all public instances too, because an array task can have a public web app without mentioning the user
-	// who made it public.
+	// Stop the user's instances, and close their access to other people's web apps. Scan all public instances too,
+	// because an array task can have a public web app without mentioning the user who made it public.
 	for old := range memdb.ScanMentioning(instances, r, []string{user, string(model.WebPublic)}, "workspace", w.ID) {
 		// Read the instance again, because stopping an earlier one may have changed it.
 		inst := instances.Get(r, "id", old.ID)
@@ -192,6 +196,7 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 		}
 	}
 
+	// Rename the user in the workspace's saved images.
 	for old := range imageNames.Scan(r, "workspace", w.ID) {
 		n := *old
 		switch user {
@@ -239,9 +244,11 @@ const reasonUserRemoved = "user_removed"
 func (r *removal) disownRuns(w *model.Workspace, user string) {
 	former := model.FormerUserPrefix + user
 
-	// Scan deleted jobs too. They are cold rows, but one of the user's runs may still be stopping.
+	// ScanMentioning skips the rows in cold storage that mention none of these strings. Include deleted jobs, because
+	// one of the user's runs may still be stopping.
 	mentions := []string{user, string(model.StatusDeleted)}
 	for old := range memdb.ScanMentioning(instances, r, mentions, "workspace", w.ID) {
+		// Rename the user in runs that haven't been created yet: a promised restart, or an array's remaining tasks.
 		inst := *old
 		if inst.NextUser == user {
 			inst.NextUser = former
@@ -257,7 +264,7 @@ func (r *removal) disownRuns(w *model.Workspace, user string) {
 			continue
 		}
 
-		// An active run is only marked, because its budget is reserved under the old name.
+		// A pending run is renamed. An active run is only marked, because its budget is reserved under the old name.
 		n := *run
 		n.IsUserRemoved = n.Phase.IsActive()
 		if !n.IsUserRemoved {
@@ -333,7 +340,7 @@ func (r *removal) retireInstance(old *model.Instance, why string) {
 	unfinishedArray := n.JobArray != nil && !n.JobArray.HasEnded()
 	live := n.NextRun != "" || n.IsSleeping() || unfinishedRun || unfinishedArray
 
-	// Tasks and ranks are stopped by their job.
+	// Just store the instance if there's nothing to stop, or if it's a task or rank, which stops with its job.
 	if !live || n.Desired != model.DesiredRunning || n.IsPart() {
 		r.instances.put(&n)
 		return
@@ -450,6 +457,7 @@ func (t restorer) repeatRemovals(current View) {
 
 	r := newRemoval(t.entryTx)
 	for row := range removedUsers.Scan(current.txn, "id") {
+		// Skip a removal that the snapshot already includes.
 		if saved := removedUsers.Get(t, "id", row.User, row.Scope); saved != nil && saved.Index >= row.Index {
 			continue
 		}
