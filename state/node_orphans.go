@@ -40,7 +40,8 @@ func (c *AdoptOrphan) apply(t *entryTx) error {
 	if err := checkOwnerIsPresent(inst); err != nil {
 		return err
 	}
-	if c.Stamp == nil || c.Stamp.BootID != orphan.Started.BootID {
+	hasCurrentHeartbeat := c.Stamp != nil && c.Stamp.BootID == orphan.Started.BootID
+	if !hasCurrentHeartbeat {
 		return model.Errorf(model.CodeUnavailable, "no recent heartbeat from node %s", n.Name).
 			Advise("Try again when it's reachable")
 	}
@@ -82,7 +83,8 @@ func (c *AdoptOrphan) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "can't adopt container %s: %s", orphan.Container, message)
 	}
 
-	t.books().Adopt(run.ID, c.Stamp.BoottimeMS-orphan.Started.BoottimeMS)
+	uptimeMS := c.Stamp.BoottimeMS - orphan.Started.BoottimeMS
+	t.books().Adopt(run.ID, uptimeMS) // the time so far isn't charged
 	return nil
 }
 
@@ -232,9 +234,9 @@ func (t deviceRules) setBlocked(node string, orphans []model.Orphan) {
 
 	for d := range devices.Scan(t, "node", node) {
 		if d.Blocked != blockedBy[d.UUID] {
-			n := *d
-			n.Blocked = blockedBy[d.UUID]
-			t.put(&n)
+			updated := *d
+			updated.Blocked = blockedBy[d.UUID]
+			t.put(&updated)
 		}
 	}
 }

@@ -67,9 +67,9 @@ func (t workspaceRules) changePools(w *model.Workspace, wanted *[]string) error 
 // describePoolChange describes the effects of a workspace's new pools that an operator might not expect, or returns ""
 // if there are none.
 func describePoolChange(in memdb.Reader, old, w *model.Workspace) string {
-	var all []fit.NodeSettings
+	var allNodes []fit.NodeSettings
 	for n := range nodes.Scan(in, "id") {
-		all = append(all, fit.SettingsOf(n))
+		allNodes = append(allNodes, fit.SettingsOf(n))
 	}
 
 	// Describe the pools that were added, then the ones that were removed.
@@ -80,10 +80,10 @@ func describePoolChange(in memdb.Reader, old, w *model.Workspace) string {
 		}
 
 		inPool := func(n fit.NodeSettings) bool { return n.Labels[label.Pool] == pool }
-		if slices.ContainsFunc(all, inPool) {
+		if slices.ContainsFunc(allNodes, inPool) {
 			parts = append(parts, fmt.Sprintf("pool %s is now restricted to the workspaces assigned to it", pool))
 		} else {
-			parts = append(parts, fmt.Sprintf("pool %s has no nodes yet (%s)", pool, fit.DescribePools(all)))
+			parts = append(parts, fmt.Sprintf("pool %s has no nodes yet (%s)", pool, fit.DescribePools(allNodes)))
 		}
 	}
 
@@ -131,28 +131,28 @@ func (t workspaceRules) releasePools(old *model.Workspace) error {
 // doesn't have to be stored yet.
 func checkGuaranteeInPools(in memdb.Reader, w *model.Workspace) error {
 	closed := closedPools(in)
-	own := fit.NewNodeRule("", w.Pools, closed)
+	ownRule := fit.NewNodeRule("", w.Pools, closed)
 
-	// Add up the guarantees of other workspaces that have no GPUs outside these nodes.
-	var others int64
+	// A workspace that has no GPUs outside w's nodes competes with w for them, so add up those workspaces' guarantees.
+	var guaranteedToOthers int64
 	for other := range workspaces.Scan(in, "guaranteed") {
 		if other.ID == w.ID {
 			continue
 		}
-		rule := fit.NewNodeRule("", other.Pools, closed)
-		elsewhere := func(n *model.Node) bool { return rule.Allows(n) && !own.Allows(n) }
+		otherRule := fit.NewNodeRule("", other.Pools, closed)
+		elsewhere := func(n *model.Node) bool { return otherRule.Allows(n) && !ownRule.Allows(n) }
 		if countGPUs(in, elsewhere) == 0 {
-			others += other.GuaranteedMilli() / gpu.MilliPerDevice
+			guaranteedToOthers += other.GuaranteedMilli() / gpu.MilliPerDevice
 		}
 	}
 
 	wanted := w.GuaranteedMilli() / gpu.MilliPerDevice
-	total := countGPUs(in, own.Allows)
-	if wanted > 0 && others+wanted > total {
+	total := countGPUs(in, ownRule.Allows)
+	if wanted > 0 && guaranteedToOthers+wanted > total {
 		return model.InvalidField("guaranteed_gpus",
 			"can't guarantee that many GPUs (%d): this workspace's nodes have %s, with %d guaranteed to "+
 				"other workspaces. Use at most %d, or add a pool",
-			wanted, words.Count(int(total), "GPU"), others, max(0, total-others))
+			wanted, words.Count(int(total), "GPU"), guaranteedToOthers, max(0, total-guaranteedToOthers))
 	}
 	return nil
 }

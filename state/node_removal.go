@@ -123,20 +123,21 @@ func (t volumeRules) drop(v *model.Volume, node *model.Node) {
 	}
 
 	if v.MayHaveData() && t.isKeptAsLost(v) {
-		n := *v
-		n.AwaitsMember = false // an array task that starts again gets a new volume
-		n.TrimIndex = 0
-		if n.AwaitsNode {
+		lost := *v
+		lost.AwaitsMember = false // an array task that starts again gets a new volume
+		lost.TrimIndex = 0
+		if lost.AwaitsNode {
 			// The node isn't coming back, so the retention period starts now.
-			n.AwaitsNode = false
-			n.PurgeAt, _ = model.PurgeTime(n.Policy, t.at)
+			lost.AwaitsNode = false
+			lost.PurgeAt, _ = model.PurgeTime(lost.Policy, t.at)
 		}
 
-		n.OnDisk = false
-		n.Reason = model.ReasonVolumeLost
-		n.Message = "node " + node.Name + " was removed from the cluster"
-		t.put(&n)
-		t.addEventOf("volume.lost", &n, n.Reason, "volume "+n.Name+" was lost when node "+node.Name+" was removed")
+		lost.OnDisk = false
+		lost.Reason = model.ReasonVolumeLost
+		lost.Message = "node " + node.Name + " was removed from the cluster"
+		t.put(&lost)
+		t.addEventOf("volume.lost", &lost, lost.Reason,
+			"volume "+lost.Name+" was lost when node "+node.Name+" was removed")
 		return
 	}
 

@@ -97,7 +97,8 @@ func (t runRules) applyFinalTimes(r *model.Report) {
 			continue
 		}
 		if run := runs.Get(t, "id", report.Run); run != nil && run.Kind == model.KindJob {
-			t.applyReport(r.Node, report, false)
+			const late = false
+			t.applyReport(r.Node, report, late)
 		}
 	}
 }
@@ -142,9 +143,9 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 	noteReturn(&n) // a node that reports is no longer lost
 
 	// After a boot, whatever the node reported earlier is out of date.
-	first := old == nil || old.Stamp == model.BootTimestamp{}
-	rebooted := !first && old.Stamp.BootID != r.Stamp.BootID
-	if first || rebooted {
+	firstReport := old == nil || old.Stamp == model.BootTimestamp{}
+	rebooted := !firstReport && old.Stamp.BootID != r.Stamp.BootID
+	if firstReport || rebooted {
 		n.Ready = false
 		n.Reason = "starting"
 		n.Text = message.New(agentStarting)
@@ -216,13 +217,14 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 func (t nodeRules) setFacts(n *model.Node, facts *model.NodeFacts) {
 	t.addDiskEvent(n, facts.DiskProblem)
 
-	knownFaster := n.Facts.FasterInterface.Name
+	previousFaster := n.Facts.FasterInterface.Name
 	n.Name = t.chooseName(n, facts.Name)
 	n.Facts = *facts
 	n.Facts.Name = n.Name
 	n.Facts.DNSProblem = withSafeCommand(t, n.ID, facts.DNSProblem)
 
-	if faster := facts.FasterInterface.Name; faster != "" && faster != knownFaster {
+	// Tell operators, once, if the node has a faster network interface than the one that its gangs use.
+	if faster := facts.FasterInterface.Name; faster != "" && faster != previousFaster {
 		t.addEventOf("node.faster_interface", n, "", n.Facts.GangNetworkProblem().Message)
 	}
 }
@@ -252,10 +254,11 @@ func (t nodeRules) setBasicFacts(n *model.Node, basic *model.BasicFacts) {
 // facts from before the report.
 func (t nodeRules) addDiskEvent(n *model.Node, problem string) {
 	wasLow := n.Facts.DiskProblem != ""
+	isLow := problem != ""
 	switch {
-	case !wasLow && problem != "":
+	case !wasLow && isLow:
 		t.addEventOf("node.disk_low", n, "", problem)
-	case wasLow && problem == "":
+	case wasLow && !isLow:
 		t.addEventOf("node.disk_freed", n, "", "node "+n.Name+" is no longer low on disk space")
 	}
 }

@@ -43,7 +43,8 @@ func (c *SetNodeRole) apply(t *entryTx) error {
 			Advise("Start berthd on the node first")
 	}
 
-	if nextRole == old.NextRole && old.RoleProblem == "" {
+	unchanged := nextRole == old.NextRole && old.RoleProblem == ""
+	if unchanged {
 		return nil
 	}
 

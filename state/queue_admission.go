@@ -81,20 +81,22 @@ func checkAdmission(in memdb.Reader, books *billing.Books, q admissionRequest) *
 		return nil
 	}
 
-	return checkActiveLimits(in, q.workspace, q.user, q.needs, func(s RunScope) RunTotals {
-		held := CountRuns(in, s, RunsActive).RunTotals
+	// usageIn returns what already counts toward the limits of one scope: a user, a workspace or the whole cluster.
+	usageIn := func(scope RunScope) RunTotals {
+		held := CountRuns(in, scope, RunsActive).RunTotals
 		for _, r := range q.leaving {
-			if s.includes(r) {
+			if scope.includes(r) {
 				held.Add(&r.Resources, -1)
 			}
 		}
 
 		// Queued runs count toward a workspace's limits, but not toward the cluster's.
-		if q.countsWaiting && s.Workspace != "" {
-			held = held.plus(CountRuns(in, s, RunsWaiting).RunTotals)
+		if q.countsWaiting && scope.Workspace != "" {
+			held = held.plus(CountRuns(in, scope, RunsWaiting).RunTotals)
 		}
 		return held
-	})
+	}
+	return checkActiveLimits(in, q.workspace, q.user, q.needs, usageIn)
 }
 
 // checkBlocked checks the rules that prevent a user from starting anything at all.
@@ -183,7 +185,8 @@ func (t runRules) findAffordablePlace(run *model.Run) (place *Suggestion) {
 		if len(s.Devices) < r.GPUCount {
 			continue
 		}
-		if volume != nil && volume.Node != node.ID && !CanMove(t, volume, t.at) {
+		volumeStuckElsewhere := volume != nil && volume.Node != node.ID && !CanMove(t, volume, t.at)
+		if volumeStuckElsewhere {
 			continue
 		}
 

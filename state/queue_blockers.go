@@ -35,9 +35,9 @@ func (t placer) setBlockers(id string, blockers []string) {
 		blockers = blockers[:MaxBlockers]
 	}
 	if !slices.Equal(waiting.Blockers, blockers) {
-		n := *waiting
-		n.Blockers = blockers
-		t.runs.put(&n)
+		updated := *waiting
+		updated.Blockers = blockers
+		t.runs.put(&updated)
 	}
 
 	for _, blockerID := range blockers {
@@ -47,24 +47,25 @@ func (t placer) setBlockers(id string, blockers []string) {
 			continue
 		}
 
-		n := *blocker
-		n.Notice = notice
-		t.runs.put(&n)
+		updated := *blocker
+		updated.Notice = notice
+		t.runs.put(&updated)
 
 		// Don't notify the owner again if the notice only names a different waiting run.
 		if old := blocker.Notice; old != nil && old.User == notice.User && old.At.Equal(notice.At) {
 			continue
 		}
 
-		sameWorkspace := func(workspace string) bool { return workspace == n.Workspace }
+		// The event goes to the blocker's workspace, so it must not reveal names from other workspaces.
+		sameWorkspace := func(workspace string) bool { return workspace == updated.Workspace }
 		t.addEvent(model.Event{
 			Type:      "instance.in_the_way",
-			Object:    n.Instance,
-			Workspace: n.Workspace,
-			Instance:  n.Instance,
-			Run:       n.ID,
-			Node:      n.Node,
-			Message:   InTheWayMessage(t, &n, sameWorkspace),
+			Object:    updated.Instance,
+			Workspace: updated.Workspace,
+			Instance:  updated.Instance,
+			Run:       updated.ID,
+			Node:      updated.Node,
+			Message:   InTheWayMessage(t, &updated, sameWorkspace),
 		})
 	}
 }

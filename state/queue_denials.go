@@ -26,22 +26,22 @@ func (t *entryTx) countDenial(workspace string, code model.Code) {
 		return
 	}
 
-	n := denialCount{Workspace: workspace, Day: model.DayOf(t.at), Code: code}
-	if old := denials.Get(t, "id", workspace, billing.DayKey(n.Day), string(code)); old != nil {
-		n.Count = old.Count
+	row := denialCount{Workspace: workspace, Day: model.DayOf(t.at), Code: code}
+	if old := denials.Get(t, "id", workspace, billing.DayKey(row.Day), string(code)); old != nil {
+		row.Count = old.Count
 	}
-	n.Count++
-	denials.Put(t, &n)
+	row.Count++
+	denials.Put(t, &row)
 }
 
 // Denials returns how many starts were denied in a workspace on the given day, by error code. If day is 0, it covers
 // all days.
 func (m Costs) Denials(workspace string, day model.Day) map[model.Code]int64 {
-	all := map[model.Code]int64{}
+	counts := map[model.Code]int64{}
 	for d := range denials.Scan(m, "id", workspace) {
 		if day == 0 || d.Day == day {
-			all[d.Code] += d.Count
+			counts[d.Code] += d.Count
 		}
 	}
-	return all
+	return counts
 }

@@ -16,10 +16,12 @@ import (
 // queueGroupKey returns the prefix of a pending run's key in the "live" index. All runs in a group share it.
 func queueGroupKey(r *model.Run) []byte {
 	// A run that the scheduler must consider individually gets a group of its own.
-	hasOwnBudget := r.HasBudget && r.Array == ""
+	inGang := r.Group != ""
+	replacesRun := r.Replaces != ""
+	hasOwnBudget := r.HasBudget && r.Array == "" // an array's tasks share one budget
 	hasQueueState := r.PlaceReserved || !r.OverdueSince.IsZero() || len(r.Blockers) > 0
 	uniqueID := ""
-	if r.Group != "" || r.Replaces != "" || hasOwnBudget || hasQueueState {
+	if inGang || replacesRun || hasOwnBudget || hasQueueState {
 		uniqueID = r.ID
 	}
 

@@ -107,19 +107,19 @@ func GuaranteeUsageOf(in memdb.Reader, w *model.Workspace) *model.GuaranteeUsage
 // change which runs are guaranteed, it queues the row's workspace for applyGuarantees.
 func (t *entryTx) noteGuaranteeChange(was, row any) {
 	workspace := ""
-	switch n := row.(type) {
+	switch updated := row.(type) {
 	case *model.Workspace:
-		workspace = n.ID
+		workspace = updated.ID
 	case *model.Run:
 		old, _ := was.(*model.Run) // nil for a new run
 
 		// Stopping a run counts too, because the rest of its gang may then fit within the guarantee.
-		stopped := old != nil && old.Desired != n.Desired
+		stopped := old != nil && old.Desired != updated.Desired
 		wasActive := old != nil && old.Phase.IsActive()
-		changesGPUUse := n.Resources.GPUCount > 0 && (stopped || n.Phase.IsActive() != wasActive)
+		changesGPUUse := updated.Resources.GPUCount > 0 && (stopped || updated.Phase.IsActive() != wasActive)
 		wasPreempting := old != nil && old.Guaranteed && !wasActive
 		if changesGPUUse || wasPreempting {
-			workspace = n.Workspace
+			workspace = updated.Workspace
 		}
 	}
 
@@ -133,7 +133,8 @@ func (t *entryTx) noteGuaranteeChange(was, row any) {
 func (t runRules) applyGuarantees() {
 	for _, workspace := range t.staleGuarantees {
 		left := t.workspace(workspace).GuaranteedMilli()
-		for _, gang := range t.competingRuns(workspace, left > 0) {
+		hasGuarantee := left > 0
+		for _, gang := range t.competingRuns(workspace, hasGuarantee) {
 			first := gang[0]
 			needs := first.Resources.GPUMilli() * int64(len(gang))
 
@@ -182,13 +183,14 @@ func (t runRules) competingRuns(workspace string, includesOthers bool) (gangs []
 		return cmp.Or(cmp.Compare(precedence(a), precedence(b)), a.Times.Assigned.Compare(b.Times.Assigned))
 	})
 
-	positions := map[string]int{} // maps Run.Group to an index in gangs
+	gangIndex := map[string]int{} // maps Run.Group to an index in gangs
 	for _, r := range all {
-		if at, known := positions[r.Group]; known && r.Group != "" {
+		inGang := r.Group != ""
+		if at, seen := gangIndex[r.Group]; seen && inGang {
 			gangs[at] = append(gangs[at], r)
 			continue
 		}
-		positions[r.Group] = len(gangs)
+		gangIndex[r.Group] = len(gangs)
 		gangs = append(gangs, []*model.Run{r})
 	}
 	return gangs

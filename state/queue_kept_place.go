@@ -55,15 +55,16 @@ func (t instanceRules) restartInPlace(named *model.Instance, runID, digest strin
 		return err
 	}
 
-	if obstacle != "" && isActiveAndNotStopping(t.latestRun(named)) {
+	keepsPlace := obstacle == ""
+	if !keepsPlace && isActiveAndNotStopping(t.latestRun(named)) {
 		t.result.Notice = named.TaskName() + " will be requeued and may have to wait: " + obstacle
 	}
 
 	for _, rank := range ranks {
-		if obstacle == "" {
-			n := *instances.Get(t, "id", rank.ID)
-			n.KeptPlace = rank.Run
-			t.put(&n)
+		if keepsPlace {
+			updated := *instances.Get(t, "id", rank.ID) // read again, since promiseNextRun has changed it
+			updated.KeptPlace = rank.Run
+			t.put(&updated)
 		}
 		t.runs.stop(t.latestRun(rank), model.ReasonRestartRequested, "restart requested by "+t.env.Principal)
 	}

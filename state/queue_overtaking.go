@@ -103,11 +103,11 @@ func boundKey(r *model.Run) []byte {
 		return nil
 	}
 
-	order := "1"
+	sortPrefix := "1" // overdue
 	if r.OverdueSince.IsZero() {
-		order = "2"
+		sortPrefix = "2" // only an elevated priority
 	}
-	return memdb.Key(order, r.ID)
+	return memdb.Key(sortPrefix, r.ID)
 }
 
 // maxBoundRunsChecked limits the work that hasBoundRun does. It is called for every placement, and thousands of jobs

@@ -91,13 +91,13 @@ func (t placer) applyNext(placements []Placement) (count int) {
 		t.markOverdue(run)
 		return 1
 	}
-	if n := t.leadingPreemptionSize(placements); n > 0 {
-		t.preempt(placements[:n])
-		return n
+	if size := t.leadingPreemptionSize(placements); size > 0 {
+		t.preempt(placements[:size])
+		return size
 	}
-	if n := t.leadingGangSize(placements); n > 0 {
-		t.placeGang(placements[:n])
-		return n
+	if size := t.leadingGangSize(placements); size > 0 {
+		t.placeGang(placements[:size])
+		return size
 	}
 
 	if run := t.pendingRun(&placements[0]); run != nil {
@@ -115,8 +115,10 @@ func (t placer) admitAndApply(run *model.Run, s *Suggestion) {
 	// A run held back for crash looping keeps that reason. If it were waiting for a concurrency limit instead, it could
 	// preempt other runs under that limit.
 	crashLooping := s.Kind == SuggestWait && s.Reason == model.ReasonCrashLoop
-	if denial != nil && (!crashLooping || denial.Code != model.CodeConcurrency) {
-		t.runs.setWaitingReason(run, string(denial.Code), denial.Text, false)
+	keepsCrashLoopReason := crashLooping && denial != nil && denial.Code == model.CodeConcurrency
+	if denial != nil && !keepsCrashLoopReason {
+		const placeReserved = false
+		t.runs.setWaitingReason(run, string(denial.Code), denial.Text, placeReserved)
 		t.setBlockers(run.ID, nil)
 		return
 	}
@@ -162,7 +164,8 @@ func (t placer) apply(run *model.Run, s *Suggestion, q billing.Quote) {
 // FailsRun reports whether the suggestion fails the run because no node could ever run it. An automatic restart waits
 // instead, because its instance has run here before, and a driver may simply be slow to load after a reboot.
 func (s *Suggestion) FailsRun(run *model.Run) bool {
-	return s.Kind == SuggestFail && run.Restarts == 0 && run.Losses == 0 && run.Timeouts == 0
+	automaticRestart := run.Restarts != 0 || run.Losses != 0 || run.Timeouts != 0
+	return s.Kind == SuggestFail && !automaticRestart
 }
 
 // place assigns an admitted run to a node and devices, or returns why it can't be placed there. Every run with a
@@ -260,9 +263,9 @@ func (t placer) checkNode(node *model.Node, run *model.Run, volume *model.Volume
 	// doesn't apply to an adopted run, whose container is already on the node. Only such a run has an epoch this early.
 	adopted := run.Epoch != (gpu.Epoch{})
 	inst := instances.Get(t, "id", run.Instance)
-	previous := runs.Get(t, "id", inst.KeptPlace)
+	beforeRestart := runs.Get(t, "id", inst.KeptPlace) // nil unless the instance is restarting in place
 	usedBy := "runs"
-	if kept := keptFrom(t, node, needs, previous); kept != (fit.Capacity{}) && !adopted {
+	if kept := keptFrom(t, node, needs, beforeRestart); kept != (fit.Capacity{}) && !adopted {
 		used = used.Plus(kept)
 		usedBy = "runs (including capacity set aside for GPUs)"
 	}
@@ -328,9 +331,9 @@ func addedStorage(in memdb.Reader, run *model.Run, volume *model.Volume) (mib in
 	if volume != nil && volume.Incoming != nil { // being moved or restored to the node
 		return volume.SizeMiB
 	}
-	old := instanceVolume(in, run)
-	if volume != nil && old != nil && old.ID == volume.ID {
-		return volume.SizeMiB - old.PromisedMiB()
+	current := instanceVolume(in, run)
+	if volume != nil && current != nil && current.ID == volume.ID {
+		return volume.SizeMiB - current.PromisedMiB()
 	}
 	return run.Resources.StorageMiB
 }

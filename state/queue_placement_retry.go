@@ -50,8 +50,9 @@ func (v View) FailedPlaces(run *model.Run) *FailedPlaces {
 		return nil
 	}
 
-	singleRestart := run.Restarts > 0 && inst.Group == ""
-	if singleRestart && !hasWorked(failed.Latest, v.At()) && !isArrayIdle(v, run) {
+	// If an automatic restart follows a run that never worked, it waits a while for a different place.
+	restartOutsideGang := run.Restarts > 0 && inst.Group == ""
+	if restartOutsideGang && !hasWorked(failed.Latest, v.At()) && !isArrayIdle(v, run) {
 		failed.WaitUntil = map[string]time.Time{}
 		for _, p := range placesOf(v.txn, failed.Latest) {
 			failed.WaitUntil[p.id()] = waitUntil(v.txn, p.failures(), failed.Latest)
@@ -89,7 +90,8 @@ func (f *FailedPlaces) addSeries(in memdb.Reader, run *model.Run) {
 		}
 
 		volumeFailed := run.Reason == model.ReasonMoveFailed || run.Reason == model.ReasonRestoreFailed
-		if couldBePlaceFault(run) || run.Phase == model.PhaseLost || hasEndedBeforeStart(run) || volumeFailed {
+		failedHere := couldBePlaceFault(run) || run.Phase == model.PhaseLost || hasEndedBeforeStart(run) || volumeFailed
+		if failedHere {
 			f.add(in, run)
 		} else if !slices.Contains(neutralStopReasons, run.StopReason) {
 			return
@@ -117,13 +119,13 @@ func (f *FailedPlaces) add(in memdb.Reader, run *model.Run) {
 //
 // The place is only suspect if another job or task failed there too, either at about the same time as failedRun or as
 // part of a longer series. Otherwise waitUntil returns the zero time.
-func waitUntil(in memdb.Reader, failures gpu.RunFailures, own *model.Run) time.Time {
+func waitUntil(in memdb.Reader, failures gpu.RunFailures, failedRun *model.Run) time.Time {
 	implicatesPlace := func(f gpu.RunFailure) bool {
 		other := runs.Get(in, "id", f.Run)
-		if other == nil || other.Instance == own.Instance {
+		if other == nil || other.Instance == failedRun.Instance {
 			return false
 		}
-		return failures.AreSuspicious() || own.Times.Ended.Sub(other.Times.Ended) < model.MaxRestartDelay
+		return failures.AreSuspicious() || failedRun.Times.Ended.Sub(other.Times.Ended) < model.MaxRestartDelay
 	}
 	if !slices.ContainsFunc(failures, implicatesPlace) {
 		return time.Time{}

@@ -25,8 +25,9 @@ import (
 
 // MightPreemptForLimit reports whether preempting active runs might unblock a pending run that is held back by a limit.
 func MightPreemptForLimit(in memdb.Reader, waiting *model.Run) bool {
-	for reason := model.PreemptForGuarantee; reason.IsValid(); reason++ {
-		if HasPreemptReason(in, waiting, reason, true) {
+	const limited = true
+	for reason := model.PreemptForGuarantee; reason.IsValid(); reason++ { // every reason, in order
+		if HasPreemptReason(in, waiting, reason, limited) {
 			return true
 		}
 	}
@@ -106,15 +107,16 @@ func (t placer) preempt(ranks []Placement) {
 			continue
 		}
 
+		const placeReserved = true
 		why := message.Plain(ranks[i].Suggestion.Message)
-		t.runs.setWaitingReason(run, model.ReasonWaitingForBorrowedGPUs, why, true)
+		t.runs.setWaitingReason(run, model.ReasonWaitingForBorrowedGPUs, why, placeReserved)
 
-		n := *runs.Get(t, "id", run.ID)
+		updated := *runs.Get(t, "id", run.ID)
 		guaranteed := reason == model.PreemptForGuarantee
-		if n.PreemptReason != reason || n.Guaranteed != guaranteed {
-			n.PreemptReason = reason
-			n.Guaranteed = guaranteed
-			t.runs.put(&n)
+		if updated.PreemptReason != reason || updated.Guaranteed != guaranteed {
+			updated.PreemptReason = reason
+			updated.Guaranteed = guaranteed
+			t.runs.put(&updated)
 		}
 	}
 
@@ -125,8 +127,9 @@ func (t placer) preempt(ranks []Placement) {
 		inst := instances.Get(t, "id", victim.Instance)
 		why := t.runs.explainPreemption(victim, waiting, reason)
 		warning := victim.Warnings.Of(rule.StopReason)
+		needsWarning := !allWarned && (warning == nil || !warning.EndsAt.Equal(end))
 		switch {
-		case !allWarned && (warning == nil || !warning.EndsAt.Equal(end)):
+		case needsWarning:
 			t.runs.warn(victim, model.Warning{Reason: rule.StopReason, EndsAt: end, Text: message.Plain(why)})
 		case end.After(t.at):
 			// The warning hasn't run out yet.
@@ -141,7 +144,8 @@ func (t placer) preempt(ranks []Placement) {
 		}
 	}
 
-	if len(victims) > 0 && !end.After(t.at) {
+	stoppedVictims := len(victims) > 0 && !end.After(t.at)
+	if stoppedVictims {
 		t.restarter.notePreemption(waiting)
 	}
 }
@@ -289,7 +293,7 @@ func (t placer) victimsOf(run *model.Run, s *Suggestion) (victims []*model.Run, 
 	// To be preempted for a guarantee, a victim must either count against a cluster limit that is full, or hold GPUs
 	// on the node where the run will go.
 	fullLimits := t.fullClusterLimits(run)
-	var local []*model.Run
+	var onNode []*model.Run
 	for _, v := range victims {
 		fillsLimit := slices.ContainsFunc(fullLimits, func(limit activeLimit) bool {
 			return limit.scope.includes(v) && runTotalsOf(&v.Resources).milli(limit.Limit) > 0
@@ -300,14 +304,14 @@ func (t placer) victimsOf(run *model.Run, s *Suggestion) (victims []*model.Run, 
 		if v.Node != s.Node || v.Resources.GPUCount == 0 {
 			return nil, false
 		}
-		local = append(local, v)
+		onNode = append(onNode, v)
 	}
-	if len(local) == 0 {
+	if len(onNode) == 0 {
 		return victims, true
 	}
 
 	node := nodes.Get(t, "id", s.Node)
-	return victims, gpuPartOf(t, node).CanPreemptFrom(&run.Resources, local)
+	return victims, gpuPartOf(t, node).CanPreemptFrom(&run.Resources, onNode)
 }
 
 // fullClusterLimits returns the cluster-wide limits that run and its gang would exceed, counting both the active runs
@@ -317,7 +321,8 @@ func (t placer) fullClusterLimits(run *model.Run) []activeLimit {
 
 	// Drop the limits that aren't cluster-wide, and those that still have room.
 	return slices.DeleteFunc(limits, func(limit activeLimit) bool {
-		if limit.scope.Workspace != "" {
+		clusterWide := limit.scope.Workspace == ""
+		if !clusterWide {
 			return true
 		}
 
@@ -329,7 +334,8 @@ func (t placer) fullClusterLimits(run *model.Run) []activeLimit {
 				held.Add(&pending.Resources, 1)
 			}
 		}
-		return held.milli(limit.Limit) <= limit.value*1000
+		hasRoom := held.milli(limit.Limit) <= limit.value*1000
+		return hasRoom
 	})
 }
 

@@ -38,7 +38,9 @@ func (t runRules) isStuck(run *model.Run) bool {
 // announceIfStuck notifies the owner if run n is stuck, once per job and reason. A run with a start timeout is skipped,
 // because its owner is notified when it fails. The caller must store n.
 func (t runRules) announceIfStuck(n *model.Run) {
-	if n.StuckReason == n.Reason || !n.ExpiresAt.IsZero() || !t.isStuck(n) {
+	alreadyAnnounced := n.StuckReason == n.Reason
+	hasStartTimeout := !n.ExpiresAt.IsZero()
+	if alreadyAnnounced || hasStartTimeout || !t.isStuck(n) {
 		return
 	}
 	n.StuckReason = n.Reason

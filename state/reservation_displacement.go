@@ -52,13 +52,13 @@ func (t calendarRules) updateRuns() (changed bool) {
 // period (from SIGTERM to SIGKILL) is over when the reservation starts.
 func (t calendarRules) displace(run *model.Run, d fit.Displacement) (changed bool) {
 	grace := stopGrace(run)
-	old := run.Warnings.Of(model.ReasonReserved)
+	oldWarning := run.Warnings.Of(model.ReasonReserved)
 
 	// d.At is when the run must be gone. Postpone that if necessary to give the run the minimum warning time, even if
 	// the reservation starts immediately or has just moved here from a broken GPU. An earlier warning counts.
 	soonest := t.at.Add(model.PreemptWarningTime + grace)
-	if old != nil {
-		soonest = earliest(soonest, old.EndsAt)
+	if oldWarning != nil {
+		soonest = earliest(soonest, oldWarning.EndsAt)
 	}
 	if d.At.Before(soonest) {
 		d.At = soonest
@@ -70,12 +70,13 @@ func (t calendarRules) displace(run *model.Run, d fit.Displacement) (changed boo
 		Text:   message.New("reservation %s needs this run's resources on %s", d.For.Name, nodeName(t, run.Node)),
 	}
 	w.Message += ", so the run will be requeued" + describeGrace(run, grace)
-	if !t.at.Before(d.At.Add(-endWarning)) {
+	endsSoon := !t.at.Before(d.At.Add(-endWarning))
+	if endsSoon {
 		w.Text = w.Advise("Save your work now")
 	}
 
-	due := !t.at.Before(d.At.Add(-grace))
-	if due {
+	stopNow := !t.at.Before(d.At.Add(-grace))
+	if stopNow {
 		w.EndsAt = t.at.Add(grace)
 	}
 
@@ -84,16 +85,16 @@ func (t calendarRules) displace(run *model.Run, d fit.Displacement) (changed boo
 	n.InTheWayOf = d.For.ID
 
 	// Warn the owner again only if something has changed. The end time doesn't matter once the stop is due.
-	sameWarning := old != nil && old.Message == w.Message && run.InTheWayOf == d.For.ID
-	announced := sameWarning && (due || old.EndsAt.Equal(w.EndsAt))
+	sameWarning := oldWarning != nil && oldWarning.Message == w.Message && run.InTheWayOf == d.For.ID
+	announced := sameWarning && (stopNow || oldWarning.EndsAt.Equal(w.EndsAt))
 	if !announced {
 		t.runs.warn(&n, w)
 	}
-	if due {
+	if stopNow {
 		why := fmt.Sprintf("preempted by reservation %s, %s", d.For.Name, d.For.Period())
 		t.runs.stop(&n, model.ReasonReserved, why)
 	}
-	return due || !announced
+	return stopNow || !announced
 }
 
 // displacedAt returns when Tick must stop a run for a reservation, or the zero time if the run isn't displaced.

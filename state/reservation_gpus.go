@@ -149,12 +149,13 @@ func (t calendarRules) findTakenGPUs(r *model.Reservation) (uuids []string) {
 func (t calendarRules) chooseGPUs(r *model.Reservation, preferred []string) error {
 	taken := t.findTakenGPUs(r)
 
-	node := r.Node
+	// Note which GPUs are on the reservation's current nodes, and whether the search is limited to one node.
+	onlyNode := r.Node
 	var onCurrentNodes []string
 	for _, h := range r.Nodes {
 		// If a failure has already moved the reservation off the requested node, any node will do.
 		if h.Node != r.Node {
-			node = ""
+			onlyNode = ""
 		}
 		for d := range devices.Scan(t, "node", h.Node) {
 			onCurrentNodes = append(onCurrentNodes, d.UUID)
@@ -169,7 +170,7 @@ func (t calendarRules) chooseGPUs(r *model.Reservation, preferred []string) erro
 
 	// Choose the rest. PreferGPUs narrows the candidates only if enough of them remain.
 	missing := r.GPUCount - len(uuids)
-	candidates := t.findFreeNodes(r, node, uuids)
+	candidates := t.findFreeNodes(r, onlyNode, uuids)
 	candidates = fit.PreferGPUs(candidates, preferred, missing)
 	candidates = fit.PreferGPUs(candidates, onCurrentNodes, missing)
 	uuids = append(uuids, fit.ChooseGPUs(r, candidates, missing, t.at)...)
@@ -211,18 +212,18 @@ func (t calendarRules) findFreeNodes(r *model.Reservation, node string, except [
 		}
 
 		free := fit.FreeNode{IsAway: !absenceEnd(n).IsZero()}
-		others := slices.DeleteFunc(bookingsOn(t, n.ID), func(b fit.Booking) bool { return b.ID == r.ID })
+		otherBookings := slices.DeleteFunc(bookingsOn(t, n.ID), func(b fit.Booking) bool { return b.ID == r.ID })
 
-		all := slices.Collect(devices.Scan(t, "node", n.ID))
-		slices.SortStableFunc(all, func(a, b *gpu.Device) int { return cmp.Compare(a.Index, b.Index) })
-		for _, d := range all {
+		nodeGPUs := slices.Collect(devices.Scan(t, "node", n.ID))
+		slices.SortStableFunc(nodeGPUs, func(a, b *gpu.Device) int { return cmp.Compare(a.Index, b.Index) })
+		for _, d := range nodeGPUs {
 			if !slices.Contains(except, d.UUID) && t.isReservable(r, d) {
 				free.GPUs = append(free.GPUs, fit.FreeGPU{UUID: d.UUID, Portion: t.portionOf(d)})
 			}
 		}
 
 		if len(free.GPUs) > 0 {
-			free.Calendar = newCalendar(t, n, others)
+			free.Calendar = newCalendar(t, n, otherBookings)
 			t.addStops(r, &free)
 			found = append(found, free)
 		}
@@ -289,14 +290,14 @@ func (t calendarRules) withBetterGPUs(old *model.Reservation, usable int) *model
 	// A move is urgent from an hour before the start (endWarning), or if the reservation has too few GPUs left.
 	// An urgent move can go to any node.
 	urgent := !t.at.Before(old.From.Add(-endWarning)) || len(reservedGPUs(old)) < old.GPUCount
-	node := old.Node
+	onlyNode := old.Node
 	if urgent {
-		node = ""
+		onlyNode = ""
 	}
 
 	// Keep the GPUs that the holder is using, choose the rest again, and make up any shortfall from the old GPUs.
 	uuids := t.filterInUse(old, reservedGPUs(old))
-	candidates := t.findFreeNodes(old, node, uuids)
+	candidates := t.findFreeNodes(old, onlyNode, uuids)
 	uuids = append(uuids, fit.ChooseGPUs(old, candidates, old.GPUCount-len(uuids), t.at)...)
 	uuids = fillUp(uuids, reservedGPUs(old), old.GPUCount)
 

@@ -104,20 +104,20 @@ func withLaterReservation(in memdb.Reader, denial *model.Error, run *model.Run, 
 		return denial
 	}
 
-	var first *model.Reservation
+	var soonest *model.Reservation
 	for r := range Reservations(in) {
-		startsNext := r.From.After(at) && (first == nil || r.From.Before(first.From))
-		if startsNext && r.IsHeldBy(run.Workspace, run.User) && fitsInReservations(in, run, r.From) {
-			first = r
+		startsSooner := r.From.After(at) && (soonest == nil || r.From.Before(soonest.From))
+		if startsSooner && r.IsHeldBy(run.Workspace, run.User) && fitsInReservations(in, run, r.From) {
+			soonest = r
 		}
 	}
-	if first == nil {
+	if soonest == nil {
 		return denial
 	}
 
 	return model.Errorf(model.CodeConcurrency,
 		"waiting for reservation %s (starts at %s): starting sooner would exceed a concurrency limit",
-		first.Name, words.Time(first.From))
+		soonest.Name, words.Time(soonest.From))
 }
 
 // FindObstacle explains what will keep r's holder from using all of its GPUs until it ends, such as a budget running

@@ -143,7 +143,9 @@ func (t runRules) start(inst *model.Instance, id string) error {
 		return t.arrays.start(inst)
 	}
 
-	inst = t.dependencies.renew(inst, false)
+	// If inst depends on other jobs, make it depend on the newest ones.
+	const keepsTasks = false
+	inst = t.dependencies.renew(inst, keepsTasks)
 	run := t.next(inst, id)
 
 	request := newAdmissionRequest(t, run, t.findAffordablePlace(run), t.at)
@@ -176,7 +178,8 @@ func (t runRules) start(inst *model.Instance, id string) error {
 	t.add(inst, run, fmt.Sprintf("run %d of %s created", run.Attempt, inst.Name))
 	t.result.Run = run.ID
 	if denial != nil && !run.AwaitsDependencies {
-		t.setWaitingReason(run, string(denial.Code), t.describeFirstWait(run, denial), false)
+		const placeReserved = false
+		t.setWaitingReason(run, string(denial.Code), t.describeFirstWait(run, denial), placeReserved)
 	}
 	return nil
 }
@@ -188,12 +191,13 @@ func (t runRules) describeFirstWait(run *model.Run, denial *model.Error) message
 		return denial.Text
 	}
 
+	const limited = true // the run is held back by a limit
 	switch {
-	case HasPreemptReason(t, run, model.PreemptOwnArray, true):
+	case HasPreemptReason(t, run, model.PreemptOwnArray, limited):
 		return message.Plain("concurrency limit reached; waiting for this user's array tasks to be preempted and requeued")
-	case HasPreemptReason(t, run, model.PreemptForPriority, true):
+	case HasPreemptReason(t, run, model.PreemptForPriority, limited):
 		return message.Plain("concurrency limit reached; checking whether lower-priority runs can be preempted")
-	case HasPreemptReason(t, run, model.PreemptForGuarantee, true) && len(t.placer.fullClusterLimits(run)) > 0:
+	case HasPreemptReason(t, run, model.PreemptForGuarantee, limited) && len(t.placer.fullClusterLimits(run)) > 0:
 		return message.Plain("cluster limit reached; checking whether other runs can be preempted for the workspace's GPU guarantee")
 	default:
 		return denial.Text
@@ -290,7 +294,8 @@ func (t runRules) add(inst *model.Instance, run *model.Run, message string) {
 
 // setWaiting records why a run is still pending, and gives up any place that was reserved for it.
 func (t runRules) setWaiting(run *model.Run, reason, why string) {
-	t.setWaitingReason(run, reason, message.Plain(why), false)
+	const placeReserved = false
+	t.setWaitingReason(run, reason, message.Plain(why), placeReserved)
 }
 
 // setWaitingReason records why a run is still pending, and whether the scheduler has reserved a place for it.
@@ -377,9 +382,9 @@ func (t *entryTx) requesterOfStop(reason string) string {
 // end finishes a run without a final report from its node. The run is assumed to have lasted for the time charged so
 // far. If the node is unreachable, the charge is corrected ("settled") when the node comes back.
 func (t runRules) end(run *model.Run, phase model.Phase, reason, message string) {
-	lived := int64(0)
+	livedMS := int64(0)
 	if m := billing.Meters.Get(t, run.ID); m != nil {
-		lived = m.ChargedMS
+		livedMS = m.ChargedMS
 		node := nodes.Get(t, "id", run.Node)
 		if node != nil && !node.Reachable && !hasNeverStarted(t, run) {
 			run = new(*run) // CloseUnsettled modifies the run
@@ -391,7 +396,7 @@ func (t runRules) end(run *model.Run, phase model.Phase, reason, message string)
 	if run.Phase.CanBecome(model.PhaseStarting) {
 		t.volumes.releaseSpace(run.Volume)
 	}
-	t.endAt(run, lived, phase, reason, message)
+	t.endAt(run, livedMS, phase, reason, message)
 }
 
 // endAt finishes a run that lived for livedMS milliseconds. Its devices stay allocated until the node confirms that

@@ -132,7 +132,8 @@ func (t volumeRules) setAside(inst *model.Instance) (fate string) {
 	// Keep the volume at least as long as the default policy would, so that its owner can recover the files.
 	purgeByDefault, _ := model.PurgeTime(model.DefaultStoragePolicy, t.at)
 	purgeByPolicy, _ := model.PurgeTime(n.Policy, t.at)
-	if n.Policy != "retain" && purgeByPolicy.Before(purgeByDefault) {
+	keptForever := n.Policy == "retain"
+	if !keptForever && purgeByPolicy.Before(purgeByDefault) {
 		n.Policy = model.DefaultStoragePolicy
 	}
 

@@ -115,8 +115,9 @@ func sparedFromShortTasks(job *model.Instance, victim *model.Run) time.Time {
 	if since.IsZero() || victim.Attempt < 2 || victim.Times.Created.Before(since) {
 		return time.Time{}
 	}
-	shortestMS := job.JobArray.ShortestMS
-	if shortestMS == 0 || shortestMS >= model.RestartCountResetAfter.Milliseconds() {
+	shortestMS := job.JobArray.ShortestMS // zero if not known yet
+	hasShortTasks := shortestMS != 0 && shortestMS < model.RestartCountResetAfter.Milliseconds()
+	if !hasShortTasks {
 		return time.Time{}
 	}
 

@@ -36,7 +36,8 @@ func (t runRules) announceIdleJob(id string, idleMS int64) {
 	if timeout > 0 && timeout <= idleNoticeAfter {
 		return
 	}
-	due := run.AnnouncedIdleMS == 0 || idleMS >= run.AnnouncedIdleMS+idleNoticeEvery.Milliseconds()
+	neverAnnounced := run.AnnouncedIdleMS == 0
+	due := neverAnnounced || idleMS >= run.AnnouncedIdleMS+idleNoticeEvery.Milliseconds()
 	if !due {
 		return
 	}

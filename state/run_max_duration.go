@@ -23,13 +23,13 @@ func (v View) MaxDurationBlocker(run *model.Run, seconds int64, by Caller, now t
 	if seconds == old {
 		return ""
 	}
-	n := *run
-	n.Spec.MaxDuration = seconds
+	changed := *run
+	changed.Spec.MaxDuration = seconds
 
 	// Shortening is allowed as long as there's still time to stop the run gracefully.
 	if isShorterTime(seconds, old) {
-		end := n.LatestEnd()
-		if !end.IsZero() && !end.Add(-n.Spec.MaxDurationGrace()).After(now) {
+		end := changed.LatestEnd()
+		if !end.IsZero() && !end.Add(-changed.Spec.MaxDurationGrace()).After(now) {
 			return "the shorter limit would stop the run without a grace period"
 		}
 		return ""
@@ -47,7 +47,7 @@ func (v View) MaxDurationBlocker(run *model.Run, seconds int64, by Caller, now t
 	if denial != nil {
 		return "the run wouldn't be allowed to start now (" + words.Reason(string(denial.Code)) + ")"
 	}
-	if r := v.findCrossedReservation(&n, now); r != nil {
+	if r := v.findCrossedReservation(&changed, now); r != nil {
 		return fmt.Sprintf("the run would overlap reservation %s, %s. Choose a max duration that ends before then",
 			r.Name, r.Period())
 	}
@@ -149,7 +149,8 @@ func (v View) waitsForGPUsOf(waiting, active *model.Run) bool {
 // isLarger reports whether a belongs to a gang, or needs more of some resource than b. That must be true both of the
 // runs' current resources, which for a placed run include what its node filled in, and of what they requested.
 func isLarger(a, b *model.Run) bool {
-	if a.Size > 0 {
+	inGang := a.Size > 0
+	if inGang {
 		return true
 	}
 	return !a.Resources.IsWithin(&b.Resources) && !a.RequestedResources().IsWithin(b.RequestedResources())

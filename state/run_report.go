@@ -74,7 +74,8 @@ func (t runRules) applyFinalReport(run *model.Run, r *model.RunReport, livedMS i
 	// A node that is offline stops a rank on its own when the gang ends. The cluster didn't ask for that stop, so take
 	// its reason from the report.
 	stoppedWithGang := r.Reason == model.ReasonGangRankEnded || r.Reason == model.ReasonLauncherEnded
-	if n.Group != "" && n.StopReason == "" && stoppedWithGang {
+	inGang := n.Group != ""
+	if inGang && n.StopReason == "" && stoppedWithGang {
 		n.StopReason = r.Reason
 		n.StopMessage = r.Message
 	}

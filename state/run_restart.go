@@ -83,7 +83,8 @@ func (t restarter) restart(inst *model.Instance, ended *model.Run) {
 	// A run that used its whole max duration isn't restarted. But local restarts share one max duration, so if there
 	// were any, the last process didn't get the full time.
 	usedMaxDuration := ended.Reason == model.ReasonMaxDuration && ended.LocalRestarts.Total == 0
-	if ended.Node == "" || usedMaxDuration || !policy.ShouldRestart(ended.Phase) {
+	neverPlaced := ended.Node == ""
+	if neverPlaced || usedMaxDuration || !policy.ShouldRestart(ended.Phase) {
 		return
 	}
 	t.restartCounted(inst, ended, policy)

@@ -121,21 +121,21 @@ func findLeaseEnd(in memdb.Reader, run *model.Run) model.Warning {
 // noteWarningChange is called when a row changes from before to after, either of which may be nil. It remembers the
 // nodes whose runs may need their placeWarnings updated as a result.
 func (t *entryTx) noteWarningChange(before, after any) {
-	switch now := after.(type) {
+	switch row := after.(type) {
 	case *model.Node:
 		old, _ := before.(*model.Node)
-		if old != nil && (old.Reachable != now.Reachable || !nodeDueAt(old).Equal(nodeDueAt(now))) {
-			t.staleWarnings = append(t.staleWarnings, now.ID)
+		if old != nil && (old.Reachable != row.Reachable || !nodeDueAt(old).Equal(nodeDueAt(row))) {
+			t.staleWarnings = append(t.staleWarnings, row.ID)
 		}
 	case *gpu.Device:
 		old, _ := before.(*gpu.Device)
-		if old != nil && (old.RepairOrder != now.RepairOrder || !old.DrainDeadline().Equal(now.DrainDeadline())) {
-			t.staleWarnings = append(t.staleWarnings, now.Node)
+		if old != nil && (old.RepairOrder != row.RepairOrder || !old.DrainDeadline().Equal(row.DrainDeadline())) {
+			t.staleWarnings = append(t.staleWarnings, row.Node)
 		}
 	case *model.Run:
 		// Once a rank has succeeded, stopping it can no longer take down the rest of its gang.
 		old, _ := before.(*model.Run)
-		if old != nil && len(old.Warnings) > 0 && now.Phase == model.PhaseSucceeded {
+		if old != nil && len(old.Warnings) > 0 && row.Phase == model.PhaseSucceeded {
 			for i := range old.Ranks {
 				t.staleWarnings = append(t.staleWarnings, old.Ranks[i].Node)
 			}
@@ -158,22 +158,24 @@ func (t runRules) updatePlaceWarnings() {
 // whole gang, so every rank gets the earliest warning of any of them.
 func (t runRules) warnOfPlaces(gang []*model.Run) {
 	for _, kind := range placeWarnings {
-		var first model.Warning
+		var soonest model.Warning
 		for _, rank := range gang {
-			if w := kind.find(t, rank); isLaterEnd(first.EndsAt, w.EndsAt) {
-				first = w
+			// isLaterEnd treats the zero time as never.
+			if w := kind.find(t, rank); isLaterEnd(soonest.EndsAt, w.EndsAt) {
+				soonest = w
 			}
 		}
-		first.Reason = kind.reason
+		soonest.Reason = kind.reason
+		needsWarning := !soonest.EndsAt.IsZero()
 
 		for _, rank := range gang {
 			run := runs.Get(t, "id", rank.ID)
 			old := run.Warnings.Of(kind.reason)
 			switch {
-			case first.EndsAt.IsZero() && old != nil:
+			case !needsWarning && old != nil:
 				t.withdrawWarning(run, kind.reason, kind.withdrawn)
-			case !first.EndsAt.IsZero() && (old == nil || !old.EndsAt.Equal(first.EndsAt)):
-				t.warn(run, first)
+			case needsWarning && (old == nil || !old.EndsAt.Equal(soonest.EndsAt)):
+				t.warn(run, soonest)
 			}
 		}
 	}

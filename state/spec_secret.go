@@ -51,7 +51,8 @@ func (c *SetSecret) apply(t *entryTx) error {
 
 		// Remember the last few values of a user's own secret. They may still be valid and still be in files, so berth
 		// keeps searching for them.
-		if owner != "" {
+		personal := owner != ""
+		if personal {
 			kept := min(len(old.Earlier), model.MaxEarlierValues-1)
 			s.Earlier = append([]model.SealedSecret{old.Value}, old.Earlier[:kept]...)
 		}
@@ -102,7 +103,8 @@ func (t *entryTx) requireSecretOwner(workspaceID string, shared bool) (w *model.
 // event, because even their names are private.
 func (t *entryTx) addSecretEvent(s *model.NamedSecret, what string) {
 	t.result.Object = s.Name
-	if s.Owner == "" {
+	shared := s.Owner == ""
+	if shared {
 		t.addEvent(model.Event{
 			Type:      "secret." + what,
 			Object:    s.Name,
@@ -148,8 +150,8 @@ func (v View) Secrets(workspaceID, user string) iter.Seq[*model.NamedSecret] {
 // its log. It fails if one of the owner's secrets was changed or deleted after the run was placed, because the value
 // that the run saw is then unknown. A change to a shared secret doesn't matter, since every member can use those.
 func (v View) SecretsOfRun(inst *model.Instance, run *model.Run) (map[string]model.SealedSecret, error) {
-	all := map[string]model.SealedSecret{}
-	maps.Copy(all, inst.Secrets)
+	given := map[string]model.SealedSecret{}
+	maps.Copy(given, inst.Secrets)
 	for _, r := range run.Spec.Secrets {
 		// Run.Epoch.Index is the log index at which the run was placed.
 		s, err := v.Secret(inst, r.Name)
@@ -158,7 +160,7 @@ func (v View) SecretsOfRun(inst *model.Instance, run *model.Run) (map[string]mod
 				"can't redact this log: a secret was changed or deleted after the run started").
 				Advise("Only %s and workspace owners and admins can read it", inst.Owner)
 		}
-		all[r.Key()] = s.Value
+		given[r.Key()] = s.Value
 	}
-	return all, nil
+	return given, nil
 }

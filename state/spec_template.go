@@ -26,7 +26,8 @@ func (c *PutTemplate) apply(t *entryTx) error {
 			Advise("Choose a different name")
 	}
 
-	t.putTemplate(&c.Template, false)
+	const builtIn = false
+	t.putTemplate(&c.Template, builtIn)
 	t.result.Object = c.Template.Name
 	t.addEvent(model.Event{
 		Type:    "template.updated",
@@ -94,7 +95,8 @@ func (c *InstallTemplates) apply(t *entryTx) error {
 		case old != nil && SameTemplate(old, n):
 			// The template is already up to date.
 		default:
-			t.putTemplate(n, true)
+			const builtIn = true
+			t.putTemplate(n, builtIn)
 			t.addEvent(model.Event{
 				Type:    "template.installed",
 				Object:  n.Name,

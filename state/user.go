@@ -30,7 +30,8 @@ func (t *entryTx) registerUser(name string) {
 	if !operator && userExists(t, name) {
 		return
 	}
-	if keyOfServiceUser(t, name) == nil {
+	isServiceAccount := keyOfServiceUser(t, name) != nil
+	if !isServiceAccount {
 		knownUsers.Put(t, &knownUser{Name: name, IsOperator: operator})
 	}
 }

@@ -48,11 +48,12 @@ func (c *SetMember) apply(t *entryTx) error {
 		return err
 	}
 
+	wasMember := oldRole != ""
 	switch {
-	case c.New && oldRole != "":
+	case c.New && wasMember:
 		return model.Errorf(model.CodeExists, "%s is already in workspace %s (role: %s)", c.User, w.Slug, oldRole).
 			Advise("To change the role: `berth member set %s --role ROLE`", model.ShellWord(c.User))
-	case !c.New && oldRole == "":
+	case !c.New && !wasMember:
 		return notMemberError(w, c.User)
 	}
 
@@ -100,7 +101,8 @@ func (c *SetMember) apply(t *entryTx) error {
 // workspace-scoped key doesn't count as consent, because the workspace's admins can issue such keys.
 func (t workspaceRules) acceptMembership(w *model.Workspace) {
 	m := t.copyMember(w, t.env.Principal)
-	if m.IsUnsolicited && t.env.Workspace == "" && len(t.view().HomeWorkspaces(m.User)) == 0 {
+	usesScopedKey := t.env.Workspace != ""
+	if m.IsUnsolicited && !usesScopedKey && len(t.view().HomeWorkspaces(m.User)) == 0 {
 		m.IsUnsolicited = false
 		t.putMember(&m)
 	}

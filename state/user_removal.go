@@ -308,9 +308,9 @@ func (r *removal) endMembership(w *model.Workspace, user string) {
 	r.count("secret", countRows(secrets.Scan(r, "id", w.ID, user)))
 	secrets.DeleteAll(r, "id", w.ID, user)
 	cacheClears.DeleteAll(r, "id", w.ID, user)
-	if all := authorizedKeys.Get(r, "id", w.ID, user); all != nil {
-		r.count("SSH key", len(all.Keys))
-		authorizedKeys.Delete(r, all)
+	if sshKeys := authorizedKeys.Get(r, "id", w.ID, user); sshKeys != nil {
+		r.count("SSH key", len(sshKeys.Keys))
+		authorizedKeys.Delete(r, sshKeys)
 	}
 
 	r.count("web app invitation", r.instances.removeWebUser(w.ID, user))
