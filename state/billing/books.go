@@ -21,7 +21,7 @@ type State interface {
 	Run(id string) *model.Run
 	// ActiveRuns returns the active runs of a workspace.
 	ActiveRuns(workspace string) iter.Seq[*model.Run]
-	// Gang returns the latest run of every rank of a gang.
+	// Gang returns the latest run of every rank of a gang. A gang is a job whose containers (ranks) start together.
 	Gang(group string) []*model.Run
 	// KeptPlaces returns the finished runs whose node and GPUs are being held for a restart.
 	KeptPlaces(now time.Time) []*model.Run
@@ -36,7 +36,7 @@ type Books struct {
 	out   memdb.ReadWriter // nil if the books are read-only
 	at    time.Time
 	index uint64 // log index of the entry
-	claim Claim  // limits how much of a shared budget an external run can use
+	claim Claim  // limits how much of a shared budget a run outside the cluster can use
 
 	// Caches.
 	scopes    map[[2]string]*budgetScope   // keyed by workspace and user
@@ -59,10 +59,11 @@ func Read(state State, at time.Time) *Books {
 	return b
 }
 
-// unchargedMS allows for the time that a run has used since its last charge.
+// unchargedMS is an allowance for the time that a run has used since it was last charged.
 const unchargedMS = int64(2 * time.Minute / time.Millisecond)
 
-// ReadWithout is like Read, but pretends that the given active runs have been stopped.
+// ReadWithout is like Read, but pretends that the given active runs have been stopped. It shows how much money
+// preempting them would free.
 func ReadWithout(state State, at time.Time, stopped []*model.Run) *Books {
 	b := Read(state, at)
 	for _, run := range stopped {
@@ -71,6 +72,7 @@ func ReadWithout(state State, at time.Time, stopped []*model.Run) *Books {
 			continue
 		}
 
+		// Free the money set aside for the job to finish, and whatever is reserved beyond the time it takes to stop.
 		b.countCommitment(m, -1)
 		stopsAtMS := min(m.GrantedMS, m.ChargedMS+unchargedMS+m.GraceMS)
 		b.releaseAfter(new(*m), stopsAtMS)
@@ -95,7 +97,7 @@ func Open(state State, out memdb.ReadWriter, at time.Time, index uint64) *Books 
 	}
 }
 
-// LimitsChanged drops the cached budgets. Call it after the entry has written a workspace or the cluster.
+// LimitsChanged drops the cached budgets. Call it after changing a workspace or the cluster in the same log entry.
 func (b *Books) LimitsChanged() {
 	b.scopes = map[[2]string]*budgetScope{}
 	b.latest = nil
@@ -116,7 +118,8 @@ func openRow[K comparable, T any](b *Books, opened map[K]*T, key K, table *memdb
 	return row
 }
 
-// Flush writes the changed totals, in the same order on every server. The books must not be used afterward.
+// Flush writes the changed totals, in the same order on every server. It doesn't create rows that would be all zeros.
+// The books must not be used afterward.
 func (b *Books) Flush() {
 	for _, k := range slices.SortedFunc(maps.Keys(b.totals), totalsKey.compare) {
 		totals := b.totals[k]

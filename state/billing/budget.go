@@ -2,11 +2,13 @@ package billing
 
 import "berth/model"
 
-// Money counts against a budget in three forms. It's either spent, reserved for the lease of an active run, or
-// committed, which means set aside so that a running job can finish.
+// Money counts against a budget in three forms. It's either spent, reserved for the time that an active run has been
+// granted in advance, or committed, which means set aside so that a running job can finish.
 //
-// Days and months are in UTC. A spending limit has no period. It counts all money since it was set, and each such
-// fresh count is called a generation.
+// Days and months are in UTC. A workspace's spending limit is a budget that never resets. It counts all money since it
+// was set. Removing the limit and setting it again starts a fresh count, and each such count is called a generation.
+//
+// A run's lifetime is its billable time so far, in ms (see Meter).
 
 // budget is a limit on spending that applies to a run.
 type budget struct {
@@ -154,6 +156,7 @@ type budgetScope struct {
 	totals [3]*DailyTotals
 }
 
+// budgetScope returns the cached scope of a user in a workspace, creating it if necessary.
 func (b *Books) budgetScope(workspace, user string) *budgetScope {
 	if s := b.latest; s != nil && s.workspace.ID == workspace && s.user == user {
 		return s
@@ -232,19 +235,19 @@ func (l *budget) leftWithCommitted(b *Books, day model.Day, committed int64) int
 	spent, reserved := l.used(b, day)
 	left := l.limit - spent - reserved - committed
 
-	// External runs report their own costs, which berth can't verify. So they get only half of what's left of a shared
-	// budget, counting what they've already claimed.
+	// External runs (work outside the cluster) report their own costs, which berth can't verify. So they get only half
+	// of what's left of a shared budget, counting what they've already used. See Claim.
 	if l.isHalved(b) {
 		return (left - l.claimed(b, day)) / 2
 	}
 	return left
 }
 
-// affordableUntil returns how far into s the budget can pay, as a point in the run's lifetime (its billable time, in
-// ms). It returns s.to if the budget covers all of s.
+// affordableUntil returns the lifetime up to which the budget can pay for s. It returns s.to if the budget covers all
+// of s.
 func (l *budget) affordableUntil(b *Books, s span) int64 {
-	// Walk through s day by day. firstDay is the first day of the current budget period, and periodFrom is the lifetime
-	// at which s entered that period.
+	// Walk through s day by day. periodDay is the first day of the budget period that the walk has reached, and
+	// periodFrom is the lifetime at which s entered that period.
 	periodFrom := s.from
 	firstDay := model.Day(0)
 	for from := s.from; from < s.to; {
@@ -281,8 +284,8 @@ func (l *budget) affordableUntil(b *Books, s span) int64 {
 	return s.to
 }
 
-// affordableUntil returns how far into s all the budgets can pay. short is the first budget that runs out before
-// minEnd, or nil if none does.
+// affordableUntil returns the lifetime up to which all the budgets can pay for s. minEnd is the least that the caller
+// can use, and short is the first budget that runs out before then, or nil if none does.
 func (b *Books) affordableUntil(budgets []budget, s span, minEnd int64) (end int64, short *budget) {
 	end = s.to
 	if s.rate == 0 {

@@ -34,8 +34,8 @@ func (b *Books) CheckBudgets(workspace, user string, q Quote, minGrantMS int64) 
 			first.committedMS = first.to
 		}
 
-		// A free run doesn't compete for reserved money either. External runs, for which q.Run is nil, don't qualify:
-		// they have no rate, but their steps cost money.
+		// A free run doesn't compete for reserved money either. That excludes external runs (work outside the cluster),
+		// for which q.Run is nil: they have no hourly rate, but the calls that they make cost money.
 		if q.Rate == 0 && q.Run != nil {
 			_, reserved := l.used(b, today)
 			left += reserved
@@ -50,6 +50,7 @@ func (b *Books) CheckBudgets(workspace, user string, q Quote, minGrantMS int64) 
 		return missingPrice(q, budgets, scope.workspace)
 	}
 
+	// Finally, a job may have to wait until the budgets can pay for its whole length.
 	_, denial := b.planCommitment(q.Run, rate)
 	return denial
 }
@@ -66,6 +67,7 @@ func (b *Books) CheckPeriod(workspace, user string, q Quote, from, until time.Ti
 		return missingPrice(q, budgets, scope.workspace)
 	}
 
+	// Marking the whole span as committed makes the budgets ignore what they've set aside for active jobs.
 	length := until.Sub(from).Milliseconds()
 	s := span{rate: q.Rate, to: length, committedMS: length, startedAtMS: from.UnixMilli()}
 	_, short := b.affordableUntil(budgets, s, length)
@@ -125,7 +127,8 @@ func (l *budget) committedNow(b *Books) int64 {
 }
 
 // insufficientError returns an "insufficient budget" error. needs is a clause that says how much is needed, or empty
-// if that's unknown. The message gets stored, so it gives the time of the reset rather than a countdown.
+// if that's unknown. waitsForJobs adds a hint that money may free up as jobs finish. The message gets stored, so it
+// gives the time of the reset rather than a countdown.
 func (l *budget) insufficientError(b *Books, w *model.Workspace, needs string, waitsForJobs bool) *model.Error {
 	day := model.DayOf(b.at)
 	cause := l.describeBalance(b, w, day)

@@ -16,7 +16,8 @@ type Claim struct {
 // SetClaim applies c's limits to all later budget checks in this log entry.
 func (b *Books) SetClaim(c Claim) { b.claim = c }
 
-// isHalved reports whether this entry's claim gets only half of what's left of the budget.
+// isHalved reports whether the current claim (see SetClaim) gets only half of what's left of the budget. A user's own
+// budget isn't shared, so it's never halved.
 func (l *budget) isHalved(b *Books) bool {
 	switch l.level {
 	case UserLevel:
@@ -43,9 +44,9 @@ func (l *budget) claimed(b *Books, day model.Day) int64 {
 // stepMarginDivisor sets the safety margin in leftForStep to 5% of the budget.
 const stepMarginDivisor = 20
 
-// leftForStep returns the highest estimate that a new Step can have. A step's actual cost can exceed its estimate, and
-// must still fit in the claim's half of the budget. To leave a margin for that, a halved claim can't start a step once
-// it has less than 5% of the budget left.
+// leftForStep returns the highest estimated cost that a new step (a paid call by an external run) can have. A step's
+// actual cost can exceed its estimate, and must still fit in the claim's half of the budget. To leave a margin for
+// that, a halved claim can't start a step once less than 5% of the budget is left for it.
 func (l *budget) leftForStep(b *Books, day model.Day) int64 {
 	left := l.left(b, day)
 	if l.isHalved(b) && left < l.limit/stepMarginDivisor {
@@ -54,7 +55,8 @@ func (l *budget) leftForStep(b *Books, day model.Day) int64 {
 	return left
 }
 
-// MaxCost returns the highest cost that the claim can report for an open step. It's at least what the step reserved.
+// MaxCost returns the highest actual cost that the current claim can report for the unfinished step s. The result is
+// at least what the step reserved.
 func (b *Books) MaxCost(s *Step) int64 {
 	maxCost := model.MaxStepCost
 	scope := b.budgetScope(b.claim.Workspace, b.claim.User)

@@ -9,8 +9,10 @@ import (
 	"berth/state/memdb"
 )
 
-// A run's lifetime has up to three parts. It's charged up to ChargedMS, reserved by the lease up to GrantedMS, and, for
-// a job, committed up to Commitment.EndMS. A run without a commitment, such as a notebook, is called open-ended.
+// A run's lifetime is its billable time, in ms (see Meter). Up to ChargedMS it has been paid for, and up to GrantedMS
+// its cost is reserved for the run's lease. A job can also have a commitment, which sets money aside for the time from
+// GrantedMS to Commitment.EndMS. A run without a commitment, such as a notebook, is called open-ended.
+//
 // Commitments are summed by budget and period, so that admission doesn't have to read every active run.
 
 // Commitment is the time beyond a job's lease that the budgets set money aside for, so that the job can finish. Other
@@ -33,7 +35,7 @@ type CommittedSum struct {
 	Amount int64  `cbor:"2,keyasint,omitempty"` // in micro-USD
 
 	// The combined rates of the active runs, in micro-USD per hour. Rates don't belong to a period, so they're stored
-	// only in the budget's row for day 0.
+	// only in the budget's row with FirstDay 0.
 	OpenRate    int64 `cbor:"3,keyasint,omitempty"` // all open-ended runs
 	JobRate     int64 `cbor:"4,keyasint,omitempty"` // all jobs
 	OpenJobRate int64 `cbor:"5,keyasint,omitempty"` // open-ended jobs
@@ -98,7 +100,7 @@ func (b *Books) flushCommittedSums() {
 // without a limit, because one may be set later.
 func (b *Books) countCommitment(m *Meter, sign int64) {
 	if m.Commitment.StartedAtMS == 0 {
-		return
+		return // the run isn't tracked in the sums
 	}
 
 	workspace := b.budgetScope(m.Workspace, m.User).workspace
@@ -126,6 +128,7 @@ func (l *budget) countCommitment(b *Books, m *Meter, sign int64) {
 		active.OpenJobRate += sign * m.Rate
 	}
 
+	// Add the committed cost to the periods that it falls in, day by day.
 	s := span{to: c.EndMS, startedAtMS: c.StartedAtMS}
 	for from := c.FromMS; from < s.to; {
 		day, end := s.segment(from)
@@ -134,8 +137,8 @@ func (l *budget) countCommitment(b *Books, m *Meter, sign int64) {
 	}
 }
 
-// updateCommitment trims a run's commitment to the time between the end of its lease and its max duration. A job that
-// has outlived its commitment becomes open-ended.
+// updateCommitment trims a run's commitment to the time between GrantedMS and the max duration, and updates the sums. A
+// job that has outlived its commitment becomes open-ended. startedAtMS is the Unix time at which the run started.
 func (b *Books) updateCommitment(m *Meter, startedAtMS int64) {
 	c := &m.Commitment
 
@@ -145,6 +148,7 @@ func (b *Books) updateCommitment(m *Meter, startedAtMS int64) {
 		return
 	}
 
+	// Take the run out of the sums while its commitment changes.
 	b.countCommitment(m, -1)
 	c.FromMS = m.GrantedMS
 	c.StartedAtMS = startedAtMS
@@ -182,9 +186,10 @@ func (b *Books) extendCommitment(m *Meter, ms int64) {
 	b.countCommitment(m, 1)
 }
 
-// costOfOpenEndedRuns estimates what the open-ended runs will cost while job runs, within the budget period that
-// contains day. Their leases already cover about an hour, so the estimate starts an hour from now. It stops when the
-// job does, but looks at most a day ahead. Open-ended jobs are assumed to last at least assumedLengthMS.
+// costOfOpenEndedRuns estimates what the open-ended runs will cost during job, which is the span of a new commitment.
+// It counts only the budget period that contains day. The runs' leases already cover about an hour, so the estimate
+// starts an hour from now. It stops when the job does, but looks at most a day ahead. Open-ended jobs are assumed to
+// last at least assumedLengthMS.
 func (l *budget) costOfOpenEndedRuns(b *Books, day model.Day, job span) int64 {
 	now := b.at.UnixMilli()
 	from := now + msPerHour

@@ -11,15 +11,17 @@ import (
 	"berth/state/memdb"
 )
 
-// Forecast predicts the cost of each day until the end of the month. For the rest of today it counts only expenses,
-// which are the costs of active and queued runs. On each later day, a workspace is expected to spend the sum of its
-// expenses or its usual daily amount, whichever is more. Costs are capped at each budget's limit.
+// Forecast predicts the cost of each day until the end of the month. It combines two things: expenses, which are the
+// known costs of active and queued runs, and the usual cost, which is a recent daily average.
+//
+// For the rest of today, only expenses count. On each later day, a workspace is expected to spend the sum of its
+// expenses or its usual cost, whichever is more. Costs are capped at each budget's limit.
 type Forecast struct {
 	now      *Books // the actual totals
-	then     *Books // a private copy that the expected costs are added to
+	then     *Books // the predicted totals: a private copy of now with the expected costs added
 	spenders []*spender
-	rates    map[totalsKey]int64 // current spending in micro-USD per hour; the keys have no day
-	usedUpAt map[budget]time.Time
+	rates    map[totalsKey]int64  // current spending in micro-USD per hour; the keys have no day
+	usedUpAt map[budget]time.Time // when each budget is expected to run out, if it is
 }
 
 // usualDays is how many past days are averaged to get the usual daily cost.
@@ -124,6 +126,7 @@ func (f *Forecast) findSpenders(expenses []Expense) {
 			continue
 		}
 
+		// Average over the last usualDays, or over fewer days if the workspace's history is shorter.
 		since := max(oldest.Day, today-usualDays)
 		for day := since; day < today; day++ {
 			for totals := range usersWithMoney(state, w.ID, day) {
@@ -138,7 +141,8 @@ func (f *Forecast) findSpenders(expenses []Expense) {
 // addUnplanned tops up each workspace's cost for day to its usual amount. The difference is divided among the users
 // whose expenses are below their own usual cost.
 func (f *Forecast) addUnplanned(day model.Day) {
-	// Both maps are keyed by workspace. Users who spend more than usual reduce netGap, but not sumOfGaps.
+	// A gap is how far a user's expenses fall below their usual cost. Both maps are keyed by workspace. Users who spend
+	// more than usual reduce netGap, but not sumOfGaps.
 	netGap := map[string]int64{}
 	sumOfGaps := map[string]int64{}
 	for _, s := range f.spenders {
@@ -149,6 +153,7 @@ func (f *Forecast) addUnplanned(day model.Day) {
 		sumOfGaps[s.workspace] += s.unplanned
 	}
 
+	// Shrink each user's gap so that a workspace's gaps add up to its net gap.
 	for _, s := range f.spenders {
 		s.unplanned = scale(s.unplanned, max(0, netGap[s.workspace]), sumOfGaps[s.workspace])
 	}
@@ -156,6 +161,7 @@ func (f *Forecast) addUnplanned(day model.Day) {
 
 // spend adds the expected cost of a day, or of the rest of today, to f.then, as far as the budgets allow.
 func (f *Forecast) spend(from, until time.Time) {
+	// Work out what each user would spend without budgets, and group the users by the budgets that they draw on.
 	var budgets []budget
 	spendersOf := map[budget][]*spender{}
 	for _, s := range f.spenders {
@@ -177,6 +183,7 @@ func (f *Forecast) spend(from, until time.Time) {
 		}
 	}
 
+	// Record the costs as spent. addMoney takes a meter only to learn who pays.
 	for _, s := range f.spenders {
 		generation := f.then.budgetScope(s.workspace, s.user).generation()
 		f.then.addMoney(&Meter{Workspace: s.workspace, User: s.user}, model.DayOf(from), generation, 0, s.cost)
@@ -234,6 +241,7 @@ func (f *Forecast) Spending(workspaces []*model.Workspace, user string) *model.S
 		out.Rate += f.rates[totalsKey{level: WorkspaceLevel, workspace: w.ID}]
 	}
 
+	// add lists the budget of kind k, if it has a limit. holder is the user for a per-user budget, and otherwise empty.
 	add := func(k *budgetKind, w *model.Workspace, holder string) {
 		l, ok := k.budgetOf(f.now.state, w, holder)
 		if !ok {
@@ -269,6 +277,7 @@ func (f *Forecast) Spending(workspaces []*model.Workspace, user string) *model.S
 				continue
 			}
 
+			// A per-user budget is considered for everyone who has used it today, and for the viewer.
 			holders := f.now.usersOf(k, w.ID)
 			if k.level == UserLevel && !slices.Contains(holders, user) {
 				holders = append(holders, user)
@@ -287,7 +296,7 @@ func (f *Forecast) sumPeriod(workspaces []*model.Workspace, p period) model.Spen
 	first, next := p.around(today)
 	sum := model.SpendingPeriod{From: first.Start(), Until: next.Start()}
 
-	var spending []*model.Workspace // the workspaces that spend anything this month
+	var spending []*model.Workspace // the workspaces that are expected to spend anything this month
 	for _, w := range workspaces {
 		key := totalsKey{level: WorkspaceLevel, workspace: w.ID, day: today}
 		sum.Spent += f.now.sumTotals(key, p).Spent
@@ -314,9 +323,9 @@ func (f *Forecast) sumPeriod(workspaces []*model.Workspace, p period) model.Spen
 	return sum
 }
 
-// jointLimit returns the workspaces' combined limit for one kind of budget, and the time by which all of it will be
-// used up, which is zero if some remains. The limit is nil if one of the workspaces has no such budget, or if other
-// workspaces draw on it too.
+// jointLimit returns the workspaces' combined limit for one kind of budget, and the time by which all of that money
+// will be used up. The time is zero if some money will remain. The limit is nil if one of the workspaces has no such
+// budget, or if it's a cluster budget that other workspaces draw on too.
 func (f *Forecast) jointLimit(k *budgetKind, workspaces []*model.Workspace) (limit *int64, usedUpAt time.Time) {
 	var sum, spent int64
 	someRemains := false
@@ -345,7 +354,7 @@ func (f *Forecast) jointLimit(k *budgetKind, workspaces []*model.Workspace) (lim
 	if k.level == ClusterLevel {
 		cluster := f.then.sumTotals(totalsKey{level: ClusterLevel, day: today}, monthly)
 		if spent < cluster.Spent {
-			return nil, time.Time{}
+			return nil, time.Time{} // other workspaces spend the rest
 		}
 	}
 	if someRemains {

@@ -10,16 +10,18 @@ import (
 	"berth/model"
 )
 
-// A grant reserves the cost of at most an hour of run time. With grants alone, many jobs could start, drain a budget
-// together, and all be stopped before finishing. So when a job is placed, the budgets commit money to it: they set
-// aside enough for its whole length. There are three outcomes:
+// An active run reserves the cost of at most an hour at a time. If that were all, many jobs could start, drain a budget
+// together, and all be stopped before finishing. So when a job is placed, the budgets make a commitment: they set aside
+// enough money for the job's whole length. There are three outcomes:
 //   - If every budget can pay for the whole length, the job starts with a commitment.
 //   - If waiting would help, because other jobs are using a budget or a daily one resets at midnight, the job waits.
 //   - Otherwise the job starts without a commitment, and runs as long as the money lasts.
 //
-// Lengths are in ms, and rates are in micro-USD per hour.
+// An array is a job that runs as many separate tasks. A gang is a job whose containers (ranks) start together. Lengths
+// are in ms, and rates are in micro-USD per hour.
 
 const (
+	// maxCommitmentMS is the longest time that money is set aside for.
 	maxCommitmentMS = 31 * msPerDay
 
 	// assumedLengthMS is the length assumed for a job whose length is unknown. No money is committed for it.
@@ -38,13 +40,14 @@ type funding struct {
 	restarts []*model.Run // finished runs of jobs that are about to restart, and will need money again
 }
 
-// planCommitment returns the length of time that the budgets commit money to a pending run for, or the reason why the
-// run has to wait. rate covers the whole gang. run can be nil.
+// planCommitment returns the length of a pending run's commitment, which is 0 if it starts without one, or else the
+// reason why the run has to wait. rate covers the whole gang. run can be nil.
 func (b *Books) planCommitment(run *model.Run, rate int64) (int64, *model.Error) {
 	if run == nil || rate == 0 {
 		return 0, nil
 	}
-	// A pending run has an epoch only if it's adopting a container that's still running after a cluster restore.
+	// A run that's adopting a container after a cluster restore is already running, so it can't be made to wait. It's
+	// the only kind of pending run that has an epoch.
 	if run.Epoch != (gpu.Epoch{}) {
 		return 0, nil
 	}
@@ -57,7 +60,7 @@ func (b *Books) planCommitment(run *model.Run, rate int64) (int64, *model.Error)
 		return placed.Commitment.EndMS, nil // the first rank has decided for the gang
 	}
 	if inst := b.state.Instance(run.Instance); inst != nil && inst.KeptPlace != "" {
-		return f.planRestart(), nil
+		return f.planRestart(), nil // the node and GPUs are being held for this restart
 	}
 
 	f.restarts = slices.DeleteFunc(b.state.KeptPlaces(b.at), func(r *model.Run) bool { return r.Kind != model.KindJob })
@@ -102,12 +105,13 @@ func (f *funding) plan() (committedMS int64, denial *model.Error) {
 		length = expected
 	}
 
+	// Start with a commitment if every budget can pay for that length.
 	anyBudget := func(*budget) bool { return true }
 	if length > 0 && f.findShortBudget(length, anyBudget) == nil {
 		return length, nil
 	}
 
-	// The job can't get a commitment now, so see whether it should wait.
+	// The job can't get a commitment now. It waits if other jobs are using the money.
 	if err := f.checkOtherJobs(cmp.Or(length, assumedLengthMS)); err != nil {
 		return 0, err
 	}
@@ -123,7 +127,8 @@ func (f *funding) plan() (committedMS int64, denial *model.Error) {
 		return 0, err
 	}
 
-	// Don't start an array task if a longer-term budget can't even pay for the shortest task so far.
+	// Otherwise the job starts without a commitment, unless it's an array task and a longer-term budget can't even pay
+	// for the shortest task so far.
 	notDaily := func(l *budget) bool { return l.period != daily }
 	return 0, f.findDenial(least, notDaily)
 }

@@ -9,8 +9,9 @@ import (
 	"berth/state/memdb"
 )
 
-// A job can have a budget of its own, which all its tasks, ranks and attempts share. Each active run reserves money for
-// some run time in advance (a grant), and is stopped when the budget can't pay for another grant.
+// A job can have a budget of its own, which all its runs share: the tasks of an array, the containers (ranks) of a
+// gang, and any retries. Each active run reserves money for some run time in advance (a grant), and is stopped when the
+// budget can't pay for another grant.
 
 // JobAccount totals the money of all of a job's runs, in micro-USD. It's kept even if the job has no budget, because
 // one may be set later.
@@ -34,7 +35,8 @@ func (b *Books) openJobAccount(job string) *JobAccount {
 func (b *Books) CloseJobAccount(job string) {
 	*b.openJobAccount(job) = JobAccount{Job: job} // Flush deletes empty accounts
 
-	// Detach the job's unsettled meters, or settling them would create the account again.
+	// A run on an unreachable node may be charged later (see Unsettled). Unlink such runs from the job, or that charge
+	// would create the account again.
 	for old := range Unsettled.Scan(b.state, "id") {
 		if old.Job == job {
 			m := *old
@@ -80,9 +82,10 @@ func (b *Books) budgetsOf(workspace, user, job string) []budget {
 // grant, so the grant must outlast a restart of the servers.
 const minPortionMS = int64(10 * time.Minute / time.Millisecond)
 
-// limitToPortion shortens an array task's grant to its portion of the array's unspent budget, and returns the new end.
-// Otherwise the first tasks would reserve the whole budget, leaving GPUs idle. lifetime is the run's current lifetime,
-// and end is the lifetime at which the grant would end, both in ms. Other runs get end back unchanged.
+// limitToPortion shortens an array task's grant to the task's portion of the array's unspent budget, and returns the
+// grant's new end. Otherwise the first tasks would reserve the whole budget, leaving GPUs idle. lifetime is the run's
+// billable time so far, and end is what that time would be at the end of the grant, both in ms. For any run other than
+// a task in an array with a budget, limitToPortion returns end unchanged.
 func (b *Books) limitToPortion(m *Meter, lifetime, end int64) int64 {
 	if m.Job == "" || m.Rate == 0 {
 		return end
@@ -100,6 +103,7 @@ func (b *Books) limitToPortion(m *Meter, lifetime, end int64) int64 {
 	unspent := *inst.Budget - b.openJobAccount(m.Job).Spent
 	portion := unspent / int64(runs)
 
+	// The task can also use any time that already has money set aside (its commitment), and keeps what it was granted.
 	longestGrant := max(minPortionMS, m.Commitment.EndMS-lifetime, model.MaxAffordableMS(m.Rate, portion))
 	return max(m.GrantedMS, lifetime+min(end-lifetime, longestGrant))
 }

@@ -8,16 +8,20 @@ import (
 	"berth/model"
 )
 
+// This file predicts when budgets will run out, so that users can be warned. Besides spent money, a budget has reserved
+// money, which prepays the active runs' leases (about an hour each), and committed money, which is set aside so that
+// jobs can finish. A run without committed money, such as a notebook, is called open-ended.
+
 // Shortfall describes a budget that will run out if all active runs last their max duration and no others start.
 type Shortfall struct {
 	Kind   string // the name used in model.BudgetUsage
 	Flag   string // the CLI flag that sets the limit, or empty for a job's budget
 	Level  Level
 	Code   model.Code
-	Title  string
+	Title  string          // the budget's name for use in messages
 	Job    *model.Instance // set only for a job's own budget
-	EndsAt time.Time
-	Limit  int64
+	EndsAt time.Time       // when the money runs out
+	Limit  int64           // in micro-USD
 
 	// Needed is the limit at which a daily or monthly budget would cover all runs. For a budget that never resets, it's
 	// the limit that would pay for one more day.
@@ -38,6 +42,7 @@ func NewDemand(rate, maxDuration int64) Demand {
 	return Demand{Rate: rate, LeftMS: cmp.Or(maxDuration*1000, maxForecastMS)}
 }
 
+// demandAt returns what m's run is expected to spend from the given time on.
 func (m *Meter) demandAt(at time.Time) Demand {
 	if m.MaxDurationMS == 0 {
 		return Demand{Rate: m.Rate, LeftMS: maxForecastMS}
@@ -58,6 +63,8 @@ func (b *Books) ShortfallsOf(run string) []Shortfall {
 		return nil // the whole run is already reserved
 	}
 
+	// A job whose whole length is committed is safe from any budget that still covers its commitments. The forecasts of
+	// other budgets are the same for all runs, so they're cached.
 	fullyCommitted := m.MaxDurationMS > 0 && m.Commitment.EndMS >= m.MaxDurationMS
 	forecast := func(l *budget, w *model.Workspace) *Shortfall {
 		if fullyCommitted && l.keepsCommitments(b) {
@@ -151,6 +158,7 @@ func (l *budget) forecast(b *Books, w *model.Workspace, demands []Demand) *Short
 		}
 	}
 
+	// Find when the money runs out, assuming that the budget doesn't reset.
 	end := usedUpAfter(demands, 0, l.limit-used)
 	if l.committedSum(b, day).Amount > 0 {
 		// Money is set aside for jobs, so the other runs may run out sooner.
@@ -168,6 +176,7 @@ func (l *budget) forecast(b *Books, w *model.Workspace, demands []Demand) *Short
 		Needed: used + costBetween(demands, 0, end+msPerDay),
 	}
 
+	// A daily or monthly budget is short only if it runs out in this period or the next.
 	if l.period != forever {
 		s.Needed = max(used+costBetween(demands, 0, reset), costBetween(demands, reset, nextReset))
 		if end >= reset {
@@ -186,8 +195,9 @@ func (l *budget) forecast(b *Books, w *model.Workspace, demands []Demand) *Short
 	return s
 }
 
-// usedUpAfter returns when the demands will have spent money, if they start drawing on it at from. Both times are in ms
-// from now. It returns maxForecastMS if the money lasts. It sorts demands in place.
+// usedUpAfter returns the time at which the demands will have spent the amount "money", if they start drawing on it at
+// the time "from". Both times are in ms from now. It returns maxForecastMS if the money lasts, and sorts demands in
+// place.
 func usedUpAfter(demands []Demand, from, money int64) int64 {
 	slices.SortFunc(demands, func(x, y Demand) int { return cmp.Compare(x.LeftMS, y.LeftMS) })
 	var rate int64

@@ -64,6 +64,7 @@ func (b *Books) usersOf(k *budgetKind, workspace string) (users []string) {
 	return users
 }
 
+// usage returns how much of the budget has been used in its current period. If hasLimit is false, l.limit is ignored.
 func (l *budget) usage(b *Books, hasLimit bool) model.BudgetUsage {
 	u := model.BudgetUsage{Budget: l.kind, User: l.user}
 	day := model.DayOf(b.at)
@@ -75,7 +76,7 @@ func (l *budget) usage(b *Books, hasLimit bool) model.BudgetUsage {
 		u.Day = first
 		u.ResetsAt = next.Start()
 	case hasLimit:
-		// Setting a spending limit on a workspace that had none starts a new generation, which counts from zero.
+		// A spending limit counts from when it was set. Each such count is numbered, and called a generation.
 		u.Generation = b.state.Workspace(l.workspace).Generation
 	default:
 		// Without a spending limit, show the all-time totals.

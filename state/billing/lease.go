@@ -8,18 +8,23 @@ import (
 	"berth/model"
 )
 
-// A lease lets a run continue until a given time on its node's boot clock. Each grant reserves the cost of more
-// lifetime (the run's billable time, in ms) in the budgets, and extends the lease. If a budget applies or the run can
-// fail over, the lease is a deadline: the node's guard process stops the run when it expires, even if the node has lost
-// contact with the cluster.
+// This file decides how long a run can continue.
+//   - A run's lifetime is its billable time so far, in ms (see Meter).
+//   - A grant gives the run more lifetime, and reserves the cost in the budgets.
+//   - The lease says when the granted time ends, on the node's boot clock. Renewing the lease makes another grant.
+//
+// If a budget applies, or the run can fail over (restart on another node), the lease is a deadline: the guard, a
+// watchdog process on the node, stops the run when the lease expires, even if the node has lost contact with the
+// cluster. Other leases aren't enforced.
 
 // Start grants a run its first lease, in the entry that places it. CheckBudgets must already have confirmed that the
 // budgets can pay for the shortest grant.
 //
-// heartbeat is the time of the node's latest heartbeat, or nil if there is none. If it's from the node's current boot,
-// the lease's end is computed from it. Otherwise the next renewal sets the end.
+// heartbeat is the time of the node's latest heartbeat, or nil if there is none. If that time is from the node's
+// current boot, bootID, the lease's end is computed from it. Otherwise the next renewal sets the end.
 func (b *Books) Start(m *Meter, heartbeat *model.BootTimestamp, bootID string) {
-	// Turning a run away is up to CheckBudgets. A denial here only means that nothing is committed.
+	// Set money aside for a job to finish. Turning a run away is up to CheckBudgets, so a denial here only means that
+	// nothing is set aside.
 	m.Commitment.EndMS, _ = b.planCommitment(b.state.Run(m.Run), m.Rate+m.otherRanksRate)
 
 	r := b.planRenewal(m, 0)
@@ -48,6 +53,7 @@ func (b *Books) Start(m *Meter, heartbeat *model.BootTimestamp, bootID string) {
 // first. The node counts the max duration from when the process starts, so it ends a little after the reserved time.
 const maxDurationSlack = 10 * time.Second
 
+// leaseSlackMS returns maxDurationSlack if the lease covers the run's whole max duration, and 0 otherwise.
 func (m *Meter) leaseSlackMS() int64 {
 	if m.MaxDurationMS > 0 && m.leasedMS() >= m.MaxDurationMS {
 		return maxDurationSlack.Milliseconds()
@@ -58,13 +64,12 @@ func (m *Meter) leaseSlackMS() int64 {
 // renewal is what a run would get if its lease were renewed now.
 type renewal struct {
 	span       span  // the time to reserve
-	extendedMS int64 // the new value for Meter.ExtendedMS
+	extendedMS int64 // the lifetime at which the lease ends if that's past span, or else 0 (see Meter.ExtendedMS)
 	deadline   bool
 	deniedBy   *budget // the first budget that can't pay for the shortest grant, if any
 }
 
-// planRenewal works out how much time the budgets can pay for beyond GrantedMS, which is already reserved. A rank of a
-// gang gets only as much time as the budgets can give to all ranks, so that they all run out together.
+// planRenewal works out how much time the budgets can pay for beyond GrantedMS, which is already reserved.
 func (b *Books) planRenewal(m *Meter, lifetime int64) renewal {
 	budgets := b.budgetsOf(m.Workspace, m.User, m.Job)
 	end := b.limitToPortion(m, lifetime, m.nextGrantEnd(lifetime))
@@ -72,6 +77,8 @@ func (b *Books) planRenewal(m *Meter, lifetime int64) renewal {
 	limited := m.Rate > 0 && len(budgets) > 0
 	r := renewal{span: m.spanUntil(end, lifetime, b.at), deadline: canFailOver || limited}
 
+	// The containers (ranks) of a gang need each other. So a rank gets only as much time as the budgets can give to all
+	// ranks, and they all run out together.
 	wholeGang := r.span
 	if m.Gang != "" && m.Rate != 0 {
 		if m.GrantedMS == 0 {
@@ -86,6 +93,8 @@ func (b *Books) planRenewal(m *Meter, lifetime int64) renewal {
 	affordable, deniedBy := b.affordableUntil(budgets, wholeGang, minEnd)
 	r.span.to = max(affordable, m.GrantedMS)
 	r.deniedBy = deniedBy
+
+	// If the budgets can pay for the whole grant, a deadline may go further, so that the run can outlast an outage.
 	if r.deadline && r.span.to == end {
 		r.extendedMS = b.planExtension(m, lifetime, r.span)
 	}
@@ -125,6 +134,7 @@ func (m *Meter) isRenewalDue(heartbeat model.BootTimestamp, lifetime int64, r *r
 	}
 
 	// The whole max duration may be paid for, and yet the lease would expire first because the run was slow to start.
+	// Fix that right away.
 	endsLater := heartbeat.BoottimeMS+r.leasedMS()-lifetime > lease.End.BoottimeMS
 	fullyLeased := m.leaseSlackMS() > 0
 	if endsLater && lease.IsDeadline && fullyLeased && lifetime > 0 && m.Unused.BrokenMS == 0 {
@@ -156,15 +166,16 @@ func (b *Books) RaiseGrace(run string, seconds int64) {
 	}
 }
 
-// confirmsDeadline reports whether a heartbeat shows that the node's guard is enforcing the lease. Until it is, the run
-// might outlive its lease, because a lease can become a deadline while the run is active.
+// confirmsDeadline reports whether a heartbeat shows that the node's guard is enforcing the lease. A lease can become a
+// deadline while its run is active, so until the guard confirms it, the run might outlive the lease.
 func (m *Meter) confirmsDeadline(heartbeat model.BootTimestamp, r *model.RunLifetime) bool {
 	end := m.Lease.End
 	if !m.Lease.IsDeadline || end.BootID != heartbeat.BootID {
 		return false
 	}
 
-	// A later deadline in the guard counts too, unless it could date from before a restore or a shortened lease.
+	// r.EndMS is the deadline that the guard has. A later one counts too, unless it could be left over from before a
+	// cluster restore or a shortening of the lease.
 	if r.EndMS > end.BoottimeMS {
 		return !m.MayHaveLaterDeadline
 	}
@@ -254,9 +265,11 @@ func (b *Books) grant(m *Meter, plan renewal, heartbeat model.BootTimestamp, lif
 		plan.span.to = m.GrantedMS
 	}
 
+	// A new plan can take back time beyond the grant, because no money was reserved for that time.
 	shortened := plan.leasedMS() < m.ExtendedMS // a budget or a limit was lowered
 	m.ExtendedMS = plan.extendedMS
 
+	// Record the denial, or clear the previous one.
 	if !denied {
 		m.DenialCode = ""
 		m.DenialMessage = ""
@@ -266,8 +279,8 @@ func (b *Books) grant(m *Meter, plan renewal, heartbeat model.BootTimestamp, lif
 		m.DenialMessage = denial.Message
 	}
 
-	// A denied lease normally keeps its end. But if the run has spent free time starting up or on a broken GPU, the
-	// time that it still has reserved is counted from this heartbeat.
+	// A denied renewal normally leaves the lease's end as it is. But if the run is still starting, or has lost time to
+	// a broken GPU, it hasn't used up its reserved time. The end is then computed again from this heartbeat.
 	keepsEnd := denied && sameBoot && lifetime > 0 && !shortened && !m.isPostponed(heartbeat, lifetime)
 	if keepsEnd {
 		if lease.IsDeadline != plan.deadline {
@@ -333,6 +346,7 @@ func (b *Books) Leases(heartbeat model.Heartbeat) []LeaseState {
 		}
 
 		lifetime, unused := m.ClampTimes(r.LivedMS, r.Unused, b.at)
+		// Plan with any newly reported startup time. That needs a copy, since stored meters are immutable.
 		if unused.StartupMS > m.Unused.StartupMS {
 			m = new(*m)
 			m.setStartup(unused.StartupMS)

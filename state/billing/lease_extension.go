@@ -6,8 +6,13 @@ import (
 	"berth/model"
 )
 
-// A grant reserves an hour at most, but a node may be cut off for much longer. So a lease extends past its grant as far
-// as the money is certain to be there: through a job's commitment, or through the failover time if no budget applies.
+// A run's lease normally ends with its grant, the time whose cost has been reserved in the budgets. A grant is an hour
+// at most, but a node may be cut off from the cluster for much longer, and it stops a run whose deadline passes. So a
+// lease that is a deadline gets an extension: time beyond the grant, for which no money is reserved yet.
+//
+// An extension goes only as far as the money is certain to be there. If a budget applies, that's the end of the job's
+// commitment (money set aside so that it can finish). It also ends when the run would be restarted on another node
+// (Meter.FailoverMS). All positions are given as the run's lifetime, which is its billable time in ms.
 
 // leasedMS returns the lifetime up to which the lease lets the run continue.
 func (m *Meter) leasedMS() int64 { return max(m.GrantedMS, m.ExtendedMS) }
@@ -20,7 +25,7 @@ func (m *Meter) reservedUntil() time.Time {
 	return m.Lease.PaidUntil.Add(millis(m.GrantedMS - m.leasedMS()))
 }
 
-// planExtension returns the lifetime that a deadline may extend to after a grant, or 0 if it must end with the grant.
+// planExtension returns the lifetime to which the lease can extend after grant, or 0 if it must end with the grant.
 func (b *Books) planExtension(m *Meter, lifetime int64, grant span) int64 {
 	end := lifetime + model.MaxOfflineLimit.Milliseconds()
 	if m.FailoverMS > 0 {
@@ -30,6 +35,7 @@ func (b *Books) planExtension(m *Meter, lifetime int64, grant span) int64 {
 		end = min(end, m.MaxDurationMS)
 	}
 
+	// Under a budget, extend only over committed time, and no further than the cluster's offline limit.
 	if end > grant.to && b.isLimited(m) {
 		offlineLimitMS := b.state.Cluster().OfflineLimit().Milliseconds()
 		end = min(end, m.Commitment.EndMS, lifetime+offlineLimitMS)
@@ -42,7 +48,8 @@ func (b *Books) planExtension(m *Meter, lifetime int64, grant span) int64 {
 	return end
 }
 
-// fundedUntil cuts a committed span off at the first day on which a budget has been lowered below its commitments.
+// fundedUntil returns how far the committed span s is still funded. That's s.to, unless s reaches a day on which a
+// budget has been lowered below what it has committed.
 func (b *Books) fundedUntil(m *Meter, s span) int64 {
 	for from := s.from; from < s.to; {
 		day, end := s.segment(from)
@@ -69,7 +76,7 @@ func (b *Books) ReserveExtension(run string) {
 	Meters.Put(b.out, &m)
 }
 
-// releaseExtension undoes ReserveExtension once the node is back.
+// releaseExtension undoes ReserveExtension once the node is back, keeping only a normal grant reserved.
 func (b *Books) releaseExtension(m *Meter, lifetime int64) {
 	keep := lifetime + model.DefaultLeaseDuration.Milliseconds()
 	if m.ExtendedMS > 0 && m.GrantedMS > keep {

@@ -12,10 +12,10 @@ import (
 // workspace that had none, and the limit counts only that generation's costs.
 //
 // A time entry records the cost of running on a node. An active run's time entry for the current day is called open.
-// It's kept in the run's Meter, so that a charge doesn't have to write to this table.
+// It's kept in the run's Meter, so that a charge doesn't have to write to this table. Posting an entry moves it here.
 //
-// A step entry records the cost of an external run's calls (steps) to one language model. Step entries become final
-// when the run's meter is closed.
+// A step entry records the cost of the calls (steps) that an external run, which runs outside the cluster, makes to one
+// language model. Step entries become final when the run's meter is closed.
 var Ledger = &memdb.Table[model.LedgerEntry]{
 	Name: "ledger",
 	Indexes: []memdb.Index[model.LedgerEntry]{
@@ -39,8 +39,8 @@ type Usage struct {
 	Project   string    `cbor:"4,keyasint,omitempty"`
 	GPUType   string    `cbor:"5,keyasint,omitempty"`
 	Spent     int64     `cbor:"6,keyasint,omitempty"` // micro-USD
-	MS        int64     `cbor:"7,keyasint,omitempty"`
-	GPUMS     int64     `cbor:"8,keyasint,omitempty"`
+	MS        int64     `cbor:"7,keyasint,omitempty"` // charged run time
+	GPUMS     int64     `cbor:"8,keyasint,omitempty"` // MS weighted by the number of GPUs
 	Runs      int64     `cbor:"9,keyasint,omitempty"`
 
 	// These are set only for steps.
@@ -128,8 +128,8 @@ func (b *Books) switchEntry(m *Meter, day model.Day, generation uint64) {
 	b.postEntry(m)
 	m.OpenEntry = OpenEntry{Day: day, Generation: generation}
 
-	// The entry may be in the ledger already, because setting and removing a spending limit on the same day leads back
-	// to generation 0. If so, move it back into the meter.
+	// The entry may be in the ledger already. Generation 0 stands for no spending limit, so a run returns to it if a
+	// limit is set and removed on the same day. If so, move the entry back into the meter.
 	old := Ledger.Get(b.state, "id", m.Run, DayKey(day), generation, "")
 	if old == nil {
 		return

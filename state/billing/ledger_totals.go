@@ -18,7 +18,8 @@ type DailyTotals struct {
 	Spent     int64     `cbor:"5,keyasint,omitempty"`
 	Reserved  int64     `cbor:"6,keyasint,omitempty"`
 
-	// External is the part of Spent and Reserved that's due to external runs, which report their own costs.
+	// External is the part of Spent and Reserved that's due to external runs, which run outside the cluster and report
+	// their own costs.
 	External int64 `cbor:"7,keyasint,omitempty"`
 }
 
@@ -106,6 +107,7 @@ func (b *Books) sumTotals(k totalsKey, p period) (sum DailyTotals) {
 		return *b.openTotals(k.level, k.workspace, k.user, k.day)
 	}
 
+	// Cache the month's rows rather than their sum, because the rows are working copies that may still change.
 	var next model.Day
 	k.day, next = p.around(k.day)
 	days := b.months[k]
@@ -145,7 +147,7 @@ func (b *Books) StartGeneration(workspace string, generation uint64) {
 func (b *Books) totalsOfRun(m *Meter, day model.Day) *[3]*DailyTotals {
 	scope := b.budgetScope(m.Workspace, m.User)
 	if scope.day != day || scope.totals[0] == nil {
-		// openTotals consults this cache, so day must not change until the new totals have been loaded.
+		// openTotals consults this cache, so scope.day must not change until the new totals have been loaded.
 		totals := [3]*DailyTotals{
 			b.openTotals(ClusterLevel, "", "", day),
 			b.openTotals(WorkspaceLevel, m.Workspace, "", day),
@@ -158,7 +160,8 @@ func (b *Books) totalsOfRun(m *Meter, day model.Day) *[3]*DailyTotals {
 }
 
 // addMoney adds reserved and spent money for m's run to the day's totals and to the accounts of its job and workspace.
-// A negative value for reserved releases money.
+// A negative value for reserved releases money. generation says which spending limit the money counts toward, and is 0
+// if the workspace had none.
 func (b *Books) addMoney(m *Meter, day model.Day, generation uint64, reserved, spent int64) {
 	var external int64
 	if m.Kind == model.KindExternal {
@@ -188,7 +191,7 @@ func (b *Books) addMoney(m *Meter, day model.Day, generation uint64, reserved, s
 }
 
 // postCharge charges a run for the next ms milliseconds of the reserved period p. It moves the cost from reserved to
-// spent, and adds it to the open ledger entry.
+// spent, and adds the cost to the meter's current ledger entry.
 func (b *Books) postCharge(m *Meter, p ReservedPeriod, ms int64) {
 	amount := m.Cost(m.ChargedMS, m.ChargedMS+ms)
 	b.addMoney(m, p.Day, p.Generation, -amount, amount)

@@ -38,6 +38,8 @@ func (b *Books) Usage(q model.UsageQuery) []model.UsageRow {
 		sum.BrokenGPUMS += u.BrokenGPUMS
 	}
 
+	// The stored sums are daily, so hourly usage has to be computed from the ledger entries. Daily usage is the stored
+	// sums plus the active runs' latest entries, which are still in their meters.
 	if slices.Contains(q.By, "hour") {
 		for e := range b.Ledger(q.Workspace, q.Since, q.Until) {
 			for u := range hourlyUsage(e, b.state.Run(e.Run)) {
@@ -108,7 +110,8 @@ func newUsageRow(u *Usage, by []string) (row model.UsageRow, key string) {
 // hourlyUsage splits one of run's ledger entries into the hours in which the time was used. All the hours fall on the
 // entry's day, and their costs add up to the entry's cost.
 func hourlyUsage(e *model.LedgerEntry, run *model.Run) iter.Seq[*Usage] {
-	// An external run's calls to a model or tool have no times, so they're assigned to the first hour of the day.
+	// Only entries for calls to a model or tool, made from outside the cluster, have Model set. Those calls have no
+	// times, so they're assigned to the first hour of the day.
 	if e.Model != "" {
 		return func(yield func(*Usage) bool) {
 			yield(&Usage{
@@ -134,14 +137,15 @@ func hourlyUsage(e *model.LedgerEntry, run *model.Run) iter.Seq[*Usage] {
 		// charged is how far into the run's lifetime (its billable time, in ms) the hours so far have reached.
 		charged := e.ChargedThrough - e.MS
 
-		// A run's recorded start comes from its node's report, so it's a little later than the actual start. That can
-		// push the entry outside its day, in which case it's moved back in.
+		// Place the entry on the calendar. A run's recorded start comes from its node's report, so it's a little later
+		// than the actual start. If that pushes the entry outside its day, move the entry back in.
 		runStart := cmp.Or(run.Times.Running, run.Times.Ended, run.Times.Assigned)
 		entryStart := runStart.UnixMilli() - run.Unused.StartupMS + charged
 		latestStart := (e.Day + 1).StartMS() - e.MS
 		entryStart = max(e.Day.StartMS(), min(entryStart, latestStart))
-		offset := entryStart - charged // Unix time of lifetime 0, in ms
+		offset := entryStart - charged // add this to a lifetime to get Unix time, in ms
 
+		// Yield one Usage for each hour that the entry overlaps.
 		left := e.Amount
 		for charged < e.ChargedThrough {
 			hour := (offset + charged) / msPerHour

@@ -8,14 +8,18 @@ import (
 
 // Meter tracks the time and cost of a run from its placement until it ends.
 //
-// It measures the run's lifetime: billable milliseconds, which exclude the free part of startup and any time on a
-// broken GPU.
+// A run's lifetime is a counter of its billable milliseconds, like an odometer. It counts the time that the process
+// has been running, plus any startup time beyond model.FreeStartupTime, minus any time on a broken GPU. ChargedMS,
+// GrantedMS and ExtendedMS, and parameters named lifetime, are all readings of that counter.
 //
 //	0 ───────── ChargedMS ───────── GrantedMS ──────────▶ lifetime
 //	  charged              reserved            not granted
 //
-// A grant moves GrantedMS forward and reserves the cost in the budgets (lease.go). A charge moves ChargedMS forward,
-// but never past GrantedMS (meter_charge.go). So a node's report can't overspend a budget.
+// Time is paid for in advance:
+//   - A grant moves GrantedMS forward and reserves the cost of that time in the budgets (lease.go).
+//   - The lease tells the run's node when the granted time ends. Renewing the lease makes another grant.
+//   - A charge moves ChargedMS forward when the node reports the time as used, which turns reserved money into spent
+//     money (meter_charge.go). It never passes GrantedMS, so a node's report can't overspend a budget.
 //
 // Stored meters are immutable. To change one, modify a copy and pass that to Meters.Put.
 type Meter struct {
@@ -34,22 +38,27 @@ type Meter struct {
 	GPUType        string `cbor:"7,keyasint,omitempty"`
 	GPUMilli       int64  `cbor:"8,keyasint,omitempty"`  // total across all GPUs
 	Rate           int64  `cbor:"10,keyasint,omitempty"` // micro-USD per hour
-	otherRanksRate int64  // Rate of the gang's unplaced ranks; set only during the first grant
+	otherRanksRate int64  // combined Rate of the gang's unplaced ranks; set only during the first grant
 
 	// Charged and reserved time.
 	ChargedMS    int64            `cbor:"14,keyasint,omitempty"`
 	GrantedMS    int64            `cbor:"15,keyasint,omitempty"`
-	Reservations []ReservedPeriod `cbor:"16,keyasint,omitempty"` // cover ChargedMS to GrantedMS, in order
+	Reservations []ReservedPeriod `cbor:"16,keyasint,omitempty"` // the time from ChargedMS to GrantedMS, split by day
 	OpenEntry    OpenEntry        `cbor:"17,keyasint,omitzero"`
-	Commitment   Commitment       `cbor:"630,keyasint,omitzero"` // funds set aside so that a job can finish
+	Commitment   Commitment       `cbor:"630,keyasint,omitzero"` // money set aside past GrantedMS so a job can finish
 
-	// Limits on a grant.
-	MaxDurationMS int64 `cbor:"12,keyasint,omitempty"`  // includes charged startup time; 0 for no limit
-	FailoverMS    int64 `cbor:"11,keyasint,omitempty"`  // if set, a lease is at most FailoverMS + GraceMS
-	GraceMS       int64 `cbor:"620,keyasint,omitempty"` // longest stop grace period the run has had
+	// MaxDurationMS is the lifetime at which the run must stop, or 0 if there is no limit. It's the run's max duration
+	// plus its charged startup time.
+	MaxDurationMS int64 `cbor:"12,keyasint,omitempty"`
+	// FailoverMS is how long the node can be out of contact before the run fails over, which means that it's restarted
+	// on another node. It's 0 if the run never fails over. The old process must have stopped by then, so a lease lasts
+	// at most FailoverMS + GraceMS.
+	FailoverMS int64 `cbor:"11,keyasint,omitempty"`
+	// GraceMS is the longest stop grace period (the time from SIGTERM to SIGKILL) that the run has had.
+	GraceMS int64 `cbor:"620,keyasint,omitempty"`
 
-	// The lease, which is the granted time on the node's clock. A node's guard stops the run when a lease
-	// with a deadline ends.
+	// Lease says until when the run can continue, on the node's clock. If a budget applies or the run can fail over,
+	// the lease is a deadline: the guard, a watchdog process on the node, stops the run when the lease ends.
 	Lease model.Lease `cbor:"13,keyasint"`
 	// LeaseIndex is the log index of the last change to the lease that the node needs to see.
 	LeaseIndex uint64 `cbor:"20,keyasint"`
@@ -57,7 +66,8 @@ type Meter struct {
 	DeadlineConfirmed bool `cbor:"21,keyasint,omitempty"`
 	// MayHaveLaterDeadline is set while the guard may still have a deadline from before a restore or a shortened lease.
 	MayHaveLaterDeadline bool `cbor:"22,keyasint,omitempty"`
-	// ExtendedMS is the lifetime that the lease extends to (see lease_extension.go), or 0 if it ends with the grant.
+	// ExtendedMS is the lifetime at which the lease ends, if it goes past GrantedMS so that the run can outlast a long
+	// outage (lease_extension.go). It's 0 if the lease ends with the grant.
 	ExtendedMS int64 `cbor:"850,keyasint,omitempty"`
 	// DenialCode and DenialMessage say why the last renewal was denied.
 	DenialCode    model.Code `cbor:"18,keyasint,omitempty"`
@@ -79,8 +89,9 @@ type Meter struct {
 	StepCost int64  `cbor:"26,keyasint,omitempty"` // total reported cost, in micro-USD
 }
 
-// ReservedPeriod is reserved lifetime that counts toward one UTC day and one generation of the spending limit (see "Day
-// boundaries" in DESIGN.md). It starts where the previous period ends, or at Meter.ChargedMS.
+// ReservedPeriod is a stretch of reserved time that counts toward the budgets of one UTC day. It starts where the
+// previous period ends, or at Meter.ChargedMS. Generation identifies the workspace's spending limit at the time of the
+// reservation (budget.go).
 type ReservedPeriod struct {
 	Day        model.Day `cbor:"1,keyasint"`
 	Generation uint64    `cbor:"2,keyasint,omitempty"`
@@ -139,8 +150,8 @@ func (m *Meter) Reserved() int64 {
 	return sum
 }
 
-// Cost returns the cost between two lifetimes, in micro-USD. It subtracts two rounded totals, so the costs of
-// consecutive intervals add up exactly.
+// Cost returns the cost of the time between two lifetime readings, in micro-USD. It subtracts two rounded totals, so
+// the costs of consecutive intervals add up exactly.
 func (m *Meter) Cost(from, to int64) int64 {
 	return model.Cost(m.Rate, to) - model.Cost(m.Rate, from)
 }
@@ -153,8 +164,8 @@ func (m *Meter) EstimateLifetime(from, until time.Time) int64 {
 	return min(m.GrantedMS, m.ChargedMS+unreportedMS)
 }
 
-// SetMaxDuration changes the max duration of an active run, in seconds. The lease stays as it is: its next renewal
-// asks the budgets for the added time, or is denied again.
+// SetMaxDuration changes the max duration of an active run, in seconds, where 0 means no limit. It doesn't change the
+// lease. The next renewal asks the budgets for any added time, so the last denial is cleared.
 func (b *Books) SetMaxDuration(run string, seconds int64) {
 	m := *Meters.Get(b.state, run)
 	m.DenialCode = ""
@@ -168,7 +179,7 @@ func (b *Books) SetMaxDuration(run string, seconds int64) {
 	if addedMS := m.MaxDurationMS - m.Commitment.EndMS; addedMS > 0 {
 		b.extendCommitment(&m, addedMS)
 	}
-	b.updateCommitment(&m, m.Commitment.StartedAtMS) // shrinks it if the new limit is shorter
+	b.updateCommitment(&m, m.Commitment.StartedAtMS) // trims the commitment if the new limit is shorter
 	Meters.Put(b.out, &m)
 }
 

@@ -7,19 +7,25 @@ import (
 	"berth/model"
 )
 
-// span is an interval of a run's lifetime to reserve, tied to the calendar so that it can be split into days.
+// This file moves a meter's two marks, GrantedMS and ChargedMS (see Meter). Reserving time sets its cost aside in the
+// budgets and moves GrantedMS forward. Charging time turns that money into spent money and moves ChargedMS forward.
+// Releasing time gives uncharged money back. Parameters named lifetime are readings of the run's billable time, in ms.
+
+// span is a stretch of a run's lifetime to reserve, tied to the calendar so that it can be split into days.
 type span struct {
 	rate        int64 // micro-USD per hour
 	from, to    int64 // lifetime in ms
 	startedAtMS int64 // Unix time of lifetime 0, so lifetime x falls on startedAtMS + x
-	committedMS int64 // the run's Commitment.EndMS
-	// sparesOpenEndedRuns is set for a new commitment. It must leave some funds for active runs without one, such as
-	// notebooks, or they'd be stopped immediately.
+	committedMS int64 // money is already set aside up to this lifetime (Commitment.EndMS)
+
+	// sparesOpenEndedRuns is set when the span is for a new commitment, which sets money aside so that a job can
+	// finish. Some money must then be left for active runs with no known end, such as notebooks, or they'd be stopped
+	// immediately.
 	sparesOpenEndedRuns bool
 }
 
-// spanUntil returns the span from GrantedMS to the lifetime to, for a run that has reached lifetime at the time at. It
-// never starts on an earlier day than the last charge or reservation, so setting the clock back can't reopen a day.
+// spanUntil returns the span from m.GrantedMS to "to". It places the span on the calendar by assuming that the run's
+// lifetime was "lifetime" at the time "at".
 func (m *Meter) spanUntil(to, lifetime int64, at time.Time) span {
 	s := span{
 		rate:        m.Rate,
@@ -29,6 +35,8 @@ func (m *Meter) spanUntil(to, lifetime int64, at time.Time) span {
 		committedMS: m.Commitment.EndMS,
 	}
 
+	// Never start on an earlier day than the last charge or reservation. Otherwise, setting the clock back would let
+	// the run draw on a past day's budget again.
 	latestDay := m.OpenEntry.Day
 	if n := len(m.Reservations); n > 0 {
 		latestDay = m.Reservations[n-1].Day
@@ -55,6 +63,7 @@ func (b *Books) reserve(m *Meter, s span) {
 		day, end := s.segment(from)
 		b.addMoney(m, day, generation, m.Cost(from, end), 0 /* spent */)
 
+		// Extend the last period if it counts toward the same budgets.
 		last := len(periods) - 1
 		if last >= 0 && periods[last].Day == day && periods[last].Generation == generation {
 			periods[last].EndMS = end
@@ -87,6 +96,7 @@ func (b *Books) releaseAfter(m *Meter, lifetime int64) {
 	var kept []ReservedPeriod
 	from := m.ChargedMS
 	for _, p := range m.Reservations {
+		// Keep the part of p from its start to cut, and release the rest. Either part can be empty.
 		cut := min(max(from, lifetime), p.EndMS)
 		b.addMoney(m, p.Day, p.Generation, -m.Cost(cut, p.EndMS), 0)
 		if cut > from {
@@ -113,8 +123,8 @@ func (b *Books) chargeReserved(m *Meter, lifetime int64) {
 	}
 }
 
-// chargeLifetime charges up to lifetime. Without a renewal, a run can outlive its grant: up to the end of its lease, or
-// indefinitely if that isn't a deadline. Such time is reserved first.
+// chargeLifetime is like chargeReserved, but first reserves any time that the run has used beyond its grant. That
+// happens when the lease wasn't renewed in time, and either extends past the grant or isn't enforced as a deadline.
 func (b *Books) chargeLifetime(m *Meter, lifetime int64) {
 	if m.Lease.IsDeadline {
 		lifetime = min(lifetime, m.leasedMS())
@@ -125,7 +135,8 @@ func (b *Books) chargeLifetime(m *Meter, lifetime int64) {
 	b.chargeReserved(m, lifetime)
 }
 
-// Charge charges an active run up to lifetime, and records its unused time. Stale reports are ignored.
+// Charge charges an active run up to lifetime, and records its idle, broken and startup time. Stale reports are
+// ignored.
 func (b *Books) Charge(run string, lifetime int64, unused model.UnusedTime) {
 	old := Meters.Get(b.state, run)
 	if old == nil || !old.isBehind(lifetime, unused) {

@@ -5,8 +5,11 @@ import (
 	"berth/state/memdb"
 )
 
+// When a run ends, its meter is closed: the time that the run used is charged, and the rest of the money reserved for
+// it goes back to the budgets. Parameters named lifetime are the run's total billable time, in ms.
+
 // Unsettled holds the meters of runs that the cluster gave up on while their node was unreachable, keyed by node and
-// run. Only the node knows how long they really ran, so their money stays reserved until it reports that.
+// run. Only the node knows how long they really ran, so their money stays reserved until the node reports back.
 var Unsettled = memdb.NewTable("unsettled", func(m *Meter) []byte { return memdb.Key(m.Node, m.Run) })
 
 // Close charges a finished run up to lifetime, releases what's still reserved and deletes the meter. It sets the final
@@ -18,10 +21,12 @@ func (b *Books) Close(run *model.Run, lifetime int64) {
 	}
 }
 
+// close is Close for a modifiable copy of a meter. It leaves deleting the stored meter to the caller.
 func (b *Books) close(m *Meter, run *model.Run, lifetime int64) {
 	b.chargeLifetime(m, lifetime)
 	run.UnpaidMS = max(0, lifetime-m.GrantedMS)
 
+	// Release the unused time, and the estimated cost of any external calls (steps) that were never reported.
 	b.release(m)
 	for _, s := range m.Steps {
 		b.addMoney(m, s.Day, s.Generation, -s.Reserved, 0)
@@ -29,7 +34,8 @@ func (b *Books) close(m *Meter, run *model.Run, lifetime int64) {
 	b.stopMeter(m, run)
 }
 
-// stopMeter ends a run's commitment, posts its charges and copies their totals to run.
+// stopMeter frees any money that was set aside for a job to finish, records the run's charges in the ledger, and copies
+// their totals to run. It leaves the reserved money alone.
 func (b *Books) stopMeter(m *Meter, run *model.Run) {
 	b.countCommitment(m, -1)
 	m.Commitment = Commitment{}
@@ -66,12 +72,12 @@ func (b *Books) Settle(unsettled *Meter, run *model.Run, r model.RunLifetime) {
 	Unsettled.Delete(b.out, unsettled)
 }
 
-// ReleaseUnsettled frees the money reserved for a node's unsettled runs, because the node isn't expected back. If it
-// does return, the runs are charged as far as the budgets allow.
+// ReleaseUnsettled frees the money reserved for a node's unsettled runs, because the node isn't expected back. If the
+// node does return, the runs are charged as far as the budgets allow.
 func (b *Books) ReleaseUnsettled(node string) {
 	for old := range Unsettled.Scan(b.state, "id", node) {
 		m := *old
-		m.ExtendedMS = m.leasedMS()
+		m.ExtendedMS = m.leasedMS() // release resets GrantedMS, so remember how long the lease let the run continue
 		b.release(&m)
 		Unsettled.Put(b.out, &m)
 	}

@@ -2,8 +2,12 @@ package billing
 
 import "berth/model"
 
-// Redate moves a meter to today after the cluster's clock was set back. Today's budgets may cover less time than was
-// reserved, in which case the next renewal asks for the rest.
+// This file repairs meters after the cluster's clock is set back or its state is restored from a snapshot. A run's
+// deadline is the end of the time it has paid for. The guard, a watchdog process on the node, stops the run then.
+
+// Redate moves a meter's future-dated charges and reservations out of the way after the cluster's clock was set back,
+// so that the run counts toward today's budgets. Those may cover less time than was reserved, in which case the next
+// lease renewal asks for the rest.
 func (b *Books) Redate(old *Meter) {
 	m := *old
 
@@ -18,7 +22,7 @@ func (b *Books) Redate(old *Meter) {
 	hasFutureReservation := len(m.Reservations) > 0 && m.Reservations[0].Day > today
 	hasFutureDay := hasFutureEntry || hasFutureReservation
 	if hasFutureEntry {
-		b.postEntry(&m)
+		b.postEntry(&m) // closes the entry, so that the next charge opens one for today
 	}
 	if hasFutureDay {
 		b.reserveAgain(&m)
@@ -38,10 +42,11 @@ func (b *Books) Adopt(run string, age int64) {
 	Meters.Put(b.out, &m)
 }
 
-// ResetDeadlines forgets the deadlines of all runs on nodes. A restore may have dropped the entries that extended them.
+// ResetDeadlines forgets the deadlines of all runs on nodes. Call it after a restore, which may have dropped log
+// entries that extended them.
 func (b *Books) ResetDeadlines() {
 	for old := range Meters.All(b.state) {
-		if old.Node != "" {
+		if old.Node != "" { // an external run has no node, and so no deadline
 			m := *old
 			m.forgetDeadline()
 			m.LeaseIndex = b.index
@@ -50,8 +55,8 @@ func (b *Books) ResetDeadlines() {
 	}
 }
 
-// forgetDeadline records that the guard's deadline is unknown. The next renewal sets a new one, and the lease can't
-// expire until the guard has confirmed that.
+// forgetDeadline records that the guard's deadline is unknown. The next renewal sets a new deadline, and the lease
+// can't expire until the guard has confirmed the new one.
 func (m *Meter) forgetDeadline() {
 	m.Lease.End = model.BootTimestamp{}
 	m.DeadlineConfirmed = false

@@ -15,7 +15,7 @@ type Step struct {
 	Model      string    `cbor:"2,keyasint"`
 	Reserved   int64     `cbor:"3,keyasint,omitempty"` // in micro-USD
 	Day        model.Day `cbor:"4,keyasint"`           // the day the step started, whose budgets pay for it
-	Generation uint64    `cbor:"5,keyasint,omitempty"` // the spending limit generation that it counts toward
+	Generation uint64    `cbor:"5,keyasint,omitempty"` // identifies the spending limit that it counts toward
 	ExpiresAt  time.Time `cbor:"6,keyasint,omitzero"`  // when the reservation expires, or zero if there is none
 	Released   int64     `cbor:"7,keyasint,omitempty"` // the estimated cost, once the reservation has expired
 	StartedAt  time.Time `cbor:"8,keyasint,omitzero"`
@@ -34,7 +34,8 @@ func (m *Meter) FindStep(id string) *Step {
 	return nil
 }
 
-// AbandonedStep returns the oldest open step if it started at least model.StepReservation before now, or else nil.
+// AbandonedStep returns the oldest open step if it has been open for model.StepReservation or longer, which suggests
+// that its client will never report it. Otherwise it returns nil.
 func (m *Meter) AbandonedStep(now time.Time) *Step {
 	if len(m.Steps) == 0 || now.Sub(m.Steps[0].StartedAt) < model.StepReservation {
 		return nil
@@ -55,6 +56,7 @@ func (b *Books) StartStep(run, id, modelName string, estimate int64) *model.Erro
 		}
 	}
 
+	// Reserve the estimate.
 	s := Step{ID: id, Model: modelName, Reserved: estimate, Day: day, Generation: scope.generation(), StartedAt: b.at}
 	if estimate > 0 {
 		s.ExpiresAt = b.at.Add(model.StepReservation)
@@ -79,6 +81,7 @@ func (b *Books) EndStep(run string, s *Step, used model.StepUsage) {
 		return
 	}
 
+	// Add the step to the run's ledger entry for that day and model, and to the daily usage.
 	e := &model.LedgerEntry{
 		Run:        m.Run,
 		Workspace:  m.Workspace,
@@ -118,6 +121,8 @@ func (b *Books) ExpireSteps(run string) (next time.Time) {
 			continue
 		}
 
+		// An expiration that's further away than a whole reservation period means that the clock was set back. Waiting
+		// for it would tie up the money for too long.
 		expired := !s.ExpiresAt.After(b.at)
 		clockSetBack := s.ExpiresAt.After(b.at.Add(model.StepReservation))
 		if expired || clockSetBack {

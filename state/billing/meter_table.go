@@ -22,10 +22,12 @@ type meterPage struct {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
+// meterPageOf returns the number of the page that holds a run's meter.
 func meterPageOf(run string) int {
 	return int(crc32.Checksum([]byte(run), castagnoli) % numMeterPages)
 }
 
+// find returns the index of a run's meter in the page, or the index at which to insert it if ok is false.
 func (p *meterPage) find(run string) (at int, ok bool) {
 	return slices.BinarySearchFunc(p.meters, run, func(m *Meter, run string) int { return cmp.Compare(m.Run, run) })
 }
@@ -34,11 +36,13 @@ func (p *meterPage) find(run string) (at int, ok bool) {
 // per meter.
 type MeterTable struct{ *memdb.Table[meterPage] }
 
-// Meters holds a meter for every active run, and for every finished external run that can still report open steps.
+// Meters holds a meter for every active run. It also keeps the meter of a finished external run (work outside the
+// cluster) while the run can still report the cost of unfinished calls.
 var Meters = MeterTable{memdb.NewTable("meters", func(p *meterPage) []byte {
 	return memdb.Key(uint64(p.number)) // #nosec G115 -- not negative
 })}
 
+// page returns the page with the given number, or an empty page if none is stored.
 func (t MeterTable) page(from memdb.Reader, number int) *meterPage {
 	if p := t.Table.Get(from, "id", uint64(number)); p != nil { // #nosec G115 -- not negative
 		return p

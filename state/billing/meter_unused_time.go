@@ -7,8 +7,9 @@ import (
 	"berth/model"
 )
 
-// A node reports three kinds of time in which a run holds GPUs without using them (model.UnusedTime):
-//   - Broken time, when a GPU isn't working. It's free, so it isn't part of the lifetime that a run pays for.
+// A run pays for its lifetime, which is its billable time in ms (see Meter). A node also reports three kinds of time in
+// which a run holds GPUs without using them (model.UnusedTime):
+//   - Broken time, when a GPU isn't working. It's free, so it isn't part of the lifetime.
 //   - Idle time, when the workload isn't using the GPUs. It's charged like any other time, but shown separately.
 //   - Startup time, before the process starts. Anything beyond model.FreeStartupTime is charged.
 
@@ -35,7 +36,8 @@ func (m *Meter) ClampTimes(
 	lifetime = age - clamped.BrokenMS
 	clamped.IdleMS = max(0, min(unused.IdleMS, lifetime))
 
-	// An agent forgets the startup time when it restarts, so never go below what it reported earlier.
+	// An agent forgets the startup time when it restarts, so never go below what it reported earlier. A run that
+	// adopted a running container had no startup to pay for.
 	clamped.StartupMS = m.Unused.StartupMS
 	if m.AgeAtAdoptionMS == 0 {
 		clamped.StartupMS = max(clamped.StartupMS, min(unused.StartupMS, longestMS))
@@ -43,7 +45,8 @@ func (m *Meter) ClampTimes(
 	return min(lifetime+clamped.StartupMS, longestMS), clamped
 }
 
-// setStartup raises the run's charged startup time to ms. The process still gets its whole max duration.
+// setStartup raises the run's charged startup time to ms. It raises MaxDurationMS by as much, so that the process still
+// gets its whole max duration.
 func (m *Meter) setStartup(ms int64) {
 	added := max(0, ms-m.Unused.StartupMS)
 	m.Unused.StartupMS += added
@@ -76,6 +79,8 @@ func (b *Books) chargeTimes(m *Meter, lifetime int64, unused model.UnusedTime) {
 	}
 
 	m.Unused.IdleMS = max(m.Unused.IdleMS, unused.IdleMS)
+
+	// Charged startup time makes the run longer, so a job needs that much more money set aside to finish.
 	b.extendCommitment(m, unused.StartupMS-m.Unused.StartupMS)
 	m.setStartup(unused.StartupMS)
 
@@ -124,8 +129,8 @@ func (b *Books) addBroken(m *Meter, brokenMS int64) {
 	}
 }
 
-// isPostponed reports whether broken time has pushed the end of the paid time at least MinGrantMS past the end of the
-// lease. Such a lease is extended even if the budgets can't pay for more time.
+// isPostponed reports whether a broken GPU has delayed the run so much that its reserved time now lasts at least
+// MinGrantMS past the end of its lease. Such a lease is extended even if the budgets can't pay for more time.
 func (m *Meter) isPostponed(heartbeat model.BootTimestamp, lifetime int64) bool {
 	return m.Unused.BrokenMS > 0 && m.leaseEndMS(heartbeat, lifetime) >= m.Lease.End.BoottimeMS+m.MinGrantMS()
 }

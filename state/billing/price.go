@@ -8,7 +8,7 @@ import (
 	"berth/state/memdb"
 )
 
-// Prices is the price book.
+// Prices holds the hourly prices of GPUs, CPU cores and memory. A price with an empty Node is cluster-wide.
 var Prices = memdb.NewTable("prices", func(p *model.Price) []byte {
 	return memdb.Key(p.Resource, p.Node, gpu.TypeKey(p.GPUType))
 })
@@ -45,13 +45,13 @@ func findPrice(in memdb.Reader, resource, node string) int64 {
 	return 0
 }
 
-// FindGPUPrice returns a device's hourly price. Prices for its node override cluster-wide ones. Within each of those
-// groups, the longest matching GPU type wins.
+// FindGPUPrice returns a device's hourly price, in micro-USD. Prices for its node override cluster-wide ones. Within
+// each of those groups, the most specific price wins, which is the one with the longest matching GPU type.
 func FindGPUPrice(in memdb.Reader, d *gpu.Device) (amount int64, hasPrice bool) {
 	for _, node := range []string{d.Node, ""} {
 		longest := -1
 		for p := range Prices.Scan(in, "id", gpuResource, node) {
-			length := 0
+			length := 0 // anyGPUType is the least specific match
 			if p.GPUType != anyGPUType {
 				if !gpu.Matches(p.GPUType, &d.Info) {
 					continue
@@ -74,15 +74,21 @@ func FindGPUPrice(in memdb.Reader, d *gpu.Device) (amount int64, hasPrice bool) 
 
 // Quote is the price of a run on a particular node and devices. The zero value is for a run that has no node yet.
 type Quote struct {
-	Rate               int64 // in micro-USD per hour
-	OtherRanksRate     int64 // combined rate of the gang's ranks that will be placed after this run
-	IsGangOnOneNode    bool
-	UnpricedType       string     // one of the run's GPU types that has no price, if any
+	Rate int64 // in micro-USD per hour
+
+	// A gang is a job whose containers (ranks) start together. Each rank is a run with its own quote.
+	OtherRanksRate  int64 // combined rate of the ranks that will be placed after this run
+	IsGangOnOneNode bool
+
+	UnpricedType string // one of the run's GPU types that has no price, if any
+
+	// These tell CheckBudgets what to check.
 	Job                string     // ID of the job whose budget also applies, if any
-	Run                *model.Run // the pending run, or nil if its length doesn't matter
+	Run                *model.Run // the pending run, or nil to skip checking that the budgets can pay for all of it
 	IgnoresCommitments bool       // treats the money that budgets set aside for active jobs as available
-	gpuTypes           string     // the distinct types, joined with "+"
-	gpuMilli           int64
+
+	gpuTypes string // the distinct types, joined with "+"
+	gpuMilli int64  // in thousandths of a GPU
 }
 
 // AddGPU adds the price of milli thousandths of a device.
@@ -101,7 +107,8 @@ func (q *Quote) AddGPU(prices memdb.Reader, d *gpu.Device, milli int64) {
 	}
 }
 
-// AddHost adds the price of a run's CPU and memory on a node, each rounded down. Call it after adding all GPUs.
+// AddHost adds the price of a run's CPU and memory on a node, each rounded down. Call it after adding all GPUs, because
+// it also caps the total at model.MaxRate.
 func (q *Quote) AddHost(prices memdb.Reader, node string, r *model.Resources) {
 	const (
 		milliPerCore = 1000
