@@ -54,7 +54,7 @@ type Books struct {
 
 // Read opens the books of a state for reading.
 func Read(state State, at time.Time) *Books {
-	b := Open(state, nil, at, 0)
+	b := Open(state, nil /* out */, at, 0 /* index */)
 	b.forecasts = map[budget]*Shortfall{}
 	return b
 }

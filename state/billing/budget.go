@@ -249,12 +249,12 @@ func (l *budget) affordableUntil(b *Books, s span) int64 {
 	// Walk through s day by day. periodDay is the first day of the budget period that the walk has reached, and
 	// periodFrom is the lifetime at which s entered that period.
 	periodFrom := s.from
-	firstDay := model.Day(0)
+	periodDay := model.Day(0)
 	for from := s.from; from < s.to; {
 		day, end := s.segment(from)
-		if first, _ := l.period.around(day); first > firstDay {
+		if firstDay, _ := l.period.around(day); firstDay > periodDay {
 			periodFrom = from
-			firstDay = first
+			periodDay = firstDay
 		}
 
 		left := l.left(b, day)

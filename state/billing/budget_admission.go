@@ -24,14 +24,14 @@ func (b *Books) CheckBudgets(workspace, user string, q Quote, minGrantMS int64) 
 
 	for i := range budgets {
 		l := &budgets[i]
-		first := span{rate: rate, to: l.firstGrantMS(b, q.Run, minGrantMS), startedAtMS: b.at.UnixMilli()}
+		firstGrant := span{rate: rate, to: l.firstGrantMS(b, q.Run, minGrantMS), startedAtMS: b.at.UnixMilli()}
 		left := l.left(b, today)
 
 		// Count committed money as available if the caller asks for that. Do the same for a free run, which takes
 		// nothing away from the jobs.
 		if q.IgnoresCommitments || q.Rate == 0 {
 			left = l.leftWithCommitted(b, today, 0)
-			first.committedMS = first.to
+			firstGrant.committedMS = firstGrant.to
 		}
 
 		// A free run doesn't compete for reserved money either. That excludes external runs (work outside the cluster),
@@ -41,8 +41,8 @@ func (b *Books) CheckBudgets(workspace, user string, q Quote, minGrantMS int64) 
 			left += reserved
 		}
 
-		if left <= 0 || (q.Rate > 0 && l.affordableUntil(b, first) < first.to) {
-			return l.denial(b, scope.workspace, rate, first.to)
+		if left <= 0 || (q.Rate > 0 && l.affordableUntil(b, firstGrant) < firstGrant.to) {
+			return l.denial(b, scope.workspace, rate, firstGrant.to)
 		}
 	}
 
@@ -105,7 +105,8 @@ func (l *budget) denial(b *Books, w *model.Workspace, rate, minGrantMS int64) *m
 		needs = fmt.Sprintf("needs at least %s (%s/hour)", words.Money(cost), words.Money(rate))
 	}
 
-	err := l.insufficientError(b, w, needs, l.committedNow(b) > 0)
+	waitsForJobs := l.committedNow(b) > 0
+	err := l.insufficientError(b, w, needs, waitsForJobs)
 	return l.adviseRaise(err, w)
 }
 
@@ -117,7 +118,8 @@ func (l *budget) stepDenial(b *Books, w *model.Workspace, estimate int64) *model
 		needs = "this step needs about " + words.Money(estimate)
 	}
 
-	err := l.insufficientError(b, w, needs, l.committedNow(b) > 0)
+	waitsForJobs := l.committedNow(b) > 0
+	err := l.insufficientError(b, w, needs, waitsForJobs)
 	return l.adviseRaise(err, w)
 }
 
@@ -178,18 +180,18 @@ func (l *budget) describeBalance(b *Books, w *model.Workspace, day model.Day) st
 
 // title returns the budget's name for use in messages, such as "the daily budget for workspace demo".
 func (l *budget) title(w *model.Workspace) string {
-	name := "the " + string(l.period) + " budget for "
+	prefix := "the " + string(l.period) + " budget for "
 	switch {
 	case l.job != nil:
 		return "the budget for job " + l.job.Name
 	case l.period == forever:
 		return "the spending limit for workspace " + w.Slug
 	case l.level == UserLevel:
-		return name + "user " + l.user + " in workspace " + w.Slug
+		return prefix + "user " + l.user + " in workspace " + w.Slug
 	case l.level == ClusterLevel:
-		return name + "the cluster"
+		return prefix + "the cluster"
 	}
-	return name + "workspace " + w.Slug
+	return prefix + "workspace " + w.Slug
 }
 
 // adviseRaise adds advice to err on how to raise the budget.

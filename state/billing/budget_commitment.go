@@ -117,14 +117,16 @@ func (b *Books) countCommitment(m *Meter, sign int64) {
 // countCommitment is Books.countCommitment for a single budget.
 func (l *budget) countCommitment(b *Books, m *Meter, sign int64) {
 	c := m.Commitment
+	openEnded := c.EndMS == 0
+
 	active := l.activeRates(b)
-	if c.EndMS == 0 {
+	if openEnded {
 		active.OpenRate += sign * m.Rate
 	}
 	if m.Kind == model.KindJob {
 		active.JobRate += sign * m.Rate
 	}
-	if m.Kind == model.KindJob && c.EndMS == 0 {
+	if m.Kind == model.KindJob && openEnded {
 		active.OpenJobRate += sign * m.Rate
 	}
 
@@ -143,8 +145,9 @@ func (b *Books) updateCommitment(m *Meter, startedAtMS int64) {
 	c := &m.Commitment
 
 	// An open-ended run only has to be added to the sums once, and only if a budget limits it.
+	openEnded := c.EndMS == 0
 	counted := c.StartedAtMS != 0
-	if c.EndMS == 0 && (counted || !b.isLimited(m)) {
+	if openEnded && (counted || !b.isLimited(m)) {
 		return
 	}
 

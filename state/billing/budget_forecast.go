@@ -186,7 +186,8 @@ func (f *Forecast) spend(from, until time.Time) {
 	// Record the costs as spent. addMoney takes a meter only to learn who pays.
 	for _, s := range f.spenders {
 		generation := f.then.budgetScope(s.workspace, s.user).generation()
-		f.then.addMoney(&Meter{Workspace: s.workspace, User: s.user}, model.DayOf(from), generation, 0, s.cost)
+		payer := &Meter{Workspace: s.workspace, User: s.user}
+		f.then.addMoney(payer, model.DayOf(from), generation, 0 /* reserved */, s.cost)
 	}
 }
 
@@ -256,7 +257,7 @@ func (f *Forecast) Spending(workspaces []*model.Workspace, user string) *model.S
 
 		forecast, _ := l.used(f.then, model.DayOf(f.now.at))
 		out.Budgets = append(out.Budgets, model.BudgetForecast{
-			BudgetUsage: l.usage(f.now, true),
+			BudgetUsage: l.usage(f.now, true /* hasLimit */),
 			Workspace:   l.workspace,
 			Rate:        f.rates[totalsKey{level: l.level, workspace: l.workspace, user: l.user}],
 			Forecast:    forecast,

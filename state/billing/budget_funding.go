@@ -96,7 +96,7 @@ func (f *funding) planRestart() int64 {
 // plan decides whether a job starts with a commitment, starts without one, or waits.
 func (f *funding) plan() (committedMS int64, denial *model.Error) {
 	// The job's length is its max duration, or else what earlier tasks of its array suggest. It's 0 if unknown.
-	least, expected := f.measuredLengths()
+	shortest, expected := f.measuredLengths()
 	length := cmp.Or(f.askedMS(f.run), expected)
 
 	// If even waiting wouldn't free up enough for the max duration, an array task asks only for its expected length.
@@ -116,9 +116,11 @@ func (f *funding) plan() (committedMS int64, denial *model.Error) {
 		return 0, err
 	}
 
-	// A job waits for midnight, but not for next month, because a max duration is often far above the actual length.
-	if f.askedMS(f.run) == 0 {
-		length = cmp.Or(least, msPerHour)
+	// It also waits if tomorrow's daily budget could pay for its length, or at least for its first hour, and today's
+	// can't. It doesn't wait for next month, because a max duration is often far above the actual length.
+	hasMaxDuration := f.askedMS(f.run) != 0
+	if !hasMaxDuration {
+		length = cmp.Or(shortest, msPerHour)
 	}
 	if err := f.checkNextDay(length); err != nil {
 		return 0, err
@@ -130,7 +132,7 @@ func (f *funding) plan() (committedMS int64, denial *model.Error) {
 	// Otherwise the job starts without a commitment, unless it's an array task and a longer-term budget can't even pay
 	// for the shortest task so far.
 	notDaily := func(l *budget) bool { return l.period != daily }
-	return 0, f.findDenial(least, notDaily)
+	return 0, f.findDenial(shortest, notDaily)
 }
 
 // checkOtherJobs makes a job wait if a budget that it shares with other jobs can't pay for its length.
@@ -151,12 +153,14 @@ func (f *funding) checkOtherJobs(length int64) *model.Error {
 
 // checkNextDay makes a job wait if a daily budget can't pay for length now, but can after midnight.
 func (f *funding) checkNextDay(length int64) *model.Error {
-	return f.findDenial(length, func(l *budget) bool {
+	// Tomorrow's budget must also cover the runs that are active now, in case they keep going.
+	canPayTomorrow := func(l *budget) bool {
 		active := l.activeRates(f.Books)
 		costOfJobs := model.Cost(active.JobRate, msPerDay)
 		costOfOthers := l.costInPeriod(active.OpenRate-active.OpenJobRate, max(length, msPerHour))
 		return l.period == daily && l.costInPeriod(f.rate, length)+costOfJobs+costOfOthers <= l.limit
-	})
+	}
+	return f.findDenial(length, canPayTomorrow)
 }
 
 // measuredLengths returns the shortest and the longest time that an array task is likely to need, judging by earlier

@@ -120,6 +120,6 @@ func (l *budget) firstGrantMS(b *Books, run *model.Run, minGrantMS int64) int64 
 		return minGrantMS // the first rank has decided for the gang
 	}
 
-	taskMS := NewDemand(0, l.job.Spec.MaxDuration).LeftMS
+	taskMS := NewDemand(0 /* rate */, l.job.Spec.MaxDuration).LeftMS // a year if there's no max duration
 	return max(minGrantMS, min(minPortionMS, taskMS))
 }

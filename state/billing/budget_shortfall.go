@@ -77,15 +77,15 @@ func (b *Books) ShortfallsOf(run string) []Shortfall {
 		}
 		return s
 	}
-	all := b.shortfalls(m.Workspace, m.User, m.Job, m.demandAt(b.at).LeftMS, forecast)
+	shortfalls := b.shortfalls(m.Workspace, m.User, m.Job, m.demandAt(b.at).LeftMS, forecast)
 
 	// Whatever happens to the budgets, the run keeps the time that it has reserved.
-	for i := range all {
-		if all[i].EndsAt.Before(m.reservedUntil()) {
-			all[i].EndsAt = m.reservedUntil()
+	for i := range shortfalls {
+		if shortfalls[i].EndsAt.Before(m.reservedUntil()) {
+			shortfalls[i].EndsAt = m.reservedUntil()
 		}
 	}
-	return all
+	return shortfalls
 }
 
 // keepsCommitments reports whether the budget still covers the money that it has set aside for jobs today and tomorrow.

@@ -27,8 +27,8 @@ func (b *Books) Start(m *Meter, heartbeat *model.BootTimestamp, bootID string) {
 	// nothing is set aside.
 	m.Commitment.EndMS, _ = b.planCommitment(b.state.Run(m.Run), m.Rate+m.otherRanksRate)
 
-	r := b.planRenewal(m, 0)
-	m.otherRanksRate = 0
+	r := b.planRenewal(m, 0 /* lifetime */)
+	m.otherRanksRate = 0 // only needed for the first grant
 	b.reserve(m, r.span)
 	m.ExtendedMS = r.extendedMS
 
@@ -136,13 +136,16 @@ func (m *Meter) isRenewalDue(heartbeat model.BootTimestamp, lifetime int64, r *r
 	// The whole max duration may be paid for, and yet the lease would expire first because the run was slow to start.
 	// Fix that right away.
 	endsLater := heartbeat.BoottimeMS+r.leasedMS()-lifetime > lease.End.BoottimeMS
-	fullyLeased := m.leaseSlackMS() > 0
-	if endsLater && lease.IsDeadline && fullyLeased && lifetime > 0 && m.Unused.BrokenMS == 0 {
+	coversMaxDuration := m.leaseSlackMS() > 0
+	runningNormally := lifetime > 0 && m.Unused.BrokenMS == 0
+	if endsLater && lease.IsDeadline && coversMaxDuration && runningNormally {
 		return true
 	}
 
-	hasNews := endsLater || r.deniedBy != nil || m.ExtendedMS > 0
-	return hasNews && elapsed >= m.renewalIntervalMS()
+	// Otherwise renew at the regular interval, unless that can't change anything. A lease that extends past its grant
+	// is always renewed, because it may have to be shortened.
+	mayChange := endsLater || r.deniedBy != nil || m.ExtendedMS > 0
+	return mayChange && elapsed >= m.renewalIntervalMS()
 }
 
 // renewalIntervalMS returns how often the lease is renewed: after a quarter of the grant, or a quarter of the failover
@@ -357,13 +360,17 @@ func (b *Books) Leases(heartbeat model.Heartbeat) []LeaseState {
 		denied := plan.deniedBy != nil
 		newDenial := denied && (m.DenialCode != plan.deniedBy.code || plan.deadline != m.Lease.IsDeadline)
 		confirms := !m.DeadlineConfirmed && m.confirmsDeadline(heartbeat.Stamp, &r)
+
+		// In these two cases, a renewal sets the lease's end even if the budgets deny more time.
+		needsEnd := m.Lease.End.BootID != heartbeat.Stamp.BootID || lifetime == 0
+
 		all = append(all, LeaseState{
 			RunLifetime:  r,
 			Node:         m.Node,
 			Lease:        m.Lease,
 			GrantedMS:    m.GrantedMS,
 			IsDue:        m.isRenewalDue(heartbeat.Stamp, lifetime, &plan) || confirms,
-			IsRenewable:  !denied || m.Lease.End.BootID != heartbeat.Stamp.BootID || lifetime == 0,
+			IsRenewable:  !denied || needsEnd,
 			ChangesState: confirms || newDenial,
 		})
 	}

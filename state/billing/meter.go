@@ -130,8 +130,11 @@ func NewMeter(run *model.Run, inst *model.Instance, q Quote) *Meter {
 
 	if inst != nil {
 		m.Project = inst.Project
-		// A gang fails over by default so that surviving ranks don't wait for a lost one. On one node there are none.
-		if !inst.HasDefaultFailover || !q.IsGangOnOneNode {
+
+		// By default, a gang (a job whose containers, or ranks, run together) fails over, so that the ranks on healthy
+		// nodes don't wait for a lost node. That's pointless if all its ranks are on the same node.
+		needlessFailover := inst.HasDefaultFailover && q.IsGangOnOneNode
+		if !needlessFailover {
 			m.FailoverMS = int64(inst.FailoverAfter) * 1000
 		}
 	}

@@ -83,7 +83,7 @@ func (b *Books) reserve(m *Meter, s span) {
 // the calendar, so it counts toward the days on which it's used, however late it's reported.
 func (b *Books) reserveThrough(m *Meter, lifetime int64) {
 	startedAtMS := min(m.StartedAtMS, b.at.UnixMilli()-m.ChargedMS)
-	s := m.spanUntil(lifetime, 0, time.UnixMilli(startedAtMS))
+	s := m.spanUntil(lifetime, 0 /* lifetime at startedAtMS */, time.UnixMilli(startedAtMS))
 	s.to, _ = b.affordableUntil(b.budgetsOf(m.Workspace, m.User, m.Job), s, 0)
 	b.reserve(m, s)
 }

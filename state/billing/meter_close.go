@@ -49,12 +49,13 @@ func (b *Books) stopMeter(m *Meter, run *model.Run) {
 // CloseUnsettled is like Close for an active run whose lifetime is unknown. It moves the meter to Unsettled.
 func (b *Books) CloseUnsettled(run *model.Run) {
 	m := *Meters.Get(b.state, run.ID)
-	last := m.LedgerEntry()
-	wasOpen := m.hasOpenEntry()
+	openEntry := m.LedgerEntry()
+	hadOpenEntry := m.hasOpenEntry()
 
 	b.stopMeter(&m, run)
-	if wasOpen {
-		Ledger.Put(b.out, last) // not final yet
+	if hadOpenEntry {
+		// stopMeter stored the latest ledger entry as final. Overwrite that, because Settle may still add to it.
+		Ledger.Put(b.out, openEntry)
 	}
 
 	Meters.Delete(b.out, run.ID)

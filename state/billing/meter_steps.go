@@ -107,7 +107,7 @@ func (b *Books) EndStep(run string, s *Step, used model.StepUsage) {
 		Spent:            used.Cost,
 		PromptTokens:     used.PromptTokens,
 		CompletionTokens: used.CompletionTokens,
-	}, 1)
+	}, 1 /* sign */)
 }
 
 // ExpireSteps releases the money of steps whose reservation has expired. It returns when the next one expires, or the

@@ -73,12 +73,14 @@ func (t MeterTable) All(from memdb.Reader) iter.Seq[*Meter] {
 func (t MeterTable) Put(to memdb.ReadWriter, m *Meter) {
 	p := t.page(to, meterPageOf(m.Run))
 	at, found := p.find(m.Run)
-	next := at
+	before := p.meters[:at]
+	after := p.meters[at:]
 	if found {
-		next++
+		after = after[1:]
 	}
 
-	meters := slices.Concat(p.meters[:at], []*Meter{m}, p.meters[next:])
+	// Stored pages are immutable, so build a new one.
+	meters := slices.Concat(before, []*Meter{m}, after)
 	t.Table.Put(to, &meterPage{number: p.number, meters: meters})
 }
 

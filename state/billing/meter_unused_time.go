@@ -97,10 +97,10 @@ func (b *Books) addIdle(m *Meter, ms int64) {
 	}
 
 	a := b.openAccount(m.Workspace)
-	sum := m.ChargedIdleMS + idle
-	a.IdleGPUMS += GPUTime(sum, m.GPUMilli) - GPUTime(m.ChargedIdleMS, m.GPUMilli)
-	a.IdleSpent += m.Cost(m.ChargedIdleMS, sum)
-	m.ChargedIdleMS = sum
+	totalIdle := m.ChargedIdleMS + idle
+	a.IdleGPUMS += GPUTime(totalIdle, m.GPUMilli) - GPUTime(m.ChargedIdleMS, m.GPUMilli)
+	a.IdleSpent += m.Cost(m.ChargedIdleMS, totalIdle)
+	m.ChargedIdleMS = totalIdle
 	m.OpenEntry.Unused.IdleMS += idle
 }
 

@@ -48,8 +48,9 @@ func findPrice(in memdb.Reader, resource, node string) int64 {
 // FindGPUPrice returns a device's hourly price, in micro-USD. Prices for its node override cluster-wide ones. Within
 // each of those groups, the most specific price wins, which is the one with the longest matching GPU type.
 func FindGPUPrice(in memdb.Reader, d *gpu.Device) (amount int64, hasPrice bool) {
-	for _, node := range []string{d.Node, ""} {
-		longest := -1
+	const clusterWide = ""
+	for _, node := range []string{d.Node, clusterWide} {
+		longest := 0
 		for p := range Prices.Scan(in, "id", gpuResource, node) {
 			length := 0 // anyGPUType is the least specific match
 			if p.GPUType != anyGPUType {
@@ -59,13 +60,14 @@ func FindGPUPrice(in memdb.Reader, d *gpu.Device) (amount int64, hasPrice bool) 
 				length = len(gpu.TypeKey(p.GPUType))
 			}
 
-			if length > longest {
+			if !hasPrice || length > longest {
+				hasPrice = true
 				longest = length
 				amount = p.Amount
 			}
 		}
 
-		if longest >= 0 {
+		if hasPrice {
 			return amount, true
 		}
 	}
