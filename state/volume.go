@@ -10,8 +10,12 @@ import (
 	"berth/state/memdb"
 )
 
-// volumes tracks the instances' persistent directories on the nodes' disks. A row is deleted only after the node has
-// confirmed that the directory is gone.
+// A volume is an instance's persistent directory, stored in a file on one node's disk. This file decides which volume a
+// run gets, and whether the run has to wait for it. A volume is detached once its instance no longer uses it, purging
+// while its node is deleting it, and lost if it has disappeared from the node. It is incoming while its data is being
+// copied to a node, either from another node or from a backup.
+
+// volumes holds all volumes. A row is deleted only after the node has confirmed that the volume's file is gone.
 var volumes = &memdb.Table[model.Volume]{
 	Name:   "volumes",
 	IsCold: holdsFinalResults,
@@ -20,7 +24,7 @@ var volumes = &memdb.Table[model.Volume]{
 		{Name: "workspace", Key: func(v *model.Volume) []byte { return memdb.Key(v.Workspace, v.ID) }},
 		{Name: "node", Key: func(v *model.Volume) []byte { return memdb.Key(v.Node, v.ID) }},
 
-		// The volumes that each node has to send, delete or trim.
+		// The volumes that each node has to send to another node, delete, or trim (delete unneeded files from).
 		{Name: "orders", Key: func(v *model.Volume) []byte {
 			onlyBackupsLeft := v.KeepsBackups() && v.IsLost()
 			mustDelete := v.Purging && !onlyBackupsLeft
@@ -39,9 +43,13 @@ var volumes = &memdb.Table[model.Volume]{
 		{Name: "lasting", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.Job == "", v.Workspace, v.ID) }},
 
 		{Name: "detached", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.Detached, v.Workspace, v.ID) }},
+
+		// The detached volumes on each node that are kept until someone deletes them.
 		{Name: "retained", Key: func(v *model.Volume) []byte {
 			return memdb.KeyIf(v.Detached && v.Policy == "retain", v.Node, v.ID)
 		}},
+
+		// The volumes that have been moved, by file name. Any other volume's file is named after its ID.
 		{Name: "file", Key: func(v *model.Volume) []byte { return memdb.KeyIf(v.File != "", v.File) }},
 
 		// The volumes that are being moved or restored, by receiving node.
@@ -92,6 +100,7 @@ func instanceVolume(in memdb.Reader, run *model.Run) *model.Volume {
 
 // volumeOfFile returns the volume whose FileID is file, or nil if there is none.
 func volumeOfFile(in memdb.Reader, file string) *model.Volume {
+	// A volume's file is named after its ID until the volume is moved, which sets File.
 	if v := volumes.Get(in, "id", file); v != nil && v.File == "" {
 		return v
 	}
@@ -130,6 +139,7 @@ func runUsingVolume(in memdb.Reader, v *model.Volume) *model.Run {
 // VolumeBlocker returns why a run can't use its volume or its inputs right now, no matter which node it goes to. The
 // reason is empty if nothing is in the way.
 func VolumeBlocker(in View, run *model.Run) (reason, message string) {
+	// A run that was requeued because it couldn't get its inputs waits until they are back online.
 	if run.Replaces != "" && wasRequeuedForInputs(in.Run(run.Replaces)) {
 		if why := whyInputsAreOffline(in, run); why != "" {
 			return model.ReasonNodeUnreachable, why
@@ -140,11 +150,11 @@ func VolumeBlocker(in View, run *model.Run) (reason, message string) {
 		return reasonVolume, aboutToResume
 	}
 
-	// A job that is leaving its node still waits for its volume if it can take it along. If not, it gets a new one.
+	// A job that is leaving its node waits for its volume only if the volume can be moved along with it.
 	v := instanceVolume(in, run)
 	leavingNode := v != nil && v.Incoming == nil && failoverReason(in, run) != ""
 	if leavingNode && (whySourceIsUnusable(in, v) != "" || isHeldByStuckRun(in, v)) {
-		v = nil
+		v = nil // the job will get a new volume
 	}
 	return whyVolumeIsUnusable(in, v, run)
 }
@@ -269,7 +279,7 @@ func (t volumeRules) planNew(
 		return nil, reasonVolume, "node " + node.Name + " " + WhyServersRefuse(t, inst)
 	}
 
-	// The ID is taken if this run already created a volume in a part of the cluster's history that was lost.
+	// The ID is already taken if this run created a volume before, and a cluster restore then rolled the run back.
 	if volumes.Get(t, "id", v.ID) != nil {
 		v.ID = t.derivedID()
 	}
@@ -286,15 +296,15 @@ func storagePolicy(inst *model.Instance) string {
 	return cmp.Or(inst.StoragePolicy, model.DefaultStoragePolicy)
 }
 
-// attach gives a run the volume that plan returned. If that is a new volume for a job, the job's upload is copied to
-// it. The caller must store run.
+// attach gives a run the volume that plan returned. If that is a new, empty volume for a job, the files that the user
+// uploaded with the job will be copied to it. The caller must store run.
 func (t volumeRules) attach(v *model.Volume, run *model.Run) {
 	if old := instanceVolume(t, run); old != nil && old.ID != v.ID {
 		t.replace(old, run)
 	}
 
 	run.Volume = v.ID
-	t.outdateResults(v.ID)
+	t.outdateResults(v.ID) // the run may change the results, so their backup no longer counts as current
 	stored := volumes.Get(t, "id", v.ID)
 	if v.Incoming != nil {
 		t.startMove(v)
@@ -302,6 +312,7 @@ func (t volumeRules) attach(v *model.Volume, run *model.Run) {
 		t.put(v)
 	}
 
+	// If the volume is new to the instance, record it there.
 	inst := instances.Get(t, "id", run.Instance)
 	if inst.Volume == v.ID {
 		return
@@ -447,6 +458,7 @@ func (t volumeRules) put(v *model.Volume) {
 
 	volumes.Put(t, v)
 	if v.IsLost() && !v.Purging {
+		// The volume may have changed owners. If so, an earlier backup may be all that the new owner can still get.
 		t.offerWithdrawnBackup(v)
 	}
 }

@@ -12,8 +12,8 @@ import (
 
 // After a snapshot is restored, the state doesn't know about volumes that were created since the snapshot was taken.
 // They hold users' files, so these "found" volumes are added back as detached volumes. They are copied from the state
-// as it was before the restore (the parameter current). If that state was lost, they are rebuilt from the label that
-// a node stores with each volume.
+// as it was just before the restore (the parameter named current). If that state was lost, they are rebuilt from the
+// label that a node stores with each volume.
 
 // restoreNewVolumes adds the volumes that exist in current but not in the snapshot.
 func (t restorer) restoreNewVolumes(current View) {
@@ -35,8 +35,9 @@ func (t restorer) restoreNewVolumes(current View) {
 			BackupsKeptUntil: v.BackupsKeptUntil,
 		}
 
-		// Each user's share of the state is limited. A volume with Job set is charged to the separate quota for
-		// history, so that the many volumes of a large array don't block new work.
+		// If the volume's job isn't in the snapshot either, keep the link to it. How much state each user can store is
+		// limited, and a volume with Job set counts toward a separate quota for job history. That way, the many volumes
+		// of a large array don't block new work.
 		if instances.Get(t, "id", v.Job) == nil {
 			found.Job = v.Job
 		}
@@ -45,15 +46,16 @@ func (t restorer) restoreNewVolumes(current View) {
 }
 
 // attachNewVolumes handles instances that had no volume in the snapshot but have gotten one since, by attaching that
-// volume. It skips the volumes of active runs. Their containers are quarantined, so they keep running until an operator
-// decides what to do. If the operator adopts such a container as a run, its volume is attached then.
+// volume. It skips the volumes of active runs. The restored state doesn't know those runs, so their containers are
+// quarantined: left running until an operator decides what to do. If the operator adopts such a container as a run, its
+// volume is attached then.
 func (t restorer) attachNewVolumes(current View) {
 	for v := range volumes.Scan(current.txn, "id") {
 		inst := instances.Get(t, "id", v.Instance)
 		holder := runUsingVolume(current, v)
 
 		inUse := holder != nil && holder.Phase.IsActive()
-		belongsToInstance := !v.Detached || v.AwaitsMember
+		belongsToInstance := !v.Detached || v.AwaitsMember // a finished array task gets its volume back on a rerun
 		usable := v.OnDisk && !v.Purging && belongsToInstance && !inUse
 		lacksVolume := inst != nil && inst.Volume == "" && inst.Desired != model.DesiredDeleted
 		if usable && lacksVolume && inst.Owner == v.Owner && volumes.Get(t, "id", v.ID) == nil {
@@ -84,6 +86,7 @@ func (t volumeRules) applyFound(node string, r *model.VolumeReport) {
 		return
 	}
 
+	// Ignore a file that the state already accounts for: as a volume, as a leftover of a move, or as a move's target.
 	isMoveTarget := func(v *model.Volume) bool { return v.Incoming.File == r.ID }
 	known := volumeOfFile(t, r.ID) != nil ||
 		obsoleteFiles.Get(t, "id", node, r.ID) != nil ||
@@ -139,6 +142,7 @@ func (t volumeRules) putFound(v model.Volume) {
 		return
 	}
 
+	// Tell the owner how to get at the files.
 	advice := "To open it: berth up NAME --volume " + v.ID
 	if BackupToRead(t, ResultsOf(v.ID)) != nil && v.Job != "" {
 		ref := v.Name
@@ -177,6 +181,8 @@ func restoredOwner(in memdb.Reader, workspace, user string) string {
 // creating it if necessary. It returns nil if that fails. The workspace has no members, so only cluster admins can
 // read the volumes.
 func (t workspaceRules) ensureRestored() *model.Workspace {
+	// Incarnation counts the cluster's restores, so each restore gets its own workspace, with the same ID on every
+	// server.
 	id := fmt.Sprintf("00000000-0000-8000-8000-%012x", t.cluster().Incarnation)
 	if w := t.workspace(id); w != nil {
 		return w

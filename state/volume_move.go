@@ -13,7 +13,7 @@ import (
 )
 
 // MoveVolume moves a volume that no run is using to another node. Moving a volume to the node that it's already on
-// cancels any unfinished move.
+// cancels an unfinished move, unless a run is waiting for that move.
 type MoveVolume struct {
 	ID string `cbor:"1,keyasint"`
 	// Node is the ID of the destination. If it is empty, the suitable node with the most free storage is chosen.
@@ -100,7 +100,9 @@ func CanMove(in memdb.Reader, v *model.Volume, now time.Time) bool {
 	return whySourceIsUnusable(in, v) == "" && !now.Before(v.MoveFailure.RetryAt())
 }
 
-// CanGoToServers reports whether a server is allowed to receive inst's volume, or the backup that inst starts from.
+// CanGoToServers reports whether a server is allowed to receive inst's volume, or the backup that inst starts from. By
+// default, servers refuse data from worker nodes. Servers hold the cluster's keys, and a compromised worker could send
+// a file system crafted to attack the receiver's kernel.
 func CanGoToServers(in memdb.Reader, inst *model.Instance) bool {
 	v := volumes.Get(in, "id", inst.Volume)
 	backup := backups.Get(in, "id", inst.FromBackup)
@@ -113,8 +115,8 @@ func isWorker(in memdb.Reader, node string) bool {
 	return n != nil && n.Role == model.NodeWorker
 }
 
-// ServerRefusesDisk completes the sentence "node NAME ..." for a server that won't take a worker's volume. Servers hold
-// the cluster's keys, and a compromised worker could send a file system crafted to attack the receiver's kernel.
+// ServerRefusesDisk completes the sentence "node NAME ..." for a server that won't take a worker's volume. See
+// CanGoToServers for the reason.
 const ServerRefusesDisk = "is a server and doesn't accept volumes from workers (to allow it: berth admin cluster set --trust-worker-volumes)"
 
 // chooseTarget returns the best node to receive a volume that is moving without a run, or why no node can. If only
@@ -154,7 +156,7 @@ func hasMoveTarget(in memdb.Reader, v *model.Volume) bool {
 // move comes last.
 func rankTarget(in memdb.Reader, node *model.Node, v *model.Volume) []int64 {
 	if v.MoveFailure != nil && v.MoveFailure.Target == node.ID {
-		return nil
+		return nil // sorts before every other score
 	}
 
 	needs := resourcesOfVolume(in, v)
@@ -183,7 +185,7 @@ func whyNodeRefuses(in memdb.Reader, node *model.Node, v *model.Volume, fromWork
 	switch {
 	case !rule.Allows(node):
 		return rule.Describe(fit.SettingsOf(node))
-	case fit.NodeStatus(node) != 0:
+	case fit.NodeStatus(node) != 0: // the node has some reason not to take runs
 		return "is unschedulable"
 	case fromWorker && node.Role != model.NodeWorker && !backupSettings(in).TrustsWorkerDisks:
 		return ServerRefusesDisk
@@ -202,7 +204,7 @@ func freeStorage(in memdb.Reader, node *model.Node) int64 {
 // maxDrainMoves limits how many volumes can be moving off a drained node at once.
 const maxDrainMoves = 2
 
-// dueMoves returns the next moves that it takes to empty a node that has DrainsVolumes set.
+// dueMoves returns the next moves to start in order to empty a node that is being drained of its volumes.
 func dueMoves(in memdb.Reader, node *model.Node, now time.Time) (moves []Command) {
 	moving := memdb.Count(volumes.Scan(in, "orders", node.ID), (*model.Volume).IsMoving)
 	for v := range volumes.Scan(in, "node", node.ID) {

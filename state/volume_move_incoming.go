@@ -10,9 +10,11 @@ import (
 	"berth/state/memdb"
 )
 
-// A move brings a volume to a node, either from another node or from a backup. A server transfers the data (see
-// cluster/transfer). A moving volume belongs to its old node until a single EndMove entry changes Node and File
-// together. Every move creates a file with a new ID, so no node can mount an outdated copy.
+// A move copies a volume's data to a node, either from another node or from a backup (a restore). Volume.Incoming is
+// set in both cases, but Volume.IsMoving is true only in the first. A server transfers the data (see cluster/transfer).
+//
+// A moving volume belongs to its old node until a single EndMove entry changes Node and File together. Every move
+// between nodes creates a file with a new ID, so no node can mount an outdated copy.
 
 // obsoleteFile is a file that its node must delete because the volume's data is somewhere else. It is either the
 // source of a completed move or the destination of a canceled one.
@@ -56,7 +58,8 @@ func describeMove(in memdb.Reader, v *model.Volume) string {
 	return fmt.Sprintf("restore of volume %s on node %s", v.Name, nodeName(in, v.Node))
 }
 
-// incomingMiB returns how much storage a moving volume takes up on its new node.
+// incomingMiB returns how much storage a moving volume takes up on its new node. That is the full size if a run is
+// about to use the volume, and otherwise just the size of its data.
 func incomingMiB(v *model.Volume) int64 {
 	if v.Incoming.Run != "" {
 		return v.SizeMiB
@@ -104,13 +107,13 @@ func (t volumeRules) finishMove(v *model.Volume) {
 		n.File = move.File
 		t.addObsoleteFile(v.Node, v.FileID(), v.PromisedMiB())
 	} else if inst := instances.Get(t, "id", v.Instance); inst != nil && inst.Volume == v.ID {
+		// The backup has been restored, so the instance no longer needs it.
 		restored := *inst
 		restored.FromBackup = ""
 		t.instances.put(&restored)
 	}
 
-	// Mark the volume as idle unless a run is about to mount it. A run that is stopping never will, so its node
-	// wouldn't report the volume as idle either.
+	// Mark the volume as idle. That takes a nonzero IdleMiB, because 0 means that the volume is in use.
 	n.IdleMiB = max(1, move.DataMiB)
 	if v.IdleMiB == 0 {
 		n.IdleSince = t.at
@@ -218,11 +221,11 @@ func (t restorer) forgetMoves() {
 	}
 }
 
-// restoreVolumeLocations carries over the locations of volumes, and all backups, from the state before a restore. They describe
-// what is really on the disks, which a restore doesn't roll back.
+// restoreVolumeLocations carries over the locations of volumes, and all backups, from current, the state just before a
+// restore. Those records describe what is really on the disks, which a restore doesn't roll back.
 func (t restorer) restoreVolumeLocations(current View) {
 	if t.cluster().ID != current.Cluster().ID {
-		return
+		return // the snapshot is from another cluster
 	}
 
 	for old := range volumes.Scan(t, "id") {

@@ -7,8 +7,11 @@ import (
 	"berth/model"
 )
 
-// applyReport applies a node's report about a volume. late is true if a newer report has already been applied. A late
-// report can still confirm a deletion or trim that the cluster asked for, or announce a found volume.
+// applyReport applies a node's report about a volume. Deleted and OnDisk say whether the volume's file is gone or
+// present. A nonzero IdleMiB is the disk space that the volume takes up now that no run is using it.
+//
+// late is true if a newer report has already been applied. A late report can still confirm a deletion or trim that the
+// cluster asked for, or announce a found volume.
 func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) {
 	// A found volume dates from before a cluster restore, so the state may not know about it.
 	if r.Found != nil {
@@ -16,6 +19,7 @@ func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) 
 		return
 	}
 
+	// The deleted file may have been left over from a move.
 	if r.Deleted {
 		obsoleteFiles.Delete(t, &obsoleteFile{Node: node, File: r.ID})
 	}
@@ -26,20 +30,20 @@ func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) 
 	}
 	restoring := v.Incoming != nil && !v.IsMoving()
 	if restoring {
-		return
+		return // EndMove records the outcome
 	}
 
 	n := *v
 	switch {
 	case r.Deleted && v.KeepsBackups() && v.IsLost():
-		// This deletion has already been recorded.
+		// This deletion has already been recorded, and only the volume's backups remain.
 	case r.Deleted && v.Purging:
 		t.finishPurge(v)
 	case r.TrimIndex != 0:
-		// The node has deleted unneeded files from the volume, as requested.
+		// The node has trimmed the volume, which means deleting unneeded files from it.
 		t.applyTrim(v, r)
 	case late:
-		// The remaining cases describe the volume's current state, which a newer report has already done.
+		// The remaining cases record the volume's current state, so a late report is out of date for them.
 	case r.Deleted:
 		t.markLost(&n, r.Message)
 	case r.OnDisk && v.OnDisk && !v.IsLost() && r.IdleMiB != 0:
@@ -52,7 +56,7 @@ func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) 
 	case r.OnDisk && (!v.OnDisk || v.IsLost()):
 		t.markOnDisk(v, r)
 	case !r.OnDisk && v.Purging && !v.IsLost() && r.Message != v.Message:
-		// The node can't delete the volume yet.
+		// The node can't delete the volume yet, and has given a new reason.
 		n.Reason = "purge_waits"
 		n.Message = r.Message
 		t.put(&n)
@@ -61,7 +65,7 @@ func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) 
 }
 
 // markLost records that a volume has disappeared from its node without anyone asking for its deletion. It ignores a
-// volume that was never created.
+// volume that was never created. It modifies and stores v, which must be a copy.
 func (t volumeRules) markLost(n *model.Volume, why string) {
 	if !n.OnDisk {
 		return

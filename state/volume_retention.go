@@ -73,9 +73,9 @@ func (t volumeRules) expireWithJob(v *model.Volume, end time.Time) (fate string)
 	return fmt.Sprintf("will be kept until %s (job retention)", words.Time(end))
 }
 
-// expireWithWorkspace is called before every write of a volume. It limits how long a detached volume in a deleted
-// workspace is kept to the default storage policy. A deleted workspace isn't listed, so nobody would ever remove its
-// volumes by hand.
+// expireWithWorkspace is called before every write of a volume. If the volume is detached and its workspace has been
+// deleted, the volume is kept no longer than the default storage policy allows. A deleted workspace isn't listed, so
+// nobody would ever remove its volumes by hand.
 func (t volumeRules) expireWithWorkspace(v *model.Volume) {
 	if !v.Detached || v.Purging {
 		return
@@ -120,8 +120,8 @@ func (t volumeRules) detachForEmptyVolume(inst *model.Instance) error {
 	n := *inst
 	n.FromBackup = ""
 
-	// If the volume is out of reach, its owner has had no chance to save its files. So keep it, whatever the storage
-	// policy says.
+	// If the volume is lost or on an unreachable node, its owner has had no chance to save its files. So set it aside,
+	// which keeps it whatever the storage policy says.
 	v := volumes.Get(t, "id", n.Volume)
 	outOfReach := v != nil && v.Array == "" && IsOutOfReach(t, v)
 	if outOfReach && (v.OnDisk || LastBackup(t, v.ID) != nil) {
@@ -220,9 +220,11 @@ func (c *RemoveVolume) apply(t *entryTx) error {
 	case c.Purge && !t.env.isClusterAdmin():
 		return t.deniedError("purging backups requires cluster admin rights")
 	case c.Purge:
+		// Also delete any temporary volumes that were made for browsing those backups, or the files would survive.
 		t.volumes.deleteShownBackups(v, func(b *model.Backup) bool { return b.Subject == v.Subject() })
 		t.volumes.dropBackups(v, why)
 	case v.Purging:
+		// The deletion is already under way, so just tell the caller about any backup that is kept.
 		t.result.Notice = describeKeptBackup(t, v)
 	default:
 		n := *v
@@ -247,7 +249,7 @@ func (t volumeRules) purge(v *model.Volume, why string) {
 func volumeDueAt(v *model.Volume) time.Time {
 	switch {
 	case v.Purging:
-		return v.BackupsKeptUntil
+		return v.BackupsKeptUntil // only the backups are left to delete
 	case !v.Detached || v.PurgeAt.IsZero():
 		return time.Time{}
 	case !v.PurgeAnnounced:
@@ -256,8 +258,8 @@ func volumeDueAt(v *model.Volume) time.Time {
 	return v.PurgeAt
 }
 
-// tick takes the next step toward deleting v. It first warns the owner, later deletes the volume, and finally deletes
-// its backups.
+// tick takes the next step toward deleting v. The first call warns the owner, the second deletes the volume, and the
+// third deletes its backups.
 func (t volumeRules) tick(v *model.Volume) {
 	if v.Purging {
 		t.dropBackups(v, "retention period expired")

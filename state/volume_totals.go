@@ -14,8 +14,8 @@ type StorageSums struct {
 	IdleMiB     int64  // storage occupied by volumes that no run is using
 	BackupsMiB  int64
 
-	// Each volume is in exactly one of these. A lost volume is in Lost for as long as an instance needs it to start,
-	// and in Detached after that.
+	// Each volume is counted in exactly one of these. A volume that has disappeared from its node is in Lost for as
+	// long as an instance needs it to start, and in Detached after that.
 	Attached, Detached, Lost VolumeSum
 }
 
@@ -74,7 +74,7 @@ func updateStorageSums(txn *memdb.Txn, before, after any) {
 	}
 }
 
-// addStorage adds more to its target's totals, or subtracts it if sign is -1. Totals that drop to zero are deleted.
+// addStorage adds delta to its target's totals, or subtracts it if sign is -1. Totals that drop to zero are deleted.
 func addStorage(txn *memdb.Txn, more StorageSums, sign int64) {
 	if more == (StorageSums{Target: more.Target}) {
 		return

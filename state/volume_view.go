@@ -25,7 +25,7 @@ func (v View) NodeVolumes(node string) iter.Seq[*model.Volume] {
 }
 
 // VolumesOf returns the volumes that belong or last belonged to the instance with the given ID, oldest first. For an
-// array or gang, it returns the volumes of all its tasks or ranks. It doesn't read the volumes of other jobs.
+// array or gang, it returns the volumes of all its tasks or ranks. To stay fast, it doesn't read other jobs' volumes.
 func (v View) VolumesOf(workspaceID, instance string) []*model.Volume {
 	job, _, isTask := model.SplitTaskRef(instance)
 	jobVolumes := volumes.Scan(v, "job", instance)
@@ -99,7 +99,7 @@ func (v View) StoredDisk(volume *model.Volume, last *model.Run) model.StoredDisk
 	}
 }
 
-// addVolumeOrders adds the volume files that a node must send, delete, trim or receive to orders.
+// addVolumeOrders adds to orders, a node's list of tasks, the volume files that it must send, delete, trim or receive.
 func (v View) addVolumeOrders(orders *model.NodeOrders, node string) {
 	// A purge deletes a volume. A trim frees up space on the volume of a finished array task, but keeps its results.
 	// Both wait until no run can have the volume mounted.
@@ -122,10 +122,12 @@ func (v View) addVolumeOrders(orders *model.NodeOrders, node string) {
 		}
 	}
 
+	// Delete the files left over from completed or canceled moves.
 	for f := range obsoleteFiles.Scan(v, "id", node) {
 		orders.PurgeVolumes = append(orders.PurgeVolumes, f.File)
 	}
 
+	// Receive the volumes that are being moved or restored to this node.
 	for vol := range volumes.Scan(v, "incoming", node) {
 		orders.ReceiveVolumes = append(orders.ReceiveVolumes, model.ReceiveOrder{
 			File: vol.Incoming.File,
@@ -140,6 +142,7 @@ func (v View) addVolumeOrders(orders *model.NodeOrders, node string) {
 		})
 	}
 
+	// Send the volumes that are being backed up.
 	for backup := range v.OpenBackups() {
 		vol := v.Volume(backup.Subject.ID)
 		if vol != nil && backup.ReadsDisk() && vol.Node == node && !vol.Purging {

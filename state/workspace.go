@@ -14,15 +14,21 @@ import (
 	"berth/state/memdb"
 )
 
+// workspaces holds all workspaces, including deleted ones. A workspace is a team's space, with members, limits and a
+// budget. Its slug is the short, unique name that's used in commands and URLs.
 var workspaces = &memdb.Table[model.Workspace]{
 	Name: "workspaces",
 	Indexes: []memdb.Index[model.Workspace]{
 		{Name: "id", Key: func(w *model.Workspace) []byte { return memdb.Key(w.ID) }},
 		{Name: "slug", Key: func(w *model.Workspace) []byte { return memdb.KeyIf(w.DeletedAt.IsZero(), w.Slug) }},
 		{Name: "default", Key: func(w *model.Workspace) []byte { return memdb.KeyIf(w.IsDefault, "default") }},
+
+		// The workspaces that are guaranteed some GPUs.
 		{Name: "guaranteed", Key: func(w *model.Workspace) []byte {
 			return memdb.KeyIf(w.GuaranteedMilli() > 0, w.ID)
 		}},
+
+		// The workspaces that have node pools assigned to them.
 		{Name: "pools", Key: func(w *model.Workspace) []byte {
 			return memdb.KeyIf(len(w.Pools) > 0 && !w.IsArchived(), strings.Join(w.Pools, ","), w.ID)
 		}},
@@ -82,6 +88,7 @@ func (c *CreateWorkspace) apply(t *entryTx) error {
 		return err
 	}
 
+	// Nodes grant access to shared directories by slug, so a slug that a user chose needs an admin's approval.
 	if !t.env.isClusterAdmin() {
 		w.CreatedBy = t.env.Principal
 		w.SlugUnconfirmed = true
@@ -257,7 +264,8 @@ func (c *UpdateWorkspace) apply(t *entryTx) error {
 	return nil
 }
 
-// propagateFaultPolicy applies w's new fault policy to its pending and active runs, except those with their own policy.
+// propagateFaultPolicy applies w's new fault policy, which says what happens to a run whose GPU fails, to w's pending
+// and active runs. Runs with a policy of their own keep it.
 func (t workspaceRules) propagateFaultPolicy(w *model.Workspace) {
 	for _, old := range t.liveRuns(w.ID) {
 		n := *old
@@ -267,7 +275,8 @@ func (t workspaceRules) propagateFaultPolicy(w *model.Workspace) {
 		}
 
 		// Time on a broken GPU is free, except under the "observe" policy, which accepts such GPUs. A run that started
-		// on an already broken GPU keeps that policy. Otherwise, changing the policy would make its GPU free.
+		// on an already broken GPU keeps that policy. Otherwise a user could pick a broken GPU on purpose, and then
+		// change the policy to get it for free.
 		wouldBecomeFree := paysForBrokenGPU(t, old) && !paysForBrokenGPU(t, &n)
 		if wouldBecomeFree && hasStarted(old) {
 			startedAt := cmp.Or(old.Times.Starting, old.Times.Running)
@@ -298,8 +307,8 @@ func (t workspaceRules) liveRuns(workspace string) []*model.Run {
 	return live
 }
 
-// changeSlug checks that w's slug is available if it differs from old's, and records whether a cluster admin chose or
-// confirmed it.
+// changeSlug checks that w's slug is available if it differs from old's, and updates w.SlugUnconfirmed. unconfirmed is
+// the value that the caller asked for, if any. Without one, a new slug is confirmed only if a cluster admin chose it.
 func (t workspaceRules) changeSlug(w, old *model.Workspace, unconfirmed *bool) error {
 	switch {
 	case unconfirmed != nil && *unconfirmed != old.SlugUnconfirmed:
@@ -402,6 +411,7 @@ func (t workspaceRules) archive(old *model.Workspace) (*model.Workspace, error) 
 		return nil, err
 	}
 
+	// Stop the instances so that they don't restart, and then any runs that remain.
 	for inst := range instances.Scan(t, "workspace", w.ID) {
 		if inst.Desired == model.DesiredRunning && !inst.IsGang() {
 			t.instances.stop(inst, "workspace_archived", "the workspace was archived")
@@ -409,7 +419,7 @@ func (t workspaceRules) archive(old *model.Workspace) (*model.Workspace, error) 
 	}
 
 	t.stopRuns(w.ID, "workspace_archived", "the workspace was archived")
-	t.calendar.deleteOf(w.ID, "", "the workspace was archived")
+	t.calendar.deleteOf(w.ID, "", "the workspace was archived") // deletes its reservations, for all users
 	for k := range keys.Scan(t, "id") {
 		if k.Workspace == w.ID {
 			t.keys.revoke(k)
@@ -436,6 +446,7 @@ func (c *DeleteWorkspace) apply(t *entryTx) error {
 		return err
 	}
 
+	// A gang counts once, so its ranks are left out.
 	isLive := func(inst *model.Instance) bool {
 		run := t.latestRun(inst)
 		return run != nil && !run.Phase.IsTerminal() && inst.Group == ""

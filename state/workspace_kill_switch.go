@@ -5,8 +5,8 @@ import (
 	"berth/state/memdb"
 )
 
-// checkKillSwitch denies a start in w while a kill switch is on. A kill switch is an emergency stop for all runs in the
-// cluster or in one workspace.
+// checkKillSwitch returns an error if a kill switch keeps runs from starting in w. A kill switch is an emergency stop
+// for all runs in the cluster or in one workspace.
 func checkKillSwitch(in memdb.Reader, w *model.Workspace) *model.Error {
 	switch {
 	case clusters.Get(in, "id", "cluster").KillSwitch:
@@ -32,6 +32,7 @@ func checkKillSwitchChange(old, w *model.Workspace) error {
 // in the queue.
 func (t workspaceRules) stopRuns(workspace, reason, message string) {
 	for r := range runs.Scan(t, "live", workspace, RunsActive) {
+		// If the run's instance wants to keep running, stop the instance, or it would start another run.
 		if inst := instanceOfLatest(t, r); inst != nil && inst.Desired == model.DesiredRunning {
 			t.instances.stop(inst, reason, message)
 			continue
@@ -40,7 +41,8 @@ func (t workspaceRules) stopRuns(workspace, reason, message string) {
 	}
 }
 
-// addKillSwitchEvent adds an event if a kill switch was turned on or off. owner says whose switch it is in the message.
+// addKillSwitchEvent adds an event if a kill switch was turned on or off. owner names the switch's workspace or cluster
+// for the message, as in "workspace demo". before and after say whether the switch was and is on.
 func (t *entryTx) addKillSwitchEvent(object, workspace, owner string, before, after bool) {
 	if before == after {
 		return

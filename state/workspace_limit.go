@@ -10,10 +10,13 @@ import (
 	"berth/model"
 )
 
-// changeLimits changes a workspace's plan (its tier, such as basic or pro), limits and ceilings. A ceiling is the
-// highest value that the workspace's owners can set a limit to. docs/internals/rules/admission.md lists the plan and
-// role that each limit requires. An unchanged value needs no permission, so a client can send back what it got from a
-// GET request.
+// A workspace's limits cap its runs, GPUs, time and spending. Two things restrict how its owners can set them. The plan
+// is the workspace's tier, such as basic or pro, and decides which limits can be changed. A ceiling, which a cluster
+// admin sets, is the highest value allowed for a limit. A nil limit or ceiling means unlimited.
+// docs/internals/rules/admission.md lists the plan and role that each limit requires.
+
+// changeLimits changes a workspace's plan, limits and ceilings. An unchanged value needs no permission, so a client can
+// send back what it got from a GET request.
 func (t workspaceRules) changeLimits(w *model.Workspace, plan *model.Plan, limits, ceilings *model.LimitChanges) error {
 	changesPlan := plan != nil && *plan != w.Plan
 	changesCeilings := *withoutUnchanged(ceilings, &w.Limits.Ceilings) != model.LimitChanges{}
@@ -65,6 +68,7 @@ func (t workspaceRules) checkLimit(w *model.Workspace, l *model.Limit, value *in
 		return errNotAdmin
 	}
 
+	// If the plan doesn't include this limit, the limit is either fixed by the plan or can't be set at all.
 	if !w.Plan.Includes(l.Plan) {
 		planLimits := w.Plan.Limits()
 		if fixed := *model.LimitIn(&planLimits, l); fixed != nil {
@@ -108,6 +112,7 @@ func (t workspaceRules) checkGuarantee(w *model.Workspace, oldMilli int64) error
 	return checkGuaranteeInPools(t, w)
 }
 
+// checkCeiling checks that the limit l can have a ceiling. Any value is allowed.
 func checkCeiling(l *model.Limit, _ *int64) error {
 	if !l.HasCeiling() {
 		return model.InvalidField("ceilings."+l.Name, "ceilings don't apply to limits that only cluster admins can set")
@@ -159,12 +164,12 @@ func (t workspaceRules) setDefaultLimits(w *model.Workspace) error {
 	return t.changeSpendingLimit(w, nil)
 }
 
-// changeSpendingLimit applies a change of w's spending limit from its previous value, before. If there was no limit
-// before, a new generation starts, which counts spending from zero. If only the amount changes, the count continues,
-// and the new amount must cover what is already spent or reserved.
+// changeSpendingLimit applies a change of w's spending limit, a budget that never resets, from its previous value,
+// before. If there was no limit before, spending is counted from zero, and that new count is called a generation. If
+// only the amount changes, the count continues, and the new amount must cover what is already spent or reserved.
 func (t workspaceRules) changeSpendingLimit(w *model.Workspace, before *int64) error {
 	limit := w.Limits.SpendingLimit
-	if limit == nil || limit == before {
+	if limit == nil || limit == before { // an unchanged limit keeps its pointer
 		return nil
 	}
 
@@ -186,8 +191,8 @@ func (t workspaceRules) changeSpendingLimit(w *model.Workspace, before *int64) e
 }
 
 // nominalLimit returns a workspace's nominal limit after c changes its spending limit, or nil if it has none. A nominal
-// limit is an amount above model.MaxMoney. It never blocks anything, and is stored only so that clients can read it
-// back.
+// limit is a spending limit that is too high to enforce (above model.MaxMoney). It never blocks anything, and is stored
+// only so that clients can read it back.
 func (t workspaceRules) nominalLimit(old *model.Workspace, c *UpdateWorkspace) *model.NominalLimit {
 	if c.NominalLimit <= 0 || c.Limits.SpendingLimit.Value != nil {
 		return nil

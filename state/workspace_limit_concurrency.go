@@ -47,6 +47,7 @@ func activeLimitsOf(in memdb.Reader, w *model.Workspace, user string) (all []act
 
 // hasClusterLimit reports whether the cluster limits concurrent runs or GPUs.
 func hasClusterLimit(in memdb.Reader) bool {
+	// An empty workspace has no limits of its own, so only the cluster's are left.
 	return len(activeLimitsOf(in, &model.Workspace{}, "")) > 0
 }
 
@@ -130,10 +131,11 @@ func (v View) WouldExceedLimits(workspace, user string, needs *model.Resources, 
 	return checkActiveLimits(v.txn, w, user, runTotalsOf(needs), held) != nil
 }
 
-// GPUShortfall describes a workspace or cluster GPU limit that would still admit a small run, but not a larger one.
+// GPUShortfall describes a workspace or cluster GPU limit that has some GPUs free, but too few for a particular run.
 type GPUShortfall struct {
 	// Workspace is the ID of the workspace that has the limit, or empty if it is the cluster's limit.
-	Workspace    string
+	Workspace string
+	// MissingMilli is how much more has to be free, in thousandths of a GPU.
 	MissingMilli int64
 }
 
@@ -163,16 +165,17 @@ func FindGPUShortfall(in memdb.Reader, run *model.Run) (shortfall *GPUShortfall)
 	return shortfall
 }
 
-// waitsForJobs reports whether a new run is denied by a limit only because of jobs that would keep that limit full, or
-// because of runs that it can preempt. An interactive run, which a limit normally rejects outright, then waits in the
-// queue. Otherwise every retry would be rejected too, because the next job would take each GPU as it became free.
+// waitsForJobs reports whether a new interactive run that exceeds a limit should be queued instead of rejected. It is
+// queued if the limit is full only because of jobs that would keep it full, or runs that the new run can preempt.
+// Rejecting the run would be unfair: every retry would fail too, because the next job would take each GPU as it became
+// free.
 func (t runRules) waitsForJobs(run *model.Run) bool {
 	isOwnJob := func(r *model.Run) bool { return r.Kind == model.KindJob && r.User == run.User }
 	guaranteed := HasPreemptReason(t, run, model.PreemptForGuarantee, true)
 	hasWaitingJobs := memdb.First(memdb.Filter(t.view().PendingRuns(), isOwnJob)) != nil
 
-	// The run waits for other users' jobs. It waits for its own user's jobs if more of them are queued, or if they
-	// are tasks of an array.
+	// waitsFor reports whether other is a run that the new run can wait for or preempt. It can wait for other users'
+	// jobs. It can wait for its own user's jobs only if more of those are queued, or if they are tasks of an array.
 	waitsFor := func(other *model.Run) bool {
 		activeJob := other.Kind == model.KindJob && other.Phase.IsActive()
 		if activeJob && (!isOwnJob(other) || hasWaitingJobs || other.Array != "") {
@@ -188,6 +191,7 @@ func (t runRules) waitsForJobs(run *model.Run) bool {
 	held := func(scope RunScope) RunTotals {
 		totals := CountRuns(t, scope, RunsActive).RunTotals
 		if scope.Workspace != "" {
+			// A workspace's limits also count queued runs: everyone's for the run limit, and the user's own for GPUs.
 			ownScope := RunScope{Workspace: scope.Workspace, User: run.User}
 			totals.Runs += CountRuns(t, scope, RunsWaiting).Runs
 			totals.Resources.GPUMilli += CountRuns(t, ownScope, RunsWaiting).Resources.GPUMilli
@@ -202,7 +206,7 @@ func (t runRules) waitsForJobs(run *model.Run) bool {
 	return checkActiveLimits(t, t.workspace(run.Workspace), run.User, runTotalsOf(&run.Resources), held) == nil
 }
 
-// checkLimitsWithout checks the concurrency limits for a run that takes the place of another run, replaced.
+// checkLimitsWithout checks the concurrency limits for run, without counting the run that it replaces.
 func (v View) checkLimitsWithout(run, replaced *model.Run) *model.Error {
 	if isExemptFromLimits(v, run, run.Devices, v.At()) {
 		return nil

@@ -52,7 +52,7 @@ func (m Costs) limitGap(run *model.Run) string {
 	meter := m.Meter(run.ID)
 	node := m.Node(run.Node)
 
-	// run.Rate is the hourly price from when the run was placed. now.Rate is what it would cost if it were placed now.
+	// run.Rate is the hourly price from when the run was placed. current.Rate is what it would cost if placed now.
 	now := quoteFor(m, &run.Resources, &Suggestion{Node: run.Node, Devices: run.Devices})
 	withoutGPUs := quoteFor(m, &run.Resources, &Suggestion{Node: run.Node})
 

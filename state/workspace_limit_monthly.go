@@ -32,8 +32,8 @@ func monthlyRuns(in memdb.Reader, workspace, user string, m int) int64 {
 	return 0
 }
 
-// countMonthlyRun counts run n toward the current month when it is first placed. An automatic restart isn't counted
-// again, because its run is created with CountedForMonth set. The caller must store n.
+// countMonthlyRun counts a run toward the current month when it is first placed. An automatic restart isn't counted
+// again, because its run is created with CountedForMonth set. The caller must store run.
 func (t *entryTx) countMonthlyRun(n *model.Run) {
 	if n.CountedForMonth {
 		return

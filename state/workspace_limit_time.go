@@ -9,12 +9,13 @@ import (
 	"berth/model"
 )
 
-// A run gets its workspace's time limits from model.Run.FollowWorkspace, when it is created and again whenever its
-// instance or the limits change.
+// A workspace has two time limits: a max duration for every run, and an idle timeout, after which an unused run is
+// stopped. A run gets them from model.Run.FollowWorkspace, when the run is created and again whenever its instance or
+// the limits change.
 
-// propagateTimeLimits applies w's changed time limits to its runs. An active run only gets the new idle timeout, since
-// an idle stop always comes with a warning. It returns a notice that names the runs that lose time, or the empty
-// string if none do.
+// propagateTimeLimits applies w's changed time limits to its runs. An active run gets the new idle timeout, since an
+// idle stop always comes with a warning. It keeps its max duration, since a shorter one could stop it without warning.
+// The returned notice names the runs that lose time, and is empty if none do.
 func (t workspaceRules) propagateTimeLimits(w *model.Workspace) (notice string) {
 	var shorter, idleSooner []string
 	for _, old := range t.liveRuns(w.ID) {
@@ -83,8 +84,8 @@ func (t runRules) noteMaxDuration(inst *model.Instance) {
 	}
 }
 
-// heldTime returns how long a run has held its resources as of the given time, including the time that they were held
-// by earlier runs which it replaced in place.
+// heldTime returns how long a run has held its resources as of the given time. If the run is a restart that took over
+// the resources of earlier runs, their time is included.
 func heldTime(run *model.Run, at time.Time) time.Duration {
 	return time.Duration(run.EarlierHoldMS)*time.Millisecond + at.Sub(run.Times.Assigned)
 }

@@ -105,6 +105,7 @@ func (c *DeleteProject) apply(t *entryTx) error {
 		return err
 	}
 
+	// Tasks of an array and ranks of a gang (parts) don't count separately from their job.
 	inProject := func(inst *model.Instance) bool {
 		return inst.Project == old.ID && !inst.IsPart() && inst.Desired != model.DesiredDeleted
 	}

@@ -72,8 +72,10 @@ func (m Costs) concurrencyUsage(w *model.Workspace) model.ConcurrencyUsage {
 			h.Name = inst.Name
 		}
 		if r.Kind == model.KindExternal {
-			h.Since = r.Times.Running
+			h.Since = r.Times.Running // it runs outside the cluster, so it was never assigned to a node
 		}
+
+		// PaidUntil is only worth showing if the node will stop the run at that time.
 		if meter := m.Meter(r.ID); meter != nil && meter.Lease.IsDeadline {
 			h.PaidUntil = meter.Lease.PaidUntil
 		}
