@@ -146,7 +146,8 @@ func VolumeBlocker(in View, run *model.Run) (reason, message string) {
 		}
 	}
 
-	if resumeSetOf(in, run) != nil {
+	resumesFromBackup := resumeSetOf(in, run) != nil
+	if resumesFromBackup {
 		return reasonVolume, aboutToResume
 	}
 
@@ -195,42 +196,45 @@ func whyVolumeIsUnusable(in memdb.Reader, v *model.Volume, run *model.Run) (reas
 // wait, in which case reason and message say why.
 func (t volumeRules) plan(node *model.Node, run *model.Run) (v *model.Volume, reason, message string) {
 	inst := instances.Get(t, "id", run.Instance)
-	old := instanceVolume(t, run)
+	current := instanceVolume(t, run)
 	if inst == nil || !needsVolume(run) {
 		return nil, "", ""
 	}
-	if resumeSetOf(t, run) != nil {
+	resumesFromBackup := resumeSetOf(t, run) != nil
+	if resumesFromBackup {
 		return nil, reasonVolume, aboutToResume
 	}
 
 	// A run that adopts an existing container already has its volume on the node, so there's nothing to transfer.
-	canTransfer := run.Volume == "" && (node.Role == model.NodeWorker || CanGoToServers(t, inst))
-	if old == nil {
+	adoptsContainer := run.Volume != ""
+	canTransfer := !adoptsContainer && (node.Role == model.NodeWorker || CanGoToServers(t, inst))
+	if current == nil {
 		return t.planNew(inst, node, run, canTransfer)
 	}
 
-	n := *old
-	n.SizeMiB = max(n.SizeMiB, run.Resources.StorageMiB)
-	elsewhere := old.Node != node.ID
+	planned := *current
+	planned.SizeMiB = max(planned.SizeMiB, run.Resources.StorageMiB)
+	elsewhere := current.Node != node.ID
 	switch {
-	case old.Incoming != nil:
-		// The run has to wait for the move that is in progress.
-	case elsewhere && canTransfer && CanMove(t, old, t.at) && !isHeldByStuckRun(t, old):
-		n.Incoming = &model.Move{Node: node.ID, Run: run.ID, DataMiB: old.PromisedMiB()}
-	case (elsewhere || old.IsLost()) && (failoverReason(t, run) != "" || CanFollowGang(t, run)):
-		// The job fails over to a new volume.
+	case current.Incoming != nil:
+		// A move is in progress. whyVolumeIsUnusable, below, makes the run wait for it.
+	case elsewhere && canTransfer && CanMove(t, current, t.at) && !isHeldByStuckRun(t, current):
+		// The volume follows the run to node.
+		planned.Incoming = &model.Move{Node: node.ID, Run: run.ID, DataMiB: current.PromisedMiB()}
+	case (elsewhere || current.IsLost()) && (failoverReason(t, run) != "" || CanFollowGang(t, run)):
+		// The job can't get its volume here, and is allowed to continue with a new one.
 		return t.planNew(inst, node, run, canTransfer)
-	case elsewhere && removedNodes.Get(t, "id", old.Node) == nil:
-		return nil, reasonVolume, fmt.Sprintf("waiting for node %s, which has the volume", nodeName(t, old.Node))
+	case elsewhere && removedNodes.Get(t, "id", current.Node) == nil:
+		return nil, reasonVolume, fmt.Sprintf("waiting for node %s, which has the volume", nodeName(t, current.Node))
 	default:
-		n.IdleMiB = 0
+		planned.IdleMiB = 0 // marks the volume as in use
 	}
 
-	reason, message = whyVolumeIsUnusable(t, old, run)
+	reason, message = whyVolumeIsUnusable(t, current, run)
 	if reason != "" {
 		return nil, reason, message
 	}
-	return &n, "", ""
+	return &planned, "", ""
 }
 
 // awaitsVolume reports whether a placed run is waiting for its volume to arrive.
@@ -250,6 +254,9 @@ func isHeldByStuckRun(in memdb.Reader, v *model.Volume) bool {
 func (t volumeRules) planNew(
 	inst *model.Instance, node *model.Node, run *model.Run, canTransfer bool,
 ) (v *model.Volume, reason, message string) {
+	// A run that adopts an existing container already has a volume on the node. Any other volume is named after its
+	// first run.
+	adoptsContainer := run.Volume != ""
 	v = &model.Volume{
 		ID:        cmp.Or(run.Volume, run.ID),
 		Workspace: run.Workspace,
@@ -260,7 +267,7 @@ func (t volumeRules) planNew(
 		Owner:     inst.Owner,
 		Policy:    storagePolicy(inst),
 		CreatedAt: t.at,
-		OnDisk:    run.Volume != "",
+		OnDisk:    adoptsContainer,
 		Array:     inst.Array,
 	}
 	if inst.Kind == model.KindJob {
@@ -317,17 +324,19 @@ func (t volumeRules) attach(v *model.Volume, run *model.Run) {
 	if inst.Volume == v.ID {
 		return
 	}
-	n := *inst
-	n.Volume = v.ID
+	updated := *inst
+	updated.Volume = v.ID
 	if v.OnDisk {
 		// The volume came with an adopted container, so there's no backup left to restore.
-		n.FromBackup = ""
+		updated.FromBackup = ""
 	}
-	if upload := jobUploadOf(inst); upload != nil && !v.OnDisk && v.Incoming == nil {
-		n.Spec.Upload = upload
+
+	startsEmpty := !v.OnDisk && v.Incoming == nil
+	if upload := jobUploadOf(inst); upload != nil && startsEmpty {
+		updated.Spec.Upload = upload
 		run.Spec.Upload = upload
 	}
-	t.instances.put(&n)
+	t.instances.put(&updated)
 }
 
 // replace detaches the volume that a job leaves behind when run is placed on another node, and adds an event that
@@ -366,12 +375,12 @@ func (t volumeRules) keepWithJob(v *model.Volume) {
 		return
 	}
 
-	n := *v
-	n.Detached = true
-	n.AwaitsMember = false
-	n.Policy = model.PolicyWithJob
-	t.put(&n)
-	t.addDetachedEvent(&n, "will be kept until the job is deleted")
+	kept := *v
+	kept.Detached = true
+	kept.AwaitsMember = false // an array task that starts again won't get this volume back
+	kept.Policy = model.PolicyWithJob
+	t.put(&kept)
+	t.addDetachedEvent(&kept, "will be kept until the job is deleted")
 }
 
 // attachDetached gives a new instance a detached volume from its workspace, and makes the instance's owner the volume's
@@ -408,23 +417,23 @@ func (t volumeRules) attachDetached(inst *model.Instance, id string) error {
 		return shrinkError(v.SizeMiB, inst.Resources.StorageMiB)
 	}
 
-	n := *v
-	n.Instance = inst.ID
-	n.Name = inst.Name
-	n.Owner = inst.Owner
-	n.Policy = storagePolicy(inst)
-	n.Scope = inst.JobScope()
+	attached := *v
+	attached.Instance = inst.ID
+	attached.Name = inst.Name
+	attached.Owner = inst.Owner
+	attached.Policy = storagePolicy(inst)
+	attached.Scope = inst.JobScope()
 
 	// The volume is in use again, so it must no longer expire on its own or with its old job.
-	n.Detached = false
-	n.PurgeAnnounced = false
-	n.PurgeAt = time.Time{}
-	n.Job = ""
-	n.AwaitsNode = false
-	n.ShowsBackup = ""
+	attached.Detached = false
+	attached.PurgeAnnounced = false
+	attached.PurgeAt = time.Time{}
+	attached.Job = ""
+	attached.AwaitsNode = false
+	attached.ShowsBackup = "" // if it was a temporary copy of a backup, it's now a regular volume
 
-	t.put(&n)
-	t.addEventOf("volume.attached", &n, "", fmt.Sprintf("volume %s attached to instance %s", v.Name, inst.Name))
+	t.put(&attached)
+	t.addEventOf("volume.attached", &attached, "", fmt.Sprintf("volume %s attached to instance %s", v.Name, inst.Name))
 	inst.Volume = v.ID
 	return nil
 }

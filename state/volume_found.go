@@ -67,11 +67,11 @@ func (t restorer) attachNewVolumes(current View) {
 // attachNewVolume adds a volume that is missing from the snapshot and attaches it to inst. It returns the updated
 // instance.
 func (t restorer) attachNewVolume(inst *model.Instance, v *model.Volume) *model.Instance {
-	n := *v
-	n.AwaitsMember = false
-	n.TrimIndex = 0
-	n.Incoming = nil
-	t.volumes.put(&n)
+	added := *v
+	added.AwaitsMember = false
+	added.TrimIndex = 0
+	added.Incoming = nil
+	t.volumes.put(&added)
 	return t.volumes.returnFound(inst, v.Node, v.ID)
 }
 
@@ -144,7 +144,8 @@ func (t volumeRules) putFound(v model.Volume) {
 
 	// Tell the owner how to get at the files.
 	advice := "To open it: berth up NAME --volume " + v.ID
-	if BackupToRead(t, ResultsOf(v.ID)) != nil && v.Job != "" {
+	hasResultsBackup := BackupToRead(t, ResultsOf(v.ID)) != nil
+	if hasResultsBackup && v.Job != "" {
 		ref := v.Name
 		if len(instancesOrTasksOf(t, w.ID, v.Owner, v.Name)) > 0 {
 			// The name would refer to an older job.
@@ -199,7 +200,7 @@ func (t workspaceRules) ensureRestored() *model.Workspace {
 		ModifyIndex:        t.index,
 	}
 
-	if err := t.assignSlug(w, true); err != nil {
+	if err := t.assignSlug(w, true /* adjust */); err != nil {
 		return nil
 	}
 	if err := t.setDefaultLimits(w); err != nil {
@@ -242,9 +243,9 @@ func (t volumeRules) returnFound(inst *model.Instance, node, id string) *model.I
 	}
 	t.put(&attached)
 
-	n := *inst
-	n.Volume = id
-	n.FromBackup = ""
-	t.instances.put(&n)
+	updated := *inst
+	updated.Volume = id
+	updated.FromBackup = ""
+	t.instances.put(&updated)
 	return instances.Get(t, "id", inst.ID)
 }

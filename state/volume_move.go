@@ -34,7 +34,8 @@ func (c *MoveVolume) apply(t *entryTx) error {
 	if c.Node == destination {
 		return nil // the volume is already there, or on its way
 	}
-	if v.IsMoving() && v.Incoming.Run == "" && c.Node == v.Node {
+	movingWithoutRun := v.IsMoving() && v.Incoming.Run == ""
+	if movingWithoutRun && c.Node == v.Node {
 		t.volumes.cancelMove(v, "canceled by "+t.env.Principal)
 		return nil
 	}
@@ -44,9 +45,9 @@ func (c *MoveVolume) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "can't move volume %s: %s", v.Name, why)
 	}
 
-	n := *v
-	n.Incoming = &model.Move{Node: target.ID, DataMiB: v.PromisedMiB()}
-	t.volumes.startMove(&n)
+	moving := *v
+	moving.Incoming = &model.Move{Node: target.ID, DataMiB: v.PromisedMiB()}
+	t.volumes.startMove(&moving)
 	return nil
 }
 
@@ -160,13 +161,14 @@ func rankTarget(in memdb.Reader, node *model.Node, v *model.Volume) []int64 {
 	}
 
 	needs := resourcesOfVolume(in, v)
-	gpus := 0
+	usableGPUs := 0
 	for d := range devices.Scan(in, "node", node.ID) {
-		if gpus < needs.GPUCount && fit.CheckHardware(&d.Info, needs) == 0 {
-			gpus++
+		// CheckHardware returns 0 if the GPU meets the needs.
+		if usableGPUs < needs.GPUCount && fit.CheckHardware(&d.Info, needs) == 0 {
+			usableGPUs++
 		}
 	}
-	return []int64{int64(gpus), freeStorage(in, node)}
+	return []int64{int64(usableGPUs), freeStorage(in, node)}
 }
 
 // resourcesOfVolume returns the resources that v's instance requests. They are all zero if v is detached.

@@ -85,26 +85,26 @@ func (c *EndMove) apply(t *entryTx) error {
 		return nil
 	}
 
-	n := *v
-	n.MoveFailure = v.MoveFailure.Next(c.Error, t.at)
-	n.MoveFailure.Target = v.Incoming.Node
-	t.volumes.cancelMove(&n, n.MoveFailure.Message)
+	failed := *v
+	failed.MoveFailure = v.MoveFailure.Next(c.Error, t.at)
+	failed.MoveFailure.Target = v.Incoming.Node
+	t.volumes.cancelMove(&failed, failed.MoveFailure.Message)
 	return nil
 }
 
 // finishMove switches v over to the file that has just arrived.
 func (t volumeRules) finishMove(v *model.Volume) {
 	move := v.Incoming
-	n := *v
-	n.Incoming = nil
-	n.MoveFailure = nil
-	n.OnDisk = true
-	n.RestoredFrom = cmp.Or(move.Backup, v.RestoredFrom)
+	arrived := *v
+	arrived.Incoming = nil
+	arrived.MoveFailure = nil
+	arrived.OnDisk = true
+	arrived.RestoredFrom = cmp.Or(move.Backup, v.RestoredFrom)
 
 	if v.IsMoving() {
 		// The new node has a verified copy, so the old file can go.
-		n.Node = move.Node
-		n.File = move.File
+		arrived.Node = move.Node
+		arrived.File = move.File
 		t.addObsoleteFile(v.Node, v.FileID(), v.PromisedMiB())
 	} else if inst := instances.Get(t, "id", v.Instance); inst != nil && inst.Volume == v.ID {
 		// The backup has been restored, so the instance no longer needs it.
@@ -114,18 +114,22 @@ func (t volumeRules) finishMove(v *model.Volume) {
 	}
 
 	// Mark the volume as idle. That takes a nonzero IdleMiB, because 0 means that the volume is in use.
-	n.IdleMiB = max(1, move.DataMiB)
-	if v.IdleMiB == 0 {
-		n.IdleSince = t.at
-	}
-	if run := runs.Get(t, "id", move.Run); run != nil && isActiveAndNotStopping(run) {
-		n.IdleMiB = 0
-		t.runs.put(new(*run)) // makes the node get the assignment again
+	arrived.IdleMiB = max(1, move.DataMiB)
+	wasInUse := v.IdleMiB == 0
+	if wasInUse {
+		arrived.IdleSince = t.at
 	}
 
-	t.put(&n)
-	t.runs.advanceGangs(move.Node)
-	t.addEventOf("volume.moved", &n, "", describeMove(t, v)+" completed")
+	// If a run is about to mount the volume, mark it as in use instead. A run that is stopping doesn't count: it will
+	// never mount the volume, so its node would never report the volume as idle again.
+	if run := runs.Get(t, "id", move.Run); run != nil && isActiveAndNotStopping(run) {
+		arrived.IdleMiB = 0
+		t.runs.put(new(*run)) // storing the run unchanged sends it to its node again, now with the volume ready
+	}
+
+	t.put(&arrived)
+	t.runs.advanceGangs(move.Node) // a gang may have been waiting for this volume in order to start
+	t.addEventOf("volume.moved", &arrived, "", describeMove(t, v)+" completed")
 }
 
 // cancelMove is like dropMove, but also has the receiving node delete its copy. The source still has the data.
@@ -228,30 +232,32 @@ func (t restorer) restoreVolumeLocations(current View) {
 		return // the snapshot is from another cluster
 	}
 
-	for old := range volumes.Scan(t, "id") {
-		latest := current.Volume(old.ID)
+	for snapshot := range volumes.Scan(t, "id") {
+		latest := current.Volume(snapshot.ID)
 		if latest == nil {
 			continue
 		}
 
-		n := *old
-		if latest.File != old.File {
+		merged := *snapshot
+		if latest.File != snapshot.File {
 			// The volume has moved since the snapshot.
-			n.Node = latest.Node
-			n.File = latest.File
-			n.IdleMiB = latest.IdleMiB
-			n.OnDisk = latest.OnDisk
-			n.Reason = latest.Reason
-			n.Message = latest.Message
+			merged.Node = latest.Node
+			merged.File = latest.File
+			merged.IdleMiB = latest.IdleMiB
+			merged.OnDisk = latest.OnDisk
+			merged.Reason = latest.Reason
+			merged.Message = latest.Message
 		}
 
-		n.SizeMiB = max(n.SizeMiB, latest.SizeMiB)
-		n.IdleSince = latest.IdleSince
-		if latest.IdleMiB == 0 && n.IdleMiB != 0 {
-			n.IdleSince = t.at // a run was using the volume until just now
+		merged.SizeMiB = max(merged.SizeMiB, latest.SizeMiB)
+		merged.IdleSince = latest.IdleSince
+		wasInUse := latest.IdleMiB == 0
+		idleNow := merged.IdleMiB != 0
+		if wasInUse && idleNow {
+			merged.IdleSince = t.at // a run was using the volume until just now
 		}
-		if n != *old {
-			t.volumes.put(&n)
+		if merged != *snapshot {
+			t.volumes.put(&merged)
 		}
 	}
 

@@ -33,7 +33,8 @@ func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) 
 		return // EndMove records the outcome
 	}
 
-	n := *v
+	updated := *v
+	reportedIdle := r.IdleMiB != 0
 	switch {
 	case r.Deleted && v.KeepsBackups() && v.IsLost():
 		// This deletion has already been recorded, and only the volume's backups remain.
@@ -45,39 +46,40 @@ func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) 
 	case late:
 		// The remaining cases record the volume's current state, so a late report is out of date for them.
 	case r.Deleted:
-		t.markLost(&n, r.Message)
-	case r.OnDisk && v.OnDisk && !v.IsLost() && r.IdleMiB != 0:
-		// The node has measured an unused volume.
+		t.markLost(&updated, r.Message)
+	case r.OnDisk && v.OnDisk && !v.IsLost() && reportedIdle:
+		// The node has measured an unused volume. Ignore that if a run has taken the volume since, unless the run is
+		// still waiting for the volume to move.
 		if t.isIdle(v) || v.IsMoving() {
-			n.IdleMiB = r.IdleMiB
-			n.IdleSince = t.at
-			t.put(&n)
+			updated.IdleMiB = r.IdleMiB
+			updated.IdleSince = t.at
+			t.put(&updated)
 		}
 	case r.OnDisk && (!v.OnDisk || v.IsLost()):
 		t.markOnDisk(v, r)
 	case !r.OnDisk && v.Purging && !v.IsLost() && r.Message != v.Message:
 		// The node can't delete the volume yet, and has given a new reason.
-		n.Reason = "purge_waits"
-		n.Message = r.Message
-		t.put(&n)
-		t.addEventOf("volume.purge_waits", &n, n.Reason, n.Message)
+		updated.Reason = "purge_waits"
+		updated.Message = r.Message
+		t.put(&updated)
+		t.addEventOf("volume.purge_waits", &updated, updated.Reason, updated.Message)
 	}
 }
 
 // markLost records that a volume has disappeared from its node without anyone asking for its deletion. It ignores a
 // volume that was never created. It modifies and stores v, which must be a copy.
-func (t volumeRules) markLost(n *model.Volume, why string) {
-	if !n.OnDisk {
+func (t volumeRules) markLost(v *model.Volume, why string) {
+	if !v.OnDisk {
 		return
 	}
 
-	n.OnDisk = false
-	n.Reason = model.ReasonVolumeLost
-	n.Message = cmp.Or(why, "not found on disk")
-	t.put(n)
+	v.OnDisk = false
+	v.Reason = model.ReasonVolumeLost
+	v.Message = cmp.Or(why, "not found on disk")
+	t.put(v)
 
-	message := fmt.Sprintf("volume %s is missing from node %s: %s", n.Name, nodeName(t, n.Node), n.Message)
-	t.addEventOf("volume.lost", n, n.Reason, message)
+	message := fmt.Sprintf("volume %s is missing from node %s: %s", v.Name, nodeName(t, v.Node), v.Message)
+	t.addEventOf("volume.lost", v, v.Reason, message)
 }
 
 // finishPurge records a node's confirmation that it has deleted v. The row stays for as long as v's backups are kept.
@@ -95,22 +97,23 @@ func (t volumeRules) finishPurge(v *model.Volume) {
 
 // markOnDisk records that the node has created a volume, or found a lost one.
 func (t volumeRules) markOnDisk(v *model.Volume, r *model.VolumeReport) {
-	n := *v
-	n.OnDisk = true
-	n.Reason = ""
-	n.Message = ""
-	if r.IdleMiB != 0 && t.isIdle(v) {
+	updated := *v
+	updated.OnDisk = true
+	updated.Reason = ""
+	updated.Message = ""
+	reportedIdle := r.IdleMiB != 0
+	if reportedIdle && t.isIdle(v) {
 		// The volume is already idle, so the node crashed before it could report creating it.
-		n.IdleMiB = r.IdleMiB
-		n.IdleSince = t.at
+		updated.IdleMiB = r.IdleMiB
+		updated.IdleSince = t.at
 	}
-	t.put(&n)
+	t.put(&updated)
 
-	message := "volume " + n.Name + " created on node " + nodeName(t, v.Node)
+	message := "volume " + v.Name + " created on node " + nodeName(t, v.Node)
 	if v.IsLost() {
-		message = "volume " + n.Name + " is back on node " + nodeName(t, v.Node)
+		message = "volume " + v.Name + " is back on node " + nodeName(t, v.Node)
 	}
-	t.addEventOf("volume.created", &n, "", message)
+	t.addEventOf("volume.created", &updated, "", message)
 }
 
 // isIdle reports whether no active run is using a volume.

@@ -32,28 +32,30 @@ func (t volumeRules) detach(inst *model.Instance) (fate string) {
 // release marks inst's volume v as detached and schedules its deletion according to the storage policy. It returns a
 // phrase that says when that will be.
 func (t volumeRules) release(v *model.Volume, inst *model.Instance) (fate string) {
-	n := *v
-	n.Detached = true
-	n.Policy = storagePolicy(inst)
+	detached := *v
+	detached.Detached = true
+	detached.Policy = storagePolicy(inst)
 
 	// If the job continues without this volume, the volume no longer expires with the job.
 	if inst.Desired != model.DesiredDeleted && v.Array == "" {
-		n.Job = ""
+		detached.Job = ""
 	}
 
 	// A job's volume doesn't outlive the job's retention period, unless the user chose the storage policy.
 	jobEnd := t.retention.filesExpireAt(inst)
-	policyEnd, _ := model.PurgeTime(n.Policy, t.at)
-	if n.Job != "" && inst.StoragePolicy == "" && jobEnd.Before(policyEnd) {
-		fate = t.expireWithJob(&n, jobEnd)
+	policyEnd, _ := model.PurgeTime(detached.Policy, t.at)
+	belongsToJob := detached.Job != ""
+	hasDefaultPolicy := inst.StoragePolicy == ""
+	if belongsToJob && hasDefaultPolicy && jobEnd.Before(policyEnd) {
+		fate = t.expireWithJob(&detached, jobEnd)
 	} else {
-		fate = t.setPurgeTime(&n)
+		fate = t.setPurgeTime(&detached)
 	}
 
-	if n.IsLost() {
+	if detached.IsLost() {
 		fate = "is missing from its node and " + fate
 	}
-	t.addDetachedEvent(&n, fate)
+	t.addDetachedEvent(&detached, fate)
 	return fate
 }
 
@@ -117,20 +119,20 @@ func (t volumeRules) setPurgeTime(v *model.Volume) (fate string) {
 // detachForEmptyVolume detaches inst's volume, so that its next run gets a new, empty one. It abandons any run on an
 // unreachable node.
 func (t volumeRules) detachForEmptyVolume(inst *model.Instance) error {
-	n := *inst
-	n.FromBackup = ""
+	updated := *inst
+	updated.FromBackup = ""
 
 	// If the volume is lost or on an unreachable node, its owner has had no chance to save its files. So set it aside,
 	// which keeps it whatever the storage policy says.
-	v := volumes.Get(t, "id", n.Volume)
+	v := volumes.Get(t, "id", updated.Volume)
 	outOfReach := v != nil && v.Array == "" && IsOutOfReach(t, v)
 	if outOfReach && (v.OnDisk || LastBackup(t, v.ID) != nil) {
-		t.setAside(&n)
+		t.setAside(&updated)
 	}
 
-	t.detach(&n)
-	t.instances.put(&n)
-	return t.runs.abandonActive(&n)
+	t.detach(&updated) // does nothing if setAside has already detached the volume
+	t.instances.put(&updated)
+	return t.runs.abandonActive(&updated)
 }
 
 // releaseSpace frees the storage reserved for a volume, unless the volume may hold data. If it turns out that the node
@@ -141,11 +143,11 @@ func (t volumeRules) releaseSpace(id string) {
 		return
 	}
 
-	// An idle volume only counts as using IdleMiB. That can't be 0, which would mean that a run may be using the
-	// volume, so that its full size would count.
-	n := *v
-	n.IdleMiB = 1
-	t.put(&n)
+	// A volume counts as using IdleMiB of its node's storage, except that 0 means "in use" and counts the full size. So
+	// 1 is the least that a volume can take up.
+	idle := *v
+	idle.IdleMiB = 1
+	t.put(&idle)
 }
 
 // discardUncreated deletes a volume that its node never created, so that the instance's next run can get a new one on
@@ -271,15 +273,15 @@ func (t volumeRules) tick(v *model.Volume) {
 	}
 
 	// Postpone the deletion if necessary, so that the owner always gets the full warning time to keep the volume.
-	n := *v
-	n.PurgeAnnounced = true
+	announced := *v
+	announced.PurgeAnnounced = true
 	soonest := t.at.Add(model.PurgeWarning)
-	if n.PurgeAt.Before(soonest) {
-		n.PurgeAt = soonest
+	if announced.PurgeAt.Before(soonest) {
+		announced.PurgeAt = soonest
 	}
-	t.put(&n)
+	t.put(&announced)
 
 	message := fmt.Sprintf("volume %s on node %s will be deleted at %s. To keep it: berth keep %s",
-		n.Name, nodeName(t, n.Node), words.Time(n.PurgeAt), n.ID)
-	t.addEventOf("volume.purge_soon", &n, "", message)
+		v.Name, nodeName(t, v.Node), words.Time(announced.PurgeAt), v.ID)
+	t.addEventOf("volume.purge_soon", &announced, "", message)
 }

@@ -22,9 +22,10 @@ type StorageSums struct {
 // VolumeSum counts volumes and adds up their full sizes.
 type VolumeSum struct{ Count, SizeMiB int64 }
 
-func (s *VolumeSum) add(more VolumeSum, sign int64) {
-	s.Count += sign * more.Count
-	s.SizeMiB += sign * more.SizeMiB
+// add adds other to s, or subtracts it if sign is -1.
+func (s *VolumeSum) add(other VolumeSum, sign int64) {
+	s.Count += sign * other.Count
+	s.SizeMiB += sign * other.SizeMiB
 }
 
 // storageSums is updated on every write of a volume or backup. It isn't stored in snapshots.
@@ -44,9 +45,10 @@ func storageOfRow(row any) (s StorageSums) {
 	case *model.Volume:
 		s = StorageSums{Target: r.Node, PromisedMiB: r.PromisedMiB(), IdleMiB: min(r.IdleMiB, r.SizeMiB)}
 		one := VolumeSum{Count: 1, SizeMiB: r.SizeMiB}
+		neededByInstance := !r.Detached || r.AwaitsMember // a finished array task needs its volume for a rerun
 		switch {
-		case r.IsLost() && r.Detached && !r.AwaitsMember:
-			// Its instance was deleted or has another volume now, so the loss is no longer cause for alarm.
+		case r.IsLost() && !neededByInstance:
+			// The volume's instance was deleted or has another volume now, so the loss is no longer cause for alarm.
 			s.PromisedMiB = 0
 			s.Detached = one
 		case r.IsLost():
@@ -75,19 +77,19 @@ func updateStorageSums(txn *memdb.Txn, before, after any) {
 }
 
 // addStorage adds delta to its target's totals, or subtracts it if sign is -1. Totals that drop to zero are deleted.
-func addStorage(txn *memdb.Txn, more StorageSums, sign int64) {
-	if more == (StorageSums{Target: more.Target}) {
-		return
+func addStorage(txn *memdb.Txn, delta StorageSums, sign int64) {
+	if delta == (StorageSums{Target: delta.Target}) {
+		return // all the amounts are zero
 	}
 
-	s := StorageOn(txn, more.Target)
-	s.PromisedMiB += sign * more.PromisedMiB
-	s.DetachedMiB += sign * more.DetachedMiB
-	s.IdleMiB += sign * more.IdleMiB
-	s.Attached.add(more.Attached, sign)
-	s.Detached.add(more.Detached, sign)
-	s.Lost.add(more.Lost, sign)
-	s.BackupsMiB += sign * more.BackupsMiB
+	s := StorageOn(txn, delta.Target)
+	s.PromisedMiB += sign * delta.PromisedMiB
+	s.DetachedMiB += sign * delta.DetachedMiB
+	s.IdleMiB += sign * delta.IdleMiB
+	s.Attached.add(delta.Attached, sign)
+	s.Detached.add(delta.Detached, sign)
+	s.Lost.add(delta.Lost, sign)
+	s.BackupsMiB += sign * delta.BackupsMiB
 
 	storageSums.Put(txn, &s)
 	if s == (StorageSums{Target: s.Target}) {

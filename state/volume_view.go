@@ -33,20 +33,22 @@ func (v View) VolumesOf(workspaceID, instance string) []*model.Volume {
 		jobVolumes = volumes.Scan(v, "job", job, instance)
 	}
 
-	all := slices.Collect(jobVolumes)
-	all = slices.AppendSeq(all, volumes.Scan(v, "lasting", workspaceID))
-	all = slices.DeleteFunc(all, func(vol *model.Volume) bool {
-		return vol.Workspace != workspaceID || (vol.Instance != instance && vol.Array != instance)
+	// Add the workspace's "lasting" volumes, which don't expire with a job, and drop those of other instances.
+	found := slices.Collect(jobVolumes)
+	found = slices.AppendSeq(found, volumes.Scan(v, "lasting", workspaceID))
+	found = slices.DeleteFunc(found, func(vol *model.Volume) bool {
+		belongs := vol.Workspace == workspaceID && (vol.Instance == instance || vol.Array == instance)
+		return !belongs
 	})
 
 	if gang := InstanceOrTask(v, instance); gang != nil && gang.IsGang() {
 		for rank := range gang.Size {
-			all = append(all, v.VolumesOf(workspaceID, model.RankRef(instance, rank))...)
+			found = append(found, v.VolumesOf(workspaceID, model.RankRef(instance, rank))...)
 		}
 	}
 
-	slices.SortFunc(all, func(a, b *model.Volume) int { return cmp.Compare(a.ID, b.ID) })
-	return all
+	slices.SortFunc(found, func(a, b *model.Volume) int { return cmp.Compare(a.ID, b.ID) })
+	return found
 }
 
 // DetachedVolumes is like Volumes, but returns only the volumes that aren't attached to an instance.
@@ -58,15 +60,16 @@ func (v View) DetachedVolumes(workspaceID, from string) iter.Seq[*model.Volume] 
 // VolumesNamed returns the volumes that belong or last belonged to an instance with the given name or ID, oldest first.
 // It doesn't read the volumes of other jobs unless they are detached.
 func (v View) VolumesNamed(workspaceID, name, id string) []*model.Volume {
-	all := slices.AppendSeq(v.VolumesOf(workspaceID, id), v.DetachedVolumes(workspaceID, ""))
-	all = slices.AppendSeq(all, volumes.Scan(v, "lasting", workspaceID))
+	// Gather the candidates from several indexes, then drop mismatches and duplicates.
+	found := slices.AppendSeq(v.VolumesOf(workspaceID, id), v.DetachedVolumes(workspaceID, ""))
+	found = slices.AppendSeq(found, volumes.Scan(v, "lasting", workspaceID))
 	for _, inst := range v.InstancesNamed(workspaceID, name) {
-		all = append(all, v.VolumesOf(workspaceID, inst.ID)...)
+		found = append(found, v.VolumesOf(workspaceID, inst.ID)...)
 	}
 
-	all = slices.DeleteFunc(all, func(vol *model.Volume) bool { return vol.Name != name && vol.Instance != id })
-	slices.SortFunc(all, func(a, b *model.Volume) int { return cmp.Compare(a.ID, b.ID) })
-	return slices.CompactFunc(all, func(a, b *model.Volume) bool { return a.ID == b.ID })
+	found = slices.DeleteFunc(found, func(vol *model.Volume) bool { return vol.Name != name && vol.Instance != id })
+	slices.SortFunc(found, func(a, b *model.Volume) int { return cmp.Compare(a.ID, b.ID) })
+	return slices.CompactFunc(found, func(a, b *model.Volume) bool { return a.ID == b.ID })
 }
 
 // RunsOn returns the runs that were placed with a volume, oldest first. Their instances may have been deleted.

@@ -280,7 +280,8 @@ func (t workspaceRules) propagateFaultPolicy(w *model.Workspace) {
 		wouldBecomeFree := paysForBrokenGPU(t, old) && !paysForBrokenGPU(t, &n)
 		if wouldBecomeFree && hasStarted(old) {
 			startedAt := cmp.Or(old.Times.Starting, old.Times.Running)
-			if !brokenGPUOf(t, old).FaultySince.After(startedAt) {
+			brokenBeforeStart := !brokenGPUOf(t, old).FaultySince.After(startedAt)
+			if brokenBeforeStart {
 				n.Spec.OnFault = model.FaultObserve
 				n.InheritsOnFault = false
 			}
@@ -449,7 +450,8 @@ func (c *DeleteWorkspace) apply(t *entryTx) error {
 	// A gang counts once, so its ranks are left out.
 	isLive := func(inst *model.Instance) bool {
 		run := t.latestRun(inst)
-		return run != nil && !run.Phase.IsTerminal() && inst.Group == ""
+		isRank := inst.Group != ""
+		return run != nil && !run.Phase.IsTerminal() && !isRank
 	}
 	live := memdb.Count(instances.Scan(t, "workspace", old.ID), isLive)
 	if c.Idle && live > 0 {
@@ -489,7 +491,9 @@ func (t workspaceRules) checkNoKeptVolumes(w *model.Workspace) error {
 	for v := range volumes.Scan(t, "workspace", w.ID) {
 		// Nobody expects to keep a volume that is being deleted, is a temporary copy of a backup, or is set to be
 		// deleted along with its instance.
-		disposable := v.Purging || v.ShowsBackup != "" || (!v.Detached && v.Policy == "delete")
+		copyOfBackup := v.ShowsBackup != ""
+		goesWithInstance := !v.Detached && v.Policy == "delete"
+		disposable := v.Purging || copyOfBackup || goesWithInstance
 		if !disposable && (v.OnDisk || hasBackup(t, v)) {
 			count++
 			owners[v.Owner] = true

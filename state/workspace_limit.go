@@ -53,7 +53,8 @@ func withoutUnchanged(changes *model.LimitChanges, current *model.LimitValues) *
 	for _, l := range model.Limits {
 		change := model.LimitIn(&rest, l)
 		old := *model.LimitIn(current, l)
-		if !model.IsAbove(change.Value, old) && !model.IsAbove(old, change.Value) {
+		unchanged := !model.IsAbove(change.Value, old) && !model.IsAbove(old, change.Value)
+		if unchanged {
 			*change = model.Optional[int64]{}
 		}
 	}

@@ -22,8 +22,8 @@ func activeLimitsOf(in memdb.Reader, w *model.Workspace, user string) (all []act
 		workspace string
 		limits    *model.LimitValues
 	}{
-		{w.ID, &w.Limits.LimitTable},
-		{"", &clusters.Get(in, "id", "cluster").Limits},
+		{workspace: w.ID, limits: &w.Limits.LimitTable},
+		{workspace: "", limits: &clusters.Get(in, "id", "cluster").Limits},
 	}
 
 	for _, level := range levels {
@@ -100,8 +100,8 @@ func checkActiveLimits(
 ) *model.Error {
 	for _, limit := range activeLimitsOf(in, w, user) {
 		used := held(limit.scope).milli(limit.Limit)
-		more := needs.milli(limit.Limit)
-		if more == 0 || used+more <= limit.value*1000 {
+		needed := needs.milli(limit.Limit)
+		if needed == 0 || used+needed <= limit.value*1000 {
 			continue
 		}
 
@@ -112,7 +112,7 @@ func checkActiveLimits(
 				limit.value, holder, words.Milli(used))
 		} else {
 			err = model.Errorf(model.CodeConcurrency, "%s limit reached: needs %s, but %s is using %s of %d",
-				limit.Unit, words.Milli(more), holder, words.Milli(used), limit.value)
+				limit.Unit, words.Milli(needed), holder, words.Milli(used), limit.value)
 		}
 		return err.Advise("Stop a run (see `berth ps`), or ask an admin to raise the limit: `%s`", command)
 	}
@@ -149,17 +149,17 @@ func FindGPUShortfall(in memdb.Reader, run *model.Run) (shortfall *GPUShortfall)
 	for _, limit := range activeLimitsOf(in, workspace, run.User) {
 		allowed := limit.value * 1000
 		free := allowed - CountRuns(in, limit.scope, RunsActive).milli(limit.Limit)
-		more := needs.milli(limit.Limit)
-		if more == 0 || more <= free {
+		needed := needs.milli(limit.Limit)
+		if needed == 0 || needed <= free {
 			continue
 		}
 
 		sharedGPULimit := limit.Holds == "gpus" && !limit.IsPerUser()
-		if !sharedGPULimit || free <= 0 || more > allowed {
+		if !sharedGPULimit || free <= 0 || needed > allowed {
 			return nil
 		}
 		if shortfall == nil {
-			shortfall = &GPUShortfall{Workspace: limit.scope.Workspace, MissingMilli: more - free}
+			shortfall = &GPUShortfall{Workspace: limit.scope.Workspace, MissingMilli: needed - free}
 		}
 	}
 	return shortfall
@@ -171,7 +171,7 @@ func FindGPUShortfall(in memdb.Reader, run *model.Run) (shortfall *GPUShortfall)
 // free.
 func (t runRules) waitsForJobs(run *model.Run) bool {
 	isOwnJob := func(r *model.Run) bool { return r.Kind == model.KindJob && r.User == run.User }
-	guaranteed := HasPreemptReason(t, run, model.PreemptForGuarantee, true)
+	canPreemptForGuarantee := HasPreemptReason(t, run, model.PreemptForGuarantee, true /* limited */)
 	hasWaitingJobs := memdb.First(memdb.Filter(t.view().PendingRuns(), isOwnJob)) != nil
 
 	// waitsFor reports whether other is a run that the new run can wait for or preempt. It can wait for other users'
@@ -181,7 +181,7 @@ func (t runRules) waitsForJobs(run *model.Run) bool {
 		if activeJob && (!isOwnJob(other) || hasWaitingJobs || other.Array != "") {
 			return true
 		}
-		if guaranteed && model.PreemptForGuarantee.Against(other, run) != 0 {
+		if canPreemptForGuarantee && model.PreemptForGuarantee.Against(other, run) != 0 {
 			return true
 		}
 		return other.IsPreemptibleBy(run.Workspace, run.Priority)

@@ -29,8 +29,8 @@ func (m Costs) LimitGaps(workspace string) (warnings []string) {
 
 	for _, reason := range reasons {
 		list := names[reason]
-		if more := len(list) - maxGapNames; more > 0 {
-			list = append(list[:maxGapNames], fmt.Sprintf("%d more", more))
+		if omitted := len(list) - maxGapNames; omitted > 0 {
+			list = append(list[:maxGapNames], fmt.Sprintf("%d more", omitted))
 		}
 		warnings = append(warnings, strings.Join(list, ", ")+": "+reason)
 	}
@@ -53,21 +53,25 @@ func (m Costs) limitGap(run *model.Run) string {
 	node := m.Node(run.Node)
 
 	// run.Rate is the hourly price from when the run was placed. current.Rate is what it would cost if placed now.
-	now := quoteFor(m, &run.Resources, &Suggestion{Node: run.Node, Devices: run.Devices})
+	current := quoteFor(m, &run.Resources, &Suggestion{Node: run.Node, Devices: run.Devices})
 	withoutGPUs := quoteFor(m, &run.Resources, &Suggestion{Node: run.Node})
+	free := run.Rate == 0
+
+	// A budget stops a run through a deadline that its node enforces. An unreachable node may never have received it.
+	missedDeadline := meter != nil && !meter.DeadlineConfirmed && node != nil && !node.Reachable
 
 	switch {
-	case run.Rate == 0 && now.Rate > 0 && hasBudget:
+	case free && current.Rate > 0 && hasBudget:
 		return "started before pricing was set up; not billed or limited by budgets until restarted"
-	case run.Rate == 0 && now.Rate > 0:
+	case free && current.Rate > 0:
 		return "started before pricing was set up; not billed until restarted"
-	case run.Rate == withoutGPUs.Rate && run.Rate < now.Rate:
+	case run.Rate == withoutGPUs.Rate && run.Rate < current.Rate:
 		return "started before the GPU price was set; GPUs aren't billed until the next restart"
-	case run.Rate > 0 && hasBudget && meter != nil && !meter.DeadlineConfirmed && node != nil && !node.Reachable:
+	case run.Rate > 0 && hasBudget && missedDeadline:
 		return fmt.Sprintf("may exceed the budget because node %s was unreachable when the budget was set", node.Name)
-	case run.Rate == 0 && now.UnpricedType != "" && hasBudget:
+	case free && current.UnpricedType != "" && hasBudget:
 		return fmt.Sprintf("budgets don't apply because GPU type %s has no price. Set one (berth admin price set gpu %s AMOUNT) and restart the instance",
-			now.UnpricedType, model.ShellWord(now.UnpricedType))
+			current.UnpricedType, model.ShellWord(current.UnpricedType))
 	}
 	return ""
 }

@@ -34,15 +34,15 @@ func monthlyRuns(in memdb.Reader, workspace, user string, m int) int64 {
 
 // countMonthlyRun counts a run toward the current month when it is first placed. An automatic restart isn't counted
 // again, because its run is created with CountedForMonth set. The caller must store run.
-func (t *entryTx) countMonthlyRun(n *model.Run) {
-	if n.CountedForMonth {
+func (t *entryTx) countMonthlyRun(run *model.Run) {
+	if run.CountedForMonth {
 		return
 	}
-	n.CountedForMonth = true
-	n.Month = model.Month(t.at)
+	run.CountedForMonth = true
+	run.Month = model.Month(t.at)
 
-	count := monthlyRuns(t, n.Workspace, "", n.Month)
-	months.Put(t, &month{Workspace: n.Workspace, Month: n.Month, Runs: count + 1})
+	count := monthlyRuns(t, run.Workspace, "", run.Month)
+	months.Put(t, &month{Workspace: run.Workspace, Month: run.Month, Runs: count + 1})
 }
 
 // checkMonthlyRuns denies a run that hasn't been counted yet if its workspace has reached its monthly run limit.

@@ -25,39 +25,43 @@ func (t workspaceRules) propagateTimeLimits(w *model.Workspace) (notice string) 
 		}
 
 		// Start over from the instance's own settings, and cap them with the new limits.
-		n := *old
-		n.Spec.IdleTimeout = inst.Spec.IdleTimeout
-		if n.Phase == model.PhasePending {
-			n.Spec.MaxDuration = inst.Spec.MaxDuration
+		run := *old
+		run.Spec.IdleTimeout = inst.Spec.IdleTimeout
+		if run.Phase == model.PhasePending {
+			run.Spec.MaxDuration = inst.Spec.MaxDuration
 		}
-		n.FollowWorkspace(w)
+		run.FollowWorkspace(w)
+
+		// KeptUntil postpones the idle stop. It can't do so for longer than the new limit.
 		if limit := w.Limits.IdleTimeout; limit != nil {
-			n.KeptUntil = earliest(n.KeptUntil, t.at.Add(time.Duration(*limit)*time.Second))
+			run.KeptUntil = earliest(run.KeptUntil, t.at.Add(time.Duration(*limit)*time.Second))
 		}
-		if reflect.DeepEqual(&n, old) {
+		if reflect.DeepEqual(&run, old) {
 			continue
 		}
 
-		n.Revision++
-		if isShorterTime(n.Spec.MaxDuration, old.Spec.MaxDuration) {
+		run.Revision++
+		if isShorterTime(run.Spec.MaxDuration, old.Spec.MaxDuration) {
 			shorter = append(shorter, inst.Name)
 		}
-		if isShorterTime(n.Spec.IdleTimeout, old.Spec.IdleTimeout) && n.Phase.IsActive() {
+		if isShorterTime(run.Spec.IdleTimeout, old.Spec.IdleTimeout) && run.Phase.IsActive() {
 			idleSooner = append(idleSooner, inst.Name)
 		}
 
-		if n.Phase == model.PhasePending {
-			// With a different max duration, the run's right to preempt for the guarantee must be checked again.
-			if n.Spec.MaxDuration != old.Spec.MaxDuration {
-				n.Guaranteed = false
+		if run.Phase == model.PhasePending {
+			// Guaranteed lets the run preempt others to get its workspace's guaranteed GPUs. With a different max
+			// duration, that right must be checked again.
+			if run.Spec.MaxDuration != old.Spec.MaxDuration {
+				run.Guaranteed = false
 			}
-			t.runs.put(&n)
+			t.runs.put(&run)
 			continue
 		}
 
-		t.runs.changeActive(old, &n)
-		if n.Warnings.Of(model.ReasonIdle) != nil && !n.KeptUntil.Equal(old.KeptUntil) {
-			t.runs.warnIdle(&n)
+		// If the run has already been warned that it's idle, warn it again with the new stop time.
+		t.runs.changeActive(old, &run)
+		if run.Warnings.Of(model.ReasonIdle) != nil && !run.KeptUntil.Equal(old.KeptUntil) {
+			t.runs.warnIdle(&run)
 		}
 	}
 
