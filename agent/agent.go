@@ -2,8 +2,10 @@
 // to the cluster. A run is one execution of a container, and its assignment is everything the cluster tells the node
 // about it.
 //
-// The agent is level-triggered. The pure function step compares an assignment with its container and returns the next
-// action, which the run's runner goroutine executes. See DESIGN.md for the loops, locks and files.
+// The agent acts on the current state, not on events. The pure function step compares an assignment with its container
+// and returns the next action, which the run's runner goroutine executes. To adopt a container is to take over one
+// that an earlier berthd started. The checkpoint is the file agent.json, which holds the state that must survive a
+// restart. See DESIGN.md for the loops, locks and files.
 package agent
 
 import (
@@ -108,7 +110,7 @@ const ClusterLabel = containerspec.LabelCluster
 
 // Agent runs the containers of one node. Call Run once; all other methods are safe for concurrent use.
 type Agent struct {
-	// clusterVersion is the highest cluster version seen so far, or 0 until a server has sent one.
+	// clusterVersion is the newest data format that all servers understand, or 0 until a server has sent it.
 	clusterVersion atomic.Uint64
 
 	*runio.Server   // provides Exec, Dial and Logs
@@ -313,8 +315,8 @@ func (a *Agent) Run(ctx context.Context) error {
 func (a *Agent) run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	a.group = group
-	a.reportEarlierBoots()
-	a.shares.Announce()
+	a.reportEarlierBoots() // queue the runs that ended before a reboot, so that they're in the first report
+	a.shares.Announce()    // likewise for the node's shared directories
 
 	group.Go(func() error { return a.watchAssignments(ctx) })
 
@@ -363,7 +365,8 @@ func (a *Agent) runtimeUnavailable(err error) error {
 		Advise("Try again when `berth admin node ls` shows the node as ready")
 }
 
-// bootTimestamp returns the current time on the boot clock.
+// bootTimestamp returns the current time on the boot clock (CLOCK_BOOTTIME), which counts from when the host booted.
+// Such times are only comparable within one boot, so the result includes the boot's ID.
 func (a *Agent) bootTimestamp() model.BootTimestamp {
 	return model.BootTimestamp{BootID: a.cfg.BootID, BoottimeMS: a.cfg.Boottime().Milliseconds()}
 }

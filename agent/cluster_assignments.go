@@ -15,24 +15,28 @@ import (
 // of which is either a full snapshot or the changes since the previous one.
 type clusterView struct {
 	// received is true once the cluster has sent a view. It's cleared when the agent restarts.
-	received        bool
-	at              gpu.Epoch // the view's position in the Raft log
-	clusterID       string
-	assignments     map[string]*model.Assignment // keyed by run ID
+	received    bool
+	at          gpu.Epoch // the view's position in the Raft log
+	clusterID   string
+	assignments map[string]*model.Assignment // keyed by run ID
+
+	// These fields tell the garbage collector what to delete and what to keep.
 	volumesToDelete []string
 	volumesToTrim   []model.TrimOrder
 	logsToDelete    []string
 	imagesToDelete  []string
 	withdrawnImages []string // image digests
 	pinnedImages    []string // image digests
-	orphansToKill   []string
-	neededUploads   []string
-	unsettledRuns   []string
-	acceptCommand   string
+
+	orphansToKill []string // containers without an assignment that an operator wants killed
+	neededUploads []string // uploads that an instance still needs
+	unsettledRuns []string // runs that ended without a final report of how long they ran
+	acceptCommand string   // returned by Agent.AcceptCommand
 
 	// orphansReported is true once the list of orphans has been sent to the cluster.
 	orphansReported bool
-	// cachedIncarnation is the incarnation of the assignments loaded from the cache, or 0 if none were loaded.
+	// cachedIncarnation is the incarnation of the assignments loaded from the node's local cache, or 0 if none were
+	// loaded. The incarnation starts at 1, and goes up whenever the cluster is restored or recovered.
 	cachedIncarnation uint64
 }
 
@@ -98,6 +102,7 @@ func (a *Agent) acceptView(view model.AssignmentView) bool {
 		return false
 	}
 
+	// Build the new set of assignments. Unchanged ones keep their pointers, so comparing pointers finds the changes.
 	next := map[string]*model.Assignment{}
 	if !view.Snapshot {
 		maps.Copy(next, a.view.assignments)
@@ -135,6 +140,7 @@ func (a *Agent) acceptView(view model.AssignmentView) bool {
 	if !slices.Equal(a.view.volumesToDelete, view.PurgeVolumes) || view.Snapshot {
 		a.view.volumesToDelete = view.PurgeVolumes
 		for _, volume := range view.PurgeVolumes {
+			// Interrupt any file copy to or from the volume.
 			a.files.Close(filecontainer.ID(volume), errDiskDeleted)
 		}
 		a.collector.Wake()

@@ -10,15 +10,20 @@ import (
 	"berth/model"
 )
 
+// Heartbeats tell the cluster that the node is alive, and report each run's lifetime: how long its process has been
+// running. The cluster bills for that time and renews the run's lease, which is how long the run may keep going
+// without contacting the cluster.
+
 const (
 	heartbeatTimeout      = 2 * model.HeartbeatInterval
 	heartbeatWarnInterval = 5 * time.Minute  // how often to warn while heartbeats are failing
 	saveLifetimeInterval  = 30 * time.Second // how often to save the runs' lifetimes to disk
 )
 
-// sendHeartbeats sends heartbeats until ctx is done. Each one carries the lifetime of every run, which is how long its
-// process has been running. The lifetimes are also saved to disk, in case a run exits while the agent is down.
+// sendHeartbeats sends heartbeats until ctx is done. It also saves the runs' lifetimes to disk, in case a run exits
+// while the agent is down.
 func (a *Agent) sendHeartbeats(ctx context.Context) {
+	// These are times on the boot clock. Each is 0 until the event has happened.
 	var lastWarning, lastSaved, lastAnswered time.Duration
 	for ctx.Err() == nil {
 		heartbeat := a.newHeartbeat()
@@ -30,8 +35,9 @@ func (a *Agent) sendHeartbeats(ctx context.Context) {
 
 		err := a.sendHeartbeat(ctx, heartbeat)
 		if err == nil {
+			// Add to the startup time of runs that are starting. The cap leaves out time spent offline.
 			a.addStartupTime(min(now-lastAnswered, model.HeartbeatInterval))
-			lastWarning = 0
+			lastWarning = 0 // warn right away about the next failure
 			lastAnswered = now
 		} else if lastWarning == 0 || now >= lastWarning+heartbeatWarnInterval {
 			lastWarning = now
@@ -49,8 +55,9 @@ func (a *Agent) sendHeartbeats(ctx context.Context) {
 	a.saveLifetimes(a.newHeartbeat().Runs)
 }
 
-// needsHeartbeat reports whether a view calls for an immediate heartbeat. A snapshot marks first contact, so earlier
-// heartbeats may have failed. And the leader needs a heartbeat to convert a lease's end to this boot's clock.
+// needsHeartbeat reports whether a view calls for an immediate heartbeat, which it does in two cases. A snapshot means
+// that the agent has just connected, so earlier heartbeats may have failed. A lease that expires on another boot's
+// clock is unusable until the leader has converted it, and the leader needs a heartbeat's timestamp for that.
 func (a *Agent) needsHeartbeat(view *model.AssignmentView) bool {
 	if view.Snapshot {
 		return true

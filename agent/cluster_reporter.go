@@ -8,8 +8,8 @@ import (
 	"berth/model"
 )
 
-// sendReports sends queued reports to the cluster until ctx is done. After a failure, it backs off before it lets the
-// queue resend the batch.
+// sendReports sends queued reports to the cluster until ctx is done. The queue calls the function below for each batch,
+// and resends the batch if the function returns an error.
 func (a *Agent) sendReports(ctx context.Context) {
 	failures := 0
 	a.reports.Run(ctx, func(ctx context.Context, batch model.Report) error {
@@ -19,6 +19,7 @@ func (a *Agent) sendReports(ctx context.Context) {
 
 		err := a.cfg.Cluster.Report(ctx, a.downgradeReport(batch))
 		if reports.IsRefusal(err) {
+			// The cluster is reachable, so there's no need to back off.
 			a.count(&a.stats.ReportFailures)
 			a.warn("cluster rejected a report; resending only the valid parts", err)
 			return err

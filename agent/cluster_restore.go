@@ -31,10 +31,10 @@ func (a *Agent) isRestored(view *model.AssignmentView) bool {
 	return view.Cluster != a.view.clusterID || view.At.Incarnation > knownIncarnation
 }
 
-// reset clears everything but the checkpoint. The agent's goroutines must have exited, but other packages may still be
-// calling its exported methods.
+// reset clears the agent's in-memory state, as if berthd had restarted. The agent's goroutines must have exited, but
+// other packages may still be calling its exported methods.
 func (a *Agent) reset() {
-	a.checkpoint.ReleaseAllDevices()
+	a.checkpoint.ReleaseAllDevices() // existing containers get theirs back when they're listed again
 	a.locks.Reset()
 	a.reports.Reset()
 	a.devices.Reset()
@@ -46,7 +46,7 @@ func (a *Agent) reset() {
 	a.view = clusterView{assignments: map[string]*model.Assignment{}}
 	a.containersListed = false
 	select {
-	case <-a.synced:
+	case <-a.synced: // already closed, so make callers wait again
 		a.synced = make(chan struct{})
 	default: // still open, so callers can keep waiting on it
 	}

@@ -70,8 +70,8 @@ type Config struct {
 	// have to be kept for other nodes.
 	IsOnlyNode func() bool
 
-	// GangAddress returns the IP address that this node uses for traffic between a gang's ranks. If it's nil, the
-	// value in Facts is used.
+	// GangAddress returns the IP address that this node uses for traffic within a gang, which is a group of runs that
+	// start together. If GangAddress is nil, the value in Facts is used.
 	GangAddress func() string
 
 	// DNSProblem returns why containers can't resolve names, or the zero value if they can. It may be nil.
@@ -101,7 +101,8 @@ type Config struct {
 type PublishRange struct {
 	// Address returns the current address. A run keeps the address that it started with.
 	Address func() string
-	// Replace maps an old address to the one that its ports were moved to before the agent started. It may be nil.
+	// Replace returns the new address of ports that were published at an address that the node no longer uses. New
+	// applies it to the ports in the checkpoint. It may be nil.
 	Replace func(address string) string
 	// First and Last are the bounds of the port range, inclusive.
 	First, Last int

@@ -30,6 +30,7 @@ func (in *input) needsDeviceCheck() bool {
 func (r *runner) checkDevices(ctx context.Context, in input) {
 	a := r.agent
 	assignment := in.assignment
+	// The outer function runs in the background. The one that it returns runs afterward, on the runner's goroutine.
 	r.startTask(ctx, &r.prepareTask, deviceCheckTimeout, func(ctx context.Context) func(input) {
 		fault, err := a.devices.CheckBeforeStart(ctx, assignment)
 		if err != nil && ctx.Err() != nil {
@@ -39,7 +40,8 @@ func (r *runner) checkDevices(ctx context.Context, in input) {
 	})
 }
 
-// finishDeviceCheck stores the result of checkDevices.
+// finishDeviceCheck handles the result of checkDevices. An error means that the GPUs couldn't be checked, while a fault
+// means that they were checked and one is unusable.
 func (r *runner) finishDeviceCheck(in input, fault gpu.Fault, err error) {
 	// While one GPU is being reset, none of the node's GPUs can be queried. The run waits for the reset to finish,
 	// regardless of maxDeviceChecks.

@@ -2,8 +2,8 @@ package agent
 
 import "time"
 
-// gpuUse describes whether a run's GPUs are healthy and busy. For billing, the agent reports how long each run has been
-// running, and for how much of that time its GPUs were broken or idle.
+// gpuUse describes whether a run's GPUs are healthy and busy. For billing, the agent reports each run's lifetime, which
+// is how long it has been running, and for how much of that time its GPUs were broken or idle.
 type gpuUse struct {
 	broken          bool          // true if any GPU is broken, since the run needs all of them
 	idle, total     int           // numbers of GPUs
@@ -24,8 +24,8 @@ func (use gpuUse) reportableMS(ageMS int64) int64 {
 
 	withheldMS := min(use.unresponsiveFor, maxWithheldTime).Milliseconds()
 
-	// Report at least 1 ms. After a lifetime of 0, addLifetime would count the withheld time as used, even if the GPUs
-	// turned out to be broken.
+	// Report at least 1 ms. addLifetime counts its first nonzero measurement as used time, so reporting 0 now would
+	// later turn the withheld time into used time, even if the GPUs turned out to be broken.
 	floorMS := min(ageMS, 1)
 	return max(ageMS-withheldMS, floorMS)
 }
@@ -40,6 +40,7 @@ func (s *processInfo) addLifetime(livedMS int64, use gpuUse) {
 		if use.broken {
 			s.unused.BrokenMS += added
 		} else if use.total > 0 {
+			// Count the idle share: with one of four GPUs idle, that's a quarter of the time.
 			s.unused.IdleMS += added * int64(use.idle) / int64(use.total)
 		}
 	}
@@ -55,6 +56,8 @@ func (a *Agent) gpuUseOf(run string) (use gpuUse) {
 	}
 
 	use.total = len(assignment.Devices)
+
+	// If the run is allowed to start on faulty GPUs, only lost or unresponsive ones count as broken.
 	acceptsFaults := a.cfg.Facts.OnFault.AcceptsFaults(assignment.Spec.OnFault)
 	for _, d := range assignment.Devices {
 		use.broken = use.broken || a.devices.IsBroken(d.UUID, acceptsFaults)

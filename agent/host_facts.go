@@ -9,7 +9,8 @@ import (
 	"berth/runtime"
 )
 
-// reportFacts reports this node's properties to the cluster, if they have changed since the last report.
+// reportFacts reports this node's facts, which are properties such as its addresses, disk space and driver version. It
+// does so only if they differ from those in last, which it then updates.
 func (a *Agent) reportFacts(info runtime.Info, inventory *gpu.Inventory, last *nodeReport) error {
 	facts := a.cfg.Facts
 	facts.BootID = a.cfg.BootID
@@ -66,8 +67,8 @@ func (a *Agent) addInterfaces(facts *model.NodeFacts) {
 	if err != nil {
 		a.warn("failed to list network interfaces", err)
 
-		// Keep the previous values. The cluster warns whenever a node starts reporting a faster interface than the
-		// one that gangs use, so clearing them for a moment would repeat the warning.
+		// Keep the previous values. The cluster issues a warning whenever a node starts reporting a faster interface,
+		// so clearing the values for a moment would repeat that warning.
 		previous := a.Facts()
 		used = previous.GangInterface
 		faster = previous.FasterInterface

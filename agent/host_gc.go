@@ -8,6 +8,7 @@ import (
 	"berth/model"
 )
 
+// newCollector creates the garbage collector, which deletes the volumes, logs and images that are no longer needed.
 func (a *Agent) newCollector() *gc.Collector {
 	return gc.New(gc.Config{
 		LogDir:        filepath.Join(a.cfg.Dir, "logs"),
@@ -33,7 +34,7 @@ func (a *Agent) newCollector() *gc.Collector {
 			}
 		},
 		Report: func(r model.Report) {
-			removeVolumeLabels(a.cfg.Dir, r)
+			removeVolumeLabels(a.cfg.Dir, r) // deleted volumes no longer need a record of their owners
 			a.reports.Add(r)
 		},
 		Guard: a.cfg.Guard,

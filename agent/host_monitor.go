@@ -26,6 +26,8 @@ func (a *Agent) monitorHost(ctx context.Context) {
 	var reported nodeReport
 	failures := 0
 	for ctx.Err() == nil {
+		// The node is ready if it passes three checks, in order: the runtime and devices, the free disk space, and the
+		// start test, which checks that containers can get a network and a volume.
 		readiness := a.checkHost(ctx, &reported)
 		if readiness.Ready {
 			readiness = a.disk.Readiness()
@@ -34,7 +36,7 @@ func (a *Agent) monitorHost(ctx context.Context) {
 			return
 		}
 
-		a.reconcile(ctx)
+		a.reconcile(ctx) // checkHost may have found containers that have no runner yet
 		if readiness.Ready {
 			readiness = a.startTest.Run(ctx)
 		}
@@ -46,6 +48,7 @@ func (a *Agent) monitorHost(ctx context.Context) {
 			reported.readiness = &readiness
 			report := model.Report{Ready: &readiness}
 			if reported.facts == nil {
+				// The checks failed before the full facts could be reported, so at least identify the node.
 				report.BasicFacts = &model.BasicFacts{
 					Name:           a.cfg.Facts.Name,
 					Version:        a.cfg.Facts.Version,
@@ -58,7 +61,8 @@ func (a *Agent) monitorHost(ctx context.Context) {
 				"ready", readiness.Ready, "reason", readiness.Reason, "message", readiness.Message)
 		}
 
-		// Do this after the report, so that a run that's requeued because of the fault isn't placed here again.
+		// If the start test failed, let the runners know, so that they requeue their runs. Do this after reporting
+		// that the node isn't ready, or those runs could be placed here again.
 		a.startTest.SetFault(&readiness)
 
 		wait := reconcileInterval
@@ -104,6 +108,8 @@ func (a *Agent) checkHost(ctx context.Context, last *nodeReport) model.Readiness
 		}
 	}
 
+	// List the runs' containers. The agent's own helper containers, for file copies and GPU tests, are filtered out,
+	// and removed if an earlier berthd left them behind.
 	list, err := a.cfg.Runtime.List(ctx)
 	if err != nil {
 		return notReadyForRuntime(err)
@@ -118,7 +124,8 @@ func (a *Agent) checkHost(ctx context.Context, last *nodeReport) model.Readiness
 	}
 	a.updateContainers(list)
 
-	// This must follow updateContainers, or the runs' own processes would be mistaken for foreign ones.
+	// Look for processes outside berth that are using the GPUs. This must follow updateContainers, or the runs' own
+	// processes would be mistaken for those.
 	if hardwareDue {
 		if err := a.devices.FindForeignUse(ctx); err != nil {
 			a.warn("failed to check for other processes on GPUs", err)
@@ -151,7 +158,8 @@ func notReadyForRuntime(err error) model.Readiness {
 	}
 }
 
-// samplesTimeout leaves time for the checks that follow, so that a hung GPU driver isn't mistaken for a hung runtime.
+// samplesTimeout limits the GPU health check. It leaves time for the runtime calls that follow in checkHost, so that a
+// hung GPU driver isn't mistaken for a hung runtime.
 const samplesTimeout = actionTimeout / 3
 
 // checkHardware refreshes the devices and their health, and reports any changes to the node's properties.

@@ -13,6 +13,9 @@ import (
 
 // nodeRuns gives the gc, devices and runio packages access to this node's runs, by implementing their Runs interfaces.
 // It's a separate type to keep these methods out of Agent's API.
+//
+// A container has the same ID as its run. Throughout this file, an empty runtime.State means that the run has no
+// container.
 type nodeRuns struct{ agent *Agent }
 
 // IsManaged reports whether the agent has a runner, an assignment or a container with this ID.
@@ -85,7 +88,7 @@ func (n nodeRuns) CheckRunning(ctx context.Context, run string) error {
 		return err
 	}
 
-	// A file container, which serves the files of a finished run, counts as running.
+	// The ID may instead name a file container, a helper that serves a finished run's files. That counts as running.
 	a := n.agent
 	if a.files.IsOpen(run) {
 		return nil
@@ -143,6 +146,7 @@ func (n nodeRuns) HasEnded(run string) bool {
 		return false
 	}
 
+	// Nothing is running now, so the run has ended unless it's still waiting for its first container.
 	assignment := a.view.assignments[run]
 	r := a.runners[run]
 	return assignment == nil || assignment.Phase.IsTerminal() || r == nil || r.hasRun
@@ -219,7 +223,8 @@ func (n nodeRuns) WithGPUs() (list []*model.Assignment) {
 }
 
 // TakeProgramError decides whether to report a GPU error that a run's own process caused. If so, it returns the run's
-// assignment, and otherwise nil. It allows one report per model.ProgramErrorInterval for each run.
+// assignment, and otherwise nil. Each run gets one report per model.ProgramErrorInterval, and a non-nil result uses up
+// that report.
 func (n nodeRuns) TakeProgramError(run string) *model.Assignment {
 	a := n.agent
 	a.mu.Lock()

@@ -45,7 +45,8 @@ func (a *Agent) StopForShutdown(ctx context.Context, limit time.Duration) error 
 	return errors.Join(errs...)
 }
 
-// shutdownRunner returns a runner for stopping c, which picks up where any earlier stop left off. Its loop never runs.
+// shutdownRunner returns a runner that's only used to stop c. It inherits the progress of any stop that was already
+// under way. Unlike other runners, it has no goroutine running runLoop.
 func (a *Agent) shutdownRunner(c *runtime.Container) *runner {
 	r := &runner{agent: a, run: c.ID, container: c}
 	r.progress.lifecycle = a.checkpoint.Lifecycle(c.ID, a.cfg.BootID)
@@ -69,7 +70,7 @@ func (a *Agent) shutdownRunner(c *runtime.Container) *runner {
 func (r *runner) stopForShutdown(ctx context.Context, limit time.Duration) error {
 	a := r.agent
 	in := r.input()
-	in.killOrphan = true // a container without an assignment gets the grace period in its labels
+	in.killOrphan = true // makes killAt use the grace period in the container's labels if there's no assignment
 	killAt := min(in.killAt(), in.now+limit)
 	grace := max(0, killAt-in.now)
 
@@ -89,7 +90,8 @@ func (r *runner) stopForShutdown(ctx context.Context, limit time.Duration) error
 	}
 
 	if _, err := a.cfg.Runtime.Wait(waitCtx, r.run); err != nil {
-		// If Wait failed because the runtime is down, the process may still be saving its work.
+		// Wait also fails early if the runtime is down. The process may still be saving its work, so wait out the
+		// rest of the grace period.
 		<-waitCtx.Done()
 		a.cfg.Log.Warn("run didn't exit in time for node shutdown; sending SIGKILL",
 			"run", r.run, "grace", words.Duration(grace))
@@ -101,7 +103,7 @@ func (r *runner) stopForShutdown(ctx context.Context, limit time.Duration) error
 		}
 	}
 
-	logwriter.Finish(ctx, a.LogPath(r.run))
+	logwriter.Finish(ctx, a.LogPath(r.run)) // wait for the last output to reach the log
 	return nil
 }
 

@@ -16,9 +16,11 @@ import (
 //
 // A deadline consists of a time for SIGTERM (Term) and a time for SIGKILL (Kill), in milliseconds on the boot clock.
 // If Kill is 0, there is no deadline. Both the agent and the guard, a separate process that outlives berthd, enforce
-// deadlines. This file only computes them, and lease_guard.go registers them with the guard.
+// deadlines. This file only computes them, and lease_guard.go registers them with the guard. The deadlines that are in
+// force are stored in progress.lifecycle, whose Deadline method returns the earlier one and the reason for it.
 
-// startSlack is added to max_duration until the start time is known. It's twice as long as a start may take.
+// startSlack is added to max_duration while the process has yet to start, so that the time spent starting it doesn't
+// count against the run. It's twice as long as a start may take.
 const startSlack = 2 * actionTimeout
 
 func (in *input) nowMS() int64 { return in.now.Milliseconds() }
@@ -47,6 +49,8 @@ func (in *input) leaseDeadline() checkpoint.Deadline {
 	if !extended && !shortened {
 		return stored
 	}
+
+	// SIGTERM comes one grace period before the lease expires.
 	return checkpoint.Deadline{Term: lease.GraceStartMS(in.assignment.Spec.StopGrace), Kill: lease.End.BoottimeMS}
 }
 
@@ -58,12 +62,13 @@ func (in *input) maxDurationDeadline() checkpoint.Deadline {
 		return checkpoint.Deadline{}
 	}
 
+	// The limit counts from the run's first process, even if the node has since restarted the run locally.
 	stored := &in.progress.lifecycle
 	startedMS := cmp.Or(stored.FirstStartedMS, stored.StartedMS)
 	kill := startedMS + limitMS
 	if startedMS == 0 {
-		// The process hasn't started, so estimate. Keep the previous estimate for as long as it would leave the run
-		// its full time even after the slowest possible start.
+		// The process hasn't started, so estimate. Each new estimate has to be sent to the guard, so keep the previous
+		// one for as long as it leaves the run its full time, even after the slowest possible start.
 		kill = stored.Max.Kill
 		needed := in.nowMS() + actionTimeout.Milliseconds() + limitMS
 		if kill < needed {
@@ -93,7 +98,8 @@ func (in *input) needsDeadlineUpdate() bool {
 	return deadline.Kill != 0 && in.progress.guard.deadlineUnknown
 }
 
-// needsGuardQuery reports whether the agent must fetch the guard's entry for the run.
+// needsGuardQuery reports whether the agent must fetch the guard's entry for the run. The entry holds the guard's copy
+// of the deadline, and the times at which the guard signaled the run.
 func (in *input) needsGuardQuery() bool {
 	p := &in.progress
 	if p.guard.queried || p.end != nil {

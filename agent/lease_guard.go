@@ -12,8 +12,10 @@ import (
 	"berth/runtime"
 )
 
-// A runner stores its run's deadline twice: first with the guard, and then in the agent's checkpoint. The comment at
-// the top of lease_deadline.go explains what a deadline is.
+// A deadline is a pair of times at which a run gets SIGTERM (Term) and SIGKILL (Kill). A Kill of 0 means that there is
+// no deadline. A runner stores its run's deadline twice: first with the guard, and then in the run's lifecycle, which
+// is its record in the agent's checkpoint file. The guard's record of a run is called an entry. lease_deadline.go
+// computes the deadlines.
 
 // Guard is a separate process that stops runs at their deadlines, even while berthd is paused or dead. guard.Client
 // implements it. When Set or Stop returns nil, the deadline has been stored.
@@ -53,13 +55,15 @@ func (r *runner) setDeadline(ctx context.Context, in input) error {
 	p := &r.progress
 	next := p.lifecycle
 	if next.StartedMS == 0 {
+		// The process hasn't started, so recordStart hasn't yet noted which boot's clock these times are on.
 		next.BootID = a.cfg.BootID
 	}
 
 	next.Lease, next.Max = in.wantedDeadlines()
 	err := r.sendDeadline(ctx, in, &next)
 	if errors.Is(err, guard.ErrEarlier) {
-		// The lease was extended before the cluster was restored or this agent crashed. Use the guard's deadline.
+		// The guard has a later deadline, from a lease renewal that was forgotten when the cluster was restored or
+		// the agent crashed. Use that one.
 		var entry *guard.Entry
 		entry, err = a.guardEntry(ctx, r.run)
 		if entry != nil {
@@ -96,6 +100,7 @@ func (r *runner) sendDeadline(ctx context.Context, in input, next *checkpoint.Li
 		return err
 	}
 
+	// At the deadline, the guard writes a notice file that tells the container why it's being stopped.
 	in.progress.lifecycle = *next // so that the notice describes the new deadline
 	d.Notice = a.noticePath(r.run)
 	d.NoticeText = r.expiryNotice(&in, deadline)
@@ -150,6 +155,7 @@ func (r *runner) handleGuardError(in input, err error) {
 	}
 
 	if errors.Is(err, guard.ErrEnded) {
+		// The deadline has already passed, so fetch the entry again to see what the guard did.
 		p.guard.queried = false
 	}
 	r.retryGuard(err)
@@ -232,6 +238,7 @@ func (r *runner) setGraceDeadline(ctx context.Context, in input) (termSent bool)
 	return termSent
 }
 
+// sendGraceDeadline does the work of setGraceDeadline.
 func (r *runner) sendGraceDeadline(ctx context.Context, in input) (termSent bool, err error) {
 	a := r.agent
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
@@ -243,6 +250,7 @@ func (r *runner) sendGraceDeadline(ctx context.Context, in input) (termSent bool
 		kill = min(kill, stored.Kill)
 	}
 
+	// Term is left at 0, because the agent sends SIGTERM itself.
 	d, err := r.newGuardDeadline(checkpoint.Deadline{Kill: kill})
 	if err != nil {
 		return false, err

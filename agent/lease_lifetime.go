@@ -7,9 +7,12 @@ import (
 	"berth/model"
 )
 
-// A run's lifetime is how long its process has been running, which is what the cluster charges for. It's kept in two
-// places, because two goroutines need it. The runner uses progress.lifecycle, which is saved to disk, and the heartbeat
-// loop uses processInfo.
+// A run's lifetime is a duration: how long its process has been running. That's what the cluster charges for. It's kept
+// in two places, because two goroutines need it. The runner uses progress.lifecycle, the run's record in the checkpoint
+// file, and the heartbeat loop uses processInfo. publishProcess keeps the two in sync.
+//
+// A local restart is when an offline node replaces a run's exited process by itself. The lifetime then covers all of
+// the run's processes.
 
 // processInfo is what the heartbeat loop knows about a run's process. It's guarded by Agent.mu.
 type processInfo struct {
@@ -21,7 +24,8 @@ type processInfo struct {
 	unused model.UnusedTime
 	// pid is 0 unless the process is running.
 	pid int
-	// leaseEndMS is when the guard will kill the run unless its lease is renewed, or 0 if it won't.
+	// leaseEndMS is when the guard, the process that enforces deadlines, will kill the run unless the cluster renews
+	// its lease. It's 0 if no such kill is known to be scheduled.
 	leaseEndMS int64
 	// startTicks is the start time from /proc/PID/stat. It keeps a reused PID from being mistaken for the process.
 	startTicks uint64
@@ -59,6 +63,7 @@ func (r *runner) publishProcess() {
 	lifecycle.LivedMS = max(lifecycle.LivedMS, r.process.livedMS)
 	next := processInfo{livedMS: lifecycle.LivedMS, unused: r.process.unused}
 
+	// Times that were saved before a reboot mean nothing on this boot's clock.
 	sameBoot := lifecycle.BootID == a.cfg.BootID
 	if sameBoot && !r.progress.guard.deadlineUnknown {
 		next.leaseEndMS = lifecycle.Lease.Kill
@@ -74,8 +79,8 @@ func (r *runner) publishProcess() {
 			next.pid = 0
 			if r.progress.exitedMS != 0 {
 				lived := max(0, r.progress.exitedMS-lifecycle.StartedMS)
-				next.addLifetime(lived, a.gpuUseOf(r.run))
-				next.livedMS = lived
+				next.addLifetime(lived, a.gpuUseOf(r.run)) // updates the idle and broken time
+				next.livedMS = lived                       // may be lower than the last measurement
 			}
 		case r.container.Pid != r.process.pid:
 			// This process hasn't been seen before.
@@ -83,7 +88,7 @@ func (r *runner) publishProcess() {
 			next.pid = r.container.Pid
 			next.startTicks = ticks
 			if err != nil {
-				next.pid = 0
+				next.pid = 0 // it has already exited
 			}
 		}
 	}
@@ -144,12 +149,14 @@ func (in *input) livedMS() int64 {
 	lifecycle := &p.lifecycle
 	switch {
 	case lifecycle.StartedMS == 0 || lifecycle.BootID != in.bootID:
+		// No process has started during this boot, so only the saved value is available.
 		return lifecycle.LivedMS
 	case p.exitedMS != 0:
 		return max(0, p.exitedMS-lifecycle.StartedMS)
 	case in.isRunning():
 		return max(0, in.nowMS()-lifecycle.StartedMS)
 	default:
+		// The process exited at an unknown time, so use the last measurement.
 		return lifecycle.LivedMS
 	}
 }

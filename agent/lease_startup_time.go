@@ -11,8 +11,9 @@ import (
 	"berth/model/oci"
 )
 
-// startup measures how long a run takes to get its process started. The cluster limits that time and charges for it,
-// by the rules in model/billing_startup.go.
+// startup measures how long a run takes to get its process started, which includes pulling its image and copying its
+// inputs. The cluster limits that time and charges for the part beyond model.FreeStartupTime, by the rules in
+// model/billing_startup.go. The fields are guarded by Agent.mu, except for inputBytes.
 type startup struct {
 	counting   bool // whether time currently counts toward elapsed
 	elapsed    time.Duration
@@ -55,7 +56,7 @@ func (a *Agent) addStartupTime(elapsed time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
-	// Track pull progress by owner, because one owner's pulls wait for each other.
+	// One owner's image pulls wait for each other, so credit each run with the progress of its owner's furthest pull.
 	pulledMiB := map[oci.Scope]int64{}
 	for run, pull := range pulls {
 		if assignment := a.view.assignments[run]; assignment != nil {
@@ -75,6 +76,8 @@ func (a *Agent) addStartupTime(elapsed time.Duration) {
 		inputsMiB := s.inputBytes.Load() >> 20
 		s.pulledMiB = max(s.pulledMiB, imageMiB+inputsMiB)
 		s.elapsed += elapsed
+
+		// Heartbeats report the billable part along with the run's idle and broken time.
 		r.process.unused.StartupMS = max(0, s.elapsed-model.FreeStartupTime).Milliseconds()
 	}
 }

@@ -10,8 +10,9 @@ import (
 	"berth/model"
 )
 
-// A berthd that restarts while it's cut off still has to look after its runs, so the agent caches their assignments in
-// Config.CacheDir. The cache holds secrets and is valid for one boot only, so it belongs on a tmpfs.
+// A berthd that restarts while it can't reach the cluster still has to look after its runs, so the agent caches their
+// assignments in Config.CacheDir, one file per run. The cache holds secrets and is valid for one boot only, so it
+// belongs on a tmpfs.
 
 // cachedAssignment is the format of a file in the cache.
 type cachedAssignment struct {
@@ -19,11 +20,11 @@ type cachedAssignment struct {
 	Cluster    string            `json:"cluster"`
 	At         gpu.Epoch         `json:"at"`
 	Assignment model.Assignment  `json:"assignment"`
-	Secrets    map[string][]byte `json:"secrets,omitempty"`
+	Secrets    map[string][]byte `json:"secrets,omitempty"` // the assignment's secrets, in plain text
 }
 
-// cacheView applies a view to the cache. If that fails, it clears the cache, because a stale assignment could restart a
-// run that has been stopped.
+// cacheView updates the cache with the assignments that view adds, changes or removes. If that fails, it clears the
+// cache, because a stale assignment could restart a run that has been stopped.
 func (a *Agent) cacheView(view *model.AssignmentView) {
 	dir := a.cfg.CacheDir
 	if dir == "" {

@@ -8,6 +8,9 @@ import (
 	"berth/model"
 )
 
+// A gang is a group of runs, called ranks, that start and stop together. In a gang with a launcher, only rank 0 runs
+// the user's command, and it reaches the other ranks over SSH.
+
 // offlineAfter is how long heartbeats must fail before the agent starts acting on its own. It's longer than a leader
 // election takes.
 const offlineAfter = 10 * time.Second
@@ -22,7 +25,7 @@ func (a *Agent) stopEndedGangs() {
 		ended := a.view.assignments[run]
 		reason, message := gangStopReason(ended, r.reportedEnd)
 		if reason == "" {
-			continue
+			continue // not a rank, still running, or its exit doesn't end the gang
 		}
 
 		for _, other := range a.runners {
@@ -41,7 +44,7 @@ func gangStopReason(rank *model.Assignment, end *model.RunReport) (reason, messa
 		return "", ""
 	}
 
-	// In a gang with a launcher, the other ranks must outlive it, so even a clean exit stops the gang.
+	// The other ranks must keep running for as long as the launcher does, so even a clean exit of one stops the gang.
 	gang := rank.Gang
 	exitedBeforeLauncher := gang.HasLauncher && gang.Rank > 0
 	if end.Phase != model.PhaseSucceeded || exitedBeforeLauncher {
@@ -53,6 +56,8 @@ func gangStopReason(rank *model.Assignment, end *model.RunReport) (reason, messa
 	return "", ""
 }
 
+// isSameGang reports whether other, which may be nil, is in rank's gang: the two were placed by the same log entry and
+// have the same rank 0.
 func isSameGang(rank, other *model.Assignment) bool {
 	if other == nil || other.Gang == nil {
 		return false

@@ -10,8 +10,9 @@ import (
 )
 
 // Restarts are normally up to the cluster, which may pick other GPUs or another node. If the leader stays unreachable
-// for the whole restart delay, the agent replaces the container itself. That's still the same run, with the same lease,
-// max duration, GPUs, volume and ports, so it needs nothing that the cluster hasn't already granted.
+// for the whole restart delay, the agent replaces the container itself, which is called a local restart. That's still
+// the same run, with the same time limits, GPUs, volume and ports, so it needs nothing that the cluster hasn't already
+// granted.
 
 // leaderPollInterval is how often a run that's waiting for a local restart tries to reach the leader.
 const leaderPollInterval = 2 * time.Second
@@ -24,6 +25,7 @@ func stepRestart(in input, end *model.RunReport) (_ action, ok bool) {
 		return action{}, false
 	}
 
+	// Don't restart a run that has used up its restarts, or that would have to be stopped right away.
 	count, due := in.nextRestart()
 	deadline, _ := p.lifecycle.Deadline()
 	pastDeadline := deadline.Kill != 0 && max(due, in.now) >= milliseconds(deadline.Term)
@@ -80,7 +82,7 @@ func (in *input) isRestarting() bool {
 	return l.Restarts.Total > 0 && l.StartedMS == 0 && l.BootID == in.bootID
 }
 
-// findLeader checks whether the leader answers.
+// findLeader checks whether the leader is reachable. It uses a GoAhead request as a ping, and ignores the answer.
 func (r *runner) findLeader(ctx context.Context) {
 	a := r.agent
 	ctx, cancel := context.WithTimeout(ctx, model.GoAheadWindow)
@@ -107,13 +109,15 @@ func (r *runner) restart(end *model.RunReport, in input) error {
 		LastExit:  end.Message,
 	}
 	lifecycle.FirstStartedMS = cmp.Or(lifecycle.FirstStartedMS, lifecycle.StartedMS)
-	lifecycle.StartedMS = 0
+	lifecycle.StartedMS = 0 // marks the restart as pending, until the new process starts
 	lifecycle.LivedMS = in.livedMS()
 	if err := r.saveLifecycle(lifecycle); err != nil {
 		return err
 	}
 
 	r.runLog().Info("restarting locally because the cluster is unreachable", "restart", count, "exit", end.Message)
+
+	// Forget the state that belonged to the old container.
 	p.leaderMissedAt = 0
 	p.guard.entry = nil
 	r.createFailures = 0

@@ -4,8 +4,11 @@ import (
 	"berth/model"
 )
 
-// reportEarlierBoots reports how the runs from before a reboot ended, and how long they ran. It must go out with the
-// first report, which makes the cluster declare the remaining runs lost.
+// The cluster bills each run for its lifetime, which is how long its process ran. This file reports the lifetimes that
+// the cluster missed because the node rebooted or was offline when the run ended.
+
+// reportEarlierBoots reports how the runs from before a reboot ended, and how long they ran. This must be part of the
+// agent's first report, because once the cluster learns of the reboot, it declares any remaining runs lost.
 func (a *Agent) reportEarlierBoots() {
 	runs := a.checkpoint.RunsOfEarlierBoots(a.cfg.BootID)
 	if len(runs) == 0 {
@@ -50,6 +53,8 @@ func (a *Agent) finalLifetimes(runs []string) (all []model.RunLifetime) {
 			Unused:   lifecycle.Unused,
 			Restarts: lifecycle.Restarts.Count,
 		}
+
+		// The run's final report, if one was saved, may be more recent than the periodic measurement.
 		if end := a.checkpoint.End(run); end != nil && end.LivedMS > lifetime.LivedMS {
 			lifetime.LivedMS = end.LivedMS
 			lifetime.Unused = end.Unused

@@ -10,8 +10,9 @@ import (
 	"berth/runtime"
 )
 
-// reconcile starts a runner for every assignment and every container that doesn't have one. It does nothing until both
-// lists have been loaded, because every run would look unstarted or every container would look orphaned.
+// reconcile starts a runner, the goroutine that manages one run, for every assignment and every container that doesn't
+// have one. It does nothing until both lists have been loaded. Without the containers, every run would look unstarted,
+// and without the assignments, every container would look abandoned.
 func (a *Agent) reconcile(ctx context.Context) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -40,6 +41,7 @@ func (a *Agent) reconcile(ctx context.Context) {
 	a.reportFirstOrphans()
 	a.reportUnsettled()
 
+	// Unblock the requests in WaitUntilSynced, unless an earlier call already has.
 	select {
 	case <-a.synced:
 	default:
@@ -55,9 +57,9 @@ func (a *Agent) newRunner(run string) *runner {
 		run:            run,
 		wake:           make(chan struct{}, 1),
 		exitResults:    make(chan exitResult, 1),
-		doneTasks:      make(chan *task, 2),
+		doneTasks:      make(chan *task, 2), // one each for prepareTask and probeTask
 		containerState: state,
-		containerStale: state != "",
+		containerStale: state != "", // an existing container must be inspected first
 	}
 
 	// An earlier agent may have left the network attached and the volume mounted.
@@ -70,7 +72,7 @@ func (a *Agent) newRunner(run string) *runner {
 	r.process.livedMS = r.progress.lifecycle.LivedMS
 	r.process.unused = r.progress.lifecycle.Unused
 
-	// Until it has been queried, there's no telling whether the guard still has the run's deadline.
+	// The guard, the separate process that enforces deadlines, may or may not still have this run's deadline.
 	r.progress.guard.deadlineUnknown = true
 	return r
 }
@@ -78,7 +80,7 @@ func (a *Agent) newRunner(run string) *runner {
 // retireRunner removes a runner that has neither an assignment nor a container. If a new assignment has arrived in the
 // meantime, it keeps the runner and returns false.
 func (a *Agent) retireRunner(r *runner) bool {
-	a.setOrphan(r.run, nil)
+	a.setOrphan(r.run, nil) // take it off the list of orphans, if it's there
 
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -102,6 +104,8 @@ func (a *Agent) updateContainers(list []runtime.Container) {
 		for i := range list {
 			a.adoptResources(&list[i])
 		}
+
+		// The garbage collector has been waiting for the first list. Wake it once that has been stored.
 		defer a.collector.Wake()
 	}
 

@@ -7,8 +7,9 @@ import (
 	"berth/model"
 )
 
-// updateAPI serves berth's API in the run's network namespace for as long as it has a container. The port is open
-// before the process starts, and opens again when a restarted agent finds the container.
+// updateAPI starts or stops serving berth's API inside the run's network namespace. If the run asks for the API, it's
+// served for as long as the run has a container. The port opens before the process starts, and opens again when a
+// restarted agent finds the container.
 func (r *runner) updateAPI(ctx context.Context, in *input) {
 	wanted := in.assignment != nil && in.assignment.Spec.API != "" && in.container != nil && r.agent.cfg.ServeAPI != nil
 	switch {
@@ -33,14 +34,16 @@ func (r *runner) startAPI(ctx context.Context, owner string) (stop func()) {
 	r.agent.group.Go(func() error {
 		defer close(done)
 		for failures := 1; ; failures++ {
+			// Here, err is the result of the latest Listen.
 			if err == nil {
 				err = cfg.ServeAPI(ctx, r.run, owner, listener)
 			}
 			if !retry.Sleep(ctx, retry.Backoff(failures), nil) {
-				return nil
+				return nil // ctx is done
 			}
 
-			// A process in the container may have taken the port while berthd was down.
+			// Warn only once, because the failure can last: a process in the container may have taken the port while
+			// berthd was down.
 			if failures == 1 {
 				log.Warn("failed to serve the API in the container; will retry", "error", err)
 			}

@@ -10,6 +10,9 @@ import (
 	"berth/runtime"
 )
 
+// A cache is a disk that's mounted at a job's ~/.cache and kept for later jobs. Caches only use space that volumes
+// don't need, and a run that can't get its cache starts without one.
+
 func (a *Agent) newCaches() *caches.Store {
 	return caches.New(caches.Config{
 		Disk:        a.cfg.Caches,
@@ -19,6 +22,7 @@ func (a *Agent) newCaches() *caches.Store {
 		PromisedMiB: a.promisedMiB,
 		Changed:     a.checkHardwareNow,
 		IsReady: func() bool {
+			// This is true once the assignments and containers have been loaded.
 			_, ready := a.deletionOrders()
 			return ready
 		},
@@ -46,7 +50,7 @@ func (a *Agent) promisedMiB(ctx context.Context) (mib int64, err error) {
 	return mib, nil
 }
 
-// mountCache adds the run's cache to resources, or records why the run has to do without it.
+// mountCache adds the run's cache to resources, or records why the cache is unavailable.
 func (p *preparer) mountCache(ctx context.Context, resources *containerspec.Resources) {
 	id := p.assignment.Cache
 	if id == "" {

@@ -31,7 +31,8 @@ func stepDisplaced(in input) action {
 	return action{do: doNothing}
 }
 
-// releaseUnstarted releases the devices of a run that never used them.
+// releaseUnstarted releases the devices of the run's new placement. No container was ever started on them, so unlike
+// releaseDevices, it doesn't check them for leftover processes.
 func (r *runner) releaseUnstarted(in input) {
 	r.progress.release.done = true
 	r.agent.reports.Add(model.Report{Released: releasesOf(r.run, in.assignment.Epoch, in.assignment.Devices)})

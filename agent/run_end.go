@@ -14,6 +14,10 @@ import (
 	"berth/runtime"
 )
 
+// This file builds a run's final report, which tells the cluster how the run ended, why, and how long it ran. Two terms
+// come up. The guard is a separate process that stops runs at their deadlines. A local restart is when an offline node
+// replaces a run's exited container by itself.
+
 // A process that's killed by a signal gets the exit code signalExitBase plus the signal's number.
 const (
 	signalExitBase  = 128
@@ -32,12 +36,14 @@ func endReport(in input) *model.RunReport {
 	end := *decided
 	end.LocalRestarts = in.progress.lifecycle.Restarts
 
-	// The cluster only requeues a refused start if no process ever ran, so a refused local restart is a failure.
+	// These reasons mean that the node refused to start the run, and normally make the cluster requeue it. But the
+	// cluster only does that if no process ever ran, so a refused local restart is a failure.
 	refused := end.Reason == model.ReasonGPUNotReady || end.Reason == model.ReasonNodeNotReady
 	if refused && in.isRestarting() {
 		end.Phase = model.PhaseFailed
 	}
 
+	// Fill in what decideEnd left out. A report that was saved earlier already has these values.
 	if end.LivedMS == 0 {
 		end.LivedMS = in.livedMS()
 		end.Unused = in.progress.lifecycle.Unused
@@ -61,7 +67,7 @@ func decideEnd(in input) *model.RunReport {
 	a := in.assignment
 	switch {
 	case in.progress.end != nil:
-		return in.progress.end
+		return in.progress.end // the agent has already decided
 	case a == nil || a.Phase.IsTerminal():
 		return nil // the cluster already considers the run finished
 	case in.wasEndedBeforeStart():
@@ -103,7 +109,7 @@ func exitReport(in *input, exit runtime.Exit) *model.RunReport {
 			"out of memory (limit %s): a child process was killed, "+
 				"then the run exited with code %d after %s. Request more with --memory",
 			words.Size(a.Resources.MemoryMiB), exit.Code, words.Duration(lifetime)))
-	case exit.OOM && (exit.Code != 0 || !exit.Known):
+	case exit.OOM && (exit.Code != 0 || !exit.Known): // the main process was killed for lack of memory
 		end = newEndReport(a, model.PhaseFailed, model.ReasonOOM, fmt.Sprintf(
 			"out of memory (limit %s) after %s. Request more with --memory",
 			words.Size(a.Resources.MemoryMiB), words.Duration(lifetime)))

@@ -19,8 +19,9 @@ import (
 // dead node, so that the cluster can tell a dead node from a blocked port.
 const pingTimeout = 15 * time.Second
 
-// stepAwaitGang handles a rank that has its container but must wait for the others. Its deadline isn't set yet, so the
-// wait doesn't count toward its max duration. It doesn't hold a slot in startLimiter either, so it delays no other run.
+// stepAwaitGang handles a rank that has its container but must wait for the others. Waiting is harmless: the rank's
+// deadline isn't set yet, so the wait doesn't count toward its max duration, and the rank holds no slot in
+// startLimiter, so it delays no other run.
 func stepAwaitGang(in input) action {
 	p := &in.progress
 	reason, _ := in.gangReason()
@@ -29,7 +30,7 @@ func stepAwaitGang(in input) action {
 		return action{do: doCheckDevices}
 	case in.assignment.GangWait == model.GangAwaitsPings && !p.gangReached:
 		return action{do: doPingGang}
-	case p.reason != reason:
+	case p.reason != reason: // the cluster hasn't been told about this wait yet
 		return action{do: doAwaitGang}
 	case len(in.assignment.Devices) > 0:
 		// Wake up when the last GPU check expires, to repeat it.
@@ -60,6 +61,7 @@ func (r *runner) pingGang(ctx context.Context, gang *model.AssignedGang) {
 		hostMTUs[rank] = peer.MTU
 	}
 
+	// The outer function runs in the background. The one that it returns runs afterward, on the runner's goroutine.
 	r.startTask(ctx, &r.prepareTask, pingTimeout+actionTimeout, func(ctx context.Context) func(input) {
 		unreachable, err := r.agent.cfg.Networks.PingGang(ctx, r.run, hostMTUs, pingTimeout)
 		return func(in input) { r.finishPing(in, unreachable, err) }
@@ -70,7 +72,8 @@ func (r *runner) pingGang(ctx context.Context, gang *model.AssignedGang) {
 func (r *runner) finishPing(in input, unreachable []runtime.UnreachableRank, err error) {
 	switch {
 	case in.assignment.GangWait == "":
-		// The gang has already started, because this node reported the replies before berthd restarted.
+		// The gang is no longer waiting, so the result doesn't matter. This happens if the node had already reported a
+		// successful ping before berthd restarted.
 	case err != nil:
 		r.failOrRetry(in, "ping gang", &failure{
 			err:     err,
@@ -90,8 +93,9 @@ func (r *runner) finishPing(in input, unreachable []runtime.UnreachableRank, err
 	}
 }
 
-// firstCause returns the ranks that failed in the same way as the first, because a report gives one cause. The gang's
-// next attempt finds any others.
+// firstCause returns the ranks that failed in the same way as the first, because a report can give only one cause. The
+// gang's next attempt finds any others. droppedMTU is the size of the packets that were lost if small ones got through,
+// or 0 if there was no reply at all.
 func firstCause(unreachable []runtime.UnreachableRank) (ranks []int, droppedMTU int) {
 	droppedMTU = unreachable[0].DroppedMTU
 	for _, failure := range unreachable {

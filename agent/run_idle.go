@@ -8,6 +8,10 @@ import (
 	"berth/model"
 )
 
+// This file detects idle runs, so that the cluster can warn about them and stop them. A run is described by a
+// model.IdleSample only while all of its GPUs are idle, so a nil sample means that it's active. The sample's Use field
+// names any other activity, and is empty if there is none.
+
 // A run's CPUs count as busy if it has averaged busyCores over busySpan, or half of its cores if that's less. For
 // comparison, an idle Jupyter or VS Code server uses a few percent of a core, with short spikes.
 const (
@@ -85,7 +89,7 @@ func (a *Agent) measureIdleRun(assignment *model.Assignment, byGPU map[string]gp
 		idle.Use = model.UseOfConnections
 	case a.isWriting(assignment):
 		idle.Use = model.UseOfWrites
-	case earlier != nil && earlier.Use == "":
+	case earlier != nil && earlier.Use == "": // the run was already unused last time
 		idle.UnusedSince = earlier.UnusedSince
 	default:
 		idle.UnusedSince = time.Now()
@@ -93,9 +97,9 @@ func (a *Agent) measureIdleRun(assignment *model.Assignment, byGPU map[string]gp
 	return idle
 }
 
-// isNeighborLoad reports whether another run on a shared GPU explains its utilization, which the driver reports only
-// for the whole GPU. A program needs CPU time to feed a GPU, so the load is attributed to the run that uses the most.
-// Otherwise a colleague's training would keep a forgotten notebook running, at its owner's expense.
+// isNeighborLoad reports whether a shared GPU's load comes from a run other than this one. The driver reports
+// utilization only for the whole GPU. But a program needs CPU time to feed a GPU, so the load is attributed to the run
+// that uses the most CPU. Otherwise a colleague's training would keep a forgotten notebook running, and being billed.
 func (a *Agent) isNeighborLoad(run string, sample gpu.Sample) bool {
 	if _, known := sample.Values[gpu.Utilization]; !known {
 		return false
@@ -113,7 +117,7 @@ func (a *Agent) coresInUse(run string) float64 {
 }
 
 // isWriting reports whether the run is a job that has recently written to a file or its log, as a slow download does.
-// Other kinds of runs don't count, because a forgotten notebook keeps autosaving and logging its web page's polling.
+// Other kinds of runs don't count, because even a forgotten notebook keeps autosaving and logging browser requests.
 func (a *Agent) isWriting(assignment *model.Assignment) bool {
 	return assignment.Kind == model.KindJob && time.Since(a.meter.LastWrite(assignment.Run)) < busySpan
 }

@@ -28,7 +28,7 @@ import (
 func (p *preparer) fetchInputs(
 	ctx context.Context, image string, resources *containerspec.Resources, received *atomic.Int64,
 ) *failure {
-	// After a local restart, the first process's inputs are still there, if it had any.
+	// If the node is restarting the run locally, the inputs of its first process are still there, if it had any.
 	if p.restarting {
 		dir := filepath.Join(resources.Disk, runtime.DiskInputs)
 		if info, err := os.Lstat(dir); err == nil && info.IsDir() {
@@ -61,7 +61,7 @@ func (p *preparer) explainInputsError(err error, receivedBytes int64) *failure {
 		f.err = runtime.ErrNoSpace
 		f.reason = model.ReasonDiskFull
 		f.message = fmt.Sprintf("node %s is too low on disk space for the inputs", p.agent.cfg.Facts.Name)
-	case errors.Is(err, runtime.ErrNoSpace):
+	case errors.Is(err, runtime.ErrNoSpace): // the run's own volume is full
 		// Suggest a size that also fits the inputs, rounded up to a whole GiB.
 		const gib = 1024
 		sizeMiB := p.diskSpec().SizeMiB
@@ -128,7 +128,8 @@ func (p *preparer) unpackInputs(ctx context.Context, dir string, owner runtime.U
 	reader, writer := io.Pipe()
 	received.Store(0)
 
-	// Zeros take no space on disk, so without a limit a hostile node could send them forever.
+	// Limit the archive to twice the volume's size. Filling the volume isn't enough to end the transfer: zeros take no
+	// space on disk, so a hostile node could send them forever.
 	limited := &limitedWriter{
 		to:       writer,
 		written:  received,
@@ -155,6 +156,7 @@ func (p *preparer) unpackInputs(ctx context.Context, dir string, owner runtime.U
 		_, _ = io.Copy(io.Discard, reader)
 	}
 
+	// A failed fetch also breaks the unpacking, so prefer the fetch's error.
 	fetchErr := <-fetchDone
 	switch {
 	case received.Load() > limited.limit:

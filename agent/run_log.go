@@ -37,8 +37,8 @@ func (r *runner) logEnd(end *model.RunReport) {
 	log.Info("run finished", "lived", milliseconds(end.LivedMS).String(), "message", end.Message)
 }
 
-// logEndByCluster logs that a run has finished when the cluster decided so first, for example while the node was cut
-// off. The node sends no final report in that case.
+// logEndByCluster logs the end of a run that the cluster had already declared finished, for example while the node was
+// offline. The node sends no final report in that case, so the one built here is only logged.
 func (r *runner) logEndByCluster(in input) {
 	end := model.RunReport{
 		Phase:   model.PhaseLost,

@@ -7,8 +7,9 @@ import (
 	"berth/model"
 )
 
-// overuse is the node's own count of how long a run has been over its GPU memory limit. It lets a node that's cut off
-// warn and stop the run just as the cluster would.
+// overuse tracks how long a run has been over its GPU memory limit. A run may exceed the limit for a while before it's
+// stopped. The cluster normally enforces that, but the node keeps its own count, so that it can warn and stop the run
+// while it's offline.
 type overuse struct {
 	model.Overuse
 	warning *model.Warning // nil while the run is within its limit
@@ -32,6 +33,7 @@ func (n nodeRuns) CountOveruse(run string, warning *model.Warning) (totalMS int6
 	now := time.Now()
 	r.overuse = overuse{Overuse: r.overuse.Advance(wasOver, now), warning: warning}
 	if warning != nil {
+		// Tell the user when the run will be stopped if it stays over the limit.
 		warning.EndsAt = now.Add(r.overuse.Left()).UTC().Truncate(time.Second)
 	}
 
@@ -54,6 +56,7 @@ func (r *runner) enforceOveruse(in *input) {
 		in.assignment.Warnings = warnings.With(*warning)
 	}
 
+	// Setting end stops the run. The input holds a copy of the runner's progress, so set it in both.
 	if r.overuse.Left() == 0 && !in.mustStop() {
 		r.progress.end = newEndReport(in.assignment, model.PhaseStopped, warning.Reason, warning.Message)
 		in.progress.end = r.progress.end

@@ -17,11 +17,15 @@ import (
 	"berth/runtime"
 )
 
+// Each run gets its own network namespace. A published port is a container port that's exposed on a host port at the
+// node's address. Maps of host ports are keyed by the port's name.
+
 // attachNetwork attaches the run's network. If another process has taken some of the run's host ports, it picks new
 // ones and returns them in moved, keyed by port name.
 func (p *preparer) attachNetwork(
 	ctx context.Context, hostPorts map[string]int, resources *containerspec.Resources,
 ) (f *failure, moved map[string]int) {
+	// A run that's part of a gang, a group of runs that work together, may also get RDMA devices.
 	var err error
 	p.rdma, err = p.agent.cfg.RDMA.DevicesFor(p.assignment.Gang)
 	if err != nil {
@@ -65,7 +69,8 @@ func (p *preparer) tryAttach(ctx context.Context, hostPorts map[string]int) (run
 	})
 }
 
-// reportMovedAddress reports a running run's ports again if they've moved to a new address of this node.
+// reportMovedAddress tells the cluster if a running run's ports were moved to a new address of this node, which can
+// happen while berthd restarts. Every report of the running phase includes the ports' current address.
 func (r *runner) reportMovedAddress(in *input) {
 	if in.assignment == nil || in.phase() != model.PhaseRunning || !in.isRunning() || in.mustStop() {
 		return
@@ -101,7 +106,7 @@ func gangSpec(gang *model.AssignedGang) *runtime.GangSpec {
 func (p *preparer) attachWithOtherPorts(
 	ctx context.Context, hostPorts map[string]int, takenErr error,
 ) (runtime.Attachment, map[string]int, error) {
-	var tries [][]string
+	var tries [][]string // each entry names the ports to replace in one attempt
 	for _, port := range p.assignment.Spec.Ports {
 		if port.IsPublished() {
 			tries = append(tries, []string{port.Name})
@@ -130,7 +135,8 @@ func (p *preparer) attachWithOtherPorts(
 	return runtime.Attachment{}, nil, takenErr
 }
 
-// hostPorts allocates a host port for each of the run's published ports, and returns them keyed by port name.
+// hostPorts allocates a host port for each of the run's published ports, and returns them keyed by port name. The
+// conflict names any ports that must be replaced, and is the zero value on the first attempt.
 func (p *preparer) hostPorts(conflict checkpoint.PortConflict) (map[string]int, error) {
 	if len(p.assignment.Spec.Ports) == 0 {
 		return nil, nil
@@ -138,6 +144,7 @@ func (p *preparer) hostPorts(conflict checkpoint.PortConflict) (map[string]int, 
 
 	publish := p.agent.cfg.Publish
 	portRange := checkpoint.PortRange{Address: p.address, First: publish.First, Last: publish.Last}
+	// The owner of a port is an instance or a run, so check the lock for either.
 	inUse := func(owner string) bool {
 		return p.agent.locks.IsLocked(locks.Instance(owner), locks.Network(owner))
 	}

@@ -15,6 +15,9 @@ import (
 	"berth/model"
 )
 
+// Each run has a notice directory on the host, which its container sees at /run/berth. The agent uses it to pass files
+// to a running container: the notice itself, the authorized SSH keys, and the hostfiles of a multi-run gang.
+
 // notice is the JSON file that tells a container when and why it will be stopped.
 type notice struct {
 	Warnings []model.Warning `json:"warnings"`
@@ -42,8 +45,8 @@ func (n notice) encode() string {
 // warningNotice returns the notice for a run that isn't stopping, which holds only its warnings.
 func warningNotice(a *model.Assignment) string { return notice{Warnings: a.Warnings}.encode() }
 
-// expiryNotice returns the notice to show when the run reaches its deadline. The guard, a separate process that
-// enforces deadlines, writes it when it sends SIGTERM.
+// expiryNotice returns the notice to show when the run reaches its deadline. The text is prepared in advance for the
+// guard, the separate process that enforces deadlines, which writes the file when it sends SIGTERM.
 func (r *runner) expiryNotice(in *input, deadline checkpoint.Deadline) string {
 	report := in.expiryReport()
 	n := notice{

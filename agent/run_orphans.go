@@ -12,6 +12,9 @@ import (
 // stepOrphan handles an orphan, which is a container without an assignment. It may hold somebody's work, so when in
 // doubt the agent quarantines it: it reports the container to the cluster and leaves it running. A running container
 // is only killed if an operator asks for that, or if the leader confirms that its run is over.
+//
+// The container's labels record its placement: the cluster and the Raft log entry that put the run on this node. An
+// entry's position includes the cluster's incarnation, which goes up with every restore.
 func stepOrphan(in input) action {
 	// An operator's request can only refer to a container that's already in quarantine.
 	if in.killOrphan && in.progress.orphanReason != "" {
@@ -26,7 +29,8 @@ func stepOrphan(in input) action {
 		return in.quarantineOrphan("other_cluster")
 	}
 
-	// Ask the leader about the run. Its answer only counts if its log has reached the entry that placed the run.
+	// Ask the leader whether the run is over, using the same request as for permission to start. A leader whose log
+	// hasn't reached the placement can't know the run yet, so such an answer doesn't count.
 	answer := in.progress.goAhead
 	if answer == nil || answer.Cluster != in.clusterID || answer.At.Less(placement.Epoch) {
 		return action{do: doAskGoAhead}
@@ -42,7 +46,7 @@ func stepOrphan(in input) action {
 	case !answer.Known:
 		return in.quarantineOrphan("unknown_run")
 	case !answer.Ended:
-		return action{do: doAskGoAhead}
+		return action{do: doAskGoAhead} // the run is still active, so keep asking until it's assigned or over
 	}
 	return stepStop(in)
 }
@@ -101,10 +105,10 @@ func (r *runner) reportOrphan(reason string) error {
 		Volume:    placement.Volume,
 	}
 	if len(placement.Devices) > 0 {
-		orphan.Milli = placement.Devices[0].Milli
+		orphan.Milli = placement.Devices[0].Milli // its share of each GPU, in thousandths
 	}
 
-	// Record the start time, so that the lifetime is right if the container is adopted later.
+	// Record the start time, so that the run is billed correctly if the container gets an assignment later.
 	if r.container.State == runtime.StateRunning {
 		if err := r.recordStart(r.container.StartedAt); err != nil {
 			return err

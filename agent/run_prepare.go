@@ -25,7 +25,7 @@ type preparer struct {
 	agent      *Agent
 	run        string
 	assignment *model.Assignment
-	restarting bool         // whether this is a local restart
+	restarting bool         // whether the node is replacing the run's exited container on its own, while offline
 	address    string       // where to publish the run's ports
 	rdma       runtime.RDMA // set by attachNetwork
 }
@@ -40,8 +40,11 @@ func (r *runner) prepareResources(ctx context.Context, in input) error {
 	r.waitingForLock = true // set before TryLock, so that no unlock is missed
 	a.mu.Unlock()
 
-	// A file container, which serves copies from a stopped instance's volume, has to make way for the run.
+	// TryLock returns the ID of whoever holds one of the locks, or "" if it got them all.
 	holder := a.locks.TryLock(r.run, locksOf(assignment)...)
+
+	// If the holder is a file container, a helper that serves copies from a stopped instance's volume, stop it to make
+	// way for the run. Close does nothing for any other holder.
 	wasFileContainer := a.files.Close(holder, errInstanceStarting)
 	if wasFileContainer {
 		r.progress.retryAt = a.cfg.Boottime() + retry.MinBackoff // or earlier, when the volume is unlocked
@@ -90,11 +93,14 @@ func (r *runner) prepareResources(ctx context.Context, in input) error {
 		message := fmt.Sprintf("copying uploaded files to the volume (%s compressed)", words.Bytes(upload.Size))
 		r.reportDelay(in, reasonUpload, message)
 	}
+	// During a retry, leave the reason for the previous failure on display.
 	if assignment.InputsMiB > 0 && r.progress.reason != model.ReasonInputsFailed {
 		r.reportDelay(in, reasonInputs, "copying results from upstream jobs to the volume")
 	}
 	timeout := prepareTimeout + time.Duration(copyMiB)*resume.MaxTimePerMiB
 
+	// The outer function runs in the background. The one that it returns runs afterward, on the runner's goroutine.
+	// The concurrent steps fill in different fields of resources.
 	image := r.progress.image
 	r.startTask(ctx, &r.prepareTask, timeout, func(ctx context.Context) func(input) {
 		var resources containerspec.Resources
@@ -129,7 +135,8 @@ func (p *preparer) prepareDisk(
 	return p.fetchInputs(ctx, image, resources, inputBytes)
 }
 
-// finishPreparing handles the result of prepareResources. Each step that succeeded passes a nil failure.
+// finishPreparing handles the result of prepareResources. moved holds the host ports that had to be changed, keyed by
+// port name. failures has one entry per step, which is nil if the step succeeded.
 func (r *runner) finishPreparing(
 	in input, resources *containerspec.Resources, moved map[string]int, failures ...*failure,
 ) {
@@ -178,13 +185,14 @@ func (r *runner) handlePrepareError(in input, f *failure) {
 		r.agent.checkHardwareNow()
 		r.progress.end = newEndReport(in.assignment, model.PhaseStopped, f.reason, f.message+": "+f.err.Error())
 	case f.couldBeHostFault():
+		// The start test checks whether any container can start on this node.
 		if fault := r.agent.startTest.Fault(); fault != nil {
-			// No container can start on this node. Requeue the run, which doesn't use up one of its restarts.
+			// None can. Requeue the run, which doesn't use up one of its restarts.
 			r.progress.end = newEndReport(in.assignment, model.PhaseStopped, model.ReasonNodeNotReady, fault.Message)
 			return
 		}
 
-		// Test whether any container can start on this node. The next attempt picks up the result above.
+		// Have monitorHost run the test now. If it fails, the run's next attempt takes the branch above.
 		r.agent.startTest.Require()
 		retry.Notify(r.agent.hostCheckNow)
 		r.failOrRetry(in, "prepare", f)

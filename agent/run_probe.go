@@ -22,6 +22,9 @@ import (
 	"berth/runtime"
 )
 
+// A readiness probe checks whether the server in a container is up, by connecting to a port or sending an HTTP request.
+// A run that has a probe is only reported as running once the probe succeeds, and fails if the probe times out.
+
 // Limits for the readiness probe.
 const (
 	probeTimeout   = 5 * time.Second  // per request
@@ -51,13 +54,16 @@ func (r *runner) startProbe(ctx context.Context, in input) {
 	r.reportReason(in, model.PhaseStarting, reasonAwaitingProbe, fmt.Sprintf(
 		"container started; waiting for %s (timeout %s)", describeProbe(spec), words.Duration(timeout)))
 
-	// The timeout counts from when the current process started.
+	// The timeout counts from when the current process started. If the node has restarted the run, StartedMS is
+	// backdated by the run time of the earlier processes, so add that back.
 	lifecycle := &in.progress.lifecycle
 	startedAt := milliseconds(lifecycle.StartedMS + lifecycle.Restarts.EarlierMS)
 	elapsed := max(0, a.cfg.Boottime()-startedAt)
 	left := max(0, timeout-elapsed)
 
 	probe := prober{networks: a.cfg.Networks, boottime: a.cfg.Boottime, assignment: in.assignment, secrets: r.secrets}
+
+	// The outer function runs in the background. The one that it returns runs afterward, on the runner's goroutine.
 	r.startTask(ctx, &r.probeTask, left+probeSlack, func(ctx context.Context) func(input) {
 		if err := probe.untilReady(ctx, a.cfg.Boottime()+left); err != nil {
 			return func(in input) {
@@ -119,6 +125,7 @@ func (p *prober) once(ctx context.Context) error {
 		return p.networks.Dial(ctx, p.assignment.Run, port)
 	}
 
+	// Without a path, it's enough that the port accepts connections.
 	if probe.HTTPPath == "" {
 		conn, err := dial(ctx, "", "")
 		if err != nil {

@@ -31,7 +31,7 @@ type progress struct {
 	networkAttached bool
 	// mountedDisk is the ID of the disk that may be mounted for the run, or empty if there is none.
 	mountedDisk string
-	// gangReached is true once all the other ranks in the run's gang have replied to its pings.
+	// gangReached is true once the other runs in the run's gang, the group that it starts with, have answered its pings.
 	gangReached bool
 
 	// goAheadAskedAt is when the agent last asked the leader for permission to start, and goAhead is the answer.
@@ -44,6 +44,7 @@ type progress struct {
 	// cluster.
 	leaderFound bool
 
+	// lifecycle holds the run's start time, total run time, deadlines and restarts.
 	lifecycle checkpoint.Lifecycle
 	guard     guardProgress
 
@@ -55,14 +56,16 @@ type progress struct {
 	// exitWatched is true while a goroutine is waiting for the process to exit.
 	exitWatched bool
 
-	stop          stopProgress
+	stop stopProgress
+	// stuckReported is true once the agent has reported that the run's processes survived SIGKILL.
 	stuckReported bool
 	// end is the run's final report, once its outcome has been decided. Setting it makes the runner stop the run.
 	end     *model.RunReport
 	endSent bool
 	release releaseProgress
 
-	// orphanReason is why the container was quarantined, or empty if it wasn't.
+	// orphanReason is why a container without an assignment was left running for an operator to decide on. It's empty
+	// for any other container.
 	orphanReason string
 	// retryAt is when the current backoff is over.
 	retryAt time.Duration
@@ -90,8 +93,8 @@ type stopProgress struct {
 	graceStart   time.Duration // when the agent first tried to send SIGTERM
 	termSent     bool          // whether this agent has sent SIGTERM
 	killedAt     time.Duration // when the agent first sent SIGKILL
-	nextKillAt   time.Duration
-	deleteFailed bool
+	nextKillAt   time.Duration // when to send SIGKILL again
+	deleteFailed bool          // whether an attempt to delete the container has failed
 }
 
 // releaseProgress tracks how far the agent has gotten in releasing a run's devices.

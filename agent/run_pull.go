@@ -10,14 +10,21 @@ import (
 	"berth/runtime"
 )
 
+// This file gets a run's image ready: it finds the image on the node, checks it for corruption, and pulls it if
+// necessary. Checks and pulls are slow, so they run as tasks. The function passed to startTask runs in the background.
+// It returns a second function, which the runner then calls on its own goroutine, with up-to-date input, to apply the
+// result.
+
 // pullTimeout limits a single attempt to pull an image. The next attempt reuses the layers that were completed.
 const pullTimeout = 24 * time.Hour
 
 // checkTimeout limits how long it may take to check an image and repair it locally.
 const checkTimeout = time.Hour
 
-// ensureImage looks for the run's image on this node, and starts pulling it if it's missing. The lookup uses actionCtx,
-// and the pull uses ctx.
+// ensureImage looks for the run's image on this node, and starts pulling it if it's missing.
+//
+// The lookup uses actionCtx, which is canceled as soon as this action returns. A check or pull outlives the action, so
+// it uses ctx, which lasts as long as the runner.
 func (r *runner) ensureImage(ctx, actionCtx context.Context, in input) {
 	spec := in.assignment.Spec
 	r.reportPhase(in, model.PhasePulling, reasonPulling, "checking for image "+spec.Image)
@@ -58,7 +65,10 @@ func (r *runner) retryRuntime(in input, err error) {
 // pullImage starts a task that pulls the image from its registry.
 func (r *runner) pullImage(ctx context.Context, in input) {
 	assignment := in.assignment
-	r.progress.reason = "" // ensureImage used the same reason, so reportDelay would skip this report
+
+	// reportDelay skips a report that has the same reason as the previous one, and ensureImage has just used
+	// reasonPulling. Clear the previous reason, so that the new message gets through.
+	r.progress.reason = ""
 	r.reportDelay(in, reasonPulling, "pulling image "+assignment.Spec.Image)
 
 	r.startTask(ctx, &r.prepareTask, pullTimeout, func(ctx context.Context) func(input) {
@@ -86,6 +96,7 @@ func (r *runner) setImage(reference string) {
 	r.progress.image = reference
 }
 
+// handlePullError schedules a retry or fails the run, after its image couldn't be checked or pulled.
 func (r *runner) handlePullError(in input, err error) {
 	if errors.Is(err, runtime.ErrUnavailable) {
 		r.retryRuntime(in, err)
@@ -95,11 +106,12 @@ func (r *runner) handlePullError(in input, err error) {
 	r.failOrRetry(in, "pull", &failure{reason: f.Reason, message: f.Message, err: f.Err, permanent: f.Permanent})
 }
 
-// handleMissingImage handles an image that was removed after ensureImage found it, by making the runner look again.
+// handleMissingImage handles a container that couldn't be created because its image has disappeared since ensureImage
+// found it. The runner looks for the image again on its next attempt.
 func (r *runner) handleMissingImage(in input, err error) {
-	r.progress.image = ""
-	r.agent.images.Forget()
-	r.agent.images.Suspect(in.assignment.Spec.ImageDigest)
+	r.progress.image = ""                                  // makes step choose ensureImage again
+	r.agent.images.Forget()                                // drops the cached list of images, which is out of date
+	r.agent.images.Suspect(in.assignment.Spec.ImageDigest) // has the image checked for corruption before its next use
 
 	r.createFailures++
 	if r.createFailures == maxCreateAttempts {

@@ -62,7 +62,7 @@ func (r *runner) unmountDisk(ctx context.Context, in input) {
 	r.progress.release.failedAt = 0
 	r.progress.mountedDisk = ""
 	r.progress.resources = nil
-	a.results.Forget(r.run)
+	a.results.Forget(r.run) // drop what's cached in memory about the run's results
 	r.unlockIfUnused()
 }
 
@@ -119,7 +119,8 @@ func (r *runner) releaseDevices(ctx context.Context, in input) {
 	a.cfg.Crash(crashBeforeRelease)
 	releases := r.heldDevices(in)
 
-	// If a process has run, the GPUs' memory must be free too. Assume that one has if there's no assignment.
+	// If a process has run, CheckUnused also requires the GPUs' memory to be free. Without an assignment there's no
+	// telling, so assume that one has.
 	hasRun := in.assignment == nil || r.progress.lifecycle.StartedMS != 0 || in.isRestarting()
 	err := a.devices.CheckUnused(ctx, r.run, releases, hasRun)
 	if errors.Is(err, gpu.ErrResetting) {
@@ -147,8 +148,8 @@ func (r *runner) heldDevices(in input) []model.DeviceRelease {
 	return r.progress.release.orphanDevices
 }
 
-// retryRelease schedules a retry of a failed cleanup step. Once the step has been failing for timeout, it also reports
-// the run's devices as stuck, with err as the reason.
+// retryRelease schedules a retry of a failed cleanup step. Once the step has been failing for stuckAfter, it also
+// reports the run's devices as stuck, with err as the reason.
 func (r *runner) retryRelease(in input, action string, err error, timeout time.Duration) {
 	p := &r.progress
 	now := r.agent.cfg.Boottime()

@@ -9,6 +9,9 @@ import (
 	"berth/runtime"
 )
 
+// A run's status consists of a phase, a reason and a message. The phase, such as pulling, starting or running, only
+// moves forward. The reason is a short code for what's happening within the phase, and the message is for the user.
+
 // reportPhase reports that the run has reached phase, unless it's already there or further along.
 func (r *runner) reportPhase(in input, phase model.Phase, reason, message string) {
 	if in.phase().CanBecome(phase) {
@@ -16,7 +19,8 @@ func (r *runner) reportPhase(in input, phase model.Phase, reason, message string
 	}
 }
 
-// reportDelay reports what's holding the run up in its current phase.
+// reportDelay reports what's holding the run up in its current phase. A run that hasn't reached the pulling phase moves
+// to it, because that phase covers all of a run's preparation.
 func (r *runner) reportDelay(in input, reason, message string) {
 	r.reportReason(in, model.PhasePulling, reason, message)
 }
@@ -53,6 +57,7 @@ func (r *runner) queueReport(a *model.Assignment, phase model.Phase, reason, mes
 		LocalRestarts: r.progress.lifecycle.Restarts,
 	}
 
+	// Add how long the run has been running, and how much of that time it left its GPUs unused.
 	r.agent.mu.Lock()
 	nowMS := r.agent.cfg.Boottime().Milliseconds()
 	report.LivedMS = r.agent.lifetimeAt(r, nowMS)
@@ -60,7 +65,7 @@ func (r *runner) queueReport(a *model.Assignment, phase model.Phase, reason, mes
 	r.agent.mu.Unlock()
 
 	if phase == model.PhaseRunning {
-		report.Access = r.agent.checkpoint.AccessInfo(a)
+		report.Access = r.agent.checkpoint.AccessInfo(a) // where the run's published ports can be reached
 	}
 	r.agent.reports.Add(model.Report{Runs: []model.RunReport{report}})
 }
@@ -70,6 +75,7 @@ func (r *runner) queueReport(a *model.Assignment, phase model.Phase, reason, mes
 func (r *runner) reportEndAndFaults(ctx context.Context, end *model.RunReport, in input) {
 	a := r.agent
 	if end.Phase == model.PhaseFailed {
+		// A corrupted image could be the cause, so have it checked before its next use.
 		a.images.Suspect(in.assignment.Spec.ImageDigest)
 	}
 	a.devices.ReportFaults(ctx, end, in.assignment.Devices)

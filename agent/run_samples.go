@@ -35,6 +35,7 @@ func (a *Agent) measure(ctx context.Context) {
 		}
 	})
 
+	// Take samples until ctx is done, and check for idle runs after each round.
 	a.meter.Run(ctx, a.reportIdleRuns)
 }
 
@@ -79,6 +80,7 @@ func (a *Agent) running() []samples.Running {
 
 		entry := samples.Running{Assignment: assignment}
 		if r.process.startedMS != 0 {
+			// Convert the start time from the boot clock to the wall clock.
 			entry.Started = time.Now().Add(milliseconds(r.process.startedMS) - a.cfg.Boottime())
 		}
 		list = append(list, entry)

@@ -9,10 +9,14 @@ import (
 	"berth/model"
 )
 
-// drainTimeouts limits how long open requests can delay a service's SIGTERM, by stop reason. Stops for other reasons
-// aren't delayed, because someone is relying on their deadline.
+// A service is a run that answers requests, such as a model server. The cluster puts an idle service to sleep by
+// stopping its run. Before the agent sends SIGTERM, it drains the service: it refuses new requests, and waits for the
+// open ones to finish.
+
+// drainTimeouts limits how long a service may drain, by stop reason. Stops for other reasons don't drain at all,
+// because someone is relying on them to finish on time.
 var drainTimeouts = map[string]time.Duration{
-	model.ReasonIdle:             10 * time.Minute, // when OpenAI's clients give up
+	model.ReasonIdle:             10 * time.Minute, // OpenAI's client libraries time out after this long
 	model.ReasonRestartRequested: time.Minute,
 }
 
@@ -23,6 +27,7 @@ const drainPollInterval = 50 * time.Millisecond
 func (r *runner) noteStopRequest(in *input) {
 	stopRequested := in.assignment != nil && in.assignment.Desired == model.RunDesiredStopped
 	if stopRequested && r.progress.stop.requestedAt == 0 {
+		// The input holds a copy of the runner's progress, so set it in both.
 		r.progress.stop.requestedAt = in.now
 		in.progress.stop.requestedAt = in.now
 	}
@@ -56,8 +61,8 @@ func (n nodeRuns) AdmitRequest(run string) error {
 		return model.Errorf(model.CodeUnavailable, "service is stopping")
 	}
 
-	// Tell the cluster right away that an idle service is back in use. The next sample could come too late to keep it
-	// from being put to sleep.
+	// Tell the cluster right away that an idle service is back in use. The next periodic idle check could come too
+	// late to keep it from being put to sleep. The count of open requests includes this one, so 1 means it's the first.
 	if assignment.IsIdle && a.OpenRequests(run) == 1 {
 		a.reports.Add(model.Report{Idle: &[]model.RunIdle{{Run: run, Epoch: assignment.Epoch}}})
 	}
@@ -71,9 +76,10 @@ func (a *Agent) AwaitsRequests(device string) bool {
 	})
 }
 
-// measureIdleService is like measureIdleRun, but for a service. Busy CPUs don't count as activity, because some model
-// servers spin while they wait. Neither does a GPU whose load is unknown or may be a neighbor's, since requests are a
-// reliable sign that a service is needed.
+// measureIdleService returns how long a service has been idle, or nil if it's active. It's active while it has open
+// requests or keeps an unshared GPU busy. Unlike in measureIdleRun, busy CPUs don't count, because some model servers
+// spin while they wait. Neither does a GPU whose load is unknown or may come from another run, since requests are a
+// reliable enough sign that a service is needed.
 func (a *Agent) measureIdleService(assignment *model.Assignment, gpuSamples []gpu.Sample) *model.IdleSample {
 	for _, sample := range gpuSamples {
 		_, known := sample.Values[gpu.Utilization]

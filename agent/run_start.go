@@ -19,6 +19,8 @@ import (
 // This file holds the actions that start a run, which step chooses one at a time. An action that fails doesn't return
 // an error. Instead, it schedules a retry, or fails the run by setting progress.end. Calls to cfg.Crash only have an
 // effect in tests.
+//
+// A local restart is when an offline node replaces a run's exited container by itself. It uses the same actions.
 
 // errDevicesUnknown reports that the runtime hasn't been told about this node's devices yet.
 var errDevicesUnknown = errors.New("node's devices haven't been detected yet")
@@ -34,6 +36,7 @@ func (r *runner) reserveDevices(in input) error {
 		return nil
 	}
 
+	// Wait for any health test on the GPUs to finish.
 	if message := r.agent.devices.AwaitsTest(in.assignment.Devices); message != "" {
 		r.reportDelay(in, reasonAwaitingTest, message)
 		r.progress.retryAt = r.agent.cfg.Boottime() + retry.MinBackoff
@@ -79,6 +82,8 @@ func (r *runner) askGoAhead(ctx context.Context, in input) {
 
 	a.count(&a.stats.GoAheads)
 	r.progress.goAhead = &answer
+
+	// Unless the answer lets the runner move on, back off and ask again.
 	orphanEnded := in.assignment == nil && answer.Ended
 	if answer.Start || orphanEnded {
 		r.failures = 0
@@ -108,10 +113,11 @@ func (r *runner) createContainer(ctx context.Context, in input) {
 	spec := containerspec.New(in.clusterID, r.progress.image, a.LogPath(r.run), in.assignment, resources)
 	spec.OwnCores = true
 	spec.NUMANodes = a.devices.NUMANodes(spec.Devices)
-	a.checkpoint.SetIdentity(r.run, identityOf(in.assignment))
+	a.checkpoint.SetIdentity(r.run, identityOf(in.assignment)) // lets LocalRuns list the run without the cluster
 
-	// The run's first container has already set the old root filesystem aside. Whatever is there now was written by
-	// this run, so a local restart keeps it.
+	// RootSetAside moves the instance's previous root filesystem out of the way, to give it a clean start. The
+	// run's first container has already done that. Whatever is there now was written by this run, so a local restart
+	// keeps it.
 	if in.isRestarting() && spec.Root == runtime.RootSetAside {
 		spec.Root = runtime.RootKeep
 	}
@@ -124,7 +130,7 @@ func (r *runner) createContainer(ctx context.Context, in input) {
 	}
 
 	r.failures = 0
-	r.progress.guard.deadlineUnknown = true // any entry that the guard has is for an earlier container
+	r.progress.guard.deadlineUnknown = true // any deadline that the guard process has is for an earlier container
 	r.setContainer(&runtime.Container{
 		ID:         r.run,
 		Image:      spec.Image,
@@ -165,8 +171,8 @@ func (r *runner) handleCreateError(in input, err error) {
 		r.reportDelay(in, reasonRuntimeDown, "waiting for the node's container runtime to respond")
 		r.retryLater("create", err)
 	default:
-		// If the ID is taken, it may belong to a container that the agent hasn't seen yet, or to leftovers that
-		// Inspect doesn't show.
+		// ErrExists may mean that there's a container that the agent hasn't seen yet, so inspect it. It may also mean
+		// leftovers that Inspect doesn't show, so it still counts as a failed attempt.
 		r.containerStale = errors.Is(err, runtime.ErrExists)
 		r.createFailures++
 		if r.createFailures == maxCreateAttempts || errors.Is(err, runtime.ErrInvalid) {
@@ -178,8 +184,10 @@ func (r *runner) handleCreateError(in input, err error) {
 	}
 }
 
-// startContainer starts the container's process. The call to the runtime uses actionCtx, and the goroutine that waits
-// for the process to exit uses ctx. It returns an error only if the checkpoint can't be written.
+// startContainer starts the container's process. It returns an error only if the checkpoint can't be written.
+//
+// The call to the runtime uses actionCtx, which is canceled as soon as this action returns. The goroutine that waits
+// for the process to exit outlives the action, so it uses ctx, which lasts as long as the runner.
 func (r *runner) startContainer(ctx, actionCtx context.Context, in input) error {
 	a := r.agent
 	a.cfg.Crash(crashBeforeStart)

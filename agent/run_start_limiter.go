@@ -61,8 +61,8 @@ func (l *startLimiter) tryAcquire(r *runner, user string, now time.Duration) (ok
 	}
 
 	if !l.isAmongNext(index, free, heldByUser) {
-		// A run that's ahead in the queue may get a slot later. Nothing wakes this runner if that slot expires, so it
-		// must try again within maxSlotTime.
+		// Retry within maxSlotTime at the latest. A run that's ahead in the queue may yet take a slot, and when a slot
+		// expires instead of being released, nothing wakes the waiting runners.
 		return false, earliest(retryAt, now+maxSlotTime)
 	}
 

@@ -16,6 +16,9 @@ import (
 	"berth/runtime/logwriter"
 )
 
+// This file holds the actions that stop a run, which stepStop chooses one at a time: send SIGTERM, send SIGKILL once
+// the grace period is over, and delete the container. Calls to cfg.Crash only have an effect in tests.
+
 // terminate sends the container its stop signal: SIGTERM, or the image's STOPSIGNAL if the image's own init runs as
 // PID 1. It returns an error only if the checkpoint can't be written.
 func (r *runner) terminate(ctx context.Context, in input) error {
@@ -42,8 +45,9 @@ func (r *runner) terminate(ctx context.Context, in input) error {
 	a.cfg.Crash(crashBeforeTerm)
 	r.writeStopNotice(in)
 
-	// The guard, a separate process, kills the run after the grace period even if the agent dies. If it has already
-	// sent SIGTERM, don't send another, because that makes some programs abort.
+	// The guard, a separate process, kills the run after the grace period even if the agent dies. If the guard has
+	// already sent SIGTERM, don't send another, because that makes some programs abort. Use fresh input, since in
+	// predates the start of the grace period.
 	sentByGuard := r.setGraceDeadline(ctx, r.input())
 	if sentByGuard {
 		r.recordTermSent(in)
@@ -61,7 +65,7 @@ func (r *runner) terminate(ctx context.Context, in input) error {
 		r.reportReason(in, model.PhaseStopping, reasonTermFailed,
 			fmt.Sprintf("can't send SIGTERM (%s); sending SIGKILL in %s", r.redact(err), words.Duration(grace)))
 		r.retryLater("send SIGTERM", err)
-		p.retryAt = min(p.retryAt, r.killAt())
+		p.retryAt = min(p.retryAt, r.killAt()) // the backoff must not delay SIGKILL
 		return nil
 	}
 
@@ -151,7 +155,7 @@ func (r *runner) killContainer(ctx context.Context, in input) {
 	c.Exit = runtime.Exit{At: time.Now()}
 	p.exitedMS = a.cfg.Boottime().Milliseconds()
 	r.setContainer(&c)
-	if in.containerStale {
+	if in.containerStale { // the runtime already wasn't responding before the kill
 		r.reportDelay(in, reasonKilled, "all processes killed; waiting for the container runtime to confirm")
 	}
 }
@@ -164,8 +168,8 @@ func (r *runner) deleteContainer(ctx context.Context, next action, in input) err
 		return err
 	}
 
-	// A container that looks unstarted may actually be starting, if a call to Start timed out. Only an attempt to
-	// delete it can tell, so its report has to wait for one.
+	// Send the final report now if the process has exited. A container that looks unstarted may actually be starting,
+	// if a call to Start timed out. Only an attempt to delete it can tell, so its report has to wait for that attempt.
 	canReport := r.container.State == runtime.StateExited || r.progress.stop.deleteFailed
 	if canReport && next.end != nil && in.owesEndReport() {
 		r.reportEndAndFaults(ctx, next.end, in)
@@ -202,8 +206,8 @@ func (r *runner) deleteContainer(ctx context.Context, next action, in input) err
 	return nil
 }
 
-// saveEnd saves everything that must outlive the container. The report end is nil if the cluster has already ended the
-// run, or if the run will continue in a new container.
+// saveEnd saves everything that must outlive the container: its output, final report, run time and metrics. The end
+// argument is nil if the cluster has already ended the run, or if the run will continue in a new container.
 func (r *runner) saveEnd(ctx context.Context, end *model.RunReport, in input) error {
 	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
@@ -227,6 +231,7 @@ func (r *runner) saveEnd(ctx context.Context, end *model.RunReport, in input) er
 		r.saveMetrics(ctx, in.assignment)
 	}
 	if in.assignment != nil {
+		// From now on, the log counts toward the size limit for the logs of finished runs.
 		r.agent.collector.AddEndedLog(r.run, images.OwnerOf(in.assignment))
 	}
 	return nil
@@ -264,8 +269,8 @@ func (r *runner) syncOutput(ctx context.Context) {
 	}
 }
 
-// deleteTimeout is how long deleting a container may keep failing before its GPUs count as stuck. It's longer than a
-// volume move keeps retrying, because a job doesn't wait for a volume that a stuck run holds.
+// deleteTimeout is how long deleting a container may keep failing before its GPUs count as stuck. Jobs stop waiting for
+// a volume once the run that holds it is stuck, so this is longer than the time for which a volume move retries.
 const deleteTimeout = 10 * time.Minute
 
 // handleDeleteError reports why the container can't be deleted, and schedules a retry. The run keeps its devices until
@@ -275,6 +280,7 @@ func (r *runner) handleDeleteError(in input, err error) {
 	r.progress.stop.deleteFailed = true
 	err = fmt.Errorf("can't remove the container: %w", err)
 
+	// The status of a finished run can't change anymore, so the error can only be reported on its devices.
 	endedByCluster := in.assignment != nil && in.assignment.Phase.IsTerminal()
 	if r.progress.endSent || endedByCluster {
 		r.retryRelease(in, "delete", err, deleteTimeout)
@@ -307,6 +313,7 @@ func (r *runner) reportStuck(in input) {
 	r.reportStuckDevices(releasesOf(r.run, placement.Epoch, placement.Devices), text)
 }
 
+// killAt is like input.killAt, but reflects changes that the current action has made to the runner's progress.
 func (r *runner) killAt() time.Duration {
 	in := r.input()
 	return in.killAt()

@@ -18,6 +18,10 @@ import (
 	"berth/runtime"
 )
 
+// An upload is an archive of a user's files, usually their code, that must be in the data directory when a run starts.
+// It's either unpacked onto the run's disk as a private copy, or unpacked once on the node as shared code, which the
+// disks of several jobs can then depend on.
+
 // StoreUpload implements model.NodeService.
 func (a *Agent) StoreUpload(ctx context.Context, uploader string, archive io.Reader) (model.Upload, error) {
 	id, size, err := a.uploads.Add(ctx, uploader, archive)
@@ -44,7 +48,7 @@ func (a *Agent) removeUploads() {
 	}
 }
 
-// provideUpload makes the run's uploaded files appear in its data directory.
+// provideUpload makes the run's uploaded files appear in its data directory, and explains any error to the user.
 func (p *preparer) provideUpload(ctx context.Context, image string, resources *containerspec.Resources) *failure {
 	archive := &uploadReader{ctx: ctx, cluster: p.agent.cfg.Cluster, run: p.run}
 	err := p.addUploadOnce(ctx, image, resources, archive)
@@ -57,14 +61,14 @@ func (p *preparer) provideUpload(ctx context.Context, image string, resources *c
 			reason:  model.ReasonDiskFull,
 			message: fmt.Sprintf("node %s is too low on disk space for the uploaded files", p.agent.cfg.Facts.Name),
 		}
-	case archive.err != nil:
+	case archive.err != nil: // the download failed, rather than the unpacking
 		return &failure{
 			err:       archive.err,
 			reason:    reasonUploadFailed,
 			permanent: model.CodeOf(archive.err) == model.CodeNotFound,
 			message:   "can't fetch the uploaded files from any server",
 		}
-	case errors.Is(err, runtime.ErrNoSpace):
+	case errors.Is(err, runtime.ErrNoSpace): // the run's own volume is full
 		return &failure{
 			err:       err,
 			reason:    reasonUploadFailed,
@@ -88,6 +92,7 @@ func (p *preparer) addUploadOnce(
 	ctx context.Context, image string, resources *containerspec.Resources, archive *uploadReader,
 ) error {
 	if p.assignment.Spec.Upload == nil {
+		// There's nothing to add, but the disk may depend on shared code from an earlier run.
 		return p.openCode(ctx, image, resources)
 	}
 
@@ -95,8 +100,8 @@ func (p *preparer) addUploadOnce(
 	markerPath := filepath.Join(resources.Disk, runtime.DiskUploadMark)
 	marker := p.assignment.Instance + " " + p.assignment.Spec.Upload.ID
 	if _, _, isTask := model.SplitTaskRef(p.assignment.Instance); isTask {
-		// An array task's ID changes when the array changes owners. The marker can do without it, because a task's disk
-		// never moves to another instance.
+		// For a task in a job array, leave the instance ID out, because it changes when the array changes owners.
+		// That's safe, because a task's disk never moves to another instance.
 		marker = p.assignment.Spec.Upload.ID
 	}
 
@@ -178,7 +183,7 @@ func (p *preparer) shareCode(
 	return err
 }
 
-// openCode finds the shared code that the disk already depends on, if any.
+// openCode sets resources.Code to the shared code that the disk already depends on, if there is any.
 func (p *preparer) openCode(ctx context.Context, image string, resources *containerspec.Resources) error {
 	if _, err := os.Lstat(filepath.Join(resources.Disk, runtime.DiskUpload)); errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -214,7 +219,7 @@ func (r *uploadReader) Read(p []byte) (int, error) {
 			return 0, io.EOF
 		}
 
-		r.progress.Note()
+		r.progress.Note() // record that data arrived, which AwaitRetry takes into account
 		r.data = data
 		r.offset += int64(len(data))
 	}
@@ -224,7 +229,7 @@ func (r *uploadReader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// fetch requests the next chunk. It retries for a while if the server has lost its source for the upload.
+// fetch requests the next chunk. If the upload is temporarily unavailable, it retries for a while.
 func (r *uploadReader) fetch() ([]byte, error) {
 	for {
 		data, err := r.cluster.ReadUpload(r.ctx, r.run, r.offset)

@@ -15,13 +15,14 @@ import (
 )
 
 // runner manages one run, or one container without an assignment. Each runner has its own goroutine, so that a slow
-// runtime call doesn't delay other runs.
+// runtime call doesn't delay other runs. Its loop has three parts: observe gathers the current state, step chooses the
+// next action, and execute carries it out.
 type runner struct {
 	agent       *Agent
 	run         string
-	wake        chan struct{}
-	exitResults chan exitResult
-	doneTasks   chan *task
+	wake        chan struct{}   // makes the loop look at the current state again
+	exitResults chan exitResult // receives the result of watchExit
+	doneTasks   chan *task      // receives background tasks as they finish
 
 	// The following fields are guarded by Agent.mu.
 
@@ -46,9 +47,11 @@ type runner struct {
 	reportedEnd *model.RunReport
 	// gangStop is set by stopEndedGangs to stop the run while the node is offline.
 	gangStop *model.RunReport
-	process  processInfo
-	startup  startup
-	overuse  overuse
+
+	process processInfo // how long the process has run, for heartbeats
+	startup startup     // how long the run has taken to start
+	overuse overuse     // how long the run has been over its GPU memory limit
+
 	// programErrorAt is when a GPU error caused by the run was last reported, on the boot clock, or 0 if none was.
 	programErrorAt time.Duration
 
@@ -129,7 +132,7 @@ func (r *runner) observe(ctx context.Context) input {
 		r.rememberSecrets(assignment)
 	}
 	if r.containerState == runtime.StateRunning && r.progress.end == nil {
-		r.progress.end = r.gangStop
+		r.progress.end = r.gangStop // nil unless the run must stop with the rest of its gang
 	}
 	a.mu.Unlock()
 
@@ -137,12 +140,13 @@ func (r *runner) observe(ctx context.Context) input {
 		r.inspect(ctx)
 	}
 
-	// A quarantined container that has gotten an assignment is no longer an orphan.
+	// A container that was reported as an orphan, for lack of an assignment, is no longer one once it gets one.
 	if assignment != nil && r.progress.orphanReason != "" {
 		r.progress.orphanReason = ""
 		a.setOrphan(r.run, nil)
 	}
 
+	// Build the input, and do the housekeeping that's needed on every pass, whatever the next action is.
 	r.publishProcess()
 	in := r.input()
 	r.lastAssignment = cmp.Or(in.assignment, r.lastAssignment)
@@ -157,7 +161,7 @@ func (r *runner) observe(ctx context.Context) input {
 	r.startup.counting = in.isStartingUp()
 	a.mu.Unlock()
 
-	// A backup may have paused the container, which would keep it from handling SIGTERM.
+	// A backup may have paused the container, which would keep it from handling SIGTERM. End the backup first.
 	if in.isRunning() && (in.assignment == nil || in.mustStop()) {
 		a.transfers.EndBackup(r.progress.mountedDisk)
 	}
@@ -231,7 +235,7 @@ func (r *runner) inspect(ctx context.Context) {
 func (r *runner) setContainer(c *runtime.Container) {
 	p := &r.progress
 
-	// If the process is gone, the guard may have stopped it at its deadline, so ask the guard again.
+	// If the process is gone, the guard, which enforces deadlines, may have stopped it. Query the guard again.
 	wasExited := r.container != nil && r.container.State == runtime.StateExited
 	justExited := c != nil && c.State == runtime.StateExited && !wasExited
 	if c == nil || justExited {
@@ -261,7 +265,7 @@ func (r *runner) setContainer(c *runtime.Container) {
 	r.hasRun = r.hasRun || state == runtime.StateRunning || state == runtime.StateExited
 	r.agent.mu.Unlock()
 
-	r.agent.disk.Wake()
+	r.agent.disk.Wake() // the disk monitor freezes running containers while the disk is full
 }
 
 // wait blocks until something changes, it's time to inspect the container again, or the boot clock reaches until. An

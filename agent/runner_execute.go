@@ -9,6 +9,8 @@ import (
 // execute carries out the action that step has chosen. The next call to step sees the outcome. It returns an error only
 // if the checkpoint can't be written, which is fatal to the agent.
 func (r *runner) execute(ctx context.Context, next action, in input) error {
+	// actionCtx is for quick calls, and is canceled when execute returns. Actions get ctx instead if they set their own
+	// timeout, or start work that continues in the background. Those that do both kinds of work get both contexts.
 	actionCtx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
 
@@ -47,7 +49,7 @@ func (r *runner) execute(ctx context.Context, next action, in input) error {
 		r.writeFiles(in.assignment)
 	case doExpire:
 		r.agent.cfg.Crash(crashBeforeExpiry)
-		r.progress.end = in.expiryReport()
+		r.progress.end = in.expiryReport() // makes the next steps stop the run
 	case doProbe:
 		r.startProbe(ctx, in)
 	case doFindLeader:

@@ -8,6 +8,9 @@ import (
 	"berth/runtime"
 )
 
+// A run holds named locks on its network, its disk and its instance, which stands for the instance's host ports. The
+// locks keep other runs and the garbage collector away from those resources until the run has released them.
+
 // locksOf returns the names of the locks that an assignment's container needs.
 func locksOf(a *model.Assignment) []string {
 	return lockNames(a.Run, a.Instance, containerspec.DiskID(a.Run, containerspec.VolumeID(a)))

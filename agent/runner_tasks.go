@@ -13,8 +13,11 @@ type task struct {
 	finish   func(in input) // applies the result
 }
 
-// startTask runs work in a goroutine, and stores the new task in slot. To hand its result back, work returns a function
-// that the runner calls on its own goroutine.
+// startTask runs work in a goroutine. Until the task has finished, slot, which is &r.prepareTask or &r.probeTask,
+// points to it.
+//
+// Since work runs concurrently with the runner, it must not change the runner's state. Instead it returns a finish
+// function, which the runner calls later on its own goroutine, with up-to-date input.
 func (r *runner) startTask(
 	ctx context.Context, slot **task, timeout time.Duration, work func(context.Context) (finish func(in input)),
 ) {

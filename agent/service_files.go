@@ -14,8 +14,11 @@ import (
 	"berth/runtime/resultfiles"
 )
 
-// These errors tell users why a file container was stopped or couldn't be opened. A file container is a short-lived
-// container through which users copy files to and from a stopped instance's disk.
+// This file lets users copy and list an instance's files, and save them as an image. For a running instance, that goes
+// through the run's container. For a stopped one, the agent starts a file container, a short-lived helper that mounts
+// the instance's disk. Operations are wrapped in a.files.Use, so that they're canceled if that container is stopped.
+
+// These errors tell users why a file container was stopped or couldn't be opened.
 var (
 	errInstanceStarting = model.Errorf(model.CodeConflict,
 		"copy interrupted: the instance is starting").Advise("Try again once it's running")
@@ -50,7 +53,8 @@ func (a *Agent) newFileContainers() *filecontainer.Server {
 	})
 }
 
-// OpenDisk implements model.NodeService. The methods below accept its result in place of a run ID.
+// OpenDisk implements model.NodeService. It opens a stopped instance's disk, and returns an ID that the methods below
+// accept in place of a run ID.
 func (a *Agent) OpenDisk(ctx context.Context, disk model.StoredDisk) (id string, err error) {
 	if err := (nodeRuns{a}).WaitUntilSynced(ctx); err != nil {
 		return "", err
@@ -66,7 +70,8 @@ func (a *Agent) checkVolumeCanOpen(volume string) error {
 		return err
 	}
 
-	// The caller may not know yet that the volume has moved. Any changes to the old copy would be lost.
+	// Refuse a volume that's about to be deleted. It may be the old copy of one that has moved without the caller
+	// knowing yet, and any changes to that copy would be lost.
 	orders, _ := a.deletionOrders()
 	if slices.Contains(orders.Volumes, volume) {
 		return errDiskGone

@@ -14,9 +14,10 @@ import (
 	"berth/runtime"
 )
 
-// This file serves users who are logged in to the node itself. It relies only on the checkpoint and the runtime, so it
-// works without assignments, and before Agent.Run is called.
+// This file serves users who are logged in to the node itself. It relies only on the checkpoint file and the container
+// runtime, so it works while the cluster is unreachable, and before Agent.Run is called.
 
+// identityOf returns the details of a run that the checkpoint keeps for LocalRuns.
 func identityOf(a *model.Assignment) model.RunIdentity {
 	return model.RunIdentity{
 		Instance:  a.Instance,
@@ -41,6 +42,7 @@ func (a *Agent) LocalRuns(ctx context.Context) (list []model.LocalRun) {
 
 		lifecycle := a.checkpoint.Lifecycle(run, a.cfg.BootID)
 		if lifecycle.BootID == a.cfg.BootID && lifecycle.StartedMS != 0 {
+			// Convert the start time from the boot clock to the wall clock.
 			startedAt := time.Now().Add(milliseconds(lifecycle.StartedMS) - a.cfg.Boottime())
 			local.StartedAt = startedAt.UTC().Truncate(time.Second)
 		}
@@ -49,11 +51,11 @@ func (a *Agent) LocalRuns(ctx context.Context) (list []model.LocalRun) {
 	return list
 }
 
-// localPhase works out a run's phase without the cluster. The phase is empty if that takes an answer from the runtime
-// and the runtime isn't responding.
+// localPhase works out a run's phase without the cluster. It returns an empty phase if the runtime isn't responding and
+// the checkpoint alone doesn't tell.
 func (a *Agent) localPhase(ctx context.Context, run string) (phase model.Phase, message string) {
-	c, err := a.cfg.Runtime.Inspect(ctx, run)
-	end := a.checkpoint.End(run)
+	c, err := a.cfg.Runtime.Inspect(ctx, run) // err is checked below, after the cases that don't need the runtime
+	end := a.checkpoint.End(run)              // the run's final report, or nil if its outcome isn't decided
 	switch {
 	case c.State == runtime.StateRunning && end != nil:
 		return model.PhaseStopping, end.Message

@@ -10,7 +10,8 @@ import (
 
 var errSearchTooLong = errors.New("search timed out after 1h")
 
-// FindSecrets implements model.NodeService. It searches the disk that the request names, or else the image.
+// FindSecrets implements model.NodeService. It searches for secrets on the disk that order names. If order names no
+// disk, it searches order's image instead.
 func (a *Agent) FindSecrets(ctx context.Context, order model.SecretSearch) (found []secretscan.Finding, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, secretscan.MaxTime, errSearchTooLong)
 	defer cancel()

@@ -9,6 +9,14 @@ import (
 	"berth/runtime"
 )
 
+// This file is the agent's state machine. For one run, step looks at what the cluster wants (the assignment), what
+// exists (the container) and what the agent has done so far (the progress), and returns the next action. In each
+// switch, the first matching case wins, so the order of the cases matters.
+//
+// The guard is a separate process that stops runs at their deadlines, even while berthd is down. A lease is the time
+// for which a run may keep going without contacting the cluster. An orphan is a container without an assignment. A
+// local restart is when an offline node replaces a run's exited container by itself.
+
 // input is everything that step depends on.
 type input struct {
 	assignment     *model.Assignment  // nil if the run isn't assigned to this node
@@ -27,8 +35,7 @@ type input struct {
 // verb is the kind of an action.
 type verb string
 
-// The verbs are listed in the order in which a run usually goes through them. The guard is a separate process that
-// stops runs at their deadlines, even while berthd is down.
+// The verbs are listed in the order in which a run usually goes through them.
 const (
 	doNothing          verb = "nothing" // wait until something changes or action.until is reached
 	doPull             verb = "pull"
@@ -81,11 +88,11 @@ type action struct {
 func step(in input) action {
 	p := &in.progress
 	switch {
-	case in.now < p.retryAt && !in.isOverdue():
+	case in.now < p.retryAt && !in.isOverdue(): // backing off after a failure, and no deadline has passed
 		return action{do: doNothing, until: earliest(p.retryAt, in.nextDeadline())}
 	case in.preparing: // wait for the task, even if it was canceled
 		return action{do: doNothing}
-	case in.containerStale && !in.isRunning():
+	case in.containerStale && !in.isRunning(): // wait for the runtime, unless there may be a process to stop
 		return action{do: doNothing}
 	case in.assignment == nil && in.container == nil:
 		return stepCleanUp(in)
@@ -109,7 +116,7 @@ func stepStart(in input) action {
 	switch {
 	case p.image == "":
 		return action{do: doPull}
-	case in.awaitsVolume() && p.reason != model.ReasonVolumeIncoming:
+	case in.awaitsVolume() && p.reason != model.ReasonVolumeIncoming: // report the wait, but only once
 		return action{do: doAwaitVolume}
 	case in.awaitsVolume():
 		return action{do: doNothing}
@@ -148,10 +155,11 @@ func stepCreated(in input) action {
 		return stepAwaitLease(in)
 	case in.assignment.GangWait != "":
 		return stepAwaitGang(in)
-	case in.phase().CanBecome(model.PhaseStarting):
+	case in.phase().CanBecome(model.PhaseStarting): // the agent hasn't reported the run as starting yet
 		return action{do: doAnnounceStart}
 	case in.assignment.Phase.CanBecome(model.PhaseStarting):
-		// Wait for the cluster to record that the run is starting. Until then, it may still move the run.
+		// The agent has reported it, but the cluster hasn't recorded it. Wait, because until then the cluster may still
+		// move the run.
 		return action{do: doNothing}
 	case !in.canStart():
 		return action{do: doAskGoAhead}
@@ -179,13 +187,14 @@ func stepRunning(in input) action {
 	case in.needsProbe() && !in.probing:
 		return action{do: doProbe}
 	case mustAskGuard:
+		// A call to the guard is due, but the agent is backing off after a failed one.
 		return action{do: doNothing, until: earliest(p.guard.retryAt, in.nextDeadline())}
 	}
 	return action{do: doNothing, until: in.nextDeadline()}
 }
 
-// stepAwaitLease handles a run that's ready to start, but is waiting for the cluster to grant it a lease. A lease is
-// the time for which a run may keep going without contacting the cluster.
+// stepAwaitLease handles a run that's ready to start, but is waiting for the cluster to grant it a lease. It reports
+// the wait once.
 func stepAwaitLease(in input) action {
 	if in.progress.reason != reasonAwaitingLease {
 		return action{do: doAwaitLease}
@@ -193,7 +202,7 @@ func stepAwaitLease(in input) action {
 	return action{do: doNothing}
 }
 
-// stepEnded handles a run whose process has exited. It asks the guard first, because the guard may have stopped it.
+// stepEnded handles a run whose process has exited. It first asks the guard whether the guard caused the exit.
 func stepEnded(in input) action {
 	if in.needsGuardQuery() {
 		return stepQueryGuard(in)
@@ -334,7 +343,7 @@ func (in *input) getsNoNewContainer() bool {
 		return true
 	}
 	if in.isRestarting() {
-		// Without a restart policy, the assignment no longer includes the command to run.
+		// A restart needs the command to run, which a started run's assignment only includes if it has a restart policy.
 		return in.assignment.RestartPolicy == nil
 	}
 	phase := in.phase()

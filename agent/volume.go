@@ -14,6 +14,9 @@ import (
 	"berth/runtime"
 )
 
+// Every run writes to a disk of its own. That's either its instance's volume, which outlives the run, or a temporary
+// disk, which is deleted afterward.
+
 // errNoImageUser reports that the image's user couldn't be determined. That user must own the volume's results
 // directory.
 var errNoImageUser = errors.New("can't determine the image's user")
@@ -54,7 +57,8 @@ func (p *preparer) mountDisk(ctx context.Context, image string, resources *conta
 		f.reason = reasonImageInvalid
 		f.message = "can't use image " + p.assignment.Spec.Image
 	case errors.Is(err, errVolumeLost):
-		// The volume is gone, so tell the cluster. Its packed results go too, since a pack must not outlive its volume.
+		// Tell the cluster that the volume is gone. Also delete the packed copy of its results, which must not outlive
+		// the volume.
 		f.err = errors.Join(err, p.agent.packs.Delete(id))
 		p.agent.reports.Add(model.Report{Volumes: []model.VolumeReport{{ID: id, Deleted: true}}})
 		f.permanent = true
@@ -93,6 +97,7 @@ func (p *preparer) tryMount(ctx context.Context, image string, resources *contai
 	}
 
 	// Mount creates a missing volume. If the volume should already exist, that would hide the loss of the user's data.
+	// OnDisk means that the cluster has recorded the volume as created.
 	if a.Volume.OnDisk {
 		_, err := volumes.Inspect(ctx, a.Volume.ID)
 		if errors.Is(err, runtime.ErrNotFound) {

@@ -80,7 +80,8 @@ func (a *Agent) reportOldVolumes(ctx context.Context, view *model.AssignmentView
 
 		report := model.VolumeReport{ID: v.ID, Found: &label}
 		if !v.Mounted {
-			// Report at least 1 MiB, because 0 means that a run may be using the volume.
+			// IdleMiB is the space that an unmounted volume takes. Report at least 1, because 0 means that a run may
+			// be using the volume.
 			report.IdleMiB = max(1, v.DiskMiB)
 		}
 		a.reports.Add(model.Report{Volumes: []model.VolumeReport{report}})

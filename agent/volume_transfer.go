@@ -22,6 +22,7 @@ func (a *Agent) Disks() model.DiskService { return a.transfers }
 // BackupStore implements model.NodeService.
 func (a *Agent) BackupStore() model.ObjectStore { return a.backups }
 
+// newTransfers creates the service that moves volumes between nodes and backs them up.
 func (a *Agent) newTransfers() *disktransfer.Service {
 	return disktransfer.New(disktransfer.Config{
 		Node:            a.cfg.Facts.Name,
@@ -37,8 +38,8 @@ func (a *Agent) newTransfers() *disktransfer.Service {
 	})
 }
 
-// setTransferOrders tells the transfer service which volumes to send and receive. It stops the file containers of
-// volumes that are moving, since a move blocks writes.
+// setTransferOrders tells the transfer service which volumes to send and receive. A volume that's moving can't be
+// written to, so this also stops its file container, the helper through which users copy files to and from it.
 func (a *Agent) setTransferOrders(orders *model.NodeOrders) {
 	a.transfers.SetOrders(orders.SendVolumes, orders.ReceiveVolumes)
 	for _, order := range orders.SendVolumes {
@@ -48,8 +49,9 @@ func (a *Agent) setTransferOrders(orders *model.NodeOrders) {
 	}
 }
 
-// pauseFor returns a function that pauses the run that's using a volume. It returns nil if no run is running there, or
-// if the run is being stopped.
+// pauseFor returns a function that pauses the run that's using a volume, or nil if no run is using it or the run is
+// being stopped. The transfer service calls that function when it needs the volume to stop changing, and gets back a
+// second function that resumes the run.
 func (a *Agent) pauseFor(volume string) runtime.Pause {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -71,7 +73,8 @@ func (a *Agent) pauseFor(volume string) runtime.Pause {
 	return nil
 }
 
-// scheduleThaw asks the guard to resume a paused run later, in case berthd dies before it can.
+// scheduleThaw asks the guard, a separate process that outlives berthd, to resume a paused run after a delay.
+// Otherwise the run would stay paused forever if berthd died.
 func (a *Agent) scheduleThaw(ctx context.Context, run string) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
