@@ -65,9 +65,10 @@ func (a *Agent) watchAssignments(ctx context.Context) error {
 			return err
 		}
 
-		// An incarnation above 1 means that the cluster was restored or recovered, so it may have forgotten some of
-		// this node's volumes.
-		if !a.view.received && view.At.Incarnation > 1 {
+		// A restored or recovered cluster may have forgotten some of this node's volumes, so remind it once.
+		firstView := !a.view.received
+		everRestored := view.At.Incarnation > 1
+		if firstView && everRestored {
 			a.reportOldVolumes(ctx, &view)
 		}
 
@@ -116,7 +117,8 @@ func (a *Agent) acceptView(view model.AssignmentView) bool {
 
 	// Wake the runners that the view affects.
 	for run, r := range a.runners {
-		if slices.Contains(view.KillOrphans, run) && !slices.Contains(a.view.orphansToKill, run) {
+		newKillRequest := slices.Contains(view.KillOrphans, run) && !slices.Contains(a.view.orphansToKill, run)
+		if newKillRequest {
 			retry.Notify(r.wake)
 		}
 		if next[run] != a.view.assignments[run] {
@@ -188,11 +190,11 @@ func intentOf(a *model.Assignment) runIntent {
 	if a == nil {
 		return runIntent{}
 	}
-	o := runIntent{assigned: true, ended: a.Phase.IsTerminal(), unreleased: a.Unreleased, desired: a.Desired}
+	intent := runIntent{assigned: true, ended: a.Phase.IsTerminal(), unreleased: a.Unreleased, desired: a.Desired}
 	if a.Lease != nil {
-		o.leaseBootID = a.Lease.End.BootID
+		intent.leaseBootID = a.Lease.End.BootID
 	}
-	return o
+	return intent
 }
 
 // AcceptCommand returns the command that a cluster admin must run to accept this node's new or changed hardware, or ""

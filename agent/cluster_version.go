@@ -17,8 +17,8 @@ func (a *Agent) followClusterVersion(version uint64) error {
 		return &gate.NewerDataError{Data: "the cluster state", Version: version}
 	}
 
-	before := a.clusterVersion.Load()
-	if version <= before {
+	previous := a.clusterVersion.Load()
+	if version <= previous {
 		return nil
 	}
 
@@ -26,10 +26,12 @@ func (a *Agent) followClusterVersion(version uint64) error {
 	if a.cfg.OnClusterVersion != nil {
 		a.cfg.OnClusterVersion(version)
 	}
-	if before > 0 {
-		return errUpgraded
+
+	// Learning the version for the first time isn't an upgrade.
+	if previous == 0 {
+		return nil
 	}
-	return nil
+	return errUpgraded
 }
 
 // downgradeReport returns report without the values that the cluster's older servers don't understand.

@@ -22,7 +22,8 @@ var errDriverSlow = errors.New("GPU driver timed out")
 // needsDeviceCheck reports whether the run's GPUs must be checked before it can start.
 func (in *input) needsDeviceCheck() bool {
 	checkedAt := in.progress.devicesCheckedAt
-	due := checkedAt == 0 || in.now-checkedAt > deviceCheckValidity
+	neverChecked := checkedAt == 0
+	due := neverChecked || in.now-checkedAt > deviceCheckValidity
 	return len(in.assignment.Devices) > 0 && due
 }
 
@@ -46,7 +47,7 @@ func (r *runner) finishDeviceCheck(in input, fault gpu.Fault, err error) {
 	// While one GPU is being reset, none of the node's GPUs can be queried. The run waits for the reset to finish,
 	// regardless of maxDeviceChecks.
 	resetting := errors.Is(err, gpu.ErrResetting)
-	attemptsLeft := r.failures < maxDeviceChecks-1
+	attemptsLeft := r.failures+1 < maxDeviceChecks // r.failures doesn't include this attempt yet
 	if err != nil && (resetting || attemptsLeft) {
 		r.retryLater("check GPUs", err)
 		return
@@ -58,7 +59,9 @@ func (r *runner) finishDeviceCheck(in input, fault gpu.Fault, err error) {
 
 	r.failures = 0
 	r.progress.devicesCheckedAt = r.agent.cfg.Boottime()
-	if fault != (gpu.Fault{}) {
+	foundFault := fault != (gpu.Fault{})
+	if foundFault {
+		// Setting end stops the run, and this reason makes the cluster requeue it.
 		r.progress.end = newEndReport(in.assignment, model.PhaseStopped, model.ReasonGPUNotReady, fault.Message)
 	}
 }

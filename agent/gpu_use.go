@@ -36,7 +36,8 @@ func (s *processInfo) addLifetime(livedMS int64, use gpuUse) {
 
 	// The first measurement always counts as used, because the agent may have adopted a container that had been
 	// running for a while.
-	if added > 0 && s.livedMS != 0 {
+	firstMeasurement := s.livedMS == 0
+	if added > 0 && !firstMeasurement {
 		if use.broken {
 			s.unused.BrokenMS += added
 		} else if use.total > 0 {

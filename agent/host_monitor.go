@@ -92,18 +92,20 @@ func (a *Agent) checkHost(ctx context.Context, last *nodeReport) model.Readiness
 		return notReadyForRuntime(err)
 	}
 
-	ready := model.Readiness{Ready: true}
+	// Refresh the devices and images, if that's due. A GPU problem doesn't end the check, because the containers
+	// must still be listed.
+	readiness := model.Readiness{Ready: true}
 	now := a.cfg.Boottime()
 	changed := a.hardwareChanged.Swap(false)
 	hardwareDue := changed || last.hardwareCheckedAt == 0 || now >= last.hardwareCheckedAt+hardwareInterval
 	if hardwareDue {
 		if err := a.checkHardware(ctx, info, last); err != nil {
-			ready = notReadyForGPU(err)
+			readiness = notReadyForGPU(err)
 		}
 		if _, err := a.images.Refresh(ctx); err != nil {
 			return notReadyForRuntime(err)
 		}
-		if ready.Ready {
+		if readiness.Ready {
 			last.hardwareCheckedAt = now
 		}
 	}
@@ -131,7 +133,7 @@ func (a *Agent) checkHost(ctx context.Context, last *nodeReport) model.Readiness
 			a.warn("failed to check for other processes on GPUs", err)
 		}
 	}
-	return ready
+	return readiness
 }
 
 // notReadyForGPU returns the readiness of a node whose devices aren't known yet.

@@ -142,7 +142,9 @@ func (n nodeRuns) HasEnded(run string) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
-	if state := a.containerState(run); state != "" && state != runtime.StateExited {
+	state := a.containerState(run)
+	hasLiveContainer := state != "" && state != runtime.StateExited
+	if hasLiveContainer {
 		return false
 	}
 

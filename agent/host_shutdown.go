@@ -53,7 +53,8 @@ func (a *Agent) shutdownRunner(c *runtime.Container) *runner {
 
 	// A run that was already stopping doesn't get a second grace period.
 	r.progress.stop.graceStart = a.checkpoint.GraceStart(c.ID, a.cfg.BootID)
-	if r.progress.stop.graceStart == 0 {
+	alreadyStopping := r.progress.stop.graceStart != 0
+	if !alreadyStopping {
 		r.progress.stop.graceStart = a.cfg.Boottime()
 	}
 
@@ -74,13 +75,13 @@ func (r *runner) stopForShutdown(ctx context.Context, limit time.Duration) error
 	killAt := min(in.killAt(), in.now+limit)
 	grace := max(0, killAt-in.now)
 
-	// Setting the deadline also cancels the SIGTERM that the guard would send when the lease, which is no longer being
-	// renewed, runs out. A second SIGTERM makes some programs abort.
-	sentByGuard := r.setGraceDeadline(ctx, in)
+	// Give the kill time to the guard, the separate process that enforces deadlines. This replaces the run's lease
+	// deadline, at which the guard would send a SIGTERM of its own. A second SIGTERM makes some programs abort.
+	termSentByGuard := r.setGraceDeadline(ctx, in)
 
 	waitCtx, cancel := context.WithTimeout(ctx, grace)
 	defer cancel()
-	if !sentByGuard && !r.progress.stop.termSent {
+	if !termSentByGuard && !r.progress.stop.termSent {
 		r.writeShutdownNotice(in, killAt)
 		err := a.cfg.Runtime.Signal(waitCtx, r.run, r.container.StopSignal)
 		if err != nil && !errors.Is(err, runtime.ErrNotRunning) {

@@ -70,8 +70,8 @@ func (in *input) maxDurationDeadline() checkpoint.Deadline {
 		// The process hasn't started, so estimate. Each new estimate has to be sent to the guard, so keep the previous
 		// one for as long as it leaves the run its full time, even after the slowest possible start.
 		kill = stored.Max.Kill
-		needed := in.nowMS() + actionTimeout.Milliseconds() + limitMS
-		if kill < needed {
+		killAfterSlowestStart := in.nowMS() + actionTimeout.Milliseconds() + limitMS
+		if kill < killAfterSlowestStart {
 			kill = in.nowMS() + startSlack.Milliseconds() + limitMS
 		}
 	}
@@ -84,7 +84,8 @@ func (in *input) awaitsLease() bool {
 		return false
 	}
 	lease := in.leaseDeadline()
-	return lease.Kill == 0 || in.nowMS() >= lease.Term
+	granted := lease.Kill != 0
+	return !granted || in.nowMS() >= lease.Term
 }
 
 // needsDeadlineUpdate reports whether the guard's copy of the deadline is out of date, or may be missing.
@@ -102,7 +103,8 @@ func (in *input) needsDeadlineUpdate() bool {
 // of the deadline, and the times at which the guard signaled the run.
 func (in *input) needsGuardQuery() bool {
 	p := &in.progress
-	if p.guard.queried || p.end != nil {
+	outcomeDecided := p.end != nil
+	if p.guard.queried || outcomeDecided {
 		return false
 	}
 	if deadline, _ := p.lifecycle.Deadline(); deadline.Kill != 0 {
@@ -138,7 +140,9 @@ func (in *input) nextDeadline() time.Duration {
 	p := &in.progress
 	deadline, _ := p.lifecycle.Deadline()
 	active := in.assignment != nil && !in.assignment.Phase.IsTerminal() && in.isRunning()
-	if deadline.Kill == 0 || !active || p.stop.killedAt != 0 {
+	hasDeadline := deadline.Kill != 0
+	alreadyKilled := p.stop.killedAt != 0
+	if !hasDeadline || !active || alreadyKilled {
 		return 0
 	}
 	if !in.mustStop() {
@@ -173,7 +177,8 @@ func (in *input) wasEndedByGuard() bool {
 	if firstSignalMS == 0 {
 		return false
 	}
-	return p.exitedMS == 0 || p.exitedMS+toleranceMS >= firstSignalMS
+	exitTimeUnknown := p.exitedMS == 0
+	return exitTimeUnknown || p.exitedMS+toleranceMS >= firstSignalMS
 }
 
 // wasEndedBeforeStart reports whether the guard killed the container before its process started, because the start

@@ -108,7 +108,8 @@ func (r *runner) sendDeadline(ctx context.Context, in input, next *checkpoint.Li
 	// Only Stop can move a deadline earlier. That's needed for a shortened lease, and for max_duration, which is just
 	// an estimate until the process starts.
 	shortened := in.assignment.Lease != nil && in.assignment.Lease.IsShortened
-	if shortened || deadline.Kill == next.Max.Kill {
+	fromMaxDuration := deadline.Kill == next.Max.Kill
+	if shortened || fromMaxDuration {
 		return a.cfg.Guard.Stop(ctx, d)
 	}
 	return a.cfg.Guard.Set(ctx, d)
@@ -208,7 +209,8 @@ func (r *runner) queryGuard(ctx context.Context, in input) {
 	}
 
 	// If the guard has a later deadline, the agent crashed after it sent a renewal and before it saved it.
-	if entry.Kill > stored.Kill && p.lifecycle.Lease.Kill != 0 {
+	hasLease := p.lifecycle.Lease.Kill != 0
+	if entry.Kill > stored.Kill && hasLease {
 		p.lifecycle.Lease = checkpoint.Deadline{Term: entry.Term, Kill: entry.Kill}
 	}
 }

@@ -38,7 +38,8 @@ type processInfo struct {
 // The caller must hold a.mu.
 func (a *Agent) lifetimeAt(r *runner, atMS int64) int64 {
 	process := &r.process
-	if process.startedMS == 0 || process.pid == 0 {
+	running := process.startedMS != 0 && process.pid != 0
+	if !running {
 		return process.livedMS
 	}
 

@@ -56,8 +56,9 @@ func (a *Agent) cachePath(run string) string {
 }
 
 func (a *Agent) cacheAssignment(view *model.AssignmentView, assignment *model.Assignment) error {
-	if assignment.Phase.CanBecome(model.PhaseStarting) {
-		return nil // the run hasn't started, and it can't without the leader
+	notStarted := assignment.Phase.CanBecome(model.PhaseStarting)
+	if notStarted {
+		return nil // it can't start without the leader, so there's no use in caching it
 	}
 
 	c := cachedAssignment{

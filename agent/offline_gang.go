@@ -22,16 +22,16 @@ func (a *Agent) stopEndedGangs() {
 	defer a.mu.Unlock()
 
 	for run, r := range a.runners {
-		ended := a.view.assignments[run]
-		reason, message := gangStopReason(ended, r.reportedEnd)
+		endedRank := a.view.assignments[run]
+		reason, message := gangStopReason(endedRank, r.reportedEnd)
 		if reason == "" {
 			continue // not a rank, still running, or its exit doesn't end the gang
 		}
 
 		for _, other := range a.runners {
-			rank := a.view.assignments[other.run]
-			if other.gangStop == nil && isSameGang(ended, rank) {
-				other.gangStop = newEndReport(rank, model.PhaseStopped, reason, message)
+			otherRank := a.view.assignments[other.run]
+			if other.gangStop == nil && isSameGang(endedRank, otherRank) {
+				other.gangStop = newEndReport(otherRank, model.PhaseStopped, reason, message)
 				retry.Notify(other.wake)
 			}
 		}

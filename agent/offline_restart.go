@@ -34,9 +34,10 @@ func stepRestart(in input, end *model.RunReport) (_ action, ok bool) {
 	}
 
 	// Try to reach the leader at least once, and keep trying until the restart is due.
+	triedLeader := p.leaderMissedAt != 0
 	nextPoll := p.leaderMissedAt + leaderPollInterval
 	switch {
-	case p.leaderMissedAt == 0:
+	case !triedLeader:
 		return action{do: doFindLeader}, true
 	case in.now >= due:
 		return action{do: doRestart, end: end}, true

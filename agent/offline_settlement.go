@@ -30,7 +30,8 @@ func (a *Agent) reportEarlierBoots() {
 func (a *Agent) reportUnsettled() {
 	var runs []string
 	for _, run := range a.view.unsettledRuns {
-		if a.containerState(run) == "" {
+		hasContainer := a.containerState(run) != ""
+		if !hasContainer {
 			runs = append(runs, run)
 		}
 	}
@@ -44,7 +45,7 @@ func (a *Agent) reportUnsettled() {
 }
 
 // finalLifetimes returns the longest lifetime that the checkpoint has recorded for each of the runs.
-func (a *Agent) finalLifetimes(runs []string) (all []model.RunLifetime) {
+func (a *Agent) finalLifetimes(runs []string) (lifetimes []model.RunLifetime) {
 	for _, run := range runs {
 		lifecycle := a.checkpoint.Lifecycle(run, a.cfg.BootID)
 		lifetime := model.RunLifetime{
@@ -59,7 +60,7 @@ func (a *Agent) finalLifetimes(runs []string) (all []model.RunLifetime) {
 			lifetime.LivedMS = end.LivedMS
 			lifetime.Unused = end.Unused
 		}
-		all = append(all, lifetime)
+		lifetimes = append(lifetimes, lifetime)
 	}
-	return all
+	return lifetimes
 }

@@ -11,7 +11,8 @@ import (
 // served for as long as the run has a container. The port opens before the process starts, and opens again when a
 // restarted agent finds the container.
 func (r *runner) updateAPI(ctx context.Context, in *input) {
-	wanted := in.assignment != nil && in.assignment.Spec.API != "" && in.container != nil && r.agent.cfg.ServeAPI != nil
+	requested := in.assignment != nil && in.assignment.Spec.API != ""
+	wanted := requested && in.container != nil && r.agent.cfg.ServeAPI != nil
 	switch {
 	case wanted && r.stopAPI == nil:
 		r.stopAPI = r.startAPI(ctx, in.assignment.Owner)

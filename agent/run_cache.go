@@ -67,17 +67,21 @@ func (p *preparer) mountCache(ctx context.Context, resources *containerspec.Reso
 
 // noteCacheProblem adds any trouble with the run's cache to the status message that its user will see.
 func (r *runner) noteCacheProblem(created runtime.Created) {
-	problem := r.progress.resources.CacheProblem
-	if r.progress.resources.Cache != "" {
-		// The cache was mounted, so this problem is only a warning. But the runtime may have been unable to use it.
-		if problem != "" {
-			r.progress.runningNotes += "; " + problem
+	mounted := r.progress.resources.Cache != ""
+	mountProblem := r.progress.resources.CacheProblem
+
+	whyUnusable := mountProblem
+	if mounted {
+		// A problem that didn't prevent the mount is only a warning.
+		if mountProblem != "" {
+			r.progress.runningNotes += "; " + mountProblem
 		}
-		problem = created.CacheProblem
+		// The runtime may still have been unable to use the mounted cache.
+		whyUnusable = created.CacheProblem
 	}
 
-	if problem != "" {
-		r.runLog().Info("starting without a cache", "reason", problem)
-		r.progress.runningNotes += "; ~/.cache won't be kept: " + problem
+	if whyUnusable != "" {
+		r.runLog().Info("starting without a cache", "reason", whyUnusable)
+		r.progress.runningNotes += "; ~/.cache won't be kept: " + whyUnusable
 	}
 }

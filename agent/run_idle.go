@@ -64,18 +64,19 @@ func (a *Agent) measureIdleRun(assignment *model.Assignment, byGPU map[string]gp
 	idle := &model.IdleSample{}
 	for _, d := range assignment.Devices {
 		sample := byGPU[d.UUID]
-		since := sample.IdleSince
-		if since.IsZero() && a.isNeighborLoad(assignment.Run, sample) {
-			since = sample.At
+		gpuIdleSince := sample.IdleSince // zero if the GPU is busy
+		if gpuIdleSince.IsZero() && a.isNeighborLoad(assignment.Run, sample) {
+			// Another run is keeping the GPU busy, so for this run it counts as idle.
+			gpuIdleSince = sample.At
 			if earlier != nil {
-				since = earlier.GPUsIdleSince
+				gpuIdleSince = earlier.GPUsIdleSince
 			}
 		}
-		if since.IsZero() {
+		if gpuIdleSince.IsZero() {
 			return nil
 		}
-		if since.After(idle.GPUsIdleSince) {
-			idle.GPUsIdleSince = since
+		if gpuIdleSince.After(idle.GPUsIdleSince) {
+			idle.GPUsIdleSince = gpuIdleSince
 		}
 	}
 

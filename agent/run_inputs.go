@@ -55,7 +55,7 @@ func (p *preparer) fetchInputs(
 // explainInputsError converts an error from fetching the inputs to a failure that the user can act on.
 func (p *preparer) explainInputsError(err error, receivedBytes int64) *failure {
 	f := &failure{err: err, reason: model.ReasonInputsFailed, message: "can't fetch inputs"}
-	refusal, fromCluster := errors.AsType[*model.Error](err)
+	clusterErr, fromCluster := errors.AsType[*model.Error](err)
 	switch {
 	case errors.Is(err, errHostDiskFull):
 		f.err = runtime.ErrNoSpace
@@ -73,8 +73,8 @@ func (p *preparer) explainInputsError(err error, receivedBytes int64) *failure {
 		f.message = "inputs don't fit on the " + words.Size(sizeMiB) + " volume"
 		f.advice = fmt.Sprintf("Try again with --storage %s", words.FlagSize(suggestedMiB))
 	case fromCluster:
-		f.permanent = refusal.Code == model.CodeDenied || refusal.Code == model.CodeInvalid
-		f.err = errors.New(refusal.Message)
+		f.permanent = clusterErr.Code == model.CodeDenied || clusterErr.Code == model.CodeInvalid
+		f.err = errors.New(clusterErr.Message)
 	default:
 		f.permanent = errors.Is(err, runtime.ErrInvalid)
 	}
@@ -92,11 +92,11 @@ func (r *runner) noteSkippedInputs(dir string) {
 
 	const maxRead = 4 << 10
 	list, _ := io.ReadAll(io.LimitReader(file, maxRead)) // a partial list is enough for the warning
-	first, others, _ := strings.Cut(string(list), "\n")
+	missing, others, _ := strings.Cut(string(list), "\n")
 	if others != "" {
-		first += " (and more; see $BERTH_INPUTS/" + archive.SkippedListName + ")"
+		missing += " (and more; see $BERTH_INPUTS/" + archive.SkippedListName + ")"
 	}
-	logwriter.Note(r.agent.LogPath(r.run), "warning: $BERTH_INPUTS is missing "+words.Sanitize(first))
+	logwriter.Note(r.agent.LogPath(r.run), "warning: $BERTH_INPUTS is missing "+words.Sanitize(missing))
 }
 
 // makeInputsDir creates an empty inputs directory on disk, and returns it along with its owner.
@@ -144,8 +144,9 @@ func (p *preparer) unpackInputs(ctx context.Context, dir string, owner runtime.U
 	}()
 
 	unpackErr := unpackAs(owner, dir, reader)
-	if unpackErr != nil && len(fetchDone) == 0 {
-		// The fetch is still going, so it didn't cause the error. Abort it.
+	stillFetching := len(fetchDone) == 0
+	if unpackErr != nil && stillFetching {
+		// A fetch that hasn't finished can't have caused the error. Abort it.
 		cancel()
 		_ = reader.Close() // never fails
 		<-fetchDone        //nolint:errcheck // it only reports the cancellation

@@ -75,8 +75,9 @@ func (r *runner) reportMovedAddress(in *input) {
 	if in.assignment == nil || in.phase() != model.PhaseRunning || !in.isRunning() || in.mustStop() {
 		return
 	}
-	if r.progress.phase != "" {
-		return // this agent has already reported the run, and that report had the new address
+	alreadyReported := r.progress.phase != ""
+	if alreadyReported {
+		return // that report had the new address
 	}
 
 	if address := r.agent.checkpoint.MovedAddress(in.assignment); address != "" {
@@ -117,14 +118,14 @@ func (p *preparer) attachWithOtherPorts(
 	}
 
 	for _, names := range tries {
-		other, err := p.hostPorts(checkpoint.PortConflict{Assigned: hostPorts, Taken: names})
+		newPorts, err := p.hostPorts(checkpoint.PortConflict{Assigned: hostPorts, Taken: names})
 		if err != nil {
 			return runtime.Attachment{}, nil, err
 		}
 
-		attachment, err := p.tryAttach(ctx, other)
+		attachment, err := p.tryAttach(ctx, newPorts)
 		if err == nil {
-			moved := maps.Clone(other)
+			moved := maps.Clone(newPorts)
 			maps.DeleteFunc(moved, func(name string, port int) bool { return hostPorts[name] == port })
 			return attachment, moved, nil
 		}

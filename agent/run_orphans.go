@@ -17,7 +17,8 @@ import (
 // entry's position includes the cluster's incarnation, which goes up with every restore.
 func stepOrphan(in input) action {
 	// An operator's request can only refer to a container that's already in quarantine.
-	if in.killOrphan && in.progress.orphanReason != "" {
+	quarantined := in.progress.orphanReason != ""
+	if in.killOrphan && quarantined {
 		return stepStop(in)
 	}
 
@@ -79,12 +80,12 @@ func (a *Agent) setOrphan(container string, orphan *model.Orphan) {
 
 // reportOrphans reports the full list of quarantined orphans. The caller must hold a.mu.
 func (a *Agent) reportOrphans() {
-	all := make([]model.Orphan, 0, len(a.orphans))
+	list := make([]model.Orphan, 0, len(a.orphans))
 	for _, id := range slices.Sorted(maps.Keys(a.orphans)) {
-		all = append(all, a.orphans[id])
+		list = append(list, a.orphans[id])
 	}
 	a.view.orphansReported = true
-	a.reports.Add(model.Report{Orphans: &all})
+	a.reports.Add(model.Report{Orphans: &list})
 }
 
 // reportOrphan quarantines the runner's container: it's reported to the cluster, and keeps running until an operator

@@ -48,9 +48,10 @@ func (r *runner) checkImage(ctx context.Context, reference, digest string) {
 		err := r.agent.images.Check(taskCtx, reference, digest)
 		switch {
 		case errors.Is(err, images.ErrMissing):
-			return func(in input) { r.pullImage(ctx, in) }
+			// The pull is a new task. It starts after taskCtx has been canceled, so it needs the runner's ctx.
+			return func(current input) { r.pullImage(ctx, current) }
 		case err != nil:
-			return func(in input) { r.handlePullError(in, err) }
+			return func(current input) { r.handlePullError(current, err) }
 		}
 		return func(input) { r.setImage(reference) }
 	})
@@ -71,17 +72,17 @@ func (r *runner) pullImage(ctx context.Context, in input) {
 	r.progress.reason = ""
 	r.reportDelay(in, reasonPulling, "pulling image "+assignment.Spec.Image)
 
-	r.startTask(ctx, &r.prepareTask, pullTimeout, func(ctx context.Context) func(input) {
+	r.startTask(ctx, &r.prepareTask, pullTimeout, func(taskCtx context.Context) func(input) {
 		start := time.Now()
-		reference, doneBytes, err := r.agent.images.PullForRun(ctx, assignment)
+		reference, doneBytes, err := r.agent.images.PullForRun(taskCtx, assignment)
 		if err != nil {
-			return func(in input) {
+			return func(current input) {
 				// An attempt that got further than any before it restarts the backoff and the retry timeout.
 				if doneBytes > r.pulledBytes {
 					r.pulledBytes = doneBytes
 					r.resetFailures()
 				}
-				r.handlePullError(in, err)
+				r.handlePullError(current, err)
 			}
 		}
 

@@ -44,7 +44,8 @@ func (r *runner) unmountDisk(ctx context.Context, in input) {
 
 	// If another run is already using the volume, leave it mounted.
 	holder := a.locks.TryLock(r.run, locks.Volume(id))
-	if holder == "" {
+	gotLock := holder == ""
+	if gotLock {
 		ctx, cancel := context.WithTimeout(ctx, prepareTimeout)
 		defer cancel()
 
@@ -150,7 +151,7 @@ func (r *runner) heldDevices(in input) []model.DeviceRelease {
 
 // retryRelease schedules a retry of a failed cleanup step. Once the step has been failing for stuckAfter, it also
 // reports the run's devices as stuck, with err as the reason.
-func (r *runner) retryRelease(in input, action string, err error, timeout time.Duration) {
+func (r *runner) retryRelease(in input, action string, err error, stuckAfter time.Duration) {
 	p := &r.progress
 	now := r.agent.cfg.Boottime()
 	p.release.failedAt = cmp.Or(p.release.failedAt, now)
@@ -163,7 +164,7 @@ func (r *runner) retryRelease(in input, action string, err error, timeout time.D
 	text = text.Advise("The node will keep trying to release the GPUs")
 
 	releases := r.heldDevices(in)
-	stuck := len(releases) > 0 && now-p.release.failedAt >= timeout
+	stuck := len(releases) > 0 && now-p.release.failedAt >= stuckAfter
 	alreadyReported := p.release.reported == text.Message
 	if !stuck || alreadyReported {
 		return

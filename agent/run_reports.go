@@ -93,8 +93,9 @@ func (r *runner) reportEndAndFaults(ctx context.Context, end *model.RunReport, i
 	}
 	r.reportEnd(&report)
 
-	// A volume that's still mounted is reported later, by unmountDisk.
-	if volume != "" && r.progress.mountedDisk == "" {
+	// Report how much disk space the volume takes. If it's still mounted, unmountDisk does that later.
+	unmounted := r.progress.mountedDisk == ""
+	if volume != "" && unmounted {
 		a.reportIdleVolume(ctx, volume)
 	}
 }

@@ -41,7 +41,9 @@ func (in *input) isDraining() bool {
 	}
 
 	p := &in.progress
-	if p.end != nil || p.stop.graceStart != 0 || in.isDeadlineReached() {
+	stoppedByAgent := p.end != nil
+	gracePeriodStarted := p.stop.graceStart != 0
+	if stoppedByAgent || gracePeriodStarted || in.isDeadlineReached() {
 		return false
 	}
 	return in.now < p.stop.requestedAt+drainTimeouts[in.assignment.StopReason]
@@ -64,7 +66,8 @@ func (n nodeRuns) AdmitRequest(run string) error {
 	// Tell the cluster right away that an idle service is back in use. The next periodic idle check could come too
 	// late to keep it from being put to sleep. The count of open requests includes this one, so 1 means it's the first.
 	if assignment.IsIdle && a.OpenRequests(run) == 1 {
-		a.reports.Add(model.Report{Idle: &[]model.RunIdle{{Run: run, Epoch: assignment.Epoch}}})
+		active := model.RunIdle{Run: run, Epoch: assignment.Epoch, IsIdle: false}
+		a.reports.Add(model.Report{Idle: &[]model.RunIdle{active}})
 	}
 	return nil
 }

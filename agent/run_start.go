@@ -225,8 +225,9 @@ func (r *runner) startContainer(ctx, actionCtx context.Context, in input) error 
 
 // reportRunning reports the run as running, unless a readiness probe must succeed first.
 func (r *runner) reportRunning(in input) {
-	// Without resources, it was an earlier agent that mounted the volume, and it may have crashed before reporting it.
-	if r.progress.resources == nil {
+	// If an earlier agent mounted the volume, it may have crashed before reporting that the volume exists.
+	preparedByEarlierAgent := r.progress.resources == nil
+	if preparedByEarlierAgent {
 		r.agent.reportNewVolume(in.assignment)
 	}
 

@@ -28,7 +28,8 @@ func (r *runner) terminate(ctx context.Context, in input) error {
 
 	// The grace period starts with the first attempt and is saved to disk, so that neither an unavailable runtime nor a
 	// restart of berthd extends it.
-	if p.stop.graceStart == 0 {
+	firstAttempt := p.stop.graceStart == 0
+	if firstAttempt {
 		// If it was the agent's own decision to stop the run, save that first. Otherwise, after a crash, the next agent
 		// would let the container keep running.
 		if p.end != nil {
@@ -48,8 +49,8 @@ func (r *runner) terminate(ctx context.Context, in input) error {
 	// The guard, a separate process, kills the run after the grace period even if the agent dies. If the guard has
 	// already sent SIGTERM, don't send another, because that makes some programs abort. Use fresh input, since in
 	// predates the start of the grace period.
-	sentByGuard := r.setGraceDeadline(ctx, r.input())
-	if sentByGuard {
+	termSentByGuard := r.setGraceDeadline(ctx, r.input())
+	if termSentByGuard {
 		r.recordTermSent(in)
 		return nil
 	}
@@ -86,16 +87,18 @@ func (r *runner) recordTermSent(in input) {
 // explainStop returns the reason and message that tell the user why the run is stopping.
 func (r *runner) explainStop(in input) (reason, message string) {
 	p := &r.progress
-	left := min(in.stopGrace(), r.killAt()-p.stop.graceStart).Round(time.Second)
+	untilKill := min(in.stopGrace(), r.killAt()-p.stop.graceStart).Round(time.Second)
 
-	// Without an assignment, this is a quarantined container, such as one left over from before a cluster restore.
-	reason = "restored"
-	cause := "quarantined container stopped by an admin"
-	assignment := &model.Assignment{}
-	if in.assignment != nil {
-		assignment = in.assignment
+	assignment := in.assignment
+	var cause string
+	if assignment != nil {
 		reason = stopReason(assignment)
 		cause = assignment.StopMessage
+	} else {
+		// This is a quarantined container, such as one left over from before a cluster restore.
+		reason = "restored"
+		cause = "quarantined container stopped by an admin"
+		assignment = &model.Assignment{} // only supplies the default signal name below
 	}
 
 	// The agent's own reason for stopping the run takes precedence.
@@ -104,7 +107,8 @@ func (r *runner) explainStop(in input) (reason, message string) {
 		cause = p.end.Message
 	}
 
-	message = fmt.Sprintf("sent %s, will send SIGKILL in %s", assignment.Spec.StopSignalName(), words.Duration(left))
+	signal := assignment.Spec.StopSignalName()
+	message = fmt.Sprintf("sent %s, will send SIGKILL in %s", signal, words.Duration(untilKill))
 	if cause != "" {
 		message = cause + "; " + message
 	}
@@ -227,7 +231,8 @@ func (r *runner) saveEnd(ctx context.Context, end *model.RunReport, in input) er
 	}
 
 	r.progress.end = end
-	if end != nil || !in.isRestarting() {
+	continuesInNewContainer := end == nil && in.isRestarting()
+	if !continuesInNewContainer {
 		r.saveMetrics(ctx, in.assignment)
 	}
 	if in.assignment != nil {
@@ -244,12 +249,13 @@ func (r *runner) syncOutput(ctx context.Context) {
 	a := r.agent
 	logPath := a.LogPath(r.run)
 
-	complete := false
+	logComplete := false
 	if r.container.State == runtime.StateExited {
-		complete = logwriter.Finish(ctx, logPath)
+		logComplete = logwriter.Finish(ctx, logPath)
 	}
-	if complete {
-		// If the exit status is unknown, the run's reason already explains why the log may be cut short.
+	if logComplete {
+		// If the log writer was killed, add a note that the log is cut short. That isn't needed if the exit status is
+		// unknown, because the run's final report then already explains it.
 		if r.container.Exit.Known {
 			logwriter.NoteKilledWriter(logPath)
 		}

@@ -141,7 +141,8 @@ func (r *runner) observe(ctx context.Context) input {
 	}
 
 	// A container that was reported as an orphan, for lack of an assignment, is no longer one once it gets one.
-	if assignment != nil && r.progress.orphanReason != "" {
+	wasOrphan := r.progress.orphanReason != ""
+	if assignment != nil && wasOrphan {
 		r.progress.orphanReason = ""
 		a.setOrphan(r.run, nil)
 	}

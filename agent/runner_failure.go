@@ -30,8 +30,9 @@ func (f *failure) withAdvice(text string) string {
 func (r *runner) failOrRetry(in input, action string, f *failure) {
 	now := r.agent.cfg.Boottime()
 
-	// Time spent offline doesn't count toward the timeout.
-	if r.failingSince == 0 || r.agent.offline.Load() {
+	// Start the clock at the first failure. Time spent offline doesn't count, so keep restarting the clock then.
+	firstFailure := r.failingSince == 0
+	if firstFailure || r.agent.offline.Load() {
 		r.failingSince = now
 	}
 	failingFor := now - r.failingSince

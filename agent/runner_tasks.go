@@ -55,7 +55,8 @@ func (r *runner) abortTasks(in *input) {
 	if mustStop {
 		r.prepareTask.abort()
 	}
-	if mustStop || in.container == nil || in.container.Pid == 0 {
+	hasProcess := in.container != nil && in.container.Pid != 0
+	if mustStop || !hasProcess {
 		r.probeTask.abort()
 	}
 }

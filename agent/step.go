@@ -252,7 +252,9 @@ func stepStop(in input) action {
 	graceful := in.getsGracePeriod()
 	graceEnd := in.killAt()
 	inGracePeriod := in.now < graceEnd
-	needsTerm := p.stop.graceStart == 0 || (inGracePeriod && !p.stop.termSent)
+	// SIGTERM is always tried once, and is retried during the grace period until it has been sent.
+	termAttempted := p.stop.graceStart != 0
+	needsTerm := !termAttempted || (inGracePeriod && !p.stop.termSent)
 	survivedKill := p.stop.killedAt != 0 && in.now >= p.stop.killedAt+killTimeout
 
 	switch {
@@ -280,7 +282,8 @@ func stepStop(in input) action {
 // doesn't if the cluster already considers it finished, or if it failed for a reason outside of gracefulReasons.
 func (in *input) getsGracePeriod() bool {
 	p := &in.progress
-	if p.stop.killedAt != 0 || in.isOverdue() {
+	alreadyKilled := p.stop.killedAt != 0
+	if alreadyKilled || in.isOverdue() {
 		return false
 	}
 	if p.end != nil && !gracefulReasons[p.end.Reason] {
@@ -296,6 +299,7 @@ func (in *input) getsGracePeriod() bool {
 func stepGone(in input) action {
 	p := &in.progress
 	a := in.assignment
+	clusterAwaitsRelease := !a.Phase.IsTerminal() || a.Unreleased // the cluster still considers the GPUs taken
 	switch {
 	case in.owesEndReport() && in.needsGuardQuery():
 		return stepQueryGuard(in)
@@ -305,7 +309,7 @@ func stepGone(in input) action {
 		return action{do: doDetach}
 	case p.mountedDisk != "":
 		return action{do: doUnmount}
-	case !p.release.done && (!a.Phase.IsTerminal() || a.Unreleased):
+	case !p.release.done && clusterAwaitsRelease:
 		return action{do: doRelease}
 	}
 	return action{do: doNothing}

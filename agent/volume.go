@@ -39,16 +39,16 @@ func (p *preparer) mountDisk(ctx context.Context, image string, resources *conta
 
 	id := containerspec.VolumeID(p.assignment)
 	disk := p.diskSpec()
-	name := "the volume"
+	diskLabel := "the volume"
 	if id == "" {
-		name = "a temporary volume"
+		diskLabel = "a temporary volume"
 	}
 
 	node := p.agent.cfg.Facts.Name
 	f := &failure{
 		err:     err,
 		reason:  hostcheck.ReasonVolumeFailed,
-		message: fmt.Sprintf("can't mount %s on node %s", name, node),
+		message: fmt.Sprintf("can't mount %s on node %s", diskLabel, node),
 	}
 
 	switch {
@@ -67,7 +67,8 @@ func (p *preparer) mountDisk(ctx context.Context, image string, resources *conta
 			"volume on node %s was lost, and won't be replaced with an empty one automatically", node)
 	case errors.Is(err, runtime.ErrNoSpace):
 		f.reason = reasonNoSpace
-		f.message = fmt.Sprintf("not enough disk space on node %s for %s (%s)", node, name, words.Size(disk.SizeMiB))
+		f.message = fmt.Sprintf(
+			"not enough disk space on node %s for %s (%s)", node, diskLabel, words.Size(disk.SizeMiB))
 	case errors.Is(err, runtime.ErrCorrupt):
 		f.permanent = true
 		f.reason = reasonVolumeCorrupt
@@ -90,7 +91,8 @@ func (p *preparer) diskSpec() runtime.VolumeSpec {
 func (p *preparer) tryMount(ctx context.Context, image string, resources *containerspec.Resources) error {
 	a := p.assignment
 	volumes := p.agent.cfg.Volumes
-	if containerspec.VolumeID(a) == "" {
+	temporary := containerspec.VolumeID(a) == ""
+	if temporary {
 		dir, err := volumes.Mount(ctx, p.diskSpec())
 		resources.Disk = dir
 		return err
