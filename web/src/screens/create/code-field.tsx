@@ -1,4 +1,8 @@
-// Where a job's code comes from: its image, a folder on the user's computer, or one of the user's instances.
+// The create form's "Code" field. A job's code is either already in its image, or is uploaded from a source: a folder
+// on the user's computer, or a directory in one of the user's instances.
+//
+// The field lists the source's top-level files and directories, called items, with a checkbox each. useCode holds the
+// selection and uploads it when the form is submitted, and CodeField renders it.
 import { useSignal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
 import { ApiError } from "../../api";
@@ -25,11 +29,14 @@ interface Item {
 /** The code that the user picked, whatever its source. */
 interface Source {
   items: Item[];
+  /** Shown below the list, to tell the user what was left out. */
   note?: string;
+  /** Reads the items with these names, including the contents of directories. */
   read: (names: string[]) => Promise<Entry[]>;
 }
 
 export interface Code {
+  /** The source has no value until the user has chosen a folder or directory. */
   source: Resource<Source | undefined>;
   chooseFolder: (entries: Entry[]) => void;
   isChecked: (name: string) => boolean;
@@ -40,13 +47,14 @@ export interface Code {
 
 const skippedFiles = ".git, credential files such as .env, and whatever .gitignore or .berthignore excludes";
 
+/** Returns the first component of an entry's path. */
 const topName = ({ path }: Entry) => path.split("/")[0];
 
 /** Returns the source for a folder that the user picked on their computer. */
 async function readFolder(picked: Entry[]): Promise<Source> {
   // The browser's paths start with the folder's own name, so strip that.
-  const all = picked.map((entry) => ({ ...entry, path: entry.path.slice(topName(entry).length + 1) }));
-  const kept = await withoutIgnored(all);
+  const relative = picked.map((entry) => ({ ...entry, path: entry.path.slice(topName(entry).length + 1) }));
+  const kept = await withoutIgnored(relative);
 
   const items = new Map<string, Item>();
   for (const entry of kept) {
@@ -73,13 +81,13 @@ async function readDirectory(id: string, path: string): Promise<Source> {
   if (truncated) throw new ApiError(`${path} has too many files to list.\nChoose a subdirectory.`, "invalid");
 
   // Apply the ignore rules to the listing. Nothing is downloaded yet, so empty blobs stand in for the files.
-  const keep = await readIgnoreRules(id, path, entries);
+  const dropIgnored = await readIgnoreRules(id, path, entries);
   const listed = entries.filter(({ type }) => type !== "other");
   const standIns = listed.map(({ name, type }) => ({
     path: name,
     file: type === "directory" ? undefined : new Blob(),
   }));
-  const kept = await keep(standIns);
+  const kept = await dropIgnored(standIns);
   const offered = listed.filter(({ name }) => kept.some(({ path }) => path === name));
 
   return {
@@ -88,7 +96,9 @@ async function readDirectory(id: string, path: string): Promise<Source> {
     read: async (names) => {
       const chosen = offered.filter(({ name }) => names.includes(name));
       const downloaded = await readFromInstance(id, path, chosen);
-      const files = await keep(downloaded);
+
+      // The listing only covered the top level, so apply the rules again to the contents of the directories.
+      const files = await dropIgnored(downloaded);
 
       checkLinks(path.replace(/\/$/, ""), files);
       return files;
@@ -96,7 +106,7 @@ async function readDirectory(id: string, path: string): Promise<Source> {
   };
 }
 
-/** Browsers refuse to read a file that has changed since the user chose it. */
+/** Rethrows a failure to read the folder with advice. Browsers won't read a file that changed after it was chosen. */
 function explainStaleFolder(error: unknown): never {
   if (error instanceof ApiError) throw error;
   throw new ApiError(
@@ -107,6 +117,7 @@ function explainStaleFolder(error: unknown): never {
 
 /** Tracks the code that the user selected in the form, and uploads it on request. */
 export function useCode({ flags }: Draft, set: FormProps["set"]): Code {
+  // code is fromComputer, an instance's ID, or empty if the code is already in the image.
   const { code, "code-path": path } = flags;
   const folder = useSignal<Entry[] | undefined>(undefined);
 
@@ -177,19 +188,22 @@ interface CodeFieldProps {
 
 export function CodeField({ form, code, defaultImage }: CodeFieldProps) {
   const { code: from = "", "code-path": path, image } = form.draft.flags;
-  const fromInstance = !!from && from !== fromComputer;
+  const isUploaded = !!from;
+  const fromInstance = isUploaded && from !== fromComputer;
 
   const ownInstances = useResource(() => readInstances({ workspace: "*", kind: "interactive", mine: true }), []);
   const selected = useResource(async () => (fromInstance ? readWithImage(from) : undefined), [from]);
   const instance = selected.value.value;
 
-  // Suggest an image that suits the code, but never replace one that the user entered.
+  // Suggest an image that suits the code, but never replace one that the user entered. The draft remembers the last
+  // suggestion, so an image that differs from it must be the user's.
   const suggested = fromInstance ? instance?.image : from && defaultImage;
   useEffect(() => {
     const { "suggested-image": previous = "" } = form.draft.flags;
     const userChoseImage = image && image !== previous;
     if (suggested && !userChoseImage) form.set({ image: suggested, "suggested-image": suggested });
 
+    // Once the instance has loaded, fill in a default directory, and record its name for the CLI equivalent.
     if (instance) form.set({ "code-path": path || instance.start_dir || "/", "code-instance": instance.name });
   }, [suggested, instance]);
 
@@ -212,7 +226,7 @@ export function CodeField({ form, code, defaultImage }: CodeFieldProps) {
         options={[["", "Already in the image"], [fromComputer, "Folder on this computer"], ...instanceOptions]}
       />
       {fromInstance && <Text form={form} name="code-path" label="Directory" required />}
-      {from && (
+      {isUploaded && (
         <div class="wide stack code-files">
           {from === fromComputer && (
             <div class="buttons">

@@ -4,7 +4,7 @@ import { bytes } from "../../format";
 import type { FileEntry, Upload } from "../../model";
 import { type Entry, tar, untar } from "../instance/tar";
 
-/** The server's limit, which the browser applies before compression so that it never loads a whole dataset. */
+/** The server's upload limit. The browser applies it before compression, so that it never loads a whole dataset. */
 const maxBytes = 2 ** 30;
 
 const tooLarge = () =>
@@ -45,7 +45,10 @@ export async function withoutIgnored(entries: Entry[]): Promise<Entry[]> {
   // As in Git, the rules of a subdirectory override those of its parents.
   const outermostFirst = [...rules].sort(([a], [b]) => a.length - b.length);
   const isIgnored = ({ path, file, link }: Entry) => {
-    const suffix = file || link ? "" : "/"; // marks a directory
+    // A pattern such as "build/" only matches a path that ends in a slash.
+    const isDirectory = !file && !link;
+    const suffix = isDirectory ? "/" : "";
+
     let result = false;
     for (const [directory, rule] of outermostFirst) {
       if (!path.startsWith(directory)) continue;
@@ -121,7 +124,8 @@ export function checkLinks(directory: string, entries: Entry[]) {
     if (link.startsWith("/")) return link.startsWith(`${directory}/`);
 
     const target = resolveLink(path, link);
-    if (!target || paths.has(target)) return false;
+    const isTopDirectory = target === "";
+    if (isTopDirectory || paths.has(target)) return false;
 
     // The target may also be reached through another link.
     return !links.some((other) => target.startsWith(`${other.path}/`));
@@ -137,7 +141,7 @@ export function checkLinks(directory: string, entries: Entry[]) {
   }
 }
 
-/** Returns the path that a relative link at path points to. It's empty for the top directory itself. */
+/** Resolves the relative target of the symlink at path. Returns "" if the link points to the top directory. */
 function resolveLink(path: string, link: string): string {
   const names = path.split("/").slice(0, -1);
   for (const name of link.split("/")) {

@@ -13,10 +13,10 @@ import {
   sweepOf,
 } from "./draft";
 
-/** A command that is longer than this is split into one line per flag. */
+/** A command with more characters than this is split into one line per flag. */
 const maxLine = 48;
 
-/** Returns the shell command for a draft. It leaves out the values of secret variables, which berth prompts for. */
+/** Returns the shell command for a draft. Secret variables appear without their values, so the CLI prompts for them. */
 export function commandLine(draft: Draft, template: Template | undefined): string {
   const { kind, flags } = draft;
   const isJob = kind === "job";
@@ -40,13 +40,15 @@ export function commandLine(draft: Draft, template: Template | undefined): strin
   for (const { name, values } of sweepOf(draft)) {
     addFlag("sweep", `${name}=${joinValues(values, ",")}`);
   }
+
+  // These flags aren't in allOptions, so enteredOptions doesn't return them.
   for (const name of ["lifetime", "restart", "volume", "gang"]) {
     addFlag(name, flags[name]);
   }
   if (flags.code) addFlag("upload", directoryName(flags["code-path"]));
 
-  const line = lineOf(draft, template);
-  if (line) parts.push(`-- ${quote(line)}`);
+  const jobCommand = lineOf(draft, template);
+  if (jobCommand) parts.push(`-- ${quote(jobCommand)}`);
 
   const oneLine = parts.join(" ");
   const command = oneLine.length > maxLine ? parts.join(" \\\n  ") : oneLine;

@@ -1,4 +1,8 @@
 // A draft is what the user has entered to create an instance or job. This file turns it into an API request.
+//
+// A draft stores each input's text under the name of the equivalent CLI flag. Most flags are options, which map
+// directly to one field of the request. The rest, such as lifetime and sweep, are converted by hand in requestOf.
+// A template supplies the defaults, and may declare variables for the user to fill in.
 import { quote, shellCommand } from "../../commands";
 import { options } from "../../forms.gen.json";
 import type { CreateInstanceRequest, Device, Template } from "../../model";
@@ -11,7 +15,9 @@ export interface Option {
   flag: string;
   /** The option's type in the request: string, integer, boolean or array. */
   type: string;
+  /** What an integer option measures, such as seconds or MiB. */
   unit?: string;
+  /** The allowed values, if the option is an enum. */
   words?: string[];
   hint: string;
 }
@@ -42,21 +48,22 @@ const secondsPer: Record<string, number> = { s: 1, m: 60, h: 3600, d: 86400 };
 export const spanPattern = "[0-9]+[smhd]";
 
 /** Converts entered text to the number that the request needs, keyed by the option's unit. */
-const numbers: Record<string, (text: string) => number> = {
+const numberParsers: Record<string, (text: string) => number> = {
   seconds: (span) => parseInt(span) * secondsPer[span.slice(-1)],
   MiB: (gib) => Math.ceil(Number(gib) * 1024),
-  cores: (count) => Math.round(Number(count) * 1000),
-  percent: (fraction) => parseInt(fraction) * 10,
+  cores: (count) => Math.round(Number(count) * 1000), // to thousandths of a core
+  percent: (percentage) => parseInt(percentage) * 10, // to thousandths
 };
 
 /** Converts one line of a list to an object for the request, keyed by flag. Other lists hold plain strings. */
-const items: Record<string, (line: string) => object> = {
+const lineParsers: Record<string, (line: string) => object> = {
   env: (line) => {
     const [name] = line.split("=", 1);
     return { name, value: line.slice(name.length + 1) };
   },
   secret: (name) => ({ name }),
   ports: (line) => {
+    // The syntax is [NAME:]NUMBER[/PROTOCOL].
     const [address, protocol = "http"] = line.split("/");
     const [name, number = name] = address.split(":");
     return { name, number, protocol: protocol.toUpperCase() };
@@ -75,11 +82,11 @@ function valueOf({ flag, type, unit = "" }: Option, draft: Draft): unknown {
   const text = textOf(draft, flag);
   switch (type) {
     case "array":
-      return linesOf(draft.flags[flag]).map((line) => items[flag]?.(line) ?? line);
+      return linesOf(draft.flags[flag]).map((line) => lineParsers[flag]?.(line) ?? line);
     case "boolean":
       return text === "true";
     case "integer": {
-      const parse = numbers[unit] ?? Number;
+      const parse = numberParsers[unit] ?? Number;
       return parse(text);
     }
     default:
@@ -134,7 +141,7 @@ export function unusedParameters(draft: Draft): string[] {
   return names.filter((name) => !isUsed(name));
 }
 
-/** Sets the draft to one GPU if the cluster has any, unless the user or the template has chosen a number. */
+/** Returns the draft with one GPU if the cluster has any, unless the user or the template has chosen a number. */
 export function withDefaultGpu(draft: Draft, template: Template | undefined, devices: Device[]): Draft {
   const alreadyChosen = draft.flags.gpus !== undefined || !!template?.resources?.gpu_count;
   const clusterHasGpus = devices.some(({ missing }) => !missing);
@@ -148,6 +155,7 @@ export function isComplete(draft: Draft, template: Template | undefined): boolea
   if (!template) return false;
 
   return (template.variables ?? []).every(({ name = "", required, type, default: defaultValue }) => {
+    // A public key needs no input, because the user's saved SSH keys are used.
     const needsInput = required && !defaultValue && type !== "public_key";
     if (!needsInput || draft.variables[name]) return true;
 
@@ -176,14 +184,15 @@ export const restarts: Record<string, { label: string; request: Partial<CreateIn
 /** Converts a command line to arguments. Anything but a single plain word is run by a shell. */
 function commandOf(line: string): string[] | undefined {
   if (!line) return undefined;
-  return quote(line) === line ? [line] : shellCommand("-c", line);
+  const isPlainWord = quote(line) === line;
+  return isPlainWord ? [line] : shellCommand("-c", line);
 }
 
 /** Returns the timestamp, in whole seconds, at which a lifetime such as "8h" ends if it starts now. */
 function expirationOf(lifetime: string, now: number): string | undefined {
   if (!lifetime) return undefined;
 
-  const end = new Date(now + numbers.seconds(lifetime) * 1000);
+  const end = new Date(now + numberParsers.seconds(lifetime) * 1000);
   return end.toISOString().replace(/\.\d+/, "");
 }
 

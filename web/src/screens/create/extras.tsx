@@ -33,19 +33,20 @@ export function Extras(form: FormProps) {
   const secrets = useSecrets(workspace);
   const shares = useResource(listShares, []).value.value;
 
+  // A secret that the user creates from this form is checked right away.
   const selectSecret = (name: string) => {
     const selected = new Set([...linesOf(draft.flags.secret), name]);
     form.set({ secret: [...selected].join("\n") });
     return secrets.refresh();
   };
 
-  const optional = variablesOf(template).filter(({ required }) => !required);
+  const optionalVariables = variablesOf(template).filter(({ required }) => !required);
   const restartChoices = Object.entries(restarts)
     .filter(([value]) => !isJob || value !== "always")
     .map(([value, { label }]): [string, string] => [value, label]);
 
   const dedicatedForKind = isJob ? ["max-duration"] : ["access web", "idle-timeout"];
-  const others = allOptions.filter(({ flag }) => !dedicated.includes(flag) && !dedicatedForKind.includes(flag));
+  const advanced = allOptions.filter(({ flag }) => !dedicated.includes(flag) && !dedicatedForKind.includes(flag));
 
   return (
     <>
@@ -55,7 +56,7 @@ export function Extras(form: FormProps) {
         problem={problem("env", "secrets", "shares", "volume", "restart_policy", "web_access", "template.variables")}
       >
         <fieldset>
-          {optional.map((variable) => (
+          {optionalVariables.map((variable) => (
             <Variable key={variable.name} form={form} variable={variable} />
           ))}
           <Choice form={form} name="restart" label="Restart policy" options={[["", "Default"], ...restartChoices]} />
@@ -73,9 +74,9 @@ export function Extras(form: FormProps) {
           form={form}
           name="secret"
           label="Secrets"
-          all={secrets.value.value}
+          available={secrets.value.value}
           hint="Secrets are exposed as environment variables."
-          none="No secrets yet. Use them for API tokens and passwords."
+          emptyHint="No secrets yet. Use them for API tokens and passwords."
         >
           <SetSecret workspace={workspace} existing={secrets.value.value} onSaved={selectSecret} />
         </Checks>
@@ -83,18 +84,18 @@ export function Extras(form: FormProps) {
           form={form}
           name="share"
           label="Shared directories"
-          all={shares}
+          available={shares}
           hint="Mounted at /shares/NAME."
-          none="No shared directories yet. An operator can add them for datasets and other common files."
+          emptyHint="No shared directories yet. An operator can add them for datasets and other common files."
         />
       </Fold>
       <Fold
         title="Advanced options"
-        isUsed={others.some(({ flag }) => draft.flags[flag])}
-        problem={problem(...others.map(({ path }) => path))}
+        isUsed={advanced.some(({ flag }) => draft.flags[flag])}
+        problem={problem(...advanced.map(({ path }) => path))}
       >
         <fieldset class="others">
-          {others.map((option) => (
+          {advanced.map((option) => (
             <OptionInput key={option.flag} form={form} option={option} />
           ))}
         </fieldset>
@@ -117,7 +118,7 @@ function Fold({
 }) {
   const details = useRef<HTMLDetailsElement>(null);
 
-  // Never close it automatically, or an input could disappear while the user is typing.
+  // Never close the section automatically, or an input could disappear while the user is typing.
   useLayoutEffect(() => {
     if (isUsed || problem) details.current!.open = true;
   }, [isUsed, problem]);
@@ -164,17 +165,18 @@ interface ChecksProps {
   form: FormProps;
   name: "secret" | "share";
   label: string;
-  all: { name: string }[] | undefined;
+  available: { name: string }[] | undefined;
   hint: string;
-  none: string;
+  /** Replaces hint when there are no items. */
+  emptyHint: string;
   children?: ComponentChildren;
 }
 
-/** One checkbox per available or selected item. The text in none replaces the hint when there are no items. */
-function Checks({ form, name, label, all = [], hint, none, children }: ChecksProps) {
+/** A list of secrets or shared directories, with a checkbox for each one that's available or already selected. */
+function Checks({ form, name, label, available = [], hint, emptyHint, children }: ChecksProps) {
   const chosen = linesOf(form.draft.flags[name]);
-  const names = [...new Set([...all.map((item) => item.name), ...chosen])].sort();
-  const problem = form.problem(`${name}s`);
+  const names = [...new Set([...available.map((item) => item.name), ...chosen])].sort();
+  const problem = form.problem(`${name}s`); // the request's fields are "secrets" and "shares"
 
   const toggle = (item: string) => {
     const next = chosen.includes(item) ? chosen.filter((other) => other !== item) : [...chosen, item];
@@ -191,16 +193,19 @@ function Checks({ form, name, label, all = [], hint, none, children }: ChecksPro
         </label>
       ))}
       {children}
-      <small>{names.length ? hint : none}</small>
+      <small>{names.length ? hint : emptyHint}</small>
       {problem && <em role="alert">{problem}</em>}
     </fieldset>
   );
 }
 
+/** Reports whether the user can give this detached volume to a new instance. */
 function canAttach(volume: Volume): boolean {
   const hasAccess = volume.owner === me.value?.user || mayManage(volume.workspace);
   const isGone = volume.purging || volume.reason === "volume_lost";
-  return hasAccess && !isGone && !volume.shows_backup && !volume.array;
+  const isTemporaryRestore = !!volume.shows_backup;
+  const belongsToJobArray = !!volume.array;
+  return hasAccess && !isGone && !isTemporaryRestore && !belongsToJobArray;
 }
 
 const listDetachedVolumes = (workspace: string | undefined) =>

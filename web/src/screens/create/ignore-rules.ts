@@ -1,4 +1,4 @@
-// Reads the ignore files that apply to a directory in an instance.
+// Reads the .gitignore and .berthignore files that apply to a directory in an instance.
 import type { ApiError } from "../../api";
 import { listFiles } from "../../data";
 import type { FileEntry } from "../../model";
@@ -12,9 +12,10 @@ const withTrailingSlash = (path: string) => `${path.replace(/\/$/, "")}/`;
 const isRepositoryRoot = (entries: FileEntry[]) => entries.some(({ name }) => name === ".git");
 
 /**
- * Returns a function that filters out the ignored entries of a directory in an instance, given the directory's listing.
- * As in the CLI, the ignore files of its parents apply too, up to the root of its repository, unless they exclude the
- * directory itself.
+ * Returns a function that removes the ignored entries from a list. The entries' paths are relative to path, which is a
+ * directory in instance id. listing is that directory's contents.
+ *
+ * As in the CLI, the ignore files in parent directories apply too, up to the root of the Git repository.
  */
 export async function readIgnoreRules(id: string, path: string, listing: FileEntry[]) {
   const names = path.split("/").filter(Boolean);
@@ -27,6 +28,7 @@ export async function readIgnoreRules(id: string, path: string, listing: FileEnt
     parents = await Promise.all(names.map((_, depth) => listParent(id, pathAt(depth))));
   }
 
+  // Downloads the ignore files at one depth, and gives them absolute paths. The last depth is the directory itself.
   const readRules = async (depth: number) => {
     const files = (parents[depth] ?? listing).filter(({ name }) => ignoreFiles.includes(name));
     const entries = await readFromInstance(id, pathAt(depth), files);
@@ -35,18 +37,21 @@ export async function readIgnoreRules(id: string, path: string, listing: FileEnt
 
   // Outside a repository, the parents' ignore files don't apply.
   const rootDepth = parents.findLastIndex(isRepositoryRoot);
+  const hasRepositoryAbove = rootDepth >= 0;
   let parentRules: Entry[] = [];
-  if (rootDepth >= 0) {
+  if (hasRepositoryAbove) {
     const reads = parents.slice(rootDepth).map((_, index) => readRules(rootDepth + index));
     parentRules = (await Promise.all(reads)).flat();
   }
   const ownRules = await readRules(names.length);
 
+  // If the parents' rules exclude the directory itself, skip them, or nothing would be left to upload.
   const keptByParents = await withoutIgnored([...parentRules, { path: directory }]);
   const isDirectoryIgnored = !keptByParents.some(({ path }) => path === directory);
   const rules = isDirectoryIgnored ? ownRules : [...parentRules, ...ownRules];
 
   return async (entries: Entry[]) => {
+    // withoutIgnored finds the ignore files among its input, so pass them along with the entries.
     const absolute = entries.map((entry) => withPrefix(withTrailingSlash(directory), entry));
     const kept = new Set(await withoutIgnored([...rules, ...absolute]));
     return entries.filter((_, index) => kept.has(absolute[index]));
@@ -54,8 +59,8 @@ export async function readIgnoreRules(id: string, path: string, listing: FileEnt
 }
 
 /**
- * Lists a parent directory. One that the container's user can't read counts as empty, so it adds no rules. Any other
- * error must stop the upload.
+ * Lists a parent directory. If the container's user can't read it, it counts as empty and adds no rules. Any other
+ * error must stop the upload, which could otherwise include files that the user meant to exclude.
  */
 async function listParent(id: string, path: string): Promise<FileEntry[]> {
   try {

@@ -20,11 +20,11 @@ const listImages = () => listAll<ImageOnNode>((page) => api.GET("/berth/v1/image
 export function Image(form: FormProps) {
   const { template } = form;
   const images = useResource(listImages, []).value.value;
-  const chosen = findWorkspace(form.draft.flags.workspace) ?? homeWorkspace();
+  const selectedWorkspace = findWorkspace(form.draft.flags.workspace) ?? homeWorkspace();
 
   // An image can be restricted to one workspace and to one user.
   const isUsable = ({ workspace, owner }: ImageOnNode) => {
-    if (workspace && workspace !== chosen?.id) return false;
+    if (workspace && workspace !== selectedWorkspace?.id) return false;
     return !owner || owner === me.value?.user;
   };
   const names = new Set(images?.filter(isUsable).map(({ reference }) => reference));

@@ -1,4 +1,7 @@
 // The screen that creates an instance or a job. The URL selects the kind and the template.
+//
+// What the user enters is kept in a draft, as text keyed by CLI flag (see draft.ts). The inputs on the left edit the
+// draft. The summary beside them previews the start time and price, and shows the equivalent CLI command.
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect } from "preact/hooks";
@@ -55,17 +58,19 @@ function Form({ kind }: { kind: Draft["kind"] }) {
     templatesOfKind.find(({ name }) => name === defaultTemplate[kind]) ??
     templatesOfKind[0];
 
+  // Fill in the template and workspace that are preselected, and save the result in case the page is reloaded.
   const { flags, variables } = draft.value;
-  const chosen = {
+  const draftToSave = {
     kind,
     flags: { ...flags, template: template?.name ?? "", workspace: flags.workspace || preselectedWorkspace() },
     variables,
   };
-  useSaved(chosen, template);
+  useSaved(draftToSave, template);
 
-  // The default GPU count depends on the cluster's devices, so the form can't be submitted while they're loading.
+  // entered is what the form shows and submits. Its default GPU count depends on the cluster's devices, so the form
+  // can't be submitted while they're loading.
   const devices = useDevices();
-  const entered = withDefaultGpu(chosen, template, devices.value.value ?? []);
+  const entered = withDefaultGpu(draftToSave, template, devices.value.value ?? []);
   const isLoaded = !!template && !!(devices.value.value ?? devices.error.value);
 
   const form: FormProps = {
@@ -87,6 +92,8 @@ function Form({ kind }: { kind: Draft["kind"] }) {
     },
   };
   const code = useCode(entered, form.set);
+
+  // The notebook template's image has Python, so it's the one suggested for an uploaded folder.
   const notebook = templates.value.value?.find(({ name }) => name === defaultTemplate.interactive);
 
   const submit = async (event: SubmitEvent) => {
@@ -97,11 +104,13 @@ function Form({ kind }: { kind: Draft["kind"] }) {
     try {
       const body = { ...requestOf(entered, template, Date.now()), ...(await code.upload()) };
       const { id } = await bodyOf(api.POST("/berth/v1/instances", { body }));
-      forget(kind);
+      forget(kind); // discard the saved draft
       navigate(`${kind === "job" ? "jobs" : "instances"}/${id}`, { replace: true });
     } catch (cause) {
       if (!(cause instanceof ApiError)) throw cause;
       error.value = cause;
+
+      // Focus the first invalid input, once the error has been rendered.
       requestAnimationFrame(() => document.querySelector<HTMLElement>("[aria-invalid=true]")?.focus());
     } finally {
       isBusy.value = false;
@@ -109,7 +118,7 @@ function Form({ kind }: { kind: Draft["kind"] }) {
   };
 
   const placement = usePlacement(entered, template);
-  const unanswered = isComplete(entered, template) ? (
+  const previewPlaceholder = isComplete(entered, template) ? (
     <Skeleton width={200} height={24} />
   ) : (
     <p class="soft">Complete the form to see the start time and price.</p>
@@ -144,7 +153,7 @@ function Form({ kind }: { kind: Draft["kind"] }) {
         <aside aria-label="Summary">
           <h2>Summary</h2>
           <div aria-live="polite">
-            {placement.answer ? <Answer answer={placement.answer} /> : !placement.error && unanswered}
+            {placement.answer ? <Answer answer={placement.answer} /> : !placement.error && previewPlaceholder}
           </div>
           {unusedParameters(entered).map((name) => (
             <p key={name} class="warn">
@@ -180,12 +189,14 @@ function preselectedWorkspace(): string {
   const home = homeWorkspace();
   if (!home) return "";
 
+  // implicit_workspace is set if the server can pick a workspace for a request that names none.
   const hasOnlyDefault = home.default && me.value?.implicit_workspace && workspaces.length === 1;
   return hasOnlyDefault ? "" : home.slug;
 }
 
 const defaultTemplate = { interactive: "jupyter-notebook", job: "job" };
 
+/** The choices for time limits, as pairs of flag value and label. */
 const spans: [string, string][] = [
   ["1h", "1 hour"],
   ["4h", "4 hours"],

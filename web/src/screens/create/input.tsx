@@ -1,11 +1,14 @@
-// The create form's inputs. Each one edits a flag in the draft and shows the server's error for it.
+// The create form's inputs. The form's state is a draft, which holds each input's text under the name of the
+// equivalent CLI flag. Each input edits one flag, and shows the server's error for the matching request field.
 import type { ComponentChildren } from "preact";
 import { Field } from "../../components/controls";
 import type { Template } from "../../model";
 import { allOptions, type Draft, type Option, spanPattern } from "./draft";
 
+/** The state that all parts of the form share. */
 export interface FormProps {
   draft: Draft;
+  /** Merges the given flags and template variables into the draft. */
   set: (flags: Draft["flags"], variables?: Draft["variables"]) => void;
   template: Template | undefined;
   /** Returns the server's error for the first request field whose path starts with one of paths. */
@@ -17,7 +20,10 @@ interface InputProps {
   /** The flag that this input edits. */
   name: string;
   label: string;
-  /** The request fields whose errors appear here. Defaults to the path of the flag's option, or else to name. */
+  /**
+   * The request fields whose errors appear here, such as resources.gpu_count. The default is the field that allOptions
+   * lists for this flag, or the flag's own name if it isn't listed.
+   */
   path?: string[];
   hint?: ComponentChildren;
   placeholder?: string;
@@ -25,7 +31,8 @@ interface InputProps {
 
 /** Returns the props for an input and for the Field that wraps it. */
 function bind({ form, name, label, path, hint, placeholder }: InputProps) {
-  const paths = path ?? [allOptions.find(({ flag }) => flag === name)?.path ?? name];
+  const option = allOptions.find(({ flag }) => flag === name);
+  const paths = path ?? [option?.path ?? name];
   const value = form.draft.flags[name] ?? "";
   const onInput = (event: { currentTarget: { value: string } }) => form.set({ [name]: event.currentTarget.value });
   return { field: { label, hint, problem: form.problem(...paths) }, input: { name, value, placeholder, onInput } };
@@ -41,6 +48,7 @@ export function Text(props: InputProps & { required?: boolean; list?: string; pa
   );
 }
 
+/** A numeric input. min defaults to 0. Pass noMinimum to allow any number. */
 export function NumberInput(props: InputProps & { step: string; min?: string }) {
   const { field, input } = bind(props);
   return (
@@ -50,6 +58,10 @@ export function NumberInput(props: InputProps & { step: string; min?: string }) 
   );
 }
 
+/** An empty min attribute sets no lower bound. */
+const noMinimum = "";
+
+/** A dropdown. */
 export function Choice({ options, ...props }: InputProps & { options: [value: string, text: string][] }) {
   const { field, input } = bind(props);
 
@@ -70,6 +82,7 @@ export function Choice({ options, ...props }: InputProps & { options: [value: st
   );
 }
 
+/** A multiline text input. */
 export function Lines(props: InputProps & { required?: boolean; rows?: number }) {
   const { field, input } = bind(props);
   return (
@@ -79,20 +92,26 @@ export function Lines(props: InputProps & { required?: boolean; rows?: number })
   );
 }
 
-/** Renders the right kind of input for an option's type. */
+/** Renders the right kind of input for one of the options generated from the API's schema. */
 export function OptionInput({ form, option }: { form: FormProps; option: Option }) {
-  const { flag, type, unit, hint } = option;
-  const words = flag.replaceAll("-", " ").replace("gpu", "GPU");
-  const label = words[0].toUpperCase() + words.slice(1) + (unit === "MiB" ? " (GiB)" : "");
+  const { flag, type, unit, hint, words: enumValues } = option;
+
+  // Derive the label from the flag, so that "gpu-memory" becomes "GPU memory". The form takes sizes in GiB.
+  const phrase = flag.replaceAll("-", " ").replace("gpu", "GPU");
+  const unitSuffix = unit === "MiB" ? " (GiB)" : "";
+  const label = phrase[0].toUpperCase() + phrase.slice(1) + unitSuffix;
   const props = { form, name: flag, label, hint };
 
-  if (option.words || type === "boolean") {
-    const values = option.words ?? ["true", "false"];
+  if (enumValues || type === "boolean") {
+    const values = enumValues ?? ["true", "false"];
     const choices = values.map((value): [string, string] => [value, value]);
     return <Choice {...props} options={[["", "Default"], ...choices]} />;
   }
   if (type === "array") return <Lines {...props} />;
   if (unit === "seconds") return <Text {...props} pattern={spanPattern} placeholder="e.g. 90m, 8h, 7d" />;
-  if (type === "integer") return <NumberInput {...props} step={unit ? "any" : "1"} min="" />;
+  if (type === "integer") {
+    // A value with a unit is converted before it's sent, so it may be fractional, as in 1.5 GiB.
+    return <NumberInput {...props} step={unit ? "any" : "1"} min={noMinimum} />;
+  }
   return <Text {...props} />;
 }

@@ -1,4 +1,7 @@
-// Previews when a new instance would start and what it would cost.
+// Previews when a new instance would start and what it would cost, by sending the form's request as a dry run.
+//
+// The server's answer has three verdicts. fits means that a node has room now. impossible means that waiting won't
+// help. denied is the reason why the instance may not start, even if it fits.
 import { useSignal } from "@preact/signals";
 import { useEffect, useRef } from "preact/hooks";
 import { api, bodyOf } from "../../api";
@@ -77,7 +80,7 @@ function describeStart({ fits, expected }: Plan) {
 export function Answer({ answer }: { answer: Plan }) {
   const nodes = useNodes().value.value;
   const { fits, impossible, node, price, denied, resources, runs = 1 } = answer;
-  const name = nodes?.find(({ id }) => id === node)?.name;
+  const nodeName = nodes?.find(({ id }) => id === node)?.name;
   const rate = price?.rate_micro_usd_per_hour;
 
   return (
@@ -90,7 +93,7 @@ export function Answer({ answer }: { answer: Plan }) {
       {fits && !rate && <p class="price">No charge</p>}
       {denied && <State kind="failed">Can't start now</State>}
       {denied && <p class="reason">{inLocalTime(denied)}</p>}
-      {fits && !denied && <State kind="running">Starts now{name && ` on ${name}`}</State>}
+      {fits && !denied && <State kind="running">Starts now{nodeName && ` on ${nodeName}`}</State>}
       {!fits && <State kind={impossible ? "failed" : "waiting"}>{impossible ? "Can't start" : "Will be queued"}</State>}
       {!fits && <p class="reason">{withAdvice(answer)}</p>}
       {resources && (
@@ -119,13 +122,16 @@ const debounceMs = 300;
 
 /** Asks the server where the instance would run, and asks again whenever the form or the cluster changes. */
 export function usePlacement(draft: Draft, template: Template | undefined) {
+  // Leave out the expiration time. It's the only field that depends on the clock, so the time passed here is unused.
   const request: CreateInstanceRequest = {
     ...requestOf(draft, template, 0),
     name: draft.flags.name || "new",
     to_be_deleted_at: undefined,
     dry_run: true,
-    skip_registry: true,
+    skip_registry: true, // don't look up the image on every change
   };
+
+  // As JSON, requests can be compared by value. An empty string means that there's nothing to ask yet.
   const json = isComplete(draft, template) ? JSON.stringify(request) : "";
 
   const debouncedJson = useSignal(json);

@@ -13,7 +13,8 @@ export function Resources({ devices, ...form }: FormProps & { devices: Device[] 
   const nodes = useNodes().value.value ?? [];
   const { gpu_count, cpu_milli, memory_mib, storage_mib } = form.template?.resources ?? {};
 
-  // One dropdown offers both whole GPUs and fractions of one, so it reads and writes two flags.
+  // One dropdown offers both whole GPUs and fractions of one, but the draft has a flag for each. gpuForm presents the
+  // two flags to the dropdown as a single "gpus" flag.
   const { gpus: count, "gpu-fraction": fraction } = form.draft.flags;
   const setGpus = ({ gpus }: FormProps["draft"]["flags"]) => {
     const isFraction = gpus.endsWith("%");
@@ -39,6 +40,7 @@ export function Resources({ devices, ...form }: FormProps & { devices: Device[] 
       <NumberInput form={form} name="cpus" label="CPUs" step="any" placeholder={defaultCpus} />
       <NumberInput form={form} name="memory" label="Memory (GiB)" step="any" placeholder={defaultMemory} />
       <NumberInput form={form} name="storage" label="Storage (GiB)" step="any" placeholder={defaultStorage} />
+      {/* A gang is a job that runs as several copies, called ranks, which start together. */}
       {form.draft.kind === "job" && nodes.length > 1 && (
         <NumberInput
           form={form}
@@ -60,7 +62,7 @@ const commonPercentages = [10, 25, 50];
 
 /**
  * Returns the GPU counts that fit on one node, followed by fractions of a GPU if any node allows sharing. The
- * template's own count is always included, with an empty string as its value.
+ * template's own count is always included. Its value is "", which in a draft means the template's default.
  */
 function countOptions(devices: Device[], nodes: Node[], templateCount = 0): [string, string][] {
   const byNode = groupBy(devices, ({ node }) => node);
@@ -72,8 +74,13 @@ function countOptions(devices: Device[], nodes: Node[], templateCount = 0): [str
     .sort((a, b) => a - b);
   const fractions = nodes.some(({ facts }) => facts.gpu_sharing) ? commonPercentages : [];
 
+  const countOption = (count: number): [string, string] => {
+    const value = count === templateCount ? "" : String(count);
+    const label = count ? String(count) : "None";
+    return [value, label];
+  };
   return [
-    ...counts.map((count): [string, string] => [count === templateCount ? "" : String(count), String(count || "None")]),
+    ...counts.map(countOption),
     ...fractions.map((fraction): [string, string] => [`${fraction}%`, `${fraction}% of a GPU`]),
   ];
 }
@@ -81,9 +88,9 @@ function countOptions(devices: Device[], nodes: Node[], templateCount = 0): [str
 /** Returns the cluster's GPU types, each labeled with its memory and how many are free. */
 function typeOptions(devices: Device[]): [string, string][] {
   const byType = groupBy(devices, ({ type = "" }) => type);
-  const options = [...byType].map(([type, all]): [string, string] => {
-    const free = all.filter(({ state }) => state === "free").length;
-    return [type, `${type}, ${size(all[0].memory_mib)} (${free} of ${all.length} free)`];
+  const options = [...byType].map(([type, gpus]): [string, string] => {
+    const free = gpus.filter(({ state }) => state === "free").length;
+    return [type, `${type}, ${size(gpus[0].memory_mib)} (${free} of ${gpus.length} free)`];
   });
   return [["", "Any"], ...options.sort()];
 }

@@ -36,7 +36,8 @@ export function useSaved(draft: Draft, template: Template | undefined) {
     const saved = { ...draft, variables: Object.fromEntries(nonSecret) };
     sessionStorage.setItem(keyOf(draft.kind), JSON.stringify(saved));
 
-    // The URL wins after a reload, so it must not contradict what the user has entered since.
+    // After a reload, the URL would override what the user has entered since. So remove the code source from the URL,
+    // and keep its workspace, if it has one, up to date.
     if (query("code") || query("workspace")) {
       const workspace = query("workspace") ? draft.flags.workspace : "";
       setQuery({ code: "", path: "", workspace });
@@ -44,4 +45,5 @@ export function useSaved(draft: Draft, template: Template | undefined) {
   }, [draft]);
 }
 
+/** Discards the saved draft, so that the next form starts empty. */
 export const forget = (kind: Draft["kind"]) => sessionStorage.removeItem(keyOf(kind));

@@ -1,5 +1,6 @@
-// The columns of a sweep's table. A sweep runs one task for each combination of parameter values, and its goal is the
-// metric that the tasks are ranked by.
+// The columns of a sweep's table. A sweep runs one task for each combination of parameter values, and each row shows a
+// run: one task with the metrics that it reported. The goal is the metric that the runs are ranked by, and a run's
+// curve is that metric's history over the training steps.
 import type { ComponentChildren } from "preact";
 import { LiveAmount } from "../../components/amount";
 import { money, span } from "../../format";
@@ -18,11 +19,12 @@ export interface Column {
   sort?: (run: SweepRun) => number | string | undefined;
   /** Whether the column is shown by default. */
   isUsual: boolean;
-  /** Whether the column is hidden on phones, unless the user turned it on. */
+  /** Whether the column is hidden on phones. A column that the user turned on is shown there regardless. */
   isMinor?: boolean;
   class?: string;
 }
 
+/** The first column, which is always shown. The table renders its cells itself, as links to the tasks. */
 export const numberColumn: Column = {
   key: "run",
   title: "Task",
@@ -32,12 +34,16 @@ export const numberColumn: Column = {
   class: "left",
 };
 
-/** Returns every column that the table can show, apart from numberColumn. */
+/** With more parameters than this, there's only space for one metric besides the goal, rather than two. */
+const maxParametersForTwoMetrics = 2;
+
+/** Returns every column that the table can show, apart from numberColumn. metrics lists the most important first. */
 export function columnsOf(view: SweepView, metrics: string[]): Column[] {
   const { parameters, goal, runs } = view;
+  const hasGoal = !!goal.name;
 
-  const columns = parameters.map(({ name }, at) => parameterColumn(name, at));
-  if (goal.name) columns.push(metricColumn(goal.name, { isUsual: true, isMinor: false }));
+  const columns = parameters.map(({ name }, position) => parameterColumn(name, position));
+  if (hasGoal) columns.push(metricColumn(goal.name, { isUsual: true, isMinor: false }));
   if (runs.some(({ curve }) => curve)) {
     columns.push({
       key: "curve",
@@ -49,32 +55,34 @@ export function columnsOf(view: SweepView, metrics: string[]): Column[] {
     });
   }
 
-  // Besides the goal, show one or two metrics by default, depending on how much space the parameters take.
+  // Every other metric gets a column too, but only the first one or two results are shown by default. Step counters
+  // and bookkeeping such as the seed aren't results, and have a negative importance.
   const otherMetrics = metrics.filter((name) => name !== goal.name);
   const isParameter = (name: string) => parameters.some((parameter) => parameter.name === name);
-  const shownByDefault = otherMetrics
-    .filter((name) => importanceOf(name) >= 0 && !isParameter(name))
-    .slice(0, parameters.length > 2 ? 1 : 2);
+  const isResult = (name: string) => importanceOf(name) >= 0 && !isParameter(name);
+  const maxShown = parameters.length > maxParametersForTwoMetrics ? 1 : 2;
+  const shownByDefault = otherMetrics.filter(isResult).slice(0, maxShown);
   for (const name of otherMetrics) {
     columns.push(metricColumn(name, { isUsual: shownByDefault.includes(name), isMinor: true }));
   }
 
+  // Without a goal there are no results to show, so the status and the node are shown by default instead.
   return [
     ...columns,
-    { key: "state", title: "Status", cell: stateText, sort: ({ state }) => state, isUsual: !goal.name, class: "left" },
+    { key: "state", title: "Status", cell: stateText, sort: ({ state }) => state, isUsual: !hasGoal, class: "left" },
     {
       key: "node",
       title: "Node",
       cell: ({ task }) => task.latest_run?.node_name ?? "–",
       sort: ({ task }) => task.latest_run?.node_name,
-      isUsual: !goal.name,
+      isUsual: !hasGoal,
       isMinor: true,
       class: "left",
     },
     {
       key: "time",
       title: "Duration",
-      cell: ({ time }) => span(time ?? NaN),
+      cell: ({ time }) => span(time ?? NaN), // a task that hasn't started has no time
       sort: ({ time }) => time,
       isUsual: true,
       isMinor: true,
@@ -112,6 +120,7 @@ function metricColumn(name: string, visibility: Pick<Column, "isUsual" | "isMino
       return <span class={hasDiverged(metric) ? "bad" : undefined}>{formatMetric(metric)}</span>;
     },
     sort: ({ metrics }) => {
+      // A metric that has diverged to NaN or infinity has nothing to sort by, so its run comes last.
       const metric = metrics.get(name);
       const text = hasDiverged(metric) ? undefined : metric?.text;
       return metric?.value ?? text;
@@ -131,9 +140,12 @@ export function stateText({ kind, state, task }: SweepRun) {
   return kind === "failed" && exitCode ? `Failed with exit code ${exitCode}` : state;
 }
 
-function costOf({ kind, task: { cost_micro_usd: cost, latest_run: run } }: SweepRun) {
-  if (kind === "running") return <LiveAmount micro={cost} perHour={run?.rate_micro_usd_per_hour} />;
-  return cost || run?.started_at ? money(cost) : "–";
+function costOf({ kind, task }: SweepRun) {
+  const cost = task.cost_micro_usd;
+  if (kind === "running") return <LiveAmount micro={cost} perHour={task.latest_run?.rate_micro_usd_per_hour} />;
+
+  const hasStarted = !!cost || !!task.latest_run?.started_at;
+  return hasStarted ? money(cost) : "–";
 }
 
 /** The size of a sparkline's viewBox, and the space kept clear above and below the line. */
@@ -146,7 +158,7 @@ const maxCurvesForScale = 500;
 function sparklineRenderer({ runs, best }: SweepView) {
   const { width, height, padding } = sparkline;
   const curves = runs.flatMap(({ curve }) => curve ?? []);
-  const { place } = scaleOf(curves.slice(0, maxCurvesForScale).map(({ values }) => values));
+  const scale = scaleOf(curves.slice(0, maxCurvesForScale).map(({ values }) => values));
 
   let firstStep = Infinity;
   let lastStep = -Infinity;
@@ -155,9 +167,12 @@ function sparklineRenderer({ runs, best }: SweepView) {
     lastStep = Math.max(lastStep, steps.at(-1)!);
   }
 
+  const stepRange = lastStep - firstStep || 1; // avoid dividing by zero
   const pointAt = (step: number, value: number) => {
-    const x = (width * (step - firstStep)) / (lastStep - firstStep || 1);
-    const fraction = Math.max(0, Math.min(1, place(value)));
+    const x = (width * (step - firstStep)) / stepRange;
+
+    // Values outside the scale are drawn at its edge. In SVG, y grows downward.
+    const fraction = Math.max(0, Math.min(1, scale.place(value)));
     const y = height - padding - (height - 2 * padding) * fraction;
     return [x, y];
   };

@@ -1,5 +1,6 @@
-// The chart of a sweep's goal, which is the metric that its runs are ranked by. Each run is a curve. If the runs have
-// each reported only one value, they're plotted as dots against a parameter instead.
+// The chart on a sweep's screen. A sweep has one run for each combination of parameter values, and its goal is the
+// metric that the runs are ranked by. The chart draws each run's goal as a curve over the training steps. If the runs
+// have each reported only one value, they're plotted as dots against a parameter instead.
 import { useMemo } from "preact/hooks";
 import { Section } from "../../components/sections";
 import { colour } from "../../people";
@@ -23,28 +24,34 @@ export function Curves({ view }: { view: SweepView }) {
   const xParameter = hasCurves ? undefined : parameters.find(({ values }) => values.length <= maxAxisValues);
   const isBad = (run: SweepRun) => run.kind === "failed" || hasDiverged(run.metrics.get(goal.name));
 
-  // A dot is a curve with a single point.
+  // Returns what to draw for a run, or undefined if there is nothing. A dot is a curve with a single point.
   const curveOf = (run: SweepRun | undefined) => {
-    if (hasCurves || run?.value === undefined) return run?.curve;
+    const isDot = !hasCurves && run?.value !== undefined;
+    if (!isDot) return run?.curve;
 
     const x = xParameter ? xParameter.values.indexOf(run.values[xParameter.name]) : run.number;
-    return { steps: [x], values: [run.value] };
+    return { steps: [x], values: [run.value!] };
   };
 
   const { shown, total, scale } = useMemo(() => {
-    const all = runs.filter(curveOf).sort(byMerit);
+    const bestFirst = runs.filter(curveOf).sort(byMerit);
 
-    // Sample evenly from best to worst, but always keep the running tasks and the extremes.
-    const stride = Math.ceil(all.length / (hasCurves ? maxLines : maxDots));
-    const extremes = [all.at(-1), all.findLast((run) => !isBad(run)), all.find(isBad)];
-    const isKept = (run: SweepRun) => run.kind === "running" || extremes.includes(run);
-    const shown = all.filter((run, at) => at % stride === 0 || isKept(run)).reverse();
+    // If there are too many runs, sample them evenly, but always keep the running ones and the extremes.
+    const stride = Math.ceil(bestFirst.length / (hasCurves ? maxLines : maxDots));
+    const worst = bestFirst.at(-1);
+    const worstGood = bestFirst.findLast((run) => !isBad(run));
+    const firstBad = bestFirst.find(isBad);
+    const isAlwaysKept = (run: SweepRun) => run.kind === "running" || [worst, worstGood, firstBad].includes(run);
+    const sampled = bestFirst.filter((run, at) => at % stride === 0 || isAlwaysKept(run));
+
+    // Later lines are drawn on top, so put the best last.
+    const shown = sampled.reverse();
 
     // Failed and diverged runs only affect the scale if there are no others.
     const good = shown.filter((run) => !isBad(run));
     const scaled = good.length ? good : shown;
     const scale = scaleOf(scaled.map((run) => curveOf(run)!.values));
-    return { shown, total: all.length, scale: widenScale(scale, curveOf(best)?.values ?? []) };
+    return { shown, total: bestFirst.length, scale: widenScale(scale, curveOf(best)?.values ?? []) };
   }, [runs]);
 
   const highlighted = runs.find(({ id }) => id === pointed.value);
@@ -75,6 +82,7 @@ export function Curves({ view }: { view: SweepView }) {
   if (highlighted && curveOf(highlighted)) drawn.add(highlighted);
   const lines = [...drawn].sort((a, b) => layerOf(a) - layerOf(b)).map(lineOf);
 
+  // Runs may count their steps differently, such as by step or by epoch, so the title names each kind.
   const stepTitles = new Set(shown.flatMap(({ curve }) => (curve ? titleOf(curve.axis ?? "entry").trim() : [])));
   const xTitle = hasCurves ? [...stepTitles].join(" or ") : titleOf(xParameter?.name ?? "task");
   const title = `${titleOf(goal.name)} by ${xTitle}`;

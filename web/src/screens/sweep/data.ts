@@ -12,8 +12,8 @@ import { isProgress, type Report } from "../job/metrics";
 import { namesOf } from "./runs";
 
 /**
- * Returns the forecast of when a budget will stop the tasks. The server includes all active runs in each running
- * task's forecast, so reading one task is enough.
+ * Returns the forecast of when a budget will run out and stop the tasks. The server counts everything that's running
+ * in each running task's forecast, so reading one task is enough.
  */
 export function useBudgetForecast(tasks: Instance[] = []) {
   const id = tasks.find(({ status }) => status === "RUNNING")?.id;
@@ -30,9 +30,10 @@ function readTasks(array: string) {
   return listAll<Instance>((page) => api.GET("/berth/v1/instances", { params: { query: { array, ...page } } }));
 }
 
-/** Strips the "-RANK" suffix from the ID of a task's rank, leaving the task's own ID. */
+/** Returns the ID of the task that an event is about. A multi-node task's members add a "-RANK" suffix to its ID. */
 const taskIdOf = (instance: string | undefined) => instance?.replace(/(_\d+)-\d+$/, "$1");
 
+/** Loads the array's tasks, and reloads each one when an event says that it changed. */
 export function useTasks(array: Instance) {
   const tasks = useCollection<Instance>(
     {
@@ -44,19 +45,23 @@ export function useTasks(array: Instance) {
     [array.id],
   );
 
-  // There's no event when a task that isn't queued is canceled or restarted, so watch the counts instead.
+  // Canceling or restarting a task that isn't queued sends no event, so detect both from the array's counts.
   const { cancelled, failed } = array.job_array!.counts;
   const previous = useRef({ cancelled, failed });
   useEffect(() => {
-    if (cancelled !== previous.current.cancelled || failed < previous.current.failed) void tasks.refresh();
+    const cancelsChanged = cancelled !== previous.current.cancelled;
+    const failedTaskRestarted = failed < previous.current.failed;
+    if (cancelsChanged || failedTaskRestarted) void tasks.refresh();
+
     previous.current = { cancelled, failed };
   }, [cancelled, failed]);
 
   return tasks;
 }
 
-/** Loads the latest value of every metric, and the full curves for the selected metric. */
+/** Loads each task's report, which has the latest value of every metric and the full curve of the selected one. */
 export function useReports(array: Instance) {
+  // The metric whose curves are requested.
   const curveMetric = useRef(query("metric"));
   const reports = useMetrics(array, async () => {
     if (!mayReadResults(array)) return [];
@@ -84,7 +89,10 @@ export function useReports(array: Instance) {
 
 /** Returns the metric named in the URL, falling back to the most important one, or "" if there is none. */
 export function chosenMetric(reports: Report[]): string {
-  const names = namesOf(reports, true);
+  const onlyNumbers = true;
+  const names = namesOf(reports, onlyNumbers);
   if (names.includes(query("metric"))) return query("metric");
+
+  // The names are sorted by importance. Skip counters such as the step, which say nothing about quality.
   return names.find((name) => !isProgress(name)) ?? "";
 }

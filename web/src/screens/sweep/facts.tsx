@@ -7,10 +7,13 @@ import type { Instance } from "../../model";
 import { WhatRuns } from "../job/source";
 import { forecastOf, type SweepRun } from "./runs";
 
+/** gpu_fraction is in thousandths of a GPU. */
+const wholeGpu = 1000;
+
 /** Describes the GPUs that each task gets, with a trailing comma. Returns "" if tasks get no GPUs. */
 function gpuPrefix({ gpu_count, gpu_type, gpu_fraction }: Instance["resources"]): string {
   if (!gpu_count) return "";
-  if (gpu_fraction && gpu_fraction < 1000) return `${percent(gpu_fraction / 1000)} of a GPU, `;
+  if (gpu_fraction && gpu_fraction < wholeGpu) return `${percent(gpu_fraction / wholeGpu)} of a GPU, `;
   if (gpu_type) return `${gpu_count} × ${gpuName(gpu_type)}, `;
   return `${count(gpu_count, "GPU")}, `;
 }
@@ -25,8 +28,11 @@ export function Facts({ array, runs }: { array: Instance; runs: SweepRun[] }) {
   const running = runs.filter(({ kind }) => kind === "running");
   const rate = rateOf(running.flatMap(({ task }) => task.latest_run ?? []));
   const forecast = array.desired === "running" ? forecastOf(runs) : undefined;
+
+  // A parameter with a single value is the same in every task, so it's listed here rather than in the table.
   const constants = (array.job_array?.sweep ?? []).filter(({ values }) => new Set(values).size === 1);
 
+  // WhatRuns renders the rows that every job has. These go before and after them.
   const before = (
     <>
       <dt>Owner</dt>

@@ -1,4 +1,5 @@
-// Shows a sweep's runs as a grid, where a darker cell means a better result.
+// Shows a sweep's runs as a grid, where a darker cell means a better result. A sweep has one run for each combination
+// of parameter values. The result is the run's value for the goal, which is the metric that the runs are ranked by.
 //
 // If the sweep has two or more parameters, two of them become the axes. Otherwise the cells fill the rows in order,
 // with a caption each if there aren't too many. Cells that are too small for text show only their color.
@@ -23,6 +24,9 @@ const sizes = {
   /** The height of a row label, and the approximate width of one of its characters. */
   labelHeight: 16,
   labelCharWidth: 7,
+  /** A cell that exceeds both of these gets a larger font. */
+  largeCellWidth: 100,
+  largeCellHeight: 64,
   /** The height that the whole grid aims for. */
   gridHeight: 240,
   /** The grid's width until it has been measured. */
@@ -37,8 +41,9 @@ export function Grid({ view, layout }: { view: SweepView; layout: Layout }) {
   const { cells, axes } = layout;
   const box = useRef<HTMLDivElement>(null);
   const width = useWidth(box) || sizes.initialWidth;
-  const focused = useSignal(0);
+  const focusedIndex = useSignal(0);
 
+  // Size the cells, and decide whether they can show text. Cells with captions are always made large enough.
   const labelWidth = axes ? rowLabelWidth(axes.y.values, width) : 0;
   const hasCaptions = !axes && cells.length <= maxCellsWithCaptions;
   const columns = columnCount(layout, width, hasCaptions);
@@ -70,12 +75,12 @@ export function Grid({ view, layout }: { view: SweepView; layout: Layout }) {
     if (!links[next]) return;
 
     links[next].focus();
-    focused.value = next;
+    focusedIndex.value = next;
   };
 
   const progressOf = progressEstimator(view.runs);
   const labelColumn = axes ? `${labelWidth}px ` : "";
-  const hasLargeCells = height > 64 && cellWidth > 100;
+  const hasLargeCells = height > sizes.largeCellHeight && cellWidth > sizes.largeCellWidth;
   const style = {
     gridTemplateColumns: `${labelColumn}repeat(${columns}, minmax(0, 1fr))`,
     "--height": `${height}px`,
@@ -100,7 +105,7 @@ export function Grid({ view, layout }: { view: SweepView; layout: Layout }) {
               runs={runs}
               hasText={hasText}
               hasCaption={hasCaptions}
-              isTabStop={at === Math.min(focused.value, cells.length - 1)}
+              isTabStop={at === Math.min(focusedIndex.value, cells.length - 1)}
               progressOf={progressOf}
             />
           ) : (
@@ -108,6 +113,7 @@ export function Grid({ view, layout }: { view: SweepView; layout: Layout }) {
           )}
         </Fragment>
       ))}
+      {/* The column labels form the last row, which starts with an empty corner below the row labels. */}
       {axes && <span />}
       {columnLabels}
     </div>
@@ -134,20 +140,30 @@ function columnCount({ cells, axes }: Layout, gridWidth: number, hasCaptions: bo
   return Math.ceil(cells.length / rows);
 }
 
+/** Limits on a cell's height in pixels, by what the cell shows. */
+const heightLimits = { minWithCaption: 48, maxWithText: 40, minColorOnly: 5, maxColorOnly: 24 };
+
+/** In a grid with at most this many rows, cells with text may be taller than heightLimits.maxWithText. */
+const maxTallRows = 4;
+
 /** Divides the grid's height among its rows, within limits that depend on what the cells show. */
 function cellHeight(rows: number, gridWidth: number, content: { hasCaptions: boolean; hasText: boolean }): number {
+  const { minWithCaption, maxWithText, minColorOnly, maxColorOnly } = heightLimits;
   const available = Math.floor(sizes.gridHeight / rows) - sizes.gap;
-  if (content.hasCaptions) return Math.max(48, Math.min(gridWidth / 6, available));
-  if (!content.hasText) return Math.max(5, Math.min(24, available));
+  if (!content.hasText && !content.hasCaptions) return Math.max(minColorOnly, Math.min(maxColorOnly, available));
 
-  const maxHeight = rows <= 4 ? gridWidth / 7 : 40;
+  // Tall cells are limited to a fraction of the grid's width, so that they shrink on narrow screens.
+  if (content.hasCaptions) return Math.max(minWithCaption, Math.min(gridWidth / 6, available));
+
+  const maxHeight = rows <= maxTallRows ? gridWidth / 7 : maxWithText;
   return Math.min(maxHeight, Math.max(sizes.textHeight, available));
 }
 
-function Label({ text, class: name, columns = 1 }: { text: string; class: string; columns?: number }) {
+/** A row or column label. A column label may span several columns. */
+function Label({ text, class: className, columns = 1 }: { text: string; class: string; columns?: number }) {
   const style = columns > 1 ? { gridColumn: `span ${columns}`, textAlign: "left" } : undefined;
   return (
-    <span class={name} title={text} style={style}>
+    <span class={className} title={text} style={style}>
       {text}
     </span>
   );
@@ -160,6 +176,7 @@ function progressEstimator(runs: SweepRun[]): (run: SweepRun) => number | undefi
   const usualTime = usualTimeOf(runs);
 
   return ({ curve, time = 0 }) => {
+    // Compare steps if the runs report them, and otherwise elapsed time.
     if (curve && lastStep) return curve.steps.at(-1)! / lastStep;
     return usualTime ? time / usualTime : undefined;
   };
@@ -201,7 +218,7 @@ function Cell({ view, runs, hasText, hasCaption, isTabStop, progressOf }: CellPr
   const pointedHere = useMemo(() => computed(() => runs.some(({ id }) => id === view.pointed.value)), [runs]);
   const isPointed = pointedHere.value;
 
-  const run = runs.toSorted(byMerit)[0];
+  const run = runs.toSorted(byMerit)[0]; // the best one
   const metric = run.metrics.get(view.goal.name);
   const kind = hasDiverged(metric) ? "failed" : run.kind;
   const isShaded = run.merit !== undefined && kind !== "running" && kind !== "failed";
@@ -248,14 +265,17 @@ function Cell({ view, runs, hasText, hasCaption, isTabStop, progressOf }: CellPr
 
 /** Names the grid's axes. If more than two parameters could be an axis, the user can choose among them. */
 export function Axes({ view: { parameters }, layout: { cells, axes } }: { view: SweepView; layout: Layout }) {
-  const grouped = cells[0]?.length > 1 ? ` (best of ${cells[0].length} per cell)` : "";
+  const runsPerCell = cells[0]?.length;
+  const groupingNote = runsPerCell > 1 ? ` (best of ${runsPerCell} per cell)` : "";
   if (!axes) {
     const order = parameters.length === 1 ? `by ${titleOf(parameters[0].name)}` : "by task number";
-    return <>{order + grouped}</>;
+    return <>{order + groupingNote}</>;
   }
 
   const choices = axesOf(parameters);
-  const choice = (axis: "x" | "y", other: "x" | "y", label: string) => {
+
+  // Renders the name of one axis's parameter, as a dropdown if there are others to choose from.
+  const axisName = (axis: "x" | "y", other: "x" | "y", label: string) => {
     if (choices.length === 2) return titleOf(axes[axis].name);
 
     // Choosing the parameter that's already on the other axis swaps the two.
@@ -282,8 +302,8 @@ export function Axes({ view: { parameters }, layout: { cells, axes } }: { view: 
 
   return (
     <>
-      columns: {choice("x", "y", "Column parameter")}, rows: {choice("y", "x", "Row parameter")}
-      {grouped}
+      columns: {axisName("x", "y", "Column parameter")}, rows: {axisName("y", "x", "Row parameter")}
+      {groupingNote}
     </>
   );
 }

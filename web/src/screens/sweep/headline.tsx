@@ -22,15 +22,17 @@ export function Sentence({ array, view: { runs, best, goal, parameters } }: { ar
   const forecast = array.desired === "running" ? forecastOf(runs) : undefined;
   const cause = causeOf(array);
 
+  // The best run's parameters read like "with lr 0.1, seed 2 and depth 4".
   const shown = parameters.slice(0, maxParametersInSentence);
   const separator = (at: number) => {
     if (at === 0) return " with";
     return at === shown.length - 1 ? " and" : ",";
   };
 
-  // Once a live sweep has a best run, what's left to do takes the place of what's done.
+  // Say how many tasks have finished, unless the sweep is still going and there's more useful news: a best run, plus
+  // the number of pending tasks or a finish time.
   const hasOutlook = waiting > 0 || !!forecast;
-  const hidesProgress = !!best && isLive(array) && hasOutlook;
+  const showsProgress = !best || !isLive(array) || !hasOutlook;
 
   return (
     <>
@@ -45,7 +47,7 @@ export function Sentence({ array, view: { runs, best, goal, parameters } }: { ar
           in <a href={instanceHref(best.task)}>task {best.number}</a>.{" "}
         </>
       )}
-      {!hidesProgress && `${progressOf(array)}. `}
+      {showsProgress && `${progressOf(array)}. `}
       {waiting > 0 && `${count(waiting, "task")} pending. `}
       {forecast && (
         <>
@@ -73,7 +75,9 @@ function progressOf(array: Instance): string {
 
 /** Returns why no task is running, or "" if some are or the task counts already explain it. */
 function causeOf({ cause = "", reason, job_array }: Instance): string {
-  if (job_array!.counts.running || ["exited", "jobs_failed"].includes(reason)) return "";
+  const isRunning = job_array!.counts.running > 0;
+  const isExplainedByCounts = ["exited", "jobs_failed"].includes(reason);
+  if (isRunning || isExplainedByCounts) return "";
   return cause;
 }
 

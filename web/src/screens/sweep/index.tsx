@@ -1,5 +1,9 @@
-// The screen for a job array or a sweep, which is an array with one task for each combination of parameter values.
-// It shows the best run so far, a grid, a chart and a table. Pointing at a run in one highlights it in the others.
+// The screen for a job array, which is a set of similar jobs called tasks. A sweep is an array with one task for each
+// combination of parameter values.
+//
+// A report holds the metrics that one task wrote, and a run is a task together with its report. The goal is the metric
+// that the runs are ranked by. The screen shows the best run so far, a grid, a chart and a table. Pointing at a run in
+// one of them highlights it in the others.
 import { useSignal } from "@preact/signals";
 import { useMemo } from "preact/hooks";
 import { State } from "../../components/badges";
@@ -30,31 +34,49 @@ import type { SweepView } from "./view";
 /** Stands in until the reports load. It's a constant so that it doesn't invalidate the memos on every render. */
 const noReports: Report[] = [];
 
+/** resource is where array was loaded from. It's used to reload the array and to show a failure to load it. */
 export function Sweep({ array, resource }: { array: Instance; resource: Resource<Instance> }) {
   const tasks = useTasks(array);
   const price = useBudgetForecast(tasks.value.value);
-  const metrics = useReports(array);
+  const reportsResource = useReports(array);
   const isSharing = useSignal(false);
   const pointed = useSignal<string | undefined>(undefined);
 
-  const reports = metrics.value.value ?? noReports;
+  // The URL can choose the goal and its direction. Otherwise, both are guessed from the metrics' names.
+  const reports = reportsResource.value.value ?? noReports;
   const goalName = useMemo(() => chosenMetric(reports), [reports, query("metric")]);
-  const direction = query("better");
-  const goal = { name: goalName, isLowerBetter: direction ? direction === "lower" : isLowerBetter(goalName) };
+  const chosenDirection = query("better");
+  const goal = {
+    name: goalName,
+    isLowerBetter: chosenDirection ? chosenDirection === "lower" : isLowerBetter(goalName),
+  };
+  const hasGoal = !!goalName; // false until some task reports a numeric result
 
   const runs = useMemo(
     () => runsOf(tasks.value.value ?? [], reports, goal, now.value, lookOf),
     [tasks.value.value, reports, goalName, goal.isLowerBetter, now.value],
   );
-  const parameters = parametersOf(array, runs).filter(({ values }) => values.length > 1);
-  const view: SweepView = { owner: array.owner, runs, parameters, goal, best: bestOf(runs), pointed };
-  const layout = layoutOf(runs, parameters, query("x"), query("y"));
+  const varyingParameters = parametersOf(array, runs).filter(({ values }) => values.length > 1);
+  const view: SweepView = {
+    owner: array.owner,
+    runs,
+    parameters: varyingParameters,
+    goal,
+    best: bestOf(runs),
+    pointed,
+  };
+  const layout = layoutOf(runs, varyingParameters, query("x"), query("y"));
 
-  const isLoaded = runs.length > 0 && !!(metrics.value.value ?? metrics.error.value);
+  // The tasks are worth showing even if their reports failed to load.
+  const reportsSettled = !!(reportsResource.value.value ?? reportsResource.error.value);
+  const isLoaded = runs.length > 0 && reportsSettled;
+
+  // Only one loading error is shown: the array's, or else the tasks', or else the reports'.
+  const errorSource = [resource, tasks].find(({ error }) => error.value) ?? reportsResource;
+
   const { running } = array.job_array!.counts;
   const isRunning = running > 0 && array.desired === "running";
-  const firstFailed = [resource, tasks].find(({ error }) => error.value);
-  const chart = goalName ? <Curves view={view} /> : <NoMetrics array={array} />;
+  const chart = hasGoal ? <Curves view={view} /> : <NoMetrics array={array} />;
 
   return (
     <>
@@ -70,7 +92,7 @@ export function Sweep({ array, resource }: { array: Instance; resource: Resource
             Download results
           </a>
         )}
-        {goalName && (
+        {hasGoal && (
           <a class="button" href={href(`compare?jobs=${array.id}`)}>
             Compare
           </a>
@@ -85,12 +107,12 @@ export function Sweep({ array, resource }: { array: Instance; resource: Resource
         )}
         <Lifecycle instance={array} onChange={resource.refresh} />
       </Head>
-      <Problem of={firstFailed ?? metrics} />
+      <Problem of={errorSource} />
       <Remarks instance={{ ...array, price }} onChange={resource.refresh} />
       <Problems runs={runs} />
       <div class="sweep block">
         <Section
-          title={isLoaded ? <MetricChoice view={view} names={namesOf(reports, true)} /> : <Skeleton width={120} />}
+          title={isLoaded ? <MetricChoice view={view} reports={reports} /> : <Skeleton width={120} />}
           note={isLoaded && <Axes view={view} layout={layout} />}
         >
           {isLoaded ? <Grid view={view} layout={layout} /> : <Skeleton width="100%" height={240} />}
@@ -119,8 +141,12 @@ export function Sweep({ array, resource }: { array: Instance; resource: Resource
   );
 }
 
-function MetricChoice({ view: { goal }, names }: { view: SweepView; names: string[] }) {
+/** The grid's title, which lets the user choose the goal. Without a goal, the grid only shows progress. */
+function MetricChoice({ view: { goal }, reports }: { view: SweepView; reports: Report[] }) {
   if (!goal.name) return <>Progress</>;
+
+  const onlyNumbers = true;
+  const names = namesOf(reports, onlyNumbers);
 
   return (
     <select
@@ -139,20 +165,20 @@ function MetricChoice({ view: { goal }, names }: { view: SweepView; names: strin
   );
 }
 
-const example = `with open(os.environ["BERTH_RESULTS"] + "/metrics.json", "a") as f:
+const pythonExample = `with open(os.environ["BERTH_RESULTS"] + "/metrics.json", "a") as f:
     print(json.dumps({"step": step, "val_loss": loss}), file=f)`;
 
 /** Takes the chart's place, and explains either how to report metrics or why the user can't see them. */
 function NoMetrics({ array }: { array: Instance }) {
   if (!mayReadResults(array)) {
+    const keyAllowsReading = me.value?.read_contents;
+    const explanation = keyAllowsReading
+      ? `Only ${array.owner} and workspace admins can see parameters and results. ` +
+        `To share them, ${array.owner} can run: berth set ${array.name} --access results=members`
+      : "Your key doesn't have access to commands, parameters, or results.";
     return (
       <Section title="Results">
-        <p class="soft">
-          {me.value?.read_contents
-            ? `Only ${array.owner} and workspace admins can see parameters and results. ` +
-              `To share them, ${array.owner} can run: berth set ${array.name} --access results=members`
-            : "Your key doesn't have access to commands, parameters, or results."}
-        </p>
+        <p class="soft">{explanation}</p>
       </Section>
     );
   }
@@ -162,7 +188,7 @@ function NoMetrics({ array }: { array: Instance }) {
       <p class="soft">
         Write metrics to <code>$BERTH_RESULTS/metrics.json</code> to see them in the grid, charts, and table. In Python:
       </p>
-      <pre class="code">{example}</pre>
+      <pre class="code">{pythonExample}</pre>
     </Section>
   );
 }

@@ -8,6 +8,7 @@ export interface Layout {
   axes?: { x: Parameter; y: Parameter };
 }
 
+/** A parameter with more values than this isn't used as an axis. */
 const maxAxisValues = 60;
 const maxCells = 1000;
 
@@ -16,6 +17,7 @@ const maxCells = 1000;
  * xName and yName are the parameters that the user chose, if any.
  */
 export function layoutOf(runs: SweepRun[], parameters: Parameter[], xName: string, yName: string): Layout {
+  // An axis that the user didn't choose gets the first parameter that the other axis doesn't use.
   const usable = axesOf(parameters);
   const x = usable.find(({ name }) => name === xName) ?? usable.find(({ name }) => name !== yName) ?? usable[0];
   const remaining = usable.filter((parameter) => parameter !== x);

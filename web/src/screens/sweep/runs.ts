@@ -1,5 +1,7 @@
 // Combines a sweep's tasks with their results, ranks them, and forecasts when the sweep will finish.
-// A sweep is a job array with one task for each combination of parameter values.
+//
+// A sweep is a job array with one task for each combination of parameter values. A report holds the metrics that one
+// task wrote. Here, a run is a task together with its report, whereas task.latest_run is the task's latest attempt.
 import type { StateKind } from "../../components/badges";
 import { count } from "../../format";
 import { sumOf } from "../../lists";
@@ -9,18 +11,21 @@ import { byImportance, isNumeric, type Metric, type MetricCurve, type Report } f
 /** One task of a job array, together with its results. */
 export interface SweepRun {
   id: string;
+  /** The task's number within the array, which is the suffix of its name. */
   number: number;
   task: Instance;
+  /** The category of the task's status, such as "done" or "waiting". */
   kind: StateKind;
   /** The status as shown to the user, such as "Pending". */
   state: string;
   /** The run's parameter values, keyed by name. */
   values: Record<string, string>;
   metrics: Map<string, Metric>;
+  /** What went wrong reading the task's metrics, if anything. */
   problem?: string;
   /** Whether the run may have metrics that couldn't be read. */
   isMissing?: boolean;
-  /** The latest value and the curve of the selected metric. */
+  /** The latest value of the goal metric, and its history. */
   value?: number;
   curve?: MetricCurve;
   /** How value ranks among all runs, from near 0 for the worst to 1 for the best. */
@@ -63,7 +68,7 @@ function durationOf(task: Instance, now: number): number | undefined {
   return Math.max(0, end - Date.parse(started_at));
 }
 
-/** Matches each task with its report, and ranks the tasks by the goal. */
+/** Matches each task with its report, and ranks the tasks by the goal. lookOf returns a task's kind and state. */
 export function runsOf(
   tasks: Instance[],
   reports: Report[],
@@ -116,9 +121,12 @@ const stateOrder: Record<StateKind, number> = {
   waiting: 2,
 };
 
-/** Sorts runs from best to worst. A failed run's value only counts if no other run has one. */
+/**
+ * Sorts runs from best to worst. Runs with a value come first, and among those, failed runs come last. So a failed
+ * run can only be the best if every run with a value has failed.
+ */
 export function byMerit(a: SweepRun, b: SweepRun): number {
-  const noValuePenalty = 2;
+  const noValuePenalty = 2; // more than stateOrder.failed
   const group = ({ merit, kind }: SweepRun) => stateOrder[kind] + (merit === undefined ? noValuePenalty : 0);
   return group(a) - group(b) || (b.merit ?? 0) - (a.merit ?? 0) || a.number - b.number;
 }
@@ -135,7 +143,8 @@ export function bestOf(runs: SweepRun[]): SweepRun | undefined {
 /** Returns the sweep's parameters. If each combination runs once per array index, the index is a parameter too. */
 export function parametersOf({ job_array }: Instance, runs: SweepRun[]): Parameter[] {
   const sweep = (job_array?.sweep ?? []).map(({ name, values }) => ({ name, values: [...new Set(values)] }));
-  const isRepeated = sweep.length > 0 && /^\d/.test(job_array?.indexes ?? "");
+  const hasIndexes = /^\d/.test(job_array?.indexes ?? "");
+  const isRepeated = sweep.length > 0 && hasIndexes;
   if (!isRepeated) return sweep;
 
   const indexes = new Set(runs.map(({ values }) => values.index));
@@ -152,20 +161,20 @@ export function usualTimeOf(runs: SweepRun[]): number | undefined {
 const msPerHour = 3_600_000;
 
 /**
- * Estimates the remaining time (in ms) and cost of the sweep. It assumes that every run takes the median time and that
- * as many run in parallel as now. Returns undefined unless one run has succeeded and another is running.
+ * Estimates the remaining time (in ms) and cost of the sweep. It assumes that every run takes the median time, and that
+ * the number running in parallel stays the same. Returns undefined unless one run has succeeded and another is running.
  */
 export function forecastOf(runs: SweepRun[]): { time: number; cost: number } | undefined {
-  const usual = usualTimeOf(runs);
+  const usualTime = usualTimeOf(runs);
   const running = runs.filter(({ kind }) => kind === "running");
-  if (!usual || !running.length) return undefined;
+  if (!usualTime || !running.length) return undefined;
 
   // Each running task occupies a slot. The waiting tasks are dealt out to the slots, starting with the first to finish.
-  const timesLeft = running.map(({ time = 0 }) => Math.max(0, usual - time)).sort((a, b) => a - b);
+  const timesLeft = running.map(({ time = 0 }) => Math.max(0, usualTime - time)).sort((a, b) => a - b);
   const waiting = runs.filter(({ task }) => task.status === "PENDING").length;
   const slotTimes = timesLeft.map((timeLeft, slot) => {
     const tasksInSlot = Math.ceil(Math.max(0, waiting - slot) / timesLeft.length);
-    return timeLeft + usual * tasksInSlot;
+    return timeLeft + usualTime * tasksInSlot;
   });
 
   const averageRate = sumOf(running, ({ task }) => task.latest_run?.rate_micro_usd_per_hour) / running.length;

@@ -1,4 +1,7 @@
-// The table of a sweep's parameters and results. Its sort order, filters and columns are kept in the URL.
+// The table of a sweep's parameters and results, with one row per run: a task and the metrics that it reported.
+//
+// The table's state is kept in the URL: "sort" is the order, "show" the status filter, "q" the search, "columns" the
+// columns that the user toggled, and "rows" the number of rows shown.
 import { useComputed } from "@preact/signals";
 import { State } from "../../components/badges";
 import { Segments } from "../../components/controls";
@@ -15,7 +18,7 @@ const rowsPerClick = 200;
 const maxRowsWithoutSearch = 12;
 const maxTitleLength = 24;
 
-const filters = [
+const statusFilters = [
   ["done", "Succeeded"],
   ["running", "Running"],
   ["waiting", "Pending"],
@@ -29,7 +32,7 @@ export function RunsTable({ view, metrics }: { view: SweepView; metrics: string[
 
   // The URL lists only the columns that differ from the default, so a metric that appears later isn't hidden.
   const toggled = query("columns").split(" ").filter(Boolean).map(unescapeKey);
-  const isShown = ({ key, isUsual }: Column) => isUsual !== toggled.includes(key);
+  const isShown = ({ key, isUsual }: Column) => (toggled.includes(key) ? !isUsual : isUsual);
   const columns = allColumns.filter(isShown).map((column) => {
     const alignment = column.class ?? "right";
     const isHiddenOnPhones = column.isMinor && !toggled.includes(column.key);
@@ -41,16 +44,17 @@ export function RunsTable({ view, metrics }: { view: SweepView; metrics: string[
   };
 
   const { sortColumn, order } = sortingOf(allColumns, goal);
+  const isDescending = order.startsWith("-");
   const found = runs.filter(matchesFilters);
   const rowLimit = Number(query("rows")) || initialRows;
-  const rows = sorted(found, sortColumn, order.startsWith("-")).slice(0, rowLimit);
+  const rows = sorted(found, sortColumn, isDescending).slice(0, rowLimit);
   const showMore = () => setQuery({ rows: String(rows.length + rowsPerClick) });
 
   // Offer the statuses that some run has, plus the selected one.
-  const statusOptions = filters.flatMap(([kind, text]) => {
-    const number = runs.filter((run) => run.kind === kind).length;
-    if (number === 0 && kind !== query("show")) return [];
-    return [[kind as string, `${text} ${number}`] as const];
+  const statusOptions = statusFilters.flatMap(([kind, text]) => {
+    const runCount = runs.filter((run) => run.kind === kind).length;
+    if (runCount === 0 && kind !== query("show")) return [];
+    return [[kind as string, `${text} ${runCount}`] as const];
   });
 
   const example = view.parameters.at(0);
@@ -123,8 +127,10 @@ export function RunsTable({ view, metrics }: { view: SweepView; metrics: string[
 }
 
 /**
- * Reads the sort order from the URL. order is a column's key, with a leading "-" if it's descending. By default, runs
- * are sorted best first, which takes no sortColumn, or by task number if there is no goal.
+ * Reads the sort order from the URL. order is a column's key, with a leading "-" if it's descending.
+ *
+ * By default, runs are sorted best first. Then sortColumn is undefined, and order only puts the arrow on the column of
+ * the goal, which is the metric that runs are ranked by. Without a goal, the default is to sort by task number.
  */
 function sortingOf(columns: Column[], goal: SweepView["goal"]): { sortColumn?: Column; order: string } {
   const chosenKey = query("sort").replace(/^-/, "");
@@ -163,7 +169,7 @@ function matchesFilters(run: SweepRun): boolean {
 
 /** A search word can be NAME=VALUE, a task number, part of a parameter's value, or the start of its name. */
 function matchesWord({ number, values }: SweepRun, word: string): boolean {
-  const [name, value] = word.split(/=(.*)/);
+  const [name, value] = word.split(/=(.*)/); // split at the first "="
   if (value !== undefined) {
     if (!(name in values)) return false;
     return value === "" || numberOrText(values[name]) === numberOrText(value);
@@ -171,8 +177,8 @@ function matchesWord({ number, values }: SweepRun, word: string): boolean {
 
   if (word === String(number)) return true;
   return Object.entries(values)
-    .filter(([name]) => name !== "index")
-    .some(([name, text]) => text.includes(word) || name.startsWith(word));
+    .filter(([parameter]) => parameter !== "index")
+    .some(([parameter, text]) => text.includes(word) || parameter.startsWith(word));
 }
 
 // Column keys are separated by spaces in the URL, so a space within a key is written as a tab.
@@ -187,13 +193,14 @@ function sortDirection(key: string, order: string) {
   return undefined;
 }
 
-function Title({ column: { key, title, sort, class: name }, order }: { column: Column; order: string }) {
+/** A column's header. Clicking it sorts by the column, or reverses the order. */
+function Title({ column: { key, title, sort, class: className }, order }: { column: Column; order: string }) {
   const direction = sortDirection(key, order);
   const nextOrder = direction === "ascending" ? `-${key}` : key;
   const shortTitle = title.length > maxTitleLength ? `…${title.slice(-(maxTitleLength - 1))}` : title;
 
   return (
-    <th class={name} aria-sort={direction}>
+    <th class={className} aria-sort={direction}>
       {sort ? (
         <button type="button" title={title} onClick={() => setQuery({ sort: nextOrder })}>
           {shortTitle}
@@ -231,8 +238,8 @@ function Row({ run, view, columns }: { run: SweepRun; view: SweepView; columns: 
           <State kind={run.kind} label={stateText(run)} /> {run.number}
         </a>
       </td>
-      {columns.map(({ key, cell, class: name }) => (
-        <td key={key} class={name} title={tooltipOf(run, key)}>
+      {columns.map(({ key, cell, class: className }) => (
+        <td key={key} class={className} title={tooltipOf(run, key)}>
           {cell(run)}
         </td>
       ))}

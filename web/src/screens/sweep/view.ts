@@ -1,4 +1,5 @@
-// State and helpers shared by the parts of the sweep screen.
+// State and helpers shared by the parts of the sweep screen. A sweep has one run for each combination of parameter
+// values.
 import type { Signal } from "@preact/signals";
 import { titleOf } from "../job/metrics";
 import type { Goal, Parameter, SweepRun } from "./runs";
@@ -8,7 +9,7 @@ export interface SweepView {
   runs: SweepRun[];
   /** The parameters that have more than one value. */
   parameters: Parameter[];
-  /** The goal's name is empty if no run has reported a numeric metric. */
+  /** The metric that the runs are ranked by. Its name is empty if no run has reported a numeric metric. */
   goal: Goal;
   best: SweepRun | undefined;
   /** The ID of the run that's hovered or focused in the grid, the chart or the table. */
