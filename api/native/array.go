@@ -22,8 +22,8 @@ func taskKey(name string) string {
 	return fmt.Sprintf("%09s", index)
 }
 
-// addJobFields copies a job's retention settings to one of its tasks or ranks. For a task, it also adds the task's
-// values if the caller can read them.
+// addJobFields copies a job's retention settings to one of its parts: an array's task, or a gang's rank (see gang.go).
+// For a task, it also adds the task's values if the caller can read them.
 func addJobFields(v *api.View, inst *model.Instance) {
 	job := state.JobOf(v, inst)
 	inst.Expiry = job.Expiry
@@ -42,7 +42,7 @@ func addArrayProgress(v *api.View, inst *model.Instance) {
 	}
 
 	inst.Cost = v.Costs(v.Now()).JobAccount(inst.ID).Spent
-	var earliest []model.Warning // at most one
+	var earliest []model.Warning // the most urgent warning of any task, as a slice of at most one
 	for _, task := range state.StoredContainers(v, inst) {
 		addUnchargedCost(v, inst, task.Run)
 		inst.Borrowed = inst.Borrowed || state.IsBorrowed(v.View, v.Run(task.Run))
@@ -55,6 +55,7 @@ func addArrayProgress(v *api.View, inst *model.Instance) {
 	}
 	inst.Warnings = slices.Concat(earliest, inst.Warnings)
 
+	// If the next task has a specific reason to wait, show that reason on the array.
 	inst.Cause = cmp.Or(inst.JobArray.StopMessage, inst.JobArray.WaitMessage)
 	if next := nextTask(v, inst); next != nil && next.Reason != model.ReasonWaitingForPlacement {
 		shown := *next

@@ -41,10 +41,12 @@ func getIdentity(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Ide
 		})
 	}
 
+	// An empty reference selects the workspace that requests use when they don't name one.
 	if w := v.VisibleWorkspace(""); w != nil {
 		me.ImplicitWorkspace = w.Slug
 	}
 
+	// A caller with a run token is a process inside an instance. It gets a description of that instance, and no colors.
 	if run := v.Run(v.Caller.Run); run != nil {
 		name, _ := nameOfRun(v, run)
 		me.Instance = &model.CallingInstance{

@@ -102,6 +102,7 @@ func issueKey(ctx context.Context, v *api.View, cmd state.Command, secret string
 		return nil, err
 	}
 
+	// A retry returns the first request's secret, which may have been replaced since.
 	k := v.Key(res.Object)
 	if k == nil || k.Hash != model.HashKey(secret) {
 		return nil, model.Errorf(model.CodeConflict,

@@ -131,6 +131,7 @@ func RemoveSSHKey(ctx context.Context, v *api.View, workspaceRef, ref string) er
 		return err
 	}
 
+	// ref is an ID, unless one of the caller's keys has that name.
 	id := model.CanonicalID(ref)
 	keys := SSHKeys(v, w.ID)
 	if i := slices.IndexFunc(keys, func(k *model.SSHKey) bool { return k.Name == ref }); i >= 0 {

@@ -72,7 +72,8 @@ func presentBackup(v *api.View, b *model.Backup) *model.Backup {
 	target := v.Node(b.Target)
 	shown.IsUnreachable = target != nil && !target.Reachable
 	shown.IsOfDetached = state.VolumeOfBackup(v, b).Detached
-	shown.IsWithdrawn = false // anyone who can see a withdrawn backup can also use it
+	// IsWithdrawn hides a backup from a transferred volume's new owner. A caller who can see the backup can use it.
+	shown.IsWithdrawn = false
 	return &shown
 }
 
@@ -110,6 +111,7 @@ func removeBackup(ctx context.Context, v *api.View, in *BackupTarget) (*struct{}
 	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command { return &state.RemoveBackup{ID: b.ID} })
 }
 
+// showBackup restores a backup to a temporary, read-only volume, so that its files can be browsed.
 func showBackup(ctx context.Context, v *api.View, b *model.Backup, _ *BackupTarget) (*model.Volume, error) {
 	res, err := v.Propose(ctx, &state.ShowBackup{ID: b.ID})
 	if err != nil {

@@ -11,6 +11,10 @@ import (
 	"berth/model"
 )
 
+// A cluster can keep its backups in a bucket or in a directory. Only one cluster may write there, so the bucket stores
+// a claim: a record with a random ID that identifies its owner. The cluster's ID isn't enough, because a restored copy
+// of a cluster has the same one. To take over a bucket is to replace another copy's claim with a new one.
+
 // probeTimeout limits how long testing a bucket can take.
 const probeTimeout = 20 * time.Second
 
@@ -64,7 +68,7 @@ func prepareBucket(ctx context.Context, v *api.View, in *model.UpdateClusterRequ
 		return bucket, nil
 	}
 
-	// Taking over the current bucket uses the stored keys.
+	// Taking over the configured bucket uses the stored keys.
 	if same {
 		secret, err := v.Service.Cluster.Open(old.SecretKey)
 		if err != nil {
@@ -95,7 +99,7 @@ func takeOverDirectory(ctx context.Context, c *model.Cluster, dir string) (*mode
 
 	claim := model.BucketClaim{ID: rand.Text(), Cluster: c.ID, Replaces: stored.ID}
 	switch {
-	case stored.ID == "":
+	case stored.ID == "": // nobody has claimed the directory yet
 		if err := backupstore.ClaimDirectory(ctx, dir, claim); err != nil {
 			return nil, model.Errorf(model.CodeConflict, "can't write to backup directory %s: %v", dir, err)
 		}
@@ -125,6 +129,7 @@ func testBucket(ctx context.Context, c *model.Cluster, req model.BucketRequest, 
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 
+	// Reusing the last claim lets the cluster return to a bucket that it used before.
 	claim := model.BucketClaim{ID: cmp.Or(c.LastClaim, rand.Text()), Cluster: c.ID}
 	stored, err := backupstore.ReadClaim(ctx, bucket)
 	if err != nil {

@@ -10,6 +10,10 @@ import (
 	"berth/state"
 )
 
+// This file resolves a name or ID to backups. Backups can outlive their instance, and names can be reused, so one name
+// may cover several volumes. When a volume is transferred to another user, a withdrawn backup is one that stays with
+// the previous owner and is hidden from the new one.
+
 // visibleBackup returns the volume backup with the given ID, or nil if there is none or the caller can't see it.
 func visibleBackup(v *api.View, id string) *model.Backup {
 	b := v.Backup(model.CanonicalID(id))
@@ -36,6 +40,7 @@ func findBackups(v *api.View, ref, workspaceRef string) (all []*model.Backup, in
 		return nil, nil, err
 	}
 
+	// Include the withdrawn backups, unless that would mix two owners' backups in one list.
 	if len(withdrawn) > 0 && (len(volumes) == 0 || volumes[0].Owner == withdrawn[0].Owner) {
 		all = withdrawn
 	}
@@ -80,6 +85,8 @@ func findOwnVolumes(v *api.View, ref, workspaceRef string) ([]*model.Volume, *mo
 		return []*model.Volume{volume}, nil, v.CheckOwner(volume)
 	}
 
+	// If ref names an instance that the caller can change, use its volumes. Otherwise err is kept, and is returned at
+	// the end if nothing else matches.
 	inst, err := v.FindInstance(ref, workspaceRef)
 	if err == nil {
 		err = v.CheckOwner(inst)
@@ -88,6 +95,7 @@ func findOwnVolumes(v *api.View, ref, workspaceRef string) ([]*model.Volume, *mo
 		if inst.HasParts() {
 			return nil, nil, inst.NoVolumeError()
 		}
+		// Jobs from different repositories (scopes) can have the same name.
 		inOtherScope := func(volume *model.Volume) bool { return scopeOfVolume(v, volume) != inst.JobScope() }
 		return slices.DeleteFunc(volumesOf(v, inst), inOtherScope), inst, nil
 	}
@@ -128,7 +136,8 @@ func findOwnVolumes(v *api.View, ref, workspaceRef string) ([]*model.Volume, *mo
 	return nil, nil, err
 }
 
-// volumesOf returns an instance's volumes, and those of its owner's earlier instances with the same name.
+// volumesOf returns an instance's volumes, and those of its owner's earlier instances with the same name. It leaves out
+// the temporary volumes that are used to browse a backup.
 func volumesOf(v *api.View, inst *model.Instance) []*model.Volume {
 	volumes := v.VolumesNamed(inst.Workspace, inst.Name, inst.ID)
 	return slices.DeleteFunc(volumes, func(volume *model.Volume) bool {
@@ -160,19 +169,20 @@ func findBackup(v *api.View, ref, workspaceRef, when string) (*model.Backup, err
 
 	all = slices.DeleteFunc(all, func(b *model.Backup) bool { return !b.IsUsable() })
 	if inst != nil {
-		// A matching name isn't enough, because an admin can transfer a volume with any name and any programs on it.
+		// Only use backups of this very instance. An admin can transfer a volume with the same name to the user, and
+		// restoring that one by accident would run someone else's programs.
 		all = slices.DeleteFunc(all, func(b *model.Backup) bool {
 			return state.VolumeOfBackup(v, v.Backup(b.ID)).Instance != inst.ID
 		})
 		ref = inst.Name
 	}
 
-	// Prefer backups of attached volumes. A detached volume gets one last backup, which doesn't reflect what the
-	// instance held at that time.
+	// Prefer backups of attached volumes. A volume gets one last backup after it's detached. That backup looks recent,
+	// but by then the instance was no longer using the volume.
 	attached := func(b *model.Backup) bool { return !b.IsOfDetached }
 	reachable := func(b *model.Backup) bool { return !b.IsUnreachable }
 
-	wanted := "usable backup"
+	wanted := "usable backup" // for the error message
 	if when == model.LatestBackup {
 		all = preferBackups(all, attached)
 		all = preferBackups(all, reachable)
@@ -181,6 +191,7 @@ func findBackup(v *api.View, ref, workspaceRef, when string) (*model.Backup, err
 		all = preferBackups(all, attached)
 		wanted += " as of " + words.Time(until)
 	} else {
+		// when must be an ID, and no backup matched it above.
 		all = nil
 		wanted = "backup with that ID"
 	}

@@ -29,8 +29,8 @@ import (
 // outputWriter writes a log, or a tar archive of results.
 type outputWriter func(context.Context, io.Writer) error
 
-// readSavedOutput opens a backup of a job's output and passes it to read. Unless ctx is done, an error says that
-// neither the node nor the backup could be read.
+// readSavedOutput opens a backup of a job's output and passes it to read. The backup is the last resort, so errors are
+// reworded to say that neither the node nor the backup could be read. They're left as is once ctx is done.
 func readSavedOutput(ctx context.Context, v *api.View, b *model.Backup, read func(*backupstore.Output) error) error {
 	explain := func(err error) error {
 		if ctx.Err() != nil {
@@ -66,7 +66,8 @@ func withFallback(v *api.View, node *model.Node, fromNode, fromBackup outputWrit
 		reading, cancel := context.WithCancel(ctx)
 		defer cancel()
 
-		// Give up on the node if it drops out before sending anything. The read would wait for it to come back.
+		// Check every second that the node is still reachable, until it starts sending. Otherwise the read would block
+		// until the node came back.
 		go func() {
 			for retry.Sleep(reading, time.Second, nil) && !watched.hasData.Load() {
 				if _, err := v.Service.Cluster.Node(node.ID); err != nil {
@@ -141,6 +142,7 @@ func savedResults(v *api.View, b *model.Backup) outputWriter {
 // only does so if the path is under $BERTH_RESULTS, the volume can't be reached, and such a backup exists. Otherwise it
 // returns nil for both.
 func findInSavedResults(v *api.View, in *filesInput) (*model.Volume, outputWriter) {
+	// The request names either a volume or an instance.
 	volume := visibleVolume(v, in.ID)
 	if inst, err := v.FindOwnInstance(in.ID, in.Ref()); err == nil {
 		volume = v.Volume(inst.Volume)
@@ -180,6 +182,7 @@ func writeAndOutdateBackups(ctx context.Context, v *api.View, files *instanceFil
 	}
 
 	outdate := func() error {
+		// This has to happen even if the client has disconnected.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), outdateTimeout)
 		defer cancel()
 
@@ -202,8 +205,8 @@ func writeAndOutdateBackups(ctx context.Context, v *api.View, files *instanceFil
 }
 
 const (
-	savedMetricsTimeout  = time.Minute
-	parallelSavedMetrics = 16
+	savedMetricsTimeout  = time.Minute // for all of a request's reads from backups
+	parallelSavedMetrics = 16          // how many backups are read at once
 )
 
 // fetchSavedMetrics fills in reports from their runs' backups. Reports without a backup are left unchanged.
@@ -214,7 +217,7 @@ func fetchSavedMetrics(ctx context.Context, v *api.View, reports []*jobmetrics.R
 	var requests errgroup.Group
 	requests.SetLimit(parallelSavedMetrics)
 	for _, report := range reports {
-		backup := state.BackupToRead(v.View, state.LogOf(report.Run))
+		backup := state.BackupToRead(v.View, state.LogOf(report.Run)) // metrics are backed up with the log
 		if backup == nil {
 			continue
 		}

@@ -32,7 +32,7 @@ func exportLedger(ctx context.Context, v *api.View, in *ledgerInput) (*huma.Stre
 	}
 
 	export := func(ctx context.Context, resp *stream.Response) error {
-		out := bufio.NewWriterSize(resp, 64<<10) // or each line would be its own packet
+		out := bufio.NewWriterSize(resp, 64<<10) // avoids sending a packet for each line
 		rows := json.NewEncoder(out)
 		for e := range v.Costs(v.At()).Ledger(q.Workspace, q.Since, q.Until) {
 			if ctx.Err() != nil {

@@ -95,6 +95,7 @@ func getSpending(ctx context.Context, v *api.View, in *scopeInput) (*model.Spend
 		return nil, err
 	}
 
+	// The forecast includes what queued runs will cost. Without any prices they're free, so skip the planning.
 	var waiting []*model.QueueEntry
 	if len(v.Prices()) > 0 {
 		release, err := acquirePlanner(ctx, v)

@@ -50,6 +50,7 @@ func saveSnapshot(ctx context.Context, v *api.View, in *api.RawConnection) (*hum
 
 func restoreSnapshot(ctx context.Context, v *api.View, in *restoreInput) (result *model.RestoreResult, err error) {
 	body := in.Upload()
+	// Drain the upload before reporting an error, or the client may never receive the response.
 	defer func() {
 		if err != nil {
 			body.DiscardRest()
@@ -65,6 +66,6 @@ func restoreSnapshot(ctx context.Context, v *api.View, in *restoreInput) (result
 
 	v.Log.Warn("restoring cluster from snapshot", "by", v.Caller.User)
 	result, err = snapshots.Restore(ctx, v.Service.Cluster, v.NewRequestCaller(), body)
-	v.Refresh()
+	v.Refresh() // the view is from before the restore
 	return result, err
 }

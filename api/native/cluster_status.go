@@ -29,6 +29,8 @@ type statusInput struct {
 	All bool `query:"all" doc:"return one warning per object instead of grouping identical problems"`
 }
 
+// getStatus builds the overview that `berth status` shows: totals for the cluster, and warnings about anything that
+// needs attention. A warning's More field is the command that shows details or fixes the problem.
 func getStatus(ctx context.Context, v *api.View, in *statusInput) (*model.Overview, error) {
 	server := v.Service.Cluster.Status()
 	overview := &model.Overview{
@@ -47,6 +49,7 @@ func getStatus(ctx context.Context, v *api.View, in *statusInput) (*model.Overvi
 		Warnings:  []model.StatusWarning{},
 	}
 
+	// Cluster time (v.At) never goes backward, so it stays ahead of the wall clock (v.Now) after a clock is set back.
 	if ahead := v.At().Sub(v.Now()); ahead > clockWarning {
 		about := model.StatusWarning{
 			Severity: model.SeverityError,
@@ -162,6 +165,7 @@ const maxEndings = 20
 
 // endingSoon returns the visible instances that are about to be stopped or deleted, soonest first.
 func endingSoon(v *api.View) []model.ExpiringObject {
+	// Check the instances that have a stored warning, and those with an active run, which can have its own warnings.
 	candidates := map[string]*model.Instance{}
 	for inst := range v.WarnedInstances() {
 		candidates[inst.ID] = inst

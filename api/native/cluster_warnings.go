@@ -10,7 +10,8 @@ import (
 	"berth/model"
 )
 
-// warn adds a warning to s. It takes the message from text and all other fields from about.
+// warn adds a warning to the overview that `berth status` shows. It takes the message from text and all other fields
+// from about. about.More is the command that shows details or fixes the problem.
 func warn(s *model.Overview, about model.StatusWarning, text message.Text) {
 	about.Text = text
 	s.Warnings = append(s.Warnings, about)
@@ -59,7 +60,7 @@ func warnAboutNode(s *model.Overview, n *model.Node) {
 				Advise("If this takes more than a few minutes, check `berth admin cluster status` and the node's berthd log"))
 	}
 
-	if n.Waiting != nil {
+	if n.Waiting != nil { // hardware that's waiting to be accepted
 		accept := aboutNode(n, model.SeverityWarning, model.WarningHardwareWaiting, "")
 		accept.More = "berth admin node accept " + n.Name
 		warn(s, accept, message.New(
@@ -98,7 +99,7 @@ func warnAboutHost(s *model.Overview, n *model.Node) {
 			message.New("node %s has SIMULATED GPUs, not real hardware", n.Name))
 	}
 
-	// A node without GPUs doesn't need a driver.
+	// Ignore driver problems on a node without GPUs, which doesn't need a driver.
 	if problem := n.Facts.GPUMessage; problem != "" && n.Facts.GPUSource != "none" {
 		warn(s, aboutNode(n, model.SeverityWarning, "gpu_driver", ""), message.New("node %s: %s", n.Name, problem))
 	}
@@ -169,6 +170,8 @@ func warnAboutWorkspace(v *api.View, s *model.Overview, w *model.Workspace) {
 
 	warnAboutExpiry(v, s, w)
 	warnAboutStateSize(v, s, w)
+
+	// A gap is a reason that a limit can't be enforced on some active runs.
 	for _, gap := range v.Costs(v.Now()).LimitGaps(w.ID) {
 		warn(s, about, message.New("workspace %s: %s", w.Slug, gap))
 	}
@@ -178,7 +181,7 @@ func warnAboutWorkspace(v *api.View, s *model.Overview, w *model.Workspace) {
 func warnAboutPrices(v *api.View, s *model.Overview) {
 	prices := v.Prices()
 	if len(prices) == 0 && !hasMoneyLimit(v) {
-		return
+		return // the cluster doesn't track costs
 	}
 
 	for _, name := range unpricedGPUTypes(v, prices) {

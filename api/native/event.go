@@ -70,7 +70,7 @@ func getEvent(_ context.Context, v *api.View, in *getByIDInput) (*model.Event, e
 		Advise("To list events: `berth events`")
 }
 
-// eventKey returns a key that sorts events chronologically.
+// eventKey returns a key that sorts events chronologically. An event's ID has the form LOG_INDEX.NUMBER.
 func eventKey(e *model.Event) string {
 	index, n, _ := strings.Cut(e.ID, ".")
 	return fmt.Sprintf("%020s.%020s", index, n)
@@ -133,10 +133,13 @@ func streamEvents(ctx context.Context, v *api.View, in *streamEventsInput) (*hum
 	}}, nil
 }
 
+// gapMessage tells a client that some of the events it asked for have already been deleted.
 const gapMessage = "some events may be missing: only the latest 10,000 are kept. Older events are in the berthd log on each server"
 
-// sendEvents sends the events that follow the ID after, until ctx is done or a write fails.
+// sendEvents streams events until ctx is done or a write fails. after is the ID of the last event that the client has.
+// If object isn't empty, only events about that object are sent.
 func sendEvents(ctx context.Context, v *api.View, s *eventStream, after, object string) error {
+	// A line that starts with a colon is a comment, which clients ignore.
 	if err := s.write(": berth\n\n"); err != nil {
 		return err
 	}

@@ -74,6 +74,7 @@ func managesAnyWorkspace(v *api.View) bool {
 
 func getAuditRecord(_ context.Context, v *api.View, in *auditRecordInput) (*model.AuditRecord, error) {
 	canSee := auditVisibility(v)
+	// Audits starts at the requested number, or at the next record if that one doesn't exist.
 	for rec := range v.Audits(in.Number) {
 		if rec.Number == in.Number && canSee(rec) {
 			return presentAudit(v, rec), nil

@@ -13,6 +13,9 @@ import (
 	"berth/state"
 )
 
+// A notification target is a chat, mailbox or webhook that a user's notifications are sent to. Its URL is a secret, so
+// it's stored encrypted (sealed), along with a fingerprint that lets the state recognize duplicates.
+
 type addTargetInput struct {
 	Body model.AddTargetRequest
 }
@@ -42,7 +45,7 @@ func registerNotifications(r *api.Router) {
 		"Remove a notification target and its pending notifications", removeTarget, api.Conditional)
 }
 
-// visibleTargets returns the notification targets (chats, mailboxes and webhooks) that the caller can see.
+// visibleTargets returns the notification targets that the caller can see.
 func visibleTargets(v *api.View) iter.Seq[*model.NotificationTarget] {
 	return api.Filter(v.Targets(), func(t *model.NotificationTarget) bool {
 		return state.MaySeeTarget(v.Caller.StateCaller(), t)
@@ -120,6 +123,7 @@ func addTarget(ctx context.Context, v *api.View, in *addTargetInput) (*model.Add
 	}
 
 	cmd := &state.AddTarget{Name: in.Body.Name, On: in.Body.On, Destination: to}
+	// A retry of the request gets the first request's secret instead.
 	res, secret, err := v.SecretProposer(ctx)(cmd, secret)
 	if err != nil {
 		return nil, err

@@ -10,12 +10,15 @@ import (
 	"berth/state"
 )
 
-// addRanks summarizes a gang's ranks in the gang. It calls present to get each rank as clients see it.
+// A gang is a job made of several containers that start together, as in distributed training. Each container is a rank,
+// numbered from 0. The gang and each of its ranks are all stored as a model.Instance.
+
+// addRanks fills in a gang's fields from its ranks. It calls present to get each rank as clients see it.
 func addRanks(v *api.View, gang *model.Instance, present func(*api.View, *model.Instance) *model.Instance) {
 	var ranks []*model.Instance
 	for rank := range state.PartsOf(v, gang) {
 		ranks = append(ranks, present(v, rank))
-		addRank(gang, ranks[rank.Rank])
+		addRank(gang, ranks[rank.Rank]) // ranks come in order, so this is the one just added
 	}
 	if len(ranks) == 0 {
 		return // the gang has been deleted
@@ -42,8 +45,9 @@ func addRanks(v *api.View, gang *model.Instance, present func(*api.View, *model.
 	setMessage(gang, text)
 }
 
-// representativeRank returns the rank whose status is shown for the whole gang. That's the one with the gang's latest
-// run, unless another has a problem that the state doesn't record, such as an unreachable node.
+// representativeRank returns the rank whose status is shown for the whole gang. It prefers a rank with a problem that's
+// only detected when the rank is presented, such as an unreachable node. Otherwise it's the rank with the gang's latest
+// run.
 func representativeRank(gang *model.Instance, ranks []*model.Instance) *model.Instance {
 	problems := []string{
 		model.ReasonNodeUnreachable,

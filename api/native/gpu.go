@@ -90,7 +90,7 @@ func listDevices(_ context.Context, v *api.View, in *listDevicesInput) (*api.Pag
 // hides the IDs of runs on the GPU that the caller can't see.
 func presentDevice(v *api.View, d *gpu.Device) *gpu.Device {
 	shown := *state.WithReservation(v.View, d)
-	problem := d.MultiGPUProblem()
+	problem := d.MultiGPUProblem() // any problem, including one that only rules out multi-GPU runs
 	shown.Reason = problem.Reason
 	shown.Text = problem.Map(v.WithHardwareNames)
 	shown.CanClear = problem.CanClear
@@ -108,6 +108,7 @@ func presentDevice(v *api.View, d *gpu.Device) *gpu.Device {
 		return &shown
 	}
 
+	// Holders are the runs that are using the GPU.
 	shown.Holders = slices.Clone(d.Holders)
 	for i := range shown.Holders {
 		if run := v.Run(shown.Holders[i].Run); run == nil || !v.CanSee(run.Workspace) {
@@ -146,7 +147,7 @@ func changeDevice(ctx context.Context, v *api.View, d *gpu.Device, command state
 		return nil, err
 	}
 
-	// Another request may have removed the GPU since.
+	// Keep the old copy if another request has removed the GPU in the meantime.
 	if updated := v.Device(d.UUID); updated != nil {
 		d = updated
 	}

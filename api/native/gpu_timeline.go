@@ -43,7 +43,7 @@ func getTimeline(ctx context.Context, v *api.View, in *timelineInput) (*timeline
 		if err != nil {
 			return nil, err
 		}
-		q.Instance = state.FirstRank(v.View, inst).ID
+		q.Instance = state.FirstRank(v.View, inst).ID // inst itself, or rank 0 if it's a multi-container job (a gang)
 	}
 
 	// A long period takes a lot of CPU time, so each caller gets one timeline at a time.

@@ -31,8 +31,8 @@ func registerMetrics(r *api.Router) {
 // sampleTimeout limits how long to wait for a node's GPU samples, since its driver can hang.
 const sampleTimeout = 5 * time.Second
 
-// listDeviceMetrics returns a current sample for each GPU. Nodes that don't respond are left out, unless the request
-// names one.
+// listDeviceMetrics returns a current sample for each GPU. Nodes that don't respond are left out. If the request asks
+// for a single node, no response is an error.
 func listDeviceMetrics(ctx context.Context, v *api.View, in *api.NodePaging) (*api.PageResponse[gpu.Sample], error) {
 	nodes, err := v.SelectNodes(in.Node)
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 // doesn't. A drain takes a GPU out of service on purpose, and an eviction stops a run on a broken GPU.
 
 // warnAboutDevices adds one warning for each kind of problem among a node's GPUs, using the details of the first GPU
-// that has it. A MIG slice isn't counted if its parent GPU has the same problem.
+// that has it. A MIG slice (a partition of a GPU) isn't counted if its parent GPU has the same problem.
 func warnAboutDevices(v *api.View, s *model.Overview, n *model.Node) {
 	affected := map[string][]*gpu.Device{} // keyed by reason
 	reasonOf := map[string]string{}        // keyed by GPU UUID
@@ -111,7 +111,7 @@ func warnAboutGPUs(
 	warn(s, about, text.Prefix("%s", subject))
 }
 
-// warnAboutEvictions adds a warning if the eviction limit is keeping runs on broken GPUs.
+// warnAboutEvictions adds a warning if runs are still on broken GPUs because berth limits how fast it evicts them.
 func warnAboutEvictions(v *api.View, s *model.Overview) {
 	plan := v.PlanEvictions(v.Now(), func(run *model.Run) bool { return v.CanMove(v.View, run) })
 	if plan.Waiting == 0 {

@@ -21,7 +21,8 @@ func registerSaveImage(r *api.Router) {
 }
 
 func saveImage(ctx context.Context, v *api.View, in *saveImageInput) (*model.ImageOnNode, error) {
-	// A run token doesn't own its instance, so this case has to come before the error check.
+	// A process inside an instance can save that instance with its run token. The token doesn't count as the owner, so
+	// FindOwnInstance returns both the instance and an error, and this case has to come before the error check.
 	inst, err := v.FindOwnInstance(in.ID, in.Ref())
 	if inst != nil && v.Caller.Run != "" && inst.Run == v.Caller.Run {
 		return saveCaller(ctx, v, inst, in.Body)
@@ -46,6 +47,7 @@ func saveImage(ctx context.Context, v *api.View, in *saveImageInput) (*model.Ima
 		Open:     files.open,
 	}
 
+	// If the container isn't running, its root filesystem is read from the volume, on the volume's node.
 	if files.disk != nil {
 		if inst.Array != "" {
 			return nil, model.Errorf(model.CodeConflict,
@@ -54,6 +56,7 @@ func saveImage(ctx context.Context, v *api.View, in *saveImageInput) (*model.Ima
 		container.Node = v.Node(v.Volume(files.objectID).Node)
 	}
 
+	// Enter writes an audit record if the instance belongs to another user.
 	ctx, cancel, err := v.Enter(ctx, files.objectID, state.EnterToRead)
 	if err != nil {
 		return nil, err

@@ -41,6 +41,7 @@ func registerInstances(r *api.Router) {
 		"Get the settings that berth up --recreate keeps", api.WithTarget(getOverrides))
 }
 
+// getOverrides returns the settings that the user chose explicitly, which are kept when the instance is recreated.
 func getOverrides(_ context.Context, v *api.View, inst *model.Instance, _ *instanceInput) (*model.Overrides, error) {
 	if err := v.CheckOwner(inst); err != nil {
 		return nil, err

@@ -51,7 +51,7 @@ func registerInstanceActions(r *api.Router) {
 // checked.
 type CommandBuilder func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error)
 
-// StartCommand builds the command that starts an instance.
+// StartCommand builds the command that starts an instance with the image version that it already has.
 func StartCommand(_ context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
 	if err := images.CheckKept(v, inst); err != nil {
 		return nil, err
@@ -59,7 +59,8 @@ func StartCommand(_ context.Context, v *api.View, inst *model.Instance) (state.C
 	return &state.StartInstance{ID: inst.ID}, nil
 }
 
-// chooseDigest returns the image digest to start an instance with, or an empty string to keep its current image.
+// chooseDigest returns the image digest to start an instance with. Without Pull, it checks that the instance's current
+// image can still be used, and returns an empty string to keep that image.
 func (o PullOption) chooseDigest(ctx context.Context, v *api.View, inst *model.Instance) (string, error) {
 	if !o.Pull {
 		return "", images.CheckKept(v, inst)
@@ -94,8 +95,8 @@ func FinalDeleteCommand(_ context.Context, _ *api.View, inst *model.Instance) (s
 	return &state.DeleteInstance{ID: inst.ID, IsFinal: true}, nil
 }
 
-// ChangeInstance proposes a command for the instance with the given ID. Unlike the native API, it doesn't accept an
-// instance's name.
+// ChangeInstance proposes a command for the instance with the given ID. It's for the APIs that mimic other products, so
+// unlike berth's own routes, it doesn't accept an instance's name.
 func ChangeInstance(ctx context.Context, v *api.View, id string, command CommandBuilder) (*model.Instance, error) {
 	onlyByID := func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
 		if inst.ID != model.CanonicalID(id) {

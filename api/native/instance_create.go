@@ -156,7 +156,7 @@ func createCommand(
 		ToBeDeletedAt:      deleteAt,
 		LocalFolder:        req.LocalFolder,
 		JobArray:           array,
-		Ranks:              make([]string, req.Ranks),
+		Ranks:              make([]string, req.Ranks), // one slot for the ID of each rank
 		HasLauncher:        req.HasLauncher,
 		Budget:             req.Budget,
 		WebUsers:           req.WebUsers,
@@ -166,8 +166,9 @@ func createCommand(
 	}, nil
 }
 
-// chooseOverrides returns the settings to keep if the instance is recreated. By default that's the whole request,
-// because only `berth up` mixes the user's own choices with settings from other sources.
+// chooseOverrides returns the user's own choices, which are kept if the instance is recreated. `berth up` lists them in
+// req.Overrides, because its requests also contain settings from other sources. For other clients, the whole request
+// counts.
 func chooseOverrides(t *model.Template, req *model.CreateInstanceRequest) *model.Overrides {
 	if t.Kind == model.KindJob {
 		return nil
@@ -180,9 +181,12 @@ func chooseOverrides(t *model.Template, req *model.CreateInstanceRequest) *model
 	return overrides.WithoutSecrets(t)
 }
 
-// chooseImage returns the image digest for a new instance. from is the ID of the volume or backup that it starts from,
-// if any. If the image name is unchanged, the instance keeps the version that those files were used with. In the same
-// way, a child instance gets its parent's version.
+// chooseImage returns the image digest for a new instance. from is the ID of the volume or backup that the instance
+// starts from, if any.
+//
+// An instance that starts from existing files gets the image version that those files were last used with. One that's
+// created from inside another instance gets its parent's version. Neither applies if the image has a different name or
+// pull is set. Then the name is resolved again.
 func chooseImage(ctx context.Context, v *api.View, w *model.Workspace, image, from string, pull bool) (string, error) {
 	var earlier model.RunSpec
 	if backup := v.Backup(from); backup != nil {

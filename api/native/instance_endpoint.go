@@ -47,6 +47,7 @@ func getAccess(ctx context.Context, v *api.View, inst *model.Instance, in *acces
 		return &accessResponse{Meta: v.Meta(), Cache: "no-store", Body: sharedWebApps(ctx, v, inst)}, nil
 	}
 
+	// With hide_secrets, return only the secrets' names, and strip their values from the URLs.
 	secrets := secretNames(v, inst)
 	expand := model.PathWithoutSecrets
 	if !in.HideSecrets {
@@ -143,8 +144,9 @@ func InstanceEndpoints(ctx context.Context, v *api.View, inst *model.Instance) (
 	return allEndpoints(inst, withSecrets(secrets)), nil
 }
 
-// revealSecrets is like openSecrets, but also writes an audit record. That's because a notebook's token lets the caller
-// in through a published port, where berth records nothing. Read-only callers get no values, so they need no record.
+// revealSecrets is like openSecrets, but also writes an audit record. A secret such as a notebook's token gives access
+// through a published port, where berth can't record anything, so the record is written now. Read-only callers get no
+// values, so they need no record.
 func revealSecrets(ctx context.Context, v *api.View, inst *model.Instance) (map[string]string, error) {
 	secrets, err := openSecrets(v, inst)
 	if err != nil {
@@ -199,7 +201,7 @@ func StartPath(v *api.View, inst *model.Instance, port *model.Port) (string, err
 	return withSecrets(secrets)(port.Path), nil
 }
 
-// isGenerated reports whether the instance's template has berth generate the value of a variable.
+// isGenerated reports whether the instance's template tells berth to generate a variable's value.
 func isGenerated(v *api.View, inst *model.Instance, name string) bool {
 	t := v.Template(inst.Template.Name)
 	if t == nil {
@@ -226,7 +228,7 @@ func endpointOf(inst *model.Instance, info model.AccessInfo, expand func(path st
 		address := net.JoinHostPort(info.Host, strconv.Itoa(info.Port))
 		e.URL = strings.ToLower(info.Protocol) + "://" + address + e.Path
 	case "SSH":
-		// The host is quoted because it comes from a worker's report.
+		// The host comes from a worker, which isn't trusted, and users paste this command into a shell. So quote it.
 		e.Command = fmt.Sprintf("ssh -p %d %s", info.Port, model.ShellWord(info.Host))
 	}
 	return e

@@ -121,6 +121,7 @@ func serveStream(
 	}
 	defer stop()
 
+	// Count the stream, so that a server that's shutting down can wait for it.
 	v.Streams.Add(1)
 	defer v.Streams.Done()
 

@@ -123,8 +123,9 @@ func copyTo(ctx context.Context, v *api.View, in *filesInput) (*struct{}, error)
 			"volume %s is a read-only backup of instance %s", volume.ID, volume.Name)
 	}
 
-	// A container chooses its jobs' names, and could reuse the name of an instance that its owner has deleted. So such
-	// a job only receives files when it's addressed by ID. The lookup fails for a volume ID, which is fine.
+	// Code in a container can submit jobs and choose their names. It could take the name of an instance that its owner
+	// has deleted, and then read files that were meant for that instance. So such a job only receives files when it's
+	// addressed by ID. The lookup fails for a volume ID, which is fine.
 	named, _ := v.FindInstance(in.ID, in.Ref())
 	if named != nil && named.Parent != "" && named.ID != in.ID {
 		return nil, model.Errorf(model.CodeConflict,
@@ -197,6 +198,7 @@ func sendFile(ctx context.Context, pack outputWriter, name string, resp *stream.
 		writer.CloseWithError(err)
 	}()
 
+	// On return, stop pack and wait for its goroutine.
 	defer func() {
 		cancel()
 		_ = packed.Close() // never fails

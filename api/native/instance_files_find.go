@@ -25,7 +25,7 @@ type instanceFiles struct {
 	// run is the active or most recent run. It has no ID if only its settings are known.
 	run *model.Run
 
-	// disk is the volume to open, or nil if the run's container is running.
+	// disk is the volume to open, or nil if the files are read from the run's container.
 	disk *model.StoredDisk
 
 	// These are only set for a running container, so that afterExit can switch to its volume.
@@ -64,6 +64,7 @@ func (f *instanceFiles) afterExit(ctx context.Context, timeout time.Duration) *i
 		return nil
 	}
 
+	// Give up if the volume is being deleted, or has been moved or transferred in the meantime.
 	volume := view.Volume(f.run.Volume)
 	if volume == nil || volume.Purging || volume.Incoming != nil {
 		return nil
@@ -115,7 +116,7 @@ func findFiles(ctx context.Context, v *api.View, in *filesInput) (*instanceFiles
 		return findFilesOnDisk(v, inst)
 	}
 	if volume := v.Volume(inst.Volume); volume != nil && volume.Incoming != nil {
-		return findFilesOnDisk(v, inst)
+		return findFilesOnDisk(v, inst) // the run has no container until its volume has been moved or restored
 	}
 
 	run, agent, err := findContainer(v, inst)
@@ -185,7 +186,7 @@ func findFilesOnDisk(v *api.View, inst *model.Instance) (*instanceFiles, error) 
 	case inst.Status == model.StatusPending:
 		return nil, model.Errorf(model.CodeConflict, "instance %s is pending and has no files yet", inst.Name).
 			Advise("To see why: `berth get %s`", inst.Name)
-	case inst.Array != "":
+	case inst.Array != "": // a task in an array
 		return nil, model.Errorf(model.CodeConflict, "only the results of %s are kept, not its other files", inst.Name).
 			Advise("To download them: `berth job results %s`", inst.Name)
 	}
@@ -223,7 +224,7 @@ const unknownDataDir = "/workspace"
 // lastKnownRun reconstructs the last run on a detached volume from whatever is left: the run itself, the instance, or
 // a backup. It never returns nil.
 func lastKnownRun(v *api.View, volume *model.Volume) *model.Run {
-	// For a volume opened from a backup, go by the volume that was backed up.
+	// For a temporary volume that was opened from a backup, use the original volume instead, if it still exists.
 	backup := v.Backup(volume.ShowsBackup)
 	if backup != nil {
 		volume = cmp.Or(v.Volume(backup.Subject.ID), volume)
@@ -239,6 +240,7 @@ func lastKnownRun(v *api.View, volume *model.Volume) *model.Run {
 		backup = state.LastBackup(v.View, volume.ID)
 	}
 
+	// A backup records the image and the data directory that its files were used with.
 	if backup != nil && backup.Origin.VolumePath != "" {
 		run.Kind = backup.Origin.Kind
 		run.Spec.Image = backup.Origin.Image

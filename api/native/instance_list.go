@@ -13,7 +13,7 @@ import (
 )
 
 // A workspace can have 100,000 finished jobs, and each one is expensive to read. So a list only reads as many of them
-// as the response needs.
+// as the response needs. In this file, "ended" means a finished job, and "live" means any other instance.
 
 type listInstancesInput struct {
 	api.Scope
@@ -62,6 +62,7 @@ func listInstances(_ context.Context, v *api.View, in *listInstancesInput) (*api
 	if in.mayHaveEndedJobs() && in.MaxEnded == 0 {
 		isListed := matches
 		if in.MaxWaiting > 0 {
+			// A queued job is only listed if it's among the newest max_waiting, which selectLive picks.
 			live := in.selectLive(v, workspaces, matches)
 			isListed = func(i *model.Instance) bool {
 				return matches(i) && (!i.IsPendingJob() || slices.Contains(live, i))
@@ -87,7 +88,7 @@ func listInstances(_ context.Context, v *api.View, in *listInstancesInput) (*api
 			ended = append(ended, in.selectEndedJobs(v, w, matches)...)
 		}
 	}
-	if in.Search == "" {
+	if in.Search == "" { // a search ranks its matches by name instead
 		ended = newestJobs(ended, in.MaxEnded)
 	}
 
@@ -102,7 +103,7 @@ func instanceKey(i *model.Instance) string { return rowKey(i.Workspace, i.ID) }
 
 // matches reports whether an instance passes the request's filters.
 func (in *listInstancesInput) matches(inst *model.Instance, caller string) bool {
-	if inst.IsPart() && in.Array == "" { // tasks and ranks are listed only on request
+	if inst.IsPart() && in.Array == "" { // an array's tasks and a gang's ranks are listed only on request
 		return false
 	}
 	if in.Current && !inst.IsCurrent() {
@@ -156,7 +157,7 @@ func (in *listInstancesInput) selectLive(
 		placed := map[string]bool{}
 		for run := range v.ActiveRuns(w.ID) {
 			ids := []string{run.Instance}
-			if run.Group != "" && run.Group != run.Instance {
+			if run.Group != "" && run.Group != run.Instance { // Group is the ID of a rank's gang
 				ids = append(ids, run.Group)
 			}
 			for _, id := range ids {
@@ -168,6 +169,7 @@ func (in *listInstancesInput) selectLive(
 			}
 		}
 
+		// PendingJobs yields the newest jobs first.
 		var newest []*model.Instance
 		for job := range v.PendingJobs(w.ID) {
 			if placed[job.ID] || !matches(job) {

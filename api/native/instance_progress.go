@@ -13,7 +13,8 @@ import (
 )
 
 // This file describes what a starting instance is waiting for: its image pull, or the other ranks of its gang (a job
-// whose containers start together). A rank counts as missing until it's ready and its pings have reached the others.
+// whose containers, called ranks, start together). Once a rank is ready, it pings the others to test the network. It
+// counts as missing until those pings get through.
 
 // maxPullTime limits the total time that a request spends asking nodes for the progress of image pulls and volume
 // moves. Without it, a hung node would delay a list once for each of its instances.
@@ -82,7 +83,8 @@ func addMissingRanks(v *api.View, inst *model.Instance) {
 	}
 }
 
-// isPinging reports whether a missing rank is itself ready, and is only waiting for its pings to get through.
+// isPinging reports whether a missing rank is itself ready, and is only waiting for its pings to get through. That
+// follows from state.MissingRanks, which returns nothing for a rank that isn't ready.
 func isPinging(v *api.View, rank *model.Run) bool {
 	return len(state.MissingRanks(v.View, rank)) > 0
 }

@@ -28,6 +28,7 @@ func registerOwnershipTransfer(r *api.Router) {
 
 // transferInstance transfers an instance to another user. Nothing reaches that user before every check has passed.
 func transferInstance(ctx context.Context, v *api.View, in *transferInstanceInput) (*model.Instance, error) {
+	// prepare sets image if the instance has a private image, which the new owner needs a copy of.
 	var image *images.Transfer
 	prepare := func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
 		cmd, err := transferCommand(v, inst, in.Body.To)
@@ -60,7 +61,7 @@ func transferInstance(ctx context.Context, v *api.View, in *transferInstanceInpu
 
 	inst, err := changeInstance(ctx, v, &in.InstanceTarget, prepare)
 	if err != nil && image != nil {
-		image.Discard(ctx, v, err)
+		image.Discard(ctx, v, err) // the transfer failed, so the new owner must not keep the copy
 	}
 	return inst, err
 }
@@ -106,6 +107,7 @@ type transferVolumeInput struct {
 func transferVolumeOwnership(
 	ctx context.Context, v *api.View, volume *model.Volume, in *transferVolumeInput,
 ) (*model.Volume, error) {
+	// A retry with the same Idempotency-Key has nothing left to do.
 	earlier, err := v.ReplayedResult(ctx)
 	if err != nil {
 		return nil, err
@@ -119,6 +121,8 @@ func transferVolumeOwnership(
 		To:          in.Body.To,
 		ImageDigest: lastKnownRun(v, volume).Spec.ImageDigest,
 	}
+
+	// Scanning for secrets can take minutes, so first find out whether the state would reject the command.
 	if err := v.TryCommands(v.NewRequestCaller(), v.Now(), cmd); err != nil {
 		return nil, err
 	}
@@ -132,7 +136,7 @@ func transferVolumeOwnership(
 	// them from an instance whose image can't be transferred.
 	var imageErr error
 	owner := oci.Scope{Workspace: volume.Workspace, Owner: volume.Owner}
-	image := images.NewTransfer(v, owner, cmd.ImageDigest, cmd.To)
+	image := images.NewTransfer(v, owner, cmd.ImageDigest, cmd.To) // nil if the new owner can already use it
 	if image != nil {
 		imageErr = storeImageOfVolume(ctx, v, volume, image, in.Body.AllowSecrets)
 	}

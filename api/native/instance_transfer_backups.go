@@ -64,6 +64,7 @@ func refreshBackup(ctx context.Context, v *api.View, id string) error {
 			return err
 		}
 
+		// Wait until this server's state includes the command, and the backup has finished or been dropped.
 		view = await(ctx, func(view state.View) bool {
 			b := view.Backup(started.Object)
 			return view.Index() >= started.Index && (b == nil || b.Phase != model.BackupOpen)

@@ -20,12 +20,15 @@ import (
 	"berth/runtime"
 )
 
+// A transfer gives an instance or volume to another user. Its files, image or settings may contain the previous owner's
+// private values, such as the values of their secrets. This file searches for those values before the transfer.
+
 // generatedValue matches the secrets that berth generates with rand.Text.
 var generatedValue = regexp.MustCompile(`(?i)^[A-Z2-7]{26}$`)
 
 // checkInstanceForSecrets returns an error if transferring an instance would hand one of its owner's secrets to the new
-// owner. variables holds the template variables that the new owner will get. image is nil unless a private image is
-// transferred too.
+// owner. It also replaces outdated backups, which could still contain them. variables holds the template variables that
+// the new owner will get. image is nil unless a private image is transferred too.
 func checkInstanceForSecrets(
 	ctx context.Context, v *api.View, inst *model.Instance, variables map[string]string, image *images.Transfer,
 ) error {
@@ -49,7 +52,7 @@ func checkInstanceForSecrets(
 }
 
 // checkSecretsExist returns an error if an instance used a secret that has since been deleted, since there's no way to
-// search for its value. That happens to all of a removed user's secrets.
+// search for its value. That happens to all of a removed user's secrets. what names the instance in the error.
 func checkSecretsExist(v *api.View, what string, inst *model.Instance) error {
 	for _, used := range inst.Spec.Secrets {
 		if _, err := v.Secret(inst, used.Name); err != nil {
@@ -91,7 +94,7 @@ func searchInstance(
 		return err
 	}
 
-	// This is the condition under which state.TransferInstance passes the upload on to the new owner.
+	// Only scan the upload if state.TransferInstance will pass it on to the new owner. This is the same condition.
 	if upload := inst.Spec.Upload; upload != nil && inst.Code == nil {
 		err := scanUpload(ctx, v, scanner, upload)
 		if err != nil && model.CodeOf(err) != model.CodeNotFound {

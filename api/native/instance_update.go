@@ -87,6 +87,7 @@ func updateCommand(v *api.View, inst *model.Instance, req *model.UpdateInstanceR
 // checkReadOnlyFields rejects a request that tries to change a read-only field, and tells the user what to do instead.
 // shown is the instance as clients currently see it.
 func checkReadOnlyFields(ctx context.Context, shown *model.Instance) error {
+	// RefuseChanges takes the advice to give, followed by the JSON fields that it applies to.
 	if err := api.RefuseChanges(ctx, shown, "start, stop or delete the instance", "desired"); err != nil {
 		return err
 	}

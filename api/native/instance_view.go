@@ -18,7 +18,8 @@ func PresentInstance(v *api.View, inst *model.Instance) *model.Instance {
 	return presentWithRanks(v, inst, PresentInstance)
 }
 
-// presentWithRanks implements PresentInstance. If inst is a gang, it calls presentRank for each rank.
+// presentWithRanks implements PresentInstance. If inst is a gang (a job with several containers, called ranks), it
+// calls presentRank for each rank.
 func presentWithRanks(
 	v *api.View, inst *model.Instance, presentRank func(*api.View, *model.Instance) *model.Instance,
 ) *model.Instance {
@@ -54,6 +55,7 @@ func presentWithRanks(
 	addNodeProblem(v, &out)
 	addArrayProgress(v, &out)
 
+	// Offer the remedy, unless one of the steps above found a different reason to show.
 	if remedy := out.Remedy; remedy != nil && out.Reason == inst.Reason {
 		text := message.Plain(out.Message).Advise("To restart it with %s: %s", remedy.Amount, remedy.Command)
 		setMessage(&out, text)
@@ -62,8 +64,9 @@ func presentWithRanks(
 	return &out
 }
 
-// addIDs makes out's message and advice refer to the instance and its dependencies by ID wherever a name could resolve
-// to a job from another repository.
+// addIDs replaces names with IDs in out's message and advice wherever a name is ambiguous. Jobs from different
+// repositories can share a name, so a suggested command could act on the wrong one. inst is the stored instance, and
+// out is the copy for the client.
 func addIDs(v *api.View, inst, out *model.Instance) {
 	out.NeedsID = v.NeedsID(inst)
 	if out.NeedsID {
@@ -139,12 +142,12 @@ func addNextStart(v *api.View, inst *model.Instance) {
 		case change.Flag == "project":
 			change.Has = projectTitle(change.Has)
 			change.Wants = projectTitle(change.Wants)
-		case change.Item != "" && v.CheckOwner(inst) != nil:
-			// The names of variables and secrets are private.
+		case change.Item != "" && v.CheckOwner(inst) != nil: // Item names a variable or a secret
+			// Only the owner can see those names.
 			*change = model.Change{Flag: change.Flag, Item: "(hidden)"}
 		}
 	}
-	inst.NextStart = slices.Compact(inst.NextStart)
+	inst.NextStart = slices.Compact(inst.NextStart) // merges the hidden entries
 }
 
 // addPublicPorts adds the ports that are public in the active run or will be public in the next one.
@@ -200,6 +203,7 @@ func addGPUFault(v *api.View, inst *model.Instance) {
 
 // addNodeProblem replaces the message of an instance whose node is unreachable or has a full disk.
 func addNodeProblem(v *api.View, inst *model.Instance) {
+	// Note if one of the instance's runs may still be running on a node that's offline.
 	for _, run := range v.OfflineRuns(v.Now()) {
 		sameGang := run.Group != "" && run.Group == inst.Group
 		if run.Instance == inst.ID || run.Array == inst.ID || sameGang {
@@ -238,6 +242,7 @@ func presentWithPrice(v *api.View, inst *model.Instance) *model.Instance {
 	out := presentWithRanks(v, inst, presentWithPrice)
 	addArrayPrice(v, out)
 
+	// List the active jobs that were submitted from inside the instance, by name if that's enough to find them.
 	for job := range v.ActiveChildren(inst.ID) {
 		ref := job.Name
 		if job.Owner != v.Caller.User || v.NeedsID(job) {

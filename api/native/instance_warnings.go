@@ -35,6 +35,7 @@ func instanceWarnings(v *api.View, inst *model.Instance) []model.Warning {
 
 // runWarnings returns a run's warnings with their fixes. That includes a warning if a budget will run out soon.
 func runWarnings(v *api.View, run *model.Run) []model.Warning {
+	// Leave out the stored budget warning, because a fresh forecast replaces it below.
 	all := slices.Clone(run.Warnings.Without(model.ReasonAnyBudget))
 	for i := range all {
 		if v.Instance(run.Instance) == nil {
@@ -50,7 +51,7 @@ func runWarnings(v *api.View, run *model.Run) []model.Warning {
 		}
 	}
 
-	// Any stored budget warning was left out above. A fresh forecast replaces it, however far off its end is.
+	// Warn if the budget runs out soon. A run that was already warned keeps its warning, however far off the end is now.
 	w := budgetWarning(v, run)
 	if w == nil {
 		return all

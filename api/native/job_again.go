@@ -30,6 +30,7 @@ func registerJobAgain(r *api.Router) {
 
 // submitAgain creates a new job as a copy of an existing job, with the changes in the request.
 func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Instance, error) {
+	// A retry with the same Idempotency-Key gets the job from the first request.
 	requested := &model.Instance{Name: in.Body.Name, Kind: model.KindJob}
 	if replayed, err := replayedInstance(ctx, v, requested); replayed != nil || err != nil {
 		return replayed, err
@@ -61,6 +62,7 @@ func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Insta
 		cmd.Spec.IdleTimeout = v.Workspace(job.Workspace).DefaultIdleTimeout
 	}
 
+	// The scope is the repository in which the copy's name is looked up. The caller's wins over the original's.
 	cmd.LocalFolder.Scope = cmp.Or(v.NameScope, cmd.LocalFolder.Scope)
 	cmd.Name = cmp.Or(in.Body.Name, nextJobName(v, job))
 	cmd.Spec.ImageDigest, err = images.PinAgain(ctx, v, job)
@@ -74,8 +76,8 @@ func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Insta
 	return proposeInstance(ctx, v, cmd)
 }
 
-// originalOf returns a job as it was submitted. For a rank, that's the whole gang. An array's task becomes a standalone
-// job with the task's values.
+// originalOf returns a job as it was submitted. For one container (rank) of a multi-container job (gang), that's the
+// whole gang. An array's task becomes a standalone job with the task's values.
 func originalOf(v *api.View, job *model.Instance) *model.Instance {
 	if gang := v.Instance(job.Group); gang != nil {
 		job = gang
@@ -129,7 +131,7 @@ func checkRepeatable(ctx context.Context, v *api.View, job *model.Instance) erro
 	if code == nil {
 		return nil
 	}
-	if code.ID == "" {
+	if code.ID == "" { // the job was transferred without its upload
 		return model.Errorf(model.CodeConflict,
 			"can't resubmit %s: its code was uploaded by the previous owner", job.Name).
 			Advise("To rerun it with the files on its volume: `berth start %s`", job.Name)
@@ -217,7 +219,8 @@ func dropUninheritedSettings(v *api.View, old *model.Instance, cmd *state.Create
 // nextJobName returns a name for the copy of a job: the first one of NAME-2, NAME-3 and so on that's free. A gang tries
 // NAME-again first, and the array task NAME_7 tries NAME-7 first.
 func nextJobName(v *api.View, job *model.Instance) string {
-	// Inside a container, the name must not depend on what the other tasks or ranks have submitted.
+	// Only the caller's own instances count. A caller inside a container also has its own scope for names, so that the
+	// result doesn't depend on what the other tasks or ranks have submitted.
 	isOwn := func(i *model.Instance) bool {
 		inScope := v.Caller.NameScope == "" || i.LocalFolder.Scope == v.Caller.NameScope
 		return i.Owner == v.Caller.User && inScope

@@ -16,8 +16,9 @@ import (
 	"berth/state"
 )
 
-// Inputs sends a run's node the results of the jobs that the run depends on (see state/job_inputs.go). Each job's
-// directory has the same layout as a download of its results, and the files come from the same nodes and backups.
+// Inputs sends a run's node the run's inputs: the results of the jobs that it depends on (see state/job_inputs.go).
+// Each job's directory has the same layout as a download of its results, and the files come from the same nodes and
+// backups.
 type Inputs struct{ Service *api.Service }
 
 // maxSkippedBytes limits the size of the file that lists the entries left out of the inputs.
@@ -30,8 +31,8 @@ func (in Inputs) Write(ctx context.Context, view state.View, run *model.Run, w i
 		return err
 	}
 
-	// Act as a cluster admin, since the owner may be one without being a member of the workspace. addResults still
-	// checks that the owner can read each volume.
+	// Act as a cluster admin, because the run's owner may be an admin who isn't a member of the workspace. This grants
+	// no extra access, since addResults checks that the owner can read each volume.
 	caller := access.Principal{User: owner, Role: model.RoleClusterAdmin}
 	v := &api.View{View: view, Service: in.Service, Caller: caller}
 

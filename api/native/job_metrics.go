@@ -113,6 +113,7 @@ func fetchMetricsFromNodes(ctx context.Context, v *api.View, reports []*jobmetri
 
 	var requests sync.WaitGroup
 	for id, byRun := range byNode {
+		// problem is the message for this node's reports in case it can't be asked.
 		problem := "the node that stored the results was removed from the cluster"
 		node := v.Node(id)
 		if node != nil {

@@ -21,7 +21,8 @@ import (
 )
 
 // Results are the files that a job writes to $BERTH_RESULTS on its volume. One download can span several volumes,
-// because each task or rank has its own, and a job may also have volumes from earlier attempts.
+// because each part of a job (an array's task or a gang's rank) has its own, and a job may also have volumes from
+// earlier attempts. A "copy" is the results on one of those volumes.
 
 type jobResultsInput struct {
 	InstanceTarget
@@ -61,8 +62,8 @@ func getJobResults(
 	})
 }
 
-// streamJobResults responds with the archive that write produces. It appends a list of the archive's files, which keeps
-// them out of the user's later uploads.
+// streamJobResults responds with the archive that write produces. It appends a list of the archive's files. The CLI
+// uses that list to leave downloaded results out of later uploads.
 func streamJobResults(
 	ctx context.Context, v *api.View, in *jobResultsInput, objectID string, write outputWriter,
 ) (*huma.StreamResponse, error) {
@@ -129,6 +130,7 @@ func copiesOfParts(
 			reports = reports[1:]
 		} else if own := disks[job.ID]; len(own) > 0 {
 			// After a transfer, the runs are gone and only the volumes are left.
+			// A volume has the ID of one of its runs, so a stand-in run with that ID leads findResults to it.
 			id := cmp.Or(job.Volume, own[len(own)-1].ID)
 			run = &model.Run{ID: id, Volume: id}
 			hasFiles = true
@@ -145,8 +147,9 @@ func copiesOfParts(
 	return copies
 }
 
-// findResultsOfJob locates the results of a job without tasks or ranks. It returns the ID to pass to findResults for
-// the latest results, which is empty if the job hasn't started, and the results on the job's other volumes.
+// findResultsOfJob locates the results of a job without tasks or ranks. It returns two things:
+//   - runID identifies the latest results, and can be passed to findResults. It's empty if the job hasn't started.
+//   - others holds the results of earlier attempts that used different volumes.
 func findResultsOfJob(v *api.View, job *model.Instance) (run string, others []resultCopy) {
 	// A job that was transferred to another user has no run, so default to its volume. That works because a volume has
 	// the ID of one of its earlier runs.

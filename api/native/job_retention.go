@@ -26,8 +26,8 @@ func pruneJobs(ctx context.Context, v *api.View, w *model.Workspace, in *pruneIn
 	return nil, err
 }
 
-// warnAboutExpiry adds a warning for each user whose jobs will be deleted soon. It only includes jobs that the caller
-// is allowed to keep.
+// warnAboutExpiry adds a warning for each user whose jobs will be deleted soon. It only includes jobs whose deletion
+// the caller can postpone.
 func warnAboutExpiry(v *api.View, s *model.Overview, w *model.Workspace) {
 	for first, text := range v.ExpiringJobs(w.ID) {
 		if v.CheckOwner(first) == nil {

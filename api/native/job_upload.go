@@ -10,6 +10,9 @@ import (
 	"berth/model"
 )
 
+// An upload is an archive of the user's files, such as a job's code, that's copied into a new instance. It's stored by
+// the agent on a server. Uploads are split into chunks, so that a client only has to send the chunks that changed.
+
 type uploadInput struct {
 	api.Scope
 	api.RawConnection
@@ -121,7 +124,8 @@ func addUpload(
 }
 
 // checkCodeExists returns an error if no server has a job's uploaded files anymore. Call it before starting the job on
-// a new volume, which wouldn't get the files, while the current volume holds the only copy.
+// a new volume. Without the upload, the new volume would be empty, and the old one with the only copy would be
+// detached.
 func checkCodeExists(ctx context.Context, v *api.View, job *model.Instance) error {
 	if job.Code == nil || job.Code.ID == "" {
 		return nil

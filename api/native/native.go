@@ -1,5 +1,8 @@
-// Package native implements the native API under /berth/v1, except for images. The dialects, which implement other
-// products' APIs, call its exported functions.
+// Package native implements berth's own HTTP API under /berth/v1, except for images. The packages that implement other
+// products' APIs (the dialects) call its exported functions.
+//
+// Each handler gets an api.View, which is a snapshot of the cluster state along with the caller's identity. Handlers
+// read from the view, and make changes by proposing a command to the Raft log.
 package native
 
 import (

@@ -29,7 +29,7 @@ func listNodes(_ context.Context, v *api.View, in *api.Paging) (*api.PageRespons
 		func(n *model.Node) *model.Node { return presentNode(v, n) })
 }
 
-// maxStuckEntries limits how many entries a draining node's Stuck list shows.
+// maxStuckEntries limits the Stuck list, which says what's keeping a draining node from being emptied.
 const maxStuckEntries = 20
 
 // presentNode returns a node with its runs and images, as the caller is allowed to see it. It hides the names and IDs

@@ -41,9 +41,9 @@ type queueInput struct {
 	Others bool `query:"others" doc:"include anonymized runs from workspaces you can't access"`
 }
 
-// maxCountedRows is the most pending runs for which a list that includes other workspaces has an exact total. Above
-// that, the total also counts their runs that a limit is keeping out of the queue, since finding those would mean
-// reading every run.
+// maxCountedRows is the longest queue for which a list that includes other workspaces has an exact total. For a longer
+// queue, the total is the number of pending runs. That can be too high, because it includes other workspaces' runs that
+// a limit keeps out of the queue, but excluding them would mean reading every run.
 const maxCountedRows = 500
 
 func listQueue(ctx context.Context, v *api.View, in *queueInput) (*api.PageResponse[model.QueueEntry], error) {

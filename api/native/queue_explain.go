@@ -63,7 +63,8 @@ func addPlacement(ctx context.Context, v *api.View, why *model.Explanation, run 
 		why.Queue = v.Forecaster.QueueEntry(v.View, v.Now(), run, runNamer(v))
 	}
 
-	// Only trust an expected start time from the queue's forecast.
+	// Explain doesn't account for the other queued runs. So use the queue forecast's place and start time if there is
+	// one, and otherwise show no start time.
 	p := v.Explain(v.WithTime(v.Now()), run)
 	if q := why.Queue; q != nil && q.Node != "" && !p.Fits {
 		p.Expected = &model.ExpectedPlace{Place: model.Place{Node: q.Node, Devices: q.Devices}, StartsBy: q.StartsAt}

@@ -85,7 +85,7 @@ func describeIdleStop(run *model.Run, idle *model.IdleSample) string {
 		return "won't be stopped while it has network activity, such as a shell or web app in use"
 	case idle.Use == model.UseOfWrites:
 		return "won't be stopped while it's writing files or log lines"
-	case run.IsIdleInBusyGang && run.Group == "":
+	case run.IsIdleInBusyGang && run.Group == "": // despite its name, the flag is also set for runs outside a gang
 		return "won't be stopped while jobs that it submitted are queued or running"
 	case run.IsIdleInBusyGang:
 		return "won't be stopped while another rank in its gang, or a job that it submitted, is active"

@@ -86,7 +86,8 @@ func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*api.PageRespo
 		},
 	}
 
-	// The state only keeps counts by phase and kind, so the total is unknown with any other filter.
+	// The state only keeps counts by phase and kind, so the total is unknown with any other filter. It's also unknown
+	// for a caller inside a container, who can't see every run.
 	if instance == "" && node == "" && !in.Latest && v.Caller.Run == "" {
 		list.Total = sumCounts(workspaces, v.RunCounts, matchesCount)
 	}

@@ -84,7 +84,7 @@ func listVolumes(_ context.Context, v *api.View, in *listVolumesInput) (*api.Pag
 
 	matches := func(volume *model.Volume) bool {
 		if v.Caller.Run != "" && v.CheckOwner(volume) != nil {
-			return false
+			return false // a caller inside a container only sees the volumes that it controls
 		}
 		if in.Detached && !volume.Detached {
 			return false
@@ -234,7 +234,7 @@ func findVolume(v *api.View, ref, workspaceRef string, prefersDetached bool) (*m
 	var detached []*model.Volume
 	for _, volume := range named {
 		if volume.ShowsBackup != "" {
-			continue
+			continue // a temporary volume for browsing a backup is only found by ID
 		}
 		if volume.Detached {
 			detached = append(detached, volume)
@@ -314,8 +314,9 @@ func volumesOfOneOwner(v *api.View, w *model.Workspace, ref string) ([]*model.Vo
 		Advise("For someone else's volume, include the owner, e.g. %s", model.OwnedRef(all[0].Owner, name))
 }
 
-// volumesOfOneScope narrows one owner's volumes with the same name down to those from a single repository. It follows
-// the rules of state.Lookup, but also works for deleted jobs. If ref is an instance ID, there's nothing to narrow.
+// volumesOfOneScope narrows one owner's volumes with the same name down to a single scope, which is the repository that
+// their job was submitted from. It follows the rules of state.Lookup, but also works for deleted jobs. If ref is an
+// instance ID, there's nothing to narrow.
 func volumesOfOneScope(v *api.View, ref string, all []*model.Volume) ([]*model.Volume, error) {
 	if len(all) == 0 || all[0].Instance == model.CanonicalID(ref) {
 		return all, nil

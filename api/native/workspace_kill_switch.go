@@ -72,6 +72,7 @@ func describeKillSwitch(v *api.View, w *model.Workspace) *model.KillSwitch {
 func applyKillSwitch(
 	ctx context.Context, v *api.View, w *model.Workspace, on bool, change state.Command,
 ) (*model.KillSwitch, error) {
+	// Remember which runs are about to be stopped, since some finish right away and are then no longer active.
 	before := slices.DeleteFunc(activeRuns(v, w), func(run *model.Run) bool { return !isStoppable(run) })
 	if _, err := v.Propose(ctx, change); err != nil {
 		return nil, err
