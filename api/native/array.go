@@ -29,7 +29,8 @@ func addJobFields(v *api.View, inst *model.Instance) {
 	inst.Expiry = job.Expiry
 	inst.Keep = job.Keep
 	inst.KeptUntil = job.KeptUntil
-	if job != inst && job.JobArray != nil && v.CheckReader(job) == nil {
+	isTask := job != inst && job.JobArray != nil
+	if isTask && v.CheckReader(job) == nil {
 		inst.Values = job.JobArray.ValuesOf(inst.ID)
 	}
 }

@@ -30,36 +30,37 @@ func prepareBucket(ctx context.Context, v *api.View, in *model.UpdateClusterRequ
 		return nil, err
 	}
 
-	old := v.Cluster().Bucket
-	if old == nil {
-		old = &model.Bucket{}
+	configured := v.Cluster().Bucket
+	if configured == nil {
+		configured = &model.Bucket{}
 	}
 
 	// A client that sends back the settings it read names the current URL without any keys. That's the same as
 	// leaving the bucket out.
-	current := model.BucketRequest{URL: old.URL}
-	req := current
+	unchanged := model.BucketRequest{URL: configured.URL}
+	req := unchanged
 	if in.Bucket != nil {
 		req = *in.Bucket
 	}
-	same := req == current
+	sameBucket := req == unchanged
 
 	switch {
 	case req.URL == "" && in.TakesOverBucket:
 		return nil, model.Errorf(model.CodeConflict, "no bucket to take over").Advise("Specify one with --bucket")
 	case req.URL == "":
 		return &model.Bucket{}, nil
-	case same && !in.TakesOverBucket:
+	case sameBucket && !in.TakesOverBucket:
 		return nil, nil
 	case v.IsDemo:
 		return nil, model.Errorf(model.CodeConflict, "backups aren't available in demo mode").
 			Advise("Start berthd without --demo")
 	}
 
-	if same && old.IsDirectory() {
+	// From here on, sameBucket means that the request takes over the configured bucket or directory.
+	if sameBucket && configured.IsDirectory() {
 		var bucket *model.Bucket
-		err := backupstore.UnlessHung(ctx, old.URL, func() (err error) {
-			bucket, err = takeOverDirectory(ctx, v.Cluster(), old.URL)
+		err := backupstore.UnlessHung(ctx, configured.URL, func() (err error) {
+			bucket, err = takeOverDirectory(ctx, v.Cluster(), configured.URL)
 			return err
 		})
 		if err != nil {
@@ -69,12 +70,12 @@ func prepareBucket(ctx context.Context, v *api.View, in *model.UpdateClusterRequ
 	}
 
 	// Taking over the configured bucket uses the stored keys.
-	if same {
-		secret, err := v.Service.Cluster.Open(old.SecretKey)
+	if sameBucket {
+		secret, err := v.Service.Cluster.Open(configured.SecretKey)
 		if err != nil {
 			return nil, err
 		}
-		req.AccessKey = old.AccessKey
+		req.AccessKey = configured.AccessKey
 		req.SecretKey = secret.Reveal()
 	}
 
@@ -136,7 +137,8 @@ func testBucket(ctx context.Context, c *model.Cluster, req model.BucketRequest, 
 		return none, failed(err)
 	}
 
-	if stored.ID != "" && stored.ID != claim.ID {
+	claimedByOther := stored.ID != "" && stored.ID != claim.ID
+	if claimedByOther {
 		if stored.Cluster != c.ID {
 			return none, model.Errorf(model.CodeConflict, "bucket %s belongs to another cluster", req.URL).
 				Advise("Use a different bucket or prefix, or restore that cluster with berthd restore")

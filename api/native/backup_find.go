@@ -141,7 +141,8 @@ func findOwnVolumes(v *api.View, ref, workspaceRef string) ([]*model.Volume, *mo
 func volumesOf(v *api.View, inst *model.Instance) []*model.Volume {
 	volumes := v.VolumesNamed(inst.Workspace, inst.Name, inst.ID)
 	return slices.DeleteFunc(volumes, func(volume *model.Volume) bool {
-		return volume.Owner != inst.Owner || volume.ShowsBackup != ""
+		isTemporary := volume.ShowsBackup != ""
+		return volume.Owner != inst.Owner || isTemporary
 	})
 }
 

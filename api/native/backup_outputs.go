@@ -63,20 +63,21 @@ func withFallback(v *api.View, node *model.Node, fromNode, fromBackup outputWrit
 
 	return func(ctx context.Context, w io.Writer) error {
 		watched := &watchedWriter{Writer: w}
-		reading, cancel := context.WithCancel(ctx)
+		// nodeCtx only covers the read from the node, so that canceling it still allows reading the backup.
+		nodeCtx, cancel := context.WithCancel(ctx)
 		defer cancel()
 
 		// Check every second that the node is still reachable, until it starts sending. Otherwise the read would block
 		// until the node came back.
 		go func() {
-			for retry.Sleep(reading, time.Second, nil) && !watched.hasData.Load() {
+			for retry.Sleep(nodeCtx, time.Second, nil) && !watched.hasData.Load() {
 				if _, err := v.Service.Cluster.Node(node.ID); err != nil {
 					cancel()
 				}
 			}
 		}()
 
-		err := fromNode(reading, watched)
+		err := fromNode(nodeCtx, watched)
 		if err == nil || watched.hasData.Load() || ctx.Err() != nil {
 			return err
 		}

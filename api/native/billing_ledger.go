@@ -47,5 +47,5 @@ func exportLedger(ctx context.Context, v *api.View, in *ledgerInput) (*huma.Stre
 		}
 		return out.Flush()
 	}
-	return v.Stream(ctx, &in.RawConnection, api.TextType, "", false, export)
+	return v.Stream(ctx, &in.RawConnection, api.TextType, "" /* objectID */, false /* mayBeSilent */, export)
 }

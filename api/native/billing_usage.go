@@ -132,7 +132,8 @@ func usageQuery(v *api.View, in *DateRange) (q model.UsageQuery, err error) {
 
 	// Cluster admins can also query deleted workspaces, unless the URL limits the request to one workspace.
 	ref := in.Ref()
-	if v.IsClusterAdmin() && v.Chosen == "" {
+	scopedByURL := v.Chosen != ""
+	if v.IsClusterAdmin() && !scopedByURL {
 		if ref == "" || ref == "*" {
 			return q, nil
 		}

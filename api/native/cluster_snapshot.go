@@ -39,13 +39,14 @@ func saveSnapshot(ctx context.Context, v *api.View, in *api.RawConnection) (*hum
 		return nil, err
 	}
 
-	return v.Stream(ctx, in, api.BinaryType, "", false, func(_ context.Context, resp *stream.Response) error {
+	send := func(_ context.Context, resp *stream.Response) error {
 		out := bufio.NewWriterSize(resp, 64<<10)
 		if err := file.Write(out); err != nil {
 			return err
 		}
 		return out.Flush()
-	})
+	}
+	return v.Stream(ctx, in, api.BinaryType, "" /* objectID */, false /* mayBeSilent */, send)
 }
 
 func restoreSnapshot(ctx context.Context, v *api.View, in *restoreInput) (result *model.RestoreResult, err error) {

@@ -89,12 +89,12 @@ func getStatus(ctx context.Context, v *api.View, in *statusInput) (*model.Overvi
 	warnAboutShares(v, overview)
 	countBackups(v, overview)
 
-	late := v.LateBackups(v.Now())
-	warnAboutBackups(v, overview, &model.Workspace{}, late) // for cluster-wide images
+	lateBackups := v.LateBackups(v.Now())
+	warnAboutBackups(v, overview, &model.Workspace{}, lateBackups) // cluster-wide images belong to no workspace
 	for w := range v.VisibleWorkspaces() {
 		overview.Workspaces++
 		warnAboutWorkspace(v, overview, w)
-		warnAboutBackups(v, overview, w, late)
+		warnAboutBackups(v, overview, w, lateBackups)
 		for c := range v.InstanceCounts(w.ID) {
 			overview.Instances[string(c.InstanceStatus())] += c.Count
 		}

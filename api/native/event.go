@@ -171,8 +171,8 @@ func sendEvents(ctx context.Context, v *api.View, s *eventStream, after, object 
 		}
 
 		// Wait for more events, and send a heartbeat if none arrive in time.
-		quiet, cancel := context.WithTimeout(ctx, heartbeat)
-		err = v.Wait(quiet, state.TopicEvents)
+		waitCtx, cancel := context.WithTimeout(ctx, heartbeat)
+		err = v.Wait(waitCtx, state.TopicEvents)
 		cancel()
 		if errors.Is(err, context.DeadlineExceeded) {
 			err = s.write(": still here\n\n")

@@ -40,15 +40,15 @@ func listAudit(_ context.Context, v *api.View, in *auditInput) (*api.PageRespons
 	list := api.LongList[model.AuditRecord]{
 		Name: "audit",
 		From: func(key string) iter.Seq[*model.AuditRecord] {
-			number, err := strconv.ParseUint(key, 10, 64)
+			before, err := strconv.ParseUint(key, 10, 64)
 			if err != nil { // the first page has no key
-				number = math.MaxUint64
+				before = math.MaxUint64
 			}
 			if !v.IsClusterAdmin() && !managesAnyWorkspace(v) {
-				number = 0 // the caller can't see any records, so don't scan them
+				before = 0 // the caller can't see any records, so don't scan them
 			}
 
-			records := api.Filter(v.AuditsBefore(number), matches)
+			records := api.Filter(v.AuditsBefore(before), matches)
 			return api.Filter(records, auditVisibility(v))
 		},
 		Key:  func(rec *model.AuditRecord) string { return strconv.FormatUint(rec.Number, 10) },
@@ -57,7 +57,8 @@ func listAudit(_ context.Context, v *api.View, in *auditInput) (*api.PageRespons
 
 	// The total is only known for a caller who gets every record.
 	filtered := in.Actor != "" || object != "" || in.Action != ""
-	if !filtered && v.IsClusterAdmin() && v.Chosen == "" {
+	scopedByURL := v.Chosen != "" // to a single workspace
+	if !filtered && v.IsClusterAdmin() && !scopedByURL {
 		list.Total = new(v.CountAudits())
 	}
 	return list.Page(v, &in.Paging)

@@ -113,7 +113,7 @@ func addTarget(ctx context.Context, v *api.View, in *addTargetInput) (*model.Add
 
 	// The state validates the kinds and the name too, but even a rejected command stays in the Raft log. Check them
 	// first, in case the user put the secret URL in one of these fields by mistake.
-	if _, err := model.ChooseNotificationKinds(in.Body.On, true); err != nil {
+	if _, err := model.ChooseNotificationKinds(in.Body.On, true /* isAdmin */); err != nil {
 		return nil, err
 	}
 	if name := in.Body.Name; name != "" && model.ValidateLabel("name", name, model.MaxSlug) != nil {

@@ -27,13 +27,13 @@ func (t DeviceTarget) Find(v *api.View) (*gpu.Device, error) {
 	listCommand := "berth admin device ls"
 
 	// If the reference isn't a UUID, try it as NODE/INDEX or NODE/PCI_ADDRESS.
-	node, place, hasNode := strings.Cut(t.Ref, "/")
+	node, indexOrAddress, hasNode := strings.Cut(t.Ref, "/")
 	if hasNode && lookUp() == nil {
 		n, err := v.FindNode(node)
 		if err != nil {
 			return nil, err
 		}
-		lookUp = func() *gpu.Device { return gpu.FindOnNode(place, slices.Collect(v.NodeDevices(n.ID))) }
+		lookUp = func() *gpu.Device { return gpu.FindOnNode(indexOrAddress, slices.Collect(v.NodeDevices(n.ID))) }
 		listCommand += " --node " + n.Name
 	}
 

@@ -47,7 +47,8 @@ func getTimeline(ctx context.Context, v *api.View, in *timelineInput) (*timeline
 	}
 
 	// A long period takes a lot of CPU time, so each caller gets one timeline at a time.
-	release, err := v.Acquire(ctx, "timeline of "+v.Caller.User+" in "+v.Caller.Workspace, 1)
+	const maxConcurrent = 1
+	release, err := v.Acquire(ctx, "timeline of "+v.Caller.User+" in "+v.Caller.Workspace, maxConcurrent)
 	if err != nil {
 		return nil, err
 	}

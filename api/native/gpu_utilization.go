@@ -144,7 +144,8 @@ func listRunSamples(ctx context.Context, v *api.View, in *runSamplesInput) (*mod
 	runs := []*model.Run{}
 	nodes := []string{}
 	for run := range active {
-		if run.Instance != "" && hasContainer(run) {
+		isExternal := run.Instance == "" // it runs outside berth
+		if !isExternal && hasContainer(run) {
 			runs = append(runs, run)
 			nodes = append(nodes, run.Node)
 		}

@@ -24,8 +24,9 @@ func warnAboutDevices(v *api.View, s *model.Overview, n *model.Node) {
 	reasonOf := map[string]string{}        // keyed by GPU UUID
 	var reasons []string                   // in order of first appearance
 	for d := range v.NodeDevices(n.ID) {
-		problem := d.MultiGPUProblem()
-		if problem == (gpu.Fault{}) || problem.IsExpected() {
+		problem := d.MultiGPUProblem() // any problem, including one that only rules out multi-GPU runs
+		isHealthy := problem == (gpu.Fault{})
+		if isHealthy || problem.IsExpected() {
 			continue
 		}
 
@@ -37,7 +38,8 @@ func warnAboutDevices(v *api.View, s *model.Overview, n *model.Node) {
 	}
 
 	for _, reason := range reasons {
-		gpus := slices.DeleteFunc(affected[reason], func(d *gpu.Device) bool { return reasonOf[d.Parent] == reason })
+		parentHasIt := func(d *gpu.Device) bool { return reasonOf[d.Parent] == reason }
+		gpus := slices.DeleteFunc(affected[reason], parentHasIt)
 		first := gpus[0]
 
 		var text message.Text
@@ -77,7 +79,8 @@ func warnAboutNotices(v *api.View, s *model.Overview, n *model.Node) {
 func warnAboutDrains(v *api.View, s *model.Overview, n *model.Node) {
 	affected := map[string][]*gpu.Device{} // keyed by description
 	for d := range v.NodeDevices(n.ID) {
-		if d.IsDrained() && d.Parent == "" {
+		isSlice := d.Parent != ""
+		if d.IsDrained() && !isSlice {
 			description := d.DescribeDrains()
 			affected[description] = append(affected[description], d)
 		}
@@ -102,8 +105,8 @@ func warnAboutGPUs(
 	text = text.Map(v.WithHardwareNames)
 
 	// With several GPUs, suggest listing them all instead of a command that only covers the first.
-	if more := len(gpus) - 1; more > 0 {
-		subject = fmt.Sprintf("%s and %s", subject, words.Count(more, "other GPU"))
+	if others := len(gpus) - 1; others > 0 {
+		subject = fmt.Sprintf("%s and %s", subject, words.Count(others, "other GPU"))
 		about.More = "berth admin device ls --node " + n.Name
 		text = text.UpToCommand()
 		text.Command = about.More

@@ -24,7 +24,8 @@ func saveImage(ctx context.Context, v *api.View, in *saveImageInput) (*model.Ima
 	// A process inside an instance can save that instance with its run token. The token doesn't count as the owner, so
 	// FindOwnInstance returns both the instance and an error, and this case has to come before the error check.
 	inst, err := v.FindOwnInstance(in.ID, in.Ref())
-	if inst != nil && v.Caller.Run != "" && inst.Run == v.Caller.Run {
+	callerIsInside := inst != nil && v.Caller.Run != "" && inst.Run == v.Caller.Run
+	if callerIsInside {
 		return saveCaller(ctx, v, inst, in.Body)
 	}
 	if err != nil {
@@ -49,7 +50,8 @@ func saveImage(ctx context.Context, v *api.View, in *saveImageInput) (*model.Ima
 
 	// If the container isn't running, its root filesystem is read from the volume, on the volume's node.
 	if files.disk != nil {
-		if inst.Array != "" {
+		isArrayTask := inst.Array != ""
+		if isArrayTask {
 			return nil, model.Errorf(model.CodeConflict,
 				"can't save %s as an image: only standalone jobs keep their root filesystem after exiting", inst.Name)
 		}

@@ -192,19 +192,19 @@ func instanceOrDeleted(v *api.View, id string, lastKnown *model.Instance) *model
 // replayedInstance returns the instance from an earlier request with the same Idempotency-Key, or nil if there was no
 // such request. If that instance has since been deleted, it returns lastKnown with the IDs from the first response.
 func replayedInstance(ctx context.Context, v *api.View, lastKnown *model.Instance) (*model.Instance, error) {
-	old, err := v.ReplayedResult(ctx)
-	if old == nil || err != nil {
+	earlier, err := v.ReplayedResult(ctx)
+	if earlier == nil || err != nil {
 		return nil, err
 	}
 
-	inst := v.Instance(old.Object)
+	inst := v.Instance(earlier.Object)
 	switch {
 	case inst == nil:
-		lastKnown.ID = old.Object
-		lastKnown.Run = old.Run
+		lastKnown.ID = earlier.Object
+		lastKnown.Run = earlier.Run
 		inst = asDeleted(lastKnown)
 	case !v.CanSee(inst.Workspace):
-		return nil, model.Errorf(model.CodeNotFound, "instance %q not found", old.Object).
+		return nil, model.Errorf(model.CodeNotFound, "instance %q not found", earlier.Object).
 			Advise("To list instances: `berth ps -a`")
 	}
 	return PresentInstance(v, inst), nil

@@ -89,7 +89,7 @@ func createCommand(
 		tmpl = tmpl.WithStoredKeys()
 	}
 
-	spec, public, secrets, err := req.Render(tmpl, rand.Text)
+	spec, publicVariables, secrets, err := req.Render(tmpl, rand.Text)
 	if err != nil {
 		return nil, err
 	}
@@ -145,7 +145,7 @@ func createCommand(
 		Project:            project,
 		Name:               req.Name,
 		Description:        req.Description,
-		Template:           model.TemplateRef{Name: tmpl.Name, Variables: public, Description: tmpl.Description},
+		Template:           model.TemplateRef{Name: tmpl.Name, Variables: publicVariables, Description: tmpl.Description},
 		Secrets:            sealed,
 		Resources:          chooseResources(v, tmpl, req),
 		Kind:               tmpl.Kind,

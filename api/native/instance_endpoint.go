@@ -176,20 +176,20 @@ func secretNames(v *api.View, inst *model.Instance) map[string]string {
 
 // openSecrets decrypts the secrets that secretNames lists, and no others. Read-only callers get empty values.
 func openSecrets(v *api.View, inst *model.Instance) (map[string]string, error) {
-	open := secretNames(v, inst)
+	values := secretNames(v, inst)
 	if v.Caller.ReadOnly {
-		return open, nil
+		return values, nil
 	}
 
-	for name := range open {
+	for name := range values {
 		secret, err := v.Service.Cluster.Open(inst.Secrets[name])
 		if err != nil {
 			return nil, fmt.Errorf("read secret %s for instance %s: %w", name, inst.Name, err)
 		}
-		open[name] = secret.Reveal()
-		v.MarkSecret()
+		values[name] = secret.Reveal()
+		v.MarkSecret() // turns off caching and compression for the response
 	}
-	return open, nil
+	return values, nil
 }
 
 // StartPath returns the path at which a port's web app opens, with secrets such as Jupyter's token filled in.

@@ -51,7 +51,7 @@ func copyFrom(ctx context.Context, v *api.View, in *filesInput) (*huma.StreamRes
 	}
 
 	send := func(ctx context.Context, resp *stream.Response) error { return pack(ctx, resp) }
-	return v.Stream(ctx, &in.RawConnection, api.BinaryType, objectID, false, send)
+	return v.Stream(ctx, &in.RawConnection, api.BinaryType, objectID, false /* mayBeSilent */, send)
 }
 
 // findArchive returns a writer that packs the requested file or directory as a tar archive, and the ID of the instance
@@ -74,7 +74,8 @@ func findArchive(ctx context.Context, v *api.View, in *filesInput) (objectID str
 // writeArchive writes a file or directory to w as a tar archive. An empty name means $BERTH_RESULTS.
 func (f *instanceFiles) writeArchive(ctx context.Context, name string, w io.Writer) error {
 	// A run that's stopping may be writing a last checkpoint, so wait for it before reading the results.
-	if f.disk == nil && name == "" && f.run.Desired == model.RunDesiredStopped {
+	wantsResults := name == ""
+	if f.inContainer() && wantsResults && f.run.Desired == model.RunDesiredStopped {
 		if stored := f.afterExit(ctx, maxStopWait); stored != nil {
 			f = stored
 		}
@@ -91,7 +92,7 @@ func (f *instanceFiles) writeArchive(ctx context.Context, name string, w io.Writ
 
 	// The container may have exited during the copy. If nothing has been sent yet, start over from its volume.
 	code := model.CodeOf(err)
-	if f.disk == nil && (code == model.CodeConflict || code == model.CodeInternal) {
+	if f.inContainer() && (code == model.CodeConflict || code == model.CodeInternal) {
 		if stored := f.afterExit(ctx, maxExitWait); stored != nil {
 			if watched.hasData.Load() {
 				return model.Errorf(model.CodeConflict, "download interrupted: the run finished").
@@ -103,7 +104,7 @@ func (f *instanceFiles) writeArchive(ctx context.Context, name string, w io.Writ
 
 	// When clients ask for $BERTH_RESULTS, they take not_found to mean that the run left no files. From a node it can
 	// mean something else, such as a missing image, so report it as a conflict.
-	if name == "" && code == model.CodeNotFound {
+	if wantsResults && code == model.CodeNotFound {
 		return model.Errorf(model.CodeConflict, "can't read results: %s", model.ErrorOf(err).Message)
 	}
 	return err
@@ -184,7 +185,7 @@ func getFile(ctx context.Context, v *api.View, in *filesInput) (*huma.StreamResp
 	send := func(ctx context.Context, resp *stream.Response) error {
 		return sendFile(ctx, pack, path.Clean(in.Path), resp)
 	}
-	return v.Stream(ctx, &in.RawConnection, api.BinaryType, objectID, false, send)
+	return v.Stream(ctx, &in.RawConnection, api.BinaryType, objectID, false /* mayBeSilent */, send)
 }
 
 // sendFile extracts a single regular file from the archive that pack writes, and sends its contents.

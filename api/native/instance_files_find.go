@@ -33,6 +33,9 @@ type instanceFiles struct {
 	reader string            // the calling user
 }
 
+// inContainer reports whether the files are read from a running container rather than from a volume.
+func (f *instanceFiles) inContainer() bool { return f.disk == nil }
+
 // runningFiles returns the files in a run's container.
 func runningFiles(v *api.View, objectID string, agent model.NodeService, run *model.Run) *instanceFiles {
 	return &instanceFiles{
@@ -83,7 +86,7 @@ func (f *instanceFiles) afterExit(ctx context.Context, timeout time.Duration) *i
 // open returns the ID to pass to the agent's CopyFrom, CopyTo and ListFiles. For a running container, that's the run's
 // ID. Otherwise the agent starts a short-lived container with the volume mounted, and open returns that container's ID.
 func (f *instanceFiles) open(ctx context.Context) (id string, err error) {
-	if f.disk == nil {
+	if f.inContainer() {
 		return f.run.ID, nil
 	}
 	return f.agent.OpenDisk(ctx, *f.disk)

@@ -191,17 +191,17 @@ func (in *listInstancesInput) selectEndedJobs(
 ) (jobs []*model.Instance) {
 	// Knowing how many can match lets the loop stop early. Otherwise filtering by a rare owner or status would always
 	// read every job.
-	left := *sumCounts([]*model.Workspace{w}, v.InstanceCounts, func(c *model.StatusCount) bool {
+	remaining := *sumCounts([]*model.Workspace{w}, v.InstanceCounts, func(c *model.StatusCount) bool {
 		return c.CountsEndedJobs() && in.matchesCount(c, v.Caller.User)
 	})
 
 	for job := range v.NewestInstances(w.ID, in.Search) {
-		if left == 0 || len(jobs) >= in.MaxEnded {
+		if remaining == 0 || len(jobs) >= in.MaxEnded {
 			break
 		}
 		if job.IsEndedJob() && !job.IsPart() && matches(job) {
 			jobs = append(jobs, job)
-			left--
+			remaining--
 		}
 	}
 	return jobs

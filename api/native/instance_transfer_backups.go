@@ -54,7 +54,11 @@ func refreshBackup(ctx context.Context, v *api.View, id string) error {
 	defer cancel()
 	view := await(idleCtx, func(view state.View) bool {
 		volume := view.Volume(id)
-		return volume == nil || volume.IdleMiB != 0
+		if volume == nil {
+			return true
+		}
+		unmounted := volume.IdleMiB != 0 // the node only reports this size for a volume that's not in use
+		return unmounted
 	})
 
 	// Try twice, because the first attempt may join a backup that started before the instance stopped.

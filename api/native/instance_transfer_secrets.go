@@ -181,19 +181,22 @@ func transferredSettings(inst *model.Instance, variables map[string]string) stri
 
 // transferredVolumes returns the volumes that are transferred with an instance, including those of a job's tasks or
 // ranks.
-func transferredVolumes(v *api.View, inst *model.Instance) (given []*model.Volume) {
-	disks := volumesByInstance(v, inst)
-	for _, id := range slices.Sorted(maps.Keys(disks)) {
-		given = append(given, disks[id]...)
+func transferredVolumes(v *api.View, inst *model.Instance) (volumes []*model.Volume) {
+	byInstance := volumesByInstance(v, inst)
+	for _, id := range slices.Sorted(maps.Keys(byInstance)) {
+		volumes = append(volumes, byInstance[id]...)
 	}
-	return slices.DeleteFunc(given, func(volume *model.Volume) bool { return volume.Detached && volume.Job == "" })
+
+	// A detached volume stays with its owner, unless it belongs to a job.
+	return slices.DeleteFunc(volumes, func(volume *model.Volume) bool { return volume.Detached && volume.Job == "" })
 }
 
 // checkVolumeForSecrets is like checkInstanceForSecrets, but for a detached volume.
 func checkVolumeForSecrets(ctx context.Context, v *api.View, volume *model.Volume) error {
 	what := "the volume for " + volume.Name
-	last := &model.Instance{Workspace: volume.Workspace, Owner: volume.Owner, Spec: lastKnownRun(v, volume).Spec}
-	if err := checkSecretsExist(v, what, last); err != nil {
+	// The volume has no instance, so build a stand-in from its last run.
+	standIn := &model.Instance{Workspace: volume.Workspace, Owner: volume.Owner, Spec: lastKnownRun(v, volume).Spec}
+	if err := checkSecretsExist(v, what, standIn); err != nil {
 		return err
 	}
 

@@ -105,7 +105,8 @@ func checkReadOnlyFields(ctx context.Context, shown *model.Instance) error {
 		ModifyIndex uint64 `json:"modify_index"`
 	}
 	err := json.Unmarshal(api.RequestOf(ctx).Body, &sent)
-	if err == nil && sent.ModifyIndex != 0 && sent.ModifyIndex != shown.ModifyIndex {
+	isStale := err == nil && sent.ModifyIndex != 0 && sent.ModifyIndex != shown.ModifyIndex
+	if isStale {
 		return nil
 	}
 

@@ -211,11 +211,12 @@ func addNodeProblem(v *api.View, inst *model.Instance) {
 		}
 	}
 
-	if where := v.UnreachableMessage(inst, v.Now()); where != "" {
+	if unreachable := v.UnreachableMessage(inst, v.Now()); unreachable != "" {
+		// Drop the warnings whose time has already passed.
 		overdue := func(w model.Warning) bool { return w.EndsAt.Before(v.Now()) }
 		inst.Warnings = slices.DeleteFunc(slices.Clone(inst.Warnings), overdue)
 
-		text := message.Plain(where)
+		text := message.Plain(unreachable)
 		if v.CheckOwner(inst) == nil {
 			text = text.Advise("%s", v.AdviseWithoutNode(inst))
 		}

@@ -193,25 +193,28 @@ func againCommand(job *model.Instance, req *model.AgainRequest) *state.CreateIns
 }
 
 // dropUninheritedSettings removes the settings that a copy of a job must not inherit.
-func dropUninheritedSettings(v *api.View, old *model.Instance, cmd *state.CreateInstance) {
+func dropUninheritedSettings(v *api.View, original *model.Instance, cmd *state.CreateInstance) {
 	// Someone else's code must not call the API on the caller's behalf.
-	if old.Owner != v.Caller.User {
+	sameOwner := original.Owner == v.Caller.User
+	if !sameOwner {
 		cmd.Spec.API = ""
 	}
 
-	// Another user or a container could have claimed any repository or cache.
-	if old.Owner != v.Caller.User || old.Parent != v.Caller.Instance {
+	// The submitter chooses the job's cache and repository. If that was another user or another container, the choice
+	// can't be trusted with the caller's caches.
+	sameSubmitter := sameOwner && original.Parent == v.Caller.Instance
+	if !sameSubmitter {
 		cmd.Spec.Cache = ""
 		cmd.LocalFolder = model.LocalFolder{}
 	}
 
-	// A revoked SSH key would become valid again in the new job.
-	if old.SSHKeyRestrictions.HasExpired(v.Now()) {
+	// Drop expired or revoked SSH keys, which would otherwise become valid again in the new job.
+	if original.SSHKeyRestrictions.HasExpired(v.Now()) {
 		_, cmd.Spec.Env = cmd.Spec.SplitSSHKeys()
 	}
 
 	// Only a cluster admin can grant a priority above 0, and the grant is for a single job.
-	if v.RoleOf(v.Caller.StateCaller(), old.Workspace) != model.RoleClusterAdmin {
+	if v.RoleOf(v.Caller.StateCaller(), original.Workspace) != model.RoleClusterAdmin {
 		cmd.Priority = min(cmd.Priority, 0)
 	}
 }

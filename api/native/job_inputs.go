@@ -70,9 +70,9 @@ func addInput(ctx context.Context, v *api.View, bundle *archive.Bundle, input st
 	}
 
 	if !input.Job.HasParts() {
-		run, copies := findResultsOfJob(v, input.Job)
-		if run != "" {
-			copies = append(copies, newResultCopy(v, input.Job.Name, "", run))
+		runID, copies := findResultsOfJob(v, input.Job)
+		if runID != "" {
+			copies = append(copies, newResultCopy(v, input.Job.Name, "" /* folder */, runID))
 		}
 		return addResults(ctx, v, bundle, input.Folder, copies)
 	}

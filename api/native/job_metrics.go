@@ -66,8 +66,11 @@ func listMetrics(
 // newMetricsReport returns an empty report that identifies a job and its run, or nil if the job has never run on a
 // node. If the latest run is still queued or finished without starting, the report is about an earlier run.
 func newMetricsReport(v *api.View, job *model.Instance) *jobmetrics.Report {
-	run := v.Run(state.FirstRank(v, job).Run) // if a task is a gang, rank 0 reports for it
-	for run != nil && !run.Phase.IsActive() && run.Times.Starting.IsZero() && run.ExitCode == nil {
+	run := v.Run(state.FirstRank(v, job).Run) // rank 0 reports for a gang
+	neverStarted := func(r *model.Run) bool {
+		return !r.Phase.IsActive() && r.Times.Starting.IsZero() && r.ExitCode == nil
+	}
+	for run != nil && neverStarted(run) {
 		run = v.Run(run.Replaces)
 	}
 	if run == nil || run.Node == "" {
@@ -123,8 +126,8 @@ func fetchMetricsFromNodes(ctx context.Context, v *api.View, reports []*jobmetri
 		agent, err := v.Service.Cluster.Node(id)
 		requests.Go(func() {
 			// Ask in batches. After the first error, mark the remaining runs as missing without asking again.
-			all := slices.Sorted(maps.Keys(byRun))
-			for runs := range slices.Chunk(all, jobmetrics.MaxRuns) {
+			runIDs := slices.Sorted(maps.Keys(byRun))
+			for runs := range slices.Chunk(runIDs, jobmetrics.MaxRuns) {
 				if err == nil {
 					err = askForMetrics(ctx, agent, jobmetrics.Request{Runs: runs, Curve: curve}, byRun)
 				}

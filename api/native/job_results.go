@@ -150,30 +150,30 @@ func copiesOfParts(
 // findResultsOfJob locates the results of a job without tasks or ranks. It returns two things:
 //   - runID identifies the latest results, and can be passed to findResults. It's empty if the job hasn't started.
 //   - others holds the results of earlier attempts that used different volumes.
-func findResultsOfJob(v *api.View, job *model.Instance) (run string, others []resultCopy) {
-	// A job that was transferred to another user has no run, so default to its volume. That works because a volume has
-	// the ID of one of its earlier runs.
-	run = job.Volume
-	latest := job.Volume
+func findResultsOfJob(v *api.View, job *model.Instance) (runID string, others []resultCopy) {
+	// A job that was transferred to another user has no run, so default to its volume's ID. findResults accepts that,
+	// because a volume has the ID of one of its earlier runs.
+	runID = job.Volume
+	latestVolume := job.Volume
 	if report := newMetricsReport(v, job); report != nil {
-		run = report.Run
-		latest = v.Run(report.Run).Volume
+		runID = report.Run
+		latestVolume = v.Run(report.Run).Volume
 	}
 
 	disks := volumesByInstance(v, job)[job.ID]
-	return run, copiesOfOtherVolumes(v, job, "", disks, latest)
+	return runID, copiesOfOtherVolumes(v, job, "", disks, latestVolume)
 }
 
 // getSingleJobResults responds with the results of a job without tasks or ranks.
 func getSingleJobResults(
 	ctx context.Context, v *api.View, job *model.Instance, in *jobResultsInput,
 ) (*huma.StreamResponse, error) {
-	run, copies := findResultsOfJob(v, job)
-	latest := newResultCopy(v, job.Name, "", run)
+	runID, copies := findResultsOfJob(v, job)
+	latest := newResultCopy(v, job.Name, "" /* folder */, runID)
 
 	// With a single volume and nothing to report in problems.txt, send its archive as is.
 	if len(copies) == 0 {
-		if run == "" {
+		if runID == "" {
 			return nil, model.Errorf(model.CodeConflict, "%s has no results: it hasn't started yet", job.Name)
 		}
 		if latest.err != nil {
@@ -210,7 +210,8 @@ func newResultCopy(v *api.View, title, folder, run string) resultCopy {
 func volumesByInstance(v *api.View, job *model.Instance) map[string][]*model.Volume {
 	disks := map[string][]*model.Volume{}
 	for _, volume := range v.VolumesOf(job.Workspace, job.ID) {
-		if volume.MayHaveData() && !volume.Purging && volume.ShowsBackup == "" && volume.Owner == job.Owner {
+		isTemporary := volume.ShowsBackup != "" // it only exists to browse a backup
+		if volume.MayHaveData() && !volume.Purging && !isTemporary && volume.Owner == job.Owner {
 			disks[volume.Instance] = append(disks[volume.Instance], volume)
 		}
 	}

@@ -29,17 +29,18 @@ func pruneJobs(ctx context.Context, v *api.View, w *model.Workspace, in *pruneIn
 // warnAboutExpiry adds a warning for each user whose jobs will be deleted soon. It only includes jobs whose deletion
 // the caller can postpone.
 func warnAboutExpiry(v *api.View, s *model.Overview, w *model.Workspace) {
-	for first, text := range v.ExpiringJobs(w.ID) {
-		if v.CheckOwner(first) == nil {
+	// ExpiringJobs yields one job per user, with a summary of all of that user's expiring jobs.
+	for job, summary := range v.ExpiringJobs(w.ID) {
+		if v.CheckOwner(job) == nil {
 			about := model.StatusWarning{
 				Severity: model.SeverityInfo,
 				Code:     "jobs_expire",
-				Reason:   first.Owner,
+				Reason:   job.Owner,
 				Kind:     "workspace",
 				ID:       w.ID,
 				Name:     w.Slug,
 			}
-			warn(s, about, message.New("%s in workspace %s: %s", first.Owner, w.Slug, text))
+			warn(s, about, message.New("%s in workspace %s: %s", job.Owner, w.Slug, summary))
 		}
 	}
 }

@@ -61,7 +61,8 @@ func visibleUsers(v *api.View) []*model.User {
 		return all[name]
 	}
 
-	if v.Caller.Role == model.RoleClusterAdmin && v.Chosen == "" {
+	scopedByURL := v.Chosen != "" // to a single workspace
+	if v.Caller.Role == model.RoleClusterAdmin && !scopedByURL {
 		for name := range v.UserNames() {
 			findOrAdd(name)
 		}

@@ -93,7 +93,8 @@ func listVolumes(_ context.Context, v *api.View, in *listVolumesInput) (*api.Pag
 		if in.Instance == "" && volume.Array == "" {
 			return true
 		}
-		return in.Instance == volume.Instance && volume.ShowsBackup == ""
+		isTemporary := volume.ShowsBackup != "" // it only exists to browse a backup
+		return in.Instance == volume.Instance && !isTemporary
 	}
 
 	list := api.LongList[model.Volume]{
@@ -183,7 +184,8 @@ func isUnmounting(view state.View, volume *model.Volume) bool {
 			return run.Phase.IsTerminal()
 		}
 	}
-	return volume.IdleMiB == 0
+	measured := volume.IdleMiB != 0 // the node reports this size once the volume is unmounted
+	return !measured
 }
 
 func keepVolume(ctx context.Context, v *api.View, volume *model.Volume, in *keepVolumeInput) (*model.Volume, error) {

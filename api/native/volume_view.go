@@ -111,7 +111,7 @@ func describeNodeVolumes(v *api.View, n *model.Node) (all []model.NodeVolume) {
 // mayShrinkSoon reports whether a volume only counts at its full size because its node hasn't measured it yet. That
 // happens shortly after its run finishes.
 func mayShrinkSoon(v *api.View, volume *model.Volume) bool {
-	if volume.IdleMiB != 0 {
+	if measured := volume.IdleMiB != 0; measured {
 		return false
 	}
 	last := lastRunOn(v, volume)
