@@ -35,7 +35,7 @@ var insertions = []insertion{
 	{"model/cluster.go", "type Cluster struct {", gatedField("Motto")},
 	{"model/cluster.go", "type UpdateClusterRequest struct {", gatedField("Motto")},
 	{"state/cluster.go", "type UpdateCluster struct {", gatedField("Motto")},
-	{"state/cluster.go", "n.HoldsVersion = *c.HoldsVersion", `}; if c.Motto != "" { n.Motto = c.Motto`},
+	{"state/cluster.go", "cluster.HoldsVersion = *c.HoldsVersion", `}; if c.Motto != "" { cluster.Motto = c.Motto`},
 	{"api/native/cluster.go", "req.HoldsVersion,", "Motto: req.Motto,"},
 	{"cmd/berth/tenancy/cluster.go", `so you can roll back")`, `; f.StringVar(&change.Motto, "motto", "", "motto of the cluster")`},
 
