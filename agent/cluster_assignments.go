@@ -22,7 +22,7 @@ type clusterView struct {
 
 	// These fields tell the garbage collector what to delete and what to keep.
 	volumesToDelete []string
-	volumesToTrim   []model.TrimOrder
+	volumesToTrim   []model.TrimInstruction
 	logsToDelete    []string
 	imagesToDelete  []string
 	withdrawnImages []string // image digests
@@ -78,7 +78,7 @@ func (a *Agent) watchAssignments(ctx context.Context) error {
 		}
 
 		a.cacheView(&view)
-		a.caches.SetOrders(view.Caches)
+		a.caches.SetInstructions(view.Caches)
 		a.devices.ClearFaults(view.ClearedDevices)
 		a.devices.SetTestOrders(view.TestOrders)
 		a.devices.SetRepairOrders(view.RepairOrders)
@@ -136,7 +136,7 @@ func (a *Agent) acceptView(view model.AssignmentView) bool {
 	a.view.orphansToKill = view.KillOrphans
 	a.view.neededUploads = view.Uploads
 	a.view.acceptCommand = view.AcceptCommand
-	a.setTransferOrders(&view.NodeOrders)
+	a.setTransferInstructions(&view.NodeInstructions)
 
 	// Wake the garbage collector if it has something new to delete.
 	if !slices.Equal(a.view.volumesToDelete, view.PurgeVolumes) || view.Snapshot {

@@ -36,8 +36,8 @@ type fakeCluster struct {
 	uploads    map[string]string // by run; must be set before the run is placed
 	inputs     []byte            // likewise
 	purgeIndex uint64
-	sends      []model.SendOrder
-	receives   []model.ReceiveOrder
+	sends      []model.SendInstruction
+	receives   []model.ReceiveInstruction
 	reaps      []string // orphans to kill
 	testOrders map[string]gpu.TestOrder
 	cleared    map[string]gpu.Epoch // devices whose faults an operator has cleared
@@ -161,7 +161,7 @@ func (c *fakeCluster) assignments(ctx context.Context, after gpu.Epoch) (model.A
 			c.mu.Unlock()
 			return model.AssignmentView{}, errNoLeader
 		}
-		view := model.AssignmentView{Cluster: "cluster-1", At: c.at, Snapshot: after.Incarnation != c.at.Incarnation, NodeOrders: model.NodeOrders{
+		view := model.AssignmentView{Cluster: "cluster-1", At: c.at, Snapshot: after.Incarnation != c.at.Incarnation, NodeInstructions: model.NodeInstructions{
 			PurgeVolumes: slices.Clone(c.purges), DeleteLogs: slices.Clone(c.expiries), KillOrphans: slices.Clone(c.reaps),
 			ClearedDevices: maps.Clone(c.cleared), TestOrders: c.testOrders}}
 		view.RepairOrders, view.SendVolumes, view.ReceiveVolumes = c.repairs, c.sends, c.receives

@@ -22,7 +22,7 @@ func (a *Agent) newCollector() *gc.Collector {
 		Log:           a.cfg.Log,
 		Images:        a.cfg.Images,
 		MaxLogBytes:   a.cfg.MaxLogBytes,
-		Orders:        a.deletionOrders,
+		Instructions:  a.deletionInstructions,
 		Unlocked:      a.retryWaitingRuns,
 		Unmounted:     a.reportIdleVolume,
 		Crash:         a.cfg.Crash,
@@ -41,13 +41,13 @@ func (a *Agent) newCollector() *gc.Collector {
 	})
 }
 
-// deletionOrders returns what the cluster wants deleted. The second result is false until both the assignments and the
+// deletionInstructions returns what the cluster wants deleted. The second result is false until both the assignments and the
 // containers have been loaded, since until then anything might still be in use.
-func (a *Agent) deletionOrders() (gc.Orders, bool) {
+func (a *Agent) deletionInstructions() (gc.Instructions, bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
-	orders := gc.Orders{
+	orders := gc.Instructions{
 		Volumes:         a.view.volumesToDelete,
 		Trims:           a.view.volumesToTrim,
 		Logs:            a.view.logsToDelete,

@@ -23,7 +23,7 @@ func (a *Agent) newCaches() *caches.Store {
 		Changed:     a.checkHardwareNow,
 		IsReady: func() bool {
 			// This is true once the assignments and containers have been loaded.
-			_, ready := a.deletionOrders()
+			_, ready := a.deletionInstructions()
 			return ready
 		},
 	})

@@ -72,7 +72,7 @@ func (a *Agent) checkVolumeCanOpen(volume string) error {
 
 	// Refuse a volume that's about to be deleted. It may be the old copy of one that has moved without the caller
 	// knowing yet, and any changes to that copy would be lost.
-	orders, _ := a.deletionOrders()
+	orders, _ := a.deletionInstructions()
 	if slices.Contains(orders.Volumes, volume) {
 		return errDiskGone
 	}
@@ -124,7 +124,7 @@ func (a *Agent) CopyTo(ctx context.Context, run, dir string, r io.Reader) error 
 
 // SaveImage implements model.NodeService. Saving from a file container fails if the instance starts, or if its volume
 // is moved or deleted, because each of those stops the container.
-func (a *Agent) SaveImage(ctx context.Context, order model.SaveOrder) (saved model.SavedImage, err error) {
+func (a *Agent) SaveImage(ctx context.Context, order model.SaveInstruction) (saved model.SavedImage, err error) {
 	err = a.files.Use(ctx, order.Container, func(ctx context.Context) error {
 		if err := (nodeRuns{a}).CheckRunning(ctx, order.Container); err != nil {
 			return err

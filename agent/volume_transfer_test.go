@@ -23,8 +23,8 @@ import (
 // orderTransfer orders that volume-1 is sent, and that the same host receives it as file-2.
 func (c *fakeCluster) orderTransfer(isMove bool) {
 	c.applyEntry(func() {
-		c.sends, c.purgeIndex = []model.SendOrder{{ID: "order", File: "volume-1", IsMove: isMove}}, c.at.Index
-		c.receives = []model.ReceiveOrder{{File: "file-2", Label: model.VolumeLabel{Owner: "anna", SizeMiB: 64}}}
+		c.sends, c.purgeIndex = []model.SendInstruction{{ID: "order", File: "volume-1", IsMove: isMove}}, c.at.Index
+		c.receives = []model.ReceiveInstruction{{File: "file-2", Label: model.VolumeLabel{Owner: "anna", SizeMiB: 64}}}
 	})
 	waitIdle()
 }

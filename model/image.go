@@ -189,8 +189,8 @@ type PublishImageRequest struct {
 	AllowSecrets bool   `json:"allow_secrets,omitempty" doc:"skip scanning for the owner's secrets"`
 }
 
-// SaveOrder tells a node to save a container's root file system as an image.
-type SaveOrder struct {
+// SaveInstruction tells a node to save a container's root file system as an image.
+type SaveInstruction struct {
 	// Container is a run ID, or an ID returned by NodeService.OpenDisk.
 	Container string `json:"container"`
 	// Owner is the owner of the instance.
@@ -207,7 +207,7 @@ type SaveOrder struct {
 	Env []string `json:"env,omitempty"`
 }
 
-// SavedImage is the result of a SaveOrder.
+// SavedImage is the result of a SaveInstruction.
 type SavedImage struct {
 	Image NodeImage `json:"image"`
 	// Logins lists the files and directories that were left out because they contain credentials.

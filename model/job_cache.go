@@ -37,8 +37,8 @@ func (i *Instance) CacheScope() string {
 	return "repository " + i.LocalFolder.Repository
 }
 
-// CacheOrders tell a node how much space its caches can use, and which ones to delete.
-type CacheOrders struct {
+// CacheInstructions tell a node how much space its caches can use, and which ones to delete.
+type CacheInstructions struct {
 	// CountedMiB is the value of NodeFacts.CacheMiB that the scheduler is using.
 	CountedMiB int64 `json:"counted_mib,omitempty"`
 	// ExcessMiB is how much of CountedMiB is needed for volumes.
@@ -49,7 +49,7 @@ type CacheOrders struct {
 
 // IsCleared reports whether a cache's owner has cleared it, so that it will never be used again. id has the form
 // OWNER-GENERATION-HASH.
-func (o *CacheOrders) IsCleared(id string) bool {
+func (o *CacheInstructions) IsCleared(id string) bool {
 	owner, rest, _ := strings.Cut(id, "-")
 	current, hasCleared := o.Generations[owner]
 	return hasCleared && !strings.HasPrefix(rest, current+"-")

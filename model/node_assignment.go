@@ -86,20 +86,20 @@ type AssignmentView struct {
 	Snapshot bool         `json:"snapshot"`
 	Upsert   []Assignment `json:"upsert"`
 	Removed  []string     `json:"removed,omitempty"` // run IDs
-	NodeOrders
+	NodeInstructions
 }
 
-// NodeOrders holds the cluster's instructions to a node, other than its assignments. Every AssignmentView repeats them
+// NodeInstructions holds the cluster's instructions to a node, other than its assignments. Every AssignmentView repeats them
 // in full.
-type NodeOrders struct {
+type NodeInstructions struct {
 	// ClusterVersion is Cluster.Version. If the node's berthd doesn't support it, berthd must exit.
 	ClusterVersion uint64 `json:"cluster_version,omitempty"`
 
-	PurgeVolumes   []string       `json:"purge_volumes,omitempty"` // IDs of the volumes to delete
-	TrimVolumes    []TrimOrder    `json:"trim_volumes,omitempty"`
-	SendVolumes    []SendOrder    `json:"send_volumes,omitempty"`
-	ReceiveVolumes []ReceiveOrder `json:"receive_volumes,omitempty"`
-	DeleteLogs     []string       `json:"delete_logs,omitempty"` // IDs of finished runs
+	PurgeVolumes   []string             `json:"purge_volumes,omitempty"` // IDs of the volumes to delete
+	TrimVolumes    []TrimInstruction    `json:"trim_volumes,omitempty"`
+	SendVolumes    []SendInstruction    `json:"send_volumes,omitempty"`
+	ReceiveVolumes []ReceiveInstruction `json:"receive_volumes,omitempty"`
+	DeleteLogs     []string             `json:"delete_logs,omitempty"` // IDs of finished runs
 
 	// UnsettledRuns are runs that the cluster ended while the node was unreachable. The node reports how long they ran.
 	UnsettledRuns []string `json:"unsettled_runs,omitempty"`
@@ -126,12 +126,12 @@ type NodeOrders struct {
 	// there is none. The node shows it to its operator.
 	AcceptCommand string `json:"accept_command,omitempty"`
 
-	Caches CacheOrders `json:"caches,omitzero"`
+	Caches CacheInstructions `json:"caches,omitzero"`
 }
 
-// TrimOrder frees up space on the volume of a finished array task. The node deletes the task's changes to the image's
+// TrimInstruction frees up space on the volume of a finished array task. The node deletes the task's changes to the image's
 // files, because a later attempt of a job never gets them anyway.
-type TrimOrder struct {
+type TrimInstruction struct {
 	Volume string `json:"volume"`
 	// Index is the log index at which the task ended.
 	Index uint64 `json:"index"`

@@ -31,7 +31,7 @@ type Report struct {
 	GPUMemory *[]RunGPUMemory `json:"gpu_memory,omitempty" cbor:"830,keyasint,omitempty" max:"changes"`
 	// ProgramErrors lists the GPU errors that were caused by users' programs.
 	ProgramErrors []RunProgramError `json:"program_errors,omitempty" cbor:"40,keyasint,omitempty"`
-	// Lifetimes holds the final run times of NodeOrders.UnsettledRuns and of runs that a reboot interrupted.
+	// Lifetimes holds the final run times of NodeInstructions.UnsettledRuns and of runs that a reboot interrupted.
 	Lifetimes []RunLifetime `json:"lifetimes,omitempty" cbor:"850,keyasint,omitempty" max:"lifetimes"`
 	// BasicFacts is sent instead of Facts while the container runtime or the GPU driver isn't responding. Upgrades
 	// still need to know every node's version, and messages need its name.
@@ -56,7 +56,7 @@ type VolumeReport struct {
 	Message string `json:"message,omitempty" cbor:"4,keyasint,omitempty" max:"message"`
 	// IdleMiB is the disk space that the volume uses now that it's unmounted, or 0 if that hasn't changed.
 	IdleMiB int64 `json:"idle_mib,omitempty" cbor:"5,keyasint,omitempty" max:"capacity"`
-	// TrimIndex confirms that the node has deleted the unneeded files named by the TrimOrder with this Index.
+	// TrimIndex confirms that the node has deleted the unneeded files named by the TrimInstruction with this Index.
 	// IsEmpty is also set if that left no files on the volume.
 	TrimIndex uint64 `json:"trim_index,omitempty" cbor:"600,keyasint,omitempty"`
 	IsEmpty   bool   `json:"is_empty,omitempty" cbor:"181,keyasint,omitempty"`

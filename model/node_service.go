@@ -20,7 +20,7 @@ type NodeService interface {
 	// instances still need.
 	ImportImage(ctx context.Context, archive io.Reader, name string, needed ...string) ([]NodeImage, error)
 	// SaveImage saves a container's root filesystem as an image.
-	SaveImage(ctx context.Context, order SaveOrder) (SavedImage, error)
+	SaveImage(ctx context.Context, order SaveInstruction) (SavedImage, error)
 	// PublishImage gives a member's image a second name, scoped to the workspace or to another member. needed means
 	// the same as in ImportImage.
 	PublishImage(ctx context.Context, reference, name string, needed ...string) (NodeImage, error)

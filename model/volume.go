@@ -39,7 +39,7 @@ type Volume struct {
 	// instance's volume, and is cleared when a user attaches, keeps or transfers the volume.
 	Job   string `json:"job,omitempty" cbor:"600,keyasint,omitempty" doc:"ID of the job or array whose deletion also deletes the volume"`
 	Array string `json:"array,omitempty" cbor:"180,keyasint,omitempty" doc:"ID of the instance's array; array volumes are omitted from lists"`
-	// TrimIndex identifies the pending TrimOrder that asks the node to free space on the volume, or is 0 if there is
+	// TrimIndex identifies the pending TrimInstruction that asks the node to free space on the volume, or is 0 if there is
 	// none.
 	TrimIndex uint64 `json:"-" cbor:"602,keyasint,omitempty"`
 	// AwaitsMember is set if the volume's array task has finished and will get the volume back if it's started again.

@@ -68,42 +68,42 @@ const (
 	ReasonAbandoned      = "abandoned" // the owner gave up waiting for the run's unreachable node
 )
 
-// ReceiveOrder authorizes a node to receive the file for a Move. The node deletes any incomplete file that has no
-// ReceiveOrder.
-type ReceiveOrder struct {
+// ReceiveInstruction authorizes a node to receive the file for a Move. The node deletes any incomplete file that has no
+// ReceiveInstruction.
+type ReceiveInstruction struct {
 	File  string      `json:"file"`
 	Label VolumeLabel `json:"label"` // Label.SizeMiB limits the size of the file
 }
 
-// SendOrder authorizes a server to read a volume from its node.
-type SendOrder struct {
+// SendInstruction authorizes a server to read a volume from its node.
+type SendInstruction struct {
 	ID   string `json:"id"` // Move.File or Backup.ID
 	File string `json:"file"`
-	// IsMove forbids any change to the volume while the SendOrder exists, because the change would be lost.
+	// IsMove forbids any change to the volume while the SendInstruction exists, because the change would be lost.
 	IsMove bool `json:"is_move,omitempty"`
 }
 
 // DiskService is the part of a node's API that servers use to move and back up volumes. Package internal/chunks defines
 // the formats of the chunk lists and streams.
 //
-// Each call needs a SendOrder or ReceiveOrder. It fails with CodeUnavailable if that order hasn't reached the node yet,
+// Each call needs a SendInstruction or ReceiveInstruction. It fails with CodeUnavailable if that order hasn't reached the node yet,
 // or if the call might succeed later for some other reason. All other errors are permanent. A call is canceled when
 // its order is withdrawn, or when a newer call uses the same order.
 type DiskService interface {
 	// SendDisk reads an encoded chunk list from base, and then writes a stream of the changes from that list to the
 	// volume's current contents.
 	SendDisk(ctx context.Context, order string, base io.Reader, stream io.Writer) error
-	// ListReceived writes the encoded chunk list of a ReceiveOrder's incomplete file. The list is empty if the file
+	// ListReceived writes the encoded chunk list of a ReceiveInstruction's incomplete file. The list is empty if the file
 	// doesn't exist.
 	ListReceived(ctx context.Context, file string, list io.Writer) error
 	// ReceiveDisk applies a stream to the incomplete file. If it succeeds, the file has been verified, made durable
 	// and turned into a volume.
 	ReceiveDisk(ctx context.Context, file string, stream io.Reader) error
-	// ReceiveStatus returns the progress of a ReceiveOrder.
+	// ReceiveStatus returns the progress of a ReceiveInstruction.
 	ReceiveStatus(ctx context.Context, file string) (ReceiveStatus, error)
 }
 
-// ReceiveStatus is the progress of a ReceiveOrder.
+// ReceiveStatus is the progress of a ReceiveInstruction.
 type ReceiveStatus struct {
 	MiB        int64 `json:"mib"`
 	IsComplete bool  `json:"is_complete,omitempty"`

@@ -32,7 +32,7 @@ func (m *modelRun) arrays(t *rapid.T) {
 	case 3:
 		node := one(t, m.nodes, "node")
 		m.report(t, node, func(r *model.Report) {
-			order := one(t, append(m.view().NodeOrders(node).TrimVolumes, model.TrimOrder{Volume: "none"}), "volume")
+			order := one(t, append(m.view().NodeInstructions(node).TrimVolumes, model.TrimInstruction{Volume: "none"}), "volume")
 			r.Volumes = []model.VolumeReport{{ID: order.Volume, TrimIndex: order.Index, IsEmpty: rapid.Bool().Draw(t, "empty"), IdleMiB: 2}}
 		})
 		return

@@ -78,8 +78,8 @@ func TestArrayRunsFailedTasksAgain(t *testing.T) {
 	}
 	w.wantStates("sffc", model.StatusFailed, model.ReasonTasksFailed)
 	if v := w.store.View(); v.Instance("s").JobArray.ExitCode != 3 ||
-		v.InstanceByName("w0", "s_2").Status != model.StatusFailed || len(v.NodeOrders("n1").TrimVolumes) != 3 {
-		t.Fatalf("the array is %+v, the orders are %+v", v.Instance("s").JobArray, v.NodeOrders("n1"))
+		v.InstanceByName("w0", "s_2").Status != model.StatusFailed || len(v.NodeInstructions("n1").TrimVolumes) != 3 {
+		t.Fatalf("the array is %+v, the orders are %+v", v.Instance("s").JobArray, v.NodeInstructions("n1"))
 	}
 	w.want("restore")
 	w.want("start s_4 by=bob", "denied")

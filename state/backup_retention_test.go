@@ -57,7 +57,7 @@ func TestBackupsOutliveEveryDeletion(t *testing.T) {
 			if w.store.View().Node("n1") != nil {
 				w.want("report n1 volume=v:gone", "volume.purged")
 			}
-			expectEqual(t, "orders", len(w.store.View().NodeOrders("n1").PurgeVolumes), 0)
+			expectEqual(t, "orders", len(w.store.View().NodeInstructions("n1").PurgeVolumes), 0)
 			w.wantStorage(0, 0)
 			w.wantBackups("142h59m", true)
 			w.wantBackups("1m", false)

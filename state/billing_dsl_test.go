@@ -277,7 +277,7 @@ func (w *world) showMoney(l *line) (string, bool) {
 			fmt.Fprintf(&out, "%s: due %v, renewable %v, learns %v\n", x.Run, x.IsDue, x.IsRenewable, x.ChangesState)
 		}
 	case "expiring":
-		for _, run := range v.NodeOrders(id).DeleteLogs {
+		for _, run := range v.NodeInstructions(id).DeleteLogs {
 			fmt.Fprintln(&out, run)
 		}
 	default:

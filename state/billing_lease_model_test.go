@@ -140,7 +140,7 @@ func (m *modelRun) changeReachability(t *rapid.T) {
 	switch upTo(t, 7, "what") {
 	case 0, 1, 2, 6, 7:
 		m.do(t, &SetReachable{Node: node, Reachable: true}, m.caller(t, model.RoleSystem))
-		for _, id := range m.view().NodeOrders(node).UnsettledRuns {
+		for _, id := range m.view().NodeInstructions(node).UnsettledRuns {
 			lifetimes := []model.RunLifetime{{Run: id, LivedMS: m.drawLived(t, id), Unused: m.drawUnused(t, id)}}
 			m.do(t, &Report{model.Report{Node: node, Stamp: m.stamp(node), Lifetimes: lifetimes}}, Caller{Role: model.RoleNode, Principal: node})
 		}

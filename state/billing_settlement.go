@@ -9,7 +9,7 @@ import (
 )
 
 // When the cluster ends a run on an unreachable node, it doesn't know how long the run really lasted. The run stays
-// "unsettled" until the node reports that, in response to NodeOrders.UnsettledRuns.
+// "unsettled" until the node reports that, in response to NodeInstructions.UnsettledRuns.
 
 // applyLifetime charges a run for the final run time that its node reported.
 func (t runRules) applyLifetime(node string, r model.RunLifetime) {

@@ -51,7 +51,7 @@ func (w *world) show(l *line) (string, bool) {
 	case "faults": // stays= is a run without another place
 		out.WriteString(showFaults(v, l.get("stays", "")))
 	case "reaps":
-		for _, container := range v.NodeOrders(id).KillOrphans {
+		for _, container := range v.NodeInstructions(id).KillOrphans {
 			out.WriteString(container + "\n")
 		}
 	case "tokens":
@@ -111,9 +111,9 @@ func (w *world) show(l *line) (string, bool) {
 			}
 		}
 	case "uploads": // the archives that a node must keep
-		fmt.Fprintln(&out, len(v.NodeOrders(l.word(0)).Uploads), "needed")
+		fmt.Fprintln(&out, len(v.NodeInstructions(l.word(0)).Uploads), "needed")
 	case "purges":
-		for _, volume := range v.NodeOrders(id).PurgeVolumes {
+		for _, volume := range v.NodeInstructions(id).PurgeVolumes {
 			out.WriteString(volume + "\n")
 		}
 	case "times":

@@ -298,7 +298,7 @@ func (m *modelRun) volumes(t *rapid.T) {
 // volumeReport draws a report about a volume that is usually true.
 func (m *modelRun) volumeReport(t *rapid.T, node string) model.VolumeReport {
 	id := oneOf(t, m.volumeIDs())
-	if ordered := m.view().NodeOrders(node).PurgeVolumes; len(ordered) > 0 && rapid.Bool().Draw(t, "purge") {
+	if ordered := m.view().NodeInstructions(node).PurgeVolumes; len(ordered) > 0 && rapid.Bool().Draw(t, "purge") {
 		return model.VolumeReport{ID: ordered[0], Deleted: true}
 	}
 	switch upTo(t, 7, "word") {
@@ -394,7 +394,7 @@ func (m *modelRun) runs(t *rapid.T) {
 				Stuck: rarely(t, "stuck")})
 		}
 		for _, of := range m.nodes {
-			for _, run := range m.view().NodeOrders(of).DeleteLogs {
+			for _, run := range m.view().NodeInstructions(of).DeleteLogs {
 				if of == node || rarely(t, "another's") {
 					report.Expired = append(report.Expired, run)
 				}

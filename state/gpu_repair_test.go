@@ -51,7 +51,7 @@ func showRepairs(v View) (out string) {
 		}
 		for d := range v.NodeDevices(n.ID) {
 			if o := d.RepairOrder; o != nil {
-				_, ordered := v.NodeOrders(n.ID).RepairOrders[d.UUID]
+				_, ordered := v.NodeInstructions(n.ID).RepairOrders[d.UUID]
 				out += fmt.Sprintf("%s: %s in %s (sent: %v): %s\n", d.UUID, o.Step, o.BootID, ordered, o.Message)
 			}
 			if d.IsDrained() {

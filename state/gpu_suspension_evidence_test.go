@@ -289,7 +289,7 @@ func TestPlaceReturnsAfterItsTest(t *testing.T) {
 				}
 				p.run(job{user: "anna", on: fmt.Sprintf("n1/GPU-%d", i), then: "n2/GPU-4"})
 			}
-			order := p.store.View().NodeOrders("n1").TestOrders["GPU-0"]
+			order := p.store.View().NodeInstructions("n1").TestOrders["GPU-0"]
 			if p.suspended() != place || order.DelaySeconds != delay {
 				t.Fatalf("no new runs on %q, order %+v", p.suspended(), order)
 			}

@@ -11,7 +11,7 @@ import (
 )
 
 // A cluster admin withdraws an image that has a vulnerability or contains a secret. No new run can use it, and nodes
-// delete it (see NodeOrders). Running containers continue, because stopping them could lose work for good.
+// delete it (see NodeInstructions). Running containers continue, because stopping them could lose work for good.
 
 var withdrawnImages = memdb.NewTable("withdrawn_images", func(w *model.WithdrawnImage) []byte {
 	return memdb.Key(w.Digest)

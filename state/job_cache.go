@@ -81,7 +81,7 @@ func (c *cacheClear) owner() string {
 func (c *cacheClear) generation() string { return strconv.FormatUint(c.Index, 36) }
 
 // CacheGenerations returns the current cache generation of every user who has cleared their caches, for
-// model.CacheOrders.Generations. The result only changes along with TopicCacheClears.
+// model.CacheInstructions.Generations. The result only changes along with TopicCacheClears.
 func (v View) CacheGenerations() map[string]string {
 	var generations map[string]string
 	for c := range cacheClears.Scan(v, "id") {
@@ -94,8 +94,8 @@ func (v View) CacheGenerations() map[string]string {
 }
 
 // cacheSpace tells a node how much storage is counted for its caches, and how much of that it must free for volumes.
-func (v View) cacheSpace(n *model.Node) model.CacheOrders {
-	orders := model.CacheOrders{CountedMiB: n.Facts.CacheMiB}
+func (v View) cacheSpace(n *model.Node) model.CacheInstructions {
+	orders := model.CacheInstructions{CountedMiB: n.Facts.CacheMiB}
 	if orders.CountedMiB > 0 {
 		overcommitted := max(0, UsedCapacity(v, n).StorageMiB-n.Facts.StorageMiB)
 		orders.ExcessMiB = min(orders.CountedMiB, overcommitted)

@@ -224,7 +224,7 @@ func TestLimitsOfDependencies(t *testing.T) {
 	if err := apply(&StopInstance{ID: "j0"}); err != nil || !strings.Contains(w.store.View().Instance(last).Message, "j1 depends on j0, which was canceled") {
 		t.Errorf("the end of the chain says %q (%v)", w.store.View().Instance(last).Message, err)
 	}
-	if n := len(w.store.View().NodeOrders("n1").Uploads); n != len(all) {
+	if n := len(w.store.View().NodeInstructions("n1").Uploads); n != len(all) {
 		t.Errorf("the node keeps %d of %d uploads", n, len(all))
 	}
 }

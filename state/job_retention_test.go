@@ -23,7 +23,7 @@ func (w arrayWorld) tickAfter(days, deletions int, texts ...string) string {
 	w.t.Helper()
 	w.want(fmt.Sprintf("clock %dh", 24*days))
 	out := w.want("tick", texts...)
-	if orders := w.store.View().NodeOrders("n1"); len(orders.PurgeVolumes) != deletions || len(orders.DeleteLogs) != deletions {
+	if orders := w.store.View().NodeInstructions("n1"); len(orders.PurgeVolumes) != deletions || len(orders.DeleteLogs) != deletions {
 		w.t.Fatalf("want %d deletions, got volumes %v and logs %v:\n%s", deletions, orders.PurgeVolumes, orders.DeleteLogs, out)
 	}
 	return out
@@ -120,7 +120,7 @@ func TestPruneSparesWhatUsersHaveChosen(t *testing.T) {
 	if err := prune("ann", append(make([]string, model.MaxPrunedJobs-3), "plain", "retained", "second")...); err != nil {
 		t.Fatal(err)
 	}
-	expectEqual(t, "deleted volumes", fmt.Sprint(w.store.View().NodeOrders("n1").PurgeVolumes), "[rplain]")
+	expectEqual(t, "deleted volumes", fmt.Sprint(w.store.View().NodeInstructions("n1").PurgeVolumes), "[rplain]")
 }
 
 func TestPruneSparesJobThatHasRunAgain(t *testing.T) {
@@ -136,17 +136,17 @@ func TestPruneSparesJobThatHasRunAgain(t *testing.T) {
 // The report that the first attempt has left no files waits in the node's queue until the second attempt has ended.
 func TestOldTrimReportDeletesNothing(t *testing.T) {
 	w := newArrayWorld(t, "", "array=0")
-	attempt := func() model.TrimOrder {
+	attempt := func() model.TrimInstruction {
 		w.start(0, 0)
 		w.end(0, "failed exit=1")
-		return w.store.View().NodeOrders("n1").TrimVolumes[0]
+		return w.store.View().NodeInstructions("n1").TrimVolumes[0]
 	}
 	first := attempt()
 	w.want("start s run=again by=ann", "] ok")
-	for deletions, order := range []model.TrimOrder{first, attempt()} {
+	for deletions, order := range []model.TrimInstruction{first, attempt()} {
 		empty := []model.VolumeReport{{ID: first.Volume, TrimIndex: order.Index, IsEmpty: true}}
 		w.apply(&Report{model.Report{Node: "n1", Stamp: w.store.View().Node("n1").Stamp, Volumes: empty}}, Caller{Principal: "n1", Role: model.RoleNode})
-		expectEqual(t, "deleted volumes", len(w.store.View().NodeOrders("n1").PurgeVolumes), deletions)
+		expectEqual(t, "deleted volumes", len(w.store.View().NodeInstructions("n1").PurgeVolumes), deletions)
 	}
 }
 

@@ -37,7 +37,7 @@ func nodesKept(before, after View, cmd Command) error {
 		if removedNodes.Get(after, "id", d.Node) == nil || after.Node(d.Node) != nil {
 			return fmt.Errorf("node %s was removed and came back by %T", d.Node, cmd)
 		}
-		if orders := after.NodeOrders(d.Node).DeleteLogs; len(orders) > 0 {
+		if orders := after.NodeInstructions(d.Node).DeleteLogs; len(orders) > 0 {
 			return fmt.Errorf("node %s was removed and is to delete results: %+v", d.Node, orders)
 		}
 	}

@@ -20,10 +20,10 @@ func TestOrdersToDelete(t *testing.T) {
 	reapRequests.Put(tx, &ReapOrphan{Node: "n1", Container: "c1"})
 	reapRequests.Put(tx, &ReapOrphan{Node: "n1", Container: "gone"})
 	tx.orphans.pruneReapRequests(n)
-	expectEqual(t, "containers", fmt.Sprint(tx.view().NodeOrders("n1").KillOrphans), "[c1]")
+	expectEqual(t, "containers", fmt.Sprint(tx.view().NodeInstructions("n1").KillOrphans), "[c1]")
 	for _, deletedAt := range []time.Time{{}, tx.at} {
 		changeRow(tx, workspaces, "w0", func(w *model.Workspace) { w.DeletedAt = deletedAt })
-		expectEqual(t, deletedAt, slices.Contains(tx.view().NodeOrders("n1").DeleteImages, image), !deletedAt.IsZero())
+		expectEqual(t, deletedAt, slices.Contains(tx.view().NodeInstructions("n1").DeleteImages, image), !deletedAt.IsZero())
 	}
 }
 

@@ -52,7 +52,7 @@ func volumesAttached(_, v View, _ Command) error {
 			return fmt.Errorf("run %s on %s is %s on volume %s, which is %+v", r.ID, r.Node, r.Phase, r.Volume, x)
 		case users[x.ID] != "":
 			return fmt.Errorf("runs %s and %s both have volume %s", users[x.ID], r.ID, x.ID)
-		case slices.Contains(v.NodeOrders(x.Node).PurgeVolumes, x.FileID()):
+		case slices.Contains(v.NodeInstructions(x.Node).PurgeVolumes, x.FileID()):
 			return fmt.Errorf("volume %s is to be deleted, run %s is %s on it", x.ID, r.ID, r.Phase)
 		}
 		users[x.ID] = r.ID
@@ -88,7 +88,7 @@ func volumesKept(before, after View, cmd Command) error {
 		case now == nil && wentWithNode(before, x, cmd):
 		case now == nil && x.Incoming != nil && !x.MayHaveData(): // an unfinished restore
 		case now == nil && (report == nil || report.Node != x.Node ||
-			!slices.Contains(before.NodeOrders(x.Node).PurgeVolumes, x.FileID()) && !justEnded(before, report, x)):
+			!slices.Contains(before.NodeInstructions(x.Node).PurgeVolumes, x.FileID()) && !justEnded(before, report, x)):
 			return fmt.Errorf("volume %s is gone by %T: it was %+v", x.ID, cmd, x)
 		case now == nil:
 		case (now.Node != x.Node || now.File != x.File) && !hasMoved || now.SizeMiB < x.SizeMiB || now.Workspace != x.Workspace:

@@ -90,7 +90,7 @@ func drawTransferLine(random *rand.Rand, view View, newID string) string {
 	case what < 16:
 		return pick("MoveVolume ID="+v.ID+" Node="+node, "BackUpVolume ID="+v.ID, "RestoreVolume Instance="+inst.ID+" Backup="+c.ID)
 	case what < 18:
-		gone := cmp.Or(append(view.NodeOrders(node).PurgeVolumes, "none")...)
+		gone := cmp.Or(append(view.NodeInstructions(node).PurgeVolumes, "none")...)
 		return pick("reachable "+node, "undrain "+node, "report "+node+" ready volume="+gone+":gone", "tick", "clock 11m")
 	}
 	return pick("unreachable "+node, "unreachable "+node, "fence "+node, "DrainNode Volumes=true Node="+node, "remove n1 lose-volumes",

@@ -99,7 +99,7 @@ func TestVolumeFollowsItsRun(t *testing.T) {
 	w.endMove("", "volume.moved")
 	expectEqual(t, "assigned", *w.store.View().AssignedVolume(w.run()), model.AssignedVolume{ID: waiting.ID, SizeMiB: 1000, OnDisk: true})
 	expectEqual(t, "the assignment is sent again", w.run().ModifyIndex, w.store.View().Index())
-	expectEqual(t, "orders", fmt.Sprint(w.store.View().NodeOrders("n1").PurgeVolumes), "[v]")
+	expectEqual(t, "orders", fmt.Sprint(w.store.View().NodeInstructions("n1").PurgeVolumes), "[v]")
 	w.wantStorage(100, 1000)
 	w.want("report n1 volume=v:gone")
 	w.wantStorage(0, 1000)
@@ -118,7 +118,7 @@ func TestFailedMoveLeavesTheSource(t *testing.T) {
 	file := w.volume().Incoming.File
 	w.endMove(`Error="the disk is full"`, "the disk is full", "run.pending")
 	expectEqual(t, "restarts", w.run().Restarts, 0)
-	expectEqual(t, "orders", fmt.Sprint(w.store.View().NodeOrders("n2").PurgeVolumes), "["+file+"]")
+	expectEqual(t, "orders", fmt.Sprint(w.store.View().NodeInstructions("n2").PurgeVolumes), "["+file+"]")
 	w.want("place "+w.run().ID+"@n2", "waiting for node host-n1, which has the volume")
 	w.want("clock 10m")
 	w.want("place "+w.run().ID+"@n2", "volume.move_started")
@@ -237,7 +237,7 @@ func TestRestoredClusterDeletesNoMovedFile(t *testing.T) {
 		file := w.volume().FileID()
 		w.play(loss)
 		w.want("restore-saved", "] ok")
-		expectEqual(t, "deleted", slices.Contains(w.store.View().NodeOrders("n2").PurgeVolumes, file), false)
+		expectEqual(t, "deleted", slices.Contains(w.store.View().NodeInstructions("n2").PurgeVolumes, file), false)
 		expectEqual(t, "the new place is known", w.volume().FileID() == file, loss == "clock 0s")
 	}
 }

@@ -102,14 +102,14 @@ func (v View) StoredDisk(volume *model.Volume, last *model.Run) model.StoredDisk
 	}
 }
 
-// addVolumeOrders adds to orders, a node's list of tasks, the volume files that it must send, delete, trim or receive.
-func (v View) addVolumeOrders(orders *model.NodeOrders, node string) {
+// addVolumeInstructions adds to orders, a node's list of tasks, the volume files that it must send, delete, trim or receive.
+func (v View) addVolumeInstructions(orders *model.NodeInstructions, node string) {
 	// A purge deletes a volume. A trim frees up space on the volume of a finished array task, but keeps its results.
 	// Both wait until no run can have the volume mounted.
 	for vol := range volumes.Scan(v, "orders", node) {
 		switch {
 		case vol.IsMoving():
-			orders.SendVolumes = append(orders.SendVolumes, model.SendOrder{
+			orders.SendVolumes = append(orders.SendVolumes, model.SendInstruction{
 				ID:     vol.Incoming.File,
 				File:   vol.FileID(),
 				IsMove: true,
@@ -117,7 +117,7 @@ func (v View) addVolumeOrders(orders *model.NodeOrders, node string) {
 		case vol.Purging && runUsingVolume(v, vol) == nil:
 			orders.PurgeVolumes = append(orders.PurgeVolumes, vol.FileID())
 		case vol.TrimIndex != 0 && runUsingVolume(v, vol) == nil:
-			orders.TrimVolumes = append(orders.TrimVolumes, model.TrimOrder{
+			orders.TrimVolumes = append(orders.TrimVolumes, model.TrimInstruction{
 				Volume:      vol.FileID(),
 				Index:       vol.TrimIndex,
 				DeletesData: vol.Policy == "delete",
@@ -132,7 +132,7 @@ func (v View) addVolumeOrders(orders *model.NodeOrders, node string) {
 
 	// Receive the volumes that are being moved or restored to this node.
 	for vol := range volumes.Scan(v, "incoming", node) {
-		orders.ReceiveVolumes = append(orders.ReceiveVolumes, model.ReceiveOrder{
+		orders.ReceiveVolumes = append(orders.ReceiveVolumes, model.ReceiveInstruction{
 			File: vol.Incoming.File,
 			Label: model.VolumeLabel{
 				Workspace:   vol.Workspace,
@@ -149,7 +149,7 @@ func (v View) addVolumeOrders(orders *model.NodeOrders, node string) {
 	for backup := range v.OpenBackups() {
 		vol := v.Volume(backup.Subject.ID)
 		if vol != nil && backup.ReadsDisk() && vol.Node == node && !vol.Purging {
-			orders.SendVolumes = append(orders.SendVolumes, model.SendOrder{ID: backup.ID, File: vol.FileID()})
+			orders.SendVolumes = append(orders.SendVolumes, model.SendInstruction{ID: backup.ID, File: vol.FileID()})
 		}
 	}
 }

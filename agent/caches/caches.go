@@ -68,7 +68,7 @@ type Store struct {
 	lock          keylock.Locks
 	wake          chan struct{}
 	heldMiB       atomic.Int64
-	orders        atomic.Pointer[model.CacheOrders]
+	orders        atomic.Pointer[model.CacheInstructions]
 	ordersChanged chan struct{}            // wakes claim when orders changes
 	fullness      func(dir string) float64 // replaced in tests
 	diskFull      atomic.Bool              // set by EvictAll
@@ -77,7 +77,7 @@ type Store struct {
 // New returns a Store.
 func New(cfg Config) *Store {
 	s := &Store{cfg: cfg, wake: make(chan struct{}, 1), ordersChanged: make(chan struct{}, 1), fullness: fullness}
-	s.orders.Store(&model.CacheOrders{})
+	s.orders.Store(&model.CacheInstructions{})
 	s.holdMounted()
 	return s
 }

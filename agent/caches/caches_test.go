@@ -39,7 +39,9 @@ func withNode(t *testing.T, test func(n *node)) {
 	})
 }
 
-func (n *node) answer() { n.SetOrders(model.CacheOrders{CountedMiB: n.HeldMiB(), ExcessMiB: n.excess}) }
+func (n *node) answer() {
+	n.SetInstructions(model.CacheInstructions{CountedMiB: n.HeldMiB(), ExcessMiB: n.excess})
+}
 
 func (n *node) freeMiB() (int64, error) {
 	list, err := n.volumes.List(n.t.Context())
@@ -188,7 +190,7 @@ func TestClearedCacheIsDeletedOnceUnused(t *testing.T) {
 	withNode(t, func(n *node) {
 		n.run("anna-0-idle", "anna-7-new", "bob-0-idle")
 		n.start("anna-0-busy")
-		n.SetOrders(model.CacheOrders{Generations: map[string]string{"anna": "7"}})
+		n.SetInstructions(model.CacheInstructions{Generations: map[string]string{"anna": "7"}})
 		n.collect(n.t.Context())
 		n.want("anna-0-busy anna-7-new bob-0-idle")
 		n.cfg.Locks.Unlock("anna-0-busy")

@@ -18,8 +18,8 @@ var errNoAnswer = errors.New("timed out reserving its disk space")
 // HeldMiB returns how much of the node's offered storage the scheduler must leave to caches.
 func (s *Store) HeldMiB() int64 { return s.heldMiB.Load() }
 
-// SetOrders records the cluster's latest instructions for this node's caches. It doesn't block.
-func (s *Store) SetOrders(orders model.CacheOrders) {
+// SetInstructions records the cluster's latest instructions for this node's caches. It doesn't block.
+func (s *Store) SetInstructions(orders model.CacheInstructions) {
 	previous := s.orders.Swap(&orders)
 	if !reflect.DeepEqual(previous, &orders) {
 		retry.Notify(s.ordersChanged)
@@ -52,7 +52,7 @@ func (s *Store) claim(ctx context.Context, totalMiB int64) (excessMiB int64, err
 
 // tryHold reports whether the scheduler has set aside exactly mib for caches, and if not, asks it to. The caller must
 // hold s.lock.
-func (s *Store) tryHold(orders *model.CacheOrders, mib int64) bool {
+func (s *Store) tryHold(orders *model.CacheInstructions, mib int64) bool {
 	// Wait until the previous change has been confirmed. With several in flight, the confirmation of an earlier claim
 	// for the same size could be mistaken for this one's.
 	if !s.heldMiB.CompareAndSwap(orders.CountedMiB, mib) {

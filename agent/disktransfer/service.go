@@ -39,7 +39,7 @@ type Config struct {
 	// PauseFor returns a function that pauses the container using a volume, or nil if none can be paused right now.
 	PauseFor func(volume string) runtime.Pause
 	// SaveLabel records who owns an incoming volume.
-	SaveLabel func(model.ReceiveOrder) error
+	SaveLabel func(model.ReceiveInstruction) error
 }
 
 // Service implements model.DiskService. All methods are safe for concurrent use.
@@ -49,20 +49,20 @@ type Service struct {
 	pauses sync.WaitGroup
 
 	mu      sync.Mutex
-	orders  map[orderKey]*order // nil until the first call to SetOrders
+	orders  map[orderKey]*order // nil until the first call to SetInstructions
 	stopped bool
 }
 
-// orderKey identifies an order. id is SendOrder.ID for a send, and ReceiveOrder.File for a receive.
+// orderKey identifies an order. id is SendInstruction.ID for a send, and ReceiveInstruction.File for a receive.
 type orderKey struct {
 	id     string
 	isSend bool
 }
 
-// order holds either a SendOrder or a ReceiveOrder, and the state of its calls.
+// order holds either a SendInstruction or a ReceiveInstruction, and the state of its calls.
 type order struct {
-	send    model.SendOrder
-	receive model.ReceiveOrder
+	send    model.SendInstruction
+	receive model.ReceiveInstruction
 	// cancelCall cancels the latest call for this order. It's guarded by Service.mu.
 	cancelCall context.CancelCauseFunc
 
@@ -73,8 +73,8 @@ type order struct {
 // New returns a Service without orders.
 func New(cfg Config) *Service { return &Service{cfg: cfg, wake: make(chan struct{}, 1)} }
 
-// SetOrders replaces all orders, and cancels the calls for those that have changed or are gone.
-func (s *Service) SetOrders(sends []model.SendOrder, receives []model.ReceiveOrder) {
+// SetInstructions replaces all orders, and cancels the calls for those that have changed or are gone.
+func (s *Service) SetInstructions(sends []model.SendInstruction, receives []model.ReceiveInstruction) {
 	next := map[orderKey]*order{}
 	for _, o := range sends {
 		next[orderKey{id: o.ID, isSend: true}] = &order{send: o, cancelCall: func(error) {}}

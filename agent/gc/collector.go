@@ -45,12 +45,12 @@ type Runs interface {
 	UsesImage(image runtime.Image) bool
 }
 
-// Orders lists what the cluster has told this node to delete.
-type Orders struct {
+// Instructions lists what the cluster has told this node to delete.
+type Instructions struct {
 	Volumes []string
-	Trims   []model.TrimOrder // files to delete from the volumes of finished array tasks
-	Logs    []string          // run IDs
-	Images  []string          // image names
+	Trims   []model.TrimInstruction // files to delete from the volumes of finished array tasks
+	Logs    []string                // run IDs
+	Images  []string                // image names
 
 	// WithdrawnImages lists the digests of images to delete, whatever their names are on this node.
 	WithdrawnImages []string
@@ -81,9 +81,9 @@ type Config struct {
 	Images      ImagePolicy
 	MaxLogBytes int64 // limits the total size of finished runs' logs
 
-	// Orders returns the latest orders. It returns false until the agent has loaded all runs and containers, because
+	// Instructions returns the latest orders. It returns false until the agent has loaded all runs and containers, because
 	// until then everything would look like a leftover.
-	Orders func() (Orders, bool)
+	Instructions func() (Instructions, bool)
 	// Report queues a report to the cluster.
 	Report func(model.Report)
 	// Unlocked is called after the collector has released locks.
@@ -170,10 +170,10 @@ func (c *Collector) Run(ctx context.Context) {
 	// repeated in the meantime.
 	reportedVolumes := map[string]string{}
 	reportedLogs := map[string]bool{}
-	reportedTrims := map[model.TrimOrder]string{}
+	reportedTrims := map[model.TrimInstruction]string{}
 
 	for ctx.Err() == nil {
-		orders, ok := c.Orders()
+		orders, ok := c.Instructions()
 		if !ok {
 			retry.Sleep(ctx, Interval, c.wake)
 			continue

@@ -49,8 +49,8 @@ func TestIntervals(t *testing.T) {
 			Volumes: runtimetest.NewFakeVolumes(t.TempDir()), Networks: runtimetest.NewFakeNetworks(t.TempDir()),
 			Boottime: func() time.Duration { return time.Since(start) + 1 }, Log: slog.New(slog.DiscardHandler),
 			Images: ImagePolicy{High: 85, Low: 75}, MaxLogBytes: 1 << 30,
-			Orders: func() (Orders, bool) { return Orders{}, true },
-			Report: func(model.Report) {}, Unlocked: func() {}, ImagesChanged: func(context.Context) {},
+			Instructions: func() (Instructions, bool) { return Instructions{}, true },
+			Report:       func(model.Report) {}, Unlocked: func() {}, ImagesChanged: func(context.Context) {},
 			RemoveUploads: func() { sweeps.Add(1) }, Crash: func(string) {},
 			IsOnlyNode: onlyNode.Load, Guard: guard.NewClient(""), // a guard that doesn't answer
 		})

@@ -57,8 +57,8 @@ var errVolumeInUse = errors.New("volume is in use")
 // The results are always kept.
 //
 // reported holds each order's last error, or "" once it has succeeded. It's updated in place.
-func (c *Collector) trimVolumes(ctx context.Context, orders []model.TrimOrder, reported map[model.TrimOrder]string) {
-	maps.DeleteFunc(reported, func(o model.TrimOrder, _ string) bool { return !slices.Contains(orders, o) })
+func (c *Collector) trimVolumes(ctx context.Context, orders []model.TrimInstruction, reported map[model.TrimInstruction]string) {
+	maps.DeleteFunc(reported, func(o model.TrimInstruction, _ string) bool { return !slices.Contains(orders, o) })
 
 	for _, order := range orders {
 		lastErr, tried := reported[order]
@@ -84,7 +84,7 @@ func (c *Collector) trimVolumes(ctx context.Context, orders []model.TrimOrder, r
 }
 
 // trimVolume locks, mounts, trims and unmounts one volume, and returns the report for the cluster.
-func (c *Collector) trimVolume(ctx context.Context, order model.TrimOrder) (model.VolumeReport, error) {
+func (c *Collector) trimVolume(ctx context.Context, order model.TrimInstruction) (model.VolumeReport, error) {
 	id := order.Volume
 	report := model.VolumeReport{ID: id, TrimIndex: order.Index}
 	if other := c.Locks.TryLock(trimTask, locks.Volume(id)); other != "" {
@@ -125,7 +125,7 @@ func (c *Collector) trimVolume(ctx context.Context, order model.TrimOrder) (mode
 }
 
 // trimMounted trims the volume mounted at dir, and reports whether it's now empty.
-func (c *Collector) trimMounted(ctx context.Context, order model.TrimOrder, dir string) (empty bool, err error) {
+func (c *Collector) trimMounted(ctx context.Context, order model.TrimInstruction, dir string) (empty bool, err error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return false, err

@@ -26,11 +26,11 @@ func TestTrimKeepsOnlyResults(t *testing.T) {
 		t.Fatal(err)
 	}
 	c, dir := New(Config{Volumes: listedVolumes{list: []runtime.Volume{{ID: "v", Mounted: true}}}}), filepath.Join(host, "v")
-	_, err := c.trimMounted(t.Context(), model.TrimOrder{Volume: "v"}, dir)
+	_, err := c.trimMounted(t.Context(), model.TrimInstruction{Volume: "v"}, dir)
 	if left, _ := os.ReadDir(dir); err != nil || len(left) != 2 || left[0].Name() != "data" {
 		t.Errorf("the volume has %v (%v)", left, err)
 	}
-	order := model.TrimOrder{Volume: "v", DeletesData: true}
+	order := model.TrimInstruction{Volume: "v", DeletesData: true}
 	for range 2 {
 		if empty, err := c.trimMounted(t.Context(), order, dir); empty || err != nil {
 			t.Fatalf("a volume with results is empty: %v, %v", empty, err)
@@ -54,7 +54,7 @@ func TestVolumeWithCodeIsNotEmpty(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, deletesData := range []bool{false, true} {
-		if empty, err := c.trimMounted(t.Context(), model.TrimOrder{Volume: "v", DeletesData: deletesData}, dir); empty != deletesData || err != nil {
+		if empty, err := c.trimMounted(t.Context(), model.TrimInstruction{Volume: "v", DeletesData: deletesData}, dir); empty != deletesData || err != nil {
 			t.Errorf("with DeletesData %v, the volume is empty: %v, %v", deletesData, empty, err)
 		}
 	}
@@ -63,7 +63,7 @@ func TestVolumeWithCodeIsNotEmpty(t *testing.T) {
 // The host has booted without the disk that has the volumes. The cluster would forget a volume that is reported as empty.
 func TestMissingVolumeIsNotEmpty(t *testing.T) {
 	c := New(Config{Volumes: listedVolumes{}, Locks: locks.New(), Unlocked: func() {}})
-	if report, err := c.trimVolume(t.Context(), model.TrimOrder{Volume: "v"}); report.IsEmpty || err != nil {
+	if report, err := c.trimVolume(t.Context(), model.TrimInstruction{Volume: "v"}); report.IsEmpty || err != nil {
 		t.Errorf("the report is %+v (%v)", report, err)
 	}
 }
@@ -71,7 +71,7 @@ func TestMissingVolumeIsNotEmpty(t *testing.T) {
 // The empty directory below a mount doesn't count as a volume without results.
 func TestTrimOfUnmountedVolume(t *testing.T) {
 	c := New(Config{Volumes: listedVolumes{list: []runtime.Volume{{ID: "v"}}}})
-	if empty, err := c.trimMounted(t.Context(), model.TrimOrder{Volume: "v"}, t.TempDir()); empty || err == nil {
+	if empty, err := c.trimMounted(t.Context(), model.TrimInstruction{Volume: "v"}, t.TempDir()); empty || err == nil {
 		t.Errorf("the volume is empty: %v, %v", empty, err)
 	}
 }

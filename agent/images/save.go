@@ -13,7 +13,7 @@ import (
 )
 
 // SaveContainer saves a running container as an image, and returns once the cluster has recorded it.
-func (s *Service) SaveContainer(ctx context.Context, order model.SaveOrder) (model.SavedImage, error) {
+func (s *Service) SaveContainer(ctx context.Context, order model.SaveInstruction) (model.SavedImage, error) {
 	unlock, err := s.saves.Lock(ctx, order.Name)
 	if err != nil {
 		return model.SavedImage{}, err

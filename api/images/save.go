@@ -55,7 +55,7 @@ func save(ctx context.Context, v *api.View, c Container, reference oci.Reference
 	}
 
 	scope := oci.Scope{Workspace: c.Instance.Workspace, Owner: v.Caller.User}
-	order := model.SaveOrder{
+	order := model.SaveInstruction{
 		Owner: oci.Scope{
 			Workspace: scope.Workspace,
 			Owner:     strings.TrimPrefix(c.Instance.Owner, model.FormerUserPrefix),

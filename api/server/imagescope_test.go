@@ -228,11 +228,11 @@ func TestReplacedImageStaysForAWaitingInstance(t *testing.T) {
 	importVersion(digestOf("b"))
 	old := model.NodeImage{Reference: oci.ReplacedName(name, digestOf("a")), Digest: digestOf("a"), Size: 1}
 	r.Report(model.Report{Images: new(append(agent.images, old))})
-	if orders := r.View().NodeOrders(nodeID).DeleteImages; len(orders) > 0 {
+	if orders := r.View().NodeInstructions(nodeID).DeleteImages; len(orders) > 0 {
 		t.Errorf("while the instance waits, the node has to delete %v", orders)
 	}
 	r.request("DELETE", "instances/x", "")
-	if orders := r.View().NodeOrders(nodeID).DeleteImages; !slices.Equal(orders, []string{old.Reference}) {
+	if orders := r.View().NodeInstructions(nodeID).DeleteImages; !slices.Equal(orders, []string{old.Reference}) {
 		t.Errorf("without the instance, the node has to delete %v", orders)
 	}
 }

@@ -19,7 +19,7 @@ func (r *rig) join(id, name string) {
 	r.As(model.RoleSystem, "leader", &state.AdmitNode{Token: "token-" + id, Secret: "h", Node: id, Name: name, Role: model.NodeServer, Address: "a:1", Key: "k"})
 }
 
-func TestNodeOrders(t *testing.T) {
+func TestNodeInstructions(t *testing.T) {
 	r := newRig(t)
 	inst := r.instance("one")
 	r.Place(inst.Run)

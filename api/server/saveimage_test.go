@@ -11,7 +11,7 @@ import (
 )
 
 // SaveImage stores an image with the digest of the first of a.images.
-func (a *testAgent) SaveImage(_ context.Context, order model.SaveOrder) (model.SavedImage, error) {
+func (a *testAgent) SaveImage(_ context.Context, order model.SaveInstruction) (model.SavedImage, error) {
 	a.images[0].Reference = order.Name
 	a.imported()
 	return model.SavedImage{Image: a.images[0]}, nil

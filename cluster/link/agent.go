@@ -37,7 +37,7 @@ func (a *agent) ImportImage(
 	return images, err
 }
 
-func (a *agent) SaveImage(ctx context.Context, order model.SaveOrder) (image model.SavedImage, err error) {
+func (a *agent) SaveImage(ctx context.Context, order model.SaveInstruction) (image model.SavedImage, err error) {
 	err = CallNode(ctx, a.bulk, pathSave, saveRequest{order, toWire(order.Base)}, &image)
 	return image, err
 }

@@ -256,7 +256,7 @@ func testCopies(t *testing.T, agent model.NodeService, _ *fakeAgent) {
 	if id, err := agent.OpenDisk(t.Context(), model.StoredDisk{Volume: "v1", ImageDigest: "d1"}); id != "v1d1" || err != nil {
 		t.Errorf("the id of a disk is %q, %v", id, err)
 	}
-	if saved, err := agent.SaveImage(t.Context(), model.SaveOrder{Name: "n1", Base: base}); err != nil || saved.Logins[0] != "p1" {
+	if saved, err := agent.SaveImage(t.Context(), model.SaveInstruction{Name: "n1", Base: base}); err != nil || saved.Logins[0] != "p1" {
 		t.Errorf("the saved image is %+v, %v", saved, err)
 	}
 	var out bytes.Buffer

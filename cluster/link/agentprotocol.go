@@ -94,8 +94,8 @@ type (
 		Path string `json:"path"`
 	}
 	saveRequest struct {
-		Order model.SaveOrder `json:"order"`
-		Base  imageSource     `json:"base"`
+		Order model.SaveInstruction `json:"order"`
+		Base  imageSource           `json:"base"`
 	}
 	publishRequest struct {
 		Reference string   `json:"reference"`

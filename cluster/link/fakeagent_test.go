@@ -125,7 +125,7 @@ func (a *fakeAgent) Dial(ctx context.Context, _ string, port int, _ model.PortUs
 	return conn.(*net.TCPConn), nil
 }
 
-func (a *fakeAgent) SaveImage(_ context.Context, order model.SaveOrder) (model.SavedImage, error) {
+func (a *fakeAgent) SaveImage(_ context.Context, order model.SaveInstruction) (model.SavedImage, error) {
 	return model.SavedImage{Image: model.NodeImage{Reference: order.Name}, Logins: []string{order.Base.Login.Password.Reveal()}}, nil
 }
 

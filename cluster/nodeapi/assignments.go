@@ -60,7 +60,7 @@ func (s *Server) hasChanges(v *model.AssignmentView) bool {
 	if v.Snapshot || len(v.Upsert) > 0 || len(v.Removed) > 0 {
 		return true
 	}
-	return !reflect.DeepEqual(v.NodeOrders, s.sent.NodeOrders)
+	return !reflect.DeepEqual(v.NodeInstructions, s.sent.NodeInstructions)
 }
 
 // buildView returns all of the node's assignments if complete is set, and otherwise only the changes since the last
@@ -69,10 +69,10 @@ func (s *Server) buildView(
 	ctx context.Context, view state.View, complete bool,
 ) (model.AssignmentView, sentRuns, error) {
 	out := model.AssignmentView{
-		Cluster:    view.Cluster().ID,
-		At:         view.Epoch(),
-		Snapshot:   complete,
-		NodeOrders: view.NodeOrders(s.node),
+		Cluster:          view.Cluster().ID,
+		At:               view.Epoch(),
+		Snapshot:         complete,
+		NodeInstructions: view.NodeInstructions(s.node),
 	}
 	out.ClusterVersion = view.Cluster().Version
 

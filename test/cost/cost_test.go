@@ -100,7 +100,7 @@ func (l *lab) get(path string) { apitest.Decode[any](l.T, l.request(path), http.
 func TestEndedJobsCostNothing(t *testing.T) {
 	paths := map[string]func(*lab){
 		"a job from start to end": func(l *lab) { l.runJob(1) },
-		"the orders of a node":    func(l *lab) { l.View().NodeOrders(apitest.NodeID) },
+		"the orders of a node":    func(l *lab) { l.View().NodeInstructions(apitest.NodeID) },
 		"berth ps":                func(l *lab) { l.get("instances?current=true&max_waiting=100") },
 		"berth queue":             func(l *lab) { l.get("queue") },
 		"berth status":            func(l *lab) { l.get("status") },

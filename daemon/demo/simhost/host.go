@@ -235,7 +235,7 @@ func (h *Host) Step(ctx context.Context) error {
 // clear or repair GPUs.
 func (h *Host) confirmRequests(view state.View) *model.Report {
 	r := &model.Report{}
-	orders := view.NodeOrders(h.ID)
+	orders := view.NodeInstructions(h.ID)
 	for _, id := range orders.PurgeVolumes {
 		r.Volumes = append(r.Volumes, model.VolumeReport{ID: id, Deleted: true})
 	}

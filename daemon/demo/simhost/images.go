@@ -40,7 +40,7 @@ func (h *Host) ImportImage(context.Context, io.Reader, string, ...string) ([]mod
 }
 
 // SaveImage implements [model.NodeService], and always fails.
-func (h *Host) SaveImage(context.Context, model.SaveOrder) (model.SavedImage, error) {
+func (h *Host) SaveImage(context.Context, model.SaveInstruction) (model.SavedImage, error) {
 	return model.SavedImage{}, errNoDisk
 }
 

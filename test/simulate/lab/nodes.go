@@ -369,7 +369,7 @@ func (l *lab) deleteExpiredFiles() {
 			continue
 		}
 
-		orders := l.View().NodeOrders(h.name)
+		orders := l.View().NodeInstructions(h.name)
 		for _, run := range orders.DeleteLogs {
 			if j := h.logs[run]; j != nil && !j.isNotebook {
 				l.checkDeletion(j, "the log of run "+run, "")

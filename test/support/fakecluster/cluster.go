@@ -306,7 +306,7 @@ func (c *cluster) ImportImage(
 }
 
 // SaveImage adds an image with a new digest. If the name contains "notes", it also reports a login file and packages.
-func (c *cluster) SaveImage(_ context.Context, order model.SaveOrder) (model.SavedImage, error) {
+func (c *cluster) SaveImage(_ context.Context, order model.SaveInstruction) (model.SavedImage, error) {
 	saved := model.SavedImage{Image: model.NodeImage{
 		Reference: order.Name,
 		Digest:    digest(fmt.Sprint(order.Name, c.View().Index())),

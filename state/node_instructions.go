@@ -6,10 +6,10 @@ import (
 	"berth/state/billing"
 )
 
-// NodeOrders returns everything that the cluster wants a node's agent to do apart from starting and stopping runs, such
+// NodeInstructions returns everything that the cluster wants a node's agent to do apart from starting and stopping runs, such
 // as testing GPUs, moving volumes, and deleting logs and images.
-func (v View) NodeOrders(node string) model.NodeOrders {
-	orders := model.NodeOrders{
+func (v View) NodeInstructions(node string) model.NodeInstructions {
+	orders := model.NodeInstructions{
 		ClearedDevices: map[string]gpu.Epoch{},
 		TestOrders:     map[string]gpu.TestOrder{},
 		RepairOrders:   map[string]gpu.RepairOrder{},
@@ -28,7 +28,7 @@ func (v View) NodeOrders(node string) model.NodeOrders {
 		}
 	}
 
-	v.addVolumeOrders(&orders, node)
+	v.addVolumeInstructions(&orders, node)
 	orders.DeleteLogs = logsToDelete(v, node)
 
 	// A run is unsettled if it has ended but its final cost depends on a run time that the node has yet to report.
