@@ -47,34 +47,34 @@ function isAdminOf(workspace: string): boolean {
 }
 
 /** Whether the user may change nodes, GPUs, prices and cluster limits. */
-export const mayManageCluster = () => !!me.value?.cluster_admin && !me.value.read_only;
+export const canManageCluster = () => !!me.value?.cluster_admin && !me.value.read_only;
 
 /** Whether the user may change the members, limits and keys of a workspace. */
-export const mayManage = (workspace: string) => isAdminOf(workspace) && !me.value?.read_only;
+export const canManage = (workspace: string) => isAdminOf(workspace) && !me.value?.read_only;
 
 /** Whether the user may read the files and logs of an instance. */
-export function mayRead(instance: Instance): boolean {
+export function canRead(instance: Instance): boolean {
   if (!me.value?.read_contents) return false;
   return me.value.user === instance.owner || isAdminOf(instance.workspace);
 }
 
 /** Whether the user may read the sweep values, metrics and results of an instance. */
-export function mayReadResults(instance: Instance): boolean {
-  if (mayRead(instance)) return true;
+export function canReadResults(instance: Instance): boolean {
+  if (canRead(instance)) return true;
   return !!me.value?.read_contents && instance.results_access === "members";
 }
 
 /** Whether to show an instance's log. The server may still refuse the log of a colleague's job, and will say why. */
-export function mayReadLog(instance: Instance): boolean {
-  if (mayRead(instance)) return true;
-  return mayReadResults(instance) && instance.kind === "job";
+export function canReadLog(instance: Instance): boolean {
+  if (canRead(instance)) return true;
+  return canReadResults(instance) && instance.kind === "job";
 }
 
 /** Whether the user may stop, start and delete an instance, and open a terminal in it. */
-export const mayChange = (instance: Instance) => mayRead(instance) && !me.value?.read_only;
+export const canChange = (instance: Instance) => canRead(instance) && !me.value?.read_only;
 
 /** Whether the owner of an instance has shared its web apps with the user. */
-export function mayVisit({ web_access: access, web_users: visitors }: Instance): boolean {
+export function canVisit({ web_access: access, web_users: visitors }: Instance): boolean {
   if (access === "public") return true;
 
   const invited = access === "members" || !!visitors?.includes(me.value?.user ?? "");

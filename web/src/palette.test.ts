@@ -1,4 +1,4 @@
-// Measures the distances of the colours in OKLab, where about 0.02 is the smallest difference that people notice.
+// Measures the distances of the colors in OKLab, where about 0.02 is the smallest difference that people notice.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
@@ -16,7 +16,7 @@ const conesToRgb = [[4.0767417, -3.3077116, 0.2309699], [-1.268438, 2.6097574, -
 
 const labOf = (rgb: Vector) => multiply(conesToLab, multiply(rgbToCones, rgb).map(Math.cbrt));
 
-/** Returns a colour of the palette as a screen with sRGB shows it. */
+/** Returns a color of the palette as a screen with sRGB shows it. */
 function shown(text: string): Vector {
   const [lightness, chroma, degrees] = text.match(/[\d.]+/g)!.map(Number);
   const hue = (degrees * Math.PI) / 180;
@@ -32,10 +32,10 @@ function token(name: string, isDark: boolean): Vector {
 
 const distance = (a: Vector, b: Vector) => Math.hypot(...a.map((part, at) => part - b[at]));
 
-/** Returns the angle between the hues of two colours, in degrees. */
+/** Returns the angle between the hues of two colors, in degrees. */
 const hueDistance = ([, a, b]: Vector, [, c, d]: Vector) => (Math.abs(Math.atan2(a * d - b * c, a * c + b * d)) * 180) / Math.PI;
 
-// All pale colours are close to the page, and so to each other. Therefore the hue must differ too.
+// All pale colors are close to the page, and so to each other. Therefore the hue must differ too.
 const leastDistances: Record<Use, number> = { load: 0.09, edge: 0.09, held: 0.024 };
 const leastHueDistance = 45;
 
@@ -43,18 +43,18 @@ for (const isDark of [false, true]) {
   const theme = isDark ? "dark" : "light";
 
   test(`no person looks free or broken in the ${theme} theme`, () => {
-    for (const colour of palette)
+    for (const color of palette)
       for (const use of ["load", "edge", "held"] as const)
         for (const name of ["good", "good-soft", "bad", "bad-soft"]) {
-          const [person, state] = [shown(shade(colour, use, isDark)), token(name, isDark)];
+          const [person, state] = [shown(shade(color, use, isDark)), token(name, isDark)];
           const [apart, angle] = [distance(person, state), hueDistance(person, state)];
-          assert.ok(apart >= leastDistances[use] && angle >= leastHueDistance, `${use} of ${colour} and ${name}: ${apart}, ${angle}°`);
+          assert.ok(apart >= leastDistances[use] && angle >= leastHueDistance, `${use} of ${color} and ${name}: ${apart}, ${angle}°`);
         }
   });
 
   test(`15 people differ in the ${theme} theme`, () => {
-    const colours = palette.map((colour) => shown(shade(colour, "load", isDark)));
-    assert.equal(colours.length, 15);
-    for (const [at, a] of colours.entries()) for (const b of colours.slice(0, at)) assert.ok(distance(a, b) >= 0.055, `${palette[at]}`);
+    const colors = palette.map((color) => shown(shade(color, "load", isDark)));
+    assert.equal(colors.length, 15);
+    for (const [at, a] of colors.entries()) for (const b of colors.slice(0, at)) assert.ok(distance(a, b) >= 0.055, `${palette[at]}`);
   });
 }

@@ -8,18 +8,18 @@ import { isDark } from "./theme";
 export type { Use };
 
 /** The palette index that the server assigned to each member of the user's workspaces. */
-export const colourNumbers = computed(() => new Map(Object.entries(me.value?.colours ?? {})));
+export const colorNumbers = computed(() => new Map(Object.entries(me.value?.colours ?? {})));
 
 const gray = (use: Use) => shade([250, 0], use, isDark.value, 0.1);
 
 /** Returns the color at an index of the palette, wrapping around at the end. */
-export const colourOf = (number: number, use: Use = "load") =>
+export const colorOf = (number: number, use: Use = "load") =>
   shade(palette[number % palette.length], use, isDark.value);
 
 const hash = (name: string) => [...name].reduce((sum, letter) => (sum * 31 + letter.charCodeAt(0)) % 65_521, 0);
 
 function paletteIndexOf(user: string): number {
-  const assigned = colourNumbers.value.get(user);
+  const assigned = colorNumbers.value.get(user);
   if (assigned !== undefined) return assigned;
 
   // Cluster admins and former members have no assigned color. Root gets the first, which the server hands out last.
@@ -27,12 +27,12 @@ function paletteIndexOf(user: string): number {
 }
 
 /** Returns a user's color, or gray if there is no user, as with runs in another workspace. */
-export const colour = (user: string | undefined, use: Use = "load") =>
-  user ? colourOf(paletteIndexOf(user), use) : gray(use);
+export const color = (user: string | undefined, use: Use = "load") =>
+  user ? colorOf(paletteIndexOf(user), use) : gray(use);
 
 /** Returns a project's color, which is derived from its name. */
-export const projectColour = (name: string | undefined, use: Use = "load") =>
-  name ? colourOf(hash(name), use) : gray(use);
+export const projectColor = (name: string | undefined, use: Use = "load") =>
+  name ? colorOf(hash(name), use) : gray(use);
 
 /** Returns two letters for a user: "an" for anna, "ab" for anna.berg@example.org. */
 export function initials(user: string): string {

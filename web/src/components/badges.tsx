@@ -1,13 +1,13 @@
 // Small badges for people and states.
 import type { ComponentChildren } from "preact";
-import { colour, initials, isMe } from "../people";
+import { color, initials, isMe } from "../people";
 
 /** A user's initials on their color. */
 export function Avatar({ user, large }: { user: string; large?: boolean }) {
   return (
     <span
       class={large ? "who large" : "who"}
-      style={{ "--c": colour(user) }}
+      style={{ "--c": color(user) }}
       data-short={initials(user)}
       title={user}
       aria-hidden="true"

@@ -3,7 +3,7 @@ import { api, bodyOf } from "../api";
 import { about, refOf, berth, quote } from "../commands";
 import { readStartDirectory } from "../data";
 import { useResource } from "../live";
-import { findWorkspace, mayChange, mayVisit, openWorkspaces } from "../me";
+import { findWorkspace, canChange, canVisit, openWorkspaces } from "../me";
 import type { Endpoint, Instance } from "../model";
 import { instanceHref } from "../router";
 import { Action } from "./controls";
@@ -16,7 +16,7 @@ import { isSleeping } from "./status";
 /** A menu of ways to connect to a running instance. For a stopped instance, it's a Start button. */
 export function Connect({ instance, kind }: { instance: Instance; kind?: "primary" }) {
   if (instance.job_array) return null; // each task of an array has its own container
-  if (!mayChange(instance)) return <SharedWebApps instance={instance} kind={kind} />;
+  if (!canChange(instance)) return <SharedWebApps instance={instance} kind={kind} />;
 
   if (instance.status === "RUNNING") {
     return (
@@ -33,7 +33,7 @@ export function Connect({ instance, kind }: { instance: Instance; kind?: "primar
 /** A menu of the web apps that the owner of a running or sleeping instance has shared with other members. */
 function SharedWebApps({ instance, kind }: { instance: Instance; kind?: "primary" }) {
   const available = instance.status === "RUNNING" || isSleeping(instance);
-  if (!available || !mayVisit(instance)) return null;
+  if (!available || !canVisit(instance)) return null;
 
   return (
     <Menu text="Open" kind={kind} label={`Open ${instance.name}`}>

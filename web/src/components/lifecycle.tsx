@@ -7,7 +7,7 @@ import type { ComponentChildren } from "preact";
 import { api, bodyOf } from "../api";
 import { about, berth } from "../commands";
 import { gangId, isPart } from "../gangs";
-import { mayChange, me } from "../me";
+import { canChange, me } from "../me";
 import type { Instance } from "../model";
 import { Confirm } from "./confirm";
 import { Action, Dialog } from "./controls";
@@ -33,7 +33,7 @@ interface MoreActionsProps extends LifecycleProps {
 
 /** The buttons that apply in an instance's current status. Users who can't change the instance see none. */
 export function Lifecycle({ instance, onChange, extra }: MoreActionsProps) {
-  if (!mayChange(instance) || instance.deleted_at) return null;
+  if (!canChange(instance) || instance.deleted_at) return null;
 
   const startIsPrimary = instance.kind !== "job" && !instance.remedy && !isSleeping(instance);
   return (
@@ -91,7 +91,7 @@ type Verb = keyof typeof verbs;
 /** A button that gives an instance more of the resource that it ran short of, and starts it again. */
 export function GiveMore({ instance, onChange }: LifecycleProps) {
   const { remedy } = instance;
-  if (!remedy || !mayChange(instance)) return null;
+  if (!remedy || !canChange(instance)) return null;
 
   const running = instance.status === "RUNNING";
   const run = async () => {
@@ -133,7 +133,7 @@ type DialogName = "restart" | "remove" | "lifetime" | "settings";
 /** The menu of less common actions. Its dialogs are rendered outside it, because a closed menu has no content. */
 export function MoreActions({ instance, onChange, hasStop, extra }: MoreActionsProps) {
   const dialog = useSignal<DialogName | "">("");
-  if (!mayChange(instance) || instance.deleted_at) return null;
+  if (!canChange(instance) || instance.deleted_at) return null;
   if (isPart(instance) && !hasStop) return null; // tasks and ranks can only be started and stopped
 
   const close = () => (dialog.value = "");

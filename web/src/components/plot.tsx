@@ -2,7 +2,7 @@
 import { useEffect, useRef } from "preact/hooks";
 import type uPlot from "uplot";
 import { clock } from "../format";
-import { colour, colourOf } from "../people";
+import { color, colorOf } from "../people";
 import { isDark, token } from "../theme";
 
 export interface Series {
@@ -113,8 +113,8 @@ function optionsOf(
       { label: "Time", value: (_, time) => (time ? clock(time * 1000) : "now") },
       ...series.map(({ label, user }, position) => ({
         label,
-        stroke: series.length > 1 ? colourOf(position, "edge") : colour(user, "edge"),
-        fill: series.length > 1 ? undefined : colour(user, "held"),
+        stroke: series.length > 1 ? colorOf(position, "edge") : color(user, "edge"),
+        fill: series.length > 1 ? undefined : color(user, "held"),
         width: 1.5,
         points: { show: false },
         // The legend shows the value under the cursor, or the latest value if the cursor is elsewhere.

@@ -4,7 +4,7 @@
 import { berth } from "../commands";
 import { count, when } from "../format";
 import { isPart } from "../gangs";
-import { mayChange } from "../me";
+import { canChange } from "../me";
 import type { Instance } from "../model";
 import { Action, Dialog } from "./controls";
 import { Command } from "./copy";
@@ -34,7 +34,7 @@ export function Retention({ instance, onChange }: RetentionProps) {
   return (
     <p class={expiresSoon ? "warn" : "soft"}>
       Files, logs, and results are kept until {expires_at ? when(expires_at) : "you delete it"}.{" "}
-      {mayChange(instance) && !isPart(instance) && (
+      {canChange(instance) && !isPart(instance) && (
         <Action small run={() => update(instance, { keep: !keep }).then(onChange)}>
           {keep ? "Let it expire" : "Keep forever"}
         </Action>

@@ -5,17 +5,17 @@ const clamp = (value: number, max: number) => Math.min(max, Math.max(0, value));
 
 interface MeterProps {
   fraction: number | undefined;
-  colour?: string;
+  color?: string;
   children?: ComponentChildren;
 }
 
 /** Shows a fraction from 0 to 1 as a bar. The children give the same value as text. */
-export function Meter({ fraction, colour, children }: MeterProps) {
+export function Meter({ fraction, color, children }: MeterProps) {
   const percent = clamp(100 * (fraction ?? 0), 100);
   return (
     <span class="meter">
       <span class="track fades" aria-hidden="true">
-        <i style={{ background: colour, width: `${percent}%` }} />
+        <i style={{ background: color, width: `${percent}%` }} />
       </span>
       {children && <span>{children}</span>}
     </span>
@@ -27,13 +27,13 @@ interface CurveProps {
   values: number[];
   width?: number;
   height?: number;
-  colour?: string;
+  color?: string;
   fill?: string;
   weight?: number;
 }
 
 /** A sparkline: a small curve without axes. */
-export function Curve({ values, width = 120, height = 24, colour = "currentColor", fill, weight = 1.5 }: CurveProps) {
+export function Curve({ values, width = 120, height = 24, color = "currentColor", fill, weight = 1.5 }: CurveProps) {
   // A line needs two points, so a single value is drawn as a flat line.
   const shown = values.length === 1 ? [values[0], values[0]] : values;
 
@@ -48,7 +48,7 @@ export function Curve({ values, width = 120, height = 24, colour = "currentColor
       <polyline
         points={points}
         fill="none"
-        stroke={colour}
+        stroke={color}
         stroke-width={weight}
         stroke-linejoin="round"
         vector-effect="non-scaling-stroke"

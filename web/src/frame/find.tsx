@@ -11,7 +11,7 @@ import { nodesOf, ranksOf } from "../gangs";
 import { useResource } from "../live";
 import { findWorkspace, me, openWorkspaces } from "../me";
 import type { Device, Instance, Node } from "../model";
-import { colourNumbers, isMe } from "../people";
+import { colorNumbers, isMe } from "../people";
 import { navigate } from "../router";
 import { screens } from "../screens";
 import { type Findable, rank } from "./rank";
@@ -203,7 +203,7 @@ function nodeEntries(nodes: Node[], devices: Device[]): Entry[] {
 
 /** Returns links to each person's instances and jobs, and to each workspace. */
 function peopleEntries(): Entry[] {
-  const people = [...colourNumbers.value.keys()].flatMap((user) =>
+  const people = [...colorNumbers.value.keys()].flatMap((user) =>
     ["instances", "jobs"].map((list) => ({
       name: user,
       user,

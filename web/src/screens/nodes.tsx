@@ -8,7 +8,7 @@ import { useDevices, useNodes, useDeviceMetrics } from "../data";
 import { count } from "../format";
 import { brokenGpus, gpuCause, gpuIndex, gpuRemarks, gpuState, sortGpus } from "../gpus";
 import { groupBy } from "../lists";
-import { mayManageCluster } from "../me";
+import { canManageCluster } from "../me";
 import type { Device, Node, Sample } from "../model";
 import { href, path } from "../router";
 import { AddNode } from "./nodes/add";
@@ -50,7 +50,7 @@ function NodeList() {
   return (
     <>
       <Head title={all ? titleOf(all) : "Nodes"} sentence={sentence}>
-        {mayManageCluster() && (
+        {canManageCluster() && (
           <button type="button" class="primary" onClick={() => (adding.value = true)}>
             Add node
           </button>

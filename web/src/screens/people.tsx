@@ -5,7 +5,7 @@ import { workspaceOption } from "../commands";
 import { Command } from "../components/copy";
 import { Skeleton } from "../components/placeholders";
 import { Head } from "../components/sections";
-import { mayManage, mayManageCluster, me, openWorkspaces } from "../me";
+import { canManage, canManageCluster, me, openWorkspaces } from "../me";
 import type { OwnWorkspace } from "../model";
 import { query } from "../router";
 import { AddPerson } from "./people/add";
@@ -66,12 +66,12 @@ function Workspace({ workspace }: { workspace: OwnWorkspace }) {
     <>
       <Head title={teamTitle(team, workspace)} sentence={<TeamSentence team={team} />}>
         <WorkspaceChoice workspace={workspace} />
-        {mayManageCluster() && (
+        {canManageCluster() && (
           <button type="button" onClick={() => (dialog.value = "workspace")}>
             New workspace
           </button>
         )}
-        {mayManage(workspace.id) && (
+        {canManage(workspace.id) && (
           <button type="button" class="primary" onClick={() => (dialog.value = "person")}>
             Add member
           </button>

@@ -9,9 +9,9 @@ import { Time } from "../../components/time";
 import { readInstance, readRecentInstances, searchedName } from "../../data";
 import { count } from "../../format";
 import { eventsOf, useResource } from "../../live";
-import { mayReadResults } from "../../me";
+import { canReadResults } from "../../me";
 import type { Instance } from "../../model";
-import { colourOf, isMe } from "../../people";
+import { colorOf, isMe } from "../../people";
 import { instanceHref, query, setQuery } from "../../router";
 import { Chart } from "../job/chart";
 import { readMetrics } from "../job/data";
@@ -122,7 +122,7 @@ function Curves({ rows, metric, names, pointed }: CurvesProps) {
 
     const curve = rowMetric?.curve;
     if (!curve) return [];
-    return { id: idOf(row), curve, colour: colourOf(index, "edge"), weight: highlighted ? 2.6 : 1.5, label };
+    return { id: idOf(row), curve, color: colorOf(index, "edge"), weight: highlighted ? 2.6 : 1.5, label };
   });
 
   const axisTitles = lines.map(({ curve }) => titleOf(curve.axis ?? "entry").trim());
@@ -191,7 +191,7 @@ const Values = ({ rows, names, pointed }: { rows: Row[]; names: string[]; pointe
       {rows.map((row, index) => (
         <tr key={idOf(row)} class={idOf(row) === pointed ? "on" : undefined}>
           <td class="text">
-            <i class="swatch" style={{ background: colourOf(index, "edge") }} />
+            <i class="swatch" style={{ background: colorOf(index, "edge") }} />
             {row.job ? <a href={instanceHref({ id: idOf(row), kind: "job" })}>{nameOf(row)}</a> : nameOf(row)}{" "}
             {row.report.problem && <small class="warn">{row.report.problem}</small>}
           </td>
@@ -222,7 +222,7 @@ function Candidates({ ids }: { ids: string[] }) {
   const jobs = useResource(() => readRecentInstances({ workspace: "*", kind: "job", search }), [search], {
     changedBy: eventsOf("instance."),
   });
-  const offered = jobs.value.value?.filter((job) => mayReadResults(job) && !ids.includes(job.id)).toReversed();
+  const offered = jobs.value.value?.filter((job) => canReadResults(job) && !ids.includes(job.id)).toReversed();
 
   return (
     <aside aria-label="Add a job">

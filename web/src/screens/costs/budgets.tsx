@@ -6,7 +6,7 @@ import { Skeleton } from "../../components/placeholders";
 import { Section } from "../../components/sections";
 import { useStatus, useWorkspaceUsages } from "../../data";
 import { count, roughMoney, when } from "../../format";
-import { mayManage, mayManageCluster, openWorkspaces } from "../../me";
+import { canManage, canManageCluster, openWorkspaces } from "../../me";
 import type { BudgetForecast, Spending, WorkspaceUsage } from "../../model";
 import { youOr } from "../../people";
 import type { Resource } from "../../resource";
@@ -52,7 +52,7 @@ export function Budgets({ spending }: { spending: Resource<Spending> }) {
             onEdit={() => (edited.value = usage.workspace)}
           />
         ))}
-        {mayManageCluster() && <ClusterRules refresh={refresh} />}
+        {canManageCluster() && <ClusterRules refresh={refresh} />}
       </ul>
       {someHidden && <p class="empty">Select a workspace above to see all of its limits.</p>}
       {edited.value && (
@@ -166,7 +166,7 @@ function WorkspaceRules({ usage, refresh, onEdit }: WorkspaceRulesProps) {
   const { active, limit } = usage.concurrency;
   const note = limit ? `${active} of ${count(limit, "concurrent run")}` : count(active, "active run");
 
-  const buttons = mayManage(usage.workspace) && (
+  const buttons = canManage(usage.workspace) && (
     <>
       <EditButton of={`workspace ${usage.slug}`} onClick={onEdit} />
       <KillSwitchButton

@@ -38,7 +38,7 @@ const emptyScale = 10e6; // the top of the scale when there is nothing to show
 
 /** Returns a layer for each of the most expensive groups, and combines the rest into one. */
 function layersOf(groups: Group[]): Layer[] {
-  const paid = groups.filter(({ cost }) => cost > 0).map((group) => ({ ...group, fill: group.colour() }));
+  const paid = groups.filter(({ cost }) => cost > 0).map((group) => ({ ...group, fill: group.color() }));
   if (paid.length <= maxLayers) return paid;
 
   const largest = paid.slice(0, maxLayers - 1);

@@ -4,7 +4,7 @@ import { gpuName } from "../../format";
 import { eventsOf, useResource } from "../../live";
 import { findWorkspace } from "../../me";
 import type { UsageRow } from "../../model";
-import { colour, colourOf, projectColour, type Use } from "../../people";
+import { color, colorOf, projectColor, type Use } from "../../people";
 import type { Resource } from "../../resource";
 import { query } from "../../router";
 import { workspaceName } from "../workspaces";
@@ -84,18 +84,18 @@ export function useCosts(
 /** Adds a name and a color to a group's sums. Workspaces and GPU types are colored by their rank in cost. */
 function groupOf(sums: Sums, by: Dimension, rank: number, projectTitles: Map<string, string>): Group {
   const { id } = sums;
-  if (by === "user") return { ...sums, name: id, colour: (use?: Use) => colour(id, use) };
+  if (by === "user") return { ...sums, name: id, color: (use?: Use) => color(id, use) };
 
   if (!id) {
     const name = by === "project" ? "No project" : "No GPU";
-    return { ...sums, name, colour: (use?: Use) => colour("", use) };
+    return { ...sums, name, color: (use?: Use) => color("", use) };
   }
 
   if (by === "project") {
     const name = projectTitles.get(id) ?? "Deleted project";
-    return { ...sums, name, colour: (use?: Use) => projectColour(name, use) };
+    return { ...sums, name, color: (use?: Use) => projectColor(name, use) };
   }
 
   const name = by === "workspace" ? workspaceName(id) : gpuName(id);
-  return { ...sums, name, colour: (use?: Use) => colourOf(rank, use) };
+  return { ...sums, name, color: (use?: Use) => colorOf(rank, use) };
 }

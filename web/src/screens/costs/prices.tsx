@@ -9,7 +9,7 @@ import { Section } from "../../components/sections";
 import { useNodes } from "../../data";
 import { exactMoney, listOf } from "../../format";
 import { eventsOf, useResource } from "../../live";
-import { mayManageCluster } from "../../me";
+import { canManageCluster } from "../../me";
 import type { Price } from "../../model";
 import { amountText, parseAmount } from "./amount";
 
@@ -20,11 +20,11 @@ export function Prices() {
     edited.value = price;
   };
 
-  const mayEdit = mayManageCluster();
+  const canEdit = canManageCluster();
   const { items, unpriced_gpu_types: unpriced } = prices.value.value ?? {};
   const hasPrices = !!items?.length;
 
-  const add = mayEdit && (
+  const add = canEdit && (
     <button type="button" class="small" onClick={() => edit({ resource: "gpu" })}>
       Add price
     </button>
@@ -37,7 +37,7 @@ export function Prices() {
       {hasPrices && !!unpriced?.length && (
         <p class="warn">No price set for {listOf(unpriced)}. Runs subject to a budget can't use these GPUs.</p>
       )}
-      {hasPrices && <PriceTable prices={items as Price[]} onEdit={mayEdit ? edit : undefined} />}
+      {hasPrices && <PriceTable prices={items as Price[]} onEdit={canEdit ? edit : undefined} />}
       {edited.value && <PriceDialog price={edited.value} onClose={() => edit(undefined)} refresh={prices.refresh} />}
     </Section>
   );

@@ -12,7 +12,7 @@ import { count, hourly, when } from "../../format";
 import { countRunGpus } from "../../gangs";
 import { sumOf } from "../../lists";
 import { eventsOf, useResource } from "../../live";
-import { mayChange } from "../../me";
+import { canChange } from "../../me";
 import type { Instance } from "../../model";
 import { isMe } from "../../people";
 import { instanceHref } from "../../router";
@@ -108,7 +108,7 @@ function IdleRow({ instance, gpus, since, cost, rate }: IdleRun) {
       <b class="right fades">
         <LiveAmount micro={cost} perHour={rate} />
       </b>
-      {isMe(instance.owner) && mayChange(instance) && (
+      {isMe(instance.owner) && canChange(instance) && (
         <Action small run={() => stopWithUndo([instance])}>
           Stop
         </Action>

@@ -15,7 +15,7 @@ export interface Sums {
 
 export interface Group extends Sums {
   name: string;
-  colour: (use?: "load" | "held" | "edge") => string;
+  color: (use?: "load" | "held" | "edge") => string;
 }
 
 /** Adds up the rows that have the same ID, and returns the results with the most expensive first. */

@@ -157,7 +157,7 @@ function Row({ group, isPerson, period, highest, onPoint }: RowProps) {
     <tr onPointerEnter={() => onPoint(group.id)}>
       <td title={group.name}>{isPerson ? <Person user={group.name} /> : group.name}</td>
       <td class="hide">
-        <Bars values={bars} slots={slots[period.unit]} colour={group.colour()} />
+        <Bars values={bars} slots={slots[period.unit]} color={group.color()} />
       </td>
       <td class="right hide">{gpuTime(group.gpuMs)}</td>
       <td
@@ -172,7 +172,7 @@ function Row({ group, isPerson, period, highest, onPoint }: RowProps) {
       <td>
         <span
           class="costs-bar fades"
-          style={{ "--load": group.colour(), "--held": group.colour("held"), "--edge": group.colour("edge") }}
+          style={{ "--load": group.color(), "--held": group.color("held"), "--edge": group.color("edge") }}
         >
           <i style={{ width: width(group.cost - group.idleCost) }} />
           <i style={{ width: width(group.idleCost) }} />
@@ -193,7 +193,7 @@ function byMonth(days: number[], { from, step }: Period): number[] {
 }
 
 /** A small bar chart, scaled to its own highest value. slots is the number of bars that would fill the width. */
-function Bars({ values, slots, colour }: { values: number[]; slots: number; colour: string }) {
+function Bars({ values, slots, color }: { values: number[]; slots: number; color: string }) {
   const width = 176;
   const height = 22;
   const highest = Math.max(...values, 1);
@@ -210,7 +210,7 @@ function Bars({ values, slots, colour }: { values: number[]; slots: number; colo
             width={width / slots - 1.5}
             height={size}
             rx="1"
-            fill={value ? colour : "var(--line)"}
+            fill={value ? color : "var(--line)"}
           />
         );
       })}

@@ -6,7 +6,7 @@ import { Field } from "../../components/controls";
 import { useSecrets } from "../../data";
 import { day } from "../../format";
 import { useResource } from "../../live";
-import { homeWorkspace, mayManage, me } from "../../me";
+import { homeWorkspace, canManage, me } from "../../me";
 import type { ShareOnNode, Variable as TemplateVariable, Volume } from "../../model";
 import { SetSecret } from "../people/secrets";
 import { allOptions, linesOf, restarts, variablesOf } from "./draft";
@@ -201,7 +201,7 @@ function Checks({ form, name, label, available = [], hint, emptyHint, children }
 
 /** Reports whether the user can give this detached volume to a new instance. */
 function canAttach(volume: Volume): boolean {
-  const hasAccess = volume.owner === me.value?.user || mayManage(volume.workspace);
+  const hasAccess = volume.owner === me.value?.user || canManage(volume.workspace);
   const isGone = volume.purging || volume.reason === "volume_lost";
   const isTemporaryRestore = !!volume.shows_backup;
   const belongsToJobArray = !!volume.array;

@@ -23,7 +23,7 @@ import {
   when,
 } from "../../format";
 import { now, useResource } from "../../live";
-import { findWorkspace, mayChange, mayVisit, openWorkspaces } from "../../me";
+import { findWorkspace, canChange, canVisit, openWorkspaces } from "../../me";
 import type { Instance, MetricsHistory } from "../../model";
 import { href, instanceHref } from "../../router";
 import { GangRanks } from "../job/gang";
@@ -41,8 +41,8 @@ interface AsideProps {
 export function Aside({ instance, details }: AsideProps) {
   const isRunning = instance.status === "RUNNING" && instance.reason !== "node_unreachable";
   const metrics = details.metrics.value.value;
-  const canCall = instance.service && !instance.deleted_at && (mayChange(instance) || mayVisit(instance));
-  const canConnect = isRunning && isLive(instance) && mayChange(instance);
+  const canCall = instance.service && !instance.deleted_at && (canChange(instance) || canVisit(instance));
+  const canConnect = isRunning && isLive(instance) && canChange(instance);
 
   return (
     <aside class="instance-aside" aria-label={`About ${instance.name}`}>
@@ -163,7 +163,7 @@ function Gauge({
   return (
     <div class="gauge">
       <span class="soft">{name}</span>
-      <Curve values={points} width={100} height={20} colour="var(--soft)" fill="var(--sunken)" weight={1.2} />
+      <Curve values={points} width={100} height={20} color="var(--soft)" fill="var(--sunken)" weight={1.2} />
       <b>{format(values.at(-1)!, whole)}</b>
     </div>
   );

@@ -9,7 +9,7 @@ import { Time } from "../../components/time";
 import { readVolume } from "../../data";
 import { percent, size, when } from "../../format";
 import { eventsOf, useResource } from "../../live";
-import { mayChange } from "../../me";
+import { canChange } from "../../me";
 import type { Backup, Instance, Volume } from "../../model";
 import { query } from "../../router";
 import { Folder } from "./files";
@@ -54,7 +54,7 @@ export function Backups({ instance }: TabProps) {
           Browse a backup to download a file, or restore it to get all files back.{" "}
           <HelpLink to="users/volumes#back-up-and-restore" />
         </p>
-        {mayChange(instance) && instance.volume && (
+        {canChange(instance) && instance.volume && (
           <div class="end">
             <Action small disabled={isRunning} run={backUp}>
               Back up now
@@ -99,7 +99,7 @@ function BackupEntry({ instance, backup }: { instance: Instance; backup: Backup 
           {backup.is_of_detached && ", from before a restore"}
         </small>
       </span>
-      {!obstacle && mayChange(instance) && (
+      {!obstacle && canChange(instance) && (
         <span class="buttons">
           <a class="button small" href={tabAddress({ tab: "backups", backup: backup.id })}>
             Browse

@@ -6,7 +6,7 @@ import { isSleeping } from "../../components/status";
 import { readRun } from "../../data";
 import { ranksOf, standsFor } from "../../gangs";
 import { eventsOf, now, useResource } from "../../live";
-import { mayChange, mayVisit } from "../../me";
+import { canChange, canVisit } from "../../me";
 import type { Endpoint, Instance, QueueEntry, MetricsHistory, Run } from "../../model";
 import type { Resource } from "../../resource";
 import { type End, findEnd } from "./end";
@@ -71,9 +71,9 @@ export function useDetails(instance: Instance): Details {
   // A sleeping service counts too, because a request wakes it up.
   const isRunning = status === "RUNNING" && instance.reason !== "node_unreachable";
   const takesRequests = isSleeping(instance) || (isRunning && isLive(instance));
-  const mayOpen = takesRequests && (mayChange(instance) || mayVisit(instance));
-  const readOpenEndpoints = async () => (mayOpen ? readEndpoints(instance) : []);
-  const endpoints = useResource(readOpenEndpoints, [summary?.id, instance.name, mayOpen]).value.value ?? [];
+  const canOpen = takesRequests && (canChange(instance) || canVisit(instance));
+  const readOpenEndpoints = async () => (canOpen ? readEndpoints(instance) : []);
+  const endpoints = useResource(readOpenEndpoints, [summary?.id, instance.name, canOpen]).value.value ?? [];
 
   const idleSince = isRunning ? lanes?.idleSince : undefined;
   const failed = [latest, timeline].find(({ error }) => error.value);

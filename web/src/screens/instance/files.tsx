@@ -7,7 +7,7 @@ import { type Column, Table } from "../../components/table";
 import { listFiles, readStartDirectory } from "../../data";
 import { bytes, when } from "../../format";
 import { useResource } from "../../live";
-import { findWorkspace, mayChange } from "../../me";
+import { findWorkspace, canChange } from "../../me";
 import type { FileEntry, Listing, Instance } from "../../model";
 import { isMe } from "../../people";
 import { href, query, setQuery } from "../../router";
@@ -48,7 +48,7 @@ export function Files({ instance, isShown }: TabProps) {
   }
   if (!path) return null;
 
-  const isWriter = mayChange(instance);
+  const isWriter = canChange(instance);
   const workspace = findWorkspace(instance.workspace)?.slug ?? "";
   const jobQuery = new URLSearchParams({ kind: "job", code: instance.id, path, workspace });
   const canRunAsJob = isWriter && instance.kind !== "job" && isMe(instance.owner);

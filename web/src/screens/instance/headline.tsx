@@ -7,7 +7,7 @@ import { isSleeping, resourcesInUse, Status } from "../../components/status";
 import { count, percent, span, when } from "../../format";
 import { countRunGpus, isPart, nodeNames } from "../../gangs";
 import { now } from "../../live";
-import { mayChange } from "../../me";
+import { canChange } from "../../me";
 import type { Instance, QueueEntry } from "../../model";
 import { isMe } from "../../people";
 import { type Details, isLive, isNotebook } from "./details";
@@ -41,7 +41,7 @@ export function Headline({ instance, details, onChange }: HeadlineProps & { onCh
   const showsEnd = end && (isRunning || end.cause === "deletion" || end.cause === "start");
 
   const hasLimit = !!(run?.spec?.idle_timeout_seconds || run?.spec?.max_duration_seconds || instance.to_be_deleted_at);
-  const canKeep = isRunning && mayChange(instance) && !isPart(instance) && hasLimit;
+  const canKeep = isRunning && canChange(instance) && !isPart(instance) && hasLimit;
 
   const isJobOrQueued = instance.kind === "job" || instance.latest_run?.phase === "pending";
   const canNotify = isMe(instance.owner) && isLive(instance) && !isPart(instance) && isJobOrQueued;

@@ -5,7 +5,7 @@ import { Section } from "../../components/sections";
 import { readRuns } from "../../data";
 import { absolute, money, span, when } from "../../format";
 import { now, useResource } from "../../live";
-import { mayReadLog } from "../../me";
+import { canReadLog } from "../../me";
 import type { Instance, Run } from "../../model";
 import { clause, describeEvent, isStoppedByUser, useEvents } from "./events";
 import { tabAddress, type TabProps } from "./tab";
@@ -64,7 +64,7 @@ const kinds: Record<string, StateKind> = {
 };
 
 function RunRow({ run, instance }: { run: Run; instance: Instance }) {
-  const hasLogs = mayReadLog(instance) && run.node;
+  const hasLogs = canReadLog(instance) && run.node;
   return (
     <li>
       <State kind={kinds[run.phase] ?? "waiting"}>Run {run.attempt}</State>

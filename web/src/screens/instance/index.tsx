@@ -8,7 +8,7 @@ import { filesAfterDeletion } from "../../components/retention";
 import { Head } from "../../components/sections";
 import { isPart, standsFor } from "../../gangs";
 import { useResource } from "../../live";
-import { mayChange, mayReadResults, me } from "../../me";
+import { canChange, canReadResults, me } from "../../me";
 import type { Instance } from "../../model";
 import type { Resource } from "../../resource";
 import { path, query } from "../../router";
@@ -88,7 +88,7 @@ function Loaded({ instance, resource }: { instance: Instance; resource: Resource
   const isSharing = useSignal(false);
   const page = details.endpoints.find(addressOf);
 
-  const canShare = mayChange(instance) && !isPart(instance) && !instance.deleted_at;
+  const canShare = canChange(instance) && !isPart(instance) && !instance.deleted_at;
   const shareButton = (className: string, closeMenu?: () => void) => {
     if (!canShare) return false;
 
@@ -135,7 +135,7 @@ function Loaded({ instance, resource }: { instance: Instance; resource: Resource
       {!showsResultsFirst && costAndTime}
       <div class={showsResultsFirst ? "split results-first" : "split"}>
         <div>
-          {instance.kind === "job" && mayReadResults(instance) && <JobResults key={instance.id} job={instance} />}
+          {instance.kind === "job" && canReadResults(instance) && <JobResults key={instance.id} job={instance} />}
           {container && container !== instance && (
             <p class="small soft block">The tabs below show {container.name} only.</p>
           )}

@@ -2,7 +2,7 @@
 import { useMemo } from "preact/hooks";
 import { absolute } from "../../format";
 import type { Block } from "./log-blocks";
-import { type Line, markMatches, parseColours, type Piece } from "./log-text";
+import { type Line, markMatches, parseColors, type Piece } from "./log-text";
 
 /** A line that berth inserts into the program's output. */
 export interface Note {
@@ -103,7 +103,7 @@ interface LogLineProps {
 }
 
 function LogLine({ place, line, search, isCurrent }: LogLineProps) {
-  const pieces = markMatches(parseColours(line.text), search);
+  const pieces = markMatches(parseColors(line.text), search);
   const renderPiece = ({ text, style, isMatch }: Piece & { isMatch: boolean }) => {
     if (isMatch) return <mark class={isCurrent ? `current ${style}` : style}>{text}</mark>;
     if (style) return <span class={style}>{text}</span>;

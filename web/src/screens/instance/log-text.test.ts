@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { append, findMatches } from "./log-blocks";
-import { markMatches, parseColours, parseLine, plainText } from "./log-text";
+import { markMatches, parseColors, parseLine, plainText } from "./log-text";
 
 test("the number and the time are split from the text", () => {
   assert.deepEqual(parseLine("7 2026-12-21T15:28:14.428Z 2 epochs"), {
@@ -31,22 +31,22 @@ test("the first mark of a line gives the level", () => {
   assert.equal(parseLine("  3%|#   | 3/100", "error").level, "info");
 });
 
-test("colours become classes, and other sequences disappear", () => {
-  assert.deepEqual(parseColours("\x1b[1;31mERROR\x1b[0m disk \x1b[2Kfull\x1b]0;title\x07"), [
+test("colors become classes, and other sequences disappear", () => {
+  assert.deepEqual(parseColors("\x1b[1;31mERROR\x1b[0m disk \x1b[2Kfull\x1b]0;title\x07"), [
     { text: "ERROR", style: "c1 bold" },
     { text: " disk ", style: "" },
     { text: "full", style: "" },
   ]);
   assert.equal(plainText("\x1b[38;5;1mred\x1b[38;2;1;31;1m rgb\x1b[39m"), "red rgb");
-  assert.equal(parseColours("\x1b[38;5;31mx")[0].style, "", "the number of one of 256 colours is no colour code");
+  assert.equal(parseColors("\x1b[38;5;31mx")[0].style, "", "the number of one of 256 colors is no color code");
 });
 
 test("a progress bar shows only its last state", () => {
   assert.equal(plainText("10%\r50%\r100%\r"), "100%");
 });
 
-test("matches are marked across colours", () => {
-  const marked = markMatches(parseColours("an \x1b[31mErr\x1b[0mor, error"), "error");
+test("matches are marked across colors", () => {
+  const marked = markMatches(parseColors("an \x1b[31mErr\x1b[0mor, error"), "error");
   assert.deepEqual(
     marked.map(({ text, isMatch }) => (isMatch ? `[${text}]` : text)),
     ["an ", "[Err]", "[or]", ", ", "[error]"],

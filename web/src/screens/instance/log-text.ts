@@ -92,11 +92,11 @@ const sequences = new RegExp(
 );
 
 /** Splits a line's visible text into pieces that each have one style. */
-export function parseColours(line: string): Piece[] {
+export function parseColors(line: string): Piece[] {
   const pieces: Piece[] = [];
-  const style = { colour: "", isBold: false, isDim: false };
+  const style = { color: "", isBold: false, isDim: false };
   const add = (part: string) => {
-    const classes = [style.colour, style.isBold && "bold", style.isDim && "dim"].filter(Boolean).join(" ");
+    const classes = [style.color, style.isBold && "bold", style.isDim && "dim"].filter(Boolean).join(" ");
     if (part) pieces.push({ text: part, style: classes });
   };
 
@@ -134,12 +134,12 @@ const sgr = {
   lastBrightColor: 97,
 };
 
-function applyCodes(style: { colour: string; isBold: boolean; isDim: boolean }, codes: string) {
+function applyCodes(style: { color: string; isBold: boolean; isDim: boolean }, codes: string) {
   const list = codes.split(/[;:]/).map(Number);
   for (let index = 0; index < list.length; index++) {
     const code = list[index];
     if (code === sgr.reset) {
-      style.colour = "";
+      style.color = "";
       style.isBold = false;
       style.isDim = false;
     } else if (code === sgr.bold) {
@@ -150,11 +150,11 @@ function applyCodes(style: { colour: string; isBold: boolean; isDim: boolean }, 
       style.isBold = false;
       style.isDim = false;
     } else if (code === sgr.defaultColor) {
-      style.colour = "";
+      style.color = "";
     } else if (code >= sgr.firstColor && code <= sgr.lastColor) {
-      style.colour = `c${code - sgr.firstColor}`;
+      style.color = `c${code - sgr.firstColor}`;
     } else if (code >= sgr.firstBrightColor && code <= sgr.lastBrightColor) {
-      style.colour = `c${code - sgr.firstBrightColor}`;
+      style.color = `c${code - sgr.firstBrightColor}`;
     } else if (code === sgr.extendedColor || code === sgr.extendedBackground) {
       // These colors aren't supported, so skip their arguments: "2;R;G;B", or "5;N" for one of 256 colors.
       const isRgb = list[index + 1] === 2;
@@ -164,7 +164,7 @@ function applyCodes(style: { colour: string; isBold: boolean; isDim: boolean }, 
 }
 
 /** Returns a line's visible text without its escape sequences. */
-export const plainText = (line: string) => parseColours(line).reduce((text, piece) => text + piece.text, "");
+export const plainText = (line: string) => parseColors(line).reduce((text, piece) => text + piece.text, "");
 
 interface MarkedPiece extends Piece {
   isMatch: boolean;

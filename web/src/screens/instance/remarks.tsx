@@ -6,7 +6,7 @@ import { GiveMore } from "../../components/lifecycle";
 import { Retention } from "../../components/retention";
 import { Fix, isBudget, borrowedText } from "../../components/status";
 import { cores, listOf, percent, size, span, when } from "../../format";
-import { mayChange } from "../../me";
+import { canChange } from "../../me";
 import type { Instance, QueueEntry } from "../../model";
 import { clause, sentence } from "./events";
 import { ContinueElsewhere } from "./restore";
@@ -37,7 +37,7 @@ export function Remarks({ instance, queue, onChange }: RemarksProps) {
       {hasProblem && <p class="warn">{sentence(instance.cause ?? instance.message, instance)}</p>}
       {instance.status === "PENDING" && instance.advice && <p class="soft">{about(instance, instance.advice)}</p>}
       <ContinueElsewhere instance={instance} />
-      {remedy && mayChange(instance) && (
+      {remedy && canChange(instance) && (
         <div class="buttons">
           <GiveMore instance={instance} onChange={onChange} /> <Command text={about(instance, remedy.command)} />
         </div>
@@ -94,7 +94,7 @@ function Obstacles({ instance, queue }: { instance: Instance; queue: QueueEntry 
   return (
     <>
       {blockers.length > 0 && <p>Blocked by {listOf(blockers)}.</p>}
-      {mayChange(instance) &&
+      {canChange(instance) &&
         queue.advice?.map(({ flags, starts_at }) => (
           <p key={flags}>
             To start {starts_at ? `around ${when(starts_at)}` : "now"}:{" "}
@@ -137,7 +137,7 @@ function NextStart({ instance }: { instance: Instance }) {
   return (
     <p role="status">
       Pending changes: <span class="mono">{changes.join(", ")}</span>.{" "}
-      {mayChange(instance) &&
+      {canChange(instance) &&
         (instance.size ? "Restart the gang to apply them." : "Restart to apply them. Files are kept.")}
     </p>
   );

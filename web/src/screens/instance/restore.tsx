@@ -10,7 +10,7 @@ import { toast } from "../../components/toasts";
 import { readInstance, readVolume } from "../../data";
 import { relative, when } from "../../format";
 import { eventsOf, now, useResource } from "../../live";
-import { mayChange } from "../../me";
+import { canChange } from "../../me";
 import type { Backup, Instance } from "../../model";
 import { isMe } from "../../people";
 import { setQuery } from "../../router";
@@ -119,7 +119,7 @@ async function readOutage({ id, volume: volumeId }: Instance): Promise<{ backup?
 export function ContinueElsewhere({ instance }: { instance: Instance }) {
   const isFinishedJob = instance.kind === "job" && instance.status === "STOPPED";
   const isRestorable = !!instance.volume && !instance.array && !instance.deleted_at && !isFinishedJob;
-  const applies = mayChange(instance) && isRestorable;
+  const applies = canChange(instance) && isRestorable;
 
   const read = async () => (applies ? readOutage(instance) : undefined);
   const outage = useResource(read, [instance.volume, instance.run, applies], {

@@ -5,7 +5,7 @@ import { useLayoutEffect, useRef } from "preact/hooks";
 import { clock, day, money, span, when } from "../../format";
 import { now, staleSince } from "../../live";
 import type { Instance, Run } from "../../model";
-import { colour } from "../../people";
+import { color } from "../../people";
 import { combine, loadLayers, type LoadSeries } from "../../utilization";
 import type { Details } from "./details";
 import { cutSpans, findTicks, type Span } from "./run-spans";
@@ -109,9 +109,9 @@ function Band({ instance, details, run, width }: RunChartProps & { run: Run; wid
     height: (bottom - top) * fraction,
   });
 
-  const load = colour(instance.owner, "load");
-  const held = colour(instance.owner, "held");
-  const edge = colour(instance.owner, "edge");
+  const load = color(instance.owner, "load");
+  const held = color(instance.owner, "held");
+  const edge = color(instance.owner, "edge");
   const inks = { load, edge };
 
   const gpus = details.lanes?.gpus.length ?? 0;
@@ -164,8 +164,8 @@ function Band({ instance, details, run, width }: RunChartProps & { run: Run; wid
       aria-label={`Run timeline since ${when(created)}: ${spoken.join("; ")}`}
     >
       <defs>
-        <Stripes id="life-idle" angle={45} colour={edge} />
-        <Stripes id="life-broken" angle={-45} colour="var(--bad)" />
+        <Stripes id="life-idle" angle={45} color={edge} />
+        <Stripes id="life-broken" angle={-45} color="var(--bad)" />
         <clipPath id="life-run">
           <rect {...box(placed ?? last, last)} />
         </clipPath>
@@ -261,9 +261,9 @@ function areaOf(load: [number, number][], x: (at: number) => number, from: numbe
   return `M${start},${bottom}V${y(firstValue)}${curve}H${x(until)}V${bottom}Z`;
 }
 
-const Stripes = ({ id, angle, colour }: { id: string; angle: number; colour: string }) => (
+const Stripes = ({ id, angle, color }: { id: string; angle: number; color: string }) => (
   <pattern id={id} width="6" height="6" patternUnits="userSpaceOnUse" patternTransform={`rotate(${angle})`}>
-    <rect width="2" height="6" fill={colour} opacity="0.8" />
+    <rect width="2" height="6" fill={color} opacity="0.8" />
   </pattern>
 );
 

@@ -11,7 +11,7 @@ import { update } from "../../components/settings";
 import { toast } from "../../components/toasts";
 import { readInstance } from "../../data";
 import { useResource } from "../../live";
-import { findWorkspace, mayManage } from "../../me";
+import { findWorkspace, canManage } from "../../me";
 import type { Instance, Member } from "../../model";
 import { isMe } from "../../people";
 import { instanceHref, navigate } from "../../router";
@@ -32,7 +32,7 @@ export function Share({ instance, details, onChange, onClose }: ShareProps) {
   const members = useResource(() => listMembers(instance.workspace), [instance.workspace]);
   const others = members.value.value?.filter(({ user, role }) => role && user !== instance.owner) ?? [];
   const isAlone = members.value.value && !others.length;
-  const canTransfer = others.length > 0 && details && mayManage(instance.workspace);
+  const canTransfer = others.length > 0 && details && canManage(instance.workspace);
 
   // Without a run, the ports are unknown, so assume that there's a web app.
   const hasWebApps = !details?.run || !!details.run.spec?.ports?.some(({ protocol }) => protocol?.startsWith("HTTP"));

@@ -3,7 +3,7 @@ import type { ComponentType } from "preact";
 import { useRef } from "preact/hooks";
 import { berth } from "../../commands";
 import { Command } from "../../components/copy";
-import { mayChange, mayRead, mayReadLog } from "../../me";
+import { canChange, canRead, canReadLog } from "../../me";
 import type { Instance } from "../../model";
 import { query, url } from "../../router";
 import { Backups } from "./backups";
@@ -31,7 +31,7 @@ const tabs: Tab[] = [
     title: "Logs",
     view: Logs,
     command: (instance) => berth("logs", instance, "-f"),
-    isHidden: (instance) => !mayReadLog(instance),
+    isHidden: (instance) => !canReadLog(instance),
     staysOpen: true,
   },
   {
@@ -39,7 +39,7 @@ const tabs: Tab[] = [
     title: "Terminal",
     view: Terminal,
     command: (instance) => berth("shell", instance),
-    isHidden: (instance) => !mayChange(instance),
+    isHidden: (instance) => !canChange(instance),
     staysOpen: true,
   },
   {
@@ -47,7 +47,7 @@ const tabs: Tab[] = [
     title: "Files",
     view: Files,
     command: copyCommand,
-    isHidden: (instance) => !mayRead(instance),
+    isHidden: (instance) => !canRead(instance),
     staysOpen: true,
   },
   {
@@ -55,7 +55,7 @@ const tabs: Tab[] = [
     title: "Backups",
     view: Backups,
     command: (instance) => berth("volume backups", instance),
-    isHidden: (instance) => !mayRead(instance) || !(instance.volume || instance.run),
+    isHidden: (instance) => !canRead(instance) || !(instance.volume || instance.run),
   },
   {
     name: "metrics",

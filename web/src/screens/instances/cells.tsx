@@ -23,7 +23,7 @@ import { nodeNames } from "../../gangs";
 import { now } from "../../live";
 import { findWorkspace, me } from "../../me";
 import type { Instance } from "../../model";
-import { colour } from "../../people";
+import { color } from "../../people";
 import { instanceHref } from "../../router";
 import { type Activity, idleSinceOf, sampleOf } from "./activity";
 
@@ -125,9 +125,9 @@ export function StatusCell({ instance, activity }: CellProps & { activity?: Acti
 function Progress({ instance: { job_array, owner } }: CellProps) {
   const { total, succeeded, failed, running } = job_array!.counts;
   const parts = [
-    [succeeded, colour(owner, "edge")],
+    [succeeded, color(owner, "edge")],
     [failed, "var(--bad)"],
-    [running, colour(owner)],
+    [running, color(owner)],
   ] as const;
 
   return (
@@ -163,7 +163,7 @@ export function GpuCell({ instance, activity }: ActivityProps) {
       <span class={instance.status === "RUNNING" ? "" : "soft"}>{perRun(amount, instance)}</span>
       {instance.status === "RUNNING" && load !== undefined && (
         <small title="GPU utilization and memory">
-          <Meter fraction={load} colour={colour(instance.owner, "edge")}>
+          <Meter fraction={load} color={color(instance.owner, "edge")}>
             {percent(load)}
             {!!total && `, ${partOf(used, total, "/")}`}
           </Meter>

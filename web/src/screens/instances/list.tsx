@@ -9,7 +9,7 @@ import { Head } from "../../components/sections";
 import { statusOf, statusWords } from "../../components/status";
 import { type Column, Table } from "../../components/table";
 import { count } from "../../format";
-import { findWorkspace, mayChange } from "../../me";
+import { findWorkspace, canChange } from "../../me";
 import type { Instance } from "../../model";
 import { href, query } from "../../router";
 import { session } from "../../session";
@@ -196,7 +196,7 @@ const actions: Column<Instance> = {
 };
 
 function Actions({ instance }: { instance: Instance }) {
-  if (!mayChange(instance)) return <Connect instance={instance} />;
+  if (!canChange(instance)) return <Connect instance={instance} />;
   return (
     <span class="row-actions">
       <Connect instance={instance} />

@@ -7,7 +7,7 @@ import { Action, Dialog, Segments } from "../../components/controls";
 import { CopyLine } from "../../components/copy";
 import { Failure, Problem, Skeleton } from "../../components/placeholders";
 import { count, hourly, inLocalTime, roughMoney, span, when, withAdvice } from "../../format";
-import { mayChange } from "../../me";
+import { canChange } from "../../me";
 import type { Instance, Placement } from "../../model";
 import { navigate } from "../../router";
 import { type AgainRequest, amounts, requestOf, textsOf } from "./again-request";
@@ -21,7 +21,7 @@ interface AgainProps {
 
 export function AgainButton({ job, usualTime, kind }: AgainProps & { kind?: "primary" }) {
   const isOpen = useSignal(false);
-  if (!mayChange(job) || job.kind !== "job") return null;
+  if (!canChange(job) || job.kind !== "job") return null;
 
   return (
     <>

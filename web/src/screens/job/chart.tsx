@@ -8,7 +8,7 @@ import { formatTick, levelsOf, type Scale, scaleOf, ticksBetween, withLogarithm 
 export interface Line {
   id: string;
   curve: MetricCurve;
-  colour: string;
+  color: string;
   weight: number;
   /** The text shown at the end of the line. */
   label?: string;
@@ -275,13 +275,13 @@ function Drawing(props: ChartProps & { zoom?: Zoom; onZoom: (zoom: Zoom) => void
               {stepNames ? stepNames[step]?.slice(0, maxStepNameLength) : formatTick(step)}
             </text>
           ))}
-          {lines.map(({ id, curve, colour, weight }) => (
+          {lines.map(({ id, curve, color, weight }) => (
             <path
               key={id}
               d={pathOf(pointsOf(curve))}
               clip-path={`url(#${clip})`}
               fill="none"
-              stroke={colour}
+              stroke={color}
               stroke-width={curve.steps.length === 1 ? 5 + 2 * weight : weight}
               stroke-linejoin="round"
               stroke-linecap="round"
@@ -292,23 +292,23 @@ function Drawing(props: ChartProps & { zoom?: Zoom; onZoom: (zoom: Zoom) => void
               {formatTick(level)}
             </text>
           ))}
-          {lines.map(({ id, curve, colour, dotAt }) => {
+          {lines.map(({ id, curve, color, dotAt }) => {
             const dot = dotAt !== undefined && pointsOf(curve)[dotAt];
-            return dot && <circle key={id} cx={dot[0]} cy={dot[1]} r="3" fill={colour} />;
+            return dot && <circle key={id} cx={dot[0]} cy={dot[1]} r="3" fill={color} />;
           })}
-          {labeled.map(({ id, curve, colour, label }) => {
+          {labeled.map(({ id, curve, color, label }) => {
             // A label that doesn't fit on the right goes above and to the left of its dot.
             const [endX, endY] = endOf(curve)!;
             const isLeft = endX + labelGap + labelCharacterWidth * label!.length > width;
             return (
               <g key={id}>
-                <circle cx={endX} cy={endY} r="3.5" fill={colour} />
+                <circle cx={endX} cy={endY} r="3.5" fill={color} />
                 <text
                   x={isLeft ? endX - labelGap : endX + labelGap}
                   y={Math.max(11, endY + (isLeft ? -6 : 4))}
                   text-anchor={isLeft ? "end" : "start"}
                   class="end"
-                  style={{ fill: colour }}
+                  style={{ fill: color }}
                 >
                   {label}
                 </text>

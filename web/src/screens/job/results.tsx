@@ -5,7 +5,7 @@ import { Skeleton, Problem } from "../../components/placeholders";
 import { Section } from "../../components/sections";
 import { bytes, count } from "../../format";
 import type { Instance } from "../../model";
-import { colour } from "../../people";
+import { color } from "../../people";
 import { href } from "../../router";
 import { Chart } from "./chart";
 import { isLive, readMetrics, useMetrics } from "./data";
@@ -84,7 +84,7 @@ export function JobResults({ job }: { job: Instance }) {
             <MetricWithCurve
               key={metric.name}
               metric={metric}
-              ink={isLive(job) ? colour(job.owner, "edge") : "var(--ink)"}
+              ink={isLive(job) ? color(job.owner, "edge") : "var(--ink)"}
             />
           ))}
         </div>
@@ -141,7 +141,7 @@ function MetricWithCurve({ metric, ink }: { metric: Metric; ink: string }) {
       </figcaption>
       <Chart
         label={`${metric.name} chart`}
-        lines={[{ id: metric.name, curve, colour: ink, weight: 1.6, dotAt: at }]}
+        lines={[{ id: metric.name, curve, color: ink, weight: 1.6, dotAt: at }]}
         scale={scaleOf([curve.values])}
         height={130}
         onPoint={(id, at) => (pointed.value = id ? at : undefined)}

@@ -4,14 +4,14 @@ import { api, bodyOf } from "../../api";
 import { quote } from "../../commands";
 import { Confirm } from "../../components/confirm";
 import { Action } from "../../components/controls";
-import { mayManageCluster } from "../../me";
+import { canManageCluster } from "../../me";
 import type { Node } from "../../model";
 import { navigate } from "../../router";
 import { Drain } from "./drain";
 
 export function NodeActions({ node }: { node: Node }) {
   const isDraining = useSignal(false);
-  if (!mayManageCluster()) return null;
+  if (!canManageCluster()) return null;
 
   const request = { params: { path: { id: node.id } } };
   const undrain = () => bodyOf(api.POST("/berth/v1/nodes/{id}/undrain", request));

@@ -2,7 +2,7 @@
 import { percent } from "../../format";
 import { gpuIndex, gpuProblem, gpuRemarks, gpuState, sortGpus } from "../../gpus";
 import type { Device, Node, Sample } from "../../model";
-import { colour, initials, isMe, youOr } from "../../people";
+import { color, initials, isMe, youOr } from "../../people";
 import { href } from "../../router";
 import { nodeState } from "./state";
 
@@ -92,12 +92,12 @@ function Gpu({ device, index, sample, node }: GpuProps) {
   return (
     <a
       class={`gpu-cell is-${tone} ${isOwn ? "is-own" : ""}`}
-      style={{ "--held": colour(user, "held") }}
+      style={{ "--held": color(user, "held") }}
       href={href(`nodes/${device.node}?gpu=${device.uuid}`)}
       title={label}
       aria-label={label}
     >
-      {tone === "busy" && <i style={{ height: `${100 * (load ?? 0)}%`, background: colour(user) }} />}
+      {tone === "busy" && <i style={{ height: `${100 * (load ?? 0)}%`, background: color(user) }} />}
       <span data-text={index} />
       <b data-text={hasOneKnownHolder ? holders[0].name : word} data-short={word} />
       {hasOneKnownHolder && <em data-text={youOr(user)} />}

@@ -10,7 +10,7 @@ import { Section } from "../../components/sections";
 import { bytes, percent, size, withUnit } from "../../format";
 import { gpuProblem, gpuRemarks, gpuState, gpuTolerated } from "../../gpus";
 import { useResource } from "../../live";
-import { mayManageCluster } from "../../me";
+import { canManageCluster } from "../../me";
 import type { Device } from "../../model";
 import { GpuDrainActions } from "./gpudrain";
 import { CancelRepair } from "./repair";
@@ -39,8 +39,8 @@ export function GpuDetails({ device, index, refresh }: GpuDetailsProps) {
         </p>
       ))}
       <CancelRepair device={device} />
-      {mayManageCluster() && !device.parent && <GpuDrainActions device={device} refresh={refresh} />}
-      {device.can_clear && mayManageCluster() && (
+      {canManageCluster() && !device.parent && <GpuDrainActions device={device} refresh={refresh} />}
+      {device.can_clear && canManageCluster() && (
         <Confirm text="Clear fault…" title="Clear fault?" command={`berth admin device clear ${uuid}`} run={clear}>
           This makes the GPU schedulable again. Use it after a reset or repair if the GPU wasn't marked healthy
           automatically.

@@ -5,7 +5,7 @@ import { Elapsed } from "../../components/time";
 import { gpuName, partOf, percent, withUnit } from "../../format";
 import { gpuCause, gpuIndex, gpuRemarks, gpuState, gpuTolerated, sortGpus } from "../../gpus";
 import type { Device, Node, Sample } from "../../model";
-import { colour } from "../../people";
+import { color } from "../../people";
 import { href, query } from "../../router";
 import { holdersOf } from "./cells";
 import { RepairOffer } from "./repair";
@@ -57,7 +57,7 @@ interface RowProps {
 function Row({ device, index, sample, node }: RowProps) {
   const state = gpuState(device);
   const values = sample?.values ?? {};
-  const holderColour = colour(holdersOf(device, node)[0]?.user, "edge");
+  const holderColor = color(holdersOf(device, node)[0]?.user, "edge");
 
   // The link opens the GPU's details, or closes them if they're already open.
   const isSelected = query("gpu") === device.uuid;
@@ -84,12 +84,12 @@ function Row({ device, index, sample, node }: RowProps) {
         ))}
       </td>
       <td>
-        <Meter fraction={values.utilization} colour={holderColour}>
+        <Meter fraction={values.utilization} color={holderColor}>
           {percent(values.utilization)}
         </Meter>
       </td>
       <td class="p2">
-        <Meter fraction={values.memory_used / values.memory_total || undefined} colour={holderColour}>
+        <Meter fraction={values.memory_used / values.memory_total || undefined} color={holderColor}>
           {values.memory_total ? partOf(values.memory_used, values.memory_total) : "–"}
         </Meter>
       </td>

@@ -4,7 +4,7 @@ import { Confirm } from "../../components/confirm";
 import { Action } from "../../components/controls";
 import { Copy } from "../../components/copy";
 import { Section } from "../../components/sections";
-import { mayManageCluster } from "../../me";
+import { canManageCluster } from "../../me";
 import type { Node } from "../../model";
 
 export function Orphans({ node }: { node: Node }) {
@@ -36,7 +36,7 @@ export function Orphans({ node }: { node: Node }) {
 }
 
 function OrphanActions({ node, container }: { node: string; container: string }) {
-  if (!mayManageCluster()) return null;
+  if (!canManageCluster()) return null;
 
   const params = { path: { id: node, container } };
   const adopt = () => bodyOf(api.POST("/berth/v1/nodes/{id}/orphans/{container}/adopt", { params }));

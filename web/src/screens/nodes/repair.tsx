@@ -11,7 +11,7 @@ import { useDevices, useNodes } from "../../data";
 import { listOf } from "../../format";
 import { isInRepair } from "../../gpus";
 import { now } from "../../live";
-import { mayManageCluster, me } from "../../me";
+import { canManageCluster, me } from "../../me";
 import type { Device, Node } from "../../model";
 import { Affected, Deadline, deadlineFlag } from "./drain";
 import { isRepairable, needsReboot, runsInTheWay } from "./repair-effect";
@@ -22,7 +22,7 @@ const paramsOf = ({ uuid }: Device) => ({ params: { path: { uuid } } });
 export function RepairOffer({ device }: { device: Device }) {
   const isOpen = useSignal(false);
   if (!isRepairable(device) || !me.value) return null;
-  if (!mayManageCluster()) return <span class="soft">Ask a cluster admin to repair it.</span>;
+  if (!canManageCluster()) return <span class="soft">Ask a cluster admin to repair it.</span>;
 
   return (
     <>
@@ -40,13 +40,13 @@ export function RepairOffers({ node, gpus }: { node: string; gpus: number[] }) {
   const broken = devices.filter((device) => gpus.includes(device.index) && isRepairable(device));
 
   // Users who aren't admins only need to be told once to ask one.
-  const shown = mayManageCluster() ? broken : broken.slice(0, 1);
+  const shown = canManageCluster() ? broken : broken.slice(0, 1);
 
   return (
     <>
       {shown.map((device) => (
         <div key={device.uuid}>
-          <RepairOffer device={device} /> {mayManageCluster() && broken.length > 1 && `GPU ${device.index}`}
+          <RepairOffer device={device} /> {canManageCluster() && broken.length > 1 && `GPU ${device.index}`}
         </div>
       ))}
     </>
@@ -155,7 +155,7 @@ function RepairForm({ device, devices, node, isOnlyServer, onClose }: FormProps)
 
 /** A button that cancels a repair in progress, or puts a GPU back in service after a failed repair. */
 export function CancelRepair({ device }: { device: Device }) {
-  if (!mayManageCluster()) return null;
+  if (!canManageCluster()) return null;
 
   const canCancel = isInRepair(device) || device.repair_order?.step === "failed";
   if (!canCancel) return null;

@@ -17,8 +17,8 @@ interface AddPersonProps {
 export function AddPerson({ workspace, onClose }: AddPersonProps) {
   const user = useSignal("");
   const role = useSignal<Role>("member");
-  const mayIssueKey = Boolean(me.value?.cluster_admin);
-  const needsKey = useSignal(mayIssueKey);
+  const canIssueKey = Boolean(me.value?.cluster_admin);
+  const needsKey = useSignal(canIssueKey);
   const issued = useSignal<IssuedKey | undefined>(undefined);
 
   // Workspace admins can only add regular members.
@@ -70,7 +70,7 @@ export function AddPerson({ workspace, onClose }: AddPersonProps) {
             ))}
           </select>
         </Field>
-        {mayIssueKey && (
+        {canIssueKey && (
           <label class="check">
             <input
               type="checkbox"

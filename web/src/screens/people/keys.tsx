@@ -8,7 +8,7 @@ import { Copy } from "../../components/copy";
 import { Empty, Problem } from "../../components/placeholders";
 import { Time } from "../../components/time";
 import { eventsOf, now, useResource } from "../../live";
-import { mayManage, me } from "../../me";
+import { canManage, me } from "../../me";
 import type { IssuedKey, Key, OwnWorkspace } from "../../model";
 import { workspaceName } from "../workspaces";
 import { LoginLines } from "./login";
@@ -107,7 +107,7 @@ function restrictionsOf(key: Key): string {
 function canChange(key: Key): boolean {
   if (me.value?.read_only) return false;
   if (key.user === me.value?.user || me.value?.cluster_admin) return true;
-  return key.workspace !== undefined && mayManage(key.workspace);
+  return key.workspace !== undefined && canManage(key.workspace);
 }
 
 function KeyRow({ apiKey: key, refresh, onRotated }: Omit<KeyTableProps, "keys"> & { apiKey: Key }) {
@@ -219,7 +219,7 @@ function CreateKey({ workspace, onClose, onCreated }: CreateKeyProps) {
           <select value={scope} onChange={(event) => (scope.value = event.currentTarget.value as typeof scope.value)}>
             <option value="user">Personal, all your workspaces</option>
             <option value="workspace">Personal, {workspace.slug} only</option>
-            {mayManage(workspace.id) && <option value="service">Service account in {workspace.slug}</option>}
+            {canManage(workspace.id) && <option value="service">Service account in {workspace.slug}</option>}
           </select>
         </Field>
         <Field label="Expires" hint="A key can't outlive the key or session that created it.">

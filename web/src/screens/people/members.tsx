@@ -9,9 +9,9 @@ import { Menu } from "../../components/menu";
 import { Empty, Failure, Problem } from "../../components/placeholders";
 import { Search, searchFilter } from "../../components/search";
 import { money } from "../../format";
-import { mayManage, me, roleIn } from "../../me";
+import { canManage, me, roleIn } from "../../me";
 import type { Member, OwnWorkspace } from "../../model";
-import { colour } from "../../people";
+import { color } from "../../people";
 import { href } from "../../router";
 import type { Activity, Team } from "./team";
 
@@ -109,11 +109,11 @@ function Row({ member, activity, refresh }: MemberProps & { activity: Activity |
       <td class="p2 right">
         {activity ? money(spent) : "–"}
         <span class="spent-bar fades p3">
-          <i style={{ width: `${barPercent}%`, background: colour(member.user) }} />
+          <i style={{ width: `${barPercent}%`, background: color(member.user) }} />
         </span>
       </td>
       <td class="right">
-        {mayManage(member.workspace) && !isSelf && <MemberActions member={member} refresh={refresh} />}
+        {canManage(member.workspace) && !isSelf && <MemberActions member={member} refresh={refresh} />}
       </td>
     </tr>
   );

@@ -8,13 +8,13 @@ import { HelpLink } from "../../components/help-link";
 import { Empty, Problem } from "../../components/placeholders";
 import { Time } from "../../components/time";
 import { useSecrets } from "../../data";
-import { mayManage, me } from "../../me";
+import { canManage, me } from "../../me";
 import type { NamedSecret, OwnWorkspace } from "../../model";
 
 export function Secrets({ workspace: { id, slug } }: { workspace: OwnWorkspace }) {
   const secrets = useSecrets(id);
   const all = secrets.value.value;
-  const canChange = ({ shared }: NamedSecret) => (shared ? mayManage(id) : !me.value?.read_only);
+  const canChange = ({ shared }: NamedSecret) => (shared ? canManage(id) : !me.value?.read_only);
 
   const remove = async ({ name, shared }: NamedSecret) => {
     const params = { path: { id, name }, query: { shared } };
@@ -133,7 +133,7 @@ function SecretDialog({ workspace: id, existing, replaces, onSaved, onClose }: S
             onInput={(event) => (value.value = event.currentTarget.value)}
           />
         </Field>
-        {!replaces && mayManage(id) && (
+        {!replaces && canManage(id) && (
           <label class="check">
             <input
               type="checkbox"

@@ -3,7 +3,7 @@
 // have each reported only one value, they're plotted as dots against a parameter instead.
 import { useMemo } from "preact/hooks";
 import { Section } from "../../components/sections";
-import { colour } from "../../people";
+import { color } from "../../people";
 import { navigate, setQuery } from "../../router";
 import { Chart, type Line } from "../job/chart";
 import { formatMetric, hasDiverged, titleOf } from "../job/metrics";
@@ -59,15 +59,15 @@ export function Curves({ view }: { view: SweepView }) {
 
   const lineOf = (run: SweepRun): Line => {
     const line = { id: run.id, curve: curveOf(run)! };
-    if (run === highlighted) return { ...line, colour: "var(--accent)", weight: 2.2, label: `task ${run.number}` };
-    if (run === best) return { ...line, colour: "var(--ink)", weight: 2, label: `task ${run.number}` };
+    if (run === highlighted) return { ...line, color: "var(--accent)", weight: 2.2, label: `task ${run.number}` };
+    if (run === best) return { ...line, color: "var(--ink)", weight: 2, label: `task ${run.number}` };
     if (isBad(run)) {
       const label = run === firstDiverged ? `task ${run.number} diverged` : undefined;
-      return { ...line, colour: "var(--bad)", weight: 1.2, label };
+      return { ...line, color: "var(--bad)", weight: 1.2, label };
     }
-    if (run.kind === "running") return { ...line, colour: colour(view.owner, "edge"), weight: 1.4 };
-    if (hasCurves) return { ...line, colour: "var(--line-strong)", weight: 1 };
-    return { ...line, colour: "var(--soft)", weight: 0.5 };
+    if (run.kind === "running") return { ...line, color: color(view.owner, "edge"), weight: 1.4 };
+    if (hasCurves) return { ...line, color: "var(--line-strong)", weight: 1 };
+    return { ...line, color: "var(--soft)", weight: 0.5 };
   };
 
   // Higher layers are drawn on top.

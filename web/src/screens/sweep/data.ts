@@ -4,7 +4,7 @@ import { useEffect, useRef } from "preact/hooks";
 import { api, listAll } from "../../api";
 import { readInstance } from "../../data";
 import { useCollection, useResource } from "../../live";
-import { mayReadResults } from "../../me";
+import { canReadResults } from "../../me";
 import type { Instance } from "../../model";
 import { query } from "../../router";
 import { readMetrics, useMetrics } from "../job/data";
@@ -64,7 +64,7 @@ export function useReports(array: Instance) {
   // The metric whose curves are requested.
   const curveMetric = useRef(query("metric"));
   const reports = useMetrics(array, async () => {
-    if (!mayReadResults(array)) return [];
+    if (!canReadResults(array)) return [];
 
     // Which metric is selected depends on the names in the response, so its curves may take a second request.
     const requested = curveMetric.current;

@@ -12,7 +12,7 @@ import { Problem, Skeleton } from "../../components/placeholders";
 import { Head, Section } from "../../components/sections";
 import { lookOf, Status } from "../../components/status";
 import { now } from "../../live";
-import { mayChange, mayReadResults, me } from "../../me";
+import { canChange, canReadResults, me } from "../../me";
 import type { Instance } from "../../model";
 import type { Resource } from "../../resource";
 import { href, query, setQuery } from "../../router";
@@ -97,7 +97,7 @@ export function Sweep({ array, resource }: { array: Instance; resource: Resource
             Compare
           </a>
         )}
-        {mayChange(array) && (
+        {canChange(array) && (
           <button type="button" onClick={() => (isSharing.value = true)}>
             Share
           </button>
@@ -170,7 +170,7 @@ const pythonExample = `with open(os.environ["BERTH_RESULTS"] + "/metrics.json", 
 
 /** Takes the chart's place, and explains either how to report metrics or why the user can't see them. */
 function NoMetrics({ array }: { array: Instance }) {
-  if (!mayReadResults(array)) {
+  if (!canReadResults(array)) {
     const keyAllowsReading = me.value?.read_contents;
     const explanation = keyAllowsReading
       ? `Only ${array.owner} and workspace admins can see parameters and results. ` +

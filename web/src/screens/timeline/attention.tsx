@@ -2,23 +2,23 @@
 import { about } from "../../commands";
 import { State } from "../../components/badges";
 import { when } from "../../format";
-import { mayManage } from "../../me";
+import { canManage } from "../../me";
 import type { LaneRun, Overview } from "../../model";
 import { isMe } from "../../people";
 import { href } from "../../router";
 import { Advice, AttentionItem, DialogButton } from "./attention-item";
-import { activeRuns, type Host } from "./blocks";
+import { activeRuns, type ChartNode } from "./blocks";
 import { Faults } from "./faults";
 import { Name } from "./headline";
 import { OthersIdle, OwnIdle } from "./idle-runs";
 
 /** Returns a node's ongoing outages. An outage that's split over several blocks is returned once. */
-function ongoingOutages({ blocks }: Host) {
+function ongoingOutages({ blocks }: ChartNode) {
   const outages = blocks.flatMap((block) => (block.kind === "outage" ? [block.outage] : []));
   return [...new Set(outages)].filter(({ until }) => !until);
 }
 
-export function Attention({ hosts, status, now }: { hosts: Host[]; status: Overview | undefined; now: number }) {
+export function Attention({ hosts, status, now }: { hosts: ChartNode[]; status: Overview | undefined; now: number }) {
   // An idle span with no end is still going on.
   const idle = activeRuns(hosts)
     .map((run) => ({ run, spans: (run.idle ?? []).filter(({ until }) => !until) }))
@@ -44,7 +44,7 @@ function EndingSoon({ status, runs, now }: { status: Overview | undefined; runs:
     const run = runs.find((one) => instance && one.instance === instance);
     if (!run) return true;
     if (reason === "idle_timeout") return false;
-    return isMe(run.owner) || mayManage(workspace);
+    return isMe(run.owner) || canManage(workspace);
   });
   if (ending.length === 0) return null;
 

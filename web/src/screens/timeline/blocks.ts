@@ -7,7 +7,7 @@ import type { NodeLanes, IdleSpan, Lane, LaneReservation, LaneRun, Outage, Queue
 import { contains, minute, overlaps, type Span } from "./span";
 
 /**
- * A group of adjacent lanes on one node over a span of time. first and last are indexes into Host.lanes.
+ * A group of adjacent lanes on one node over a span of time. first and last are indexes into ChartNode.lanes.
  * If the area is open-ended, to is Infinity.
  */
 export interface Area extends Span {
@@ -22,7 +22,7 @@ export interface Idle extends Area {
 interface Common extends Area {
   /** Identifies the block across refreshes. */
   key: string;
-  host: Host;
+  host: ChartNode;
 }
 
 export interface RunBlock extends Common {
@@ -47,7 +47,7 @@ export interface Sweep extends Area {
 }
 
 /** A node, as the timeline shows it. */
-export interface Host {
+export interface ChartNode {
   id: string;
   name: string;
   isRemoved: boolean;
@@ -62,12 +62,12 @@ export interface Host {
 const timeOr = (time: string | undefined, otherwise: number) => (time ? Date.parse(time) : otherwise);
 
 /** Returns the nodes with their blocks. freeSlices maps a GPU's UUID to its number of free MIG slices. */
-export function buildNodes(timeline: Timeline, queue: QueueEntry[], freeSlices = new Map<string, number>()): Host[] {
+export function buildNodes(timeline: Timeline, queue: QueueEntry[], freeSlices = new Map<string, number>()): ChartNode[] {
   const now = Date.parse(timeline.now);
   const expected = groupBy(queue, (entry) => entry.node);
 
   return timeline.nodes.map((source) => {
-    const host: Host = {
+    const host: ChartNode = {
       id: source.id,
       name: source.name,
       isRemoved: !!source.removed,
@@ -109,7 +109,7 @@ export function buildNodes(timeline: Timeline, queue: QueueEntry[], freeSlices =
 }
 
 /** Splits a list of GPU indexes into groups of adjacent lanes. */
-export function lanesOf({ lanes }: Host, gpus: number[]): { first: number; last: number }[] {
+export function lanesOf({ lanes }: ChartNode, gpus: number[]): { first: number; last: number }[] {
   const groups: { first: number; last: number }[] = [];
   lanes.forEach(({ index }, at) => {
     if (!gpus.includes(index)) return;
@@ -126,7 +126,7 @@ export function lanesOf({ lanes }: Host, gpus: number[]): { first: number; last:
 
 export const sharesLane = (a: Area, b: Area) => a.first <= b.last && b.first <= a.last;
 
-function runBlocks(host: Host, { runs }: NodeLanes, now: number): RunBlock[] {
+function runBlocks(host: ChartNode, { runs }: NodeLanes, now: number): RunBlock[] {
   const blocks = runs.flatMap((run) => {
     // An active run extends to its deadline, or to now if the deadline has passed.
     const latestEnd = Math.max(now, timeOr(run.ends_by, Infinity));
@@ -190,7 +190,7 @@ function continues(previous: Area, next: Area): boolean {
 const inSameArray = (a: QueueEntry, b: QueueEntry) => !!a.array && a.array === b.array && a.workspace === b.workspace;
 
 /** Returns blocks for where and when the queued runs are expected to run. */
-function expectedBlocks(host: Host, entries: QueueEntry[], now: number): ExpectedBlock[] {
+function expectedBlocks(host: ChartNode, entries: QueueEntry[], now: number): ExpectedBlock[] {
   const scheduled = entries
     .filter((entry) => entry.starts_at)
     .sort((a, b) => Date.parse(a.starts_at!) - Date.parse(b.starts_at!));
@@ -221,7 +221,7 @@ function expectedBlocks(host: Host, entries: QueueEntry[], now: number): Expecte
  * Adjacent GPUs that are free until the same time share a block.
  */
 function freeBlocks(
-  host: Host,
+  host: ChartNode,
   planned: Block[],
   runs: RunBlock[],
   freeSlices: Map<string, number>,
@@ -320,7 +320,7 @@ export function ownerOf(block: Block): string {
 }
 
 /** Returns the runs that hold GPUs now. A run on non-adjacent lanes has several blocks, but is returned once. */
-export function activeRuns(hosts: Host[]): LaneRun[] {
+export function activeRuns(hosts: ChartNode[]): LaneRun[] {
   const runs = new Set<LaneRun>();
   for (const block of hosts.flatMap(({ blocks }) => blocks)) {
     if (block.kind === "run" && !block.run.until) runs.add(block.run);

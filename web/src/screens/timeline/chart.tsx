@@ -4,12 +4,12 @@ import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { useEffect, useLayoutEffect, useMemo, useRef } from "preact/hooks";
 import type { Timeline } from "../../model";
-import { colourNumbers } from "../../people";
+import { colorNumbers } from "../../people";
 import { query, setQuery } from "../../router";
 import { isDark } from "../../theme";
 import { Axis } from "./axis";
-import type { Host } from "./blocks";
-import type { Colouring } from "./colouring";
+import type { ChartNode } from "./blocks";
+import type { Coloring } from "./coloring";
 import { drawLanes, type Scene } from "./draw";
 import { type Layout, layOut, xOf } from "./layout";
 import { Names } from "./names";
@@ -18,14 +18,14 @@ import { type Handlers, Pointer } from "./pointer";
 import { clamp, contains, type Span } from "./span";
 
 interface Props extends Handlers {
-  hosts: Host[];
+  hosts: ChartNode[];
   timeline: Timeline | undefined;
   span: Span;
   now: number;
   isFoldable: boolean;
   /** The person or project to highlight. If it's empty, no blocks are faded. */
   only: string;
-  colouring: Colouring;
+  coloring: Coloring;
   /** Renders content below the lanes that lines up with their time axis. */
   below: (layout: Layout) => ComponentChildren;
 }
@@ -33,7 +33,7 @@ interface Props extends Handlers {
 /** The height to leave in the window for everything above and below the lanes, in pixels. */
 const reservedHeight = 350;
 
-export function Chart({ hosts, timeline, span, now, isFoldable, only, colouring, below, ...handlers }: Props) {
+export function Chart({ hosts, timeline, span, now, isFoldable, only, coloring, below, ...handlers }: Props) {
   const box = useRef<HTMLDivElement>(null);
   const width = useSignal(0);
   const height = useSignal(innerHeight);
@@ -61,12 +61,12 @@ export function Chart({ hosts, timeline, span, now, isFoldable, only, colouring,
   // The URL lists the expanded nodes by name, or has "*" if all of them are expanded.
   const open = query("open");
   const layout = useMemo(() => {
-    const isOpen = ({ name }: Host) => open === "*" || (!!name && open.split(",").includes(name));
+    const isOpen = ({ name }: ChartNode) => open === "*" || (!!name && open.split(",").includes(name));
     return layOut(hosts, span, { width: width.value, height: height.value - reservedHeight, isFoldable, isOpen });
   }, [hosts, span.from, span.to, width.value, height.value, isFoldable, open]);
-  const scene = useMemo(() => ({ layout, now, timeline, only, colouring }), [layout, now, timeline, only, colouring]);
+  const scene = useMemo(() => ({ layout, now, timeline, only, coloring }), [layout, now, timeline, only, coloring]);
 
-  const toggle = (host: Host) => {
+  const toggle = (host: ChartNode) => {
     const openRows = layout.rows.filter((row) => (row.host === host ? row.isFolded : !row.isFolded));
     setQuery({ open: openRows.map((row) => row.host.name).join() });
   };
@@ -134,7 +134,7 @@ function Canvas({ scene }: { scene: Scene }) {
     const pen = new Pen(context, getComputedStyle(canvas).fontFamily);
     drawLanes(pen, latest.current, top, bottom);
   };
-  useLayoutEffect(draw, [scene, isDark.value, colourNumbers.value]);
+  useLayoutEffect(draw, [scene, isDark.value, colorNumbers.value]);
 
   useEffect(() => {
     const followScroll = () => {

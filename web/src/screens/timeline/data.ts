@@ -8,17 +8,17 @@ import { groupBy, sumOf } from "../../lists";
 import { eventsOf, useResource } from "../../live";
 import type { Node, Reservation, Timeline } from "../../model";
 import { session } from "../../session";
-import { buildNodes, type Host } from "./blocks";
+import { buildNodes, type ChartNode } from "./blocks";
 import { day, fittingLength, hour, minute, type Range, type Span, spanOf, stepOf } from "./span";
 
 const live = { polls: true, changedBy: eventsOf("run.", "instance.", "node.", "device.", "reservation.") };
 
 /** The maximum number of queued runs that the timeline loads. */
-export const mostWaiting = 200;
+export const maxWaiting = 200;
 
 async function readQueue() {
   const { items } = await bodyOf(
-    api.GET("/berth/v1/queue", { params: { query: { others: true, limit: mostWaiting } } }),
+    api.GET("/berth/v1/queue", { params: { query: { others: true, limit: maxWaiting } } }),
   );
   return items.map(asGang);
 }
@@ -163,7 +163,7 @@ function useFreeSlices(present: Timeline | undefined) {
 }
 
 /** Returns nodes with empty lanes, to show until the first response arrives. */
-function placeholderNodes(): Host[] {
+function placeholderNodes(): ChartNode[] {
   const emptyLane = (index: number) => ({ index, type: "", rate_micro_usd_per_hour: 0, load: "" });
   return laneCounts.read().map((count, at) => {
     const lanes = Array.from({ length: count }, (_, index) => emptyLane(index));

@@ -19,7 +19,7 @@ import {
   sharesLane,
   type Sweep,
 } from "./blocks";
-import { type Colouring, isChosen } from "./colouring";
+import { type Coloring, isChosen } from "./coloring";
 import { type Box, boxOf, type Layout, overhang, type Row, timeAt, visibleBlocks, xOf } from "./layout";
 import type { Pen, TextStyle } from "./pen";
 import { clamp, day, midnightsOf, overlaps } from "./span";
@@ -32,7 +32,7 @@ export interface Scene {
   timeline: Timeline | undefined;
   /** The person or project to highlight. If it's empty, no blocks are faded. */
   only: string;
-  colouring: Colouring;
+  coloring: Coloring;
 }
 
 /** The theme colors that the canvas uses. */
@@ -135,18 +135,18 @@ class Painter {
 
   /** Returns the three shades of a block's color. */
   private palette(block: Block) {
-    const { keyOf, colourOf } = this.scene.colouring;
+    const { keyOf, colorOf } = this.scene.coloring;
     const key = keyOf(block);
     if (!this.palettes.has(key)) {
-      this.palettes.set(key, { load: colourOf(key, "load"), held: colourOf(key, "held"), edge: colourOf(key, "edge") });
+      this.palettes.set(key, { load: colorOf(key, "load"), held: colorOf(key, "held"), edge: colorOf(key, "edge") });
     }
     return this.palettes.get(key)!;
   }
 
   /** Calls draw, fading what it draws if a different person or project is highlighted. */
   private withFade(block: Block, draw: () => void) {
-    const { only, colouring } = this.scene;
-    this.pen.withOpacity(isChosen(block, only, colouring) ? 1 : fadedOpacity, draw);
+    const { only, coloring } = this.scene;
+    this.pen.withOpacity(isChosen(block, only, coloring) ? 1 : fadedOpacity, draw);
   }
 
   /** Returns an area's box, leaving a one-pixel gap before the next block unless the box is very narrow. */

@@ -15,7 +15,7 @@ const maxRows = 20;
 const hours = (ms = 0) => `${short(ms / 3_600_000)}h`;
 
 /** A button that opens the fair-share dialog. */
-export function Turns() {
+export function FairShareOrder() {
   const isOpen = useSignal(false);
   return (
     <>

@@ -7,11 +7,11 @@ import type { Outage, Overview } from "../../model";
 import { href } from "../../router";
 import { RepairOffers } from "../nodes/repair";
 import { Advice, AttentionItem, capitalize, countGpus, DialogButton } from "./attention-item";
-import type { Host } from "./blocks";
+import type { ChartNode } from "./blocks";
 import { gpuList } from "./words";
 
 interface Fault {
-  host: Host;
+  host: ChartNode;
   outage: Outage;
 }
 
@@ -157,7 +157,7 @@ function warningSummary(warnings: Overview["warnings"]) {
 }
 
 /** Returns the link to an outage's node, with the first affected GPU selected if GPUs are broken. */
-export function faultHref({ id, lanes }: Host, { kind, gpus }: Outage): string {
+export function faultHref({ id, lanes }: ChartNode, { kind, gpus }: Outage): string {
   const uuid = kind === "broken" ? lanes.find(({ index }) => index === gpus[0])?.uuid : undefined;
   return href(uuid ? `nodes/${id}?gpu=${uuid}` : `nodes/${id}`);
 }

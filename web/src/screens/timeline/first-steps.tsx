@@ -1,6 +1,6 @@
 // Three ways to get started, shown on a cluster where nothing has run yet.
 import { CopyLine } from "../../components/copy";
-import { mayManageCluster, me } from "../../me";
+import { canManageCluster, me } from "../../me";
 import { href } from "../../router";
 
 export function FirstSteps({ hasGpus }: { hasGpus: boolean }) {
@@ -19,7 +19,7 @@ export function FirstSteps({ hasGpus }: { hasGpus: boolean }) {
         <p>Jobs queue until there's capacity, and their results are saved.</p>
         <CopyLine text={`berth run hello --image python:3 --gpus ${hasGpus ? 1 : 0} -- python -V`} />
       </li>
-      {mayManageCluster() && (
+      {canManageCluster() && (
         <li>
           <h2>Grow your cluster</h2>
           <p>Add nodes, or add teammates to a workspace to share its limits and budget.</p>

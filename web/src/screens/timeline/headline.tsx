@@ -7,14 +7,14 @@ import { sumOf } from "../../lists";
 import type { LaneRun, QueueEntry } from "../../model";
 import { isMe } from "../../people";
 import { href } from "../../router";
-import { activeRuns, type Host } from "./blocks";
-import { mostWaiting } from "./data";
+import { activeRuns, type ChartNode } from "./blocks";
+import { maxWaiting } from "./data";
 import { countLanes, isLarge } from "./layout";
 import { entryHref, runHref } from "./words";
 
 interface Props {
   /** The nodes, or undefined while they're loading. */
-  hosts: Host[] | undefined;
+  hosts: ChartNode[] | undefined;
   hasFailed: boolean;
   queue: QueueEntry[];
   freeSlices: number;
@@ -41,7 +41,7 @@ export function Headline({ hosts, hasFailed, queue, freeSlices, isNew, now }: Pr
   );
 }
 
-function titleOf(hosts: Host[], slices: number): string {
+function titleOf(hosts: ChartNode[], slices: number): string {
   const free = sumOf(hosts, (host) => host.free);
   const all = countLanes(hosts);
   if (all === 0) return "No GPUs in this cluster";
@@ -67,7 +67,7 @@ export const Name = ({ to, children }: { to: string | undefined; children: Compo
   );
 
 /** Describes the user's own active and queued runs. Returns undefined if they have none. */
-function ownSentence(hosts: Host[], queue: QueueEntry[], now: number) {
+function ownSentence(hosts: ChartNode[], queue: QueueEntry[], now: number) {
   const running = activeRuns(hosts).filter(({ owner }) => isMe(owner));
   const waiting = joinWaitingGangs(queue).filter(({ user }) => isMe(user));
   if (waiting.length === 0) return running.length > 0 ? runningSentence(running, now) : undefined;
@@ -133,20 +133,20 @@ function startPhrase({ starts_at }: QueueEntry, now: number) {
 }
 
 /** Returns when the first of a node's free GPUs stops being free. */
-function freeUntil({ blocks }: Host): number {
+function freeUntil({ blocks }: ChartNode): number {
   const ends = blocks.filter(({ kind }) => kind === "free").map(({ to }) => to);
   return Math.min(...ends);
 }
 
 /** Returns the completely free node that will stay free the longest, if there is one. */
-function longestFreeNode(hosts: Host[]): Host | undefined {
+function longestFreeNode(hosts: ChartNode[]): ChartNode | undefined {
   const completelyFree = hosts.filter(({ free, lanes }) => free === lanes.length);
   completelyFree.sort((a, b) => freeUntil(b) - freeUntil(a) || 0); // Infinity minus Infinity is NaN
   return completelyFree[0];
 }
 
 /** Describes the cluster as a whole, for users who have no runs of their own. */
-function clusterSentence(hosts: Host[], queue: QueueEntry[], now: number) {
+function clusterSentence(hosts: ChartNode[], queue: QueueEntry[], now: number) {
   if (hosts.length === 0) {
     return (
       <>
@@ -159,7 +159,7 @@ function clusterSentence(hosts: Host[], queue: QueueEntry[], now: number) {
   const queueSentence = waiting > 0 && (
     <>
       <b>
-        {queue.length >= mostWaiting && "At least "}
+        {queue.length >= maxWaiting && "At least "}
         {count(waiting, "run")}
       </b>{" "}
       {waiting === 1 ? "is" : "are"} queued.

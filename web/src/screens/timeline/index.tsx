@@ -9,15 +9,15 @@ import type { Node, Overview, Timeline } from "../../model";
 import { href, query, setQuery } from "../../router";
 import { CostToday } from "../costs/today";
 import { Attention } from "./attention";
-import type { Block, Host } from "./blocks";
+import type { Block, ChartNode } from "./blocks";
 import { Chart } from "./chart";
-import { colouringOf } from "./colouring";
+import { coloringOf } from "./coloring";
 import { defaultLength, useAllNodes, useReservations, useTimeline } from "./data";
 import { FirstSteps } from "./first-steps";
 import { Headline } from "./headline";
 import { isLarge } from "./layout";
 import { ReservationDialog, Reservations } from "./reservations";
-import { mayAskToReserve, ReserveDialog, type Wish, wishFor } from "./reserve";
+import { canAskToReserve, ReserveDialog, type ReservationDraft, draftReservation } from "./reserve";
 import { formatRange, parseRange, type Range, spanOf, zoomed } from "./span";
 import { BlockTable } from "./table";
 import { Tools } from "./tools";
@@ -30,7 +30,7 @@ export function Home() {
   const reservations = useReservations();
 
   // These hold what the user wants to reserve and the ID of the reservation they're viewing. Each opens a dialog.
-  const draft = useSignal<Wish | undefined>(undefined);
+  const draft = useSignal<ReservationDraft | undefined>(undefined);
   const openReservation = useSignal("");
 
   const zoom = (direction: number) => setRange(zoomed(range, direction));
@@ -44,19 +44,19 @@ export function Home() {
   const isFiltered = isFoldable && !!timeline && query("nodes") === "free";
   const shownNodes = useMemo(() => (isFiltered ? hosts.filter(({ free }) => free > 0) : hosts), [hosts, isFiltered]);
   const isNew = isNewCluster(timeline, status);
-  const colouring = useMemo(() => colouringOf(timeline), [timeline]);
+  const coloring = useMemo(() => coloringOf(timeline), [timeline]);
   const isTable = query("view") === "table";
   const reservation = reservations.value.value?.find(({ id }) => id === openReservation.value);
 
   const refresh = () => Promise.all([resource.refresh(), reservations.refresh()]);
   const choose = (block: Block) => {
     if (block.kind === "reserved") openReservation.value = block.reservation.id;
-    if (block.kind === "free" && !block.slices && mayAskToReserve()) draft.value = wishFor(block.host, block);
+    if (block.kind === "free" && !block.slices && canAskToReserve()) draft.value = draftReservation(block.host, block);
   };
 
-  const canReserve = presentNodes.length > 0 && mayAskToReserve();
+  const canReserve = presentNodes.length > 0 && canAskToReserve();
   const reserve = () => {
-    draft.value = wishFor(mostFree(presentNodes));
+    draft.value = draftReservation(mostFree(presentNodes));
   };
   const buttons = <Buttons isTable={isTable} onReserve={canReserve ? reserve : undefined} />;
 
@@ -81,7 +81,7 @@ export function Home() {
           now={now}
           hosts={hosts}
           isFoldable={isFoldable && !!timeline}
-          colouring={colouring}
+          coloring={coloring}
         >
           {buttons}
         </Tools>
@@ -91,7 +91,7 @@ export function Home() {
       {isTable || shownNodes.length === 0 ? (
         <>
           {timeline && shownNodes.length > 0 && (
-            <BlockTable hosts={shownNodes} span={span} now={now} colouring={colouring} onChoose={choose} />
+            <BlockTable hosts={shownNodes} span={span} now={now} coloring={coloring} onChoose={choose} />
           )}
           <WaitingList queue={waiting} now={now} isComplete={isTable} />
         </>
@@ -103,13 +103,13 @@ export function Home() {
           now={now}
           isFoldable={isFoldable}
           only={query("only")}
-          colouring={colouring}
+          coloring={coloring}
           setRange={setRange}
           dragRange={dragRange}
           onChoose={choose}
-          onWish={(value) => (draft.value = value)}
+          onDraft={(value) => (draft.value = value)}
           onReserved={refresh}
-          below={(layout) => <Waiting queue={waiting} layout={layout} now={now} isByProject={colouring.isByProject} />}
+          below={(layout) => <Waiting queue={waiting} layout={layout} now={now} isByProject={coloring.isByProject} />}
         />
       )}
       {!resource.error.value && <Problem of={queue} />}
@@ -203,7 +203,7 @@ function Buttons({ isTable, onReserve }: { isTable: boolean; onReserve: (() => v
   );
 }
 
-const mostFree = (hosts: Host[]) => hosts.reduce((best, host) => (host.free > best.free ? host : best));
+const mostFree = (hosts: ChartNode[]) => hosts.reduce((best, host) => (host.free > best.free ? host : best));
 
 /** Above this many, nodes are counted instead of named. */
 const maxNamedNodes = 3;
@@ -214,7 +214,7 @@ function nameNodes(nodes: Node[]): string {
 }
 
 /** Footnotes about what the timeline doesn't show: omitted runs, nodes without GPUs, and simulated GPUs. */
-function Notes({ hosts, omitted }: { hosts: Host[]; omitted: number | undefined }) {
+function Notes({ hosts, omitted }: { hosts: ChartNode[]; omitted: number | undefined }) {
   const nodes = useAllNodes().value.value ?? [];
   const hasLanes = (node: Node) => hosts.some(({ id }) => id === node.id);
   const cpuOnly = nodes.filter((node) => !hasLanes(node));

@@ -2,7 +2,7 @@
 //
 // A lane is one GPU's strip of the timeline, and a block is a rectangle on the lanes, such as a run or free time.
 // A Row holds all of a node's lanes. When it's folded, its lanes are thin and have no labels.
-import type { Area, Block, Host } from "./blocks";
+import type { Area, Block, ChartNode } from "./blocks";
 import { clamp, overlaps, type Span } from "./span";
 
 export interface Box {
@@ -13,7 +13,7 @@ export interface Box {
 }
 
 export interface Row {
-  host: Host;
+  host: ChartNode;
   isFolded: boolean;
   top: number;
   bottom: number;
@@ -40,16 +40,16 @@ interface LayoutOptions {
   /** The height that the lanes should fill. */
   height: number;
   isFoldable: boolean;
-  isOpen: (host: Host) => boolean;
+  isOpen: (host: ChartNode) => boolean;
 }
 
 /** With more GPUs than this, the lanes don't fit in one window. */
 const maxUnfoldedLanes = 48;
 
 /** Reports whether a cluster is large enough that its nodes start out folded. */
-export const isLarge = (hosts: Host[]) => countLanes(hosts) > maxUnfoldedLanes;
+export const isLarge = (hosts: ChartNode[]) => countLanes(hosts) > maxUnfoldedLanes;
 
-export const countLanes = (hosts: Host[]) => hosts.reduce((sum, { lanes }) => sum + lanes.length, 0);
+export const countLanes = (hosts: ChartNode[]) => hosts.reduce((sum, { lanes }) => sum + lanes.length, 0);
 
 /** Below this width, the chart uses its phone layout. */
 const narrowWidth = 600;
@@ -71,13 +71,13 @@ function namesWidth(isNarrow: boolean, isFoldable: boolean): number {
 }
 
 /** Returns the lane height that makes the nodes fill the given height, within limits. */
-function stretchedLaneHeight(hosts: Host[], height: number): number {
+function stretchedLaneHeight(hosts: ChartNode[], height: number): number {
   const spaceBetweenNodes = 10 * hosts.length;
   const pitch = (height - spaceBetweenNodes) / countLanes(hosts);
   return Math.round(clamp(pitch - laneGap, minLaneHeight, maxLaneHeight));
 }
 
-export function layOut(hosts: Host[], span: Span, { width, height, isFoldable, isOpen }: LayoutOptions): Layout {
+export function layOut(hosts: ChartNode[], span: Span, { width, height, isFoldable, isOpen }: LayoutOptions): Layout {
   const isNarrow = width < narrowWidth;
   const isCompact = isNarrow || isFoldable;
   const names = namesWidth(isNarrow, isFoldable);
@@ -158,7 +158,7 @@ export type Direction = "left" | "right" | "up" | "down";
  * Returns the block that an arrow key moves to. Left and right stay on the same lanes, while up and down go to the
  * nearest lane that has a block. If there's no current block, it returns the first block at the current time.
  */
-export function neighbour(
+export function neighbor(
   layout: Layout,
   current: Block | undefined,
   direction: Direction,

@@ -2,11 +2,11 @@
 // In a large cluster, clicking a node's name expands its lanes or folds them into thin lines.
 import { hourly } from "../../format";
 import { href } from "../../router";
-import { activeRuns, type Host } from "./blocks";
+import { activeRuns, type ChartNode } from "./blocks";
 import type { Layout, Row } from "./layout";
 import { hardwareOf } from "./words";
 
-export function Names({ layout, onToggle }: { layout: Layout; onToggle: (host: Host) => void }) {
+export function Names({ layout, onToggle }: { layout: Layout; onToggle: (host: ChartNode) => void }) {
   return (
     <ul class={layout.isFoldable ? "names foldable" : "names"} aria-label="Nodes">
       {layout.rows.map((row) => (
@@ -26,7 +26,7 @@ export function Names({ layout, onToggle }: { layout: Layout; onToggle: (host: H
 interface FoldProps {
   row: Row;
   isNarrow: boolean;
-  onToggle: (host: Host) => void;
+  onToggle: (host: ChartNode) => void;
 }
 
 /** A node's name as a button that folds or expands its lanes. */

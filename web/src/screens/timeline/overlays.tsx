@@ -3,7 +3,7 @@ import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import type { Block } from "./blocks";
 import type { Box } from "./layout";
-import { mayAskToReserve } from "./reserve";
+import { canAskToReserve } from "./reserve";
 import { clamp } from "./span";
 import { describe } from "./words";
 
@@ -31,7 +31,7 @@ export function FocusRing({ box }: { box: Box }) {
 
 export function Tip({ block, now }: { block: Block; now: number }) {
   const { name, user, place, time, cost, notes } = describe(block, now);
-  const isReservable = block.kind === "free" && !block.slices && mayAskToReserve();
+  const isReservable = block.kind === "free" && !block.slices && canAskToReserve();
   const hint = isReservable ? ["Drag or click to reserve"] : [];
 
   return (

@@ -14,13 +14,13 @@ import {
   type Direction,
   laneAt,
   type Layout,
-  neighbour,
+  neighbor,
   rowAt,
   rowOf,
   timeAt,
 } from "./layout";
 import { Floating, FocusRing, type Point, styleOf, Tip } from "./overlays";
-import { mayAskToReserve, QuickReserve, type Wish, wishFor } from "./reserve";
+import { canAskToReserve, QuickReserve, type ReservationDraft, draftReservation } from "./reserve";
 import { clamp, type Range, rangeOf, snapped } from "./span";
 import { blockHref, describe } from "./words";
 
@@ -30,7 +30,7 @@ export interface Handlers {
   /** Opens a block that doesn't have its own screen. */
   onChoose: (block: Block) => void;
   /** Opens the reservation form. */
-  onWish: (wish: Wish) => void;
+  onDraft: (wish: ReservationDraft) => void;
   onReserved: () => Promise<unknown>;
 }
 
@@ -68,7 +68,7 @@ function screenOf(block: Block) {
 /** Reports whether the user can start a reservation at a point, which has to be in the future and unoccupied. */
 function isReservable(layout: Layout, { x, y }: Point, now: number): boolean {
   const row = rowAt(layout, y);
-  if (!mayAskToReserve() || !row || row.host.isRemoved) return false;
+  if (!canAskToReserve() || !row || row.host.isRemoved) return false;
 
   const block = blockAt(layout, x, y);
   const isUnoccupied = !block || (block.kind === "free" && !block.slices);
@@ -119,7 +119,7 @@ interface PointerProps extends Handlers {
   children: ComponentChildren;
 }
 
-export function Pointer({ layout, now, children, setRange, dragRange, onChoose, onWish, onReserved }: PointerProps) {
+export function Pointer({ layout, now, children, setRange, dragRange, onChoose, onDraft, onReserved }: PointerProps) {
   const target = useSignal<Target | undefined>(undefined);
   const selection = useSignal<Selection | undefined>(undefined);
   const surface = useRef<HTMLDivElement>(null);
@@ -206,7 +206,7 @@ export function Pointer({ layout, now, children, setRange, dragRange, onChoose, 
 
     const lane = laneAt(row, point.y);
     const from = snapped(timeAt(layout, point.x), layout.span);
-    onWish(wishFor(row.host, { first: lane, last: lane, from, to: Infinity }));
+    onDraft(draftReservation(row.host, { first: lane, last: lane, from, to: Infinity }));
   };
 
   const onKey = (event: KeyboardEvent) => {
@@ -218,7 +218,7 @@ export function Pointer({ layout, now, children, setRange, dragRange, onChoose, 
       cancelDrag();
       target.value = undefined;
     } else if (directions[event.key]) {
-      const next = neighbour(layout, block, directions[event.key], now);
+      const next = neighbor(layout, block, directions[event.key], now);
       target.value = next && { host: next.host.id, key: next.key };
       if (next) announce(next, now);
     } else {
@@ -271,7 +271,7 @@ export function Pointer({ layout, now, children, setRange, dragRange, onChoose, 
         <Selected
           layout={layout}
           selection={selection.value}
-          onWish={onWish}
+          onDraft={onDraft}
           onReserved={onReserved}
           onClose={() => (selection.value = undefined)}
         />
@@ -286,7 +286,7 @@ function announce(block: Block, now: number) {
   announcement.value = parts.filter(Boolean).join(", ");
 }
 
-interface SelectedProps extends Pick<Handlers, "onWish" | "onReserved"> {
+interface SelectedProps extends Pick<Handlers, "onDraft" | "onReserved"> {
   layout: Layout;
   selection: Selection;
   onClose: () => void;
@@ -296,7 +296,7 @@ interface SelectedProps extends Pick<Handlers, "onWish" | "onReserved"> {
 const panelWidth = 300;
 
 /** Highlights the selection. An area to reserve also gets a panel for confirming the reservation. */
-function Selected({ layout, selection, onWish, onReserved, onClose }: SelectedProps) {
+function Selected({ layout, selection, onDraft, onReserved, onClose }: SelectedProps) {
   useEffect(() => {
     const closeOnEscape = ({ key }: KeyboardEvent) => {
       if (key === "Escape") onClose();
@@ -321,10 +321,10 @@ function Selected({ layout, selection, onWish, onReserved, onClose }: SelectedPr
     return <div class="pick zoom" style={styleOf({ ...box, top: 0, bottom: layout.height - 8 })} />;
   }
 
-  const wish = wishFor(row.host, selection, Infinity);
+  const wish = draftReservation(row.host, selection, Infinity);
   const openForm = () => {
     onClose();
-    onWish(wish);
+    onDraft(wish);
   };
 
   const isBeside = box.right + panelWidth < layout.width;

@@ -5,10 +5,10 @@ import { Action, Dialog } from "../../components/controls";
 import { Section } from "../../components/sections";
 import { toast } from "../../components/toasts";
 import { count, inLocalTime, listOf, when } from "../../format";
-import { findWorkspace, mayManage, me } from "../../me";
+import { findWorkspace, canManage, me } from "../../me";
 import type { Reservation } from "../../model";
 import { isMe, youOr } from "../../people";
-import type { Host } from "./blocks";
+import type { ChartNode } from "./blocks";
 import { anotherWorkspace } from "./words";
 
 function holderOf({ user, workspace }: Reservation) {
@@ -17,7 +17,7 @@ function holderOf({ user, workspace }: Reservation) {
   return anotherWorkspace;
 }
 
-function gpusOf(reservation: Reservation, hosts: Host[]) {
+function gpusOf(reservation: Reservation, hosts: ChartNode[]) {
   const parts = (reservation.nodes ?? []).map(({ node, gpus }) => {
     const nodeName = hosts.find(({ id }) => id === node)?.name ?? "a node";
     return `${count(gpus?.length ?? 0, "GPU")} on ${nodeName}`;
@@ -32,7 +32,7 @@ function periodOf({ from, until, active }: Reservation, now: number) {
 
 interface ReservationsProps {
   reservations: Reservation[];
-  hosts: Host[];
+  hosts: ChartNode[];
   now: number;
   onOpen: (id: string) => void;
 }
@@ -71,12 +71,12 @@ export function Reservations({ reservations, hosts, now, onOpen }: ReservationsP
 /** Reports whether the current user can delete a reservation, as either a workspace admin or its holder. */
 function canDelete({ user, workspace }: Reservation): boolean {
   if (!workspace) return false;
-  return mayManage(workspace) || (isMe(user) && !me.value?.read_only);
+  return canManage(workspace) || (isMe(user) && !me.value?.read_only);
 }
 
 interface DialogProps {
   reservation: Reservation;
-  hosts: Host[];
+  hosts: ChartNode[];
   now: number;
   onDeleted: () => Promise<unknown>;
   onClose: () => void;

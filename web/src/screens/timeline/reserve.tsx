@@ -12,14 +12,14 @@ import { useResource } from "../../live";
 import { homeWorkspace, me, openWorkspaces } from "../../me";
 import type { CreateReservationRequest } from "../../model";
 import { href } from "../../router";
-import type { Area, Host } from "./blocks";
+import type { Area, ChartNode } from "./blocks";
 import { serverTime } from "./data";
 import { hour, minute } from "./span";
 import { hardwareOf, lanesIn } from "./words";
 
 /** What the user wants to reserve. */
-export interface Wish {
-  host: Host;
+export interface ReservationDraft {
+  host: ChartNode;
   gpus: number;
   /** The UUIDs of the GPUs that the user selected on the timeline. */
   preferred: string[];
@@ -28,7 +28,7 @@ export interface Wish {
 }
 
 /** Reports whether to offer reservations. Only cluster admins can make one. Others get a command to pass on. */
-export const mayAskToReserve = () => !!me.value && !me.value.read_only && openWorkspaces().length > 0;
+export const canAskToReserve = () => !!me.value && !me.value.read_only && openWorkspaces().length > 0;
 
 const quarterHour = 15 * minute;
 
@@ -36,7 +36,7 @@ const quarterHour = 15 * minute;
  * Proposes a reservation for an area of a node, or for one GPU starting now if there is no area.
  * It lasts at most longest ms, with the end rounded up to a quarter hour.
  */
-export function wishFor(host: Host, area?: Area, longest = 4 * hour): Wish {
+export function draftReservation(host: ChartNode, area?: Area, longest = 4 * hour): ReservationDraft {
   const from = Math.max(serverTime(), area?.from ?? 0);
   const lanes = area ? lanesIn(host, area) : [];
   const latestEnd = Math.ceil((from + longest) / quarterHour) * quarterHour;
@@ -57,7 +57,7 @@ type Holder = Pick<CreateReservationRequest, "user" | "workspace" | "name">;
 
 const ownHolder = (): Holder => ({ user: me.value?.user, workspace: defaultWorkspace() });
 
-function requestOf({ host, gpus, preferred, from, to }: Wish, holder: Holder): CreateReservationRequest {
+function requestOf({ host, gpus, preferred, from, to }: ReservationDraft, holder: Holder): CreateReservationRequest {
   // A start time that passed while the dialog was open means "now". The server rejects one that's long past.
   const isNow = from <= serverTime() && from > serverTime() - hour;
   return {
@@ -72,12 +72,12 @@ function requestOf({ host, gpus, preferred, from, to }: Wish, holder: Holder): C
 
 const send = (body: CreateReservationRequest) => bodyOf(api.POST("/berth/v1/reservations", { body }));
 
-function priceOf({ host: { lanes }, gpus, preferred, from, to }: Wish): number {
+function priceOf({ host: { lanes }, gpus, preferred, from, to }: ReservationDraft): number {
   const lane = lanes.find(({ uuid }) => uuid === preferred[0]) ?? lanes[0];
   return (gpus * (lane.rate_micro_usd_per_hour ?? 0) * (to - from)) / hour;
 }
 
-function Summary({ wish }: { wish: Wish }) {
+function Summary({ wish }: { wish: ReservationDraft }) {
   const price = priceOf(wish);
   return (
     <div>
@@ -96,7 +96,7 @@ function Summary({ wish }: { wish: Wish }) {
  * Previews how the reservation would affect other runs, and shows the Reserve button.
  * Users who can't make reservations get a command to send to an admin instead.
  */
-function Outcome({ wish, holder, onReserved }: { wish: Wish; holder: Holder; onReserved: () => Promise<unknown> }) {
+function Outcome({ wish, holder, onReserved }: { wish: ReservationDraft; holder: Holder; onReserved: () => Promise<unknown> }) {
   const request = requestOf(wish, holder);
   const dryRun = useResource(() => send({ ...request, dry_run: true }), [JSON.stringify(request)]);
   const result = dryRun.value.value;
@@ -139,7 +139,7 @@ function Outcome({ wish, holder, onReserved }: { wish: Wish; holder: Holder; onR
 }
 
 interface QuickReserveProps {
-  wish: Wish;
+  wish: ReservationDraft;
   /** Whether the user has finished dragging. */
   isFinished: boolean;
   /** Opens the full dialog. */
@@ -168,8 +168,8 @@ function localInputValue(time: number): string {
 }
 
 interface ReserveDialogProps {
-  wish: Wish;
-  hosts: Host[];
+  wish: ReservationDraft;
+  hosts: ChartNode[];
   onReserved: () => Promise<unknown>;
   onClose: () => void;
 }

@@ -2,8 +2,8 @@
 import { useSignal } from "@preact/signals";
 import { when } from "../../format";
 import { query } from "../../router";
-import type { Block, Host } from "./blocks";
-import { type Colouring, isChosen } from "./colouring";
+import type { Block, ChartNode } from "./blocks";
+import { type Coloring, isChosen } from "./coloring";
 import { faultHref } from "./faults";
 import { contains, overlaps, type Span } from "./span";
 import { blockHref, describe } from "./words";
@@ -27,7 +27,7 @@ function sourceOf(block: Block) {
 }
 
 /** Orders blocks for the table: current ones by node and lane, then future ones, then past ones, latest first. */
-function inTableOrder(blocks: Block[], hosts: Host[], now: number): Block[] {
+function inTableOrder(blocks: Block[], hosts: ChartNode[], now: number): Block[] {
   const current = blocks.filter((block) => contains(block, now));
   const future = blocks.filter((block) => block.from > now);
   const past = blocks.filter((block) => block.from <= now && block.to <= now);
@@ -39,19 +39,19 @@ function inTableOrder(blocks: Block[], hosts: Host[], now: number): Block[] {
 }
 
 interface Props {
-  hosts: Host[];
-  colouring: Colouring;
+  hosts: ChartNode[];
+  coloring: Coloring;
   span: Span;
   now: number;
   onChoose: (block: Block) => void;
 }
 
-export function BlockTable({ hosts, span, now, colouring, onChoose }: Props) {
+export function BlockTable({ hosts, span, now, coloring, onChoose }: Props) {
   const rowLimit = useSignal(pageSize);
   const only = query("only");
   const blocks = hosts
     .flatMap(({ blocks }) => blocks)
-    .filter((block) => overlaps(block, span) && isChosen(block, only, colouring));
+    .filter((block) => overlaps(block, span) && isChosen(block, only, coloring));
 
   // Keep one row for each source.
   const bySource = new Map(inTableOrder(blocks, hosts, now).map((block) => [sourceOf(block), block]));

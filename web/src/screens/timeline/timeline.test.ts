@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { NodeLanes, LaneRun, QueueEntry, Timeline } from "../../model";
-import { type Block, buildNodes, type Host } from "./blocks";
-import { blockAt, boxOf, type Direction, isLarge, layOut, neighbour, visibleBlocks } from "./layout";
+import { type Block, buildNodes, type ChartNode } from "./blocks";
+import { blockAt, boxOf, type Direction, isLarge, layOut, neighbor, visibleBlocks } from "./layout";
 import { day, fittingLength, formatRange, hour, minute, moved, parseRange, snapped, spanOf, stepOf, ticksOf, zoomed } from "./span";
 
 const now = new Date(2026, 11, 22, 14, 20).getTime();
@@ -28,7 +28,7 @@ function source(id: string, more: Partial<NodeLanes> = {}, free: number[] = []):
 const build = (hosts: NodeLanes[], queue: QueueEntry[] = [], slices?: Map<string, number>) =>
   buildNodes({ now: at(0), nodes: hosts } as Timeline, queue, slices);
 const nameOf = (block: Block | undefined) => (block?.kind === "run" ? block.run.name : block?.kind);
-const summary = ({ blocks }: Host) =>
+const summary = ({ blocks }: ChartNode) =>
   blocks.map((block) => `${nameOf(block)} ${block.first}-${block.last} ${(block.from - now) / hour}..${(block.to - now) / hour}`);
 const twoDays = spanOf({ length: 2 * day }, now);
 const room = { width: 1172, height: 500, isFoldable: false, isOpen: () => false };
@@ -66,7 +66,7 @@ test("marks and reservations are at round local times", () => {
   assert.equal(snapped(now, twoDays), now + 10 * minute);
 });
 
-test("a run is one block for each group of neighbouring GPUs, and an overdue run still reaches the present", () => {
+test("a run is one block for each group of neighboring GPUs, and an overdue run still reaches the present", () => {
   const [host] = build([source("a", { runs: [run("wide", [0, 1, 5], -2), run("late", [7], -3, undefined, { ends_by: at(-1) })] })]);
   assert.deepEqual(summary(host), ["wide 0-1 -2..Infinity", "wide 5-5 -2..Infinity", "late 7-7 -3..0"]);
 });
@@ -163,7 +163,7 @@ test("arrow keys reach each block, and stay at the edges", () => {
   );
   let current: Block | undefined;
   const walk = (...directions: Direction[]) =>
-    directions.map((direction) => nameOf((current = neighbour(layout, current, direction, now))));
+    directions.map((direction) => nameOf((current = neighbor(layout, current, direction, now))));
   assert.deepEqual(walk("left", "right", "right", "down", "down"), ["wide", "expected", "expected", "far", "far"]);
   current = undefined;
   assert.deepEqual(walk("up", "left", "down", "up"), ["wide", "old", "low", "old"]);

@@ -6,8 +6,8 @@ import { count } from "../../format";
 import { isMe } from "../../people";
 import { query, setQuery } from "../../router";
 import { session } from "../../session";
-import { type Host, ownerOf } from "./blocks";
-import type { Colouring } from "./colouring";
+import { type ChartNode, ownerOf } from "./blocks";
+import type { Coloring } from "./coloring";
 import { day, hour, moved, overlaps, type Range, type Span, spanOf, zoomed } from "./span";
 
 const presets = [
@@ -21,14 +21,14 @@ interface Props {
   range: Range;
   setRange: (range: Range) => void;
   now: number;
-  hosts: Host[];
+  hosts: ChartNode[];
   isFoldable: boolean;
-  colouring: Colouring;
+  coloring: Coloring;
   /** The buttons at the right end of the toolbar. */
   children: ComponentChildren;
 }
 
-export function Tools({ range, setRange, now, hosts, isFoldable, colouring, children }: Props) {
+export function Tools({ range, setRange, now, hosts, isFoldable, coloring, children }: Props) {
   const isTable = query("view") === "table";
   const isEmpty = hosts.every(({ blocks }) => blocks.every(({ kind }) => kind === "free"));
   const showsLegend = !isTable && !isFoldable && !isEmpty;
@@ -71,7 +71,7 @@ export function Tools({ range, setRange, now, hosts, isFoldable, colouring, chil
           onChange={(value) => setQuery({ nodes: value })}
         />
       )}
-      <OwnerFilter hosts={hosts} span={spanOf(range, now)} colouring={colouring} />
+      <OwnerFilter hosts={hosts} span={spanOf(range, now)} coloring={coloring} />
       <div class="end hide">
         {showsLegend && <Legend />}
         {children}
@@ -81,13 +81,13 @@ export function Tools({ range, setRange, now, hosts, isFoldable, colouring, chil
 }
 
 interface OwnerFilterProps {
-  hosts: Host[];
+  hosts: ChartNode[];
   span: Span;
-  colouring: Colouring;
+  coloring: Coloring;
 }
 
 /** Shows a button for each person or project with runs in the span. Clicking one fades out all the other runs. */
-function OwnerFilter({ hosts, span, colouring: { isByProject, keyOf, colourOf } }: OwnerFilterProps) {
+function OwnerFilter({ hosts, span, coloring: { isByProject, keyOf, colorOf } }: OwnerFilterProps) {
   const only = query("only");
 
   // The current selection always gets a button, and so does the user, even when colors are by project.
@@ -120,7 +120,7 @@ function OwnerFilter({ hosts, span, colouring: { isByProject, keyOf, colourOf } 
         >
           {isByProject && key !== user ? (
             <span class="project">
-              <i style={{ background: colourOf(key) }} />
+              <i style={{ background: colorOf(key) }} />
               {key}
             </span>
           ) : (

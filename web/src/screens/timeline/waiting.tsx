@@ -7,10 +7,10 @@ import { count, inLocalTime, span, when } from "../../format";
 import { joinWaitingGangs, type WaitingJob } from "../../gangs";
 import { sumOf } from "../../lists";
 import type { QueueEntry } from "../../model";
-import { colour, isMe, youOr } from "../../people";
+import { color, isMe, youOr } from "../../people";
 import { query, setQuery } from "../../router";
-import { mostWaiting } from "./data";
-import { Turns } from "./fair-share";
+import { maxWaiting } from "./data";
+import { FairShareOrder } from "./fair-share";
 import { Name } from "./headline";
 import { type Layout, xOf } from "./layout";
 import { clamp } from "./span";
@@ -63,13 +63,13 @@ function ownerAndNeedsOf(line: Line) {
 
 /** Tells the user about queued runs that aren't shown. */
 function More({ runs, queue }: { runs: number; queue: QueueEntry[] }) {
-  const isTruncated = queue.length >= mostWaiting;
+  const isTruncated = queue.length >= maxWaiting;
   if (runs === 0 && !isTruncated) return null;
 
   if (runs === 0) {
     return (
       <p class="small soft">
-        Showing the first {mostWaiting} runs. To list them all: <code>berth queue -a</code>
+        Showing the first {maxWaiting} runs. To list them all: <code>berth queue -a</code>
       </p>
     );
   }
@@ -87,7 +87,7 @@ export function WaitingList({ queue, now, isComplete }: { queue: QueueEntry[]; n
 
   const { shown, more } = linesOf(queue, isComplete);
   return (
-    <Section title="Queue" end={<Turns />} class="beside waiting-list">
+    <Section title="Queue" end={<FairShareOrder />} class="beside waiting-list">
       <ol>
         {shown.map((line, at) => (
           <li key={line.run || at}>
@@ -137,14 +137,14 @@ export function Waiting({ queue, layout, now, isByProject }: WaitingProps) {
   const labelEnd = Math.max(labelWidth, earliestX - labelGap);
 
   const only = isByProject ? "" : query("only");
-  const colourOf = ({ user }: Line) => {
+  const colorOf = ({ user }: Line) => {
     if (only && only !== user) return "var(--line-strong)";
     if (isMe(user)) return "var(--accent)";
-    return colour(isByProject ? "" : user, "edge");
+    return color(isByProject ? "" : user, "edge");
   };
 
   return (
-    <Section title="Queue" end={<Turns />} class="beside waiting-lines">
+    <Section title="Queue" end={<FairShareOrder />} class="beside waiting-lines">
       <ol>
         {shown.map((line, at) => {
           const since = clamp(queuedX(line), labelEnd + labelGap, nowX);
@@ -152,7 +152,7 @@ export function Waiting({ queue, layout, now, isByProject }: WaitingProps) {
           const end = start === Infinity ? nowX + stubWidth : Math.min(start, maxEndX);
 
           return (
-            <li key={line.run || at} class={isMe(line.user) ? "own" : undefined} style={{ "--c": colourOf(line) }}>
+            <li key={line.run || at} class={isMe(line.user) ? "own" : undefined} style={{ "--c": colorOf(line) }}>
               <span class="label" style={{ marginLeft: `${labelEnd - labelWidth}px`, width: `${labelWidth}px` }}>
                 <span class="soft">{line.position}</span>
                 <span title={line.user}>{line.user && youOr(line.user)}</span>

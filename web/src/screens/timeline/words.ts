@@ -5,7 +5,7 @@ import { sumOf } from "../../lists";
 import type { LaneRun, Outage, QueueEntry } from "../../model";
 import { youOr } from "../../people";
 import { href, instanceHref } from "../../router";
-import type { Area, Block, Host, RunBlock } from "./blocks";
+import type { Area, Block, ChartNode, RunBlock } from "./blocks";
 
 export const anotherWorkspace = "another workspace";
 
@@ -19,10 +19,10 @@ export function gpuList(gpus: number[]): string {
   return isRange ? `GPUs ${first}–${last}` : `GPUs ${listOf(gpus.map(String))}`;
 }
 
-export const lanesIn = ({ lanes }: Host, { first, last }: Area) => lanes.slice(first, last + 1);
+export const lanesIn = ({ lanes }: ChartNode, { first, last }: Area) => lanes.slice(first, last + 1);
 
 /** Describes a node's GPUs, such as "8 × H100". If their types differ or are unknown, it only counts them. */
-export function hardwareOf({ lanes }: Host): string {
+export function hardwareOf({ lanes }: ChartNode): string {
   const types = [...new Set(lanes.map(({ type }) => gpuName(type ?? "")))];
   const hasOneKnownType = types.length === 1 && lanes[0].type;
   return hasOneKnownType ? `${lanes.length} × ${types[0]}` : count(lanes.length, "GPU");

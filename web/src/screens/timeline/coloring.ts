@@ -1,13 +1,13 @@
 // Chooses the colors of the timeline's blocks, such as runs: by owner, or by project if there are many people.
 import type { LaneRun, Timeline } from "../../model";
-import { colour, colourOf, type Use } from "../../people";
+import { color, colorOf, type Use } from "../../people";
 import { type Block, ownerOf } from "./blocks";
 
-export interface Colouring {
+export interface Coloring {
   isByProject: boolean;
   /** Returns the person or project that determines a block's color, or "" if the block is gray. */
   keyOf: (block: Block) => string;
-  colourOf: (key: string, use?: Use) => string;
+  colorOf: (key: string, use?: Use) => string;
 }
 
 /** A few more people than there are colors are still easier to tell apart than the handful of projects they share. */
@@ -15,14 +15,14 @@ const maxPeople = 24;
 
 const projectOf = (run: LaneRun) => run.project || run.workspace_slug || "";
 
-export function colouringOf(timeline: Timeline | undefined): Colouring {
+export function coloringOf(timeline: Timeline | undefined): Coloring {
   const runs = timeline?.nodes.flatMap(({ runs }) => runs).filter(({ owner }) => owner) ?? [];
   const projects = [...new Set(runs.map(projectOf))].sort();
 
   // Queued runs and reservations don't name a project, so they borrow one from their user's runs.
   const projectByUser = new Map(runs.map((run) => [run.owner, projectOf(run)]));
   if (projectByUser.size <= maxPeople || projects.length < 2) {
-    return { isByProject: false, keyOf: ownerOf, colourOf: colour };
+    return { isByProject: false, keyOf: ownerOf, colorOf: color };
   }
 
   return {
@@ -31,13 +31,13 @@ export function colouringOf(timeline: Timeline | undefined): Colouring {
       if (block.kind === "run") return projectOf(block.run);
       return projectByUser.get(ownerOf(block)) ?? "";
     },
-    colourOf: (key, use) => {
-      if (!key || !projects.includes(key)) return colour("", use);
-      return colourOf(projects.indexOf(key), use);
+    colorOf: (key, use) => {
+      if (!key || !projects.includes(key)) return color("", use);
+      return colorOf(projects.indexOf(key), use);
     },
   };
 }
 
 /** Reports whether a block belongs to the person or project named by only. If only is empty, every block does. */
-export const isChosen = (block: Block, only: string, { keyOf }: Colouring) =>
+export const isChosen = (block: Block, only: string, { keyOf }: Coloring) =>
   !only || only === keyOf(block) || only === ownerOf(block);
