@@ -7,7 +7,9 @@ import (
 	"berth/internal/message"
 )
 
-// Device is a GPU or MIG slice as recorded in the cluster state.
+// Device is a GPU as recorded in the cluster state, or a MIG slice, which is a hardware partition of a GPU. It combines
+// what the node reports about the hardware and its health with what the cluster has decided, such as which runs hold
+// the device. A run is one execution of a container.
 type Device struct {
 	Info         `cbor:"1,keyasint"`
 	Node         string `json:"node" cbor:"2,keyasint" doc:"node ID"`
@@ -29,7 +31,8 @@ type Device struct {
 	// A replaced device is deleted as soon as no run holds it.
 	ReplacedBy string `json:"replaced_by,omitempty" cbor:"18,keyasint,omitempty" doc:"UUID of the GPU that replaced this one at the same PCI address"`
 
-	// Cleared is the Raft log position of the latest "berth admin device clear", which clears the device's faults.
+	// Cleared is the Raft log position of the latest "berth admin device clear" command. The node clears the
+	// device's faults when it sees this value change.
 	Cleared Epoch `json:"-" cbor:"13,keyasint,omitzero"`
 	// Severity is the severity of the fault that Reason and Text describe.
 	Severity Severity `json:"severity,omitempty" cbor:"14,keyasint,omitempty"`
@@ -40,11 +43,12 @@ type Device struct {
 	Notices     []Notice  `json:"notices,omitempty" cbor:"27,keyasint,omitempty" doc:"warnings that don't affect scheduling"`
 	Tolerated   []string  `json:"tolerated,omitempty" cbor:"490,keyasint,omitempty" doc:"names of up to 8 host processes allowed to use the GPU alongside runs"`
 
-	// RepairOrder is the GPU's latest repair. WithRepairDrains computes the drains that the repair needs.
+	// RepairOrder is the latest request to repair the GPU, along with its progress, or nil if there hasn't been one.
 	RepairOrder *RepairOrder `json:"repair_order,omitempty" cbor:"460,keyasint,omitempty" doc:"most recent repair, if any"`
 	// EvictedAt is when a run was last moved off the device because of a fault or an automated drain.
 	EvictedAt time.Time `json:"-" cbor:"16,keyasint,omitzero"`
-	// Suspensions counts how many times RunsFailSince has been set since a run last worked on the device.
+	// Suspensions counts how many times the device has been suspended (see RunsFailSince) since a run last worked
+	// on it.
 	Suspensions int `json:"-" cbor:"401,keyasint,omitempty"`
 
 	// TestOrder is the latest request for a health check. It's cleared when the device passes.
@@ -54,10 +58,11 @@ type Device struct {
 
 	// RunFailures lists the latest runs that failed soon after starting.
 	RunFailures RunFailures `json:"-" cbor:"24,keyasint,omitempty"`
-	// RunsFailSince is when the device stopped getting new runs because of those failures, or zero if it hasn't.
+	// RunsFailSince is when those failures caused the device to be suspended, which means that it takes no new runs.
+	// It's zero if the device isn't suspended.
 	RunsFailSince time.Time `json:"runs_fail_since,omitzero" cbor:"25,keyasint,omitzero" doc:"when the GPU was marked unschedulable after repeated run failures that didn't occur on other GPUs"`
 
-	// Unaccepted is set on a worker's new or changed device until a cluster admin accepts the hardware.
+	// Unaccepted is set on a worker node's new or changed device until a cluster admin accepts the hardware.
 	Unaccepted bool `json:"unaccepted,omitempty" cbor:"50,keyasint,omitempty" doc:"whether the GPU is new or changed, and unschedulable until a cluster admin accepts the node's hardware"`
 	// Drains lists the requests from operators and tools to keep runs off the device.
 	// A MIG slice inherits its GPU's drains.
@@ -77,7 +82,7 @@ const MaxTolerated = 8
 type Holder struct {
 	Run            string `json:"run" cbor:"1,keyasint"`
 	Milli          int    `json:"milli" cbor:"2,keyasint" doc:"GPU fraction in thousandths"`
-	Epoch          Epoch  `json:"-" cbor:"3,keyasint"`
+	Epoch          Epoch  `json:"-" cbor:"3,keyasint"` // position of the log entry that placed the run
 	Releasing      bool   `json:"releasing,omitempty" cbor:"4,keyasint,omitempty" doc:"whether the run has finished but the node hasn't released the device yet"`
 	Stuck          bool   `json:"stuck,omitempty" cbor:"5,keyasint,omitempty" doc:"whether the node is unable to release the device"`
 	message.Text   `cbor:"6,keyasint,omitzero"`
@@ -131,12 +136,12 @@ func (d *Device) HeldMilli() int {
 	return sum
 }
 
-// IsOverused reports whether a holder uses more memory than its share.
+// IsOverused reports whether any holder is using more memory than its fraction of the device allows.
 func (d *Device) IsOverused() bool {
 	return slices.ContainsFunc(d.Holders, func(h Holder) bool { return h.IsOverFraction })
 }
 
-// DeriveState computes the device's state from its holders, or from Problem if it has none.
+// DeriveState computes the device's state from its holders. A device without holders is Free unless it has a Problem.
 // Stuck takes precedence over Releasing, and Releasing over Held.
 func (d *Device) DeriveState() State {
 	if len(d.Holders) == 0 && d.Problem() != (Fault{}) {

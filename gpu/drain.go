@@ -10,8 +10,11 @@ import (
 // ReasonDrained is the fault reason for a device that has a Drain.
 const ReasonDrained = "drained"
 
-// Drain keeps new runs off a GPU and its MIG slices, and stops their current runs at a deadline. A GPU has one drain
-// per owner (By and Source), so that a monitoring tool and an operator don't cancel each other's drains.
+// Drain takes a GPU and its MIG slices out of service. No new runs (containers) start on them, and any runs that are
+// still there at Deadline are stopped.
+//
+// A drain's owner is the combination of By and Source. A GPU has one drain per owner, so that a monitoring tool and an
+// operator don't cancel each other's drains.
 type Drain struct {
 	By       string    `json:"by" cbor:"1,keyasint" doc:"user who drained the GPU"`
 	Source   string    `json:"source,omitempty" cbor:"2,keyasint,omitempty" doc:"tool or check that drained the GPU"`
@@ -25,8 +28,8 @@ type Drain struct {
 	// DeadlineSeconds is the grace period that the owner gave the runs.
 	// Repeating the request with the same grace period doesn't move Deadline.
 	DeadlineSeconds int64 `json:"-" cbor:"8,keyasint,omitempty"`
-	// IsRateLimited reports that the runs may be stopped later than Deadline if the cluster has recently stopped
-	// runs on too many GPUs.
+	// IsRateLimited is set on drains from automated tools. Stopping the runs may be postponed past Deadline if the
+	// cluster has recently stopped runs on too many GPUs.
 	IsRateLimited bool   `json:"-" cbor:"9,keyasint,omitempty"`
 	RepairOf      string `json:"repair_of,omitempty" cbor:"460,keyasint,omitempty" doc:"UUID of the GPU being repaired, if a repair created this drain"`
 }

@@ -7,7 +7,8 @@ import (
 )
 
 // Driver provides access to this host's GPUs. There is one implementation per GPU vendor, and DESIGN.md describes
-// what each must provide. All methods are safe for concurrent use.
+// what each must provide. In these comments, lowercase "driver" means the vendor's software that's installed on the
+// host. All methods are safe for concurrent use.
 type Driver interface {
 	// Inventory lists all devices. Unresponsive devices are reported in Inventory.Faults. If the host has no
 	// driver, the result has Source "none" and a Message, and the error is nil. Inventory returns ErrStarting
@@ -24,14 +25,15 @@ type Driver interface {
 	// that can't be read or that share their memory with the host.
 	UsedMemory(ctx context.Context) ([]MemoryUse, error)
 
-	// Events calls handle for each device event, one at a time, until ctx is done. The first events may predate
-	// the call, and events may be lost while the driver restarts.
+	// Events calls handle for each device event, one at a time, until ctx is done. The first events may have
+	// occurred before the call, and events may be lost while the driver restarts.
 	Events(ctx context.Context, handle func(Event)) error
 
 	// ContainerDevice returns what a container needs in order to use a device from the latest inventory.
 	ContainerDevice(info Info) ContainerDevice
 
-	// FindOpeners returns the processes that must exit before the GPUs can be reset, excluding the Driver's own.
+	// FindOpeners returns the processes that have the GPUs open, and so must exit before the GPUs can be reset.
+	// It leaves out the Driver's own processes.
 	FindOpeners(gpus []Info) (pids []int, err error)
 
 	// Reset resets the GPUs and removes their MIG devices. No process may have them open. During the reset,
@@ -45,9 +47,9 @@ type Driver interface {
 	// Status returns the cached driver status without calling the vendor's library.
 	Status() DriverStatus
 
-	// UnansweredFor returns how long a driver call has been outstanding, which may mean that the device is broken.
-	// The duration keeps growing after the hang has been reported as a fault. UnansweredFor doesn't call the
-	// vendor's library.
+	// UnansweredFor returns how long a driver call for the device has been waiting for a response. A long wait may
+	// mean that the device is broken. The duration keeps growing after the hang has been reported as a fault.
+	// UnansweredFor doesn't call the vendor's library.
 	UnansweredFor(uuid string) time.Duration
 
 	Close() error
@@ -67,13 +69,13 @@ var ErrStarting = errors.New("driver is initializing GPUs")
 // The GPUs that aren't being reset still work, and their runs continue.
 var ErrResetting = errors.New("GPU reset in progress on this node")
 
-// DriverLibDir is where the GPU driver's libraries are mounted in containers. The image's loader cache doesn't know
-// about them, so if a ContainerDevice has a file under this directory, it goes first in every process's
+// DriverLibDir is where the GPU driver's libraries are mounted in containers. The image's loader cache doesn't list
+// them, so if a ContainerDevice has a file under this directory, the directory goes first in every process's
 // LD_LIBRARY_PATH.
 const DriverLibDir = "/.berth/driver"
 
-// ContainerDevice describes what a container needs in order to use one device, like a device entry in a CDI spec.
-// It grants no access to other devices.
+// ContainerDevice describes what a container needs in order to use one device, like a device entry in a Container
+// Device Interface (CDI) spec. It grants no access to other devices.
 type ContainerDevice struct {
 	Name  string // the device's UUID
 	Nodes []DeviceNode

@@ -24,12 +24,13 @@ func IsRuntimeVariable(name string) bool {
 // other value, an NVIDIA runtime on the host would add devices that berth hasn't assigned.
 const NoRuntimeDevices = "NVIDIA_VISIBLE_DEVICES=void"
 
-// NoDirectCopiesVariable makes NCCL route copies between GPUs through host memory when it's set to 1.
+// NoDirectCopiesVariable names the environment variable that, when set to 1, makes NVIDIA's NCCL library route copies
+// between GPUs through host memory.
 const NoDirectCopiesVariable = "NCCL_P2P_DISABLE"
 
-// DriverCUDAVariable names the environment variable that holds the newest major CUDA version the host's driver supports,
-// such as "12". An image built for a newer version must use its own forward-compatibility libraries (cudaCompat).
-// berth doesn't set the variable for consumer GPUs, which don't support those libraries.
+// DriverCUDAVariable names the environment variable that holds the newest major CUDA version that the host's driver
+// supports, such as "12". An image built for a newer version must use its own forward-compatibility libraries (see
+// cudaCompat). berth doesn't set the variable for consumer GPUs, which don't support those libraries.
 const DriverCUDAVariable = "BERTH_CUDA_MAJOR"
 
 // cudaCompat is where CUDA images keep the libraries of a newer driver. They let an image built for a newer major

@@ -2,7 +2,9 @@ package gpu
 
 import "time"
 
-// Event is something that happened to a device, usually an error.
+// Event is something that happened to a device, usually an error. The first four fields say what the driver reported.
+// Fault, Notice and ProgramError are berth's interpretation: the device can't be used, operators should be warned, or
+// the user's program was to blame.
 type Event struct {
 	UUID string    `json:"uuid"`
 	Kind EventKind `json:"kind"`
@@ -10,8 +12,8 @@ type Event struct {
 	At   time.Time `json:"at"`
 
 	// Fault is the device fault that the event indicates. On some devices, the driver recommends its own
-	// RecoveryAction after an error. For those, Fault is provisional, and the recommendation in the device's next
-	// Sample decides.
+	// RecoveryAction after an error. For those devices, Fault is provisional until the next Sample shows the
+	// driver's recommendation, which takes precedence.
 	Fault Fault `json:"fault,omitzero"`
 	// IsFinal reports that Fault stands regardless of the RecoveryAction, because the cause is outside the device.
 	IsFinal bool `json:"final,omitempty"`
@@ -36,8 +38,8 @@ type Event struct {
 	Repeats int `json:"repeats,omitempty"`
 }
 
-// IsHardwareError reports whether an event may change the recovery action that the driver recommends
-// for the device.
+// IsHardwareError reports whether the event is an error in the device or a switch, as opposed to an error that's purely
+// the program's fault. Such an event may change the recovery action that the driver recommends for the device.
 func (e *Event) IsHardwareError() bool {
 	switch e.Kind {
 	case EventDoubleBitECC, EventSwitchError:

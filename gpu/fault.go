@@ -10,7 +10,7 @@ import (
 type Fault struct {
 	Reason string `json:"reason"` // machine-readable, such as "lost"
 	message.Text
-	// Severity is empty if the device itself works.
+	// Severity is empty if the device itself works, and something else keeps runs off it.
 	Severity Severity `json:"severity,omitempty"`
 	// Repair is empty if neither a reset nor a reboot is known to fix the fault.
 	Repair Repair `json:"repair,omitempty"`
@@ -27,8 +27,8 @@ const (
 	RepairReboot Repair = "reboot" // reboot the node
 )
 
-// NodePlaceholder stands in for the node's name in a command that a fault or notice suggests. Only the cluster knows
-// the name for sure, so package state fills it in.
+// NodePlaceholder stands in for the node's name in a command that a fault or notice suggests. Only the cluster state
+// has the authoritative name, so package state replaces the placeholder.
 const NodePlaceholder = "NODE"
 
 // WithClearCommand returns f with advice to run "berth admin device clear". Operators need that command after a
@@ -39,8 +39,8 @@ func (f Fault) WithClearCommand(uuid string) Fault {
 	return f
 }
 
-// Severity says how a device's fault affects runs. The empty severity means that the device itself works, but no new
-// run can start on it, for example because a process outside of berth is using it.
+// Severity says how a device's fault affects runs, which are users' containers. The empty severity means that the
+// device itself works, but no new run can start on it, for example because a process outside of berth is using it.
 type Severity string
 
 // The severities of hardware and driver faults.
@@ -50,7 +50,7 @@ const (
 	NodeDown Severity = "node"   // like Broken, but only rebooting the node fixes it
 
 	// SingleGPUOnly is the mildest severity: the device works alone, but not together with other GPUs.
-	// Single-GPU runs can start on it, but multi-GPU runs and gang members can't.
+	// Single-GPU runs can start on it, but multi-GPU runs and members of a multi-node job can't.
 	SingleGPUOnly Severity = "single_gpu_only"
 )
 
@@ -63,9 +63,9 @@ func (s Severity) IsWorseThan(other Severity) bool {
 	return slices.Index(order, s) > slices.Index(order, other)
 }
 
-// Outranks reports whether f affects runs more than other does. If either fault means that the device is broken,
-// severity decides. Otherwise, a fault that stops all programs ranks higher, because the policy on_fault = "observe"
-// lets runs ignore the other faults.
+// Outranks reports whether f affects runs more than other does. The worse severity normally wins. The exception is
+// when neither fault means that the device is broken, and only one of them stops all programs. That fault wins,
+// because the setting on_fault = "observe" lets runs ignore the other one.
 func (f Fault) Outranks(other Fault) bool {
 	eitherBroken := f.Severity.IsBroken() || other.Severity.IsBroken()
 	if !eitherBroken && f.StopsAllPrograms() != other.StopsAllPrograms() {

@@ -2,8 +2,8 @@ package gpu
 
 import "time"
 
-// HealthCheck is the result of testing a device. The test runs in a container that gets the device the same way a
-// user's container does.
+// HealthCheck is the result of testing a device. The test runs in a container that's given the device in the same way
+// as a user's container.
 type HealthCheck struct {
 	At time.Time `json:"at,omitzero" cbor:"1,keyasint"`
 	// Failure says what doesn't work and what to do about it. It's empty if the device passed.
@@ -33,16 +33,18 @@ type HealthCheck struct {
 	// most consumer cards.
 	StagedPeers []string `json:"staged_peers,omitempty" cbor:"405,keyasint,omitempty" max:"gpus" doc:"GPUs that this GPU can reach only through host memory"`
 
-	// Order is the log position of the latest TestOrder that the node had accepted when the test started.
+	// Order identifies the request that this result answers. It's the Epoch of the latest TestOrder that the node
+	// had accepted when the test started.
 	Order Epoch `json:"order,omitzero" cbor:"400,keyasint,omitzero" api:"-"`
 }
 
 // HasFailed reports whether the health check found a fault.
 func (v *HealthCheck) HasFailed() bool { return v.Failure != "" && !v.IsInconclusive }
 
-// TestOrder asks a node to run a health check on a device before the device's next run. Nodes with automatic health
-// checks turned off ignore it.
+// TestOrder asks a node to run a health check on a device before the next run starts there. The request is ignored by
+// nodes that have automatic health checks turned off.
 type TestOrder struct {
+	// Epoch is the request's position in the Raft log.
 	Epoch Epoch `json:"epoch" cbor:"1,keyasint"`
 	// DelaySeconds is how long to wait before the request takes effect.
 	DelaySeconds int64 `json:"delay_seconds,omitempty" cbor:"2,keyasint,omitempty"`

@@ -2,7 +2,8 @@
 // NVIDIA, gpu/simulated simulates it, and gpu/gputest provides a fake and a conformance suite.
 package gpu
 
-// Inventory lists a host's devices and the links between them.
+// Inventory lists a host's devices and the links between them. A device is either a whole GPU or a MIG device, which
+// is a hardware partition of its parent GPU.
 type Inventory struct {
 	// Source names the Driver that listed the devices: "nvml", "simulated" or "none".
 	Source        string `json:"source" cbor:"1,keyasint"`
@@ -13,11 +14,11 @@ type Inventory struct {
 	Devices []Info `json:"devices" cbor:"5,keyasint" max:"devices"`
 	Links   []Link `json:"links,omitempty" cbor:"6,keyasint,omitempty" max:"links"`
 
-	// Faults holds the fault of each device that currently doesn't work, keyed by UUID. The agent reports these
-	// as device health.
+	// Faults holds the fault of each device that currently doesn't work, keyed by UUID. The node's agent reports
+	// them to the cluster as device health.
 	Faults map[string]Fault `json:"-" cbor:"-"`
-	// NVLinks holds the state of each GPU's links, keyed by UUID. It omits GPUs whose links don't matter or are
-	// off on purpose: a host's only GPU, and GPUs in MIG mode.
+	// NVLinks holds the state of each GPU's links, keyed by UUID. It omits a host's only GPU, whose links don't
+	// matter, and GPUs in MIG mode, whose links are off on purpose.
 	NVLinks map[string]NVLinks `json:"-" cbor:"-"`
 }
 

@@ -10,7 +10,7 @@ type Link struct {
 	PCIe   PCIeLink `json:"pcie,omitempty" cbor:"4,keyasint" doc:"PCIe path between the two GPUs, if known"`
 }
 
-// PCIeLink is the closest common ancestor of two devices in the PCIe topology.
+// PCIeLink describes the PCIe path between two devices, by naming their closest common ancestor in the topology.
 type PCIeLink string
 
 // The PCIe links, closest first.
@@ -29,7 +29,7 @@ func PCIeLinks() []PCIeLink {
 }
 
 // Score rates how well two devices are connected: 100 per NVLink, plus 10 (different CPUs) to 60 (same board) for
-// PCIe. An unknown PCIe link and the zero Link get the lowest score. See docs/internals/rules/devices.md.
+// PCIe. An unknown PCIe link scores 10 too, and so does the zero Link. See docs/internals/rules/devices.md.
 func (l Link) Score() int {
 	links := PCIeLinks()
 	closeness := 1

@@ -7,16 +7,17 @@ import (
 )
 
 const (
-	// minMemoryPercent is how much of a request a device must have to satisfy it. It's below 100 because the
-	// driver reserves some memory.
+	// minMemoryPercent is the percentage of the requested memory that a device must have. It's below 100 because
+	// the driver reserves some memory.
 	minMemoryPercent = 97
-	// minNominalPercent is how much of its advertised size a card still reports when ECC also takes a sixteenth.
+	// minNominalPercent is the smallest percentage of its advertised size that a card is expected to report. It
+	// allows for error correction (ECC), which takes another sixteenth of the memory.
 	minNominalPercent = 92
 
 	mibPerGiB = 1024
 )
 
-// nominalSizes lists the usual sizes on data sheets, in GiB.
+// nominalSizes lists the memory sizes that GPU data sheets commonly advertise, in GiB.
 var nominalSizes = []int64{6, 8, 12, 16, 20, 24, 32, 40, 48, 64, 72, 80, 96, 128, 192, 288}
 
 // HasMemory reports whether the device satisfies a request for mib of memory. People ask for the size on the data
@@ -35,7 +36,7 @@ func (i *Info) nominalGiB() int64 {
 		return size
 	}
 
-	// Round up to the next usual size, unless that's too far from what the driver reports.
+	// Round the reported size up to the next advertised size. If the gap is too large, the size is unknown.
 	next := slices.IndexFunc(nominalSizes, func(size int64) bool { return size*mibPerGiB >= i.MemoryMiB })
 	if next < 0 {
 		return 0

@@ -2,7 +2,8 @@ package gpu
 
 import "cmp"
 
-// Reasons for faults with the severity SingleGPUOnly.
+// Values of Fault.Reason for faults with the severity SingleGPUOnly. They concern NVLinks, which are the direct
+// connections between GPUs.
 const (
 	ReasonLinksDown = "nvlink_down"
 	// ReasonLinksStarting means that the driver has just started, and none of the host's links are up yet.
@@ -15,8 +16,8 @@ func (d *Device) IsSingleGPUOnly() bool { return d.Health != Healthy && d.Severi
 // FailsAllRuns reports whether the node has reported a device fault that affects single-GPU runs too.
 func (d *Device) FailsAllRuns() bool { return d.Health != Healthy && !d.IsSingleGPUOnly() }
 
-// MultiGPUProblem returns why a multi-GPU run can't start on the device. It's like Problem, but also reports faults with
-// the severity SingleGPUOnly.
+// MultiGPUProblem returns why a multi-GPU run can't start on the device. It's like Problem, but also reports faults
+// with the severity SingleGPUOnly.
 func (d *Device) MultiGPUProblem() Fault {
 	if !d.IsSingleGPUOnly() {
 		return d.Problem()
@@ -29,14 +30,15 @@ type NVLinks struct {
 	// Up is the number of working links, including those that are asleep to save power.
 	Up int `json:"up"`
 	// Required is the minimum number of links that must be up for this GPU model in this kind of host. It's 0 if
-	// the GPU doesn't have to have links, like a card without a bridge.
+	// the GPU may legitimately have no links, as with a card that has no NVLink bridge installed.
 	Required int `json:"required,omitempty"`
-	// IsPartOfMesh reports that the host has only some of the GPUs on a switchless board, as a virtual machine
-	// might. Links to the other GPUs are down, so Up can differ between GPUs of the same model.
+	// IsPartOfMesh reports that the board's GPUs are linked without a switch, and that the host sees only some of
+	// them, as a virtual machine might. Links to the other GPUs are down, so Up can differ between GPUs of the same
+	// model.
 	IsPartOfMesh bool `json:"part_of_mesh,omitempty"`
 	// IsUnknown reports that the driver has returned an error for a link.
 	IsUnknown bool `json:"unknown,omitempty"`
-	// Advice says what to do about a bad link, in the form that message.Text.AdviseFromTable takes.
+	// Advice says what to do about a bad link. Commands in it are enclosed in backquotes.
 	Advice string `json:"advice,omitempty"`
 }
 

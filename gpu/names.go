@@ -8,8 +8,8 @@ import (
 )
 
 // ShortName returns the name that people use for a device: "gpu-1/3" for GPU 3 on node gpu-1, and "gpu-1/3:0" for that
-// GPU's first MIG slice. onNode lists all of the node's devices. If the index wouldn't lead FindOnNode back to the
-// device, ShortName returns its UUID instead.
+// GPU's first MIG slice. onNode lists all of the node's devices. If FindOnNode wouldn't resolve the index to d, for
+// example because another GPU now has that index, ShortName returns d's UUID instead.
 func ShortName(d *Device, node string, onNode []*Device) string {
 	index := indexText(d, gpuIndexes(onNode))
 	found := FindOnNode(index, onNode)
@@ -39,7 +39,8 @@ func indexText(d *Device, gpuIndexes map[string]int) string {
 }
 
 // FindOnNode returns the device in onNode with the given index ("3", "3:0") or PCI address, or nil if there isn't
-// exactly one. A missing device keeps its last index and address, so devices that the driver lists take precedence.
+// exactly one. A missing device keeps its last index and address, which another device may now have, so devices that
+// the driver still lists take precedence.
 func FindOnNode(indexOrAddress string, onNode []*Device) *Device {
 	address := canonicalPCIAddress(indexOrAddress)
 	indexes := gpuIndexes(onNode)
@@ -72,7 +73,8 @@ func FindOnNode(indexOrAddress string, onNode []*Device) *Device {
 }
 
 // pciAddress matches a PCI address as written by the driver (00000000:3B:00.0), sysfs (0000:3b:00.0), lspci (3b:00.0)
-// or the driver's kernel log messages (0000:3b:00). It captures the domain, and the bus and device.
+// or the driver's kernel log messages (0000:3b:00). Group 1 is the domain. The bus and device are in group 2 if the
+// address has a domain, and in group 3 if it doesn't.
 var pciAddress = regexp.MustCompile(
 	`^(?:([0-9a-f]{4,8}):([0-9a-f]{2}:[0-9a-f]{2})(?:\.0)?|([0-9a-f]{2}:[0-9a-f]{2})\.0)$`)
 

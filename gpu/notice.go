@@ -6,7 +6,7 @@ import (
 	"berth/internal/message"
 )
 
-// Notice is a warning about a device that doesn't keep runs off it, such as a PCIe link with too few lanes.
+// Notice is a warning about a device that can still be used, such as one whose PCIe link has too few lanes.
 type Notice struct {
 	Reason string `json:"reason" cbor:"1,keyasint" doc:"machine-readable reason, e.g. slow"`
 	// Text must not contain numbers that keep changing, because every change adds an entry to the Raft log.

@@ -6,8 +6,10 @@ import (
 	"berth/internal/message"
 )
 
-// Problem returns why no run can start on the device, or the zero Fault if runs can start.
+// Problem returns why no run (a user's container) can start on the device, or the zero Fault if runs can start.
+// If there are several reasons, it returns the first one that it checks.
 func (d *Device) Problem() Fault {
+	// First, check whether the device is missing or doesn't work.
 	switch {
 	case d.Missing && d.Simulated:
 		return Fault{
@@ -23,7 +25,7 @@ func (d *Device) Problem() Fault {
 			Text: message.New("GPU hasn't been detected since the node booted").
 				Advise("Check that it's seated and has power. If you removed it: `berth admin device forget %s`", d.UUID),
 		}
-	case d.Missing && d.Parent != "":
+	case d.Missing && d.Parent != "": // a MIG slice
 		return Fault{
 			Reason:   ReasonMissing,
 			Severity: Broken,
@@ -40,7 +42,7 @@ func (d *Device) Problem() Fault {
 		}
 	case d.FailsAllRuns():
 		return d.reportedFault()
-	case !d.RunsFailSince.IsZero():
+	case !d.RunsFailSince.IsZero(): // suspended because runs keep failing on it
 		return Fault{
 			Reason:   ReasonRunsFail,
 			CanClear: true,
@@ -55,6 +57,7 @@ func (d *Device) Problem() Fault {
 		}
 	}
 
+	// Finally, check whether something else keeps runs off the device, such as a repair or an operator's drain.
 	switch {
 	case d.RepairDrain() != "":
 		return d.repairProblem()
@@ -102,8 +105,8 @@ func (d *Device) IsLost() bool {
 	return d.Health != Healthy && d.Problem().IsUnreachable()
 }
 
-// CanRunWithFault reports whether the device has a hardware or driver fault, but could still be used. That requires
-// that the driver can reach it, and that no process outside of berth is using it.
+// CanRunWithFault reports whether the device has a hardware or driver fault, but could still be used. The driver must
+// be able to reach the device, and no process outside of berth may be using it.
 func (d *Device) CanRunWithFault() bool {
 	return d.FailsAllRuns() && d.Severity != "" && !d.IsLost()
 }

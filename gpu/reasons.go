@@ -2,8 +2,8 @@ package gpu
 
 import "slices"
 
-// A reason is the machine-readable cause of a Fault, which keeps runs off a device, or of a Notice, which only informs
-// operators. This file groups the reasons by how berth treats them.
+// A reason is the machine-readable cause of a Fault or a Notice. A Fault keeps users' containers off a device, whereas
+// a Notice only informs operators. This file groups the reasons by how berth treats them.
 
 // Reasons for hardware faults that need no special treatment.
 const (
@@ -28,10 +28,11 @@ const (
 	ReasonMemoryUnrepairable = "memory_unrepairable"
 )
 
-// defectReasons lists the faults for which the vendor replaces a card right away, once its own diagnostics agree.
+// defectReasons lists the faults for which the vendor replaces a card right away, once the vendor's diagnostics confirm
+// the fault.
 var defectReasons = []string{ReasonRemapFailed, ReasonSRAMLimit, ReasonMemoryUnrepairable, ReasonRetiredPagesLimit}
 
-// IsDefect reports whether the card must be replaced, because no reset or reboot fixes the fault for good.
+// IsDefect reports whether the card must be replaced, because no reset or reboot fixes the fault permanently.
 func (f Fault) IsDefect() bool { return slices.Contains(defectReasons, f.Reason) }
 
 // Reasons for which Fault.StopsAllPrograms is true. These faults have no severity.
@@ -74,11 +75,11 @@ func NeedsConfirmation(reason string) bool {
 	return false
 }
 
-// Reasons for which Fault.IsExpected is true.
+// Some of the reasons for which Fault.IsExpected is true.
 const (
-	ReasonUnusable   = "unusable"
-	ReasonBlocked    = "blocked"
-	ReasonUnaccepted = "unaccepted"
+	ReasonUnusable   = "unusable"   // see Info.Unusable
+	ReasonBlocked    = "blocked"    // a quarantined (orphaned) container is using the device
+	ReasonUnaccepted = "unaccepted" // the hardware is new or changed, and no cluster admin has accepted it yet
 )
 
 // ReasonMissing is the fault reason for a device that the driver no longer lists.
@@ -100,7 +101,8 @@ func (f Fault) IsExpected() bool {
 	return IsRoutine(f.Reason)
 }
 
-// IsRoutine reports whether a fault reason stands for a normal wait, which raises no event or warning.
+// IsRoutine reports whether a fault reason means only that the device is being checked or is still starting up.
+// Such waits are normal, so they raise no event or warning.
 func IsRoutine(reason string) bool {
 	return reason == ReasonChecking || reason == ReasonLinksStarting || reason == ReasonFabricStarting
 }

@@ -5,8 +5,9 @@ import (
 	"strconv"
 )
 
-// Ref returns the name to use for the device in a command: NODE/INDEX, or the UUID if the index could refer to another
-// device. all yields the node's devices.
+// Ref returns the name to use for the device in a suggested command. That's NODE/INDEX, or the UUID if the index could
+// refer to another device. Unlike ShortName, Ref always uses the UUID for a MIG slice or a missing GPU.
+// onNode yields all of the node's devices.
 func (d *Device) Ref(nodeName string, all iter.Seq[*Device]) string {
 	if d.Parent != "" || d.Missing || d.Index < 0 {
 		return d.UUID

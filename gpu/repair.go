@@ -11,18 +11,22 @@ import (
 	"berth/internal/message"
 )
 
+// A repair tries to fix a faulty GPU by resetting it or by rebooting its node, and then runs a health check. The
+// cluster tracks each repair in a RepairOrder, and drains the affected GPUs so that no new runs (users' containers) start on
+// them. The node performs the steps that touch the hardware, and reports each outcome in a RepairResult.
+
 // ReasonRepairFailed is the fault reason for a GPU whose repair has failed.
 const ReasonRepairFailed = "repair_failed"
 
 // RepairStep is the progress of a RepairOrder.
 type RepairStep string
 
-// A repair goes through waiting → resetting → testing, or draining → rebooting → testing. If the reset doesn't help,
-// the reboot sequence may follow. The node performs the resetting, rebooting and testing steps.
+// A repair goes through waiting → resetting → testing, or draining → rebooting → testing. If the reset doesn't
+// help, the reboot sequence may follow. The node performs the resetting, rebooting and testing steps.
 const (
 	RepairWaiting   RepairStep = "waiting" // waiting for the GPU's runs to finish
 	RepairResetting RepairStep = "resetting"
-	RepairDraining  RepairStep = "draining" // waiting for all of the node's runs to finish, and for the other servers
+	RepairDraining  RepairStep = "draining" // waiting for the node's runs to finish, and until a reboot is safe for Raft
 	RepairRebooting RepairStep = "rebooting"
 	RepairTesting   RepairStep = "testing"
 	RepairSucceeded RepairStep = "succeeded"
@@ -38,7 +42,8 @@ type RepairOrder struct {
 	Since   time.Time  `json:"since" cbor:"4,keyasint" doc:"when the current step started"`
 	Message string     `json:"message" cbor:"5,keyasint" doc:"current status, or next steps after a failure"`
 	GPUs    []string   `json:"gpus" cbor:"6,keyasint" doc:"UUIDs of the GPU and any others that must be reset with it"`
-	// BootID makes the request harmless after a reboot, because the node ignores requests meant for another boot.
+	// BootID is the boot of the node that the request applies to. The node ignores requests meant for another boot,
+	// so it doesn't act on this one again after rebooting.
 	BootID       string    `json:"boot_id,omitzero" cbor:"7,keyasint" api:"-"`
 	Deadline     time.Time `json:"deadline,omitzero" cbor:"8,keyasint,omitzero" doc:"deadline for stopping any runs that are blocking the repair; omitted if there's no deadline"`
 	MayReboot    bool      `json:"may_reboot,omitempty" cbor:"9,keyasint,omitempty"`
@@ -47,7 +52,8 @@ type RepairOrder struct {
 	// NeededServices is copied from the RepairResult if the repair fails.
 	NeededServices []string `json:"needed_services,omitempty" cbor:"12,keyasint,omitempty" doc:"services that blocked the reset and must be stopped before retrying"`
 	ResetFailure   string   `json:"reset_failure,omitempty" cbor:"14,keyasint,omitempty" doc:"reset error that made a reboot necessary"`
-	// DrainsHost reports that the repair has reached RepairDraining. The node takes no runs until the repair is over.
+	// DrainsHost reports that the repair has reached RepairDraining. From then on, the node takes no new runs until
+	// the repair is over.
 	DrainsHost bool `json:"drains_node,omitempty" cbor:"13,keyasint,omitempty" api:"-"`
 }
 
@@ -77,7 +83,8 @@ func (o *RepairOrder) CancelableAt() time.Time {
 	return time.Time{}
 }
 
-// IsRebootInProgress reports whether the repair has requested a reboot and is still active. o may be nil.
+// IsRebootInProgress reports whether the repair has finished draining the node, has requested a reboot, and is still
+// active. o may be nil.
 func (o *RepairOrder) IsRebootInProgress() bool {
 	return o.IsActive() && o.DrainsHost && o.Step != RepairDraining
 }
@@ -116,7 +123,7 @@ func (o *RepairOrder) Describe(obstacle string) string {
 	return "running a health check after the " + string(o.Method())
 }
 
-// AllServices in RepairOrder.StopServices matches every service that has the GPU open.
+// AllServices is a wildcard for RepairOrder.StopServices. It matches every systemd service that has the GPU open.
 const AllServices = "all"
 
 // CanStop reports whether the repair is allowed to stop the given service.
@@ -135,16 +142,17 @@ type RepairResult struct {
 	Step  RepairStep `json:"step" cbor:"2,keyasint"`
 	// Failure says why the step failed, or is empty if it succeeded.
 	Failure string `json:"failure,omitempty" cbor:"3,keyasint,omitempty" max:"message"`
-	// MayNeedReboot reports that the GPU or its driver caused the failure.
+	// MayNeedReboot reports that the GPU or its driver caused the failure, so a reboot might help.
 	MayNeedReboot bool `json:"may_need_reboot,omitempty" cbor:"4,keyasint,omitempty"`
-	// NeededServices lists the services that must be stopped for the reset, if the RepairOrder doesn't allow that.
+	// NeededServices lists the systemd services that block the reset, but that the RepairOrder doesn't allow the
+	// node to stop.
 	NeededServices []string `json:"needed_services,omitempty" cbor:"5,keyasint,omitempty"`
 	// Untested says why the health check was skipped, if RepairTesting succeeded without one.
 	Untested string `json:"untested,omitempty" cbor:"6,keyasint,omitempty" max:"message"`
 }
 
-// firstSeparateReset is the first major compute capability (Ampere) at which a GPU with
-// NVLinks can be reset on its own.
+// firstSeparateReset is the lowest major compute capability (Ampere) at which a GPU with NVLinks can be reset on its
+// own.
 const firstSeparateReset = 8
 
 // ResetGroup returns the UUID of d, followed by the UUIDs of the GPUs that must be reset together with it. Before
@@ -178,8 +186,8 @@ func ResetGroup(d *Info, links []Link) []string {
 // NeedsReboot reports whether the device has a fault that a reset can't fix.
 func (d *Device) NeedsReboot() bool { return d.Missing || d.Repair == RepairReboot }
 
-// RepairOrderAfter returns the GPU's RepairOrder, advanced by the node's result for the current step.
-// It sets Message only if the repair is over.
+// RepairOrderAfter returns a copy of d.RepairOrder, updated with the node's result for the current step.
+// It changes Message only if the repair is over.
 func (d *Device) RepairOrderAfter(result RepairResult) RepairOrder {
 	o := *d.RepairOrder
 
@@ -191,7 +199,7 @@ func (d *Device) RepairOrderAfter(result RepairResult) RepairOrder {
 	}
 
 	if result.Failure == "" {
-		// RepairRebooting doesn't advance here, because only a new boot completes it.
+		// The step succeeded. RepairRebooting doesn't advance here, because it's complete only once the node has booted.
 		switch o.Step {
 		case RepairResetting:
 			o.Step = RepairTesting
@@ -239,8 +247,8 @@ func (o *RepairOrder) nextAction(uuid string, mayNeedReboot bool) string {
 	return "To retry: " + command
 }
 
-// WithRepairDrains returns what d.Drains should be, given all of the devices on its node. That's the existing drains
-// from operators and tools, plus one for each active repair that resets d, plus one if d's own repair has failed.
+// WithRepairDrains returns what d.Drains should be, given all of the devices on d's node. It keeps the drains from
+// operators and tools. It adds one drain for each active repair that resets d, and one if d's own repair has failed.
 func WithRepairDrains(d *Device, all []*Device, now time.Time) []Drain {
 	drains := slices.DeleteFunc(slices.Clone(d.Drains), func(drain Drain) bool { return drain.RepairOf != "" })
 	for _, other := range all {
@@ -299,6 +307,7 @@ func (d *Device) repairProblem() Fault {
 		}
 	}
 
+	// The device has no active or failed repair of its own, so the drain belongs to another GPU's repair.
 	return Fault{
 		Reason: ReasonDrained,
 		Text: message.New("GPU is drained for a repair").

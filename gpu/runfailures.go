@@ -6,6 +6,9 @@ import (
 	"berth/internal/message"
 )
 
+// A device or node can be broken even though its driver reports no fault. berth detects this by tracking the runs
+// (executions of a container) that fail there soon after starting.
+
 // QuickFailureTime is how long a run must survive to count as working. A program that can't use its GPU fails sooner
 // than this, even if it first has to load its libraries from a slow disk.
 const QuickFailureTime = 2 * time.Minute
@@ -30,11 +33,11 @@ const suspiciousFailures = 3
 // AreSuspicious reports whether so many runs in a row have failed that new runs prefer other devices or nodes.
 func (f RunFailures) AreSuspicious() bool { return len(f) >= suspiciousFailures }
 
-// ReasonRunsFail is the fault reason for a device or node that gets no new runs because runs fail there but work
-// elsewhere, even though the driver and agent report no fault.
+// ReasonRunsFail is the fault reason for a device or node that's suspended because runs fail there but work elsewhere,
+// even though the node reports no fault. A suspended device or node takes no new runs.
 const ReasonRunsFail = "runs_fail"
 
-// RunsFailCause is the cause in the messages for ReasonRunsFail.
+// RunsFailCause is the first sentence of every message for ReasonRunsFail.
 const RunsFailCause = "several runs failed here shortly after starting but worked elsewhere"
 
 // RunsFailText returns the message for ReasonRunsFail. repair says what to fix, and command is what the operator runs

@@ -68,7 +68,7 @@ const (
 	RetirementPending Quantity = "retirement_pending"
 	// RemappedRowsUncorrected counts the RemappedRows that were caused by uncorrected errors.
 	RemappedRowsUncorrected Quantity = "remapped_rows_uncorrected"
-	// RepairPending is 1 if the switch to a spare memory channel or compute unit is waiting for a reboot.
+	// RepairPending is 1 if the GPU needs a reboot in order to start using a spare memory channel or compute unit.
 	RepairPending Quantity = "repair_pending"
 	// MemoryUnrepairable is 1 if the GPU has no spare for its faulty memory.
 	MemoryUnrepairable Quantity = "memory_unrepairable"
@@ -105,8 +105,8 @@ type Sample struct {
 	// Notices lists the problems that the values indicate, but that don't keep runs off the device.
 	Notices []Notice `json:"-"`
 
-	// IdleSince is when the runs holding the device began to leave it idle, at 1% utilization or less. It's zero if
-	// no run holds the device, the device is busy, or its utilization is unknown.
+	// IdleSince is when the device's utilization dropped to 1% or less while runs (users' containers) held it.
+	// It's zero if no run holds the device, the device is busy, or its utilization is unknown.
 	IdleSince time.Time `json:"idle_since,omitzero"`
 	// IdleRate is what those runs pay for the idle device, in micro-USD per hour. It's set by the API rather than
 	// the driver, and only for clients that are allowed to see the runs.

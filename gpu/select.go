@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// Select marks a device as unusable if it's in exclude, or if include is non-empty and doesn't contain it. A GPU's
+// Select applies the include and exclude lists of UUIDs from the [gpu] section of the node's configuration. It marks a
+// device as unusable if the device is in exclude, or if include is non-empty and doesn't contain the device. A GPU's
 // UUID also covers its MIG devices. A device that's already unusable keeps its original reason. Unknown UUIDs are
 // reported in i.Message.
 func (i *Inventory) Select(include, exclude []string) {

@@ -7,6 +7,9 @@ import (
 	"unicode"
 )
 
+// A GPU type such as "GEFORCE-RTX-4090-D" consists of hyphenated words: any product lines (GEFORCE, RTX), then the
+// model (4090), then any details (D). Users request GPUs by type, and may leave out some of the words.
+
 // TypeName returns the canonical GPU type for a model name, whether it comes from the driver or from a user. The
 // result is uppercase and hyphenated, without "NVIDIA" or "Tesla". See docs/internals/rules/units.md.
 func TypeName(model string) string {
@@ -55,9 +58,10 @@ func Matches(request string, info *Info) bool {
 // productLines are the words that can precede the model in a type name. People often leave them out.
 var productLines = []string{"GEFORCE", "QUADRO", "RTX", "GTX", "TITAN"}
 
-// matchName reports whether deviceType contains every word of a canonical name, and one of those words is the model.
-// For example, "A100-80GB" matches "A100-SXM4-80GB", but "80GB" doesn't. A name made only of product lines, such as
-// "RTX", matches all of their models. A name that contains "MIG" doesn't need a model.
+// matchName reports whether a requested name, in canonical form, matches deviceType. Every word of the name must appear
+// in deviceType, and one of them must be the model. For example, "A100-80GB" matches "A100-SXM4-80GB", but "80GB"
+// doesn't. Two kinds of names need no model: names that contain "MIG", and names made only of product lines, such as
+// "RTX".
 func matchName(name, deviceType string) bool {
 	// In the common case, the name is simply the type's leading words.
 	rest, ok := strings.CutPrefix(deviceType, name)
@@ -66,14 +70,14 @@ func matchName(name, deviceType string) bool {
 	}
 
 	modelStart := modelIndex(deviceType)
-	hasModel := NamesMIG(name)
-	hasDetail := false // whether a word matches something after the model
+	hasModel := NamesMIG(name) // a MIG name is treated as if it included the model
+	hasDetail := false         // whether a word matches something after the model
 
 	name = strings.ReplaceAll(name, "-GB", "GB") // people write "80 GB"
 	for word := range strings.SplitSeq(name, "-") {
 		start, end := findWord(deviceType, word)
 		if end == 0 {
-			return false
+			return false // the word isn't in deviceType
 		}
 		if start <= modelStart && modelStart < end {
 			hasModel = true
@@ -109,10 +113,10 @@ func findWord(deviceType, word string) (start, end int) {
 	return 0, 0
 }
 
-// spelledLength returns the length of the leading words of text that spell word when hyphens are ignored, or 0 if
-// they don't. For "RTX-4090-D" and "RTX4090", it returns 8.
+// spelledLength checks whether text starts with whole words that spell word when hyphens are ignored. It returns the
+// length of that prefix, or 0 if there is none. For "RTX-4090-D" and "RTX4090", it returns len("RTX-4090").
 func spelledLength(text, word string) int {
-	matched := 0
+	matched := 0 // number of bytes of word found so far
 	for i := range len(text) {
 		if text[i] == '-' {
 			if matched == len(word) {

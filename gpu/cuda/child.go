@@ -18,6 +18,9 @@ import (
 	"berth/internal/words"
 )
 
+// Every GPU test runs in a child process, because the CUDA library can hang or crash. This file is the parent's side:
+// it starts the child, follows its progress, and explains how it ended. ChildMain is the child's side.
+
 // message is a line of JSON that a child process writes to its standard output. The child sends one before each step
 // of its test, so that the parent can say where it hung or crashed. The final message carries the result and no Step.
 type message struct {
@@ -30,17 +33,17 @@ type message struct {
 	// IsInconclusive reports that Failure says nothing about the GPU.
 	IsInconclusive bool `json:"inconclusive,omitempty"`
 
-	// One is the result of the single-GPU test, "one".
+	// One is the result of the "one" test, which checks a single GPU.
 	One result `json:"one,omitzero"`
 	// Peers is the result of the "peers" test: the copy speed from each GPU to the next, in bytes per second.
 	Peers []int64 `json:"peers,omitempty"`
-	// Staged lists the pairs of GPUs, by ordinal, whose copies go through host memory. The parent accumulates it
-	// across all messages.
+	// Staged lists the pairs of GPUs whose copies go through host memory. Each GPU is identified by its position in
+	// the child's device list. The parent accumulates the pairs from all messages.
 	Staged [][2]int `json:"staged,omitempty"`
 }
 
 // runChild runs a test ("one" or "peers") in a child process, and returns the child's last message. The child sees
-// only the GPUs in devices, a comma-separated list of UUIDs.
+// only the GPUs in devices, a comma-separated list of UUIDs. load is how long the test keeps the GPU computing.
 func (c *Config) runChild(ctx context.Context, devices, test string, load time.Duration) (answer message, err error) {
 	ctx, kill := context.WithCancel(ctx)
 	defer kill()
@@ -118,7 +121,8 @@ func awaitExit(messages <-chan message, timeout time.Duration) (last message, ex
 	}
 }
 
-// explainExit returns why the test in a child that has exited failed, or nil if it passed.
+// explainExit interprets the last message and exit status of a child. It returns why the test failed, or nil if the
+// test passed.
 func explainExit(answer message, process *os.ProcessState, stderr string) error {
 	switch {
 	case answer.IsInconclusive:
@@ -131,7 +135,7 @@ func explainExit(answer message, process *os.ProcessState, stderr string) error 
 		return inconclusiveError{
 			fmt.Errorf("health check was killed while %s. Check the kernel log for \"out of memory\"", answer.Step),
 		}
-	case answer.Step != "" || !process.Success():
+	case answer.Step != "" || !process.Success(): // only the final message has no Step
 		return fmt.Errorf("CUDA library crashed while %s (%s): %.300s", answer.Step, process, stderr)
 	}
 	return nil

@@ -31,12 +31,12 @@ const (
 	cuComputeModeDefault         = 0
 )
 
-// harmlessErrors say nothing about a GPU's health, whichever function returns them. They occur when a desktop or the
-// page cache is using the memory, or when a virtual GPU lacks a feature.
+// harmlessErrors are the codes that don't indicate a faulty GPU, no matter which function returns them. They occur when
+// a desktop or the page cache is using the memory, or when a virtual GPU lacks a feature.
 var harmlessErrors = []int{cudaErrorOutOfMemory, cudaErrorNotPermitted, cudaErrorNotSupported}
 
-// compilerErrors mean that the driver's compiler rejected the kernel or isn't available. Programs with precompiled
-// kernels still work.
+// compilerErrors are the codes that mean that the driver's compiler rejected the test kernel or isn't available.
+// Programs with precompiled kernels still work on such a host.
 var compilerErrors = []int{
 	cudaErrorInvalidImage, cudaErrorNoBinaryForGPU, cudaErrorInvalidPTX, cudaErrorJITCompilerNotFound,
 	cudaErrorUnsupportedPTXVersion, cudaErrorJITCompilationDisabled, cudaErrorInvalidSource, cudaErrorFileNotFound,

@@ -1,11 +1,14 @@
 package cuda
 
+// The health check runs a small GPU program, called a kernel, whose output the CPU can predict cheaply. The kernel is
+// written in PTX, the assembly language that NVIDIA's driver compiles.
+
 // targets are alternative PTX headers for the kernel, which compile tries in order. Two are needed, because new drivers
-// drop old architectures, and old drivers don't know new versions of PTX.
+// drop old architectures, and old drivers don't support new versions of PTX.
 var targets = []string{".version 6.3\n.target sm_75\n", ".version 5.0\n.target sm_50\n"}
 
-// kernel is a program in PTX, the assembly language that the driver compiles. Each thread applies
-// x = x*factor + increment to one word, "rounds" times.
+// kernel is the PTX source of the test program, without its header. Each thread updates one 32-bit word of memory by
+// applying oneRound to it "rounds" times.
 const kernel = `.address_size 64
 .visible .entry advance(.param .u64 memory, .param .u32 count, .param .u32 rounds)
 {
@@ -54,7 +57,7 @@ func (f linearFunction) then(next linearFunction) linearFunction {
 // functionOfRounds returns the function that the kernel computes over the given number of rounds.
 // It composes oneRound by repeated squaring, so the CPU can check the GPU's work cheaply.
 func functionOfRounds(rounds uint32) linearFunction {
-	result := linearFunction{factor: 1}
+	result := linearFunction{factor: 1} // the identity function
 	power := oneRound
 	for ; rounds > 0; rounds >>= 1 {
 		if rounds&1 == 1 {

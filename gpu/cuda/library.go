@@ -54,7 +54,8 @@ import (
 )
 
 // check turns a CUDA result code into an error, with advice if there is any. action completes the phrase "can't …".
-// Codes listed in harmless or harmlessErrors produce an inconclusiveError.
+// The error is an inconclusiveError if the code is in harmlessErrors, or in harmless, which lists additional codes that
+// don't indicate a faulty GPU for this particular call.
 func check(code C.int, action string, harmless ...int) error {
 	if code == 0 {
 		return nil
@@ -79,8 +80,8 @@ func check(code C.int, action string, harmless ...int) error {
 // open loads and initializes the CUDA library, and returns the number of GPUs.
 func open() (gpus int, err error) {
 	if problem := C.openLibrary(); problem != nil {
-		// This says nothing about the GPU: the library may need a file that users' images have, but that the
-		// health check's container lacks.
+		// This doesn't mean that the GPU is faulty. The library may depend on a file that users' images have, but
+		// that the health check's container lacks.
 		return 0, inconclusiveError{fmt.Errorf("can't load the CUDA library: %s. "+
 			"Install it on the node (libcuda1 on Debian)", C.GoString(problem))}
 	}
@@ -102,7 +103,8 @@ type device struct {
 	size            int // bytes allocated at memory
 }
 
-// openDevice opens a GPU and makes it the calling thread's current device.
+// openDevice opens a GPU and makes it the calling thread's current device. ordinal is the GPU's position among those
+// that this process can see.
 func openDevice(ordinal int) (*device, error) {
 	var id C.int
 	if err := check(C.cuDeviceGet(&id, C.int(ordinal)), "open the GPU"); err != nil {
@@ -121,8 +123,8 @@ func openDevice(ordinal int) (*device, error) {
 	return d, d.use()
 }
 
-// limitsContexts reports whether a GPU's compute mode is exclusive or prohibited. In those modes, a healthy GPU can be
-// unavailable. In the default mode, only a broken one is.
+// limitsContexts reports whether a GPU's compute mode is exclusive or prohibited. In those modes, even a healthy GPU
+// can refuse to create a context. In the default mode, a refusal means that the GPU is broken.
 func limitsContexts(id C.int) bool {
 	var mode C.int
 	code := C.cuDeviceGetAttribute(&mode, cuDeviceAttributeComputeMode, id)
@@ -132,7 +134,7 @@ func limitsContexts(id C.int) bool {
 // use makes d the calling thread's current device.
 func (d *device) use() error { return check(C.cuCtxSetCurrent(d.context), "set the CUDA context") }
 
-// inconclusiveError is a health check failure that says nothing about the GPU.
+// inconclusiveError is a failure of the health check itself, which leaves open whether the GPU works.
 type inconclusiveError struct{ error }
 
 func isInconclusive(err error) bool { return errors.As(err, new(inconclusiveError)) }
@@ -166,8 +168,10 @@ func (d *device) allocate(size int) error {
 		return err
 	}
 
-	// Always try at least one block: on a GPU that shares the host's memory, the page cache counts as used.
 	size = min(size, int(free/2)) // #nosec G115 -- less than 2^63 bytes
+
+	// Try at least one block even if too little memory seems free. On a GPU that shares the host's memory, the page
+	// cache counts as used.
 	blocks := max(1, size/blockSize)
 
 	// Halve the allocation until it fits.
@@ -208,8 +212,8 @@ func (d *device) read(offset int, block []uint32) error {
 	return check(code, "copy from the GPU")
 }
 
-// connect enables direct copies to peer. Some pairs of devices don't support them, in which case staged is true and the
-// driver copies through host memory.
+// connect enables direct copies from d to peer. Some pairs of devices don't support direct copies. For those, connect
+// returns true, and the driver stages the copies in host memory.
 func (d *device) connect(peer *device) (staged bool) {
 	return C.cuCtxEnablePeerAccess(peer.context, 0) == cudaErrorPeerAccessUnsupported
 }
@@ -223,7 +227,8 @@ func (d *device) copyTo(peer *device, size int) error {
 	return check(C.cuCtxSynchronize(), "finish the copy to another GPU")
 }
 
-// advance runs the kernel on the first size bytes of device memory, and waits for it to finish.
+// advance runs the kernel for the given number of rounds on the first size bytes of device memory, and waits for it to
+// finish.
 func (d *device) advance(size int, rounds uint32) error {
 	// #nosec G115 -- maxLoadMemory limits the size
 	code := C.launch(d.kernel, d.memory, C.uint(size/wordSize), C.uint(rounds))

@@ -6,17 +6,21 @@ import (
 	"time"
 )
 
+// This file is the single-GPU test. It copies a block of numbered words to the GPU and back, and then runs a small GPU
+// program, the kernel, which applies a linear function to every word once per round. The CPU computes the same function
+// to check the results. A load test keeps launching the kernel for a given duration.
+
 const (
 	// wordSize is the size in bytes of the values that the kernel works on.
 	wordSize = 4
-	// blockSize is the size in bytes of a timed copy.
+	// blockSize is the size in bytes of a block, the unit in which memory is allocated, copied and checked.
 	blockSize = 64 << 20
 	// maxLoadMemory is the most device memory that a load test uses, in bytes.
 	maxLoadMemory = 8 << 30
 
-	// testRounds is how many times the kernel loops over one block when its speed is measured.
+	// testRounds is the number of rounds per launch when the kernel's speed is measured.
 	testRounds = 1000
-	// A load test doubles the rounds, up to maxRounds, until a launch takes at least half of launchTime.
+	// A load test doubles the rounds per launch, up to maxRounds, until a launch takes at least half of launchTime.
 	launchTime = 500 * time.Millisecond
 	maxRounds  = 1 << 30
 
@@ -40,8 +44,8 @@ type gpuTest struct {
 	announce func(step string) // tells the parent process which step comes next
 }
 
-// run measures the speed of copies to and from the GPU, and of the kernel. It then keeps the GPU computing for the
-// duration load, launching the kernel at least once. It returns an error if any value comes back wrong.
+// run measures the speed of copies to and from the GPU, and of the kernel. It then keeps the GPU computing for as long
+// as load specifies, launching the kernel at least once. It returns an error if any value comes back wrong.
 func (t *gpuTest) run(load time.Duration) (r result, err error) {
 	if err := t.prepare(load); err != nil {
 		return r, err
@@ -57,7 +61,7 @@ func (t *gpuTest) run(load time.Duration) (r result, err error) {
 		return r, err
 	}
 
-	clear(t.block)
+	clear(t.block) // so that the comparison sees only what the GPU sent back
 	r.FromDevice, err = measureSpeed(blockSize, 0, func() error { return t.device.read(0, t.block) })
 	if err != nil {
 		return r, err
@@ -74,7 +78,7 @@ func (t *gpuTest) run(load time.Duration) (r result, err error) {
 		return r, err
 	}
 
-	// Give every block of device memory the same contents, so that compute can check any of them.
+	// Fill every block of device memory with the original numbered words, so that compute can check any block.
 	for offset := 0; offset < t.device.size; offset += blockSize {
 		if err := t.device.write(offset, t.block); err != nil {
 			return r, err
@@ -83,7 +87,8 @@ func (t *gpuTest) run(load time.Duration) (r result, err error) {
 	return r, t.compute(load)
 }
 
-// readBadAddress triggers a GPU error that's the program's fault rather than the hardware's.
+// readBadAddress deliberately triggers a GPU error that's the program's fault rather than the hardware's.
+// It's used by "make gpu-test".
 func (t *gpuTest) readBadAddress() error {
 	if err := t.prepare(0); err != nil {
 		return err
@@ -127,14 +132,15 @@ func (t *gpuTest) prepare(load time.Duration) error {
 	return err
 }
 
-// compute launches the kernel repeatedly for the duration load. After each launch, it checks the next block of device
-// memory.
+// compute launches the kernel repeatedly until load has elapsed. Each launch updates all of the allocated memory, but
+// only one block is checked afterward, a different one each time.
 func (t *gpuTest) compute(load time.Duration) error {
 	// Limit the first launch to one block's worth of work, because the driver kills long-running kernels on a GPU
 	// that drives a display.
 	rounds := uint32(testRounds / (t.device.size / blockSize)) // #nosec G115 -- at most testRounds
-	expected := linearFunction{factor: 1}
-	offset := 0
+
+	expected := linearFunction{factor: 1} // the combined effect of all launches so far
+	offset := 0                           // where the next block to check starts
 
 	start := time.Now()
 	for {
@@ -175,8 +181,8 @@ func (t *gpuTest) compare(expected linearFunction, offset int, verb string) erro
 	return nil
 }
 
-// measureSpeed repeats action for at least duration, and returns its best speed. amount is the work that one call does,
-// and the speed is in the same unit, per second.
+// measureSpeed calls action repeatedly for at least minDuration, and returns the speed of the fastest call. amount is
+// the work that one call does, and the speed is in the same unit, per second.
 func measureSpeed(amount float64, duration time.Duration, action func() error) (int64, error) {
 	fastest := time.Duration(math.MaxInt64)
 	start := time.Now()

@@ -13,6 +13,9 @@ import (
 	"berth/internal/words"
 )
 
+// This file is the second stage of a health check, which tests copies between GPUs. A GPU's peers are the other GPUs
+// that it's tested with.
+
 const (
 	// pairTimeout limits the test of one pair. Both GPUs have already passed the single-GPU test.
 	pairTimeout = 30 * time.Second
@@ -20,8 +23,8 @@ const (
 	searchTimeout = 2 * time.Minute
 )
 
-// addPeers tests copies between the GPUs that passed the single-GPU test, and adds the outcome to results. It skips MIG
-// slices, because CUDA lets a process use only one slice.
+// checkPeerCopies tests copies between the GPUs that passed the single-GPU test, and adds the outcome to results. It
+// skips MIG slices, because CUDA lets a process use only one slice.
 //
 // It first tests all of the GPUs together. Only if that fails does it test them in pairs, to find the GPU at fault.
 func (c *Config) addPeers(ctx context.Context, results map[string]gpu.HealthCheck) {
@@ -43,6 +46,7 @@ func (c *Config) addPeers(ctx context.Context, results map[string]gpu.HealthChec
 	hasFailedPair := slices.ContainsFunc(gpus, func(uuid string) bool {
 		return len(pairs.failedPeers(uuid, gpus)) > 0
 	})
+
 	for i, uuid := range gpus {
 		result := results[uuid]
 		failedPeers := pairs.failedPeers(uuid, gpus)
@@ -98,6 +102,8 @@ type pair [2]string
 
 func newPair(a, b string) pair { return pair{min(a, b), max(a, b)} }
 
+// pairResult is the outcome of testing copies between two GPUs. After an inconclusive test, both works and hasFailed
+// return false.
 type pairResult struct {
 	err    error
 	staged bool // whether the copies go through host memory
@@ -110,7 +116,8 @@ func (r pairResult) hasFailed() bool { return r.err != nil && !isInconclusive(r.
 // pairResults holds the result for each pair that has been tested.
 type pairResults map[pair]pairResult
 
-// testPairs tests the GPUs in pairs, to find out why testing them all together failed.
+// testPairs tests the GPUs in pairs, to find out why testing them all together failed. It works in rounds of parallel
+// tests. Pairs that it doesn't reach within searchTimeout are missing from the result.
 func (c *Config) testPairs(ctx context.Context, gpus []string) pairResults {
 	results := pairResults{}
 	config := Config{Command: c.Command, timeout: pairTimeout}
@@ -165,8 +172,9 @@ func (r pairResults) peersWith(uuid string, gpus []string, matches func(pairResu
 	return peers
 }
 
-// isAtFault reports whether a GPU is to blame for its failed pairs: it worked with no peer, and failed with at least
-// two peers that work with other GPUs. A single failure could be a bad link.
+// isAtFault reports whether a GPU is to blame for its failed pairs. That's the case if it worked with no peer, and
+// failed with at least two good peers, meaning peers that work with some other GPU. One such failure isn't enough,
+// because it could be a bad link.
 func (r pairResults) isAtFault(uuid string, gpus []string) bool {
 	hasNeverWorked := func(uuid string) bool { return len(r.peersWith(uuid, gpus, pairResult.works)) == 0 }
 	witnesses := slices.DeleteFunc(r.peersWith(uuid, gpus, pairResult.hasFailed), hasNeverWorked)

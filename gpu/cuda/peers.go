@@ -9,14 +9,16 @@ import (
 const (
 	// smallBlockSize is the size in bytes of a GPU-to-GPU copy that's only checked for correctness.
 	smallBlockSize = 1 << 20
-	// smallCopyTimeout is short because on many hosts every copy hangs, and runs are waiting for the test. A small
-	// copy takes milliseconds, and a failure counts only if it happens again when the pair is tested alone.
+	// smallCopyTimeout is short because on many hosts every GPU-to-GPU copy hangs, and users' containers are waiting
+	// for the test. A short timeout is safe: a small copy takes milliseconds, and a failure counts only if it happens
+	// again when the pair is tested alone.
 	smallCopyTimeout = 5 * time.Second
 	largeCopyTimeout = 20 * time.Second
 )
 
 // testPeers copies from each GPU to every other GPU. It returns the speed from each GPU to the next one, with the last
-// GPU wrapping around to the first.
+// GPU wrapping around to the first. It runs in a child process, and calls send before each step so that the parent can
+// detect a hang.
 func testPeers(send func(message)) ([]int64, error) {
 	devices, err := openPeers(send)
 	if err != nil {
@@ -30,7 +32,7 @@ func testPeers(send func(message)) ([]int64, error) {
 
 	count := len(devices)
 	speeds := make([]int64, count)
-	seed := uint32(0)
+	seed := uint32(0) // changes for every copy, so that data left by an earlier copy can't pass the check
 	for i, from := range devices {
 		// Check a small copy to every other GPU.
 		for distance := 1; distance < count; distance++ {
@@ -106,7 +108,7 @@ func (d *device) copyAndCompare(peer *device, block []uint32, seed uint32) (spee
 		return 0, err
 	}
 
-	clear(block)
+	clear(block) // so that the comparison sees only what the peer sent back
 	if err := peer.use(); err != nil {
 		return 0, err
 	}

@@ -43,11 +43,11 @@ const (
 	missingSymbolExitCode = 127
 )
 
-// visibleDevices is the environment variable that lists the devices CUDA lets a process see.
+// visibleDevices is the environment variable that limits which devices a CUDA process can see.
 const visibleDevices = "CUDA_VISIBLE_DEVICES"
 
-// Run tests all GPUs in parallel, and returns their results keyed by UUID. Each GPU is tested in its own process,
-// because the driver can hang or crash.
+// Run tests all GPUs in parallel, then tests copies between them, and returns the results keyed by UUID. Each GPU is
+// tested in its own process, because the driver can hang or crash.
 func Run(ctx context.Context, c Config) map[string]gpu.HealthCheck {
 	results := make(map[string]gpu.HealthCheck, len(c.GPUs))
 	note := checkLockedMemory()
@@ -85,7 +85,7 @@ func Run(ctx context.Context, c Config) map[string]gpu.HealthCheck {
 	return results
 }
 
-// checkSharedMemory checks /dev/shm, which processes use to exchange data.
+// checkSharedMemory returns an error if /dev/shm, which processes use to exchange data, is missing or too small.
 func checkSharedMemory() error {
 	var shm unix.Statfs_t
 	err := unix.Statfs("/dev/shm", &shm)
@@ -105,8 +105,8 @@ func checkLockedMemory() (note string) {
 	return ""
 }
 
-// ChildMain runs one test on behalf of Run, and writes its messages to out. args is the test's name followed by the
-// load duration.
+// ChildMain is the entry point of the child processes that Run starts. It runs one test, and writes its progress and
+// result to out as JSON lines. args is the test's name followed by the load duration (see Config.Load).
 func ChildMain(args []string, out io.Writer) error {
 	if len(args) != 2 {
 		return errors.New("this command is for internal use by berthd")
@@ -128,9 +128,9 @@ func ChildMain(args []string, out io.Writer) error {
 
 	var answer message
 	switch args[0] {
-	case "one":
+	case "one": // tests a single GPU
 		answer.One, err = test.run(load)
-	case "peers":
+	case "peers": // tests copies between GPUs
 		answer.Peers, err = testPeers(send)
 	case "fault": // triggers a GPU error on purpose, for "make gpu-test"
 		err = test.readBadAddress()

@@ -1,5 +1,6 @@
 package cuda
 
+// Advice that several error messages share.
 const (
 	resetAdvice          = "reset the GPU: berth admin device repair GPU"
 	resetOrReplaceAdvice = "Replace the GPU if this happens again. For now, " + resetAdvice

@@ -1,29 +1,30 @@
-// Package flap debounces an intermittent problem into one stable fault or notice. A problem stays active until it has
-// been absent for the hold time, which doubles with each recurrence. The package never reads a clock.
+// Package flap debounces an intermittent problem, so that it's reported as one stable fault or notice. A problem stays
+// active until it has been absent for the hold time. Each active period is called an episode, and the hold time doubles
+// with each new episode. The package never reads a clock.
 package flap
 
 import "time"
 
-// MaxHold is the longest hold. If a problem neither appears nor disappears for its hold plus MaxHold, its earlier
-// episodes are forgotten.
+// MaxHold is the longest hold time. It also sets how long history is kept: if a problem neither appears nor disappears
+// for its current hold time plus MaxHold, its earlier episodes are forgotten.
 const MaxHold = time.Hour
 
 // Rule holds the settings for one kind of problem. With the zero Rule, a problem clears as soon as it's absent.
 type Rule struct {
-	// FirstHold is the hold time of the first episode that has one.
+	// FirstHold is the hold time of the first episode after the FreeEpisodes.
 	FirstHold time.Duration
-	// FreeEpisodes is the number of initial episodes that have no hold time.
+	// FreeEpisodes is the number of initial episodes that end as soon as the problem is absent.
 	FreeEpisodes int
 }
 
-// History tracks the recent episodes of one problem. An episode lasts from the first sample that shows the problem
-// until the hold time has passed. The zero value is ready to use.
+// History tracks the recent episodes of one problem. An episode starts with the first sample that shows the problem,
+// and ends once the problem has been absent for the hold time. The zero value is ready to use.
 type History struct {
 	episodes   int
 	inEpisode  bool
 	wasSeen    bool // whether the latest sample showed the problem
 	lastSeen   time.Time
-	lastChange time.Time
+	lastChange time.Time // when the problem last appeared, disappeared or started a new episode
 }
 
 // Observe records whether the latest sample showed the problem, and reports whether the problem is now active.

@@ -14,18 +14,19 @@ import (
 	"berth/gpu/nvml/faults"
 )
 
-// Fake is a gpu.Driver whose results are set by the test. It's safe for concurrent use.
+// Fake is a gpu.Driver whose results are set by the test. Its reads are Inventory, Samples, Processes and UsedMemory,
+// which Fail and Hang can disrupt. It's safe for concurrent use.
 type Fake struct {
 	mu        sync.Mutex
 	inventory gpu.Inventory
 	samples   []gpu.Sample
 	processes []gpu.Process
-	err       error
+	err       error // set by Fail
 	status    gpu.DriverStatus
-	retries   int
-	watchers  map[chan gpu.Event]bool
-	hangs     bool
-	openers   []int
+	retries   int                     // number of RetryFailed calls
+	watchers  map[chan gpu.Event]bool // one channel per active Events call
+	hangs     bool                    // set by Hang
+	openers   []int                   // PIDs that FindOpeners returns
 	reset     func(context.Context, []gpu.Info) error
 }
 
@@ -90,8 +91,8 @@ func (f *Fake) SetProcesses(processes ...gpu.Process) {
 // LostFault returns the fault of a GPU that the driver has lost.
 func LostFault(index int) gpu.Fault { return faults.Lost(index, "GPU is lost") }
 
-// Emit interprets e as the NVIDIA driver would, and sends it to every active Events call. It returns the number of
-// those calls.
+// Emit fills in the event's fault or notice, as the NVIDIA implementation of gpu.Driver would, and sends the event to
+// every active Events call. It returns the number of those calls.
 func (f *Fake) Emit(e gpu.Event) int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -109,7 +110,7 @@ func (f *Fake) Fail(err error) {
 	f.err = err
 }
 
-// Hang makes all reads block until their context is done, or if hangs is false, makes later reads work again.
+// Hang(true) makes all reads block until their context is done. Hang(false) makes later reads work again.
 func (f *Fake) Hang(hangs bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -160,7 +161,8 @@ func (f *Fake) Inventory(ctx context.Context) (gpu.Inventory, error) {
 	return inventory, nil
 }
 
-// Samples returns a copy of the samples, or the error set by Fail.
+// Samples returns a copy of the samples, with the faults and notices that their values indicate, or the error set by
+// Fail.
 func (f *Fake) Samples(ctx context.Context) ([]gpu.Sample, error) {
 	f.lock(ctx)
 	defer f.mu.Unlock()

@@ -9,9 +9,9 @@ import (
 	"strings"
 )
 
-// BuildNVML compiles the NVML stub into the file out. gpu/nvml/testdata/nvml.c describes the macros that defines can
-// set, such as "OLD", and the files that a test uses to control the stub. BuildNVML needs gcc, and the working
-// directory must be inside this module.
+// BuildNVML compiles a stub of NVIDIA's management library (NVML) into the file out. defines lists the C macros to
+// set, such as "OLD". gpu/nvml/testdata/nvml.c describes those macros, and the files that a test uses to control the
+// stub. BuildNVML needs gcc, and the working directory must be inside this module.
 func BuildNVML(ctx context.Context, out string, defines ...string) error {
 	flags := []string{"-fvisibility=hidden", "-Wl,-soname,libnvidia-ml.so.1", "-DNVML_NO_UNVERSIONED_FUNC_DEFS=1"}
 	for _, name := range defines {
@@ -41,7 +41,7 @@ func buildStub(ctx context.Context, source, out string, flags []string) error {
 		return err
 	}
 
-	// The Stat also tells Go's test cache that the test depends on this directory, which gcc is about to read.
+	// Go's test cache can't see what gcc reads. Calling Stat tells it that the test depends on the source directory.
 	if _, err := os.Stat(filepath.Join(packageDir, filepath.Dir(source))); err != nil {
 		return err
 	}

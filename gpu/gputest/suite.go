@@ -13,7 +13,7 @@ import (
 )
 
 // Suite tests that an implementation meets the gpu.Driver contract. Each call to open must return a new Driver for the
-// same host. The suite closes them.
+// same host. The suite closes every Driver that it opens.
 func Suite(t *testing.T, open func(t *testing.T) gpu.Driver) {
 	t.Helper()
 	t.Run("stable across calls and readers", func(t *testing.T) {
@@ -38,6 +38,7 @@ func Suite(t *testing.T, open func(t *testing.T) gpu.Driver) {
 		driver := open(t)
 		defer closeDriver(t, driver)
 
+		// Clear one result, and check that the next is intact. want is cloned in case the results do share memory.
 		want := readInventory(t, driver)
 		changed := readInventory(t, driver)
 		want.Devices = slices.Clone(want.Devices)
@@ -81,6 +82,7 @@ func Suite(t *testing.T, open func(t *testing.T) gpu.Driver) {
 	t.Run("soft state", func(t *testing.T) { liveSuite(t, open) })
 }
 
+// checkContainers checks that every device can be passed to a container. It closes driver.
 func checkContainers(t *testing.T, driver gpu.Driver) {
 	defer closeDriver(t, driver)
 	for _, d := range readInventory(t, driver).Devices {

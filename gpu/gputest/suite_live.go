@@ -18,14 +18,14 @@ import (
 // testTimeout limits operations that should return immediately.
 const testTimeout = 30 * time.Second
 
-// liveSuite tests samples, processes, events and status.
+// liveSuite is the part of Suite that tests a gpu.Driver's changing data: samples, processes, events and status.
 func liveSuite(t *testing.T, open func(t *testing.T) gpu.Driver) {
 	t.Run("samples", func(t *testing.T) {
 		driver := open(t)
 		defer closeDriver(t, driver)
 
 		inventory := readInventory(t, driver)
-		// Clearing the first result must not affect the second.
+		// Read twice, clearing the first result, to check that callers get their own copy.
 		for range 2 {
 			samples, err := driver.Samples(t.Context())
 			if err != nil {
@@ -86,6 +86,7 @@ func liveSuite(t *testing.T, open func(t *testing.T) gpu.Driver) {
 	})
 }
 
+// checkStatus checks that the status reflects a successful call, and that reading the status has no side effects.
 func checkStatus(t *testing.T, driver gpu.Driver) {
 	t.Helper()
 	before := time.Now()
