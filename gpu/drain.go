@@ -79,28 +79,29 @@ func (d *Device) DescribeDrains() string {
 }
 
 // DrainDeadline returns the earliest time at which a drain will stop the device's runs, or zero if none will.
-func (d *Device) DrainDeadline() (first time.Time) {
+func (d *Device) DrainDeadline() (earliest time.Time) {
 	for _, drain := range d.Drains {
-		if drain.Deadline.IsZero() || drain.DeadlinePassed || drain.HasEnded(drain.Deadline) {
+		expiredByDeadline := drain.HasEnded(drain.Deadline)
+		if drain.Deadline.IsZero() || drain.DeadlinePassed || expiredByDeadline {
 			continue
 		}
-		if first.IsZero() || drain.Deadline.Before(first) {
-			first = drain.Deadline
+		if earliest.IsZero() || drain.Deadline.Before(earliest) {
+			earliest = drain.Deadline
 		}
 	}
-	return first
+	return earliest
 }
 
 // DrainEnd returns when the last of the device's drains expires.
 // It returns zero if one of them never expires, or if the device isn't drained.
-func (d *Device) DrainEnd() (last time.Time) {
+func (d *Device) DrainEnd() (latest time.Time) {
 	for _, drain := range d.Drains {
 		if drain.Until.IsZero() {
 			return time.Time{}
 		}
-		if drain.Until.After(last) {
-			last = drain.Until
+		if drain.Until.After(latest) {
+			latest = drain.Until
 		}
 	}
-	return last
+	return latest
 }

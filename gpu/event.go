@@ -45,7 +45,8 @@ func (e *Event) IsHardwareError() bool {
 	case EventDoubleBitECC, EventSwitchError:
 		return true
 	case EventError:
-		return e.ProgramError == Fault{} || e.Notice != Notice{}
+		onlyProgramError := e.ProgramError != Fault{} && e.Notice == Notice{}
+		return !onlyProgramError
 	default:
 		return false
 	}

@@ -59,8 +59,8 @@ func (s Severity) IsBroken() bool { return s == Broken || s == NodeDown }
 
 // IsWorseThan reports whether s affects runs more than other does.
 func (s Severity) IsWorseThan(other Severity) bool {
-	order := []Severity{SingleGPUOnly, "", Worn, Broken, NodeDown}
-	return slices.Index(order, s) > slices.Index(order, other)
+	mildestFirst := []Severity{SingleGPUOnly, "", Worn, Broken, NodeDown}
+	return slices.Index(mildestFirst, s) > slices.Index(mildestFirst, other)
 }
 
 // Outranks reports whether f affects runs more than other does. The worse severity normally wins. The exception is

@@ -39,7 +39,7 @@ type HealthCheck struct {
 }
 
 // HasFailed reports whether the health check found a fault.
-func (v *HealthCheck) HasFailed() bool { return v.Failure != "" && !v.IsInconclusive }
+func (c *HealthCheck) HasFailed() bool { return c.Failure != "" && !c.IsInconclusive }
 
 // TestOrder asks a node to run a health check on a device before the next run starts there. The request is ignored by
 // nodes that have automatic health checks turned off.

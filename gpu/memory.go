@@ -23,7 +23,8 @@ var nominalSizes = []int64{6, 8, 12, 16, 20, 24, 32, 40, 48, 64, 72, 80, 96, 128
 // HasMemory reports whether the device satisfies a request for mib of memory. People ask for the size on the data
 // sheet, but the driver reports less: a "48 GB" L40S has 46,068 MiB.
 func (i *Info) HasMemory(mib int64) bool {
-	return i.MemoryMiB*100 >= mib*minMemoryPercent || mib <= i.nominalGiB()*mibPerGiB
+	closeEnough := i.MemoryMiB*100 >= mib*minMemoryPercent
+	return closeEnough || mib <= i.nominalGiB()*mibPerGiB
 }
 
 // nominalGiB returns a GPU's advertised memory size, or the size in a MIG profile's name. It returns 0 if the size

@@ -31,9 +31,9 @@ func gpuIndexes(onNode []*Device) map[string]int {
 }
 
 // indexText formats a device's index as "3" for a GPU, or as "3:0" for one of its MIG slices.
-func indexText(d *Device, gpuIndexes map[string]int) string {
-	if parent, isSlice := gpuIndexes[d.Parent]; isSlice {
-		return strconv.Itoa(parent) + ":" + strconv.Itoa(d.Index)
+func indexText(d *Device, indexByUUID map[string]int) string {
+	if parentIndex, isSlice := indexByUUID[d.Parent]; isSlice {
+		return strconv.Itoa(parentIndex) + ":" + strconv.Itoa(d.Index)
 	}
 	return strconv.Itoa(d.Index)
 }

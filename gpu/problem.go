@@ -108,5 +108,6 @@ func (d *Device) IsLost() bool {
 // CanRunWithFault reports whether the device has a hardware or driver fault, but could still be used. The driver must
 // be able to reach the device, and no process outside of berth may be using it.
 func (d *Device) CanRunWithFault() bool {
-	return d.FailsAllRuns() && d.Severity != "" && !d.IsLost()
+	hardwareOrDriverFault := d.Severity != ""
+	return d.FailsAllRuns() && hardwareOrDriverFault && !d.IsLost()
 }

@@ -249,9 +249,11 @@ func (o *RepairOrder) nextAction(uuid string, mayNeedReboot bool) string {
 
 // WithRepairDrains returns what d.Drains should be, given all of the devices on d's node. It keeps the drains from
 // operators and tools. It adds one drain for each active repair that resets d, and one if d's own repair has failed.
-func WithRepairDrains(d *Device, all []*Device, now time.Time) []Drain {
-	drains := slices.DeleteFunc(slices.Clone(d.Drains), func(drain Drain) bool { return drain.RepairOf != "" })
-	for _, other := range all {
+func WithRepairDrains(d *Device, onNode []*Device, now time.Time) []Drain {
+	isRepairDrain := func(drain Drain) bool { return drain.RepairOf != "" }
+	drains := slices.DeleteFunc(slices.Clone(d.Drains), isRepairDrain)
+
+	for _, other := range onNode { // includes d itself
 		o := other.RepairOrder
 		beingRepaired := o.IsActive() && slices.Contains(o.GPUs, d.UUID)
 		ownRepairFailed := o.HasFailed() && other.UUID == d.UUID
@@ -273,11 +275,11 @@ func WithRepairDrains(d *Device, all []*Device, now time.Time) []Drain {
 		}
 
 		// If this repair was already draining d, carry over that drain's progress.
-		i := slices.IndexFunc(d.Drains, func(old Drain) bool { return old.RepairOf == other.UUID })
+		i := slices.IndexFunc(d.Drains, func(existing Drain) bool { return existing.RepairOf == other.UUID })
 		if i >= 0 {
-			old := d.Drains[i]
-			drain.Since = old.Since
-			drain.DeadlinePassed = old.DeadlinePassed && old.Deadline.Equal(drain.Deadline)
+			existing := d.Drains[i]
+			drain.Since = existing.Since
+			drain.DeadlinePassed = existing.DeadlinePassed && existing.Deadline.Equal(drain.Deadline)
 		}
 		drains = append(drains, drain)
 	}

@@ -117,8 +117,8 @@ type Sample struct {
 const ShortestIdleTime = time.Minute
 
 // IsIdle reports whether runs have held the device without using it for at least ShortestIdleTime.
-func (r *Sample) IsIdle(now time.Time) bool {
-	return !r.IdleSince.IsZero() && now.Sub(r.IdleSince) >= ShortestIdleTime
+func (s *Sample) IsIdle(now time.Time) bool {
+	return !s.IdleSince.IsZero() && now.Sub(s.IdleSince) >= ShortestIdleTime
 }
 
 // Process is a process that uses a device.

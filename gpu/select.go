@@ -11,28 +11,28 @@ import (
 // UUID also covers its MIG devices. A device that's already unusable keeps its original reason. Unknown UUIDs are
 // reported in i.Message.
 func (i *Inventory) Select(include, exclude []string) {
-	listed := map[string]bool{}
+	known := map[string]bool{}
 	for n := range i.Devices {
 		info := &i.Devices[n]
-		listed[info.UUID] = true
+		known[info.UUID] = true
 		if info.Unusable != "" {
 			continue
 		}
 
-		in := func(uuids []string) bool {
+		coveredBy := func(uuids []string) bool {
 			return slices.Contains(uuids, info.UUID) || (info.Parent != "" && slices.Contains(uuids, info.Parent))
 		}
 		switch {
-		case in(exclude):
+		case coveredBy(exclude):
 			info.Unusable = "excluded by [gpu] exclude"
-		case len(include) > 0 && !in(include):
+		case len(include) > 0 && !coveredBy(include):
 			info.Unusable = "not in [gpu] include"
 		}
 	}
 
 	var unknown []string
 	for _, uuid := range slices.Concat(include, exclude) {
-		if !listed[uuid] && !slices.Contains(unknown, uuid) {
+		if !known[uuid] && !slices.Contains(unknown, uuid) {
 			unknown = append(unknown, uuid)
 		}
 	}

@@ -86,29 +86,30 @@ func matchName(name, deviceType string) bool {
 			hasDetail = true
 		}
 	}
-	return hasModel || !hasDetail
+	onlyProductLines := !hasModel && !hasDetail
+	return hasModel || onlyProductLines
 }
 
 // modelIndex returns the offset of the model in deviceType. The model is the first word after the product lines.
 func modelIndex(deviceType string) int {
-	at := 0
+	offset := 0
 	for word := range strings.SplitSeq(deviceType, "-") {
 		if !slices.Contains(productLines, word) {
-			return at
+			return offset
 		}
-		at += len(word) + 1
+		offset += len(word) + 1
 	}
-	return at
+	return offset
 }
 
 // findWord returns the start and end offsets of word in deviceType, or 0, 0 if it isn't there. The word may span
 // several of the type's words, as "RTX4090" does in "RTX-4090".
 func findWord(deviceType, word string) (start, end int) {
-	for next := range strings.SplitSeq(deviceType, "-") {
+	for typeWord := range strings.SplitSeq(deviceType, "-") {
 		if length := spelledLength(deviceType[start:], word); length > 0 {
 			return start, start + length
 		}
-		start += len(next) + 1
+		start += len(typeWord) + 1
 	}
 	return 0, 0
 }

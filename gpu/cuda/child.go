@@ -71,21 +71,22 @@ func (c *Config) runChild(ctx context.Context, devices, test string, load time.D
 		_ = cmd.Wait()
 	}()
 
-	answer, exceeded := awaitExit(messages, cmp.Or(c.timeout, childTimeout)+load)
-	if exceeded == 0 {
+	answer, expiredTimeout := awaitExit(messages, cmp.Or(c.timeout, childTimeout)+load)
+	timedOut := expiredTimeout != 0
+	if !timedOut {
 		return answer, explainExit(answer, cmd.ProcessState, strings.TrimSpace(stderr.String()))
 	}
 
 	// The child hung. If it's stuck inside the driver, it won't even exit when killed.
 	kill()
-	if _, exceeded := awaitExit(messages, exitTimeout); exceeded > 0 {
+	if _, expired := awaitExit(messages, exitTimeout); expired > 0 {
 		return answer, errors.New("GPU isn't responding and the health check process can't be killed. " +
 			"To reboot the node: berth admin device repair GPU --reboot")
 	}
 
 	return answer, fmt.Errorf(
 		"GPU stopped responding while %s (timed out after %s). Check the kernel log for \"NVRM\", then "+resetAdvice,
-		cmp.Or(answer.Step, "finishing the health check"), words.Duration(exceeded))
+		cmp.Or(answer.Step, "finishing the health check"), words.Duration(expiredTimeout))
 }
 
 // readMessages forwards a child's messages until its output is closed. It skips lines that aren't valid messages.
@@ -100,8 +101,8 @@ func readMessages(output io.Reader, messages chan<- message) {
 }
 
 // awaitExit waits for a child to exit, and returns its last message. If the child or one of its steps times out first,
-// exceeded is the timeout that expired. Otherwise it's 0.
-func awaitExit(messages <-chan message, timeout time.Duration) (last message, exceeded time.Duration) {
+// expired is the length of that timeout. If the child exits in time, expired is 0.
+func awaitExit(messages <-chan message, timeout time.Duration) (last message, expired time.Duration) {
 	last.Step = "starting"
 	deadline := time.After(timeout)
 	for {

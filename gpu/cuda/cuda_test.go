@@ -101,7 +101,7 @@ func TestInconclusiveFailures(t *testing.T) {
 	}
 	t.Setenv("STUB_CUDA", "cuMemcpyPeer=kill")
 	c, results := Config{GPUs: []string{"GPU-a", "GPU-b"}, Command: []string{os.Args[0]}}, map[string]gpu.HealthCheck{}
-	c.addPeers(t.Context(), results)
+	c.checkPeerCopies(t.Context(), results)
 	if r := results["GPU-a"]; r.Failure != "" || !strings.Contains(r.Note, "couldn't test GPU-to-GPU copies") {
 		t.Errorf("after a killed test of copies: %+v", r)
 	}
@@ -189,7 +189,7 @@ func TestResultsOfPairs(t *testing.T) {
 	} {
 		t.Setenv("STUB_CUDA", test.stub)
 		c, results := Config{GPUs: strings.Split(test.gpus, ""), Command: []string{os.Args[0]}}, map[string]gpu.HealthCheck{}
-		c.addPeers(t.Context(), results)
+		c.checkPeerCopies(t.Context(), results)
 		if r := results["a"]; fmt.Sprint(r.WorkingPeers, r.FailedPeers, r.StagedPeers) != test.peers || !strings.Contains(r.Failure, test.failure) {
 			t.Errorf("%s: %+v", test.stub, r)
 		}

@@ -66,7 +66,8 @@ func (t *gpuTest) run(load time.Duration) (r result, err error) {
 	if err != nil {
 		return r, err
 	}
-	if err := t.compare(linearFunction{factor: 1}, 0, "copied"); err != nil {
+	identity := linearFunction{factor: 1}
+	if err := t.compare(identity, 0, "copied"); err != nil {
 		return r, err
 	}
 
@@ -183,10 +184,10 @@ func (t *gpuTest) compare(expected linearFunction, offset int, verb string) erro
 
 // measureSpeed calls action repeatedly for at least minDuration, and returns the speed of the fastest call. amount is
 // the work that one call does, and the speed is in the same unit, per second.
-func measureSpeed(amount float64, duration time.Duration, action func() error) (int64, error) {
+func measureSpeed(amount float64, minDuration time.Duration, action func() error) (int64, error) {
 	fastest := time.Duration(math.MaxInt64)
 	start := time.Now()
-	for i := 0; i < repetitions || time.Since(start) < duration; i++ {
+	for i := 0; i < repetitions || time.Since(start) < minDuration; i++ {
 		actionStart := time.Now()
 		if err := action(); err != nil {
 			return 0, err

@@ -27,10 +27,12 @@ const (
 // skips MIG slices, because CUDA lets a process use only one slice.
 //
 // It first tests all of the GPUs together. Only if that fails does it test them in pairs, to find the GPU at fault.
-func (c *Config) addPeers(ctx context.Context, results map[string]gpu.HealthCheck) {
+func (c *Config) checkPeerCopies(ctx context.Context, results map[string]gpu.HealthCheck) {
 	var gpus []string
 	for _, uuid := range c.GPUs {
-		if results[uuid].Failure == "" && !strings.HasPrefix(uuid, "MIG-") {
+		passed := results[uuid].Failure == ""
+		isSlice := strings.HasPrefix(uuid, "MIG-")
+		if passed && !isSlice {
 			gpus = append(gpus, uuid)
 		}
 	}
@@ -38,12 +40,13 @@ func (c *Config) addPeers(ctx context.Context, results map[string]gpu.HealthChec
 		return
 	}
 
-	speeds, pairs, err := c.copyBetween(ctx, gpus...)
-	if err != nil && !isInconclusive(err) {
+	speeds, pairs, groupErr := c.copyBetween(ctx, gpus...)
+	groupFailed := groupErr != nil && !isInconclusive(groupErr)
+	if groupFailed {
 		pairs = c.testPairs(ctx, gpus)
 	}
 
-	hasFailedPair := slices.ContainsFunc(gpus, func(uuid string) bool {
+	anyPairFailed := slices.ContainsFunc(gpus, func(uuid string) bool {
 		return len(pairs.failedPeers(uuid, gpus)) > 0
 	})
 
@@ -54,17 +57,19 @@ func (c *Config) addPeers(ctx context.Context, results map[string]gpu.HealthChec
 		result.StagedPeers = pairs.peersWith(uuid, gpus, func(r pairResult) bool { return r.staged })
 
 		switch {
-		case err == nil:
+		case groupErr == nil:
 			result.ToPeer = speeds[i]
-		case isInconclusive(err):
-			result.Note = appendNote(result.Note, "couldn't test GPU-to-GPU copies: "+err.Error())
+		case isInconclusive(groupErr):
+			result.Note = appendNote(result.Note, "couldn't test GPU-to-GPU copies: "+groupErr.Error())
 		case len(failedPeers) > 0:
 			result.FailedPeers = failedPeers
-			first := pairs[newPair(uuid, failedPeers[0])]
-			result.Failure = strings.ReplaceAll(first.err.Error(), "\n", " ")
-		case !hasFailedPair:
+			firstFailure := pairs[newPair(uuid, failedPeers[0])]
+			result.Failure = strings.ReplaceAll(firstFailure.err.Error(), "\n", " ")
+		case anyPairFailed:
+			// Other GPUs explain why the group failed, so there's nothing to report for this one.
+		default:
 			result.Note = appendNote(result.Note,
-				"GPU-to-GPU copies work for each pair, but fail when all GPUs are tested together: "+err.Error())
+				"GPU-to-GPU copies work for each pair, but fail when all GPUs are tested together: "+groupErr.Error())
 		}
 		results[uuid] = result
 	}
@@ -129,17 +134,17 @@ func (c *Config) testPairs(ctx context.Context, gpus []string) pairResults {
 			break
 		}
 
-		parts := make([]pairResults, len(round))
+		roundResults := make([]pairResults, len(round))
 		var tests sync.WaitGroup
 		for i, p := range round {
 			tests.Go(func() {
-				_, parts[i], _ = config.copyBetween(ctx, p[0], p[1]) // the pair's result includes the error
+				_, roundResults[i], _ = config.copyBetween(ctx, p[0], p[1]) // the pair's result includes the error
 			})
 		}
 		tests.Wait()
 
-		for _, part := range parts {
-			maps.Copy(results, part)
+		for _, result := range roundResults {
+			maps.Copy(results, result)
 		}
 	}
 	return results
@@ -176,15 +181,22 @@ func (r pairResults) peersWith(uuid string, gpus []string, matches func(pairResu
 // failed with at least two good peers, meaning peers that work with some other GPU. One such failure isn't enough,
 // because it could be a bad link.
 func (r pairResults) isAtFault(uuid string, gpus []string) bool {
-	hasNeverWorked := func(uuid string) bool { return len(r.peersWith(uuid, gpus, pairResult.works)) == 0 }
-	witnesses := slices.DeleteFunc(r.peersWith(uuid, gpus, pairResult.hasFailed), hasNeverWorked)
-	return len(witnesses) >= 2 && hasNeverWorked(uuid)
+	worksWithAny := func(uuid string) bool { return len(r.peersWith(uuid, gpus, pairResult.works)) > 0 }
+	if worksWithAny(uuid) {
+		return false
+	}
+
+	failuresWithGoodPeers := 0
+	for _, peer := range r.peersWith(uuid, gpus, pairResult.hasFailed) {
+		if worksWithAny(peer) {
+			failuresWithGoodPeers++
+		}
+	}
+	return failuresWithGoodPeers >= 2
 }
 
 // failedPeers returns the GPUs that uuid failed with, leaving out failures for which only the peer is to blame.
 func (r pairResults) failedPeers(uuid string, gpus []string) []string {
-	failed := r.peersWith(uuid, gpus, pairResult.hasFailed)
-	return slices.DeleteFunc(failed, func(peer string) bool {
-		return r.isAtFault(peer, gpus) && !r.isAtFault(uuid, gpus)
-	})
+	onlyPeerAtFault := func(peer string) bool { return r.isAtFault(peer, gpus) && !r.isAtFault(uuid, gpus) }
+	return slices.DeleteFunc(r.peersWith(uuid, gpus, pairResult.hasFailed), onlyPeerAtFault)
 }

@@ -81,7 +81,7 @@ func Run(ctx context.Context, c Config) map[string]gpu.HealthCheck {
 	}
 	tests.Wait()
 
-	c.addPeers(ctx, results)
+	c.checkPeerCopies(ctx, results)
 	return results
 }
 

@@ -68,10 +68,10 @@ func (f *Fake) Set(inventory gpu.Inventory) {
 }
 
 // ReloadDriver simulates a driver reload by setting DriverLoadID in the status.
-func (f *Fake) ReloadDriver(load string) {
+func (f *Fake) ReloadDriver(loadID string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.status.DriverLoadID = load
+	f.status.DriverLoadID = loadID
 }
 
 // SetSamples replaces the samples of all devices.

@@ -48,8 +48,8 @@ func buildStub(ctx context.Context, source, out string, flags []string) error {
 
 	args := []string{"-shared", "-fPIC", "-w", "-I" + headerDir, "-o", out, filepath.Join(packageDir, source)}
 	args = append(args, flags...)
-	if text, err := exec.CommandContext(ctx, "gcc", args...).CombinedOutput(); err != nil {
-		return fmt.Errorf("compile %s: %w\n%s", source, err, text)
+	if output, err := exec.CommandContext(ctx, "gcc", args...).CombinedOutput(); err != nil {
+		return fmt.Errorf("compile %s: %w\n%s", source, err, output)
 	}
 	return nil
 }

@@ -129,8 +129,8 @@ func sourceProblems(inventory gpu.Inventory) (problems []string) {
 }
 
 func deviceProblems(inventory gpu.Inventory, byUUID map[string]gpu.Info) (problems []string) {
-	minors := map[int64]string{}
-	buses := map[string]string{}
+	uuidByMinor := map[int64]string{}
+	uuidByBus := map[string]string{}
 	for _, d := range inventory.Devices {
 		bad := func(format string, args ...any) {
 			problems = append(problems, d.UUID+": "+fmt.Sprintf(format, args...))
@@ -159,14 +159,14 @@ func deviceProblems(inventory gpu.Inventory, byUUID map[string]gpu.Info) (proble
 			continue
 		}
 
-		if other, ok := minors[d.Minor]; ok {
+		if other, ok := uuidByMinor[d.Minor]; ok {
 			bad("minor %d is also used by %s", d.Minor, other)
 		}
-		if other, ok := buses[d.PCIBusID]; ok && d.PCIBusID != "" {
+		if other, ok := uuidByBus[d.PCIBusID]; ok && d.PCIBusID != "" {
 			bad("PCI address %s is also used by %s", d.PCIBusID, other)
 		}
-		minors[d.Minor] = d.UUID
-		buses[d.PCIBusID] = d.UUID
+		uuidByMinor[d.Minor] = d.UUID
+		uuidByBus[d.PCIBusID] = d.UUID
 	}
 	return problems
 }

@@ -36,8 +36,8 @@ func liveSuite(t *testing.T, open func(t *testing.T) gpu.Driver) {
 				t.Error(problem)
 			}
 
-			for _, r := range samples {
-				clear(r.Values)
+			for _, sample := range samples {
+				clear(sample.Values)
 			}
 			clear(samples)
 		}
@@ -151,39 +151,39 @@ var (
 // SampleProblems returns the ways in which samples are invalid or inconsistent with inventory.
 func SampleProblems(inventory gpu.Inventory, samples []gpu.Sample, now time.Time) (problems []string) {
 	seen := map[string]bool{}
-	for _, r := range samples {
+	for _, sample := range samples {
 		bad := func(format string, args ...any) {
-			problems = append(problems, "sample for "+r.UUID+": "+fmt.Sprintf(format, args...))
+			problems = append(problems, "sample for "+sample.UUID+": "+fmt.Sprintf(format, args...))
 		}
 
-		if !hasDevice(inventory, r.UUID) {
+		if !hasDevice(inventory, sample.UUID) {
 			bad("device isn't on this node")
 		}
-		if seen[r.UUID] {
+		if seen[sample.UUID] {
 			bad("duplicate entry")
 		}
-		seen[r.UUID] = true
+		seen[sample.UUID] = true
 
-		if r.At.IsZero() || r.At.After(now) {
-			bad("timestamp %s is invalid (now %s)", r.At, now)
+		if sample.At.IsZero() || sample.At.After(now) {
+			bad("timestamp %s is invalid (now %s)", sample.At, now)
 		}
-		if len(r.Values) == 0 {
+		if len(sample.Values) == 0 {
 			bad("empty samples should be omitted")
 		}
 
-		for q, v := range r.Values {
+		for quantity, value := range sample.Values {
 			switch {
-			case math.IsNaN(v) || math.IsInf(v, 0) || v < 0:
-				bad("%s is %v", q, v)
-			case slices.Contains(ratios, q) && v > 1:
-				bad("%s is %v, want at most 1", q, v)
-			case slices.Contains(flags, q) && v != 0 && v != 1:
-				bad("%s is %v, want 0 or 1", q, v)
+			case math.IsNaN(value) || math.IsInf(value, 0) || value < 0:
+				bad("%s is %v", quantity, value)
+			case slices.Contains(ratios, quantity) && value > 1:
+				bad("%s is %v, want at most 1", quantity, value)
+			case slices.Contains(flags, quantity) && value != 0 && value != 1:
+				bad("%s is %v, want 0 or 1", quantity, value)
 			}
 		}
 
-		usedAndFree := r.Values[gpu.MemoryUsed] + r.Values[gpu.MemoryFree]
-		total := r.Values[gpu.MemoryTotal]
+		usedAndFree := sample.Values[gpu.MemoryUsed] + sample.Values[gpu.MemoryFree]
+		total := sample.Values[gpu.MemoryTotal]
 		if usedAndFree > total {
 			bad("used plus free memory is %v bytes, but total is %v", usedAndFree, total)
 		}
