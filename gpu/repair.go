@@ -12,8 +12,8 @@ import (
 )
 
 // A repair tries to fix a faulty GPU by resetting it or by rebooting its node, and then runs a health check. The
-// cluster tracks each repair in a RepairOrder, and drains the affected GPUs so that no new runs (users' containers) start on
-// them. The node performs the steps that touch the hardware, and reports each outcome in a RepairResult.
+// cluster tracks each repair in a RepairOrder, and drains the affected GPUs so that no new runs (users' containers)
+// start on them. The node performs the steps that touch the hardware, and reports each outcome in a RepairResult.
 
 // ReasonRepairFailed is the fault reason for a GPU whose repair has failed.
 const ReasonRepairFailed = "repair_failed"
@@ -26,7 +26,7 @@ type RepairStep string
 const (
 	RepairWaiting   RepairStep = "waiting" // waiting for the GPU's runs to finish
 	RepairResetting RepairStep = "resetting"
-	RepairDraining  RepairStep = "draining" // waiting for the node's runs to finish, and until a reboot is safe for Raft
+	RepairDraining  RepairStep = "draining" // waiting for the node's runs to finish, and for a safe time to reboot
 	RepairRebooting RepairStep = "rebooting"
 	RepairTesting   RepairStep = "testing"
 	RepairSucceeded RepairStep = "succeeded"
