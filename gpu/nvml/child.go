@@ -15,9 +15,10 @@ import (
 	"time"
 )
 
-// child is berthd's handle on a child process that calls NVML. berthd writes requests to the process's stdin, and reads
-// messages from its stdout. Before answering a request, the process announces each step of its work, such as the calls
-// to one GPU. After a hang or a crash, the latest step therefore identifies the GPU that caused it.
+// child is berthd's handle on a child process that calls NVML, NVIDIA's driver library, which can hang or crash.
+// berthd writes requests to the process's stdin, and reads messages from its stdout. The process divides its work on a
+// request into steps, such as the calls to one GPU, and announces each step before starting it. After a hang or a
+// crash, the latest step therefore identifies the GPU that's to blame.
 //
 // A child goes through the states started → ready → failed → exited, and may skip ready. A child that's stuck in the
 // driver may never exit.
@@ -33,8 +34,8 @@ type child struct {
 	started   time.Time
 	onStepEnd func(step, time.Duration)
 
-	// Driver uses these fields to decide when to replace the child, and what it means if the child fails.
-	driverLoad  string      // the driverLoadID at the time the child started
+	// Driver uses these fields to decide when to replace the child, and whether to blame a failure on the whole driver.
+	driverLoad  string      // result of driverLoadID when the child started; a new value means a driver reload
 	listed      bool        // whether the child has listed the devices; guarded by Driver.mu
 	gpuAnswered atomic.Bool // whether any GPU has completed a step
 
@@ -186,6 +187,7 @@ func (c *child) advanceRequest(r response) (p *pendingRequest, previous currentS
 	return p, previous
 }
 
+// stepOf returns the step that a request is currently in.
 func (c *child) stepOf(p *pendingRequest) currentStep {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -13,6 +13,10 @@ import (
 	"berth/internal/words"
 )
 
+// Driver calls NVML, NVIDIA's driver library, in a child process, because the library can hang or crash. This file
+// sends requests to that child and detects hangs. There are three layers: call limits concurrency and honors the
+// caller's context, request picks a child and retries, and exchange talks to one particular child.
+
 // call sends a request to the NVML child process, and decodes the answer into reply. slot is a semaphore that admits
 // one request at a time. If ctx is done first, call returns, but the slot stays taken until the request finishes.
 func (d *Driver) call(ctx context.Context, slot chan struct{}, method string, args, reply any) error {
@@ -73,7 +77,8 @@ func (d *Driver) beginCall() error {
 var errReplaced = errors.New("NVML helper process was replaced")
 
 // request sends one request to the child, starting a child if none is running. If the child hangs or crashes while
-// calling a GPU, request retries with a new child that skips that GPU.
+// calling a GPU, request retries with a new child that skips that GPU. Along with the result, it returns the child that
+// it tried last, or nil if none was available.
 func (d *Driver) request(method string, args any) (*child, json.RawMessage, error) {
 	for {
 		c, err := d.currentChild()
@@ -118,8 +123,8 @@ func (d *Driver) exchange(c *child, method string, args any) (json.RawMessage, e
 	return d.awaitAnswer(c, method, p)
 }
 
-// awaitAnswer waits for the answer to a request. The child reports each step, such as the calls to one GPU, and each
-// step has its own timeout. That way, a host with many GPUs doesn't need a longer one.
+// awaitAnswer waits for the answer to a request. The child reports each step of its work, such as the calls to one GPU.
+// The timeout applies to each step rather than to the whole request, so it doesn't have to grow with the GPU count.
 func (d *Driver) awaitAnswer(c *child, method string, p *pendingRequest) (json.RawMessage, error) {
 	for {
 		current := c.stepOf(p)
@@ -148,10 +153,11 @@ func (d *Driver) stepTimeout(method string, s step) time.Duration {
 		// This request is queued behind another one, which has its own timeout.
 		return math.MaxInt64
 	case s.GPU != noGPU && (s.IsWaking || d.isProbing()):
-		// The driver may be initializing a GPU, either for this step or for another process that's probing a
-		// failed GPU. That can delay the calls to every GPU.
+		// The driver may be initializing a GPU, either for this step or for a probe (a separate process that tests
+		// whether a failed GPU works again). Initializing one GPU can delay the calls to all of them.
 		return max(d.cfg.WakeTimeout, d.hangTimeout())
 	case s.GPU == noGPU && method == methodWatch:
+		// This step may spend up to WatchInterval waiting for events.
 		return d.cfg.WatchInterval + d.hangTimeout()
 	}
 	return d.hangTimeout()
@@ -186,7 +192,7 @@ func (d *Driver) failChild(c *child, reason error, index int) {
 		return
 	}
 	if c != d.child {
-		// A probe or a replaced child doesn't affect the driver's state.
+		// c has already been replaced, or was only testing a failed GPU, so the driver's state isn't affected.
 		c.kill(reason)
 		return
 	}
@@ -213,7 +219,7 @@ func (d *Driver) failChild(c *child, reason error, index int) {
 }
 
 // replaceChild kills the current child, so that the next call starts a new one immediately. If the old process can't be
-// killed, it just gets no more requests. d.mu must be held.
+// killed, it's left running but receives no more requests. d.mu must be held.
 func (d *Driver) replaceChild() {
 	if d.child != nil {
 		d.child.kill(errReplaced)

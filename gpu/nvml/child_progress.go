@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// progress reports one request's steps from the NVML child process to its parent, berthd. Each step is announced before
-// it starts, and the parent gives each one a timeout. Only one request calls GPUs at a time, so the parent knows which
-// GPU caused a hang or a crash.
+// progress reports the work on one request from the NVML child process to its parent, berthd. The work is divided into
+// steps, such as the calls to one GPU. The child announces each step before starting it, and the parent applies a
+// timeout to each. Only one request calls GPUs at a time, so the parent knows which GPU caused a hang or a crash.
 type progress struct {
 	server  *server
 	id      uint64 // the request's ID
@@ -71,9 +71,11 @@ func (p *progress) send(next step) {
 	}
 }
 
-// repeatStep resends the current step if it has started another NVML call. That makes the step's timeout apply to each
-// call separately, so the parent can tell a slow driver from a hung one. NumCgoCall also counts the calls of another
-// request, but there are only a few, because that request soon blocks on server.gpuMu.
+// repeatStep resends the current step if another NVML call has started since the step was last sent. Resending restarts
+// the parent's timeout, which thus applies to each call separately, so a slow driver isn't mistaken for a hung one.
+//
+// New calls are detected with NumCgoCall, which counts the whole process. A concurrent request can add only a few
+// calls to that count, because it soon blocks on server.gpuMu.
 func (p *progress) repeatStep() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -90,7 +92,7 @@ func (p *progress) repeatStep() {
 	p.timer.Reset(progressInterval)
 }
 
-// beginHostCall restarts the timeout before a call that doesn't involve a GPU.
+// beginHostCall announces a call that doesn't involve any GPU, which restarts the parent's timeout.
 func (p *progress) beginHostCall() {
 	p.endGPUCalls()
 	p.send(step{GPU: noGPU})

@@ -8,7 +8,10 @@ import (
 	"berth/internal/message"
 )
 
-// The methods that the NVML child process serves, with their argument and result types.
+// berthd calls NVML, NVIDIA's driver library, in a child process. This file defines the JSON messages that the two
+// exchange over the child's stdin and stdout.
+
+// The methods that the child serves, with their argument and result types.
 const (
 	methodHello     = "hello"     // settings → nothing; loads NVML
 	methodInventory = "inventory" // nothing → inventoryReply
@@ -26,8 +29,8 @@ type request struct {
 	Args   json.RawMessage `json:"args,omitempty"`
 }
 
-// response is a JSON message from the child. The child sends one with Step set for each step of a request, and then one
-// without Step as the answer.
+// response is a JSON message from the child. For each request, the child sends any number of progress reports, which
+// have Step set, followed by the answer, which doesn't.
 type response struct {
 	ID     uint64          `json:"id"`
 	Error  string          `json:"error,omitempty"`
@@ -87,16 +90,18 @@ type failure struct {
 	Error  string `json:"error"`
 }
 
-// migInstance identifies a MIG device in /proc/driver/nvidia/capabilities.
+// migInstance identifies a MIG device (a partition of a GPU) in /proc/driver/nvidia/capabilities.
 type migInstance struct {
 	GPUInstance     int `json:"gi"`
 	ComputeInstance int `json:"ci"`
 }
 
+// watchArgs holds the arguments of methodWatch, which waits up to WaitMillis milliseconds for GPU events.
 type watchArgs struct {
 	WaitMillis uint32 `json:"wait_millis"`
 }
 
+// watchReply is the result of methodWatch.
 type watchReply struct {
 	Events []gpu.Event     `json:"events,omitempty"`
 	Failed map[int]failure `json:"failed,omitempty"` // GPUs that the driver has lost, keyed by index

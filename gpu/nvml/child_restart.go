@@ -8,6 +8,9 @@ import (
 	"berth/gpu"
 )
 
+// Driver calls NVML in a child process. This file starts that child on demand, and restarts it with exponential backoff
+// after a hang or a crash.
+
 // currentChild returns the NVML child process, starting one if necessary. After the whole driver has failed, no new
 // child starts until the failed one has exited and the backoff has elapsed.
 func (d *Driver) currentChild() (*child, error) {
@@ -56,7 +59,7 @@ func (d *Driver) currentChild() (*child, error) {
 
 	// Adding to d.calls can't race with the Wait in Close, because d.mu is held and the Driver isn't closed.
 	d.calls.Go(func() {
-		_ = d.initChild(c, set) // an error fails the child, and requests get it from there
+		_ = d.initChild(c, set) // on error, the child is killed, and requests see the error through c.failure
 	})
 	return c, nil
 }
@@ -88,9 +91,12 @@ func (d *Driver) initChild(c *child, set settings) error {
 // childExited handles the exit of a child process. If it was the current child, it delays the start of the next one.
 func (d *Driver) childExited(c *child, reason error) {
 	if errors.Is(reason, errKilled) {
+		// An operator or the kernel killed the child, so no GPU is to blame. failChild does nothing if the child has
+		// just been replaced.
 		d.replaceKilledChild(c, reason)
 		d.failChild(c, reason, noGPU)
 	} else {
+		// The child crashed, so blame the GPU that it was calling, if any.
 		d.failChild(c, reason, c.calledGPU())
 	}
 
@@ -109,8 +115,8 @@ func (d *Driver) childExited(c *child, reason error) {
 	d.delayRestart()
 }
 
-// replaceKilledChild lets a new child take over the requests of one that was killed, unless children are being killed
-// repeatedly.
+// replaceKilledChild lets a new child immediately take over the requests of one that was killed from outside berthd.
+// If another child was killed within the last MaxBackoff, c isn't replaced, and the usual restart backoff applies.
 func (d *Driver) replaceKilledChild(c *child, reason error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

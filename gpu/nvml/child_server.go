@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// childGCPercent is set low to save memory. Every node runs this child process, and it allocates little.
+// childGCPercent is the child process's GOGC. It's low to save memory on every node, and the child allocates little.
 const childGCPercent = 50
 
 // ChildMain is the main function of Driver's child process. It answers requests from stdin until stdin is closed.
@@ -43,7 +43,7 @@ type server struct {
 	outMu sync.Mutex
 	out   io.Writer
 
-	// lib and settings are set by hello. If hello fails, the parent sends no further requests.
+	// lib and settings are set by the first request, hello. If hello fails, the parent sends no further requests.
 	lib      *library
 	settings settings
 
@@ -105,6 +105,7 @@ func (s *server) send(answer response) {
 	}
 }
 
+// dispatch runs the method that r names. The method uses p to tell the parent which GPU it's about to call.
 func (s *server) dispatch(r request, p *progress) (any, error) {
 	switch r.Method {
 	case methodHello:

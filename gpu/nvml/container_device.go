@@ -31,7 +31,9 @@ type containerDevice struct {
 	root string
 }
 
-// ContainerDevice implements [gpu.Driver]. It omits shared and graphics device nodes that don't exist on the host.
+// ContainerDevice implements [gpu.Driver]. It returns the device nodes, driver files and environment variables that a
+// container needs in order to use a GPU or a MIG device (a partition of a GPU). Shared and graphics device nodes that
+// don't exist on the host are omitted.
 func (d *Driver) ContainerDevice(info gpu.Info) gpu.ContainerDevice {
 	d.mu.Lock()
 	latest := &d.devices.latest
@@ -60,7 +62,8 @@ func (d *Driver) ContainerDevice(info gpu.Info) gpu.ContainerDevice {
 		c.Nodes = append(c.Nodes, gpuNode)
 	}
 
-	// A MIG device also needs its capability nodes. For those, fall back to the numbers in /proc.
+	// A MIG device also needs the capability nodes that grant access to it. If they don't exist on the host, fall back
+	// to the numbers in /proc.
 	if info.Parent != "" {
 		for _, file := range mig.capabilities(info.Minor) {
 			node, ok := capabilityNode(c.root, file)

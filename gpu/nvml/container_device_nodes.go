@@ -29,7 +29,8 @@ const modprobeTimeout = 10 * time.Second
 // makeControlNodes creates the missing device nodes that NVML needs, as nvidia-modprobe
 // does. Many hosts have no service that creates these nodes at boot.
 func makeControlNodes(root string) error {
-	// The driver numbers the GPUs without gaps, so counting them is enough. Reading their files in /proc can hang.
+	// The driver numbers the GPUs without gaps, so counting them is enough. Don't read their files in /proc for the
+	// numbers, because that can hang.
 	gpus, _ := filepath.Glob(filepath.Join(root, "proc/driver/nvidia/gpus/*")) // the pattern is valid
 	var nodes []gpu.DeviceNode
 	for i := range gpus {
@@ -46,7 +47,7 @@ func makeUVMNodes(root string) error {
 	}
 
 	major := majorOf(root, "nvidia-uvm")
-	if major == 0 {
+	if major == 0 { // the module isn't loaded
 		ctx, cancel := context.WithTimeout(context.Background(), modprobeTimeout)
 		defer cancel()
 		if out, err := exec.CommandContext(ctx, "modprobe", "nvidia-uvm").CombinedOutput(); err != nil {
@@ -103,6 +104,7 @@ func makeNodes(root string, nodes ...gpu.DeviceNode) error {
 
 // hasDeviceNode reports whether a device node exists on the host.
 func hasDeviceNode(root, name string) bool {
+	// addNode does the check. The node that it adds to scratch is thrown away.
 	scratch := containerDevice{root: root}
 	return scratch.addNode(name)
 }

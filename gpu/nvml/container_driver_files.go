@@ -20,8 +20,9 @@ import (
 // openCLFile tells OpenCL programs the name of the driver's library.
 const openCLFile = "/etc/OpenCL/vendors/nvidia.icd"
 
-// discoverFiles returns the driver's libraries, programs and firmware under root, as found by NVIDIA's container
-// toolkit, without hooks or sockets. If CUDA can't work in containers, problem says why and what to do.
+// discoverFiles returns the driver's libraries, programs and firmware that a GPU container needs mounted. It uses
+// NVIDIA's container toolkit to find them under root, and leaves out the toolkit's hooks and sockets. It also creates
+// CUDA's device nodes if they're missing. If CUDA can't work in containers, problem says why and what to do.
 func discoverFiles(root, version string) (files []gpu.DriverFile, problem message.Text) {
 	taken := map[string]bool{}
 	for _, f := range findFiles(root, version) {
@@ -78,8 +79,8 @@ func missingCUDA(root, version string) message.Text {
 		Advise("Install the driver's CUDA library (libcuda1 on Debian)")
 }
 
-// findFiles returns the driver files that nvcdi finds. If nvcdi fails, it returns no files and drops the error, because
-// missingCUDA gives better advice.
+// findFiles returns the driver files found by nvcdi, the discovery library in NVIDIA's container toolkit. If nvcdi
+// fails, findFiles returns no files and drops the error, because missingCUDA gives better advice.
 func findFiles(root, version string) (found []gpu.DriverFile) {
 	quiet := logrus.New()
 	quiet.SetLevel(logrus.ErrorLevel)
@@ -146,6 +147,7 @@ func containerMounts(f gpu.DriverFile) []gpu.DriverFile {
 // sonameOf returns a library's soname, falling back to its file name. It returns false if the library can't be read or
 // was built for another architecture.
 func sonameOf(file string) (string, bool) {
+	// Our own executable tells us which architecture to expect.
 	self, err := elf.Open("/proc/self/exe")
 	if err != nil {
 		return "", false

@@ -16,8 +16,8 @@ var graphicsFiles = []string{
 	"vulkan/icd.d/nvidia*.json", "vulkan/implicit_layer.d/nvidia*.json", "nvidia/nvoptix.bin",
 }
 
-// addGraphics adds the files and device nodes that programs need for headless rendering. MIG devices can't render, so
-// they get none.
+// addGraphics adds the files and device nodes that programs need for headless rendering. It adds nothing for a MIG
+// device (a partition of a GPU), because those can't render.
 func (c *containerDevice) addGraphics(info gpu.Info) {
 	if info.Parent != "" {
 		return

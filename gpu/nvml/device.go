@@ -13,7 +13,9 @@ import (
 	"berth/gpu/plausible"
 )
 
-// device is a GPU or MIG device with its NVML handle.
+// device is a GPU or a MIG device (a partition of a GPU), with its NVML handle. Devices exist only in the child process
+// that loads NVML on berthd's behalf. Before calling a GPU, the child announces the call through a progress value, so
+// that berthd knows which GPU to blame for a hang.
 type device struct {
 	nvml.Device
 	info       gpu.Info
@@ -72,7 +74,8 @@ func (s *server) list(p *progress) (deviceList, error) {
 
 		p.beginGPUCall(i, true /* waking */)
 		d, ret := s.readDevice(i)
-		if d == nil && ret == nvml.ERROR_INVALID_ARGUMENT { // the count was too high
+		if d == nil && ret == nvml.ERROR_INVALID_ARGUMENT {
+			// There is no GPU with this index, so the driver's count was too high.
 			l.count = i
 			break
 		}
@@ -142,8 +145,8 @@ func pciAddress(pci nvml.PciInfo) string {
 	return fmt.Sprintf("%08X:%02X:%02X.0", pci.Domain, pci.Bus, pci.Device)
 }
 
-// pciDir returns the sysfs directory for a PCI address. The address has an eight-digit domain, but the kernel omits the
-// first four digits if they're zeros.
+// pciDir returns the sysfs directory for a PCI address in the format of pciAddress. That format has an eight-digit
+// domain, but the kernel omits the first four digits if they're zeros.
 func pciDir(root, address string) string {
 	name := strings.TrimPrefix(strings.ToLower(address), "0000")
 	return filepath.Join(root, "sys/bus/pci/devices", name)

@@ -14,7 +14,7 @@ type infoROMResult struct {
 
 // Validating an InfoROM reads all of it from flash memory, which is slow.
 const (
-	// infoROMInterval is the time between validations, and is the same as DCGM's.
+	// infoROMInterval is the time between validations. It matches DCGM, NVIDIA's own monitoring tool.
 	infoROMInterval = time.Hour
 	// corruptInfoROMInterval is shorter, so that the fault clears soon after a repair.
 	corruptInfoROMInterval = time.Minute
@@ -22,7 +22,7 @@ const (
 	infoROMTimePerRequest = time.Second
 )
 
-// validateInfoROMs validates the InfoROMs that are due.
+// validateInfoROMs validates the InfoROM of each GPU that's due for a check, and stores the results in s.cache.
 func (s *server) validateInfoROMs(devices []*device, p *progress, now func() time.Time) {
 	start := now()
 	for _, d := range devices {
@@ -35,7 +35,8 @@ func (s *server) validateInfoROMs(devices []*device, p *progress, now func() tim
 			continue
 		}
 
-		p.beginGPUCall(d.gpu, true /* waking */) // waking gets the longer timeout
+		// Announce the call as if it woke the GPU, so that the parent process allows it a longer timeout.
+		p.beginGPUCall(d.gpu, true /* waking */)
 		ret := d.ValidateInforom()
 		result := infoROMResult{known: ret == nvml.SUCCESS, next: now().Add(infoROMInterval)}
 		if ret == nvml.ERROR_CORRUPTED_INFOROM {

@@ -8,7 +8,8 @@ import (
 	"berth/gpu"
 )
 
-// knownDevices lists all of the host's devices, including unresponsive ones. It's what Config.KnownFile stores.
+// knownDevices lists all of the host's devices, including unresponsive ones. It's saved in Config.KnownFile, so that
+// berthd still knows about a GPU that doesn't respond after a restart.
 type knownDevices struct {
 	Known       []gpu.Info  `json:"devices"`
 	SwitchPorts switchPorts `json:"switch_ports,omitempty"`

@@ -12,8 +12,8 @@ import (
 	"berth/gpu"
 )
 
-// memoryKind says how a GPU's memory relates to the host's. Only with dedicated memory does the amount in use show what
-// programs have left behind on the GPU.
+// memoryKind says how a GPU's memory relates to the host's. The kind matters when checking whether programs have left
+// allocations behind on a GPU, because the amount in use shows that only for dedicated memory.
 type memoryKind int
 
 const (
@@ -39,6 +39,8 @@ const maxNUMANodes = 1024
 // describeMemory fills in the size and kind of a GPU's memory.
 func (s *server) describeMemory(d *device) nvml.Return {
 	memory, ret := d.GetMemoryInfo()
+
+	// An integrated GPU has no memory of its own, so report the host's memory size.
 	integrated := ret == nvml.ERROR_NOT_SUPPORTED || (ret == nvml.SUCCESS && integratedTypes.MatchString(d.info.Type))
 	if integrated {
 		d.memory = integratedMemory
@@ -79,9 +81,9 @@ func (s *server) readIntegratedMemory(d *device, v values) nvml.Return {
 	return nvml.SUCCESS
 }
 
-// ProcessorMemoryMiB returns the total memory of the NUMA nodes that have CPUs, on a host whose GPUs are NUMA
-// nodes too. On such a host, the kernel's total includes GPU memory once the driver has initialized the GPUs.
-// On other hosts, it returns 0.
+// ProcessorMemoryMiB returns the amount of CPU memory on a host whose kernel manages GPU memory as NUMA nodes. On such
+// a host, the kernel's total is misleading, because it includes GPU memory once the driver has initialized the GPUs.
+// ProcessorMemoryMiB therefore adds up only the NUMA nodes that have CPUs. On other hosts, it returns 0.
 func ProcessorMemoryMiB(root string) (sum int64) {
 	// Glob fails only on an invalid pattern.
 	numaGPUs, _ := filepath.Glob(filepath.Join(root, "proc/driver/nvidia/gpus/*/numa_status"))

@@ -13,8 +13,8 @@ import (
 // maxPCIeLanes is the widest link that PCIe defines.
 const maxPCIeLanes = 32
 
-// readPCIeWidth reads the current and expected width of the PCIe link. A GPU may turn lanes off to save power, so a
-// narrow link is reported only if it was measured while the GPU wasn't saving power.
+// readPCIeWidth stores the current and expected width of a GPU's PCIe link in v, in lanes. A GPU may turn lanes off to
+// save power, so a narrow link is reported only if it was measured while the GPU wasn't saving power.
 func (s *server) readPCIeWidth(d *device, v values) {
 	if !s.lib.hasAll("nvmlDeviceGetCurrPcieLinkWidth", "nvmlDeviceGetMaxPcieLinkWidth") || s.usesC2C(d) {
 		return
@@ -48,16 +48,19 @@ func (s *server) readPCIeWidth(d *device, v values) {
 // minSharedLanes is the fewest lanes that a card gets when a motherboard splits a port's lanes among slots and disks.
 const minSharedLanes = 4
 
-// wiredLanes returns how many lanes are wired to a GPU that's currently using width lanes. Without evidence of more
-// lanes, it returns width, in which case the agent notices a link only if it gets narrower.
+// wiredLanes estimates how many lanes are wired to a GPU that's currently using width lanes. Without evidence of more
+// lanes, it returns width. The link then counts as healthy, and the node's agent reports it only if it gets narrower.
 func (s *server) wiredLanes(d *device, width int) int {
 	slot := slotWidth(s.settings.Root, d.info.PCIBusID)
 	switch {
 	case d.info.IsWorkstationCard() && width >= minSharedLanes:
+		// The motherboard may have given the port's other lanes to another slot or a disk.
 		return width
-	case slot >= width && !s.isInVirtualMachine(d): // a virtual machine's slots are made up
+	case slot >= width && !s.isInVirtualMachine(d):
+		// Trust the slot's width on real hardware only, because a virtual machine's slots are made up.
 		return slot
 	case isBoardModule(d.info.Model):
+		// A module on a GPU board, such as an SXM module, is expected to use all the lanes that it supports.
 		return maxPCIeLanes
 	}
 	return width
@@ -96,7 +99,8 @@ func (s *server) usesC2C(d *device) bool {
 	return ret == nvml.SUCCESS && info.IsC2cEnabled != 0
 }
 
-// savesPower reports whether a GPU is in a lower performance state than those that CUDA programs run in.
+// savesPower reports whether a GPU is saving power. CUDA programs run in performance states P0 to P2, and states with
+// higher numbers are slower.
 func (s *server) savesPower(d *device) bool {
 	if !s.lib.has("nvmlDeviceGetPerformanceState") {
 		return false

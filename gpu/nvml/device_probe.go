@@ -6,14 +6,17 @@ import (
 	"time"
 )
 
+// Driver calls NVML in a child process, the main child, which skips the GPUs that have stopped responding. To find out
+// whether such a GPU has recovered, Driver periodically runs a probe: a short-lived extra child that calls only that
+// GPU. If the GPU hangs again, only the probe is lost.
+
 // maxProbeDoublings caps the delay between probes of a GPU, at about an hour with the default MaxBackoff.
 const maxProbeDoublings = 6
 
 // errProbed is the reason that probe gives for killing its child process when it's done.
 var errProbed = errors.New("probe finished")
 
-// startProbes starts a probe for each failed GPU whose backoff has elapsed. A probe uses a separate process to test
-// whether the GPU responds again. d.mu must be held.
+// startProbes starts a probe for each failed GPU whose backoff has elapsed. d.mu must be held.
 func (d *Driver) startProbes() {
 	if d.isClosed() || d.resetting {
 		return
@@ -22,7 +25,7 @@ func (d *Driver) startProbes() {
 	for _, index := range d.devices.failedIndexes() {
 		f := d.devices.failed[index]
 		if f.nextProbe.IsZero() {
-			f.nextProbe = d.nextProbe(f)
+			f.nextProbe = d.nextProbe(f) // the GPU has just failed, so schedule its first probe
 		}
 		stillProbing := f.process != nil && d.processes[f.process]
 		if time.Now().Before(f.nextProbe) || stillProbing {
@@ -47,7 +50,7 @@ func (d *Driver) RetryFailed() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	d.devices.filter.Retry()
+	d.devices.filter.Retry() // also give GPUs that reported impossible values another chance
 	for _, f := range d.devices.failed {
 		f.probes = 0
 		f.nextProbe = time.Now()
@@ -60,8 +63,8 @@ func (d *Driver) nextProbe(f *failedGPU) time.Time {
 	return time.Now().Add(delay)
 }
 
-// probe tests a failed GPU with c, a child that calls only that GPU. If the GPU has recovered, probe replaces the main
-// child, so that the new one calls the GPU again.
+// probe uses the child process c to test whether the failed GPU with the given index responds again. If it does, probe
+// restarts the main child, because a running child keeps skipping the GPUs that had failed when it started.
 func (d *Driver) probe(c *child, index int) {
 	err := d.sendProbeRequests(c, index)
 	c.kill(errProbed)
@@ -72,7 +75,7 @@ func (d *Driver) probe(c *child, index int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	// The failure may have been forgotten or replaced while the probe was running.
+	// While the probe was running, the GPU's failure record may have been deleted, or taken over by a newer probe.
 	f := d.devices.failed[index]
 	if f == nil || f.process != c {
 		return

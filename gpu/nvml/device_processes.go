@@ -8,8 +8,8 @@ import (
 	"berth/gpu"
 )
 
-// processesOf lists a device's compute and graphics processes. On a GPU in MIG mode, processes are listed only under
-// the MIG devices.
+// processesOf lists a device's compute and graphics processes, each one once. If a GPU is partitioned into MIG devices,
+// its processes are listed only under those devices.
 func (s *server) processesOf(d *device) (processes []gpu.Process) {
 	if d.migEnabled {
 		return nil

@@ -24,13 +24,14 @@ const resetTimeout = 5 * time.Minute
 
 var errResetHangs = errors.New(resetProgram + " timed out")
 
-// fabricPrograms lists the programs that keep all of the GPUs' NVLinks working, by the truncated names that the kernel
-// reports. They keep running during a reset: on Ampere, a GPU behind NVSwitches can be reset on its own only while the
-// fabric manager is running.
+// fabricPrograms lists the programs that keep the NVLinks between GPUs working, by the truncated names that the kernel
+// reports. FindOpeners ignores them, because they must keep running during a reset: on Ampere, a GPU behind NVSwitches
+// can be reset on its own only while the fabric manager is running.
 var fabricPrograms = []string{fabricManagerName, "nvidia-imex"}
 
-// FindOpeners implements [gpu.Driver]. It searches /proc, because NVML lists only compute and graphics processes,
-// while any open file descriptor for a GPU blocks a reset.
+// FindOpeners implements [gpu.Driver]. It returns the PIDs of the processes that would block a reset of the GPUs. Any
+// open file descriptor for a GPU does that, so FindOpeners searches /proc. NVML lists only compute and graphics
+// processes.
 func (d *Driver) FindOpeners(gpus []gpu.Info) (pids []int, err error) {
 	proc := filepath.Join(d.cfg.Root, "proc")
 	entries, err := os.ReadDir(proc)
@@ -76,6 +77,7 @@ func hasGPUOpen(dir string, gpus []gpu.Info) bool {
 	return false
 }
 
+// isChild reports whether pid is one of the child processes that call NVML for d.
 func (d *Driver) isChild(pid int) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -93,12 +95,12 @@ func (d *Driver) Reset(ctx context.Context, gpus []gpu.Info) error {
 	d.suspendChildren(ctx)
 	resetErr := resetGPUs(ctx, gpus, resetTimeout)
 
-	// Resume monitoring whether or not the reset worked.
+	// Resume monitoring whether or not the reset worked, and give GPUs that reported impossible values another chance.
 	d.mu.Lock()
 	d.resetting = false
 	d.devices.filter.Retry()
 	for _, answer := range d.slow.answers {
-		answer.at = time.Time{} // a cached answer from before the reset would bring the fault back
+		answer.at = time.Time{} // expire it, because a cached answer from before the reset would bring the fault back
 	}
 	if resetErr == nil {
 		for _, g := range gpus {
@@ -113,7 +115,8 @@ func (d *Driver) Reset(ctx context.Context, gpus []gpu.Info) error {
 	ctx, cancel := context.WithTimeout(ctx, resetTimeout)
 	defer cancel()
 
-	// List the devices twice, because the first listing may have started during the reset.
+	// Refresh the device list. Do it twice, because the first round may only join a listing that started during the
+	// reset.
 	for range 2 {
 		listed, err := d.startListing()
 		if err != nil {
@@ -151,8 +154,8 @@ func (d *Driver) suspendChildren(ctx context.Context) {
 	}
 }
 
-// resetGPUs resets the GPUs with a single command. Persistence mode counts as a user of a GPU even without its daemon,
-// so it's turned off for the reset.
+// resetGPUs resets the GPUs with a single command. Persistence mode keeps a GPU in use even if nvidia-persistenced
+// isn't running, so resetGPUs turns the mode off for the reset.
 //
 // None of the host's GPUs are monitored in the meantime. To keep that gap short, all calls up to and including the
 // reset share one timeout. Canceling ctx doesn't interrupt a reset that has started.

@@ -10,7 +10,11 @@ import (
 	"berth/gpu"
 )
 
-// samples returns the samples of all devices.
+// This file runs in the child process that loads NVML, and takes samples. A sample holds one device's measurements at
+// one moment, such as its utilization, temperature and error counters. Old drivers lack many NVML functions, and
+// calling a missing one kills the process, so optional calls are guarded by lib.has.
+
+// samples returns a sample for each device.
 func (s *server) samples(p *progress) ([]gpu.Sample, error) {
 	devices, err := s.listOnce(p)
 	if err != nil {
@@ -18,7 +22,7 @@ func (s *server) samples(p *progress) ([]gpu.Sample, error) {
 	}
 
 	s.validateInfoROMs(devices, p, time.Now)
-	s.cache.fabricManager.current = false
+	s.cache.fabricManager.current = false // check again, once per request, whether the fabric manager is running
 	return readEachDevice(s, p, s.sampleOf)
 }
 
@@ -30,14 +34,15 @@ type sampleCache struct {
 	fabricManager fabricManager
 }
 
-// sampleOf returns one sample with all of a device's values, or none if the device is lost or reports no values.
+// sampleOf returns one sample with all of a device's values. It returns no sample if the driver has lost contact with
+// the device, or if the device reports no values.
 func (s *server) sampleOf(d *device) []gpu.Sample {
 	v := values{}
 	if ret := s.readMemory(d, v); ret != nvml.SUCCESS && ret != nvml.ERROR_NOT_SUPPORTED {
 		return nil
 	}
 
-	// A MIG device reports only its memory.
+	// A MIG device (a partition of a GPU) reports only its memory, so the remaining values are for whole GPUs.
 	if d.info.Parent == "" {
 		for _, r := range metricReaders {
 			if !s.lib.has(r.symbol) {
@@ -59,7 +64,8 @@ func (s *server) sampleOf(d *device) []gpu.Sample {
 
 	for q, value := range v {
 		if math.IsNaN(value) || math.IsInf(value, 0) {
-			v[q] = -1 // JSON can't encode NaN or Inf, and the parent rejects -1 as impossible too
+			// JSON can't encode NaN or Inf. Send -1 instead, which the parent process also rejects as impossible.
+			v[q] = -1
 		}
 	}
 	return []gpu.Sample{{UUID: d.info.UUID, At: time.Now(), Values: v}}
@@ -73,7 +79,8 @@ func (s *server) readHealth(d *device, v values) {
 		}
 	}
 
-	_, hasECC := v[gpu.ECCMode] // without ECC, the InfoROM has no records of faulty memory
+	// The InfoROM holds a GPU's records of faulty memory. A GPU without ECC has no such records, so ignore its InfoROM.
+	_, hasECC := v[gpu.ECCMode]
 	if result := s.cache.infoROMs[d.info.UUID]; result.known && hasECC {
 		v[gpu.InfoROMCorrupt] = boolValue(result.corrupt)
 	}
@@ -84,7 +91,7 @@ func (s *server) readHealth(d *device, v values) {
 
 // metricReader reads quantities with one NVML function.
 type metricReader struct {
-	symbol string
+	symbol string // the NVML function that read calls
 	read   func(nvml.Device, values) nvml.Return
 }
 
@@ -197,8 +204,8 @@ func withArgument[A any](
 	return func(d nvml.Device) (uint32, nvml.Return) { return read(d, argument) }
 }
 
-// usedMemoryOf reads only a device's memory use, because some of the other values take 20 ms each. It returns nothing
-// if the read fails, or if the device has no dedicated memory.
+// usedMemoryOf reads only a device's memory use. It's much faster than sampleOf, where some values take 20 ms each. It
+// returns nothing if the read fails, or if the device has no dedicated memory.
 func (s *server) usedMemoryOf(d *device) []gpu.MemoryUse {
 	if d.memory != dedicatedMemory {
 		return nil
@@ -242,8 +249,7 @@ func (s *server) readMemory(d *device, v values) nvml.Return {
 	return ret
 }
 
-// readThrottling reads the throttle reasons, which newer drivers call event
-// reasons.
+// readThrottling reads the bit mask that says why a GPU has lowered its clocks. Newer drivers call them event reasons.
 func (s *server) readThrottling(d *device, v values) {
 	switch {
 	case s.lib.has("nvmlDeviceGetCurrentClocksEventReasons"):
@@ -275,7 +281,7 @@ func (s *server) dropUsualThrottling(d *device, v values) {
 	v[gpu.ThrottleReasons] = float64(mask &^ gpu.ThrottledByHeat)
 }
 
-// readFields reads values that have no function of their own in NVML.
+// readFields reads the values that NVML offers only through GetFieldValues, rather than through their own functions.
 func readFields(d nvml.Device, v values) nvml.Return {
 	// The two lists are in the same order.
 	quantities := []gpu.Quantity{

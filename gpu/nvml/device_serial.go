@@ -26,7 +26,8 @@ func (s *server) readSerial(handle nvml.Device) string {
 	return serial
 }
 
-// serialText matches plausible serial numbers. A damaged InfoROM can contain arbitrary bytes.
+// serialText matches plausible serial numbers. The number comes from the GPU's flash memory (InfoROM), which can
+// contain arbitrary bytes if it's damaged.
 var serialText = regexp.MustCompile(`^[0-9A-Za-z][0-9A-Za-z._-]{0,29}$`)
 
 // isPlaceholder reports whether text is all zeros and separators, like a field that was never written.

@@ -12,9 +12,9 @@ import (
 	"berth/gpu/plausible"
 )
 
-// deviceState is what a Driver knows about the host's GPUs and MIG devices. The NVML child process lists only the GPUs
-// that respond. deviceState adds back the GPUs from earlier lists, each with a fault, because runs may still hold them.
-// Driver.mu guards all fields.
+// deviceState is what a Driver knows about the host's GPUs and their partitions (MIG devices). The child process that
+// calls NVML lists only the GPUs that respond. Jobs and other runs may still be using the rest, so deviceState adds
+// those back from earlier lists, each with a fault that says what's wrong. Driver.mu guards all fields.
 type deviceState struct {
 	latest inventoryReply // the child's latest list, which omits unresponsive GPUs
 	listed bool           // whether latest has been set
@@ -24,7 +24,7 @@ type deviceState struct {
 
 	// driverFault says why the driver can't list the devices, or is zero if it can.
 	driverFault gpu.Fault
-	// hangStart is the start of the first call that has hung since the latest list, or zero if none has.
+	// hangStart is when the first hung call since the latest list started, or zero if no call has hung.
 	hangStart time.Time
 
 	failed map[int]*failedGPU // keyed by GPU index
@@ -34,7 +34,7 @@ type deviceState struct {
 }
 
 // failedGPU is a GPU that has stopped responding. The main child skips it, and a separate process, called a probe,
-// tests whether it responds again.
+// tests whether it responds again. The record is kept after the GPU recovers, so use hasFault to tell the two apart.
 type failedGPU struct {
 	fault     gpu.Fault // zero once the GPU works again
 	hangStart time.Time // when the call that hung started, or zero if the fault isn't a hang
@@ -131,6 +131,7 @@ func (s *deviceState) update(reply *inventoryReply) (renumbered bool) {
 		return true
 	}
 
+	// Replace any impossible values in the list, and then store it.
 	reply.Inventory.NVLinks = reply.NVLinks
 	s.filter.Inventory(&reply.Inventory, s.Known, time.Now())
 	s.latest = *reply
@@ -162,8 +163,9 @@ func (s *deviceState) update(reply *inventoryReply) (renumbered bool) {
 	return false
 }
 
-// mayBeInstalled reports whether a device that's missing from the latest list may still be installed. A GPU can't be
-// removed from a running host. A MIG device has been destroyed if its GPU is listed without it.
+// mayBeInstalled reports whether a device that's missing from the latest list may still be installed. A GPU that has
+// responded or failed since the driver was loaded must still be there, because it can't be removed from a running
+// host. A MIG device, however, has been destroyed if its GPU is listed without it.
 func (s *deviceState) mayBeInstalled(info *gpu.Info) bool {
 	if info.Parent != "" && containsDevice(s.latest.Inventory.Devices, info.Parent) {
 		return false
@@ -199,19 +201,20 @@ func (s *deviceState) inventory(driverVersion string) gpu.Inventory {
 		inventory.Faults[s.Known[i].UUID] = fault
 	}
 
-	// A GPU that was never listed has no UUID to attach a fault to, so its problem goes in the message.
+	// A GPU that was never listed has no UUID to attach a fault to, so its problem goes in the inventory's message.
 	for _, index := range s.failedIndexes() {
 		if !s.isKnownGPU(index) {
 			inventory.AddMessage(fmt.Sprintf("GPU %d: %s", index, s.failed[index].fault.Message))
 		}
 	}
-	causes := s.filter.Causes()
+	causes := s.filter.Causes() // describes the impossible values that GPUs have reported, keyed by index
 	for _, index := range slices.Sorted(maps.Keys(causes)) {
 		if !s.isKnownGPU(index) {
 			inventory.AddMessage(faults.Impossible(index, causes[index]).Message)
 		}
 	}
 
+	// If there are no devices at all, explain why.
 	if len(s.Known) == 0 {
 		switch {
 		case s.driverFault.Message != "":

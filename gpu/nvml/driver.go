@@ -34,8 +34,8 @@ type Config struct {
 	// LogPositionFile, if set, is where the position in the kernel log is saved, so that errors aren't counted
 	// again after a restart.
 	LogPositionFile string
-	// Include, if not empty, lists the UUIDs of the only devices that runs may use. Exclude lists devices that
-	// they may not. A GPU's UUID also covers its MIG devices.
+	// Include and Exclude select, by UUID, the devices that runs may use. If Include isn't empty, only its devices
+	// are usable. Devices in Exclude never are. A GPU's UUID also covers its partitions (MIG devices).
 	Include, Exclude []string
 	// Graphics gives containers the files and device nodes for OpenGL and Vulkan.
 	Graphics bool
@@ -72,8 +72,8 @@ func (c Config) withDefaults() Config {
 // Driver is the gpu.Driver for NVIDIA GPUs. It's safe for concurrent use.
 //
 // Driver calls NVML in a child process. If the child hangs or crashes while calling a GPU, that GPU is marked as
-// failed, and later children skip it until a probe in a separate process succeeds. If no kernel driver is loaded,
-// Driver reports no devices, and starts no child until one is.
+// failed, and later children skip it until it passes a probe, which is a test in a separate process. If no kernel
+// driver is loaded, Driver reports no devices and doesn't start a child.
 type Driver struct {
 	cfg Config
 
@@ -105,7 +105,8 @@ type Driver struct {
 // NewDriver returns a Driver. Its child process starts on first use.
 func NewDriver(cfg Config) *Driver {
 	cfg = cfg.withDefaults()
-	_ = logPosition(&cfg).Create() // logSource warns later if the file can't be written
+	// Create the file now, in case the disk fills up later. On error, logSource warns when it saves a position.
+	_ = logPosition(&cfg).Create()
 
 	return &Driver{
 		cfg:       cfg,
@@ -118,7 +119,7 @@ func NewDriver(cfg Config) *Driver {
 	}
 }
 
-// Samples returns the samples of all GPUs and MIG devices.
+// Samples returns the current measurements of all GPUs and MIG devices, with any faults that they indicate.
 func (d *Driver) Samples(ctx context.Context) ([]gpu.Sample, error) {
 	samples, err := callDriver[gpu.Sample](ctx, d, methodSamples)
 
@@ -126,13 +127,13 @@ func (d *Driver) Samples(ctx context.Context) ([]gpu.Sample, error) {
 	defer d.mu.Unlock()
 
 	if err == nil {
-		samples = d.devices.filter.Samples(samples)
+		samples = d.devices.filter.Samples(samples) // removes impossible values
 	}
 
 	for i := range samples {
 		sample := &samples[i]
 		if time.Since(sample.At) > maxAnswerAge {
-			// A stale utilization reading must not make a run look idle.
+			// A slow driver's samples may be old, and a stale utilization reading must not make a run look idle.
 			delete(sample.Values, gpu.Utilization)
 		}
 		faults.JudgeSample(sample, d.devices.latest.Inventory.GPUIndex(sample.UUID))

@@ -27,9 +27,10 @@ type KernelDriver struct {
 
 // Detect reports whether the NVIDIA kernel driver is loaded. root is the host's root directory.
 //
-// If a file can't be checked, Detect assumes that the driver is loaded. Simulated GPUs are allowed only without a
-// driver, so this ensures that a host never has both real and simulated devices.
+// If a file can't be checked, Detect assumes that the driver is loaded. That's the safe choice, because simulated GPUs
+// are allowed only without a driver, and a host must never have both real and simulated devices.
 func Detect(root string) KernelDriver {
+	// In each pair, the first path exists if the driver is loaded, and the second contains the version.
 	locations := []struct{ present, version string }{
 		{procVersion, procVersion},
 		{sysModule, filepath.Join(sysModule, "version")},

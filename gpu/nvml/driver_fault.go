@@ -9,16 +9,16 @@ import (
 )
 
 // berthd calls NVML in a child process. If the child fails while calling a GPU, only that GPU is blamed. This file
-// decides when child failures mean that the whole driver is at fault, in which case every GPU shows the fault, and when
-// that fault clears.
+// decides when to blame the whole driver instead. The result is a driver fault, an error state that every GPU shows.
+// The fault clears once a child can list the devices again.
 
 var (
 	// errNoAnswer is wrapped by the error for a child that hangs.
 	errNoAnswer = errors.New("no response")
 	// errCrashed is wrapped by the error for a child that exited on its own.
 	errCrashed = errors.New("NVML helper process exited")
-	// errKilled is wrapped by the error for a child that an operator or the kernel killed, which says nothing about
-	// the driver.
+	// errKilled is wrapped by the error for a child that an operator or the kernel killed. Being killed doesn't imply
+	// that anything is wrong with the driver.
 	errKilled = errors.New("NVML helper process was killed")
 )
 
@@ -57,8 +57,8 @@ func (d *Driver) countFailure() int {
 	return d.failures.count
 }
 
-// judgeChildFailure decides whether the driver has a fault after a child has failed outside of a GPU call. An isolated
-// failure of a child that had listed the devices isn't a fault yet, so it's left to the next child. d.mu must be held.
+// judgeChildFailure decides whether to set a driver fault after a child has failed outside of a GPU call.
+// d.mu must be held.
 func (d *Driver) judgeChildFailure(c *child, reason error) {
 	hung := errors.Is(reason, errNoAnswer)
 	count := 0 // stays 0 if the child was killed, or couldn't load NVML
@@ -85,9 +85,9 @@ func (d *Driver) countHungGPU(c *child, reason error) {
 	}
 }
 
-// judgeHungGPUs blames the whole driver if two GPUs have hung in a row and the next one is late too. Without this, a
-// hung driver's GPUs would fail one by one, over many minutes. Two GPUs alone aren't enough, because they may share a
-// failed PCIe switch. d.mu must be held.
+// judgeHungGPUs blames the whole driver if two GPUs have hung in a row and the next one is slow to answer too.
+// Otherwise, a hung driver's GPUs would fail one by one, over many minutes. Two hung GPUs alone aren't enough evidence,
+// because they may share a failed PCIe switch. d.mu must be held.
 func (d *Driver) judgeHungGPUs() {
 	c := d.child
 	nextLate := c != nil && !c.gpuAnswered.Load() && time.Since(c.started) > 3*d.cfg.CallTimeout
@@ -117,9 +117,10 @@ func (d *Driver) judgeListError(c *child, err error) {
 	}
 }
 
-// clearDriverFault clears the driver's fault after a child has listed the devices. In a crash loop, that child must
-// first survive for MaxBackoff, which also resets the restart backoff. A period without failures wouldn't prove
-// anything on its own, because no child runs during the backoff. d.mu must be held.
+// clearDriverFault clears the driver's fault after c has listed the devices. d.mu must be held.
+//
+// In a crash loop, c must first survive for MaxBackoff, which is also what resets the restart backoff. Merely waiting
+// for a period without failures would prove nothing, because no child runs during the backoff.
 func (d *Driver) clearDriverFault(c *child) {
 	d.failures.hungGPUs = 0
 	d.devices.hangStart = time.Time{}
@@ -141,9 +142,11 @@ func (d *Driver) clearDriverFault(c *child) {
 	}
 }
 
-// setDriverFault records why the driver can't list the devices. broken means that programs can't use the driver either.
-// It's false if the only problem is that new processes can't load NVML, as happens after the driver's files are
-// upgraded. A broken driver keeps its first message.
+// setDriverFault records why the driver can't list the devices.
+//
+// broken means that users' programs can't use the driver either, so every device is reported as lost. Pass false if the
+// only problem is that new processes can't load NVML, as happens after the driver's files are upgraded. If the driver
+// is already marked as broken, marking it again keeps the first message.
 func (s *deviceState) setDriverFault(text message.Text, broken bool) {
 	switch {
 	case !broken:

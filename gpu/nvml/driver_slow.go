@@ -8,8 +8,9 @@ import (
 	"berth/gpu"
 )
 
-// A driver is slow if its calls succeed, but take longer than Config.CallTimeout. A slow driver gets more time before a
-// call counts as hung. Callers don't wait for it, and instead get a cached answer or gpu.ErrSlow.
+// The GPU driver is slow if its calls succeed, but take longer than Config.CallTimeout. Such a call is a late answer.
+// While the driver is slow, calls are allowed more time before they count as hung. Callers wait only briefly, and then
+// receive a cached answer or gpu.ErrSlow.
 
 const (
 	// slowPeriod is how long the driver counts as slow after a late answer.
@@ -47,8 +48,8 @@ func (d *Driver) isSlow() bool {
 	return startingLate || time.Since(d.slow.last) < slowPeriod
 }
 
-// noteDuration marks the driver as slow if a step took too long. Loading NVML (noGPU) and initializing a GPU (IsWaking)
-// are allowed more time than other calls. Waiting for another request (IsWaiting) doesn't count.
+// noteDuration marks the driver as slow if one step of a request took too long. Steps that load NVML (noGPU) or
+// initialize a GPU (IsWaking) are allowed more time than others. Waiting for another request (IsWaiting) doesn't count.
 func (d *Driver) noteDuration(s step, took time.Duration) {
 	normal := d.cfg.CallTimeout
 	if s.GPU == noGPU || s.IsWaking {
@@ -81,8 +82,8 @@ func (d *Driver) hangTimeout() time.Duration {
 		return min(timeout, 4*d.cfg.HangTimeout)
 	}
 
-	// So does a driver with a fault, because its GPUs are out of service anyway. The exception is a driver that has
-	// failed again right after recovering.
+	// A driver with a fault also gets more time, because its GPUs are out of service anyway. The exception is a driver
+	// that has failed again right after recovering.
 	relapsed := d.failures.crashLoop && d.hasJustRecovered()
 	if d.devices.driverFault != (gpu.Fault{}) && !relapsed {
 		return 2 * d.cfg.HangTimeout
@@ -101,8 +102,8 @@ func (d *Driver) answerWait() (wait time.Duration, slow bool) {
 	return d.cfg.CallTimeout, false
 }
 
-// callSlowDriver waits briefly for an answer, and then lets the request continue in the background. If no new answer
-// arrives in time, it uses a recent one, or returns gpu.ErrSlow if there is none.
+// callSlowDriver sends a request, and waits up to wait for the answer. If none arrives in time, the request continues
+// in the background, and callSlowDriver uses a recent cached answer, or returns gpu.ErrSlow if there is none.
 func (d *Driver) callSlowDriver(ctx context.Context, method string, wait time.Duration, reply any) error {
 	start := time.Now()
 	answer, done, isNew := d.refreshAnswer(method)

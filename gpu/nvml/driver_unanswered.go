@@ -7,14 +7,18 @@ import (
 	"berth/gpu"
 )
 
-// UnansweredFor implements [gpu.Driver]. The agent withholds this time from billing, because the device may be broken.
-// After a hang, it counts from the first call that hung until the device responds again. Otherwise, it's the age of the
-// child's oldest outstanding NVML call.
+// UnansweredFor implements [gpu.Driver]. It returns how long the driver has gone without answering for a device. The
+// node's agent holds this time back from billing, because the device may be broken.
+//
+// After a hang, the time runs from the first call that hung until the device responds again. Otherwise, it's the age of
+// the oldest outstanding call in the child process that calls NVML.
 func (d *Driver) UnansweredFor(uuid string) time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
 	since := d.unansweredSince()
+
+	// If this device's own GPU has hung, count from that hang instead.
 	i := slices.IndexFunc(d.devices.Known, func(info gpu.Info) bool { return info.UUID == uuid })
 	if i >= 0 {
 		gpuIndex := d.devices.indexOf(&d.devices.Known[i])
@@ -26,8 +30,8 @@ func (d *Driver) UnansweredFor(uuid string) time.Duration {
 	return time.Since(since)
 }
 
-// unansweredSince returns when the oldest outstanding call started, or the current time if there is none.
-// d.mu must be held.
+// unansweredSince returns when the driver stopped answering: the start of the first hung call, or else of the oldest
+// outstanding call. If there is neither, it returns the current time. d.mu must be held.
 func (d *Driver) unansweredSince() time.Time {
 	since := time.Now()
 	if !d.devices.hangStart.IsZero() {
@@ -43,10 +47,10 @@ func (d *Driver) unansweredSince() time.Time {
 	for _, p := range d.child.pending {
 		due := p.current.started
 		if p.current.GPU == noGPU {
-			// This call may be waiting for events, which normally takes WatchInterval.
+			// A call that involves no GPU may be waiting for events, so don't count its first WatchInterval.
 			due = due.Add(d.cfg.WatchInterval)
 		}
-		// A request with IsWaiting is waiting for another request, not for NVML.
+		// Skip a request that's queued behind another one (IsWaiting), because it isn't waiting for NVML.
 		if !p.current.IsWaiting && due.Before(since) {
 			since = due
 		}

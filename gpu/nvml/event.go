@@ -30,6 +30,8 @@ func (d *Driver) Events(ctx context.Context, handle func(gpu.Event)) error {
 	ticker := time.NewTicker(d.cfg.WatchInterval)
 	defer ticker.Stop()
 
+	// Each iteration merges the latest batch from NVML, if any, with what's new in the kernel log. Then it waits for
+	// another batch or the next tick.
 	var fromNVML []gpu.Event
 	rounds := 0
 	for {
@@ -38,7 +40,7 @@ func (d *Driver) Events(ctx context.Context, handle func(gpu.Event)) error {
 		for _, event := range merger.merge(fromLog, fromNVML, &host.Inventory, time.Now()) {
 			handle(event)
 		}
-		log.commit()
+		log.commit() // saves the log position, so that these events aren't repeated after a restart
 
 		source := batches
 		rounds++

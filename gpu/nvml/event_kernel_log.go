@@ -18,17 +18,18 @@ const (
 	bootIDPath    = "proc/sys/kernel/random/boot_id"
 )
 
+// logPosition returns the file that records how much of the kernel log has been handled during this boot.
 func logPosition(cfg *Config) kernellog.Position {
 	bootID, _ := os.ReadFile(filepath.Join(cfg.Root, bootIDPath)) // this file always exists on Linux
 	return kernellog.Position{Path: cfg.LogPositionFile, BootID: strings.TrimSpace(string(bootID))}
 }
 
-// logSource turns the errors that the driver writes to the kernel log (Xids for GPUs, SXids
-// for NVSwitches) into events.
+// logSource turns the errors that the driver writes to the kernel log into events. Each logged error is called a
+// report, and has a numeric code: an Xid for a GPU, or an SXid for an NVSwitch, which connects GPUs to each other.
 type logSource struct {
 	driver   *Driver
-	log      *kernellog.Log // nil until the log has been opened successfully
-	disabled bool
+	log      *kernellog.Log  // nil until the log has been opened successfully
+	disabled bool            // set if the log can't be read, or if another logSource is reading it
 	warned   map[string]bool // warnings that have already been logged
 	// hasReports is set if commit needs to save the log position.
 	hasReports bool
@@ -114,7 +115,7 @@ func (s *logSource) warnOnce(message string, args ...any) {
 // hostDevices is a snapshot of what a Driver knows about the devices.
 type hostDevices struct {
 	gpu.Inventory
-	listed       bool
+	listed       bool // whether the driver has listed the devices yet
 	migInstances map[string]migInstance
 	switchPorts  switchPorts
 }
@@ -152,8 +153,9 @@ func (h *hostDevices) eventsOf(report kernellog.Report) (events []gpu.Event) {
 	faults.JudgeEvent(&event, info.Index)
 	faults.JudgeDetails(&event, report.Details, info.Index, info.Capability)
 
-	// A report may name a MIG GPU instance but no compute instance. It then affects every MIG device in that GPU
-	// instance, unless it's a fault. In that case no MIG device matches, and the whole GPU gets the event.
+	// If the GPU is partitioned, find the MIG devices that the report names. A MIG device is one compute instance within
+	// a GPU instance. A report that names only a GPU instance affects all of that instance's devices, unless the error
+	// is a hardware fault. In that case no MIG device matches, and the event goes to the whole GPU.
 	wholeGPUInstance := report.ComputeInstance == kernellog.None && event.Fault == gpu.Fault{}
 	for _, d := range h.Devices {
 		instance, ok := h.migInstances[d.UUID]
@@ -172,9 +174,9 @@ func (h *hostDevices) eventsOf(report kernellog.Report) (events []gpu.Event) {
 	return events
 }
 
-// eventsOfSwitch returns the events for a fatal NVSwitch error. Usually it affects only the GPU on the failed port. It
-// affects every GPU on a switch if it's fatal to the fabric, or if no GPU is known to be on that port, as with a link
-// between two switches.
+// eventsOfSwitch returns the events for a fatal NVSwitch error. Usually the error affects only the GPU on the failed
+// port. It affects every GPU that's connected to a switch if the error stops the whole NVLink network (the fabric), or
+// if no GPU is known to be on that port, as with a link between two switches.
 func (h *hostDevices) eventsOfSwitch(report kernellog.Report) (events []gpu.Event) {
 	atPort := h.switchPorts[portName(report.Address, report.Port)]
 	oneGPU := h.GPUIndex(atPort) >= 0 && !faults.IsFatalToFabric(report.Code)

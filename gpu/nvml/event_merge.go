@@ -11,7 +11,8 @@ import (
 // sameIncident is the longest time between two reports of one error, or between an error and its consequence.
 const sameIncident = time.Minute
 
-// merger combines events from the kernel log with events from NVML. Most Xid errors are reported by both.
+// merger combines GPU events from the kernel log with those from NVML, NVIDIA's driver library. Most of the driver's
+// numbered errors (Xids) are reported by both sources, and must be counted only once.
 type merger struct {
 	unmatched map[gpuError]surplus
 	// lastError is when each GPU last had an error other than faults.CleanupXid, keyed by UUID.
@@ -20,7 +21,7 @@ type merger struct {
 
 // gpuError identifies one Xid on one GPU.
 type gpuError struct {
-	gpu  string
+	gpu  string // UUID
 	code uint64
 }
 
@@ -28,15 +29,17 @@ type gpuError struct {
 // and negative if NVML is ahead.
 type surplus struct {
 	count int
-	at    time.Time
+	at    time.Time // when count last changed
 }
 
 func newMerger() *merger {
 	return &merger{unmatched: map[gpuError]surplus{}, lastError: map[string]time.Time{}}
 }
 
-// merge marks duplicates, and collapses identical events into one. The log must have been read after NVML, because the
-// driver writes to the log first. That way, the log's details decide the meaning of an error that both sources report.
+// merge marks duplicates, and collapses identical events into one.
+//
+// The caller must read the log after NVML. The driver writes to the log first, so every error in fromNVML has then been
+// seen in the log, and the log's more detailed version is the one that counts.
 func (m *merger) merge(fromLog, fromNVML []gpu.Event, host *gpu.Inventory, now time.Time) []gpu.Event {
 	maps.DeleteFunc(m.unmatched, func(_ gpuError, s surplus) bool { return now.Sub(s.at) > sameIncident })
 
@@ -60,8 +63,8 @@ func (m *merger) merge(fromLog, fromNVML []gpu.Event, host *gpu.Inventory, now t
 	return combineEqual(events)
 }
 
-// match counts an Xid error, and reports whether the other source has already reported the error. sign is +1 for
-// the log, and -1 for NVML.
+// match counts an Xid error, and reports whether the other source has already reported it. sign is logSign or nvmlSign,
+// depending on where e came from.
 func (m *merger) match(e *gpu.Event, host *gpu.Inventory, sign int, now time.Time) bool {
 	if e.Kind != gpu.EventError {
 		return false
@@ -72,9 +75,11 @@ func (m *merger) match(e *gpu.Event, host *gpu.Inventory, sign int, now time.Tim
 	return before*sign < 0 // opposite signs mean that the other source was ahead
 }
 
-// silenceCleanups keeps a faults.CleanupXid (the driver terminated a program) from being blamed on the program when
-// another recent error on the same GPU caused it.
+// silenceCleanups avoids blaming a user's program for another error's side effect. faults.CleanupXid means that the
+// driver terminated a program. If the same GPU has recently had another error, that error is the real cause, so
+// silenceCleanups removes the blame from the event.
 func (m *merger) silenceCleanups(events []gpu.Event, host *gpu.Inventory, now time.Time) {
+	// Record the possible causes first, because a cause may come after its cleanup in events.
 	for i := range events {
 		e := &events[i]
 		programError := e.ProgramError != gpu.Fault{} && e.Code != faults.CleanupXid

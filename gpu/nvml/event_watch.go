@@ -9,6 +9,9 @@ import (
 	"berth/gpu/nvml/faults"
 )
 
+// This file runs in the child process that loads NVML. berthd keeps sending it watch requests, each of which waits
+// briefly for GPU errors. Calls are announced through a progress value, so that berthd can detect a hang.
+
 // watchedDevices tracks which devices are registered for NVML events.
 type watchedDevices struct {
 	events     nvml.EventSet   // nil until it's first needed
@@ -29,6 +32,7 @@ func (s *server) watch(args watchArgs, p *progress) watchReply {
 		time.Sleep(left)
 	}
 
+	// Make one call to each GPU, to find out whether the driver has lost it.
 	for _, d := range devices {
 		// A device with a parent is a MIG slice, and checking its GPU covers it.
 		if d.info.Parent != "" {
@@ -99,7 +103,7 @@ func (s *server) eventSet(devices []*device, p *progress) nvml.EventSet {
 				continue // try again next time
 			}
 		}
-		// A GPU that doesn't support these events counts as registered too.
+		// Mark the GPU even if it doesn't support these events, so that it isn't asked again.
 		w.registered[d.info.UUID] = true
 	}
 	return w.events
@@ -123,6 +127,7 @@ func (s *server) toEvent(devices []*device, data nvml.EventData) (gpu.Event, boo
 		return event, false
 	}
 
+	// Find the GPU, and fill in what the event means for it.
 	for _, d := range devices {
 		if d.info.Parent == "" && d.Device == data.Device {
 			event.UUID = d.info.UUID

@@ -8,7 +8,8 @@ import (
 	"berth/gpu"
 )
 
-// inventory lists the devices with their links, and the files that containers need.
+// inventory lists the devices, the links between them, and the driver files that containers need. It runs in the child
+// process that loads NVML. p tells the parent what the child is about to call, so that the parent can detect a hang.
 func (s *server) inventory(p *progress) (inventoryReply, error) {
 	list, err := s.list(p)
 	if err != nil {

@@ -10,8 +10,8 @@ import (
 	"berth/gpu"
 )
 
-// Inventory lists the devices in the driver's order, with MIG devices following their GPU. Devices that the driver has
-// lost stay in the list.
+// Inventory lists the devices in the driver's order, with each GPU followed by its partitions (MIG devices). Devices
+// that the driver has lost contact with stay in the list.
 func (d *Driver) Inventory(ctx context.Context) (gpu.Inventory, error) {
 	if err := ctx.Err(); err != nil {
 		return gpu.Inventory{}, err
@@ -26,7 +26,7 @@ func (d *Driver) Inventory(ctx context.Context) (gpu.Inventory, error) {
 		}
 	}
 
-	inventory.Select(d.cfg.Include, d.cfg.Exclude)
+	inventory.Select(d.cfg.Include, d.cfg.Exclude) // marks the other devices as unusable
 	return inventory, nil
 }
 
@@ -51,6 +51,7 @@ func (d *Driver) listDevices(ctx context.Context) (gpu.Inventory, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
+	// The listing may be stuck because the whole driver has hung. If so, this sets the driver's fault.
 	d.judgeHungGPUs()
 
 	// errStarting makes the whole node wait for the first list. A slow driver can take many minutes to produce it, so
@@ -106,8 +107,8 @@ func (d *Driver) updateDevices() {
 	}
 }
 
-// requestList makes one attempt to update the device list. It returns true if the GPUs were renumbered, in which case a
-// new child must list them again.
+// requestList makes one attempt to update the device list. It returns true if the GPUs' indexes may have shifted while
+// the child was skipping failed GPUs by index. A new child must then list the devices again.
 func (d *Driver) requestList() (renumbered bool) {
 	c, result, err := d.request(methodInventory, nil)
 	var reply inventoryReply
@@ -140,8 +141,8 @@ func (d *Driver) requestList() (renumbered bool) {
 	return false
 }
 
-// errStarting must not contain numbers that change over time, because the node reports every
-// new message to the cluster.
+// errStarting is returned while the driver is listing the devices for the first time. Its message must not contain
+// numbers that change over time, because the node reports every new message to the cluster.
 var errStarting = fmt.Errorf("%w, which takes a few seconds per GPU. "+
 	"To speed this up, enable persistence mode: systemctl enable --now nvidia-persistenced", gpu.ErrStarting)
 

@@ -22,6 +22,8 @@ type library struct{ nvml.Interface }
 // a library with the same name.
 func openLibrary(path string) (*library, error) {
 	path = cmp.Or(path, defaultLibrary)
+
+	// Open the library directly first, to check for the functions that berthd always calls.
 	file := dl.New(path, dl.RTLD_LAZY|dl.RTLD_GLOBAL)
 	if err := file.Open(); err != nil {
 		return nil, fmt.Errorf("load NVML library: %w", err)
@@ -47,7 +49,7 @@ func openLibrary(path string) (*library, error) {
 	return l, nil
 }
 
-// withKernelLogAdvice returns the message for a driver that doesn't work at all.
+// withKernelLogAdvice returns cause with advice to check the kernel log. It's for a driver that doesn't work at all.
 func withKernelLogAdvice(cause string) message.Text {
 	return message.Plain(cause).
 		Advise("Check the kernel log for \"NVRM\" and reboot the node if the driver doesn't recover")

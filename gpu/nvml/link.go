@@ -8,7 +8,8 @@ import (
 	"berth/gpu"
 )
 
-// links returns the link between each pair of GPUs, and the state of each GPU's NVLinks.
+// links returns how each pair of GPUs is connected, over PCIe and NVLink, NVIDIA's faster GPU interconnect. It also
+// returns the state of each GPU's NVLinks, keyed by UUID.
 func (s *server) links(list *deviceList, p *progress) (links []gpu.Link, states map[string]gpu.NVLinks) {
 	var gpus []*device
 	for _, d := range list.devices {
@@ -26,9 +27,12 @@ func (s *server) links(list *deviceList, p *progress) (links []gpu.Link, states 
 		counts[i] = s.nvlinksOf(d)
 	}
 
-	// A virtual machine may have been given its GPUs without their switches or peers, in which case no link is really
-	// missing. Many hypervisors hide from the driver, but only a virtual machine has less than a full board. The agent
-	// still notices links that used to be up.
+	// A virtual machine may have been given GPUs without the switches or peers at the other end of their links. If all
+	// links are down in a virtual machine, don't count them as down. The node's agent still notices links that used to
+	// be up.
+	//
+	// Many hypervisors hide from the driver, so also assume a virtual machine if there are fewer GPUs than on the
+	// smallest GPU board.
 	anyUp := slices.ContainsFunc(counts, func(c nvlinkCounts) bool { return c.up > 0 })
 	if !anyUp && (list.count < smallestBoard || s.isInVirtualMachine(gpus[len(gpus)-1])) {
 		for i := range counts {
@@ -59,12 +63,13 @@ type nvlinkCounts struct {
 	hasError  bool           // whether some link's state couldn't be read
 }
 
-// linksTo returns the number of NVLinks to the device at address. Through switches, the device with fewer links sets
-// the limit.
+// linksTo returns the number of NVLinks to another device, given that device's counts and PCI address. For links that
+// go through switches, the device with fewer of them sets the limit.
 func (counts nvlinkCounts) linksTo(other nvlinkCounts, address string) int {
 	return counts.direct[address] + min(counts.viaSwitch, other.viaSwitch)
 }
 
+// nvlinksOf counts a GPU's NVLinks by their state, and by what's at the other end.
 func (s *server) nvlinksOf(d *device) nvlinkCounts {
 	counts := nvlinkCounts{direct: map[string]int{}}
 	if !s.lib.has("nvmlDeviceGetNvLinkState") ||

@@ -12,16 +12,20 @@ import (
 	"berth/gpu"
 )
 
+// When NVSwitches connect a host's GPUs, the resulting network is called the fabric. NVIDIA's fabric manager daemon
+// sets it up, and CUDA can't start until then. This file reads whether the fabric is ready.
+
 // firstRegisteringCapability is the compute capability of Hopper, the first GPUs that register with the fabric manager.
 const firstRegisteringCapability = 9
 
-// readFabric reads whether the NVSwitches are set up for a GPU. A GPU without switches gets no values.
+// readFabric stores the state of a GPU's fabric in v. It stores nothing for a GPU without switches.
 func (s *server) readFabric(d *device, v values) {
 	info := s.fabricInfo(d)
 	status := nvml.Return(info.Status) // #nosec G115 -- the library's own code
 	switch {
 	case info.State == nvml.GPU_FABRIC_STATE_NOT_SUPPORTED:
-		// Older GPUs report no fabric state. CUDA starts on them only while the fabric manager is running.
+		// GPUs before Hopper report no fabric state, so check instead whether the fabric manager is running. CUDA starts
+		// on them only if it is. A newer GPU without a fabric state has no switches.
 		capability, err := strconv.ParseFloat(d.info.Capability, 64)
 		if err != nil || capability >= firstRegisteringCapability {
 			return

@@ -10,9 +10,10 @@ import (
 	"berth/gpu/nvml/faults"
 )
 
-// NVML says which of a GPU's NVLinks are up, but not which ones should be. A card without a bridge, or a virtual
-// machine with only part of a board, has links that are always down. This file estimates from the model how many links
-// must be up, and reads their error counters. The agent decides whether a GPU has a fault.
+// NVLinks are the high-speed links between GPUs. NVML says which of a GPU's links are up, but not which ones should be.
+// Some are always down, such as those of a card without a bridge to another card, or of a virtual machine with only
+// some of a board's GPUs. This file estimates from the GPU's model how many links must be up, and reads their error
+// counters. The node's agent uses both to decide whether a GPU has a fault.
 
 // boardModels lists the GPUs that are modules on a board, which connects their NVLinks. (PCIe cards have links only if
 // they have a bridge.) links is the number of links that such a board uses, or 0 if it varies.
@@ -40,7 +41,8 @@ const smallestBoard = 4
 // requiredLinks returns how many of a GPU's links must be up. wholeBoard means that the host has the other end of every
 // link.
 func requiredLinks(model string, counts *nvlinkCounts, wholeBoard bool) int {
-	if counts.down == 0 { // also true if a virtual GPU or a driver setting hides the links
+	// Require nothing if no link is down. That includes links hidden by a virtual GPU or a driver setting.
+	if counts.down == 0 {
 		return 0
 	}
 
@@ -51,17 +53,17 @@ func requiredLinks(model string, counts *nvlinkCounts, wholeBoard bool) int {
 		if wholeBoard && counts.up+counts.down == m.links {
 			return m.links
 		}
-		return 1
+		return 1 // the exact number is unknown, but a module needs at least one link
 	}
-	return 0
+	return 0 // a PCIe card may have no bridge
 }
 
-// linkStates returns gpu.Inventory.NVLinks for the GPUs that respond. total is the number of GPUs in the host,
-// including those that don't.
+// linkStates returns the NVLink state of each GPU in gpus, keyed by UUID. counts[i] belongs to gpus[i]. total is the
+// number of GPUs in the host, including unresponsive ones, which aren't in gpus.
 func linkStates(gpus []*device, counts []nvlinkCounts, total int) map[string]gpu.NVLinks {
 	hasSwitches := slices.ContainsFunc(counts, func(c nvlinkCounts) bool { return c.viaSwitch > 0 })
 	if !hasSwitches && slices.ContainsFunc(gpus, func(d *device) bool { return d.migEnabled }) {
-		return nil // MIG mode turns off a GPU's links, and with them its peers' links to it
+		return nil // partitioning a GPU (MIG mode) turns off its links, so its peers' links to it are down too
 	}
 
 	// In a mesh, the GPUs are linked directly, without switches. On a whole board, at least one GPU has all of its
@@ -71,7 +73,7 @@ func linkStates(gpus []*device, counts []nvlinkCounts, total int) map[string]gpu
 	wholeBoard := hasSwitches || len(gpus) >= smallestBoard
 
 	states := map[string]gpu.NVLinks{}
-	anyCutOff := len(gpus) < total
+	anyCutOff := len(gpus) < total // whether some GPU is unresponsive, or has lost all of its links
 	for i, d := range gpus {
 		if d.migEnabled {
 			continue
@@ -91,8 +93,8 @@ func linkStates(gpus []*device, counts []nvlinkCounts, total int) map[string]gpu
 		}
 	}
 
-	// Without switches, every neighbor of an unreachable GPU loses some links too. The neighbors can still reach each
-	// other, so don't judge their links.
+	// Without switches, every neighbor of a GPU that's cut off loses some links too. The neighbors can still reach each
+	// other, so report their state as unknown rather than faulty.
 	for i, d := range gpus {
 		if anyCutOff && len(counts[i].direct) > 1 {
 			state := states[d.info.UUID]
@@ -119,6 +121,7 @@ func (s *server) isAsleep(d *device, link int) bool {
 
 // readLinkErrors reads the NVLink error counters.
 func readLinkErrors(d nvml.Device, v values) nvml.Return {
+	// read stores the sum of the fields as q, and reports whether the GPU supports any of them.
 	read := func(q gpu.Quantity, fields ...nvml.FieldValue) bool {
 		sum, known := sumOfFields(d, fields)
 		if known {

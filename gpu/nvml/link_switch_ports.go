@@ -22,8 +22,8 @@ func (ports switchPorts) hasGPU(uuid string) bool {
 	return false
 }
 
-// with returns the union of both maps, preferring newer. Ports from earlier lists are kept because the driver doesn't
-// report the port of a link that's down.
+// with returns the union of ports and newer. If a port is in both, newer wins. The old entries are worth keeping,
+// because the driver doesn't report the port of a link that's down.
 func (ports switchPorts) with(newer switchPorts) switchPorts {
 	all := switchPorts{}
 	maps.Copy(all, ports)
@@ -85,7 +85,7 @@ func (c *portCache) addPortsOf(d *device) {
 
 		kind, ret := d.GetNvLinkRemoteDeviceType(link)
 		if ret != nvml.SUCCESS || kind != nvml.NVLINK_DEVICE_TYPE_SWITCH {
-			return // a GPU's links all lead to switches, or all to other GPUs
+			return // if one link doesn't lead to a switch, none of this GPU's links do
 		}
 
 		remote, ret := d.GetNvLinkRemotePciInfo(link)

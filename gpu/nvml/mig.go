@@ -9,6 +9,9 @@ import (
 	"berth/gpu/plausible"
 )
 
+// Multi-Instance GPU (MIG) mode partitions a GPU into smaller devices, called MIG devices or slices. Each has its own
+// UUID and a profile that gives its size, such as "3g.40gb" for three compute slices and 40 GB of memory.
+
 // migDevicesOf lists a GPU's MIG devices. It also marks the GPU as unusable if MIG is enabled, or if a change of MIG
 // mode is pending.
 func (s *server) migDevicesOf(d *device) (found []*device) {
@@ -46,7 +49,7 @@ func (s *server) migDevicesOf(d *device) (found []*device) {
 
 	switch {
 	case d.info.Unusable != "":
-		// Keep the earlier reason.
+		// A mode change is pending, so keep that reason.
 	case len(found) > 0:
 		// CUDA can use only the GPU's MIG devices.
 		d.info.Unusable = "MIG is enabled"

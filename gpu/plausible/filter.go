@@ -14,8 +14,9 @@ import (
 	"berth/internal/message"
 )
 
-// Filter checks a driver's responses, and remembers the latest values that passed for each of a host's devices. These
-// are called the believed values.
+// Filter checks a GPU driver's responses, and remembers the latest values that passed for each of a host's devices.
+// These are called the believed values. A value is rejected if it's impossible, such as a negative temperature. It's
+// also held back if it's a jump: a possible value that's too far from the believed one to accept without confirmation.
 //
 // The zero value is ready to use. Start over with a new Filter when the driver is reloaded. Filter isn't safe for
 // concurrent use.
@@ -33,7 +34,7 @@ var validUUID = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9/-]{0,95}$`)
 // holdTime is how long the last believed value stands in for rejected ones.
 const holdTime = 30 * time.Second
 
-// noticeHold is how long a quantity's values must be valid again before its notice (a warning for operators) clears.
+// noticeHold keeps a notice (a warning for operators) raised until the quantity's values have been valid for a while.
 var noticeHold = flap.Rule{FirstHold: 10 * time.Minute}
 
 // series tracks the recent samples of one quantity on one device.
@@ -44,7 +45,7 @@ type series struct {
 	jumped sample
 	// impossibleSince is when the current run of impossible values started, or zero if the latest value was possible.
 	impossibleSince time.Time
-	notice          flap.History
+	notice          flap.History // decides when the quantity's notice clears
 }
 
 // sample is a value and the time it was measured. The zero value means that there is no sample.
@@ -53,8 +54,8 @@ type sample struct {
 	at    time.Time
 }
 
-// add records a new sample, and returns the value to report for it. It returns false if there is no recent believed
-// value to report.
+// add records a new sample, and returns the value to report for it. possible says whether the sample's value is
+// possible at all. add returns false if there is no recent believed value to report.
 func (s *series) add(next sample, l limits, possible bool) (float64, bool) {
 	isJump := !s.believed.at.IsZero() && l.isJump(s.believed.value, next.value)
 	confirmsJump := !s.jumped.at.IsZero() && l.confirms(s.believed.value, s.jumped.value, next.value)
@@ -66,6 +67,7 @@ func (s *series) add(next sample, l limits, possible bool) (float64, bool) {
 			s.impossibleSince = next.at
 		}
 	case !isJump || jumpAccepted:
+		// Believe the sample, and forget any pending jump or impossible values.
 		*s = series{believed: next, notice: s.notice}
 	default:
 		// Hold the jump back until a sample at least a second later confirms it.
@@ -146,7 +148,7 @@ func (f *Filter) filterSample(r *gpu.Sample) {
 	}
 }
 
-// memoryOf returns the believed size of a device's memory in MiB, or 0 if it's unknown.
+// memoryOf returns a device's memory size in MiB according to the filtered inventory, or 0 if it's unknown.
 func (f *Filter) memoryOf(uuid string) int64 {
 	if d := findDevice(f.listed.Devices, uuid); d != nil {
 		return d.MemoryMiB

@@ -12,9 +12,12 @@ import (
 	"berth/gpu/flap"
 )
 
-// A broken driver can describe a GPU with nonsense, such as no memory or another GPU's UUID. This file calls such a
-// description impossible, and the message that says what's wrong with it its cause. Values that pass the filter are
-// called believed.
+// A broken driver can describe a GPU with nonsense, such as no memory or another GPU's UUID. This file filters such
+// descriptions out of the device list. It uses these terms:
+//
+//   - A description is impossible if it contains such nonsense, and valid otherwise.
+//   - A cause is a phrase that says what's wrong, such as "a duplicate UUID". A valid description has an empty cause.
+//   - A value is believed once it has passed the filter.
 
 // Limits on an inventory.
 const (
@@ -34,7 +37,7 @@ var (
 // changeTime is how long the driver must report a new memory size or PCI address before the change is believed.
 const changeTime = 5 * time.Minute
 
-// faultHold is how long a GPU's description must be valid again before its fault clears.
+// faultHold keeps a GPU marked as faulty until its description has been valid for a while.
 var faultHold = flap.Rule{FirstHold: time.Minute}
 
 // identity holds the values of a GPU that never change, as long as the driver stays loaded and the number of GPUs stays
@@ -73,7 +76,8 @@ func (f *Filter) Inventory(inventory *gpu.Inventory, known []gpu.Info, now time.
 	causes := f.findCauses(groups, known)
 
 	believed := gpu.Inventory{Devices: []gpu.Info{}}
-	// replaced has an entry for every GPU in believed, which is true if its description is a substitute.
+	// replaced has an entry for every GPU in believed, keyed by UUID. The value says whether the driver's description
+	// was replaced with a substitute.
 	replaced := map[string]bool{}
 	// disputed holds the UUIDs that appeared in impossible descriptions, and so may belong to other GPUs.
 	disputed := map[string]bool{}
@@ -99,6 +103,7 @@ func (f *Filter) Inventory(inventory *gpu.Inventory, known []gpu.Info, now time.
 		}
 	}
 
+	// Forget the pending changes of devices that are gone.
 	maps.DeleteFunc(f.changes, func(uuid string, _ change) bool { return findDevice(believed.Devices, uuid) == nil })
 	believed.Links = f.filterLinks(inventory.Links, replaced)
 	believed.NVLinks = f.filterNVLinks(inventory.NVLinks, replaced, disputed)
@@ -109,8 +114,8 @@ func (f *Filter) Inventory(inventory *gpu.Inventory, known []gpu.Info, now time.
 	inventory.Links = slices.Clone(believed.Links)
 }
 
-// Causes returns what was impossible in each GPU's description, keyed by index. A cause never changes while its fault
-// lasts, and never quotes a value from the driver, because every new message is reported to the cluster.
+// Causes returns what was impossible in each faulty GPU's description, keyed by index. Every new message is reported to
+// the cluster, so causes are stable: they don't change until the fault clears, and never quote the driver's values.
 func (f *Filter) Causes() map[int]string {
 	causes := map[int]string{}
 	for index, g := range f.impossible {
@@ -148,7 +153,7 @@ func (f *Filter) noteCause(index int, cause string, now time.Time) {
 	}
 }
 
-// group is a GPU with its MIG devices.
+// group is a GPU with its partitions (MIG devices).
 type group struct {
 	devices []gpu.Info // the GPU comes first
 }
@@ -204,7 +209,7 @@ func (f *Filter) findCause(g group, takenUUIDs map[string]bool, takenMinors map[
 	for i, d := range g.devices {
 		where := ""
 		validName := validModel.MatchString(d.Model)
-		if i > 0 {
+		if i > 0 { // a MIG device, which is named by its profile
 			where = " on a MIG device"
 			validName = validProfile.MatchString(d.Profile)
 		}
@@ -288,7 +293,7 @@ func (f *Filter) substitute(groups []group, causes []string, at int, known []gpu
 	return group{devices: []gpu.Info{d}}
 }
 
-// withPlainStrings returns d with every string field emptied that's too long or isn't printable. Unusable and
+// withPlainStrings returns a copy of d in which overlong or unprintable strings are cleared. Unusable and
 // UnusableAdvice are left alone, because they don't come from the driver.
 func withPlainStrings(d gpu.Info) gpu.Info {
 	plain := d
@@ -305,7 +310,7 @@ func withPlainStrings(d gpu.Info) gpu.Info {
 	return plain
 }
 
-// change records a device's new steadyValues, which differ from the believed ones, and when they first appeared.
+// change is a pending change to a device: its new steadyValues, and when the driver first reported them.
 type change struct {
 	values string
 	since  time.Time
@@ -316,7 +321,8 @@ func steadyValues(d *gpu.Info) string {
 	return fmt.Sprint(d.MemoryMiB, "/", d.PCIBusID, "/", d.Capability)
 }
 
-// withoutJump returns d with its previous steady values, until the new ones have lasted for changeTime.
+// withoutJump hides sudden changes to d's steadyValues. It returns d with the previous values until the driver has
+// reported the new ones for changeTime.
 func (f *Filter) withoutJump(d gpu.Info, now time.Time) gpu.Info {
 	old := findDevice(f.listed.Devices, d.UUID)
 	values := steadyValues(&d)
@@ -344,6 +350,7 @@ func findDevice(list []gpu.Info, uuid string) *gpu.Info {
 	return nil
 }
 
+// findGPU returns the whole GPU with the given index, or nil. It skips MIG devices, which have a Parent.
 func findGPU(list []gpu.Info, index int) *gpu.Info {
 	if at := slices.IndexFunc(list, func(d gpu.Info) bool { return d.Parent == "" && d.Index == index }); at >= 0 {
 		return &list[at]

@@ -8,10 +8,12 @@ import (
 	"berth/gpu"
 )
 
-// A faulty driver can report impossible values, and this file removes them from the links between GPUs. A GPU is
-// believed if it's in the filtered inventory. It's replaced if it's there with a substitute for the driver's impossible
-// description. In both functions, the replaced map has an entry for every believed GPU, and f.listed is the previous
-// result.
+// A faulty driver can report impossible values. This file removes them from the links between GPUs, after the GPUs
+// themselves have been filtered. A GPU is believed if it's still in the list at that point. A believed GPU is replaced
+// if the driver's description of it was impossible, and the filter substituted another.
+//
+// Both functions take a map, replaced, whose keys are the UUIDs of all believed GPUs, and whose values say whether each
+// was replaced. f.listed holds the filter's previous result.
 
 // filterLinks returns one link for each pair of believed GPUs, sorted by UUID. A replaced GPU keeps its earlier links.
 func (f *Filter) filterLinks(links []gpu.Link, replaced map[string]bool) []gpu.Link {
@@ -42,8 +44,9 @@ func (f *Filter) filterLinks(links []gpu.Link, replaced map[string]bool) []gpu.L
 	})
 }
 
-// filterNVLinks returns the NVLink states of the believed GPUs. A GPU keeps its earlier state if it was replaced, if
-// the new state is impossible, or if the new state may belong to another GPU with the same UUID (disputed).
+// filterNVLinks returns the NVLink states of the believed GPUs, keyed by UUID. A GPU keeps its earlier state if it was
+// replaced, if the new state is impossible, or if its UUID is in disputed. A UUID is disputed if the driver may have
+// reported it for two GPUs, in which case the new state may belong to the other one.
 func (f *Filter) filterNVLinks(
 	states map[string]gpu.NVLinks, replaced, disputed map[string]bool,
 ) map[string]gpu.NVLinks {

@@ -6,10 +6,11 @@ import (
 	"berth/gpu"
 )
 
-// limits says which values a quantity can have, and how quickly they can change.
+// limits says which values a measured quantity, such as a GPU's temperature, can have, and how quickly they can change.
 type limits struct {
 	min, max float64
-	// maxJump is the largest change between two samples that's believed without confirmation, or 0 for no limit.
+	// maxJump is the largest change between two samples that's accepted right away, or 0 for no limit. A larger change
+	// is a jump, and is accepted only if a later sample confirms it.
 	maxJump float64
 	// counter means that the value falls only when the counter is reset, so every decrease needs confirmation.
 	counter bool
@@ -122,8 +123,8 @@ func (l limits) isJump(from, to float64) bool {
 	return l.maxJump > 0 && math.Abs(to-from) > l.maxJump
 }
 
-// confirms reports whether the next value makes a jump believable. It does if it stays near the new level. A counter
-// may also keep rising, because counters really can grow that fast.
+// confirms reports whether next confirms a jump from the value believed to the value jumped. It does if next
+// stays near the new level. For a counter, a further rise confirms it too, because counters really can grow that fast.
 func (l limits) confirms(believed, jumped, next float64) bool {
 	keepsRising := l.counter && believed < jumped && jumped <= next
 	return keepsRising || !l.isJump(jumped, next)

@@ -8,7 +8,7 @@ import (
 	"berth/internal/message"
 )
 
-// period is the part of a repeating cycle that lies between two offsets.
+// period is a window that recurs once per cycle. from and to are offsets from the start of the cycle.
 type period struct{ from, to, cycle time.Duration }
 
 // contains reports whether age, measured from the start of the first cycle, falls within the period.
@@ -18,9 +18,9 @@ func (p period) contains(age time.Duration) bool {
 }
 
 var (
-	// idlePeriod is measured from the time that a run got the device.
+	// idlePeriod is when a held device (one that's assigned to a workload) goes idle, measured from the assignment.
 	idlePeriod = period{from: 3 * time.Minute, to: 10 * time.Minute, cycle: 30 * time.Minute}
-	// faultPeriod is measured from the time that the driver started.
+	// faultPeriod is when the last device fails, measured from the time that the driver started.
 	faultPeriod = period{from: 10 * time.Minute, to: 20 * time.Minute, cycle: 2 * time.Hour}
 )
 
@@ -47,7 +47,8 @@ func (s *Driver) EnableMishaps() {
 	s.mishaps = &mishaps{started: s.now(), heldSince: map[string]time.Time{}, resetAt: map[int]time.Time{}}
 }
 
-// isIdle reports whether a held device is idle. m may be nil.
+// isIdle reports whether a device is held but idle. It also tracks how long the device has been held, so call it for
+// every sample. m may be nil.
 func (m *mishaps) isIdle(uuid string, held bool, now time.Time) bool {
 	if m == nil {
 		return false

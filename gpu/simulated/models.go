@@ -42,7 +42,7 @@ const (
 	HybridCubeMesh                       // each device has one or two links to some of the others (DGX-1V)
 )
 
-// Type returns the canonical type of the model.
+// Type returns the model's canonical name, such as "A100-SXM4-80GB".
 func (m Model) Type() string { return gpu.TypeName(m.Name) }
 
 // models are the models that can be simulated, in display order.
@@ -61,7 +61,7 @@ var models = []Model{
 	{"NVIDIA GeForce RTX 4090", 24564, NoNVLink, 0, gpu.LinkHostBridge, "8.9", 450, 3105, 10501},
 }
 
-// Types lists the types that Parse accepts.
+// Types lists the canonical model names that Parse accepts, such as "A100-SXM4-80GB".
 func Types() []string {
 	types := make([]string, len(models))
 	for i, m := range models {

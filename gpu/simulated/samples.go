@@ -10,8 +10,8 @@ import (
 	"berth/gpu"
 )
 
-// Samples returns simulated samples, which show high load on devices that a run holds, and no load on the others.
-// Without EnableMishaps, the values depend only on the UUID, the time, IsHeld and IsIdle.
+// Samples returns simulated measurements. They show high load on held devices, which are those assigned to a workload,
+// and no load on the others. Without EnableMishaps, the values depend only on the UUID, the time, IsHeld and IsIdle.
 func (s *Driver) Samples(ctx context.Context) ([]gpu.Sample, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -23,6 +23,7 @@ func (s *Driver) Samples(ctx context.Context) ([]gpu.Sample, error) {
 		held := s.IsHeld != nil && s.IsHeld(d.UUID)
 		work, memory := simulatedUse(d.UUID, now, held)
 
+		// A held device is idle if either its simulated idle period or the IsIdle callback makes it so.
 		idle := s.mishaps.isIdle(d.UUID, held, now)
 		if !idle && held && s.IsIdle != nil {
 			idle = s.IsIdle(d.UUID)

@@ -42,7 +42,8 @@ var cubeMesh = [perBoard][perBoard]int{
 // Driver is a gpu.Driver for a host's simulated devices. Its inventory depends only on the node ID and the Simulation,
 // so UUIDs survive a restart.
 type Driver struct {
-	// IsHeld reports whether a run holds a device, in which case its samples show load. If it's nil, no device is held.
+	// IsHeld reports whether a device is assigned to a workload, in which case the device's samples show load.
+	// If IsHeld is nil, no device is held.
 	IsHeld func(uuid string) bool
 	// IsIdle reports whether a held device has nothing to do, in which case it uses memory but shows no load.
 	// It may be nil.
@@ -134,6 +135,7 @@ func pciBusID(node string, index int) string {
 	return fmt.Sprintf("00000000:%02X:00.0", int(first)+3*index)
 }
 
+// simulatedNVLinks returns the number of NVLinks between the devices with indexes i and j.
 func simulatedNVLinks(model Model, i, j int) int {
 	switch {
 	case i/perBoard != j/perBoard:
@@ -145,6 +147,7 @@ func simulatedNVLinks(model Model, i, j int) int {
 	}
 }
 
+// simulatedPCIeLink returns how the devices with indexes i and j are connected over PCIe.
 func simulatedPCIeLink(model Model, i, j int) gpu.PCIeLink {
 	switch {
 	case i/perSwitch == j/perSwitch:
@@ -159,7 +162,8 @@ func simulatedPCIeLink(model Model, i, j int) gpu.PCIeLink {
 // Processes returns nothing, because no process can use a simulated device.
 func (s *Driver) Processes(ctx context.Context) ([]gpu.Process, error) { return nil, ctx.Err() }
 
-// UsedMemory returns nothing, because a simulated device's memory use depends on its holders rather than on programs.
+// UsedMemory returns nothing, because no program can allocate memory on a simulated device. The memory use in Samples
+// depends only on whether the device is held.
 func (s *Driver) UsedMemory(ctx context.Context) ([]gpu.MemoryUse, error) { return nil, ctx.Err() }
 
 // Events blocks until ctx is done, because simulated devices have no events.
@@ -168,8 +172,8 @@ func (s *Driver) Events(ctx context.Context, _ func(gpu.Event)) error {
 	return ctx.Err()
 }
 
-// ContainerDevice returns the device node for a single GPU. It has NVIDIA's name, because programs look for
-// /dev/nvidia*, but there is no device behind it.
+// ContainerDevice returns the device node for a single GPU. The node is named like a real GPU's, because programs look
+// for /dev/nvidia*, but there is no device behind it.
 func (s *Driver) ContainerDevice(info gpu.Info) gpu.ContainerDevice {
 	return gpu.ContainerDevice{
 		Name: info.UUID,

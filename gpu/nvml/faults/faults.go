@@ -1,5 +1,6 @@
-// Package faults interprets NVIDIA driver errors and samples, and recommends what to do about them. It doesn't need a
-// driver.
+// Package faults interprets NVIDIA driver errors and GPU measurements, and recommends what to do about them. A problem
+// that takes a GPU out of service is a fault, and has a severity and advice for the operator. The package never calls
+// the driver.
 package faults
 
 import (
@@ -22,9 +23,9 @@ func Unresponsive(index int, cause string) gpu.Fault {
 		"GPU INDEX isn't responding ("+cause+")", adviceResetOrReboot)
 }
 
-// Impossible returns the fault for a GPU whose description contains a value that no GPU can have. Programs
-// may still work on it, so the fault has no severity: current runs continue, and no new ones start,
-// regardless of the fault policy.
+// Impossible returns the fault for a GPU that the driver describes with a value that no GPU can have, such as an
+// invalid UUID. Programs may still work on the GPU, so the fault has no severity. That means that running workloads
+// continue and no new ones start, regardless of the fault policy.
 func Impossible(index int, cause string) gpu.Fault {
 	return newFault("impossible_value", "", index, "driver reports "+cause+" for GPU INDEX", adviceResetOrReboot)
 }
@@ -78,7 +79,7 @@ type advice struct {
 	text   string
 }
 
-// recoveryAction is the meaning of one of NVML's recovery actions.
+// recoveryAction is how berth treats a recovery action, which is the driver's own recommendation for repairing a GPU.
 type recoveryAction struct {
 	severity gpu.Severity
 	remedy   advice

@@ -10,7 +10,7 @@ import (
 type Details struct {
 	// IsFatal reports that the driver marked an NVLink 5 error as fatal.
 	IsFatal bool
-	// LinkRegisters holds the error registers from Xid 74, with the bits of all links ORed together.
+	// LinkRegisters holds the error registers from Xid 74 (an NVLink error), with the bits of all links ORed together.
 	LinkRegisters [7]uint32
 }
 
@@ -22,7 +22,8 @@ func isNVLink5Xid(code uint64) bool { return code >= 144 && code <= 150 }
 // hopperCapability is the CUDA compute capability of the H100, H200 and GH200.
 const hopperCapability = "9.0"
 
-// These masks group the bits in each of Xid 74's seven registers on Hopper, by their meaning in NVIDIA's Xid catalog.
+// On Hopper GPUs, Xid 74 comes with seven error registers. These masks, one per register, group the bits by their
+// meaning in NVIDIA's Xid catalog.
 var (
 	fabricResetBits = [7]uint32{3: bits(18)}
 	// linkFaultBits covers parity and ECC errors, bad contacts, bad signals, and side effects of other errors.
@@ -49,7 +50,7 @@ func JudgeDetails(e *gpu.Event, details Details, index int, capability string) {
 		e.Fault = xidFault{gpu.Broken, "fatal NVLink error", adviceCheckLinks}.of(e.Code, index)
 	}
 
-	// Otherwise, only the registers of Xid 74 on Hopper can change anything.
+	// The only other details that matter are the registers of Xid 74, and only on Hopper.
 	if e.Code != nvlinkXid || capability != hopperCapability || details.LinkRegisters == [7]uint32{} {
 		return
 	}
@@ -70,6 +71,7 @@ func JudgeDetails(e *gpu.Event, details Details, index int, capability string) {
 		e.Fault = gpu.Fault{}
 		e.Notice = xidNotice{"non-fatal NVLink error", doIfRepeated}.of(e.Code, index)
 	default:
+		// Only harmless bits are set.
 		e.Fault = gpu.Fault{}
 	}
 }

@@ -7,12 +7,14 @@ import (
 	"berth/gpu"
 )
 
-// values holds the measurements in a sample.
+// values holds the measurements in a sample. A yes-or-no quantity is 1 for yes, and 0 for no.
 type values = map[gpu.Quantity]float64
 
-// JudgeSample sets a sample's fault and notices. A fault keeps new runs off the GPU, although current runs continue if
-// its severity is gpu.Worn. A notice is only informational. index is the GPU's index in nvidia-smi, and replaces the
-// word INDEX in all of the messages below. gpu/nvml/DESIGN.md gives the source of each rule.
+// JudgeSample sets the fault and notices that a GPU's measurements call for. A fault keeps new runs (jobs and other
+// workloads) off the GPU, although current runs continue if its severity is gpu.Worn. A notice is only informational.
+//
+// index is the GPU's index in nvidia-smi, and replaces the word INDEX in all of the messages below. gpu/nvml/DESIGN.md
+// gives the source of each rule.
 func JudgeSample(sample *gpu.Sample, index int) {
 	sample.Fault = SampleFault(sample.Values, index)
 	sample.Notices = append(sample.Notices, noticesOf(sample.Values, index)...)
@@ -29,7 +31,7 @@ func SampleFault(v values, index int) gpu.Fault {
 		return action
 	}
 
-	// Take the first of the remaining faults, in order of their effect on runs.
+	// Return the first fault that applies. They're ordered from the most to the least disruptive for runs.
 	return cmp.Or(
 		setupFault(v, index),
 		action,
@@ -79,10 +81,10 @@ func setupFault(v values, index int) gpu.Fault {
 
 var adviceDefaultMode = advice{"", "Run nvidia-smi -c DEFAULT -i INDEX (omit -i to change all GPUs)"}
 
-// DCGM's limits for memory wear.
+// Limits for memory wear, taken from DCGM, NVIDIA's own GPU monitoring tool.
 const (
 	maxRetiredPages     = 63  // DCGM fails a GPU with this many retired pages
-	maxUncorrectedPages = 15  // DCGM fails a GPU with more pages than this if the number keeps growing
+	maxUncorrectedPages = 15  // DCGM fails a GPU if uncorrectable errors keep retiring pages beyond this many
 	maxUncorrectedRows  = 512 // DCGM warns about a GPU with this many remapped rows
 )
 
@@ -136,7 +138,8 @@ var fabricProblems = []struct {
 	{6, "is recovering from a timeout"},
 }
 
-// fabricFault returns a fault if the GPU failed to register with the fabric manager, or if its fabric is unhealthy.
+// fabricFault returns a fault if there is a problem with the fabric, the NVLink network that connects the GPUs. Either
+// the GPU failed to register with NVIDIA's fabric manager, or the driver reports the fabric as unhealthy.
 func fabricFault(v values, index int) gpu.Fault {
 	fault := func(problem string) gpu.Fault {
 		return newFault(gpu.ReasonFabricUnhealthy, gpu.Worn, index,

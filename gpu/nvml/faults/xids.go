@@ -8,7 +8,13 @@ import (
 	"berth/internal/message"
 )
 
-// An Xid is the driver's number for a kind of error. In all of this file's messages, INDEX stands for the GPU's index.
+// An Xid is the NVIDIA driver's number for a kind of error. This file maps each Xid to its consequences:
+//
+//   - A fault takes the GPU out of service.
+//   - A notice warns operators, but leaves the GPU in service.
+//   - A program error tells a user why their process failed.
+//
+// In all of this file's messages, INDEX stands for the GPU's index.
 
 // xidFault describes the fault that an Xid leaves a GPU with.
 type xidFault struct {
@@ -60,8 +66,8 @@ const (
 	doIfRepeated  = "Contact your hardware vendor if this happens again"
 )
 
-// xidNotices lists the hardware errors that need no immediate action. 171 and 172 follow Xid 48, whose fault is
-// recorded first, so it's their notices that say which memory failed.
+// xidNotices lists the hardware errors that need no immediate action. 171 and 172 are in xidFaults too, but they follow
+// Xid 48, whose fault is the one that's recorded. They also have notices, so that operators learn which memory failed.
 var xidNotices = map[uint64]xidNotice{
 	63:  {"faulty memory was marked for remapping", "It will be remapped at the next reset or reboot"},
 	92:  {"high rate of corrected memory errors", doFieldTest},
@@ -102,12 +108,13 @@ var rareProgramErrors = []uint64{
 }
 
 const (
-	// CleanupXid reports that the driver has terminated a program's work. If it comes with another Xid on the same GPU,
-	// it's only a side effect.
+	// CleanupXid reports that the driver has terminated a program's work. When the same GPU reports another Xid too,
+	// CleanupXid is only a side effect of that error.
 	CleanupXid = 45
 	// nvlinkXid reports an NVLink error on GPUs before Blackwell.
 	nvlinkXid = 74
-	// contextSwitchXid reports a timeout that games and browsers can also cause.
+	// contextSwitchXid reports a context switch timeout, which graphics programs such as games and browsers can cause
+	// on a healthy GPU.
 	contextSwitchXid = 109
 	// newActionXid reports that a GPU's recommended recovery action has changed.
 	newActionXid = 154
@@ -150,7 +157,8 @@ func JudgeEvent(e *gpu.Event, index int) {
 	}
 }
 
-// repetitionNotice returns the notice that a GPU gets if several users' programs hit this Xid in a row.
+// repetitionNotice returns the notice to raise if several users' programs hit this Xid in a row on one GPU. It returns
+// the zero Notice for most Xids.
 func repetitionNotice(code uint64, index int) gpu.Notice {
 	switch code {
 	case 13, 31:
@@ -170,10 +178,12 @@ func repetitionNotice(code uint64, index int) gpu.Notice {
 	return gpu.Notice{}
 }
 
+// of returns the fault for the given Xid on the GPU with the given index.
 func (x xidFault) of(code uint64, index int) gpu.Fault {
 	return newFault(xidReason(code), x.severity, index, withXid(x.cause, code), x.remedy)
 }
 
+// of returns the notice for the given Xid on the GPU with the given index.
 func (x xidNotice) of(code uint64, index int) gpu.Notice {
 	return gpu.Notice{Reason: xidReason(code), Text: newText(withXid(x.cause, code), x.remedy, index)}
 }

@@ -14,8 +14,9 @@ const (
 	maxFirstRecords = 1 << 20
 )
 
-// Log reads GPU error reports, such as Xids, from the kernel log. It returns each report only once, even across
-// restarts of this process.
+// Log reads the NVIDIA driver's error reports from the kernel log. The log consists of records, one per message, each
+// with a sequence number. Log saves its position in a file, so it returns each report only once, even across restarts
+// of this process.
 type Log struct {
 	reader   *reader
 	parser   parser
@@ -101,8 +102,8 @@ type Position struct {
 // endOfLog is a special position that lies after all of the records that exist at the next Open.
 const endOfLog = 1<<64 - 1
 
-// SkipExisting makes the next Open in this boot skip all records that exist by then. Use it when those errors have been
-// reported some other way, since an operator may have repaired the GPUs in the meantime.
+// SkipExisting makes the next Open during this boot skip all records written up to that point. Use it when errors are
+// being reported some other way. Replaying them later could mark GPUs as faulty after an operator has repaired them.
 func (p Position) SkipExisting() error { return p.store(endOfLog) }
 
 // Create creates the file if it doesn't exist, so that a position can still be stored later if the disk fills up.

@@ -15,13 +15,13 @@ type Kind int
 
 // The kinds of reports.
 const (
-	Xid          Kind = iota + 1 // a GPU error
-	OffTheBus                    // a GPU has fallen off the bus, for which the driver may also log Xid 79
-	FatalSXid                    // a fatal NVSwitch error
+	Xid          Kind = iota + 1 // a numbered GPU error, which NVIDIA calls an Xid
+	OffTheBus                    // a GPU has dropped off the PCI bus, for which the driver may also log Xid 79
+	FatalSXid                    // a fatal numbered error (SXid) in an NVSwitch, which connects GPUs
 	driverLoaded                 // the driver was loaded, which makes all earlier errors obsolete
 )
 
-// None is the value of a numeric Report field that the record doesn't include.
+// None is the value of a numeric Report field that the log message doesn't include.
 const None = -1
 
 // Report is an error that the driver has written to the kernel log.
@@ -29,8 +29,9 @@ type Report struct {
 	Kind Kind
 	// Address is the PCI address of the GPU or NVSwitch, in the same form as gpu.Info.PCIBusID.
 	Address string
-	Code    uint64
-	// GPUInstance and ComputeInstance identify an Xid's MIG device. Port is an SXid's NVSwitch port.
+	Code    uint64 // the Xid or SXid number
+	// GPUInstance and ComputeInstance identify the GPU partition (MIG device) that an Xid occurred on. Port is the
+	// NVSwitch port that an SXid occurred on.
 	GPUInstance, ComputeInstance, Port int
 	Details                            faults.Details
 }
@@ -38,16 +39,17 @@ type Report struct {
 // pciAddress captures the domain, bus and device of a PCI address.
 const pciAddress = `([[:xdigit:]]{4,8}):([[:xdigit:]]{2}):([[:xdigit:]]{2})(?:\.[0-7])?`
 
-// Users choose the names of their processes and files, and the kernel logs those names, either in the middle of a
-// record or, truncated to 15 bytes, at the start. To keep a name from faking an error, every pattern for a record is
-// anchored at the first byte, and needs more than 15 bytes to match.
+// These patterns match records, the entries in the kernel log, and must resist forgery. Users choose the names of their
+// processes and files, and the kernel logs those names, either in the middle of a record or, truncated to 15 bytes, at
+// the start. So every pattern is anchored at the first byte, and needs more than 15 bytes to match.
 var (
 	// xidPattern matches, for example, "NVRM: Xid (PCI:0018:3b:00 GPU-I:05 GPU-CI:01): 94,".
 	xidPattern = regexp.MustCompile(
 		`^NVRM: Xid \((?:PCI:)?` + pciAddress + `(?: GPU-I:(\d{1,3}))?(?: GPU-CI:(\d{1,3}))?\): (\d{1,4}),`)
 	sxidPattern = regexp.MustCompile(
 		`^nvidia-nvswitch\d+: SXid \(PCI:` + pciAddress + `\): (\d{1,6}), Fatal,(?: Link (\d{1,3})\b)?`)
-	// offTheBusPattern matches both the message from a running driver and the three lines from one that's loading.
+	// offTheBusPattern matches two forms of the message: one line from a running driver, or three joined lines from a
+	// driver that's still loading.
 	offTheBusPattern = regexp.MustCompile(`^NVRM: (?:GPU (?:at )?(?:PCI:)?|The NVIDIA GPU )` + pciAddress +
 		`(?:[: ]|\\x0a|NVRM:|GPU|has|\(PCI ID: [[:xdigit:]:]+\)|installed in this system)+fallen off the bus`)
 	loadPattern = regexp.MustCompile(`^NVRM: loading NVIDIA UNIX `)

@@ -24,7 +24,7 @@ const bufferSize = 16 << 10
 // reader reads records from /dev/kmsg, or from a file in the same format. It never blocks.
 type reader struct {
 	fd     int
-	read   func(fd int, buffer []byte) (int, error)
+	read   func(fd int, buffer []byte) (int, error) // unix.Read, except in tests
 	buffer []byte
 	unread []byte // the part of buffer that next hasn't returned
 	// hasGap reports that the kernel has overwritten records before they were read.
@@ -72,14 +72,14 @@ func (r *reader) next() (_ record, ok bool, _ error) {
 		case err != nil:
 			return record{}, false, err
 		case n == 0:
-			return record{}, false, nil
+			return record{}, false, nil // end of a regular file
 		}
 	}
 }
 
 // parseRecord parses a line of the form "PRIORITY,SEQUENCE,TIME,FLAGS;TEXT". It rejects the property lines that can
-// follow a record, which start with a space. It ignores the flags, because the driver writes all of its lines as
-// continuations.
+// follow a record, which start with a space. It ignores the flags, because the NVIDIA driver flags every line as a
+// continuation of the previous one.
 func parseRecord(line []byte) (_ record, ok bool) {
 	header, text, ok := bytes.Cut(line, []byte(";"))
 	if !ok {
