@@ -156,8 +156,10 @@ func (c *child) handle(r response) {
 
 	isAnswer := r.Step == nil
 
-	// Another step on the same GPU proves nothing, because the child repeats a step even if its first call hangs.
-	if previous.GPU != noGPU && (isAnswer || r.Step.GPU != previous.GPU) {
+	// A GPU has answered once the request finishes or moves on from that GPU. Another step on the same GPU proves
+	// nothing, because the child resends a step even if the step's first NVML call hangs.
+	leftGPU := previous.GPU != noGPU && (isAnswer || r.Step.GPU != previous.GPU)
+	if leftGPU {
 		c.gpuAnswered.Store(true)
 	}
 

@@ -14,7 +14,7 @@ import (
 // currentChild returns the NVML child process, starting one if necessary. After the whole driver has failed, no new
 // child starts until the failed one has exited and the backoff has elapsed.
 func (d *Driver) currentChild() (*child, error) {
-	load := driverLoadID(d.cfg.Root)
+	loadID := driverLoadID(d.cfg.Root) // changes whenever the kernel driver is reloaded
 
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -26,7 +26,7 @@ func (d *Driver) currentChild() (*child, error) {
 		return nil, gpu.ErrResetting
 	}
 
-	if d.child != nil && d.child.driverLoad != load {
+	if d.child != nil && d.child.driverLoad != loadID {
 		// The child still has the old driver's library loaded, and failed GPUs may work with the new driver.
 		d.cfg.Log.Info("GPU driver was reloaded", "driver", Detect(d.cfg.Root).Version)
 		d.devices.noteDriverReload()
@@ -53,7 +53,7 @@ func (d *Driver) currentChild() (*child, error) {
 		d.status.Restarts++
 	}
 
-	c.driverLoad = load
+	c.driverLoad = loadID
 	d.child = c
 	set := settings{LibraryPath: d.cfg.LibraryPath, Root: d.cfg.Root, Skip: d.devices.failedIndexes()}
 

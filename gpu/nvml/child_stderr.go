@@ -14,8 +14,8 @@ const maxStderr = 1024
 
 // Write implements io.Writer, and never fails.
 func (c *stderrExcerpt) Write(p []byte) (int, error) {
-	n := min(len(p), maxStderr-len(c.first))
-	c.first = append(c.first, p[:n]...)
+	headBytes := min(len(p), maxStderr-len(c.first))
+	c.first = append(c.first, p[:headBytes]...)
 
 	c.last = append(c.last, p...)
 	if len(c.last) > maxStderr {

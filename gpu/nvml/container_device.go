@@ -64,14 +64,15 @@ func (d *Driver) ContainerDevice(info gpu.Info) gpu.ContainerDevice {
 
 	// A MIG device also needs the capability nodes that grant access to it. If they don't exist on the host, fall back
 	// to the numbers in /proc.
-	if info.Parent != "" {
+	if isMIGDevice(&info) {
 		for _, file := range mig.capabilities(info.Minor) {
 			node, ok := capabilityNode(c.root, file)
 			if !ok {
 				continue
 			}
 			added := c.addNode(node.Path)
-			if !added && node.Major != 0 {
+			majorKnown := node.Major != 0
+			if !added && majorKnown {
 				c.Nodes = append(c.Nodes, node)
 			}
 		}

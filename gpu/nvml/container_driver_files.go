@@ -24,17 +24,18 @@ const openCLFile = "/etc/OpenCL/vendors/nvidia.icd"
 // NVIDIA's container toolkit to find them under root, and leaves out the toolkit's hooks and sockets. It also creates
 // CUDA's device nodes if they're missing. If CUDA can't work in containers, problem says why and what to do.
 func discoverFiles(root, version string) (files []gpu.DriverFile, problem message.Text) {
-	taken := map[string]bool{}
+	mounted := map[string]bool{} // keyed by path in the container
 	for _, f := range findFiles(root, version) {
 		for _, m := range containerMounts(f) {
-			if !taken[m.Target] {
-				taken[m.Target] = true
+			if !mounted[m.Target] {
+				mounted[m.Target] = true
 				files = append(files, m)
 			}
 		}
 	}
 
-	if taken[gpu.DriverLibDir+"/libnvidia-opencl.so.1"] && !taken[openCLFile] {
+	// If the driver includes OpenCL, add the file that programs use to find it.
+	if mounted[gpu.DriverLibDir+"/libnvidia-opencl.so.1"] && !mounted[openCLFile] {
 		source := filepath.Join(root, openCLFile)
 		if _, err := os.Stat(source); err == nil {
 			files = append(files, gpu.DriverFile{Source: source, Target: openCLFile})
@@ -43,7 +44,7 @@ func discoverFiles(root, version string) (files []gpu.DriverFile, problem messag
 	slices.SortFunc(files, func(a, b gpu.DriverFile) int { return cmp.Compare(a.Target, b.Target) })
 
 	// Check that everything CUDA needs is there.
-	if !taken[gpu.DriverLibDir+"/libcuda.so.1"] {
+	if !mounted[gpu.DriverLibDir+"/libcuda.so.1"] {
 		return files, missingCUDA(root, version)
 	}
 	if err := makeUVMNodes(root); err != nil {

@@ -19,7 +19,7 @@ var graphicsFiles = []string{
 // addGraphics adds the files and device nodes that programs need for headless rendering. It adds nothing for a MIG
 // device (a partition of a GPU), because those can't render.
 func (c *containerDevice) addGraphics(info gpu.Info) {
-	if info.Parent != "" {
+	if isMIGDevice(&info) {
 		return
 	}
 

@@ -25,6 +25,9 @@ type device struct {
 	memory     memoryKind
 }
 
+// isMIGDevice reports whether info describes a MIG device rather than a whole GPU.
+func isMIGDevice(info *gpu.Info) bool { return info.Parent != "" }
+
 const mib = 1 << 20
 
 // listOnce returns the cached devices, listing them first if no listing has succeeded yet.
@@ -43,12 +46,12 @@ func readEachDevice[T any](s *server, p *progress, read func(*device) []T) ([]T,
 		return nil, err
 	}
 
-	all := []T{}
+	results := []T{}
 	for _, d := range devices {
 		p.beginGPUCall(d.gpu, false /* waking */)
-		all = append(all, read(d)...)
+		results = append(results, read(d)...)
 	}
-	return all, nil
+	return results, nil
 }
 
 // deviceList lists the devices that this child process may call.

@@ -8,8 +8,9 @@ import (
 
 // infoROMResult is the result of the latest validation of a GPU's InfoROM, the flash memory where it records errors.
 type infoROMResult struct {
-	known, corrupt bool
-	next           time.Time // when the next validation is due
+	known   bool // whether the validation reached a verdict
+	corrupt bool
+	next    time.Time // when the next validation is due
 }
 
 // Validating an InfoROM reads all of it from flash memory, which is slow.
@@ -26,7 +27,7 @@ const (
 func (s *server) validateInfoROMs(devices []*device, p *progress, now func() time.Time) {
 	start := now()
 	for _, d := range devices {
-		if d.info.Parent != "" || !s.lib.has("nvmlDeviceValidateInforom") {
+		if isMIGDevice(&d.info) || !s.lib.has("nvmlDeviceValidateInforom") {
 			continue
 		}
 		outOfTime := now().Sub(start) > infoROMTimePerRequest

@@ -31,7 +31,9 @@ func (s *server) readPCIeWidth(d *device, v values) {
 		return
 	}
 
-	reliable := width >= maxWidth || (!wasSavingPower && !s.savesPower(d))
+	// Remember the width only if power saving can't have reduced it. Otherwise, report the last width remembered.
+	fullWidth := width >= maxWidth
+	reliable := fullWidth || (!wasSavingPower && !s.savesPower(d))
 	if reliable {
 		s.cache.workingWidths = withEntry(s.cache.workingWidths, d.info.UUID, width)
 	}

@@ -15,12 +15,12 @@ func (s *server) processesOf(d *device) (processes []gpu.Process) {
 		return nil
 	}
 
-	seen := map[uint32]int{} // maps a PID to its index in processes
+	indexByPID := map[uint32]int{} // indexes into processes
 	for _, p := range s.readProcesses(d) {
-		i, ok := seen[p.Pid]
+		i, ok := indexByPID[p.Pid]
 		if !ok {
 			i = len(processes)
-			seen[p.Pid] = i
+			indexByPID[p.Pid] = i
 			processes = append(processes, gpu.Process{UUID: d.info.UUID, PID: int(p.Pid)})
 		}
 

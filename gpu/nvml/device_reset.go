@@ -105,7 +105,7 @@ func (d *Driver) Reset(ctx context.Context, gpus []gpu.Info) error {
 	if resetErr == nil {
 		for _, g := range gpus {
 			f := d.devices.failed[g.Index]
-			if f != nil && f.fault != (gpu.Fault{}) {
+			if f != nil && f.hasFault() {
 				d.devices.markRecovered(g.Index) // the next child finds out whether the GPU really responds
 			}
 		}
@@ -164,8 +164,8 @@ func resetGPUs(ctx context.Context, gpus []gpu.Info, timeout time.Duration) erro
 		return err
 	}
 
-	base := context.WithoutCancel(ctx)
-	ctx, cancel := context.WithTimeout(base, timeout)
+	detached := context.WithoutCancel(ctx)
+	ctx, cancel := context.WithTimeout(detached, timeout)
 	defer cancel()
 
 	var uuids, persistent []string
@@ -183,7 +183,7 @@ func resetGPUs(ctx context.Context, gpus []gpu.Info, timeout time.Duration) erro
 	_, resetErr := runResetProgram(ctx, "--gpu-reset", "-i", strings.Join(uuids, ","))
 
 	// Restore persistence mode even if the reset failed. This is best effort, and doesn't affect the result.
-	ctx, cancel = context.WithTimeout(base, timeout)
+	ctx, cancel = context.WithTimeout(detached, timeout)
 	defer cancel()
 	for _, uuid := range persistent {
 		_, _ = runResetProgram(ctx, "-pm", "1", "-i", uuid)

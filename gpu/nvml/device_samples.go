@@ -43,7 +43,7 @@ func (s *server) sampleOf(d *device) []gpu.Sample {
 	}
 
 	// A MIG device (a partition of a GPU) reports only its memory, so the remaining values are for whole GPUs.
-	if d.info.Parent == "" {
+	if !isMIGDevice(&d.info) {
 		for _, r := range metricReaders {
 			if !s.lib.has(r.symbol) {
 				continue

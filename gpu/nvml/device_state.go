@@ -43,6 +43,12 @@ type failedGPU struct {
 	process   *child // the latest probe's process
 }
 
+// hasFault reports whether the GPU is still considered unresponsive.
+func (f *failedGPU) hasFault() bool { return f.fault != (gpu.Fault{}) }
+
+// hasDriverFault reports whether the whole driver has failed, as opposed to individual GPUs.
+func (s *deviceState) hasDriverFault() bool { return s.driverFault != (gpu.Fault{}) }
+
 // markFailed records that a GPU isn't responding. A GPU keeps its first fault, so that the message doesn't change while
 // the GPU is being probed.
 func (s *deviceState) markFailed(index int, fault gpu.Fault) {
@@ -51,7 +57,7 @@ func (s *deviceState) markFailed(index int, fault gpu.Fault) {
 		f = &failedGPU{}
 		s.failed[index] = f
 	}
-	if f.fault == (gpu.Fault{}) {
+	if !f.hasFault() {
 		f.fault = fault
 		f.hangStart = s.hangStart
 		s.addEvents(gpu.EventLost, index)
@@ -83,7 +89,7 @@ func (s *deviceState) noteDriverReload() {
 // failedIndexes returns the indexes of the GPUs that currently have a fault, in ascending order.
 func (s *deviceState) failedIndexes() (indexes []int) {
 	for _, index := range slices.Sorted(maps.Keys(s.failed)) {
-		if s.failed[index].fault != (gpu.Fault{}) {
+		if s.failed[index].hasFault() {
 			indexes = append(indexes, index)
 		}
 	}
@@ -155,11 +161,13 @@ func (s *deviceState) update(reply *inventoryReply) (renumbered bool) {
 	}
 
 	// Sort by GPU index. The sort is stable, so MIG devices stay after their GPU.
-	order := map[string]int{}
+	gpuIndexes := map[string]int{}
 	for i := range known {
-		order[known[i].UUID] = s.indexOf(&known[i])
+		gpuIndexes[known[i].UUID] = s.indexOf(&known[i])
 	}
-	slices.SortStableFunc(s.Known, func(a, b gpu.Info) int { return cmp.Compare(order[a.UUID], order[b.UUID]) })
+	slices.SortStableFunc(s.Known, func(a, b gpu.Info) int {
+		return cmp.Compare(gpuIndexes[a.UUID], gpuIndexes[b.UUID])
+	})
 	return false
 }
 
@@ -167,14 +175,14 @@ func (s *deviceState) update(reply *inventoryReply) (renumbered bool) {
 // responded or failed since the driver was loaded must still be there, because it can't be removed from a running
 // host. A MIG device, however, has been destroyed if its GPU is listed without it.
 func (s *deviceState) mayBeInstalled(info *gpu.Info) bool {
-	if info.Parent != "" && containsDevice(s.latest.Inventory.Devices, info.Parent) {
+	if isMIGDevice(info) && containsDevice(s.latest.Inventory.Devices, info.Parent) {
 		return false
 	}
 	return s.seen[info.UUID] || slices.Contains(s.failedIndexes(), s.indexOf(info))
 }
 
 func (s *deviceState) isKnownGPU(index int) bool {
-	return slices.ContainsFunc(s.Known, func(info gpu.Info) bool { return info.Parent == "" && info.Index == index })
+	return slices.ContainsFunc(s.Known, func(info gpu.Info) bool { return !isMIGDevice(&info) && info.Index == index })
 }
 
 func containsDevice(list []gpu.Info, uuid string) bool {
@@ -233,11 +241,11 @@ func (s *deviceState) faultOf(info *gpu.Info) gpu.Fault {
 	index := s.indexOf(info)
 	f := s.failed[index]
 	switch {
-	case s.driverFault != gpu.Fault{}:
+	case s.hasDriverFault():
 		return s.driverFault
 	case !s.listed:
 		return gpu.Fault{Reason: "driver_slow", Text: slowStartText}
-	case f != nil && f.fault != (gpu.Fault{}):
+	case f != nil && f.hasFault():
 		return f.fault.WithClearCommand(info.UUID)
 	case !containsDevice(s.latest.Inventory.Devices, info.UUID):
 		return failure{IsLost: true, Error: "no longer listed"}.fault(index).WithClearCommand(info.UUID)

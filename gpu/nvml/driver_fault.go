@@ -38,9 +38,12 @@ type driverFailures struct {
 	hungGPUs int
 }
 
-// maxFailures is the number of failures at which the driver gets a fault, even if every child manages to list the
-// devices.
-const maxFailures = 3
+const (
+	// maxFailures is how many recent failures cause a driver fault, even if every child manages to list the devices.
+	maxFailures = 3
+	// maxHungGPUs is how many GPUs must hang in a row before the whole driver is suspected. See judgeHungGPUs.
+	maxHungGPUs = 2
+)
 
 // failureWindow returns how long a failure or a recovery counts as recent.
 func (d *Driver) failureWindow() time.Duration { return 5 * d.cfg.MaxBackoff }
@@ -61,16 +64,20 @@ func (d *Driver) countFailure() int {
 // d.mu must be held.
 func (d *Driver) judgeChildFailure(c *child, reason error) {
 	hung := errors.Is(reason, errNoAnswer)
-	count := 0 // stays 0 if the child was killed, or couldn't load NVML
+	recentFailures := 0 // stays 0 if the child was killed, or couldn't load NVML
 	if hung || errors.Is(reason, errCrashed) {
-		count = d.countFailure()
+		recentFailures = d.countFailure()
 	}
-	if c.listed && count < maxFailures {
+
+	// This child worked well enough to list the devices, so wait and see whether the next one does too.
+	if c.listed && recentFailures < maxFailures {
 		return
 	}
 
-	d.failures.crashLoop = count > 0 && (d.failures.crashLoop || d.hasJustRecovered())
-	broken := hung || count > 1
+	d.failures.crashLoop = recentFailures > 0 && (d.failures.crashLoop || d.hasJustRecovered())
+
+	// A hang or repeated crashes mean that users' programs can't use the driver either.
+	broken := hung || recentFailures > 1
 	d.devices.setDriverFault(withKernelLogAdvice(reason.Error()), broken)
 }
 
@@ -91,7 +98,7 @@ func (d *Driver) countHungGPU(c *child, reason error) {
 func (d *Driver) judgeHungGPUs() {
 	c := d.child
 	nextLate := c != nil && !c.gpuAnswered.Load() && time.Since(c.started) > 3*d.cfg.CallTimeout
-	if d.failures.hungGPUs >= 2 && nextLate {
+	if d.failures.hungGPUs >= maxHungGPUs && nextLate {
 		d.devices.setDriverFault(withKernelLogAdvice("multiple GPUs stopped responding"), true /* broken */)
 	}
 }
@@ -126,7 +133,7 @@ func (d *Driver) clearDriverFault(c *child) {
 	d.devices.hangStart = time.Time{}
 
 	stable := !d.failures.crashLoop || time.Since(c.started) >= d.cfg.MaxBackoff
-	if d.devices.driverFault == (gpu.Fault{}) || !stable {
+	if !d.devices.hasDriverFault() || !stable {
 		return
 	}
 

@@ -41,7 +41,7 @@ type cachedAnswer struct {
 // isSlow reports whether the driver works, but has either answered late recently or is taking longer than slowStart to
 // list the devices for the first time. d.mu must be held.
 func (d *Driver) isSlow() bool {
-	if d.devices.driverFault != (gpu.Fault{}) {
+	if d.devices.hasDriverFault() {
 		return false
 	}
 	startingLate := !d.devices.listed && d.listing != nil && time.Since(d.slow.listingStart) > slowStart
@@ -85,7 +85,7 @@ func (d *Driver) hangTimeout() time.Duration {
 	// A driver with a fault also gets more time, because its GPUs are out of service anyway. The exception is a driver
 	// that has failed again right after recovering.
 	relapsed := d.failures.crashLoop && d.hasJustRecovered()
-	if d.devices.driverFault != (gpu.Fault{}) && !relapsed {
+	if d.devices.hasDriverFault() && !relapsed {
 		return 2 * d.cfg.HangTimeout
 	}
 	return d.cfg.HangTimeout

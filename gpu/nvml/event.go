@@ -9,9 +9,9 @@ import (
 	"berth/gpu/plausible"
 )
 
-// maxRounds limits how many batches of NVML events are handled per WatchInterval. During an error storm, further events
-// queue up in the driver and get merged.
-const maxRounds = 10
+// maxBatchesPerTick limits how many batches of NVML events are handled per WatchInterval. During an error storm,
+// further events queue up in the driver and get merged.
+const maxBatchesPerTick = 10
 
 // Events calls handle for each event from NVML or the kernel log, and once whenever a device is lost or recovers. It
 // keeps retrying while the driver is unresponsive. Concurrent callers each get only some of the events.
@@ -33,18 +33,18 @@ func (d *Driver) Events(ctx context.Context, handle func(gpu.Event)) error {
 	// Each iteration merges the latest batch from NVML, if any, with what's new in the kernel log. Then it waits for
 	// another batch or the next tick.
 	var fromNVML []gpu.Event
-	rounds := 0
+	batchesThisTick := 0
 	for {
-		host := d.copyDevices()
-		fromLog := log.read(host)
-		for _, event := range merger.merge(fromLog, fromNVML, &host.Inventory, time.Now()) {
+		devices := d.copyDevices()
+		fromLog := log.read(devices)
+		for _, event := range merger.merge(fromLog, fromNVML, &devices.Inventory, time.Now()) {
 			handle(event)
 		}
 		log.commit() // saves the log position, so that these events aren't repeated after a restart
 
 		source := batches
-		rounds++
-		if rounds > maxRounds {
+		batchesThisTick++
+		if batchesThisTick > maxBatchesPerTick {
 			source = nil // take no more batches until the next tick
 		}
 
@@ -59,7 +59,7 @@ func (d *Driver) Events(ctx context.Context, handle func(gpu.Event)) error {
 			fromNVML = batch
 		case <-ticker.C:
 			fromNVML = nil
-			rounds = 0
+			batchesThisTick = 0
 		}
 	}
 }

@@ -31,8 +31,8 @@ type logSource struct {
 	log      *kernellog.Log  // nil until the log has been opened successfully
 	disabled bool            // set if the log can't be read, or if another logSource is reading it
 	warned   map[string]bool // warnings that have already been logged
-	// hasReports is set if commit needs to save the log position.
-	hasReports bool
+	// needsCommit is set if the latest read has left a log position for commit to save.
+	needsCommit bool
 }
 
 // read returns the events for any new reports in the log. It doesn't open the log until the driver has listed the GPUs,
@@ -56,7 +56,7 @@ func (s *logSource) read(host *hostDevices) (events []gpu.Event) {
 		s.warnOnce("kernel log overflowed, so GPU errors may have been missed. Run dmesg to see what's filling it")
 	}
 
-	s.hasReports = batch.IsOld || len(batch.Reports) > 0
+	s.needsCommit = batch.IsOld || len(batch.Reports) > 0
 	now := time.Now()
 	for _, report := range batch.Reports {
 		found := host.eventsOf(report)
@@ -86,8 +86,8 @@ func (s *logSource) readBatch() (_ kernellog.Batch, err error) {
 
 // commit saves the log position, once the events from the latest read have been handled.
 func (s *logSource) commit() {
-	if s.hasReports {
-		s.hasReports = false
+	if s.needsCommit {
+		s.needsCommit = false
 		s.warnIfNotStored(s.log.Commit())
 	}
 }
@@ -138,7 +138,7 @@ func (h *hostDevices) eventsOf(report kernellog.Report) (events []gpu.Event) {
 		return h.eventsOfSwitch(report)
 	}
 
-	i := slices.IndexFunc(h.Devices, func(d gpu.Info) bool { return d.Parent == "" && d.PCIBusID == report.Address })
+	i := slices.IndexFunc(h.Devices, func(d gpu.Info) bool { return !isMIGDevice(&d) && d.PCIBusID == report.Address })
 	if i < 0 {
 		return nil
 	}
@@ -178,15 +178,15 @@ func (h *hostDevices) eventsOf(report kernellog.Report) (events []gpu.Event) {
 // port. It affects every GPU that's connected to a switch if the error stops the whole NVLink network (the fabric), or
 // if no GPU is known to be on that port, as with a link between two switches.
 func (h *hostDevices) eventsOfSwitch(report kernellog.Report) (events []gpu.Event) {
-	atPort := h.switchPorts[portName(report.Address, report.Port)]
-	oneGPU := h.GPUIndex(atPort) >= 0 && !faults.IsFatalToFabric(report.Code)
+	uuidAtPort := h.switchPorts[portName(report.Address, report.Port)]
+	oneGPU := h.GPUIndex(uuidAtPort) >= 0 && !faults.IsFatalToFabric(report.Code)
 	portsKnown := slices.ContainsFunc(h.Devices, func(d gpu.Info) bool { return h.switchPorts.hasGPU(d.UUID) })
 
 	for _, d := range h.Devices {
-		if d.Parent != "" {
+		if isMIGDevice(&d) {
 			continue
 		}
-		if oneGPU && d.UUID != atPort {
+		if oneGPU && d.UUID != uuidAtPort {
 			continue
 		}
 		if portsKnown && !h.switchPorts.hasGPU(d.UUID) {

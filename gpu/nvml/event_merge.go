@@ -32,6 +32,12 @@ type surplus struct {
 	at    time.Time // when count last changed
 }
 
+// The amounts that an error from each source adds to surplus.count.
+const (
+	logSign  = +1
+	nvmlSign = -1
+)
+
 func newMerger() *merger {
 	return &merger{unmatched: map[gpuError]surplus{}, lastError: map[string]time.Time{}}
 }
@@ -46,15 +52,17 @@ func (m *merger) merge(fromLog, fromNVML []gpu.Event, host *gpu.Inventory, now t
 	var events []gpu.Event
 	for _, e := range fromLog {
 		if !e.IsDuplicate && !e.IsOld {
-			e.IsDuplicate = m.match(&e, host, +1, now)
+			e.IsDuplicate = m.match(&e, host, logSign, now)
 		}
 		events = append(events, e)
 	}
 
 	for _, e := range fromNVML {
-		e.IsDuplicate = m.match(&e, host, -1, now)
+		e.IsDuplicate = m.match(&e, host, nvmlSign, now)
+
 		// For some Xids, the meaning depends on details that only the log has. NVML's duplicate lacks them, so drop it.
-		if !e.IsDuplicate || !faults.NeedsDetails(e.Code) {
+		misleading := e.IsDuplicate && faults.NeedsDetails(e.Code)
+		if !misleading {
 			events = append(events, e)
 		}
 	}

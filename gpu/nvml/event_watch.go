@@ -34,8 +34,8 @@ func (s *server) watch(args watchArgs, p *progress) watchReply {
 
 	// Make one call to each GPU, to find out whether the driver has lost it.
 	for _, d := range devices {
-		// A device with a parent is a MIG slice, and checking its GPU covers it.
-		if d.info.Parent != "" {
+		// Skip MIG devices, which are partitions of a GPU. Checking the GPU covers them.
+		if isMIGDevice(&d.info) {
 			continue
 		}
 		p.beginGPUCall(d.gpu, false /* waking */)
@@ -92,7 +92,7 @@ func (s *server) eventSet(devices []*device, p *progress) nvml.EventSet {
 	}
 
 	for _, d := range devices {
-		if d.info.Parent != "" || w.registered[d.info.UUID] {
+		if isMIGDevice(&d.info) || w.registered[d.info.UUID] {
 			continue
 		}
 
@@ -129,7 +129,7 @@ func (s *server) toEvent(devices []*device, data nvml.EventData) (gpu.Event, boo
 
 	// Find the GPU, and fill in what the event means for it.
 	for _, d := range devices {
-		if d.info.Parent == "" && d.Device == data.Device {
+		if !isMIGDevice(&d.info) && d.Device == data.Device {
 			event.UUID = d.info.UUID
 			faults.JudgeEvent(&event, d.gpu)
 		}

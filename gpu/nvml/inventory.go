@@ -32,7 +32,7 @@ func (s *server) inventory(p *progress) (inventoryReply, error) {
 
 	for _, d := range list.devices {
 		reply.Inventory.Devices = append(reply.Inventory.Devices, d.info)
-		if d.info.Parent != "" {
+		if isMIGDevice(&d.info) {
 			reply.MIGInstances[d.info.UUID] = d.mig
 		}
 	}

@@ -54,9 +54,9 @@ func (d *Driver) listDevices(ctx context.Context) (gpu.Inventory, error) {
 	// The listing may be stuck because the whole driver has hung. If so, this sets the driver's fault.
 	d.judgeHungGPUs()
 
-	// errStarting makes the whole node wait for the first list. A slow driver can take many minutes to produce it, so
-	// in that case return no error, and leave only the GPUs unusable in the meantime.
-	if !d.devices.listed && d.devices.driverFault == (gpu.Fault{}) && !d.isSlow() {
+	// Until there is a first list, return errStarting, which makes the whole node wait. Don't make it wait for a driver
+	// that has failed, or for a slow one, which can take many minutes. In those cases, only the GPUs are unusable.
+	if !d.devices.listed && !d.devices.hasDriverFault() && !d.isSlow() {
 		return gpu.Inventory{}, errStarting
 	}
 	return d.devices.inventory(Detect(d.cfg.Root).Version), nil

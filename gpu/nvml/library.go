@@ -38,7 +38,8 @@ func openLibrary(path string) (*library, error) {
 		}
 	}
 
-	if file.Lookup("nvmlInit_v2") != nil && file.Lookup("nvmlInit") != nil {
+	hasInit := file.Lookup("nvmlInit_v2") == nil || file.Lookup("nvmlInit") == nil
+	if !hasInit {
 		return nil, fmt.Errorf("%s isn't an NVML library: nvmlInit is missing", path)
 	}
 

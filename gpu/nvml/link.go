@@ -13,7 +13,7 @@ import (
 func (s *server) links(list *deviceList, p *progress) (links []gpu.Link, states map[string]gpu.NVLinks) {
 	var gpus []*device
 	for _, d := range list.devices {
-		if d.info.Parent == "" {
+		if !isMIGDevice(&d.info) {
 			gpus = append(gpus, d)
 		}
 	}

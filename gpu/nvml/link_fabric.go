@@ -32,7 +32,8 @@ func (s *server) readFabric(d *device, v values) {
 		}
 		manager := s.cache.fabricManager.check(s.settings.Root)
 		if manager.needed {
-			v[gpu.FabricReady] = boolValue(manager.process != "")
+			running := manager.process != ""
+			v[gpu.FabricReady] = boolValue(running)
 		}
 	case d.migEnabled:
 		// MIG mode turns the NVLinks off, so there's nothing to report.

@@ -25,10 +25,10 @@ func (ports switchPorts) hasGPU(uuid string) bool {
 // with returns the union of ports and newer. If a port is in both, newer wins. The old entries are worth keeping,
 // because the driver doesn't report the port of a link that's down.
 func (ports switchPorts) with(newer switchPorts) switchPorts {
-	all := switchPorts{}
-	maps.Copy(all, ports)
-	maps.Copy(all, newer)
-	return all
+	merged := switchPorts{}
+	maps.Copy(merged, ports)
+	maps.Copy(merged, newer)
+	return merged
 }
 
 // portCache holds the ports that the driver has reported so far.
@@ -56,7 +56,7 @@ func (s *server) readSwitchPorts(devices []*device, p *progress) switchPorts {
 	}
 
 	for _, d := range devices {
-		if d.info.Parent == "" {
+		if !isMIGDevice(&d.info) {
 			p.beginGPUCall(d.gpu, false /* waking */)
 			s.portCache.addPortsOf(d)
 		}

@@ -41,8 +41,8 @@ func (s *server) migDevicesOf(d *device) (found []*device) {
 			if ret != nvml.SUCCESS {
 				continue // no MIG device at this index
 			}
-			if device := s.readMIGDevice(d, handle, i); device != nil {
-				found = append(found, device)
+			if migDevice := s.readMIGDevice(d, handle, i); migDevice != nil {
+				found = append(found, migDevice)
 			}
 		}
 	}

@@ -161,8 +161,9 @@ func (f *Filter) isPossibleUse(uuid string, usedMiB int64) bool {
 	if usedMiB < 0 || usedMiB > maxMemoryMiB {
 		return false
 	}
-	size := f.memoryOf(uuid)
-	return size == 0 || usedMiB <= size
+	sizeMiB := f.memoryOf(uuid)
+	sizeUnknown := sizeMiB == 0
+	return sizeUnknown || usedMiB <= sizeMiB
 }
 
 // UsedMemory returns the list without impossible values.

@@ -83,8 +83,9 @@ func (f *Filter) Inventory(inventory *gpu.Inventory, known []gpu.Info, now time.
 	disputed := map[string]bool{}
 	for i, g := range groups {
 		reported := &g.devices[0]
+		valid := causes[i] == ""
 		f.noteCause(reported.Index, causes[i], now)
-		if causes[i] == "" {
+		if valid {
 			f.identities[reported.Index] = identity{reported.UUID, reported.Minor}
 		} else {
 			disputed[reported.UUID] = true
@@ -96,7 +97,7 @@ func (f *Filter) Inventory(inventory *gpu.Inventory, known []gpu.Info, now time.
 			continue
 		}
 
-		replaced[g.devices[0].UUID] = causes[i] != ""
+		replaced[g.devices[0].UUID] = !valid
 		for _, d := range g.devices {
 			d = withPlainStrings(d)
 			believed.Devices = append(believed.Devices, f.withoutJump(d, now))
@@ -161,7 +162,8 @@ type group struct {
 // groupByGPU groups each GPU with the MIG devices that follow it. It relies on the order, because UUIDs may be wrong.
 func groupByGPU(inventory *gpu.Inventory) (groups []group) {
 	for _, d := range inventory.Devices {
-		if d.Profile != "" && len(groups) > 0 {
+		isMIGDevice := d.Profile != ""
+		if isMIGDevice && len(groups) > 0 {
 			last := &groups[len(groups)-1]
 			last.devices = append(last.devices, d)
 			continue
@@ -178,8 +180,8 @@ func (f *Filter) findCauses(groups []group, known []gpu.Info) []string {
 	var unchanged, changed []int
 	for i, g := range groups {
 		d := &g.devices[0]
-		old := findGPU(known, d.Index)
-		if old != nil && old.UUID == d.UUID && old.Minor == d.Minor {
+		previous := findGPU(known, d.Index)
+		if previous != nil && previous.UUID == d.UUID && previous.Minor == d.Minor {
 			unchanged = append(unchanged, i)
 		} else {
 			changed = append(changed, i)
@@ -232,8 +234,9 @@ func (f *Filter) findCause(g group, takenUUIDs map[string]bool, takenMinors map[
 	}
 
 	// If a GPU's identity were allowed to change, two runs could get the same GPU.
-	old := f.identities[d.Index]
-	if old != (identity{}) && old != (identity{d.UUID, d.Minor}) {
+	original := f.identities[d.Index]
+	seenBefore := original != (identity{})
+	if seenBefore && original != (identity{d.UUID, d.Minor}) {
 		return "a changed UUID or minor number"
 	}
 	return ""
@@ -265,16 +268,16 @@ func (f *Filter) substitute(groups []group, causes []string, at int, known []gpu
 	}
 
 	// Otherwise, look the GPU up among the known devices, by UUID if that can be trusted, and by index if not.
-	old := findDevice(known, d.UUID)
+	previous := findDevice(known, d.UUID)
 	if !isFree(d.UUID) {
-		old = findGPU(known, d.Index)
+		previous = findGPU(known, d.Index)
 	}
 	switch {
-	case old != nil && old.Parent == "" && isFree(old.UUID):
-		d.UUID = old.UUID
-		d.Model = old.Model
-		d.Type = old.Type
-		d.MemoryMiB = old.MemoryMiB
+	case previous != nil && previous.Parent == "" && isFree(previous.UUID):
+		d.UUID = previous.UUID
+		d.Model = previous.Model
+		d.Type = previous.Type
+		d.MemoryMiB = previous.MemoryMiB
 	case !isFree(d.UUID):
 		return group{}
 	}
@@ -324,9 +327,12 @@ func steadyValues(d *gpu.Info) string {
 // withoutJump hides sudden changes to d's steadyValues. It returns d with the previous values until the driver has
 // reported the new ones for changeTime.
 func (f *Filter) withoutJump(d gpu.Info, now time.Time) gpu.Info {
-	old := findDevice(f.listed.Devices, d.UUID)
+	previous := findDevice(f.listed.Devices, d.UUID)
 	values := steadyValues(&d)
-	if old == nil || old.Model != d.Model || old.MemoryMiB == 0 || steadyValues(old) == values {
+
+	// Earlier values count only for the same model, and only if the memory size wasn't substitute's placeholder of 0.
+	hasBaseline := previous != nil && previous.Model == d.Model && previous.MemoryMiB != 0
+	if !hasBaseline || steadyValues(previous) == values {
 		delete(f.changes, d.UUID)
 		return d
 	}
@@ -336,9 +342,9 @@ func (f *Filter) withoutJump(d gpu.Info, now time.Time) gpu.Info {
 	}
 
 	if now.Sub(f.changes[d.UUID].since) < changeTime {
-		d.MemoryMiB = old.MemoryMiB
-		d.PCIBusID = old.PCIBusID
-		d.Capability = old.Capability
+		d.MemoryMiB = previous.MemoryMiB
+		d.PCIBusID = previous.PCIBusID
+		d.Capability = previous.Capability
 	}
 	return d
 }

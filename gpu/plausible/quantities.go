@@ -100,7 +100,8 @@ func isPossible(q gpu.Quantity, values map[gpu.Quantity]float64, memoryMiB int64
 	switch q {
 	case gpu.Power:
 		limit := values[gpu.PowerLimit]
-		return limit < 1 || value <= maxPowerFactor*limit
+		limitUnknown := limit < 1
+		return limitUnknown || value <= maxPowerFactor*limit
 	case gpu.MemoryTotal:
 		// The total must be within 10% of the size in the inventory.
 		size := float64(memoryMiB)

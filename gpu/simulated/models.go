@@ -79,8 +79,8 @@ func Parse(s string) (Simulation, error) {
 			s, models[0].Type())
 	}
 
-	at := slices.IndexFunc(models, func(m Model) bool { return gpu.Matches(name, &gpu.Info{Type: m.Type()}) })
-	if at < 0 {
+	index := slices.IndexFunc(models, func(m Model) bool { return gpu.Matches(name, &gpu.Info{Type: m.Type()}) })
+	if index < 0 {
 		return Simulation{}, fmt.Errorf("invalid GPU simulation %q: unknown model %q (available: %s)",
 			s, name, strings.Join(Types(), ", "))
 	}
@@ -90,5 +90,5 @@ func Parse(s string) (Simulation, error) {
 		return Simulation{}, fmt.Errorf("invalid GPU simulation %q: count must be an integer between 1 and %d (got %q)",
 			s, MaxCount, number)
 	}
-	return Simulation{Model: models[at], Count: count}, nil
+	return Simulation{Model: models[index], Count: count}, nil
 }

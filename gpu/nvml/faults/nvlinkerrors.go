@@ -55,11 +55,11 @@ func JudgeDetails(e *gpu.Event, details Details, index int, capability string) {
 		return
 	}
 
-	var fabricReset, linkFault, other uint32
+	var fabricReset, linkFault, notHarmless uint32
 	for i, register := range details.LinkRegisters {
 		fabricReset |= register & fabricResetBits[i]
 		linkFault |= register & linkFaultBits[i]
-		other |= register &^ harmlessLinkBits[i]
+		notHarmless |= register &^ harmlessLinkBits[i]
 	}
 
 	switch {
@@ -67,7 +67,8 @@ func JudgeDetails(e *gpu.Event, details Details, index int, capability string) {
 		e.Fault = xidFault{gpu.Broken, "NVLink fabric needs a reset", adviceReboot}.of(e.Code, index)
 	case linkFault != 0:
 		// Keep the fault that JudgeEvent set.
-	case other != 0:
+	case notHarmless != 0:
+		// Downgrade the fault to a notice, which leaves the GPU in service.
 		e.Fault = gpu.Fault{}
 		e.Notice = xidNotice{"non-fatal NVLink error", doIfRepeated}.of(e.Code, index)
 	default:

@@ -50,10 +50,10 @@ func (l *Log) Read() (Batch, error) {
 		limit = maxFirstRecords
 	}
 
-	// Skip the records before first, and track the end of the log in end.
-	first := l.next
+	// Records before firstNew have already been handled. end advances to just past the last record in the log.
+	firstNew := l.next
 	end := l.next
-	if first == endOfLog {
+	if firstNew == endOfLog {
 		end = 0 // every record is skipped, so the real end isn't known yet
 	}
 
@@ -67,7 +67,7 @@ func (l *Log) Read() (Batch, error) {
 		}
 
 		end = max(end, r.sequence+1)
-		if r.sequence < first {
+		if r.sequence < firstNew {
 			continue
 		}
 
