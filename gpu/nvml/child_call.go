@@ -32,7 +32,7 @@ func (d *Driver) call(ctx context.Context, slot chan struct{}, method string, ar
 		return errClosed
 	}
 
-	if err := d.beginCall(); err != nil {
+	if err := d.registerCall(); err != nil {
 		<-slot
 		return err
 	}
@@ -61,8 +61,8 @@ func (d *Driver) call(ctx context.Context, slot chan struct{}, method string, ar
 	}
 }
 
-// beginCall adds a call to d.calls, or returns errClosed if the Driver is closed.
-func (d *Driver) beginCall() error {
+// registerCall adds a call to d.calls, or returns errClosed if the Driver is closed.
+func (d *Driver) registerCall() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.isClosed() {

@@ -26,9 +26,9 @@ type progress struct {
 // progressInterval is how often to check whether a step has started another NVML call.
 const progressInterval = 250 * time.Millisecond
 
-// beginGPUCall waits until no other request is calling GPUs, and tells the parent which GPU this request will call
+// startGPUCall waits until no other request is calling GPUs, and tells the parent which GPU this request will call
 // next. waking means that the driver may have to initialize the GPU, so the parent should allow more time.
-func (p *progress) beginGPUCall(gpu int, waking bool) {
+func (p *progress) startGPUCall(gpu int, waking bool) {
 	if !p.calling {
 		p.lockGPUs()
 	}
@@ -92,8 +92,8 @@ func (p *progress) repeatStep() {
 	p.timer.Reset(progressInterval)
 }
 
-// beginHostCall announces a call that doesn't involve any GPU, which restarts the parent's timeout.
-func (p *progress) beginHostCall() {
+// startNonGPUCall announces a call that doesn't involve any GPU, which restarts the parent's timeout.
+func (p *progress) startNonGPUCall() {
 	p.endGPUCalls()
 	p.send(step{GPU: noGPU})
 }

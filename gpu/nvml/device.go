@@ -48,7 +48,7 @@ func readEachDevice[T any](s *server, p *progress, read func(*device) []T) ([]T,
 
 	results := []T{}
 	for _, d := range devices {
-		p.beginGPUCall(d.gpu, false /* waking */)
+		p.startGPUCall(d.gpu, false /* waking */)
 		results = append(results, read(d)...)
 	}
 	return results, nil
@@ -75,7 +75,7 @@ func (s *server) list(p *progress) (deviceList, error) {
 			continue
 		}
 
-		p.beginGPUCall(i, true /* waking */)
+		p.startGPUCall(i, true /* waking */)
 		d, ret := s.readDevice(i)
 		if d == nil && ret == nvml.ERROR_INVALID_ARGUMENT {
 			// There is no GPU with this index, so the driver's count was too high.

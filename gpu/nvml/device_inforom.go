@@ -37,7 +37,7 @@ func (s *server) validateInfoROMs(devices []*device, p *progress, now func() tim
 		}
 
 		// Announce the call as if it woke the GPU, so that the parent process allows it a longer timeout.
-		p.beginGPUCall(d.gpu, true /* waking */)
+		p.startGPUCall(d.gpu, true /* waking */)
 		ret := d.ValidateInforom()
 		result := infoROMResult{known: ret == nvml.SUCCESS, next: now().Add(infoROMInterval)}
 		if ret == nvml.ERROR_CORRUPTED_INFOROM {

@@ -38,7 +38,7 @@ func (s *server) watch(args watchArgs, p *progress) watchReply {
 		if isMIGDevice(&d.info) {
 			continue
 		}
-		p.beginGPUCall(d.gpu, false /* waking */)
+		p.startGPUCall(d.gpu, false /* waking */)
 		if _, ret := d.GetMemoryInfo(); isLost(ret) {
 			reply.Failed[d.gpu] = failure{IsLost: true, Error: ret.Error()}
 		}
@@ -55,7 +55,7 @@ func (s *server) collectEvents(devices []*device, wait time.Duration, p *progres
 	}
 
 	for range maxEvents {
-		p.beginHostCall()
+		p.startNonGPUCall()
 		data, ret := set.Wait(uint32(wait.Milliseconds())) // #nosec G115 -- of the order of a second
 		if ret != nvml.SUCCESS {
 			return events
@@ -96,7 +96,7 @@ func (s *server) eventSet(devices []*device, p *progress) nvml.EventSet {
 			continue
 		}
 
-		p.beginGPUCall(d.gpu, false /* waking */)
+		p.startGPUCall(d.gpu, false /* waking */)
 		supported, ret := d.GetSupportedEventTypes()
 		if ret == nvml.SUCCESS && supported&watchedEvents != 0 {
 			if ret := d.RegisterEvents(supported&watchedEvents, w.events); ret != nvml.SUCCESS {

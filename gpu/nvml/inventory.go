@@ -17,7 +17,7 @@ func (s *server) inventory(p *progress) (inventoryReply, error) {
 	}
 
 	driverVersion := s.driverVersion()
-	p.beginHostCall()
+	p.startNonGPUCall()
 	reply := inventoryReply{
 		Inventory: gpu.Inventory{
 			Source:        "nvml",

@@ -23,7 +23,7 @@ func (s *server) links(list *deviceList, p *progress) (links []gpu.Link, states 
 
 	counts := make([]nvlinkCounts, len(gpus))
 	for i, d := range gpus {
-		p.beginGPUCall(d.gpu, false /* waking */)
+		p.startGPUCall(d.gpu, false /* waking */)
 		counts[i] = s.nvlinksOf(d)
 	}
 
@@ -41,7 +41,7 @@ func (s *server) links(list *deviceList, p *progress) (links []gpu.Link, states 
 	}
 
 	for i, a := range gpus {
-		p.beginGPUCall(a.gpu, false /* waking */)
+		p.startGPUCall(a.gpu, false /* waking */)
 		for j := i + 1; j < len(gpus); j++ {
 			b := gpus[j]
 			links = append(links, gpu.Link{

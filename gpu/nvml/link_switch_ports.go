@@ -57,7 +57,7 @@ func (s *server) readSwitchPorts(devices []*device, p *progress) switchPorts {
 
 	for _, d := range devices {
 		if !isMIGDevice(&d.info) {
-			p.beginGPUCall(d.gpu, false /* waking */)
+			p.startGPUCall(d.gpu, false /* waking */)
 			s.portCache.addPortsOf(d)
 		}
 	}
