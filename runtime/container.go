@@ -10,7 +10,7 @@ type Container struct {
 	State  State
 	// Pid is the host PID of the container's process, or 0 if it has none.
 	Pid int
-	// CgroupPath has the same form as Created.CgroupPath.
+	// CgroupPath is the container's cgroup, such as /berth/<id>. See Created.CgroupPath for what it's relative to.
 	CgroupPath string
 	// StopSignal is the signal that tells PID 1 to stop the container. It's SIGTERM, unless the image has its own init
 	// and sets STOPSIGNAL.
@@ -44,7 +44,8 @@ type Created struct {
 	Pid int
 	// StopSignal is the signal that tells PID 1 to stop the container.
 	StopSignal int
-	// HasPreviousFiles reports whether there are any files in PreviousPath.
+	// HasPreviousFiles reports whether PreviousPath holds any files. That's where earlier containers' changes to the
+	// root filesystem are moved when they aren't reused.
 	HasPreviousFiles bool
 	// CacheProblem explains why Spec.Cache couldn't be mounted. It's empty if there was no problem.
 	CacheProblem string
@@ -66,9 +67,9 @@ type Exit struct {
 	OOM bool
 	// PidsExceeded reports whether the container tried to start more processes or threads than Limits.Pids allows.
 	PidsExceeded bool
-	// Disk is measured when the runtime returns the Exit.
+	// Disk says whether the container's disk was full when the runtime returned this Exit, which may be later than At.
 	Disk DiskPressure
-	At   time.Time
+	At   time.Time // when the process exited
 }
 
 // ResourcePressure describes the resources that a container has run short of. The zero value means that there was no
@@ -79,7 +80,7 @@ type ResourcePressure struct {
 	// RefusedProcesses counts the processes and threads that Limits.Pids has blocked since the container started.
 	RefusedProcesses int64
 	Disk             DiskPressure
-	IsShmFull        bool
+	IsShmFull        bool // whether /dev/shm is full
 }
 
 // DiskPressure says why processes can't write to a container's disk.
@@ -98,7 +99,7 @@ type Usage struct {
 	CPU time.Duration
 	// Memory is the memory in use, in bytes. It excludes page cache that the kernel can drop.
 	Memory int64
-	// Written is how many bytes the processes have written to files on disks and network filesystems. It's only good
-	// for noticing writes: it counts whole pages, and it drops when a process that was started by Exec exits.
+	// Written is how many bytes the processes have written to files on disks and network filesystems. Use it only to
+	// detect write activity: the count is in whole pages, and it decreases when a process started by Exec exits.
 	Written int64
 }

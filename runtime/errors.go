@@ -10,7 +10,7 @@ import (
 // Errors returned by this package's interfaces. They're wrapped with context, so test for them with errors.Is.
 var (
 	// ErrInsecure means that the container runtime is too old or has a known container escape, and the configuration
-	// doesn't allow that.
+	// doesn't allow using such a runtime.
 	ErrInsecure = errors.New("insecure runtime")
 	// ErrNotFound means that the container or image doesn't exist on this host.
 	ErrNotFound = errors.New("not found")

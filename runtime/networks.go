@@ -12,6 +12,9 @@ import (
 // an address, published ports, and firewall rules that block access to other workspaces, the host and metadata
 // services. Attachments outlive the process that created them.
 //
+// A gang is a group of containers that run one distributed job, and each of those containers is a rank, numbered from
+// zero. The ranks of a gang also share a private network, which can span hosts.
+//
 // All methods are safe for concurrent use. Package runtime/network implements this interface.
 type Networks interface {
 	// Attach creates and connects the network namespace. It's idempotent for the same ID, ports and gang: it returns a
@@ -38,8 +41,8 @@ type Networks interface {
 	Listen(ctx context.Context, id string, port int) (net.Listener, error)
 
 	// PingGang pings a gang's other ranks from the network namespace until they've all answered a full-size packet or
-	// the timeout expires. It returns the ranks that didn't answer, in order. A rank answers as soon as its network is
-	// attached.
+	// the timeout expires. It returns the ranks that didn't answer, in order. A rank can answer as soon as its network
+	// is attached.
 	//
 	// hostMTUs maps each rank to its host's MTU, where known. As with TCP, full size is the smaller of the two hosts'
 	// MTUs. PingGang returns ErrNotFound if the attachment doesn't exist or isn't part of a gang.
@@ -53,8 +56,8 @@ type Networks interface {
 // UnreachableRank is a rank that failed Networks.PingGang.
 type UnreachableRank struct {
 	Rank int
-	// DroppedMTU is set if the rank only answers small packets. It's the size of the lost packets as they travel
-	// between the hosts, and so the MTU that the network needs to support.
+	// DroppedMTU is nonzero if the rank answers small packets but not full-size ones. It's the size that the lost
+	// packets have between the hosts, which is the MTU that the network needs to support.
 	DroppedMTU int
 }
 
@@ -63,7 +66,8 @@ type NetworkSpec struct {
 	ID       string // the container's ID
 	Hostname string // written to the container's hosts file
 	Ports    []PublishedPort
-	// Gang is the container's private network. If it's nil, the container can't reach any other container.
+	// Gang describes the private network that the container shares with the other ranks of its gang. If it's nil, the
+	// container can't reach any other container.
 	Gang *GangSpec
 	// RoCEInterfaces lists the host interfaces on which the container gets addresses for RDMA over Ethernet.
 	RoCEInterfaces []string
@@ -108,7 +112,7 @@ type GangRank struct {
 type PublishedPort struct {
 	HostIP    string // the host address to listen on, such as 127.0.0.1
 	HostPort  int
-	Container int
+	Container int // the port in the container
 }
 
 // Attachment holds what the container runtime needs to know about a container's network.

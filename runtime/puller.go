@@ -35,14 +35,14 @@ type Puller interface {
 	ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.BlobPart, error)
 
 	// CheckImage looks for damage in a local image, and repairs it from this host's compressed layers. It returns
-	// ErrNotFound if that isn't enough. Pulling or importing the image then completes the repair.
+	// ErrNotFound if those layers aren't enough, in which case pulling or importing the image completes the repair.
 	CheckImage(ctx context.Context, reference string, depth CheckDepth) error
 
 	// ImageDisk returns the usage of the fullest disk that stores images.
 	ImageDisk(ctx context.Context) (DiskUse, error)
 
 	// ImageUser returns the user that an image's processes run as, according to the image's files. If digest isn't
-	// empty, the image must match it. ImageUser returns ErrNotFound if the image isn't on this host.
+	// empty, the image must have that digest. ImageUser returns ErrNotFound if the image isn't on this host.
 	ImageUser(ctx context.Context, reference, digest string) (User, error)
 
 	// DiscardLayers deletes the compressed layers of pulled images and keeps the unpacked files. ReadBlob can no longer
@@ -84,21 +84,21 @@ type ImageSource struct {
 	Reference string
 	// Digest, if set, selects the image to pull, and the tag is ignored.
 	Digest string
-	// Scope is the scope of an imported image that the pull copies from another node. The zero value means the whole
-	// cluster.
+	// Scope says which workspace or member the image's name belongs to, when the pull copies an imported image from
+	// another node. The zero value means the whole cluster.
 	Scope oci.Scope
 	// Username and Password are the registry credentials. If they're empty, the pull is anonymous.
 	Username string
 	Password string
 	// StaysUntilUsed marks an image that's being pulled in advance, and shouldn't be removed before its first use.
 	StaysUntilUsed bool
-	// Peers reads the blobs of the image identified by Digest from other nodes, which a pull tries before the registry.
-	// If it's nil, the pull only uses the registry.
+	// Peers reads the image's blobs from other nodes in the cluster, where the image is identified by Digest. A pull
+	// tries Peers before the registry. If Peers is nil, the pull only uses the registry.
 	Peers BlobReader
 }
 
-// BlobReader returns part of a blob, starting at offset, or ErrNotFound. If source is 0, any node may answer. A source
-// from 1 to oci.MaxBlobSources selects one of the nodes that have the image.
+// BlobReader reads part of a blob from another node, starting at offset, or returns ErrNotFound. If source is 0, any
+// node may answer. A source from 1 to oci.MaxBlobSources selects one of the nodes that have the image.
 type BlobReader func(ctx context.Context, digest string, offset int64, source int) (oci.BlobPart, error)
 
 // DiskUse is the usage of a filesystem, in bytes. Total excludes the blocks that are reserved for root.

@@ -31,7 +31,7 @@ var embeddings = []struct {
 	prefix netip.Prefix
 	start  int
 }{
-	{netip.MustParsePrefix("::/96"), 12},
+	{netip.MustParsePrefix("::/96"), 12},        // IPv4-compatible
 	{netip.MustParsePrefix("64:ff9b::/96"), 12}, // NAT64
 	{netip.MustParsePrefix("2002::/16"), 2},     // 6to4
 }
@@ -71,6 +71,7 @@ func (l DenyList) Has(address netip.Addr) bool {
 	return isIn(l.Deny, address) && !isIn(l.Allow, address)
 }
 
+// isIn reports whether an address, or the IPv4 address embedded in it, is in one of the networks.
 func isIn(networks []netip.Prefix, address netip.Addr) bool {
 	address = PlainAddress(address)
 	return slices.ContainsFunc(networks, func(p netip.Prefix) bool { return p.Contains(address) })
@@ -81,6 +82,7 @@ func isIn(networks []netip.Prefix, address netip.Addr) bool {
 func PlainAddress(address netip.Addr) netip.Addr {
 	address = address.Unmap().WithZone("")
 	for _, e := range embeddings {
+		// The loopback address ::1 is in ::/96, but doesn't embed an IPv4 address.
 		if address.Is6() && e.prefix.Contains(address) && !address.IsLoopback() {
 			raw := address.As16()
 			return netip.AddrFrom4([4]byte(raw[e.start : e.start+4]))

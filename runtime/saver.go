@@ -6,8 +6,11 @@ import (
 	"berth/internal/secretscan"
 )
 
-// Saver creates images for workspace members. It is part of Runtime. These images are subject to the same limits as
-// imported ones, and replace earlier images in the same way. A call that fails doesn't change any image.
+// Saver creates images for the members of a workspace, which is a team's space. It is part of Runtime. An image's name
+// is scoped to either one member or the whole workspace (see oci.Scope).
+//
+// Saved images are subject to the same limits as imported ones, and replace earlier images in the same way. A call that
+// fails doesn't change any image.
 type Saver interface {
 	// Save stores a running container's root filesystem as an image, reusing the configuration of the container's
 	// image. It leaves out mounts, /tmp, well-known credential files, and files that berth added. The container isn't
@@ -20,9 +23,10 @@ type Saver interface {
 	//   - ErrNoSpace: the image would fill the disk or exceed an image limit
 	Save(ctx context.Context, spec SaveSpec) (Saved, error)
 
-	// PublishImage gives a member's image a second name that's scoped to the workspace. The image still counts toward
-	// the member's limits. If the name is scoped to another member, it counts toward that member's limits instead.
-	// needed has the same meaning as in Import. PublishImage can return ErrNotFound or ErrNoSpace.
+	// PublishImage shares a member's image by giving it a second name. If the new name is scoped to the workspace, the
+	// image still counts toward the member's limits. If it's scoped to another member, the image counts toward that
+	// member's limits instead. The needed argument is the same as in Runtime.Import. PublishImage can return
+	// ErrNotFound or ErrNoSpace.
 	PublishImage(ctx context.Context, reference, name string, needed ...string) (Image, error)
 
 	// FindSecretsInImage searches an image's configuration and all its layers. The results include any secrets that
@@ -53,11 +57,11 @@ type SaveSpec struct {
 	Env []string
 }
 
-// Saved describes a saved image, including what the user might expect in it but won't find. The lists may be
-// incomplete.
+// Saved describes a saved image, including files that the user might expect it to contain but that were left out. The
+// lists may be incomplete.
 type Saved struct {
 	Image
 	Logins   []string             // credential files and directories that were left out
-	Packages []string             // directories with installed packages, relative to DiskData
+	Packages []string             // directories of installed packages that were left out, relative to DiskData
 	Secrets  []secretscan.Finding // found by this save or earlier ones
 }

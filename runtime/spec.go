@@ -20,21 +20,21 @@ type Spec struct {
 	// Entrypoint and Args are combined as in Docker. Entrypoint defaults to the image's entrypoint, which can be
 	// cleared by passing a single empty string. Args defaults to the image's command, unless Entrypoint is set.
 	Entrypoint, Args []string
-	// Init selects PID 1. If it's true, PID 1 is berth-helper, which stops all of the container's processes gracefully.
-	// If it's false, the command itself is PID 1. If it's nil, berth-helper is used unless the command is a known init,
-	// such as s6-overlay's.
+	// Init selects PID 1. If it's true, PID 1 is berth-helper, berth's own init, which stops all of the container's
+	// processes gracefully. If it's false, the command itself is PID 1. If it's nil, berth-helper is used unless the
+	// command is a known init, such as s6-overlay's.
 	Init *bool
 	// StopSignal overrides the image's STOPSIGNAL.
 	StopSignal string
-	// Prelude, if set, makes berth-helper run before PID 1. Its arguments are Prelude, "--" and PID 1's command line,
-	// which it must exec when it's done.
+	// Prelude, if set, makes berth-helper run a setup step first. The helper's arguments are Prelude, then "--", then
+	// the command line of PID 1. The helper must exec that command line when the step is done.
 	Prelude []string
 	// Env holds KEY=value pairs that override the image's environment. It can't set the variables that control GPU
 	// vendors' container toolkits.
 	Env []string
 	// Dir is the working directory. It defaults to the image's.
 	Dir string
-	// HomeDir is the fallback for HOME and the working directory, if the image has none that its user can use. It
+	// HomeDir is used as HOME and as the working directory if the image doesn't provide ones that its user can use. It
 	// defaults to /.
 	HomeDir string
 	// Hostname defaults to ID.
@@ -68,13 +68,14 @@ type Spec struct {
 	Disk string
 	// Root says what to do with the changes that earlier containers left on Disk.
 	Root RootPolicy
-	// Code is an optional directory that other containers may be using. Its files appear in the mount of DiskData,
-	// which also stores any changes to them. Every container with the same Disk must get the same files.
+	// Code is an optional directory with the user's uploaded code, which other containers may also be using. Its files
+	// appear wherever DiskData is mounted, and any changes to them are stored in DiskData. Code must contain the same
+	// files for every container with the same Disk.
 	Code string
 	// Cache is the directory of an optional mounted volume that other containers may be using. Containers with the same
 	// user share $HOME/.cache through it. Entries that a container already has in $HOME/.cache stay private.
 	Cache string
-	// HasClient mounts the berth CLI at ClientPath, and appends its directory to PATH.
+	// HasClient, if true, mounts the berth CLI at ClientPath and appends its directory to PATH.
 	HasClient bool
 }
 
@@ -112,10 +113,10 @@ const (
 	// RootSetAside starts with the image's files, and sets all changes aside.
 	RootSetAside
 	// RootDelete starts with the image's files. It deletes changes made by containers that also had this policy, and
-	// sets any others aside.
+	// sets any other changes aside.
 	RootDelete
 	// RootInspect never moves or deletes changes. If they were made on top of a different image, the root filesystem is
-	// read-only and contains only the changes, and the container runs as that image's user.
+	// read-only and contains only the changes, and the container runs as the user of the earlier image.
 	RootInspect
 )
 
@@ -130,13 +131,14 @@ const (
 	DiskInputs   = "inputs"    // mounted at InputsPath; exists only while a run with inputs uses the disk
 )
 
-// DiskUploadMark is the file on a disk that records the most recently unpacked upload and its instance.
+// DiskUploadMark is the file on a disk that records which upload of the user's code was unpacked there most recently,
+// and for which instance.
 const DiskUploadMark = "unpacked"
 
 // DiskUpload is the file on a disk that holds the archive of Spec.Code.
 const DiskUpload = "upload.tar.gz"
 
-// Files in the root layer, under DiskRoot.
+// Files in the root layer, which is the overlayfs layer under DiskRoot that holds the changes to the root filesystem.
 const (
 	LayerUpper = "upper" // everything that differs from the image
 	LayerWork  = "work"  // used by overlayfs
@@ -158,7 +160,7 @@ type Limits struct {
 	ShmMiB int64
 	// OpenFiles limits each process's open files. It defaults to a soft limit of 65536, which processes can raise.
 	OpenFiles int64
-	// LogBytes is the maximum size of each of the log's two files. It defaults to 16 MiB.
+	// LogBytes is the maximum size of each of the two files that hold the log. It defaults to 16 MiB.
 	LogBytes int64
 }
 
@@ -173,6 +175,6 @@ const (
 	ResultsPath = process.ResultsPath
 	// PreviousPath contains one directory for each time that a RootPolicy set changes aside.
 	PreviousPath = "/.berth/previous"
-	// InputsPath contains the results of the jobs that the run depends on.
+	// InputsPath contains the results of the jobs that the container's job depends on.
 	InputsPath = "/.berth/inputs"
 )

@@ -10,6 +10,9 @@ import (
 // Volumes manages fixed-size persistent directories on this host. Each volume is a separate filesystem, so it can't
 // exceed its size. Volumes outlive the process that created them.
 //
+// Send and Receive copy a volume to another host as a stream of chunks. The receiving host's volume is incomplete until
+// Receive succeeds.
+//
 // All methods are safe for concurrent use, and calls for the same volume run one at a time. Package runtime/volume
 // implements this interface.
 type Volumes interface {
@@ -29,7 +32,7 @@ type Volumes interface {
 	Sync(ctx context.Context, id string) error
 
 	// Unmount returns unused blocks to the disk and unmounts the volume. It's idempotent. Processes that are still
-	// using the volume's files can carry on, and the next Mount returns the same filesystem.
+	// using the volume's files can keep running, and the next Mount returns the same filesystem.
 	Unmount(ctx context.Context, id string) error
 
 	// Remove unmounts the volume and deletes all its data. It's idempotent. If a process is still using the volume's
@@ -42,21 +45,25 @@ type Volumes interface {
 	// ListMounted returns the mounted volumes, ordered by ID.
 	ListMounted(ctx context.Context) ([]Volume, error)
 
-	// List returns all volumes on this host, ordered by ID. That includes the volumes of completed jobs, so it's too
-	// slow to call for each run.
+	// List returns all volumes on this host, ordered by ID. The result includes the volumes of completed jobs, so List
+	// is too slow to call every time a container starts.
 	List(ctx context.Context) ([]Volume, error)
 
-	// Send writes a stream of the changes that turn base into a point-in-time snapshot of the volume. It never blocks
-	// other calls: Mount, Unmount, Remove or a newer Send makes it fail with ErrInUse. It also returns ErrInUse if the
-	// volume is mounted and pause is nil, and ErrNotFound if the volume doesn't exist.
+	// Send writes a point-in-time snapshot of the volume to stream, as the changes from the chunks listed in base. If
+	// the volume is mounted, Send needs pause to freeze the processes that write to it.
+	//
+	// Send never blocks other calls. Instead, it fails with ErrInUse if Mount, Unmount, Remove or another Send is
+	// called for the volume. It also returns ErrInUse if the volume is mounted and pause is nil, and ErrNotFound if the
+	// volume doesn't exist.
 	Send(ctx context.Context, id string, base *chunks.List, stream io.Writer, pause Pause) error
 
 	// ListReceived writes an encoded list of the chunks that Receive has stored so far for an incomplete volume.
 	ListReceived(ctx context.Context, id string, list io.Writer) error
 
-	// Receive applies an untrusted stream of at most spec.SizeMiB chunks to an incomplete volume, and calls progress
-	// with the amount of data stored. List omits incomplete volumes, and Remove deletes them. On success, the volume is
-	// durable and unmounted. If the volume already exists, Receive reads nothing.
+	// Receive applies an untrusted stream from Send to an incomplete volume. The stream can have at most spec.SizeMiB
+	// chunks. Receive calls progress with the amount of data stored. On success, the volume is durable and unmounted.
+	// Until then, List omits the volume, but Remove can delete it. If the complete volume already exists, Receive reads
+	// nothing.
 	//
 	// It can return ErrNoSpace, chunks.ErrInvalid, or ErrCorrupt if the filesystem is damaged or isn't a berth volume.
 	Receive(ctx context.Context, spec VolumeSpec, stream io.Reader, progress func(mib int64)) error

@@ -38,7 +38,8 @@ func (a Advisory) affects(version string) bool {
 	return semver.Compare(version, a.fixed[0]) < 0
 }
 
-// Describe formats the given CVEs, followed by the advisory's impact and fixed versions.
+// Describe returns text such as "CVE-1, CVE-2 (impact; fixed in 1.2.8, 1.3.3)". The caller passes the advisory's CVEs
+// that it wants to mention.
 func (a Advisory) Describe(cves []string) string {
 	text := strings.Join(cves, ", ") + " ("
 	if a.Impact != "" {
@@ -53,6 +54,7 @@ func Affecting(known []Advisory, version string) []Advisory {
 	return slices.DeleteFunc(slices.Clone(known), func(a Advisory) bool { return !a.affects(version) })
 }
 
+// versionPattern matches a version number, and captures its release, prerelease kind and prerelease number.
 var versionPattern = regexp.MustCompile(`\b(?:v)?(\d+\.\d+(?:\.\d+)?)(?:[-~](rc|beta|alpha)\.?(\d+))?`)
 
 // ParseVersion returns the first version number in text as a semantic version, or "" if there is none. It accepts

@@ -36,6 +36,7 @@ func duplicate(root *os.Root, from, to string) error {
 	return err
 }
 
+// copyToNewFile copies a file's content to a destination that must not exist yet. It removes a partial copy.
 func copyToNewFile(root *os.Root, from, to string) error {
 	source, err := root.OpenFile(from, platform.ReadFlags, 0)
 	if err != nil {
@@ -61,6 +62,7 @@ func hasSameContent(root *os.Root, a, b string) bool {
 	targetA, errA := root.Readlink(a)
 	targetB, errB := root.Readlink(b)
 	if errA == nil || errB == nil {
+		// At least one is a symlink. If the other isn't, its target is empty and can't match.
 		return targetA == targetB
 	}
 

@@ -11,15 +11,16 @@ import (
 	"berth/internal/message"
 )
 
-// Bundle combines several archives into a tar archive of a single directory.
+// Bundle combines several archives, such as the results of several jobs, into a tar archive of a single directory.
 type Bundle struct {
 	// Skip, if set, makes AddArchive leave out the entries that Unpack would skip in an untrusted archive, such as
-	// links that point outside the directory. It's called for each of them. Set it if the bundle must unpack in full.
+	// links that point outside the directory. Skip is called for each entry that's left out. Set it if Unpack must
+	// accept every entry in the bundle.
 	Skip func(name, reason string)
 
 	out *tar.Writer
 	dir string
-	err error
+	err error // see Err
 }
 
 // SkippedListName is the file in a job's inputs that lists the entries passed to Bundle.Skip, one per line.
@@ -57,7 +58,7 @@ func (b *Bundle) AddDir(name string) error {
 }
 
 // AddArchive calls write to produce a tar archive of one directory, and adds that directory under name. No entry can
-// end up outside of it. If AddArchive fails, the bundle is still usable unless Err returns an error.
+// end up outside of name. If AddArchive fails, the bundle is still usable unless Err returns an error.
 func (b *Bundle) AddArchive(name string, write func(io.Writer) error) error {
 	reader, writer := io.Pipe()
 	written := make(chan error, 1)
@@ -69,7 +70,7 @@ func (b *Bundle) AddArchive(name string, write func(io.Writer) error) error {
 
 	padded, err := b.copyEntries(path.Join(b.dir, name), tar.NewReader(reader))
 	if err == nil {
-		_, err = io.Copy(io.Discard, reader)
+		_, err = io.Copy(io.Discard, reader) // drain the pipe so that write can finish
 	}
 
 	reader.CloseWithError(err)
@@ -106,7 +107,7 @@ func (b *Bundle) copyEntries(dir string, in *tar.Reader) (padded string, err err
 			return "", err
 		}
 
-		// A size record describes the file that precedes it.
+		// Pack follows each padded file with a header that holds the file's real size.
 		if header.PAXRecords[sizeRecord] != "" {
 			padded = previous
 		}
@@ -153,6 +154,7 @@ func (b *Bundle) skipReason(dir, name string, entry *tar.Header) string {
 		return "not a directory"
 	}
 
+	// The zero unpacker applies the rules for untrusted archives.
 	var untrusted unpacker
 	return untrusted.skipReason(strings.TrimPrefix(name, dir+"/"), entry)
 }

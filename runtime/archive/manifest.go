@@ -17,11 +17,12 @@ import (
 	"berth/internal/platform"
 )
 
-// Manifest maps paths to versions, which are short strings that differ when the files do.
+// Manifest maps the paths in a directory tree to their versions. A version is a short fingerprint of a file, such as a
+// hash of its content, that changes when the file does.
 type Manifest map[string]string
 
 const (
-	dirVersion       = "dir"
+	dirVersion       = "dir" // the version of every directory
 	maxManifestBytes = 256 << 20
 )
 
@@ -70,7 +71,8 @@ func replaceFile(root *os.Root, name string, text []byte) error {
 	})
 }
 
-// HashEntries returns the versions that a sync would record for an archive.
+// HashEntries reads a tar archive and returns the content version of each entry. These are the same versions that the
+// destination of a Sync records.
 func HashEntries(r io.Reader) (Manifest, error) {
 	m := Manifest{}
 	u := &unpacker{entries: tar.NewReader(bufio.NewReaderSize(r, bufferSize))}
@@ -85,7 +87,8 @@ func HashEntries(r io.Reader) (Manifest, error) {
 }
 
 // contentVersion returns a version that covers the same things git tracks: the file's type, content and executable bit.
-// It ignores the other mode bits, because they depend on the umask.
+// It ignores the other mode bits, because they depend on the umask. target is only used for symlinks, and content is
+// only used for regular files.
 func contentVersion(mode fs.FileMode, target string, content hash.Hash) string {
 	switch {
 	case mode.IsDir():
@@ -94,7 +97,7 @@ func contentVersion(mode fs.FileMode, target string, content hash.Hash) string {
 		return fmt.Sprintf("link:%.16x", sha256.Sum256([]byte(target)))
 	case !mode.IsRegular():
 		return unknownVersion
-	case mode&0o100 != 0:
+	case mode&0o100 != 0: // executable by its owner
 		return fmt.Sprintf("exec:%.16x", content.Sum(nil))
 	}
 	return fmt.Sprintf("file:%.16x", content.Sum(nil))

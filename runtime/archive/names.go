@@ -12,7 +12,7 @@ import (
 	"berth/internal/platform"
 )
 
-// refusal is the error for an entry that can't be stored as is on this machine. The copy skips the entry and continues.
+// refusal is the error for an entry that can't be stored as is on this machine. Unpack skips the entry and continues.
 type refusal string
 
 func (r refusal) Error() string { return string(r) }
@@ -30,14 +30,15 @@ var invalidOnWindows = regexp.MustCompile(
 type nameChecker struct {
 	lstat func(name string) (fs.FileInfo, error)
 	open  func(name string) (*os.File, error)
-	// dirs holds the current directory at each depth. That's enough, because archives group entries by directory.
+	// dirs holds the names in the most recently checked directory at each depth. One directory per depth is enough,
+	// because archives group entries by directory.
 	dirs map[int]*knownNames
 	// latest is the directory of the most recently checked name. The nameChecker's owner must close it.
 	latest openDir
 }
 
-// knownNames holds the names that the copy has created in a directory. If listed is true, it also holds the names that
-// were already there.
+// knownNames holds the names that Unpack has created in a directory. If listed is true, the directory has been read, so
+// knownNames also holds the names that were already there.
 type knownNames struct {
 	dir    string
 	names  map[string]bool
@@ -72,6 +73,7 @@ func (c *nameChecker) check(name string) error {
 
 	_, err := c.lstat(name)
 	if errors.Is(err, fs.ErrNotExist) {
+		// The name is free, and the caller is about to create it.
 		known.names[base] = true
 		return nil
 	}
@@ -79,6 +81,7 @@ func (c *nameChecker) check(name string) error {
 		return err
 	}
 
+	// The name resolves to an existing file. Make sure that the file's name is spelled exactly the same.
 	if !known.listed {
 		if err := c.list(known); err != nil {
 			return err
@@ -92,6 +95,7 @@ func (c *nameChecker) check(name string) error {
 	return nil
 }
 
+// list reads the directory and adds its names to known.
 func (c *nameChecker) list(known *knownNames) error {
 	dir, err := c.open(known.dir)
 	if err != nil {

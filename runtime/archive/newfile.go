@@ -29,11 +29,11 @@ func (u *unpacker) addNamedFile(name string, entry *tar.Header) error {
 	return u.root.Chtimes(name, entry.ModTime, entry.ModTime)
 }
 
-// fill writes the content of an entry to an empty file.
+// fill writes the content of the archive's current entry to an empty file, and counts the file in u.stats.
 func (u *unpacker) fill(f *os.File, entry *tar.Header) error {
 	w := &sparseWriter{file: f}
 	from := io.Reader(u.entries)
-	if u.content != nil {
+	if u.content != nil { // a sync also hashes the content
 		from = io.TeeReader(from, u.content)
 	}
 	if _, err := io.CopyBuffer(w, from, u.buffer); err != nil {

@@ -36,17 +36,19 @@ func (u *unpacker) addFile(name string, entry *tar.Header) (err error) {
 		return err
 	}
 
+	// link gives the unnamed file a name in dir. It can't overwrite an existing file.
 	link := func(name string) error {
 		err := unix.Linkat(fd, "", int(dir.Fd()), path.Base(name), unix.AT_EMPTY_PATH)
 		if err == nil || errors.Is(err, fs.ErrExist) {
 			return err
 		}
-		// Before Linux 6.10, AT_EMPTY_PATH requires a privilege. Going through /proc is slower, but doesn't.
+		// Before Linux 6.10, AT_EMPTY_PATH requires a privilege. Linking through /proc is slower, but works without it.
 		return unix.Linkat(unix.AT_FDCWD, pathOf(f), int(dir.Fd()), path.Base(name), unix.AT_SYMLINK_FOLLOW)
 	}
 
 	err = link(name)
 	if errors.Is(err, fs.ErrExist) {
+		// Link the file under a temporary name, and rename it over the existing one.
 		return u.replace(name, link)
 	}
 	return err
@@ -66,7 +68,7 @@ func pathOf(f *os.File) string {
 	return "/proc/self/fd/" + strconv.Itoa(int(f.Fd()))
 }
 
-// openDir opens a directory, and keeps it open until it's called with a different name.
+// openDir opens a directory and caches it until the next call with a different name. The caller must not close it.
 func (u *unpacker) openDir(name string) (*os.File, error) {
 	if u.dir != nil && u.dirName == name {
 		return u.dir, nil

@@ -41,13 +41,14 @@ type Source struct {
 	IsIgnored func(below string, isDir bool) bool
 	// LinkTargets overrides the targets of symlinks. It's keyed by the link's path in the archive.
 	LinkTargets map[string]string
-	// ContainerPath is Path as a container sees it. If it's set, links that lead back into the directory from outside,
-	// such as best.pt -> $BERTH_RESULTS/9.pt, become relative, so that they work in the copy.
+	// ContainerPath is Path as a container sees it. If it's set, symlinks that leave the directory and lead back into
+	// it, such as best.pt -> $BERTH_RESULTS/9.pt, are made relative so that they still work in the copy.
 	ContainerPath string
 
 	walked []walkedEntry // set by Scan
 }
 
+// walkedEntry holds the arguments of one call to Walk's visit function, so that the call can be replayed.
 type walkedEntry struct {
 	below string
 	entry fs.DirEntry
@@ -70,23 +71,24 @@ func Pack(w io.Writer, report func(error), sources ...Source) (Stats, error) {
 // ErrChanged is what PackCode reports for a file that was written to while it was being read.
 var ErrChanged = errors.New("changed while it was being read")
 
-// PackCode is like Pack but omits modification times, so the same files always produce the same archive. As in a git
-// checkout, the files get the time at which they're unpacked. If sync isn't nil, it applies to the first source's
-// directory.
+// PackCode packs a user's source code. It's like Pack but omits modification times, so the same files always produce
+// the same archive. As in a git checkout, each file's modification time is the time it's unpacked. If sync isn't nil,
+// the archive carries that sync's changes to the first source's directory.
 func PackCode(w io.Writer, report func(error), sync *Sync, sources ...Source) (Stats, error) {
 	p := &packer{report: report, packingCode: true, sync: sync}
 	return p.pack(w, sources)
 }
 
-// recordWriter is a buffered writer that wants to know where entries start, like chunked.Writer.
+// recordWriter is a buffered writer that needs to be told where each archive entry starts, such as chunked.Writer.
 type recordWriter interface {
 	StartRecord(name string, size int64) error
 }
 
+// pack writes the whole archive to w.
 func (p *packer) pack(w io.Writer, sources []Source) (Stats, error) {
 	out := bufio.NewWriterSize(w, bufferSize)
 	if records, ok := w.(recordWriter); ok {
-		p.records = records // it has its own buffer
+		p.records = records // a recordWriter has its own buffer, so out stays unused
 	} else {
 		w = out
 	}
@@ -116,6 +118,7 @@ func (p *packer) isWanted(name string) bool {
 	return p.sync == nil || p.sync.Changed == nil || p.sync.Changed[name] != ""
 }
 
+// addSource adds a file, or a directory and everything in it.
 func (p *packer) addSource(source Source) error {
 	top, err := platform.ResolveLinks(source.Path)
 	if err != nil {
@@ -167,7 +170,7 @@ func (p *packer) addSource(source Source) error {
 	})
 }
 
-// openDir caches the directory that's currently being read. os.Root opens every directory in a path on each call, so
+// openDir keeps the current directory of a traversal open. os.Root opens every directory in a path on each call, so
 // it's cheaper to open a directory once for all its files.
 type openDir struct {
 	*os.Root
@@ -251,8 +254,8 @@ type packer struct {
 	report  func(error)
 	stats   Stats
 
-	packingCode bool
-	sync        *Sync
+	packingCode bool    // true for PackCode
+	sync        *Sync   // nil unless the archive is a sync
 	source      *Source // the directory being packed
 }
 
@@ -278,9 +281,9 @@ func (p *packer) add(dir *os.Root, entry fs.DirEntry, base, file, name string) e
 		}
 
 		switch info.Mode().Type() {
-		case 0:
-			// Another process has replaced the entry with a regular file, which is added below.
-		case fs.ModeDir, fs.ModeDir | fs.ModeIrregular: // services such as OneDrive have irregular directories
+		case 0: // a regular file
+			// Another process has replaced the entry with a regular file, which is added after the switch.
+		case fs.ModeDir, fs.ModeDir | fs.ModeIrregular: // Go reports OneDrive's directories and the like as irregular
 			return p.writeHeader(tar.TypeDir, info, nil, name+"/", "")
 		case fs.ModeSymlink:
 			target, err := dir.Readlink(base)
@@ -292,7 +295,7 @@ func (p *packer) add(dir *os.Root, entry fs.DirEntry, base, file, name string) e
 		case fs.ModeIrregular:
 			return p.leaveOutIrregular(file)
 		default:
-			return nil
+			return nil // a device, pipe or socket
 		}
 	}
 
@@ -339,6 +342,7 @@ func (s *Source) portableTarget(link, target string) string {
 	return target
 }
 
+// wasWritten reports whether a file's size or modification time changed between two stats.
 func wasWritten(before, after fs.FileInfo) bool {
 	return before.Size() != after.Size() || !before.ModTime().Equal(after.ModTime())
 }
@@ -351,8 +355,8 @@ func withPath(err error, file string) error {
 	return err
 }
 
-// addFile adds a regular file and closes it. f and err are the results of opening the file. Another process could have
-// replaced the file in the meantime, so addFile checks its type again.
+// addFile adds a regular file and closes it. f and openErr are the results of opening the file. Another process could
+// have replaced the file in the meantime, so addFile checks its type again.
 func (p *packer) addFile(f *os.File, err error, file, name string) error {
 	if err != nil {
 		return p.leaveOut(withPath(err, file))
@@ -400,6 +404,7 @@ func (p *packer) shorten(size, n int64) error {
 	return p.tar.WriteHeader(sizeHeader(n))
 }
 
+// sizeHeader returns the global header that tells Unpack the real size of the preceding file.
 func sizeHeader(size int64) *tar.Header {
 	return &tar.Header{
 		Typeflag:   tar.TypeXGlobalHeader,
@@ -436,7 +441,7 @@ func (p *packer) writeHeader(kind byte, info fs.FileInfo, content io.ReaderAt, n
 	return p.tar.WriteHeader(header)
 }
 
-// ModeOf returns the permission bits that a file gets in an archive. content is nil unless the file is regular.
+// ModeOf returns the permission bits to store in an archive for a file. content is nil unless the file is regular.
 func ModeOf(info fs.FileInfo, content io.ReaderAt) int64 {
 	if platform.IsWindows {
 		return guessMode(content)
@@ -448,7 +453,7 @@ func ModeOf(info fs.FileInfo, content io.ReaderAt) int64 {
 // executable.
 func guessMode(content io.ReaderAt) int64 {
 	if content == nil {
-		return 0o755
+		return 0o755 // a directory or symlink
 	}
 
 	var start [4]byte

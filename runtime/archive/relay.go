@@ -9,8 +9,9 @@ import (
 	"path"
 )
 
-// Relay copies an archive of one file or directory from one container to another, renaming it to o.Name, which must be
-// set. It applies Unpack's rules for untrusted archives, so the sender can't write outside the copy.
+// Relay reads an archive of one file or directory from r and writes it to w, renaming that file or directory to o.Name,
+// which must be set. It's used to copy from one container to another. It applies Unpack's rules for untrusted archives,
+// so the sender can't make the receiver write outside of o.Name.
 func Relay(r io.Reader, w io.Writer, o Options) (Stats, error) {
 	buffered := bufio.NewWriterSize(w, bufferSize)
 	u := &unpacker{Options: o, entries: tar.NewReader(bufio.NewReaderSize(r, bufferSize))}
@@ -18,7 +19,7 @@ func Relay(r io.Reader, w io.Writer, o Options) (Stats, error) {
 
 	if err := u.relayCopy(out); err != nil {
 		// Pass on what was copied, but without an end-of-archive marker.
-		_ = buffered.Flush() // err matters more
+		_ = buffered.Flush() // the copy error is the one to report
 		return u.stats, err
 	}
 
@@ -27,7 +28,7 @@ func Relay(r io.Reader, w io.Writer, o Options) (Stats, error) {
 	return u.stats, cmp.Or(closeErr, flushErr)
 }
 
-// relayCopy writes every entry to out, except those that skipReason rejects.
+// relayCopy writes every entry to out under u.Name, except those that skipReason rejects.
 func (u *unpacker) relayCopy(out *tar.Writer) error {
 	relay := func(below string, entry *tar.Header) error {
 		if reason := u.skipReason(below, entry); reason != "" {
@@ -50,7 +51,7 @@ func (u *unpacker) relayCopy(out *tar.Writer) error {
 	return u.forEachEntry(relay)
 }
 
-// writeEntry writes an entry with its content under another name.
+// writeEntry writes the archive's current entry and its content to out, under a new name.
 func (u *unpacker) writeEntry(out *tar.Writer, name string, entry *tar.Header) error {
 	header := &tar.Header{
 		Typeflag: entry.Typeflag,
@@ -77,5 +78,8 @@ func (u *unpacker) writeEntry(out *tar.Writer, name string, entry *tar.Header) e
 	if size == entry.Size {
 		return nil
 	}
-	return out.WriteHeader(sizeHeader(size)) // the file shrank while it was being packed
+
+	// The file shrank while it was being packed, so its content is padded with zeros. Pass on the extra header with the
+	// real size, which the receiver needs to remove the padding.
+	return out.WriteHeader(sizeHeader(size))
 }

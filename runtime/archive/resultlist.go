@@ -16,13 +16,18 @@ import (
 	"time"
 )
 
-// ResultListName is the name, or name prefix, of a manifest of downloaded job results, which uploads skip. The list is
-// stored next to the files, so it still applies after their directory is moved.
+// A job's results are its output files. Users often download them into the directory that they upload their code from,
+// so each download leaves a result list there: a manifest of the files that it created. Uploads skip the listed files,
+// and later downloads use the list to tell earlier results from the user's own files.
+
+// ResultListName is the filename of a result list, or the prefix of the filename for lists that WithResultList writes.
+// The list is stored next to the files, so it still applies after their directory is moved.
 const ResultListName = ".berth-results"
 
 const resultListComment = "# Downloaded job results. berth doesn't upload them unless you change them, commit them or delete this list.\n"
 
-// ResultVersion returns a file's version in a result list. It has no hash, because results can be huge.
+// ResultVersion returns the fingerprint that a result list stores to detect changes to a file. It uses the size and
+// modification time instead of a hash, because results can be huge.
 func ResultVersion(info fs.FileInfo) string {
 	switch {
 	case info.IsDir():
@@ -37,7 +42,7 @@ func ResultVersion(info fs.FileInfo) string {
 type ResultList struct {
 	root     *os.Root
 	files    Manifest
-	changed  bool
+	changed  bool // whether files needs to be saved
 	onBackup func(name, backup string)
 }
 
@@ -47,8 +52,8 @@ func OpenResultList(root *os.Root, onBackup func(name, backup string)) *ResultLi
 	return &ResultList{root: root, files: LoadManifest(root, ResultListName), onBackup: onBackup}
 }
 
-// replacedMark prefixes the version of a result that replaced one of the user's files. Uploads still include it,
-// because results often contain a copy of the code or its configuration.
+// replacedMark prefixes the version of a result that replaced one of the user's files. Uploads still include such a
+// result, because results often contain a copy of the code or its configuration.
 const replacedMark = "replaced:"
 
 // WriteFile adds a file with the given content.
@@ -56,8 +61,9 @@ func (l *ResultList) WriteFile(name string, content []byte) error {
 	return l.add(name, func() error { return replaceFile(l.root, name, content) })
 }
 
-// add calls create and records the new file. If that would replace the user's content, it makes a backup first. create
-// must not write to an existing file in place, because the backup may be a hard link to it.
+// add calls create to write the named file, and records the file in the list. If create would replace the user's
+// content, add makes a backup first. create must not write to an existing file in place, because the backup may be a
+// hard link to that file.
 func (l *ResultList) add(name string, create func() error) error {
 	// A backup is listed like a result, but it holds the user's content.
 	isBackup := backupSuffix.MatchString(name)
@@ -87,7 +93,7 @@ func (l *ResultList) add(name string, create func() error) error {
 	return nil
 }
 
-// replaceUsersFile calls create, and keeps a backup unless the content stays the same.
+// replaceUsersFile backs up a file and calls create to replace it. It deletes the backup if the content didn't change.
 func (l *ResultList) replaceUsersFile(name string, create func() error) error {
 	backup, err := backUpFile(l.root, name)
 	if err != nil {
@@ -102,7 +108,8 @@ func (l *ResultList) replaceUsersFile(name string, create func() error) error {
 	}
 
 	l.record(name, replacedMark)
-	l.record(backup, "") // an ignore rule for name wouldn't keep the backup out of uploads
+	// List the backup so that uploads skip it. An ignore rule that matches name wouldn't match the backup.
+	l.record(backup, "")
 	l.onBackup(name, backup)
 	return createErr
 }
@@ -128,8 +135,8 @@ func writeResultList(root *os.Root, dir string, files Manifest) error {
 	return replaceFile(root, path.Join(dir, ResultListName), content)
 }
 
-// WithResultList calls write to produce an archive of one directory, and copies it to w. It appends a result list for
-// people who unpack the archive with other tools. An incomplete archive stays incomplete.
+// WithResultList calls write to produce an archive of one directory, and copies the archive to w. It appends a result
+// list, for people who unpack the archive with other tools. If the archive is truncated, so is the output.
 func WithResultList(w io.Writer, write func(io.Writer) error) error {
 	reader, writer := io.Pipe()
 	copied := make(chan error, 1)
@@ -152,7 +159,8 @@ const (
 	tarBlock = 512
 	// endMarkerSize is the size of the two zero blocks that end a tar archive.
 	endMarkerSize = 2 * tarBlock
-	// maxStreamedList limits the memory that a job's file names can take on a server.
+	// maxStreamedList is the size in bytes at which appendResultList stops adding entries to its list. It limits the
+	// server memory that a job's filenames can use.
 	maxStreamedList = 16 << 20
 )
 
@@ -164,13 +172,15 @@ func appendResultList(w io.Writer, r io.Reader) error {
 	// Build the list while the archive streams through.
 	list := []byte(resultListComment)
 	var (
-		top          string
-		newest       time.Time
+		top          string    // the archive's top-level directory
+		newest       time.Time // the latest modification time, which the list also uses
 		hasEndMarker bool
 	)
 	for {
 		entry, err := in.Next()
 		if err != nil {
+			// Next also returns io.EOF for an archive that's cut off between entries, so check that the marker was
+			// read.
 			hasEndMarker = errors.Is(err, io.EOF) && held.total-held.contentEnd >= endMarkerSize
 			break
 		}
@@ -193,7 +203,8 @@ func appendResultList(w io.Writer, r io.Reader) error {
 		return cmp.Or(held.err, err)
 	}
 
-	// The hash keeps the lists of two archives apart if they're unpacked in the same place.
+	// Write the list in place of the held-back marker. The hash in its name keeps two archives from overwriting each
+	// other's lists if they're unpacked in the same place.
 	name := fmt.Sprintf("%s/%s-%.4x", top, ResultListName, sha256.Sum256(list))
 	header := &tar.Header{Name: name, Mode: 0o644, Size: int64(len(list)), ModTime: newest}
 	out := tar.NewWriter(w)

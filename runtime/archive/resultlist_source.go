@@ -11,11 +11,16 @@ import (
 	"slices"
 )
 
+// A result list (see ResultList) records the job results that were downloaded into a directory. It also names their
+// source, such as the job's volume. A download from a different source first moves the earlier results to a
+// subdirectory, so that the two sets don't mix.
+
 const (
 	// sourceKey is the result list entry that says where the results came from. It's an absolute path, so it can't
 	// collide with a file's entry.
 	sourceKey = "/source"
-	// nestedVersion is the version of a subdirectory that has its own list, such as an array task's directory.
+	// nestedVersion is what the list stores for a subdirectory that has its own list, such as the directory of one task
+	// in a job array.
 	nestedVersion = "results"
 )
 
@@ -88,8 +93,8 @@ func moveResults(root *os.Root, from, to string) error {
 			// The subdirectory's own list decides which of its files move.
 			moving[name] = version
 		default:
-			// The user edited the file, or it took the place of one of theirs. Their project may need it, so it stays.
-			// It's no longer listed, which makes the next download keep a backup of it.
+			// The user edited the result, or it replaced one of the user's files. Their project may need it, so leave
+			// it in place. Dropping it from the list makes the next download back it up before replacing it.
 		}
 	}
 
@@ -110,6 +115,7 @@ func moveResults(root *os.Root, from, to string) error {
 		}
 	}
 
+	// Shrink the old list to the entries that stay, or delete it if there are none.
 	if len(staying) > 0 {
 		return writeResultList(root, from, staying)
 	}
@@ -137,6 +143,7 @@ func moveResult(root *os.Root, from, to, version string) error {
 		return root.Rename(from, to)
 	}
 
-	_ = root.Remove(from) // fails if the user has files in the directory, which then stays
+	// Remove the old directory. This fails if the user still has files in it, in which case it should stay.
+	_ = root.Remove(from)
 	return nil
 }

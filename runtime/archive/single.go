@@ -10,7 +10,7 @@ import (
 // ErrNotRegular means that an archive's first entry isn't a regular file.
 var ErrNotRegular = errors.New("not a regular file")
 
-// SingleFile is the first file in an archive written by Pack.
+// SingleFile streams the content of the first file in an archive written by Pack.
 type SingleFile struct {
 	Size   int64
 	header *tar.Header
@@ -42,6 +42,7 @@ func (f *SingleFile) WriteTo(w io.Writer) (int64, error) {
 		return n, err
 	}
 
+	// Hold back the last byte until the next header has been read, because that header says whether the file shrank.
 	last, err := io.ReadAll(f.u.entries)
 	if err != nil {
 		return n, err

@@ -24,7 +24,7 @@ func (u *unpacker) skipReason(name string, entry *tar.Header) string {
 	case len(name) > maxPath:
 		return "path too long"
 	case u.Trusted:
-		return ""
+		return "" // the remaining rules only apply to untrusted archives
 	case strings.ContainsFunc(name, unicode.IsControl):
 		return "name contains control characters"
 	case entry.Typeflag == tar.TypeLink || entry.Typeflag == tar.TypeGNUSparse || isSparse(entry):
@@ -46,14 +46,17 @@ func isSparse(entry *tar.Header) bool {
 	return false
 }
 
-// IsInside reports whether a symlink's target stays inside the destination directory. The link's parent directories
-// aren't links, so each leading ".." in the target goes up exactly one level. A ".." after another name is rejected,
-// because that name could be a link to anywhere in the destination.
+// IsInside reports whether a symlink's target stays inside the directory being copied. link is the symlink's own path,
+// relative to that directory.
+//
+// The link's parent directories are never symlinks, so each leading ".." in the target goes up exactly one level. A
+// ".." after another name is rejected, because that name could be a symlink to anywhere in the directory.
 func IsInside(link, target string) bool {
 	if path.IsAbs(target) {
 		return false
 	}
 
+	// Strip the leading ".." elements, and reject any that remain.
 	rest := target + "/"
 	for strings.HasPrefix(rest, "../") {
 		rest = rest[len("../"):]

@@ -14,7 +14,7 @@ var zeroBlock = make([]byte, blockSize)
 // afterward.
 type sparseWriter struct {
 	file   *os.File
-	offset int64
+	offset int64 // position in the file of the next byte passed to Write
 	end    int64 // offset at which the written data ends; only holes follow
 }
 

@@ -10,11 +10,12 @@ import (
 	"sync"
 )
 
-// maxSubtreeLinks limits the links that Subtree follows. Each costs another pass over the archive.
+// maxSubtreeLinks limits the number of symlinks that Subtree follows. Each one costs another pass over the archive.
 const maxSubtreeLinks = 4
 
-// Subtree writes the part of an archive that's at or under name, as Pack would for that file or directory. It calls
-// load to produce the whole archive. It returns fs.ErrNotExist if there is no such entry.
+// Subtree extracts the file or directory called name from a larger archive, and writes it to w as an archive of its
+// own, like the one that Pack would produce. It calls load to produce the larger archive, and calls it again for each
+// symlink that it follows. It returns fs.ErrNotExist if there is no such entry.
 func Subtree(w io.Writer, load func(io.Writer) error, name string) error {
 	base := path.Base(name)
 	for range maxSubtreeLinks + 1 {
@@ -29,7 +30,7 @@ func Subtree(w io.Writer, load func(io.Writer) error, name string) error {
 			return err
 		}
 
-		// The name leads through a symlink, so start over with its target.
+		// The name leads through a symlink, so start over with the link resolved.
 		name = next
 	}
 	return fs.ErrNotExist
@@ -50,6 +51,7 @@ func copySubtree(w io.Writer, r io.Reader, name, base string) (next string, err 
 			return "", err
 		}
 
+		// If this entry is a symlink at name or at one of its parents, resolve it.
 		relativeLink := entry.Typeflag == tar.TypeSymlink && !path.IsAbs(entry.Linkname)
 		if relativeLink && !found {
 			if rest, ok := strings.CutPrefix(name+"/", entry.Name+"/"); ok {
@@ -76,7 +78,7 @@ func copySubtree(w io.Writer, r io.Reader, name, base string) (next string, err 
 		return "", fs.ErrNotExist
 	}
 
-	// Read to the end, because the sender may report a problem there.
+	// Read to the end, because r may still return an error after the last entry.
 	if _, err := io.Copy(io.Discard, r); err != nil {
 		return "", err
 	}

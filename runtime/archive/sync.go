@@ -18,11 +18,13 @@ import (
 	"berth/internal/platform"
 )
 
-// A sync updates a directory without losing changes made at the destination. The destination keeps a base: a manifest
-// of the versions it last received. Unpack replaces or deletes a file only if its content still matches the base, so
-// clocks play no part. The base is on the same volume as the files, and stays correct after a move or a restore.
+// A sync is a tar archive that updates a directory without losing changes made at the destination. The destination
+// keeps a base, which is a manifest of the version (content hash) of each file as it was last received. Unpack replaces
+// or deletes a file only if its content still matches the base, so clocks don't matter. The base is on the same volume
+// as the files, so it stays correct when the volume is moved or restored.
 //
-// The sender reads the base, sends what differs, and reads the base again. Whatever hasn't advanced is a conflict.
+// The sender reads the base, sends what differs, and reads the base again. If it sent a change that the base doesn't
+// reflect, the destination rejected that change, which is a conflict.
 
 // The PAX records that describe a sync. They appear in global headers, and are only honored in trusted archives.
 const (
@@ -36,16 +38,16 @@ type Policy string
 
 // The policies.
 const (
-	KeepChanges Policy = "keep"
-	Force       Policy = "force"
+	KeepChanges Policy = "keep"    // leave them alone, and report a conflict
+	Force       Policy = "force"   // overwrite or delete them
 	Initial     Policy = "initial" // unpack like any other archive, and only record the base
 )
 
 const (
 	// unknownVersion is the version of a special, unreadable or changing file. It matches nothing.
 	unknownVersion = "unknown"
-	// nativeMark prefixes the version of a file that the destination already had before a sync sent it. A sync never
-	// deletes such a file, because it didn't create it.
+	// nativeMark prefixes the version of a "native" file, which is one that the destination already had before a sync
+	// sent the same content. A sync never deletes a native file, because no sync created it.
 	nativeMark = "+"
 )
 
@@ -67,7 +69,7 @@ func Diff(base, files Manifest, policy Policy) *Sync {
 	names := slices.Sorted(maps.Keys(base))
 	for _, name := range slices.Backward(names) {
 		switch files[name] {
-		case "":
+		case "": // not in files
 			s.Deleted = append(s.Deleted, name)
 		case strings.TrimPrefix(base[name], nativeMark): // unchanged
 			delete(s.Changed, name)
@@ -146,7 +148,7 @@ func (u *unpacker) applyRecords(records map[string]string) {
 			base:     LoadManifest(u.root, BasePath(dir)),
 		}
 		u.content = sha256.New()
-		u.sync.sweepReplaced(dir)
+		u.sync.sweepReplaced(dir) // clean up the old files that the previous sync kept
 	}
 
 	if name := records[deleteRecord]; name != "" && u.sync != nil {
@@ -181,14 +183,14 @@ func (s *syncer) delete(name string) {
 		return
 	}
 
-	// A directory survives if it contains other files, but that isn't a conflict.
+	// A directory that still contains files can't be deleted. That isn't a conflict, so stop tracking it anyway.
 	discarded := s.discard(name, current)
 	if discarded || current == dirVersion {
 		delete(s.base, name)
 	}
 }
 
-// add unpacks an entry unless it conflicts.
+// add unpacks an entry, unless that would overwrite a change made at the destination.
 func (s *syncer) add(name string, entry *tar.Header) error {
 	u := s.u
 	staged := name
@@ -196,7 +198,7 @@ func (s *syncer) add(name string, entry *tar.Header) error {
 		if !s.isReachable(name) {
 			return nil
 		}
-		// Receiving a file takes time, so the destination is checked afterward.
+		// Receiving a file takes time, so stage it under a temporary name and check for conflicts afterward.
 		staged = path.Join(path.Dir(name), ".berth-"+rand.Text())
 	}
 
@@ -241,7 +243,8 @@ func (s *syncer) install(staged, name, version string) error {
 }
 
 // ensureNewer gives a staged file a later modification time, in whole seconds, than the recently written file that it
-// replaces. Python assumes that a source file is unchanged if its size and the second of its last change are the same.
+// replaces. Otherwise Python could use stale bytecode, because it assumes that a source file is unchanged if its size
+// and its modification time in seconds are the same.
 func (s *syncer) ensureNewer(staged, name string) {
 	root := s.u.root
 	old, err := root.Lstat(name)
@@ -260,8 +263,8 @@ func (s *syncer) ensureNewer(staged, name string) {
 	}
 }
 
-// canReplace reports whether the sync can replace or delete a path whose version is current. Unless the policy is
-// Force, the path must be unchanged since the last sync and not open for writing, so that no edits are lost.
+// canReplace reports whether the sync can replace or delete a path. current is the path's version on disk. Unless the
+// policy is Force, the path must be unchanged since the last sync and not open for writing, so that no edits are lost.
 func (s *syncer) canReplace(name, current string) bool {
 	if s.policy == Force {
 		return true

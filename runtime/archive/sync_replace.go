@@ -10,20 +10,26 @@ import (
 	"strings"
 )
 
-// Linux has no conditional rename, so a sync moves a file out of the way, checks it again, and puts it back if it was
-// modified. DESIGN.md describes the steps.
+// This file replaces and deletes files during a sync (see sync.go) without losing edits that another process makes at
+// the same time. Edits are detected by comparing versions, which are content hashes. Linux has no conditional rename,
+// so a sync moves a file out of the way, checks it again, and puts it back if it was modified. An unmodified file is
+// "retired": it's kept until the next sync, in case a write was still under way. DESIGN.md describes the steps.
 
-// maxReplacedBytes is the size of the largest file that's kept until the next sync.
+// maxReplacedBytes is the size of the largest file that retire keeps until the next sync.
 const maxReplacedBytes = 16 << 20
 
-// replace moves staged, whose version is version, to name, provided that name's version is still current. It reports
-// whether it did so. Either way, it disposes of staged.
+// replace moves a newly received entry from its temporary path, staged, to name, and reports whether it did. current is
+// the version that the caller found at name, or "" if nothing was there, and version is the new entry's version. If
+// name has changed since the caller looked, replace leaves it alone. Either way, it disposes of staged.
 func (s *syncer) replace(staged, name, current, version string) (done bool, err error) {
 	root := s.u.root
+
+	// Directories may be removed or replaced below, so clear the unpacker's directory caches.
 	s.u.closeDir()
 	s.u.checked = ""
 
-	// A new path has nothing to be exchanged with, and directories aren't exchanged. Clear the way and rename instead.
+	// Only an existing file is swapped with another file. For a new path or a directory, delete whatever is there and
+	// rename instead.
 	if current == "" || current == dirVersion || version == dirVersion {
 		if current != "" {
 			if discarded := s.discard(name, current); !discarded {
@@ -40,14 +46,14 @@ func (s *syncer) replace(staged, name, current, version string) (done bool, err 
 		return false, s.abandon(staged, err)
 	}
 
-	// The old file is now at staged. It can go if nobody has modified it.
+	// The old file is now at staged. It's no longer needed if nobody has modified it.
 	if s.canDrop(staged, current) {
 		s.retire(staged, name, current)
 		return true, nil
 	}
 
-	// It was modified, so swap it back. If that fails, or if the new file was also modified while it was in place, then
-	// staged holds somebody's changes and must be kept.
+	// The old file was modified, so swap it back. If the swap fails, or if the new file was also modified while it was
+	// in place, then staged holds somebody's changes and must be kept.
 	err = exchange(root, staged, name)
 	if err != nil || !s.isUntouched(staged, version) {
 		return false, s.rescue(staged, name)
@@ -66,7 +72,8 @@ func (s *syncer) abandon(staged string, moveErr error) error {
 	return moveErr
 }
 
-// discard deletes an empty directory, or a file whose version is still current. It reports whether it did so.
+// discard deletes an empty directory, or a file that still has the version current, which the caller found earlier. It
+// reports whether it deleted anything.
 func (s *syncer) discard(name, current string) bool {
 	if current == dirVersion {
 		return s.remove(name) == nil
@@ -113,8 +120,9 @@ func (s *syncer) rescue(file, name string) error {
 // replacedDir returns the directory where retired files wait for the next sync.
 func (s *syncer) replacedDir() string { return s.basePath + ".replaced" }
 
-// retire keeps a file that used to be at name until the next sync, in case it has writers that hasWriter can't see. The
-// file was unmodified when it was last checked, so retire deletes it if it can't be kept.
+// retire moves a file that used to be at name into replacedDir, where it stays until the next sync in case it has
+// writers that hasWriter can't see. The file was unmodified when it was last checked, so if it can't be kept, retire
+// deletes it.
 func (s *syncer) retire(file, name, version string) {
 	root := s.u.root
 
@@ -136,13 +144,13 @@ func (s *syncer) retire(file, name, version string) {
 	}
 }
 
-// sweepReplaced deletes the files that the previous sync retired, except for any that have been modified since, which
-// it moves into dir. It ignores errors, because the next sync tries again.
+// sweepReplaced deletes the files that the previous sync retired. If a file has been modified since, it's moved into
+// the synced directory, dir, as a conflicting copy instead. Errors are ignored, because the next sync tries again.
 func (s *syncer) sweepReplaced(dir string) {
 	entries, _ := fs.ReadDir(s.u.root.FS(), s.replacedDir())
 	for _, entry := range entries {
 		file := path.Join(s.replacedDir(), entry.Name())
-		parts := strings.SplitN(entry.Name(), " ", 3)
+		parts := strings.SplitN(entry.Name(), " ", 3) // retire names files "VERSION RANDOM NAME"
 		version := parts[0]
 		originalName := parts[len(parts)-1]
 
@@ -154,7 +162,7 @@ func (s *syncer) sweepReplaced(dir string) {
 	}
 }
 
-// exchangeInSteps swaps two files on a filesystem that can't do so atomically. Volumes don't need it.
+// exchangeInSteps swaps two files on a filesystem that can't do so atomically. berth's own volumes never need it.
 func exchangeInSteps(root *os.Root, a, b string) error {
 	aside := conflictName(b)
 	if err := root.Rename(b, aside); err != nil {

@@ -10,8 +10,8 @@ import (
 	"berth/internal/platform"
 )
 
-// hasWriter reports whether any process has a file open or mapped for writing, in which case the kernel refuses a read
-// lease. It can't tell for another user's file.
+// hasWriter reports whether any process has a file open or mapped for writing. It asks for a read lease (see fcntl(2)),
+// which the kernel refuses in that case. It can't detect writers of a file that another user owns.
 func hasWriter(root *os.Root, name string) bool {
 	if info, err := root.Lstat(name); err != nil || !info.Mode().IsRegular() {
 		return false

@@ -4,7 +4,8 @@ package archive
 
 import "os"
 
-// Outside of tests, only Linux receives syncs.
+// Only Linux receives syncs in production, so these simple, non-atomic versions of the functions in
+// sync_replace_linux.go only run in tests.
 
 func hasWriter(*os.Root, string) bool { return false }
 

@@ -27,13 +27,14 @@ type Options struct {
 	Name string
 	// Trusted means that the archive comes from the directory's owner, so all names and links are unpacked as is.
 	Trusted bool
-	// IsCaseSensitive means that the directory's filesystem tells all names apart. That skips nameChecker, whose memory
-	// use grows with the number of files.
+	// IsCaseSensitive means that the directory's filesystem never treats two spellings as the same name. Unpack then
+	// doesn't check for such collisions, which takes memory in proportion to the number of files.
 	IsCaseSensitive bool
-	// OnBackup, if set, makes Unpack record the copy in a ResultList. It's passed to OpenResultList, and requires Name.
+	// OnBackup, if set, marks the archive as a download of job results, whose files Unpack records in a ResultList.
+	// It's called when Unpack backs up one of the user's files before replacing it. It requires Name.
 	OnBackup func(name, backup string)
-	// Source, if set along with OnBackup, is passed to ResultList.Claim before a directory is unpacked. If that moves
-	// earlier results to a subdirectory, OnSetAside is called with its name.
+	// Source identifies where the results come from, and is only used along with OnBackup. If the directory holds
+	// results from a different source, Unpack first moves them to a subdirectory and calls OnSetAside with its name.
 	Source     string
 	OnSetAside func(dir string)
 	// Exclude, if set, reports whether to leave out an entry, given its path relative to the copy. It isn't called for
@@ -81,7 +82,8 @@ func Unpack(r io.Reader, dir string, o Options) (Stats, error) {
 		err = u.addCopy()
 	}
 
-	// Save the base even after an error, because some files may already have been replaced.
+	// A sync keeps a manifest of the files it has received, called the base. Save it even after an error, because some
+	// files may already have been replaced.
 	if u.sync != nil {
 		saveErr := u.sync.saveBase()
 		err = cmp.Or(err, saveErr)
@@ -107,7 +109,7 @@ type unpacker struct {
 	checked string
 
 	started time.Time
-	sync    *syncer     // nil unless the archive is a sync
+	sync    *syncer     // nil unless the archive is a sync (see sync.go)
 	content hash.Hash   // hashes the current file during a sync
 	results *ResultList // nil unless OnBackup is set
 }
@@ -137,6 +139,7 @@ func (u *unpacker) addCopy() error {
 	}
 	defer func() { _ = u.root.Close() }() // only a handle: no data is lost
 
+	// The cached paths were relative to the old root.
 	u.checked = ""
 	u.names = newNameChecker(u.root)
 	defer u.names.latest.close()
@@ -222,7 +225,7 @@ func (u *unpacker) next() (entry *tar.Header, err error) {
 func (u *unpacker) finalSize(file *tar.Header) int64 {
 	next, err := u.entries.Next()
 	if err != nil {
-		return file.Size // the next call of Next returns the same error
+		return file.Size // the error isn't lost, because the next call to Next returns it again
 	}
 	u.ahead = next
 
@@ -262,7 +265,7 @@ func (u *unpacker) forEachEntry(add func(name string, entry *tar.Header) error) 
 
 // add unpacks or skips one entry.
 func (u *unpacker) add(name string, entry *tar.Header) (err error) {
-	// PackCode omits modification times, and its files get the time at which they're unpacked.
+	// PackCode sets modification times to the Unix epoch, which stands for the time of unpacking.
 	if u.Trusted && entry.ModTime.Unix() == 0 {
 		entry.ModTime = u.started
 	}
@@ -283,7 +286,7 @@ func (u *unpacker) add(name string, entry *tar.Header) (err error) {
 	return err
 }
 
-// create unpacks one entry as name. A file or link only gets that name once it's complete.
+// create unpacks one entry as name. A file or link only appears under that name once it's complete.
 func (u *unpacker) create(name string, entry *tar.Header) error {
 	if reason := u.skipReason(name, entry); reason != "" {
 		return refusal(reason)
@@ -311,7 +314,7 @@ func (u *unpacker) create(name string, entry *tar.Header) error {
 			return u.root.Symlink(entry.Linkname, temporary)
 		})
 	case tar.TypeLink:
-		// A hard link shares its target's owner and mode.
+		// Return without calling setOwner, because a hard link shares its target's owner and mode.
 		return u.replace(name, func(temporary string) error {
 			return u.root.Link(path.Clean(entry.Linkname), temporary)
 		})
@@ -324,6 +327,7 @@ func (u *unpacker) create(name string, entry *tar.Header) error {
 	return u.setOwner(name, entry.FileInfo().Mode())
 }
 
+// setOwner gives a new file to Options.Owner, if there is one, and applies a umask of 022 to its mode.
 func (u *unpacker) setOwner(name string, mode fs.FileMode) error {
 	if u.Owner == nil {
 		return nil
@@ -338,6 +342,7 @@ func (u *unpacker) setOwner(name string, mode fs.FileMode) error {
 	return u.root.Chmod(name, mode.Perm()&^0o022)
 }
 
+// checkName returns a refusal if name isn't safe to create on this filesystem. See nameChecker.
 func (u *unpacker) checkName(name string) error {
 	if u.Trusted || u.IsCaseSensitive {
 		return nil
@@ -375,7 +380,7 @@ func isFileOrSymlink(info fs.FileInfo) bool {
 // of mode.
 func (u *unpacker) makeDir(dir string, mode fs.FileMode) error {
 	if dir == "." || dir == u.checked || strings.HasPrefix(u.checked, dir+"/") {
-		return nil
+		return nil // already known to exist
 	}
 	if err := u.makeDir(path.Dir(dir), fs.ModePerm); err != nil {
 		return err

@@ -19,7 +19,7 @@ func FindMember(parent btf.Member, name string) (btf.Member, bool) {
 		if member.Name == name {
 			return member, true
 		}
-		if member.Name == "" {
+		if member.Name == "" { // an anonymous struct or union
 			if nested, ok := FindMember(member, name); ok {
 				return nested, true
 			}
