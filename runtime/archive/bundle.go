@@ -68,7 +68,7 @@ func (b *Bundle) AddArchive(name string, write func(io.Writer) error) error {
 		written <- err
 	}()
 
-	padded, err := b.copyEntries(path.Join(b.dir, name), tar.NewReader(reader))
+	paddedFile, err := b.copyEntries(path.Join(b.dir, name), tar.NewReader(reader))
 	if err == nil {
 		_, err = io.Copy(io.Discard, reader) // drain the pipe so that write can finish
 	}
@@ -81,9 +81,10 @@ func (b *Bundle) AddArchive(name string, write func(io.Writer) error) error {
 		return err
 	}
 
-	// People unpack bundles with tar, which can't remove the padding the way Unpack does.
-	if padded != "" {
-		return message.Errorf("%.200q shrank during the download and was padded with zeros", padded).
+	// Pack pads a file with zeros if it shrinks while it's being read. Unpack would remove the padding, but people
+	// unpack bundles with tar, which doesn't.
+	if paddedFile != "" {
+		return message.Errorf("%.200q shrank during the download and was padded with zeros", paddedFile).
 			Advise("Download it again")
 	}
 	return nil
@@ -91,17 +92,18 @@ func (b *Bundle) AddArchive(name string, write func(io.Writer) error) error {
 
 // copyEntries copies files, directories and links, replacing the first element of each path with dir. It returns the
 // name of the last file that Pack padded with zeros, if any.
-func (b *Bundle) copyEntries(dir string, in *tar.Reader) (padded string, err error) {
+func (b *Bundle) copyEntries(dir string, in *tar.Reader) (paddedFile string, err error) {
 	rename := func(name string) string {
-		_, below, _ := strings.Cut(path.Clean("/" + name)[1:], "/")
-		return path.Join(dir, below)
+		// Cleaning the name as an absolute path removes any leading "..".
+		_, relPath, _ := strings.Cut(path.Clean("/" + name)[1:], "/")
+		return path.Join(dir, relPath)
 	}
 
 	previous := ""
 	for b.err == nil {
 		header, err := in.Next()
 		if errors.Is(err, io.EOF) {
-			return padded, nil
+			return paddedFile, nil
 		}
 		if err != nil {
 			return "", err
@@ -109,7 +111,7 @@ func (b *Bundle) copyEntries(dir string, in *tar.Reader) (padded string, err err
 
 		// Pack follows each padded file with a header that holds the file's real size.
 		if header.PAXRecords[sizeRecord] != "" {
-			padded = previous
+			paddedFile = previous
 		}
 		name := rename(header.Name)
 		previous = name

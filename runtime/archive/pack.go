@@ -38,7 +38,7 @@ type Source struct {
 	// Root is the directory at Path, if the caller has already opened it. If it's nil, Pack opens Path.
 	Root *os.Root
 	// IsIgnored, if set, reports whether to leave out a file or directory, given its path relative to Path.
-	IsIgnored func(below string, isDir bool) bool
+	IsIgnored func(relPath string, isDir bool) bool
 	// LinkTargets overrides the targets of symlinks. It's keyed by the link's path in the archive.
 	LinkTargets map[string]string
 	// ContainerPath is Path as a container sees it. If it's set, symlinks that leave the directory and lead back into
@@ -50,9 +50,9 @@ type Source struct {
 
 // walkedEntry holds the arguments of one call to Walk's visit function, so that the call can be replayed.
 type walkedEntry struct {
-	below string
-	entry fs.DirEntry
-	err   error
+	relPath string
+	entry   fs.DirEntry
+	err     error
 }
 
 // Pack writes files and directories as a tar archive. If a source's path is a symlink, Pack follows it. Symlinks inside
@@ -153,20 +153,20 @@ func (p *packer) addSource(source Source) error {
 	dir := &openDir{top: source.Root}
 	defer dir.close()
 
-	return source.Walk(func(below string, entry fs.DirEntry, err error) error {
+	return source.Walk(func(relPath string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return p.leaveOut(err)
 		}
 
-		file := filepath.Join(top, below)
-		name := path.Join(source.Name, below)
+		file := filepath.Join(top, relPath)
+		name := path.Join(source.Name, relPath)
 		if !p.isWanted(name) {
 			return nil
 		}
-		if err := dir.change(path.Dir(below)); err != nil {
+		if err := dir.change(path.Dir(relPath)); err != nil {
 			return p.leaveOut(withPath(err, file))
 		}
-		return p.add(dir.Root, entry, path.Base(below), file, name)
+		return p.add(dir.Root, entry, path.Base(relPath), file, name)
 	})
 }
 
@@ -179,14 +179,14 @@ type openDir struct {
 }
 
 // change switches to another directory, given its path relative to top.
-func (d *openDir) change(below string) (err error) {
-	if d.Root != nil && d.path == below {
+func (d *openDir) change(relPath string) (err error) {
+	if d.Root != nil && d.path == relPath {
 		return nil
 	}
 
 	d.close()
-	d.path = below
-	d.Root, err = d.top.OpenRoot(below)
+	d.path = relPath
+	d.Root, err = d.top.OpenRoot(relPath)
 	return err
 }
 
@@ -199,14 +199,14 @@ func (d *openDir) close() {
 // Walk calls visit for each file and directory that isn't ignored, passing its path relative to s.Path, which must not
 // be a symlink. If a file can't be read, visit receives the error. If visit returns an error, Walk stops and returns
 // it.
-func (s *Source) Walk(visit func(below string, entry fs.DirEntry, err error) error) error {
+func (s *Source) Walk(visit func(relPath string, entry fs.DirEntry, err error) error) error {
 	// Replay the entries that Scan recorded, if it has run.
 	if s.walked != nil {
 		for _, walked := range s.walked {
-			if s.ignores(walked.below, walked.entry) {
+			if s.ignores(walked.relPath, walked.entry) {
 				continue
 			}
-			if err := visit(walked.below, walked.entry, walked.err); err != nil {
+			if err := visit(walked.relPath, walked.entry, walked.err); err != nil {
 				return err
 			}
 		}
@@ -214,33 +214,34 @@ func (s *Source) Walk(visit func(below string, entry fs.DirEntry, err error) err
 	}
 
 	return filepath.WalkDir(s.Path, func(file string, entry fs.DirEntry, err error) error {
-		below, relErr := filepath.Rel(s.Path, file)
+		relPath, relErr := filepath.Rel(s.Path, file)
 		if relErr != nil {
 			return relErr
 		}
 
-		below = filepath.ToSlash(below)
-		if s.ignores(below, entry) {
+		relPath = filepath.ToSlash(relPath)
+		if s.ignores(relPath, entry) {
 			if entry.IsDir() {
 				return fs.SkipDir
 			}
 			return nil
 		}
-		return visit(below, entry, err)
+		return visit(relPath, entry, err)
 	})
 }
 
 // ignores reports whether IsIgnored excludes an entry. The source itself is never ignored.
-func (s *Source) ignores(below string, entry fs.DirEntry) bool {
-	return s.IsIgnored != nil && below != "." && s.IsIgnored(below, entry.IsDir())
+func (s *Source) ignores(relPath string, entry fs.DirEntry) bool {
+	return s.IsIgnored != nil && relPath != "." && s.IsIgnored(relPath, entry.IsDir())
 }
 
 // Scan is like Walk but remembers the entries, so that later calls to Walk and Pack don't read the directories again.
-func (s *Source) Scan(visit func(below string, entry fs.DirEntry, err error)) {
+func (s *Source) Scan(visit func(relPath string, entry fs.DirEntry, err error)) {
 	var walked []walkedEntry
-	_ = s.Walk(func(below string, entry fs.DirEntry, err error) error { // visit gets all errors
-		walked = append(walked, walkedEntry{below, entry, err})
-		visit(below, entry, err)
+	// Walk can't fail, because it passes every error to the callback, which always returns nil.
+	_ = s.Walk(func(relPath string, entry fs.DirEntry, err error) error {
+		walked = append(walked, walkedEntry{relPath, entry, err})
+		visit(relPath, entry, err)
 		return nil
 	})
 	s.walked = walked
@@ -306,8 +307,8 @@ func (p *packer) add(dir *os.Root, entry fs.DirEntry, base, file, name string) e
 // portableTarget returns the target to store in the archive for a symlink. If the link reaches a file in the source by
 // way of a path outside it, the target becomes relative. Any other target is unchanged.
 func (s *Source) portableTarget(link, target string) string {
-	below, _ := filepath.Rel(s.Path, link) // the link is below Path
-	if s.ContainerPath == "" || s.ContainerPath == "/" || IsInside(below, target) {
+	relPath, _ := filepath.Rel(s.Path, link) // can't fail, because the link is under s.Path
+	if s.ContainerPath == "" || s.ContainerPath == "/" || IsInside(relPath, target) {
 		return target
 	}
 
@@ -334,7 +335,7 @@ func (s *Source) portableTarget(link, target string) string {
 	full = filepath.Join(parent, base)
 	for dir := full; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		if info, err := os.Stat(dir); err == nil && os.SameFile(info, top) {
-			linkDir := filepath.Dir(filepath.Join(dir, below))
+			linkDir := filepath.Dir(filepath.Join(dir, relPath))
 			relative, _ := filepath.Rel(linkDir, full) // can't fail, because both are under dir
 			return relative
 		}
@@ -357,9 +358,9 @@ func withPath(err error, file string) error {
 
 // addFile adds a regular file and closes it. f and openErr are the results of opening the file. Another process could
 // have replaced the file in the meantime, so addFile checks its type again.
-func (p *packer) addFile(f *os.File, err error, file, name string) error {
-	if err != nil {
-		return p.leaveOut(withPath(err, file))
+func (p *packer) addFile(f *os.File, openErr error, file, name string) error {
+	if openErr != nil {
+		return p.leaveOut(withPath(openErr, file))
 	}
 	defer f.Close()
 

@@ -30,22 +30,26 @@ func Relay(r io.Reader, w io.Writer, o Options) (Stats, error) {
 
 // relayCopy writes every entry to out under u.Name, except those that skipReason rejects.
 func (u *unpacker) relayCopy(out *tar.Writer) error {
-	relay := func(below string, entry *tar.Header) error {
-		if reason := u.skipReason(below, entry); reason != "" {
+	// relPath is relative to the file or directory being copied, and is "." for that file or directory itself.
+	relay := func(relPath string, entry *tar.Header) error {
+		if reason := u.skipReason(relPath, entry); reason != "" {
 			u.Skip(entry, reason)
 			return nil
 		}
-		return u.writeEntry(out, path.Join(u.Name, below), entry)
+		return u.writeEntry(out, path.Join(u.Name, relPath), entry)
 	}
 
-	first, err := u.first()
-	if first == nil || err != nil {
+	// The archive starts with the file or directory being copied. top is nil if the archive is empty.
+	top, err := u.first()
+	if top == nil || err != nil {
 		return err
 	}
-	if err := relay(".", first); err != nil {
-		return fmt.Errorf("copy %q: %w", first.Name, err)
+	if err := relay(".", top); err != nil {
+		return fmt.Errorf("copy %q: %w", top.Name, err)
 	}
-	if first.Typeflag == tar.TypeReg {
+
+	// A file must be the only entry, while a directory is followed by its contents.
+	if top.Typeflag == tar.TypeReg {
 		return u.checkEnd()
 	}
 	return u.forEachEntry(relay)

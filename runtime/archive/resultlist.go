@@ -69,16 +69,16 @@ func (l *ResultList) add(name string, create func() error) error {
 	isBackup := backupSuffix.MatchString(name)
 
 	prefix := ""
-	old, err := l.root.Lstat(name)
+	existing, err := l.root.Lstat(name)
 	switch {
 	case err != nil:
 		// There's nothing to replace.
-	case !isBackup && l.files[name] == ResultVersion(old):
+	case !isBackup && l.files[name] == ResultVersion(existing):
 		// This is an unchanged result from an earlier download, so it needs no backup.
-	case !isFileOrSymlink(old):
-		// The user's directories stay, and create refuses to replace a device or a pipe.
+	case !isFileOrSymlink(existing):
+		// No backup is needed: an existing directory is kept, and create refuses to replace a device or a pipe.
 		return create()
-	case l.files[name] == replacedMark+ResultVersion(old):
+	case l.files[name] == replacedMark+ResultVersion(existing):
 		// An earlier download already backed up the user's file, and its replacement is unchanged.
 		prefix = replacedMark
 	default:
@@ -185,10 +185,10 @@ func appendResultList(w io.Writer, r io.Reader) error {
 			break
 		}
 
-		dir, below, ok := strings.Cut(path.Clean(entry.Name), "/")
+		dir, relPath, ok := strings.Cut(path.Clean(entry.Name), "/")
 		if ok && len(list) < maxStreamedList {
 			top = dir
-			line := Manifest{below: ResultVersion(entry.FileInfo())}
+			line := Manifest{relPath: ResultVersion(entry.FileInfo())}
 			list = append(list, line.Encode()...)
 		}
 		if entry.ModTime.After(newest) {

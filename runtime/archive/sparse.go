@@ -23,9 +23,9 @@ func (w *sparseWriter) Write(p []byte) (written int, err error) {
 		rest := p[written:]
 
 		// Skip over zeros. If there are none, write the data up to the next block of zeros.
-		n := w.countBlockBytes(rest, true)
+		n := w.countBlockBytes(rest, zeroBlocks)
 		if n == 0 {
-			dataLen := w.countBlockBytes(rest, false)
+			dataLen := w.countBlockBytes(rest, dataBlocks)
 			n, err = w.file.WriteAt(rest[:dataLen], w.offset)
 			if err != nil {
 				return written + n, err
@@ -39,8 +39,14 @@ func (w *sparseWriter) Write(p []byte) (written int, err error) {
 	return written, nil
 }
 
-// countBlockBytes returns the length of the run of all-zero blocks at the start of p. If wantZeros is false, it
-// measures the run of blocks that contain data instead. p starts at w.offset in the file.
+// Values for the wantZeros argument of countBlockBytes.
+const (
+	zeroBlocks = true
+	dataBlocks = false
+)
+
+// countBlockBytes returns the length in bytes of the consecutive all-zero blocks at the start of p. If wantZeros is
+// false, it measures the blocks that contain data instead. p starts at w.offset in the file.
 func (w *sparseWriter) countBlockBytes(p []byte, wantZeros bool) (n int) {
 	for n < len(p) {
 		offsetInBlock := int((w.offset + int64(n)) % blockSize)

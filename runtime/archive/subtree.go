@@ -23,22 +23,22 @@ func Subtree(w io.Writer, load func(io.Writer) error, name string) error {
 		var loading sync.WaitGroup
 		loading.Go(func() { writer.CloseWithError(load(writer)) })
 
-		next, err := copySubtree(w, reader, name, base)
+		redirect, err := copySubtree(w, reader, name, base)
 		reader.Close()
 		loading.Wait()
-		if next == "" {
+		if redirect == "" {
 			return err
 		}
 
 		// The name leads through a symlink, so start over with the link resolved.
-		name = next
+		name = redirect
 	}
 	return fs.ErrNotExist
 }
 
 // copySubtree copies the subtree at name from r to w, and renames it to base. If name leads through a symlink, it
 // copies nothing and returns the name to try instead.
-func copySubtree(w io.Writer, r io.Reader, name, base string) (next string, err error) {
+func copySubtree(w io.Writer, r io.Reader, name, base string) (redirect string, err error) {
 	in := tar.NewReader(r)
 	out := tar.NewWriter(w)
 	found := false

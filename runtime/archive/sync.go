@@ -92,22 +92,23 @@ func (s *Sync) Outcome(before, after Manifest) (o Outcome) {
 	slices.Sort(names)
 
 	for _, name := range names {
-		_, below, _ := strings.Cut(name, "/")
-		unchanged := after[name] == before[name]
+		_, relPath, _ := strings.Cut(name, "/")
+		baseUnchanged := after[name] == before[name]
+		// The path is new, and the base didn't end up with the version that was sent.
 		notCreated := before[name] == "" && strings.TrimPrefix(after[name], nativeMark) != s.Changed[name]
 		latestVersion := cmp.Or(after[name], before[name])
 
 		switch {
-		case unchanged || notCreated:
-			o.Conflicts = append(o.Conflicts, cmp.Or(below, "."))
+		case baseUnchanged || notCreated:
+			o.Conflicts = append(o.Conflicts, cmp.Or(relPath, "."))
 		case latestVersion == dirVersion:
 			// Directories aren't listed.
 		case after[name] != "":
-			o.Updated = append(o.Updated, below)
+			o.Updated = append(o.Updated, relPath)
 		case strings.HasPrefix(before[name], nativeMark):
-			o.Kept = append(o.Kept, below)
+			o.Kept = append(o.Kept, relPath)
 		default:
-			o.Deleted = append(o.Deleted, below)
+			o.Deleted = append(o.Deleted, relPath)
 		}
 	}
 	return o
@@ -247,19 +248,20 @@ func (s *syncer) install(staged, name, version string) error {
 // and its modification time in seconds are the same.
 func (s *syncer) ensureNewer(staged, name string) {
 	root := s.u.root
-	old, err := root.Lstat(name)
-	if err != nil || old.ModTime().Sub(s.u.started).Abs() >= time.Minute {
+	existing, err := root.Lstat(name)
+	if err != nil || existing.ModTime().Sub(s.u.started).Abs() >= time.Minute {
+		return // the file is missing, or wasn't written recently
+	}
+
+	incoming, err := root.Lstat(staged)
+	if err != nil || !incoming.Mode().IsRegular() {
 		return
 	}
 
-	fresh, err := root.Lstat(staged)
-	if err != nil || !fresh.Mode().IsRegular() {
-		return
-	}
-
-	oldSecond := old.ModTime().Unix()
-	if fresh.ModTime().Unix() <= oldSecond {
-		_ = root.Chtimes(staged, time.Time{}, time.Unix(oldSecond+1, 0)) // the content matters more
+	existingSecond := existing.ModTime().Unix()
+	if incoming.ModTime().Unix() <= existingSecond {
+		// This is best effort. A failure shouldn't keep the new content from being installed.
+		_ = root.Chtimes(staged, time.Time{}, time.Unix(existingSecond+1, 0))
 	}
 }
 

@@ -116,19 +116,19 @@ type unpacker struct {
 
 // addCopy unpacks an archive of a single file or directory, and renames it to u.Name.
 func (u *unpacker) addCopy() error {
-	first, err := u.first()
-	if first == nil || err != nil {
+	top, err := u.first()
+	if top == nil || err != nil {
 		return err
 	}
 
-	if first.Typeflag == tar.TypeReg {
-		if err := u.listResults(func() error { return u.add(u.Name, first) }); err != nil {
+	if top.Typeflag == tar.TypeReg {
+		if err := u.listResults(func() error { return u.add(u.Name, top) }); err != nil {
 			return err
 		}
 		return u.checkEnd()
 	}
 
-	if err := u.makeDir(u.Name, first.FileInfo().Mode()); err != nil {
+	if err := u.makeDir(u.Name, top.FileInfo().Mode()); err != nil {
 		return err
 	}
 
@@ -193,8 +193,8 @@ func (u *unpacker) first() (*tar.Header, error) {
 
 // checkEnd returns an error if the archive of a single file continues after the file.
 func (u *unpacker) checkEnd() error {
-	more, err := u.next()
-	if more != nil {
+	extra, err := u.next()
+	if extra != nil {
 		return errors.New("single-file archive has extra entries, which weren't copied")
 	}
 	return err
@@ -250,8 +250,8 @@ func (u *unpacker) forEachEntry(add func(name string, entry *tar.Header) error) 
 		}
 
 		if u.Name != "" {
-			_, below, _ := strings.Cut(name, "/")
-			name = path.Clean(below)
+			_, relPath, _ := strings.Cut(name, "/")
+			name = path.Clean(relPath)
 		}
 
 		if u.Exclude != nil && u.Exclude(name, entry) {
