@@ -18,11 +18,17 @@ import (
 	"berth/runtime/tenantfiles"
 )
 
+// A cache (runtime.Spec.Cache) is a volume that several containers share as ~/.cache, so that they can reuse each
+// other's downloads. Mounting it hides whatever the container already has in ~/.cache, called the "hidden" directory
+// here. To keep those files visible, the mount is first assembled ("staged") in a temporary directory on the host,
+// with the hidden directory's entries mounted on top. runc then binds the staged directory into the container.
+
+// errCacheLocation explains why the cache can't be mounted at a container's ~/.cache.
 var errCacheLocation = errors.New("it's a symlink or a file, or overlaps with another mount")
 
-// mountCache mounts runtime.Spec.Cache and adds it to the container's record. root is where the container's root
-// filesystem is mounted. The caller must call unmount once runc has created the container. The container works without
-// the cache, so a failure to mount it only sets c.cacheProblem.
+// mountCache stages the container's cache, and adds the mount to the OCI spec that containerd has stored. root is where
+// the container's root filesystem is mounted. The caller must call unmount once runc has created the container. The
+// container works without the cache, so a failure to mount it only sets c.cacheProblem.
 func (r *Runtime) mountCache(
 	ctx context.Context, c *creation, root string, oci specs.Spec,
 ) (unmount func(), err error) {
@@ -37,7 +43,7 @@ func (r *Runtime) mountCache(
 		Destination: path.Join("/", envValue(oci.Process.Env, "HOME"), ".cache"),
 	}
 	oci.Mounts = append(slices.Clone(oci.Mounts), cache)
-	unmount = func() { _ = removeMount(cache.Source) } // removeStaleMounts tries again
+	unmount = func() { _ = removeMount(cache.Source) } // on failure, removeStaleMounts retries at the next startup
 
 	hidden, err := r.findHiddenCache(c, root, cache.Destination, &oci)
 	if err == nil {
@@ -48,6 +54,7 @@ func (r *Runtime) mountCache(
 		return unmount, nil
 	}
 
+	// Copy the process spec, so that the caller's stays unchanged.
 	process := *oci.Process
 	process.Env = divertBuilds(process.Env, cache.Destination, hidden)
 	oci.Process = &process
@@ -63,6 +70,7 @@ func (r *Runtime) mountCache(
 // findHiddenCache returns the host path, with symlinks resolved, of the directory that mounting the cache at target
 // will hide.
 func (r *Runtime) findHiddenCache(c *creation, root, target string, oci *specs.Spec) (string, error) {
+	// If target is inside a data directory, the hidden directory is there rather than in the root filesystem.
 	for _, m := range c.spec.Mounts {
 		if m.FromImage && isBelow(target, m.Target) { // the home directory is the data directory
 			data := r.mountSource(c.spec, m.Source, c.ids)
@@ -90,7 +98,7 @@ func (r *Runtime) stageCache(c *creation, hidden, staged string) error {
 	user := c.details.user
 	tree := cacheTree{uid: first + int(user.UID), gid: first + int(user.GID)}
 
-	// Some images start as root and then become the owner of the home directory.
+	// Some images start as root and then switch to the user who owns the home directory. Give the cache to that user.
 	if user.UID == 0 {
 		var home unix.Stat_t
 		if err := unix.Lstat(filepath.Dir(hidden), &home); err == nil {

@@ -9,14 +9,15 @@ import (
 	"berth/runtime/tenantfiles"
 )
 
-// buildDirs are the directories in ~/.cache where tools look up a build by name or path rather than by content. If jobs
-// shared them, one job would run another's code. They're relocated with environment variables instead of mounts,
-// because scripts that delete them would fail on a mount point.
+// buildDirs are the directories in ~/.cache where tools look up a build by name or path rather than by content. Several
+// jobs can share ~/.cache, and if they shared these directories too, one job would run another's code. The directories
+// are relocated with environment variables instead of mounts, because a script that deletes one would fail on a mount
+// point.
 var buildDirs = []struct {
 	name     string
-	variable string   // the variable that berth sets to relocate it
-	movedBy  []string // other variables that relocate it
-	config   string   // a file in the home directory that may relocate it, which variable would override
+	variable string   // the environment variable that berth sets to relocate the directory
+	movedBy  []string // other variables with which the user may have relocated the directory
+	config   string   // a file in the home directory that may set the location; berth's variable would override it
 }{
 	{
 		name:     "torch_extensions",
@@ -35,8 +36,9 @@ var buildDirs = []struct {
 	},
 }
 
-// divertBuilds adds variables to env that keep buildDirs out of the cache at target. It leaves a directory alone if the
-// user has relocated it, or if it exists in the image's hidden cache directory, which makes it private already.
+// divertBuilds adds variables to env that keep buildDirs out of the shared cache. target is the cache's mount point in
+// the container, and hidden is the host path of the image's own ~/.cache. A directory is left alone if the user has
+// relocated it, or if it exists in hidden, because entries from the image are already private to the container.
 func divertBuilds(env []string, target, hidden string) []string {
 	isElsewhere := func(variable string) bool {
 		value := envValue(env, variable)
@@ -54,7 +56,7 @@ func divertBuilds(env []string, target, hidden string) []string {
 	return mergeEnv(defaults, env)
 }
 
-// hasContent reports whether name in a tenant's directory is a file, a link or a nonempty directory.
+// hasContent reports whether name is a file, a symlink or a nonempty directory under root, an untrusted directory tree.
 func hasContent(root, name string) bool {
 	parent, err := tenantfiles.Resolve(root, path.Dir("/"+name))
 	if err != nil {

@@ -12,8 +12,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// mergedCacheDirs are the directories in ~/.cache whose entries are independent downloads, so that the image's and the
-// cache's can be shown side by side. Merging any other directory could mix two versions of an installation.
+// A cache is a volume that several containers share as ~/.cache. Mounting it hides the image's own ~/.cache, so
+// cacheTree mounts the image's entries back on top of it. Those mounts are private to one container.
+
+// mergedCacheDirs are the directories in ~/.cache whose entries are independent downloads, so a container can see the
+// image's entries next to the cache's. Merging any other directory could mix two versions of an installation.
 var mergedCacheDirs = []string{
 	"huggingface", "huggingface/hub", "huggingface/datasets",
 	"torch", "torch/hub", "torch/hub/checkpoints",
@@ -34,13 +37,14 @@ type cacheTree struct {
 // prepare sets up the cache that's mounted at staged. hidden is the image's own cache directory.
 func (t *cacheTree) prepare(staged, hidden string) error {
 	return t.withDir(unix.AT_FDCWD, staged, func(top int) error {
-		_ = t.withDir(top, "huggingface", t.divertTokens) // a job may have made it a link to somewhere else
+		// Ignore errors, because a job may have replaced this directory with a symlink.
+		_ = t.withDir(top, "huggingface", t.divertTokens)
 		return t.showImage(top, hidden, "")
 	})
 }
 
-// withDir opens a directory in the cache and calls use with it. It creates the directory if necessary, and hands it to
-// the container's user.
+// withDir opens a directory in the cache and calls use with its file descriptor. It creates the directory if necessary,
+// and makes the container's user its owner.
 func (t *cacheTree) withDir(parent int, name string, use func(dir int) error) error {
 	_ = unix.Mkdirat(parent, name, 0o755) // it may exist already, and Openat reports any other problem
 	dir, err := unix.Openat(parent, name, unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
@@ -58,8 +62,8 @@ func (t *cacheTree) withDir(parent int, name string, use func(dir int) error) er
 	return use(dir)
 }
 
-// divertTokens keeps a Hugging Face login in the container's own memory, so that it doesn't reach jobs that weren't
-// given the secret.
+// divertTokens replaces Hugging Face's token files with symlinks into /dev/shm, which is private to each container.
+// Otherwise, one job's login would leak to jobs that weren't given the secret.
 func (t *cacheTree) divertTokens(dir int) error {
 	for _, name := range []string{"token", "stored_tokens"} {
 		// EINVAL means that the entry exists but isn't a symlink.
@@ -79,7 +83,7 @@ func (t *cacheTree) addLink(dir int, name, target string) {
 }
 
 // showImage makes the image's cache entries visible by mounting each one over the entry with the same name in dir.
-// hidden is the image's cache directory, and below is dir's path relative to the top of the cache.
+// hidden is the image's cache directory, and relDir is dir's path relative to the top of the cache.
 func (t *cacheTree) showImage(dir int, hidden, below string) error {
 	names := firstNames(filepath.Join(hidden, below), maxCacheEntries+1)
 	t.entries += len(names)
@@ -102,8 +106,10 @@ func (t *cacheTree) showImage(dir int, hidden, below string) error {
 			t.addLink(dir, name, ".cached-"+name)
 			err = bindEntry(source, dir, name)
 		case slices.Contains(mergedCacheDirs, entry) || !hasEntries(source):
+			// Merge the directory entry by entry, so that the cache's contents stay visible.
 			err = t.withDir(dir, name, func(inner int) error { return t.showImage(inner, hidden, entry) })
 		default:
+			// The image's directory replaces the cache's as a whole.
 			err = t.withDir(dir, name, func(inner int) error { return bindEntry(source, inner, "") })
 		}
 		if err != nil {

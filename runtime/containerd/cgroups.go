@@ -14,11 +14,11 @@ import (
 	"berth/runtime/containerd/connection"
 )
 
-// answerTimeout is the timeout for containerd calls whose result the caller can do without.
+// answerTimeout is a short timeout for containerd calls where the caller has a fallback if there's no response.
 const answerTimeout = 2 * time.Second
 
-// newCgroupPath returns the cgroup for a new container. An existing container may have a different parent cgroup, so
-// use recordedCgroupPath for those.
+// newCgroupPath returns the cgroup for a new container. For an existing container, use recordedCgroupPath, because the
+// container may have been created under a different parent cgroup.
 func (r *Runtime) newCgroupPath(id string) string { return path.Join(r.cfg.CgroupParent, id) }
 
 // specCgroupPath returns the cgroup in a container's OCI spec. Callers may kill everything in that cgroup, so it
@@ -41,8 +41,8 @@ func specCgroupPath(spec []byte, id string) string {
 	return name
 }
 
-// recordedCgroupPath returns an existing container's cgroup. It also caches the paths of the cgroup and the disk, for
-// calls that have to work while containerd is down.
+// recordedCgroupPath returns the cgroup in a container's containerd record. As a side effect, it caches the paths of
+// the container's cgroup and disk, for calls that have to work while containerd is down.
 func (r *Runtime) recordedCgroupPath(record containers.Container) string {
 	name := specCgroupPath(record.Spec.GetValue(), record.ID)
 	if name == "" { // Create crashed, or the container isn't ours
@@ -53,9 +53,11 @@ func (r *Runtime) recordedCgroupPath(record containers.Container) string {
 	return name
 }
 
-// findCgroupPath returns a container's cgroup. It only asks containerd if this Runtime hasn't seen the container. If
-// the container doesn't exist or containerd doesn't respond, it returns the path that a new container with that ID
-// would get. If containerd doesn't respond and that cgroup doesn't exist either, it returns runtime.ErrUnavailable.
+// findCgroupPath returns a container's cgroup, and only asks containerd if the path isn't cached.
+//
+// If the container doesn't exist or containerd doesn't respond, it falls back to the path that a new container with
+// that ID would get. If containerd doesn't respond and the fallback cgroup doesn't exist, it returns
+// runtime.ErrUnavailable.
 func (r *Runtime) findCgroupPath(ctx context.Context, id string) (string, error) {
 	if !validID.MatchString(id) { // the ID becomes part of a path
 		return "", fmt.Errorf("%w: container ID %q", runtime.ErrInvalid, id)

@@ -28,6 +28,10 @@ import (
 	"berth/runtime/containerd/imagestore"
 )
 
+// containerd splits a container into three objects, which Create makes in this order: a record with the labels and the
+// OCI spec, a snapshot with the root filesystem, and a task, which is the container's process. Each task is supervised
+// by a shim, a separate process that calls runc.
+
 const (
 	runcRuntime = "io.containerd.runc.v2"
 
@@ -50,7 +54,8 @@ type creation struct {
 	ids     idMapping // zero if the container has no user namespace
 	record  containers.Container
 	layers  []mount.Mount // the mounts of the container's snapshot
-	// view is true if the container shows its disk's root layer read-only, without the image underneath.
+	// view is true if the root filesystem is read-only and shows only the changes that earlier containers left on the
+	// disk, without the image underneath. See chooseView.
 	view bool
 
 	hostFiles *hostFiles
@@ -69,6 +74,7 @@ func (r *Runtime) Create(ctx context.Context, spec runtime.Spec) (runtime.Create
 		return runtime.Created{}, err
 	}
 
+	// A container with a disk can see the files that were set aside from its earlier root filesystems.
 	previous := filepath.Join(spec.Disk, runtime.DiskPrevious)
 	if spec.Disk != "" {
 		spec.Mounts = append(slices.Clone(spec.Mounts), runtime.Mount{Source: previous, Target: runtime.PreviousPath})
@@ -101,7 +107,7 @@ func (r *Runtime) Create(ctx context.Context, spec runtime.Spec) (runtime.Create
 }
 
 // createRecord finds the image, reserves host IDs for the container's user namespace, and creates the container's
-// record. From then on, RemoveImage refuses to remove the image.
+// record. Once the record exists, RemoveImage refuses to remove the image.
 func (r *Runtime) createRecord(ctx context.Context, c *creation) (err error) {
 	releaseImages := r.KeepImages()
 	defer releaseImages()
@@ -121,6 +127,7 @@ func (r *Runtime) createRecord(ctx context.Context, c *creation) (err error) {
 	}
 
 	if err := r.storeRecord(ctx, c); err != nil {
+		// IDs that were already reserved belong to an existing container with the same ID, so keep those.
 		if hasNewIDs {
 			r.ids.release(c.spec.ID)
 		}
@@ -180,6 +187,7 @@ func (c *creation) labels() map[string]string {
 		labels[sharesLabel] = "true"
 	}
 
+	// berth-helper translates SIGTERM to the stop signal, so the label is only needed if PID 1 is another program.
 	stopSignal := stopSignalOf(c.spec, c.details.config)
 	if stopSignal != unix.SIGTERM && !isHelperPID1(c.spec, c.details.config) {
 		labels[stopSignalLabel] = strconv.Itoa(int(stopSignal))
@@ -211,6 +219,7 @@ func (r *Runtime) createTask(ctx context.Context, c *creation) (pid uint32, err 
 	}
 	defer unmountRoot()
 
+	// The root filesystem is untrusted, so check it while nothing on it can be executed.
 	if err := checkMountPoints(root, &oci); err != nil {
 		return 0, err
 	}
@@ -220,7 +229,7 @@ func (r *Runtime) createTask(ctx context.Context, c *creation) (pid uint32, err 
 		return 0, err
 	}
 
-	// runc needs the list of cores to exist. Start overwrites it with the cores that it picks.
+	// runc can only mount the file that lists the container's cores if it exists. Start writes the final list.
 	if c.spec.OwnCores {
 		if err := r.writeCores(c.spec.ID, offeredCores()); err != nil {
 			return 0, err
@@ -268,7 +277,7 @@ func (r *Runtime) createTask(ctx context.Context, c *creation) (pid uint32, err 
 func (r *Runtime) requestTask(
 	ctx context.Context, c *creation, root, output string,
 ) (*tasks.CreateTaskResponse, error) {
-	// The container's root user must own the pipes of exec processes, or they couldn't open /dev/stdout.
+	// The container's root user must own the pipes of exec processes, or those processes couldn't open /dev/stdout.
 	owner := uint32(c.ids.first) // #nosec G115 -- a host UID
 	shimOptions, err := typeurl.MarshalAnyToProto(&options.Options{IoUid: owner, IoGid: owner})
 	if err != nil {

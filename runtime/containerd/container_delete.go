@@ -32,8 +32,8 @@ func (r *Runtime) Delete(ctx context.Context, id string) error {
 	return r.removeContainer(ctx, record)
 }
 
-// removeContainer kills a container's processes and removes everything that belongs to it. The record goes last, so
-// that List still shows a container that was only partly removed.
+// removeContainer kills a container's processes and removes everything that belongs to it. containerd's record of the
+// container is deleted last, so that List still shows a container that was only partly removed.
 func (r *Runtime) removeContainer(ctx context.Context, record containers.Container) error {
 	path := r.recordedCgroupPath(record)
 	if err := r.cgroups.Kill(ctx, path); err != nil {
@@ -64,7 +64,7 @@ func (r *Runtime) removeContainer(ctx context.Context, record containers.Contain
 		return err
 	}
 
-	// startTask stored a sandbox record, so that the exit code would survive a containerd restart.
+	// Delete the placeholder sandbox that startTask stored to preserve the exit code across a containerd restart.
 	if err := r.client.SandboxStore().Delete(ctx, record.ID); connection.IgnoreNotFound(err) != nil {
 		return r.client.WrapError(err, "delete sandbox record for container %s", record.ID)
 	}
@@ -80,9 +80,9 @@ func (r *Runtime) removeContainer(ctx context.Context, record containers.Contain
 	return nil
 }
 
-// deleteTask waits for containerd to notice that the process has exited, and deletes the task. known is false if
-// containerd has no such task. Calls fail with various errors while containerd cleans up after a dead shim, so
-// deleteTask retries for up to shimCleanupTimeout.
+// deleteTask waits for containerd to notice that the container's process has exited, and deletes its task. existed is
+// false if containerd has no such task. Calls fail with various errors while containerd cleans up after a dead shim
+// (the process that supervises a container), so deleteTask retries for up to shimCleanupTimeout.
 func (r *Runtime) deleteTask(ctx context.Context, id string) (known bool, err error) {
 	service := r.client.TaskService()
 	deadline := time.Now().Add(shimCleanupTimeout)

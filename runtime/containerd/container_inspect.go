@@ -29,7 +29,8 @@ func (r *Runtime) Inspect(ctx context.Context, id string) (runtime.Container, er
 	return r.describeContainer(record, process), nil
 }
 
-// getContainer returns a container's record and its task's process. The process is nil if there is no task.
+// getContainer returns containerd's record of a container, and the container's main process. The process is nil if the
+// container has no task, containerd's object for a created or running process.
 func (r *Runtime) getContainer(ctx context.Context, id string) (containers.Container, *tasktypes.Process, error) {
 	record, err := r.client.ContainerService().Get(ctx, id)
 	if err != nil {
@@ -39,7 +40,7 @@ func (r *Runtime) getContainer(ctx context.Context, id string) (containers.Conta
 	return record, response.GetProcess(), connection.IgnoreNotFound(err)
 }
 
-// List implements runtime.Runtime. It also unmounts the disks of containers that something else has deleted.
+// List implements runtime.Runtime. It also unmounts the disks of containers that were deleted outside of berthd.
 func (r *Runtime) List(ctx context.Context) ([]runtime.Container, error) {
 	mapped, err := os.ReadDir(r.cfg.disksDir())
 	if ignoreNotExist(err) != nil {
@@ -77,8 +78,8 @@ var internalLabels = []string{
 	imagestore.DigestLabel,
 }
 
-// describeContainer combines a container's record with its task's process, which is nil if there is no task. In that
-// case it goes by the cgroup: a started container that has live processes is still running.
+// describeContainer combines a container's record with its task's process, which is nil if there is no task. Without a
+// task, the cgroup determines the state: a started container that has live processes is still running.
 func (r *Runtime) describeContainer(record containers.Container, process *tasktypes.Process) runtime.Container {
 	path := r.recordedCgroupPath(record)
 	startedAt, _ := time.Parse(time.RFC3339Nano, record.Labels[startedLabel]) // zero if it hasn't started
@@ -102,6 +103,8 @@ func (r *Runtime) describeContainer(record containers.Container, process *taskty
 	case tasktypes.Status_CREATED:
 		c.State = runtime.StateCreated
 		c.Pid = int(process.Pid)
+
+		// If containerd was killed during the start, the status can be stale even though the command is running.
 		if hasExecuted(process.Pid) {
 			c.State = runtime.StateRunning
 		}
@@ -111,7 +114,7 @@ func (r *Runtime) describeContainer(record containers.Container, process *taskty
 	case tasktypes.Status_STOPPED:
 		c.State = runtime.StateExited
 		c.Exit = r.describeExit(record.ID, path, process.ExitStatus, process.ExitedAt.AsTime())
-	default:
+	default: // no task, or an unknown status
 		_, started := record.Labels[startedLabel]
 		switch {
 		case started && len(r.cgroups.Processes(path)) > 0:
@@ -125,8 +128,8 @@ func (r *Runtime) describeContainer(record containers.Container, process *taskty
 	return c
 }
 
-// hasExecuted reports whether a process has called exec since it was forked, which the waiting process of a created
-// container hasn't. If containerd is killed during a start, the shim may not notice that runc has started the command.
+// hasExecuted reports whether a process has called exec since it was forked. A created container's process doesn't call
+// exec until the container is started.
 func hasExecuted(pid uint32) bool {
 	const (
 		flagsIndex        = 6    // the ninth field of /proc/PID/stat, counting from the third
@@ -138,7 +141,7 @@ func hasExecuted(pid uint32) bool {
 	nameEnd := bytes.LastIndexByte(stat, ')')
 	fields := bytes.Fields(stat[nameEnd+1:])
 	if len(fields) <= flagsIndex {
-		return false // the process is gone, which the shim will report next
+		return false // the process is gone, and containerd will soon report the exit
 	}
 
 	flags, err := strconv.ParseUint(string(fields[flagsIndex]), 10, 64)

@@ -14,8 +14,9 @@ import (
 	"berth/runtime/containerd/connection"
 )
 
-// startedLabel is the container label that holds the process's start time. A container loses its task if the shim is
-// killed or the host is powered off. The label distinguishes such a container from one that was never started.
+// startedLabel is the container label that holds the process's start time. containerd loses track of a container's
+// process if the shim that supervises it is killed or the host is powered off. The label distinguishes such a container
+// from one that was never started.
 const startedLabel = "berth.dev/started"
 
 // Start implements runtime.Runtime.
@@ -37,7 +38,7 @@ func (r *Runtime) Start(ctx context.Context, id string) (runtime.Process, error)
 	return process, nil
 }
 
-// startTask starts a container's process.
+// startTask applies a container's CPU limit and socket filter, and then starts its task, which is its main process.
 func (r *Runtime) startTask(ctx context.Context, id string) (pid uint32, err error) {
 	record, err := r.client.ContainerService().Get(ctx, id)
 	if err != nil {
@@ -51,8 +52,8 @@ func (r *Runtime) startTask(ctx context.Context, id string) (pid uint32, err err
 	}
 
 	// When containerd starts, it deletes the tasks that exited while it was down, along with their exit codes, unless
-	// they belong to a sandbox. Storing a sandbox record with the container's ID makes it keep the task and get the
-	// exit code from the shim. This comes first, so that it works even if containerd is killed during the start.
+	// they belong to a sandbox. A placeholder sandbox with the container's ID makes containerd keep the task and ask
+	// the shim for the exit code. Store it before starting the task, in case containerd is killed during the start.
 	_, err = r.client.SandboxStore().Create(ctx, sandbox.Sandbox{
 		ID:      id,
 		Runtime: sandbox.RuntimeOpts{Name: runcRuntime},
@@ -115,8 +116,8 @@ func (r *Runtime) Wait(ctx context.Context, id string) (runtime.Exit, error) {
 	return c.Exit, nil
 }
 
-// describeExit combines an exit code with the state of the container's disk and the counters of its cgroup. An empty
-// path means that the cgroup is unknown.
+// describeExit combines an exit code with the state of the container's disk and the counters of its cgroup. cgroupPath
+// is empty if the cgroup is unknown.
 func (r *Runtime) describeExit(id, path string, code uint32, at time.Time) runtime.Exit {
 	exit := runtime.Exit{Known: true, Code: int(code), At: at, Disk: r.diskPressure(id)}
 	if path != "" {

@@ -18,8 +18,8 @@ const (
 	maxRuncLog   = 64 << 10 // runc's log for one container, which takes up host memory
 )
 
-// rotateLog keeps the log of berth's own containerd below maxDaemonLog. containerd never reopens its log, so rotateLog
-// copies the file and truncates it.
+// rotateLog keeps the log of the containerd that berthd starts in dir below maxDaemonLog. containerd never reopens its
+// log, so rotateLog copies and truncates the file instead of renaming it.
 func rotateLog(dir string) error {
 	path := filepath.Join(dir, logName)
 	info, err := os.Stat(path)

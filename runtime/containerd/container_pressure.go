@@ -9,7 +9,7 @@ import (
 	"berth/runtime"
 )
 
-// diskLabel is the container label that holds runtime.Spec.Disk.
+// diskLabel is the container label that holds runtime.Spec.Disk, the directory where the container's volume is mounted.
 const diskLabel = "berth.dev/disk"
 
 // Writes start failing before the last block is used, so a filesystem counts as full when its free space is below both
@@ -62,8 +62,8 @@ func isFull(stat *unix.Statfs_t) bool {
 	return free < min(minFreeBytes, total/minFreeDivisor)
 }
 
-// isShmFull reports whether a process's /dev/shm is full. The process can change its root directory, so isShmFull
-// doesn't follow symlinks there.
+// isShmFull reports whether a process's /dev/shm is full. The process is untrusted and can change its root directory,
+// so the path is resolved without following symlinks.
 func isShmFull(pid int) bool {
 	root, err := unix.Open(fmt.Sprintf("/proc/%d/root", pid), unix.O_PATH|unix.O_CLOEXEC, 0)
 	if err != nil {

@@ -39,13 +39,14 @@ type Config struct {
 	RunDir string
 	// CgroupParent is the parent cgroup of new containers. It defaults to DefaultCgroupParent.
 	CgroupParent string
-	// HostDirs lists directories whose filesystems containers must not fill. A writable share can't be on the same
-	// filesystem as any of them, or as /.
+	// HostDirs lists directories whose filesystems containers must not fill. A writable share (a host directory that's
+	// mounted into containers) can't be on the same filesystem as any of them, or as /.
 	HostDirs []string
 
 	// MaxImport, MaxWorkspaceBytes and MaxMemberBytes set the imagestore.Policy fields with the same names.
 	MaxImport, MaxWorkspaceBytes, MaxMemberBytes int64
 
+	// Registries holds the settings for individual image registries.
 	Registries []registry.Config
 	// Allowed lists the registries that images may be pulled from, spelled as in image references. If it's empty, all
 	// registries are allowed.
@@ -99,10 +100,10 @@ type Runtime struct {
 
 	cgroupPaths sync.Map // maps each known container's ID to its cgroup path
 	disks       sync.Map // maps each known container's ID to its runtime.Spec.Disk
-	chowns      sync.Map // maps a directory to its interrupted *tenantfiles.Chown
+	chowns      sync.Map // maps a directory to a *tenantfiles.Chown that was interrupted and can be resumed
 
-	// squashedShares maps a share's path to a squashedShare, once its file server is known to treat all users as the
-	// share's owner.
+	// squashedShares caches the shared directories whose file server is known to treat all users as the directory's
+	// owner, as NFS does with all_squash. It maps a path to a squashedShare.
 	squashedShares sync.Map
 
 	cpuMu sync.Mutex // held while assigning cores to a container
@@ -110,10 +111,10 @@ type Runtime struct {
 	socketFilter func() (*socketfilter.Filter, error) // socketfilter.Load, except in tests
 
 	detailsMu sync.Mutex
-	details   map[digest.Digest]*imageDetails
+	details   map[digest.Digest]*imageDetails // a cache, keyed by image digest
 
-	// background tracks goroutines that may outlive the call that started them. Close calls stop, which cancels
-	// closing, and then waits for them.
+	// Some goroutines outlive the call that started them. They watch the closing context and are counted in background.
+	// Close cancels closing by calling stop, and then waits for them.
 	closing    context.Context
 	stop       context.CancelFunc
 	background sync.WaitGroup

@@ -29,8 +29,8 @@ const cpuLabel = "berth.dev/cpu-milli"
 // coresLabel marks a container with Spec.OwnCores. The value is Spec.NUMANodes as JSON.
 const coresLabel = "berth.dev/own-cores"
 
-// onlineCores is the kernel's list of the host's cores. glibc reads the list for sysconf, which Python's os.cpu_count
-// uses. In a container with Spec.OwnCores, the file at coresPath is mounted over the list.
+// onlineCores is the file in which the kernel lists the host's cores. glibc's sysconf reads it, and Python's
+// os.cpu_count relies on sysconf. A container with Spec.OwnCores sees the file at coresPath there instead.
 const onlineCores = "/sys/devices/system/cpu/online"
 
 // limitCPU applies the container's cpuLabel and coresLabel to its cgroup. It returns runtime.ErrNotFound if the
@@ -59,7 +59,8 @@ func (r *Runtime) limitCPU(record containers.Container) error {
 	return r.assignCores(record, milli)
 }
 
-// assignCores picks the cores for a container that has coresLabel. The caller must hold r.cpuMu.
+// assignCores pins a container to enough cores for milli thousandths of a core, preferring its NUMA nodes. It does
+// nothing unless the container has coresLabel. The caller must hold r.cpuMu.
 func (r *Runtime) assignCores(record containers.Container, milli int64) error {
 	label := record.Labels[coresLabel]
 	if label == "" {
@@ -85,8 +86,8 @@ func (r *Runtime) assignCores(record containers.Container, milli int64) error {
 	return r.writeCores(record.ID, cores)
 }
 
-// offeredCores returns the cores that berthd may run on, which are the ones that the node offers to runs. That excludes
-// cores that the operator has isolated with isolcpus.
+// offeredCores returns the cores that this node makes available to containers, which are those that berthd itself may
+// run on. Cores that the operator has isolated with isolcpus are excluded.
 func offeredCores() cpuset.CPUSet {
 	var mask unix.CPUSet
 	if err := unix.SchedGetaffinity(0, &mask); err != nil { // the host has more cores than the mask has bits
@@ -103,6 +104,7 @@ func offeredCores() cpuset.CPUSet {
 	return cpuset.New(cores...)
 }
 
+// coresPath returns the host path of the file that lists a container's cores.
 func (r *Runtime) coresPath(id string) string { return filepath.Join(r.cfg.coresDir(), id) }
 
 // cgroupInfoMounts returns the mounts that let processes discover their container's limits. The container has a cgroup

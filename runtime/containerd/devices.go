@@ -17,8 +17,8 @@ import (
 )
 
 // Containers get GPUs through the Container Device Interface (CDI). SetDevices writes a single CDI spec with each GPU's
-// device nodes, files and environment variables. injectDevices copies those of the requested GPUs into a container's
-// OCI spec.
+// device nodes, files and environment variables. injectDevices copies the entries for the requested GPUs into a
+// container's OCI spec.
 
 const (
 	deviceKind = "berth.dev/gpu"
@@ -111,7 +111,7 @@ func (r *Runtime) injectDevices(spec *specs.Spec, names []string, files *hostFil
 		qualified[i] = deviceKind + "=" + name
 	}
 
-	// CDI sorts the driver's mounts in among the existing ones, so remember which were there before.
+	// CDI adds mounts for the driver's files and then sorts the list. Remember the original mounts to tell them apart.
 	existing := slices.Clone(spec.Mounts)
 	if unknown, err := r.devices.InjectDevices(spec, qualified...); err != nil {
 		if len(unknown) > 0 {

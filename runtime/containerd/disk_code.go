@@ -13,6 +13,10 @@ import (
 	"berth/runtime"
 )
 
+// A container's "code" (runtime.Spec.Code) is a directory of files that the user uploaded. Other containers may be
+// using the same directory, so it's never written to. Instead, it's the lower layer of an overlay whose upper layer is
+// the data directory on the container's own disk. The container sees the merged files as its data directory.
+
 // codeLabel is the container label that holds runtime.Spec.Code.
 const codeLabel = "berth.dev/code"
 
@@ -28,18 +32,22 @@ func (r *Runtime) mountData(c *creation) (unmount func(), err error) {
 	lower := c.spec.Code
 	upper := filepath.Join(disk, runtime.DiskData)
 	work := filepath.Join(disk, runtime.DiskDataWork)
-	if lower == "" || !exists(upper) { // Create doesn't make the data directory for a view
+
+	// There's nothing to merge without code, or without a data directory, which Create doesn't make for a container
+	// that only inspects the disk.
+	if lower == "" || !exists(upper) {
 		return func() {}, nil
 	}
 
 	target := r.dataPath(c.spec.ID)
-	unmount = func() { _ = removeMount(target) } // removeStaleMounts tries again
+	unmount = func() { _ = removeMount(target) } // on failure, removeStaleMounts retries at the next startup
 	if err := errors.Join(os.MkdirAll(target, 0o700), os.MkdirAll(work, 0o700)); err != nil {
 		return unmount, err
 	}
 
 	if c.ids.isUsed() {
-		// The overlay makes its own read-only clone of this mount.
+		// With a user namespace, the lower layer must be an ID-mapped mount of the code. That mount can be removed on
+		// return, because the overlay makes its own read-only clone.
 		lower = filepath.Join(r.cfg.tempMountsDir(), "code-"+c.spec.ID)
 		defer removeMount(lower) //nolint:errcheck // removeStaleMounts tries again
 		if err := r.mapDisk(c.spec.Code, lower, c.ids); err != nil {
@@ -47,16 +55,17 @@ func (r *Runtime) mountData(c *creation) (unmount func(), err error) {
 		}
 	}
 
-	// Without redirect_dir, renaming an uploaded directory would fail. A forged redirect can only reach the same
-	// upload. xino gives all files the same st_dev, as on a plain volume.
+	// Without redirect_dir, renaming an uploaded directory would fail. It's safe to enable, because a forged redirect
+	// can only point to other files in the same upload. xino gives all files the same st_dev, as on a plain volume.
 	err = mountOverlay(target, "lowerdir="+lower, "upperdir="+upper, "workdir="+work, "redirect_dir=on", "xino=auto")
 	return unmount, err
 }
 
-// withDataDir calls read with the files that a run would see in a disk's data directory. read must not change them.
+// withDataDir calls read with a directory that holds the code merged with the disk's data directory, as a container
+// would see them. read must not change the files.
 func (r *Runtime) withDataDir(disk, code string, read func(dir string) error) error {
 	upper := filepath.Join(disk, runtime.DiskData)
-	if !exists(upper) { // no run has started yet
+	if !exists(upper) { // no container has used the disk yet
 		return read(code)
 	}
 
@@ -84,7 +93,8 @@ func mountOverlay(target string, options ...string) error {
 	return nil
 }
 
-// uncoverCode deletes the image's files from a new data directory where they would hide uploaded ones.
+// uncoverCode deletes the files in data that would hide uploaded files in code. data must be a new data directory that
+// was just copied from the image.
 func uncoverCode(ctx context.Context, data, code string) error {
 	entries, err := os.ReadDir(data)
 	if err != nil {

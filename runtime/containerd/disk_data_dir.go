@@ -23,8 +23,8 @@ import (
 // starts as a copy of the image's directory at the mount point. Images run as different users, so its files are chowned
 // whenever the user changes.
 
-// userAttribute is the extended attribute that records the UID of the last image to use a data directory. Containers
-// can't read or change attributes in the "trusted" namespace.
+// userAttribute is the extended attribute that records which UID the last image to use a data directory ran as.
+// Containers can't read or change attributes in the "trusted" namespace.
 const userAttribute = "trusted.berth.user"
 
 // changingUser is the value of userAttribute while the files are being chowned. It matches no user, so if the change is
@@ -59,7 +59,7 @@ func recordedUser(dir string) string {
 }
 
 // prepareDataDir creates m.Source if necessary, and chowns its files to the image's user. root is where the image is
-// mounted.
+// mounted, and code is the directory of uploaded files (runtime.Spec.Code), if there is one.
 //
 // An image that runs as root may switch to another user later, as database images do, and will have prepared the
 // directory for that user. So if the image's user is root, a new directory keeps the ownership that it has in the
@@ -125,8 +125,9 @@ func (r *Runtime) changeOwner(ctx context.Context, dir string, owner specs.User)
 	return os.Chmod(dir, info.Mode()|0o700)
 }
 
-// createDataDir creates dir. If inImage is true, it's a copy of the image's directory at from, and otherwise it's
-// empty. It only gets its final name once it's complete and synced, so a crash can't leave a partial directory.
+// createDataDir creates dir. If inImage is true, dir is a copy of imageDir, minus any files that would hide uploaded
+// ones in code. Otherwise dir is empty. The directory is built under a temporary name and renamed once it's synced, so
+// a crash can't leave it incomplete.
 func createDataDir(ctx context.Context, dir, from, code string, inImage bool) error {
 	work := dir + ".new"
 	if err := removeTree(ctx, work); err != nil {

@@ -49,9 +49,9 @@ func (r *Runtime) unmapDisk(id string) error {
 	return removeMount(filepath.Join(r.cfg.disksDir(), id))
 }
 
-// unmapUnusedDisks removes the mounts of containers that something else has deleted. mapped lists the entries in
-// disksDir, and records lists the existing containers. The caller must read them in that order, or a container created
-// in between would look deleted.
+// unmapUnusedDisks removes the disk mounts of containers that were deleted outside of berthd. diskMounts lists the
+// entries in disksDir, and records lists the existing containers. The caller must read them in that order, or a
+// container created in between would look deleted.
 func (r *Runtime) unmapUnusedDisks(mapped []os.DirEntry, records []containers.Container) {
 	for _, entry := range mapped {
 		id := entry.Name()
@@ -68,7 +68,7 @@ func (r *Runtime) unmapUnusedDisks(mapped []os.DirEntry, records []containers.Co
 // relative path under diskPath.
 func (r *Runtime) mountSource(spec runtime.Spec, source string, ids idMapping) string {
 	if spec.Code != "" && source == filepath.Join(spec.Disk, runtime.DiskData) {
-		return r.dataPath(spec.ID)
+		return r.dataPath(spec.ID) // the data directory merged with the uploaded code
 	}
 	if below, ok := strings.CutPrefix(source, spec.Disk+"/"); ok && spec.Disk != "" {
 		return filepath.Join(r.diskPath(spec, ids), below)

@@ -21,8 +21,9 @@ import (
 	"berth/runtime/containerd/connection"
 )
 
-// An exec is an additional process in a running container. The shim, containerd's process beside each container, starts
-// it with runc. The standard streams pass through FIFOs between the shim and berthd (exec_pipes.go).
+// An exec is an additional process in a running container, as in "docker exec". It's started through runc by the shim,
+// the process that containerd runs to supervise each container. The exec's standard streams pass through FIFOs between
+// the shim and berthd (see exec_pipes.go).
 
 const (
 	// killTimeout is how long to wait for a killed process to exit.
@@ -60,7 +61,8 @@ func (r *Runtime) Exec(
 	return code, r.explainFailure(ctx, record, proc, streams, code, err)
 }
 
-// runProcess runs a process in a running container, as Exec describes.
+// runProcess runs p in a running container, copies its streams, and returns its exit code. Unlike Exec, it takes a
+// finished OCI process spec and doesn't try to explain failures.
 func (r *Runtime) runProcess(
 	ctx context.Context, record containers.Container, p *specs.Process, streams process.ExecStreams,
 ) (int, error) {
@@ -90,7 +92,8 @@ func (r *Runtime) runProcess(
 
 	code, err := e.run(ctx, streams)
 	if e.pipes.heldOpen.Load() {
-		// The shim waits a few seconds for the process that's holding the output open, and needs a reader until then.
+		// A background process still has the output open. The shim waits a few seconds for that process and needs a
+		// reader in the meantime, so clean up without blocking the caller.
 		r.background.Go(func() { e.cleanUp(r.closing) })
 	} else {
 		e.cleanUp(ctx)
@@ -186,7 +189,7 @@ func (e *execution) run(ctx context.Context, streams process.ExecStreams) (int, 
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil) // stops the goroutines that copy the streams
 
-	drained := e.pipes.copyOutput(streams, fail)
+	drained := e.pipes.copyOutput(streams, fail) // closed once all output has been copied
 	if streams.Stdin != nil {
 		go e.copyInput(ctx, streams.Stdin, fail)
 	}
@@ -235,14 +238,15 @@ func (e *execution) wait(ctx context.Context) (int, error) {
 	return 0, fmt.Errorf("exec in container %s: %w", e.dir.container, context.Cause(ctx))
 }
 
-// kill stops the process and its children the way a terminal hangup does. The process group gets SIGHUP, so anything
-// under nohup, setsid or tmux keeps running. A shell on a terminal forwards the signal to its jobs. If the process is
-// still alive after hangUpTimeout, it gets SIGKILL. kill doesn't need containerd.
+// kill stops the process and its children the way a terminal hangup does. Only the process group receives SIGHUP, so
+// anything under nohup, setsid or tmux keeps running. A shell on a terminal forwards the signal to its jobs. If the
+// process is still alive after hangUpTimeout, it's sent SIGKILL. kill works even if containerd is down.
 func (e *execution) kill(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, killTimeout)
 	defer cancel()
 
-	// runc makes the process the leader of a new group. Errors are ignored, because it can exit at any moment.
+	// runc makes the process the leader of a new process group, so -e.pid addresses that group. Errors are ignored,
+	// because the process can exit at any moment.
 	if e.isAlive() {
 		_ = unix.Kill(-e.pid, unix.SIGHUP)
 		_ = unix.Kill(-e.pid, unix.SIGCONT) // a stopped process can't handle SIGHUP

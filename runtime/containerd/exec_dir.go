@@ -15,9 +15,11 @@ import (
 	"berth/runtime/containerd/connection"
 )
 
-// execDir is the directory that holds an exec process's pipes. It exists for as long as containerd knows about the
-// process, and is named after the container and exec IDs. The berthd that serves the process holds a lock on the
-// directory, which the kernel releases if that berthd dies.
+// execDir is the directory that holds the pipes of an exec, an additional process in a running container. It exists for
+// as long as containerd knows about the process, and is named after the container and exec IDs.
+//
+// The berthd that serves the process holds a lock on the directory, which the kernel releases if that berthd dies. An
+// unlocked directory therefore marks an "abandoned" exec, which the next berthd kills when it starts.
 type execDir struct {
 	path            string
 	container, exec string
@@ -27,8 +29,8 @@ type execDir struct {
 // killRetryInterval is the delay between attempts to terminate an abandoned process.
 const killRetryInterval = time.Second
 
-// makeExecDir creates and locks a new directory. It holds the parent's lock while doing so, or lockAbandonedExecs could
-// find the directory before it's locked.
+// makeExecDir creates and locks a new directory in parent. It locks parent in the meantime, or lockAbandonedExecs could
+// find the new directory still unlocked and mistake it for an abandoned one.
 func makeExecDir(parent, container string) (*execDir, error) {
 	parentLock, err := lockDir(parent, 0)
 	if err != nil {
@@ -123,8 +125,8 @@ func parseExecDir(parent, name string) (d *execDir, ok bool) {
 	return &execDir{path: filepath.Join(parent, name), container: container, exec: exec}, true
 }
 
-// killAbandonedExecs terminates the processes that a killed berthd started, because nothing is reading their output. It
-// retries until ctx is done.
+// killAbandonedExecs terminates the exec processes that a dead berthd left behind, because nothing is reading their
+// output anymore. It retries until ctx is done.
 func (r *Runtime) killAbandonedExecs(ctx context.Context, abandoned []*execDir) {
 	for _, d := range abandoned {
 		for {
@@ -145,6 +147,7 @@ func (r *Runtime) killAbandonedExecs(ctx context.Context, abandoned []*execDir) 
 	}
 }
 
+// killAbandonedExec makes one attempt to kill an abandoned process and delete it from containerd.
 func (r *Runtime) killAbandonedExec(ctx context.Context, d *execDir) error {
 	path, err := r.findCgroupPath(ctx, d.container)
 	if err != nil {
@@ -156,7 +159,7 @@ func (r *Runtime) killAbandonedExec(ctx context.Context, d *execDir) error {
 		return r.client.WrapError(connection.IgnoreNotFound(err), "exec in container %s", d.container)
 	}
 
-	// The shim may be blocked by a full pipe until the output is read.
+	// Drain the output, because a full pipe would block the shim, the containerd process that writes to it.
 	for _, name := range []string{stdoutName, stderrName} {
 		if output, err := os.OpenFile(filepath.Join(d.path, name), os.O_RDONLY|unix.O_NONBLOCK, 0); err == nil {
 			defer output.Close()

@@ -26,9 +26,11 @@ const (
 	maxHelperOutput = 16 << 10 // bytes
 )
 
-// askHelper runs berth-helper inside the container with p's user, directory and environment, and returns its output.
-// berthd doesn't read a running container's files itself, because the container can replace them at any moment. The
-// output is untrusted, since the container's processes can tamper with it.
+// askHelper runs berth-helper, a utility that's mounted into every container, with p's user, directory and environment.
+// It returns the helper's output and exit code.
+//
+// berthd uses the helper instead of reading a running container's files itself, because the container can replace them
+// at any moment. The output is untrusted, since the container's processes can tamper with it.
 func (r *Runtime) askHelper(
 	ctx context.Context, record containers.Container, p specs.Process, args ...string,
 ) (output string, code int, err error) {
@@ -72,7 +74,7 @@ func (r *Runtime) setUser(
 			runtime.ErrInvalid, spec.User, code, output)
 	}
 
-	var ids []uint32
+	var ids []uint32 // the UID, the GID, and then the supplementary groups
 	for _, id := range append([]int{found.Uid, found.Gid}, found.Sgids...) {
 		if id < 0 || id >= idsPerContainer {
 			return fmt.Errorf("%w: user %q has UID or GID %d (must be 0-%d)",
@@ -98,7 +100,8 @@ func (r *Runtime) setUser(
 }
 
 // explainFailure asks berth-helper why a process failed, given the code and err that runProcess returned. If the
-// process couldn't start, the explanation is added to err. Otherwise it's written to the process's output.
+// process couldn't start, it returns err with the explanation added. If the process ran, it writes the explanation to
+// the process's output. If there's nothing to explain, it returns err unchanged.
 func (r *Runtime) explainFailure(
 	ctx context.Context, record containers.Container, p *specs.Process, streams process.ExecStreams,
 	code int, err error,
@@ -116,6 +119,7 @@ func (r *Runtime) explainFailure(
 		return err
 	}
 
+	// Only run the helper if the command names a file that could have caused this exit code.
 	if !diagnose.HasSuspects(p.Args, code) {
 		return err
 	}

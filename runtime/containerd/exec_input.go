@@ -13,8 +13,9 @@ import (
 	"berth/internal/retry"
 )
 
-// copyInput copies input to the process. A blocked Read can't be interrupted, so copyInput may keep running until that
-// Read returns. If a Read fails, the whole exec fails, so that the process doesn't mistake partial input for all of it.
+// copyInput copies input to an exec process's stdin, and signals EOF at the end. A blocked Read can't be interrupted,
+// so copyInput may keep running until that Read returns. If a Read fails, copyInput calls fail to abort the whole exec,
+// so that the process doesn't mistake truncated input for complete input.
 func (e *execution) copyInput(ctx context.Context, input io.Reader, fail func(error)) {
 	buffer := make([]byte, 64<<10)
 	endsWithNewline := true
@@ -56,7 +57,8 @@ func (e *execution) endTerminalInput(endsWithNewline bool) {
 	_, _ = e.pipes.stdin.WriteString(end) // the process may have exited
 }
 
-// closeStdin closes both write ends of the input pipe: the shim's and our own.
+// closeStdin signals EOF on the input pipe by closing both of its write ends. One is ours, and the other belongs to the
+// shim, the containerd process that relays the input to the container.
 func (e *execution) closeStdin(ctx context.Context) {
 	// Ignore errors, because the process may have just exited.
 	_, _ = e.r.client.TaskService().CloseIO(ctx, &tasks.CloseIORequest{
@@ -66,8 +68,8 @@ func (e *execution) closeStdin(ctx context.Context) {
 	})
 	e.pipes.stdin.Close()
 
-	// If the shim is slow and only opens its read end now, it blocks until a writer appears. Unblock it by briefly
-	// opening the pipe for writing, a few times at growing intervals.
+	// A slow shim may not have opened its read end yet, and opening a FIFO blocks until there's a writer. Unblock the
+	// shim by briefly opening the pipe for writing, after pauses of 10ms, 100ms, 1s and 10s.
 	for pause := 10 * time.Millisecond; pause < 20*time.Second; pause *= 10 {
 		if !retry.Sleep(ctx, pause, nil) {
 			return

@@ -49,7 +49,7 @@ type pipes struct {
 	stdin         *os.File   // the write end, or nil if the process gets no input
 	stdinRead     *os.File   // the read end, which keeps written data around until the shim reads it
 	outputs       []*os.File // the read ends
-	outputWriters []*os.File // the write ends, which hold off EOF until the shim has opened its own
+	outputWriters []*os.File // the write ends, kept open so that reads don't see EOF before the shim opens the pipes
 
 	reading    sync.WaitGroup // tracks the goroutines that read the outputs
 	exited     atomic.Bool    // the process has exited
@@ -111,7 +111,8 @@ func makePipe(dir, name string) (path string, read, write *os.File, err error) {
 		return "", nil, nil, err
 	}
 
-	// This can fail, because the kernel limits the total capacity of a user's pipes. A smaller pipe is just slower.
+	// Try to enlarge the pipe. The kernel may refuse, because it limits the total capacity of a user's pipes, but a
+	// smaller pipe is just slower.
 	withDescriptor(read, func(fd uintptr) {
 		_, _ = unix.FcntlInt(fd, unix.F_SETPIPE_SZ, pipeBuffer)
 	})
@@ -209,6 +210,7 @@ func (p *pipes) copyStream(w io.Writer, output *os.File) error {
 			_ = output.SetReadDeadline(now.Add(quietTime))
 		}
 
+		// Nobody wants the output of the exited process, so give up after quietTime even if more keeps arriving.
 		if exited && p.discarding.Load() {
 			if discardUntil.IsZero() {
 				discardUntil = now.Add(quietTime)
@@ -225,13 +227,14 @@ func (p *pipes) copyStream(w io.Writer, output *os.File) error {
 			}
 		}
 
-		// A timeout doesn't mean that the output is complete if markExited interrupted the read, or if data arrived at
-		// the last moment.
+		// A timeout normally means that the process has exited and the pipe has gone quiet. But keep reading if
+		// markExited interrupted a read that began before the exit, or if data arrived at the last moment.
 		if errors.Is(err, os.ErrDeadlineExceeded) && (!exited || unreadBytes(output) > 0) {
 			continue
 		}
 
 		if err != nil {
+			// Without EOF, some process still has the write end open.
 			if !errors.Is(err, io.EOF) {
 				p.heldOpen.Store(true)
 			}

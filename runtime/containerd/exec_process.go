@@ -72,7 +72,8 @@ func execProcess(encoded []byte, spec process.ExecSpec) (*specs.Process, error) 
 		return nil, errors.New("container spec has no process")
 	}
 
-	// If PID 1 is berth-helper, it may have written a Jupyter kernelspec under ActivateDir (package guest/activate).
+	// If PID 1 is berth-helper, it may have registered a Jupyter kernel under ActivateDir (see package guest/activate).
+	// Add that directory to Jupyter's search path.
 	if len(p.Args) > 0 && p.Args[0] == process.HelperPath {
 		dirs := process.ActivateDir + "/jupyter:" + envValue(p.Env, "JUPYTER_PATH")
 		p.Env = mergeEnv(p.Env, []string{"JUPYTER_PATH=" + strings.TrimSuffix(dirs, ":")})
@@ -80,7 +81,7 @@ func execProcess(encoded []byte, spec process.ExecSpec) (*specs.Process, error) 
 
 	p.Args = spec.Command
 	if p.Capabilities != nil {
-		// Only PID 1 gets these.
+		// Drop the extra capabilities that are meant only for the container's PID 1.
 		p.Capabilities.Inheritable = nil
 		p.Capabilities.Ambient = nil
 	}
@@ -102,6 +103,8 @@ func execProcess(encoded []byte, spec process.ExecSpec) (*specs.Process, error) 
 	if hasDriver(container.Mounts) {
 		p.Env = addDriverPath(p.Env)
 	}
+
+	// Make an interactive bash activate the container's environment, unless PROMPT_COMMAND is already set.
 	if len(p.Args) > 0 && path.Base(p.Args[0]) == "bash" {
 		p.Env = mergeEnv([]string{process.ActivateAtPrompt}, p.Env)
 	}

@@ -23,6 +23,7 @@ type HostRuntime struct {
 // OpenHost connects to a data directory's containerd. The first call for a data directory chooses it: either the one at
 // cfg.Address or, if that's empty, a new private one. Later calls use the same containerd.
 func OpenHost(ctx context.Context, dataDir string, cfg Config) (*HostRuntime, error) {
+	// The configuration only matters the first time. After that, it's just checked against the saved choice.
 	want := Choice{Address: cfg.Address, CgroupParent: cfg.CgroupParent, Namespace: cfg.Namespace}
 	choice, err := ReadChoice(dataDir)
 	if err != nil {
@@ -57,16 +58,17 @@ func OpenHost(ctx context.Context, dataDir string, cfg Config) (*HostRuntime, er
 // OwnDir returns the directory of the containerd that berthd starts itself.
 func OwnDir(dataDir string) string { return filepath.Join(dataDir, "containerd") }
 
-// packageUnit is the systemd unit that berth's Linux package installs for berth's own containerd. The unit works only
-// for the containerd in packageUnitDir.
+// packageUnit is the systemd unit that berth's Linux package installs for berth's own containerd. The unit can only be
+// used if containerd's directory is packageUnitDir.
 const (
 	packageUnit    = "berth-containerd.service"
 	packageUnitDir = "/var/lib/berth/containerd"
 )
 
-// spawnConfig returns the configuration for berth's own containerd. If systemd started berthd, it starts containerd
-// too. As a child of berthd, containerd and all containers would inherit the restrictions of berthd's unit. If
-// containerd's directory is packageUnitDir, it runs in packageUnit.
+// spawnConfig returns the configuration for berth's own containerd.
+//
+// If berthd runs under systemd, containerd gets a separate unit, because as a child of berthd, it and all containers
+// would inherit the restrictions of berthd's unit. That unit is packageUnit if possible, and otherwise a transient one.
 func spawnConfig(dataDir string, log *slog.Logger) SpawnConfig {
 	cfg := SpawnConfig{Dir: OwnDir(dataDir), Programs: runtime.ProgramDir(), Log: log}
 
@@ -80,7 +82,7 @@ func spawnConfig(dataDir string, log *slog.Logger) SpawnConfig {
 	return cfg
 }
 
-// checkSocket fails immediately if nothing is listening on a socket.
+// checkSocket returns an error if nothing is listening on a Unix socket. It doesn't wait for a listener to appear.
 func checkSocket(socket string) error {
 	conn, err := net.DialTimeout("unix", socket, time.Second)
 	if err != nil {

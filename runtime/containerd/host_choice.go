@@ -14,8 +14,8 @@ import (
 	"berth/internal/message"
 )
 
-// Choice records which containerd, namespace and parent cgroup a data directory uses. It never changes, because
-// containers can't be migrated.
+// Choice records which containerd, namespace and parent cgroup berthd uses for a data directory. It's saved there the
+// first time berthd starts, and never changes, because containers can't be migrated.
 type Choice struct {
 	Address      string `json:"address"`
 	Own          bool   `json:"own"` // berthd starts this containerd, and keeps its files in OwnDir
@@ -29,7 +29,8 @@ const (
 	DefaultNamespace    = "berth"
 )
 
-// makeChoice chooses the containerd for a new data directory, and saves the choice.
+// makeChoice chooses the containerd for a new data directory, and saves the choice. choice holds the configured
+// settings. If its Address is empty, makeChoice starts a private containerd and fills in that address.
 func makeChoice(ctx context.Context, choice Choice, dataDir string, log *slog.Logger) (*Choice, error) {
 	if choice.Address != "" {
 		if err := checkSocket(choice.Address); err != nil {

@@ -13,22 +13,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// hostFiles holds one container's private copies of host device nodes and programs. A container's users neither own
-// such a file nor belong to its group, so they couldn't use a device node with mode 0660, or a program installed with
-// umask 077. Copying leaves the modes of the host's files alone.
+// hostFiles holds one container's private copies of host device nodes and programs. A container's users don't own the
+// originals and aren't in their group, so they couldn't use a device node with mode 0660, or a program installed with
+// umask 077. The copies have more permissive modes, and the originals stay unchanged.
+//
+// Copies are made in two steps: add plans them while the OCI spec is being built, and mount creates them.
 //
 // The copies live in a new tmpfs, because /run is usually mounted nodev and noexec. Other users on the host can't reach
 // the tmpfs, and the kernel frees it when the container exits.
 type hostFiles struct {
 	dir     string
-	writers []func() error // one for each copy
+	writers []func() error // each function creates one copy when mount calls it
 }
 
 func (r *Runtime) newHostFiles(container string) *hostFiles {
 	return &hostFiles{dir: filepath.Join(r.cfg.tempMountsDir(), "files-"+container)}
 }
 
-// add schedules a copy for mount to create, and returns the path that the copy will have.
+// add plans a copy with the given mode, and returns the path that it will have. create isn't called until h.mount runs.
 func (h *hostFiles) add(mode fs.FileMode, create func(path string) error) string {
 	path := filepath.Join(h.dir, strconv.Itoa(len(h.writers)))
 	h.writers = append(h.writers, func() error {
@@ -60,8 +62,9 @@ func (h *hostFiles) replaceDeviceNodes(s *specs.Spec) {
 	s.Linux.Devices = nil
 }
 
-// pathForAllUsers returns a path at which all users can read a file, and execute it if its owner can. That's the file
-// itself if its mode allows, and otherwise a copy. The file must not be under a tenant's control.
+// pathForAllUsers returns a path at which all users can read a file, and execute it if its owner can. It returns the
+// original path if the file's mode already allows that, and otherwise the path of a copy. The file must be trusted:
+// containers must not be able to change it.
 func (h *hostFiles) pathForAllUsers(file string) string {
 	info, err := os.Stat(file)
 	if err != nil || !info.Mode().IsRegular() {
@@ -99,7 +102,7 @@ func (h *hostFiles) mount() error {
 }
 
 func (h *hostFiles) unmount() {
-	_ = removeMount(h.dir) // removeStaleMounts tries again
+	_ = removeMount(h.dir) // on failure, removeStaleMounts retries at the next startup
 }
 
 func copyFile(from, to string) error {

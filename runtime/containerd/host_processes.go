@@ -13,9 +13,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// findContainerd returns the PID of the containerd that uses a directory, or 0 if there is none. The command line alone
-// isn't enough to identify it. A child that containerd has just forked has the same one, but isn't a session leader. A
-// process in a container could have it too, but is in a different PID namespace.
+// findContainerd returns the PID of the containerd whose configuration file is in dir, or 0 if there is none.
+//
+// Two other kinds of processes can have the same command line. One is a child that containerd has just forked, which
+// isn't a session leader. The other is a process in a container, which is in a different PID namespace.
 func findContainerd(dir string) int {
 	for _, pid := range findProcesses("--config", filepath.Join(dir, configName)) {
 		session, err := unix.Getsid(pid)

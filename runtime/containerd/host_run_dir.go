@@ -11,7 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// These private directories under RunDir hold CDI specs, exec pipes, disk mounts and lists of cores.
+// These private directories under RunDir hold Container Device Interface (CDI) specs, the pipes of exec processes,
+// ID-mapped mounts of containers' disks, and the files that list each container's CPU cores.
 func (c Config) cdiDir() string   { return filepath.Join(c.RunDir, "cdi") }
 func (c Config) execDir() string  { return filepath.Join(c.RunDir, "exec") }
 func (c Config) disksDir() string { return filepath.Join(c.RunDir, "disks") }
@@ -23,7 +24,8 @@ func (c Config) tempMountsDir() string { return filepath.Join(c.RunDir, "images"
 // removeStaleMounts removes the temporary mounts that a killed berthd left behind, which would keep a container's disk
 // busy.
 func (c Config) removeStaleMounts() error {
-	// Containers control the paths of the mounts inside a cache, so detach those along with their parent, not by path.
+	// A staged ~/.cache has nested mounts whose paths containers control, so it isn't safe to unmount those by path.
+	// Detaching the cache's own mount removes them too.
 	caches, _ := filepath.Glob(filepath.Join(c.tempMountsDir(), "cache-*"))
 	for _, dir := range caches {
 		if err := removeMount(dir); err != nil {
@@ -42,8 +44,8 @@ func (c Config) removeStaleMounts() error {
 	return err
 }
 
-// ClearRunDirs removes the mounts and files that a Runtime keeps for its containers under Config.RunDir. No Runtime can
-// be using the directory.
+// ClearRunDirs removes the mounts and files that a Runtime keeps for its containers under Config.RunDir. It must not be
+// called while a Runtime is using the directory.
 func ClearRunDirs(runDir string) error {
 	cfg := Config{RunDir: runDir}
 	var errs []error

@@ -33,7 +33,8 @@ type runcCache struct {
 	readAt  time.Time
 }
 
-// Info implements runtime.Runtime.
+// Info implements runtime.Runtime. It returns runtime.ErrInsecure if containerd is too old, or if containerd or runc
+// has a known container escape and Config.AllowInsecure isn't set.
 func (r *Runtime) Info(ctx context.Context) (runtime.Info, error) {
 	version, err := r.client.Version(ctx)
 	if err != nil {

@@ -26,12 +26,15 @@ type imageDetails struct {
 	home string
 	// userUnnamed is true if the user isn't in /etc/passwd.
 	userUnnamed bool
-	// parent is the key of the snapshot that contains all of the image's layers, which is their chain ID.
+	// parent is the key of the snapshot that contains all of the image's layers, on top of which containers' snapshots
+	// are created. The key is the layers' chain ID.
 	parent string
-	// resolvedHome is the image's HOME, or else home, with symlinks resolved. It's empty if there is no usable path.
+	// resolvedHome is the HOME variable from the image's configuration, with symlinks resolved. If the image doesn't
+	// set HOME, the home field is used instead. resolvedHome is empty if there is no usable path.
 	resolvedHome string
 }
 
+// layerBase returns the properties of the image that a writable layer records, to detect when its image has changed.
 func (d *imageDetails) layerBase() layerBase {
 	return layerBase{chain: d.parent, uid: d.user.UID, gid: d.user.GID, home: d.resolvedHome}
 }
@@ -43,7 +46,7 @@ const maxResolvedHome = 1024
 // imagearchive.MaxDocument bytes.
 const maxDetails = 128
 
-// findImage returns a local image and its details. If wanted isn't empty, it must match the image's digest.
+// findImage returns a local image and its details. If wantDigest isn't empty, it must match the image's digest.
 func (r *Runtime) findImage(ctx context.Context, reference, wanted string) (images.Image, *imageDetails, error) {
 	image, err := r.client.ImageService().Get(ctx, reference)
 	if err != nil {
@@ -95,6 +98,8 @@ func (r *Runtime) readDetails(ctx context.Context, image images.Image) (*imageDe
 	}
 
 	details := &imageDetails{config: config.Config, parent: identity.ChainID(config.RootFS.DiffIDs).String()}
+
+	// The lease keeps containerd's garbage collector from deleting the temporary snapshot while it's in use.
 	ctx, release, err := r.CreateLease(ctx)
 	if err != nil {
 		return nil, err
@@ -136,8 +141,8 @@ func (d *imageDetails) readUserAndHome(root string) (err error) {
 	return nil
 }
 
-// ImageUser implements runtime.Puller. Create uses the same user. ImageUser returns runtime.ErrInvalid if the image's
-// configuration names a user that its files don't define.
+// ImageUser implements runtime.Puller. It returns the user that the image's containers run as, or runtime.ErrInvalid if
+// the image's configuration names a user who doesn't exist in the image.
 func (r *Runtime) ImageUser(ctx context.Context, reference, digest string) (runtime.User, error) {
 	releaseImages := r.KeepImages()
 	defer releaseImages()

@@ -25,8 +25,8 @@ const maxUserFile = 1 * mib
 // them again.
 //
 // The files are untrusted, so read must access them through package tenantfiles. They could include a setuid-root
-// program, so the mount is in a private directory that other users on the host can't reach. Devices on it can't be
-// opened.
+// program, so the mount is in a private directory that other users on the host can't reach. The mount is also nosuid,
+// nodev and noexec.
 func (r *Runtime) withReadOnlyMount(layers []mount.Mount, read func(root string) error) (err error) {
 	parent := r.cfg.tempMountsDir()
 	if err := os.MkdirAll(parent, 0o700); err != nil {
@@ -56,8 +56,8 @@ func (r *Runtime) withReadOnlyMount(layers []mount.Mount, read func(root string)
 	return read(root)
 }
 
-// readUser looks up declared, the user in an image's configuration, in the image that's mounted at root. It also
-// returns the user's home directory, which is empty if the user isn't in /etc/passwd.
+// readUser looks up a user in the image that's mounted at root. declared is the USER setting from the image's
+// configuration. readUser also returns the user's home directory, which is empty if the user isn't in /etc/passwd.
 func readUser(root, declared string) (found specs.User, home string, err error) {
 	passwd, err := readUserFile(root, "/etc/passwd")
 	if err != nil {

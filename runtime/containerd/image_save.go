@@ -18,10 +18,12 @@ import (
 	"berth/runtime/containerd/layerdiff"
 )
 
-// maxLayerSilence is how long the process that reads a container's files can go without producing output.
+// maxLayerSilence is how long berth-helper can go without producing output while it packs a container's files into a
+// layer.
 const maxLayerSilence = 2 * time.Minute
 
-// Save implements runtime.Saver.
+// Save implements runtime.Saver. Like "docker commit", it creates an image from a running container, by adding the
+// container's changes to its base image as one more layer.
 func (r *Runtime) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Saved, error) {
 	record, err := r.client.ContainerService().Get(ctx, spec.Container)
 	if err != nil {
@@ -41,6 +43,7 @@ func (r *Runtime) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Save
 		return runtime.Saved{}, err
 	}
 
+	// The changes are stored on the container's disk, and are only valid on top of the layers they were made on.
 	disk := record.Labels[diskLabel]
 	if disk == "" || readLayerBase(filepath.Join(disk, runtime.DiskRoot)).chain != details.parent {
 		return runtime.Saved{}, fmt.Errorf(
@@ -53,6 +56,7 @@ func (r *Runtime) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Save
 		Home:  envValue(oci.Process.Env, "HOME"),
 	}
 
+	// AddLayer calls writeChanges to produce the new layer, and tells it how large the layer can be.
 	var report layerdiff.Report
 	writeChanges := func(ctx context.Context, layer io.Writer, limit imagestore.Limit) (err error) {
 		request.MaxBytes = limit.Bytes
@@ -86,6 +90,7 @@ func (r *Runtime) writeLayer(
 	defer waiting.Wait()
 	defer stop(nil)
 
+	// Cancel the write as soon as the container exits.
 	waiting.Go(func() {
 		_, err := r.Wait(running, id)
 		if err == nil {

@@ -42,8 +42,8 @@ type isolation struct {
 // profileName is the name of the AppArmor profile that all containers use.
 const profileName = "berth-container"
 
-// openIsolation loads the AppArmor profile, sets up user namespaces and raises the kernel's limits. Only a problem with
-// user namespaces is an error.
+// openIsolation loads the AppArmor profile, sets up user namespaces and raises the kernel's limits. It only returns an
+// error for a problem with user namespaces. Other failures are logged.
 func openIsolation(cfg Config) (i isolation, err error) {
 	if apparmor.HostSupports() {
 		if err := defaults.LoadDefaultProfile(profileName); err != nil {
@@ -62,9 +62,9 @@ func openIsolation(cfg Config) (i isolation, err error) {
 	return i, err
 }
 
-// kernelLimits are minimum values for sysctls that set host-wide limits. With the defaults, one container could exhaust
-// such a resource for the other containers and the host. Each container's usage is still bounded by its memory limit,
-// and its terminals by maxTerminals.
+// kernelLimits are minimum values for sysctls that set host-wide limits. With the defaults, one container could use up
+// a resource that the other containers and the host also need. Raising them is safe, because each container is still
+// bounded by its memory limit and by maxTerminals.
 var kernelLimits = map[string]int64{
 	"fs/inotify/max_user_instances": math.MaxInt32, // per user, but the kernel charges all containers to root
 	"fs/inotify/max_user_watches":   math.MaxInt32,

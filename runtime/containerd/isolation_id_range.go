@@ -20,6 +20,9 @@ import (
 	"berth/internal/words"
 )
 
+// Each container with a user namespace gets its own block of host user and group IDs, taken from a configured IDRange.
+// Blocks never overlap, so a user in one container has no rights over another container's files or processes.
+
 const (
 	// idsPerContainer is how many UIDs and GIDs each container gets. Docker uses the same number.
 	idsPerContainer = 65_536
@@ -51,7 +54,7 @@ func ParseIDRange(text string) (r IDRange, err error) {
 }
 
 func (r IDRange) check() error {
-	const invalidID = 1<<32 - 1
+	const invalidID = 1<<32 - 1 // (uid_t)-1
 
 	size := r.Last - r.First + 1
 	if r.First < idsPerContainer || r.Last >= invalidID || size < idsPerContainer {
@@ -67,6 +70,7 @@ type idMapping struct {
 	first int64
 }
 
+// isUsed reports whether the container has a user namespace.
 func (m idMapping) isUsed() bool { return m.first != 0 }
 
 func (m idMapping) specs() []specs.LinuxIDMapping {
@@ -92,9 +96,10 @@ func (m idMapping) snapshotLabels() map[string]string {
 }
 
 // idClaimDir contains a symlink, called a claim, for each block of IDs in use on this host. The link is named after the
-// first ID, and its target identifies the owner, which is the containerd that runs the container. Only one process can
-// succeed in creating a link, so two berthd processes on one host never hand out the same IDs. A reboot empties the
-// directory, but also stops all containers.
+// block's first ID. Its target isn't a path, but names the block's owner: the containerd that runs the container.
+//
+// Only one process can succeed in creating a link, so two berthd processes on one host never hand out the same IDs. A
+// reboot empties the directory, which is harmless because it also stops all containers.
 const idClaimDir = "/run/berth-ids"
 
 // idTable gives each container its own block of host user and group IDs. The assignments are stored in container
@@ -120,7 +125,8 @@ func idOwner(address, namespace string) string { return address + "#" + namespac
 // listContainers lists all existing containers.
 type listContainers = func(context.Context, ...string) ([]containers.Container, error)
 
-// reserve returns a container's IDs, and assigns a free block if it has none yet. isNew reports whether it did so.
+// reserve returns the ID mapping of the container with the given id. If the container has none yet, reserve assigns a
+// free block and isNew is true. list is only called to load the table on first use.
 func (t *idTable) reserve(ctx context.Context, id string, list listContainers) (m idMapping, isNew bool, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -153,12 +159,13 @@ func (t *idTable) reserve(ctx context.Context, id string, list listContainers) (
 	).Advise("Configure a larger range")
 }
 
+// claim returns the path of the symlink that claims the block of IDs starting at first.
 func (t *idTable) claim(first int64) string {
 	return filepath.Join(t.claimDir, strconv.FormatInt(first, 10))
 }
 
-// load reads the IDs of the existing containers, creates any missing claims for them, and removes t.owner's other
-// claims.
+// load fills the table from the labels of the existing containers. It creates any missing claims for them, and removes
+// t.owner's claims that no container uses. The caller must hold t.mu.
 func (t *idTable) load(ctx context.Context, list listContainers) error {
 	existing, err := list(ctx)
 	if err != nil {

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxUserNamespaces is the capacity of the userNamespaces cache. Each container gets the lowest free block of IDs, so
-// the same mappings keep recurring, and most hosts need far fewer.
+// maxUserNamespaces is the capacity of the userNamespaces cache. Most hosts need far fewer entries, because each
+// container gets the lowest free block of IDs, so the same mappings keep recurring.
 const maxUserNamespaces = 1024
 
 // userNamespaces caches the user namespaces for ID-mapped mounts. Creating one requires a new process, which takes a
@@ -40,6 +40,7 @@ func (n *userNamespaces) open(uids, gids string) (*os.File, error) {
 		n.cached[key] = file
 	}
 
+	// Return a duplicate, so that the caller and the cache can close their files independently.
 	fd, err := unix.FcntlInt(file.Fd(), unix.F_DUPFD_CLOEXEC, 0)
 	if err != nil {
 		return nil, fmt.Errorf("open user namespace: %w", err)

@@ -14,6 +14,9 @@ import (
 
 // A container's root filesystem is an overlay of the image's layers and a writable "root layer". If the container has a
 // disk (a mounted volume), the root layer is stored there and outlives the container. Otherwise containerd stores it.
+//
+// A "view" (creation.view) is a container that only inspects a disk. It sees the disk's root layer read-only and
+// without the image, and runc creates its mount points in a writable snapshot.
 
 // rootFS prepares a container's root filesystem, and returns the mount to pass to mountRoot.
 func (r *Runtime) rootFS(ctx context.Context, c *creation) (files mount.Mount, err error) {
@@ -22,9 +25,11 @@ func (r *Runtime) rootFS(ctx context.Context, c *creation) (files mount.Mount, e
 	snapshotter := r.client.SnapshotService(imagestore.Snapshotter)
 	c.layers, err = r.CreateSnapshot(ctx, c.image, parent, func() ([]mount.Mount, error) {
 		switch {
-		case spec.Disk != "" && !c.view: // the writable layer is on the disk
+		case spec.Disk != "" && !c.view:
+			// The writable layer is on the disk, so a read-only snapshot is enough. containerd calls that a View, which
+			// is unrelated to c.view.
 			return snapshotter.View(ctx, spec.ID, parent)
-		case c.ids.isUsed():
+		case c.ids.isUsed(): // the container has a user namespace
 			return snapshotter.Prepare(ctx, spec.ID, parent, snapshots.WithLabels(c.ids.snapshotLabels()))
 		}
 		return snapshotter.Prepare(ctx, spec.ID, parent)
@@ -36,7 +41,7 @@ func (r *Runtime) rootFS(ctx context.Context, c *creation) (files mount.Mount, e
 	disk := r.diskPath(spec, c.ids)
 	switch {
 	case spec.Disk == "":
-		return c.layers[0], nil // overlayfs has a single mount
+		return c.layers[0], nil // an overlayfs snapshot consists of a single mount
 	case c.view:
 		files = viewOf(c.layers[0], spec.Disk, disk)
 	default:
@@ -55,12 +60,12 @@ func (r *Runtime) rootFS(ctx context.Context, c *creation) (files mount.Mount, e
 	return files, err
 }
 
-// foreignLayerOptions stop a root layer, which may have come from another node, from referring to other files,
-// regardless of the kernel's defaults.
+// foreignLayerOptions turn off the overlayfs features that let a layer refer to files elsewhere, whatever the kernel's
+// defaults are. A root layer can't be trusted with those features, because it may have come from another node.
 var foreignLayerOptions = []string{"index=off", "metacopy=off", "redirect_dir=nofollow"}
 
-// overlay returns the mount for a root filesystem that consists of a read-only snapshot's layers, with the root layer
-// in the directory root on top.
+// overlay returns the mount for a root filesystem that has a read-only snapshot's layers at the bottom, and the root
+// layer in rootLayerDir on top.
 func overlay(layers []mount.Mount, root string, ids idMapping) mount.Mount {
 	m := mount.Mount{
 		Type:   "overlay",
@@ -76,7 +81,7 @@ func overlay(layers []mount.Mount, root string, ids idMapping) mount.Mount {
 		m.Options = append(m.Options, "uidmap="+ids.text(), "gidmap="+ids.text())
 	}
 
-	if layers[0].Type != "overlay" { // a single layer
+	if layers[0].Type != "overlay" { // containerd uses a bind mount if the image has only one layer
 		m.Options = append(m.Options, "lowerdir="+layers[0].Source)
 	} else {
 		m.Options = append(m.Options, layers[0].Options...)

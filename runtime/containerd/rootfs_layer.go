@@ -17,6 +17,10 @@ import (
 // A container's root layer is the writable overlayfs layer on top of its image. It's stored on the container's disk, a
 // mounted volume (runtime.Spec.Disk). Mounting the volume has already verified that the paths used in this file aren't
 // symlinks.
+//
+// The layer outlives its container, so it records its "base": the image and user that it was written on top of. For
+// the next container, a runtime.RootPolicy decides whether the layer is reused, deleted, or "set aside", which means
+// that its files move to a directory where the user can still get at them.
 
 // scratchDir is where a root layer is built or deleted, so that a crash leaves either a complete layer or none.
 const scratchDir = ".new-root"
@@ -34,7 +38,8 @@ type layerBase struct {
 	home string
 }
 
-// readLayerBase returns the base of the root layer in dir. Whatever can't be read stays empty, and so matches no image.
+// readLayerBase returns the base of the root layer in dir. Fields that can't be read are left empty, so the result then
+// matches no image.
 func readLayerBase(dir string) (base layerBase) {
 	chain, _ := tenantfiles.ReadFile(dir, runtime.LayerImage, maxLayerRecord)
 	user, _ := tenantfiles.ReadFile(dir, runtime.LayerUser, maxLayerRecord)
@@ -57,10 +62,11 @@ func (r *Runtime) prepareRootLayer(ctx context.Context, c *creation) error {
 	current := filepath.Join(disk, runtime.DiskRoot)
 	disposableMarker := filepath.Join(current, runtime.LayerDisposable)
 	sameBase := readLayerBase(current) == c.details.layerBase()
-	disposable := exists(disposableMarker)
+	disposable := exists(disposableMarker) // only containers with RootDelete have used the layer
 	pristine := sameBase && !hasEntries(filepath.Join(current, runtime.LayerUpper))
 
-	// Decide whether to reuse the layer. Otherwise it moves to DiskOldRoot, from where its files are preserved.
+	// Each case returns early if the layer can be reused. Otherwise the layer moves to destination and is replaced.
+	// completeRootLayer preserves the files of a layer in DiskOldRoot, and deletes a layer in scratchDir.
 	destination := filepath.Join(disk, runtime.DiskOldRoot)
 	switch c.spec.Root {
 	case runtime.RootInspect:
@@ -68,8 +74,8 @@ func (r *Runtime) prepareRootLayer(ctx context.Context, c *creation) error {
 		return nil
 
 	case runtime.RootKeep:
-		// The changes are only valid on top of the same image. From now on they belong to a user who wants to keep
-		// them, so a later RootDelete must not delete them.
+		// The changes are only valid on top of the same image. The user now wants to keep them, so remove the marker
+		// that would let a later RootDelete delete them.
 		if sameBase {
 			return ignoreNotExist(os.Remove(disposableMarker))
 		}
@@ -97,8 +103,8 @@ func (r *Runtime) prepareRootLayer(ctx context.Context, c *creation) error {
 	return r.completeRootLayer(ctx, c)
 }
 
-// completeRootLayer deletes whatever is in scratchDir, creates any directories that the disk is missing, and retires
-// the old root layer if there is one.
+// completeRootLayer brings the disk into a usable state from any point in a layer replacement. It deletes whatever is
+// in scratchDir, creates a root layer if there is none, and preserves the files of a layer that's left in DiskOldRoot.
 func (r *Runtime) completeRootLayer(ctx context.Context, c *creation) error {
 	// scratchDir only ever holds an unfinished new layer or a disposable one, so it's safe to delete.
 	disk := c.spec.Disk
@@ -121,8 +127,8 @@ func (r *Runtime) completeRootLayer(ctx context.Context, c *creation) error {
 			return err
 		}
 
-		// Without a sync, a power failure could leave the layer's records empty. It would then match no image, and its
-		// files would be set aside.
+		// Without a sync, a power failure could leave the files that record the base empty. The layer would then match
+		// no image, and the user's files would be set aside.
 		if err := durablefile.SyncFilesystem(fresh); err != nil {
 			return err
 		}
@@ -133,7 +139,8 @@ func (r *Runtime) completeRootLayer(ctx context.Context, c *creation) error {
 	return r.retireOldLayer(ctx, c)
 }
 
-// exists reports whether a path may exist. It's only false if the path is known to be missing.
+// exists reports whether a path exists. To be safe, it also returns true if Lstat fails for any other reason than a
+// missing file.
 func exists(path string) bool {
 	_, err := os.Lstat(path)
 	return !errors.Is(err, fs.ErrNotExist)

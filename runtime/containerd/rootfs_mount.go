@@ -11,11 +11,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// mountRoot mounts a container's root filesystem, and returns its path and a function that unmounts it. The shim makes
-// its own bind mount, so the caller must call that function once the shim has created the container.
+// mountRoot mounts a container's root filesystem on the host, and returns its path and a function that unmounts it. The
+// caller must call that function once the container has been created, since containerd then has its own bind mount.
 //
-// The files are untrusted, so the mount is in a private directory that other users on the host can't reach. Until
-// allowPrograms is called, devices on it can't be opened and programs can't run.
+// The files are untrusted, so the mount is in a private directory that other users on the host can't reach. It's also
+// nosuid, nodev and noexec until allowPrograms is called.
 func (r *Runtime) mountRoot(container string, files mount.Mount) (_ string, _ func(), err error) {
 	root := filepath.Join(r.cfg.tempMountsDir(), "root-"+container)
 	layers := filepath.Join(r.cfg.tempMountsDir(), "layers-"+container)
@@ -57,9 +57,9 @@ func allowPrograms(root string) error {
 	return nil
 }
 
-// mapLayers creates an ID-mapped mount of an overlay's lower layers at target, following its uidmap and gidmap options.
-// It returns an overlay that uses the mapped layers. containerd can do the same, but starts a process to create a new
-// user namespace every time.
+// mapLayers creates an ID-mapped mount of an overlay's lower layers at target, as the overlay's uidmap and gidmap
+// options specify. It returns an overlay that uses the mapped layers, or the original if it needs no mapping.
+// containerd could do this too, but it would start a process to create a new user namespace every time.
 func (r *Runtime) mapLayers(overlay mount.Mount, target string) (mount.Mount, error) {
 	values := map[string]string{}
 	others := []string{}

@@ -82,8 +82,8 @@ func findMissingMountPoints(root string, spec *specs.Spec) (missing []string) {
 	return missing
 }
 
-// markMountPoints marks the mount points that runc created on a disk, so that saved images leave them out. It must be
-// called before the container starts.
+// markMountPoints marks the mount points that runc created in the writable layer on a container's disk, so that they're
+// left out if the container is saved as an image. It must be called before the container starts.
 func markMountPoints(disk string, mountPoints []string) {
 	if disk == "" {
 		return
@@ -96,8 +96,8 @@ func markMountPoints(disk string, mountPoints []string) {
 	}
 }
 
-// newMountPointError returns the error for a mount point, target, whose resolved path conflicts with the mount point
-// other.
+// newMountPointError returns the error for a mount at target that conflicts with the mount at other. resolved is the
+// path that target leads to in the container.
 func newMountPointError(target, resolved, other string) error {
 	if !isWithin(target, resolved) {
 		target = fmt.Sprintf("%s (resolves to %s in the container)", target, resolved)

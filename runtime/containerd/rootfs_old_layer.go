@@ -18,11 +18,13 @@ import (
 	"berth/runtime/tenantfiles"
 )
 
-// A replaced root layer waits in runtime.DiskOldRoot until its home directories are in the new layer and the rest is in
-// runtime.DiskPrevious. Each step is a rename or can be repeated, so the next Create continues after a crash.
+// A root layer is the writable overlayfs layer on a container's disk. When it's replaced, for example because the image
+// has changed, the old layer is renamed to runtime.DiskOldRoot. This file empties it: home directories move to the new
+// layer, and the rest is "set aside" in runtime.DiskPrevious, where the user can still reach it. Each step is atomic or
+// safe to repeat, so the next Create can resume after a crash.
 //
-// A home directory moves along with its whiteouts and opaque directories, so anything that its user deleted stays
-// deleted. All other files in the new image's home directory show through.
+// A home directory moves along with overlayfs's deletion markers (whiteouts and opaque directories), so anything that
+// its user deleted stays deleted. All other files in the new image's home directory show through.
 
 // maxHomes limits how many directories in /home move to a new layer.
 const maxHomes = 100
@@ -34,7 +36,7 @@ func (r *Runtime) retireOldLayer(ctx context.Context, c *creation) error {
 		return nil
 	}
 
-	// The other policies ask for a fresh start, so their home directories are set aside with everything else.
+	// Only RootKeep carries home directories over. The other policies ask for a fresh start, and set them aside too.
 	if c.spec.Root == runtime.RootKeep {
 		err := r.withReadOnlyMount(c.layers, func(image string) error {
 			return r.keepHomes(ctx, c, image)
@@ -50,7 +52,7 @@ func (r *Runtime) retireOldLayer(ctx context.Context, c *creation) error {
 		return fmt.Errorf("move old files aside: %w", err)
 	}
 
-	if c.details.user.UID != 0 { // the user must be able to read and delete them
+	if c.details.user.UID != 0 { // the user must be able to read and delete the files that were set aside
 		if err := r.changeOwner(ctx, previous, c.details.user); err != nil {
 			return err
 		}
@@ -60,8 +62,9 @@ func (r *Runtime) retireOldLayer(ctx context.Context, c *creation) error {
 	return removeTree(ctx, old)
 }
 
-// keepHomes moves the old image user's home directory to the new image user's. /root and the directories in /home keep
-// their paths. image is where the new image is mounted.
+// keepHomes moves home directories from the old layer to the new one. The home of the old image's user becomes the home
+// of the new image's user. /root and the other directories in /home keep their paths. image is where the new image is
+// mounted.
 func (r *Runtime) keepHomes(ctx context.Context, c *creation, image string) error {
 	oldDir := filepath.Join(c.spec.Disk, runtime.DiskOldRoot)
 	newDir := filepath.Join(c.spec.Disk, runtime.DiskRoot)
@@ -89,6 +92,7 @@ func (r *Runtime) keepHomes(ctx context.Context, c *creation, image string) erro
 		return err
 	}
 
+	// If the new image runs as a different user, that user must own the home directory.
 	if oldBase.uid == newBase.uid || !isPlainDir(mover.to, home) {
 		return nil
 	}
@@ -112,8 +116,8 @@ func (m *homeMover) listHomes() (homes []string) {
 	return homes
 }
 
-// findDestination resolves dir in the new image. It returns "" if a directory at that path would be hidden by a mount,
-// or would hide a file.
+// findDestination returns the path in the new layer that a directory should move to, which is dir with the new image's
+// symlinks resolved. It returns "" if a directory at that path would be hidden by a mount, or would hide a file.
 func (m *homeMover) findDestination(dir string) string {
 	resolved, err := tenantfiles.Resolve(m.image, dir)
 	if err != nil || resolved == "/" {
@@ -169,8 +173,8 @@ func (m *homeMover) move(dir, destination string) error {
 	return os.Rename(source, target)
 }
 
-// copyUp creates a directory in the new layer if it's missing. It copies the owner and mode from the image, because the
-// layer's take precedence in the container.
+// copyUp creates a directory in the new layer if it's missing. It copies the owner and mode from the image's directory,
+// because overlayfs shows those of the upper layer to the container.
 func (m *homeMover) copyUp(dir string) error {
 	target := filepath.Join(m.to, dir)
 	if exists(target) {

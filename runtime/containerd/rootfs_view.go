@@ -11,17 +11,21 @@ import (
 	"berth/runtime"
 )
 
-// A view shows a disk's root layer without its image (runtime.RootInspect). The layer is a lower directory of the
-// overlay, so nothing can change it. runc creates its mount points in a snapshot that's deleted with the container.
+// A view is a container for inspecting a disk (runtime.RootInspect) that was last used with a different image. Its root
+// filesystem shows only the disk's root layer, which holds the changes that earlier containers made to that image. The
+// layer is a lower directory of the overlay, so nothing can change it. runc creates its mount points in a snapshot
+// that's deleted with the container.
 
-// chooseView makes the container a view if it's inspecting a layer that wasn't written on top of its image. A view runs
-// as the layer's user, who owns the files on the disk.
+// chooseView decides whether the container is a view, and if so adjusts its mounts and user. A view runs as the user
+// that the layer recorded, who owns the files on the disk.
 func (c *creation) chooseView() {
 	disk := c.spec.Disk
 	if disk == "" || c.spec.Root != runtime.RootInspect {
 		return
 	}
 
+	// A normal root filesystem won't do if the layer belongs to another image, or if an interrupted replacement has
+	// left some of the files in the old layer.
 	base := readLayerBase(filepath.Join(disk, runtime.DiskRoot))
 	c.view = base != c.details.layerBase() || exists(filepath.Join(disk, runtime.DiskOldRoot))
 	if !c.view {
@@ -32,7 +36,8 @@ func (c *creation) chooseView() {
 	isMissing := func(m runtime.Mount) bool { return !exists(m.Source) }
 	c.spec.Mounts = slices.DeleteFunc(slices.Clone(c.spec.Mounts), isMissing)
 
-	if base.chain != "" {
+	if base.chain != "" { // the layer has recorded its image and user
+		// Copy the details, because they're cached and shared with other containers.
 		details := *c.details
 		details.user = specs.User{UID: base.uid, GID: base.gid}
 		details.home = base.home
@@ -40,8 +45,8 @@ func (c *creation) chooseView() {
 	}
 }
 
-// viewOf returns the mount of a writable snapshot, with the disk's root layers in place of the image's layers. mapped
-// is the disk's path as returned by diskPath.
+// viewOf returns the mount of a writable snapshot, with the disk's root layers in place of the image's layers.
+// mappedDisk is the path through which the container reaches the disk (see diskPath).
 func viewOf(snapshot mount.Mount, disk, mapped string) mount.Mount {
 	var layers []string
 	for _, layer := range []string{runtime.DiskRoot, runtime.DiskOldRoot} {

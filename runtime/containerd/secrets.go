@@ -9,7 +9,7 @@ import (
 	"berth/runtime/containerd/layerdiff"
 )
 
-// FindSecretsInImage implements runtime.Saver.
+// FindSecretsInImage implements runtime.Saver. It searches a local image for secrets.
 func (r *Runtime) FindSecretsInImage(
 	ctx context.Context, reference, digest string, search secretscan.Search,
 ) ([]secretscan.Finding, error) {
@@ -20,7 +20,7 @@ func (r *Runtime) FindSecretsInImage(
 	return r.SearchImage(ctx, image, search)
 }
 
-// FindSecretsOnDisk implements runtime.Saver.
+// FindSecretsOnDisk implements runtime.Saver. It searches the files on a container's volume for secrets.
 func (r *Runtime) FindSecretsOnDisk(
 	ctx context.Context, container string, search secretscan.Search,
 ) ([]secretscan.Finding, error) {
@@ -39,8 +39,9 @@ func (r *Runtime) FindSecretsOnDisk(
 		return layerdiff.FindSecrets(ctx, r.cfg.Helper, disk, search)
 	}
 
-	// Search what the next owner would see: uploaded files count, unless they've been deleted or replaced. So skip the
-	// data directory and the upload here, and search their merged view below.
+	// The container sees its data directory as an overlay on top of the uploaded files, and so would the volume's next
+	// owner. Uploaded files therefore count, unless they've been deleted or replaced. First search everything except
+	// the raw data directory and the upload's archive, and then search the merged files.
 	found, err := layerdiff.FindSecrets(ctx, r.cfg.Helper, disk, search, "/"+runtime.DiskData, "/"+runtime.DiskUpload)
 	if err != nil {
 		return nil, err

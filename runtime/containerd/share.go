@@ -18,9 +18,12 @@ import (
 	"berth/runtime/containerd/socketfilter"
 )
 
-// openShare opens a share, which is a host directory that several containers use. The path must not contain symlinks.
-// If the directory is inside another share, containers could otherwise replace part of the path with a link to any
-// directory on the host.
+// A share is a host directory that several containers use. Each container gets its own ID-mapped mount of it, on which
+// the container's user acts as the directory's owner. A share could contain other processes' Unix sockets, so the
+// "socket filter" is attached to the container's cgroup to block connections to them.
+
+// openShare opens a share's directory, and fails if the path contains a symlink. If the directory is inside another
+// share, containers could otherwise replace part of the path with a link to any directory on the host.
 func openShare(dir string) (*os.File, error) {
 	fd, err := unix.Openat2(unix.AT_FDCWD, dir, &unix.OpenHow{
 		Flags:   unix.O_RDONLY | unix.O_DIRECTORY | unix.O_CLOEXEC,
@@ -45,7 +48,7 @@ func openShare(dir string) (*os.File, error) {
 // so every file that a container writes belongs to the owner, and never to the host's root user.
 //
 // isMapped is false if the filesystem doesn't support ID mapping or the owner is root. A writable mount is then only
-// allowed if the file server treats all users as the owner, which checkSquash verifies.
+// allowed if the file server treats all users as the owner, which the caller must verify with checkSquash.
 func (r *Runtime) cloneShare(dir *os.File, readOnly bool, user runtime.User) (tree int, isMapped bool, err error) {
 	var stat unix.Stat_t
 	if err := unix.Fstat(int(dir.Fd()), &stat); err != nil {
@@ -76,6 +79,7 @@ func (r *Runtime) cloneShare(dir *os.File, readOnly bool, user runtime.User) (tr
 		return -1, false, errors.Join(err, unix.Close(tree))
 	}
 
+	// Map the directory's owner to the container's user, unless that would let the container act as the host's root.
 	uid := stat.Uid
 	gid := stat.Gid
 	ownedByRoot := stat.Uid == 0 || stat.Gid == 0
@@ -84,9 +88,9 @@ func (r *Runtime) cloneShare(dir *os.File, readOnly bool, user runtime.User) (tr
 		gid = unusedID
 	}
 
-	// The socket filter keeps containers away from other processes' Unix sockets, but not every kernel supports it.
-	// Without it, a read-only mount maps no group. The kernel then refuses all writes to the mount's files, and
-	// connecting to a socket counts as a write.
+	// Not every kernel supports the socket filter. Without it, protect the sockets in a read-only share by leaving the
+	// group unmapped. The kernel refuses all writes to files with an unmapped group, and connecting to a socket counts
+	// as a write.
 	if _, err := r.socketFilter(); err != nil && readOnly {
 		gid = unusedID
 	}
@@ -106,7 +110,8 @@ func (r *Runtime) cloneShare(dir *os.File, readOnly bool, user runtime.User) (tr
 	return tree, !ownedByRoot, nil
 }
 
-// unusedID is a user and group ID that no file has. It's a placeholder, since a user namespace must map at least one.
+// unusedID is a user and group ID that no file has. It stands in when no real ID should be mapped, since a user
+// namespace must map at least one.
 const unusedID = math.MaxInt32 - 1
 
 // sharesLabel marks a container with shares.
@@ -148,7 +153,7 @@ func (r *Runtime) mountShares(ctx context.Context, spec runtime.Spec, user specs
 
 	unmount := func() {
 		for _, i := range shares {
-			_ = removeMount(r.sharePath(spec.ID, i)) // removeStaleMounts tries again
+			_ = removeMount(r.sharePath(spec.ID, i)) // on failure, removeStaleMounts retries at the next startup
 		}
 	}
 
@@ -179,6 +184,7 @@ func (r *Runtime) mountShares(ctx context.Context, spec runtime.Spec, user specs
 		}
 		return unmount, failure
 	case <-ctx.Done():
+		// The goroutine may still succeed, so undo its mounts whenever it finishes.
 		go func() {
 			<-done
 			unmount()

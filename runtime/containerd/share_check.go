@@ -19,14 +19,14 @@ import (
 
 // A share is a host directory that several containers use. It's "mapped" if it gets an ID-mapped mount, on which the
 // container's user acts as the directory's owner (cloneShare). The "socket filter" keeps containers away from other
-// processes' Unix sockets, but not every kernel supports it. In error messages, "its" refers to the share.
+// processes' Unix sockets, but not every kernel supports it.
 
 // errOwnedByRoot is the error for a writable share that belongs to root.
 var errOwnedByRoot error = message.Errorf(
 	"directory is owned by root, and containers can't write as the host's root user",
 ).Advise("Change its owner to an unprivileged user (chown USER:GROUP)")
 
-// CheckShare implements runtime.Sharer.
+// CheckShare implements runtime.Sharer. It returns an error if containers can't use the directory safely.
 func (r *Runtime) CheckShare(path string, readOnly bool) (info runtime.ShareInfo, err error) {
 	dir, err := openShare(path)
 	if err != nil {
@@ -56,6 +56,7 @@ func (r *Runtime) CheckShare(path string, readOnly bool) (info runtime.ShareInfo
 	}
 
 	if readOnly {
+		// An empty read-only share is most likely a mount point whose filesystem is missing.
 		if _, err := dir.Readdirnames(1); errors.Is(err, io.EOF) {
 			return info, message.Errorf("directory is empty").Advise("Check that its filesystem is mounted")
 		}
@@ -73,7 +74,7 @@ func (r *Runtime) CheckShare(path string, readOnly bool) (info runtime.ShareInfo
 	}
 	defer unix.Close(tree)
 
-	info.IsPublicOnly = readOnly && !mapped
+	info.IsPublicOnly = readOnly && !mapped // without a mapping, containers can only read world-readable files
 	if _, err := r.socketFilter(); err != nil {
 		info.OpenSockets = err.Error()
 	}
@@ -140,9 +141,11 @@ func (r *Runtime) checkWriters(dir *os.File, mapped, useCache bool) error {
 // boundPath matches a line of /proc/net/unix that has a path in the last column.
 var boundPath = regexp.MustCompile(`(?m)^(?:\S+ +){7}(.+)$`)
 
-// checkNoSockets returns an error if containers could connect to a host process through a writable share. Without the
-// socket filter, they can reach sockets that belong to the share's owner, and other sockets too if the share isn't
-// mapped. It only finds sockets that exist now, and that were bound to a path under dir or relative to it.
+// checkNoSockets returns an error if containers could connect to a host process through a writable share. That's only
+// possible without the socket filter. Containers can then reach the sockets of the share's owner, or any socket if the
+// share isn't mapped.
+//
+// The check only finds sockets that exist now, and that were bound to a path under dir or relative to it.
 func (r *Runtime) checkNoSockets(dir *os.File, mapped bool) error {
 	if _, err := r.socketFilter(); err == nil {
 		return nil

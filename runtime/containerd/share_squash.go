@@ -27,8 +27,8 @@ type squashedShare struct {
 	uid, gid      uint32
 }
 
-// checkSquash returns an error unless dir's filesystem treats all users as dir's owner. If useCache is true, an
-// earlier success is enough, so that the periodic check doesn't write to the share.
+// checkSquash returns an error unless dir's filesystem treats all users as dir's owner. If useCache is true, it skips
+// the probe for a directory that has passed before, so that periodic checks don't write to the share.
 func (r *Runtime) checkSquash(dir *os.File, useCache bool) error {
 	var stat unix.Stat_t
 	if err := unix.Fstat(int(dir.Fd()), &stat); err != nil {
@@ -37,7 +37,7 @@ func (r *Runtime) checkSquash(dir *os.File, useCache bool) error {
 	if stat.Uid == 0 || stat.Gid == 0 {
 		return errOwnedByRoot
 	}
-	if stat.Mode&unix.S_ISVTX != 0 { // the client enforces the sticky bit, using the container's IDs
+	if stat.Mode&unix.S_ISVTX != 0 { // this host's kernel enforces the sticky bit with the container's unsquashed IDs
 		return message.Errorf("directory has the sticky bit set, so containers can't rename or delete their files").
 			Advise("Run chmod -t on it")
 	}
@@ -67,9 +67,12 @@ func (r *Runtime) checkSquash(dir *os.File, useCache bool) error {
 
 var errOtherOwner = errors.New("new directories aren't owned by the share's owner")
 
-// probeSquash creates a private directory in dir as a user that no file server knows. A second unknown user and root
-// must both be able to create directories in it, and those must belong to dir's owner. Containers can change dir at the
-// same time, so probeSquash never follows symlinks, and only removes empty directories.
+// probeSquash tests whether the file server treats all users as dir's owner. It creates a private directory in dir as a
+// user that no file server knows. A second unknown user and root must then both be able to create subdirectories there,
+// and the subdirectories must belong to dir's owner.
+//
+// Containers can change dir at the same time, so probeSquash never follows symlinks, and only removes empty
+// directories.
 func probeSquash(dir *os.File, owner *unix.Stat_t) error {
 	return asUser(unusedID, func() (err error) {
 		name := probePrefix + rand.Text()
@@ -142,7 +145,8 @@ func setFileIDs(uid, gid int) error {
 	_, _ = unix.SetfsgidRetGid(gid)
 	_, _ = unix.SetfsuidRetUid(uid)
 
-	// These system calls don't report errors. They return the previous ID, so pass -1, which changes nothing, to check.
+	// These system calls don't report errors, but they do return the previous ID. Call them again with -1, which
+	// changes nothing, to see whether the IDs were set.
 	newGID, _ := unix.SetfsgidRetGid(-1)
 	newUID, _ := unix.SetfsuidRetUid(-1)
 	if newUID != uid || newGID != gid {

@@ -35,12 +35,12 @@ type SpawnConfig struct {
 	Dir string
 	// Programs is the directory that contains containerd, its shim and runc. If it's empty, PATH is searched.
 	Programs string
-	// Service makes systemd run containerd. Otherwise Spawn starts the process itself.
+	// Service, if true, runs containerd as a systemd service. Otherwise Spawn starts the process itself.
 	Service bool
-	// Unit is containerd's installed systemd unit, if Service is set. If it's empty, each start creates a transient
+	// Unit names the installed systemd unit to use if Service is true. If it's empty, each start creates a transient
 	// unit.
 	Unit string
-	// Timeout is how long containerd gets to start or to exit. It defaults to 30 seconds.
+	// Timeout is how long to wait for containerd to start or to exit. It defaults to 30 seconds.
 	Timeout time.Duration
 	Log     *slog.Logger
 }
@@ -67,10 +67,10 @@ var configTemplate = template.Must(template.New("containerd.toml").Parse(configT
 // Spawn returns the address of the containerd in cfg.Dir, and starts it if necessary. containerd runs in its own
 // session and outlives this process. Use Stop to terminate it, or Clear to terminate its containers too.
 //
-// It's safe to call Spawn again at any time, such as after containerd crashes, and it's cheap if containerd is
-// responding. If containerd is starting or shutting down, Spawn waits. If it hangs, Spawn kills and restarts it, and
-// the containers keep running. A containerd that's about to exit may still respond, in which case the next call
-// restarts it. Calls for the same directory must not overlap.
+// It's safe to call Spawn again at any time, such as after containerd crashes, and the call is cheap if containerd is
+// responding. If containerd is starting or shutting down, Spawn waits. If containerd hangs, Spawn kills and restarts
+// it, and the containers keep running. A containerd that's about to exit may still respond, in which case it's only
+// restarted by the next call. Calls for the same directory must not overlap.
 func Spawn(ctx context.Context, cfg SpawnConfig) (address string, err error) {
 	dir, err := filepath.Abs(cfg.Dir)
 	if err != nil {
@@ -89,6 +89,7 @@ func Spawn(ctx context.Context, cfg SpawnConfig) (address string, err error) {
 		return address, nil
 	}
 
+	// A containerd that's running but not responding may be starting, shutting down or hung.
 	if pid := findContainerd(dir); pid > 0 {
 		served, err := waitForExisting(ctx, pid, address, timeout)
 		if err != nil {
@@ -143,8 +144,8 @@ func Spawn(ctx context.Context, cfg SpawnConfig) (address string, err error) {
 	return address, nil
 }
 
-// startService has systemd start containerd in a separate cgroup. It enables the installed unit, so that containerd
-// also starts at boot. If there is none, it starts a transient unit.
+// startService starts containerd through systemd, which gives it a separate cgroup. If cfg.Unit is set, startService
+// also enables that unit, so that containerd starts at boot. Otherwise it uses a transient unit.
 func startService(ctx context.Context, cfg SpawnConfig, binary, address string, timeout time.Duration) error {
 	command := []string{"systemctl", "enable", "--now", cfg.Unit}
 	log := "journalctl -u " + cfg.Unit
@@ -237,9 +238,9 @@ func waitForExisting(ctx context.Context, pid int, address string, timeout time.
 // stateParent contains the state directory of each containerd that berth starts.
 const stateParent = "/run/berth-containerd"
 
-// stateDir returns the directory for the root filesystems of running containers. Root in a container is an ordinary
-// user on the host, and must be able to reach it. That's why it isn't under containerd's directory, whose parents may
-// be private.
+// stateDir returns the state directory of the containerd in dir, which holds the root filesystems of running
+// containers. Root in a container is an ordinary user on the host, and must be able to reach that directory. So it
+// can't be under dir, whose parents may be private.
 func stateDir(dir string) string {
 	sum := sha256.Sum256([]byte(dir))
 	return filepath.Join(stateParent, hex.EncodeToString(sum[:6]))
@@ -294,9 +295,9 @@ func startDetached(binary, dir string) (*exec.Cmd, error) {
 	cmd.Stderr = log
 	cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true}
 
-	// Under nohup, berthd ignores SIGHUP. containerd and the processes in containers would inherit that, and survive
-	// when their terminal closes. A child gets the default action for any signal that its parent handles, so handle
-	// SIGHUP while starting containerd.
+	// Under nohup, berthd ignores SIGHUP. containerd and the processes in containers would inherit that setting, and
+	// keep running after their terminal closes. A child starts with the default action for any signal that its parent
+	// handles, so handle SIGHUP while starting containerd.
 	hangUps := make(chan os.Signal, 1)
 	signal.Notify(hangUps, unix.SIGHUP)
 	defer signal.Stop(hangUps)

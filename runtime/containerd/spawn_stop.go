@@ -45,6 +45,7 @@ func Clear(ctx context.Context, dir, cgroupParent string) error {
 		return err
 	}
 
+	// Ask containerd for the cgroups while it's still running. The map is keyed by bundle path.
 	cgroups := recordedCgroups(ctx, dir)
 	if err := Stop(ctx, dir); err != nil {
 		return err
@@ -61,6 +62,7 @@ func Clear(ctx context.Context, dir, cgroupParent string) error {
 		}
 	}
 
+	// Kill the shims, which have containerd's address on their command line.
 	address := filepath.Join(dir, socketName)
 	for _, pid := range findProcesses("-address", address) {
 		if err := signalAndWait(ctx, pid, unix.SIGKILL); err != nil {
@@ -75,6 +77,7 @@ func Clear(ctx context.Context, dir, cgroupParent string) error {
 	}
 	cgroup.Host().RemoveEmpty(cgroupParent)
 
+	// Remove the remaining mounts, and release the host IDs that were claimed for the containers' user namespaces.
 	isOwnClaim := func(_, owner string) bool {
 		return strings.HasPrefix(owner, idOwner(address, ""))
 	}

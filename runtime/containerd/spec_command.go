@@ -44,13 +44,14 @@ func commandOf(spec runtime.Spec, image ocispec.ImageConfig) []string {
 		args = image.Cmd
 	}
 
-	if len(entrypoint) == 1 && entrypoint[0] == "" {
+	if len(entrypoint) == 1 && entrypoint[0] == "" { // a single empty string clears the entrypoint
 		entrypoint = nil
 	}
 	return slices.Concat(entrypoint, args)
 }
 
-// hasOwnInit reports whether the container's command must run as PID 1.
+// hasOwnInit reports whether the container's command must run as PID 1. spec.Init, if set, says whether to use
+// berth-helper as the init instead. Otherwise the answer depends on whether the command is a known init.
 func hasOwnInit(spec runtime.Spec, command []string) bool {
 	if spec.Init != nil {
 		return !*spec.Init
@@ -88,7 +89,8 @@ func setCommand(p *specs.Process, spec runtime.Spec, image ocispec.ImageConfig, 
 		p.Args = append(p.Args, "--stop-signal", strconv.Itoa(int(stop)))
 	}
 
-	// If the user's command follows the image's entrypoint, tell berth-helper how many arguments belong to the latter.
+	// If the command line is the image's entrypoint followed by the user's arguments, tell berth-helper where the
+	// entrypoint ends.
 	command = withoutSimpleInit(command)
 	entrypointLen := len(command) - len(spec.Args)
 	usesImageEntrypoint := entrypointLen > 0 && len(spec.Entrypoint) == 0
@@ -127,9 +129,9 @@ func addPrelude(p *specs.Process, prelude []string) {
 	}
 }
 
-// addInitCapabilities gives berth-helper ambient capabilities if the container's user isn't root. They let it write
-// files that belong to root, and signal any user's processes, such as those started by sudo. berth-helper doesn't pass
-// them on to the container's command.
+// addInitCapabilities gives berth-helper ambient capabilities if it runs as the init or as a prelude, and the
+// container's user isn't root. They let berth-helper write files that belong to root, and signal any user's processes,
+// such as those started by sudo. berth-helper doesn't pass them on to the container's command.
 func addInitCapabilities(p *specs.Process, hasPrelude bool) {
 	isInit := len(p.Args) > 1 && p.Args[0] == runtime.HelperPath && p.Args[1] == "init"
 	if p.User.UID != 0 && (isInit || hasPrelude) {
@@ -140,7 +142,7 @@ func addInitCapabilities(p *specs.Process, hasPrelude bool) {
 }
 
 // addDriverPrelude makes berth-helper tell the dynamic loader about the GPU driver before anything else runs. The
-// loader's files must end up owned by root, so it needs the init capabilities.
+// loader's files must end up owned by root, so berth-helper needs the capabilities from addInitCapabilities.
 func addDriverPrelude(p *specs.Process) {
 	dirs := strings.Join(driverDirs(p.Env), ":")
 	addPrelude(p, []string{"driver", dirs})

@@ -44,7 +44,8 @@ func environment(image *imageDetails, spec runtime.Spec) ([]string, error) {
 		return nil, err
 	}
 
-	// If the OpenAI key is berth's token, the OpenAI variables are only berth's defaults, so the image's own win.
+	// By default, berth points OpenAI clients at itself, with its own token as the API key. The user didn't ask for
+	// those variables, so drop them if the image has any OpenAI settings of its own.
 	token := envValue(requested, "BERTH_TOKEN")
 	usesOpenAIDefaults := token != "" && slices.Contains(spec.Env, "OPENAI_API_KEY="+token)
 	if usesOpenAIDefaults && slices.ContainsFunc(base, runtime.IsOpenAIVariable) {
@@ -53,8 +54,10 @@ func environment(image *imageDetails, spec runtime.Spec) ([]string, error) {
 
 	env := mergeEnv(base, requested)
 
-	// If the image's setup already started from the requested PATH, applying it again could hide the environment that
-	// the setup activated. Only append directories that are new, which happens if $PWD has changed.
+	// An image that was built by the setup commands in berth.yaml records the PATH that the user requested for them. If
+	// the same PATH is requested now, the image's PATH already includes it, and applying it again could hide a Python
+	// environment that the setup activated. So keep the image's PATH, and only append directories that are new, which
+	// happens if $PWD has changed.
 	requestedPath := envValue(spec.Env, "PATH")
 	if requestedPath != "" && requestedPath == envValue(base, setupcache.PathVariable) {
 		dirs := strings.Split(envValue(base, "PATH"), ":")
@@ -66,7 +69,7 @@ func environment(image *imageDetails, spec runtime.Spec) ([]string, error) {
 		env = mergeEnv(env, []string{"PATH=" + strings.Join(dirs, ":")})
 	}
 
-	// Naming a conda or virtual environment activates it.
+	// If the spec names a conda or virtual environment, activate it by adding its bin directory to the front of PATH.
 	for _, name := range []string{"CONDA_PREFIX", "VIRTUAL_ENV"} {
 		prefix := envValue(requested, name)
 		if prefix == "" {
@@ -98,7 +101,7 @@ func workDir(image *imageDetails, spec runtime.Spec) string {
 }
 
 // mergeEnv merges lists of KEY=value pairs and sorts the result. Later values override earlier ones, except that an
-// empty HOME is ignored. Without HOME, runc reads the container's /etc/passwd, and would hang if it were a named pipe.
+// empty HOME is ignored. Without HOME, runc reads the container's /etc/passwd, and hangs if that file is a named pipe.
 func mergeEnv(lists ...[]string) []string {
 	values := map[string]string{}
 	for _, variable := range slices.Concat(lists...) {

@@ -16,9 +16,9 @@ const maxExpansion = 1 << 20
 // envReference matches $NAME, ${NAME}, ${NAME:-text} and ${NAME:+text}, with an optional $ in front as an escape.
 var envReference = regexp.MustCompile(`(\$?)\$(?:(\w+)|\{(\w+)(?::([-+])((?:[^{}]|\{\w+\})*))?\})`)
 
-// expandEnv returns spec.Env with references expanded in the variables that spec.ExpandEnv names. A reference resolves
-// to the variable in spec.Env. If there is none, or the reference is circular, it resolves to the one in base. Inserted
-// values are never expanded again.
+// expandEnv returns spec.Env with references such as $NAME expanded, but only in the variables that spec.ExpandEnv
+// names. A reference resolves to the variable in spec.Env. If there is none, or the reference is circular, it resolves
+// to the variable in base, the environment that spec.Env overrides. Inserted values are never expanded again.
 func expandEnv(base []string, spec runtime.Spec) ([]string, error) {
 	e := expansion{values: map[string]string{}, pending: map[string]string{}}
 	for _, variable := range base {
@@ -67,13 +67,13 @@ func (e *expansion) lookUp(name string) (value string, isSet bool) {
 	return value, isSet
 }
 
-// noEntry stands in for an empty search path during expansion. It's later removed along with its separator, because an
-// empty entry would mean the working directory.
+// noEntry is a placeholder for a reference to an empty search path, such as $PYTHONPATH in "/app:$PYTHONPATH". After
+// expansion, it's removed along with its separator, because an empty entry would mean the working directory.
 const noEntry = "\x00"
 
 var noEntryRemover = strings.NewReplacer(":"+noEntry, "", noEntry+":", "", noEntry, "")
 
-// expand replaces the references in text, which is part of the value of the variable owner.
+// expand replaces the references in text. owner is the name of the variable whose value contains text.
 func (e *expansion) expand(owner, text string) string {
 	return envReference.ReplaceAllStringFunc(text, func(reference string) string {
 		match := envReference.FindStringSubmatch(reference)
@@ -82,8 +82,8 @@ func (e *expansion) expand(owner, text string) string {
 		operator := match[4]
 		alternative := match[5]
 
-		// Unlike a shell, keep plain references to unset variables, because they're more likely part of a password or a
-		// pattern. The exceptions are a variable that extends itself, and a search path that includes another.
+		// Unlike a shell, leave a plain reference to an unset variable as it is, because it's more likely part of a
+		// password or a pattern. It's still expanded if a variable refers to itself, or one search path to another.
 		value, isSet := e.lookUp(name)
 		extendsOwner := name == owner || (process.IsSearchPath(name) && process.IsSearchPath(owner))
 		if !isSet && operator == "" && !extendsOwner {
@@ -100,7 +100,7 @@ func (e *expansion) expand(owner, text string) string {
 
 		e.inserted += len(value)
 		if e.inserted > maxExpansion {
-			return ""
+			return "" // expandEnv reports the error
 		}
 		if value == "" && operator != "+" && process.IsSearchPath(name) {
 			return noEntry

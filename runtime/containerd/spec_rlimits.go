@@ -10,8 +10,8 @@ import (
 
 // rlimits are the resource limits for processes in a container.
 type rlimits struct {
-	nofileSoft, nofileHard uint64
-	memlock                bool // whether locked memory is unlimited
+	nofileSoft, nofileHard uint64 // the limits on open files
+	memlock                bool   // whether locked memory is unlimited
 }
 
 // hostRlimits returns the resource limits that this host can give containers. Raising a hard limit requires
@@ -59,7 +59,8 @@ func (l rlimits) spec(openFiles int64) []specs.POSIXRlimit {
 
 	pattern, err := os.ReadFile("/proc/sys/kernel/core_pattern")
 	if err != nil || dumpsToHost(string(pattern)) {
-		// Disable core dumps. If core_pattern is a pipe to a program, the kernel ignores every limit except 1.
+		// Disable core dumps, so that a container can't write to the host. The limit is 1 rather than 0, because if
+		// core_pattern is a pipe to a program, the kernel ignores every other limit.
 		limits = append(limits, specs.POSIXRlimit{Type: "RLIMIT_CORE", Soft: 1, Hard: 1})
 	}
 	return limits

@@ -9,9 +9,9 @@ import (
 	"berth/runtime"
 )
 
-// addSetup adapts the first process to the setup commands in berth.yaml. A container that runs a setup starts as root.
-// A container that uses a setup's image first restores the files that the setup built. guest/setup/DESIGN.md has the
-// details.
+// addSetup adjusts a container's first process, p, if the container is involved in a setup. A setup is a job that runs
+// the setup commands from a project's berth.yaml, and is then saved as an image for later containers to use.
+// guest/setup/DESIGN.md has the details.
 func addSetup(p *specs.Process, spec runtime.Spec, image *imageDetails) {
 	switch {
 	case setupcache.IsCommand(spec.Args) && setupcache.IsCommand(p.Args):
@@ -22,9 +22,10 @@ func addSetup(p *specs.Process, spec runtime.Spec, image *imageDetails) {
 		}
 		requestedPath := setupcache.PathVariable + "=" + envValue(spec.Env, "PATH")
 		p.Env = mergeEnv(p.Env, []string{user, requestedPath})
-		p.User = specs.User{}
+		p.User = specs.User{} // root
 
 	case spec.Dir != "" && envValue(image.config.Env, setupcache.ImageVariable) != "":
+		// The image came from a setup. Before the command starts, berth-helper restores the files that the setup built.
 		addPrelude(p, []string{"restore", spec.Dir})
 		addInitCapabilities(p, true)
 	}

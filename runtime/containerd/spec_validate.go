@@ -59,7 +59,7 @@ func reservedPath(target string) (parent string, reserved bool) {
 	switch target {
 	case "/":
 		return target, true
-	case runtime.ResultsPath, runtime.InputsPath:
+	case runtime.ResultsPath, runtime.InputsPath: // inside berth's reserved directory, but meant to be mount points
 		return "", false
 	}
 

@@ -68,7 +68,7 @@ func (c FS) UnifiedDir(path string) string { return c.file("unified", path, "") 
 // tree returns the directories of a cgroup and its descendants, with parents before their children.
 func (c FS) tree(path string) (dirs []string) {
 	for _, dir := range c.Dirs(path) {
-		// A directory with two links has no subdirectories, so there's no need to list its many files.
+		// A directory's link count is 2 if it has no subdirectories. In that case, skip listing its many files.
 		var stat unix.Stat_t
 		if unix.Lstat(dir, &stat) == nil && stat.Nlink == 2 {
 			dirs = append(dirs, dir)
@@ -144,7 +144,7 @@ func checkNotRoot(path string) error {
 }
 
 // killWithFile kills every process in the cgroup by writing to cgroup.kill, and reports whether that worked. The file
-// requires cgroup v2 and Linux 5.14.
+// only exists with cgroup v2 on Linux 5.14 or later.
 func (c FS) killWithFile(path string) bool {
 	if !c.Unified {
 		return false

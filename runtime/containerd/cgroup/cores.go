@@ -16,15 +16,15 @@ import (
 // wholeCore is the load of a fully used core, in thousandths of a core.
 const wholeCore = 1000
 
-// claim is a container's cpuset and the CPU time it may use there.
+// claim describes a cgroup that's pinned to some cores: which cores, and how much CPU time it can use on them in total.
 type claim struct {
 	cores cpuset.CPUSet
 	milli int64 // in thousandths of a core
 }
 
-// AssignCores restricts a cgroup to enough cores for milli thousandths of a core, and returns the cores. The cores are
-// chosen from offered, and cores in near are preferred. On a host without the cpuset controller, AssignCores restricts
-// nothing and returns offered.
+// AssignCores pins the cgroup at path to enough cores to supply milli thousandths of a core, and returns those cores.
+// They're chosen from offered, with a preference for the cores in near, such as those of a particular NUMA node. On a
+// host without the cpuset controller, AssignCores pins nothing and returns offered.
 //
 // Assignments are stored only in the kernel. A core counts as in use while it's in the cpuset of another cgroup that
 // has processes and a limit from LimitCPU. Calls to AssignCores therefore must not overlap.
@@ -76,7 +76,7 @@ func ReadCores(file string) (cpuset.CPUSet, error) {
 }
 
 // otherClaims returns the claims of path's sibling cgroups, and those of every cgroup on the host except path. It
-// skips cgroups that may use all cores, because they load each core equally.
+// skips cgroups that can run on all of the candidate cores, because they load each core equally.
 func (c FS) otherClaims(path string, all cpuset.CPUSet) (siblings, host []claim) {
 	var visit func(group string)
 	visit = func(group string) {
@@ -112,8 +112,9 @@ func (c FS) otherClaims(path string, all cpuset.CPUSet) (siblings, host []claim)
 	return siblings, host
 }
 
-// coreLoads returns the load on each core, in thousandths. For example, a claim for 2.5 cores that's pinned to three
-// cores fills two of them. The remaining half goes to the core that appears in the most claims.
+// coreLoads estimates the load that the claims put on each core, in thousandths of a core. A claim fills its least
+// contended cores first. For example, a claim for 2.5 cores that's pinned to three cores fills two of them, and the
+// remaining half goes to the core that appears in the most claims.
 func coreLoads(claims []claim) map[int]int64 {
 	users := map[int]int{} // number of claims on each core
 	for _, c := range claims {
@@ -136,7 +137,8 @@ func coreLoads(claims []claim) map[int]int64 {
 	return loads
 }
 
-// chooseCores picks enough cores from all for milli thousandths of a core. In order of importance, it prefers:
+// chooseCores picks enough of the candidates to supply milli thousandths of a core, one core at a time. A core's
+// overload is how far the added work would push it past its capacity. In order of importance, chooseCores prefers:
 //  1. the least overload, counting only the sibling cgroups;
 //  2. the least overload, counting every cgroup on the host;
 //  3. a core in near;

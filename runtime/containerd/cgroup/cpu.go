@@ -23,7 +23,7 @@ const (
 
 // cfsLimit returns the quota and the period that limit a cgroup to milli thousandths of a core.
 func cfsLimit(milli int64) (quota, period time.Duration) {
-	// Aim for the period in which the limit adds up to startQuota.
+	// Pick the period whose quota is startQuota, as far as the bounds on the period allow.
 	period = startQuota * wholeCore / time.Duration(milli)
 	period = min(max(period, minCFSPeriod), maxCFSPeriod)
 
@@ -42,9 +42,9 @@ func (c FS) LimitCPU(path string, milli int64) error {
 	return c.setCFS(path, quota.Microseconds(), period.Microseconds(), burst.Microseconds())
 }
 
-// setCFS limits a cgroup's CPU time to quota in each period. Since Linux 5.14, the cgroup can also save up to burst
-// of its unused quota. Each write adds one quota to the available time, so the first period starts with both quota
-// and burst. All values are in microseconds.
+// setCFS limits a cgroup's CPU time to quota in each period. On Linux 5.14 and later, the cgroup can also accumulate
+// unused time, up to burst. The kernel grants one quota whenever a setting is written, so the first period starts with
+// the burst already available. All values are in microseconds.
 func (c FS) setCFS(path string, quota, period, burst int64) error {
 	type setting struct{ file, value string }
 	burstFile := "cpu.max.burst"
@@ -74,6 +74,7 @@ func (c FS) cpuLimit(path string) int64 {
 		names = []string{"cpu.max"}
 	}
 
+	// In both cgroup versions, the files together read "QUOTA PERIOD". No limit is a quota of -1 or "max".
 	var text string
 	for _, name := range names {
 		content, _ := os.ReadFile(c.file("cpu", path, name)) // a removed cgroup has no limit

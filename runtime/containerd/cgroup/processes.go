@@ -12,7 +12,7 @@ const MaxPids = 4 << 20
 
 // LimitAllProcesses caps the total number of processes and threads in all containers at three quarters of the host's
 // maximum. That way, the host can still start processes when many containers reach their own limits. parent is the
-// containers' parent cgroup.
+// containers' parent cgroup, and procSysDir is normally /proc/sys.
 func (c FS) LimitAllProcesses(parent, procSysDir string) error {
 	hostMax := int64(MaxPids)
 	for _, name := range []string{"pid_max", "threads-max"} {

@@ -31,8 +31,8 @@ func (c FS) Usage(path string) runtime.Usage {
 	}
 }
 
-// writtenBytes returns how much a cgroup's processes have written to files, including children they have reaped.
-// Sockets and pipes don't count. The cgroup's own I/O counters won't do, because they miss network filesystems.
+// writtenBytes returns how much a cgroup's processes, and the children they have reaped, have written to files. Sockets
+// and pipes don't count. It reads per-process counters, because the cgroup's own I/O counters miss network filesystems.
 func (c FS) writtenBytes(path string) (sum int64) {
 	pids, _ := os.ReadFile(c.file("pids", path, "cgroup.procs")) // a removed cgroup has no processes
 	for pid := range strings.FieldsSeq(string(pids)) {

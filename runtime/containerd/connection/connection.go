@@ -55,9 +55,9 @@ func Open(address string, options ...client.Opt) (*Client, error) {
 	return &Client{Client: c, address: address}, nil
 }
 
-// WrapError prefixes a containerd error with a description, and also wraps the matching error from package runtime,
-// if there is one. A canceled or expired context never becomes runtime.ErrUnavailable. WrapError returns nil if err
-// is nil.
+// WrapError prefixes a containerd error with a description. If package runtime has a matching error, such as
+// runtime.ErrNotFound, the result wraps that too. A canceled or expired context never becomes runtime.ErrUnavailable.
+// WrapError returns nil if err is nil.
 func (c *Client) WrapError(err error, format string, args ...any) error {
 	if err == nil {
 		return nil
@@ -103,8 +103,8 @@ func IsUnavailable(err error) bool {
 	return errdefs.IsUnavailable(err) || strings.Contains(err.Error(), "error reading from server: EOF")
 }
 
-// Native converts a gRPC status to the matching errdefs error, and returns other errors unchanged. Parts of
-// containerd's client return errors that are already converted, and converting them again would lose their class.
+// Native converts a gRPC status to the matching errdefs error, and returns other errors unchanged. Some methods of
+// containerd's client have already converted their errors, and a second conversion would lose the kind of error.
 func Native(err error) error {
 	if _, ok := status.FromError(err); ok {
 		return errgrpc.ToNative(err)

@@ -10,8 +10,8 @@ import (
 )
 
 // gRPC sends each call's deadline to containerd, which may report a timeout just before the caller's own context
-// expires. The interceptors in this file wait for the context, so that callers can rely on ctx.Err to tell why a call
-// failed.
+// expires. The interceptors in this file hold back such an error until the context has expired too, so that callers can
+// rely on ctx.Err to tell why a call failed.
 
 // awaitDeadline returns err unchanged, unless it arrived after ctx's deadline. In that case, it waits for ctx to
 // expire and returns the context's error instead.
