@@ -72,13 +72,13 @@ func (r *Runtime) mountCache(
 func (r *Runtime) findHiddenCache(c *creation, root, target string, oci *specs.Spec) (string, error) {
 	// If target is inside a data directory, the hidden directory is there rather than in the root filesystem.
 	for _, m := range c.spec.Mounts {
-		if m.FromImage && isBelow(target, m.Target) { // the home directory is the data directory
-			data := r.mountSource(c.spec, m.Source, c.ids)
-			below := strings.TrimPrefix(target, path.Clean(m.Target))
-			if resolved, err := tenantfiles.Resolve(data, below); err != nil || resolved != below {
+		if m.FromImage && isBelow(target, m.Target) {
+			dataDir := r.mountSource(c.spec, m.Source, c.ids)
+			subPath := strings.TrimPrefix(target, path.Clean(m.Target))
+			if resolved, err := tenantfiles.Resolve(dataDir, subPath); err != nil || resolved != subPath {
 				return "", errCacheLocation
 			}
-			return filepath.Join(data, below), nil
+			return filepath.Join(dataDir, subPath), nil
 		}
 	}
 
@@ -94,9 +94,9 @@ func (r *Runtime) findHiddenCache(c *creation, root, target string, oci *specs.S
 
 // stageCache mounts the cache at staged, and mounts the entries of the hidden directory on top of it.
 func (r *Runtime) stageCache(c *creation, hidden, staged string) error {
-	first := int(c.ids.first)
+	firstHostID := int(c.ids.first) // the host ID of the container's root user
 	user := c.details.user
-	tree := cacheTree{uid: first + int(user.UID), gid: first + int(user.GID)}
+	tree := cacheTree{uid: firstHostID + int(user.UID), gid: firstHostID + int(user.GID)}
 
 	// Some images start as root and then switch to the user who owns the home directory. Give the cache to that user.
 	if user.UID == 0 {
@@ -122,7 +122,7 @@ func (r *Runtime) stageCache(c *creation, hidden, staged string) error {
 
 	// Each user gets a separate directory. One user couldn't change another's files, and tools like pip ignore a cache
 	// that they don't own.
-	source := filepath.Join(c.spec.Cache, fmt.Sprintf("user-%d-%d", user.UID, tree.uid-first))
+	source := filepath.Join(c.spec.Cache, fmt.Sprintf("user-%d-%d", user.UID, tree.uid-firstHostID))
 	if err := errors.Join(os.MkdirAll(source, 0o700), os.MkdirAll(staged, 0o700)); err != nil {
 		return err
 	}

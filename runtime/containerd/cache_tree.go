@@ -84,15 +84,15 @@ func (t *cacheTree) addLink(dir int, name, target string) {
 
 // showImage makes the image's cache entries visible by mounting each one over the entry with the same name in dir.
 // hidden is the image's cache directory, and relDir is dir's path relative to the top of the cache.
-func (t *cacheTree) showImage(dir int, hidden, below string) error {
-	names := firstNames(filepath.Join(hidden, below), maxCacheEntries+1)
+func (t *cacheTree) showImage(dir int, hidden, relDir string) error {
+	names := firstNames(filepath.Join(hidden, relDir), maxCacheEntries+1)
 	t.entries += len(names)
 	if t.entries > maxCacheEntries {
 		return fmt.Errorf("the image has more than %d entries there", maxCacheEntries)
 	}
 
 	for _, name := range names {
-		entry := path.Join(below, name)
+		entry := path.Join(relDir, name)
 		source := filepath.Join(hidden, entry)
 		info, err := os.Lstat(source)
 		switch {

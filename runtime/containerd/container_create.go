@@ -224,7 +224,7 @@ func (r *Runtime) createTask(ctx context.Context, c *creation) (pid uint32, err 
 		return 0, err
 	}
 
-	missing := findMissingMountPoints(root, &oci)
+	missingMountPoints := findMissingMountPoints(root, &oci) // runc will create these
 	if err := allowPrograms(root); err != nil {
 		return 0, err
 	}
@@ -264,8 +264,8 @@ func (r *Runtime) createTask(ctx context.Context, c *creation) (pid uint32, err 
 		return 0, err
 	}
 
-	if !c.view {
-		markMountPoints(c.spec.Disk, missing)
+	if !c.view { // a view leaves the disk unchanged
+		markMountPoints(c.spec.Disk, missingMountPoints)
 	}
 
 	// If ctx was canceled in the meantime, Create must fail and remove the task.

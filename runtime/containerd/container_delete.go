@@ -40,8 +40,8 @@ func (r *Runtime) removeContainer(ctx context.Context, record containers.Contain
 		return err
 	}
 
-	known, err := r.deleteTask(ctx, record.ID)
-	if err == nil && !known {
+	taskExisted, err := r.deleteTask(ctx, record.ID)
+	if err == nil && !taskExisted {
 		err = r.removeForgottenTask(ctx, record.ID, path)
 	}
 	if err != nil {
@@ -83,7 +83,7 @@ func (r *Runtime) removeContainer(ctx context.Context, record containers.Contain
 // deleteTask waits for containerd to notice that the container's process has exited, and deletes its task. existed is
 // false if containerd has no such task. Calls fail with various errors while containerd cleans up after a dead shim
 // (the process that supervises a container), so deleteTask retries for up to shimCleanupTimeout.
-func (r *Runtime) deleteTask(ctx context.Context, id string) (known bool, err error) {
+func (r *Runtime) deleteTask(ctx context.Context, id string) (existed bool, err error) {
 	service := r.client.TaskService()
 	deadline := time.Now().Add(shimCleanupTimeout)
 	for {

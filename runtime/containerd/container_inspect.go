@@ -42,7 +42,8 @@ func (r *Runtime) getContainer(ctx context.Context, id string) (containers.Conta
 
 // List implements runtime.Runtime. It also unmounts the disks of containers that were deleted outside of berthd.
 func (r *Runtime) List(ctx context.Context) ([]runtime.Container, error) {
-	mapped, err := os.ReadDir(r.cfg.disksDir())
+	// Read the disk mounts before the records, or the disk of a container created in between would look unused.
+	diskMounts, err := os.ReadDir(r.cfg.disksDir())
 	if ignoreNotExist(err) != nil {
 		return nil, fmt.Errorf("list container volume mounts: %w", err)
 	}
@@ -53,7 +54,7 @@ func (r *Runtime) List(ctx context.Context) ([]runtime.Container, error) {
 	if err != nil {
 		return nil, r.client.WrapError(err, "list containers")
 	}
-	r.unmapUnusedDisks(mapped, records)
+	r.unmapUnusedDisks(diskMounts, records)
 
 	response, err := r.client.TaskService().List(ctx, &tasks.ListTasksRequest{})
 	if err != nil {

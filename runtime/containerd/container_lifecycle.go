@@ -27,12 +27,12 @@ func (r *Runtime) Start(ctx context.Context, id string) (runtime.Process, error)
 	}
 
 	process := runtime.Process{Pid: int(pid), StartedAt: time.Now().UTC()}
-	marked := containers.Container{
+	labelUpdate := containers.Container{
 		ID:     id,
 		Labels: map[string]string{startedLabel: process.StartedAt.Format(time.RFC3339Nano)},
 	}
 
-	if _, err := r.client.ContainerService().Update(ctx, marked, "labels."+startedLabel); err != nil {
+	if _, err := r.client.ContainerService().Update(ctx, labelUpdate, "labels."+startedLabel); err != nil {
 		r.cfg.Log.Warn("failed to record container start time", "container", id, "error", err)
 	}
 	return process, nil
@@ -118,11 +118,11 @@ func (r *Runtime) Wait(ctx context.Context, id string) (runtime.Exit, error) {
 
 // describeExit combines an exit code with the state of the container's disk and the counters of its cgroup. cgroupPath
 // is empty if the cgroup is unknown.
-func (r *Runtime) describeExit(id, path string, code uint32, at time.Time) runtime.Exit {
+func (r *Runtime) describeExit(id, cgroupPath string, code uint32, at time.Time) runtime.Exit {
 	exit := runtime.Exit{Known: true, Code: int(code), At: at, Disk: r.diskPressure(id)}
-	if path != "" {
-		exit.OOM = r.cgroups.OOMKills(path) > 0
-		exit.PidsExceeded = r.cgroups.RefusedProcesses(path) > 0
+	if cgroupPath != "" {
+		exit.OOM = r.cgroups.OOMKills(cgroupPath) > 0
+		exit.PidsExceeded = r.cgroups.RefusedProcesses(cgroupPath) > 0
 	}
 	return exit
 }

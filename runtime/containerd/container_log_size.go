@@ -32,10 +32,10 @@ func rotateLog(dir string) error {
 		return err
 	}
 
-	older, err := os.OpenFile(path+".1", os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o640)
+	rotated, err := os.OpenFile(path+".1", os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o640)
 	if err == nil {
-		_, err = io.Copy(older, log)
-		err = errors.Join(err, older.Close())
+		_, err = io.Copy(rotated, log)
+		err = errors.Join(err, rotated.Close())
 	}
 
 	// Truncate the log even if the copy failed, since the disk may be full.

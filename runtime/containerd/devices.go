@@ -112,7 +112,7 @@ func (r *Runtime) injectDevices(spec *specs.Spec, names []string, files *hostFil
 	}
 
 	// CDI adds mounts for the driver's files and then sorts the list. Remember the original mounts to tell them apart.
-	existing := slices.Clone(spec.Mounts)
+	originalMounts := slices.Clone(spec.Mounts)
 	if unknown, err := r.devices.InjectDevices(spec, qualified...); err != nil {
 		if len(unknown) > 0 {
 			return fmt.Errorf("%w: device %q not found on this node", runtime.ErrInvalid, unknown)
@@ -121,7 +121,7 @@ func (r *Runtime) injectDevices(spec *specs.Spec, names []string, files *hostFil
 	}
 
 	for i, mount := range spec.Mounts {
-		if slices.ContainsFunc(existing, func(m specs.Mount) bool { return m.Source == mount.Source }) {
+		if slices.ContainsFunc(originalMounts, func(m specs.Mount) bool { return m.Source == mount.Source }) {
 			continue
 		}
 		spec.Mounts[i].Source = files.pathForAllUsers(mount.Source)

@@ -65,9 +65,9 @@ func recordedUser(dir string) string {
 // directory for that user. So if the image's user is root, a new directory keeps the ownership that it has in the
 // image, and an existing one is chowned to whoever owns the image's directory.
 func (r *Runtime) prepareDataDir(ctx context.Context, root, code string, m runtime.Mount, user specs.User) error {
-	from, stat, inImage := findDir(root, m.Target)
+	imageDir, stat, inImage := findDir(root, m.Target)
 	if _, err := os.Lstat(m.Source); errors.Is(err, fs.ErrNotExist) {
-		if err := createDataDir(ctx, m.Source, from, code, inImage); err != nil {
+		if err := createDataDir(ctx, m.Source, imageDir, code, inImage); err != nil {
 			return fmt.Errorf("copy image files to volume: %w", err)
 		}
 	}
@@ -77,7 +77,8 @@ func (r *Runtime) prepareDataDir(ctx context.Context, root, code string, m runti
 		owner = specs.User{UID: stat.Uid, GID: stat.Gid}
 	}
 
-	if user.UID != 0 || recordedUser(m.Source) != "" {
+	keepImageOwnership := user.UID == 0 && recordedUser(m.Source) == "" // a new directory has no recorded user
+	if !keepImageOwnership {
 		if err := r.changeOwner(ctx, m.Source, owner); err != nil {
 			return err
 		}
@@ -100,7 +101,8 @@ func recordUser(dir, value string) error {
 func (r *Runtime) changeOwner(ctx context.Context, dir string, owner specs.User) error {
 	stored, _ := r.chowns.LoadAndDelete(dir)
 	chown, ok := stored.(*tenantfiles.Chown)
-	if !ok || chown.UID != owner.UID || recordedUser(dir) != changingUser {
+	canResume := ok && chown.UID == owner.UID && recordedUser(dir) == changingUser
+	if !canResume {
 		chown = &tenantfiles.Chown{UID: owner.UID, GID: owner.GID}
 	}
 	if err := recordUser(dir, changingUser); err != nil {
@@ -128,14 +130,14 @@ func (r *Runtime) changeOwner(ctx context.Context, dir string, owner specs.User)
 // createDataDir creates dir. If inImage is true, dir is a copy of imageDir, minus any files that would hide uploaded
 // ones in code. Otherwise dir is empty. The directory is built under a temporary name and renamed once it's synced, so
 // a crash can't leave it incomplete.
-func createDataDir(ctx context.Context, dir, from, code string, inImage bool) error {
+func createDataDir(ctx context.Context, dir, imageDir, code string, inImage bool) error {
 	work := dir + ".new"
 	if err := removeTree(ctx, work); err != nil {
 		return err
 	}
 
 	if inImage {
-		err := continuity.CopyDir(work, from)
+		err := continuity.CopyDir(work, imageDir)
 		if err == nil && code != "" {
 			err = uncoverCode(ctx, work, code)
 		}

@@ -52,8 +52,8 @@ func (r *Runtime) unmapDisk(id string) error {
 // unmapUnusedDisks removes the disk mounts of containers that were deleted outside of berthd. diskMounts lists the
 // entries in disksDir, and records lists the existing containers. The caller must read them in that order, or a
 // container created in between would look deleted.
-func (r *Runtime) unmapUnusedDisks(mapped []os.DirEntry, records []containers.Container) {
-	for _, entry := range mapped {
+func (r *Runtime) unmapUnusedDisks(diskMounts []os.DirEntry, records []containers.Container) {
+	for _, entry := range diskMounts {
 		id := entry.Name()
 		if slices.ContainsFunc(records, func(c containers.Container) bool { return c.ID == id }) {
 			continue
@@ -70,8 +70,8 @@ func (r *Runtime) mountSource(spec runtime.Spec, source string, ids idMapping) s
 	if spec.Code != "" && source == filepath.Join(spec.Disk, runtime.DiskData) {
 		return r.dataPath(spec.ID) // the data directory merged with the uploaded code
 	}
-	if below, ok := strings.CutPrefix(source, spec.Disk+"/"); ok && spec.Disk != "" {
-		return filepath.Join(r.diskPath(spec, ids), below)
+	if relative, onDisk := strings.CutPrefix(source, spec.Disk+"/"); onDisk && spec.Disk != "" {
+		return filepath.Join(r.diskPath(spec, ids), relative)
 	}
 	return source
 }

@@ -251,9 +251,9 @@ func (e *execution) kill(ctx context.Context) {
 		_ = unix.Kill(-e.pid, unix.SIGHUP)
 		_ = unix.Kill(-e.pid, unix.SIGCONT) // a stopped process can't handle SIGHUP
 
-		hangingUp, cancel := context.WithTimeout(ctx, hangUpTimeout)
-		defer cancel()
-		e.waitForExit(hangingUp)
+		hangUpCtx, cancelHangUp := context.WithTimeout(ctx, hangUpTimeout)
+		defer cancelHangUp()
+		e.waitForExit(hangUpCtx)
 	}
 
 	if e.isAlive() {

@@ -61,9 +61,9 @@ func (o *helperOutput) Write(p []byte) (int, error) {
 func (r *Runtime) setUser(
 	ctx context.Context, record containers.Container, p *specs.Process, spec process.ExecSpec,
 ) error {
-	lookUp := *p
-	lookUp.Cwd = "/" // the container's user may not have access to p's directory
-	output, code, err := r.askHelper(ctx, record, lookUp, "user", spec.User)
+	helperProcess := *p
+	helperProcess.Cwd = "/" // the container's user may not have access to p's directory
+	output, code, err := r.askHelper(ctx, record, helperProcess, "user", spec.User)
 	if err != nil {
 		return err
 	}
@@ -113,10 +113,13 @@ func (r *Runtime) explainFailure(
 		lineEnd = "\r\n"
 	}
 
-	if errors.Is(err, runtime.ErrInvalid) {
+	switch {
+	case errors.Is(err, runtime.ErrInvalid): // runc couldn't start the command
 		code = diagnose.ExitCannotRun
-	} else if err != nil || out == nil {
+	case err != nil: // the command isn't at fault
 		return err
+	case out == nil: // there's nowhere to write an explanation
+		return nil
 	}
 
 	// Only run the helper if the command names a file that could have caused this exit code.

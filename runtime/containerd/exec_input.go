@@ -37,7 +37,8 @@ func (e *execution) copyInput(ctx context.Context, input io.Reader, fail func(er
 		}
 	}
 
-	if e.pipes.stderrPath == "" { // only a terminal has no separate stderr
+	isTerminal := e.pipes.stderrPath == "" // only a terminal has no separate stderr
+	if isTerminal {
 		e.endTerminalInput(endsWithNewline)
 		return
 	}

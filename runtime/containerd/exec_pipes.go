@@ -57,7 +57,8 @@ type pipes struct {
 	discarding atomic.Bool    // the caller doesn't want any more output
 }
 
-func newPipes(dir string, terminal, input bool) (_ *pipes, err error) {
+// newPipes creates an exec process's FIFOs in dir. A process on a terminal has no separate stderr.
+func newPipes(dir string, terminal, hasInput bool) (_ *pipes, err error) {
 	p := &pipes{}
 	defer func() {
 		if err != nil {
@@ -77,7 +78,7 @@ func newPipes(dir string, terminal, input bool) (_ *pipes, err error) {
 		}
 	}
 
-	if input {
+	if hasInput {
 		p.stdinPath, p.stdinRead, p.stdin, err = makePipe(dir, stdinName)
 	}
 	return p, err
@@ -229,7 +230,8 @@ func (p *pipes) copyStream(w io.Writer, output *os.File) error {
 
 		// A timeout normally means that the process has exited and the pipe has gone quiet. But keep reading if
 		// markExited interrupted a read that began before the exit, or if data arrived at the last moment.
-		if errors.Is(err, os.ErrDeadlineExceeded) && (!exited || unreadBytes(output) > 0) {
+		timedOut := errors.Is(err, os.ErrDeadlineExceeded)
+		if timedOut && (!exited || unreadBytes(output) > 0) {
 			continue
 		}
 

@@ -36,19 +36,19 @@ func validateExec(spec process.ExecSpec) error {
 		return fmt.Errorf("%w: user name is too long (max %d bytes)", runtime.ErrInvalid, maxUser)
 	}
 
-	texts := append(slices.Clone(spec.Command), spec.Dir, spec.User)
+	allStrings := append(slices.Clone(spec.Command), spec.Dir, spec.User) // checked for NUL bytes below
 	for _, v := range spec.Env {
 		if v.Name == "" || strings.ContainsRune(v.Name, '=') {
 			return fmt.Errorf("%w: bad environment variable name %q", runtime.ErrInvalid, v.Name)
 		}
-		texts = append(texts, v.Name, v.Value)
+		allStrings = append(allStrings, v.Name, v.Value)
 	}
 
 	if spec.Dir != "" && !path.IsAbs(spec.Dir) {
 		return fmt.Errorf("%w: directory %q must be absolute", runtime.ErrInvalid, spec.Dir)
 	}
 
-	for _, text := range texts {
+	for _, text := range allStrings {
 		if strings.ContainsRune(text, 0) {
 			return fmt.Errorf("%w: %q contains a NUL byte", runtime.ErrInvalid, text)
 		}

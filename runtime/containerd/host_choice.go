@@ -60,14 +60,14 @@ func makeChoice(ctx context.Context, choice Choice, dataDir string, log *slog.Lo
 // checkSettings returns an error if the configured settings contradict the choice. Empty and default settings are
 // always allowed.
 func (c *Choice) checkSettings(want Choice, dataDir string) error {
-	settings := []struct{ key, want, fallback, chosen string }{
+	settings := []struct{ key, want, defaultValue, chosen string }{
 		{"address", want.Address, "", c.Address},
 		{"cgroup_parent", want.CgroupParent, DefaultCgroupParent, c.CgroupParent},
 		{"namespace", want.Namespace, DefaultNamespace, cmp.Or(c.Namespace, DefaultNamespace)},
 	}
 
 	for _, s := range settings {
-		if s.want != "" && s.want != s.fallback && s.want != s.chosen {
+		if s.want != "" && s.want != s.defaultValue && s.want != s.chosen {
 			return message.Errorf("can't change containerd.%s to %s: data directory %s already uses %s",
 				s.key, s.want, dataDir, s.chosen).
 				Advise("Remove the setting")

@@ -71,14 +71,15 @@ func (h *hostFiles) pathForAllUsers(file string) string {
 		return file // runc reports a missing file
 	}
 
-	needed := fs.FileMode(0o444)
-	if info.Mode()&0o100 != 0 {
-		needed = 0o555
+	const ownerExecute = 0o100
+	neededMode := fs.FileMode(0o444)
+	if info.Mode()&ownerExecute != 0 {
+		neededMode = 0o555
 	}
-	if info.Mode()&needed == needed {
+	if info.Mode()&neededMode == neededMode {
 		return file
 	}
-	return h.add(needed, func(path string) error { return copyFile(file, path) })
+	return h.add(neededMode, func(path string) error { return copyFile(file, path) })
 }
 
 // mount creates the copies. The caller must call unmount once runc has created the container, or if mount fails.

@@ -59,17 +59,17 @@ func (r *Runtime) Info(ctx context.Context) (runtime.Info, error) {
 		return info, err
 	}
 
-	if known := breakouts(info.Version, info.Runc); known != "" {
-		known = fmt.Sprintf("runtime at %s has known container escape vulnerabilities: %s", r.cfg.Address, known)
+	if escapes := breakouts(info.Version, info.Runc); escapes != "" {
+		warning := fmt.Sprintf("runtime at %s has known container escape vulnerabilities: %s", r.cfg.Address, escapes)
 		if !r.cfg.AllowInsecure {
-			return info, message.Errorf("%w: %s", runtime.ErrInsecure, known).
+			return info, message.Errorf("%w: %s", runtime.ErrInsecure, warning).
 				Advise("Upgrade to a fixed version, or set containerd.allow_insecure_runtime to use it anyway")
 		}
 
 		if info.Weakness != "" {
 			info.Weakness += "; "
 		}
-		info.Weakness += known
+		info.Weakness += warning
 	}
 	return info, nil
 }

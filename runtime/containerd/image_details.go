@@ -47,17 +47,17 @@ const maxResolvedHome = 1024
 const maxDetails = 128
 
 // findImage returns a local image and its details. If wantDigest isn't empty, it must match the image's digest.
-func (r *Runtime) findImage(ctx context.Context, reference, wanted string) (images.Image, *imageDetails, error) {
+func (r *Runtime) findImage(ctx context.Context, reference, wantDigest string) (images.Image, *imageDetails, error) {
 	image, err := r.client.ImageService().Get(ctx, reference)
 	if err != nil {
 		return images.Image{}, nil, r.client.WrapError(err, "look up image %q on this node", reference)
 	}
 
 	digest := image.Target.Digest
-	if wanted != "" && digest.String() != wanted {
+	if wantDigest != "" && digest.String() != wantDigest {
 		return images.Image{}, nil, message.Errorf(
 			"image %s has digest %s on this node, but the container needs %s: %w",
-			reference, digest, wanted, runtime.ErrNotFound,
+			reference, digest, wantDigest, runtime.ErrNotFound,
 		).Advise("Import the matching image")
 	}
 

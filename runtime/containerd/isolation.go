@@ -112,16 +112,16 @@ func openIDTable(cfg Config) (table *idTable, weakness string, err error) {
 		return nil, "", fmt.Errorf("isolation.user_namespace must be auto, require or off (got %q)", wanted)
 	}
 
-	missing := missingUserNamespaces()
-	if missing == "" {
+	unsupportedReason := missingUserNamespaces()
+	if unsupportedReason == "" {
 		table, err = newIDTable(cfg.IDs, idOwner(cfg.Address, cfg.Namespace))
 		return table, "", err
 	}
 	if wanted == UserNamespacesRequire {
 		return nil, "", fmt.Errorf("%w: isolation.user_namespace is set to require, but %s",
-			runtime.ErrInsecure, missing)
+			runtime.ErrInsecure, unsupportedReason)
 	}
-	return nil, consequence + missing, nil
+	return nil, consequence + unsupportedReason, nil
 }
 
 // missingUserNamespaces returns why this host can't give containers user namespaces, or "" if it can.

@@ -38,12 +38,12 @@ func (r *Runtime) rootFS(ctx context.Context, c *creation) (files mount.Mount, e
 		return files, err
 	}
 
-	disk := r.diskPath(spec, c.ids)
+	mappedDisk := r.diskPath(spec, c.ids) // the same as spec.Disk if there's no user namespace
 	switch {
 	case spec.Disk == "":
 		return c.layers[0], nil // an overlayfs snapshot consists of a single mount
 	case c.view:
-		files = viewOf(c.layers[0], spec.Disk, disk)
+		files = viewOf(c.layers[0], spec.Disk, mappedDisk)
 	default:
 		if err := r.prepareRootLayer(ctx, c); err != nil {
 			return files, fmt.Errorf("prepare root layer: %w", err)
@@ -51,11 +51,11 @@ func (r *Runtime) rootFS(ctx context.Context, c *creation) (files mount.Mount, e
 		if err := r.prepareDataDirs(ctx, spec, c.layers, c.details.user); err != nil {
 			return files, err
 		}
-		files = overlay(c.layers, filepath.Join(disk, runtime.DiskRoot), c.ids)
+		files = overlay(c.layers, filepath.Join(mappedDisk, runtime.DiskRoot), c.ids)
 	}
 
 	if c.ids.isUsed() {
-		err = r.mapDisk(spec.Disk, disk, c.ids)
+		err = r.mapDisk(spec.Disk, mappedDisk, c.ids)
 	}
 	return files, err
 }
@@ -66,13 +66,13 @@ var foreignLayerOptions = []string{"index=off", "metacopy=off", "redirect_dir=no
 
 // overlay returns the mount for a root filesystem that has a read-only snapshot's layers at the bottom, and the root
 // layer in rootLayerDir on top.
-func overlay(layers []mount.Mount, root string, ids idMapping) mount.Mount {
+func overlay(layers []mount.Mount, rootLayerDir string, ids idMapping) mount.Mount {
 	m := mount.Mount{
 		Type:   "overlay",
 		Source: "overlay",
 		Options: []string{
-			"upperdir=" + filepath.Join(root, runtime.LayerUpper),
-			"workdir=" + filepath.Join(root, runtime.LayerWork),
+			"upperdir=" + filepath.Join(rootLayerDir, runtime.LayerUpper),
+			"workdir=" + filepath.Join(rootLayerDir, runtime.LayerWork),
 		},
 	}
 

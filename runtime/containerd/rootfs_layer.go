@@ -108,8 +108,8 @@ func (r *Runtime) prepareRootLayer(ctx context.Context, c *creation) error {
 func (r *Runtime) completeRootLayer(ctx context.Context, c *creation) error {
 	// scratchDir only ever holds an unfinished new layer or a disposable one, so it's safe to delete.
 	disk := c.spec.Disk
-	fresh := filepath.Join(disk, scratchDir)
-	if err := removeTree(ctx, fresh); err != nil {
+	scratch := filepath.Join(disk, scratchDir)
+	if err := removeTree(ctx, scratch); err != nil {
 		return err
 	}
 
@@ -123,16 +123,16 @@ func (r *Runtime) completeRootLayer(ctx context.Context, c *creation) error {
 	current := filepath.Join(disk, runtime.DiskRoot)
 	if !exists(current) {
 		disposable := c.spec.Root == runtime.RootDelete
-		if err := makeRootLayer(fresh, c.details.layerBase(), disposable); err != nil {
+		if err := makeRootLayer(scratch, c.details.layerBase(), disposable); err != nil {
 			return err
 		}
 
 		// Without a sync, a power failure could leave the files that record the base empty. The layer would then match
 		// no image, and the user's files would be set aside.
-		if err := durablefile.SyncFilesystem(fresh); err != nil {
+		if err := durablefile.SyncFilesystem(scratch); err != nil {
 			return err
 		}
-		if err := os.Rename(fresh, current); err != nil {
+		if err := os.Rename(scratch, current); err != nil {
 			return err
 		}
 	}

@@ -61,15 +61,15 @@ func allowPrograms(root string) error {
 // options specify. It returns an overlay that uses the mapped layers, or the original if it needs no mapping.
 // containerd could do this too, but it would start a process to create a new user namespace every time.
 func (r *Runtime) mapLayers(overlay mount.Mount, target string) (mount.Mount, error) {
-	values := map[string]string{}
-	others := []string{}
+	values := map[string]string{} // the options that mapLayers handles itself
+	otherOptions := []string{}
 	for _, option := range overlay.Options {
 		name, value, _ := strings.Cut(option, "=")
 		switch name {
 		case "uidmap", "gidmap", "lowerdir":
 			values[name] = value
 		default:
-			others = append(others, option)
+			otherOptions = append(otherOptions, option)
 		}
 	}
 
@@ -99,6 +99,6 @@ func (r *Runtime) mapLayers(overlay mount.Mount, target string) (mount.Mount, er
 		layers[i] = filepath.Join(target, strings.TrimPrefix(layer, parent))
 	}
 
-	overlay.Options = append(others, "lowerdir="+strings.Join(layers, ":"))
+	overlay.Options = append(otherOptions, "lowerdir="+strings.Join(layers, ":"))
 	return overlay, nil
 }

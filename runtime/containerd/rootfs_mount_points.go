@@ -26,7 +26,7 @@ var kernelDirs = []string{"/proc", "/sys", "/dev"}
 // which runc would follow. A mount point's path also can't pass through an earlier mount, because that mount hides the
 // files under root that this check looks at.
 func checkMountPoints(root string, spec *specs.Spec) error {
-	used := slices.Clone(kernelDirs)
+	occupied := slices.Clone(kernelDirs) // the resolved paths of the mounts so far
 	for _, mount := range spec.Mounts {
 		target := path.Clean(mount.Destination)
 		if slices.ContainsFunc(kernelDirs, func(dir string) bool { return isBelow(target, dir) }) {
@@ -41,7 +41,8 @@ func checkMountPoints(root string, spec *specs.Spec) error {
 			continue
 		}
 
-		resolved, err := tenantfiles.Resolve(root, target, used...)
+		// The path must not lead through an earlier mount.
+		resolved, err := tenantfiles.Resolve(root, target, occupied...)
 		if reached, ok := errors.AsType[*tenantfiles.MountError](err); ok {
 			return newMountPointError(target, reached.Mount, reached.Mount)
 		}
@@ -49,12 +50,13 @@ func checkMountPoints(root string, spec *specs.Spec) error {
 			return fmt.Errorf("%w: can't use mount point %s: %w", runtime.ErrInvalid, target, err)
 		}
 
-		for _, other := range used {
+		// The mount must not hide an earlier one either.
+		for _, other := range occupied {
 			if isBelow(other, resolved) {
 				return newMountPointError(target, resolved, other)
 			}
 		}
-		used = append(used, resolved)
+		occupied = append(occupied, resolved)
 	}
 
 	// While runc is starting the process, paths in /proc can lead out of the container.

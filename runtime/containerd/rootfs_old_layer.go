@@ -31,8 +31,8 @@ const maxHomes = 100
 
 // retireOldLayer moves the user's files out of runtime.DiskOldRoot, if it exists, and then removes it.
 func (r *Runtime) retireOldLayer(ctx context.Context, c *creation) error {
-	old := filepath.Join(c.spec.Disk, runtime.DiskOldRoot)
-	if !exists(old) {
+	oldLayer := filepath.Join(c.spec.Disk, runtime.DiskOldRoot)
+	if !exists(oldLayer) {
 		return nil
 	}
 
@@ -48,7 +48,7 @@ func (r *Runtime) retireOldLayer(ctx context.Context, c *creation) error {
 
 	// The remaining changes are never deleted here, because only the user knows whether they still matter.
 	previous := filepath.Join(c.spec.Disk, runtime.DiskPrevious)
-	if err := setAside(filepath.Join(old, runtime.LayerUpper), previous); err != nil {
+	if err := setAside(filepath.Join(oldLayer, runtime.LayerUpper), previous); err != nil {
 		return fmt.Errorf("move old files aside: %w", err)
 	}
 
@@ -59,7 +59,7 @@ func (r *Runtime) retireOldLayer(ctx context.Context, c *creation) error {
 	}
 
 	// All that's left is the layer's own bookkeeping.
-	return removeTree(ctx, old)
+	return removeTree(ctx, oldLayer)
 }
 
 // keepHomes moves home directories from the old layer to the new one. The home of the old image's user becomes the home

@@ -47,11 +47,11 @@ func (c *creation) chooseView() {
 
 // viewOf returns the mount of a writable snapshot, with the disk's root layers in place of the image's layers.
 // mappedDisk is the path through which the container reaches the disk (see diskPath).
-func viewOf(snapshot mount.Mount, disk, mapped string) mount.Mount {
+func viewOf(snapshot mount.Mount, disk, mappedDisk string) mount.Mount {
 	var layers []string
 	for _, layer := range []string{runtime.DiskRoot, runtime.DiskOldRoot} {
 		if exists(filepath.Join(disk, layer, runtime.LayerUpper)) {
-			layers = append(layers, filepath.Join(mapped, layer, runtime.LayerUpper))
+			layers = append(layers, filepath.Join(mappedDisk, layer, runtime.LayerUpper))
 		}
 	}
 
@@ -59,10 +59,12 @@ func viewOf(snapshot mount.Mount, disk, mapped string) mount.Mount {
 		return snapshot
 	}
 
-	writable := slices.DeleteFunc(slices.Clone(snapshot.Options), func(option string) bool {
-		return !strings.HasPrefix(option, "upperdir=") && !strings.HasPrefix(option, "workdir=")
+	// Keep only the options for the snapshot's writable layer.
+	options := slices.DeleteFunc(slices.Clone(snapshot.Options), func(option string) bool {
+		forWritableLayer := strings.HasPrefix(option, "upperdir=") || strings.HasPrefix(option, "workdir=")
+		return !forWritableLayer
 	})
 
-	snapshot.Options = slices.Concat(writable, foreignLayerOptions, []string{"lowerdir=" + strings.Join(layers, ":")})
+	snapshot.Options = slices.Concat(options, foreignLayerOptions, []string{"lowerdir=" + strings.Join(layers, ":")})
 	return snapshot
 }

@@ -34,8 +34,8 @@ func (r *Runtime) FindSecretsOnDisk(
 		return nil, fmt.Errorf("%w: container %s has no volume", runtime.ErrInvalid, container)
 	}
 
-	code := record.Labels[codeLabel]
-	if code == "" {
+	uploadDir := record.Labels[codeLabel] // the files that the user uploaded, if any
+	if uploadDir == "" {
 		return layerdiff.FindSecrets(ctx, r.cfg.Helper, disk, search)
 	}
 
@@ -47,7 +47,7 @@ func (r *Runtime) FindSecretsOnDisk(
 		return nil, err
 	}
 
-	err = r.withDataDir(disk, code, func(dir string) error {
+	err = r.withDataDir(disk, uploadDir, func(dir string) error {
 		inData, err := layerdiff.FindSecrets(ctx, r.cfg.Helper, dir, search)
 		for _, finding := range inData {
 			finding.File = "/" + runtime.DiskData + finding.File

@@ -103,8 +103,8 @@ func (r *Runtime) cloneShare(dir *os.File, readOnly bool, user runtime.User) (tr
 	}
 	defer namespace.Close()
 
-	mapped := unix.MountAttr{Attr_set: unix.MOUNT_ATTR_IDMAP, Userns_fd: uint64(namespace.Fd())}
-	if err := unix.MountSetattr(tree, "", unix.AT_EMPTY_PATH|unix.AT_RECURSIVE, &mapped); err != nil {
+	idMapAttr := unix.MountAttr{Attr_set: unix.MOUNT_ATTR_IDMAP, Userns_fd: uint64(namespace.Fd())}
+	if err := unix.MountSetattr(tree, "", unix.AT_EMPTY_PATH|unix.AT_RECURSIVE, &idMapAttr); err != nil {
 		return tree, false, nil // the filesystem doesn't support ID mapping
 	}
 	return tree, !ownedByRoot, nil
@@ -209,7 +209,8 @@ func (r *Runtime) mountShare(m runtime.Mount, target string, user runtime.User) 
 
 	if !m.ReadOnly {
 		// Don't rely on a cached result, because an NFS export's options can change at any time.
-		if err := r.checkWriters(dir, mapped, false); err != nil {
+		const useCache = false
+		if err := r.checkWriters(dir, mapped, useCache); err != nil {
 			return err
 		}
 	}

@@ -80,7 +80,8 @@ func (r *Runtime) CheckShare(path string, readOnly bool) (info runtime.ShareInfo
 	}
 
 	if !readOnly {
-		return info, r.checkWriters(dir, mapped, true)
+		const useCache = true // this check runs periodically, and shouldn't write to the share every time
+		return info, r.checkWriters(dir, mapped, useCache)
 	}
 
 	const readableByAll = unix.S_IROTH | unix.S_IXOTH

@@ -44,14 +44,15 @@ func (r *Runtime) checkSquash(dir *os.File, useCache bool) error {
 
 	share := squashedShare{device: stat.Dev, inode: stat.Ino, uid: stat.Uid, gid: stat.Gid}
 	cached, _ := r.squashedShares.Load(dir.Name())
-	if useCache && cached == share {
+	passedBefore := cached == share
+	if useCache && passedBefore {
 		return nil
 	}
 
 	// The probe fails on a full share, but users need a container to delete files from it. Trust an earlier success.
 	err := probeSquash(dir, &stat)
 	full := errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT)
-	if err == nil || (full && cached == share) {
+	if err == nil || (full && passedBefore) {
 		r.squashedShares.Store(dir.Name(), share)
 		return nil
 	}
@@ -96,7 +97,8 @@ func probeSquash(dir *os.File, owner *unix.Stat_t) error {
 		_ = unix.Fchmod(private, 0o700)
 
 		check := func() error { return checkNewOwner(private, owner) }
-		if err := asUser(unusedID-1, check); err != nil {
+		const secondUnusedID = unusedID - 1
+		if err := asUser(secondUnusedID, check); err != nil {
 			return err
 		}
 		return asUser(0, check)

@@ -148,10 +148,10 @@ func Spawn(ctx context.Context, cfg SpawnConfig) (address string, err error) {
 // also enables that unit, so that containerd starts at boot. Otherwise it uses a transient unit.
 func startService(ctx context.Context, cfg SpawnConfig, binary, address string, timeout time.Duration) error {
 	command := []string{"systemctl", "enable", "--now", cfg.Unit}
-	log := "journalctl -u " + cfg.Unit
+	logLocation := "journalctl -u " + cfg.Unit // a command or a file, for the error message
 	if cfg.Unit == "" {
-		log = filepath.Join(filepath.Dir(address), logName)
-		command = transientUnitCommand(binary, log)
+		logLocation = filepath.Join(filepath.Dir(address), logName)
+		command = transientUnitCommand(binary, logLocation)
 	}
 
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...) // #nosec G204 -- programs of systemd
@@ -161,7 +161,7 @@ func startService(ctx context.Context, cfg SpawnConfig, binary, address string, 
 	}
 	if err != nil {
 		return message.Errorf("systemd failed to start %s: %w: %s", binary, err, bytes.TrimSpace(out)).
-			Advise("For details, see %s", log)
+			Advise("For details, see %s", logLocation)
 	}
 
 	cfg.Log.Info("started bundled containerd", "unit", cfg.Unit, "address", address)

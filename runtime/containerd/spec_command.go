@@ -146,5 +146,6 @@ func addInitCapabilities(p *specs.Process, hasPrelude bool) {
 func addDriverPrelude(p *specs.Process) {
 	dirs := strings.Join(driverDirs(p.Env), ":")
 	addPrelude(p, []string{"driver", dirs})
-	addInitCapabilities(p, true)
+	const hasPrelude = true
+	addInitCapabilities(p, hasPrelude)
 }

@@ -37,9 +37,9 @@ func environment(image *imageDetails, spec runtime.Spec) ([]string, error) {
 		defaults = append(defaults, "USER="+strconv.Itoa(int(image.user.UID)))
 	}
 
-	base := mergeEnv(defaults, image.config.Env)
+	imageEnv := mergeEnv(defaults, image.config.Env)
 	pwd := "PWD=" + workDir(image, spec)
-	requested, err := expandEnv(append([]string{pwd}, base...), spec)
+	requested, err := expandEnv(append([]string{pwd}, imageEnv...), spec)
 	if err != nil {
 		return nil, err
 	}
@@ -48,19 +48,19 @@ func environment(image *imageDetails, spec runtime.Spec) ([]string, error) {
 	// those variables, so drop them if the image has any OpenAI settings of its own.
 	token := envValue(requested, "BERTH_TOKEN")
 	usesOpenAIDefaults := token != "" && slices.Contains(spec.Env, "OPENAI_API_KEY="+token)
-	if usesOpenAIDefaults && slices.ContainsFunc(base, runtime.IsOpenAIVariable) {
+	if usesOpenAIDefaults && slices.ContainsFunc(imageEnv, runtime.IsOpenAIVariable) {
 		requested = slices.DeleteFunc(slices.Clone(requested), runtime.IsOpenAIVariable)
 	}
 
-	env := mergeEnv(base, requested)
+	env := mergeEnv(imageEnv, requested)
 
 	// An image that was built by the setup commands in berth.yaml records the PATH that the user requested for them. If
 	// the same PATH is requested now, the image's PATH already includes it, and applying it again could hide a Python
 	// environment that the setup activated. So keep the image's PATH, and only append directories that are new, which
 	// happens if $PWD has changed.
 	requestedPath := envValue(spec.Env, "PATH")
-	if requestedPath != "" && requestedPath == envValue(base, setupcache.PathVariable) {
-		dirs := strings.Split(envValue(base, "PATH"), ":")
+	if requestedPath != "" && requestedPath == envValue(imageEnv, setupcache.PathVariable) {
+		dirs := strings.Split(envValue(imageEnv, "PATH"), ":")
 		for dir := range strings.SplitSeq(envValue(requested, "PATH"), ":") {
 			if !slices.Contains(dirs, dir) {
 				dirs = append(dirs, dir)

@@ -13,9 +13,12 @@ import (
 // the setup commands from a project's berth.yaml, and is then saved as an image for later containers to use.
 // guest/setup/DESIGN.md has the details.
 func addSetup(p *specs.Process, spec runtime.Spec, image *imageDetails) {
+	runsSetup := setupcache.IsCommand(spec.Args) && setupcache.IsCommand(p.Args)
+
 	switch {
-	case setupcache.IsCommand(spec.Args) && setupcache.IsCommand(p.Args):
-		// Pass the image's user to the setup in a variable, since the process itself starts as root.
+	case runsSetup:
+		// A setup starts as root, so pass it the image's user in a variable. Also pass the PATH that the user
+		// requested, before expansion.
 		user := fmt.Sprintf("%s=%d,%d", setupcache.UserVariable, p.User.UID, p.User.GID)
 		for _, group := range p.User.AdditionalGids {
 			user += fmt.Sprintf(",%d", group)
@@ -27,6 +30,7 @@ func addSetup(p *specs.Process, spec runtime.Spec, image *imageDetails) {
 	case spec.Dir != "" && envValue(image.config.Env, setupcache.ImageVariable) != "":
 		// The image came from a setup. Before the command starts, berth-helper restores the files that the setup built.
 		addPrelude(p, []string{"restore", spec.Dir})
-		addInitCapabilities(p, true)
+		const hasPrelude = true
+		addInitCapabilities(p, hasPrelude)
 	}
 }

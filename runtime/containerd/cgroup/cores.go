@@ -41,19 +41,19 @@ func (c FS) AssignCores(path string, milli int64, offered, near cpuset.CPUSet) (
 
 // assignCores is like AssignCores, but fails with fs.ErrNotExist on a host without the cpuset controller.
 func (c FS) assignCores(path string, milli int64, offered, near cpuset.CPUSet) (cpuset.CPUSet, error) {
-	all, err := c.cores(filepath.Dir(path))
+	candidates, err := c.cores(filepath.Dir(path))
 	if err != nil {
 		return cpuset.New(), err
 	}
 
-	// The offered cores are the ones berthd itself runs on. Ignore them if the operator has put berthd and the
-	// containers on entirely different cores.
-	if both := all.Intersection(offered); !both.IsEmpty() {
-		all = both
+	// Narrow the parent cgroup's cores to the offered ones, which are those that berthd itself runs on. If the two sets
+	// don't overlap, the operator has put berthd and the containers on different cores, so keep the parent's.
+	if overlap := candidates.Intersection(offered); !overlap.IsEmpty() {
+		candidates = overlap
 	}
 
-	siblings, host := c.otherClaims(path, all)
-	chosen := chooseCores(milli, all, near, coreLoads(siblings), coreLoads(host))
+	siblingClaims, hostClaims := c.otherClaims(path, candidates)
+	chosen := chooseCores(milli, candidates, near, coreLoads(siblingClaims), coreLoads(hostClaims))
 	return chosen, writeExisting(c.file("cpuset", path, "cpuset.cpus"), chosen.String())
 }
 
@@ -77,7 +77,7 @@ func ReadCores(file string) (cpuset.CPUSet, error) {
 
 // otherClaims returns the claims of path's sibling cgroups, and those of every cgroup on the host except path. It
 // skips cgroups that can run on all of the candidate cores, because they load each core equally.
-func (c FS) otherClaims(path string, all cpuset.CPUSet) (siblings, host []claim) {
+func (c FS) otherClaims(path string, candidates cpuset.CPUSet) (siblings, host []claim) {
 	var visit func(group string)
 	visit = func(group string) {
 		cores, err := c.cores(group)
@@ -88,7 +88,7 @@ func (c FS) otherClaims(path string, all cpuset.CPUSet) (siblings, host []claim)
 			return
 		}
 
-		pinned := !cores.IsEmpty() && !all.IsSubsetOf(cores)
+		pinned := !cores.IsEmpty() && !candidates.IsSubsetOf(cores)
 		if pinned {
 			processes, _ := os.ReadFile(c.file("cpuset", group, "cgroup.procs")) // a removed cgroup has none
 			if len(processes) > 0 {
@@ -116,10 +116,10 @@ func (c FS) otherClaims(path string, all cpuset.CPUSet) (siblings, host []claim)
 // contended cores first. For example, a claim for 2.5 cores that's pinned to three cores fills two of them, and the
 // remaining half goes to the core that appears in the most claims.
 func coreLoads(claims []claim) map[int]int64 {
-	users := map[int]int{} // number of claims on each core
+	claimCount := map[int]int{} // by core
 	for _, c := range claims {
 		for _, core := range c.cores.List() {
-			users[core]++
+			claimCount[core]++
 		}
 	}
 
@@ -127,7 +127,7 @@ func coreLoads(claims []claim) map[int]int64 {
 	for _, c := range claims {
 		cores := c.cores.List()
 		left := c.milli
-		slices.SortStableFunc(cores, func(a, b int) int { return users[a] - users[b] })
+		slices.SortStableFunc(cores, func(a, b int) int { return claimCount[a] - claimCount[b] })
 		for _, core := range cores {
 			part := min(left, wholeCore)
 			loads[core] += part
@@ -144,7 +144,7 @@ func coreLoads(claims []claim) map[int]int64 {
 //  3. a core in near;
 //  4. the highest load, so that fractions share a core and whole cores stay free;
 //  5. the lowest number, because Linux numbers one hardware thread of each physical core first.
-func chooseCores(milli int64, all, near cpuset.CPUSet, siblingLoads, hostLoads map[int]int64) cpuset.CPUSet {
+func chooseCores(milli int64, candidates, near cpuset.CPUSet, siblingLoads, hostLoads map[int]int64) cpuset.CPUSet {
 	distance := func(core int) int {
 		if near.Contains(core) {
 			return 0
@@ -153,13 +153,12 @@ func chooseCores(milli int64, all, near cpuset.CPUSet, siblingLoads, hostLoads m
 	}
 
 	var chosen []int
-	free := all.List()
-	for milli > 0 && len(free) > 0 {
-		// overload returns how far the next share would push a core's load past its capacity.
-		share := min(milli, wholeCore)
+	remaining := candidates.List()
+	for milli > 0 && len(remaining) > 0 {
+		share := min(milli, wholeCore) // the load that the next core has to carry
 		overload := func(load int64) int64 { return max(0, load+share-wholeCore) }
 
-		best := slices.MinFunc(free, func(a, b int) int {
+		best := slices.MinFunc(remaining, func(a, b int) int {
 			return cmp.Or(
 				cmp.Compare(overload(siblingLoads[a]), overload(siblingLoads[b])),
 				cmp.Compare(overload(hostLoads[a]), overload(hostLoads[b])),
@@ -170,7 +169,7 @@ func chooseCores(milli int64, all, near cpuset.CPUSet, siblingLoads, hostLoads m
 		})
 
 		chosen = append(chosen, best)
-		free = slices.DeleteFunc(free, func(core int) bool { return core == best })
+		remaining = slices.DeleteFunc(remaining, func(core int) bool { return core == best })
 		milli -= share
 	}
 	return cpuset.New(chosen...)

@@ -17,11 +17,11 @@ func (c FS) LimitAllProcesses(parent, procSysDir string) error {
 	hostMax := int64(MaxPids)
 	for _, name := range []string{"pid_max", "threads-max"} {
 		file := filepath.Join(procSysDir, "kernel", name)
-		n := readNumber(file)
-		if n == 0 {
+		sysctlMax := readNumber(file)
+		if sysctlMax == 0 {
 			return fmt.Errorf("can't read sysctl %s", file)
 		}
-		hostMax = min(hostMax, n)
+		hostMax = min(hostMax, sysctlMax)
 	}
 
 	limit := strconv.FormatInt(hostMax*3/4, 10)
