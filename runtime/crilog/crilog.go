@@ -19,7 +19,7 @@ const (
 
 const (
 	timeLayout = "2006-01-02T15:04:05.000000000Z"
-	tagOffset  = len(timeLayout + " stdout ")
+	tagOffset  = len(timeLayout + " stdout ") // position of the F or P; both stream names have the same length
 
 	// HeaderSize is the number of bytes before the text of a record.
 	HeaderSize = tagOffset + len("F ")

@@ -8,9 +8,9 @@ import (
 	"strings"
 )
 
-// The functions in this file guess which scripts and programs a command runs, including inside sh -c "...". Each of
-// those files becomes a suspect, which Explain checks after the command fails. They understand only a small subset of
-// shell syntax.
+// The functions in this file guess which scripts and programs a command runs, including inside sh -c "...". They
+// understand only a small subset of shell syntax. Each file they find becomes a suspect, which Explain checks after the
+// command fails.
 
 // wrappers lists the words that can come before the program name in a simple command.
 var wrappers = []string{"exec", "env", "nohup", "time", "sudo", "then", "else", "do", "{", "!"}
@@ -20,8 +20,8 @@ func IsShell(program string) bool {
 	return slices.Contains([]string{"sh", "ash", "bash", "dash", "fish", "ksh", "mksh", "zsh"}, path.Base(program))
 }
 
-// filesOf returns the files that a simple command runs in dir. It looks for a shell anywhere in words, because the
-// shell may follow an entrypoint or berth-helper.
+// filesOf returns the files that a simple command runs in dir. how says how the command's program is started. It looks
+// for a shell anywhere in words, because the shell may follow an entrypoint or berth-helper.
 func filesOf(words []string, dir string, how use) []suspect {
 	// Skip wrappers and variable assignments.
 	for len(words) > 0 && (slices.Contains(wrappers, words[0]) || strings.Contains(words[0], "=")) {
@@ -35,6 +35,7 @@ func filesOf(words []string, dir string, how use) []suspect {
 		return []suspect{{words[1], dir, readByShell}}
 	}
 
+	// The program itself is a suspect, unless it's a shell or one of berth's own programs.
 	var found []suspect
 	if !IsShell(words[0]) && !strings.HasPrefix(words[0], "/.berth/") {
 		found = append(found, suspect{words[0], dir, how})
@@ -96,6 +97,7 @@ func splitLine(line string) (commands [][]string) {
 			break
 		}
 
+		// A separator ends the current simple command.
 		if strings.ContainsAny(text[:1], ";&|()\n") {
 			commands = append(commands, words)
 			words = nil

@@ -22,7 +22,7 @@ const (
 // suspect is a script or program that a command runs, and that may have caused it to fail.
 type suspect struct {
 	name string // as written in the command
-	dir  string // the shell's working directory, relative to the one that the command started in
+	dir  string // the shell's working directory after any cd; if relative, to the command's initial directory
 	use  use
 }
 
@@ -45,7 +45,7 @@ func HasSuspects(command []string, code int) bool { return len(suspectsOf(comman
 // suspect, because shells keep going after errors.
 func suspectsOf(command []string, code int) []suspect {
 	notStarted := code == ExitCannotRun || code == ExitNotFound || code == exitRuncFailed
-	failed := code > 0 && code < ExitCannotRun
+	failed := code > 0 && code < ExitCannotRun // an ordinary error, not a signal or a failure to start
 	found := slices.DeleteFunc(filesOf(command, "", executed), func(s suspect) bool {
 		namedByPath := strings.Contains(s.name, "/")
 		possibleCause := s.use == readByShell || notStarted || (failed && namedByPath)

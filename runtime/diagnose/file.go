@@ -26,8 +26,8 @@ var architectures = map[elf.Machine]string{
 	elf.EM_386:     "386",
 }
 
-// check returns a message for the user that says why s can't run. It returns "" if it finds no cause or the file
-// doesn't exist.
+// check returns a message for the user that says why s, a script or program named in a failed command, can't run. It
+// returns "" if it finds no cause or the file doesn't exist.
 func (s suspect) check() string {
 	// Find the file. A bare name that's executed is looked up in PATH.
 	name := resolve(s.dir, s.name)
@@ -40,7 +40,7 @@ func (s suspect) check() string {
 		case path.Ext(name) == "": // possibly a shell builtin
 			return ""
 		default:
-			notInPath = true
+			notInPath = true // check below whether the user meant a file in the working directory
 		}
 	}
 
@@ -63,7 +63,7 @@ func (s suspect) check() string {
 	case s.hasWindowsLineEnds(string(head)):
 		return fmt.Sprintf(`%s has Windows (CRLF) line endings. To convert it: sed -i 's/\r$//' %s`, name, quote(name))
 	case s.use == readByShell:
-		return ""
+		return "" // the file needs neither execute permission nor a #! line
 	case info.Mode()&0o111 == 0:
 		return fmt.Sprintf("%s isn't executable. To fix it: chmod +x %s", name, quote(name))
 	case bytes.HasPrefix(head, []byte(elf.ELFMAG)):
@@ -90,7 +90,7 @@ func (s suspect) hasWindowsLineEnds(head string) bool {
 }
 
 // interpreterOf returns the program named in a script's #! line, or "" if there is no such line. For
-// "#!/usr/bin/env python3", it returns "python3".
+// "#!/usr/bin/env python3", it returns "python3". head is the beginning of the script.
 func interpreterOf(head string) string {
 	first, _, _ := strings.Cut(head, "\n")
 	line, ok := strings.CutPrefix(first, "#!")
@@ -119,10 +119,11 @@ func (s suspect) checkScript(name, head string) string {
 		return fmt.Sprintf("%s needs interpreter %s, which isn't in the image. Change the #! line or use another image",
 			name, interpreter)
 	case interpreter != "":
-		return ""
+		return "" // the #! line is fine
 	case strings.Contains(head, "\x00"):
 		return name + " isn't a Linux executable (it may be for macOS or Windows). Rebuild it for Linux"
 	case s.use == executed || path.Ext(name) == ".py" || hasBOM:
+		// Without a #! line, the kernel refuses the file. A shell runs it as a shell script, which is wrong for Python.
 		return name + " doesn't start with a shebang. Put #!/bin/sh or #!/usr/bin/env python3 at the very start of the file"
 	}
 	return ""

@@ -37,9 +37,9 @@ type Archive struct {
 
 	files *tar.Reader
 
-	// These maps are keyed by file name. Every descriptor in blobs has a layer's media type, whatever the blob
-	// contains.
-	documents map[string][]byte
+	// These maps are keyed by file name. Every descriptor in blobs has a layer's media type, because what a blob is
+	// isn't known until a manifest refers to it.
+	documents map[string][]byte // the top-level JSON files, such as index.json
 	blobs     map[string]ocispec.Descriptor
 	links     map[string]string // each link's target
 }
@@ -67,6 +67,7 @@ func (a *Archive) Read(stream io.Reader, name string) ([]Image, error) {
 		return nil, err
 	}
 
+	// An archive in Docker's format has no OCI index, so one is built from its manifest.json.
 	readIndex := a.parseIndex
 	if a.documents[ocispec.ImageLayoutFile] == nil && a.documents[dockerManifest] != nil {
 		readIndex = a.convertDockerImages
@@ -119,7 +120,8 @@ func (a *Archive) readFiles(plain io.Reader) error {
 		}
 	}
 
-	// The checksum of a compressed stream comes after the padding, so the padding must be read.
+	// Read the padding after the tar data, because a compressed stream's checksum is only verified at its very end.
+	// CopyN returns no error only if the stream didn't end within maxPadding bytes.
 	padding, err := io.CopyN(io.Discard, plain, maxPadding)
 	if err == nil {
 		return fmt.Errorf("%w: archive has more than %d bytes of trailing data", ErrInvalid, padding)
@@ -240,6 +242,7 @@ func (a *Archive) storeFile(name string, known digest.Digest, size int64) error 
 	return nil
 }
 
+// storeBlob passes content to a.StoreBlob, or discards it if that's nil.
 func (a *Archive) storeBlob(known digest.Digest, size int64, content io.Reader) error {
 	if a.StoreBlob != nil {
 		return a.StoreBlob(known, size, content)

@@ -68,8 +68,9 @@ func (a *Archive) findBlob(name string) (ocispec.Descriptor, error) {
 		ErrInvalid, dockerManifest, name)
 }
 
-// convertDockerImages stores an OCI manifest for each image in manifest.json, and returns an index of
-// the manifests. Importing the same image again produces the same manifest and digest.
+// convertDockerImages converts a "docker save" archive to the OCI format. It stores an OCI manifest for each image in
+// manifest.json, and returns an index of the manifests. Importing the same image again produces the same manifest and
+// digest.
 func (a *Archive) convertDockerImages() (*ocispec.Index, error) {
 	var images []dockerImage
 	if err := a.decodeDocument(dockerManifest, &images); err != nil {

@@ -6,8 +6,8 @@ import (
 )
 
 // These limits are far above what real images need. A document is one of an image's JSON files: an index, a manifest or
-// a config. The number of JSON elements is limited too, because a list of empty objects takes a hundred times more
-// memory decoded than it does as text.
+// a config. The number of JSON elements is limited too, because decoding a list of empty objects takes a hundred times
+// as much memory as its text.
 const (
 	MaxDocument = 1 << 20 // bytes per document
 

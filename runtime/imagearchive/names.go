@@ -19,7 +19,7 @@ func namedImages(index *ocispec.Index, name string) ([]Image, error) {
 	}
 
 	if name != "" {
-		// An image with several tags is listed once per tag.
+		// An image with several tags is listed once per tag, so compare digests instead of counting entries.
 		first := index.Manifests[0]
 		otherImage := func(d ocispec.Descriptor) bool { return d.Digest != first.Digest }
 		if slices.ContainsFunc(index.Manifests, otherImage) {

@@ -38,7 +38,7 @@ func Read(name string) (*listing.Listing, error) {
 		return l, nil
 	}
 
-	l.Entries = []listing.File{}
+	l.Entries = []listing.File{} // not nil, even if the directory is empty
 
 	// Another process may have replaced the directory with a named pipe, which would block a plain open.
 	dir, err := os.OpenFile(name, os.O_RDONLY|unix.O_DIRECTORY|unix.O_NONBLOCK, 0)
@@ -112,7 +112,7 @@ func Describe(name string, mode fs.FileMode, size int64, modified time.Time) lis
 // TypeOf returns the listing type that corresponds to mode.
 func TypeOf(mode fs.FileMode) listing.Type {
 	switch mode.Type() {
-	case 0:
+	case 0: // regular file
 		return listing.TypeFile
 	case fs.ModeDir:
 		return listing.TypeDirectory

@@ -16,8 +16,10 @@ import (
 )
 
 // CappedFile is a log made of a current file and a rotated file, each at most Limit bytes. When the output doesn't fit,
-// it keeps the beginning and the end. Write never returns an error. Output that can't be stored is dropped, and a note
-// about the gap is written later.
+// it keeps the beginning and the end. Each line is stored as a record in the format of package crilog.
+//
+// Write never returns an error. Output that can't be stored is dropped, and a note about the gap is written later. A
+// note is a line that berth itself adds to the log.
 type CappedFile struct {
 	Path  string
 	Limit int64
@@ -51,7 +53,7 @@ func (c *CappedFile) record(stream string, output []byte) {
 	}
 
 	var stored int
-	firstLineEnd := bytes.IndexByte(output, '\n') + 1
+	firstLineEnd := bytes.IndexByte(output, '\n') + 1 // 0 if there's no newline
 	if c.rateNoteDue && firstLineEnd > 0 {
 		// Finish the current line first, so that the note doesn't split it.
 		stored = c.store(stream, output[:firstLineEnd])
@@ -118,7 +120,9 @@ func (c *CappedFile) store(stream string, output []byte) (stored int) {
 		if len(records) > 0 && batchFull {
 			stored += c.write(records)
 			records = records[:0]
-			now = time.Now() // followers use timestamps to tell which file a record came from
+			// The next batch may go to a new file. Readers that follow the log use timestamps to tell which file a
+			// record came from.
+			now = time.Now()
 		}
 		records = crilog.Append(records, now, stream, line)
 	}
@@ -150,6 +154,7 @@ func (c *CappedFile) write(records []byte) (output int) {
 	}
 	c.size += int64(n)
 
+	// Count the output that was written, and remember whether it ended in the middle of a line.
 	for line := range bytes.Lines(records[:n]) {
 		record := crilog.Parse(line)
 		output += len(record.Text)
@@ -166,7 +171,7 @@ func (c *CappedFile) open() {
 		return
 	}
 
-	// If the attribute can't be set, NoteKilledWriter just won't add its note.
+	// Mark the log as open until Close. If this fails, NoteKilledWriter just won't add its note.
 	_ = unix.Setxattr(c.Path, openAttribute, nil, 0)
 
 	c.file = file
@@ -239,8 +244,9 @@ func endsMidLine(path string) bool {
 	}
 	defer file.Close()
 
+	// Read enough of the end to include the whole last record.
 	_, _ = file.Seek(-2*logChunkSize, io.SeekEnd) // fails for a shorter file, which is then read from the start
-	tail, _ := io.ReadAll(file)                   // on error, go by whatever was read
+	tail, _ := io.ReadAll(file)                   // on error, use whatever was read
 	if len(tail) == 0 {
 		return false
 	}

@@ -14,8 +14,9 @@ import (
 	"berth/internal/retry"
 )
 
-// containerd's shim keeps the pipes open until the container is deleted, so a writer has to be told that no more output
-// will come. It holds a lock that reveals its PID, and finishes when it gets finishSignal.
+// The log writer is a process that copies a container's output from two pipes to a file. containerd's shim keeps those
+// pipes open until the container is deleted, so the writer has to be told that no more output will come. The writer
+// holds a lock, from which Finish learns its PID, and exits after it receives finishSignal.
 const (
 	finishSignal = unix.SIGWINCH // ignored by default, in case the PID was reused
 
@@ -36,6 +37,7 @@ func Finish(ctx context.Context, path string) bool {
 	var lockErr error
 	done := retry.Poll(ctx, time.Millisecond, DrainTime, func() bool {
 		lock := lockOf(path, unix.F_WRLCK)
+		// F_OFD_GETLK takes no lock. It fills in lock with the writer's conflicting one, or sets Type to F_UNLCK.
 		lockErr = unix.FcntlFlock(dir.Fd(), unix.F_OFD_GETLK, lock)
 		if lock.Pid > 0 {
 			_ = unix.Kill(int(lock.Pid), finishSignal) // fails if the writer has just exited

@@ -16,9 +16,8 @@ import (
 	"berth/runtime/crilog"
 )
 
-// File descriptors that containerd's shim passes to its logger: the container's
-// stdout and stderr, and a pipe. The shim starts the container when the logger
-// closes the pipe.
+// File descriptors that containerd's shim passes to its logger process: the container's stdout and stderr, and a pipe.
+// The shim starts the container when the logger closes that pipe.
 const (
 	fdStdout = 3
 	fdStderr = 4
@@ -28,9 +27,10 @@ const (
 // logChunkSize is how many bytes are read or written at a time.
 const logChunkSize = 32 << 10
 
-// Run copies the container's output to a file until both streams end or Finish is called, and returns an exit code.
-// target has the form MAXBYTES:FILE. Run keeps reading even if the file can't be written, because a container without a
-// reader blocks or dies.
+// Run implements `berth-helper log`, the logger that containerd's shim starts for each container. It copies the
+// container's output to a file until both streams end or Finish is called, and returns an exit code. target has the
+// form MAXBYTES:FILE. Run keeps reading even if the file can't be written, because a container without a reader blocks
+// or dies.
 func Run(target string) int {
 	limit, path, err := parseTarget(target)
 	if err != nil {
@@ -39,7 +39,7 @@ func Run(target string) int {
 	}
 
 	file := &CappedFile{Path: path, Limit: limit}
-	file.open() // a container without output has an empty log
+	file.open() // create the file now, so that even a container without output has a log
 
 	// The shim sends SIGTERM when the container is deleted, but the last lines may still be in the pipe.
 	signal.Ignore(unix.SIGTERM, unix.SIGINT, unix.SIGHUP)
@@ -54,7 +54,8 @@ func Run(target string) int {
 		stderr.finish()
 	}()
 
-	// Without the lock, readers may miss the last lines, but that's no reason to keep the container from running.
+	// Finish finds this process through the lock. Without it, readers may miss the last lines, but that's no reason to
+	// keep the container from running.
 	if lock, err := lockLog(path); err == nil {
 		defer lock.Close()
 	}
@@ -88,8 +89,8 @@ func Sync(path string) error {
 	return errors.Join(errs...)
 }
 
-// parseTarget parses MAXBYTES:FILE. Both values are in one argument, because the
-// shim takes the logger's arguments from the query of a URI, which has no order.
+// parseTarget parses MAXBYTES:FILE. Both values are in one argument, because the shim takes the logger's arguments from
+// a URI's query parameters, which are unordered.
 func parseTarget(target string) (limit int64, path string, err error) {
 	size, path, ok := strings.Cut(target, ":")
 	limit, err = strconv.ParseInt(size, 10, 64)

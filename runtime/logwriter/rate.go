@@ -22,6 +22,7 @@ const (
 	readBurst    = 1000
 )
 
+// rateNote is added to the log when a container's output is throttled.
 const rateNote = "berth: output exceeds 1 MiB/s and is being throttled, which slows the process. Write large data to files instead"
 
 // outputLimiter limits a container's output to outputRate, and reads it at most once per readInterval. It slows the
@@ -45,7 +46,7 @@ func (l *outputLimiter) delay(n int, now time.Time) (delay time.Duration, tooMuc
 
 // copyOutput copies one of the container's streams to log until the stream ends. name is the stream's name in the log.
 func (l *outputLimiter) copyOutput(log *CappedFile, name string, stream io.Reader) {
-	// A record, with its header and newline, must fit in the file.
+	// Limit the size of a read, so that a single record, with its header and newline, always fits in the log file.
 	maxText := log.Limit - int64(crilog.HeaderSize) - 1
 	buffer := make([]byte, max(1, min(logChunkSize, maxText)))
 

@@ -25,8 +25,11 @@ const (
 	escape = 0x1b
 )
 
-// redrawFilter copies a log without the text that a terminal would have overwritten. Each piece of text that's left
-// becomes a line of its own, without cursor movements. DESIGN.md explains the rules.
+// redrawFilter shrinks a log during rotation, by copying it without its redraws. A redraw is text that a terminal would
+// have overwritten, such as the earlier states of a progress bar.
+//
+// The filter follows the cursor as a terminal would, and cuts the text into spans wherever the cursor moves. Each span
+// that survives becomes a line of its own, without cursor movements. DESIGN.md explains the rules.
 type redrawFilter struct {
 	out     *bufio.Writer // keeps the first write error for Flush
 	midLine bool          // whether the last record in out is a partial line
@@ -54,7 +57,7 @@ type span struct {
 	done        bool // has been written or removed
 }
 
-// screen follows the cursor of one stream.
+// screen tracks the cursor position and visible rows of one stream, stdout or stderr.
 type screen struct {
 	stream string
 	rows   []*span // the last span on each row, or nil
@@ -149,7 +152,7 @@ func (f *redrawFilter) addToSequence(s *screen, c byte) {
 		s.backspaces += count
 	case c == 'G' && count == 1: // to the first column
 		f.carriageReturn(s)
-	case c == 'K', c == 'J': // erase, which the next text on the row takes care of
+	case c == 'K', c == 'J': // erase, which is ignored because the next text on the row replaces the old anyway
 	default: // such as a color
 		f.printSequence(s)
 	}
@@ -217,7 +220,7 @@ func (f *redrawFilter) closeSpan(s *screen) {
 	}
 
 	if next.text[0] == escape && len(visibleText(next.text)) == 0 {
-		// A change of color overwrites nothing.
+		// The span only changes the color and overwrites nothing, so drop it and restore the previous one.
 		next.done = true
 		s.rows[s.row] = old
 		s.last = old
@@ -232,8 +235,8 @@ func (f *redrawFilter) closeSpan(s *screen) {
 	}
 }
 
-// isRedraw reports whether old can be removed now that next was written on the same row. When several processes share a
-// stream, a bar can land on another process's line, so being overwritten isn't enough.
+// isRedraw reports whether previous can be removed now that next was written on the same row. When several processes
+// share a stream, a progress bar can land on another process's line, so being overwritten isn't enough.
 func isRedraw(old, next *span) bool {
 	switch {
 	case old.split:
@@ -277,7 +280,8 @@ func (f *redrawFilter) carriageReturn(s *screen) {
 }
 
 func (f *redrawFilter) lineFeed(s *screen) {
-	if s.rows[s.row] == nil { // an empty line, unless a bar is drawn there later
+	// Add an empty span to preserve a blank line. It's removed if a progress bar is drawn on the row later.
+	if s.rows[s.row] == nil {
 		f.openSpan(s)
 	}
 	f.closeSpan(s)
@@ -303,7 +307,7 @@ func (f *redrawFilter) moveToRow(s *screen, row int) {
 	s.row = min(max(0, row), len(s.rows)-1)
 }
 
-// writePending writes all but the last keep pending spans, which may still be redrawn.
+// writePending writes the oldest pending spans. It holds back the newest keep spans, since they may still be redrawn.
 func (f *redrawFilter) writePending(keep int) {
 	f.pending = slices.DeleteFunc(f.pending, func(s *span) bool { return s.done })
 	due := max(0, len(f.pending)-keep)

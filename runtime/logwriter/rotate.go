@@ -18,6 +18,10 @@ import (
 	"berth/runtime/crilog"
 )
 
+// A log consists of two files. The writer appends to the current file. When that's full, rotation merges it into the
+// rotated file, which holds the older output. If the rotated file would grow too large, its middle is replaced with a
+// one-line gap note. What stays is the head (the beginning of the log) and the tail (the latest output).
+
 // RotatedSuffix is added to the path of a log to get the file with its older output.
 const RotatedSuffix = ".1"
 
@@ -26,7 +30,7 @@ const (
 	// headDivisor reserves 1/headDivisor of the rotated file for the beginning of the log.
 	headDivisor = 4
 	// lockTimeout is how long a reader and the writer wait for each other. The lock only prevents duplicate output, so
-	// it's not worth blocking a container on a frozen berthd.
+	// it's not worth blocking a container's output if the reader, berthd, hangs.
 	lockTimeout = time.Second
 )
 
@@ -75,7 +79,7 @@ func openIfExists(path string) (*os.File, error) {
 func isAtPath(file *os.File, path string) bool {
 	open, err := file.Stat()
 	if err != nil {
-		return true // reading it reports the error
+		return true // let the caller's first read report the error
 	}
 	named, err := os.Stat(path)
 	return err == nil && os.SameFile(open, named)
@@ -103,11 +107,11 @@ func rotate(path string, limit int64) error {
 		return err
 	}
 
-	// The first rotation of a plain log has nothing to merge or remove.
+	// On the first rotation there's nothing to merge. If there are no redraws to remove either, a rename is enough.
 	_, err = os.Stat(path + RotatedSuffix)
 	firstRotation := errors.Is(err, fs.ErrNotExist)
 	if firstRotation && !mayHaveRedraws {
-		lock(current, unix.LOCK_EX)
+		lock(current, unix.LOCK_EX) // released when current is closed
 		return os.Rename(path, path+RotatedSuffix)
 	}
 
@@ -176,8 +180,8 @@ func copyRotated(draft *os.File, path string) error {
 	return err
 }
 
-// appendCurrent appends current to draft without redraws, or unchanged if that saves no space. midLine says whether
-// draft ends within a line.
+// appendCurrent appends current to draft without its progress bar redraws, or unchanged if removing them saves no
+// space. midLine says whether draft ends within a line.
 func appendCurrent(draft, current *os.File, midLine bool) error {
 	start, err := draft.Seek(0, io.SeekCurrent)
 	if err != nil {
@@ -227,7 +231,7 @@ func records(file *os.File, start, end int64, failure *error) iter.Seq2[int64, c
 				return
 			}
 
-			// A power cut can leave a long run of zeros, which is read in pieces.
+			// ErrBufferFull isn't fatal. A power failure can leave a long run of zeros, which is read in pieces.
 			if err != nil && !errors.Is(err, bufio.ErrBufferFull) {
 				*failure = err
 				return
@@ -296,8 +300,8 @@ func dropMiddle(log *os.File, limit int64) error {
 		return err
 	}
 
-	// Find where the tail starts. Dropping more than the note needs ensures that the tail only moves toward the start
-	// of the file, so it can be copied in place.
+	// Find where the tail starts. Dropping an extra noteSpace bytes leaves space for the note, so the tail only ever
+	// moves toward the start of the file and can be copied in place.
 	const noteSpace = 256
 	minTailStart := head.end + (size - limit) + noteSpace
 	tailStart := head.end
@@ -356,7 +360,7 @@ func findHead(log *os.File, size, limit int64) (logHead, error) {
 			break
 		}
 
-		// The record that dropMiddle adds to end the head's last line may lie beyond the limit.
+		// dropMiddle may have added a newline record to end the head's last line. Keep it even if it's past the limit.
 		endsLastLine := head.last.IsPartial && string(record.Text) == "\n"
 		if end > limit && !endsLastLine {
 			break

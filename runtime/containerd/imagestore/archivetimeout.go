@@ -25,7 +25,7 @@ func withIdleTimeout(stream io.Reader) (archive io.Reader, stop func()) {
 			n, err := stream.Read(buffer)
 			timer.Stop()
 
-			// Pass the data on before handling err, since Read can return both.
+			// Pass the data on before handling readErr, since Read can return both.
 			if _, err := in.Write(buffer[:n]); err != nil {
 				return // the timer fired, or the caller called stop
 			}

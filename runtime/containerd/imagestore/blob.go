@@ -16,8 +16,8 @@ import (
 	"berth/runtime"
 )
 
-// ReadBlob implements runtime.Puller. Other nodes use it to copy images. The blob can belong to a stored image or to
-// one that this node is still pulling.
+// ReadBlob implements runtime.Puller. It returns up to oci.MaxBlobPart bytes of a blob, starting at offset. Other nodes
+// use it to copy images. The blob can belong to a stored image or to an unfinished one, which is still being pulled.
 func (s *Store) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.BlobPart, error) {
 	missing := fmt.Errorf("%w: blob %.80q of image %.80q", runtime.ErrNotFound, blob.Digest, blob.Image)
 	found, err := s.findBlob(ctx, blob)
@@ -25,6 +25,7 @@ func (s *Store) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.
 		return oci.BlobPart{}, s.client.WrapError(err, "look up blob %.80q", blob.Digest)
 	}
 
+	// found has no digest if the blob isn't in a stored image. In that case, try the pulls in progress.
 	unfinished := s.findUnfinished(blob)
 	if found.Digest == "" && unfinished != nil {
 		found = unfinished.parts[digest.Digest(blob.Digest)]

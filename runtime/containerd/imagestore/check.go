@@ -22,7 +22,8 @@ import (
 	"berth/runtime/containerd/connection"
 )
 
-// CheckImage implements runtime.Puller.
+// CheckImage implements runtime.Puller. It looks for disk corruption in both stored forms of an image: the blobs that
+// were downloaded or imported, and the snapshots that hold each layer's unpacked files.
 func (s *Store) CheckImage(ctx context.Context, reference string, depth runtime.CheckDepth) error {
 	image, err := s.client.ImageService().Get(ctx, reference)
 	if err != nil {
@@ -34,7 +35,7 @@ func (s *Store) CheckImage(ctx context.Context, reference string, depth runtime.
 
 // checkImage verifies an image's blobs and unpacked layers, and repairs the layers if any are damaged.
 func (s *Store) checkImage(ctx context.Context, image images.Image, depth runtime.CheckDepth) error {
-	// Check the blobs. A missing one isn't an error yet, since the steps below fail if they need it.
+	// Check the blobs. A missing blob isn't an error yet, since the steps below fail if they need it.
 	seen := map[digest.Digest]bool{}
 	for part := range localParts(ctx, s.client.ContentStore(), image, hasChildren) {
 		if seen[part.Digest] {
@@ -50,6 +51,7 @@ func (s *Store) checkImage(ctx context.Context, image images.Image, depth runtim
 		}
 	}
 
+	// Make sure that the config and the manifests leading to it are still there and readable.
 	if _, err := s.ReadConfig(ctx, image); err != nil {
 		return err
 	}
@@ -114,9 +116,9 @@ func (s *Store) checkBlob(ctx context.Context, blob ocispec.Descriptor) error {
 		return err
 	}
 
-	s.collectGarbage(ctx) // otherwise containerd would reuse the file
+	s.collectGarbage(ctx) // remove the file too, or containerd would reuse it on the next fetch
 
-	// Return containerd's own not-found error.
+	// Look up the deleted blob, only to return containerd's own not-found error.
 	_, err = store.Info(ctx, blob.Digest)
 	return err
 }
@@ -139,8 +141,8 @@ func isLostData(err error) bool {
 // imageLayer ties a compressed layer to its unpacked files.
 type imageLayer struct {
 	blob     ocispec.Descriptor
-	diffID   digest.Digest
-	snapshot string
+	diffID   digest.Digest // digest of the uncompressed layer
+	snapshot string        // name of the snapshot with the unpacked files
 }
 
 // readLayers returns an image's layers, lowest first.
@@ -167,8 +169,9 @@ func (s *Store) readLayers(ctx context.Context, image images.Image) (layers []im
 	return layers, nil
 }
 
-// isDamaged compares a layer's files with their checksums. A quick check reads the contents only if the listing has
-// changed. Layers unpacked by other tools have no checksums, so they always pass.
+// isDamaged reports whether a layer's files differ from the checksums recorded when it was unpacked. A quick check
+// reads the files' contents only if their listing (names, modes, sizes and times) has changed. Layers unpacked by other
+// tools have no checksums, so they always pass.
 func (s *Store) isDamaged(ctx context.Context, layer imageLayer, depth runtime.CheckDepth) (bool, error) {
 	unlock, err := s.layerLocks.Lock(ctx, layer.snapshot)
 	if err != nil {

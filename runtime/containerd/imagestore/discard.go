@@ -29,7 +29,7 @@ func (s *Store) DiscardLayers(ctx context.Context) error {
 }
 
 // unprotectLayers removes the layer labels from the manifests of pulled images. A manifest that also belongs to an
-// imported image keeps its labels.
+// imported image keeps its labels. changed reports whether any labels were removed.
 func (s *Store) unprotectLayers(ctx context.Context) (changed bool, err error) {
 	s.namesMu.Lock() // an import holds this lock while it labels and names an image
 	defer s.namesMu.Unlock()
@@ -51,7 +51,7 @@ func (s *Store) unprotectLayers(ctx context.Context) (changed bool, err error) {
 		return false, err
 	}
 
-	// Sort the indexes and manifests by the kind of image they belong to.
+	// Note which indexes and manifests belong to pulled images, and which to imported ones. Some belong to both.
 	inPulled := map[digest.Digest]bool{}
 	inImported := map[digest.Digest]bool{}
 	for _, image := range stored {

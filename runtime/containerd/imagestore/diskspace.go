@@ -19,8 +19,8 @@ import (
 
 const (
 	mib               = 1 << 20
-	defaultMaxImport  = 64 << 30 // in bytes
-	maxKeepFree       = 4 << 30  // in bytes
+	defaultMaxImport  = 64 << 30 // default for Policy.MaxImport, in bytes
+	maxKeepFree       = 4 << 30  // upper bound on the result of keepFree, in bytes
 	freeInodesDivisor = 20       // a twentieth of the inodes must stay free
 	maxFiles          = 5e6      // per unpacked image
 	diskCheckInterval = 100 * time.Millisecond
@@ -30,13 +30,14 @@ const (
 // advance, and containerd doesn't limit it, so diskSpace keeps checking the free space until all layers are unpacked.
 type diskSpace struct {
 	max         int64 // size limit in bytes, from Policy.MaxImport
-	archiveLeft int64 // how much of max is left for the archive's files
+	archiveLeft int64 // bytes that the rest of an imported archive may still use; starts at max
 	disks       []disk
 	statfs      func(path string, stat *unix.Statfs_t) error
 
-	// unpacked returns the size and file count of the layers that this import or pull has unpacked. It's slow, so
-	// it's only called once a disk has lost more free space or inodes than one image may use. Containers and other
-	// pulls share the disks, and may be the real cause. If unpacked is nil, the whole loss counts against the image.
+	// unpacked returns the size and file count of the layers that this import or pull has unpacked. Containers and
+	// other pulls share the disks, so a drop in free space isn't necessarily this image's fault. The call is slow, so
+	// it's only made once the drop in free space or inodes exceeds the limit for one image. If unpacked is nil, the
+	// whole drop counts against the image.
 	unpacked func() snapshots.Usage
 }
 
@@ -51,7 +52,8 @@ type disk struct {
 	keepInodes    uint64 // inodes that must stay free
 }
 
-// newDiskSpace returns the limits for an import or pull that starts now. ctx must carry the lease for its layers.
+// newDiskSpace returns the limits for an import or pull that starts now. ctx must carry the containerd lease under
+// which the layers will be unpacked. It fails if a disk is already too full.
 func (s *Store) newDiskSpace(ctx context.Context) (*diskSpace, error) {
 	roots, err := s.imageRoots(ctx)
 	if err != nil {
@@ -89,8 +91,10 @@ func (s *Store) newDiskSpace(ctx context.Context) (*diskSpace, error) {
 
 // keepFree returns how many bytes images must leave free on a disk of the given size. The result lies between two of
 // the agent's thresholds:
-//   - It's more than 2 GiB, or a tenth of a small disk. Below that, the agent may refuse or freeze containers.
-//   - It's less than 15 percent, because the agent usually doesn't remove unused images until then.
+//   - It's more than 2 GiB, or a tenth of a small disk. With less free space, the agent may refuse or freeze
+//     containers.
+//   - It's less than 15 percent of the disk, because the agent usually doesn't remove unused images until free space
+//     drops that low.
 func keepFree(size int64) int64 { return min(maxKeepFree, size/8) }
 
 // unpackedBy returns the total size and file count of the layers unpacked under ctx's lease. If it can't tell, it
@@ -197,6 +201,7 @@ func (m *diskSpace) reserve(size int64) error {
 }
 
 // check returns an error if a disk doesn't have space for the incoming bytes, or if the unpacked layers exceed a limit.
+// Pass 0 to check only the current usage.
 func (m *diskSpace) check(incoming int64) error {
 	for _, disk := range m.disks {
 		var stat unix.Statfs_t
@@ -250,7 +255,7 @@ func (m *diskSpace) newLimitError(what string) error {
 	return fmt.Errorf("%w: %s exceeds the import size limit (%s)", runtime.ErrInvalid, what, words.Bytes(m.max))
 }
 
-// watch runs check periodically, and returns a context that's canceled when it fails. The context's cause is the
+// watch runs check periodically, and returns a context that's canceled when a check fails. The context's cause is the
 // error from check. The caller must call stop.
 func (m *diskSpace) watch(ctx context.Context) (watched context.Context, stop func()) {
 	watched, cancel := context.WithCancelCause(ctx)

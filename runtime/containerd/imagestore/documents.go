@@ -47,7 +47,8 @@ func (s *Store) decodeConfig(ctx context.Context, descriptor ocispec.Descriptor)
 	return config, nil
 }
 
-// storedParts returns a handler that lists and checks the parts of an image that this node needs.
+// storedParts returns a handler for images.Walk that visits an image's blobs for this node's platform. The walk fails
+// if a blob is missing, isn't the declared size, or is a document that's too large to decode.
 func (s *Store) storedParts() images.HandlerFunc {
 	store := s.client.ContentStore()
 	checked := checkedSizes(store, checkedChildren(store))
@@ -81,7 +82,7 @@ func checkedChildren(store content.Store) images.HandlerFunc {
 }
 
 // checkedSizes returns a handler that verifies the size an archive declares for each blob, and then calls next.
-// Otherwise, a member could get around their workspace's image quota by declaring small sizes.
+// Otherwise, a user could get around their workspace's image quota by declaring small sizes.
 func checkedSizes(store content.Store, next images.HandlerFunc) images.HandlerFunc {
 	return func(ctx context.Context, descriptor ocispec.Descriptor) ([]ocispec.Descriptor, error) {
 		info, err := store.Info(ctx, descriptor.Digest)

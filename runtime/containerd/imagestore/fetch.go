@@ -21,6 +21,9 @@ import (
 	"berth/runtime/imagearchive"
 )
 
+// This file has the two download phases of a pull. fetchDocuments fetches the small JSON documents that describe the
+// image and checks that this node can run it. fetchAndUnpack then fetches the layers and unpacks each into a snapshot.
+
 // maxNesting limits the length of a chain of nested indexes, including the manifest at its end.
 const maxNesting = 4
 
@@ -33,7 +36,8 @@ type imageParts struct {
 	// layers lists each layer once, even if the manifest repeats it.
 	layers []ocispec.Descriptor
 
-	// snapshots maps each layer's digest to the name of its snapshot. For a repeated layer, that's the topmost one.
+	// snapshots maps each layer's digest to the name of the snapshot that it unpacks to. A repeated layer has several
+	// snapshots, and the map holds the topmost.
 	snapshots map[digest.Digest]string
 }
 
@@ -137,6 +141,8 @@ func (p *pull) checkManifest(ctx context.Context, found *imageParts, parts []oci
 		return newPlatformError(fmt.Sprintf("%.60s", platforms.Format(platform)))
 	}
 
+	// List each distinct layer with its snapshot, and check the total compressed size. containerd names a layer's
+	// snapshot after its chain ID, a digest of the layer and all those below it.
 	chain := identity.ChainIDs(slices.Clone(image.RootFS.DiffIDs))
 	var size int64
 	for i, layer := range layers {
@@ -198,6 +204,7 @@ func (p *pull) fetchAndUnpack(ctx context.Context, image images.Image, found *im
 	watched, stop := space.watch(watched)
 	defer stop()
 
+	// unpackLayers calls fetch concurrently. After the last download, only unpacking is left, which the meter reports.
 	var fetched atomic.Int64
 	fetch := func(ctx context.Context, layer ocispec.Descriptor) error {
 		err := p.fetchBlob(ctx, layer)
@@ -247,7 +254,7 @@ func (p *pull) fetchBlob(ctx context.Context, d ocispec.Descriptor) error {
 	progress := func(done int64) { p.meter.setDone(d.Digest, done) }
 	err := p.remote.Fetch(ctx, p.contentStore(), d, progress)
 
-	// Only errors from containerd still need translating.
+	// A PullError is already worded for the user. Only errors from containerd still need wrapping.
 	_, explained := errors.AsType[*runtime.PullError](err)
 	if explained || ctx.Err() != nil {
 		return err

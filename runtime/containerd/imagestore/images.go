@@ -35,7 +35,8 @@ func (s *Store) Images(ctx context.Context) ([]runtime.Image, error) {
 	list := make([]runtime.Image, 0, len(stored))
 	for _, image := range stored {
 		described, err := s.describeImage(ctx, image)
-		// An image that's damaged or being removed is listed without a size, so that it doesn't hide the others.
+		// Fail only if containerd is unreachable or ctx is done. An image that's damaged or being removed is listed
+		// without a size, so that it doesn't hide the others.
 		if err != nil && (connection.IsUnavailable(err) || ctx.Err() != nil) {
 			return nil, s.client.WrapError(err, "get size of image %s", image.Name)
 		}
@@ -82,8 +83,9 @@ func (s *Store) collectGarbage(ctx context.Context) {
 	}
 }
 
-// removeImageName deletes an image's record, and leaves its content to the garbage collector. needed lists the digests
-// of images that must be kept.
+// removeImageName deletes an image's name from containerd, and leaves its content to the garbage collector. needed
+// lists the digests of images that the cluster still needs. Such an image is renamed to its oci.ReplacedName instead,
+// unless reference already is that name.
 func (s *Store) removeImageName(ctx context.Context, reference string, needed []string) error {
 	s.removal.Lock()
 	defer s.removal.Unlock()
@@ -101,7 +103,7 @@ func (s *Store) removeImageName(ctx context.Context, reference string, needed []
 			return s.client.WrapError(err, "store image %s", image.Name)
 		}
 	} else {
-		// The image is going away for good, so no container may depend on it.
+		// The image won't be kept under another name, so no container may depend on it.
 		if err := s.checkUnused(ctx, image); err != nil {
 			return err
 		}
@@ -119,6 +121,7 @@ func (s *Store) checkUnused(ctx context.Context, image images.Image) error {
 		return s.client.WrapError(err, "list containers using image %s", image.Name)
 	}
 
+	// Ignore the containers of an earlier image with this name. A container without the label still counts.
 	users = slices.DeleteFunc(users, func(c containers.Container) bool {
 		digest := c.Labels[DigestLabel]
 		return digest != "" && digest != image.Target.Digest.String()

@@ -20,9 +20,11 @@ import (
 )
 
 // Import implements runtime.Runtime. It reads the archive once, as a stream, and names the images only after all their
-// content is stored and unpacked. Imports run one at a time, because several together could exceed the limits that
-// apply to each.
+// content is stored and unpacked. Imports run one at a time, because concurrent ones could each stay within the disk
+// limits and still exceed them together.
 func (s *Store) Import(ctx context.Context, stream io.Reader, name string, needed ...string) ([]runtime.Image, error) {
+	// A name with a scope prefix is private to a workspace or to one of its members, so quotas apply. needed, the
+	// digests of the images that are still in use, only matters for those quotas.
 	if scope, _ := oci.CutScope(name); scope != "" {
 		receive := func(ctx context.Context, space *importSpace) ([]images.Image, error) {
 			return s.readArchive(ctx, stream, name, space.reserve)
@@ -39,6 +41,7 @@ func (s *Store) Import(ctx context.Context, stream io.Reader, name string, neede
 	archive, stopReading := withIdleTimeout(stream)
 	defer stopReading()
 
+	// The lease keeps containerd from garbage collecting the content before the images are named.
 	ctx, release, err := s.CreateLease(ctx)
 	if err != nil {
 		return nil, err
@@ -78,7 +81,8 @@ func limitOrError(ctx, watched context.Context, err error) error {
 	return err
 }
 
-// readArchive stores an archive's blobs and returns its images. See imagearchive.Archive for name and reserve.
+// readArchive stores an archive's blobs and returns its images, which containerd doesn't know by name yet. reserve is
+// called with the size of each file, and can reject it. See imagearchive.Archive.Read for name.
 func (s *Store) readArchive(
 	ctx context.Context, stream io.Reader, name string, reserve func(size int64) error,
 ) (found []images.Image, err error) {
@@ -94,7 +98,7 @@ func (s *Store) readArchive(
 	return found, nil
 }
 
-// completeImages calls completeImage for each image, and stops at the first error.
+// completeImages checks and unpacks each image, and stops at the first error.
 func (s *Store) completeImages(ctx context.Context, found []images.Image) ([]runtime.Image, error) {
 	result := make([]runtime.Image, len(found))
 	for i, image := range found {

@@ -19,7 +19,8 @@ func (s *Store) contentStore() content.Store {
 	return replacingStore{Store: splittingStore{s.client.ContentStore()}, images: s}
 }
 
-// replacingStore lets a write replace a damaged blob, which containerd would report as already stored.
+// replacingStore lets a write replace a damaged blob. Without it, containerd would refuse the write because the blob
+// is already stored.
 type replacingStore struct {
 	content.Store
 	images *Store
@@ -37,10 +38,10 @@ func (s replacingStore) Writer(ctx context.Context, options ...content.WriterOpt
 		_ = apply(&wanted) // the call above already accepted these options
 	}
 
-	// checkBlob deletes the existing blob if it's damaged. Otherwise, the original error stands.
+	// checkBlob deletes the existing blob if it's damaged, and then reports it as not found. Retry only in that case.
 	checkErr := s.images.checkBlob(ctx, wanted.Desc)
 	if !connection.IsNotFound(checkErr) {
-		return nil, err
+		return nil, err // the original "already exists" error
 	}
 	return s.Store.Writer(ctx, options...)
 }

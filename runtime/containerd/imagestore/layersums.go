@@ -20,7 +20,8 @@ import (
 	"berth/runtime/containerd/connection"
 )
 
-// Labels on a layer's snapshot. The checksums detect accidents rather than attacks, since only root can change a layer.
+// Labels on the snapshot that holds a layer's unpacked files. CheckImage uses them to find layers that were damaged on
+// disk. The checksums detect accidents rather than attacks, since only root can change a layer.
 const (
 	labelDirectory   = "berth.dev/directory"    // the N in the snapshotter's snapshots/N/fs
 	labelListingSum  = "berth.dev/listing-sum"  // covers file names, modes, sizes and modification times
@@ -34,9 +35,9 @@ func (s *Store) snapshotter() durableSnapshotter {
 	return durableSnapshotter{s.client.SnapshotService(Snapshotter)}
 }
 
-// Prepare implements snapshots.Snapshotter. It retries once if the snapshot's directory already exists. A power cut can
-// leave behind a directory with the next snapshot's number, and containerd removes it only after failing to create
-// that snapshot.
+// Prepare implements snapshots.Snapshotter. It retries once if the snapshot's directory already exists. A power failure
+// can leave behind a directory with the next snapshot's number, and containerd removes that directory only after
+// failing to create the snapshot.
 func (s durableSnapshotter) Prepare(
 	ctx context.Context, key, parent string, options ...snapshots.Opt,
 ) ([]mount.Mount, error) {
@@ -59,7 +60,7 @@ func (s durableSnapshotter) Commit(ctx context.Context, name, key string, option
 	if err != nil {
 		return err
 	}
-	labels[labelDirectory] = filepath.Base(filepath.Dir(dir))
+	labels[labelDirectory] = filepath.Base(filepath.Dir(dir)) // dir ends in snapshots/N/fs
 
 	options = append(slices.Clone(options), snapshots.WithLabels(labels))
 	return s.Snapshotter.Commit(ctx, name, key, options...)

@@ -8,12 +8,15 @@ import (
 	"github.com/containerd/containerd/v2/core/leases"
 )
 
+// containerd's garbage collector deletes any content that no image or container refers to. A lease protects such
+// content temporarily, for example while an image is being pulled and has no name yet.
+
 const (
 	// leaseDuration is the lifetime of a lease from CreateLease. If berthd crashes, containerd's garbage collector
 	// can delete the leftovers once the lease expires.
 	leaseDuration = time.Hour
 
-	// leaseDeleteTimeout limits how long deleting a lease may take, since that ignores the caller's cancellation.
+	// leaseDeleteTimeout limits how long deleteLease may take, since it ignores the caller's cancellation.
 	leaseDeleteTimeout = 30 * time.Second
 
 	// pullLeaseDuration is the lifetime of a pull's lease. It limits how long a pull can take, and how long an
@@ -25,8 +28,8 @@ const (
 )
 
 // createPullLease returns a context with a new lease for pulling an image. The lease protects everything fetched with
-// that context from containerd's garbage collector. It also takes over the content of earlier, unfinished pulls of
-// the same image. It lasts until deleteLease is called or it expires.
+// that context, until the lease is deleted or expires. The lease also takes over the content of earlier, unfinished
+// pulls of the same image.
 func (s *Store) createPullLease(ctx context.Context, fullName string) (context.Context, leases.Lease, error) {
 	manager := s.client.LeasesService()
 	earlier, err := manager.List(ctx, fmt.Sprintf("labels.%q==%q", labelPull, fullName))
@@ -64,7 +67,8 @@ func (s *Store) moveLease(ctx context.Context, from, to leases.Lease) error {
 	return manager.Delete(ctx, from)
 }
 
-// RemoveUnfinishedPulls implements runtime.Puller.
+// RemoveUnfinishedPulls implements runtime.Puller. It deletes the leases of pulls that are no longer running, which
+// frees the content that was kept for another attempt.
 func (s *Store) RemoveUnfinishedPulls(ctx context.Context) error {
 	list, err := s.client.LeasesService().List(ctx, fmt.Sprintf("labels.%q", labelPull))
 	if err != nil {

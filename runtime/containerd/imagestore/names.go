@@ -12,8 +12,12 @@ import (
 	"berth/runtime/containerd/connection"
 )
 
-// An image is named last, after all its content is stored. It's either imported from an archive or pulled, in which
-// case it has labelPulled. An import replaces any image with the same name, but a pull never replaces an import.
+// Naming an image creates its record in containerd. That's the last step of an import or a pull, after all the content
+// is stored. Pulled images have labelPulled, and imported ones don't.
+//
+// An import takes the name from any image that has it, but a pull never takes the name of an imported image. The image
+// that loses its name usually stays under another one: see keepReplaced for imported images, and keepPulled for pulled
+// ones.
 
 // nameImages names imported images, replacing any earlier images with the same names. It first labels each index and
 // manifest, to protect the blobs they list from containerd's garbage collector. Both steps happen under one lock, so
@@ -44,8 +48,8 @@ func (s *Store) nameImage(ctx context.Context, image images.Image) error {
 	return s.putImage(ctx, image)
 }
 
-// keepReplaced gives a second name to the imported image that next is about to replace, because runs may still be
-// waiting to use it. The cluster has it removed once no instance needs it.
+// keepReplaced gives a second name to the imported image that next is about to replace, because workloads may still be
+// waiting to start from it. The cluster removes that image once no instance needs it.
 func (s *Store) keepReplaced(ctx context.Context, next images.Image) error {
 	old, err := s.findReplaced(ctx, next)
 	if err != nil || old.Name == "" {
@@ -70,7 +74,7 @@ func (s *Store) findReplaced(ctx context.Context, next images.Image) (images.Ima
 }
 
 // keepPulled keeps the pulled image that next is about to replace, under the name NAME@DIGEST. Instances are pinned to
-// that image, and its registry may drop it.
+// that image's digest, which the registry may stop serving.
 func (s *Store) keepPulled(ctx context.Context, next images.Image) error {
 	old, err := s.client.ImageService().Get(ctx, next.Name)
 	if err != nil {
@@ -80,8 +84,8 @@ func (s *Store) keepPulled(ctx context.Context, next images.Image) error {
 		return nil
 	}
 
-	// A copy of a workspace's image isn't worth keeping. It would count toward the workspace's limits, and another
-	// node has the original.
+	// A workspace's private image was pulled from another node, which has the original. Keeping this copy would only
+	// use up the workspace's quota.
 	if oci.WorkspaceOf(old.Name) != "" {
 		return nil
 	}
@@ -109,9 +113,9 @@ func (s *Store) putImage(ctx context.Context, image images.Image) error {
 	return err
 }
 
-// namePulledImage names a pulled image. If an imported image already has the name, it keeps it, because a pull must
-// not replace an image that other users run. The pulled image is then named NAME@DIGEST instead. That works because
-// berth looks up a container's image by digest.
+// namePulledImage names a pulled image. It never takes the name from an imported image, because other users may be
+// running that one. In that case, the pulled image is named NAME@DIGEST instead, which works because berth looks up a
+// container's image by digest.
 func (p *pull) namePulledImage(ctx context.Context, image images.Image) (runtime.Image, error) {
 	p.namesMu.Lock()
 	defer p.namesMu.Unlock()

@@ -12,8 +12,9 @@ import (
 	"golang.org/x/sync/semaphore"
 )
 
-// layerOrder fetches and unpacks an image's layers in order, except that the largest one doesn't wait its turn. It's
-// often the last, and would otherwise be unpacked on one CPU while the network and the other CPUs are idle.
+// layerOrder controls when containerd's unpacker fetches and unpacks each of an image's layers. Layers go in order,
+// except that the largest one starts right away. The largest layer is often the last, and would otherwise be unpacked
+// on one CPU while the network and the other CPUs are idle.
 type layerOrder struct {
 	diff.Applier
 	fetchLayer fetchFunc
@@ -27,8 +28,9 @@ type layerOrder struct {
 	background   sync.WaitGroup
 }
 
-// wait blocks until the background fetch has finished. After a failure, containerd's unpacker doesn't wait for its own
-// calls to fetch, so wait also keeps a late call from starting the background fetch.
+// wait blocks until the background fetch has finished. After a failure, containerd's unpacker can return while its
+// calls to fetch are still pending. So wait first uses up startLargest, which keeps a late call from starting the
+// background fetch.
 func (o *layerOrder) wait() {
 	o.first.Do(func() {
 		o.fetchLargest = func() error { return context.Canceled }
@@ -36,7 +38,7 @@ func (o *layerOrder) wait() {
 	o.background.Wait()
 }
 
-// fetch fetches a layer. The unpacker calls it for the first missing layer and for each one after that.
+// fetch fetches a layer. The unpacker calls it for the first layer that isn't unpacked yet, and for each later one.
 func (o *layerOrder) fetch(ctx context.Context, layer ocispec.Descriptor) error {
 	o.first.Do(func() {
 		missing := o.layers
@@ -58,7 +60,8 @@ func (o *layerOrder) fetch(ctx context.Context, layer ocispec.Descriptor) error 
 	return o.fetchLayer(ctx, layer)
 }
 
-// Apply implements diff.Applier. The layer must have been fetched.
+// Apply implements diff.Applier. It unpacks a layer that has already been fetched. Only the largest layer skips the
+// concurrency limit.
 func (o *layerOrder) Apply(
 	ctx context.Context, layer ocispec.Descriptor, mounts []mount.Mount, options ...diff.ApplyOpt,
 ) (ocispec.Descriptor, error) {

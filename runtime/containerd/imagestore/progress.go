@@ -25,9 +25,10 @@ type blobProgress struct {
 	isLayer    bool
 }
 
-// reportProgress periodically calls report with the meter of whichever pull of the image is running. While the caller
-// waits behind another pull of the same image, that's the other pull's meter. stop calls report one last time, with
-// the caller's own meter.
+// reportProgress periodically calls report with the progress of the pull of the image fullName, until stop is called.
+//
+// Pulls of the same image run one at a time. While the caller waits for another pull, report receives that pull's
+// meter. The last call to report, which stop triggers, always receives own, the caller's meter.
 func (s *Store) reportProgress(fullName string, own *progressMeter, report func(*progressMeter)) (stop func()) {
 	stopping := make(chan struct{})
 	ticks := time.Tick(progressInterval)
@@ -89,6 +90,7 @@ func (m *progressMeter) setDone(name digest.Digest, done int64) {
 	}
 }
 
+// setUnpacking records that all layers are downloaded, and only unpacking remains.
 func (m *progressMeter) setUnpacking() {
 	m.mu.Lock()
 	defer m.mu.Unlock()

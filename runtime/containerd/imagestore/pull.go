@@ -21,10 +21,10 @@ const labelPulled = "berth.dev/pulled"
 
 func isPulled(image images.Image) bool { return image.Labels[labelPulled] != "" }
 
-// labelStays marks an image that was pulled in advance, and is kept until its first run.
+// labelStays marks an image that was pulled in advance, and must be kept until a workload first uses it.
 const labelStays = "berth.dev/stays-until-used"
 
-// Resolve implements runtime.Puller.
+// Resolve implements runtime.Puller. It returns the digest that source currently refers to.
 func (s *Store) Resolve(ctx context.Context, source runtime.ImageSource) (string, error) {
 	remote, err := s.policy.Load().Registries.Open(ctx, source)
 	if err != nil {
@@ -65,6 +65,7 @@ func (s *Store) Pull(
 	}
 	defer unlock()
 
+	// Publish the meter, so that callers waiting to pull the same image can report this pull's progress.
 	s.pullMeters.Store(remote.FullName, meter)
 	defer s.pullMeters.Delete(remote.FullName)
 
@@ -135,7 +136,7 @@ func (p *pull) run(ctx context.Context, target ocispec.Descriptor) (runtime.Imag
 		return runtime.Image{}, err
 	}
 
-	// A copy of a workspace's image counts toward that workspace's limits.
+	// A workspace's private image, copied from another node, counts toward that workspace's limits on this node too.
 	if workspace := oci.WorkspaceOf(image.Name); workspace != "" {
 		need, err := p.spaceOf(ctx, image)
 		if err != nil {

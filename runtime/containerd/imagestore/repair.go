@@ -17,7 +17,8 @@ import (
 	"berth/runtime/containerd/connection"
 )
 
-// repairLayers unpacks an image's damaged layers again. ctx must carry a lease.
+// repairLayers finds the layers of an image whose unpacked files were damaged on disk, and unpacks them again from
+// their blobs. ctx must carry a containerd lease, to protect the scratch snapshots from garbage collection.
 func (s *Store) repairLayers(ctx context.Context, image images.Image, applier diff.Applier, fetch fetchFunc) error {
 	layers, err := s.readLayers(ctx, image)
 	if err != nil {
@@ -27,7 +28,8 @@ func (s *Store) repairLayers(ctx context.Context, image images.Image, applier di
 	for _, layer := range layers {
 		damaged, err := s.isDamaged(ctx, layer, runtime.CheckQuick)
 		if err != nil {
-			return connection.IgnoreNotFound(err) // the remaining layers aren't unpacked yet
+			// "Not found" means that this layer and those above it aren't unpacked yet, so there's nothing to repair.
+			return connection.IgnoreNotFound(err)
 		}
 		if !damaged {
 			continue
@@ -35,7 +37,7 @@ func (s *Store) repairLayers(ctx context.Context, image images.Image, applier di
 
 		s.cfg.Log.Warn("image layer is damaged; repairing it", "image", image.Name, "layer", layer.blob.Digest)
 
-		// The blob may be damaged too. If so, checkBlob deletes it, and fetch has to get it again.
+		// The blob may be damaged too. If so, checkBlob deletes it, so that fetch doesn't reuse it.
 		if err := s.checkBlob(ctx, layer.blob); connection.IgnoreNotFound(err) != nil {
 			return err
 		}
@@ -51,8 +53,8 @@ func (s *Store) repairLayers(ctx context.Context, image images.Image, applier di
 	return nil
 }
 
-// replaceFiles unpacks a layer into a scratch snapshot, and swaps the two directories. Deleting the damaged snapshot
-// instead would mean deleting every layer and container on top of it.
+// replaceFiles unpacks a layer into a scratch snapshot, and swaps that snapshot's directory with the damaged one.
+// Deleting the damaged snapshot instead would mean deleting every layer and container on top of it.
 func (s *Store) replaceFiles(ctx context.Context, layer imageLayer, applier diff.Applier) error {
 	unlock, err := s.layerLocks.Lock(ctx, layer.snapshot)
 	if err != nil {
@@ -113,7 +115,8 @@ func swapDirs(fresh, damaged string) error {
 }
 
 // keepWhileMounted protects a snapshot from garbage collection until all existing containers are deleted, because
-// their mounts may still use its files. It does so by adding a reference to every uncommitted snapshot.
+// their mounts may still use its files. It does so by labeling every uncommitted snapshot, which includes each
+// container's, with a reference to key.
 func (s *Store) keepWhileMounted(ctx context.Context, key string) error {
 	reference := map[string]string{"containerd.io/gc.ref.snapshot." + Snapshotter + "/" + key: key}
 	return s.snapshotter().Walk(ctx, func(ctx context.Context, info snapshots.Info) error {

@@ -25,13 +25,16 @@ import (
 // LayerWriter writes a layer as a tar archive of at most limit.Bytes.
 type LayerWriter func(ctx context.Context, layer io.Writer, limit Limit) error
 
-// AddLayer stores a new image that consists of base plus one more layer. The same limits apply as for an import. All
-// of the new image's blobs are stored, so that other nodes can copy it.
+// AddLayer stores a new image that consists of base plus the layer that write produces. This is how a container's
+// changes are saved as an image. The same limits apply as for an import. All of the new image's blobs are stored, so
+// that other nodes can copy it.
 func (s *Store) AddLayer(
 	ctx context.Context, base images.Image, spec runtime.SaveSpec, write LayerWriter,
 ) (runtime.Saved, error) {
 	var saved runtime.Saved
 	image := images.Image{Name: spec.Name}
+
+	// importForWorkspace calls storeBlobs once it has checked the limits, and then unpacks and names the image.
 	storeBlobs := func(ctx context.Context, space *importSpace) ([]images.Image, error) {
 		parts, err := s.leaseBase(ctx, base)
 		if err != nil {
@@ -48,6 +51,7 @@ func (s *Store) AddLayer(
 			return nil, err
 		}
 
+		// The base's compressed layers may have been deleted to save space, so restore them.
 		if err := s.completeBase(ctx, parts, spec.Source, space); err != nil {
 			return nil, err
 		}
@@ -87,6 +91,8 @@ func (s *Store) storeLayer(
 		limit = Limit{Bytes: space.disk.max, Err: space.disk.newLimitError("new layer")}
 	}
 
+	// The layer flows from write through compressed and buffered into stored. It's hashed both before and after
+	// compression.
 	stored := &blobWriter{store: s, to: blob, space: space, hash: digest.SHA256.Digester()}
 	plain := digest.SHA256.Digester()
 	buffered := bufio.NewWriterSize(stored, maxWrite)
@@ -179,19 +185,20 @@ func (s *Store) storeDocument(ctx context.Context, mediaType string, document an
 	return blob, storeBlob(blob.Digest, blob.Size, bytes.NewReader(data))
 }
 
-// PublishImage implements runtime.Saver. An image that was copied from another node may be missing layers, so it
-// can't be published.
+// PublishImage implements runtime.Saver. It shares a member's private image, reference, by giving it a second name in
+// the scope of another member or of the whole workspace. An image that was copied from another node may be missing
+// layers, so it can't be published.
 func (s *Store) PublishImage(ctx context.Context, reference, name string, needed ...string) (runtime.Image, error) {
 	// An image given to another member counts toward that member's quota. One published to the whole workspace counts
 	// toward the publisher's.
 	given := images.Image{Name: name}
 	scope, _ := oci.CutScope(name)
-	if _, member := oci.SplitScope(scope); member == "" {
+	if _, member := oci.SplitScope(scope); member == "" { // the whole workspace
 		scope, _ = oci.CutScope(reference)
 		given.Labels = map[string]string{labelPublisher: scope}
 	}
 
-	// The blobs are already stored, so they only need a lease.
+	// The blobs are already stored, so they only need a lease to protect them from garbage collection.
 	leaseOriginal := func(ctx context.Context, _ *importSpace) ([]images.Image, error) {
 		own, err := s.client.ImageService().Get(ctx, reference)
 		if err != nil {

@@ -17,6 +17,9 @@ import (
 	"berth/runtime/containerd/registry"
 )
 
+// Saving a container as an image adds one layer to the image that the container was created from, called the base.
+// This file prepares the base, so that every layer of the new image is stored as a blob that other nodes can copy.
+
 // maxBaseLayers is the most layers that a saved image inherits from its base. Each save adds a layer, so a base with
 // more than this is flattened.
 const maxBaseLayers = 126
@@ -28,8 +31,8 @@ type baseImage struct {
 	files  []mount.Mount // read-only view of all layers combined
 }
 
-// leaseBase reads an image, and adds its layers and their unpacked files to ctx's lease. That makes it safe to remove
-// the image during the save.
+// leaseBase reads an image, and adds its layers and their unpacked files to the containerd lease in ctx. The lease
+// protects them from garbage collection, even if the image is removed during the save.
 func (s *Store) leaseBase(ctx context.Context, image images.Image) (*baseImage, error) {
 	config, err := s.ReadConfig(ctx, image)
 	if err != nil {
@@ -49,6 +52,7 @@ func (s *Store) leaseBase(ctx context.Context, image images.Image) (*baseImage, 
 		}
 	}
 
+	// Creating a view of the top layer's snapshot adds the view to the lease, which protects all the snapshots below.
 	parent := identity.ChainID(config.RootFS.DiffIDs).String()
 	base.files, err = s.client.SnapshotService(Snapshotter).View(ctx, "save-"+uuid.NewString(), parent)
 	return base, err
@@ -63,8 +67,8 @@ func (s *Store) leaseBlob(ctx context.Context, blob ocispec.Descriptor) error {
 }
 
 // completeBase makes sure that this node has a blob for each of the base's layers. It prefers the original layers,
-// because other images may share them. If the source no longer has them, or there are too many, it replaces them with
-// a single layer that contains all the files.
+// because other images may share them. If the source no longer has them, or there are too many, completeBase flattens
+// them into a single layer that contains all the files.
 func (s *Store) completeBase(
 	ctx context.Context, base *baseImage, source runtime.ImageSource, space *importSpace,
 ) error {
@@ -73,6 +77,7 @@ func (s *Store) completeBase(
 
 	if len(base.layers) <= maxBaseLayers {
 		err := s.fetchMissingLayers(watched, base.layers, source)
+		// Stop on success, cancellation or an exceeded disk limit. Any other failure falls back to flattening.
 		if err == nil || watched.Err() != nil {
 			return limitOrError(ctx, watched, err)
 		}

@@ -13,9 +13,9 @@ import (
 	"berth/runtime/imagearchive"
 )
 
-// secretsLabel is the image config label that lists the secrets found by every save that led to the image. A finding
-// outlives both the secret and the instance. It even stays after a later save deletes the file, because the lower
-// layer still contains it.
+// secretsLabel is the image config label that records, as JSON, where secrets were found when a container was saved as
+// this image or as one that it's built on. A finding stays after the secret and the container are deleted. It even
+// stays after a later save deletes the file, because the lower layer still contains the file.
 const secretsLabel = "berth.secrets"
 
 // newScanner returns a scanner that starts out with the findings recorded in an image's config.
@@ -58,8 +58,8 @@ func (s *Store) recordSecrets(
 	return scanner.Findings(), nil
 }
 
-// SearchImage returns the findings recorded in an image. If there are none, it scans the image's config and all its
-// layers.
+// SearchImage looks for secrets in an image. If the image's secretsLabel already lists findings, it returns those.
+// Otherwise, it scans the image's config and all its layers.
 func (s *Store) SearchImage(
 	ctx context.Context, image images.Image, search secretscan.Search,
 ) ([]secretscan.Finding, error) {
@@ -95,7 +95,8 @@ func (s *Store) SearchImage(
 	return scanner.Findings(), nil
 }
 
-// scanLayer scans a layer for secrets. It reads the layer as a stream, so its untrusted names are never used as paths.
+// scanLayer scans a layer for secrets. It reads the tar stream without extracting it, so the untrusted file names are
+// never used as paths.
 func (s *Store) scanLayer(ctx context.Context, scanner *secretscan.Scanner, layer ocispec.Descriptor) error {
 	blob, err := s.client.ContentStore().ReaderAt(ctx, layer)
 	if err != nil {

@@ -14,9 +14,9 @@ import (
 
 // CreateSnapshot calls create, which must create a snapshot on top of parent, the snapshot of the image's top layer.
 //
-// If the layers aren't unpacked, because another tool stored the image, CreateSnapshot unpacks them first. If their
-// blobs are missing too, it returns runtime.ErrNotFound. For a pulled image, it then also deletes the record, so that
-// the next pull fetches the layers.
+// If parent doesn't exist, as when another tool stored the image, CreateSnapshot unpacks the layers and calls create
+// again. If the layers' blobs are missing too, it returns runtime.ErrNotFound. If the image was pulled, it then also
+// deletes the image, so that the next pull fetches the layers.
 func (s *Store) CreateSnapshot(
 	ctx context.Context, image images.Image, parent string, create func() ([]mount.Mount, error),
 ) ([]mount.Mount, error) {
@@ -35,7 +35,8 @@ func (s *Store) CreateSnapshot(
 		err = s.checkLayerSize(ctx, parent)
 	}
 	if err != nil {
-		// Remove the top layer, so that the next use checks the limits again. This fails if it was never unpacked.
+		// Remove the top layer, so that the next use checks the limits again. Ignore the error, since the layer may
+		// never have been unpacked.
 		_ = s.client.SnapshotService(Snapshotter).Remove(ctx, parent)
 		return nil, err
 	}

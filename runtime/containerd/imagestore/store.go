@@ -1,4 +1,7 @@
 // Package imagestore pulls, imports and removes local images, and limits their disk usage.
+//
+// containerd keeps an image in two forms. Its content store holds the blobs: the compressed layers, and the JSON
+// documents that describe them. Its snapshotter holds each layer's unpacked files, as a snapshot.
 package imagestore
 
 import (
@@ -32,7 +35,7 @@ type Config struct {
 	Log       *slog.Logger
 }
 
-// Policy says where images come from, and how much space they get.
+// Policy specifies where images come from, and how much disk space they may use.
 type Policy struct {
 	Registries *registry.Client
 
@@ -40,11 +43,11 @@ type Policy struct {
 	// any image's unpacked layers. Zero means 64 GiB.
 	MaxImport int64
 
-	// MaxWorkspaceBytes limits the total size of one workspace's images, counting both blobs and unpacked files. If
-	// it's zero, workspaces can't import images.
+	// MaxWorkspaceBytes limits the total size of the images that are private to one workspace (a team), counting both
+	// blobs and unpacked files. If it's zero, workspaces can't import images.
 	MaxWorkspaceBytes int64
 
-	// MaxMemberBytes is the same limit for the images that one member has imported. If it's zero, only
+	// MaxMemberBytes is the same limit for the images that one member of a workspace has imported. If it's zero, only
 	// MaxWorkspaceBytes applies.
 	MaxMemberBytes int64
 }
@@ -61,14 +64,14 @@ type Store struct {
 	policy atomic.Pointer[Policy]
 
 	removal sync.RWMutex // held for writing while an image is removed, and for reading by KeepImages
-	namesMu sync.Mutex   // held while an image is named
+	namesMu sync.Mutex   // held while an image record is created or replaced
 
 	// importSlot is a semaphore that lets only one import or call to unpackWithLimits unpack at a time.
 	importSlot chan struct{}
 	// workspaceSlots is a semaphore that limits concurrent imports for workspaces to maxWorkspaceImports.
 	workspaceSlots chan struct{}
 
-	importLocks keylock.Locks // keyed by oci.Scope.String
+	importLocks keylock.Locks // keyed by the importing workspace or member (oci.Scope.String)
 	pullLocks   keylock.Locks // keyed by the image's full name
 	layerLocks  keylock.Locks // keyed by snapshot, and held while its files are checked or replaced
 
@@ -91,7 +94,7 @@ func New(cfg Config) *Store {
 	return s
 }
 
-// SetImagePolicy replaces the policy. Pulls that have already started keep their registries.
+// SetImagePolicy replaces the policy. Pulls that have already started continue with the previous registry settings.
 func (s *Store) SetImagePolicy(p Policy) {
 	p.MaxImport = cmp.Or(p.MaxImport, defaultMaxImport)
 	s.policy.Store(&p)
@@ -104,7 +107,7 @@ func (s *Store) KeepImages() (release func()) {
 	return s.removal.RUnlock
 }
 
-// acquireSlot waits for a free slot in a semaphore, and holds it until leave is called.
+// acquireSlot waits for a free slot in a semaphore, and holds the slot until release is called.
 func acquireSlot(ctx context.Context, slots chan struct{}) (leave func(), err error) {
 	select {
 	case slots <- struct{}{}:

@@ -21,10 +21,10 @@ import (
 // downloading. Other nodes can copy each layer as it arrives.
 type unfinishedImage struct {
 	digest    digest.Digest
-	parts     map[digest.Digest]ocispec.Descriptor
-	unpacked  map[digest.Digest]bool // layers that are already unpacked, which the pull skips
-	namespace string
-	ingests   []string // directories where containerd may keep partial blobs
+	parts     map[digest.Digest]ocispec.Descriptor // the image's blobs
+	unpacked  map[digest.Digest]bool               // layers that are already unpacked, which the pull skips
+	namespace string                               // containerd namespace
+	ingests   []string                             // directories where containerd may keep partial blobs
 }
 
 // addUnfinished makes an image's blobs available to ReadBlob until done is called.
@@ -77,6 +77,7 @@ func (i *unfinishedImage) read(ctx context.Context, d ocispec.Descriptor, offset
 	part := oci.BlobPart{MediaType: d.MediaType, Size: d.Size}
 	file, err := i.open(remotes.MakeRefKey(ctx, d))
 	if errors.Is(err, os.ErrNotExist) {
+		// There's no download in progress. If the layer is already unpacked, there never will be.
 		part.IsSkipped = i.unpacked[d.Digest]
 		return part, nil
 	}
@@ -102,13 +103,13 @@ func (i *unfinishedImage) read(ctx context.Context, d ocispec.Descriptor, offset
 	return part, nil
 }
 
-// open opens the file that containerd is writing a blob to. containerd keeps a directory for each partial blob, with
-// the files "data" and "ref". The latter contains the namespace, a number and the fetch's key, separated by slashes.
+// open opens the partial blob that containerd is writing for the download identified by key. containerd keeps a
+// directory for each partial blob, with the files "data" and "ref". The ref has the form NAMESPACE/NUMBER/KEY.
 func (i *unfinishedImage) open(key string) (*os.File, error) {
 	for _, ingests := range i.ingests {
 		directories, _ := os.ReadDir(ingests) // only the content store's root has this directory
 		for _, directory := range directories {
-			// Reading the ref fails if the blob has just been completed, in which case it doesn't match.
+			// Reading the ref fails if the download has just finished. The empty ref then doesn't match.
 			path := filepath.Join(ingests, directory.Name())
 			content, _ := os.ReadFile(filepath.Join(path, "ref")) // #nosec G304 -- a file of containerd
 			ref := string(content)

@@ -42,13 +42,15 @@ func (s *Store) unpackLayers(ctx context.Context, image images.Image, applier di
 		return err
 	}
 
-	// Old versions of containerd lack the "rebase" capability, so they unpack one layer at a time.
+	// The unpacker only works in parallel if the snapshotter has the "rebase" capability. Old versions of containerd
+	// lack it, so they unpack one layer at a time.
 	capabilities, err := s.snapshotterCapabilities(ctx)
 	if err != nil {
 		return err
 	}
 
-	// Allow one layer per CPU, and at least two. The largest layer is unpacked in addition to these.
+	// Allow one layer per CPU, and at least two. Leave one of MaxParallelUnpacks for the largest layer, which
+	// layerOrder exempts from this limit.
 	unpacks := min(MaxParallelUnpacks-1, max(2, goruntime.NumCPU()))
 	order := &layerOrder{
 		Applier:    applier,
@@ -66,7 +68,7 @@ func (s *Store) unpackLayers(ctx context.Context, image images.Image, applier di
 			Applier:                 order,
 		}),
 		unpack.WithLimiter(semaphore.NewWeighted(registry.ParallelFetches)),
-		unpack.WithUnpackLimiter(semaphore.NewWeighted(math.MaxInt64)), // order applies the real limit
+		unpack.WithUnpackLimiter(semaphore.NewWeighted(math.MaxInt64)), // layerOrder enforces the real limit
 	)
 	if err != nil {
 		return err
@@ -172,7 +174,7 @@ func (s *Store) unpackWithLimits(ctx context.Context, image images.Image) error 
 }
 
 // unpackError explains why an image couldn't be unpacked. watched is the child of ctx that was used for unpacking. If
-// a limit was exceeded, its cause says which one.
+// a limit was exceeded, context.Cause(watched) says which one.
 func (s *Store) unpackError(ctx, watched context.Context, image images.Image, err error) error {
 	explained := errors.Is(err, runtime.ErrNoSpace) ||
 		errors.Is(err, runtime.ErrInvalid) ||
@@ -193,8 +195,8 @@ func (s *Store) unpackError(ctx, watched context.Context, image images.Image, er
 	return fmt.Errorf("%w: can't unpack layers: %w", runtime.ErrInvalid, err)
 }
 
-// unpackTimeout limits how long unpacking an image may take, since other imports wait for it. The space limits aren't
-// enough, because a small archive can decompress to terabytes that take no disk space.
+// unpackTimeout is the default for Store.UnpackTimeout. It limits how long unpacking an image may take, since other
+// imports have to wait in the meantime.
 const unpackTimeout = 30 * time.Minute
 
 // watchUnpacking returns a context that's canceled when unpacking takes too much disk space or time.

@@ -15,15 +15,15 @@ import (
 	"berth/runtime"
 )
 
-// Members can import images that are private to their workspace or to themselves. Such an image's name starts with
-// its scope (see oci.Scope). The import first receives the archive, and then unpacks and names its images. Both phases
-// check the limits in workspace_limits.go.
+// A workspace is a team's space. Its members can import images that are private to the workspace or to themselves. The
+// owner of such an image is called its scope (see oci.Scope), and is a prefix of the image's name. The import first
+// receives the archive, and then unpacks and names its images. Both phases check the limits in workspace_limits.go.
 
 // maxWorkspaceImports is how many archives can be received at once. Each scope is limited to one.
 const maxWorkspaceImports = 8
 
-// workspaceFreeDivisor makes workspace images leave a tenth of each disk's space and inodes free, so that a member of
-// many workspaces can't block other users' pulls.
+// workspaceFreeDivisor sets how much of each disk's space and inodes must stay free after a workspace import: a tenth.
+// That keeps a member of many workspaces from filling the disk and blocking other users' pulls.
 const workspaceFreeDivisor = 10
 
 // Limit is the space that is left for images.
@@ -47,8 +47,8 @@ func (m *importSpace) reserve(size int64) error {
 	return m.disk.reserve(size)
 }
 
-// importForWorkspace stores images that count toward a scope's limits. It calls receive to store their blobs. That can
-// be slow, so it takes importSlot, which blocks other imports, only for unpacking.
+// importForWorkspace stores images that count toward a scope's limits. It calls receive to store their blobs. Receiving
+// can be slow, so importSlot, which blocks other imports, isn't taken until it's time to unpack.
 //
 // expected lists the incoming images, if they're known in advance. needed lists the digests of images still in use.
 func (s *Store) importForWorkspace(
@@ -67,7 +67,7 @@ func (s *Store) importForWorkspace(
 	}
 	defer leave()
 
-	// Give up when the lease expires, since containerd may then delete the blobs.
+	// Give up when the containerd lease created below expires, since the blobs may then be garbage collected.
 	timedOut := fmt.Errorf("%w: import timed out after %s", runtime.ErrInvalid, words.Duration(leaseDuration))
 	ctx, cancel := context.WithTimeoutCause(ctx, leaseDuration, timedOut)
 	defer cancel()
@@ -163,6 +163,7 @@ func (s *Store) unpackForWorkspace(
 
 		found[i].Labels = map[string]string{labelSpace: strconv.FormatInt(need, 10)}
 		if image.Labels[labelPublisher] != "" {
+			// This is a second name for a member's own image, whose space is already counted.
 			found[i].Labels[labelPublisher] = scope
 			need = 0 // the publisher's original already accounts for the space
 		}
@@ -183,8 +184,8 @@ func (s *Store) unpackForWorkspace(
 	return result, nil
 }
 
-// findNeededOldVersions returns the images that found will replace but whose digests are in needed, along with their
-// total size in bytes.
+// findNeededOldVersions returns the stored images that will lose their names to the images in found, but must stay
+// because their digests are in needed. total is their combined size in bytes.
 func (s *Store) findNeededOldVersions(
 	ctx context.Context, found []images.Image, needed []string,
 ) (kept []images.Image, total int64, err error) {

@@ -13,7 +13,8 @@ import (
 	"berth/runtime"
 )
 
-// Each node limits the size and number of images per member and per workspace, and their number across all workspaces.
+// A workspace (a team) and each of its members can have private images. Each node limits the size and number of these
+// images per member and per workspace, and their number across all workspaces.
 //
 // A workspace's image was either imported on this node or pulled from another one. Pulled images are only a cache. So
 // an import is first checked against the imported images alone (importLimit), and then evicts pulled images until
@@ -53,6 +54,7 @@ func (s *Store) importLimit(ctx context.Context, scope string, added []images.Im
 		return shared, nil
 	}
 
+	// Don't charge the member for old versions that only their colleagues still use.
 	charged := slices.DeleteFunc(imported, func(i images.Image) bool { return isKeptForColleagues(i, needed) })
 	own, err := memberLimit(scope, quota, charged, added)
 	if err != nil {
@@ -119,7 +121,7 @@ func sumImages(stored []images.Image, matches func(images.Image) bool) (count in
 }
 
 // makeWorkspaceSpace evicts unused pulled images, oldest first, until added fits. need is the size of added in bytes.
-// Other workspaces' images are evicted only to get under the node-wide count.
+// Other workspaces' images are evicted only if the limit on the number of images across all workspaces is exceeded.
 func (s *Store) makeWorkspaceSpace(ctx context.Context, workspace string, added []images.Image, need int64) error {
 	stored, err := s.listUnreplaced(ctx, added)
 	if err != nil {

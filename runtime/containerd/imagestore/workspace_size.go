@@ -14,6 +14,10 @@ import (
 	"berth/model/oci"
 )
 
+// This file decides how much a private image counts toward a quota, and whose quota that is. Quotas belong to scopes. A
+// scope is a workspace (a team) or one of its members, and is a prefix of the image's name. A member can publish an
+// image, which gives it a second name in the workspace's scope.
+
 // labelSpace holds the size of a workspace's image in bytes, as measured by spaceOf.
 const labelSpace = "berth.dev/space"
 
@@ -21,7 +25,8 @@ const labelSpace = "berth.dev/space"
 // image still counts toward their quota.
 const labelPublisher = "berth.dev/publisher"
 
-// bytesPerFile is the minimum charge per file, so that tiny files can't exhaust the inodes. ext4 has one per 16 KiB.
+// bytesPerFile is the minimum charge per file, so that tiny files can't exhaust the inodes. ext4 has one inode for
+// every 16 KiB.
 const bytesPerFile = 16 << 10
 
 // spaceOf returns the bytes that an image takes up, counting both its blobs and its unpacked files. An OCI index can
@@ -73,7 +78,8 @@ func chargedScope(image images.Image) string {
 }
 
 // isKeptForColleagues reports whether an image is an old version of a published image that its publisher doesn't need.
-// The publisher can't delete it while colleagues use it, so it counts only toward the workspace's quota.
+// needed lists the digests of the images that the publisher uses. The publisher can't delete such a version while
+// colleagues use it, so it counts only toward the workspace's quota.
 func isKeptForColleagues(image images.Image, needed []string) bool {
 	digest := image.Target.Digest.String()
 	return image.Labels[labelPublisher] != "" && oci.IsReplaced(image.Name, digest) && !slices.Contains(needed, digest)

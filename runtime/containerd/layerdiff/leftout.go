@@ -13,6 +13,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// This file identifies the files that are left out when a container is saved as an image: credentials, and files that
+// berth itself put in the container. Paths are as the container sees them.
+
 // homeCredentials lists the paths in a home directory where well-known tools keep credentials or command history.
 var homeCredentials = []string{
 	".ssh", ".gnupg", ".netrc", ".git-credentials", ".config/git/credentials", ".config/gh",
@@ -26,6 +29,7 @@ var homeCredentials = []string{
 // holdsCredentials reports whether a path is known to hold credentials or command history. home is the home
 // directory of the container's user.
 func holdsCredentials(name, home string) bool {
+	// BuiltDir holds copies of files under their original absolute paths, so judge a copy by its original path.
 	name = strings.TrimPrefix(name, setupcache.BuiltDir)
 	dir, base := path.Split(name)
 
@@ -49,8 +53,8 @@ func holdsCredentials(name, home string) bool {
 // berthDir is the directory in each container that holds berth's mounts, such as the GPU driver.
 const berthDir = "/.berth"
 
-// berthFiles lists the paths that berth-helper writes in a container, when it sets up SSH between a gang's ranks or
-// runs ldconfig.
+// berthFiles lists the paths that berth-helper writes in a container, when it runs ldconfig or sets up SSH between the
+// containers of a multi-node job.
 var berthFiles = []string{
 	berthDir,
 	"/etc/ssh/berth",
@@ -71,7 +75,7 @@ func createdByBerth(name string, info fs.FileInfo) bool {
 		return sharedModel || strings.HasPrefix(target, berthDir+"/") || strings.HasPrefix(target, "/run/berth/")
 	}
 
-	// In a gang, berth prepends its own section to the image's ssh_config.
+	// In a multi-node job, berth prepends its own section to the image's ssh_config.
 	if name == "/etc/ssh/ssh_config" && info.Mode().IsRegular() {
 		return fileHasPrefix(name, "# berth:")
 	}
@@ -105,8 +109,8 @@ func isDriverLibrary(name string) bool {
 // extended attributes in the "trusted" namespace.
 const mountPointAttribute = "trusted.berth.mountpoint"
 
-// MarkMountPoint marks a file or directory in an overlay's upper directory, so that it's left out of saved layers as
-// long as it's empty. The path must not contain symlinks.
+// MarkMountPoint marks a file or directory in an overlay's upper directory as a mount point. Saved layers leave out a
+// marked path as long as it's empty. name must not contain symlinks.
 func MarkMountPoint(name string) error {
 	return unix.Lsetxattr(name, mountPointAttribute, []byte("y"), 0)
 }

@@ -10,8 +10,9 @@ const (
 	maxLoaderCache = 16 << 20 // in bytes
 )
 
-// glibc's dynamic loader cache consists of a header, a sorted table with one entry per library, and strings. Old
-// versions of glibc also write a table in a legacy format before the header, but don't read it themselves.
+// glibc's dynamic loader cache consists of a header, a sorted table with one entry per library, and the strings that
+// the entries point to. Old versions of glibc put a second table, in a legacy format, before the header. They don't
+// read that table themselves, so it's left alone.
 const (
 	cacheMagic      = "glibc-ld.so.cache1.1"
 	cacheHeaderSize = 48

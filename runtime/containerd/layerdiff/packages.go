@@ -17,6 +17,8 @@ const (
 )
 
 // findPackages searches the working directory, breadth first, for places where pip, uv or conda has installed packages.
+// The caller has changed to the container's data directory. That directory isn't part of a saved image, so the result
+// tells the user which packages the image will lack.
 func findPackages() (found []string) {
 	queue := []string{"."}
 	for i := 0; i < len(queue) && len(found) < maxReported; i++ {

@@ -25,7 +25,7 @@ import (
 // Request describes the layer to build.
 type Request struct {
 	Upper    string // upper directory of the container's overlay, with file owners as the container sees them
-	Data     string // data directory on the host, which doesn't have to exist
+	Data     string // host path of the container's data directory, searched for packages; it doesn't have to exist
 	Home     string // home directory in the container
 	MaxBytes int64  // size limit for the layer
 }
@@ -45,9 +45,9 @@ const (
 	bufferSize  = 256 << 10
 )
 
-// Write runs the berth-helper binary at the path helper to write a layer as a tar archive. It kills the process if ctx
-// is done, or if the layer doesn't grow for maxSilence. Problems with the container's files are returned in the
-// Report, not as an error.
+// Write writes a layer as a tar archive, by running `berth-helper layer`. helper is the path of that binary. Write
+// kills the process if ctx is done, or if the layer doesn't grow for maxSilence. Problems with the container's files
+// are returned in the Report, not as an error.
 func Write(
 	ctx context.Context, helper string, request Request, maxSilence time.Duration, layer io.Writer,
 ) (Report, error) {
@@ -87,7 +87,7 @@ func runHelper(ctx context.Context, helper string, args []string, stdin io.Reade
 	cmd.Env = []string{"GOTRACEBACK=none", "GOMAXPROCS=2"}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 
-	// The kernel sends Pdeathsig when the parent thread exits, so hold on to this one.
+	// The kernel sends Pdeathsig when the parent thread exits, so keep this thread alive until the helper is done.
 	goruntime.LockOSThread()
 	defer goruntime.UnlockOSThread()
 	return cmd.Run()
@@ -151,8 +151,8 @@ func limitMemory() error {
 	return os.NewSyscallError("set memory limit", err)
 }
 
-// openTree returns a file descriptor for a private mount of dir. Unlike with chroot alone, ".." never leads out of such
-// a mount, not even from a subdirectory that overlayfs has just moved to its work directory.
+// openTree returns a file descriptor for a private mount of dir. ".." never leads out of such a mount. With chroot
+// alone it could, for example from a subdirectory that overlayfs has just moved to its work directory.
 func openTree(dir string) (fd int, err error) {
 	fd, err = unix.OpenTree(unix.AT_FDCWD, dir, unix.OPEN_TREE_CLONE|unix.AT_SYMLINK_NOFOLLOW)
 	if err != nil {

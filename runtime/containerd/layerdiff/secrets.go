@@ -22,11 +22,11 @@ import (
 // searchRequest is the input to `berth-helper find-secrets`.
 type searchRequest struct {
 	Search secretscan.Search
-	Skip   []string
+	Skip   []string // files and directories that aren't scanned
 }
 
-// FindSecrets scans all files under dir, using the berth-helper binary at the path helper. Paths in skip and in the
-// findings treat dir as the root.
+// FindSecrets scans all files under dir, except the paths in skip, by running `berth-helper find-secrets`. helper is
+// the path of that binary. Paths in skip and in the findings treat dir as the root.
 func FindSecrets(
 	ctx context.Context, helper, dir string, search secretscan.Search, skip ...string,
 ) (findings []secretscan.Finding, err error) {
@@ -99,7 +99,8 @@ func (s treeScanner) scanEntry(name string, entry fs.DirEntry) error {
 	return s.Scan(context.Background(), name, strings.NewReader(target))
 }
 
-// scanFile scans a regular file. It skips holes and never reads a block twice, so the disk's size bounds the work.
+// scanFile scans a regular file. It skips the holes in sparse files and reads a hard-linked file only once, so it never
+// reads more than the disk holds.
 func (s treeScanner) scanFile(name string) error {
 	const flags = os.O_RDONLY | unix.O_NOFOLLOW | unix.O_NONBLOCK | unix.O_NOATIME
 	file, err := os.OpenFile(name, flags, 0) // #nosec G304 -- below the root directory of this process

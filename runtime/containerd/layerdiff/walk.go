@@ -18,17 +18,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A layer deletes a file by including its name with whiteoutPrefix in front. Deleting opaqueName hides everything
-// that lower layers have in that directory.
+// An image layer marks a file as deleted with a whiteout: an entry with whiteoutPrefix in front of the file's name. A
+// whiteout for opaqueName hides everything that lower layers have in that directory.
 const (
 	whiteoutPrefix = ".wh."
 	opaqueName     = whiteoutPrefix + ".opq"
 )
 
-// walker walks this process's root directory, which is an overlay's upper directory, and passes the files to
-// containerd's layer writer. That writer adds each file's parent directories by itself.
+// walker turns a container's changes into an image layer. It walks this process's root directory, which is the upper
+// directory of the container's overlay, and passes the files to containerd's layer writer. That writer automatically
+// adds each file's parent directories.
 type walker struct {
-	home    string
+	home    string // home directory of the container's user
 	output  *layerOutput
 	changes *archive.ChangeWriter
 	report  Report
@@ -50,6 +51,7 @@ func newWalker(request Request, layer io.Writer) *walker {
 	return &walker{home: request.Home, output: output, changes: archive.NewChangeWriter(output, "/")}
 }
 
+// writeLayer visits every file under the root, and then finishes the tar stream.
 func (w *walker) writeLayer() error {
 	err := filepath.WalkDir("/", func(name string, _ fs.DirEntry, err error) error {
 		var info fs.FileInfo
@@ -97,12 +99,13 @@ func (w *walker) visit(name string, info fs.FileInfo) error {
 		return leaveOut(info)
 
 	case info.IsDir() && hasAttribute(name, "trusted.overlay.opaque"):
-		// The directory replaces the one in the lower layers. The writer adds it as the parent of this marker.
+		// The directory hides its counterpart in the lower layers. Write only the opaque marker, since the writer
+		// adds the directory itself as the marker's parent.
 		return w.changes.HandleChange(continuity.ChangeKindDelete, path.Join(name, opaqueName), nil, nil)
 
 	case hasAttribute(name, mountPointAttribute) && (info.IsDir() || info.Size() == 0):
-		// Leave out the mount point, but keep walking. If the user has put files in it, the writer adds it as their
-		// parent.
+		// Leave out the mount point, but keep walking. If the user has put files in the directory, the writer still
+		// adds it as their parent.
 		return nil
 	}
 	return w.add(name, info)
@@ -137,8 +140,8 @@ func (w *walker) add(name string, info fs.FileInfo) (err error) {
 	return nil
 }
 
-// addLoaderCache adds the dynamic loader's cache without the GPU driver's entries. Removing them doesn't change the
-// file's size, so it can capture the writer's output and edit that before passing it on.
+// addLoaderCache adds the dynamic loader's cache without the GPU driver's entries. It temporarily redirects the layer
+// to a buffer, and edits the tar entry there. The tar header stays valid, because the edit doesn't change the size.
 func (w *walker) addLoaderCache(info fs.FileInfo) error {
 	var entry bytes.Buffer
 	layer := w.output.Writer

@@ -33,7 +33,8 @@ func hostPort(scheme, host string) string {
 	return net.JoinHostPort(parsed.Hostname(), port)
 }
 
-// parseMirror parses a mirror's URL. It appends /v2, the root of the registry API, unless the path starts with it.
+// parseMirror parses a mirror's URL. It appends /v2, the root of the registry API, unless the path already starts with
+// /v2.
 func parseMirror(text string) (address, error) {
 	parsed, err := url.Parse(text)
 	if err != nil || !isMirrorURL(parsed) {

@@ -20,16 +20,18 @@ type Config struct {
 	CAFile    string   // PEM file with extra certificate authorities for the registry and its mirrors
 }
 
-// Client opens images in registries. Its configuration never changes.
+// Client knows which registries this node may pull from, and how to reach them. Use Open to access an image. A Client's
+// configuration never changes.
 type Client struct {
 	// allowed lists the registries that images may come from, spelled as in oci.Reference. If it's empty, all are
 	// allowed.
 	allowed []string
 
-	// denied holds the addresses that are off limits for registries that the operator hasn't set up.
+	// denied holds the IP addresses that a pull may not connect to, unless the operator has set up its registry.
 	denied runtime.DenyList
 
-	// mirrors has a non-nil entry for each configured registry, even one without mirrors.
+	// mirrors maps a registry's name to its mirrors. Every configured registry has a non-nil entry, even without
+	// mirrors, so the map also tells which registries are configured.
 	mirrors map[string][]address
 
 	// The remaining maps are keyed by host:port.
@@ -38,7 +40,8 @@ type Client struct {
 	roots      map[string]*x509.CertPool // trusted certificate authorities of servers with a CAFile
 }
 
-// New validates the configuration, reads its CA files, and returns a Client.
+// New validates the configuration, reads its CA files, and returns a Client. If allowed isn't empty, images may only
+// come from the registries it lists. denied holds IP addresses that are off limits for unconfigured registries.
 func New(configured []Config, allowed []string, denied runtime.DenyList) (*Client, error) {
 	c := &Client{
 		denied:     denied,
@@ -78,7 +81,7 @@ func (c *Client) add(registry Config) error {
 		return errors.New("configured more than once")
 	}
 
-	addresses := []address{}
+	addresses := []address{} // not nil, since that would mean "not configured" in c.mirrors
 	for _, text := range registry.Mirrors {
 		mirror, err := parseMirror(text)
 		if err != nil {

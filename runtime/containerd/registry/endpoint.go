@@ -19,15 +19,15 @@ type endpoint struct {
 	address  address
 	isMirror bool
 
-	// known is true for Docker Hub, and for registries that are configured or have saved credentials. Only then may an
-	// error reveal that the host name doesn't exist. Otherwise, users could probe the node's network.
+	// known is true for Docker Hub, and for registries that are configured or have saved credentials. Errors reveal
+	// that a host name doesn't exist only for known endpoints, so that users can't probe the node's network.
 	known bool
 
 	password string // redacted from all errors
 	resolver remotes.Resolver
 	fetcher  remotes.Fetcher
-	progress resume.Progress
-	broken   atomic.Bool // set when a mirror fails, so that it isn't used again
+	progress resume.Progress // tracks when data last arrived, to decide how long to keep retrying
+	broken   atomic.Bool     // set when a mirror fails, so that it isn't used again
 
 	// after, if not nil, is a mirror that must fail before this endpoint is used.
 	after *endpoint
@@ -49,7 +49,8 @@ func (e *endpoint) name() string {
 	return "registry " + e.registry
 }
 
-// createClients sets up the endpoint's resolver and fetcher. It doesn't send any requests.
+// createClients sets up the endpoint's resolver and fetcher for the image fullName. Only the username and password of
+// login are used. It doesn't send any requests.
 func (e *endpoint) createClients(
 	ctx context.Context, c *connections, fullName string, login runtime.ImageSource,
 ) error {

@@ -28,8 +28,8 @@ const (
 	adviceSettings = " in the matching [[registry]] section of berthd.toml"
 )
 
-// explainError turns a failed request to the endpoint into an error for users. It avoids the libraries' own messages,
-// because they contain full URLs, which may include a secret signature.
+// explainError turns a failed request to the endpoint (a registry or mirror) into an error for users. It avoids the
+// messages of containerd and net/http, because they contain full URLs, which may include a secret signature.
 func (e *endpoint) explainError(err error) *runtime.PullError {
 	if errors.Is(err, runtime.ErrInvalid) {
 		return newContentError(err)
@@ -125,6 +125,7 @@ func (e *endpoint) explainStatus(status remoteerrors.ErrUnexpectedStatus, err er
 		message = " (registry said: " + details.Error() + ")"
 	}
 
+	// Only a 404 for a manifest or blob means that the image is missing. One from a token server, for example, doesn't.
 	aboutContent := strings.Contains(status.RequestURL, "/manifests/") || strings.Contains(status.RequestURL, "/blobs/")
 	switch {
 	case status.StatusCode == http.StatusUnauthorized || status.StatusCode == http.StatusForbidden:

@@ -20,8 +20,9 @@ import (
 // is kept open for later calls.
 const ParallelFetches = 4
 
-// Fetch downloads a blob into this node's content store, which verifies the digest. It calls progress with the number
-// of bytes stored so far. The error is a *runtime.PullError, an error from the store, or ctx's cause if ctx is done.
+// Fetch downloads a blob into this node's content store, which verifies the digest. It tries the image's endpoints
+// (other nodes, mirrors and the registry) in order, and calls progress with the number of bytes stored so far. The
+// error is a *runtime.PullError, an error from the store, or ctx's cause if ctx is done.
 func (m *Image) Fetch(ctx context.Context, store content.Store, d ocispec.Descriptor, progress func(done int64)) error {
 	d = PlainDescriptor(d)
 	var furthest int64 // the highest offset reached, so that starting over doesn't count as progress
@@ -29,7 +30,7 @@ func (m *Image) Fetch(ctx context.Context, store content.Store, d ocispec.Descri
 		advance := func(done int64) {
 			if done > furthest {
 				furthest = done
-				e.progress.Note()
+				e.progress.Note() // the endpoint is working, so an interruption is worth retrying
 			}
 			progress(done)
 		}
@@ -44,7 +45,7 @@ func (m *Image) Fetch(ctx context.Context, store content.Store, d ocispec.Descri
 
 // fetch downloads a blob from the endpoint, resuming a partial download if there is one. It deletes content that turns
 // out to be wrong. retry reports whether a second call, which starts from the first byte, might succeed. That's the
-// case if the partial download may have been corrupt, or the endpoint can't resume it.
+// case if the earlier partial download may have been corrupt, or the endpoint can't resume it.
 func (e *endpoint) fetch(
 	ctx context.Context, store content.Store, d ocispec.Descriptor, progress func(done int64),
 ) (retry bool, err error) {
@@ -63,6 +64,9 @@ func (e *endpoint) fetch(
 	wrongContent := errdefs.IsFailedPrecondition(err) || errdefs.IsInvalidArgument(err) || tooShort
 	if wrongContent || isRangeRefused(err) {
 		_ = store.Abort(ctx, remotes.MakeRefKey(ctx, d)) // fails if there is no partial blob
+
+		// Starting over can only help if this attempt relied on bytes from an earlier one. Either it resumed partway
+		// through, or the store already had every byte and nothing was requested.
 		retry = source.resumed || !source.requested
 	}
 
@@ -76,6 +80,7 @@ func (e *endpoint) fetch(
 	return false, &storeError{err}
 }
 
+// isRangeRefused reports whether err means that the endpoint refused to resume a download at the requested offset.
 func isRangeRefused(err error) bool {
 	status, ok := errors.AsType[remoteerrors.ErrUnexpectedStatus](err)
 	return ok && status.StatusCode == http.StatusRequestedRangeNotSatisfiable
@@ -89,7 +94,7 @@ type progressFetcher struct {
 
 	fetcher   remotes.Fetcher
 	progress  func(done int64)
-	requested bool  // whether Fetch was called, which it isn't if the store already has every byte
+	requested bool  // whether Fetch was called; containerd skips it if the store already has every byte
 	resumed   bool  // whether the download started partway through the blob
 	err       error // the last error from the endpoint
 }

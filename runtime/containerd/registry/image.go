@@ -17,7 +17,8 @@ import (
 	"berth/runtime/imagearchive"
 )
 
-// Image is a remote image, which can be fetched from its registry, the registry's mirrors, or other nodes.
+// Image is a remote image. Each place it can be fetched from is an endpoint: other nodes of the cluster (peers), the
+// registry's mirrors, and the registry itself, in that order.
 type Image struct {
 	FullName   string // the full reference, including the registry and a tag or digest
 	StoredName string // the name to store the image under on this node
@@ -38,6 +39,7 @@ func (c *Client) Open(ctx context.Context, source runtime.ImageSource) (*Image, 
 		return nil, fmt.Errorf("%w: %w", runtime.ErrInvalid, err)
 	}
 
+	// An image with a scope is private to a workspace or to one of its members.
 	scoped := source.Scope != (oci.Scope{})
 	stored := source.Reference
 	if scoped {
@@ -51,8 +53,8 @@ func (c *Client) Open(ctx context.Context, source runtime.ImageSource) (*Image, 
 		}
 	}
 
-	// A workspace's image can be copied from other nodes whatever its name is. If another member published it, the
-	// name doesn't even refer to a real registry.
+	// A private image can be copied from other nodes even if the registry in its name isn't allowed. If another member
+	// published the image, the name doesn't even refer to a real registry.
 	registry := parsed.Registry()
 	hasPeers := source.Peers != nil && source.Digest != ""
 	workspaceCopy := hasPeers && scoped
@@ -101,14 +103,15 @@ func (c *Client) Open(ctx context.Context, source runtime.ImageSource) (*Image, 
 
 		m.endpoints = append(m.endpoints, e)
 		if m.peers != nil {
+			// The speed test compares the other nodes with these endpoints.
 			m.peers.speed.registry = append(m.peers.speed.registry, e)
 		}
 	}
 	return m, nil
 }
 
-// tryEndpoints calls try for each mirror and then for the registry, until a call succeeds. If they all fail, it
-// returns the registry's error, with the mirrors' failures appended.
+// tryEndpoints calls try for each usable endpoint in order, until a call succeeds. If they all fail, it returns the
+// registry's error, with the mirrors' failures appended. Other nodes count as mirrors.
 func (m *Image) tryEndpoints(ctx context.Context, try func(*endpoint) error) error {
 	var notes []string
 	for _, e := range m.endpoints {
@@ -141,14 +144,16 @@ func (m *Image) tryEndpoints(ctx context.Context, try func(*endpoint) error) err
 			return failure
 		}
 
-		// A mirror that lacks this blob may still have others, but any other failure rules it out. It's normal for
-		// other nodes to lack an image, so that isn't worth a note.
+		// A mirror that lacks this blob may still have others, but any other failure rules the mirror out.
 		e.broken.Store(!errors.Is(failure, runtime.ErrNotFound))
+
+		// Mention the failure, unless it's only that other nodes lack the image, which is normal.
 		if e.address.host != peerHost || e.broken.Load() {
 			notes = append(notes, failure.Reason)
 		}
 	}
 
+	// The loop only ends if the registry isn't among the endpoints.
 	return fmt.Errorf("%w: no other node can provide the image, and its registry isn't allowed on this node",
 		runtime.ErrRegistry)
 }
@@ -187,6 +192,7 @@ func (e *storeError) Unwrap() error { return e.error }
 func (m *Image) Resolve(ctx context.Context) (ocispec.Descriptor, error) {
 	found, err := m.askForDescriptor(ctx)
 	if errors.Is(err, runtime.ErrRegistry) && m.peers != nil && m.peers.needsRegistry.Load() {
+		// The registry is unavailable and other nodes have the image, so ask again and accept their answer.
 		m.peers.registryDown.Store(true)
 		return m.askForDescriptor(ctx)
 	}

@@ -38,18 +38,20 @@ const (
 	maxPeerSilence   = 10 * time.Second
 	maxImportSilence = resume.MaxOutage
 
-	// partTimeout limits one request to another node. It allows for an outage, and for parallel requests at the
-	// lowest bandwidth limit.
+	// partTimeout limits one request to another node. It's long enough to outlast a network outage, or to share the
+	// lowest bandwidth limit with parallel requests.
 	partTimeout = 5 * time.Minute
 )
 
-// peers is an http.RoundTripper that makes the other nodes look like one registry, so that containerd's client can
-// fetch from them. If they pulled the image from a registry, their responses have NeedsRegistry set. Such an image may
-// be private, so the registry must confirm that this pull has access to it.
+// peers is an http.RoundTripper that makes the cluster's other nodes look like one registry, so that containerd's
+// client can fetch from them. The nodes serve each blob in chunks, called parts.
+//
+// If the nodes pulled the image from a registry, their parts have NeedsRegistry set. Such an image may be private, so
+// the registry must confirm that this pull has access to it.
 type peers struct {
 	read runtime.BlobReader
 
-	// source is passed to read to select a single node. Zero means any node.
+	// source is passed to read. It's anyPeer, or a number from 1 to oci.MaxBlobSources that selects a single node.
 	source int
 
 	// registryDown is set when the registry is unavailable and can't check access to the image. The other nodes then
@@ -88,7 +90,7 @@ func (m *Image) addPeers(ctx context.Context, read runtime.BlobReader) (err erro
 // RoundTrip implements http.RoundTripper. It answers requests for an image's blobs and manifests the way a registry
 // would.
 func (t *peers) RoundTrip(request *http.Request) (*http.Response, error) {
-	name := path.Base(request.URL.Path)
+	name := path.Base(request.URL.Path) // the blob's digest
 	offset := int64(0)
 	if wanted := request.Header.Get("Range"); wanted != "" {
 		if _, err := fmt.Sscanf(wanted, "bytes=%d-", &offset); err != nil {
@@ -106,6 +108,7 @@ func (t *peers) RoundTrip(request *http.Request) (*http.Response, error) {
 		Request:    request,
 	}
 
+	// A document is an index or a manifest. Only documents are requested with HEAD.
 	head := request.Method == http.MethodHead
 	isDocument := head || strings.Contains(request.URL.Path, "/manifests/")
 	part, err := t.readPart(request.Context(), name, offset, isDocument)
@@ -117,6 +120,7 @@ func (t *peers) RoundTrip(request *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 
+	// A document must arrive whole in the first part. Take its size and type from the verified content.
 	if isDocument && offset == 0 {
 		part.Size = int64(len(part.Data))
 		part.MediaType, err = checkPeerDocument(name, part.Data)
@@ -194,11 +198,11 @@ type peerBody struct {
 	name   string        // the blob's digest
 	offset int64         // where the next part starts
 	size   int64         // size of the whole blob
-	data   *bytes.Reader // the unread rest of the current part
+	data   *bytes.Reader // the unread data of the current part
 
 	// The speed test uses these to calculate how fast the other nodes are.
 	start    time.Time
-	received int64 // bytes received from them since start
+	received int64 // bytes received from other nodes since start
 
 	// needsRegistry is false if the image was imported, in which case it may not exist in any registry.
 	needsRegistry bool

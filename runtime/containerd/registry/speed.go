@@ -37,10 +37,11 @@ type speedTest struct {
 	slow  bool          // whether a test has found the other nodes too slow
 }
 
-// compare runs a test if one is due, and returns the part of the blob that it read from the registry. Otherwise, it
+// compare runs a test if one is due, and returns the part of b's blob that it read from the registry. Otherwise, it
 // returns no data. It fails with errSlowPeers if an earlier test found the registry faster.
 func (s *speedTest) compare(b *peerBody) ([]byte, error) {
-	if !b.needsRegistry || b.peers.registryDown.Load() { // there's no registry to compare with
+	// Skip the test if the image didn't come from a registry, or if the registry is down.
+	if !b.needsRegistry || b.peers.registryDown.Load() {
 		return nil, nil
 	}
 	if !s.mu.TryLock() { // another blob's download is running a test
@@ -63,7 +64,8 @@ func (s *speedTest) compare(b *peerBody) ([]byte, error) {
 	s.pause = 2 * max(s.pause, speedTestTime)
 	s.next = time.Now().Add(s.pause)
 
-	// Measure the other nodes afresh after the test, so that its duration doesn't count against them.
+	// Restart the measurement of the other nodes after the test, so that the test's duration doesn't count against
+	// them.
 	defer func() {
 		b.start = time.Now()
 		b.received = 0

@@ -29,7 +29,7 @@ const (
 )
 
 var (
-	errNoTLS    = errors.New("without TLS")
+	errNoTLS    = errors.New("without TLS") // wrapped with the host name in front
 	errRedirect = errors.New("too many redirects, or a redirect that would send credentials to another host")
 )
 
@@ -93,8 +93,8 @@ func (c *connections) dial(ctx context.Context, network, target string) (net.Con
 
 // canReach reports whether the pull may connect to an IP address. target is the host:port that the request named.
 //
-// If c.named is set, the registry can have any address, and can redirect to private ones, such as its storage backend.
-// Other pulls can only reach public addresses and configured hosts, so that users can't probe the node's networks.
+// A trusted registry can have any address, and can redirect to private ones, such as its storage backend. Other pulls
+// can only reach public addresses and configured hosts, so that users can't probe the node's networks.
 func (c *connections) canReach(target string, address netip.Addr) bool {
 	if c.configured[target] {
 		return true
@@ -148,8 +148,8 @@ func (c *connections) RoundTrip(request *http.Request) (*http.Response, error) {
 	return transport.RoundTrip(request)
 }
 
-// check returns an error if a URL isn't allowed. It checks literal IP addresses too, because dial never sees them if
-// the request goes through a proxy.
+// check returns an error if a URL isn't allowed. key is the URL's host:port. It checks literal IP addresses too,
+// because dial never sees them if the request goes through a proxy.
 func (c *connections) check(target *url.URL, key string) error {
 	if target.Scheme != "https" && !c.plainHTTP[key] {
 		return fmt.Errorf("%s %w", target.Host, errNoTLS)

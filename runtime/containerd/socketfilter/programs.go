@@ -22,8 +22,9 @@ type builder struct {
 	err error
 }
 
-// programs returns the BPF programs, keyed by the name of their LSM hook. Each program receives a pointer to the hook's
-// arguments in R1. It either jumps to allow and returns 1, or returns 0, which fails the call with EPERM.
+// programs returns the BPF programs, keyed by the name of their Linux Security Module (LSM) hook. Each program receives
+// a pointer to the hook's arguments in R1. It either jumps to the label allow and returns 1, or returns 0, which fails
+// the system call with EPERM.
 func (b *builder) programs() map[string]asm.Instructions {
 	const (
 		allow         = "allow"
@@ -31,9 +32,11 @@ func (b *builder) programs() map[string]asm.Instructions {
 		argumentSize  = 8    // in bytes
 	)
 
+	// argument loads one of the hook's arguments into a register.
 	argument := func(to asm.Register, index int16) asm.Instruction {
 		return asm.LoadMem(to, asm.R1, argumentSize*index, asm.DWord)
 	}
+	// field loads a field of the kernel struct that the register from points to.
 	field := func(to, from asm.Register, path string, size asm.Size) asm.Instruction {
 		return asm.LoadMem(to, from, b.offset(path), size)
 	}
@@ -46,7 +49,8 @@ func (b *builder) programs() map[string]asm.Instructions {
 		asm.Return(),
 	}
 
-	// sameNetwork expects R2 and R3 to each point to a struct sock.
+	// sameNetwork allows the call if two sockets are in the same network namespace. R2 and R3 must each point to a
+	// struct sock.
 	sameNetwork := asm.Instructions{
 		field(asm.R2, asm.R2, "sock.__sk_common.skc_net.net", asm.DWord),
 		field(asm.R3, asm.R3, "sock.__sk_common.skc_net.net", asm.DWord),

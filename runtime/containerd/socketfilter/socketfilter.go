@@ -1,6 +1,6 @@
 // Package socketfilter stops containers from reaching other processes through special files in a shared directory. No
 // mount option does this: even a read-only mount allows connecting to Unix sockets and opening named pipes. Instead,
-// the package attaches BPF LSM programs to the container's cgroup, which ensure that:
+// the package attaches BPF programs to Linux Security Module (LSM) hooks for the container's cgroup. They ensure that:
 //   - Unix sockets can reach only their own network namespace, and so only the same container
 //   - named pipes on read-only mounts can't be opened
 //
@@ -53,6 +53,7 @@ func IsTemporary(err error) bool {
 	return errors.Is(err, unix.ENOMEM) || errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE)
 }
 
+// load builds the programs for the running kernel, loads them, and checks that they can be attached.
 func load() (*Filter, error) {
 	if err := checkModule(); err != nil {
 		return nil, err
@@ -136,6 +137,7 @@ func readModules() (string, error) {
 // load loads a program for an LSM hook into the kernel. It makes the system call itself, because the ebpf package can't
 // load LSM programs that attach to a cgroup.
 func (b *builder) load(hook string, instructions asm.Instructions) (*os.File, error) {
+	// Look up the hook in the kernel's type information. b.err holds any errors from building the instructions.
 	var target *btf.Func
 	if err := errors.Join(b.err, b.types.TypeByName("bpf_lsm_"+hook, &target)); err != nil {
 		return nil, err
