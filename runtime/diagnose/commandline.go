@@ -32,13 +32,13 @@ func filesOf(words []string, dir string, how use) []suspect {
 		return nil
 	}
 	if len(words) > 1 && (words[0] == "source" || words[0] == ".") {
-		return []suspect{{words[1], dir, readByShell}}
+		return []suspect{{name: words[1], dir: dir, use: readByShell}}
 	}
 
 	// The program itself is a suspect, unless it's a shell or one of berth's own programs.
 	var found []suspect
 	if !IsShell(words[0]) && !strings.HasPrefix(words[0], "/.berth/") {
-		found = append(found, suspect{words[0], dir, how})
+		found = append(found, suspect{name: words[0], dir: dir, use: how})
 	}
 	if shell := slices.IndexFunc(words, IsShell); shell >= 0 {
 		found = append(found, filesOfShell(words[shell+1:], dir)...)
@@ -60,7 +60,7 @@ func filesOfShell(args []string, dir string) []suspect {
 		case commandMode:
 			return filesOfLine(arg, dir)
 		default:
-			return []suspect{{arg, dir, readByShell}}
+			return []suspect{{name: arg, dir: dir, use: readByShell}}
 		}
 	}
 	return nil

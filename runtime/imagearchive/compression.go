@@ -28,13 +28,13 @@ const (
 // detectCompression identifies a stream's compression format by its magic number, without consuming any input.
 func detectCompression(stream *bufio.Reader) compression {
 	const longestMagic = 6
-	first, _ := stream.Peek(longestMagic) // a stream that's too short or unreadable fails later, when it's parsed
+	head, _ := stream.Peek(longestMagic) // a stream that's too short or unreadable fails later, when it's parsed
 	switch {
-	case strings.HasPrefix(string(first), "\x1f\x8b"):
+	case strings.HasPrefix(string(head), "\x1f\x8b"):
 		return gzipCompressed
-	case strings.HasPrefix(string(first), "\x28\xb5\x2f\xfd"):
+	case strings.HasPrefix(string(head), "\x28\xb5\x2f\xfd"):
 		return zstdCompressed
-	case strings.HasPrefix(string(first), "\xfd7zXZ\x00"):
+	case strings.HasPrefix(string(head), "\xfd7zXZ\x00"):
 		return xzCompressed
 	}
 	return uncompressed

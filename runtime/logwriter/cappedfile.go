@@ -115,8 +115,8 @@ func (c *CappedFile) store(stream string, output []byte) (stored int) {
 	now := time.Now()
 	for line := range bytes.Lines(output) {
 		// Write the batch once it's large, or if this line would push the file past its limit.
-		size := len(records) + crilog.HeaderSize + len(line) + 1
-		batchFull := c.size+int64(size) > c.Limit || len(records) > logChunkSize
+		sizeWithLine := len(records) + crilog.HeaderSize + len(line) + 1
+		batchFull := c.size+int64(sizeWithLine) > c.Limit || len(records) > logChunkSize
 		if len(records) > 0 && batchFull {
 			stored += c.write(records)
 			records = records[:0]

@@ -211,42 +211,43 @@ func (f *redrawFilter) openSpan(s *screen) {
 // closeSpan ends the open span. If that span redraws the previous one on its row, the previous one is removed.
 func (f *redrawFilter) closeSpan(s *screen) {
 	next := s.open
-	old := s.replaced
+	previous := s.replaced
 	s.open = nil
 	s.replaced = nil
 	s.continues = false
-	if next == nil || old == nil || old.done {
+	if next == nil || previous == nil || previous.done {
 		return
 	}
 
 	if next.text[0] == escape && len(visibleText(next.text)) == 0 {
 		// The span only changes the color and overwrites nothing, so drop it and restore the previous one.
 		next.done = true
-		s.rows[s.row] = old
-		s.last = old
+		s.rows[s.row] = previous
+		s.last = previous
 		return
 	}
 
-	if isBlank(old) {
-		old.done = true
-	} else if isRedraw(old, next) {
-		old.done = true
+	if isBlank(previous) {
+		previous.done = true
+	} else if isRedraw(previous, next) {
+		previous.done = true
 		f.removed++
 	}
 }
 
 // isRedraw reports whether previous can be removed now that next was written on the same row. When several processes
 // share a stream, a progress bar can land on another process's line, so being overwritten isn't enough.
-func isRedraw(old, next *span) bool {
+func isRedraw(previous, next *span) bool {
 	switch {
-	case old.split:
+	case previous.split:
 		return false
-	case old.afterReturn && !old.endsLine && next.afterReturn:
-		// Only a bar starts at a carriage return and doesn't end its line.
+	case previous.afterReturn && !previous.endsLine && next.afterReturn:
+		// Only a progress bar starts at a carriage return and doesn't end its line.
 		return true
 	default:
-		// The rows of a display with several bars end like any other line, but only their numbers and symbols change.
-		return bytes.Equal(letters(old.text), letters(next.text)) && !isBlank(next)
+		// In a display with several progress bars, each row ends like any other line. Recognize such a row because its
+		// letters stay the same, while only its numbers and symbols change.
+		return bytes.Equal(letters(previous.text), letters(next.text)) && !isBlank(next)
 	}
 }
 

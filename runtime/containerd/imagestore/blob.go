@@ -19,7 +19,7 @@ import (
 // ReadBlob implements runtime.Puller. It returns up to oci.MaxBlobPart bytes of a blob, starting at offset. Other nodes
 // use it to copy images. The blob can belong to a stored image or to an unfinished one, which is still being pulled.
 func (s *Store) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.BlobPart, error) {
-	missing := fmt.Errorf("%w: blob %.80q of image %.80q", runtime.ErrNotFound, blob.Digest, blob.Image)
+	errNotFound := fmt.Errorf("%w: blob %.80q of image %.80q", runtime.ErrNotFound, blob.Digest, blob.Image)
 	found, err := s.findBlob(ctx, blob)
 	if err != nil {
 		return oci.BlobPart{}, s.client.WrapError(err, "look up blob %.80q", blob.Digest)
@@ -31,7 +31,7 @@ func (s *Store) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.
 		found = unfinished.parts[digest.Digest(blob.Digest)]
 	}
 	if found.Digest == "" || offset < 0 || offset > found.Size {
-		return oci.BlobPart{}, missing
+		return oci.BlobPart{}, errNotFound
 	}
 
 	reader, err := s.client.ContentStore().ReaderAt(ctx, found)
@@ -39,7 +39,7 @@ func (s *Store) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.
 		if unfinished != nil { // the blob may still be downloading
 			return unfinished.read(ctx, found, offset)
 		}
-		return oci.BlobPart{}, fmt.Errorf("%w: %w", missing, err) // the blob was deleted
+		return oci.BlobPart{}, fmt.Errorf("%w: %w", errNotFound, err) // the blob was deleted
 	}
 	defer reader.Close()
 

@@ -185,13 +185,13 @@ func (s *Store) isDamaged(ctx context.Context, layer imageLayer, depth runtime.C
 	}
 
 	if depth == runtime.CheckQuick {
-		sums, err := sumLayer(ctx, dir, false)
+		sums, err := sumLayer(ctx, dir, listingOnly)
 		if err == nil && sums[labelListingSum] == info.Labels[labelListingSum] {
 			return false, nil
 		}
 	}
 
-	sums, err := sumLayer(ctx, dir, true)
+	sums, err := sumLayer(ctx, dir, listingAndContents)
 	if err != nil && !isLostData(err) {
 		return false, err
 	}

@@ -36,13 +36,13 @@ func (s *Store) unprotectLayers(ctx context.Context) (changed bool, err error) {
 
 	// Find the manifests that still protect their layers.
 	store := s.client.ContentStore()
-	found := map[digest.Digest]content.Info{}
+	protecting := map[digest.Digest]content.Info{}
 	const hasFirstLayer = `labels."` + layerLabel + `0"` // in containerd's filter syntax
 	err = store.Walk(ctx, func(manifest content.Info) error {
-		found[manifest.Digest] = manifest
+		protecting[manifest.Digest] = manifest
 		return nil
 	}, hasFirstLayer)
-	if err != nil || len(found) == 0 {
+	if err != nil || len(protecting) == 0 {
 		return false, err
 	}
 
@@ -64,9 +64,9 @@ func (s *Store) unprotectLayers(ctx context.Context) (changed bool, err error) {
 		}
 	}
 
-	for name, manifest := range found {
-		// Only a pulled image's layers can be fetched again.
-		if !inPulled[name] || inImported[name] {
+	for manifestDigest, manifest := range protecting {
+		// Keep the layers unless only pulled images use them, because only those can be fetched again.
+		if !inPulled[manifestDigest] || inImported[manifestDigest] {
 			continue
 		}
 
@@ -78,7 +78,7 @@ func (s *Store) unprotectLayers(ctx context.Context) (changed bool, err error) {
 		}
 
 		// Updating labels without giving them values removes them.
-		_, err := store.Update(ctx, content.Info{Digest: name}, labels...)
+		_, err := store.Update(ctx, content.Info{Digest: manifestDigest}, labels...)
 		if connection.IgnoreNotFound(err) != nil {
 			return changed, err
 		}

@@ -169,7 +169,7 @@ func (p *pull) checkManifest(ctx context.Context, found *imageParts, parts []oci
 		}
 
 		size += layer.Size
-		p.meter.addBlob(layer, true)
+		p.meter.addLayer(layer)
 		found.layers = append(found.layers, layer)
 	}
 	return nil
@@ -180,7 +180,7 @@ func (p *pull) fetchDocument(ctx context.Context, d ocispec.Descriptor) error {
 	if err := imagearchive.CheckSize("blob "+d.Digest.String(), d.Size); err != nil {
 		return err
 	}
-	p.meter.addBlob(d, false)
+	p.meter.addDocument(d)
 	if err := p.fetchBlob(ctx, d); err != nil {
 		return err
 	}

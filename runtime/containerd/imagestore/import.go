@@ -32,11 +32,11 @@ func (s *Store) Import(ctx context.Context, stream io.Reader, name string, neede
 		return s.importForWorkspace(ctx, scope, nil, needed, receive)
 	}
 
-	leave, err := acquireSlot(ctx, s.importSlot)
+	releaseSlot, err := acquireSlot(ctx, s.importSlot)
 	if err != nil {
 		return nil, err
 	}
-	defer leave()
+	defer releaseSlot()
 
 	archive, stopReading := withIdleTimeout(stream)
 	defer stopReading()
@@ -87,12 +87,12 @@ func (s *Store) readArchive(
 	ctx context.Context, stream io.Reader, name string, reserve func(size int64) error,
 ) (found []images.Image, err error) {
 	archive := imagearchive.Archive{Reserve: reserve, StoreBlob: s.newBlobStore(ctx)}
-	all, err := archive.Read(stream, name)
+	archived, err := archive.Read(stream, name)
 	if err != nil {
 		return nil, err
 	}
 
-	for _, image := range all {
+	for _, image := range archived {
 		found = append(found, images.Image{Name: image.Name, Target: image.Target})
 	}
 	return found, nil

@@ -90,12 +90,20 @@ func writableDir(m mount.Mount) string {
 func syncAndSum(ctx context.Context, dir string) (map[string]string, error) {
 	synced := make(chan error, 1)
 	go func() { synced <- durablefile.SyncFilesystem(dir) }()
-	sums, err := sumLayer(ctx, dir, true)
+	sums, err := sumLayer(ctx, dir, listingAndContents)
 	return sums, errors.Join(err, <-synced)
 }
 
-// sumLayer returns a layer's checksum labels. labelContentsSum is only valid if readContents is set. The files are
-// untrusted but never change, so it's safe as long as it doesn't follow symlinks and opens only regular files.
+// Values for sumLayer's readContents parameter.
+const (
+	listingOnly        = false
+	listingAndContents = true
+)
+
+// sumLayer returns the checksum labels for the layer in dir. labelContentsSum is only valid if readContents is set.
+//
+// The files are untrusted, but they never change during the walk. So reading them is safe, as long as sumLayer doesn't
+// follow symlinks and opens only regular files.
 func sumLayer(ctx context.Context, dir string, readContents bool) (map[string]string, error) {
 	listing := crc32.NewIEEE()
 	contents := crc32.NewIEEE()

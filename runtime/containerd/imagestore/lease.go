@@ -43,8 +43,8 @@ func (s *Store) createPullLease(ctx context.Context, fullName string) (context.C
 		return nil, lease, s.client.WrapError(err, "create containerd lease")
 	}
 
-	for _, old := range earlier {
-		if err := s.moveLease(ctx, old, lease); err != nil {
+	for _, earlierLease := range earlier {
+		if err := s.moveLease(ctx, earlierLease, lease); err != nil {
 			s.cfg.Log.Warn("failed to keep content from an earlier pull; it may be downloaded again",
 				"image", fullName, "error", err)
 		}

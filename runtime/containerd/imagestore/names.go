@@ -51,51 +51,51 @@ func (s *Store) nameImage(ctx context.Context, image images.Image) error {
 // keepReplaced gives a second name to the imported image that next is about to replace, because workloads may still be
 // waiting to start from it. The cluster removes that image once no instance needs it.
 func (s *Store) keepReplaced(ctx context.Context, next images.Image) error {
-	old, err := s.findReplaced(ctx, next)
-	if err != nil || old.Name == "" {
+	replaced, err := s.findReplaced(ctx, next)
+	if err != nil || replaced.Name == "" {
 		return err
 	}
-	return s.putImage(ctx, old)
+	return s.putImage(ctx, replaced)
 }
 
 // findReplaced returns the imported image that next is about to replace, with its name set to its oci.ReplacedName.
 // If there is no such image, the name is empty.
 func (s *Store) findReplaced(ctx context.Context, next images.Image) (images.Image, error) {
-	old, err := s.client.ImageService().Get(ctx, next.Name)
+	current, err := s.client.ImageService().Get(ctx, next.Name)
 	if err != nil {
 		return images.Image{}, connection.IgnoreNotFound(err)
 	}
-	if isPulled(old) || old.Target.Digest == next.Target.Digest {
+	if isPulled(current) || current.Target.Digest == next.Target.Digest {
 		return images.Image{}, nil
 	}
 
-	old.Name = oci.ReplacedName(old.Name, old.Target.Digest.String())
-	return old, nil
+	current.Name = oci.ReplacedName(current.Name, current.Target.Digest.String())
+	return current, nil
 }
 
 // keepPulled keeps the pulled image that next is about to replace, under the name NAME@DIGEST. Instances are pinned to
 // that image's digest, which the registry may stop serving.
 func (s *Store) keepPulled(ctx context.Context, next images.Image) error {
-	old, err := s.client.ImageService().Get(ctx, next.Name)
+	current, err := s.client.ImageService().Get(ctx, next.Name)
 	if err != nil {
 		return connection.IgnoreNotFound(err)
 	}
-	if !isPulled(old) || old.Target.Digest == next.Target.Digest {
+	if !isPulled(current) || current.Target.Digest == next.Target.Digest {
 		return nil
 	}
 
 	// A workspace's private image was pulled from another node, which has the original. Keeping this copy would only
 	// use up the workspace's quota.
-	if oci.WorkspaceOf(old.Name) != "" {
+	if oci.WorkspaceOf(current.Name) != "" {
 		return nil
 	}
 
-	old.Name, err = oci.DigestName(old.Name, old.Target.Digest.String())
+	current.Name, err = oci.DigestName(current.Name, current.Target.Digest.String())
 	if err != nil {
 		return err
 	}
 
-	_, err = s.client.ImageService().Create(ctx, old)
+	_, err = s.client.ImageService().Create(ctx, current)
 	if errdefs.IsAlreadyExists(connection.Native(err)) {
 		return nil
 	}
@@ -120,17 +120,17 @@ func (p *pull) namePulledImage(ctx context.Context, image images.Image) (runtime
 	p.namesMu.Lock()
 	defer p.namesMu.Unlock()
 
-	old, err := p.client.ImageService().Get(ctx, image.Name)
+	current, err := p.client.ImageService().Get(ctx, image.Name)
 	if connection.IgnoreNotFound(err) != nil {
 		return runtime.Image{}, err
 	}
 
-	wasImported := err == nil && !isPulled(old)
-	if wasImported && old.Target.Digest == image.Target.Digest {
-		return p.describeImage(ctx, old)
+	takenByImport := err == nil && !isPulled(current)
+	if takenByImport && current.Target.Digest == image.Target.Digest {
+		return p.describeImage(ctx, current)
 	}
 
-	if wasImported {
+	if takenByImport {
 		image.Name, err = oci.DigestName(image.Name, image.Target.Digest.String())
 	} else {
 		err = p.keepPulled(ctx, image)

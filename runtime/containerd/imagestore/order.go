@@ -22,7 +22,7 @@ type layerOrder struct {
 	unpacks    *semaphore.Weighted // limits concurrent unpacking of all layers but the largest
 
 	// The first call to fetch picks the largest missing layer, and starts fetching it in the background.
-	first        sync.Once
+	startLargest sync.Once
 	largest      ocispec.Descriptor
 	fetchLargest func() error // fetches only once, and returns the same result to every caller
 	background   sync.WaitGroup
@@ -32,7 +32,7 @@ type layerOrder struct {
 // calls to fetch are still pending. So wait first uses up startLargest, which keeps a late call from starting the
 // background fetch.
 func (o *layerOrder) wait() {
-	o.first.Do(func() {
+	o.startLargest.Do(func() {
 		o.fetchLargest = func() error { return context.Canceled }
 	})
 	o.background.Wait()
@@ -40,7 +40,8 @@ func (o *layerOrder) wait() {
 
 // fetch fetches a layer. The unpacker calls it for the first layer that isn't unpacked yet, and for each later one.
 func (o *layerOrder) fetch(ctx context.Context, layer ocispec.Descriptor) error {
-	o.first.Do(func() {
+	o.startLargest.Do(func() {
+		// The layers before this one don't need to be fetched.
 		missing := o.layers
 		i := slices.IndexFunc(o.layers, func(d ocispec.Descriptor) bool { return d.Digest == layer.Digest })
 		if i >= 0 {

@@ -72,7 +72,13 @@ func (m *progressMeter) progress(reference string) oci.PullProgress {
 	return p
 }
 
-// addBlob adds a blob to the total.
+// addLayer adds a layer to the total.
+func (m *progressMeter) addLayer(d ocispec.Descriptor) { m.addBlob(d, true) }
+
+// addDocument adds an index, a manifest or a config to the total.
+func (m *progressMeter) addDocument(d ocispec.Descriptor) { m.addBlob(d, false) }
+
+// addBlob adds a blob to the total, unless it's already included.
 func (m *progressMeter) addBlob(d ocispec.Descriptor, isLayer bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -85,12 +85,13 @@ func (s *Store) Pull(
 		err = p.explainError(leased, err)
 	}
 
-	// After a success, the image itself protects the fetched content. If the image is unusable or doesn't fit, the
-	// content is useless. After any other error, the lease keeps the content for the next attempt.
-	useless := errors.Is(err, runtime.ErrInvalid) ||
+	// Deleting the lease lets containerd garbage collect the fetched content. That's safe after a success, when the
+	// image refers to the content. It's also right if the image is unusable or doesn't fit. After any other error,
+	// keep the lease, so that the next attempt can reuse the content.
+	unusable := errors.Is(err, runtime.ErrInvalid) ||
 		errors.Is(err, runtime.ErrPlatform) ||
 		errors.Is(err, runtime.ErrNoSpace)
-	if err == nil || useless {
+	if err == nil || unusable {
 		s.deleteLease(ctx, lease)
 	}
 	return image, err
@@ -138,13 +139,13 @@ func (p *pull) run(ctx context.Context, target ocispec.Descriptor) (runtime.Imag
 
 	// A workspace's private image, copied from another node, counts toward that workspace's limits on this node too.
 	if workspace := oci.WorkspaceOf(image.Name); workspace != "" {
-		need, err := p.spaceOf(ctx, image)
+		size, err := p.spaceOf(ctx, image)
 		if err != nil {
 			return runtime.Image{}, err
 		}
 
-		image.Labels[labelSpace] = strconv.FormatInt(need, 10)
-		if err := p.makeWorkspaceSpace(ctx, workspace, []images.Image{image}, need); err != nil {
+		image.Labels[labelSpace] = strconv.FormatInt(size, 10)
+		if err := p.makeWorkspaceSpace(ctx, workspace, []images.Image{image}, size); err != nil {
 			return runtime.Image{}, err
 		}
 	}

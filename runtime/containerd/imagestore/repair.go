@@ -62,7 +62,7 @@ func (s *Store) replaceFiles(ctx context.Context, layer imageLayer, applier diff
 	}
 	defer unlock()
 
-	info, damaged, err := s.findLayer(ctx, layer)
+	info, damagedDir, err := s.findLayer(ctx, layer)
 	if err != nil {
 		return err
 	}
@@ -81,12 +81,12 @@ func (s *Store) replaceFiles(ctx context.Context, layer imageLayer, applier diff
 		return fmt.Errorf("%w: layer doesn't match the image config", runtime.ErrInvalid)
 	}
 
-	fresh := writableDir(mounts[0])
-	sums, err := syncAndSum(ctx, fresh)
+	freshDir := writableDir(mounts[0])
+	sums, err := syncAndSum(ctx, freshDir)
 	if err != nil {
 		return err
 	}
-	if err := swapDirs(fresh, damaged); err != nil {
+	if err := swapDirs(freshDir, damagedDir); err != nil {
 		return err
 	}
 

@@ -94,7 +94,7 @@ func (s *Store) storeLayer(
 	// The layer flows from write through compressed and buffered into stored. It's hashed both before and after
 	// compression.
 	stored := &blobWriter{store: s, to: blob, space: space, hash: digest.SHA256.Digester()}
-	plain := digest.SHA256.Digester()
+	uncompressed := digest.SHA256.Digester()
 	buffered := bufio.NewWriterSize(stored, maxWrite)
 	compressed, err := zstd.NewWriter(buffered, zstd.WithEncoderConcurrency(2))
 	if err != nil {
@@ -102,7 +102,7 @@ func (s *Store) storeLayer(
 	}
 
 	// Close the encoder even if the write fails, so that its goroutines finish. The first error wins.
-	writeErr := write(ctx, io.MultiWriter(compressed, plain.Hash()), limit)
+	writeErr := write(ctx, io.MultiWriter(compressed, uncompressed.Hash()), limit)
 	closeErr := compressed.Close()
 	flushErr := buffered.Flush()
 	if writeErr != nil {
@@ -124,7 +124,7 @@ func (s *Store) storeLayer(
 	if err != nil && !errdefs.IsAlreadyExists(connection.Native(err)) {
 		return layer, "", s.client.WrapError(err, "store layer")
 	}
-	return layer, plain.Digest(), s.leaseBlob(ctx, layer)
+	return layer, uncompressed.Digest(), s.leaseBlob(ctx, layer)
 }
 
 // blobWriter stores a blob whose size isn't known in advance. It reserves space for each write as it comes.
@@ -189,26 +189,26 @@ func (s *Store) storeDocument(ctx context.Context, mediaType string, document an
 // the scope of another member or of the whole workspace. An image that was copied from another node may be missing
 // layers, so it can't be published.
 func (s *Store) PublishImage(ctx context.Context, reference, name string, needed ...string) (runtime.Image, error) {
-	// An image given to another member counts toward that member's quota. One published to the whole workspace counts
-	// toward the publisher's.
-	given := images.Image{Name: name}
+	// Pick the scope whose quota is charged. An image given to another member counts toward that member's quota. One
+	// published to the whole workspace counts toward the publisher's.
+	published := images.Image{Name: name}
 	scope, _ := oci.CutScope(name)
 	if _, member := oci.SplitScope(scope); member == "" { // the whole workspace
 		scope, _ = oci.CutScope(reference)
-		given.Labels = map[string]string{labelPublisher: scope}
+		published.Labels = map[string]string{labelPublisher: scope}
 	}
 
 	// The blobs are already stored, so they only need a lease to protect them from garbage collection.
 	leaseOriginal := func(ctx context.Context, _ *importSpace) ([]images.Image, error) {
-		own, err := s.client.ImageService().Get(ctx, reference)
+		original, err := s.client.ImageService().Get(ctx, reference)
 		if err != nil {
 			return nil, s.client.WrapError(err, "image %s", reference)
 		}
-		given.Target = own.Target
-		return []images.Image{given}, s.leaseBlob(ctx, own.Target)
+		published.Target = original.Target
+		return []images.Image{published}, s.leaseBlob(ctx, original.Target)
 	}
 
-	stored, err := s.importForWorkspace(ctx, scope, []images.Image{given}, needed, leaseOriginal)
+	stored, err := s.importForWorkspace(ctx, scope, []images.Image{published}, needed, leaseOriginal)
 	if err != nil {
 		return runtime.Image{}, err
 	}

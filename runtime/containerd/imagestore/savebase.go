@@ -108,7 +108,8 @@ func (s *Store) fetchMissingLayers(ctx context.Context, layers []ocispec.Descrip
 	defer remote.Close()
 
 	for _, layer := range missing {
-		if err := remote.Fetch(ctx, s.contentStore(), layer, func(int64) {}); err != nil {
+		ignoreProgress := func(int64) {}
+		if err := remote.Fetch(ctx, s.contentStore(), layer, ignoreProgress); err != nil {
 			return err
 		}
 	}

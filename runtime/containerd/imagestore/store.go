@@ -108,7 +108,7 @@ func (s *Store) KeepImages() (release func()) {
 }
 
 // acquireSlot waits for a free slot in a semaphore, and holds the slot until release is called.
-func acquireSlot(ctx context.Context, slots chan struct{}) (leave func(), err error) {
+func acquireSlot(ctx context.Context, slots chan struct{}) (release func(), err error) {
 	select {
 	case slots <- struct{}{}:
 		return func() { <-slots }, nil

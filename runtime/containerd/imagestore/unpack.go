@@ -104,11 +104,11 @@ func (s *Store) snapshotterCapabilities(ctx context.Context) ([]string, error) {
 		return nil, s.client.WrapError(err, "get snapshotter capabilities")
 	}
 
-	var all []string
+	var capabilities []string
 	for _, plugin := range response.Plugins {
-		all = append(all, plugin.Capabilities...)
+		capabilities = append(capabilities, plugin.Capabilities...)
 	}
-	return all, nil
+	return capabilities, nil
 }
 
 // limitedApplier limits the total time spent unpacking an image's layers, not counting the time to fetch them. The
@@ -153,11 +153,11 @@ func (s *Store) unpack(ctx context.Context, image images.Image) error {
 
 // unpackWithLimits unpacks a stored image under the same limits as an import. Calls run one at a time.
 func (s *Store) unpackWithLimits(ctx context.Context, image images.Image) error {
-	leave, err := acquireSlot(ctx, s.importSlot)
+	releaseSlot, err := acquireSlot(ctx, s.importSlot)
 	if err != nil {
 		return err
 	}
-	defer leave()
+	defer releaseSlot()
 
 	space, err := s.newDiskSpace(ctx)
 	if err != nil {

@@ -61,11 +61,11 @@ func (s *Store) importForWorkspace(
 	}
 	defer unlock()
 
-	leave, err := acquireSlot(ctx, s.workspaceSlots)
+	releaseSlot, err := acquireSlot(ctx, s.workspaceSlots)
 	if err != nil {
 		return nil, err
 	}
-	defer leave()
+	defer releaseSlot()
 
 	// Give up when the containerd lease created below expires, since the blobs may then be garbage collected.
 	timedOut := fmt.Errorf("%w: import timed out after %s", runtime.ErrInvalid, words.Duration(leaseDuration))
@@ -119,11 +119,11 @@ func (s *Store) newWorkspaceDiskSpace(ctx context.Context) (*diskSpace, error) {
 func (s *Store) unpackForWorkspace(
 	ctx context.Context, found []images.Image, scope string, needed []string,
 ) ([]runtime.Image, error) {
-	leave, err := acquireSlot(ctx, s.importSlot)
+	releaseSlot, err := acquireSlot(ctx, s.importSlot)
 	if err != nil {
 		return nil, err
 	}
-	defer leave()
+	defer releaseSlot()
 
 	// Old versions that are still in use stay on the node, so they count along with the new images.
 	kept, total, err := s.findNeededOldVersions(ctx, found, needed)
@@ -156,19 +156,19 @@ func (s *Store) unpackForWorkspace(
 
 	// Now that the images are unpacked, record their real sizes and check the total against the limit.
 	for i, image := range found {
-		need, err := s.spaceOf(ctx, image)
+		size, err := s.spaceOf(ctx, image)
 		if err != nil {
 			return nil, s.client.WrapError(err, "get size of image %s", image.Name)
 		}
 
-		found[i].Labels = map[string]string{labelSpace: strconv.FormatInt(need, 10)}
+		found[i].Labels = map[string]string{labelSpace: strconv.FormatInt(size, 10)}
 		if image.Labels[labelPublisher] != "" {
 			// This is a second name for a member's own image, whose space is already counted.
 			found[i].Labels[labelPublisher] = scope
-			need = 0 // the publisher's original already accounts for the space
+			size = 0
 		}
 
-		total += need
+		total += size
 		if total > limit.Bytes {
 			return nil, limit.Err
 		}
@@ -190,14 +190,14 @@ func (s *Store) findNeededOldVersions(
 	ctx context.Context, found []images.Image, needed []string,
 ) (kept []images.Image, total int64, err error) {
 	for _, image := range found {
-		old, err := s.findReplaced(ctx, image)
+		replaced, err := s.findReplaced(ctx, image) // has no name if nothing is replaced
 		if err != nil {
 			return nil, 0, s.client.WrapError(err, "look up image %s", image.Name)
 		}
-		if old.Name != "" && slices.Contains(needed, old.Target.Digest.String()) {
-			need, _ := strconv.ParseInt(old.Labels[labelSpace], 10, 64) // a missing label counts as 0
-			kept = append(kept, old)
-			total += need
+		if replaced.Name != "" && slices.Contains(needed, replaced.Target.Digest.String()) {
+			size, _ := strconv.ParseInt(replaced.Labels[labelSpace], 10, 64) // a missing label counts as 0
+			kept = append(kept, replaced)
+			total += size
 		}
 	}
 	return kept, total, nil

@@ -174,12 +174,13 @@ func (s *Store) checkWorkspaceSpace(ctx context.Context, workspace string, added
 
 // listUnreplaced returns the images of all workspaces, except those that added replaces.
 func (s *Store) listUnreplaced(ctx context.Context, added []images.Image) ([]images.Image, error) {
-	all, err := s.client.ImageService().List(ctx)
+	stored, err := s.client.ImageService().List(ctx)
 	if err != nil {
 		return nil, s.client.WrapError(err, "list images")
 	}
-	return slices.DeleteFunc(all, func(image images.Image) bool {
+	return slices.DeleteFunc(stored, func(image images.Image) bool {
 		replaced := slices.ContainsFunc(added, func(other images.Image) bool { return other.Name == image.Name })
-		return replaced || oci.WorkspaceOf(image.Name) == ""
+		inWorkspace := oci.WorkspaceOf(image.Name) != ""
+		return replaced || !inWorkspace
 	}), nil
 }

@@ -32,9 +32,9 @@ const bytesPerFile = 16 << 10
 // spaceOf returns the bytes that an image takes up, counting both its blobs and its unpacked files. An OCI index can
 // list several images for this node's platform. All of them are stored, but only one is unpacked.
 func (s *Store) spaceOf(ctx context.Context, image images.Image) (int64, error) {
-	var stored int64
+	var blobBytes int64
 	count := images.HandlerFunc(func(_ context.Context, d ocispec.Descriptor) ([]ocispec.Descriptor, error) {
-		stored += d.Size // checkedSizes has verified the declared size
+		blobBytes += d.Size // checkedSizes has verified the declared size
 		return nil, nil
 	})
 
@@ -52,7 +52,7 @@ func (s *Store) spaceOf(ctx context.Context, image images.Image) (int64, error) 
 	if err != nil {
 		return 0, err
 	}
-	return stored + max(usage.Size, usage.Inodes*bytesPerFile), nil
+	return blobBytes + max(usage.Size, usage.Inodes*bytesPerFile), nil
 }
 
 // chargedSpace returns the bytes that an image counts toward quotas. A published image is free while the publisher's

@@ -40,9 +40,9 @@ func holdsCredentials(name, home string) bool {
 	}
 
 	// The remaining paths only count inside a home directory.
-	return slices.ContainsFunc(homeCredentials, func(login string) bool {
-		dir, hasLogin := strings.CutSuffix(name, login)
-		if !hasLogin || !strings.HasSuffix(dir, "/") {
+	return slices.ContainsFunc(homeCredentials, func(credential string) bool {
+		dir, matches := strings.CutSuffix(name, credential)
+		if !matches || !strings.HasSuffix(dir, "/") {
 			return false
 		}
 		dir = path.Clean(dir)

@@ -31,8 +31,8 @@ func findPackages() (found []string) {
 
 		depth := strings.Count(dir, "/") + 1
 		if dir != ".cache" && depth < maxSearchDepth {
-			n := min(len(subdirs), maxSearchedDirs-len(queue))
-			queue = append(queue, subdirs[:n]...)
+			count := min(len(subdirs), maxSearchedDirs-len(queue))
+			queue = append(queue, subdirs[:count]...)
 		}
 	}
 	return found

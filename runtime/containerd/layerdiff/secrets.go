@@ -63,7 +63,7 @@ func RunFindSecrets(dir string) error {
 		return err
 	}
 
-	scanner := treeScanner{Scanner: secretscan.NewScanner(request.Search), seen: map[[2]uint64]bool{}}
+	scanner := treeScanner{Scanner: secretscan.NewScanner(request.Search), seen: map[fileID]bool{}}
 	err = filepath.WalkDir("/", func(name string, entry fs.DirEntry, err error) error {
 		skipped := slices.Contains(request.Skip, name)
 		if skipped && entry.IsDir() {
@@ -87,8 +87,11 @@ func RunFindSecrets(dir string) error {
 // treeScanner scans the files in a directory tree for secrets.
 type treeScanner struct {
 	*secretscan.Scanner
-	seen map[[2]uint64]bool // hard-linked files that were already scanned, keyed by device and inode number
+	seen map[fileID]bool // hard-linked files that were already scanned
 }
+
+// fileID identifies a file, whichever hard link leads to it.
+type fileID struct{ device, inode uint64 }
 
 // scanEntry scans an entry's name, along with a regular file's contents or a symlink's target.
 func (s treeScanner) scanEntry(name string, entry fs.DirEntry) error {
@@ -115,12 +118,12 @@ func (s treeScanner) scanFile(name string) error {
 	}
 
 	stat, _ := info.Sys().(*syscall.Stat_t)
-	inode := [2]uint64{stat.Dev, stat.Ino}
-	if s.seen[inode] || !info.Mode().IsRegular() {
+	id := fileID{device: stat.Dev, inode: stat.Ino}
+	if s.seen[id] || !info.Mode().IsRegular() {
 		return s.Scan(context.Background(), name, strings.NewReader("")) // scan only the name
 	}
 	if stat.Nlink > 1 {
-		s.seen[inode] = true
+		s.seen[id] = true
 	}
 
 	// Scan each range of data between the holes. The first range is empty, so that the name is always scanned.

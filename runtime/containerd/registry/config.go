@@ -132,7 +132,9 @@ func readRoots(file string) (*x509.CertPool, error) {
 
 // addresses returns the addresses of a registry's mirrors, followed by the registry's own.
 func (c *Client) addresses(name string) []address {
-	plain := c.plainHTTP[registryAddress(name, true).hostPort()]
+	// Use plain HTTP only if the configuration allows it for the registry's HTTP address.
+	httpAddress := registryAddress(name, true)
+	plain := c.plainHTTP[httpAddress.hostPort()]
 	return append(slices.Clone(c.mirrors[name]), registryAddress(name, plain))
 }
 

@@ -67,10 +67,12 @@ func (c *Client) Open(ctx context.Context, source runtime.ImageSource) (*Image, 
 	}
 
 	addresses := c.addresses(registry)
-	own := addresses[len(addresses)-1]
+	upstream := addresses[len(addresses)-1] // the registry itself, after its mirrors
 	m := &Image{FullName: parsed.String(), StoredName: stored, name: source.Reference}
-	named := source.Username != "" || c.isNamed(registry)
-	m.connections = c.connect(own.hostPort(), named)
+
+	// A registry that has credentials or appears in the configuration may be on a private network.
+	trusted := source.Username != "" || c.isNamed(registry)
+	m.connections = c.connect(upstream.hostPort(), trusted)
 
 	// Other nodes come first. If the registry isn't allowed, they're the only endpoints.
 	if hasPeers {
@@ -88,11 +90,11 @@ func (c *Client) Open(ctx context.Context, source runtime.ImageSource) (*Image, 
 			registry: registry,
 			address:  address,
 			isMirror: i < len(addresses)-1,
-			known:    named || registry == oci.DefaultRegistry,
+			known:    trusted || registry == oci.DefaultRegistry,
 		}
 
 		login := source
-		if address.hostPort() != own.hostPort() { // mirrors don't get the registry's credentials
+		if address.hostPort() != upstream.hostPort() { // mirrors don't get the registry's credentials
 			login.Username = ""
 			login.Password = ""
 		}

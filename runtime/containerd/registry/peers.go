@@ -64,6 +64,9 @@ type peers struct {
 	speed speedTest
 }
 
+// anyPeer is the value of peers.source that reads from any node.
+const anyPeer = 0
+
 // addPeers adds the other nodes as the first endpoints, like mirrors. The first endpoint reads from any node. If it
 // fails, each of the following ones asks a single node. That way, one node that sends corrupt data can't block copying
 // an image that no registry has.
@@ -77,7 +80,7 @@ func (m *Image) addPeers(ctx context.Context, read runtime.BlobReader) (err erro
 			return err
 		}
 
-		if source == 0 {
+		if source == anyPeer {
 			m.peers = p
 		} else {
 			e.after = m.endpoints[0]
@@ -228,7 +231,8 @@ func (b *peerBody) next() ([]byte, error) {
 		return data, err
 	}
 
-	part, err := b.peers.readPart(b.ctx, b.name, b.offset, false)
+	const isDocument = false // RoundTrip reads documents
+	part, err := b.peers.readPart(b.ctx, b.name, b.offset, isDocument)
 	switch {
 	case errors.Is(err, runtime.ErrNotFound):
 		// The node that had this blob is down. Other nodes may still have the remaining blobs.

@@ -37,15 +37,18 @@ var (
 type connections struct {
 	*Client
 	registry string // host:port of the image's registry
-	named    bool   // whether the registry appears in the configuration, or the pull has credentials for it
+
+	// trusted is set if the registry appears in the configuration, or the pull has credentials for it. Such a registry
+	// may be on a private network.
+	trusted bool
 
 	// transports holds a transport for each host:port with a CAFile, and one under the key "" for all other hosts.
 	transports map[string]*http.Transport
 }
 
 // connect returns the connections for a pull from a registry, without sending any requests. The caller must call close.
-func (c *Client) connect(registry string, named bool) *connections {
-	conns := &connections{Client: c, registry: registry, named: named, transports: map[string]*http.Transport{}}
+func (c *Client) connect(registry string, trusted bool) *connections {
+	conns := &connections{Client: c, registry: registry, trusted: trusted, transports: map[string]*http.Transport{}}
 	conns.transports[""] = conns.newTransport(nil)
 	for key, roots := range c.roots {
 		conns.transports[key] = conns.newTransport(roots)
@@ -99,7 +102,7 @@ func (c *connections) canReach(target string, address netip.Addr) bool {
 	if c.configured[target] {
 		return true
 	}
-	if c.named {
+	if c.trusted {
 		return target == c.registry || !runtime.IsReserved(address)
 	}
 	return !runtime.IsReserved(address) && !isPrivate(address) && !c.denied.Has(address)
