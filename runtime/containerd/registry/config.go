@@ -143,7 +143,7 @@ func (c *Client) allows(name string) bool {
 	return len(c.allowed) == 0 || slices.Contains(c.allowed, name)
 }
 
-// isNamed reports whether the operator has configured a registry or listed it as allowed.
-func (c *Client) isNamed(name string) bool {
+// isListed reports whether the operator has configured a registry or listed it as allowed.
+func (c *Client) isListed(name string) bool {
 	return c.mirrors[name] != nil || slices.Contains(c.allowed, name)
 }

@@ -71,7 +71,7 @@ func (c *Client) Open(ctx context.Context, source runtime.ImageSource) (*Image, 
 	m := &Image{FullName: parsed.String(), StoredName: stored, name: source.Reference}
 
 	// A registry that has credentials or appears in the configuration may be on a private network.
-	trusted := source.Username != "" || c.isNamed(registry)
+	trusted := source.Username != "" || c.isListed(registry)
 	m.connections = c.connect(upstream.hostPort(), trusted)
 
 	// Other nodes come first. If the registry isn't allowed, they're the only endpoints.
