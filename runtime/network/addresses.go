@@ -8,9 +8,12 @@ import (
 	"berth/runtime"
 )
 
-// freeAddress returns an unused container address. It continues from the last address it assigned instead of reusing
-// one right away, so that late packets for a previous owner don't reach a new container. It skips the overlapping
-// networks that lie inside the subnet.
+// freeAddress returns an address in the container subnet that none of the containers in records has. It continues from
+// the last address it assigned instead of reusing one right away, so that late packets for a previous owner don't reach
+// a new container.
+//
+// overlaps lists the host's other networks that overlap the subnet. If one of them is smaller than the subnet, its
+// addresses are skipped.
 func (n *Networks) freeAddress(records map[string]record, overlaps []usedNetwork) (netip.Addr, error) {
 	used := map[netip.Addr]bool{}
 	for _, r := range records {

@@ -14,8 +14,8 @@ import (
 )
 
 // An attachment is one container's network: a network namespace, a veth pair to the host's bridge, an address, and
-// firewall rules. Each attachment is described by a record on disk. A rank in a gang (a group of cooperating
-// containers) also has interfaces to the other ranks.
+// firewall rules. Each attachment is described by a record on disk. A gang is a group of cooperating containers, called
+// ranks, and a rank's attachment also has interfaces to the other ranks.
 
 // Attach implements runtime.Networks.
 func (n *Networks) Attach(ctx context.Context, spec runtime.NetworkSpec) (runtime.Attachment, error) {
@@ -64,8 +64,8 @@ func (n *Networks) Attach(ctx context.Context, spec runtime.NetworkSpec) (runtim
 	if err != nil {
 		cleanupErr := n.remove(context.WithoutCancel(ctx), spec.ID, records)
 
-		// remove keeps the record if it can't update the firewall. Delete it anyway: if rules can't be applied, this
-		// attachment never got any.
+		// If remove can't update the firewall, it leaves the record on disk. Delete the record anyway, because a
+		// firewall that can't be updated never received this attachment's rules.
 		cleanupErr = errors.Join(cleanupErr, os.RemoveAll(n.recordDir(spec.ID)))
 		return runtime.Attachment{}, fmt.Errorf("network %s: %w", spec.ID, errors.Join(err, cleanupErr))
 	}
@@ -78,8 +78,8 @@ func isSameNetwork(a, b runtime.NetworkSpec) bool {
 }
 
 // isComplete reports whether all parts of an attachment exist. It doesn't check firewall rules, because Repair and
-// every change apply the whole ruleset at once. It doesn't check gang interfaces either: the bridge port is connected
-// last, so if it's up, they exist too.
+// every change apply the whole ruleset at once. It doesn't check gang interfaces either, because they're created before
+// the bridge port is brought up.
 func (n *Networks) isComplete(r record) bool {
 	bridge, err := findLink(n.bridge)
 	if err != nil || bridge == nil {
@@ -99,8 +99,8 @@ func isBridgePortUp(link, bridge netlink.Link) bool {
 	return link.Attrs().MasterIndex == bridge.Attrs().Index && link.Attrs().Flags&net.FlagUp != 0
 }
 
-// create sets up a new attachment and adds it to records. It writes the record before anything that the record
-// describes, and applies the firewall rules before packets can flow.
+// create sets up a new attachment and adds it to records. It saves the record first, so that a crash can't leak the
+// other parts, and applies the firewall rules before packets can flow.
 func (n *Networks) create(ctx context.Context, r record, records map[string]record) error {
 	bridge, _, err := n.ensureHost()
 	if err != nil {
@@ -186,6 +186,7 @@ func (n *Networks) remove(ctx context.Context, id string, records map[string]rec
 		}
 	}
 
+	// The iptables input chain lists the hosts that share a gang with this one.
 	if r.Spec.Gang != nil {
 		if _, err := n.ensureChains(ctx, records); err != nil {
 			return err

@@ -11,7 +11,7 @@ import (
 )
 
 // ensureHost sets up the bridge that all containers share and the sysctls that they need. missing describes each thing
-// that it had to create or fix.
+// that ensureHost had to create or fix, so that Repair can report it.
 func (n *Networks) ensureHost() (bridge netlink.Link, missing []string, err error) {
 	bridge, missing, err = n.ensureBridge()
 	if err != nil {
@@ -80,7 +80,7 @@ func (n *Networks) ensureBridge() (bridge netlink.Link, missing []string, err er
 	return bridge, missing, nil
 }
 
-// makeBridge creates the bridge and marks it with this configuration's alias.
+// makeBridge creates the bridge, and sets its interface alias to mark it as ours (see owner).
 func (n *Networks) makeBridge() (netlink.Link, error) {
 	if err := n.checkMainRoutes(); err != nil {
 		return nil, err
@@ -106,16 +106,16 @@ func (n *Networks) makeBridge() (netlink.Link, error) {
 	return bridge, nil
 }
 
-// owner returns the interface alias that marks a bridge as belonging to this Config.Dir. It keeps two berth
-// configurations from sharing a bridge.
+// owner returns the interface alias that marks a bridge as ours. The alias includes Config.Dir, which keeps two berthd
+// processes with different directories from sharing a bridge.
 func (n *Networks) owner() string {
 	const maxAliasLen = 255 // the kernel's limit
 	alias := "berth " + n.dir
 	return alias[:min(len(alias), maxAliasLen)]
 }
 
-// checkOwner returns an error unless link is this configuration's bridge. A crash can leave the bridge without its
-// alias, so a bridge with no alias and the expected MAC address is accepted too.
+// checkOwner returns an error unless link is a bridge with our alias. A crash in makeBridge can leave the alias unset,
+// so a bridge with no alias and the expected MAC address is accepted too.
 func (n *Networks) checkOwner(link netlink.Link) error {
 	alias := link.Attrs().Alias
 	leftByCrash := alias == "" && link.Attrs().HardwareAddr.String() == macOf(n.gateway).String()

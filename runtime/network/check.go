@@ -8,7 +8,7 @@ import (
 )
 
 // Check returns an error if container networking can't work on this host, and warnings about settings that may
-// interfere with it. It doesn't change anything.
+// interfere with networking. Check doesn't change anything.
 func (n *Networks) Check(ctx context.Context) (warnings []string, err error) {
 	for _, program := range []string{"nft", "iptables", "iptables-restore"} {
 		if _, err := exec.LookPath(program); err != nil {
@@ -54,8 +54,8 @@ func (n *Networks) Check(ctx context.Context) (warnings []string, err error) {
 }
 
 // findDroppingChains returns a warning for each nftables chain that drops forwarded packets by default, since berth's
-// rules can't override it. chains is the output of "nft list chains". The iptables FORWARD chain isn't reported,
-// because it jumps to berth's chain.
+// rules can't override such a chain. chains is the output of "nft list chains". The iptables FORWARD chain isn't
+// reported, because berth adds its own accept rules to that one.
 func findDroppingChains(chains, bridge string) (warnings []string) {
 	var table, chain string
 	for line := range strings.Lines(chains) {

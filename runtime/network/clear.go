@@ -27,7 +27,7 @@ func (n *Networks) Clear(ctx context.Context) error {
 	}
 
 	for _, id := range ids {
-		// With no records, remove doesn't reapply the firewall rules.
+		// The firewall rules are already gone. Passing nil for the records keeps remove from applying them again.
 		if err := n.remove(ctx, id, nil); err != nil {
 			return fmt.Errorf("network %s: %w", id, err)
 		}
@@ -41,8 +41,9 @@ func (n *Networks) Clear(ctx context.Context) error {
 	)
 }
 
-// removeBridges removes every bridge that belongs to this Config.Dir, along with its ports and rules. That includes
-// bridges from earlier configurations. If another berthd owns the configured bridge, it and its rules are left alone.
+// removeBridges removes every bridge that was created with this Config.Dir, along with its ports and firewall rules.
+// That includes bridges left over from an earlier setting of Config.Bridge. If another berthd owns the configured
+// bridge, that bridge and its rules are left alone.
 func (n *Networks) removeBridges(ctx context.Context) error {
 	links, err := listLinks()
 	if err != nil {
@@ -61,8 +62,8 @@ func (n *Networks) removeBridges(ctx context.Context) error {
 			continue
 		}
 
-		// A bridge's alias names its owner, but a crash can leave it unset. Without that proof, remove the bridge only
-		// if it has the configured name.
+		// A bridge's interface alias names its owner, but a crash can leave the alias unset. Remove a bridge without an
+		// alias only if it has the configured name.
 		name := bridge.Attrs().Name
 		if bridge.Attrs().Alias == "" && name != n.bridge {
 			continue

@@ -32,7 +32,7 @@ func (n *Networks) Dial(ctx context.Context, id string, port int) (net.Conn, err
 	return conn, nil
 }
 
-// Listen implements runtime.Networks.
+// Listen implements runtime.Networks. It listens on a TCP port on 127.0.0.1 inside a container's network namespace.
 func (n *Networks) Listen(ctx context.Context, id string, port int) (l net.Listener, err error) {
 	err = n.inAttachment(id, func() (err error) {
 		var config net.ListenConfig
@@ -42,7 +42,7 @@ func (n *Networks) Listen(ctx context.Context, id string, port int) (l net.Liste
 	return l, err
 }
 
-// inAttachment runs do in the network namespace of the attachment with the given ID.
+// inAttachment runs do in the network namespace of the attachment (one container's network) with the given ID.
 func (n *Networks) inAttachment(id string, do func() error) error {
 	if err := checkID(id); err != nil {
 		return err

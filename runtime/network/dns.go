@@ -85,9 +85,10 @@ func pickServers(resolv string, reachable func(netip.Addr) bool) (text string, s
 	return text, servers
 }
 
-// reachableFilter returns a function that reports whether containers can use an address as a DNS server. It rejects
-// this host's addresses, networks in Config.Deny, and IPv6. It accepts servers in reserved networks, because the
-// firewall lets DNS queries through to them. In some clouds, the metadata service is the DNS server.
+// reachableFilter returns a function that reports whether containers can use an address as a DNS server. The function
+// rejects this host's addresses, networks in Config.Deny, and IPv6. It accepts addresses in runtime.ReservedNetworks,
+// because some clouds use the metadata service as their DNS server. The firewall blocks other traffic to those
+// networks, but lets DNS queries through.
 func (n *Networks) reachableFilter() func(netip.Addr) bool {
 	addresses, err := net.InterfaceAddrs()
 	if err != nil {

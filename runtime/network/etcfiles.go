@@ -7,8 +7,8 @@ import (
 	"berth/runtime"
 )
 
-// writeEtcFiles writes the files that are mounted at /etc/resolv.conf and /etc/hosts. Existing
-// files are overwritten in place, because containers may have them mounted.
+// writeEtcFiles writes the files that are mounted at /etc/resolv.conf and /etc/hosts in the container that r describes.
+// Existing files are overwritten in place, because a running container may have them mounted.
 func (n *Networks) writeEtcFiles(r record) error {
 	a := n.attachment(r)
 	resolv, _ := n.resolvConf()
@@ -18,7 +18,8 @@ func (n *Networks) writeEtcFiles(r record) error {
 	return writeInPlace(a.ResolvConf, resolv)
 }
 
-// hostsFile returns the text of a container's /etc/hosts. It lists the container itself and, in a gang, every rank.
+// hostsFile returns the text of a container's /etc/hosts. It lists the container itself. If the container is part of a
+// gang (a group of cooperating containers, called ranks), it also lists every rank.
 func hostsFile(r record) string {
 	text := "127.0.0.1\tlocalhost\n"
 	gang := r.Spec.Gang

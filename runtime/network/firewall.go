@@ -30,7 +30,7 @@ type firewall struct {
 	// generation is the kernel's ruleset generation right after the rules were applied, or 0 if it's unknown.
 	generation uint32
 
-	// counts caches the result of countsConnections. It's nil until that is known.
+	// counts caches the result of countsConnections. It's nil until the kernel has been probed.
 	counts *bool
 }
 
@@ -59,7 +59,7 @@ func (f *firewall) countsConnections(ctx context.Context) bool {
 	return *f.counts
 }
 
-// apply loads the rules in text. It skips that if the kernel is known to have them already, because running nft
+// apply loads the rules in text. It does nothing if the kernel is known to have them already, because running nft
 // accounts for a tenth of a job's startup time.
 func (f *firewall) apply(ctx context.Context, text string) error {
 	before := rulesetGeneration()
@@ -67,6 +67,7 @@ func (f *firewall) apply(ctx context.Context, text string) error {
 		f.applied = ""
 		f.listed = ""
 	} else if before != 0 && before == f.generation {
+		// The rules are the same, and no program has changed nftables since they were loaded.
 		return nil
 	}
 
@@ -79,7 +80,8 @@ func (f *firewall) apply(ctx context.Context, text string) error {
 
 	f.applied = text
 
-	// Remember the generation only if no other program changed the ruleset at the same time.
+	// Loading the rules adds one to the generation. Any other result means that another program changed the ruleset at
+	// the same time, so the generation says nothing about our rules.
 	f.generation = 0
 	if before != 0 && rulesetGeneration() == before+1 {
 		f.generation = before + 1
@@ -106,8 +108,8 @@ func rulesetGeneration() uint32 {
 	return 0
 }
 
-// repair loads the rules in text if the kernel doesn't have them. missing describes what another program removed or
-// changed.
+// repair loads the rules in text if the kernel doesn't have them. Unlike apply, it checks by listing the table. missing
+// describes what another program removed or changed.
 func (f *firewall) repair(ctx context.Context, text string) (missing []string, err error) {
 	before := f.list(ctx)
 	sameRules := text == f.applied
@@ -156,7 +158,7 @@ func (f *firewall) removeRules(ctx context.Context) error {
 	f.listed = ""
 	_, tableErr := run(ctx, f.tableDeletion(), "nft", "-f", "-")
 
-	// setChains deletes chains that have no rules.
+	// setChains deletes any chain that's given no rules. An input chain with no hosts has none.
 	forward := f.forwardChain()
 	forward.rules = nil
 	_, chainErr := setChains(ctx, forward, f.inputChain(0, nil))

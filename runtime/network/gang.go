@@ -28,7 +28,7 @@ import (
 
 const (
 	wanInterface  = "wan"  // a rank's interface to the bridge
-	idleInterface = "idle" // the peer of eth0 in a single-host gang
+	idleInterface = "idle" // the unused other end of eth0, when the whole gang is on one host
 	vxlanOverhead = 50     // bytes of IPv4, UDP, VXLAN and Ethernet headers added to each packet
 	maxVNI        = 1<<24 - 1
 )
@@ -38,8 +38,8 @@ var rankRulesText string
 
 var rankRulesTemplate = template.Must(template.New("member.nft").Parse(rankRulesText))
 
-// connectGang creates the missing parts of a rank's network: the rules in the namespace, eth0, and the veth pairs to
-// the ranks on this host.
+// connectGang creates the missing parts of the network for the rank that r describes: the firewall rules in its
+// namespace ns, eth0, and the veth pairs to the other ranks on this host.
 func (n *Networks) connectGang(ctx context.Context, ns *os.File, r record, records map[string]record) error {
 	gang := r.Spec.Gang
 	mtu := gangMTU(gang)
@@ -71,7 +71,7 @@ func (n *Networks) connectGang(ctx context.Context, ns *os.File, r record, recor
 	}
 	exists := link != nil
 
-	// eth0 is an idle veth pair in a single-host gang, and a VXLAN interface otherwise.
+	// If the whole gang is on this host, eth0 is a veth pair that carries no packets. Otherwise it's a VXLAN interface.
 	if len(remoteHosts(gang)) == 0 {
 		err = inNetNS(ns.Name(), func() error { return ensureIdlePair(exists, r, mtu) })
 	} else if !exists {
@@ -128,17 +128,17 @@ func gangMTU(gang *runtime.GangSpec) int {
 	return slices.Min(sizes) - vxlanOverhead
 }
 
-// ensureIdlePair creates eth0 for a rank in a single-host gang, unless it exists, and brings up its peer. It must run
-// in the rank's namespace.
+// ensureIdlePair creates eth0 for a rank in a single-host gang, unless eth0Exists is set, and brings up eth0's peer. It
+// must run in the rank's namespace.
 //
-// In such a gang, eth0 only holds the address, so it's one end of a veth pair that carries no packets. Unlike VXLAN,
-// that needs no extra kernel module, and no UDP port or VNI that another berthd on the host might be using.
+// In such a gang, eth0 only holds the address, so it's one end of a veth pair that carries no packets. Unlike VXLAN, a
+// veth pair needs no extra kernel module, and no UDP port or VNI that another berthd on the host might be using.
 func ensureIdlePair(exists bool, r record, mtu int) error {
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name = idleInterface
 	attrs.MTU = mtu
 	veth := netlink.NewVeth(attrs)
-	veth.PeerName = containerInterface // the peer gets the lower index
+	veth.PeerName = containerInterface // the kernel gives the peer the lower index, so eth0 is listed first
 	veth.PeerHardwareAddr = macOf(r.visibleAddress())
 
 	if !exists {

@@ -12,8 +12,8 @@ import (
 	"berth/runtime"
 )
 
-// checkGang returns an error if spec describes a gang rank that this host can't attach. See gang.go for an overview of
-// gang networks.
+// checkGang returns an error if spec describes a gang rank that this host can't attach. A gang is a group of containers
+// that share a private network, and a rank is one of them. records describes this host's existing container networks.
 func (n *Networks) checkGang(spec runtime.NetworkSpec, records map[string]record) error {
 	gang := spec.Gang
 	if gang == nil {
@@ -44,7 +44,7 @@ func (n *Networks) checkGang(spec runtime.NetworkSpec, records map[string]record
 		return nil
 	}
 
-	// The other hosts send to this host's gang address, so it must be a local address.
+	// The other hosts send this rank's packets to self.Host, so that must be one of this host's addresses.
 	routes, err := netlink.RouteGet(self.Host.AsSlice())
 	if err != nil || len(routes) == 0 || routes[0].Type != unix.RTN_LOCAL {
 		return message.Errorf("gang address %s isn't assigned to this node: %w", self.Host, runtime.ErrUnavailable).
@@ -55,8 +55,8 @@ func (n *Networks) checkGang(spec runtime.NetworkSpec, records map[string]record
 
 var rankName = regexp.MustCompile(`^[a-zA-Z0-9_.-]+$`)
 
-// validateGang returns an error wrapping runtime.ErrInvalid if gang can't be given a network. The addresses come from
-// other nodes, which may be hostile.
+// validateGang returns an error wrapping runtime.ErrInvalid if gang has an invalid size, name, VNI or address. The
+// addresses come from other nodes, which may be hostile.
 func (n *Networks) validateGang(gang *runtime.GangSpec) error {
 	maxSize := 1<<(32-runtime.GangSubnet().Bits()) - 2 // without the network and broadcast addresses
 	size := len(gang.Ranks)

@@ -9,11 +9,12 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// When two ranks of a gang run on the same host, a veth pair connects their network namespaces directly. See gang.go
-// for an overview of gang networks.
+// A gang is a group of containers, called ranks, that share a private network (see gang.go). Ranks on different hosts
+// talk through VXLAN. When two ranks run on the same host, a veth pair connects their network namespaces directly.
 
-// localRanks returns the other ranks in r's gang that have a namespace on this host. Ranks left over from an earlier
-// attempt of the gang have different VNIs in their Ranks list, so they don't match.
+// localRanks returns the other ranks in r's gang that have a namespace on this host. Two records belong to the same
+// gang if their Ranks lists are equal. That excludes leftovers from an earlier attempt to run the gang, because their
+// lists have different VXLAN network identifiers.
 func (n *Networks) localRanks(r record, records map[string]record) (ranks []record) {
 	gang := r.Spec.Gang
 	for id, other := range records {
@@ -83,7 +84,8 @@ func (n *Networks) makeRankPair(a, b record, mtu int) error {
 	})
 }
 
-// routeToRank routes one rank's packets for another rank through their veth pair. It must run in from's namespace.
+// routeToRank adds a route that sends packets for the rank to through the veth pair between the two ranks. It must run
+// in the namespace of the rank from.
 func routeToRank(from, to record) error {
 	link, err := netlink.LinkByName(rankLinkName(to))
 	if err != nil {

@@ -12,14 +12,15 @@ import (
 )
 
 // The gate is a traffic control (tc) filter that drops every packet to a container unless berth's nftables table has
-// marked it as checked. Reloading the host's firewall deletes the table but not the filter, so containers become
-// unreachable until Repair restores the table, instead of open to everyone. The gate is on the host's end of each veth
-// pair rather than on the bridge, because any user on the host can bind a socket to the veth interface and send
-// broadcasts that bypass the bridge.
+// marked it as checked. Reloading the host's firewall deletes the table but not the filter. Containers then become
+// unreachable until Repair restores the table, rather than open to everyone.
 //
-// A gang rank's VXLAN interface has a gate too, which is a rule in rank.nft.tmpl. The kernel clears a packet's mark
-// when it enters another namespace, so that rule checks the priority field instead. The table sets the priority of
-// accepted VXLAN packets to checkedMark.
+// The gate is on the host's end of each veth pair rather than on the bridge, because any user on the host can bind a
+// socket to the veth interface and send broadcasts that bypass the bridge.
+//
+// A container in a gang (see gang.go) also receives packets through VXLAN, where a rule in rank.nft.tmpl acts as the
+// gate. The kernel clears a packet's mark when the packet enters another namespace, so that rule checks the priority
+// field instead. The table sets the priority of accepted VXLAN packets to checkedMark.
 const (
 	checkedMark = 0x62657274 // the packet mark that the table sets; unprivileged processes can't set marks
 	gateID      = 1          // the filter's priority and handle

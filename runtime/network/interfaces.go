@@ -25,9 +25,9 @@ type Interface struct {
 	MTU int
 }
 
-// FindInterfaces returns the interface that has address as used. If any other interface with a global address of the
-// same IP version is faster, it returns the fastest one as faster. Either is the zero value if there's no such
-// interface.
+// FindInterfaces looks for a faster alternative to the interface that has the given address. used is the interface with
+// that address. faster is the fastest interface with a global address of the same IP version, if it beats used. Each
+// result is the zero value if there's no such interface.
 func FindInterfaces(address netip.Addr) (used, faster Interface, err error) {
 	links, err := listLinks()
 	if err != nil {
@@ -103,7 +103,8 @@ func (h hostLinks) speedOf(link netlink.Link, depth int) (mbit int64) {
 		return h.nicSpeed(attrs.Name)
 	}
 
-	// Descend into the link's ports and its parent. Only some kinds have a real parent: a veth's is just its other end.
+	// Descend into the link's ports (as in a bridge or bond) and its parent (as in a VLAN). Only the kinds in lanKinds
+	// have a real parent; a veth's is just its other end. NetNsID is negative if the parent is in this namespace.
 	hasParent := slices.Contains(lanKinds, link.Type()) && attrs.NetNsID < 0
 	for _, lower := range h.all {
 		port := lower.Attrs().MasterIndex == attrs.Index

@@ -8,9 +8,9 @@ import (
 	"strings"
 )
 
-// acceptChain is one of berth's iptables chains, which a built-in chain jumps to before its own rules. berth filters
-// with nftables, but when the iptables policy is DROP, as Docker and ufw set it, only an iptables rule can accept a
-// packet.
+// acceptChain is an iptables chain that accepts berth's traffic. A built-in chain jumps to it before running any other
+// rule. berth filters with nftables, but when the iptables policy is DROP, as Docker and ufw set it, only an iptables
+// rule can accept a packet.
 type acceptChain struct {
 	builtin, name string
 
@@ -18,8 +18,8 @@ type acceptChain struct {
 	rules []string
 }
 
-// forwardChain returns the chain that accepts container traffic. In case another program deletes the nftables table, it
-// accepts neither traffic between containers nor new connections to unpublished ports.
+// forwardChain returns the chain that accepts container traffic. The chain doesn't accept traffic between containers or
+// new connections to unpublished ports, in case another program deletes the nftables table that blocks them.
 func (f *firewall) forwardChain() acceptChain {
 	name := "BERTH-FWD-" + f.bridge
 	return acceptChain{
@@ -32,7 +32,8 @@ func (f *firewall) forwardChain() acceptChain {
 	}
 }
 
-// inputChain returns the chain that accepts VXLAN packets on port from the hosts that share a gang with this one.
+// inputChain returns the chain that accepts VXLAN packets on port from hosts. These packets carry the private network
+// of a gang, which is a group of containers that can span several hosts.
 func (f *firewall) inputChain(port int, hosts []netip.Addr) acceptChain {
 	chain := acceptChain{builtin: "INPUT", name: "BERTH-IN-" + f.bridge}
 	for _, host := range hosts {
@@ -42,7 +43,8 @@ func (f *firewall) inputChain(port int, hosts []netip.Addr) acceptChain {
 	return chain
 }
 
-// ensureChains updates the iptables chains to match records. missing describes the chains that it created or fixed.
+// ensureChains updates the iptables chains for the container networks in records. missing describes the chains that it
+// created or fixed.
 func (n *Networks) ensureChains(ctx context.Context, records map[string]record) (missing []string, err error) {
 	var hosts []netip.Addr
 	for _, rank := range gangSenders(records) {

@@ -14,10 +14,10 @@ import (
 
 const defaultMTU = 1500
 
-// maxDumpAttempts is how often a netlink dump is tried if concurrent changes keep interrupting it.
+// maxDumpAttempts is how many times a netlink listing (a dump) is tried if concurrent changes keep interrupting it.
 const maxDumpAttempts = 100
 
-// macOf derives a MAC address from an IPv4 address.
+// macOf derives a MAC address from an IPv4 address, by adding a fixed, locally administered prefix.
 func macOf(address netip.Addr) net.HardwareAddr {
 	b := address.As4()
 	return net.HardwareAddr{0x0a, 0x59, b[0], b[1], b[2], b[3]}
@@ -27,8 +27,8 @@ func hasMAC(link netlink.Link, mac net.HardwareAddr) bool {
 	return bytes.Equal(link.Attrs().HardwareAddr, mac)
 }
 
-// ensureMAC restores an interface's MAC address if another program has changed it. The kernel then drops the
-// interface's ARP entries, including the static ones.
+// ensureMAC restores an interface's MAC address if another program has changed it. Setting the address makes the kernel
+// drop the interface's ARP entries, including the static ones.
 func ensureMAC(link netlink.Link, mac net.HardwareAddr) error {
 	if hasMAC(link, mac) {
 		return nil
@@ -80,7 +80,7 @@ func uplinkMTU() int {
 	return defaultMTU
 }
 
-// arpEntry returns the static ARP entry for an address behind an interface.
+// arpEntry returns a static ARP entry on link that maps address to the MAC address derived from it.
 func arpEntry(link netlink.Link, address netip.Addr) *netlink.Neigh {
 	return &netlink.Neigh{
 		LinkIndex:    link.Attrs().Index,
@@ -140,6 +140,7 @@ func setLoopbackUp() error {
 // hasLinks reports whether all the named interfaces exist in the namespace at nsPath, are up, and have the MAC address
 // derived from address.
 func hasLinks(nsPath string, address netip.Addr, names ...string) bool {
+	// The specific errors below don't matter. Any error means false.
 	err := inNetNS(nsPath, func() error {
 		for _, name := range names {
 			link, err := netlink.LinkByName(name)

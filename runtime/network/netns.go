@@ -11,10 +11,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// ownNetNS is the network namespace of the thread that opens this path.
 const ownNetNS = "/proc/thread-self/ns/net"
 
-// onOwnThread runs do on a locked OS thread, and then moves the thread back to its original network namespace. If that
-// fails, the thread stays locked, so the Go runtime destroys it when the goroutine exits.
+// onOwnThread runs do on a locked OS thread, so that do can switch network namespaces without affecting other
+// goroutines. Afterward, it moves the thread back to its original namespace. If that move fails, the thread stays
+// locked, so the Go runtime destroys the thread when the goroutine exits.
 func onOwnThread(do func() error) error {
 	done := make(chan error, 1)
 	go func() {
@@ -107,8 +109,8 @@ func makeNetNS(path, sysFS string, prepare func() error) error {
 	})
 }
 
-// removeMountPoint unmounts everything that's mounted at path, and then removes it. A missing path is not an error. An
-// unmounted network namespace lives on as long as processes use it.
+// removeMountPoint unmounts everything that's mounted at path, and then removes path. A missing path is not an error.
+// An unmounted network namespace lives on as long as processes use it.
 func removeMountPoint(path string) error {
 	for {
 		err := unix.Unmount(path, unix.MNT_DETACH)

@@ -1,7 +1,7 @@
 // Package network implements runtime.Networks on Linux. Each attachment (one container's network) gets a named network
 // namespace and a veth pair to a shared bridge. An nftables table forwards published ports, and blocks traffic to other
-// containers, the host, its other networks and metadata services. Gang ranks also get a private VXLAN network. See
-// DESIGN.md.
+// containers, the host, its other networks and metadata services. The containers of a gang (a job that runs as several
+// cooperating containers) also share a private VXLAN network. See DESIGN.md.
 package network
 
 import (
@@ -51,8 +51,8 @@ type Config struct {
 	// DefaultGangPort.
 	GangPort int
 
-	// Servers lists addresses that an automatically chosen subnet must not contain, even if they're only reached
-	// through the default route.
+	// Servers lists the addresses of servers that this host must be able to reach. An automatically chosen subnet
+	// avoids them, even if they're only reached through the default route.
 	Servers []netip.Addr
 }
 
@@ -64,7 +64,7 @@ const DefaultGangPort = 7182
 type Networks struct {
 	dir, runDir   string
 	bridge        string
-	choosesSubnet bool // whether Config.Subnet was empty
+	choosesSubnet bool // whether the subnet is chosen automatically, because Config.Subnet was empty
 	servers       []netip.Addr
 	gangPort      int
 	policy        atomic.Pointer[Policy]

@@ -15,6 +15,10 @@ import (
 	"berth/runtime"
 )
 
+// A gang is a group of containers, called ranks, that share a private VXLAN network. PingGang tests that network from
+// one rank by sending each of the others both small and full-size pings. If only the small ones come back, something
+// between the two hosts drops large packets.
+
 const (
 	pingInterval = 100 * time.Millisecond
 
@@ -26,8 +30,9 @@ const (
 	// reports.
 	minHostMTU = 576
 
-	// minSmallReplies is how many small pings a rank must answer, without answering a full-size one, before the MTU is
-	// blamed. On a link that loses packets of all sizes equally, the chance of that is less than one in a million.
+	// minSmallReplies is how many small pings a rank must answer, without answering a full-size one, before the failure
+	// is blamed on the MTU. On a link that loses packets of all sizes equally, the chance of a false alarm is less than
+	// one in a million.
 	minSmallReplies = 20
 )
 
@@ -103,7 +108,7 @@ func rankMTU(nsPath string) (mtu int, err error) {
 	return mtu, err
 }
 
-// pingTargets returns a target for every other rank in gang. hostMTUs holds the MTU of each rank's host, if it's known.
+// pingTargets returns a target for every other rank in gang. hostMTUs maps a rank to its host's MTU, where known.
 func pingTargets(gang *runtime.GangSpec, ownMTU int, hostMTUs map[int]int) []pingTarget {
 	var targets []pingTarget
 	for rank := range gang.Ranks {
@@ -111,7 +116,7 @@ func pingTargets(gang *runtime.GangSpec, ownMTU int, hostMTUs map[int]int) []pin
 			continue
 		}
 
-		// A host with jumbo frames can work with one that has none, because TCP uses the smaller MTU.
+		// A host with jumbo frames can talk to a host without them, because TCP uses the smaller MTU.
 		fullSize := ownMTU
 		if hostMTU := hostMTUs[rank]; hostMTU > 0 {
 			fullSize = min(ownMTU, max(hostMTU, minHostMTU)-vxlanOverhead)
@@ -171,7 +176,7 @@ func readReplies(conn net.PacketConn, targets []pingTarget) []pingTarget {
 		})
 		switch {
 		case i < 0:
-			// The rank has already passed.
+			// The sender is no longer a target, because it has already sent a full-size reply.
 		case size > icmpHeaderBytes:
 			targets = slices.Delete(targets, i, i+1)
 		default:

@@ -8,7 +8,8 @@ import (
 	"berth/runtime"
 )
 
-// Policy holds the settings that can change while containers are running.
+// Policy holds the network settings that can change while containers are running: the fallback DNS servers, the
+// networks that containers can't reach, and the exceptions to that list.
 type Policy struct {
 	dns         []netip.Addr
 	deny, allow []netip.Prefix

@@ -14,9 +14,11 @@ import (
 	"berth/runtime"
 )
 
-// checkPorts returns an error if one of spec's published ports is invalid, or is in use by another container or a host
-// process. Nothing listens on a published port on the host, so a process can still bind it later, but won't get any
-// connections.
+// checkPorts returns an error if one of spec's published ports is invalid, or is in use by a host process or by another
+// container in records.
+//
+// A published port is a host port that the firewall forwards to a container. No socket holds the port, so a host
+// process can still bind it later, but that process won't receive any connections.
 func checkPorts(ctx context.Context, spec runtime.NetworkSpec, records map[string]record) error {
 	for i, port := range spec.Ports {
 		if err := checkPort(port); err != nil {
@@ -85,8 +87,8 @@ func checkPortFree(ctx context.Context, port runtime.PublishedPort) error {
 	return listener.Close()
 }
 
-// MovePorts moves published ports to new host addresses, since containers keep running when the host's address changes.
-// replace maps an old address to the new one, and returns its argument for an address that hasn't changed.
+// MovePorts moves published ports to new host addresses. Call it when the host's address changes while containers are
+// running. replace maps an old address to the new one, and returns its argument for an address that hasn't changed.
 func (n *Networks) MovePorts(ctx context.Context, replace func(hostIP string) string) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -18,10 +18,11 @@ import (
 // attachment is created and removed after the last part is gone, so that a crash can't leak anything.
 type record struct {
 	Spec    runtime.NetworkSpec
-	Address netip.Addr
+	Address netip.Addr // the container's address on the host's bridge
 }
 
-// visibleAddress returns the address that processes in the container see.
+// visibleAddress returns the address that processes in the container see. That's r.Address, unless the container is
+// part of a gang (a group of containers with a private network), in which case it's the address in that network.
 func (r record) visibleAddress() netip.Addr {
 	if r.Spec.Gang != nil {
 		return runtime.RankAddress(r.Spec.Gang.Rank)
@@ -51,7 +52,10 @@ func checkID(id string) error {
 
 func (n *Networks) recordDir(id string) string { return filepath.Join(n.dir, id) }
 
-func (n *Networks) nsPath(id string) string  { return filepath.Join(n.runDir, "netns", id) }
+// nsPath returns the path where an attachment's network namespace is mounted.
+func (n *Networks) nsPath(id string) string { return filepath.Join(n.runDir, "netns", id) }
+
+// sysPath returns the path where the sysfs for an attachment's namespace is mounted.
 func (n *Networks) sysPath(id string) string { return filepath.Join(n.runDir, "sys", id) }
 
 // attachment returns the paths and addresses that a container needs to use r's network.
@@ -90,8 +94,8 @@ func (n *Networks) knownIDs() ([]string, error) {
 	return slices.Compact(ids), nil
 }
 
-// records reads the attachment records from disk, keyed by ID. It skips those that a crash left missing or damaged.
-// Their attachments can only be removed.
+// records reads the attachment records from disk, keyed by ID. It skips records that a crash left missing or damaged.
+// An attachment without a record can still be removed, but not repaired.
 func (n *Networks) records() (map[string]record, error) {
 	ids, err := n.knownIDs()
 	if err != nil {

@@ -17,7 +17,8 @@ import (
 // state.
 //
 // With no containers, Repair restores only the nftables table, and only if this process created it. The table is needed
-// even then, because it keeps this host's users from sending packets into gangs' private networks.
+// even then, because it keeps this host's users from sending packets into the private networks of gangs (groups of
+// containers that can span hosts).
 //
 // A missing network namespace can't be restored, because only its container still has access to it.
 func (n *Networks) Repair(ctx context.Context) ([]string, error) {
@@ -31,7 +32,7 @@ func (n *Networks) Repair(ctx context.Context) ([]string, error) {
 
 	idle := len(records) == 0
 	if idle {
-		if n.firewall.applied == "" {
+		if n.firewall.applied == "" { // this process hasn't loaded any rules
 			return nil, nil
 		}
 		if err := n.moveIdleBridge(ctx, records); err != nil {
@@ -113,7 +114,8 @@ func intactPorts(bridge netlink.Link) (map[string]bool, error) {
 
 // staticARPEntries returns the addresses that have a correct static ARP entry on the bridge. The kernel drops these
 // entries when the bridge goes down or its MAC address changes. Without them, one container could answer ARP for
-// another's address, and a gang rank is unreachable, because none of its interfaces has its bridge address.
+// another's address. A container in a gang would also be unreachable: its bridge address isn't assigned to any of its
+// interfaces, so it never answers ARP for that address.
 func staticARPEntries(bridge netlink.Link) (map[netip.Addr]bool, error) {
 	entries, err := netlink.NeighList(bridge.Attrs().Index, netlink.FAMILY_V4)
 	// An interrupted dump may be missing entries, which at worst causes an unnecessary repair.

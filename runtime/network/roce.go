@@ -15,8 +15,9 @@ import (
 	"berth/runtime"
 )
 
-// RoCE (RDMA over Ethernet) derives its addresses from the IP addresses of a NIC's interfaces, so a container gets a
-// macvlan interface on each NIC: rdma0, rdma1 and so on. DESIGN.md explains the addresses and the rules.
+// RoCE (RDMA over Ethernet) derives its addresses from the IP addresses of a NIC's interfaces. A container that uses
+// RoCE therefore needs an interface of its own on each NIC. These are macvlan interfaces named rdma0, rdma1 and so on.
+// DESIGN.md explains the addresses and the rules.
 
 const rocePrefix = "rdma"
 
@@ -42,12 +43,12 @@ const roceRules = `table inet berth-roce {
 var roceSysctls = []struct{ name, value string }{
 	{"net/ipv4/conf/%s/arp_ignore", "8"},    // don't answer ARP for the container's IPv4 addresses
 	{"net/ipv6/conf/%s/addr_gen_mode", "1"}, // don't derive an address from the MAC address
-	{"net/ipv6/conf/%s/accept_ra", "0"},
-	{"net/ipv6/conf/%s/disable_ipv6", "0"},
+	{"net/ipv6/conf/%s/accept_ra", "0"},     // ignore router advertisements
+	{"net/ipv6/conf/%s/disable_ipv6", "0"},  // enable IPv6, which is off in the rest of the namespace
 }
 
 // roceRange returns the /96 network reserved for a container's RoCE addresses, or the zero Prefix if it has no RoCE
-// interfaces. 80 of the bits come from a hash of the container's ID, so nobody has to allocate addresses.
+// interfaces. The last 80 bits of the prefix come from a hash of the container's ID, so addresses need no allocation.
 func roceRange(spec runtime.NetworkSpec) netip.Prefix {
 	if len(spec.RoCEInterfaces) == 0 {
 		return netip.Prefix{}

@@ -27,14 +27,16 @@ type rules struct {
 	Uplinks, LANKinds     []string       // names and kinds of the interfaces that lead to other hosts
 	Published, Anywhere   []published    // ports published on one host address, and on all of them
 	Targets               []published    // Published and Anywhere combined
-	CheckedMark           uint32         // the mark that lets accepted packets through the gate (gate.go)
+	CheckedMark           uint32         // the packet mark required by each container's tc filter (see gate.go)
 	CountsConnections     bool           // whether the kernel can limit a container's open connections
 	ConnectionRate        int            // new connections allowed per container per second
-	GangPort              int            // the UDP port for VXLAN traffic between gang ranks
-	GangSenders           []senders
+
+	// A gang is a group of containers, called ranks, that share a private VXLAN network across hosts.
+	GangPort    int       // the UDP port for VXLAN traffic
+	GangSenders []senders // the hosts that may send to each rank on this host
 }
 
-// applyRules replaces berth's nftables rules with those for records.
+// applyRules replaces berth's nftables rules with the rules for the container networks in records.
 func (n *Networks) applyRules(ctx context.Context, records map[string]record) error {
 	text, err := n.renderRules(ctx, records)
 	if err != nil {

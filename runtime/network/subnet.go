@@ -90,9 +90,9 @@ func (u usedNetwork) String() string {
 	return fmt.Sprintf("%s (reached via %s)", u.prefix, via)
 }
 
-// usedNetworks returns the networks that the container subnet must avoid. Routes from all routing tables come first,
-// widest first and without the bridge's own, followed by the cluster and DNS servers. If the routes can't be listed, it
-// returns the servers along with the error.
+// usedNetworks returns the networks that the container subnet must avoid. The list starts with the destinations of the
+// routes in all routing tables, widest first, except for routes through the bridge. The addresses of the cluster and
+// DNS servers follow. If the routes can't be listed, usedNetworks returns the servers along with the error.
 func (n *Networks) usedNetworks() (used []usedNetwork, err error) {
 	bridge, err := findLink(n.bridge)
 	if err != nil {
@@ -207,8 +207,8 @@ func (n *Networks) saveSubnet(subnet netip.Prefix) error {
 	return durablefile.Write(n.subnetFile(), []byte(subnet.String()+"\n"))
 }
 
-// moveIdleBridge moves the bridge to another subnet if the current one has an overlap. The host must have no
-// containers.
+// moveIdleBridge moves the bridge to another subnet if the current one overlaps a network that the host uses. The host
+// must have no containers.
 func (n *Networks) moveIdleBridge(ctx context.Context, records map[string]record) error {
 	before := n.subnet
 	if _, err := n.avoidOverlaps(records); err != nil {
@@ -257,8 +257,8 @@ func (n *Networks) checkRouteTo(address netip.Addr, bridge netlink.Link) error {
 	route := routes[0]
 	prefix := netip.PrefixFrom(address, prefixLength(route)).Masked()
 
-	// A wider route in the main table is harmless. It matches only because, with the ignore_routes_with_linkdown
-	// sysctl, the kernel ignores the bridge's route until the bridge has a port.
+	// A wider route in the main table is harmless. It can match because the ignore_routes_with_linkdown sysctl makes
+	// the kernel ignore the bridge's own route until the bridge has a port.
 	if route.Table == unix.RT_TABLE_MAIN && prefix.Bits() < n.subnet.Bits() {
 		return nil
 	}
@@ -289,7 +289,8 @@ func (n *Networks) SubnetProblem() string {
 	return fmt.Sprintf("container subnet %s overlaps %s. %s", n.subnet, overlaps[0], advice)
 }
 
-// GangSubnetProblem is like SubnetProblem for the gang subnet, which exists only inside the ranks' namespaces.
+// GangSubnetProblem is like SubnetProblem, but checks the subnet that the containers of a gang use to talk to each
+// other. That subnet exists only inside their network namespaces.
 func (n *Networks) GangSubnetProblem() string {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -17,12 +17,12 @@ func (n *Networks) ensureSysctls() (changed []string, err error) {
 
 	settings := []struct {
 		name, value string
-		optional    bool
+		optional    bool // whether the setting may not exist
 	}{
 		{name: "net/ipv4/ip_forward", value: "1"},
 
-		// This is needed for ports published on 127.0.0.1. Firewall rules block all other traffic between loopback
-		// addresses and containers.
+		// Ports published on 127.0.0.1 need the kernel to route loopback traffic to the bridge. Firewall rules block
+		// all other traffic between loopback addresses and containers.
 		{name: "net/ipv4/conf/" + n.bridge + "/route_localnet", value: "1"},
 
 		// This setting doesn't exist in a kernel without IPv6.

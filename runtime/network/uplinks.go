@@ -17,8 +17,8 @@ import (
 var lanKinds = []string{"bond", "hsr", "ipoib", "ipvlan", "macsec", "macvlan", "team", "vlan"}
 
 // uplinks returns the sorted names of the interfaces that lead to other hosts regardless of their kind. An uplink
-// either has a default route, or has a port that leads to a physical network. That matters because many hosts have
-// their address on a bridge.
+// either has a default route, or has a port that leads to a physical network. The second case covers the many hosts
+// that have their address on a bridge.
 func uplinks() ([]string, error) {
 	links, err := listLinks()
 	if err != nil {
@@ -62,7 +62,8 @@ func uplinks() ([]string, error) {
 	return names, nil
 }
 
-// allRoutes returns the routes from all routing tables. It retries if a concurrent change interrupts the netlink dump.
+// allRoutes returns the IPv4 and IPv6 routes from all routing tables. It retries if a concurrent change interrupts the
+// netlink dump.
 func allRoutes() (routes []netlink.Route, err error) {
 	const attempts = 5
 

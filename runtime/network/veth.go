@@ -17,7 +17,8 @@ import (
 )
 
 // Each container has a veth pair. The outer end is a port on the host's bridge, and the inner end is eth0 in the
-// container. In a gang rank, eth0 leads to the gang instead, and the inner end is named wan.
+// container. The exception is a gang rank, which is one of a group of containers that share a private network. There,
+// eth0 leads to the private network, and the inner end is named wan.
 
 // containerInterface is the name of the network interface in containers.
 const containerInterface = "eth0"
@@ -63,7 +64,7 @@ func (n *Networks) connect(ctx context.Context, bridge netlink.Link, r record, r
 		return err
 	}
 
-	// Wait until the whole path can send. The bridge gets its carrier from its ports, so it comes last.
+	// Wait until every interface on the path can send. The bridge has a carrier only once a port does, so it goes last.
 	if err := inNetNS(ns.Name(), func() error { return waitForCarrier(ctx, r.bridgeInterface()) }); err != nil {
 		return err
 	}
@@ -103,8 +104,8 @@ func (n *Networks) makeVeth(bridge netlink.Link, ns *os.File, r record) (netlink
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name = n.linkName(r.Spec.ID)
 	attrs.MTU = bridge.Attrs().MTU
-	// udev assigns a MAC address to an interface that was created without one. It runs in the background, so it could
-	// overwrite an address that we set later.
+	// Set the MAC address now. Otherwise udev would assign one in the background, and could overwrite an address that
+	// we set later.
 	attrs.HardwareAddr = bridge.Attrs().HardwareAddr
 
 	veth := netlink.NewVeth(attrs)
@@ -127,7 +128,7 @@ func (n *Networks) makeVeth(bridge netlink.Link, ns *os.File, r record) (netlink
 // reach only the host. The container's address is set statically and never learned, so one container can't take over
 // another's.
 func (n *Networks) attachToBridge(bridge, outer netlink.Link, address netip.Addr) error {
-	// The filter for unchecked packets must be in place before packets can flow.
+	// Install the filter that drops packets the firewall hasn't checked (see gate.go) before any packets can flow.
 	if err := setGate(outer); err != nil {
 		return err
 	}
@@ -175,9 +176,9 @@ func joinBridge(bridge, outer netlink.Link, address netip.Addr) error {
 	return netlink.NeighSet(arpEntry(bridge, address))
 }
 
-// bypassBridge hands a container's IP packets straight to the host. Otherwise br_netfilter, which Docker loads, would
-// bridge those for a published port on this host instead of routing them, and the isolated ports would drop them. The
-// host only accepts the packets if outer has the bridge's MAC address.
+// bypassBridge redirects a container's IP packets from outer straight to the host. This matters for packets to a port
+// that's published on the same host: br_netfilter, which Docker loads, would bridge them instead of routing them, and
+// the isolated ports would drop them. The host accepts redirected packets only if outer has the bridge's MAC address.
 func bypassBridge(bridge, outer netlink.Link) error {
 	redirect := netlink.NewMirredAction(bridge.Attrs().Index)
 	redirect.MirredAction = netlink.TCA_INGRESS_REDIR
@@ -210,8 +211,8 @@ func (n *Networks) removeARPEntry(address netip.Addr) error {
 // configureInside configures the container's end of the veth pair, and must run in the container's namespace.
 //
 // The address is a /32, so packets for other containers also go to the host, which rejects them right away. In a gang
-// rank, the interface gets no address at all. The rank's processes must see only their gang address, and the NAT rules
-// in rank.nft.tmpl translate it.
+// rank, the interface has no address at all, because the rank's processes must see only their gang address. The NAT
+// rules in rank.nft.tmpl translate between the gang address and the bridge address.
 func (n *Networks) configureInside(bridge netlink.Link, r record) error {
 	name := r.bridgeInterface()
 	source := r.visibleAddress().AsSlice()
