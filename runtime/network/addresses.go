@@ -39,10 +39,10 @@ func (n *Networks) freeAddress(records map[string]record, overlaps []usedNetwork
 	// Try each address once, wrapping around at the end of the subnet.
 	address := start
 	for {
-		foreign := slices.ContainsFunc(overlaps, func(u usedNetwork) bool {
+		inOtherNetwork := slices.ContainsFunc(overlaps, func(u usedNetwork) bool {
 			return u.prefix.Bits() > n.subnet.Bits() && u.prefix.Contains(address)
 		})
-		if !used[address] && !foreign {
+		if !used[address] && !inOtherNetwork {
 			n.lastAddress = address
 			return address, nil
 		}
@@ -62,5 +62,6 @@ func (n *Networks) freeAddress(records map[string]record, overlaps []usedNetwork
 // isAssignable reports whether address can be given to a container. That's any address in the subnet except the network
 // address, the gateway and the broadcast address.
 func (n *Networks) isAssignable(address netip.Addr) bool {
-	return n.subnet.Contains(address.Next()) && n.gateway.Less(address)
+	beforeBroadcast := n.subnet.Contains(address.Next())
+	return beforeBroadcast && n.gateway.Less(address)
 }

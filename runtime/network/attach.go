@@ -32,10 +32,10 @@ func (n *Networks) Attach(ctx context.Context, spec runtime.NetworkSpec) (runtim
 	}
 
 	// If the attachment already exists, only its /etc files need updating.
-	old, known := records[spec.ID]
-	if known && n.isComplete(old) && isSameNetwork(old.Spec, spec) {
-		old.Spec.Hostname = spec.Hostname
-		return n.attachment(old), n.writeEtcFiles(old)
+	existing, known := records[spec.ID]
+	if known && n.isComplete(existing) && isSameNetwork(existing.Spec, spec) {
+		existing.Spec.Hostname = spec.Hostname
+		return n.attachment(existing), n.writeEtcFiles(existing)
 	}
 
 	if err := errors.Join(checkPorts(ctx, spec, records), n.checkGang(spec, records)); err != nil {
@@ -48,7 +48,7 @@ func (n *Networks) Attach(ctx context.Context, spec runtime.NetworkSpec) (runtim
 	}
 
 	// Keep the previous address if it's still valid.
-	r := record{Spec: spec, Address: old.Address}
+	r := record{Spec: spec, Address: existing.Address}
 	if !known || !n.isAssignable(r.Address) {
 		r.Address, err = n.freeAddress(records, overlaps)
 		if err != nil {

@@ -29,8 +29,8 @@ func hostsFile(r record) string {
 		}
 	}
 
-	namedAsRank := gang != nil && r.Spec.Hostname == gang.Ranks[gang.Rank].Name
-	if r.Spec.Hostname != "" && !namedAsRank {
+	alreadyListed := gang != nil && r.Spec.Hostname == gang.Ranks[gang.Rank].Name
+	if r.Spec.Hostname != "" && !alreadyListed {
 		text += r.visibleAddress().String() + "\t" + r.Spec.Hostname + "\n"
 	}
 	return text

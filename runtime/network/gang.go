@@ -69,12 +69,12 @@ func (n *Networks) connectGang(ctx context.Context, ns *os.File, r record, recor
 	if err != nil {
 		return err
 	}
-	exists := link != nil
+	eth0Exists := link != nil
 
 	// If the whole gang is on this host, eth0 is a veth pair that carries no packets. Otherwise it's a VXLAN interface.
 	if len(remoteHosts(gang)) == 0 {
-		err = inNetNS(ns.Name(), func() error { return ensureIdlePair(exists, r, mtu) })
-	} else if !exists {
+		err = inNetNS(ns.Name(), func() error { return ensureIdlePair(eth0Exists, r, mtu) })
+	} else if !eth0Exists {
 		err = n.makeVXLAN(ns, r, mtu)
 	}
 	if err != nil {
@@ -133,7 +133,7 @@ func gangMTU(gang *runtime.GangSpec) int {
 //
 // In such a gang, eth0 only holds the address, so it's one end of a veth pair that carries no packets. Unlike VXLAN, a
 // veth pair needs no extra kernel module, and no UDP port or VNI that another berthd on the host might be using.
-func ensureIdlePair(exists bool, r record, mtu int) error {
+func ensureIdlePair(eth0Exists bool, r record, mtu int) error {
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name = idleInterface
 	attrs.MTU = mtu
@@ -141,7 +141,7 @@ func ensureIdlePair(exists bool, r record, mtu int) error {
 	veth.PeerName = containerInterface // the kernel gives the peer the lower index, so eth0 is listed first
 	veth.PeerHardwareAddr = macOf(r.visibleAddress())
 
-	if !exists {
+	if !eth0Exists {
 		if err := netlink.LinkAdd(veth); err != nil {
 			return fmt.Errorf("create interface %s: %w", containerInterface, err)
 		}

@@ -67,12 +67,13 @@ func (n *Networks) validateGang(gang *runtime.GangSpec) error {
 
 	hasRemote := len(remoteHosts(gang)) > 0
 	for rank, peer := range gang.Ranks {
-		taken := slices.ContainsFunc(gang.Ranks[:rank], func(m runtime.GangRank) bool { return m.VNI == peer.VNI })
+		earlier := gang.Ranks[:rank]
+		duplicateVNI := slices.ContainsFunc(earlier, func(m runtime.GangRank) bool { return m.VNI == peer.VNI })
 		reachable := peer.Host.Is4() && peer.Host.IsGlobalUnicast() && !n.subnet.Contains(peer.Host)
 		switch {
 		case !rankName.MatchString(peer.Name):
 			return fmt.Errorf("name %q for rank %d must be a host name: %w", peer.Name, rank, runtime.ErrInvalid)
-		case peer.VNI == 0 || peer.VNI > maxVNI || taken:
+		case peer.VNI == 0 || peer.VNI > maxVNI || duplicateVNI:
 			return fmt.Errorf("VNI %d for %s must be unique and between 1 and %d: %w",
 				peer.VNI, peer.Name, maxVNI, runtime.ErrInvalid)
 		case hasRemote && !reachable:

@@ -12,7 +12,8 @@ import (
 // rule. berth filters with nftables, but when the iptables policy is DROP, as Docker and ufw set it, only an iptables
 // rule can accept a packet.
 type acceptChain struct {
-	builtin, name string
+	builtin string // the chain that jumps to this one, such as FORWARD
+	name    string
 
 	// rules are in the form that "iptables -S" prints. If there are none, the chain shouldn't exist.
 	rules []string

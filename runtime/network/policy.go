@@ -43,18 +43,18 @@ func (n *Networks) SetPolicy(p Policy) { n.policy.Store(&p) }
 // parseNetworks parses a list of CIDR networks. key names the setting in errors. Networks that lie inside another one
 // are omitted, because an nftables set can't contain overlapping ranges.
 func parseNetworks(key string, texts []string) ([]netip.Prefix, error) {
-	var all []netip.Prefix
+	var parsed []netip.Prefix
 	for _, text := range texts {
 		prefix, err := netip.ParsePrefix(text)
 		if err != nil {
 			return nil, fmt.Errorf("network.%s must be in CIDR notation, e.g. 192.168.0.0/16 (got %q)", key, text)
 		}
-		all = append(all, prefix.Masked())
+		parsed = append(parsed, prefix.Masked())
 	}
 
-	slices.SortStableFunc(all, func(a, b netip.Prefix) int { return a.Bits() - b.Bits() }) // widest first
+	slices.SortStableFunc(parsed, func(a, b netip.Prefix) int { return a.Bits() - b.Bits() }) // widest first
 	var networks []netip.Prefix
-	for _, prefix := range all {
+	for _, prefix := range parsed {
 		if !slices.ContainsFunc(networks, prefix.Overlaps) {
 			networks = append(networks, prefix)
 		}

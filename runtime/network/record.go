@@ -102,7 +102,7 @@ func (n *Networks) records() (map[string]record, error) {
 		return nil, err
 	}
 
-	all := map[string]record{}
+	byID := map[string]record{}
 	for _, id := range ids {
 		raw, err := os.ReadFile(filepath.Join(n.recordDir(id), recordName))
 		if errors.Is(err, fs.ErrNotExist) {
@@ -117,10 +117,10 @@ func (n *Networks) records() (map[string]record, error) {
 			continue
 		}
 		if r.Spec.ID == id && r.Address.Is4() {
-			all[id] = r
+			byID[id] = r
 		}
 	}
-	return all, nil
+	return byID, nil
 }
 
 // saveRecord writes r to disk atomically. It doesn't sync the file, because a power failure that loses the record also

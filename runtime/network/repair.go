@@ -44,23 +44,23 @@ func (n *Networks) Repair(ctx context.Context) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	rules, err := n.firewall.repair(ctx, text)
+	fixedRules, err := n.firewall.repair(ctx, text)
 	if err != nil || idle {
-		return rules, err
+		return fixedRules, err
 	}
 
-	chains, err := n.ensureChains(ctx, records)
+	fixedChains, err := n.ensureChains(ctx, records)
 	if err != nil {
-		return rules, err
+		return fixedRules, err
 	}
 
-	bridge, host, err := n.ensureHost()
+	bridge, fixedHost, err := n.ensureHost()
 	if err != nil {
-		return slices.Concat(rules, chains), err
+		return slices.Concat(fixedRules, fixedChains), err
 	}
 
-	links, err := n.reconnect(ctx, bridge, records)
-	return slices.Concat(rules, chains, host, links), err
+	fixedLinks, err := n.reconnect(ctx, bridge, records)
+	return slices.Concat(fixedRules, fixedChains, fixedHost, fixedLinks), err
 }
 
 // reconnect repairs the interfaces of each container that has lost its connection to the bridge or to its gang.

@@ -47,7 +47,7 @@ func (n *Networks) applyRules(ctx context.Context, records map[string]record) er
 
 // renderRules returns the text of the nftables rules for records and the host's current uplinks and DNS servers.
 func (n *Networks) renderRules(ctx context.Context, records map[string]record) (string, error) {
-	names, err := uplinks()
+	uplinkNames, err := uplinks()
 	if err != nil {
 		return "", err
 	}
@@ -62,7 +62,7 @@ func (n *Networks) renderRules(ctx context.Context, records map[string]record) (
 		Allow:             onlyIPv4(policy.allow),
 		Deny:              onlyIPv4(policy.deny),
 		DNS:               servers,
-		Uplinks:           names,
+		Uplinks:           uplinkNames,
 		LANKinds:          lanKinds,
 		CheckedMark:       checkedMark,
 		CountsConnections: n.firewall.countsConnections(ctx),

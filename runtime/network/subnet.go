@@ -103,10 +103,10 @@ func (n *Networks) usedNetworks() (used []usedNetwork, err error) {
 	for _, route := range routes {
 		bits := prefixLength(route)
 		defaultRoute := bits < minNetworkBits
-		// For example, a blackhole route may cover the unused part of a network.
-		discards := route.Type != unix.RTN_UNICAST && route.Type != unix.RTN_LOCAL
+		// A route that doesn't deliver packets, such as a blackhole for unused addresses, isn't a network in use.
+		delivers := route.Type == unix.RTN_UNICAST || route.Type == unix.RTN_LOCAL
 		viaBridge := bridge != nil && route.LinkIndex == bridge.Attrs().Index
-		if defaultRoute || discards || viaBridge {
+		if defaultRoute || !delivers || viaBridge {
 			continue
 		}
 

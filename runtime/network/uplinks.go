@@ -30,30 +30,31 @@ func uplinks() ([]string, error) {
 		return nil, fmt.Errorf("list routes: %w", err)
 	}
 
-	indexes := map[int]bool{}
+	isUplink := map[int]bool{} // keyed by interface index
 	for _, link := range links {
 		master := link.Attrs().MasterIndex
 		leadsToLAN := link.Type() == "device" || slices.Contains(lanKinds, link.Type())
 		if master != 0 && leadsToLAN {
-			indexes[master] = true
+			isUplink[master] = true
 		}
 	}
 
 	for _, route := range routes {
 		// A /1 counts as a default route, because some full-tunnel VPNs use two routes that each cover half of all
 		// addresses.
-		if route.Type != unix.RTN_UNICAST || prefixLength(route) > 1 {
+		defaultRoute := route.Type == unix.RTN_UNICAST && prefixLength(route) <= 1
+		if !defaultRoute {
 			continue
 		}
-		indexes[route.LinkIndex] = true
+		isUplink[route.LinkIndex] = true
 		for _, hop := range route.MultiPath {
-			indexes[hop.LinkIndex] = true
+			isUplink[hop.LinkIndex] = true
 		}
 	}
 
 	var names []string
 	for _, link := range links {
-		if indexes[link.Attrs().Index] {
+		if isUplink[link.Attrs().Index] {
 			names = append(names, link.Attrs().Name)
 		}
 	}
