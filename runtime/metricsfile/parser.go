@@ -15,8 +15,10 @@ const maxDepth = 32
 // parser reads a sequence of JSON objects into a table. It doesn't use encoding/json, because that package rejects NaN
 // and Infinity, which Python writes, and holds all of an object's keys in memory.
 //
-// Each object at the top level or in a list is a record. A record's values are added to the table once it's complete.
-// The parse methods start at text[at], advance at past what they read, and return false for invalid or incomplete
+// A record is a group of values that were logged together, such as {"step": 10, "loss": 0.3}. Each object at the top
+// level or in a list is one record, and its values are added to the table only once the whole object has been read.
+//
+// The parse methods start at text[at], advance p.at past what they read, and return false for invalid or incomplete
 // input.
 type parser struct {
 	table *table
@@ -29,8 +31,9 @@ type parser struct {
 	truncated              bool // whether the input ended inside an object
 }
 
-// parseLines parses one chunk of the file and keeps no reference to it. After an error, it resumes at the next line
-// that starts with a brace. Unless last is set, it assumes that such a line follows the chunk.
+// parseLines parses one chunk of the file and keeps no reference to text. After a syntax error, it resumes at the next
+// line that starts with a brace. An object that's cut off by the end of the chunk sets p.truncated if this is the last
+// chunk, and counts as a bad line otherwise, because the next chunk starts with a new object.
 func (p *parser) parseLines(text []byte, last bool) {
 	p.text = text
 	p.at = 0
@@ -103,7 +106,7 @@ func (p *parser) accept(c byte) bool {
 // parseRecords parses either an object, which becomes one record, or a list.
 func (p *parser) parseRecords(depth int) bool {
 	if p.text[p.at] == '[' {
-		return p.parseList(depth, true)
+		return p.parseList(depth, true) // keep the list's contents
 	}
 
 	var r record
@@ -164,8 +167,9 @@ func (p *parser) parseValue(depth int, r *record, key []byte) bool {
 	return ok
 }
 
-// parseList parses a list. If wanted is set, each object in the list is a record, and the list's numbers replace all
-// earlier values for its key. That's how Keras writes its history: {"loss": [0.9, 0.5]}. Nested lists are ignored.
+// parseList parses a list, and ignores its contents unless keep is set. Each object in the list is a record. The list's
+// numbers replace all earlier values for the list's key, which is how Keras writes its history: {"loss": [0.9, 0.5]}.
+// Nested lists are always ignored.
 func (p *parser) parseList(depth int, wanted bool) bool {
 	p.at++ // skip the opening bracket
 	if p.accept(']') {

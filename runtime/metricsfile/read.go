@@ -12,8 +12,8 @@ import (
 	"berth/model/jobmetrics"
 )
 
-// MaxBytes is the most that Read reads from a file. Up to this size, it considers every value, so no spike is lost. For
-// a larger file, it reads the end and evenly spaced samples of the rest.
+// MaxBytes is the most that Read reads from a file. In a file up to this size, Read considers every value, so no spike
+// is lost. In a larger file, it reads the end and evenly spaced samples of the rest.
 const MaxBytes = 256 << 20
 
 // ChunkBytes is how much of a file is in memory at once, and therefore the size limit for one JSON object.
@@ -86,7 +86,7 @@ type reader struct {
 	parser
 	file          io.ReaderAt
 	buffer        []byte
-	hasHugeObject bool // whether some chunk had no line that starts an object
+	hasHugeObject bool // whether a chunk had no line that starts an object, so an object may not have fit in it
 }
 
 // objectStart matches the start of a line that opens an object. The file is split into chunks only at such lines.
@@ -106,7 +106,7 @@ func (r *reader) readRange(offset, end int64) error {
 		// A short read also ends the range, because the file may have shrunk.
 		last := n < len(r.buffer) || offset+int64(n) == end
 
-		// The chunk's final object may be incomplete, so leave it for the next chunk.
+		// The chunk's final object may be incomplete, so leave that object for the next chunk.
 		cut := bytes.LastIndex(text, objectStart)
 		if !last {
 			if cut >= 0 {

@@ -10,14 +10,16 @@ import (
 	"berth/model/jobmetrics"
 )
 
-// Suffix is appended to the path of a run's log to get the path of the run's saved summary.
+// Suffix is appended to the path of a run's log to get the path of its saved metrics summary. A run is one execution
+// of a job's container.
 const Suffix = ".metrics"
 
-// A saved summary has one JSON value per line, so that Load can decode only what a request needs.
+// A saved summary has one JSON value per line, so that Load can decode only what a request needs. These are the line
+// numbers, counting from 0.
 const (
 	summaryLine    = 0 // the last value of each metric
 	filesLine      = 1 // the result files
-	firstCurveLine = 2 // from here on, one line per metric with its values over time
+	firstCurveLine = 2 // from here on, one line per metric with its curve (its values over time)
 )
 
 // Save durably writes the summary of a run's metrics to a file.
@@ -25,7 +27,7 @@ func Save(path string, s jobmetrics.Summary) error {
 	var text bytes.Buffer
 	encoder := json.NewEncoder(&text)
 
-	// No metric has an empty name, so this leaves out every curve.
+	// WithCurve keeps only the named metric's curve. No metric has an empty name, so this leaves out every curve.
 	if err := encoder.Encode(s.WithCurve("")); err != nil {
 		return err
 	}
@@ -41,8 +43,8 @@ func Save(path string, s jobmetrics.Summary) error {
 	return durablefile.Write(path, text.Bytes())
 }
 
-// Load reads a summary written by Save. The result has the last value of every metric, and the curve of the metric
-// named by curve. If curve is jobmetrics.Everything, it has all curves and the list of result files.
+// Load reads a summary written by Save. The result has the last value of every metric, but the curve of only the metric
+// named curveName. If curveName is jobmetrics.Everything, the result has all curves and the list of result files.
 func Load(path, curve string) (s jobmetrics.Summary, err error) {
 	text, err := os.ReadFile(path) // #nosec G304 -- a file of the agent
 	if err != nil {

@@ -15,12 +15,13 @@ const maxKeptPoints = 4096
 // the numbers for drawing a curve. The curve's x axis is another key, such as "step", or else each number's position.
 type series struct {
 	name   string
-	isAxis bool // whether the key is one of axisKeys, which get no curve
+	isAxis bool // whether the key measures progress, like "step"; such a key has no curve of its own
 	last   value
 	count  float64 // numbers seen so far, plus an estimate for the unread parts of the file
 	points []point
 
-	// axis is the key to use as the x axis. It's empty if the records don't share an axis key that only goes up.
+	// axis is the key to use as the x axis. It's empty unless every number was logged with the same axis key, and that
+	// key's value never decreased.
 	axis string
 }
 
@@ -35,15 +36,18 @@ type point struct {
 func (s *series) add(v value, axis string, step float64) {
 	s.last = v
 	if !v.isNumber {
-		// Copy the text, because the reader reuses its buffer. One byte over the limit shows that it was cut.
+		// Copy the text, because the reader reuses its buffer. Keep one byte more than the limit, so that
+		// table.metrics can tell that the text was too long.
 		s.last.text = bytes.Clone(v.text[:min(len(v.text), jobmetrics.MaxText+1)])
 		return
 	}
 
+	// A job that resumes from a checkpoint repeats some steps. Drop the earlier values for those steps.
 	if s.axis != "" && axis == s.axis && s.isResumedAt(step) {
 		s.points = slices.DeleteFunc(s.points, func(p point) bool { return p.step >= step })
 	}
 
+	// The first number sets the axis. Give up on that axis if a later number has a different one or goes backward.
 	if len(s.points) == 0 {
 		s.axis = axis
 	} else if axis != s.axis || step < s.points[len(s.points)-1].step {
@@ -58,9 +62,9 @@ func (s *series) add(v value, axis string, step float64) {
 	}
 }
 
-// isResumedAt reports whether step repeats earlier steps because the job resumed from a checkpoint, in which case the
-// new values replace the old. A step in the first quarter of the range more likely comes from a counter that restarts
-// with each epoch.
+// isResumedAt reports whether step looks like the point where the job resumed from a checkpoint, because it goes back
+// to an earlier step. A step in the first quarter of the range so far doesn't count, since it more likely comes from a
+// counter that restarts with each epoch.
 func (s *series) isResumedAt(step float64) bool {
 	first := s.points[0].step
 	last := s.points[len(s.points)-1].step

@@ -15,7 +15,7 @@ import (
 type table struct {
 	byName     map[string]*series
 	all        []*series // in order of first appearance
-	incomplete bool      // whether any key was left out
+	incomplete bool      // whether a key was left out because its name was too long or the table was full
 }
 
 func newTable() *table { return &table{byName: map[string]*series{}} }
@@ -37,7 +37,7 @@ func isFinite(x float64) bool { return !math.IsNaN(x) && !math.IsInf(x, 0) }
 // record holds the values from one JSON object.
 type record struct {
 	entries []entry
-	axis    string  // the best of axisKeys in the object, or empty if it has none
+	axis    string  // the most preferred of axisKeys that the object has, or empty if it has none
 	step    float64 // the value of that key
 }
 
@@ -99,7 +99,7 @@ func (t *table) addToList(s *series, name []byte, v value) *series {
 		}
 		*s = series{name: s.name, points: s.points[:0]} // a list replaces the earlier values of its key
 	}
-	s.add(v, "", 0)
+	s.add(v, "", 0) // list elements have no axis key, so they're plotted by position
 	return s
 }
 
