@@ -34,7 +34,7 @@ type parser struct {
 // parseLines parses one chunk of the file and keeps no reference to text. After a syntax error, it resumes at the next
 // line that starts with a brace. An object that's cut off by the end of the chunk sets p.truncated if this is the last
 // chunk, and counts as a bad line otherwise, because the next chunk starts with a new object.
-func (p *parser) parseLines(text []byte, last bool) {
+func (p *parser) parseLines(text []byte, lastChunk bool) {
 	p.text = text
 	p.at = 0
 	defer func() {
@@ -50,7 +50,7 @@ func (p *parser) parseLines(text []byte, last bool) {
 				continue
 			}
 		}
-		if p.at >= len(text) && last {
+		if p.at >= len(text) && lastChunk {
 			p.truncated = true
 			return
 		}
@@ -170,7 +170,7 @@ func (p *parser) parseValue(depth int, r *record, key []byte) bool {
 // parseList parses a list, and ignores its contents unless keep is set. Each object in the list is a record. The list's
 // numbers replace all earlier values for the list's key, which is how Keras writes its history: {"loss": [0.9, 0.5]}.
 // Nested lists are always ignored.
-func (p *parser) parseList(depth int, wanted bool) bool {
+func (p *parser) parseList(depth int, keep bool) bool {
 	p.at++ // skip the opening bracket
 	if p.accept(']') {
 		return true
@@ -181,10 +181,10 @@ func (p *parser) parseList(depth int, wanted bool) bool {
 		var ok bool
 		c := p.text[p.at]
 		switch {
-		case c == '{' && wanted:
+		case c == '{' && keep:
 			ok = p.parseRecords(depth + 1)
-		case c == '{' || c == '[' || !wanted:
-			ok = p.parseValue(depth+1, nil, nil)
+		case c == '{' || c == '[' || !keep:
+			ok = p.parseValue(depth+1, nil, nil) // skip the element
 		default:
 			var v value
 			v, ok = p.parseScalar()

@@ -104,11 +104,11 @@ func (r *reader) readRange(offset, end int64) error {
 		text := r.buffer[:n]
 
 		// A short read also ends the range, because the file may have shrunk.
-		last := n < len(r.buffer) || offset+int64(n) == end
+		lastChunk := n < len(r.buffer) || offset+int64(n) == end
 
 		// The chunk's final object may be incomplete, so leave that object for the next chunk.
 		cut := bytes.LastIndex(text, objectStart)
-		if !last {
+		if !lastChunk {
 			if cut >= 0 {
 				text = text[:cut+1]
 			} else {
@@ -123,8 +123,8 @@ func (r *reader) readRange(offset, end int64) error {
 			text = skipToObject(text)
 		}
 
-		r.parseLines(text, last)
-		if last {
+		r.parseLines(text, lastChunk)
+		if lastChunk {
 			break
 		}
 

@@ -45,7 +45,7 @@ func Save(path string, s jobmetrics.Summary) error {
 
 // Load reads a summary written by Save. The result has the last value of every metric, but the curve of only the metric
 // named curveName. If curveName is jobmetrics.Everything, the result has all curves and the list of result files.
-func Load(path, curve string) (s jobmetrics.Summary, err error) {
+func Load(path, curveName string) (s jobmetrics.Summary, err error) {
 	text, err := os.ReadFile(path) // #nosec G304 -- a file of the agent
 	if err != nil {
 		return s, err
@@ -59,15 +59,15 @@ func Load(path, curve string) (s jobmetrics.Summary, err error) {
 	}
 
 	// Decode as much as possible, even if one of the lines is damaged.
-	everything := curve == jobmetrics.Everything
+	everything := curveName == jobmetrics.Everything
 	if everything {
 		err = json.Unmarshal(lines[filesLine], &s.Files)
 	}
 	for i := range s.Metrics {
 		m := &s.Metrics[i]
-		if everything || curve == m.Name {
+		if everything || curveName == m.Name {
 			err = errors.Join(err, json.Unmarshal(lines[firstCurveLine+i], &m.Curve))
 		}
 	}
-	return s.WithCurve(curve), err
+	return s.WithCurve(curveName), err
 }

@@ -48,17 +48,18 @@ type entry struct {
 
 // add adds the value of key to the record. s is the key's series, or nil if the table left the key out.
 func (r *record) add(s *series, key []byte, v value) {
-	rank := slices.IndexFunc(axisKeys, func(k string) bool { return k == string(key) })
-	betterAxis := rank >= 0 && (r.axis == "" || rank < slices.Index(axisKeys, r.axis))
+	axisIndex := slices.IndexFunc(axisKeys, func(k string) bool { return k == string(key) })
+	isAxis := axisIndex >= 0
+	betterAxis := isAxis && (r.axis == "" || axisIndex < slices.Index(axisKeys, r.axis))
 	if betterAxis && v.isNumber && isFinite(v.number) {
-		r.axis = axisKeys[rank]
+		r.axis = axisKeys[axisIndex]
 		r.step = v.number
 	}
 
 	// An object can repeat a key, so the limit on keys doesn't bound the number of entries.
 	const maxEntries = 2 * jobmetrics.MaxMetrics
 	if s != nil && len(r.entries) < maxEntries {
-		s.isAxis = rank >= 0
+		s.isAxis = isAxis
 		r.entries = append(r.entries, entry{s, v})
 	}
 }
