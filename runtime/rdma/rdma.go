@@ -1,4 +1,5 @@
-// Package rdma discovers InfiniBand and RoCE devices in sysfs.
+// Package rdma discovers the InfiniBand and RoCE (RDMA over Ethernet) devices that containers can use, by reading
+// sysfs.
 package rdma
 
 import (
@@ -16,7 +17,8 @@ import (
 	"berth/runtime"
 )
 
-// nodeDir holds the RDMA device nodes. Containers never get umadN or issmN, which can manage the whole fabric.
+// nodeDir holds the RDMA device nodes. Containers are never given the umadN or issmN nodes, because those can manage
+// the whole fabric.
 const nodeDir = "/dev/infiniband"
 
 // Host discovers a host's RDMA devices.
@@ -37,7 +39,7 @@ type device struct {
 }
 
 // Find returns the devices that have an active port. On a host with InfiniBand, it leaves out RoCE devices, because
-// many ordinary NICs support RoCE too. If containers can't use any device, the error says why and what to do.
+// many ordinary NICs support RoCE too. If no device is usable, the error says why and what to do.
 func (h Host) Find() (runtime.RDMA, error) {
 	if h.read("sys/module/ib_core/parameters/netns_mode") == "N" {
 		return runtime.RDMA{}, errors.New("RDMA devices are hidden from containers. Remove netns_mode=0 from the ib_core module options and reboot")
@@ -51,6 +53,7 @@ func (h Host) Find() (runtime.RDMA, error) {
 	hasInfiniBand := slices.ContainsFunc(devices, func(d device) bool { return !d.roce })
 	found := runtime.RDMA{IsRoCE: !hasInfiniBand}
 	for _, d := range devices {
+		// Use devices of only one kind: InfiniBand if the host has it, and RoCE otherwise.
 		if d.roce != found.IsRoCE {
 			continue
 		}
@@ -114,7 +117,7 @@ func (h Host) activeDevices() (devices []device) {
 	return devices
 }
 
-// node looks up the named device node. Its file mode doesn't matter, because each container gets its own copy.
+// node looks up the named device node. The node's permissions don't matter, because each container has its own copy.
 func (h Host) node(name string) (gpu.DeviceNode, error) {
 	path := filepath.Join(nodeDir, name)
 	var stat unix.Stat_t
