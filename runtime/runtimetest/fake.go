@@ -19,8 +19,9 @@ import (
 // passes the same Fake to the new daemon, because containers survive a restart. All methods may
 // be called concurrently.
 //
-// A container runs until it gets a signal. Containers simulate the commands of the suite's test
-// image (see Host.Archive): "/bin/workload" with "exit N", "ignore-term", "children" or "count".
+// A container runs until it's signaled or a test ends it, for example with Exit. Containers simulate the commands of
+// the conformance suite's test image (see Host.Archive): "/bin/workload" with "exit N", "ignore-term", "children" or
+// "count".
 type Fake struct {
 	mu         sync.Mutex
 	images     map[string]runtime.Image // keyed by reference
@@ -45,12 +46,12 @@ const exitKilled = 128 + int(unix.SIGKILL)
 type container struct {
 	runtime.Container
 	args     []string
-	log      string
-	stuck    bool
+	log      string // the path of the log file, or empty if there is none
+	stuck    bool   // whether the container is impossible to kill (see Stick)
 	frozen   bool
 	pressure runtime.ResourcePressure
 	load     cpuLoad
-	written  int64         // in bytes
+	written  int64         // the number of bytes that Usage reports as written
 	ended    chan struct{} // closed when the container exits
 
 	// imageDigest is the digest that the image's name pointed to when the container was created.

@@ -30,8 +30,8 @@ type Program func(ctx context.Context, call ExecCall) (code int)
 // errNoCommand means that the command doesn't exist in the image.
 var errNoCommand = errors.New("executable file not found in $PATH")
 
-// OnExec adds a command to all containers. By default, they know only the commands that the suite
-// runs.
+// OnExec registers program as the implementation of command in all containers. By default, containers have only the
+// commands that the conformance suite runs.
 func (f *Fake) OnExec(command string, program Program) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -99,8 +99,8 @@ func (f *Fake) program(id string, spec process.ExecSpec) (program Program, ended
 	return program, c.ended, nil
 }
 
-// newCall connects the streams of an Exec to the command, and calls fail if one of them breaks. Once
-// closeOutput has returned, the command can no longer write to them.
+// newCall builds the ExecCall for a command. The call's streams wrap the given ones, and call fail on an I/O error.
+// Once closeOutput has returned, the command can no longer write to stdout or stderr.
 func newCall(
 	id string, spec process.ExecSpec, streams process.ExecStreams, fail func(error),
 ) (call ExecCall, closeOutput func()) {
@@ -170,8 +170,8 @@ func (o *output) close() {
 	o.closed = true
 }
 
-// suitePrograms maps the shell commands of the suite to programs with the same effect as in a
-// real container.
+// suitePrograms maps each command line that the conformance suite runs (see suite_exec.go) to a Program that has the
+// same effect as the real command.
 var suitePrograms = map[string]Program{
 	"cat": func(_ context.Context, call ExecCall) int {
 		_, _ = io.Copy(call.Stdout, call.Stdin) // the streams report their own errors

@@ -52,8 +52,8 @@ func (f *Fake) Import(ctx context.Context, stream io.Reader, name string, _ ...s
 	return images, nil
 }
 
-// putImported stores an image. If that replaces a different imported image, the old one is kept under
-// another name. The caller must hold f.mu.
+// putImported stores an image that didn't come from a registry. If its name belongs to a different image that also
+// wasn't pulled, the old image is kept under the name from oci.ReplacedName. The caller must hold f.mu.
 func (f *Fake) putImported(image runtime.Image) {
 	old, exists := f.images[image.Reference]
 	wasImported := exists && old.Pulled.IsZero()
@@ -64,8 +64,8 @@ func (f *Fake) putImported(image runtime.Image) {
 	f.putImage(image)
 }
 
-// putImage stores an image. If that replaces a different pulled image that belongs to no workspace, the
-// old one is kept under its digest. The caller must hold f.mu.
+// putImage stores an image. If its name belongs to a different image that was pulled and isn't private to a workspace,
+// the old image is kept under its digest. The caller must hold f.mu.
 func (f *Fake) putImage(image runtime.Image) {
 	old := f.images[image.Reference]
 	wasPulled := !old.Pulled.IsZero()
@@ -172,7 +172,7 @@ func (f *Fake) RemoveImage(ctx context.Context, reference string, needed ...stri
 		return fmt.Errorf("image %s: %w", reference, runtime.ErrNotFound)
 	}
 
-	// An image that's still needed only loses its name.
+	// needed lists the digests of images that must be kept. Such an image is renamed instead of removed.
 	if slices.Contains(needed, image.Digest) && !oci.IsReplaced(reference, image.Digest) {
 		image.Reference = oci.ReplacedName(reference, image.Digest)
 		f.images[image.Reference] = image
@@ -193,7 +193,7 @@ func (f *Fake) RemoveImage(ctx context.Context, reference string, needed ...stri
 // blobs holds the content of blobs, keyed by digest.
 type blobs map[digest.Digest][]byte
 
-// store adds a blob, and verifies its digest unless known is empty.
+// store adds a blob. Unless want is empty, the content must have that digest.
 func (b blobs) store(known digest.Digest, _ int64, content io.Reader) error {
 	blob, err := io.ReadAll(content)
 	if err != nil {

@@ -111,8 +111,8 @@ func (c *container) startCommand() error {
 	return os.WriteFile(c.log, log, 0o640)
 }
 
-// subcommand returns the subcommand of /bin/workload that the container runs and its argument, or empty
-// strings if it runs something else.
+// subcommand returns the container's /bin/workload subcommand, such as "exit", and the subcommand's argument. Both are
+// empty if the container runs another program.
 func (c *container) subcommand() (name, argument string) {
 	if len(c.args) < 2 || c.args[0] != workload {
 		return "", ""
@@ -147,6 +147,7 @@ func (f *Fake) Signal(ctx context.Context, id string, signal int) error {
 		return nil
 	}
 
+	// Simulate how each /bin/workload subcommand reacts. A process that a signal kills exits with 128 plus its number.
 	behavior, _ := c.subcommand()
 	switch unix.Signal(signal) {
 	case unix.SIGKILL:
@@ -154,9 +155,9 @@ func (f *Fake) Signal(ctx context.Context, id string, signal int) error {
 	case unix.SIGTERM, unix.SIGINT:
 		switch behavior {
 		case "ignore-term", "children":
-			// These ignore the signal.
+			// These subcommands ignore the signal.
 		case "count":
-			c.finish(runtime.Exit{Known: true})
+			c.finish(runtime.Exit{Known: true}) // a clean exit with code 0
 		default:
 			c.finish(runtime.Exit{Known: true, Code: 128 + signal})
 		}

@@ -31,6 +31,7 @@ func (f *FakeNetworks) Listen(_ context.Context, id string, port int) (net.Liste
 	return l, nil
 }
 
+// fakeListener is a net.Listener that accepts the in-memory connections made by FakeNetworks.Dial.
 type fakeListener struct {
 	port   int
 	conns  chan net.Conn

@@ -16,9 +16,9 @@ import (
 	"berth/runtime"
 )
 
-// FakeNetworks implements runtime.Networks without real networks. It assigns addresses and writes
-// files, but connects nothing. A test that restarts a daemon passes the same FakeNetworks to the
-// new daemon, because attachments survive a restart. All methods may be called concurrently.
+// FakeNetworks implements runtime.Networks without real networks. For each attachment (one container's network), it
+// assigns an address and writes files, but connects nothing. A test that restarts a daemon passes the same FakeNetworks
+// to the new daemon, because attachments survive a restart. All methods may be called concurrently.
 type FakeNetworks struct {
 	dir    string
 	subnet netip.Prefix
@@ -29,9 +29,9 @@ type FakeNetworks struct {
 	taken       map[int]bool              // host ports that other processes listen on
 	missing     []string                  // rules that the next Repair reports
 	unreachable []int                     // ranks that don't answer PingGang
-	pathMTU     int
+	pathMTU     int                       // see SetPathMTU
 	dial        func(ctx context.Context, id string, port int) (net.Conn, error)
-	served      map[fakePort]func(net.Conn)
+	served      map[fakePort]func(net.Conn) // the handlers passed to Serve
 }
 
 var _ runtime.Networks = (*FakeNetworks)(nil)
@@ -79,7 +79,8 @@ func (f *FakeNetworks) SetMissing(rules ...string) {
 	f.missing = rules
 }
 
-// SetUnreachable sets the ranks that don't answer PingGang.
+// SetUnreachable sets the ranks that don't answer PingGang. A rank is the index of a container in a gang, which is a
+// group of containers that share a private network.
 func (f *FakeNetworks) SetUnreachable(ranks ...int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

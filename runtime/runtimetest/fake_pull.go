@@ -20,13 +20,13 @@ import (
 	"berth/runtime"
 )
 
-// Remote is an image in a registry.
+// Remote describes an image that a test adds to a registry, with Fake.Offer or Host.Offer.
 type Remote struct {
 	Reference string
 	// Username and Password are the login that the registry requires. They're empty if it requires none.
 	Username, Password string
-	// Build makes the digest reproducible: the same Reference and Build give the same digest on every node.
-	// If it's empty, the image gets a new digest.
+	// Build is a seed for the digest: the same Reference and Build give the same digest on every node. If Build is
+	// empty, the digest is random.
 	Build string
 	// Architecture is the architecture that the image is built for, or empty for the host's own.
 	Architecture string
@@ -45,8 +45,8 @@ type remote struct {
 // remoteSize is the size of each simulated image in bytes. Each image has two layers.
 const remoteSize = 1000
 
-// Offer adds an image to a simulated registry and returns the digest. An existing image with
-// the same reference is replaced. Registries without any offered image are unreachable.
+// Offer adds an image to a simulated registry and returns the digest. An existing image with the same reference is
+// replaced. A registry is unreachable until an image has been added to it.
 func (f *Fake) Offer(offered Remote) (digest string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -93,9 +93,8 @@ func (f *Fake) Resolve(ctx context.Context, source runtime.ImageSource) (string,
 	return found.digest, err
 }
 
-// Pull implements runtime.Puller. Faults can also be injected under the name "Unpack", which comes
-// after the first of the image's two layers: Block("Unpack") stalls the pull there, and
-// FailNext("Unpack", err) makes it fail there.
+// Pull implements runtime.Puller. To inject a fault halfway through, after the first of the image's two layers, use the
+// method name "Unpack": Block("Unpack") stalls the pull there, and FailNext("Unpack", err) makes it fail there.
 func (f *Fake) Pull(
 	ctx context.Context, source runtime.ImageSource, progress func(oci.PullProgress),
 ) (runtime.Image, error) {
@@ -164,7 +163,8 @@ func (f *Fake) Pull(
 	return image, nil
 }
 
-// find tries to fetch the image from the node's peers. If that fails, it looks the image up in the registry.
+// find tries to fetch the image from other nodes, using source.Peers. If that fails, it looks the image up in the
+// simulated registries.
 func (f *Fake) find(ctx context.Context, source runtime.ImageSource) (remote, error) {
 	if source.Peers != nil && source.Digest != "" {
 		if fetched, err := fetchFromPeers(ctx, source); err == nil {
@@ -185,7 +185,8 @@ func fetchFromPeers(ctx context.Context, source runtime.ImageSource) (blobs, err
 	fetched := blobs{}
 	image := digest.Digest(source.Digest)
 
-	// At first, partsOf knows only the manifest. The list grows once that has been fetched.
+	// At first, partsOf returns only the manifest. Once the manifest has been fetched, the list also has its layers
+	// and config.
 	for i := 0; i < len(fetched.partsOf(image)); i++ {
 		name := fetched.partsOf(image)[i]
 
@@ -212,7 +213,8 @@ func fetchFromPeers(ctx context.Context, source runtime.ImageSource) (blobs, err
 	return fetched, nil
 }
 
-// lookUp looks an image up in the simulated registries. The caller must hold f.mu.
+// lookUp looks an image up in the simulated registries. Unlike find, it never asks other nodes. The caller must hold
+// f.mu.
 func (f *Fake) lookUp(source runtime.ImageSource) (remote, error) {
 	name, pinned, _ := strings.Cut(source.Reference, "@")
 	if source.Digest != "" {
@@ -269,6 +271,7 @@ func (f *Fake) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.B
 	content, exists := f.blobs[wanted]
 	size := int64(len(content))
 
+	// Serve the blob only if it's part of the requested image, and that image is stored here.
 	for _, image := range f.images {
 		if image.Digest != blob.Image {
 			continue

@@ -6,7 +6,8 @@ import (
 	"berth/runtime"
 )
 
-// SetShare sets what CheckShare returns for a directory. By default, CheckShare says that it doesn't exist.
+// SetShare makes CheckShare return the result of check for dir. A share is a host directory that's mounted into
+// containers. By default, CheckShare reports that the directory doesn't exist.
 func (f *Fake) SetShare(dir string, check func() (runtime.ShareInfo, error)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

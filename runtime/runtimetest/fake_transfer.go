@@ -14,9 +14,12 @@ import (
 	"berth/runtime"
 )
 
-// The disk image of a fake volume is a tar archive of its files, padded with zeros.
+// A volume moves between nodes as a disk image that's split into 1 MiB chunks. The receiver lists the chunks that it
+// already has (the base), and the sender sends only those that differ. The disk image of a fake volume is a tar archive
+// of its files, padded with zeros.
 
-// Send implements runtime.Volumes. When a mounted volume is sent, Block("Pause") holds Send inside the pause.
+// Send implements runtime.Volumes. For a mounted volume, it calls pause and then resumes right away. A test can stop
+// Send between the two with Block("Pause").
 func (f *FakeVolumes) Send(
 	ctx context.Context, id string, base *chunks.List, stream io.Writer, pause runtime.Pause,
 ) error {
@@ -71,7 +74,7 @@ func (f *FakeVolumes) pauseBriefly(ctx context.Context, pause runtime.Pause) err
 	return f.enter(ctx, "Pause")
 }
 
-// checkUnused returns ErrInUse if the volume has been used or removed since its counter was at uses.
+// checkUnused returns ErrInUse if the volume has been removed, or if its use counter no longer equals uses.
 func (f *FakeVolumes) checkUnused(id string, uses int) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -81,7 +84,8 @@ func (f *FakeVolumes) checkUnused(id string, uses int) error {
 	return nil
 }
 
-// pack returns a volume's disk image, padded to a whole number of chunks, and a copy of the volume's state.
+// pack returns a volume's disk image, padded to a whole number of chunks, and a copy of the volume's state. A mounted
+// volume can be packed only if canPause is set.
 func (f *FakeVolumes) pack(id string, canPause bool) ([]byte, fakeVolume, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -176,7 +180,7 @@ func (f *FakeVolumes) putChunk(id string, index int64, data []byte) (mib int64) 
 	return int64(len(f.parts[id]))
 }
 
-// finishPart unpacks the chunks that have arrived into a new, unmounted volume.
+// finishPart turns an incomplete volume into a complete, unmounted one, by unpacking the chunks that have arrived.
 func (f *FakeVolumes) finishPart(spec runtime.VolumeSpec) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()

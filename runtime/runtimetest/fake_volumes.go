@@ -24,19 +24,19 @@ type FakeVolumes struct {
 
 	mu      sync.Mutex
 	volumes map[string]*fakeVolume
-	parts   map[string]map[int64][]byte // chunks of incomplete volumes
+	parts   map[string]map[int64][]byte // chunks of partly received volumes, keyed by volume ID and chunk index
 	faults
 }
 
 var _ runtime.Volumes = (*FakeVolumes)(nil)
 
 type fakeVolume struct {
-	reserved bool
+	reserved bool // whether the volume's disk space counts as reserved (see IsReserved)
 	sizeMiB  int64
 	mounted  bool
 	holders  int // number of Hold calls that haven't been released
 
-	// uses counts the calls that make a Send in progress fail, such as Mount and Unmount.
+	// uses counts calls such as Mount and Unmount. Send fails if the count changes while it's sending the volume.
 	uses int
 }
 
@@ -285,7 +285,7 @@ func dirSizeMiB(dir string) (int64, error) {
 			return nil
 		}
 
-		// Info, too, fails if the file has just been removed.
+		// Info fails if the file has just been removed, so skip the file in that case.
 		if info, err := entry.Info(); err == nil {
 			size += info.Size()
 		}

@@ -9,7 +9,7 @@ import (
 type faults struct {
 	mu       sync.Mutex
 	failures map[string][]error       // errors to return next, keyed by method name
-	gates    map[string]chan struct{} // keyed by method name, and closed to unblock the method
+	gates    map[string]chan struct{} // the blocked methods, by name; closing the channel unblocks the method
 }
 
 // FailNext makes the next call to a method, such as "Create", return err without doing anything.

@@ -6,8 +6,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// leavesNothing checks at the end of the test that the host has the same resources as before
-// the test.
+// leavesNothing fails the test if it leaks resources on the host. It calls leftovers to list those resources, once now
+// and once at the end of the test, and compares the two lists. Call it before registering any other cleanup.
 func leavesNothing[L any](t *testing.T, leftovers func(*testing.T) L) {
 	t.Helper()
 	before := leftovers(t)

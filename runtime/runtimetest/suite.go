@@ -97,6 +97,7 @@ func Suite(t *testing.T, host Host) {
 	}
 }
 
+// suite holds the conformance tests for runtime.Runtime as methods. Suite lists and runs them.
 type suite struct {
 	Host
 }
@@ -187,7 +188,7 @@ func (s *suite) remove(t *testing.T, id string) {
 	}
 }
 
-// wantError fails the test unless err matches class. A nil class expects success.
+// wantError fails the test unless errors.Is(err, class). Pass a nil class to expect success.
 func wantError(t *testing.T, what string, err, class error) {
 	t.Helper()
 	if !errors.Is(err, class) {
@@ -195,8 +196,8 @@ func wantError(t *testing.T, what string, err, class error) {
 	}
 }
 
-// Eventually polls until holds returns true, and fails the test if that takes too long. Use it for
-// conditions that depend on another process.
+// Eventually polls until condition returns true, and fails the test if that takes too long. Use it for conditions that
+// depend on another process. what describes the condition in the failure message.
 func Eventually(t *testing.T, what string, holds func() bool) {
 	t.Helper()
 	deadline := time.Now().Add(waitTimeout)

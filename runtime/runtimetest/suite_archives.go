@@ -15,6 +15,8 @@ import (
 	"berth/runtime/imagearchive"
 )
 
+// These helpers build variations of a valid image archive, many of them invalid, for the Import tests.
+
 // rewrite copies a tar archive without the entries for which keep returns false. keep may
 // change the headers of the other entries.
 func rewrite(t *testing.T, archive []byte, keep func(*tar.Header) bool) []byte {
@@ -166,8 +168,8 @@ func dockerArchive(t *testing.T, archive []byte) []byte {
 	}
 
 	// Write them out in Docker's layout.
-	first := strings.Repeat("1", 64)
-	second := strings.Repeat("2", 64)
+	first := strings.Repeat("1", 64)  // the directory of the first image's layer
+	second := strings.Repeat("2", 64) // the directory of the second image's layer
 	config := manifest.Config.Digest.Encoded() + ".json"
 	images := fmt.Sprintf(
 		`[{"Config":%q,"RepoTags":["good:1"],"Layers":["%s/layer.tar"]},{"Config":%[1]q,"RepoTags":["second:1"],"Layers":["%[3]s/layer.tar"]}]`,

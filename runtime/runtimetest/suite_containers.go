@@ -17,6 +17,10 @@ import (
 	"berth/runtime"
 )
 
+// These are the conformance tests for a container's life cycle, which Suite runs. Each container runs a subcommand of
+// the test program: "count" runs until SIGTERM and exits with 0, "exit N" exits with N, "ignore-term" ignores SIGTERM,
+// and "children" starts child processes that ignore SIGTERM. Exit code 137 means that SIGKILL ended the process.
+
 func (s *suite) info(t *testing.T) {
 	info, err := s.Runtime.Info(t.Context())
 	if err != nil || info.Name == "" || info.Version == "" || info.Address == "" {
@@ -310,6 +314,7 @@ func (s *suite) list(t *testing.T) {
 	}
 }
 
+// reopenRunning checks that a restarted daemon can inspect and signal a container that's still running.
 func (s *suite) reopenRunning(t *testing.T) {
 	spec := s.spec(t, "count")
 	process := s.mustRun(t, spec)
@@ -329,6 +334,8 @@ func (s *suite) reopenRunning(t *testing.T) {
 	}
 }
 
+// reopenEnded checks that a restarted daemon can wait for a container that has already exited. The runtime may have
+// lost the exit code, but must not report a wrong one.
 func (s *suite) reopenEnded(t *testing.T) {
 	spec := s.spec(t, "exit", "4")
 	s.mustCreate(t, spec)
@@ -361,6 +368,7 @@ func (s *suite) waitGivesUp(t *testing.T) {
 	wantError(t, "Wait", <-waited, context.Canceled)
 }
 
+// several runs five containers concurrently, and checks that each reports its own exit code.
 func (s *suite) several(t *testing.T) {
 	var group errgroup.Group
 	for i := range 5 {

@@ -14,8 +14,8 @@ import (
 	"berth/runtime"
 )
 
-// These are the shell commands that the Exec tests run. The Fake has no shell, so it looks them up
-// by their text in suitePrograms.
+// These are the shell commands that the conformance tests for Exec run. The Fake has no shell, so it looks each one up
+// by its text in suitePrograms.
 const (
 	scriptStreams   = "echo to stdout; echo to stderr >&2; exit 7"
 	scriptDirAndEnv = `echo "$(pwd) $MINE"`
@@ -24,7 +24,7 @@ const (
 	scriptTerminal  = `stty -echo; stty size; until [ "$(stty size)" = "50 120" ]; ` +
 		`do sleep 0.02; done; echo resized; echo same >&2; read -r line; echo "read $line"`
 
-	largeOutput = 4 << 20
+	largeOutput = 4 << 20 // in bytes
 	noDir       = "/no/such/directory"
 )
 
@@ -35,7 +35,7 @@ func script(text string) process.ExecSpec {
 	return process.ExecSpec{Command: []string{"sh", "-c", text}}
 }
 
-// runForExec runs a container whose main process does nothing.
+// runForExec starts a container to run commands in. Its main process just keeps running.
 func (s *suite) runForExec(t *testing.T) (id string) {
 	t.Helper()
 	spec := s.spec(t, "count")
@@ -136,6 +136,8 @@ func (s *screen) contains(text string) bool {
 	return strings.Contains(s.text.String(), text)
 }
 
+// execTerminal checks that a command in a terminal sees its initial size and a resize, that stderr goes to the
+// terminal, and that the command receives typed input.
 func (s *suite) execTerminal(t *testing.T) {
 	id := s.runForExec(t)
 	spec := script(scriptTerminal)

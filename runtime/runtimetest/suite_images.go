@@ -121,8 +121,8 @@ func (s *suite) removeInUse(t *testing.T) {
 	wantError(t, "RemoveImage", s.Runtime.RemoveImage(t.Context(), suiteImage), runtime.ErrInUse)
 }
 
-// saveAndPublish saves a container as an image, runs that image, and saves it again under the same name.
-// Then it publishes the result to the workspace.
+// saveAndPublish saves a container as a user's private image, runs that image, and saves it again under the same name.
+// Then it publishes the result, which makes it available to the user's whole workspace (their team).
 func (s *suite) saveAndPublish(t *testing.T) {
 	private := oci.Scope{Workspace: "w1", Owner: "anna"}.StoredName("docker.io/library/env:latest")
 	published := oci.Scope{Workspace: "w1"}.StoredName("anna.berth/env:latest")
@@ -130,6 +130,7 @@ func (s *suite) saveAndPublish(t *testing.T) {
 
 	var saved [2]runtime.Saved
 	for i := range saved {
+		// Give each round's container its own ID, disk and log.
 		spec.ID += "x"
 		spec.Disk = t.TempDir()
 		spec.LogPath += "x"
@@ -163,7 +164,8 @@ func (s *suite) saveAndPublish(t *testing.T) {
 		t.Errorf("PublishImage: %+v, %v", image, err)
 	}
 
-	// Removing an image that's still needed only takes its name away, so it works even while a container uses it.
+	// If an image's digest is passed as still needed, RemoveImage only renames the image. That works even while a
+	// container uses it.
 	spec.Image = published
 	s.mustCreate(t, spec)
 	if err := s.Runtime.RemoveImage(t.Context(), published, saved[1].Digest); err != nil {
@@ -171,7 +173,7 @@ func (s *suite) saveAndPublish(t *testing.T) {
 	}
 	wantError(t, "second RemoveImage", s.Runtime.RemoveImage(t.Context(), published), runtime.ErrNotFound)
 
-	// If another image takes over the name, the container doesn't keep that one from being removed either.
+	// Give the name to a different image. The container doesn't use that image, so it can be removed.
 	firstSave := oci.ReplacedName(private, saved[0].Digest)
 	if _, err := s.Runtime.PublishImage(t.Context(), firstSave, published); err != nil {
 		t.Errorf("PublishImage: %v", err)

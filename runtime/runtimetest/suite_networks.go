@@ -16,8 +16,8 @@ import (
 	"berth/runtime"
 )
 
-// NetworkHost bundles an implementation of runtime.Networks with the hooks that the suite needs to
-// test it.
+// NetworkHost bundles an implementation of runtime.Networks with the hooks that the suite needs to test it. An
+// attachment is one container's network, which Attach creates and Detach removes.
 type NetworkHost struct {
 	Networks runtime.Networks
 	// Reopen returns another Networks for the same attachments, as after a restart of the
@@ -112,7 +112,7 @@ func (s *networkSuite) list(t *testing.T) []string {
 	return ids
 }
 
-// local returns a port that's published on 127.0.0.1.
+// local returns a mapping from hostPort on the host's 127.0.0.1 to a port in the container.
 func local(hostPort, container int) runtime.PublishedPort {
 	return runtime.PublishedPort{HostIP: "127.0.0.1", HostPort: hostPort, Container: container}
 }
@@ -217,6 +217,7 @@ func (s *networkSuite) portOfAnother(t *testing.T) {
 	s.attach(t, "two", local(31001, 80))
 }
 
+// noAddress uses up the subnet, and checks that Attach fails until an address is released.
 func (s *networkSuite) noAddress(t *testing.T) {
 	addresses := map[string]bool{}
 	for i := range s.Capacity {
@@ -294,6 +295,7 @@ func (s *networkSuite) wantRepair(t *testing.T, want bool) {
 	}
 }
 
+// reopen checks that a restarted daemon knows about existing attachments, including their addresses and ports.
 func (s *networkSuite) reopen(t *testing.T) {
 	first := s.attach(t, "one", local(31001, 80))
 	again := *s

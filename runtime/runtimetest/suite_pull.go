@@ -12,8 +12,8 @@ import (
 	"berth/runtime"
 )
 
-// pulls tests pulling from registries, unless Host.Offer is nil. Each test expects an empty image
-// store, and leaves it empty.
+// pulls runs the conformance tests for pulling from registries. The tests call s.Offer to put an image in a registry,
+// so they're skipped if that hook is nil. Each test expects an empty image store, and leaves it empty.
 func (s *suite) pulls(t *testing.T) {
 	if s.Offer == nil {
 		return
@@ -35,7 +35,7 @@ func (s *suite) pulls(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			test.run(s, t)
-			s.wantImages(t)
+			s.wantImages(t) // no images are left
 		})
 	}
 }

@@ -11,10 +11,13 @@ import (
 	"berth/runtime"
 )
 
+// These are the conformance tests for transferring a volume, which is sent as a stream of chunks. Each test sends the
+// 16 MiB volume vol-1, and receives it as vol-2 on the same host.
+
 // largeText doesn't fit in a single chunk.
 var largeText = strings.Repeat("x", chunks.Size+1)
 
-// makeSource creates vol-1 and leaves it unmounted. The transfer tests send it, and receive it as vol-2.
+// makeSource creates vol-1 with one large file, and leaves it unmounted.
 func (s *volumesSuite) makeSource(t *testing.T) (path string) {
 	path = s.mustMount(t, spec("vol-1"))
 	write(t, filepath.Join(path, "file"), largeText)
@@ -43,12 +46,13 @@ func (s *volumesSuite) sendMissing(t *testing.T) []byte {
 	return stream.Bytes()
 }
 
-// receive receives stream as vol-2.
+// receive stores the chunks in stream as vol-2, which can be at most maxMiB in size.
 func (s *volumesSuite) receive(t *testing.T, maxMiB int64, stream []byte) error {
 	target := runtime.VolumeSpec{ID: "vol-2", SizeMiB: maxMiB}
 	return s.Volumes.Receive(t.Context(), target, bytes.NewReader(stream), func(int64) {})
 }
 
+// transfer checks that Receive rejects an oversized or corrupt volume, and that a failed transfer can be resumed.
 func (s *volumesSuite) transfer(t *testing.T) {
 	path := s.makeSource(t)
 	whole := s.sendMissing(t)
@@ -75,6 +79,7 @@ func (s *volumesSuite) transfer(t *testing.T) {
 	wantFile(t, filepath.Join(received, "file"), largeText)
 }
 
+// incomplete checks that a partly received volume is kept while it's wanted, and deleted once it's unwanted or removed.
 func (s *volumesSuite) incomplete(t *testing.T) {
 	s.makeSource(t)
 	truncated := s.sendMissing(t)[:chunks.Size+100]
@@ -104,6 +109,7 @@ func (do onWrite) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
+// sendAndUse checks that Send fails if the volume is mounted or removed while it's being sent.
 func (s *volumesSuite) sendAndUse(t *testing.T) {
 	s.makeSource(t)
 	sendWhile := func(use onWrite) error {

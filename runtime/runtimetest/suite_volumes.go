@@ -110,6 +110,7 @@ func (s *volumesSuite) filesStay(t *testing.T) {
 	wantFile(t, filepath.Join(path, "file"), "kept")
 }
 
+// grow checks that Mount enlarges a volume when asked to, but never shrinks it, whether or not it's already mounted.
 func (s *volumesSuite) grow(t *testing.T) {
 	size := func(mib int64) runtime.VolumeSpec {
 		sized := spec("vol-1")
@@ -155,6 +156,7 @@ func (s *volumesSuite) badSpecs(t *testing.T) {
 	s.want(t)
 }
 
+// absent checks that Unmount and Remove succeed if there's nothing to do.
 func (s *volumesSuite) absent(t *testing.T) {
 	s.mustUnmount(t, "vol-1")
 	s.mustRemove(t, "vol-1")
@@ -168,6 +170,7 @@ func (s *volumesSuite) absent(t *testing.T) {
 	s.want(t)
 }
 
+// inUse checks that a volume that's in use can be unmounted and mounted again, but not removed.
 func (s *volumesSuite) inUse(t *testing.T) {
 	path := s.mustMount(t, spec("vol-1"))
 	write(t, filepath.Join(path, "file"), "kept")
@@ -354,7 +357,7 @@ func WhileInUse(call func() error) error {
 	}
 }
 
-// want checks that List returns the given volumes, ignoring their disk usage.
+// want checks that List returns exactly the given volumes, ignoring their disk usage.
 func (s *volumesSuite) want(t *testing.T, want ...runtime.Volume) {
 	t.Helper()
 	got, err := s.Volumes.List(t.Context())
