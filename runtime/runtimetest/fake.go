@@ -130,8 +130,8 @@ func (f *Fake) Running() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
-	all := slices.Sorted(maps.Keys(f.containers))
-	return slices.DeleteFunc(all, func(id string) bool {
+	ids := slices.Sorted(maps.Keys(f.containers))
+	return slices.DeleteFunc(ids, func(id string) bool {
 		return f.containers[id].State != runtime.StateRunning
 	})
 }

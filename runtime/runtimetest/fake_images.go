@@ -194,15 +194,15 @@ func (f *Fake) RemoveImage(ctx context.Context, reference string, needed ...stri
 type blobs map[digest.Digest][]byte
 
 // store adds a blob. Unless want is empty, the content must have that digest.
-func (b blobs) store(known digest.Digest, _ int64, content io.Reader) error {
+func (b blobs) store(want digest.Digest, _ int64, content io.Reader) error {
 	blob, err := io.ReadAll(content)
 	if err != nil {
 		return fmt.Errorf("%w: %w", runtime.ErrInvalid, err)
 	}
 
 	found := digest.FromBytes(blob)
-	if known != "" && known != found {
-		return fmt.Errorf("%w: archive blob %s is corrupt", runtime.ErrInvalid, known)
+	if want != "" && want != found {
+		return fmt.Errorf("%w: archive blob %s is corrupt", runtime.ErrInvalid, want)
 	}
 
 	b[found] = blob

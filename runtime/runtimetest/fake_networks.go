@@ -137,12 +137,13 @@ func (f *FakeNetworks) Attach(ctx context.Context, spec runtime.NetworkSpec) (ru
 		return runtime.Attachment{}, err
 	}
 
-	old, ok := f.attached[spec.ID]
-	if ok && slices.Equal(old.spec.Ports, spec.Ports) && old.spec.Gang.Equal(spec.Gang) {
-		return old.Attachment, nil
+	existing, ok := f.attached[spec.ID]
+	if ok && slices.Equal(existing.spec.Ports, spec.Ports) && existing.spec.Gang.Equal(spec.Gang) {
+		return existing.Attachment, nil
 	}
 
-	address := old.Address
+	// An attachment keeps its address when its spec changes.
+	address := existing.Address
 	if address == "" {
 		var err error
 		address, err = f.freeAddress()

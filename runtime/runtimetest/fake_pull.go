@@ -216,9 +216,9 @@ func fetchFromPeers(ctx context.Context, source runtime.ImageSource) (blobs, err
 // lookUp looks an image up in the simulated registries. Unlike find, it never asks other nodes. The caller must hold
 // f.mu.
 func (f *Fake) lookUp(source runtime.ImageSource) (remote, error) {
-	name, pinned, _ := strings.Cut(source.Reference, "@")
+	name, pinnedDigest, _ := strings.Cut(source.Reference, "@")
 	if source.Digest != "" {
-		pinned = source.Digest
+		pinnedDigest = source.Digest
 	}
 
 	host, _, _ := strings.Cut(name, "/")
@@ -235,14 +235,14 @@ func (f *Fake) lookUp(source runtime.ImageSource) (remote, error) {
 			reachable = true
 		}
 
-		sameDigest := pinned != "" && offered.digest == pinned
+		sameDigest := pinnedDigest != "" && offered.digest == pinnedDigest
 		if reference != name && !sameDigest {
 			continue
 		}
 		if offered.Username != source.Username || offered.Password != source.Password {
 			return remote{}, fmt.Errorf("%w: registry %s rejected the credentials", runtime.ErrDenied, host)
 		}
-		if pinned == "" || sameDigest {
+		if pinnedDigest == "" || sameDigest {
 			return offered, nil
 		}
 	}

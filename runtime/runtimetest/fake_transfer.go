@@ -27,17 +27,17 @@ func (f *FakeVolumes) Send(
 		return err
 	}
 
-	image, before, err := f.pack(id, pause != nil)
+	image, volume, err := f.pack(id, pause != nil)
 	if err != nil {
 		return err
 	}
-	if before.mounted {
+	if volume.mounted {
 		if err := f.pauseBriefly(ctx, pause); err != nil {
 			return err
 		}
 	}
 
-	w, err := chunks.NewWriter(stream, base, before.sizeMiB)
+	w, err := chunks.NewWriter(stream, base, volume.sizeMiB)
 	if err != nil {
 		return err
 	}
@@ -59,7 +59,7 @@ func (f *FakeVolumes) Send(
 		}
 	}
 
-	if err := f.checkUnused(id, before.uses); err != nil {
+	if err := f.checkUnused(id, volume.uses); err != nil {
 		return err
 	}
 	return w.Finish()

@@ -198,10 +198,10 @@ func wantError(t *testing.T, what string, err, class error) {
 
 // Eventually polls until condition returns true, and fails the test if that takes too long. Use it for conditions that
 // depend on another process. what describes the condition in the failure message.
-func Eventually(t *testing.T, what string, holds func() bool) {
+func Eventually(t *testing.T, what string, condition func() bool) {
 	t.Helper()
 	deadline := time.Now().Add(waitTimeout)
-	for !holds() {
+	for !condition() {
 		if time.Now().After(deadline) {
 			t.Fatalf("not within %s: %s", waitTimeout, what)
 		}

@@ -65,10 +65,10 @@ func (s *suite) exec(t *testing.T) {
 		t.Errorf("code %d, stdout %q, stderr %q", code, stdout, stderr)
 	}
 
-	place := script(scriptDirAndEnv)
-	place.Env = []process.EnvVar{{Name: "MINE", Value: "a=b c"}}
-	place.Dir = "/etc"
-	if code, stdout, _ := s.mustExec(t, id, place, nil); code != 0 || stdout != "/etc a=b c\n" {
+	withDirAndEnv := script(scriptDirAndEnv)
+	withDirAndEnv.Env = []process.EnvVar{{Name: "MINE", Value: "a=b c"}}
+	withDirAndEnv.Dir = "/etc"
+	if code, stdout, _ := s.mustExec(t, id, withDirAndEnv, nil); code != 0 || stdout != "/etc a=b c\n" {
 		t.Errorf("code %d, stdout %q; want the directory and the variable of the spec", code, stdout)
 	}
 
@@ -145,13 +145,13 @@ func (s *suite) execTerminal(t *testing.T) {
 	spec.Size = process.TerminalSize{Columns: 100, Rows: 40}
 
 	var shown screen
-	typed, typing := io.Pipe()
-	defer func() { _ = typing.Close() }()
+	stdin, keyboard := io.Pipe()
+	defer func() { _ = keyboard.Close() }()
 
 	sizes := make(chan process.TerminalSize)
 	ended := make(chan error, 1)
 	go func() {
-		streams := process.ExecStreams{Stdin: typed, Stdout: &shown, Resize: sizes}
+		streams := process.ExecStreams{Stdin: stdin, Stdout: &shown, Resize: sizes}
 		code, err := s.Runtime.Exec(t.Context(), id, spec, streams)
 		if err == nil && code != 0 {
 			err = errors.New("code " + strconv.Itoa(code))
@@ -166,7 +166,7 @@ func (s *suite) execTerminal(t *testing.T) {
 		return shown.contains("resized\r\nsame\r\n")
 	})
 
-	if _, err := typing.Write([]byte("typed\n")); err != nil {
+	if _, err := keyboard.Write([]byte("typed\n")); err != nil {
 		t.Fatal(err)
 	}
 	if err := <-ended; err != nil || !shown.contains("read typed\r\n") {
