@@ -13,9 +13,9 @@ import (
 // arbitrarily deep.
 const maxChownDepth = 100
 
-// Chown changes the owner and group of a directory tree, over several calls if necessary. It skips files that the user
-// already owns, so those keep their group, and files that are more than maxChownDepth levels deep. It never follows
-// symlinks.
+// Chown changes the owner and group of a directory tree, over several calls to Continue if necessary. It never follows
+// symlinks. It skips files that are more than maxChownDepth levels deep, and files that UID already owns, even if they
+// have a different group.
 type Chown struct {
 	UID, GID uint32
 
@@ -38,6 +38,7 @@ func (c *Chown) Continue(ctx context.Context, parent *os.File, name string) erro
 	return nil
 }
 
+// changeTree changes the owner of name, and then of everything under it. depth is 0 at the top of the tree.
 func (c *Chown) changeTree(ctx context.Context, parent *os.File, name string, depth int) error {
 	var stat unix.Stat_t
 	if err := unix.Fstatat(int(parent.Fd()), name, &stat, unix.AT_SYMLINK_NOFOLLOW); err != nil {

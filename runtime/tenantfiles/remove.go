@@ -50,7 +50,7 @@ func removeFor(ctx context.Context, limit time.Duration, parent *os.File, name s
 			return nil
 		}
 
-		// Reaching our own time limit isn't a failure, unlike the caller giving up.
+		// Running into our own time limit isn't a failure, so report it differently from the caller's cancellation.
 		if ctx.Err() == nil && bounded.Err() != nil {
 			err = ErrIncomplete
 		}
@@ -79,11 +79,11 @@ func emptyTree(ctx context.Context, parent *os.File, name string) error {
 // consecutive numbers, so that we don't have to remember their names.
 type tree struct {
 	top     *os.File
-	moved   uint64 // the number to give to the next directory that's moved
-	removed uint64 // the number of the next moved directory to delete
+	moved   uint64 // how many numbers have been handed out, which is also the next number to use
+	removed uint64 // how many of those numbered directories have been deleted
 }
 
-// removeMoved deletes the directories that have been moved to the top, including any that it moves itself.
+// removeMoved deletes the directories that have been moved to the top, including those that get moved during the call.
 func (t *tree) removeMoved(ctx context.Context) error {
 	for ; t.removed < t.moved; t.removed++ {
 		if err := t.removeShallow(ctx, strconv.FormatUint(t.removed, 10)); err != nil {
@@ -158,7 +158,8 @@ func openDir(parent *os.File, name string) (*os.File, error) {
 // forEachName calls do with the name of each entry in dir. It stops early if ctx is done or do fails.
 func forEachName(ctx context.Context, dir *os.File, do func(name string) error) error {
 	for {
-		// Check here too, because a damaged directory may never become empty, yet list no names.
+		// The check below isn't enough. A damaged directory may list no names and still never count as empty, so our
+		// callers would retry forever.
 		if err := ctx.Err(); err != nil {
 			return err
 		}

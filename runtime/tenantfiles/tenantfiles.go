@@ -1,6 +1,7 @@
-// Package tenantfiles safely reads, deletes and chowns tenant-controlled files in images and containers. Any path
-// component may be a symlink, and any file may turn out to be a pipe, a device, endless, or an arbitrarily deep tree.
-// Code running as host root must access such files only through this package or resultfiles.
+// Package tenantfiles safely reads, deletes and chowns files in images and containers. Those files are controlled by a
+// tenant, an untrusted user of the cluster. Any path component may be a symlink, and any file may turn out to be a
+// pipe, a device, an endless stream, or an arbitrarily deep tree. Code that runs as root on the host must access such
+// files only through this package or package resultfiles.
 package tenantfiles
 
 import (
