@@ -62,17 +62,17 @@ func (c *Chown) changeTree(ctx context.Context, parent *os.File, name string, de
 	}
 	defer dir.Close()
 
-	count := 0
+	position := 0 // of the current entry in dir, starting at 1
 	return forEachName(ctx, dir, func(entry string) error {
-		count++
-		if count <= c.finished[depth] { // done by an earlier call
+		position++
+		if position <= c.finished[depth] { // done by an earlier call
 			return nil
 		}
 		if err := c.changeTree(ctx, dir, entry, depth+1); err != nil {
 			return err
 		}
 
-		c.finished[depth] = count
+		c.finished[depth] = position
 		c.finished[depth+1] = 0 // the next subdirectory starts from its first entry
 		return nil
 	})
