@@ -16,8 +16,10 @@ import (
 const punchHole = unix.FALLOC_FL_PUNCH_HOLE | unix.FALLOC_FL_KEEP_SIZE
 
 // reserveSpace preallocates a volume's entire image file, so that writes to the mounted volume don't fail when other
-// files fill the host's disk. Unmount gives the unused space back. To make room for the image to grow, pass its new
-// size in bytes. If the host's filesystem can't preallocate, reserveSpace logs a warning and leaves the image sparse.
+// files fill the host's disk. Unmount gives the unused space back. If the host's filesystem can't preallocate,
+// reserveSpace logs a warning and leaves the image sparse.
+//
+// minSize is the size in bytes that the image is about to grow to, or 0 to reserve only its current size.
 func (v *Volumes) reserveSpace(id string, image *os.File, size int64) error {
 	// With thin provisioning, the node offers more storage than it has, so nothing is reserved.
 	if v.thin {
@@ -35,6 +37,7 @@ func (v *Volumes) reserveSpace(id string, image *os.File, size int64) error {
 		return nil
 	}
 
+	// Backups in progress give up their temporary copies if the volume needs the space.
 	v.evictStagedFor(missingMiB)
 	free, _, err := diskSpace(v.dir)
 	if err != nil {
@@ -60,8 +63,8 @@ func (v *Volumes) reserveSpace(id string, image *os.File, size int64) error {
 	return nil
 }
 
-// reserveAgain takes back the space that trimming a mounted volume released. Unlike reserveSpace, it doesn't care how
-// little free space that leaves on the host.
+// reserveAgain preallocates the space that was released by trimming a mounted volume, as fstrim does. Unlike
+// reserveSpace, it doesn't check how much free space the host will have left.
 func (v *Volumes) reserveAgain(image *os.File) error {
 	var stat unix.Stat_t
 	if err := unix.Fstat(int(image.Fd()), &stat); err != nil {
@@ -78,7 +81,7 @@ func (v *Volumes) reserveAgain(image *os.File) error {
 }
 
 // deallocateUnwritten frees the blocks of an image file that are reserved but hold no data. The filesystem in the
-// image must not be active, because a concurrent write could be lost.
+// image must not be mounted anywhere, because a concurrent write could be lost.
 func deallocateUnwritten(image *os.File) error {
 	fd := int(image.Fd())
 	var offset int64
@@ -96,7 +99,7 @@ func deallocateUnwritten(image *os.File) error {
 		if err != nil {
 			return err
 		}
-		if end == start {
+		if end == start { // no holes are left
 			return nil
 		}
 

@@ -15,13 +15,16 @@ import (
 	"time"
 )
 
+// This file runs the e2fsprogs tools (mkfs.ext4, e2fsck and resize2fs) in a sandbox, because the disk image that a tool
+// parses may have been crafted by an attacker.
+
 // newToolID returns a random ID to use as the UID and GID for one run of a tool. Tools can't share a UID, because they
-// could then open each other's images through /proc. The IDs come from the last, incomplete block of 65,536, far above
-// those of accounts and containers.
+// could then open each other's images through /proc. The IDs come from the top of the 32-bit range, far above those of
+// accounts and containers.
 func newToolID() uint32 {
 	const (
-		first = 1<<32 - 1<<16
-		count = 65_000
+		first = 1<<32 - 1<<16 // the start of the last block of 65,536 IDs
+		count = 65_000        // less than the whole block, whose last ID isn't valid
 	)
 	return first + rand.Uint32N(count) // #nosec G404 -- math/rand/v2 is seeded by the OS, and the ID isn't a secret
 }
@@ -61,8 +64,9 @@ func (t tool) run(ctx context.Context, image *os.File) (err error) {
 		return err
 	}
 
-	// The shell waits for a line of input, so the tool can't fork or exit before runWatched has found its namespace.
-	// Without that line it exits with 125, because e2fsck's exit codes 1 and 2 count as success.
+	// Start the tool through a shell that waits for a line of input, so that the tool can't fork or exit before
+	// runWatched has opened its network namespace. If the line never comes, the shell exits with 125 rather than the
+	// usual 1, because e2fsck's exit codes 1 and 2 count as success.
 	shell := []string{"-c", `read -r line || exit 125; exec "$0" "$@"`, path}
 	args := slices.Concat(shell, t.options, []string{toolImage})
 
@@ -85,8 +89,8 @@ func (t tool) run(ctx context.Context, image *os.File) (err error) {
 	return t.explain(err, output)
 }
 
-// runWatched starts a command that's waiting for a line of input, opens its network namespace, and only then sends the
-// line. When the command exits, it kills whatever is left in the namespace.
+// runWatched runs a command that begins by waiting for a line of input. It opens the command's network namespace, and
+// only then sends the line. When the command exits, runWatched kills any processes that are left in the namespace.
 func runWatched(command *exec.Cmd) error {
 	stdin, err := command.StdinPipe()
 	if err != nil {
@@ -101,7 +105,7 @@ func runWatched(command *exec.Cmd) error {
 		return err
 	}
 
-	// The process inherited the daemon's protection from the OOM killer. Try to take that away.
+	// The process inherited the daemon's protection from the OOM killer. Try to make it the first victim instead.
 	procDir := fmt.Sprintf("/proc/%d", command.Process.Pid)
 	_ = os.WriteFile(procDir+"/oom_score_adj", []byte("1000"), 0)
 

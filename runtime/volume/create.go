@@ -33,7 +33,8 @@ func (v *Volumes) createVolume(ctx context.Context, spec runtime.VolumeSpec) err
 	return durablefile.SyncDir(v.images.Name())
 }
 
-// buildImage writes an image that contains only the marker file. Both paths are relative to the images directory.
+// buildImage creates the file image, with a filesystem that contains only the marker file (see markerName). It
+// assembles the filesystem's content in workDir. Both paths are relative to the images directory.
 func (v *Volumes) buildImage(ctx context.Context, workDir, image string, spec runtime.VolumeSpec) error {
 	content := filepath.Join(workDir, "root")
 	if err := v.images.MkdirAll(content, 0o755); err != nil {
@@ -73,7 +74,8 @@ func (v *Volumes) buildImage(ctx context.Context, workDir, image string, spec ru
 // less obvious options are:
 //   - -b 4096: mkfs would choose smaller blocks for small volumes, and those can't be mounted on a
 //     disk with 4 KiB sectors.
-//   - -I, -O: other nodes accept only these values, regardless of this host's defaults.
+//   - -I, -O: the inode size and features are fixed, whatever this host's defaults are, because other nodes reject an
+//     image with any other values.
 //   - -m 0: no blocks are reserved for root.
 //   - discard: this tells mkfs that the image is empty, so neither mkfs nor the kernel zeroes the
 //     inode tables, and the image stays sparse.

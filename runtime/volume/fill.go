@@ -15,15 +15,19 @@ import (
 	"berth/runtime"
 )
 
+// This file writes the data of a volume that's arriving from another node. The data comes as a stream of 1 MiB chunks,
+// and goes into the volume's "part": an incomplete image file, which finishPart later turns into the volume.
+
 const (
 	// queuedChunks is the number of chunks that are buffered between the network and the disk.
 	queuedChunks = 6
 
-	// chunksPerSync limits the amount of dirty data, because a sync of the Raft log would have to wait behind it.
+	// chunksPerSync is the number of chunks to write between syncs. It limits the amount of unflushed data, which would
+	// delay syncs of the Raft log on the same disk.
 	chunksPerSync = 256
 
-	// maxFillReserve is the space that a transfer leaves free, except on a small disk, where it leaves a tenth.
-	// With less than that, a node may refuse runs (see agent/hostcheck).
+	// maxFillReserve is the number of bytes that a transfer leaves free, or a tenth of the disk if that's less. With
+	// less free space, a node may refuse to start workloads (see agent/hostcheck).
 	maxFillReserve = 2 << 30
 )
 
@@ -81,7 +85,7 @@ func readChunks(ctx context.Context, reader *chunks.Reader, queue chan<- chunk) 
 		if err != nil {
 			return err
 		}
-		if sum == (chunks.Sum{}) {
+		if sum == (chunks.Sum{}) { // the zero Sum stands for a chunk of zeros
 			data = nil
 		}
 
@@ -127,7 +131,7 @@ func (v *Volumes) writeChunk(part *os.File, c chunk) error {
 		c.data = make([]byte, chunks.Size)
 	}
 
-	// If the disk is full, take the space that backups use for staging. They're retried later.
+	// If the disk is full, delete the temporary copies of backups in progress. Those backups are retried later.
 	err := v.checkSpaceForChunk()
 	if errors.Is(err, runtime.ErrNoSpace) {
 		v.live.EvictStaged()
@@ -141,6 +145,7 @@ func (v *Volumes) writeChunk(part *os.File, c chunk) error {
 	return err
 }
 
+// checkSpaceForChunk returns ErrNoSpace if writing one more chunk would leave less free space than fillReserve.
 func (v *Volumes) checkSpaceForChunk() error {
 	free, total, err := diskSpace(v.dir)
 	if err != nil {

@@ -15,26 +15,28 @@ import (
 )
 
 // A foreign image is one that came from another node, where an attacker may have chosen every byte of it. The kernel
-// trusts the filesystems that root mounts, so we only let it see one that's consistent and looks like what our own
-// mkfs creates.
+// trusts the filesystems that root mounts, so we only mount an image that passes e2fsck and looks like the ones that
+// our own mkfs creates.
 
 // mkfsFeatures is the exact set of ext4 features that every volume is created with.
 const mkfsFeatures = "none,has_journal,ext_attr,resize_inode,dir_index,filetype,extent,64bit,flex_bg," +
 	"sparse_super,large_file,huge_file,dir_nlink,extra_isize,metadata_csum"
 
-// superblockRules lists the values that the fields of a foreign superblock must have.
+// superblockRules lists the values that the fields of a foreign superblock must have. They match the options in
+// Volumes.mkfs. For the fields and their offsets, see the kernel's Documentation/filesystems/ext4/super.rst.
 var superblockRules = []struct {
-	name    string
+	name    string // for error messages
 	offset  int    // in bytes from the start of the superblock
 	words   int    // length of the field in 32-bit words
 	want    uint32 // value of each word
 	ignored uint32 // bits that may have any value
 }{
-	// Growing a filesystem by a lot removes the resize_inode feature and adds meta_bg. A backup of a mounted
-	// volume has needs_recovery set.
-	{"features", 0x5c, 1, 0x2c, 0x10},
-	{"features", 0x60, 1, 0x2c2, 0x14},
-	{"features", 0x64, 1, 0x46b, 0},
+	// These are the bits for mkfsFeatures. Three features may differ: growing a filesystem by a lot removes
+	// resize_inode and adds meta_bg, and a backup of a mounted volume has needs_recovery set.
+	{"features", 0x5c, 1, 0x2c, 0x10},  // s_feature_compat, ignoring resize_inode
+	{"features", 0x60, 1, 0x2c2, 0x14}, // s_feature_incompat, ignoring meta_bg and needs_recovery
+	{"features", 0x64, 1, 0x46b, 0},    // s_feature_ro_compat
+
 	{"block size", 0x18, 2, 2, 0},
 	{"group size", 0x20, 2, 32768, 0},
 	{"error behavior", 0x3c, 1, 2, 0}, // an error must not panic the host
@@ -52,7 +54,7 @@ var superblockRules = []struct {
 	{"quota files", 0x26c, 1, 0, 0},
 }
 
-// uuidLinks is the directory in which udev links the UUID of each file system to its device.
+// uuidLinks is the directory in which udev links the UUID of each filesystem to its device. Tests override it.
 var uuidLinks = "/dev/disk/by-uuid"
 
 // checkForeignImage replays an image's journal, and returns ErrCorrupt unless the result is safe to mount.
@@ -83,8 +85,8 @@ func recoverForeignImage(ctx context.Context, image *os.File) error {
 		return nil
 	}
 
-	// Repair the damage that the next mount on the old node would have repaired too, unless the journal has left the
-	// superblock unacceptable.
+	// Replaying the journal wasn't enough. Try a full repair, as the next mount on the sending node would have done.
+	// But give up if the superblock breaks the rules now that the journal has been replayed.
 	if checkSuperblock(image) != nil {
 		return err
 	}
@@ -138,6 +140,7 @@ func checkSuperblock(image *os.File) error {
 		}
 	}
 
+	// The host may look up its own disks by UUID. A match with a loop device is fine, because volumes use those.
 	const uuidOffset = 0x68
 	id := super.raw[uuidOffset:]
 	link := fmt.Sprintf("%s/%x-%x-%x-%x-%x", uuidLinks, id[:4], id[4:6], id[6:8], id[8:10], id[10:16])
@@ -156,7 +159,8 @@ func checkSuperblock(image *os.File) error {
 	return nil
 }
 
-// setID briefly mounts a foreign image to check its layout and write id to its marker file.
+// setID makes a foreign image identify itself as the volume id. It briefly mounts the image, checks its top-level
+// files, and writes id to its marker file (see markerName).
 func setID(image *os.File, id string) error {
 	device, err := attachLoop(image)
 	if err != nil {

@@ -63,9 +63,10 @@ func diskSpace(dir string) (free, total int64, err error) {
 	return int64(disk.Bavail) * disk.Bsize, int64(disk.Blocks) * disk.Bsize, nil
 }
 
-// checkFreeSpace returns ErrNoSpace if a volume is larger than the host's disk, or if the disk is
-// nearly full. The volume may be larger than the free space, because reserveSpace checks the free space later.
+// checkFreeSpace returns ErrNoSpace if a volume is larger than the host's disk, or if the disk is nearly full. It
+// doesn't compare the volume's size with the free space. reserveSpace does that later.
 func (v *Volumes) checkFreeSpace(sizeMiB int64) error {
+	// If the disk is already short of space, first delete the temporary copies of backups in progress.
 	v.evictStagedFor(0)
 	free, total, err := diskSpace(v.dir)
 	if err != nil {
@@ -105,13 +106,13 @@ func AvailableMiB(dir string) (int64, error) {
 	return free/mebibyte + OccupiedMiB(dir), nil
 }
 
-// OccupiedMiB returns the disk space that the volumes use, including incomplete volumes and StagedMiB. It only
-// remeasures the volumes that are mounted or have been used since the last call. If it can't list the mounted ones,
-// it uses their last known sizes, and returns the total along with the error.
+// OccupiedMiB returns the disk space that the volumes use, including incomplete volumes and the temporary copies of
+// backups. It only remeasures the volumes that are mounted or have been used since the last call. If it can't list the
+// mounted ones, it uses their last known sizes, and returns the total along with the error.
 func (v *Volumes) OccupiedMiB() (int64, error) {
 	mounted, err := v.mountedIDs()
 	for _, id := range mounted {
-		v.occupied.Changed(v.imagePath(id + imageSuffix))
+		v.occupied.Changed(v.imagePath(id + imageSuffix)) // makes Bytes measure the image again
 	}
 	return v.occupied.Bytes()/mebibyte + v.StagedMiB(), err
 }
@@ -122,7 +123,7 @@ func imagesIn(dir string) []string {
 	return images
 }
 
-// OccupiedMiB is like Volumes.OccupiedMiB, but works on a directory that isn't open, and measures every volume.
+// OccupiedMiB is like Volumes.OccupiedMiB, but can be called before New. It measures every image in dir.
 func OccupiedMiB(dir string) int64 {
 	var occupied int64
 	for _, image := range imagesIn(dir) {

@@ -38,6 +38,7 @@ func (v *Volumes) grow(spec runtime.VolumeSpec, image *os.File, device *loopDevi
 		}
 	}
 
+	// Check the filesystem even if the image didn't grow, because a crash may have interrupted an earlier resize.
 	super, err := readSuperblock(device)
 	if err != nil {
 		return fmt.Errorf("%s: %w: %w", device.Name(), err, runtime.ErrCorrupt)
@@ -99,8 +100,8 @@ func (v *Volumes) enlargeImage(id string, image *os.File, sizeMiB int64) (size i
 	return size, image.Sync() // the new size must be durable before the filesystem grows into it
 }
 
-// resizeMounted asks the kernel to grow a mounted file system to a size in bytes. resize2fs makes the same call, but it
-// parses the disk first, and would need privileges.
+// resizeMounted asks the kernel to grow a mounted filesystem to a size in bytes. We don't use resize2fs for this,
+// because it would have to run with privileges, and it parses the untrusted image before making the same call.
 func resizeMounted(mountPoint string, size int64) error {
 	const (
 		resizeFS  = 0x40086610 // EXT4_IOC_RESIZE_FS

@@ -52,7 +52,7 @@ func findDeviceInUse(image *os.File) (*loopDevice, error) {
 	return nil, nil
 }
 
-// hasMounted reports whether the device is backed by image and its filesystem is active.
+// hasMounted reports whether image is the device's backing file, and the filesystem in it is active.
 func (d *loopDevice) hasMounted(image *os.File) (bool, error) {
 	backed, err := d.isBackedBy(image)
 	if err != nil || !backed {
@@ -61,8 +61,8 @@ func (d *loopDevice) hasMounted(image *os.File) (bool, error) {
 	return d.isMounted()
 }
 
-// describeUser returns a phrase for an error message that names a process that's using the device's
-// filesystem. It's best effort, and skips processes that it can't inspect.
+// describeUser returns a phrase for an error message, naming one process that's using the device's filesystem. It's
+// best effort, and skips processes that it can't inspect.
 func (d *loopDevice) describeUser() string {
 	var stat unix.Stat_t
 	if err := unix.Fstat(int(d.Fd()), &stat); err != nil {

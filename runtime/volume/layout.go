@@ -13,10 +13,10 @@ import (
 	"berth/runtime"
 )
 
-// berthd, containerd and runc run as root, and access the entries of two directories in a volume by path: the top
-// directory and runtime.DiskRoot. Containers can't reach those directories, but a volume that came from another node
-// could have anything in them, so this file checks them. Everything deeper belongs to the tenant, and is accessed
-// through package tenantfiles.
+// This file checks a volume's layout: the entries of its top directory and of runtime.DiskRoot. berthd, containerd and
+// runc run as root, and access those entries by path. Containers can't reach the two directories, but a volume that
+// came from another node could have anything in them, such as a symlink to a host file. Everything deeper belongs to
+// the volume's user, and is accessed through package tenantfiles.
 
 const (
 	maxLayoutEntries   = 1000 // per checked directory
@@ -52,14 +52,15 @@ func checkContent(top, id string) error {
 	return checkMarker(top, id)
 }
 
-// checkLayout returns ErrCorrupt if an entry could lead root outside the volume or make it block, or if a container
-// could modify the entry. It also checks entries with unknown names, so that new uses of the volume are safe without
-// a change here.
+// checkLayout checks the layout of the filesystem mounted at top. It returns ErrCorrupt if an entry could redirect a
+// root process outside the volume (a symlink), make the process block (a pipe), or be modified by a container (a hard
+// link). It also checks entries with unknown names, so that new uses of the volume are safe without a change here.
 func checkLayout(top string) error {
 	corrupt := func(err error) error {
 		return fmt.Errorf("unexpected files in volume: %w: %w", err, runtime.ErrCorrupt)
 	}
 
+	// Check the known paths first, so that checkDir doesn't open a directory that's really a symlink.
 	known := slices.Concat([]string{"."}, layoutDirs, layoutFiles, []string{runtime.DiskUpload})
 	if err := checkEntries(top, known); err != nil {
 		return corrupt(err)

@@ -14,8 +14,8 @@ import (
 	"berth/runtime"
 )
 
-// Inspect implements runtime.Volumes. Like List and ListMounted, it doesn't wait for other calls. If the volume is
-// being changed concurrently, it returns the state from either before or after the change.
+// Inspect implements runtime.Volumes. Like List and ListMounted, it doesn't take the volume's lock. If the volume is
+// being changed concurrently, Inspect returns the state from either before or after the change.
 func (v *Volumes) Inspect(ctx context.Context, id string) (runtime.Volume, error) {
 	mounted, err := v.isMounted(id)
 	if err != nil {
@@ -64,7 +64,8 @@ func (v *Volumes) List(ctx context.Context) ([]runtime.Volume, error) {
 	return v.describe(ctx, ids, func(id string) bool { return slices.Contains(mounted, id) })
 }
 
-// describe returns the volumes with the given IDs, skipping those that don't exist.
+// describe returns the volumes with the given IDs, skipping those that don't exist. isMounted supplies the Mounted
+// field of each one.
 func (v *Volumes) describe(
 	ctx context.Context, ids []string, isMounted func(id string) bool,
 ) ([]runtime.Volume, error) {

@@ -46,14 +46,16 @@ func checkMarker(path, id string) error {
 	return nil
 }
 
-// rewriteMarker changes the ID of a filesystem that has passed checkLayout.
+// rewriteMarker writes id to the marker file of the filesystem mounted at path. The filesystem must have passed
+// checkLayout, which guarantees that the marker is a regular file.
 func rewriteMarker(path, id string) error {
 	marker, err := os.OpenFile(filepath.Join(path, markerName), os.O_WRONLY|unix.O_NOFOLLOW, 0)
 	if err != nil {
 		return fmt.Errorf("filesystem isn't a berth volume: %w: %w", err, runtime.ErrCorrupt)
 	}
 
-	// Overwrite the old ID before truncating, so that the file keeps its block. The filesystem may be full.
+	// Overwrite the old ID before truncating, so that the file keeps its disk block. If the filesystem is full, we
+	// couldn't allocate a new one.
 	n, err := marker.WriteString(id + "\n")
 	if err != nil {
 		return errors.Join(err, marker.Close())

@@ -22,15 +22,17 @@ func (v *Volumes) Mount(ctx context.Context, spec runtime.VolumeSpec) (string, e
 	return v.mountPath(spec.ID), nil
 }
 
-// mount creates, mounts and grows a volume as necessary. If that fails, it unmounts the volume again unless it was
-// already mounted, and deletes the image if it has just created it.
+// mount creates, mounts and grows a volume as necessary. On failure, it rolls back its own work: the volume stays
+// mounted only if it was mounted before, and a newly created image is deleted.
 func (v *Volumes) mount(ctx context.Context, spec runtime.VolumeSpec) error {
 	if spec.SizeMiB < minSizeMiB {
 		return fmt.Errorf("size %s is below the minimum of %s: %w",
 			words.Size(spec.SizeMiB), words.Size(minSizeMiB), runtime.ErrInvalid)
 	}
 
+	// Mounting or resizing changes the image, so any backup or transfer that's reading it has to stop.
 	v.endSend(spec.ID)
+
 	image, created, err := v.openImage(ctx, spec)
 	if err != nil {
 		return err
@@ -63,6 +65,7 @@ func (v *Volumes) mount(ctx context.Context, spec runtime.VolumeSpec) error {
 func (v *Volumes) mountAndReserve(ctx context.Context, spec runtime.VolumeSpec, image *os.File) error {
 	err := v.mountImage(ctx, spec, image)
 	if errors.Is(err, errResizeDenied) {
+		// The kernel won't let us grow the filesystem while it's mounted. Grow it offline, and mount it again.
 		if err := v.growUnmounted(ctx, spec.ID, image); err != nil {
 			return err
 		}
@@ -75,7 +78,7 @@ func (v *Volumes) mountAndReserve(ctx context.Context, spec runtime.VolumeSpec, 
 	if spec.IsUnreserved {
 		return nil
 	}
-	return v.reserveSpace(spec.ID, image, 0)
+	return v.reserveSpace(spec.ID, image, 0) // 0 means the image's current size
 }
 
 // mountImage mounts a volume's image unless it's already mounted, checks that the filesystem really is the volume, and
@@ -96,6 +99,8 @@ func (v *Volumes) mountImage(ctx context.Context, spec runtime.VolumeSpec, image
 	defer device.Close()
 
 	path := v.mountPath(spec.ID)
+
+	// undo unmounts the volume if this call mounted it, and adds any unmount error to err.
 	undo := func(err error) error {
 		if !newMount {
 			return err
@@ -120,8 +125,8 @@ func (v *Volumes) openImage(ctx context.Context, spec runtime.VolumeSpec) (image
 		return image, false, err
 	}
 
-	// If the volume is mounted without an image, the mount holds the only copy of its files. Don't replace it with an
-	// empty volume.
+	// If the image was deleted while the volume was mounted, the mounted filesystem holds the only copy of the user's
+	// files. Don't replace it with an empty volume.
 	mounted, err := v.findMount(spec.ID)
 	if err != nil {
 		return nil, false, err

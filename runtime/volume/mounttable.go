@@ -35,8 +35,8 @@ func (v *Volumes) findMount(id string) (*mountinfo.Info, error) {
 	return mounts[len(mounts)-1], nil
 }
 
-// mountedIDs returns the sorted IDs of the mounted volumes. It checks each mount point, because a crash can leave one
-// behind for a volume that isn't mounted.
+// mountedIDs returns the sorted IDs of the mounted volumes. It checks that each mount point is really in use, because a
+// crash can leave the directory behind.
 func (v *Volumes) mountedIDs() (ids []string, err error) {
 	entries, err := os.ReadDir(v.mounts.Name())
 	if err != nil {
@@ -55,8 +55,8 @@ func (v *Volumes) mountedIDs() (ids []string, err error) {
 	return ids, nil
 }
 
-// isMounted reports whether anything is mounted at a volume's path. That's much cheaper than reading the mount table,
-// which grows with the number of containers.
+// isMounted reports whether anything is mounted at a volume's path. It's much cheaper than findMount, which reads a
+// mount table that grows with the number of containers.
 func (v *Volumes) isMounted(id string) (bool, error) {
 	mounted, err := mountinfo.Mounted(v.mountPath(id))
 	if errors.Is(err, fs.ErrNotExist) {

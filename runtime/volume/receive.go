@@ -15,8 +15,9 @@ import (
 	"berth/runtime"
 )
 
-// A "part" is the incomplete image of a volume that's being received from another node. The part itself is the only
-// record of progress: wherever a transfer is interrupted, listing the part's chunks shows what's still missing.
+// This file receives a volume from another node. ListReceived tells the sender which chunks (1 MiB pieces of the image)
+// are already here, and Receive writes the rest. Until it's complete, the image is called a "part". The part itself is
+// the only record of progress: wherever a transfer is interrupted, listing the part's chunks shows what's missing.
 
 // ListReceived implements runtime.Volumes.
 func (v *Volumes) ListReceived(ctx context.Context, id string, to io.Writer) error {
@@ -27,7 +28,7 @@ func (v *Volumes) ListReceived(ctx context.Context, id string, to io.Writer) err
 		if err != nil {
 			return err
 		}
-		v.listed.Store(id, list)
+		v.listed.Store(id, list) // saves the next Receive from reading the part again
 		return list.Encode(&encoded)
 	})
 	if err != nil {
@@ -46,7 +47,7 @@ func (v *Volumes) listPart(ctx context.Context, id string) (*chunks.List, error)
 	}
 	defer part.Close()
 
-	// The part's filesystem may still be active if setID was interrupted.
+	// An earlier, interrupted Receive may have mounted the part in setID. Wait until the kernel has let go of it.
 	deadline := time.Now().Add(v.inUseTimeout)
 	if err := waitUnused(ctx, part, deadline); err != nil {
 		return nil, err
@@ -98,6 +99,7 @@ func (v *Volumes) finishPart(ctx context.Context, id string) error {
 	}
 	defer part.Close()
 
+	// The data came from another node, so check the filesystem before mounting it to write the volume's ID.
 	if err := checkForeignImage(ctx, part); err != nil {
 		return err
 	}

@@ -26,7 +26,8 @@ func (v *Volumes) mountWithRepair(id string, image *os.File) (*loopDevice, error
 		return nil, err
 	}
 
-	// If the filesystem is still active, we have to reuse its device, and can't repair it.
+	// The filesystem may still be active, for example after a lazy unmount. We then have to reuse its device, because
+	// mounting the image twice would corrupt it, and we can't repair it while it's in use.
 	if device != nil {
 		if super, err := readSuperblock(device); err == nil && super.hasErrors {
 			defer device.Close()

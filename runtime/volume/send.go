@@ -20,16 +20,20 @@ const sendPollInterval = 250 * time.Millisecond
 
 var errSendEnded = fmt.Errorf("read interrupted by another operation on the volume: %w", runtime.ErrInUse)
 
-// Send implements runtime.Volumes. It doesn't hold the volume's lock while it waits or reads. Instead, operations that
-// would change the image cancel it.
+// Send implements runtime.Volumes. It streams a volume's image for a backup or a move to another node, leaving out the
+// chunks that the receiver has listed in base. A mounted volume can only be sent if pause, which briefly freezes the
+// volume's containers, is non-nil.
+//
+// Send doesn't hold the volume's lock while it waits or reads. Instead, any operation that would change the image
+// cancels the Send by calling endSend.
 func (v *Volumes) Send(
 	ctx context.Context, id string, base *chunks.List, stream io.Writer, pause runtime.Pause,
 ) (err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer v.sends.CompareAndDelete(id, &cancel)
+	defer v.sends.CompareAndDelete(id, &cancel) // unregister, unless a newer Send has replaced this one
 
-	// Wait until the volume can be sent, and then replace any earlier Send of it.
+	// Wait until the volume can be sent, and then register this Send in place of any earlier one.
 	var mounted bool
 	register := func() (err error) {
 		mounted, err = v.checkSendable(ctx, id, pause != nil)
@@ -42,7 +46,7 @@ func (v *Volumes) Send(
 	}
 	retry.Poll(ctx, sendPollInterval, v.inUseTimeout, func() bool {
 		err = v.withVolume(ctx, id, register)
-		return !errors.Is(err, runtime.ErrInUse)
+		return !errors.Is(err, runtime.ErrInUse) // true ends the polling
 	})
 	if err != nil {
 		return err
@@ -61,8 +65,9 @@ func (v *Volumes) Send(
 	return err
 }
 
-// checkSendable reports whether a volume must be sent as a mounted one. It returns ErrInUse if the image could change
-// without us noticing, such as after a lazy unmount.
+// checkSendable checks that a volume can be sent now, and reports whether it's mounted. It returns ErrInUse if the
+// image could change without us noticing: if the volume is mounted and we can't pause its containers, or if its
+// filesystem is still active after a lazy unmount.
 func (v *Volumes) checkSendable(ctx context.Context, id string, canPause bool) (mounted bool, err error) {
 	image, err := v.images.Open(id + imageSuffix)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -91,6 +96,7 @@ func (v *Volumes) sendUnmounted(ctx context.Context, id string, base *chunks.Lis
 	return errors.Join(image.Send(ctx, base, stream), image.Close())
 }
 
+// sendMounted sends a point-in-time copy of a volume while containers may be writing to it.
 func (v *Volumes) sendMounted(
 	ctx context.Context, id string, base *chunks.List, stream io.Writer, pause runtime.Pause,
 ) error {
@@ -118,6 +124,8 @@ func (v *Volumes) endSend(id string) {
 	v.live.Forget(id)
 }
 
+// cancelSend cancels any Send of a volume. Unlike endSend, it keeps tracking the volume's writes, so that the next Send
+// only has to read what has changed.
 func (v *Volumes) cancelSend(id string) {
 	value, ok := v.sends.LoadAndDelete(id)
 	if !ok {
@@ -127,8 +135,8 @@ func (v *Volumes) cancelSend(id string) {
 	cancel(errSendEnded)
 }
 
-// contextWriter refuses to write once ctx is done. That keeps a stream from getting its final entry, and looking
-// complete, if the image may have changed.
+// contextWriter refuses to write once ctx is done. After a Send is canceled, the image may change, so the receiver must
+// never see the entry that marks the stream as complete.
 type contextWriter struct {
 	ctx context.Context
 	to  io.Writer

@@ -2,14 +2,15 @@ package volume
 
 import "context"
 
-// Backing up a mounted volume stages its data on the host's disk (see live/DESIGN.md). Like an unused cache, staged
-// data takes only spare space, counts as available to runs, and is deleted when a volume needs the space.
+// A backup of a mounted volume "stages" data: it keeps a temporary copy on the host's disk until the data has been sent
+// (see live/DESIGN.md). Like an unused cache, staged data takes only spare space, doesn't reduce the storage that the
+// node offers to workloads, and is deleted when a volume needs the space.
 
-// StagedMiB returns the disk space used by backups in progress. They give it up when a volume needs it.
+// StagedMiB returns the disk space that backups in progress are using for staged data.
 func (v *Volumes) StagedMiB() int64 { return v.live.StagedMiB() }
 
-// spareMiB returns the free space that's left after subtracting the reserves and what mounted volumes may still write.
-// It's negative if the disk can't cover those, and 0 if it can't be measured.
+// spareMiB returns the disk's free space, minus the space that must stay free and the space that mounted volumes may
+// still fill. The result is negative if the disk is short of space, and 0 if it can't be measured.
 func (v *Volumes) spareMiB() int64 {
 	free, total, err := diskSpace(v.dir)
 	if err != nil {
@@ -22,7 +23,7 @@ func (v *Volumes) spareMiB() int64 {
 		return spare
 	}
 
-	// Not every filesystem can reserve the space of a mounted volume.
+	// Some host filesystems can't preallocate, so a mounted volume may not occupy its full size yet. Subtract the rest.
 	mounted, err := v.ListMounted(context.Background())
 	if err != nil {
 		return 0

@@ -21,6 +21,7 @@ const (
 	// a moment to let go of a container's mounts.
 	defaultInUseTimeout = 2 * time.Second
 
+	// pollInterval is how often waitUnused checks whether a filesystem is still in use.
 	pollInterval = 5 * time.Millisecond
 )
 
@@ -47,6 +48,7 @@ func (v *Volumes) Unmount(ctx context.Context, id string) error {
 
 // Remove implements runtime.Volumes.
 func (v *Volumes) Remove(ctx context.Context, id string) error {
+	// Delete any partly received copy of the volume too.
 	if err := v.withPart(ctx, id, func() error { return v.removePart(id) }); err != nil {
 		return err
 	}
@@ -61,6 +63,7 @@ func (v *Volumes) UnmountAll(ctx context.Context, timeout time.Duration) error {
 	volumes, listErr := v.List(ctx)
 	errs := []error{readErr, listErr}
 
+	// Detach every volume before waiting for any, so that they can share one deadline.
 	for _, entry := range mountPoints {
 		id := entry.Name()
 		if !validID.MatchString(id) {
@@ -122,14 +125,14 @@ func ignoreInUse(err error) error {
 // detach lazily unmounts a volume from this mount namespace, even if files are open. The filesystem
 // stays active until no process is using it, and a Mount in the meantime reuses it.
 func (v *Volumes) detach(ctx context.Context, id string) error {
-	v.endSend(id)
+	v.endSend(id) // stop any backup or transfer that's reading the volume
 	v.trimFreeBlocks(id)
 
 	for ctx.Err() == nil { // there may be several mounts on top of each other
 		err := unix.Unmount(v.mountPath(id), unix.UMOUNT_NOFOLLOW|unix.MNT_DETACH)
 		if errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOENT) { // not mounted
-			// Removing the mount point also removes the copies of the mount held by containers that are starting.
-			// It fails if the directory contains files, and we want to keep those.
+			// A container that's starting may hold a copy of the mount in its own mount namespace. Removing the mount
+			// point gets rid of such copies. Remove fails if the directory contains files, which we want to keep.
 			_ = v.mounts.Remove(id)
 			return nil
 		}

@@ -6,14 +6,15 @@
 // unused part, leaving a sparse image.
 //
 // Unmounting: Unmount is lazy, like umount -l. The filesystem stays active until all open files are closed, and a Mount
-// in the meantime reuses the loop device. Unmount waits up to 2 seconds for that. A volume that's still busy keeps its
-// reserved space until the next unmount.
+// in the meantime reuses the loop device. Unmount waits up to 2 seconds for the files to be closed. A volume that's
+// still busy keeps its reserved space until the next unmount.
 //
 // Crashes: A new image has a temporary name until it's complete. The kernel detaches loop devices after their last use,
 // so a killed process doesn't leak them. Volumes stay mounted, and the next process finds them in the mount table.
 //
-// Transfers: Send and Receive copy an image to another node. Received images are untrusted. foreign.go checks the
-// filesystem before the kernel sees it, and layout.go checks the files that root uses on every mount.
+// Transfers: Send and Receive copy an image to another node, where it's called a "part" until it's complete. Received
+// images are untrusted. foreign.go checks the filesystem before the kernel sees it. On every mount, layout.go checks
+// the files that root processes will access.
 //
 // Mount namespaces: containerd must share this process's mount namespace, so neither systemd unit can use options like
 // PrivateTmp or ProtectSystem. Otherwise containerd sees empty mount points, and containers won't start.
@@ -64,7 +65,8 @@ type Config struct {
 	// ErrNoSpace. The default is 64 MiB. Limiting the total size of all volumes is up to the
 	// scheduler.
 	ReserveMiB int64
-	// HostReserveMiB is the disk space that the operator sets aside for the host. Backups never use it for staging.
+	// HostReserveMiB is the disk space that the operator sets aside for the host. Backups never use it for their
+	// temporary copies.
 	HostReserveMiB int64
 	// Thin mounts volumes without reserving their disk space, for nodes that offer more storage
 	// than they have. Writes to a volume then fail when the disk is full.
@@ -75,17 +77,17 @@ type Config struct {
 
 // Volumes implements runtime.Volumes with ext4 images on loop devices. It requires root.
 type Volumes struct {
-	dir            string   // absolute and with symlinks resolved, as in the mount table
-	images         *os.Root // contains <id>.img, <id>.part, and .new-<id>/ while a volume is being created
-	mounts         *os.Root // contains the mount points <id>/
-	reserveMiB     int64
-	hostReserveMiB int64
-	thin           bool
+	dir            string        // absolute and with symlinks resolved, as in the mount table
+	images         *os.Root      // contains <id>.img, <id>.part, and .new-<id>/ while a volume is being created
+	mounts         *os.Root      // contains the mount points <id>/
+	reserveMiB     int64         // see Config.ReserveMiB
+	hostReserveMiB int64         // see Config.HostReserveMiB
+	thin           bool          // see Config.Thin
 	inUseTimeout   time.Duration // defaultInUseTimeout, except in tests
 	log            *slog.Logger
 	locks          keylock.Locks   // keyed by volume ID, or by file name for a part
 	occupied       disktally.Tally // disk space used by the images
-	live           *live.Copier
+	live           *live.Copier    // sends volumes that are mounted
 
 	// sends maps a volume's ID to the *context.CancelCauseFunc of its Send in progress.
 	sends sync.Map
@@ -125,6 +127,7 @@ func New(cfg Config) (*Volumes, error) {
 		return nil, errors.Join(fmt.Errorf("volumes in %s: %w", cfg.Dir, err), v.Close())
 	}
 
+	// Register the existing images, so that OccupiedMiB measures them.
 	for _, image := range imagesIn(v.dir) {
 		v.occupied.Changed(image)
 	}
@@ -218,6 +221,7 @@ func (v *Volumes) withPart(ctx context.Context, id string, work func() error) er
 	return v.withLock(ctx, id, id+partSuffix, work)
 }
 
+// withLock validates id, and calls work while holding the lock named key.
 func (v *Volumes) withLock(ctx context.Context, id, key string, work func() error) error {
 	if !validID.MatchString(id) {
 		return fmt.Errorf("volume ID %q must contain only letters, digits and hyphens (max %d characters): %w",
@@ -230,7 +234,7 @@ func (v *Volumes) withLock(ctx context.Context, id, key string, work func() erro
 	}
 	defer unlock()
 
-	// The work may change how much disk space the image and the part use.
+	// work may change how much disk space the image and the part use, so have OccupiedMiB measure them again.
 	imageDone := v.occupied.Changing(v.imagePath(id + imageSuffix))
 	defer imageDone()
 	partDone := v.occupied.Changing(v.imagePath(id + partSuffix))

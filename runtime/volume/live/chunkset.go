@@ -2,7 +2,8 @@ package live
 
 import "bytes"
 
-// chunkSet is a set of a disk's chunks. It holds one byte per chunk: 1 if the chunk is in the set, and 0 if not.
+// chunkSet is a set of a disk's chunks (its 1 MiB pieces). It holds one byte for each chunk index: 1 if the chunk is in
+// the set, and 0 if not.
 type chunkSet []byte
 
 func (s chunkSet) count() int { return bytes.Count(s, []byte{1}) }

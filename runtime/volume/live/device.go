@@ -22,7 +22,7 @@ const (
 // device identifies a loop device together with its image and size, so that a change to either can be detected.
 type device struct {
 	minor  uint32
-	chunks int64
+	chunks int64 // the device's size in 1 MiB chunks
 
 	// sequence changes whenever another image is attached to the device. It's always 0 before Linux 5.15.
 	sequence int64
@@ -53,7 +53,8 @@ func openMount(path string) (*os.File, device, error) {
 	return dir, d, nil
 }
 
-// readSum reads one of the device's files in sysfs, and returns the sum of the given zero-based columns.
+// readSum reads one of the device's files in sysfs, and returns the sum of the given zero-based columns. For a file
+// that holds a single number, pass column 0.
 func (d device) readSum(name string, columns ...int) (sum int64, err error) {
 	path := fmt.Sprintf("/sys/dev/block/%d:%d/%s", loopMajor, d.minor, name)
 	text, err := os.ReadFile(path)
@@ -90,8 +91,9 @@ func (d device) withMount(path string, f func(dir int) error) error {
 	return f(int(dir.Fd()))
 }
 
-// trimChunks discards the free space in a range of chunks. It leaves gaps smaller than a chunk alone, because
-// discarding them would mean sending their chunks again.
+// trimChunks discards the free space in count chunks, starting at chunk first, of the filesystem that contains the open
+// directory dir. It leaves free ranges smaller than a chunk alone, because discarding one changes the chunk around it,
+// which would then have to be sent again.
 func trimChunks(dir int, first, count int64) error {
 	// The FITRIM ioctl takes a struct fstrim_range, from linux/fs.h.
 	const fitrim = 0xc0185879

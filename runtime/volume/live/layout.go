@@ -14,7 +14,8 @@ import (
 // follow, and then the offset of the field itself.
 type fieldPath []int32
 
-// layout locates the fields of a request that the BPF program reads. Their offsets differ between kernels.
+// layout locates the fields of a block I/O request that the BPF program in program.go reads. Their offsets differ
+// between kernels, so we look them up in the kernel's type information (BTF).
 type layout struct {
 	flags, sector, bytes, major, minor fieldPath
 }
@@ -34,7 +35,7 @@ func kernelLayout() (*layout, error) {
 		return kernel.layout, nil
 	}
 
-	// The kernel's types take as much memory as a whole backup, so give it back right away.
+	// Loading the kernel's types takes as much memory as a whole backup, so return that memory to the OS right away.
 	defer debug.FreeOSMemory()
 
 	types, err := btf.LoadSpec("/sys/kernel/btf/vmlinux")
@@ -60,7 +61,8 @@ func layoutOf(handler btf.Type) (*layout, error) {
 	}
 	request := function.Params[1].Type
 
-	// find returns the path through the named fields. If one of them doesn't exist, it sets missing.
+	// find returns the path that starts at the request and follows the named fields. If one of them doesn't exist, find
+	// sets missing.
 	var missing error
 	find := func(names ...string) fieldPath {
 		var offsets fieldPath

@@ -1,5 +1,9 @@
 // Package live backs up a disk while containers are writing to it. The backup is crash-consistent, as if power had
-// failed right after a sync. See DESIGN.md.
+// failed right after a sync.
+//
+// The disk is copied in chunks of 1 MiB. A tracker in the kernel marks each chunk that's written, and the backup
+// rereads the marked chunks in rounds until few are left. It then briefly pauses the containers to read the rest.
+// Chunks that have been read are "staged" in a temporary file until they're sent. See DESIGN.md for details.
 package live
 
 import (
@@ -36,8 +40,8 @@ type Disk struct {
 	// Pause freezes all containers that use the disk. If it fails, it must leave them running. resume is called
 	// exactly once, from any goroutine.
 	Pause func(ctx context.Context) (resume func(), err error)
-	// Reserve reserves the image's disk space again after each piece of a trim has released some. It must not wait
-	// for anything that calls Forget.
+	// Reserve preallocates the image's disk space again. A backup trims the filesystem piece by piece, which releases
+	// space, and calls Reserve after each piece. Reserve must not wait for anything that calls Forget.
 	Reserve func() error
 	// SpareMiB returns the free space on the image's filesystem that hasn't been promised to anything else.
 	SpareMiB func() int64
@@ -47,7 +51,7 @@ type Disk struct {
 type Copier struct {
 	log     *slog.Logger
 	sends   *semaphore.Weighted // enforces maxSends
-	memory  *semaphore.Weighted // lets only one Send at a time allocate heldChunks
+	memory  *semaphore.Weighted // lets only one Send at a time allocate the buffer for its pause (see readRest)
 	staging stagingArea
 
 	mu    sync.Mutex
@@ -62,8 +66,8 @@ type history struct {
 
 	tracker *tracker // nil if writes aren't being tracked
 
-	// sum identifies the chunk list of the last completed backup. The tracker has marked every write since then.
-	// It's zero if there is no such backup, in which case every chunk must be read.
+	// sum is the checksum of the last completed backup's chunk list. The tracker has marked every write since that
+	// backup. sum is zero if there is no such backup, in which case every chunk must be read.
 	sum chunks.Sum
 }
 
@@ -77,9 +81,9 @@ func New(log *slog.Logger) *Copier {
 	}
 }
 
-// Send writes a stream that brings a receiver from the chunks in base to a point-in-time copy of the disk. It
-// interrupts any earlier Send of the same disk. It returns runtime.ErrUnavailable if it's itself interrupted by Forget,
-// EvictStaged or a newer Send.
+// Send writes a point-in-time copy of the disk as a stream of chunks. base lists the chunks that the receiver already
+// has, and the stream leaves those out. Send interrupts any earlier Send of the same disk. It returns
+// runtime.ErrUnavailable if it's itself interrupted by Forget, EvictStaged or a newer Send.
 func (c *Copier) Send(ctx context.Context, disk Disk, base *chunks.List, to io.Writer) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -104,10 +108,10 @@ func (c *Copier) Send(ctx context.Context, disk Disk, base *chunks.List, to io.W
 }
 
 // Forget interrupts any Send of a disk, and stops tracking its writes. It must be called before every unmount or
-// resize. Once it returns, the Copier is no longer using the disk or pausing its containers. A Send that's blocked in
-// a write returns when that write does.
+// resize. Once Forget returns, the Copier is no longer using the disk or pausing its containers. However, a Send that's
+// blocked on its writer doesn't return until the write finishes.
 func (c *Copier) Forget(id string) {
-	h := c.takeOver(id, func(error) {})
+	h := c.takeOver(id, func(error) {}) // Forget itself can't be interrupted
 	defer close(h.done)
 	h.dropTracker()
 
@@ -125,8 +129,8 @@ func (c *Copier) StagedMiB() int64 { return c.staging.mib.Load() }
 // runtime.ErrUnavailable.
 func (c *Copier) EvictStaged() { c.staging.evict() }
 
-// takeOver interrupts whatever is using a disk, waits for it to stop, and returns the disk's history. The caller must
-// close the history's done channel when it's finished.
+// takeOver interrupts whatever is using a disk, waits for it to stop, and returns the disk's history. The next takeOver
+// calls cancel to interrupt the caller in turn. The caller must close the history's done channel when it's finished.
 func (c *Copier) takeOver(id string, cancel context.CancelCauseFunc) *history {
 	h := &history{cancel: cancel, done: make(chan struct{})}
 	c.mu.Lock()
@@ -159,6 +163,7 @@ func (h *history) track(mount string) error {
 	return err
 }
 
+// dropTracker stops tracking writes, so the next backup has to read every chunk.
 func (h *history) dropTracker() {
 	if h.tracker != nil {
 		h.tracker.close()

@@ -12,11 +12,15 @@ import (
 	"berth/internal/chunks"
 )
 
+// This file finishes reading a disk by briefly pausing the containers that write to it. A chunk of the disk is "due" if
+// it still has to be read, "held" while it's buffered in memory, and "staged" while it's in a temporary file, waiting
+// to be sent. If a pause doesn't succeed, errNextRound sends the backup into another round (see rounds.go).
+
 const (
 	// maxHeld is the number of chunks that can be buffered in memory.
 	maxHeld = 128
-	// maxDueBeforePause is how few chunks must be left before we try to finish with a pause. It's less than maxHeld
-	// to allow for writes that happen before the pause starts.
+	// maxDueBeforePause is the largest number of due chunks at which we try to finish with a pause. It's less than
+	// maxHeld to allow for writes that happen before the pause starts.
 	maxDueBeforePause = 96
 
 	// A pause normally times out after shortPause. Once that has happened maxShortPauses times in one backup, the
@@ -35,6 +39,7 @@ type heldChunks struct {
 // readRest pauses the containers to read the remaining chunks into memory, and stages or sends them once the
 // containers have resumed. It returns errNextRound if it runs out of time or memory.
 func (t *transfer) readRest(ctx context.Context) error {
+	// Only one backup at a time may have a buffer.
 	if err := t.withKeepAlive(func() error { return t.memory.Acquire(ctx, 1) }); err != nil {
 		return err
 	}
@@ -65,7 +70,7 @@ func (t *transfer) readRest(ctx context.Context) error {
 		return readErr
 	}
 
-	// The held chunks are no longer due, so pass them on even if another round follows.
+	// The held chunks won't be read again unless they change, so stage or send them even if another round follows.
 	for index, data := range held.data {
 		if err := t.stageOrSend(index, chunks.SumOf(data), data); err != nil {
 			return err
@@ -77,6 +82,7 @@ func (t *transfer) readRest(ctx context.Context) error {
 // stageRestWhilePaused stages all remaining chunks during one long pause. It's the last resort against a workload that
 // writes faster than we can copy to the local disk.
 func (t *transfer) stageRestWhilePaused(ctx context.Context) error {
+	// stageRest runs during the pause, and calls stageDue until no chunks are due.
 	stageDue := func(ctx context.Context) error { return t.readDue(ctx, t.stageChunk) }
 	stageRest := func(ctx context.Context) error { return t.readUntilUnchanged(ctx, stageDue) }
 
@@ -89,8 +95,8 @@ func (t *transfer) stageRestWhilePaused(ctx context.Context) error {
 	})
 }
 
-// readUntilUnchanged calls readDue until no new writes have come in. Once isn't enough, because the kernel keeps
-// writing even while the containers are paused.
+// readUntilUnchanged alternates between finding newly written chunks and calling readDue, until no chunks are due. One
+// pass isn't enough, because the kernel keeps writing even while the containers are paused.
 func (t *transfer) readUntilUnchanged(ctx context.Context, readDue func(context.Context) error) error {
 	if err := t.sync(); err != nil {
 		return err
@@ -145,8 +151,8 @@ func (t *transfer) pauseLimit() time.Duration {
 	return shortPause
 }
 
-// whilePaused runs work while the containers are frozen. When limit expires, it cancels the work's context with
-// errNextRound. The containers resume as soon as that context is done, even if the work is stuck in the kernel.
+// whilePaused runs work while the containers are frozen. When limit expires, it cancels work's context with the cause
+// errNextRound. The containers resume as soon as that context is done, even if work is stuck in the kernel.
 func (t *transfer) whilePaused(ctx context.Context, limit time.Duration, work func(context.Context) error) error {
 	start := time.Now()
 	freezeCtx, cancel := context.WithTimeout(ctx, longPause)

@@ -5,12 +5,13 @@ import (
 )
 
 const (
-	// tracepoint fires just before the device handles a request. We don't use block_rq_complete, because the kernel
-	// sometimes skips programs there.
+	// tracepoint is the kernel event that the BPF program attaches to. It fires just before a block device handles a
+	// request. We don't use block_rq_complete, because the kernel sometimes skips the programs attached to it.
 	tracepoint = "block_rq_issue"
 
-	// maxRequestChunks bounds the program's loop. The largest request that ext4 makes is a discard of 128 chunks.
-	// Requests over the limit aren't counted, so the tracker detects them as missed writes.
+	// maxRequestChunks is the size, in 1 MiB chunks, of the largest request that the program handles. It bounds the
+	// program's loop. The largest request that ext4 makes is a discard of 128 chunks. The program doesn't count the
+	// sectors of a request over the limit, so the tracker would detect it as a missed write.
 	maxRequestChunks = 256
 
 	// wordSize is the size of an element of the BPF array, in bytes.
@@ -23,10 +24,10 @@ const (
 func (l *layout) program(d device, array int) asm.Instructions {
 	// These registers keep their values across calls to BPF helpers.
 	const (
-		request = asm.R6
-		chunk   = asm.R7
-		last    = asm.R8
-		count   = asm.R9
+		request = asm.R6 // pointer to the kernel's struct request
+		chunk   = asm.R7 // index of the chunk to mark
+		last    = asm.R8 // index of the last chunk that the request touches
+		count   = asm.R9 // the request's size in sectors, and later the loop counter
 	)
 
 	// These are the jump labels.
@@ -69,9 +70,10 @@ func (l *layout) program(d device, array int) asm.Instructions {
 		)
 	}
 
+	// The program starts here. R1 points to the tracepoint's arguments, and the first one is the request.
 	emit(asm.LoadMem(request, asm.R1, 0, asm.DWord))
 
-	// Ignore requests that don't change data. The operations that do have odd numbers.
+	// Ignore requests that don't change data. Operations that change data have the lowest bit of their flags set.
 	readField(asm.R0, l.flags, asm.Word)
 	emit(
 		asm.And.Imm(asm.R0, 1),
@@ -92,7 +94,8 @@ func (l *layout) program(d device, array int) asm.Instructions {
 		asm.JGT.Imm(count, maxRequestChunks*sectorsPerChunk, end),
 	)
 
-	// Count the sectors before setting any marks, so that anyone who sees a mark also sees that its write is under way.
+	// Add the sectors to the counter in word 0. Do that before setting any marks, so that anyone who sees a mark also
+	// sees that its write is under way.
 	emit(asm.Mov.Imm(asm.R0, 0))
 	findWord()
 	emit(asm.StoreXAdd(asm.R0, count, asm.DWord))

@@ -12,12 +12,17 @@ import (
 	"berth/internal/chunks"
 )
 
+// This file holds the main loop of a live backup. The disk is read in 1 MiB chunks while the workload (the "writer")
+// keeps changing it, and the tracker marks each chunk that's written. Each round moves the marked chunks to the set of
+// "due" chunks, and copies those to the "stage", a temporary file on the local disk. Once few chunks are due, the
+// containers are paused to read the rest. Finally, the staged chunks are sent.
+
 const (
 	// maxRounds is the number of rounds after which a backup gives up on catching up with the writer.
 	maxRounds = 10
 
-	// trimPiece is the number of chunks to trim at a time. Trimming releases reserved disk space, so this limits how
-	// much is unreserved at once.
+	// trimPiece is the number of chunks to trim at a time. Trimming releases disk space that's reserved for the volume,
+	// so this limits how much of the reservation is missing at any moment.
 	trimPiece = 1024
 
 	// quietWait is how long to wait for a moment with no writes in flight, before forcing one with a pause.
@@ -27,7 +32,8 @@ const (
 	// backup, so it isn't worth writing to the local disk a second time.
 	firstRoundStagingMiB = 1024
 
-	// roundsBeforeLongPause is the number of rounds after which the writer counts as faster than the local disk.
+	// roundsBeforeLongPause is the number of rounds after which we assume that the writer is faster than the local
+	// disk, and resort to a long pause.
 	roundsBeforeLongPause = 5
 )
 
@@ -41,9 +47,9 @@ type transfer struct {
 	tracker   *tracker
 	image     *chunks.Image
 	stream    *chunks.Writer
-	received  *chunks.List // the receiver's chunks, kept up to date by stream
-	stage     *stage       // chunks that have been read but not yet sent
-	keepAlive <-chan time.Time
+	received  *chunks.List     // the receiver's chunks, kept up to date by stream
+	stage     *stage           // chunks that have been read but not yet sent
+	keepAlive <-chan time.Time // ticks when it's time to send a keepalive on stream
 
 	round         int      // starts at 1
 	due           chunkSet // chunks that still have to be read
@@ -54,7 +60,7 @@ type transfer struct {
 	longestPause  time.Duration
 }
 
-// send does the work of Send, once that has taken over the disk's history.
+// send does the work of Send. The caller must own the disk's history h (see takeOver).
 func (c *Copier) send(ctx context.Context, disk Disk, h *history, base *chunks.List, to io.Writer) error {
 	if err := h.track(disk.Mount); err != nil {
 		return err
@@ -91,12 +97,13 @@ func (c *Copier) send(ctx context.Context, disk Disk, h *history, base *chunks.L
 	}
 	defer c.sends.Release(1)
 
-	// The tracker's marks are only useful if the receiver has exactly the last completed backup.
+	// The tracker's marks show what has changed since the last completed backup. If the receiver has anything other
+	// than that backup, they don't help, and every chunk must be read.
 	if base.Sum() != h.sum {
 		t.due.addAll()
 	}
 
-	// Reading consumes the marks, so if this backup fails, the next one must read everything.
+	// Reading clears the marks, so if this backup fails, the next one must read everything.
 	h.sum = chunks.Sum{}
 	if err := t.readRounds(ctx); err != nil {
 		return err
@@ -110,6 +117,7 @@ func (c *Copier) send(ctx context.Context, disk Disk, h *history, base *chunks.L
 		return err
 	}
 
+	// The stream has updated base with every chunk it sent, so base now describes this backup.
 	h.sum = base.Sum()
 	return t.stream.Finish()
 }
@@ -140,17 +148,20 @@ func (t *transfer) readRounds(ctx context.Context) error {
 	return errTooBusy
 }
 
-// readRound reads the chunks that have changed. It returns errNextRound unless it has caught up with the writer.
+// readRound reads the chunks that have changed. It returns nil if it has caught up with the writer, and errNextRound if
+// another round is needed.
 func (t *transfer) readRound(ctx context.Context) error {
 	collect := func() error { return t.syncAndCollect(ctx) }
 	if err := t.withKeepAlive(collect); err != nil {
 		return err
 	}
+
+	// If few enough chunks are left, try to finish with a short pause.
 	if t.due.count() <= maxDueBeforePause {
 		return t.readRest(ctx)
 	}
 
-	// Trim again, because a job that rotates its checkpoints may have deleted the ones that earlier rounds read.
+	// Trim again, so that we don't copy files that were deleted during earlier rounds, such as a job's old checkpoints.
 	if t.round > 1 {
 		t.tryTrim(ctx)
 		if err := t.withKeepAlive(collect); err != nil {
@@ -168,6 +179,8 @@ func (t *transfer) readRound(ctx context.Context) error {
 	if err := t.readDue(ctx, t.stageOrSend); err != nil {
 		return err
 	}
+
+	// If the writer is still ahead after many rounds, and the stage isn't full, try to finish with a long pause.
 	if t.round > roundsBeforeLongPause && !t.overflowed {
 		return t.stageRestWhilePaused(ctx)
 	}
@@ -177,10 +190,13 @@ func (t *transfer) readRound(ctx context.Context) error {
 // freeStage sends the staged chunks that have stopped changing, to make space for those that haven't. It returns
 // errNoStaging instead if another round over the network could bring the traffic above three times the volume's data.
 func (t *transfer) freeStage() error {
+	// Estimate the size of the volume's data. Each chunk is 1 MiB.
 	dataMiB := t.stage.usedMiB()
 	for range t.received.All() {
 		dataMiB++
 	}
+
+	// Another round could send all of the data once more, so stop once we've sent twice that amount.
 	if t.sentMiB >= 2*dataMiB && t.sentMiB > 0 {
 		return errNoStaging
 	}
@@ -212,7 +228,7 @@ func (t *transfer) readDue(ctx context.Context, put func(index int64, sum chunks
 // stageChunk saves a chunk for sendStaged, unless the receiver already has it. It returns errNextRound if the stage is
 // full.
 func (t *transfer) stageChunk(index int64, sum chunks.Sum, data []byte) error {
-	t.stage.remove(index)
+	t.stage.remove(index) // drop any older version of the chunk
 	if t.received.Get(index) == sum {
 		return nil
 	}
@@ -232,6 +248,7 @@ func (t *transfer) stageChunk(index int64, sum chunks.Sum, data []byte) error {
 // stageOrSend stages a chunk, or sends it if the stage is full. It can block on the network, so it must not be called
 // during a pause.
 func (t *transfer) stageOrSend(index int64, sum chunks.Sum, data []byte) error {
+	// Staging doesn't write to the stream, so send a keepalive if it's time for one.
 	select {
 	case <-t.keepAlive:
 		if err := t.stream.KeepAlive(); err != nil {
@@ -240,6 +257,7 @@ func (t *transfer) stageOrSend(index int64, sum chunks.Sum, data []byte) error {
 	default:
 	}
 
+	// Send the chunk only if stageChunk returns errNextRound, which means that the stage is full.
 	if err := t.stageChunk(index, sum, data); !errors.Is(err, errNextRound) {
 		return err
 	}
@@ -267,14 +285,14 @@ func (t *transfer) sendStaged(selected func(index int64) bool) error {
 }
 
 func (t *transfer) sendChunk(index int64, sum chunks.Sum, data []byte) error {
-	if sum != (chunks.Sum{}) {
+	if sum != (chunks.Sum{}) { // the zero Sum stands for a chunk of zeros
 		t.sentMiB++
 	}
 	return t.stream.Put(index, sum, data)
 }
 
-// syncAndCollect flushes the filesystem and calls collect. If the workload writes nonstop, it pauses the containers so
-// that collect can finish.
+// syncAndCollect flushes the filesystem and calls collect, which needs a moment with no writes in flight. If there's no
+// such moment within quietWait, syncAndCollect pauses the containers to force one.
 func (t *transfer) syncAndCollect(ctx context.Context) error {
 	if err := t.sync(); err != nil {
 		return err
@@ -309,6 +327,7 @@ func (t *transfer) collect(ctx context.Context) error {
 	return nil
 }
 
+// sync flushes the volume's filesystem to its image.
 func (t *transfer) sync() error { return t.tracker.withMount(t.disk.Mount, unix.Syncfs) }
 
 // tryTrim calls trim, and only logs a failure. An untrimmed backup is larger, but still correct.

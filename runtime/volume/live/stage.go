@@ -15,6 +15,9 @@ import (
 	"berth/internal/chunks"
 )
 
+// A live backup has to read a disk faster than the workload changes it, and the network may be too slow for that. So
+// each backup first copies the disk's 1 MiB chunks to its "stage", a temporary local file, and sends them later.
+
 // stageGrowthMiB is how much disk space a stage allocates at a time.
 const stageGrowthMiB = 64
 
@@ -32,21 +35,22 @@ type stagingArea struct {
 // with the process. Only one goroutine at a time may use a stage, but stagingArea.evict can close it at any time.
 type stage struct {
 	area     *stagingArea
-	dir      string
-	spareMiB func() int64
+	dir      string                  // where to create the file
+	spareMiB func() int64            // see Disk.SpareMiB
 	cancel   context.CancelCauseFunc // interrupts the Send that owns the stage
 
+	// The file is divided into slots, each of which holds one chunk.
 	chunks    map[int64]stagedChunk // keyed by chunk index
 	freeSlots []int64
-	slots     int64 // size of the file in chunks; changes only while area.mu is held
+	slots     int64 // total number of slots; changes only while area.mu is held
 
 	file   *os.File // nil until the first nonzero chunk is staged
 	closed bool     // guarded by area.mu
 }
 
 type stagedChunk struct {
-	sum  chunks.Sum
-	slot int64 // position in the file, in chunks; unused for a chunk of zeros
+	sum  chunks.Sum // zero for a chunk of zeros, which isn't stored in the file
+	slot int64      // position in the file, in chunks; unused for a chunk of zeros
 }
 
 func (a *stagingArea) newStage(dir string, spareMiB func() int64, cancel context.CancelCauseFunc) *stage {
@@ -63,7 +67,7 @@ func (a *stagingArea) evict() {
 	}
 }
 
-// usedMiB returns the size of the staged chunks.
+// usedMiB returns the size of the staged chunks. Each slot is 1 MiB.
 func (s *stage) usedMiB() int64 { return s.slots - int64(len(s.freeSlots)) }
 
 // indexes returns the indexes of the staged chunks in ascending order.
@@ -112,8 +116,8 @@ func (s *stage) remove(index int64) {
 	delete(s.chunks, index)
 }
 
-// grow adds free slots, and reports whether it could. Together, the stages take at most half of the space that would
-// be spare without them. The rest is left for images, logs and other nodes' backups.
+// grow adds free slots, and reports whether it succeeded. Together, the stages take at most half of the space that
+// would be spare without them. The rest is left for images, logs and other nodes' backups.
 func (s *stage) grow() bool {
 	area := s.area
 	area.mu.Lock()
@@ -151,7 +155,7 @@ func (s *stage) createFile() error {
 		return err
 	}
 
-	// If the filesystem allows it, bypass the page cache. A sync of the Raft log would wait behind the dirty pages.
+	// Bypass the page cache if the filesystem allows it. Otherwise, our dirty pages would delay syncs of the Raft log.
 	_, _ = unix.FcntlInt(file.Fd(), unix.F_SETFL, unix.O_DIRECT)
 
 	s.file = file

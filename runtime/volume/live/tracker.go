@@ -15,20 +15,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A change in the difference between the device's and the program's sector counts is only believed once it has held
-// for confirmTime, and for confirmReadings readings in a row. The counts can disagree for an instant, when a request
-// has been issued but is neither in flight nor complete.
+// tracker.unseen must hold a new value for confirmTime, and for confirmReadings readings in a row, before waitForWrites
+// accepts it. The value can be off for an instant, when a request has been issued but is neither in flight nor
+// complete.
 const (
 	confirmTime     = 100 * time.Millisecond
 	confirmReadings = 20
 )
 
-// tracker uses a BPF program to mark the chunks of a device that are written or discarded.
+// tracker uses a BPF program to mark the chunks (1 MiB pieces) of a device that are written or discarded.
+//
+// The kernel may skip a BPF program, which would leave a written chunk unmarked. To detect that, the program also
+// counts the sectors that it sees, and the tracker compares the count with the device's own statistics.
 type tracker struct {
 	device
 	link   io.Closer       // keeps the program attached
 	memory []byte          // the program's array, mapped into this process
-	words  []atomic.Uint64 // the same memory as words, in the format that layout.program describes
+	words  []atomic.Uint64 // a view of memory: word 0 is the sector count, and the rest hold one mark byte per chunk
 
 	// unseen is the number of sectors that the device has counted but the program hasn't. It stays the same as long
 	// as the program sees every write. It's nil until waitForWrites has first measured it.
@@ -124,7 +127,8 @@ func (t *tracker) isMarked(index int64) bool {
 // waitForWrites waits for a moment when every issued write has reached the image. It reports missed if the device and
 // the program have counted different writes since the last such moment, in which case the marks can't be trusted.
 func (t *tracker) waitForWrites(ctx context.Context) (missed bool, err error) {
-	// candidate is a new value for t.unseen. It has been read this many times in a row, starting at since.
+	// candidate is a possible new value for t.unseen. readings counts how many times in a row we've seen it, and since
+	// is when we first did.
 	var (
 		candidate int64
 		readings  int64
@@ -141,8 +145,9 @@ func (t *tracker) waitForWrites(ctx context.Context) (missed bool, err error) {
 		case writing:
 			// The counts can't be compared yet.
 		case t.unseen != nil && unseen == *t.unseen:
-			return false, nil
+			return false, nil // the usual case: both have counted the same writes
 		case readings == 0 || unseen != candidate:
+			// This is a new value, so start confirming it.
 			candidate = unseen
 			readings = 1
 			since = time.Now()
