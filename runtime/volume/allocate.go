@@ -20,7 +20,7 @@ const punchHole = unix.FALLOC_FL_PUNCH_HOLE | unix.FALLOC_FL_KEEP_SIZE
 // reserveSpace logs a warning and leaves the image sparse.
 //
 // minSize is the size in bytes that the image is about to grow to, or 0 to reserve only its current size.
-func (v *Volumes) reserveSpace(id string, image *os.File, size int64) error {
+func (v *Volumes) reserveSpace(id string, image *os.File, minSize int64) error {
 	// With thin provisioning, the node offers more storage than it has, so nothing is reserved.
 	if v.thin {
 		return nil
@@ -31,7 +31,7 @@ func (v *Volumes) reserveSpace(id string, image *os.File, size int64) error {
 		return err
 	}
 
-	size = max(size, stat.Size)
+	size := max(minSize, stat.Size)
 	missingMiB := (size - stat.Blocks*sectorSize) / mebibyte
 	if missingMiB <= 0 {
 		return nil

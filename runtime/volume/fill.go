@@ -74,8 +74,8 @@ func readChunks(ctx context.Context, reader *chunks.Reader, queue chan<- chunk) 
 	const buffers = queuedChunks + 2
 	ring := make([]byte, buffers*chunks.Size)
 
-	for n := 0; ctx.Err() == nil; n++ {
-		start := (n % buffers) * chunks.Size
+	for count := 0; ctx.Err() == nil; count++ {
+		start := (count % buffers) * chunks.Size
 		data := ring[start : start+chunks.Size]
 
 		index, sum, err := reader.Next(data)
@@ -99,7 +99,7 @@ func readChunks(ctx context.Context, reader *chunks.Reader, queue chan<- chunk) 
 
 // writeChunks writes the chunks from queue to a part. It reports the part's disk usage, in MiB, as its progress.
 func (v *Volumes) writeChunks(part *os.File, queue <-chan chunk, progress func(int64)) error {
-	for n := 1; ; n++ {
+	for count := 1; ; count++ {
 		var stat unix.Stat_t
 		if err := unix.Fstat(int(part.Fd()), &stat); err == nil {
 			progress(stat.Blocks * sectorSize / mebibyte)
@@ -113,7 +113,7 @@ func (v *Volumes) writeChunks(part *os.File, queue <-chan chunk, progress func(i
 		if err := v.writeChunk(part, next); err != nil {
 			return err
 		}
-		if n%chunksPerSync == 0 {
+		if count%chunksPerSync == 0 {
 			if err := part.Sync(); err != nil {
 				return err
 			}

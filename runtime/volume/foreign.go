@@ -142,8 +142,8 @@ func checkSuperblock(image *os.File) error {
 
 	// The host may look up its own disks by UUID. A match with a loop device is fine, because volumes use those.
 	const uuidOffset = 0x68
-	id := super.raw[uuidOffset:]
-	link := fmt.Sprintf("%s/%x-%x-%x-%x-%x", uuidLinks, id[:4], id[4:6], id[6:8], id[8:10], id[10:16])
+	uuid := super.raw[uuidOffset:]
+	link := fmt.Sprintf("%s/%x-%x-%x-%x-%x", uuidLinks, uuid[:4], uuid[4:6], uuid[6:8], uuid[8:10], uuid[10:16])
 	device, err := os.Readlink(link)
 	if err == nil && !strings.HasPrefix(filepath.Base(device), "loop") {
 		return errors.New("filesystem UUID conflicts with a disk on this node")

@@ -69,11 +69,13 @@ func (d *loopDevice) describeUser() string {
 		return "the filesystem is still mounted"
 	}
 
-	number := fmt.Sprintf(" %d:%d ", unix.Major(stat.Rdev), unix.Minor(stat.Rdev))
+	// A process uses the filesystem if it has the device in its mount table, or has a file open on it.
+	majorMinor := fmt.Sprintf(" %d:%d ", unix.Major(stat.Rdev), unix.Minor(stat.Rdev))
 	processes, _ := filepath.Glob("/proc/[0-9]*")
 	for _, process := range processes {
 		mounts, _ := os.ReadFile(filepath.Join(process, "mountinfo"))
-		if !strings.Contains(string(mounts), number) && !hasOpenFile(process, stat.Rdev) {
+		inUse := strings.Contains(string(mounts), majorMinor) || hasOpenFile(process, stat.Rdev)
+		if !inUse {
 			continue
 		}
 

@@ -81,8 +81,8 @@ func configureLoop(device *loopDevice, image *os.File) error {
 
 // configureLoopLegacy is the fallback for kernels before 5.8, where attaching an image and setting
 // the options are separate steps.
-func configureLoopLegacy(fd, image int, info unix.LoopInfo64) error {
-	if err := unix.IoctlSetInt(fd, unix.LOOP_SET_FD, image); err != nil {
+func configureLoopLegacy(fd, imageFD int, info unix.LoopInfo64) error {
+	if err := unix.IoctlSetInt(fd, unix.LOOP_SET_FD, imageFD); err != nil {
 		return err
 	}
 

@@ -39,7 +39,7 @@ func (v *Volumes) mount(ctx context.Context, spec runtime.VolumeSpec) error {
 	}
 	defer image.Close()
 
-	earlier, err := v.findMount(spec.ID)
+	earlierMount, err := v.findMount(spec.ID)
 	if err != nil {
 		return err
 	}
@@ -48,7 +48,7 @@ func (v *Volumes) mount(ctx context.Context, spec runtime.VolumeSpec) error {
 	if err == nil {
 		return nil
 	}
-	if earlier != nil {
+	if earlierMount != nil {
 		return err // a container may be using the earlier mount
 	}
 

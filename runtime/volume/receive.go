@@ -67,7 +67,8 @@ func (v *Volumes) Receive(
 	ctx context.Context, spec runtime.VolumeSpec, stream io.Reader, progress func(mib int64),
 ) error {
 	return v.withPart(ctx, spec.ID, func() error {
-		base, listed := v.listed.LoadAndDelete(spec.ID)
+		// base lists the chunks that the part already has. Use the list that ListReceived saved, if there is one.
+		base, cached := v.listed.LoadAndDelete(spec.ID)
 
 		_, err := v.images.Lstat(spec.ID + imageSuffix)
 		if err == nil {
@@ -77,7 +78,7 @@ func (v *Volumes) Receive(
 			return err
 		}
 
-		if !listed {
+		if !cached {
 			base, err = v.listPart(ctx, spec.ID)
 			if err != nil {
 				return err

@@ -34,9 +34,10 @@ func (v *Volumes) Send(
 	defer v.sends.CompareAndDelete(id, &cancel) // unregister, unless a newer Send has replaced this one
 
 	// Wait until the volume can be sent, and then register this Send in place of any earlier one.
+	canPause := pause != nil
 	var mounted bool
 	register := func() (err error) {
-		mounted, err = v.checkSendable(ctx, id, pause != nil)
+		mounted, err = v.checkSendable(ctx, id, canPause)
 		if err != nil {
 			return err
 		}

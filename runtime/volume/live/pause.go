@@ -45,14 +45,17 @@ func (t *transfer) readRest(ctx context.Context) error {
 	}
 	defer t.memory.Release(1)
 
-	// Keep the buffer off the Go heap, where it would let the same amount of garbage pile up between collections.
-	memory, err := unix.Mmap(-1, 0, maxHeld*chunks.Size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)
+	// Allocate outside the Go heap. The collector paces itself by the heap's size, so a large buffer there would let
+	// just as much garbage pile up between collections.
+	buffer, err := unix.Mmap(-1, 0, maxHeld*chunks.Size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)
 	if err != nil {
 		return fmt.Errorf("allocate backup buffer: %w", err)
 	}
-	defer func() { _ = unix.Munmap(memory) }() // fails only for a bad address
+	defer func() { _ = unix.Munmap(buffer) }() // fails only for a bad address
 
-	held := &heldChunks{data: map[int64][]byte{}, free: memory}
+	held := &heldChunks{data: map[int64][]byte{}, free: buffer}
+
+	// holdRest runs during the pause, and calls holdDue until no chunks are due.
 	holdDue := func(context.Context) error { return t.holdDue(held) }
 	holdRest := func(ctx context.Context) error { return t.readUntilUnchanged(ctx, holdDue) }
 

@@ -201,7 +201,8 @@ func (t *transfer) freeStage() error {
 		return errNoStaging
 	}
 
-	return t.sendStaged(func(index int64) bool { return t.due[index] == 0 })
+	unchanged := func(index int64) bool { return t.due[index] == 0 }
+	return t.sendStaged(unchanged)
 }
 
 // readDue passes the due chunks to put. A chunk stays due unless put succeeds.
