@@ -22,8 +22,8 @@ import (
 )
 
 const (
-	bucketTimeout  = 2 * time.Minute // per object or page of a listing, including retries
-	bucketAttempts = 4
+	bucketTimeout  = 2 * time.Minute // per object or page of a listing, including the S3 client's own retries
+	bucketAttempts = 4               // how many times the S3 client tries each request
 )
 
 // BucketTransport is shared by all Buckets, so a Bucket doesn't need to be closed. Tests that run in simulated time
@@ -43,7 +43,7 @@ var BucketTransport http.RoundTripper = &http.Transport{
 // Bucket is a model.ObjectStore in an S3 bucket. It is safe for concurrent use.
 type Bucket struct {
 	client *minio.Client
-	link   *bucketLink
+	link   *bucketLink // limits concurrent transfers, and retries them after a network outage
 	url    string
 	name   string
 	prefix string // ends with a slash unless it's empty
@@ -134,6 +134,7 @@ func (b *Bucket) List(ctx context.Context, folder string, visit func(name string
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 
+	// The timeout restarts after each object, so only a listing that stalls is canceled.
 	timeout := time.AfterFunc(bucketTimeout, func() { cancel(context.DeadlineExceeded) })
 	defer timeout.Stop()
 
@@ -146,7 +147,7 @@ func (b *Bucket) List(ctx context.Context, folder string, visit func(name string
 		}
 
 		name := strings.TrimPrefix(object.Key, b.prefix)
-		if checkNames(name) == nil {
+		if checkNames(name) == nil { // skip objects with names that Put wouldn't accept
 			if err := visit(name, object.Size); err != nil {
 				return err
 			}
@@ -154,7 +155,7 @@ func (b *Bucket) List(ctx context.Context, folder string, visit func(name string
 		timeout.Reset(bucketTimeout)
 	}
 
-	// To the caller of minio, a canceled listing looks the same as a complete one.
+	// The minio client ends a canceled listing without an error, so check whether this one was cut short.
 	return b.explainError("list", context.Cause(ctx))
 }
 

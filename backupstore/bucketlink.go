@@ -15,24 +15,26 @@ import (
 )
 
 // S3 can't resume a transfer, so an outage wastes every request in flight. The number of concurrent requests therefore
-// adapts to the link, so that transferring one chunk takes between fastTransfer and slowTransfer.
+// adapts to the network, so that transferring one chunk (1 MiB) takes between fastTransfer and slowTransfer.
 const (
 	fastTransfer = 500 * time.Millisecond
 	slowTransfer = 1500 * time.Millisecond
 
-	// Requests for objects below smallObject bytes measure latency rather than bandwidth.
+	// smallObject is the size in bytes below which a request's duration measures latency rather than bandwidth.
 	smallObject = 32 << 10
-	maxLatency  = time.Second
+	// maxLatency caps the estimate of the latency.
+	maxLatency = time.Second
 )
 
-// bucketLink throttles and retries a Bucket's requests, so that they get through a slow or flapping link.
+// bucketLink throttles and retries a Bucket's requests, so that they get through a slow or flapping network link. Each
+// request in flight occupies a slot. There is one slot at first, and there are never more than parallelRequests.
 type bucketLink struct {
-	progress resume.Progress
-	slots    chan struct{} // holds one token per free slot
+	progress resume.Progress // tracks when the server last responded
+	slots    chan struct{}   // holds one token per free slot
 
 	mu      sync.Mutex
-	limit   int // total number of slots, free or in use
-	latency time.Duration
+	limit   int           // total number of slots, free or in use
+	latency time.Duration // duration of the fastest request for a small object, or 0 before the first one
 }
 
 func newBucketLink() *bucketLink {
@@ -62,8 +64,8 @@ func (l *bucketLink) do(ctx context.Context, request func(context.Context) (int,
 	}
 }
 
-// shouldRetry reports whether a request that returned err should be retried, and if so, waits until it's time to.
-// Any response from the server counts as progress and isn't retried.
+// shouldRetry reports whether a request that returned err should be retried. If so, it pauses before returning. Only
+// network failures are retried. Any response from the server, even an error, shows that the link works.
 func (l *bucketLink) shouldRetry(ctx context.Context, err error) bool {
 	if err == nil || minio.ToErrorResponse(err).StatusCode != 0 {
 		l.progress.Note()
@@ -77,22 +79,24 @@ func (l *bucketLink) shouldRetry(ctx context.Context, err error) bool {
 	return l.progress.AwaitRetry(ctx)
 }
 
-// release frees a request's slot, and adjusts the number of slots based on how long the request took.
+// release frees a request's slot, and adjusts the number of slots based on how long the request took. size is the
+// number of bytes that it transferred.
 func (l *bucketLink) release(took time.Duration, size int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
 	transfer := took - l.latency
-	fast := transfer < fastTransfer*time.Duration(size)/chunks.Size
+	fast := transfer < fastTransfer*time.Duration(size)/chunks.Size // the threshold scales with the object's size
 
 	switch {
 	case size < smallObject:
+		// A small object says nothing about bandwidth, so only update the latency.
 		if l.latency == 0 {
 			l.latency = took
 		}
 		l.latency = min(l.latency, took, maxLatency)
 	case transfer > slowTransfer && l.limit > 1:
-		// Drop the slot instead of handing it back.
+		// The link is overloaded, so drop the slot instead of handing it back.
 		l.limit--
 		return
 	case fast && l.limit < parallelRequests && len(l.slots) == 0:

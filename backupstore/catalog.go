@@ -20,7 +20,7 @@ type Catalog[T any] struct {
 	Unreadable []error
 }
 
-// StoredBackup is a complete backup in a store.
+// StoredBackup is a complete backup of a volume in a store.
 type StoredBackup struct {
 	Volume string
 	Ref
@@ -57,7 +57,7 @@ func FindBackups(ctx context.Context, store model.ObjectStore, keys Keys) (Catal
 	return found, err
 }
 
-// FindOutputs returns all stored outputs, sorted by workspace, name and time.
+// FindOutputs returns all stored outputs (logs, results, uploads and blobs), sorted by workspace, name and time.
 func FindOutputs(ctx context.Context, store model.ObjectStore, keys Keys) (Catalog[*Output], error) {
 	folder := OpenOutputs(store, keys)
 	found, err := readCatalog(ctx, store, outputsFolder, "*/*/"+streamHead, func(name string) (*Output, error) {
@@ -75,7 +75,8 @@ func FindOutputs(ctx context.Context, store model.ObjectStore, keys Keys) (Catal
 	return found, err
 }
 
-// FindSnapshots returns the snapshots of all clusters, oldest first.
+// FindSnapshots returns the state snapshots of all clusters, oldest first, with the snapshots of each series together.
+// A series is the snapshots that one cluster took between two restores.
 func FindSnapshots(ctx context.Context, store model.ObjectStore, keys Keys) (Catalog[Snapshot], error) {
 	folder := OpenSnapshots(store, keys)
 	found, err := readCatalog(ctx, store, snapshotsFolder, "*/*/"+streamHead, func(name string) (Snapshot, error) {
@@ -105,7 +106,8 @@ func FindSnapshots(ctx context.Context, store model.ObjectStore, keys Keys) (Cat
 	return found, err
 }
 
-// readCatalog calls read for each object in folder whose relative name matches pattern, and collects the results.
+// readCatalog calls read for each object in folder whose relative name matches pattern, and collects the results. The
+// callers' patterns match heads. A head is the object that describes a backup, and is written once that is complete.
 func readCatalog[T any](
 	ctx context.Context, store model.ObjectStore, folder, pattern string, read func(name string) (T, error),
 ) (Catalog[T], error) {

@@ -2,9 +2,13 @@ package backupstore
 
 import "strings"
 
-// backupNumbers maps backup IDs to small integers, which keeps a table of chunks at about 50 MiB per TiB of data.
+// A volume is backed up in 1 MiB chunks. Each chunk is stored once, in the directory of the backup that uploaded it,
+// and later backups refer to it there.
+
+// backupNumbers maps backup IDs to small integers. Tables of chunks hold these numbers instead of the IDs, which keeps
+// their memory use to about 50 MiB per TiB of backed-up data.
 type backupNumbers struct {
-	ids     []string
+	ids     []string // indexed by number
 	numbers map[string]int32
 }
 
@@ -31,6 +35,7 @@ type chunkIndex struct {
 	places  map[objectID]chunkPlace
 }
 
+// chunkPlace is what a chunkIndex knows about one chunk.
 type chunkPlace struct {
 	storedBy int32 // a number from chunkIndex.backups
 	exists   bool
@@ -38,6 +43,7 @@ type chunkPlace struct {
 
 func newChunkIndex() *chunkIndex { return &chunkIndex{places: map[objectID]chunkPlace{}} }
 
+// set adds or updates a chunk. storedBy is the ID of the backup that stored it.
 func (x *chunkIndex) set(id objectID, storedBy string, exists bool) {
 	x.places[id] = chunkPlace{x.backups.numberOf(storedBy), exists}
 }
@@ -52,8 +58,8 @@ func (x *chunkIndex) storedBy(id objectID) string {
 	return ""
 }
 
-// noteListed marks a chunk as existing if a listing found it, not empty, where the index expects it. Pass it to
-// listChunks.
+// noteListed is a callback for Volume.listChunks. It marks a listed chunk as existing, provided that the object isn't
+// empty and was stored by the backup that the index expects.
 func (x *chunkIndex) noteListed(storedBy string, id objectID, bytes int64) error {
 	if bytes > 0 && x.storedBy(id) == storedBy {
 		x.set(id, storedBy, true)

@@ -11,6 +11,9 @@ import (
 	"berth/model"
 )
 
+// Only one cluster at a time may modify a backup bucket. That cluster, the owner, identifies itself by storing a small
+// JSON object in the bucket, called its claim.
+
 const (
 	// claimObject is the object that records which cluster owns the store. It isn't encrypted, so a cluster with a
 	// different key can still tell that the bucket is taken.
@@ -41,8 +44,8 @@ func ReadClaim(ctx context.Context, store model.ObjectStore) (claim model.Bucket
 // ownedStore only modifies a store while this cluster owns it. Otherwise, Put, Delete and Sync return ErrNotOwner.
 type ownedStore struct {
 	model.ObjectStore
-	claim     model.BucketClaim
-	checkedAt atomic.Pointer[time.Time]
+	claim     model.BucketClaim         // this cluster's claim; its ID is empty if the cluster only reads the store
+	checkedAt atomic.Pointer[time.Time] // when the last successful checkClaim started, or nil if there was none
 }
 
 func (s *ownedStore) Put(ctx context.Context, name string, data []byte) error {

@@ -8,6 +8,10 @@ import (
 	"strings"
 )
 
+// The backups of a volume share chunks of data. Each backup has a list of the chunks that it needs, whether it stored
+// them itself or an earlier backup did. A list consists of several objects: a marker that's written when the backup
+// starts, parts that hold the entries, and a head that's written last and names the parts.
+
 const (
 	deleteBatch     = 500     // objects per request
 	maxListObjects  = 1 << 18 // also limits the number of chunk directories
@@ -19,12 +23,12 @@ var maxPrunedChunks = 3 << 19
 
 // Delete removes a backup, complete or not, and returns the space that this call freed. It's safe to call again.
 //
-// A chunk is deleted once the backup that stored it is gone and no other backup's list refers to it. Nothing can start
-// using such a chunk again, because Save only shares chunks that its base refers to, so Delete needs no lock.
+// A chunk is deleted once the backup that stored it is gone and no other backup's list refers to it. Delete needs no
+// lock, because nothing can start using such a chunk again: Save only shares chunks that are in an existing list.
 func (v *Volume) Delete(ctx context.Context, id string) (freedMiB int64, err error) {
 	d := &deletion{Volume: v, id: id}
 
-	// Delete the lists first, so that a recovery never finds a head whose chunks are gone.
+	// Delete the backup's list first, so that a recovery never finds a head whose chunks are gone.
 	if err := d.deleteLists(ctx); err != nil {
 		return toMiB(d.freedBytes), err
 	}
@@ -36,14 +40,15 @@ func (v *Volume) Delete(ctx context.Context, id string) (freedMiB int64, err err
 // deletion is the state of one Delete.
 type deletion struct {
 	*Volume
-	id         string
+	id         string // the backup being deleted
 	backups    backupNumbers
 	garbage    map[storedChunk]int32 // chunks to delete, and their sizes in bytes
 	freedBytes int64
 }
 
+// storedChunk identifies a chunk's object in the store.
 type storedChunk struct {
-	storedBy int32
+	storedBy int32 // the backup that stored the chunk, as a number from deletion.backups
 	id       objectID
 }
 
@@ -52,8 +57,8 @@ var errTooManyChunks = errors.New("too many chunks in the backup store")
 // pruneChunks deletes the unused chunks whose ID starts with a byte in [from, to). If there are too many chunks to hold
 // in memory, it splits the range in half.
 func (d *deletion) pruneChunks(ctx context.Context, from, to int) error {
-	// List the chunks before the lists. Save writes its marker before any chunk, so if we see the chunks of a backup
-	// in progress, we'll also see its marker and keep them.
+	// Find the chunks before looking at the backups' lists. Save writes its marker before any chunk, so if we see the
+	// chunks of a backup in progress, we'll also see its marker and keep them.
 	err := d.findChunks(ctx, from, to)
 	middle := (from + to) / 2
 	if errors.Is(err, errTooManyChunks) && middle > from {
@@ -104,7 +109,7 @@ func (d *deletion) spareUsedChunks(ctx context.Context) error {
 	}
 	delete(others, d.id)
 
-	// Keep everything that a remaining backup stored itself, because it may still be in progress.
+	// Keep every chunk that a remaining backup stored itself, because that backup may still be in progress.
 	d.spareFolders(func(storedBy string) bool { return others[storedBy] != nil })
 
 	for other, names := range others {
@@ -114,8 +119,8 @@ func (d *deletion) spareUsedChunks(ctx context.Context) error {
 
 		err := d.spareNamedChunks(ctx, other, names)
 		if errors.Is(err, ErrDamaged) {
-			// A damaged list may be repaired, so keep every chunk it could refer to until it's deleted. A backup
-			// only shares chunks with backups that have smaller IDs.
+			// A damaged list may be repaired later, so keep every chunk that it could refer to. A backup only
+			// reuses chunks from backups with smaller IDs.
 			d.spareFolders(func(storedBy string) bool { return storedBy < other })
 			continue
 		}
@@ -158,6 +163,7 @@ func (d *deletion) spareFolders(keep func(storedBy string) bool) {
 	maps.DeleteFunc(d.garbage, func(c storedChunk, _ int32) bool { return keep(d.backups.ids[c.storedBy]) })
 }
 
+// deleteGarbage deletes the chunks in d.garbage from the store, in batches.
 func (d *deletion) deleteGarbage(ctx context.Context) error {
 	var names []string
 	for c, bytes := range d.garbage {

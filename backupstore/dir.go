@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	// maxReserveBytes is the space that a Dir leaves free. On a small disk, it leaves a fifth of the disk instead.
-	// That's more than a node needs in order to accept runs (see agent/hostcheck).
+	// maxReserveBytes is the disk space that a Dir leaves free, so that backups can't keep the node from accepting
+	// workloads (see agent/hostcheck). A Dir leaves a fifth of the disk free instead, if that is less.
 	maxReserveBytes = 4 << 30
 
 	// A draft is the temporary file that Put writes and then renames.
@@ -37,12 +37,12 @@ const (
 // Dir is a model.ObjectStore with a file for each object. It is safe for concurrent use.
 type Dir struct {
 	root   string
-	statfs func(string, *unix.Statfs_t) error
+	statfs func(string, *unix.Statfs_t) error // unix.Statfs, except in tests
 
-	findFolders sync.Once
-	size        disktally.Tally // covers the directories that contain objects
+	findFolders sync.Once       // registers the existing directories with size, on the first call to Bytes
+	size        disktally.Tally // total size of the directories that contain objects
 
-	mu       sync.Mutex      // also keeps Delete from removing a directory that Put is about to use
+	mu       sync.Mutex      // guards unsynced, and keeps Delete from removing a directory that Put is about to use
 	unsynced map[string]bool // directories with new entries since the last Sync
 }
 
@@ -59,7 +59,8 @@ func (d *Dir) Bytes() int64 {
 	return d.size.Bytes()
 }
 
-// addFolders registers every directory below folder that contains files with d.size. It skips what it can't read.
+// addFolders walks the tree at folder, and registers each directory that contains files with d.size. It skips
+// directories that it can't read.
 func (d *Dir) addFolders(folder string) {
 	dir, err := os.Open(folder)
 	if err != nil {
@@ -93,7 +94,8 @@ func (d *Dir) Put(ctx context.Context, name string, data []byte) error {
 		return err
 	}
 
-	// The claim may use the reserve, because a new owner can't delete anything until the claim is written.
+	// The claim (the object that names the cluster that owns the store) is written even if the disk is nearly full,
+	// because a new owner can't delete anything until its claim is in place.
 	if name != claimObject {
 		if err := d.checkSpace(int64(len(data))); err != nil {
 			return err
@@ -116,7 +118,7 @@ func (d *Dir) Put(ctx context.Context, name string, data []byte) error {
 	return err
 }
 
-// checkSpace returns an error if writing needed bytes would cut into the disk's reserve.
+// checkSpace returns an error if writing needed bytes would leave too little free space. See maxReserveBytes.
 func (d *Dir) checkSpace(needed int64) error {
 	var disk unix.Statfs_t
 	if err := d.statfs(d.root, &disk); err != nil {
@@ -141,7 +143,7 @@ func (d *Dir) renameDraft(draft, name string) error {
 		folder = path.Dir(folder)
 		d.unsynced[folder] = true
 	}
-	d.unsynced[".."] = true // the root may be new too
+	d.unsynced[".."] = true // the root's parent, because the root may be new too
 	defer d.size.Changed(d.pathOf(path.Dir(name)))
 
 	// Retry, because another Dir with the same root, perhaps on another server, may remove the new directory while
@@ -159,7 +161,7 @@ func (d *Dir) renameDraft(draft, name string) error {
 	return err
 }
 
-// Sync makes the names of the objects durable.
+// Sync flushes the directories that Put has changed, so that new objects survive a power failure.
 func (d *Dir) Sync(context.Context) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()

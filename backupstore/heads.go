@@ -7,10 +7,11 @@ import (
 	"berth/model"
 )
 
-// maxHeads limits the memory of ListHeads.
+// maxHeads is the most backups that ListHeads accepts, which limits its memory use.
 const maxHeads = 1 << 21
 
-// Head identifies a complete backup of any kind that was found by listing a store.
+// Head identifies a complete backup in a store by its head: the object that describes the backup and is written last.
+// The backup holds either a volume or an output (a log, results, an upload or a blob).
 type Head struct {
 	ID, Name string // same as Backup.ID and Backup.Head
 	Bytes    int64  // space used by the backup's own objects
@@ -59,12 +60,13 @@ func ListHeads(ctx context.Context, store model.ObjectStore) (heads []Head, err 
 	return heads, nil
 }
 
-// Read returns the record that was saved in the head, and fills in the fields of b that only the store knows.
+// Read reads the head object, and fills in the fields of b that only the store knows. It returns the opaque Record
+// that the backup was saved with, which a cluster uses to adopt the backup during a recovery.
 func (h Head) Read(
 	ctx context.Context, store model.ObjectStore, keys Keys, b *model.Backup,
 ) (record []byte, err error) {
 	b.Head = h.Name
-	b.StoredMiB = h.Bytes >> 20
+	b.StoredMiB = h.Bytes >> 20 // rounded down for an output; a volume's size is rounded up below
 
 	if h.volume == "" {
 		stream, err := OpenOutputs(store, keys).Open(ctx, h.ID, h.Name)

@@ -21,8 +21,9 @@ const (
 // openCalls counts the calls in progress. It's global because every backup attempt opens its own store.
 var openCalls atomic.Int64
 
-// UnlessHung returns the result of call, which uses the backup directory dir. It returns early if ctx is done, or with
-// CodeUnavailable after two minutes. call then keeps running, so the caller must not read anything that it writes.
+// UnlessHung runs call, which accesses the backup directory dir, and returns its result. It gives up early if ctx is
+// done, or with CodeUnavailable after hangTimeout (two minutes). In both cases call keeps running in the background,
+// so the caller must not read any variable that call writes.
 func UnlessHung(ctx context.Context, dir string, call func() error) error {
 	done, err := startCall(dir, call)
 	if err != nil {

@@ -10,7 +10,9 @@ import (
 	"berth/internal/chunks"
 )
 
-// Load writes a chunk stream that turns the receiver's disk, described by base, into the backup. It modifies base.
+// Load restores a volume from the backup ref. base lists the checksums of the 1 MiB chunks that are already on the
+// receiver's disk, and Load writes only the chunks that differ to stream, in the format of package chunks. It
+// modifies base.
 func (v *Volume) Load(ctx context.Context, ref Ref, base *chunks.List, stream io.Writer) error {
 	h, err := v.readHead(ctx, ref)
 	if err != nil {
@@ -22,8 +24,8 @@ func (v *Volume) Load(ctx context.Context, ref Ref, base *chunks.List, stream io
 		return err
 	}
 
-	// Send the chunks that differ from the receiver's.
-	hasData := make([]bool, h.SizeMiB)
+	// Send the chunks that differ from the receiver's, and note which positions in the backup hold data.
+	hasData := make([]bool, h.SizeMiB) // indexed by chunk
 	isNeeded := func(e entry) bool {
 		hasData[e.index] = true
 		return base.Get(e.index) != e.sum
@@ -44,7 +46,7 @@ func (v *Volume) Load(ctx context.Context, ref Ref, base *chunks.List, stream io
 	return out.Finish()
 }
 
-// Extract writes a backup into an empty file, and leaves holes for the chunks of zeros.
+// Extract writes a backup to image, which must be an empty file. Chunks that are all zeros become holes.
 func (v *Volume) Extract(ctx context.Context, ref Ref, image *os.File) error {
 	h, err := v.readHead(ctx, ref)
 	if err != nil {
@@ -76,7 +78,7 @@ func (v *Volume) readChunks(
 	isNeeded func(entry) bool, visit func(int64, chunks.Sum, []byte) error,
 ) error {
 	ctx, cancel := context.WithCancel(ctx)
-	var queue []*download
+	var queue []*download // started but not yet visited, oldest first
 	defer func() {
 		cancel()
 		for _, d := range queue {
@@ -118,9 +120,11 @@ func (v *Volume) readChunks(
 // checkedChunks is the number of chunks that Check reads.
 const checkedChunks = 16
 
-// Check reads the list of a backup, makes sure that all its chunks exist, and reads a few random ones.
+// Check verifies a backup without downloading all of it. It reads the backup's list of chunks, makes sure that they all
+// exist, and reads a few random ones.
 func (v *Volume) Check(ctx context.Context, ref Ref) error {
 	index := newChunkIndex()
+	// Each chunk starts out as missing, until the listing below finds it.
 	h, err := v.readList(ctx, ref, func(e entry) { index.set(e.id, e.storedBy, false) })
 	if err != nil {
 		return err
@@ -129,11 +133,11 @@ func (v *Volume) Check(ctx context.Context, ref Ref) error {
 		return err
 	}
 
-	// Pick a uniform sample of checkedChunks chunks in one pass.
+	// Pick a uniform sample in one pass, by choosing each chunk with a probability of wanted/left.
 	wanted := checkedChunks
 	left := len(index.places)
 	for id := range index.places {
-		// Also read any chunk that's missing from the listing, so a faulty listing can't condemn a good backup.
+		// Also read any chunk that's missing from the listing, so that a faulty listing can't fail a good backup.
 		if rand.IntN(left) < wanted || !index.exists(id) {
 			if _, err := v.get(ctx, chunkName(index.storedBy(id), id)); err != nil {
 				return err

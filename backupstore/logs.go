@@ -15,10 +15,11 @@ var newline = []byte("\n")
 // WholeLog is the LogSpec to use when backing up a log. LoadLog expects every line, with timestamps.
 var WholeLog = model.LogSpec{Tail: -1, Timestamps: true}
 
-// LoadLog writes a stored log, filtered and formatted according to spec just as its node would have done.
+// LoadLog writes a stored log to a writer, filtered and formatted according to spec. The result is the same as if the
+// log were read from the node that produced it.
 func (o *Output) LoadLog(ctx context.Context, spec model.LogSpec, to io.Writer) error {
 	filter := &logFilter{to: to, spec: spec}
-	if spec.Tail >= 0 {
+	if spec.Tail >= 0 { // a negative Tail asks for all lines
 		filter.skippedLines = o.Lines - spec.Tail
 	}
 	return o.Load(ctx, filter)
@@ -36,9 +37,10 @@ type logFilter struct {
 	shown  bool
 }
 
+// Write writes the requested parts of p to f.to.
 func (f *logFilter) Write(p []byte) (int, error) {
 	var out []byte
-	for piece := range bytes.Lines(p) {
+	for piece := range bytes.Lines(p) { // the first and last pieces may be partial lines
 		// Collect the timestamp at the start of the line.
 		missing := len(model.LogTimeLayout) - len(f.time)
 		taken := min(missing, len(piece))
@@ -59,8 +61,8 @@ func (f *logFilter) Write(p []byte) (int, error) {
 	return len(p), err
 }
 
-// startLine decides whether to show the current line, once its timestamp is complete. If so, it appends the line
-// number and timestamp to out, as far as the spec asks for them.
+// startLine decides whether to show the current line, once its timestamp is complete. For a line that's shown, it
+// appends the line number and the timestamp to out, each only if the spec asks for it.
 func (f *logFilter) startLine(out []byte) []byte {
 	written, _ := time.Parse(model.LogTimeLayout, string(f.time)) // a line with a damaged time counts as old
 	f.number++

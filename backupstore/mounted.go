@@ -18,6 +18,8 @@ import (
 // A backup directory (backups.dir in berthd.toml) takes the place of the cluster's bucket. It's on a disk or a network
 // share that may not be mounted. In that case its path is an empty directory on the root disk, which berth must not
 // fill up or mistake for a store that has lost its backups.
+//
+// To tell the two apart, berth looks for the claim: the file in the store that names the cluster that owns it.
 
 // CheckMounted returns an error if a backup directory is on the root filesystem, or on the same one as dataDir. The
 // directory doesn't have to exist yet.
@@ -56,8 +58,7 @@ func deviceOf(path string) (uint64, error) {
 	}
 }
 
-// ClaimDirectory tests an unused backup directory, and writes its first claim. Call CheckMounted first. From then on,
-// the claim also shows that the right disk is mounted.
+// ClaimDirectory checks that an unused backup directory works, and writes its first claim. Call CheckMounted first.
 func ClaimDirectory(ctx context.Context, dir string, claim model.BucketClaim) error {
 	store := NewDir(dir)
 	if err := Probe(ctx, store); err != nil {
@@ -82,8 +83,8 @@ func CheckClaimed(dir string) error {
 }
 
 // mountedDir wraps a Dir so that calls fail if the directory hangs, or if its claim is missing because the disk isn't
-// mounted. Put checks the claim first. Reads check afterward, so an unmount during the call can't make objects look
-// lost.
+// mounted. Put checks the claim before it writes. The other methods check it afterward, so that an unmount during the
+// call can't make objects look lost.
 type mountedDir struct{ dir *Dir }
 
 func (m mountedDir) Put(ctx context.Context, name string, data []byte) error {
@@ -165,7 +166,8 @@ func (m mountedDir) Sync(ctx context.Context) error {
 	return UnlessHung(ctx, m.dir.root, func() error { return m.checkAfter(m.dir.Sync(ctx)) })
 }
 
-// checkAfter returns result, or a "not mounted" error if the directory's claim is gone.
+// checkAfter is called with the result of an operation that has just finished. It returns that result, or a "not
+// mounted" error if the directory's claim is gone.
 func (m mountedDir) checkAfter(result error) error {
 	if err := CheckClaimed(m.dir.root); err != nil {
 		return err

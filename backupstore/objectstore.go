@@ -8,6 +8,7 @@ import (
 	"berth/model"
 )
 
+// Limits on object names, in bytes. An element is the part of a name between two slashes.
 const (
 	maxNameLength    = 400
 	maxElementLength = 80
@@ -35,6 +36,7 @@ func clampObjectSize(bytes int64) int64 {
 	return min(max(bytes, 0), model.MaxObjectBytes)
 }
 
+// checkNames returns an error unless each name is a valid object name.
 func checkNames(names ...string) error {
 	for _, name := range names {
 		for element := range strings.SplitSeq(name, "/") {
@@ -46,6 +48,7 @@ func checkNames(names ...string) error {
 	return nil
 }
 
+// checkObject returns an error if an object is too large to store or has an invalid name.
 func checkObject(name string, data []byte) error {
 	if len(data) > model.MaxObjectBytes {
 		return model.Errorf(model.CodeInvalid, "object %.100q is too large: %d bytes (max %d)",
@@ -62,12 +65,11 @@ func notFoundError(name string) error {
 type Cluster interface {
 	Keys
 	Node(id string) (model.NodeService, error)
-	Open(model.SealedSecret) (model.Secret, error)
+	Open(model.SealedSecret) (model.Secret, error) // decrypts a secret
 }
 
-// OpenStore returns the store for backups with the given Backup.Target: a node's store, or the cluster's bucket if
-// target is empty. bucket is nil if the cluster has none. Only the cluster that owns a bucket can modify it. Others get
-// ErrNotOwner.
+// OpenStore returns the store that a backup's Target names. target is a node ID, or empty for the cluster's bucket.
+// bucket is nil if the cluster has none. Only the cluster that owns a bucket can modify it. Others get ErrNotOwner.
 func OpenStore(cluster Cluster, bucket *model.Bucket, target string) (model.ObjectStore, error) {
 	if bucket != nil && target == "" && bucket.IsDirectory() {
 		return &ownedStore{ObjectStore: mountedDir{NewDir(bucket.URL)}, claim: bucket.Claim}, nil
@@ -105,6 +107,7 @@ func Probe(ctx context.Context, store model.ObjectStore) error {
 	return deleteErr
 }
 
+// readProbe checks that the object that Probe wrote can be read and listed. The object's content is its own name.
 func readProbe(ctx context.Context, store model.ObjectStore, name string) error {
 	data, err := store.Get(ctx, name)
 	if err != nil && model.CodeOf(err) != model.CodeNotFound {

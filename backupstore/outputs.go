@@ -24,8 +24,10 @@ const (
 	maxOutputObjects = 1 << 21 // per backup
 )
 
-// Outputs holds the backups that are stored as streams: logs, results, uploads and blobs. It is safe for concurrent
-// use, even by several servers, because each Save writes to a new directory.
+// Outputs holds the backups that are stored as byte streams: logs, results, uploads and blobs. A stream is split into
+// numbered parts, followed by a head object that describes the stream and marks it as complete.
+//
+// Outputs is safe for concurrent use, even by several servers, because each Save writes to a new directory.
 type Outputs struct{ *sealedFolder }
 
 // OpenOutputs returns the outputs in a store. It doesn't contact the store.
@@ -33,7 +35,8 @@ func OpenOutputs(store model.ObjectStore, keys Keys) *Outputs {
 	return &Outputs{newSealedFolder(store, keys, outputsFolder)}
 }
 
-// OutputDescription lets a person find an output without the cluster. For a log, it also holds the run's metrics.
+// OutputDescription is stored with an output, so that a person can identify it even if the cluster is lost. For a log,
+// it also holds the run's metrics.
 type OutputDescription struct {
 	Kind      model.SubjectKind   `json:"kind"`
 	Of        string              `json:"of"`        // ID of what was backed up
@@ -56,16 +59,16 @@ type Output struct {
 
 	ID     string `json:"-"` // same as Backup.ID
 	store  *Outputs
-	folder string
+	folder string // holds the parts and the head; relative to store
 }
 
 // OutputRequest describes an output to back up.
 type OutputRequest struct {
 	ID string
 	OutputDescription
-	MaxMiB       int64 // limit before compression
-	MaxStoredMiB int64 // limit on the space used in the store
-	Send         func(io.Writer) error
+	MaxMiB       int64                 // limit before compression
+	MaxStoredMiB int64                 // limit on the space used in the store
+	Send         func(io.Writer) error // writes the content to back up
 }
 
 // StoredOutput describes the data of a complete backup.
@@ -82,8 +85,8 @@ type outputSaver struct {
 	OutputRequest
 	head        *Output
 	storedBytes int64
-	midLine     bool
-	putErr      error // kept separately, because Send may return it as an error of its own
+	midLine     bool  // the last part of a log didn't end with a newline
+	putErr      error // the error from storing a part, which takes precedence over Send's
 }
 
 // Save writes a durable backup. It stores nothing if the stream is empty and there are no metrics. If it fails, it
@@ -105,7 +108,7 @@ func (o *Outputs) Save(ctx context.Context, request OutputRequest) (StoredOutput
 	})
 	head.Parts = parts
 	if parts == 0 && (err != nil || request.Metrics == nil) {
-		return StoredOutput{}, err
+		return StoredOutput{}, err // nothing was stored, so there's nothing to clean up
 	}
 
 	if s.putErr != nil {
@@ -123,9 +126,10 @@ func (o *Outputs) Save(ctx context.Context, request OutputRequest) (StoredOutput
 	return StoredOutput{Folder: name, MiB: s.storedBytes >> 20}, nil
 }
 
+// putPart stores the next part of the stream, and updates the byte and line counts in the head.
 func (s *outputSaver) putPart(ctx context.Context, name string, part []byte) error {
 	s.head.Bytes += int64(len(part))
-	maxMiB := min(s.MaxMiB, maxOutputObjects/4)
+	maxMiB := min(s.MaxMiB, maxOutputObjects/4) // a part is 1 MiB, so this stays well below the object limit
 	if s.head.Bytes>>20 > maxMiB {
 		return model.Errorf(model.CodeConflict, "can't back up %s: too large (at least %s)",
 			s.Kind, words.Bytes(s.head.Bytes))
@@ -138,6 +142,7 @@ func (s *outputSaver) putPart(ctx context.Context, name string, part []byte) err
 	return s.put(ctx, name, part)
 }
 
+// put compresses, encrypts and stores an object, unless that would exceed MaxStoredMiB.
 func (s *outputSaver) put(ctx context.Context, name string, data []byte) error {
 	folder := s.head.store
 	object := folder.seal(name, data)
@@ -155,6 +160,7 @@ func (s *outputSaver) putHead(ctx context.Context) error {
 		s.head.Lines++
 	}
 
+	// The metrics are what can make a head too large, or impossible to encode.
 	data, err := json.Marshal(s.head)
 	if err != nil || len(data) > chunks.Size {
 		return errors.New("invalid metrics summary")
@@ -174,7 +180,7 @@ func (s *outputSaver) putHead(ctx context.Context) error {
 	return err
 }
 
-// Open reads the head of a complete backup. folder is StoredOutput.Folder.
+// Open reads the head of a complete backup. folder is StoredOutput.Folder. The result is never nil, even on error.
 func (o *Outputs) Open(ctx context.Context, id, folder string) (*Output, error) {
 	head := &Output{ID: id, store: o, folder: id + "/" + folder}
 	data, err := o.get(ctx, head.folder+"/"+streamHead)
@@ -242,7 +248,7 @@ func (o *Output) Check(ctx context.Context) error {
 		return nil
 	}
 
-	// Also read any part that's missing from the listing, so a faulty listing can't condemn a good backup.
+	// Read the sample, and any part that's missing from the listing, so that a faulty listing can't fail a good backup.
 	sample := mathrand.IntN(o.Parts)
 	for number := range o.Parts {
 		if number != sample && listed[number] {

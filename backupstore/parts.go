@@ -8,15 +8,18 @@ import (
 	"berth/internal/chunks"
 )
 
-// Snapshots and outputs are streams, stored as the objects DIR/part-0, DIR/part-1, and so on. DIR/head is written last.
+// Snapshots and outputs are byte streams, stored as the objects DIR/part-0, DIR/part-1, and so on.
+
+// streamHead is the name of the object in DIR that describes the stream. It's written last.
 const streamHead = "head"
 
+// streamPart returns the object name of one part of the stream in folder.
 func streamPart(folder string, number int) string {
 	return folder + "/" + partPrefix + strconv.Itoa(number)
 }
 
 // writeParts splits the stream that write produces into parts, and calls put for each. Every part but the last is
-// chunks.Size bytes long. It returns the number of parts, including one that failed.
+// chunks.Size bytes long. It returns the number of calls to put, including one that failed.
 func writeParts(
 	folder string, write func(io.Writer) error, put func(name string, part []byte) error,
 ) (count int, err error) {

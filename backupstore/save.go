@@ -18,6 +18,11 @@ import (
 	"berth/model"
 )
 
+// Save backs up a volume incrementally, in 1 MiB chunks. It tells the sender (the node that has the volume) which
+// chunks the store already holds, and the sender replies with a stream of records, one for each chunk that differs.
+// Save uploads those chunks, and then writes the backup's list, which says where every chunk of the volume is stored.
+// The list's last object, the head, marks the backup as complete.
+
 // SaveRequest describes a volume backup to write.
 type SaveRequest struct {
 	ID string
@@ -29,25 +34,27 @@ type SaveRequest struct {
 	Description
 	MaxStoredMiB int64
 
-	// Received is optional. Pass the same list to every attempt at a backup, so that the sender can skip what earlier
-	// attempts stored.
+	// Received, if set, collects the checksums of the chunks that arrive. Pass the same value to every attempt at a
+	// backup, so that the sender can skip what earlier attempts stored.
 	Received *chunks.List
 
-	// Send works like DiskService.SendDisk, and must return when ctx is done. Save returns its error unchanged.
+	// Send is the sender. Like model.DiskService.SendDisk, it reads the checksums of the stored chunks from base, and
+	// writes the changes to stream. It must return when ctx is done. Save returns Send's error unchanged.
 	Send func(ctx context.Context, base io.Reader, stream io.Writer) error
 }
 
 // Saved describes a backup that Save has completed.
 type Saved struct {
-	Sum                string
+	Sum string // checksum of the head, for use in a Ref
+	// DataMiB is the size of the volume's nonzero chunks. StoredMiB is the space that this backup added to the store.
 	DataMiB, StoredMiB int64
 	// Age is how long ago the volume's content was captured.
 	Age time.Duration
 }
 
 const (
-	maxRecordsPerChunk = 16      // a disk that's in use is sent in several rounds
-	maxKeepAliveBytes  = 4 << 20 // allowed between two records
+	maxRecordsPerChunk = 16      // a disk that's in use is sent in several rounds, so a chunk can arrive repeatedly
+	maxKeepAliveBytes  = 4 << 20 // how much keepalive data the sender may write between two records
 )
 
 // NoSpaceError reports that a backup exceeded its space limit. The value is the limit in MiB.
@@ -61,9 +68,9 @@ func (e NoSpaceError) Error() string {
 type saver struct {
 	volume *Volume
 	SaveRequest
-	sums        *chunks.List
-	index       *chunkIndex
-	ownChunks   int64
+	sums        *chunks.List // the checksum at each position of the volume, updated as records arrive
+	index       *chunkIndex  // where each chunk is stored
+	ownChunks   int64        // number of chunks that this backup stored itself
 	storedBytes atomic.Int64
 	capturedAt  time.Time
 }
@@ -76,6 +83,7 @@ func (v *Volume) Save(ctx context.Context, request SaveRequest) (Saved, error) {
 		return Saved{}, err
 	}
 
+	// Apply what earlier attempts received on top of the base.
 	if s.Received == nil {
 		s.Received = &chunks.List{}
 	}
@@ -102,9 +110,10 @@ func (s *saver) readBase(ctx context.Context) error {
 	}
 
 	_, err := s.volume.readList(ctx, s.Base, func(e entry) {
-		if e.storedBy < s.ID { // Delete relies on this order if a list is damaged
+		// Only reuse chunks from backups with smaller IDs. Delete relies on that when it can't read a list.
+		if e.storedBy < s.ID {
 			s.sums.Set(e.index, e.sum)
-			s.index.set(e.id, e.storedBy, false)
+			s.index.set(e.id, e.storedBy, false) // findStoredChunks checks whether it exists
 		}
 	})
 	if err != nil && model.CodeOf(err) != model.CodeUnavailable {
@@ -116,8 +125,9 @@ func (s *saver) readBase(ctx context.Context) error {
 	return err
 }
 
-// findStoredChunks adds the chunks of earlier attempts to the index, and removes missing chunks from the base.
-// Chunks written with an older key have different names and count as missing, so a backup never depends on two keys.
+// findStoredChunks lists the store to learn which chunks exist, including those that earlier attempts uploaded. It
+// clears the checksums of missing chunks in s.sums, so that the sender sends them again. Chunks written with an older
+// key have different names and count as missing, so a backup never depends on two keys.
 func (s *saver) findStoredChunks(ctx context.Context) error {
 	limit := maxChunksOfVolume(s.SizeMiB)
 	err := s.volume.listChunks(ctx, limit, func(storedBy string, id objectID, bytes int64) error {
@@ -167,6 +177,7 @@ func (s *saver) receiveDisk(ctx context.Context) error {
 		return streamWriter.Close()
 	})
 
+	// Read the sender's stream and upload its chunks.
 	group.Go(func() error {
 		limited := &io.LimitedReader{R: stream, N: maxKeepAliveBytes}
 		reader, err := chunks.NewReader(limited, s.sums, s.SizeMiB)
@@ -186,13 +197,15 @@ func (s *saver) receiveDisk(ctx context.Context) error {
 	return group.Wait()
 }
 
-// storeRecords reads the whole stream, and starts an upload in the uploads group for each new chunk.
+// storeRecords reads the whole stream, and starts an upload in the uploads group for each new chunk. limited is the
+// source that reader reads from. Its limit is reset for each record, so that a sender can't send keepalives forever.
 func (s *saver) storeRecords(
 	ctx context.Context, uploads *errgroup.Group, reader *chunks.Reader, limited *io.LimitedReader,
 ) error {
-	s.SizeMiB = reader.Chunks
+	s.SizeMiB = reader.Chunks // the volume's actual size; the request only gave an upper limit
 
-	// Write the marker before any chunk, so that a concurrent Delete knows to keep this backup's chunks.
+	// Write the marker object before any chunk. It tells a concurrent Delete that this backup is in progress, so that
+	// its chunks are kept.
 	if err := s.put(ctx, listName(s.ID, markerName), []byte(markerName)); err != nil {
 		return err
 	}
@@ -233,6 +246,7 @@ func (s *saver) storeRecords(
 	return fmt.Errorf("volume stream has no end marker: %w", chunks.ErrInvalid)
 }
 
+// put compresses, encrypts and stores an object, unless that would exceed MaxStoredMiB.
 func (s *saver) put(ctx context.Context, name string, data []byte) error {
 	object := s.volume.seal(name, data)
 
@@ -254,6 +268,7 @@ func (s *saver) confirmChunks(ctx context.Context) error {
 		return err
 	}
 
+	// If the marker is gone, a concurrent Delete no longer knows to keep this backup's chunks.
 	_, err := s.volume.get(ctx, listName(s.ID, markerName))
 	lost := errors.Is(err, ErrDamaged)
 	for _, sum := range s.sums.All() {

@@ -25,10 +25,11 @@ var ErrDamaged = errors.New("backup data is corrupt")
 type Keys = keyset.Source
 
 const (
-	parallelRequests = 8
-	parallelCoders   = 4
+	parallelRequests = 8 // concurrent transfers to or from a store
+	parallelCoders   = 4 // concurrent zstd compressions or decompressions
 	maxListingTime   = 2 * time.Hour
 
+	// These labels, followed by a directory's name, are the inputs for deriving that directory's keys.
 	namesPurpose   = "storage: names of "
 	objectsPurpose = "storage: objects of "
 )
@@ -37,9 +38,9 @@ const (
 // directory. Its methods take names relative to the directory, and are safe for concurrent use.
 type sealedFolder struct {
 	store   model.ObjectStore
-	prefix  string // ends with a slash
-	names   keyset.Set
-	objects keyset.Set
+	prefix  string     // ends with a slash
+	names   keyset.Set // keys for deriving object IDs from checksums
+	objects keyset.Set // keys for encrypting objects
 	encoder *zstd.Encoder
 	decoder *zstd.Decoder
 }
@@ -76,6 +77,7 @@ type objectID [16]byte
 
 func (id objectID) String() string { return hex.EncodeToString(id[:]) }
 
+// objectIDOf returns the ID, under nameKey, of the object whose content has the checksum sum.
 func objectIDOf(nameKey keyset.Key, sum chunks.Sum) objectID { return objectID(nameKey.MAC(sum[:])) }
 
 // idOf returns the ID of an object in a new backup, using the newest key. An existing backup may use an older key, so
@@ -134,7 +136,8 @@ func (f *sealedFolder) damageError(name, problem string) error {
 
 var errLongListing = errors.New("backup store listed more objects than expected")
 
-// list calls visit for each object named folder/GROUP/NAME. It fails if the store lists more than limit objects.
+// list calls visit for each object named folder/GROUP/NAME, where GROUP is any subdirectory, such as one backup's. It
+// skips other objects, and fails if the store lists more than limit objects in all.
 func (f *sealedFolder) list(
 	ctx context.Context, folder string, limit int64, visit func(group, name string, bytes int64) error,
 ) error {

@@ -17,13 +17,15 @@ import (
 const (
 	snapshotsFolder = "snapshots"
 
-	// Each series keeps its few newest snapshots, plus the last snapshot of each of several recent hours and days.
-	recentSnapshots = 3
-	snapshotHours   = 6
-	snapshotDays    = 7
+	// Retention, which applies to each series separately.
+	recentSnapshots = 3 // keep this many of the newest snapshots
+	snapshotHours   = 6 // keep the last snapshot of each hour, for this many hours
+	snapshotDays    = 7 // keep the last snapshot of each day, for this many days
 )
 
-// Snapshots holds the snapshots of cluster state in a store.
+// Snapshots holds the snapshots of cluster state in a store. They are grouped into series. Each cluster has its own
+// series, and starts a new one after each restore, so neither a new cluster nor a mistaken restore can displace an
+// existing snapshot.
 type Snapshots struct{ *sealedFolder }
 
 // OpenSnapshots returns the snapshots in a store. It doesn't contact the store.
@@ -31,27 +33,27 @@ func OpenSnapshots(store model.ObjectStore, keys Keys) *Snapshots {
 	return &Snapshots{newSealedFolder(store, keys, snapshotsFolder)}
 }
 
-// Snapshot is the head of a stored snapshot file.
+// Snapshot describes a stored snapshot file. The file is split into parts, and this description is written after them
+// as the head object, so a snapshot that has a head is complete.
 type Snapshot struct {
 	Format int                  `json:"format"`
 	ID     string               `json:"id"`
 	Header model.SnapshotHeader `json:"header"`
 	Parts  int                  `json:"parts"`
 	Target string               `json:"target,omitempty"` // identifies the store, as in model.Backup
-	Claim  string               `json:"claim,omitempty"`  // ID of the writer's claim on the bucket
-	folder string
+	Claim  string               `json:"claim,omitempty"`  // ID of the writing cluster's model.BucketClaim
+	folder string               // SERIES/SNAPSHOT
 }
 
-// Save stores the file that write produces, and then deletes old snapshots of the same series. Each cluster has its own
-// series, and starts a new one after each restore, so neither a new cluster nor a mistaken restore can displace an
-// existing snapshot.
+// Save stores the file that write produces, and then deletes old snapshots of the same series.
 //
 // It returns the snapshot's directory, which can be passed to Has.
 func (s *Snapshots) Save(
 	ctx context.Context, cluster *model.Cluster, target string, header model.SnapshotHeader,
 	write func(io.Writer) error,
 ) (string, error) {
-	since := max(0, cluster.IncarnationSince.Unix()) // negative for the zero time
+	// The incarnation changes with each restore, so it identifies the series.
+	since := max(0, cluster.IncarnationSince.Unix()) // Unix is negative for the zero time
 	series := fmt.Sprintf("%s-%d-%d", cluster.ID, cluster.Incarnation, since)
 	id := strings.ToLower(rand.Text()[:10])
 	name := fmt.Sprintf("%020d-%s-%s", header.Index, header.TakenAt.UTC().Format("20060102-150405"), id)
@@ -102,7 +104,7 @@ func (s *Snapshots) pruneSeries(ctx context.Context, series, newest string) erro
 	parts := map[string][]string{}
 	err := s.list(ctx, series, maxListObjects, func(snapshot, name string, _ int64) error {
 		if snapshot > newest {
-			return nil // a later leader wrote it, and may not be done yet
+			return nil // a later Raft leader wrote this snapshot, and may still be writing it
 		}
 
 		object := s.prefix + path.Join(series, snapshot, name)
@@ -123,8 +125,8 @@ func (s *Snapshots) pruneSeries(ctx context.Context, series, newest string) erro
 	keptDays := map[string]bool{}
 	for i, snapshot := range slices.Backward(complete) {
 		_, taken, _ := strings.Cut(snapshot, "-") // INDEX-YYYYMMDD-HHMMSS-ID
-		day := fmt.Sprintf("%.8s", taken)
-		hour := fmt.Sprintf("%.11s", taken)
+		day := fmt.Sprintf("%.8s", taken)         // YYYYMMDD
+		hour := fmt.Sprintf("%.11s", taken)       // YYYYMMDD-HH
 
 		recent := i >= len(complete)-recentSnapshots
 		hourly := !keptHours[hour] && len(keptHours) < snapshotHours

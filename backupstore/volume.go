@@ -13,6 +13,14 @@ import (
 	"berth/model"
 )
 
+// A volume is backed up in 1 MiB chunks, which its backups share. Each backup has a list of the chunks that it needs.
+// The objects under volumes/VOLUME are:
+//
+//	chunks/BACKUP/ID       a chunk, in the directory of the backup that uploaded it
+//	lists/BACKUP/begun     a marker that's written before the backup's first chunk
+//	lists/BACKUP/part-ID   up to entriesPerPart entries of the list
+//	lists/BACKUP/head-SUM  the head, which names the parts and is written last
+
 const (
 	formatVersion = 1
 
@@ -27,8 +35,8 @@ const (
 )
 
 // Volume holds the backups of one volume in one store. It is safe for concurrent use, even by several servers, on two
-// conditions: a backup must not be deleted while it's the base of a Save, and Delete calls must not overlap, or they
-// may leave unused chunks behind.
+// conditions. First, a backup must not be deleted while a Save is using it as SaveRequest.Base. Second, Delete calls
+// must not overlap, or they may leave unused chunks behind.
 type Volume struct{ *sealedFolder }
 
 // OpenVolume returns the backups of the volume with the given ID (Backup.Volume). It doesn't contact the store.
@@ -36,10 +44,10 @@ func OpenVolume(store model.ObjectStore, keys Keys, id string) *Volume {
 	return &Volume{newSealedFolder(store, keys, volumesFolder+"/"+id)}
 }
 
-// Ref identifies a complete backup by Backup.ID and Backup.Sum.
+// Ref identifies a complete backup by its ID and the checksum of its head.
 type Ref struct{ ID, Sum string }
 
-// Description lets a person find a backup without the cluster.
+// Description is stored with a backup, so that a person can identify it even if the cluster is lost.
 type Description struct {
 	Workspace string             `json:"workspace"` // the workspace's slug
 	Owner     string             `json:"owner"`
@@ -63,16 +71,18 @@ type head struct {
 
 // entry is one line of a backup's chunk list. Chunks that are all zeros have no entry.
 type entry struct {
-	index    int64
+	index    int64 // the chunk's position in the volume
 	sum      chunks.Sum
 	storedBy string   // ID of the backup whose directory holds the chunk
 	id       objectID // set by readEntries
 }
 
+// appendTo appends the entry to part as a line: "INDEX SUM STOREDBY".
 func (e entry) appendTo(part []byte) []byte {
 	return fmt.Appendf(part, "%d %x %s\n", e.index, e.sum[:], e.storedBy)
 }
 
+// parseEntry parses a line written by appendTo.
 func parseEntry(line string) (e entry, ok bool) {
 	index, rest, _ := strings.Cut(strings.TrimSuffix(line, "\n"), " ")
 	sum, storedBy, _ := strings.Cut(rest, " ")
@@ -169,8 +179,8 @@ func (v *Volume) listChunks(
 // use sends some chunks more than once.
 func maxChunksOfBackup(sizeMiB int64) int64 { return 2*sizeMiB + 4096 }
 
-// maxChunksOfVolume returns how many chunks all of a volume's backups may store together. It allows for twice as many
-// backups as the cluster state does.
+// maxChunksOfVolume returns how many chunks all of a volume's backups may store together. The factor is twice the
+// number of backups that the cluster allows a volume to have.
 func maxChunksOfVolume(sizeMiB int64) int64 { return 64 * maxChunksOfBackup(sizeMiB) }
 
 // spaceOf returns the space that an object takes up in a filesystem with 4 KiB blocks.
