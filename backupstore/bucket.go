@@ -121,8 +121,8 @@ func (b *Bucket) Get(ctx context.Context, name string) ([]byte, error) {
 // isMissingObject reports whether err says that an object doesn't exist. It requires an S3 XML error body, because a
 // proxy whose backend is down may return 404 too.
 func isMissingObject(err error) bool {
-	answer := minio.ToErrorResponse(err)
-	return answer.Code == minio.NoSuchKey && answer.XMLName.Local != ""
+	response := minio.ToErrorResponse(err)
+	return response.Code == minio.NoSuchKey && response.XMLName.Local != ""
 }
 
 // List implements model.ObjectStore.
@@ -163,11 +163,11 @@ func (b *Bucket) List(ctx context.Context, folder string, visit func(name string
 func (b *Bucket) listObjects(ctx context.Context, prefix string) iter.Seq[minio.ObjectInfo] {
 	return func(yield func(minio.ObjectInfo) bool) {
 		options := minio.ListObjectsOptions{Prefix: prefix, Recursive: true}
-		for again := true; again; {
-			again = false
+		for interrupted := true; interrupted; {
+			interrupted = false
 			for object := range b.client.ListObjectsIter(ctx, b.name, options) {
-				again = b.link.shouldRetry(ctx, object.Err)
-				if again {
+				interrupted = b.link.shouldRetry(ctx, object.Err)
+				if interrupted {
 					break
 				}
 
@@ -213,17 +213,17 @@ func (b *Bucket) explainError(action string, err error) error {
 		return nil
 	}
 
-	if request, ok := errors.AsType[*url.Error](err); ok {
-		err = request.Err
+	if urlErr, ok := errors.AsType[*url.Error](err); ok {
+		err = urlErr.Err
 	}
 
 	fail := func(code model.Code, format string, args ...any) *model.Error {
 		return model.Errorf(code, "can't %s bucket %s: "+format, append([]any{action, b.url}, args...)...)
 	}
 
-	answer := minio.ToErrorResponse(err)
-	status := answer.StatusCode
-	code := words.Sanitize(answer.Code)
+	response := minio.ToErrorResponse(err)
+	status := response.StatusCode // 0 if the server didn't respond
+	code := words.Sanitize(response.Code)
 	serverFault := status >= http.StatusInternalServerError && status != http.StatusInsufficientStorage
 
 	switch {

@@ -54,8 +54,8 @@ func (l *bucketLink) do(ctx context.Context, request func(context.Context) (int,
 
 	start := time.Now()
 	for {
-		attempt, cancel := context.WithTimeout(ctx, bucketTimeout)
-		size, err := request(attempt)
+		attemptCtx, cancel := context.WithTimeout(ctx, bucketTimeout)
+		size, err := request(attemptCtx)
 		cancel()
 		if !l.shouldRetry(ctx, err) {
 			l.release(time.Since(start), size)

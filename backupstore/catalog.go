@@ -59,10 +59,10 @@ func FindBackups(ctx context.Context, store model.ObjectStore, keys Keys) (Catal
 
 // FindOutputs returns all stored outputs (logs, results, uploads and blobs), sorted by workspace, name and time.
 func FindOutputs(ctx context.Context, store model.ObjectStore, keys Keys) (Catalog[*Output], error) {
-	folder := OpenOutputs(store, keys)
+	outputs := OpenOutputs(store, keys)
 	found, err := readCatalog(ctx, store, outputsFolder, "*/*/"+streamHead, func(name string) (*Output, error) {
-		elements := strings.Split(name, "/")
-		return folder.Open(ctx, elements[0], elements[1])
+		elements := strings.Split(name, "/") // ID/DIR/head
+		return outputs.Open(ctx, elements[0], elements[1])
 	})
 
 	slices.SortFunc(found.Items, func(a, b *Output) int {
@@ -78,10 +78,10 @@ func FindOutputs(ctx context.Context, store model.ObjectStore, keys Keys) (Catal
 // FindSnapshots returns the state snapshots of all clusters, oldest first, with the snapshots of each series together.
 // A series is the snapshots that one cluster took between two restores.
 func FindSnapshots(ctx context.Context, store model.ObjectStore, keys Keys) (Catalog[Snapshot], error) {
-	folder := OpenSnapshots(store, keys)
+	snapshots := OpenSnapshots(store, keys)
 	found, err := readCatalog(ctx, store, snapshotsFolder, "*/*/"+streamHead, func(name string) (Snapshot, error) {
-		s := Snapshot{folder: path.Dir(name)}
-		data, err := folder.get(ctx, name)
+		s := Snapshot{folder: path.Dir(name)} // name is SERIES/SNAPSHOT/head
+		data, err := snapshots.get(ctx, name)
 		if err != nil {
 			return s, err
 		}

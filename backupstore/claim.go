@@ -75,7 +75,8 @@ func (s *ownedStore) Sync(ctx context.Context) error {
 // checkClaim returns ErrNotOwner if another cluster owns the store. If the store has no owner, or still has the claim
 // that this cluster is taking over from, checkClaim writes this cluster's claim.
 func (s *ownedStore) checkClaim(ctx context.Context) error {
-	if s.claim.ID == "" {
+	readOnly := s.claim.ID == ""
+	if readOnly {
 		return ErrNotOwner
 	}
 
@@ -85,8 +86,9 @@ func (s *ownedStore) checkClaim(ctx context.Context) error {
 		return err
 	}
 
+	unowned := stored.ID == ""
 	switch {
-	case stored.ID == "" || stored.ID == s.claim.Replaces:
+	case unowned || stored.ID == s.claim.Replaces:
 		data := must(json.Marshal(s.claim))
 		if err := s.ObjectStore.Put(ctx, claimObject, data); err != nil {
 			return err

@@ -13,9 +13,12 @@ import (
 // starts, parts that hold the entries, and a head that's written last and names the parts.
 
 const (
-	deleteBatch     = 500     // objects per request
-	maxListObjects  = 1 << 18 // also limits the number of chunk directories
-	maxListedChunks = 1 << 28
+	deleteBatch     = 500     // objects per call to ObjectStore.Delete
+	maxListObjects  = 1 << 18 // objects in all of a volume's lists; also limits the number of chunk directories
+	maxListedChunks = 1 << 28 // chunks in all of a volume's backups
+
+	// chunkIDPrefixes is the number of values that the first byte of a chunk's ID can have.
+	chunkIDPrefixes = 256
 )
 
 // maxPrunedChunks is how many chunks Delete holds in memory at once. Tests lower it.
@@ -33,7 +36,7 @@ func (v *Volume) Delete(ctx context.Context, id string) (freedMiB int64, err err
 		return toMiB(d.freedBytes), err
 	}
 
-	err = d.pruneChunks(ctx, 0, 256)
+	err = d.pruneChunks(ctx, 0, chunkIDPrefixes)
 	return toMiB(d.freedBytes), err
 }
 
@@ -112,16 +115,16 @@ func (d *deletion) spareUsedChunks(ctx context.Context) error {
 	// Keep every chunk that a remaining backup stored itself, because that backup may still be in progress.
 	d.spareFolders(func(storedBy string) bool { return others[storedBy] != nil })
 
-	for other, names := range others {
+	for otherID, names := range others {
 		if len(d.garbage) == 0 {
 			break
 		}
 
-		err := d.spareNamedChunks(ctx, other, names)
+		err := d.spareNamedChunks(ctx, otherID, names)
 		if errors.Is(err, ErrDamaged) {
 			// A damaged list may be repaired later, so keep every chunk that it could refer to. A backup only
 			// reuses chunks from backups with smaller IDs.
-			d.spareFolders(func(storedBy string) bool { return storedBy < other })
+			d.spareFolders(func(storedBy string) bool { return storedBy < otherID })
 			continue
 		}
 		if err != nil {

@@ -23,7 +23,7 @@ type Head struct {
 // ListHeads returns the complete backups in a store without reading any objects. A backup that was written twice has
 // two heads.
 func ListHeads(ctx context.Context, store model.ObjectStore) (heads []Head, err error) {
-	bytes := map[string]int64{} // keyed by backup ID
+	bytesByID := map[string]int64{}
 	visit := func(name string, size int64) error {
 		id := ""
 		parts := strings.Split(name, "/")
@@ -40,8 +40,8 @@ func ListHeads(ctx context.Context, store model.ObjectStore) (heads []Head, err 
 			}
 		}
 
-		bytes[id] += spaceOf(clampObjectSize(size))
-		if len(heads) > maxHeads || len(bytes) > maxHeads {
+		bytesByID[id] += spaceOf(clampObjectSize(size))
+		if len(heads) > maxHeads || len(bytesByID) > maxHeads {
 			return errLongListing
 		}
 		return nil
@@ -55,7 +55,7 @@ func ListHeads(ctx context.Context, store model.ObjectStore) (heads []Head, err 
 	}
 
 	for i := range heads {
-		heads[i].Bytes = bytes[heads[i].ID]
+		heads[i].Bytes = bytesByID[heads[i].ID]
 	}
 	return heads, nil
 }
@@ -68,10 +68,11 @@ func (h Head) Read(
 	b.Head = h.Name
 	b.StoredMiB = h.Bytes >> 20 // rounded down for an output; a volume's size is rounded up below
 
-	if h.volume == "" {
-		stream, err := OpenOutputs(store, keys).Open(ctx, h.ID, h.Name)
-		b.HasMetrics = stream.Metrics != nil
-		return stream.Record, err
+	isOutput := h.volume == ""
+	if isOutput {
+		output, err := OpenOutputs(store, keys).Open(ctx, h.ID, h.Name)
+		b.HasMetrics = output.Metrics != nil // Open never returns nil, even with an error
+		return output.Record, err
 	}
 
 	disk, err := OpenVolume(store, keys, h.volume).readHead(ctx, Ref{h.ID, h.Name})

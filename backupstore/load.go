@@ -56,8 +56,8 @@ func (v *Volume) Extract(ctx context.Context, ref Ref, image *os.File) error {
 		return err
 	}
 
-	all := func(entry) bool { return true }
-	return v.readChunks(ctx, ref.ID, h, all, func(index int64, _ chunks.Sum, data []byte) error {
+	everyChunk := func(entry) bool { return true }
+	return v.readChunks(ctx, ref.ID, h, everyChunk, func(index int64, _ chunks.Sum, data []byte) error {
 		_, err := image.WriteAt(data, index*chunks.Size)
 		return err
 	})

@@ -45,7 +45,8 @@ func (f *logFilter) Write(p []byte) (int, error) {
 		missing := len(model.LogTimeLayout) - len(f.time)
 		taken := min(missing, len(piece))
 		f.time = append(f.time, piece[:taken]...)
-		if missing > 0 && taken == missing {
+		completesTimestamp := missing > 0 && taken == missing
+		if completesTimestamp {
 			out = f.startLine(out)
 		}
 

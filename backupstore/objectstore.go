@@ -71,11 +71,12 @@ type Cluster interface {
 // OpenStore returns the store that a backup's Target names. target is a node ID, or empty for the cluster's bucket.
 // bucket is nil if the cluster has none. Only the cluster that owns a bucket can modify it. Others get ErrNotOwner.
 func OpenStore(cluster Cluster, bucket *model.Bucket, target string) (model.ObjectStore, error) {
-	if bucket != nil && target == "" && bucket.IsDirectory() {
+	useBucket := bucket != nil && target == ""
+	if useBucket && bucket.IsDirectory() {
 		return &ownedStore{ObjectStore: mountedDir{NewDir(bucket.URL)}, claim: bucket.Claim}, nil
 	}
 
-	if bucket != nil && target == "" {
+	if useBucket {
 		secret, err := cluster.Open(bucket.SecretKey)
 		if err != nil {
 			return nil, err

@@ -92,13 +92,13 @@ type outputSaver struct {
 // Save writes a durable backup. It stores nothing if the stream is empty and there are no metrics. If it fails, it
 // tries to delete what it wrote.
 func (o *Outputs) Save(ctx context.Context, request OutputRequest) (StoredOutput, error) {
-	name := strings.ToLower(rand.Text()[:16])
+	attemptDir := strings.ToLower(rand.Text()[:16])
 	head := &Output{
 		Format:            formatVersion,
 		OutputDescription: request.OutputDescription,
 		ID:                request.ID,
 		store:             o,
-		folder:            request.ID + "/" + name,
+		folder:            request.ID + "/" + attemptDir,
 	}
 
 	s := &outputSaver{OutputRequest: request, head: head}
@@ -120,10 +120,10 @@ func (o *Outputs) Save(ctx context.Context, request OutputRequest) (StoredOutput
 	if err != nil {
 		// Delete only this attempt's directory, because another server may be saving the same backup. If this fails,
 		// Delete removes the rest later.
-		_ = o.deleteFolders(ctx, request.ID, name)
+		_ = o.deleteFolders(ctx, request.ID, attemptDir)
 		return StoredOutput{}, err
 	}
-	return StoredOutput{Folder: name, MiB: s.storedBytes >> 20}, nil
+	return StoredOutput{Folder: attemptDir, MiB: s.storedBytes >> 20}, nil
 }
 
 // putPart stores the next part of the stream, and updates the byte and line counts in the head.
@@ -144,14 +144,14 @@ func (s *outputSaver) putPart(ctx context.Context, name string, part []byte) err
 
 // put compresses, encrypts and stores an object, unless that would exceed MaxStoredMiB.
 func (s *outputSaver) put(ctx context.Context, name string, data []byte) error {
-	folder := s.head.store
-	object := folder.seal(name, data)
+	outputs := s.head.store
+	object := outputs.seal(name, data)
 
 	s.storedBytes += spaceOf(int64(len(object)))
 	if s.storedBytes>>20 > s.MaxStoredMiB {
 		return NoSpaceError(max(1, s.MaxStoredMiB))
 	}
-	return folder.store.Put(ctx, folder.prefix+name, object)
+	return outputs.store.Put(ctx, outputs.prefix+name, object)
 }
 
 // putHead completes the backup by writing its head, and then verifies it.
@@ -196,17 +196,17 @@ func (o *Outputs) Open(ctx context.Context, id, folder string) (*Output, error) 
 // Find is like Open, for callers that don't know the directory because they have no cluster. It returns nil if there's
 // no complete backup with that ID.
 func (o *Outputs) Find(ctx context.Context, id string) (*Output, error) {
-	complete := ""
+	completeDir := ""
 	err := o.list(ctx, id, maxOutputObjects, func(folder, name string, _ int64) error {
 		if name == streamHead {
-			complete = folder
+			completeDir = folder
 		}
 		return nil
 	})
-	if err != nil || complete == "" {
+	if err != nil || completeDir == "" {
 		return nil, err
 	}
-	return o.Open(ctx, id, complete)
+	return o.Open(ctx, id, completeDir)
 }
 
 // Load writes the output's content to a writer.

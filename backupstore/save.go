@@ -131,7 +131,8 @@ func (s *saver) readBase(ctx context.Context) error {
 func (s *saver) findStoredChunks(ctx context.Context) error {
 	limit := maxChunksOfVolume(s.SizeMiB)
 	err := s.volume.listChunks(ctx, limit, func(storedBy string, id objectID, bytes int64) error {
-		if storedBy != s.ID || bytes == 0 {
+		fromEarlierAttempt := storedBy == s.ID && bytes != 0
+		if !fromEarlierAttempt {
 			return s.index.noteListed(storedBy, id, bytes)
 		}
 		s.storedBytes.Add(spaceOf(bytes))
@@ -230,7 +231,8 @@ func (s *saver) storeRecords(
 
 		s.Received.Set(index, sum)
 		id := s.volume.idOf(sum)
-		if sum == (chunks.Sum{}) || s.index.exists(id) {
+		allZeros := sum == (chunks.Sum{})
+		if allZeros || s.index.exists(id) {
 			buffers <- buffer
 			continue
 		}
