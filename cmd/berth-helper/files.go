@@ -35,7 +35,7 @@ func runTarOut(path string, w io.Writer) (code int) {
 		name = "."
 	}
 
-	report := func(err error) { code = exitCodeOf(err) }
+	report := func(err error) { code = exitCodeOf(err) } // prints the error
 	_, err := archive.Pack(w, report, archive.Source{Path: path, Name: name, ContainerPath: path})
 	if errors.Is(err, fs.ErrNotExist) {
 		return exitCodeOf(fmt.Errorf("%s: no such file or directory", path))
@@ -66,13 +66,14 @@ func runTarIn(dir string, r io.Reader) error {
 		return fail(err)
 	}
 
-	// Drain the padding, so that the sender's writes don't fail. The files are complete, so errors don't matter.
+	// Read any padding after the archive, so that the sender's writes don't fail. The files are complete, so errors
+	// don't matter.
 	_, _ = io.Copy(io.Discard, plain)
 	_, _ = io.Copy(io.Discard, r)
 	return nil
 }
 
-// exitCodeOfTarIn is exitCodeOf with a separate code for a full disk.
+// exitCodeOfTarIn prints an error from runTarIn and returns the exit code. A full disk has its own code.
 func exitCodeOfTarIn(err error) int {
 	code := exitCodeOf(err)
 	if errors.Is(err, syscall.ENOSPC) {

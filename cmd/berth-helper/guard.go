@@ -22,6 +22,7 @@ import (
 // The guard (package guard) is a small process on the host that stops containers at their deadline, even while berthd
 // is down. With --daemon, this program starts a copy of itself with --detached, waits for it to respond, and exits.
 
+// guardArgs are the flags of `berth-helper guard`.
 type guardArgs struct {
 	dir, socket string
 	daemon      bool // start a guard in the background, unless one is running
@@ -66,8 +67,9 @@ func runGuardServer(a guardArgs) error {
 	defer stop()
 
 	signal.Ignore(unix.SIGHUP, unix.SIGPIPE)
-	unix.Umask(0o022) // all users of a container must be able to read its notice.json
-	protection := guard.Protect()
+	// The guard writes a notice.json file for each container, which all of that container's users must be able to read.
+	unix.Umask(0o022)
+	protection := guard.Protect() // against swapping and the OOM killer
 
 	out := io.Writer(os.Stderr)
 	var cgroupErr error

@@ -32,8 +32,8 @@ func startGuard(a guardArgs) error {
 	status, err := client.Status(ctx)
 
 	for attempt := 0; err != nil && attempt < 2; attempt++ {
-		holder := guard.LockHolder(a.dir)
-		if holder > 1 && attempt > 0 {
+		holder := guard.LockHolder(a.dir) // a PID, or 0 if the directory isn't locked
+		if holder > 1 && attempt > 0 {    // never kill init
 			fmt.Printf("killing unresponsive guard for %s (pid %d)\n", a.dir, holder)
 			_ = unix.Kill(holder, unix.SIGKILL) // it may have just exited
 			retry.Poll(ctx, guardPollInterval, guardStartTimeout, func() bool { return guard.LockHolder(a.dir) == 0 })
@@ -62,9 +62,8 @@ func startGuard(a guardArgs) error {
 	return nil
 }
 
-// startDetached starts the guard's process. If another guard has locked the directory, the new
-// process exits at once. The caller must wait for this exit, because the new process could
-// otherwise lock the directory later.
+// startDetached starts a guard process in the background. If another guard has locked the directory, the new process
+// exits right away. The caller must wait for that exit, or the new process could end up taking the lock later.
 func startDetached(a guardArgs) (pid int, err error) {
 	if err := os.MkdirAll(a.dir, 0o700); err != nil {
 		return 0, err

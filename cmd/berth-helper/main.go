@@ -3,9 +3,9 @@
 //   - init: a container's PID 1
 //   - driver: registers the GPU driver with the dynamic loader, then execs PID 1
 //   - models: links shared models into the Hugging Face cache, then execs PID 1
-//   - gang: sets up SSH for a gang rank, then execs PID 1
-//   - setup: runs a berth.yaml setup as PID 1
-//   - restore: puts back the files that a setup built, then execs PID 1
+//   - gang: sets up SSH between the containers (ranks) of a distributed job (gang), then execs PID 1
+//   - setup: runs the setup steps of a project's berth.yaml as PID 1
+//   - restore: puts back the files that those steps built, then execs PID 1
 //   - cd: changes to a subdirectory, then execs PID 1
 //   - log: writes container output; started by containerd's shim
 //   - activate: restores the container's environment after an entrypoint or a shell's startup files
@@ -14,7 +14,7 @@
 //   - find-secrets: scans a volume before a transfer; started by berthd (package layerdiff)
 //   - pause, list, tar-out, tar-in, sshd, ssh: tools for images that don't have them
 //   - terminal, terminal-holder: a web UI terminal that survives disconnects
-//   - sh, user, diagnose: operations on a running container's files, which berthd never reads
+//   - sh, user, diagnose: tasks that need a running container's files, because berthd never reads those itself
 //
 // None of them requires berthd or containerd to be running.
 package main
@@ -182,7 +182,7 @@ func runSSHD(port, dir string) int {
 	return exitCodeOf(sshd.Serve(port, dir))
 }
 
-// exitCodeOf prints an error and returns 1, or returns 0 for nil.
+// exitCodeOf prints err to stderr and returns 1. If err is nil, it returns 0.
 func exitCodeOf(err error) int {
 	if err == nil {
 		return 0

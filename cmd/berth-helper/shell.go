@@ -16,6 +16,7 @@ func runShell(args []string) int {
 	shell := account.FindShell()
 	cmd := &exec.Cmd{Path: shell, Args: append([]string{shell}, args...), Env: os.Environ()}
 	if len(args) == 0 {
+		// An interactive shell must restore the container's Python environment after its startup files have run.
 		activate.HookShell(cmd)
 	}
 
