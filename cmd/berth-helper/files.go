@@ -56,7 +56,8 @@ func runTarIn(dir string, r io.Reader) error {
 		return fail(err)
 	}
 
-	options := archive.Options{Trusted: true, Skip: func(*tar.Header, string) {}}
+	ignoreSkipped := func(*tar.Header, string) {}
+	options := archive.Options{Trusted: true, Skip: ignoreSkipped}
 	if _, err := archive.Unpack(plain, dir, options); err != nil {
 		return fail(err)
 	}

@@ -71,7 +71,8 @@ func runGuardServer(a guardArgs) error {
 	unix.Umask(0o022)
 	protection := guard.Protect() // against swapping and the OOM killer
 
-	out := io.Writer(os.Stderr)
+	// A background guard moves to its own cgroup, so that it outlives its parent's, and logs to a file.
+	logOutput := io.Writer(os.Stderr)
 	var cgroupErr error
 	if a.detached {
 		cgroupErr = guard.EnterOwnCgroup()
@@ -79,7 +80,7 @@ func runGuardServer(a guardArgs) error {
 
 		file := &logwriter.CappedFile{Path: guardLog(a.dir), Limit: guardLogMax}
 		defer file.Close()
-		out = file
+		logOutput = file
 	}
 
 	protection.RecordCgroup(cgroupErr)
@@ -88,7 +89,7 @@ func runGuardServer(a guardArgs) error {
 		Socket:     a.socket,
 		Protection: protection,
 		Ready:      notifyReady,
-		Log:        slog.New(slog.NewTextHandler(out, nil)),
+		Log:        slog.New(slog.NewTextHandler(logOutput, nil)),
 	}
 	return server.Run(ctx)
 }
@@ -96,15 +97,16 @@ func runGuardServer(a guardArgs) error {
 // notifyReady tells systemd that the guard has started. If systemd's watchdog is enabled, it starts a goroutine that
 // pings the watchdog until the process exits. Errors are ignored, because the guard works without systemd.
 func notifyReady() {
-	_, _ = daemon.SdNotify(false, daemon.SdNotifyReady)
+	const unsetEnvironment = false // later calls need systemd's variables too
+	_, _ = daemon.SdNotify(unsetEnvironment, daemon.SdNotifyReady)
 
-	timeout, _ := daemon.SdWatchdogEnabled(false)
+	timeout, _ := daemon.SdWatchdogEnabled(unsetEnvironment)
 	if timeout <= 0 {
 		return
 	}
 	go func() {
 		for range time.Tick(timeout / 3) {
-			_, _ = daemon.SdNotify(false, daemon.SdNotifyWatchdog)
+			_, _ = daemon.SdNotify(unsetEnvironment, daemon.SdNotifyWatchdog)
 		}
 	}()
 }
