@@ -37,6 +37,7 @@ func All() (all []Runbook) {
 			Text:  string(text),
 		}
 
+		// Collect the warning codes, and remove the mark from the text.
 		if before, after, ok := strings.Cut(r.Text, codesMark); ok {
 			line := before[strings.LastIndex(before, "\n")+1:]
 			for _, quoted := range code.FindAllString(line, -1) {
