@@ -23,7 +23,8 @@ type Runbook struct {
 // codesMark marks the end of the line that lists a runbook's warning codes, each in backquotes.
 const codesMark = " <!-- codes -->"
 
-var code = regexp.MustCompile("`\\w+`")
+// quotedCode matches one warning code in backquotes.
+var quotedCode = regexp.MustCompile("`\\w+`")
 
 // All returns the runbooks, sorted by name.
 func All() (all []Runbook) {
@@ -40,7 +41,7 @@ func All() (all []Runbook) {
 		// Collect the warning codes, and remove the mark from the text.
 		if before, after, ok := strings.Cut(r.Text, codesMark); ok {
 			line := before[strings.LastIndex(before, "\n")+1:]
-			for _, quoted := range code.FindAllString(line, -1) {
+			for _, quoted := range quotedCode.FindAllString(line, -1) {
 				r.Codes = append(r.Codes, strings.Trim(quoted, "`"))
 			}
 			r.Text = before + after
