@@ -31,7 +31,7 @@ type Account struct {
 }
 
 // Current looks up the current user in the image's /etc/passwd. $HOME overrides the home directory listed there,
-// because it may point to the volume.
+// because $HOME may have been set to a directory on the container's volume.
 func Current() Account {
 	uid := strconv.Itoa(os.Getuid())
 
@@ -57,8 +57,8 @@ func Current() Account {
 	}
 }
 
-// isUsableShell reports whether a shell can be started. Images often give service
-// users nologin or false, but a client with a valid key gets a shell.
+// isUsableShell reports whether shell is an executable that gives the user a session. Images often set a service
+// user's shell to nologin or false. Those don't count, because a client with a valid key should still get a shell.
 func isUsableShell(shell string) bool {
 	name := path.Base(shell)
 	if name == "nologin" || name == "false" {

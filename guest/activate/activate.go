@@ -1,5 +1,7 @@
-// Package activate keeps a container's Python environment active in shells, after entrypoints and in Jupyter kernels.
-// See DESIGN.md.
+// Package activate keeps a container's Python environment (a virtualenv or a conda environment) active in shells, after
+// entrypoints and in Jupyter kernels. Startup scripts such as .bashrc often reset PATH or activate another environment.
+// To undo that, Install records the variables that the container started with, and Script and Apply restore them. See
+// DESIGN.md.
 package activate
 
 import (
@@ -14,6 +16,7 @@ import (
 // selectors are the variables besides PATH that say which environment is active.
 var selectors = []string{"VIRTUAL_ENV", "CONDA_PREFIX", "CONDA_DEFAULT_ENV", "CONDA_SHLVL"}
 
+// systemDirs are the standard PATH entries, which don't belong to any environment.
 var systemDirs = []string{
 	"/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin", "/usr/local/games", "/usr/games",
 }
@@ -21,6 +24,7 @@ var systemDirs = []string{
 // variables holds PATH, JUPYTER_PATH and the selectors. An empty value means unset.
 type variables map[string]string
 
+// current returns the variables of this process.
 func current() variables {
 	v := variables{}
 	for _, name := range append([]string{"PATH", "JUPYTER_PATH"}, selectors...) {
@@ -41,7 +45,8 @@ func (v variables) dirOf(programs ...string) string {
 	return ""
 }
 
-// customPython returns the active Python's directory, or "" if it's the system's or conda's base.
+// customPython returns the directory of the first Python in PATH. It returns "" if there is none, or if that Python
+// belongs to the system or to conda's base environment.
 func (v variables) customPython() string {
 	dir := v.dirOf("python3", "python")
 	if slices.Contains(systemDirs, dir) || exists(dir, "../condabin") {
@@ -55,13 +60,15 @@ func isEnvironment(bin string) bool {
 	return exists(bin, "../pyvenv.cfg") || exists(bin, "../conda-meta")
 }
 
+// exists reports whether dir/name exists. It returns false if dir is empty.
 func exists(dir, name string) bool {
 	_, err := os.Stat(filepath.Join(dir, name))
 	return dir != "" && err == nil
 }
 
-// restore returns the variables that bring back the container's environment, keeping any additions to PATH. Another
-// environment that's active now is only replaced if force is set.
+// restore returns the variables that bring back the container's environment, keeping any additions to PATH. container
+// holds the variables that the container started with, and now holds the current ones. If a different environment is
+// active now, restore only replaces it if force is set.
 func restore(container, now variables, force bool) variables {
 	bin := container.customPython()
 	active := now.customPython()
@@ -101,7 +108,8 @@ func without(dirs, others []string) []string {
 	return slices.DeleteFunc(slices.Clone(dirs), func(dir string) bool { return slices.Contains(others, dir) })
 }
 
-// Script returns shell commands that activate the container's environment.
+// Script returns shell commands that activate the container's environment. If the user has activated a different one,
+// that counts as deliberate, and it stays active.
 func Script() string {
 	now := current()
 	want := restore(load(), now, false)
@@ -129,7 +137,7 @@ func Script() string {
 
 func quote(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }
 
-// Apply activates the container's environment in this process.
+// Apply activates the container's environment in this process, even if an entrypoint has activated a different one.
 func Apply() {
 	want := restore(load(), current(), true)
 	for name, value := range want {

@@ -11,8 +11,9 @@ import (
 	"berth/model/process"
 )
 
-// AfterEntrypoint joins an image's entrypoint and a command. Where that's safe, it adds a step between them that
-// activates the container's environment.
+// AfterEntrypoint returns the command line that runs an image's entrypoint with command as its arguments. An entrypoint
+// may switch to another Python environment, so AfterEntrypoint inserts `berth-helper activate --` before the command to
+// switch back. It only does so if the container has its own Python, and the arguments are known to run as a command.
 func AfterEntrypoint(entrypoint, command []string) []string {
 	if len(entrypoint) == 0 || len(command) == 0 || current().customPython() == "" {
 		return slices.Concat(entrypoint, command)
@@ -32,6 +33,7 @@ func runsArguments(entrypoint []string) bool {
 		return onlyOptions.MatchString(strings.Join(entrypoint[1:], " "))
 	}
 
+	// Find the entrypoint's script, if it has one.
 	var script []byte
 	shell := program == "bash" || program == "sh"
 	switch {

@@ -15,6 +15,8 @@ import (
 	"berth/model/process"
 )
 
+// files holds the hooks, which are shell scripts, and a Jupyter kernelspec. Install copies them into the container.
+//
 //go:embed files
 var files embed.FS
 
@@ -25,8 +27,9 @@ const (
 	bashrcHook    = "\ncase $- in *i*) [ ! -r " + process.ActivateDir + "/interactive.sh ] || . " + process.ActivateDir + "/interactive.sh ;; esac\n"
 )
 
-// Install records this process's environment as the container's, and installs the hooks that restore it. It needs
-// PID 1's capabilities. It only reports failures if they could select the wrong Python.
+// Install records the variables that select this process's Python environment, and installs the shell hooks that
+// restore them after startup files such as .bashrc. The container's PID 1 calls it, because it needs capabilities.
+// Errors are only returned if the container has its own Python, since there's no wrong Python to select otherwise.
 func Install() error {
 	if os.Args[0] != process.HelperPath { // not in a container
 		return nil
@@ -45,7 +48,8 @@ func Install() error {
 	return nil
 }
 
-// needsKernel reports whether Jupyter may be running on a different Python than the active one.
+// needsKernel reports whether Jupyter needs berth's kernelspec, which uses the Python in PATH. Jupyter's default kernel
+// uses Jupyter's own Python, which may be a different one.
 func (v variables) needsKernel() bool {
 	python := v.dirOf("python3")
 	if python == "" {
@@ -63,7 +67,8 @@ func (v variables) needsKernel() bool {
 	})
 }
 
-// expectsEnvironment reports whether PATH includes an environment that doesn't exist yet.
+// expectsEnvironment reports whether PATH includes an environment that doesn't exist yet. It guesses from the name:
+// any missing directory with "env" in its path counts.
 func (v variables) expectsEnvironment() bool {
 	return slices.ContainsFunc(v.path(), func(dir string) bool {
 		return strings.Contains(dir, "env") && !exists(dir, ".")
@@ -76,7 +81,8 @@ func writeFiles(container variables) error {
 	err := fs.WalkDir(files, "files", func(name string, entry fs.DirEntry, _ error) error {
 		target := process.ActivateDir + strings.TrimPrefix(name, "files")
 		if entry.Name() == "jupyter" && !container.needsKernel() {
-			// Every exec has this directory in JUPYTER_PATH, so try to remove one left by an earlier run.
+			// Commands started with exec always have this directory in JUPYTER_PATH, so try to remove a kernelspec
+			// that an earlier run left there.
 			_ = os.RemoveAll(target)
 			return fs.SkipDir
 		}
@@ -145,11 +151,11 @@ func load() (container variables) {
 	return container
 }
 
-// HookShell makes a non-login shell activate the container's environment after .bashrc. The interactive shells that it
-// starts, such as an editor's terminals, do the same.
+// HookShell changes the command for a non-login shell, so that the shell activates the container's environment after
+// running .bashrc. Interactive shells started from that shell, such as an editor's terminals, do the same.
 func HookShell(shell *exec.Cmd) {
 	if load() == nil {
-		return
+		return // Install hasn't recorded an environment
 	}
 	shell.Env = append([]string{process.ActivateAtPrompt}, shell.Env...)
 	if len(shell.Args) == 1 && filepath.Base(shell.Path) == "bash" {

@@ -15,8 +15,9 @@ import (
 	"berth/guest/account"
 )
 
-// sshClientConfig is the ssh_config section for connecting to a gang's ranks. ssh makes one connection attempt per
-// second, so ConnectionAttempts covers a rank that starts a little late. The final "Host *" closes the section.
+// sshClientConfig is the ssh_config section for connecting to the containers (ranks) of a distributed job (gang). ssh
+// makes one connection attempt per second, so ConnectionAttempts covers a rank that starts a little late. The final
+// "Host *" closes the section.
 const sshClientConfig = `# berth: the jobs of this gang
 Host %s
 	Port %s
@@ -74,7 +75,8 @@ func addToSSHConfig(root, section string) error {
 	return writeImageFile(path, section+string(old), 0o644)
 }
 
-// ensurePasswdEntry adds an entry for uid to the passwd file under root, unless there is one. ssh won't run without it.
+// ensurePasswdEntry adds an entry for uid to the passwd file under root, unless there is one. ssh refuses to run as a
+// user who has no entry.
 func ensurePasswdEntry(root string, uid, gid int) error {
 	path := filepath.Join(root, "etc/passwd")
 	old, err := os.ReadFile(path)

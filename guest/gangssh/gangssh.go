@@ -19,7 +19,7 @@ import (
 const (
 	gangSecretVariable = "BERTH_GANG_SECRET" // #nosec G101 -- the name; all ranks derive their SSH keys from the value
 	hostsVariable      = "BERTH_HOSTS"       // names of all ranks, separated by spaces
-	hostFileVariable   = "BERTH_HOSTFILE"    // path of the host file
+	hostFileVariable   = "BERTH_HOSTFILE"    // path of the file that lists the ranks for MPI and DeepSpeed
 )
 
 const (
@@ -72,7 +72,7 @@ func Run(g Args) int {
 		fmt.Fprintf(os.Stderr, "berth: DeepSpeed needs --hostfile $%s: %v\n", hostFileVariable, err)
 	}
 
-	// The server starts after the files are written, because a session may use ssh at once, as Open MPI does.
+	// Start the server after writing the files, because a session may run ssh right away, as Open MPI does.
 	if err := startGangServer(g.port); err != nil {
 		fmt.Fprintln(os.Stderr, "berth: failed to start the SSH server for the other ranks:", err)
 		return 1
@@ -83,7 +83,7 @@ func Run(g Args) int {
 		awaitRanks(ctx, ranks, g.port)
 	}
 	if ctx.Err() != nil {
-		return 128 + int(unix.SIGTERM)
+		return 128 + int(unix.SIGTERM) // the conventional exit code for a process killed by SIGTERM
 	}
 	return pid1.Exec(g.command)
 }

@@ -7,13 +7,13 @@ import (
 	"golang.org/x/crypto/ssh"
 )
 
-// A gang has one SSH key for each of these roles.
+// A gang (a distributed job) has one SSH key for each of these roles. All of its containers share both keys.
 const (
 	clientRole = "client"
 	hostRole   = "host"
 )
 
-// gangKey returns the SSH key for a role, which is the same in all ranks of a gang.
+// gangKey derives the SSH key for a role from the gang's secret, so that every container computes the same key.
 func gangKey(secret, role string) ed25519.PrivateKey {
 	seed := sha256.Sum256([]byte(role + " " + secret))
 	return ed25519.NewKeyFromSeed(seed[:])

@@ -10,13 +10,13 @@ import (
 	"time"
 )
 
-// gangRank is a rank's name and address, as listed in the container's /etc/hosts.
+// gangRank is the name and address of one container (rank) of a distributed job (gang), as listed in /etc/hosts.
 type gangRank struct {
 	name    string
 	address string // same as name if the rank isn't in /etc/hosts
 }
 
-// findRanks looks up names in the hosts file under root. It avoids the resolver, which might ask DNS first.
+// findRanks looks up names in the hosts file under root. It doesn't use the resolver, which might ask DNS first.
 func findRanks(root string, names []string) []gangRank {
 	hosts, _ := os.ReadFile(root + "/etc/hosts") // a missing file counts as empty
 	ranks := make([]gangRank, len(names))

@@ -17,7 +17,8 @@ import (
 	"berth/guest/sshd"
 )
 
-// startGangServer starts `berth-helper sshd --gang` with the user's privileges. The port is open when it returns.
+// startGangServer starts `berth-helper sshd --gang` (see RunServer) as a child with only the user's privileges. It
+// opens the port itself and passes the socket to the child, so the port accepts connections as soon as it returns.
 func startGangServer(port string) error {
 	listener, err := sshd.Listen(port)
 	if err != nil {
@@ -38,7 +39,7 @@ func startGangServer(port string) error {
 
 	started := make(chan error)
 	go func() {
-		// Capabilities are per thread. Never unlock this one, so that no other goroutine ends up running on it.
+		// Capabilities are per thread. Leave this thread locked, so that no other goroutine ever runs on it.
 		goruntime.LockOSThread()
 		if err := pid1.DropCapabilities(); err != nil {
 			started <- err
@@ -49,7 +50,8 @@ func startGangServer(port string) error {
 	return <-started
 }
 
-// RunServer serves SSH to the ranks of the gang until SIGTERM. File descriptor 3 is the listening socket.
+// RunServer serves SSH to the other containers of a distributed job (gang) until SIGTERM. File descriptor 3 is the
+// listening socket.
 func RunServer() error {
 	debug.SetGCPercent(20) // saves memory: the server is idle most of the time
 	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM, unix.SIGINT, unix.SIGHUP)

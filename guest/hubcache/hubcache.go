@@ -17,7 +17,7 @@ import (
 
 var errTooMany = errors.New("links to the shared cache would use more than 10% of the free space. Use a larger --storage")
 
-// Dir returns the cache that huggingface_hub uses in the environment of this process.
+// Dir returns the cache directory that the huggingface_hub library would use, given this process's environment.
 func Dir() string {
 	cacheHome := cmp.Or(os.Getenv("XDG_CACHE_HOME"), "~/.cache")
 	home := cmp.Or(os.Getenv("HF_HOME"), cacheHome+"/huggingface")
@@ -28,8 +28,8 @@ func Dir() string {
 	return filepath.Clean(os.ExpandEnv(dir))
 }
 
-// Link adds a symlink to cache for each blob in shares that the cache doesn't have. If a repository fails, Link
-// continues with the others and returns the first error.
+// Link adds a symlink to the directory cache for each blob that it's missing. shares are the directories of the shared
+// caches. If a repository (a model or dataset) fails, Link continues with the others and returns the first error.
 func Link(cache string, shares []string) error {
 	if err := os.MkdirAll(cache, 0o777); err != nil {
 		return err
@@ -47,8 +47,9 @@ func Link(cache string, shares []string) error {
 	return l.linkShares(shares)
 }
 
+// linker is the state of one call to Link.
 type linker struct {
-	cache string
+	cache string // the user's private cache
 
 	// budget is how many more links and directories may be created. Each takes a block and an inode.
 	budget int64
@@ -83,7 +84,7 @@ func (l *linker) linkShares(shares []string) error {
 // linkRepository links the blobs of one shared model or dataset into its directory in the private cache.
 func (l *linker) linkRepository(shared, private string) error {
 	blobs, err := os.ReadDir(shared + "/blobs")
-	if errors.Is(err, fs.ErrNotExist) { // the download has just started
+	if errors.Is(err, fs.ErrNotExist) { // the shared copy has only just started downloading
 		return nil
 	}
 	if err != nil {
@@ -135,7 +136,7 @@ func countMissing(private string, blobs []fs.DirEntry) (count int64) {
 func linkBlob(target, link string) error {
 	if old, err := os.Readlink(link); err == nil && old != target {
 		if _, err := os.Stat(link); errors.Is(err, fs.ErrNotExist) {
-			_ = os.Remove(link) // a link that stays is harmless
+			_ = os.Remove(link) // if this fails, the dangling link is harmless
 		}
 	}
 

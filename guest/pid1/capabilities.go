@@ -16,7 +16,7 @@ func DropCapabilities() error {
 	}
 
 	header := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
-	var sets [2]unix.CapUserData
+	var sets [2]unix.CapUserData // capabilities 0-31 and 32-63
 	if err := unix.Capget(&header, &sets[0]); err != nil {
 		return fmt.Errorf("read capabilities: %w", err)
 	}

@@ -25,7 +25,7 @@ func RunWithDriver(dirs, command []string) int {
 	linkDriver("/", goruntime.GOARCH)
 	err := updateLoaderCache(ctx, dirs)
 	if ctx.Err() != nil {
-		return 128 + int(unix.SIGTERM)
+		return 128 + int(unix.SIGTERM) // the conventional exit code for a process killed by SIGTERM
 	}
 	if err != nil { // most programs find the driver without the cache
 		fmt.Fprintln(os.Stderr, "berth: ldconfig failed, so ldconfig -p may not list the GPU driver libraries:", err)
@@ -54,8 +54,8 @@ func updateLoaderCache(ctx context.Context, dirs []string) error {
 	cmd.Cancel = func() error { return unix.Kill(-cmd.Process.Pid, unix.SIGKILL) }
 	err := cmd.Run()
 
-	// Root must own the cache, because it decides which libraries setuid programs load. The error is ignored because
-	// musl has no cache.
+	// Root must own the cache, because the cache determines which libraries setuid programs load. The error is ignored
+	// because images based on musl have no cache.
 	_ = os.Lchown("/etc/ld.so.cache", 0, 0)
 	return err
 }

@@ -6,17 +6,18 @@ import (
 	"slices"
 )
 
-// driverLibraries is the directory of the GPU driver's libraries, as in gpu.DriverLibDir.
+// driverLibraries is where the container sees the GPU driver's libraries. It's the same as gpu.DriverLibDir.
 const driverLibraries = "/.berth/driver"
 
-// debianDirs maps each architecture to Debian's library directory. An image with a cross compiler contains several.
+// debianDirs maps each architecture to Debian's library directory. An image with a cross compiler contains several of
+// them, so the architecture has to select the right one.
 var debianDirs = map[string]string{"amd64": "usr/lib/x86_64-linux-gnu", "arm64": "usr/lib/aarch64-linux-gnu"}
 
 // linkDriver symlinks the GPU driver's libraries into the dynamic loader's default directory under root. Without the
 // links, programs lose the driver when a user replaces LD_LIBRARY_PATH, or runs sudo or su, which reset it.
 //
-// Existing files are kept. In a later run without a GPU the links dangle, and the loader ignores them. Errors are
-// ignored, because the driver's directory is also in LD_LIBRARY_PATH.
+// Existing files are kept. If the container later runs without a GPU, the links dangle and the loader ignores them.
+// Errors are ignored, because the driver's directory is also in LD_LIBRARY_PATH.
 func linkDriver(root, architecture string) {
 	libraries, err := os.ReadDir(filepath.Join(root, driverLibraries))
 	if err != nil {

@@ -34,13 +34,17 @@ const maxSignal = 64
 
 // Args are the arguments of `berth-helper init`.
 type Args struct {
-	stop unix.Signal
+	stop unix.Signal // the signal that asks the container's programs to stop
 
 	// entrypoint is the image's entrypoint. It's only set if command comes from the user.
 	entrypoint, command []string
 }
 
-// ParseArgs parses the arguments of `berth-helper init`.
+// ParseArgs parses the arguments of `berth-helper init`:
+//
+//	[--stop-signal NUMBER] [--entrypoint WORDS] -- COMMAND...
+//
+// WORDS is the number of leading words in COMMAND that make up the image's entrypoint.
 func ParseArgs(args []string) (parsed Args, ok bool) {
 	stop := unix.SIGTERM
 	entrypointLen := 0
@@ -64,15 +68,17 @@ func ParseArgs(args []string) (parsed Args, ok bool) {
 	return Args{stop: stop, entrypoint: args[:entrypointLen], command: args[entrypointLen:]}, true
 }
 
-// Run runs a command, reaps orphaned processes, and returns the exit code of the command, or 128
-// plus the signal that killed the command. Run passes signals on, because the kernel drops
-// signals to a PID 1 without a handler.
+// Run starts a command, reaps orphaned processes, and returns the command's exit code, or 128 plus the number of the
+// signal that killed it. Run forwards signals to the command, because the kernel drops any signal that's sent to a
+// PID 1 without a handler.
 //
-// SIGTERM stops the container: all programs get the stop signal, and Run returns when all
-// processes have ended. See stopPlan for the order.
+// SIGTERM stops the container: all programs are sent the stop signal, and Run returns once every process has exited.
+// See stopPlan for the order.
 func Run(args Args) int {
 	signals := make(chan os.Signal, 64)
 	signal.Notify(signals)
+
+	// Redirect the job's output directory to the place where results are collected.
 	if !linkResults() {
 		return 1
 	}
@@ -81,7 +87,7 @@ func Run(args Args) int {
 		fmt.Fprintln(os.Stderr, "berth: shells and notebooks may not use your Python environment:", err)
 	}
 
-	watchSrun()
+	watchSrun() // detects scripts that call Slurm's srun, which blameSrun reports below
 	child, code := spawn(activate.AfterEntrypoint(args.entrypoint, args.command))
 	if code == 0 {
 		c := &containerInit{command: child, stop: args.stop, seesAll: seesOwnProcesses()}
@@ -103,9 +109,9 @@ func Run(args Args) int {
 // containerInit is PID 1 of a container.
 type containerInit struct {
 	command int         // the command's PID
-	stop    unix.Signal // sent to the command instead of SIGTERM
+	stop    unix.Signal // the container's stop signal, which is sent in place of SIGTERM
 
-	// seesAll is true if /proc shows the container's processes. Otherwise, init can only stop the command.
+	// seesAll is true if /proc shows the container's processes. If it's false, init can only signal the command.
 	seesAll bool
 
 	// status is the command's exit status, or nil while it's running.
@@ -117,7 +123,8 @@ type containerInit struct {
 	// plan is nil until the container starts stopping.
 	plan *stopPlan
 
-	// killAt is when leftoverGrace runs out. If it's zero, the agent decides when to kill the container.
+	// killAt is when init stops waiting for the processes that the command left behind. It's zero after SIGTERM,
+	// because then berth's node agent decides when to kill the container.
 	killAt time.Time
 }
 
@@ -149,15 +156,15 @@ func (c *containerInit) handle(s unix.Signal) {
 	case s == unix.SIGCHLD:
 		reap(c.recordExit)
 	case s == unix.SIGURG || s == unix.SIGPIPE:
-		// These signals are for init: the Go runtime sends SIGURG to its own process, and the
-		// kernel sends SIGPIPE when nobody reads the output of init.
+		// Don't forward these. The Go runtime sends SIGURG to its own process, and the kernel sends SIGPIPE when
+		// nobody is reading init's output.
 	case s == unix.SIGTERM && c.seesAll:
 		if c.plan == nil {
 			notifyTerminals(noticePath, terminals)
 			c.plan = newStopPlan()
 		}
-		c.killAt = time.Time{}
-	case c.status == nil:
+		c.killAt = time.Time{} // the agent's deadline replaces leftoverGrace
+	case c.status == nil: // the command is still running
 		if s == unix.SIGTERM {
 			s = c.stop
 		}
@@ -181,10 +188,10 @@ func (c *containerInit) recordExit(pid int, status unix.WaitStatus) {
 func (c *containerInit) mustStop() bool { return c.plan != nil || c.status != nil }
 
 // stopProcesses sends the signals that are due. It reports whether init can exit, which is when no other process is
-// running or their grace period is over.
+// running or the grace period for leftover processes is over.
 func (c *containerInit) stopProcesses() (done bool) {
 	if !c.seesAll {
-		return true
+		return true // the command has exited, and init can't see any other processes
 	}
 
 	live := slices.DeleteFunc(readProcesses(c.stop), func(p process) bool { return p.Zombie })
@@ -194,7 +201,7 @@ func (c *containerInit) stopProcesses() (done bool) {
 		return !hasChildren
 	}
 
-	if c.plan == nil {
+	if c.plan == nil { // the command exited on its own
 		c.plan = newStopPlan()
 		c.killAt = time.Now().Add(leftoverGrace)
 	}
@@ -205,8 +212,9 @@ func (c *containerInit) stopProcesses() (done bool) {
 	return !c.killAt.IsZero() && time.Now().After(c.killAt)
 }
 
-// exitCode returns the container's exit code, which is normally the command's. The exception is a wrapper such as
-// "sh -c train" that init killed after the program inside it handled the stop signal. Then it's that program's code.
+// exitCode returns the container's exit code, which is normally the command's. The exception is a wrapper, such as
+// "sh -c train", that init killed after the program inside it had handled the stop signal. In that case, exitCode
+// returns the inner program's code.
 func (c *containerInit) exitCode() int {
 	if c.plan != nil && c.handlerStatus != nil {
 		_, terminated := c.plan.terminated[c.command]
@@ -220,7 +228,7 @@ func (c *containerInit) exitCode() int {
 // spawn starts a command without init's capabilities. If that fails, it prints why and returns a nonzero exit code.
 func spawn(args []string) (pid, code int) {
 	if os.Getenv("HOME") == "" {
-		_ = os.Setenv("HOME", account.Current().Home) // as images expect
+		_ = os.Setenv("HOME", account.Current().Home) // images expect HOME to be set
 	}
 
 	goruntime.LockOSThread() // capabilities are per thread, and LookPath and ForkExec must run with the reduced set
@@ -248,8 +256,8 @@ func spawn(args []string) (pid, code int) {
 	return 0, diagnose.ExitCannotRun
 }
 
-// reap passes every child that has exited to record, since one SIGCHLD can stand for several. It reports whether any
-// children are still running.
+// reap collects every child that has exited, and calls record for each. It loops because one SIGCHLD can stand for
+// several exits. It reports whether any children are still running.
 func reap(record func(pid int, status unix.WaitStatus)) (hasChildren bool) {
 	for {
 		var status unix.WaitStatus

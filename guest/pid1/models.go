@@ -18,8 +18,8 @@ import (
 // linkTimeout limits how long a slow file server can delay the container's start.
 const linkTimeout = 5 * time.Second
 
-// RunWithModels links the models in shares into the user's Hugging Face cache, and replaces this process with the
-// command. It only returns after SIGTERM, or if the command can't run.
+// RunWithModels links the models in shares, which are directories with shared Hugging Face caches, into the user's own
+// cache. It then replaces this process with the command. It only returns after SIGTERM, or if the command can't run.
 func RunWithModels(shares, command []string) int {
 	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM)
 	defer stop()
@@ -36,7 +36,7 @@ func RunWithModels(shares, command []string) int {
 	}
 
 	if ctx.Err() != nil {
-		return 128 + int(unix.SIGTERM)
+		return 128 + int(unix.SIGTERM) // the conventional exit code for a process killed by SIGTERM
 	}
 
 	if err != nil {
@@ -45,8 +45,8 @@ func RunWithModels(shares, command []string) int {
 	return Exec(command)
 }
 
-// linkAsUser calls hubcache.Link with the user's permissions. It permanently changes its thread's credentials, so run
-// it in a new goroutine, and the thread will exit with it.
+// linkAsUser calls hubcache.Link with the user's permissions. It permanently changes its thread's credentials, so call
+// it in a new goroutine. The thread then exits when the goroutine does.
 func linkAsUser(cache string, shares []string) error {
 	goruntime.LockOSThread()
 	if err := DropCapabilities(); err != nil {

@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Pause prints a note and waits for SIGTERM or SIGINT, so that a container without another program keeps
-// running. As PID 1, Pause also reaps orphaned processes.
+// Pause prints a note and waits for SIGTERM or SIGINT. It keeps a container running that has no other program to run.
+// As PID 1, it also reaps orphaned processes.
 func Pause(note string) int {
 	signals := make(chan os.Signal, 8)
 	signal.Notify(signals, unix.SIGTERM, unix.SIGINT, unix.SIGCHLD)

@@ -17,15 +17,16 @@ import (
 	"berth/runtime/diagnose"
 )
 
-// process is a process of the container, as proc(5) describes it.
+// process is a snapshot of one process in the container, read from /proc. It has what stopPlan needs in order to decide
+// how to stop the process.
 type process struct {
 	guard.ProcessStat
 	pid             int
 	isShell         bool
-	isSessionServer bool // an SSH server, or part of a terminal that outlives its client
+	isSessionServer bool // an SSH server, or a berth-helper process that keeps a web UI terminal open
 
-	// handled is the container's stop signal if the program handles it, or else SIGTERM if it handles that. It's 0 if
-	// the program handles neither.
+	// handled is the signal that makes the process shut down gracefully: the container's stop signal if the process
+	// has a handler for it, or else SIGTERM. It's 0 if the process handles neither.
 	handled unix.Signal
 
 	ignoresTerm  bool
@@ -33,18 +34,17 @@ type process struct {
 	isBackground bool // ignores SIGINT or SIGQUIT, like a background job of a shell without job control
 }
 
-// leadsTerminal reports whether the process leads the session of a terminal.
+// leadsTerminal reports whether the process is a session leader with a controlling terminal.
 func (p *process) leadsTerminal() bool { return p.HasTerminal && p.Session == p.pid }
 
-// seesOwnProcesses reports whether /proc shows the processes of this PID namespace, and whether
-// this process is PID 1 there. Otherwise the PIDs in /proc may belong to processes outside of the
-// container.
+// seesOwnProcesses reports whether this process is PID 1 and /proc belongs to its PID namespace. Otherwise, the PIDs
+// in /proc may refer to processes outside the container.
 func seesOwnProcesses() bool {
 	self, err := os.Readlink("/proc/self")
 	return err == nil && self == "1" && os.Getpid() == 1
 }
 
-// readProcesses returns all processes in /proc except this one, sorted by PID.
+// readProcesses returns all processes in /proc except this one, sorted by PID. stop is the container's stop signal.
 func readProcesses(stop unix.Signal) []process {
 	names, _ := filepath.Glob("/proc/[0-9]*") // only fails for an invalid pattern
 	var all []process
@@ -74,7 +74,8 @@ func readProcess(pid int, stop unix.Signal) (process, error) {
 	p := process{pid: pid, ProcessStat: stat}
 	p.readCommand(string(command))
 
-	// Like any Go program, berth-helper catches signals only to drop them, so it doesn't handle a custom stop signal.
+	// Like any Go program, berth-helper installs handlers even for signals that it discards. So it would appear to
+	// handle a custom stop signal, although it doesn't.
 	if strings.HasPrefix(string(command), spec.HelperPath+"\x00") {
 		stop = unix.SIGTERM
 	}
@@ -85,10 +86,11 @@ func readProcess(pid int, stop unix.Signal) (process, error) {
 	return p, nil
 }
 
-// readSignals reads the signal masks of /proc/PID/status. A blocked signal counts as handled, because
-// programs that wait with sigwait or signalfd block the signal. Two kinds of processes block signals only for
-// a moment, so their blocked signals don't count: a process that blocks even SIGSEGV is between fork and exec,
-// and a shell blocks SIGTERM while it starts a program.
+// readSignals fills in p's signal fields from the masks in status, which is the content of /proc/PID/status.
+//
+// A blocked signal counts as handled, because programs that use sigwait or signalfd block the signals that they wait
+// for. There are two exceptions, which only block signals for a moment: a shell, which blocks SIGTERM while it starts
+// a program, and a process between fork and exec, which blocks even SIGSEGV.
 func (p *process) readSignals(status string, stop unix.Signal) {
 	masks := map[string]uint64{}
 	for line := range strings.Lines(status) {
@@ -114,12 +116,13 @@ func (p *process) readSignals(status string, stop unix.Signal) {
 	p.isBackground = has(masks["SigIgn"], unix.SIGINT) || has(masks["SigIgn"], unix.SIGQUIT)
 }
 
-// readCommand recognizes shells and SSH servers by /proc/PID/cmdline.
+// readCommand sets p.isShell and p.isSessionServer from command, which is the content of /proc/PID/cmdline.
 func (p *process) readCommand(command string) {
 	name, rest, _ := strings.Cut(command, "\x00")
-	name = path.Base(strings.TrimPrefix(name, "-")) // a login shell begins with a minus sign
+	name = path.Base(strings.TrimPrefix(name, "-")) // a login shell's name starts with a hyphen
 	p.isShell = diagnose.IsShell(name)
 
+	// Inside a container, the berth-helper binary is named "helper".
 	helperSession := name == "helper" && (strings.HasPrefix(rest, "sshd\x00") || strings.HasPrefix(rest, "terminal"))
 	p.isSessionServer = strings.HasPrefix(name, "sshd") || helperSession
 }

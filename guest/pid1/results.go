@@ -13,8 +13,9 @@ import (
 	spec "berth/model/process"
 )
 
-// A job's own output directory is a symlink to $BERTH_RESULTS, so its files are results from the moment they're written,
-// even if the job is killed.
+// berth collects a job's results from the directory $BERTH_RESULTS. If the job writes to an output directory of its own
+// instead, init replaces that directory with a symlink to $BERTH_RESULTS. That way, its files are results from the
+// moment they're written, even if the job is killed.
 
 // linkResults links the job's output directory, if it has one. It prints any error and reports whether it succeeded.
 func linkResults() bool {
@@ -22,6 +23,7 @@ func linkResults() bool {
 	if dir == "" {
 		return true
 	}
+
 	done := make(chan error)
 	go func() {
 		goruntime.LockOSThread() // the thread loses its capabilities, so it must end with the goroutine
@@ -31,6 +33,7 @@ func linkResults() bool {
 		}
 		done <- replaceWithLink(dir, os.Getenv("BERTH_RESULTS"), os.Getenv("BERTH_START_DIR"))
 	}()
+
 	err := <-done
 	if err != nil {
 		fmt.Fprintf(os.Stderr, "berth: can't keep %s as the job's results: %v\nChoose another directory, or write to $BERTH_RESULTS\n", dir, err)
@@ -38,27 +41,32 @@ func linkResults() bool {
 	return err == nil
 }
 
-// replaceWithLink makes dir a symlink to results. Files in dir move there first, but only if dir is below own. Anywhere
-// else, they could belong to a share.
+// replaceWithLink makes dir a symlink to results. If dir already has files, they're moved to results first, but only if
+// dir is below startDir, the directory that the job starts in. Anywhere else, the files could belong to a shared mount.
 func replaceWithLink(dir, results, own string) error {
 	if results == "" {
 		return errors.New("the job has no volume")
 	}
 	if target, _ := os.Readlink(dir); target == results {
-		return nil
+		return nil // already linked
 	}
 	if err := os.MkdirAll(filepath.Dir(dir), 0o777); err != nil { // #nosec G301 -- the umask applies
 		return err
 	}
+
+	// Clear the way for the link.
 	switch info, err := os.Lstat(dir); {
 	case err != nil:
+		// Most likely dir doesn't exist. Symlink reports any other problem.
 	case info.Mode().IsRegular():
 		return errors.New("not a directory")
 	case info.IsDir() && isBelow(dir, own):
 		if err := moveTree(dir, results); err != nil {
 			return err
 		}
-	default: // an empty directory, or a link such as one to the scratch disk of the user's machine
+	default:
+		// Remove an empty directory or a symlink, such as one to a scratch disk on the user's own machine. This fails
+		// for a directory that has files in it.
 		if err := os.Remove(dir); err != nil {
 			return err
 		}
@@ -66,6 +74,7 @@ func replaceWithLink(dir, results, own string) error {
 	return os.Symlink(results, dir)
 }
 
+// isBelow reports whether dir is inside parent, after resolving symlinks. It returns false if either can't be resolved.
 func isBelow(dir, parent string) bool {
 	absolute, err := filepath.Abs(dir)
 	resolved, dirErr := filepath.EvalSymlinks(absolute)
@@ -83,6 +92,7 @@ func moveTree(from, to string) error {
 		case entry.IsDir():
 			return os.MkdirAll(target, 0o777) // #nosec G301 -- the umask applies
 		}
+
 		_ = os.Remove(target) // usually doesn't exist
 		if link, err := os.Readlink(name); err == nil {
 			return os.Symlink(link, target)
@@ -97,16 +107,19 @@ func moveTree(from, to string) error {
 	return os.RemoveAll(from)
 }
 
+// moveFile copies a regular file with its permissions and modification time, and then removes the original.
 func moveFile(from, to string) error {
 	source, err := os.Open(from) // #nosec G304 -- the user's file in the user's container
 	if err != nil {
 		return err
 	}
 	defer source.Close()
+
 	info, err := source.Stat()
 	if err != nil {
 		return err
 	}
+
 	target, err := os.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, info.Mode().Perm()) // #nosec G304 -- as above
 	if err != nil {
 		return err
@@ -115,5 +128,6 @@ func moveFile(from, to string) error {
 	if err = errors.Join(err, target.Close(), os.Chtimes(to, info.ModTime(), info.ModTime())); err != nil {
 		return err
 	}
+
 	return os.Remove(from)
 }

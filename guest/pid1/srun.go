@@ -9,13 +9,13 @@ import (
 	"berth/runtime/diagnose"
 )
 
-// Without Slurm, a batch script with "srun train >log 2>&1 & wait" exits with 0 and prints nothing. To catch that,
-// every bash gets a hook that records calls to srun. Unlike a fake srun, the hook doesn't make "command -v srun" or
-// submitit think that Slurm is installed.
+// Batch scripts written for Slurm call srun, which doesn't exist here. A script with "srun train >log 2>&1 & wait" then
+// exits with 0 and prints nothing. To catch that, every bash loads a hook that records calls to srun. Unlike a fake
+// srun, the hook doesn't make "command -v srun" or the submitit library think that Slurm is installed.
 
 const (
 	srunHook   = spec.ActivateDir + "/srun.sh"
-	srunRecord = "/dev/shm/.berth-srun" // any user can write there, and each run starts without it
+	srunRecord = "/dev/shm/.berth-srun" // written by the hook; /dev/shm is writable by all, and empty in each run
 
 	// srunOptionalVariable can be set to 1 to let a job succeed after it has tried to call srun.
 	srunOptionalVariable = "SRUN_OPTIONAL"
@@ -23,8 +23,8 @@ const (
 	srunAdvice = "Remove srun and its options from the script. If it has a fallback, add -e " + srunOptionalVariable + "=1"
 )
 
-// watchSrun makes every bash that the command starts load the hook. Call it after activate.Install, which writes the
-// hook.
+// watchSrun sets BASH_ENV so that every bash that the command starts loads the hook. Call it after activate.Install,
+// which writes the hook's file.
 func watchSrun() {
 	if os.Getenv(srunOptionalVariable) == "1" || os.Getenv("BASH_ENV") == srunHook {
 		return

@@ -13,12 +13,12 @@ import (
 
 // Paths in a container.
 const (
-	noticePath = "/run/berth/notice.json" // written by the agent before SIGTERM
-	terminals  = "/dev/pts/[0-9]*"
+	noticePath = "/run/berth/notice.json" // says why the container is stopping; the node agent writes it before SIGTERM
+	terminals  = "/dev/pts/[0-9]*"        // glob pattern
 )
 
-// notifyTerminals tells every terminal in the container why it's stopping, because their shells would otherwise exit
-// without a message. It's best effort.
+// notifyTerminals writes the reason that the container is stopping to every terminal that matches the glob pattern
+// terminals. Otherwise, users' shells would exit with no explanation. Errors are ignored.
 func notifyTerminals(noticePath, terminals string) {
 	text := "berth: " + readStopReason(noticePath)
 	names, _ := filepath.Glob(terminals)

@@ -6,20 +6,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// stopPlan decides which processes of a stopping container get which signal, and when:
+// stopPlan decides which processes of a stopping container are sent which signal, and when. The goal is to let programs
+// save their work. Init calls next repeatedly, until all processes have exited.
 //
-//  1. Each program that handles the signal gets it once. Its descendants don't, because a launcher such as torchrun
-//     passes the signal on, and a program that's saving its work still needs its children. Its ancestors, such as
-//     the shell in "train; next", are suspended. All other processes keep running, since they may be the other end
-//     of a pipe. A launcher that only handles SIGTERM can't pass on a custom stop signal, so in that case its
+// The stop signal is SIGTERM, unless the container has a custom one. There are three steps:
+//
+//  1. Each program that has a handler is sent the stop signal once. Its descendants aren't, because a launcher such as
+//     torchrun forwards the signal, and a program that's saving its work still needs its children. Its ancestors, such
+//     as the shell in "train; next", are suspended. All other processes keep running, since they may be the other end
+//     of a pipe. A launcher that only handles SIGTERM can't forward a custom stop signal, so in that case its
 //     descendants are signaled first.
-//  2. A shell can run its trap only after its foreground job has ended. If the job has no handler, the
-//     job gets SIGTERM.
-//  3. When all these programs and shells have ended, all remaining processes get SIGTERM.
+//  2. A shell can only run its trap after its foreground job has exited, so a job without a handler is sent SIGTERM.
+//  3. Once all of those programs and shells have exited, the remaining processes are sent SIGTERM.
 //
-// A process that reads a pipe gets SIGTERM pipeGrace later than in steps 2 and 3, because the pipe may still
-// contain the last output of a program, as in "train | tee log". Such a process usually ends by itself at the
-// end of the pipe.
+// In steps 2 and 3, SIGTERM is delayed by pipeGrace for a process that reads from a pipe. The pipe may still hold a
+// program's last output, as in "train | tee log", and such a process usually exits by itself at EOF.
 type stopPlan struct {
 	signaled       map[int]process // programs that were sent the signal in step 1, keyed by PID
 	suspended      startTimes      // processes that were sent SIGSTOP
@@ -59,7 +60,7 @@ func newStopPlan() *stopPlan {
 }
 
 // isSignaled reports whether p was sent the signal in step 1. A child that a shell has just forked looks like the shell
-// until it execs. The program that it then runs counts as a new one, which hasn't been signaled.
+// until it calls exec. After that, isShell changes, and the child counts as a new program that hasn't been signaled.
 func (s *stopPlan) isSignaled(p *process) bool {
 	signaled, ok := s.signaled[p.pid]
 	return ok && signaled.Start == p.Start && signaled.isShell == p.isShell
@@ -83,7 +84,7 @@ func (s *stopPlan) next(live []process, now time.Time) []pendingSignal {
 		}
 	}
 
-	// Step 1 lasts while programs are saving their work.
+	// Stay in step 1 while programs are still saving their work.
 	if programsRunning {
 		s.programsEnded = time.Time{}
 		return r.pending
@@ -100,8 +101,8 @@ func (s *stopPlan) next(live []process, now time.Time) []pendingSignal {
 	return r.pending
 }
 
-// childrenByParent groups processes by their parent's PID. Those whose parent isn't in live go under the key 0. Their
-// parent is PID 1 or, for `berth exec`, a process on the host.
+// childrenByParent groups processes by their parent's PID. Those whose parent isn't in live go under rootParent. Their
+// real parent is PID 1 or, for `berth exec`, a process on the host.
 func childrenByParent(live []process) map[int][]*process {
 	pids := map[int]bool{}
 	for i := range live {
@@ -124,9 +125,10 @@ type stopRound struct {
 	*stopPlan
 	now      time.Time
 	children map[int][]*process // the result of childrenByParent
-	pending  []pendingSignal
+	pending  []pendingSignal    // the signals for next to return
 }
 
+// send queues signals for p. The caller of next delivers them.
 func (r *stopRound) send(p *process, signals ...unix.Signal) {
 	for _, signal := range signals {
 		r.pending = append(r.pending, pendingSignal{p.pid, signal})
@@ -141,15 +143,15 @@ func (r *stopRound) signalPrograms(list []*process) (running bool) {
 	return running
 }
 
-// signalFirst signals p if it has a handler, and otherwise the topmost descendants that have one. It reports whether
-// any such program is still running.
+// signalFirst carries out step 1 for the process tree at p. It signals p if p has a handler, and otherwise the topmost
+// descendants that have one. It reports whether any such program is still running.
 func (r *stopRound) signalFirst(p *process) (running bool) {
 	if r.isSignaled(p) {
 		return true
 	}
 
 	if p.handled != 0 && !p.hostsSessions() {
-		// Signal p only after the descendants that must go before it have exited.
+		// Some descendants must be stopped before p. Signal p only after they have exited.
 		waiting := r.signalPastLauncher(p)
 		if !waiting {
 			waiting = r.signalTerminals(p)
@@ -160,6 +162,7 @@ func (r *stopRound) signalFirst(p *process) (running bool) {
 		return true
 	}
 
+	// Suspend p while its descendants save their work, so that it doesn't go on to its next command.
 	running = r.signalPrograms(r.children[p.pid])
 	killedBySIGTERM := p.handled == 0 && !p.ignoresTerm
 	if running && killedBySIGTERM && !r.suspended.has(p) {
@@ -169,8 +172,8 @@ func (r *stopRound) signalFirst(p *process) (running bool) {
 	return running
 }
 
-// signalPastLauncher sends a custom stop signal to the descendants of p that handle it, unless p handles it too. It
-// reports whether any of them is still running.
+// signalPastLauncher handles a process p that can't forward the custom stop signal, because it has no handler for it.
+// It signals the descendants of p that do have one, and reports whether any of them is still running.
 func (r *stopRound) signalPastLauncher(p *process) (running bool) {
 	if p.handlesCustomSignal() {
 		return false
@@ -185,14 +188,15 @@ func (r *stopRound) signalPastLauncher(p *process) (running bool) {
 	return running
 }
 
+// handlesCustomSignal reports whether the container's stop signal isn't SIGTERM, and p has a handler for it.
 func (p *process) handlesCustomSignal() bool { return p.handled != 0 && p.handled != unix.SIGTERM }
 
 // hostsSessions reports whether programs that users started would die with p. That's true of an interactive shell, an
 // SSH server, and the processes behind a terminal that berth keeps open after its client disconnects.
 func (p *process) hostsSessions() bool { return (p.isShell && p.HasTerminal) || p.isSessionServer }
 
-// signalTerminals signals the programs running in terminals that p provides, as tmux and Jupyter do, because they would
-// die with p. It reports whether any of them is still running.
+// signalTerminals handles a process p that provides terminals, as tmux and Jupyter do. It signals the programs in those
+// terminals, because they would die with p, and reports whether any of them is still running.
 func (r *stopRound) signalTerminals(p *process) (running bool) {
 	for _, child := range r.children[p.pid] {
 		if child.leadsTerminal() {
@@ -204,8 +208,8 @@ func (r *stopRound) signalTerminals(p *process) (running bool) {
 	return running
 }
 
-// signal sends the signal to a program with a handler. The foreground job of a shell gets the signal
-// too, as with Ctrl-C.
+// signal sends p the signal that it has a handler for. If p is a shell, its foreground job is signaled too, as it would
+// be by Ctrl-C.
 func (r *stopRound) signal(p *process) {
 	r.signaled[p.pid] = *p
 	r.send(p, p.handled)
@@ -232,8 +236,8 @@ func (r *stopRound) terminateJobs(live []process) bool {
 	return len(r.pending) > before
 }
 
-// terminate sends SIGTERM to processes and to all processes below them. Interactive shells ignore
-// SIGTERM, but not SIGHUP. A suspended process handles signals only after SIGCONT.
+// terminate sends SIGTERM to the processes in list and all of their descendants. It adds SIGHUP for a process with a
+// terminal, because interactive shells ignore SIGTERM, and SIGCONT, so that a suspended process can act on the signals.
 func (r *stopRound) terminate(list []*process) {
 	for _, p := range list {
 		draining := p.readsPipe && r.now.Before(r.programsEnded.Add(pipeGrace))

@@ -34,7 +34,8 @@ func RunInSubdirectory(dir string, command []string) int {
 	return Exec(command)
 }
 
-// anchorFiles keeps an image's entrypoint, such as "python main.py", pointing at the files in root.
+// anchorFiles replaces each word of entrypoint that names a regular file in root with that file's absolute path. For
+// example, "python main.py" becomes "python ROOT/main.py".
 func anchorFiles(entrypoint []string, root string) {
 	for i, word := range entrypoint {
 		inPath := i == 0 && !strings.Contains(word, "/")

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Start starts cmd in a new pseudoterminal and returns the master side. cmd must be set up to lead a new session. If
-// nameVariable isn't empty, that environment variable is set to the terminal's path.
+// Start starts cmd in a new pseudoterminal and returns the master side. The caller must set cmd.SysProcAttr.Setsid. If
+// nameVariable isn't empty, it names an environment variable to set to the terminal's path.
 func Start(cmd *exec.Cmd, size WindowSize, nameVariable string) (master *os.File, err error) {
 	master, terminal, err := openPTY()
 	if err != nil {
@@ -41,6 +41,7 @@ func openPTY() (master, terminal *os.File, err error) {
 		return nil, nil, err
 	}
 
+	// Unlock the terminal side and get its number, like unlockpt(3) and ptsname(3).
 	var number int
 	err = WithFD(master, func(fd int) error {
 		if err := unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0); err != nil {
