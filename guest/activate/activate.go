@@ -70,10 +70,10 @@ func exists(dir, name string) bool {
 // holds the variables that the container started with, and now holds the current ones. If a different environment is
 // active now, restore only replaces it if force is set.
 func restore(container, now variables, force bool) variables {
-	bin := container.customPython()
-	active := now.customPython()
-	otherActive := active != bin && isEnvironment(active)
-	mustActivate := bin != "" && (!otherActive || (force && isEnvironment(bin)))
+	containerBin := container.customPython()
+	activeBin := now.customPython()
+	otherActive := activeBin != containerBin && isEnvironment(activeBin)
+	mustActivate := containerBin != "" && (!otherActive || (force && isEnvironment(containerBin)))
 
 	result := maps.Clone(now)
 	if now["JUPYTER_PATH"] == "" {
@@ -89,7 +89,7 @@ func restore(container, now variables, force bool) variables {
 	// Directories that were added to PATH go first, but not ahead of an environment that's being activated.
 	insertAt := 0
 	if mustActivate {
-		insertAt = slices.Index(original, bin) + 1
+		insertAt = slices.Index(original, containerBin) + 1
 		for _, name := range selectors {
 			result[name] = container[name]
 		}
@@ -111,8 +111,9 @@ func without(dirs, others []string) []string {
 // Script returns shell commands that activate the container's environment. If the user has activated a different one,
 // that counts as deliberate, and it stays active.
 func Script() string {
+	const force = false
 	now := current()
-	want := restore(load(), now, false)
+	want := restore(load(), now, force)
 	var script strings.Builder
 
 	// Let conda do the switch if it's available, because it also updates the prompt and runs packages' hooks.
@@ -139,7 +140,8 @@ func quote(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\'
 
 // Apply activates the container's environment in this process, even if an entrypoint has activated a different one.
 func Apply() {
-	want := restore(load(), current(), true)
+	const force = true
+	want := restore(load(), current(), force)
 	for name, value := range want {
 		// These calls only fail for invalid names or values.
 		if value == "" {

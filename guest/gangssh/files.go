@@ -65,32 +65,33 @@ func configureSSHClient(root string, ranks []gangRank, port, secret string) erro
 // manager prompt when the client is installed.
 func addToSSHConfig(root, section string) error {
 	path := filepath.Join(root, "etc/ssh/ssh_config")
-	old, err := os.ReadFile(path)
+	existing, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return writeImageFile(path+".d/00-berth.conf", section, 0o644)
 	}
 	if err != nil {
 		return err
 	}
-	return writeImageFile(path, section+string(old), 0o644)
+	return writeImageFile(path, section+string(existing), 0o644)
 }
 
 // ensurePasswdEntry adds an entry for uid to the passwd file under root, unless there is one. ssh refuses to run as a
 // user who has no entry.
 func ensurePasswdEntry(root string, uid, gid int) error {
 	path := filepath.Join(root, "etc/passwd")
-	old, err := os.ReadFile(path)
+	passwd, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 
-	found, err := user.ParsePasswdFilter(strings.NewReader(string(old)), func(u user.User) bool { return u.Uid == uid })
+	hasUID := func(u user.User) bool { return u.Uid == uid }
+	found, err := user.ParsePasswdFilter(strings.NewReader(string(passwd)), hasUID)
 	if err != nil || len(found) > 0 {
 		return err
 	}
 
 	a := account.Current()
-	return writeImageFile(path, fmt.Sprintf("%s:x:%d:%d::%s:%s\n%s", a.Name, uid, gid, a.Home, a.Shell, old), 0o644)
+	return writeImageFile(path, fmt.Sprintf("%s:x:%d:%d::%s:%s\n%s", a.Name, uid, gid, a.Home, a.Shell, passwd), 0o644)
 }
 
 // linkHostFile links /job/hostfile under root to hostFile, because DeepSpeed looks there. It keeps an existing file.

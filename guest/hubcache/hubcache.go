@@ -134,7 +134,7 @@ func countMissing(private string, blobs []fs.DirEntry) (count int64) {
 // linkBlob creates a symlink to a shared blob. It keeps whatever the user already has there, except for a dangling
 // link, which is left behind when the share moves to a different path in the container.
 func linkBlob(target, link string) error {
-	if old, err := os.Readlink(link); err == nil && old != target {
+	if oldTarget, err := os.Readlink(link); err == nil && oldTarget != target {
 		if _, err := os.Stat(link); errors.Is(err, fs.ErrNotExist) {
 			_ = os.Remove(link) // if this fails, the dangling link is harmless
 		}

@@ -206,8 +206,8 @@ func (c *containerInit) stopProcesses() (done bool) {
 		c.killAt = time.Now().Add(leftoverGrace)
 	}
 
-	for _, order := range c.plan.next(live, time.Now()) {
-		_ = unix.Kill(order.pid, order.signal) // fails if the process just exited
+	for _, due := range c.plan.next(live, time.Now()) {
+		_ = unix.Kill(due.pid, due.signal) // fails if the process just exited
 	}
 	return !c.killAt.IsZero() && time.Now().After(c.killAt)
 }

@@ -47,19 +47,19 @@ func seesOwnProcesses() bool {
 // readProcesses returns all processes in /proc except this one, sorted by PID. stop is the container's stop signal.
 func readProcesses(stop unix.Signal) []process {
 	names, _ := filepath.Glob("/proc/[0-9]*") // only fails for an invalid pattern
-	var all []process
+	var processes []process
 	for _, name := range names {
 		pid, err := strconv.Atoi(filepath.Base(name))
 		if err != nil || pid == os.Getpid() {
 			continue
 		}
 		if p, err := readProcess(pid, stop); err == nil { // fails if the process just exited
-			all = append(all, p)
+			processes = append(processes, p)
 		}
 	}
 
-	slices.SortFunc(all, func(a, b process) int { return a.pid - b.pid })
-	return all
+	slices.SortFunc(processes, func(a, b process) int { return a.pid - b.pid })
+	return processes
 }
 
 func readProcess(pid int, stop unix.Signal) (process, error) {

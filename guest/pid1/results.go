@@ -43,7 +43,7 @@ func linkResults() bool {
 
 // replaceWithLink makes dir a symlink to results. If dir already has files, they're moved to results first, but only if
 // dir is below startDir, the directory that the job starts in. Anywhere else, the files could belong to a shared mount.
-func replaceWithLink(dir, results, own string) error {
+func replaceWithLink(dir, results, startDir string) error {
 	if results == "" {
 		return errors.New("the job has no volume")
 	}
@@ -60,7 +60,7 @@ func replaceWithLink(dir, results, own string) error {
 		// Most likely dir doesn't exist. Symlink reports any other problem.
 	case info.Mode().IsRegular():
 		return errors.New("not a directory")
-	case info.IsDir() && isBelow(dir, own):
+	case info.IsDir() && isBelow(dir, startDir):
 		if err := moveTree(dir, results); err != nil {
 			return err
 		}
@@ -96,8 +96,9 @@ func moveTree(from, to string) error {
 		_ = os.Remove(target) // usually doesn't exist
 		if link, err := os.Readlink(name); err == nil {
 			return os.Symlink(link, target)
-		} else if !entry.Type().IsRegular() {
-			return nil
+		}
+		if !entry.Type().IsRegular() {
+			return nil // skip special files, such as sockets
 		}
 		return moveFile(name, target)
 	})

@@ -34,6 +34,9 @@ type stopPlan struct {
 // pipeGrace is how long processes get to drain their pipes.
 const pipeGrace = 2 * time.Second
 
+// rootParent is the key under which childrenByParent puts the roots of the process tree.
+const rootParent = 0
+
 // startTimes is a set of processes. It maps each PID to the process's start time, because PIDs can be reused.
 type startTimes map[int]uint64
 
@@ -69,7 +72,7 @@ func (s *stopPlan) isSignaled(p *process) bool {
 // next returns the signals that are due. live is all of the container's processes except zombies.
 func (s *stopPlan) next(live []process, now time.Time) []pendingSignal {
 	r := &stopRound{stopPlan: s, now: now, children: childrenByParent(live)}
-	r.signalPrograms(r.children[0])
+	r.signalPrograms(r.children[rootParent]) // step 1
 
 	var programsRunning, shellsRunning bool
 	for i := range live {
@@ -96,7 +99,7 @@ func (s *stopPlan) next(live []process, now time.Time) []pendingSignal {
 	// Do step 2, and then step 3 once no shell is left to run its trap.
 	terminatedJobs := r.terminateJobs(live)
 	if !terminatedJobs && !shellsRunning {
-		r.terminate(r.children[0])
+		r.terminate(r.children[rootParent])
 	}
 	return r.pending
 }
@@ -113,7 +116,7 @@ func childrenByParent(live []process) map[int][]*process {
 	for i := range live {
 		parent := live[i].Parent
 		if !pids[parent] {
-			parent = 0
+			parent = rootParent
 		}
 		children[parent] = append(children[parent], &live[i])
 	}

@@ -26,7 +26,9 @@ func RunInSubdirectory(dir string, command []string) int {
 		return fail(err)
 	}
 
-	if len(command) > 2 && command[0] == os.Args[0] && command[1] == "init" {
+	// The image's entrypoint may use paths relative to the original directory, so make those absolute.
+	runsInit := len(command) > 2 && command[0] == os.Args[0] && command[1] == "init"
+	if runsInit {
 		// args.entrypoint is a slice of command, so anchorFiles edits the command in place.
 		args, _ := ParseArgs(command[2:])
 		anchorFiles(args.entrypoint, root)
@@ -38,8 +40,8 @@ func RunInSubdirectory(dir string, command []string) int {
 // example, "python main.py" becomes "python ROOT/main.py".
 func anchorFiles(entrypoint []string, root string) {
 	for i, word := range entrypoint {
-		inPath := i == 0 && !strings.Contains(word, "/")
-		if inPath || filepath.IsAbs(word) {
+		foundViaPATH := i == 0 && !strings.Contains(word, "/")
+		if foundViaPATH || filepath.IsAbs(word) {
 			continue
 		}
 

@@ -85,9 +85,9 @@ func WithFD(file *os.File, action func(fd int) error) error {
 		return err
 	}
 
-	var failure error
-	if err := raw.Control(func(fd uintptr) { failure = action(int(fd)) }); err != nil {
+	var actionErr error
+	if err := raw.Control(func(fd uintptr) { actionErr = action(int(fd)) }); err != nil {
 		return err
 	}
-	return failure
+	return actionErr
 }
