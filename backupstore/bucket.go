@@ -126,8 +126,8 @@ func isMissingObject(err error) bool {
 }
 
 // List implements model.ObjectStore.
-func (b *Bucket) List(ctx context.Context, folder string, visit func(name string, bytes int64) error) error {
-	if err := checkNames(folder); err != nil {
+func (b *Bucket) List(ctx context.Context, dir string, visit func(name string, bytes int64) error) error {
+	if err := checkNames(dir); err != nil {
 		return err
 	}
 
@@ -138,7 +138,7 @@ func (b *Bucket) List(ctx context.Context, folder string, visit func(name string
 	timeout := time.AfterFunc(bucketTimeout, func() { cancel(context.DeadlineExceeded) })
 	defer timeout.Stop()
 
-	for object := range b.listObjects(ctx, b.prefix+folder+"/") {
+	for object := range b.listObjects(ctx, b.prefix+dir+"/") {
 		if object.Err != nil {
 			if cause := context.Cause(ctx); cause != nil {
 				return b.explainError("list", cause)

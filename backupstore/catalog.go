@@ -31,7 +31,7 @@ type StoredBackup struct {
 // FindBackups returns the backups of all volumes, sorted by workspace, instance and time.
 func FindBackups(ctx context.Context, store model.ObjectStore, keys Keys) (Catalog[StoredBackup], error) {
 	pattern := "*/" + listName("*", headPrefix+"*")
-	found, err := readCatalog(ctx, store, volumesFolder, pattern, func(name string) (StoredBackup, error) {
+	found, err := readCatalog(ctx, store, volumesDir, pattern, func(name string) (StoredBackup, error) {
 		elements := strings.Split(name, "/") // VOLUME/lists/ID/head-SUM
 		backup := StoredBackup{
 			Volume: elements[0],
@@ -60,7 +60,7 @@ func FindBackups(ctx context.Context, store model.ObjectStore, keys Keys) (Catal
 // FindOutputs returns all stored outputs (logs, results, uploads and blobs), sorted by workspace, name and time.
 func FindOutputs(ctx context.Context, store model.ObjectStore, keys Keys) (Catalog[*Output], error) {
 	outputs := OpenOutputs(store, keys)
-	found, err := readCatalog(ctx, store, outputsFolder, "*/*/"+streamHead, func(name string) (*Output, error) {
+	found, err := readCatalog(ctx, store, outputsDir, "*/*/"+streamHead, func(name string) (*Output, error) {
 		elements := strings.Split(name, "/") // ID/DIR/head
 		return outputs.Open(ctx, elements[0], elements[1])
 	})
@@ -79,44 +79,44 @@ func FindOutputs(ctx context.Context, store model.ObjectStore, keys Keys) (Catal
 // A series is the snapshots that one cluster took between two restores.
 func FindSnapshots(ctx context.Context, store model.ObjectStore, keys Keys) (Catalog[Snapshot], error) {
 	snapshots := OpenSnapshots(store, keys)
-	found, err := readCatalog(ctx, store, snapshotsFolder, "*/*/"+streamHead, func(name string) (Snapshot, error) {
-		s := Snapshot{folder: path.Dir(name)} // name is SERIES/SNAPSHOT/head
+	found, err := readCatalog(ctx, store, snapshotsDir, "*/*/"+streamHead, func(name string) (Snapshot, error) {
+		s := Snapshot{dir: path.Dir(name)} // name is SERIES/SNAPSHOT/head
 		data, err := snapshots.get(ctx, name)
 		if err != nil {
 			return s, err
 		}
 		if err := json.Unmarshal(data, &s); err != nil || s.Format != formatVersion {
-			return s, formatError(s.folder, s.Format)
+			return s, formatError(s.dir, s.Format)
 		}
 		return s, nil
 	})
 
 	// Within a series, sort by Raft index rather than time, because a clock may have been wrong. The directory name
 	// starts with the index.
-	slices.SortFunc(found.Items, func(a, b Snapshot) int { return cmp.Compare(a.folder, b.folder) })
+	slices.SortFunc(found.Items, func(a, b Snapshot) int { return cmp.Compare(a.dir, b.dir) })
 
 	// Order the series by the time of their last snapshot.
 	seriesEnd := map[string]int64{}
 	for _, s := range found.Items {
-		seriesEnd[path.Dir(s.folder)] = s.Header.TakenAt.Unix()
+		seriesEnd[path.Dir(s.dir)] = s.Header.TakenAt.Unix()
 	}
 	slices.SortStableFunc(found.Items, func(a, b Snapshot) int {
-		return cmp.Compare(seriesEnd[path.Dir(a.folder)], seriesEnd[path.Dir(b.folder)])
+		return cmp.Compare(seriesEnd[path.Dir(a.dir)], seriesEnd[path.Dir(b.dir)])
 	})
 	return found, err
 }
 
-// readCatalog calls read for each object in folder whose relative name matches pattern, and collects the results. The
+// readCatalog calls read for each object in dir whose relative name matches pattern, and collects the results. The
 // callers' patterns match heads. A head is the object that describes a backup, and is written once that is complete.
 func readCatalog[T any](
-	ctx context.Context, store model.ObjectStore, folder, pattern string, read func(name string) (T, error),
+	ctx context.Context, store model.ObjectStore, dir, pattern string, read func(name string) (T, error),
 ) (Catalog[T], error) {
 	var catalog Catalog[T]
 	var names []string
-	err := store.List(ctx, folder, func(name string, _ int64) error {
-		matches, _ := path.Match(folder+"/"+pattern, name) // only fails for an invalid pattern
+	err := store.List(ctx, dir, func(name string, _ int64) error {
+		matches, _ := path.Match(dir+"/"+pattern, name) // only fails for an invalid pattern
 		if matches {
-			names = append(names, strings.TrimPrefix(name, folder+"/"))
+			names = append(names, strings.TrimPrefix(name, dir+"/"))
 		}
 		if len(names) > maxListObjects {
 			return errLongListing

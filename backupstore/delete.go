@@ -74,7 +74,7 @@ func (d *deletion) pruneChunks(ctx context.Context, from, to int) error {
 		return err
 	}
 
-	if err := d.spareUsedChunks(ctx); err != nil {
+	if err := d.keepUsedChunks(ctx); err != nil {
 		return err
 	}
 	return d.deleteGarbage(ctx)
@@ -100,10 +100,10 @@ func (d *deletion) findChunks(ctx context.Context, from, to int) error {
 	})
 }
 
-// spareUsedChunks removes from d.garbage the chunks that other backups stored or refer to.
-func (d *deletion) spareUsedChunks(ctx context.Context) error {
+// keepUsedChunks removes from d.garbage the chunks that other backups stored or refer to.
+func (d *deletion) keepUsedChunks(ctx context.Context) error {
 	others := map[string][]string{} // names of list objects, keyed by backup ID
-	err := d.list(ctx, listsFolder, maxListObjects, func(backupID, name string, _ int64) error {
+	err := d.list(ctx, listsDir, maxListObjects, func(backupID, name string, _ int64) error {
 		others[backupID] = append(others[backupID], name)
 		return nil
 	})
@@ -113,18 +113,18 @@ func (d *deletion) spareUsedChunks(ctx context.Context) error {
 	delete(others, d.id)
 
 	// Keep every chunk that a remaining backup stored itself, because that backup may still be in progress.
-	d.spareFolders(func(storedBy string) bool { return others[storedBy] != nil })
+	d.keepChunksStoredBy(func(storedBy string) bool { return others[storedBy] != nil })
 
 	for otherID, names := range others {
 		if len(d.garbage) == 0 {
 			break
 		}
 
-		err := d.spareNamedChunks(ctx, otherID, names)
+		err := d.keepListedChunks(ctx, otherID, names)
 		if errors.Is(err, ErrDamaged) {
 			// A damaged list may be repaired later, so keep every chunk that it could refer to. A backup only
 			// reuses chunks from backups with smaller IDs.
-			d.spareFolders(func(storedBy string) bool { return storedBy < otherID })
+			d.keepChunksStoredBy(func(storedBy string) bool { return storedBy < otherID })
 			continue
 		}
 		if err != nil {
@@ -134,9 +134,9 @@ func (d *deletion) spareUsedChunks(ctx context.Context) error {
 	return nil
 }
 
-// spareNamedChunks removes from d.garbage the chunks that one backup refers to. names are the backup's list objects.
+// keepListedChunks removes from d.garbage the chunks that one backup refers to. names are the backup's list objects.
 // It returns ErrDamaged if the list has parts but no head.
-func (d *deletion) spareNamedChunks(ctx context.Context, backupID string, names []string) error {
+func (d *deletion) keepListedChunks(ctx context.Context, backupID string, names []string) error {
 	spare := func(e entry) {
 		chunk := storedChunk{d.backups.numberOf(e.storedBy), e.id}
 		delete(d.garbage, chunk)
@@ -161,8 +161,8 @@ func (d *deletion) spareNamedChunks(ctx context.Context, backupID string, names 
 	return nil
 }
 
-// spareFolders removes from d.garbage all chunks that were stored by a backup for which keep returns true.
-func (d *deletion) spareFolders(keep func(storedBy string) bool) {
+// keepChunksStoredBy removes from d.garbage all chunks that were stored by a backup for which keep returns true.
+func (d *deletion) keepChunksStoredBy(keep func(storedBy string) bool) {
 	maps.DeleteFunc(d.garbage, func(c storedChunk, _ int32) bool { return keep(d.backups.ids[c.storedBy]) })
 }
 
@@ -185,7 +185,7 @@ func (d *deletion) deleteGarbage(ctx context.Context) error {
 // deleteLists deletes the backup's list objects. Heads go first, so a half-deleted list never looks like a backup.
 func (d *deletion) deleteLists(ctx context.Context) error {
 	var heads, rest []string
-	err := d.list(ctx, listsFolder, maxListObjects, func(backupID, name string, bytes int64) error {
+	err := d.list(ctx, listsDir, maxListObjects, func(backupID, name string, bytes int64) error {
 		if backupID != d.id {
 			return nil
 		}
@@ -206,7 +206,7 @@ func (d *deletion) deleteLists(ctx context.Context) error {
 }
 
 // deleteInOrder deletes groups of objects, finishing each group before the next. The names must include f.prefix.
-func (f *sealedFolder) deleteInOrder(ctx context.Context, groups ...[]string) error {
+func (f *sealedDir) deleteInOrder(ctx context.Context, groups ...[]string) error {
 	for _, names := range groups {
 		for batch := range slices.Chunk(names, deleteBatch) {
 			if err := f.store.Delete(ctx, batch...); err != nil {

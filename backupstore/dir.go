@@ -39,8 +39,8 @@ type Dir struct {
 	root   string
 	statfs func(string, *unix.Statfs_t) error // unix.Statfs, except in tests
 
-	findFolders sync.Once       // registers the existing directories with size, on the first call to Bytes
-	size        disktally.Tally // total size of the directories that contain objects
+	scanOnce sync.Once       // registers the existing directories with size, on the first call to Bytes
+	size     disktally.Tally // total size of the directories that contain objects
 
 	mu       sync.Mutex      // guards unsynced, and keeps Delete from removing a directory that Put is about to use
 	unsynced map[string]bool // directories with new entries since the last Sync
@@ -55,30 +55,30 @@ func (d *Dir) pathOf(name string) string { return filepath.Join(d.root, name) }
 
 // Bytes returns the size of all objects. Only the first call reads the whole store.
 func (d *Dir) Bytes() int64 {
-	d.findFolders.Do(func() { d.addFolders(d.root) })
+	d.scanOnce.Do(func() { d.addDirs(d.root) })
 	return d.size.Bytes()
 }
 
-// addFolders walks the tree at folder, and registers each directory that contains files with d.size. It skips
+// addDirs walks the tree at dir, and registers each directory that contains files with d.size. It skips
 // directories that it can't read.
-func (d *Dir) addFolders(folder string) {
-	dir, err := os.Open(folder)
+func (d *Dir) addDirs(dir string) {
+	file, err := os.Open(dir)
 	if err != nil {
 		return
 	}
-	defer dir.Close()
+	defer file.Close()
 
 	for {
-		entries, _ := dir.ReadDir(readDirBatch) // the end of the directory and an error both yield no entries
+		entries, _ := file.ReadDir(readDirBatch) // the end of the directory and an error both yield no entries
 		if len(entries) == 0 {
 			return
 		}
 
 		for _, entry := range entries {
 			if entry.IsDir() {
-				d.addFolders(filepath.Join(folder, entry.Name()))
+				d.addDirs(filepath.Join(dir, entry.Name()))
 			} else {
-				d.size.Changed(folder)
+				d.size.Changed(dir)
 			}
 		}
 	}
@@ -139,9 +139,9 @@ func (d *Dir) renameDraft(draft, name string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	for folder := name; folder != "."; {
-		folder = path.Dir(folder)
-		d.unsynced[folder] = true
+	for dir := name; dir != "."; {
+		dir = path.Dir(dir)
+		d.unsynced[dir] = true
 	}
 	d.unsynced[".."] = true // the root's parent, because the root may be new too
 	defer d.size.Changed(d.pathOf(path.Dir(name)))
@@ -166,12 +166,12 @@ func (d *Dir) Sync(context.Context) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	for folder := range d.unsynced {
-		err := durablefile.SyncDir(d.pathOf(folder))
+	for dir := range d.unsynced {
+		err := durablefile.SyncDir(d.pathOf(dir))
 		if ignoreMissing(err) != nil {
 			return err
 		}
-		delete(d.unsynced, folder)
+		delete(d.unsynced, dir)
 	}
 	return nil
 }
@@ -215,19 +215,19 @@ func readObject(from io.Reader, expectedBytes int64) ([]byte, error) {
 }
 
 // List implements model.ObjectStore. Unlike filepath.WalkDir, it never holds a whole directory in memory.
-func (d *Dir) List(ctx context.Context, folder string, visit func(name string, bytes int64) error) error {
-	if err := checkNames(folder); err != nil {
+func (d *Dir) List(ctx context.Context, dir string, visit func(name string, bytes int64) error) error {
+	if err := checkNames(dir); err != nil {
 		return err
 	}
 
-	dir, err := os.Open(d.pathOf(folder))
+	file, err := os.Open(d.pathOf(dir))
 	if err != nil {
 		return ignoreMissing(err)
 	}
-	defer dir.Close()
+	defer file.Close()
 
 	for ctx.Err() == nil {
-		entries, err := dir.Readdir(readDirBatch)
+		entries, err := file.Readdir(readDirBatch)
 		if errors.Is(err, io.EOF) || errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
@@ -240,7 +240,7 @@ func (d *Dir) List(ctx context.Context, folder string, visit func(name string, b
 				continue
 			}
 
-			name := folder + "/" + entry.Name()
+			name := dir + "/" + entry.Name()
 			switch {
 			case entry.IsDir():
 				err = d.List(ctx, name, visit)
@@ -269,7 +269,7 @@ func (d *Dir) Delete(ctx context.Context, names ...string) error {
 
 		parent := path.Dir(name)
 		d.size.Changed(d.pathOf(parent))
-		d.removeEmptyFolders(parent)
+		d.removeEmptyDirs(parent)
 	}
 
 	// Keep recent drafts, because a Put may still be writing them.
@@ -286,15 +286,15 @@ func (d *Dir) Delete(ctx context.Context, names ...string) error {
 	return nil
 }
 
-// removeEmptyFolders removes folder and its parents below the root, stopping at the first one that isn't empty.
-func (d *Dir) removeEmptyFolders(folder string) {
+// removeEmptyDirs removes dir and its parents below the root, stopping at the first one that isn't empty.
+func (d *Dir) removeEmptyDirs(dir string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	for folder != "." {
-		if err := unix.Rmdir(d.pathOf(folder)); err != nil {
+	for dir != "." {
+		if err := unix.Rmdir(d.pathOf(dir)); err != nil {
 			return
 		}
-		folder = path.Dir(folder)
+		dir = path.Dir(dir)
 	}
 }

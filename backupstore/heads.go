@@ -28,12 +28,12 @@ func ListHeads(ctx context.Context, store model.ObjectStore) (heads []Head, err 
 		id := ""
 		parts := strings.Split(name, "/")
 		switch {
-		case len(parts) == 5 && parts[0] == volumesFolder: // volumes/VOLUME/{lists,chunks}/ID/OBJECT
+		case len(parts) == 5 && parts[0] == volumesDir: // volumes/VOLUME/{lists,chunks}/ID/OBJECT
 			id = parts[3]
-			if sum, ok := strings.CutPrefix(parts[4], headPrefix); ok && parts[2] == listsFolder {
+			if sum, ok := strings.CutPrefix(parts[4], headPrefix); ok && parts[2] == listsDir {
 				heads = append(heads, Head{ID: id, Name: sum, volume: parts[1]})
 			}
-		case len(parts) == 4 && parts[0] == outputsFolder: // outputs/ID/NAME/OBJECT
+		case len(parts) == 4 && parts[0] == outputsDir: // outputs/ID/NAME/OBJECT
 			id = parts[1]
 			if parts[3] == streamHead {
 				heads = append(heads, Head{ID: id, Name: parts[2]})
@@ -47,10 +47,10 @@ func ListHeads(ctx context.Context, store model.ObjectStore) (heads []Head, err 
 		return nil
 	}
 
-	if err := store.List(ctx, volumesFolder, visit); err != nil {
+	if err := store.List(ctx, volumesDir, visit); err != nil {
 		return nil, err
 	}
-	if err := store.List(ctx, outputsFolder, visit); err != nil {
+	if err := store.List(ctx, outputsDir, visit); err != nil {
 		return nil, err
 	}
 

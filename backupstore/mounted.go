@@ -113,7 +113,7 @@ func (m mountedDir) Get(ctx context.Context, name string) ([]byte, error) {
 }
 
 // List calls visit in the caller's goroutine, so an abandoned listing can't call it after List has returned.
-func (m mountedDir) List(ctx context.Context, folder string, visit func(name string, bytes int64) error) error {
+func (m mountedDir) List(ctx context.Context, dir string, visit func(name string, bytes int64) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
@@ -135,7 +135,7 @@ func (m mountedDir) List(ctx context.Context, folder string, visit func(name str
 		if err := CheckClaimed(m.dir.root); err != nil {
 			return err
 		}
-		return m.checkAfter(m.dir.List(ctx, folder, send))
+		return m.checkAfter(m.dir.List(ctx, dir, send))
 	})
 	if err != nil {
 		return err

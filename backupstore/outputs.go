@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	outputsFolder    = "outputs"
+	outputsDir       = "outputs"
 	maxOutputObjects = 1 << 21 // per backup
 )
 
@@ -28,11 +28,11 @@ const (
 // numbered parts, followed by a head object that describes the stream and marks it as complete.
 //
 // Outputs is safe for concurrent use, even by several servers, because each Save writes to a new directory.
-type Outputs struct{ *sealedFolder }
+type Outputs struct{ *sealedDir }
 
 // OpenOutputs returns the outputs in a store. It doesn't contact the store.
 func OpenOutputs(store model.ObjectStore, keys Keys) *Outputs {
-	return &Outputs{newSealedFolder(store, keys, outputsFolder)}
+	return &Outputs{newSealedDir(store, keys, outputsDir)}
 }
 
 // OutputDescription is stored with an output, so that a person can identify it even if the cluster is lost. For a log,
@@ -57,9 +57,9 @@ type Output struct {
 	Bytes int64 `json:"bytes"`
 	Lines int   `json:"lines,omitempty"` // only set for logs
 
-	ID     string `json:"-"` // same as Backup.ID
-	store  *Outputs
-	folder string // holds the parts and the head; relative to store
+	ID    string `json:"-"` // same as Backup.ID
+	store *Outputs
+	dir   string // holds the parts and the head; relative to store
 }
 
 // OutputRequest describes an output to back up.
@@ -98,11 +98,11 @@ func (o *Outputs) Save(ctx context.Context, request OutputRequest) (StoredOutput
 		OutputDescription: request.OutputDescription,
 		ID:                request.ID,
 		store:             o,
-		folder:            request.ID + "/" + attemptDir,
+		dir:               request.ID + "/" + attemptDir,
 	}
 
 	s := &outputSaver{OutputRequest: request, head: head}
-	parts, err := writeParts(head.folder, request.Send, func(name string, part []byte) error {
+	parts, err := writeParts(head.dir, request.Send, func(name string, part []byte) error {
 		s.putErr = s.putPart(ctx, name, part)
 		return s.putErr
 	})
@@ -120,7 +120,7 @@ func (o *Outputs) Save(ctx context.Context, request OutputRequest) (StoredOutput
 	if err != nil {
 		// Delete only this attempt's directory, because another server may be saving the same backup. If this fails,
 		// Delete removes the rest later.
-		_ = o.deleteFolders(ctx, request.ID, attemptDir)
+		_ = o.deleteDirs(ctx, request.ID, attemptDir)
 		return StoredOutput{}, err
 	}
 	return StoredOutput{Folder: attemptDir, MiB: s.storedBytes >> 20}, nil
@@ -165,7 +165,7 @@ func (s *outputSaver) putHead(ctx context.Context) error {
 	if err != nil || len(data) > chunks.Size {
 		return errors.New("invalid metrics summary")
 	}
-	if err := s.put(ctx, s.head.folder+"/"+streamHead, data); err != nil {
+	if err := s.put(ctx, s.head.dir+"/"+streamHead, data); err != nil {
 		return err
 	}
 	if err := s.head.store.store.Sync(ctx); err != nil {
@@ -180,10 +180,10 @@ func (s *outputSaver) putHead(ctx context.Context) error {
 	return err
 }
 
-// Open reads the head of a complete backup. folder is StoredOutput.Folder. The result is never nil, even on error.
-func (o *Outputs) Open(ctx context.Context, id, folder string) (*Output, error) {
-	head := &Output{ID: id, store: o, folder: id + "/" + folder}
-	data, err := o.get(ctx, head.folder+"/"+streamHead)
+// Open reads the head of a complete backup. dir is StoredOutput.Folder. The result is never nil, even on error.
+func (o *Outputs) Open(ctx context.Context, id, dir string) (*Output, error) {
+	head := &Output{ID: id, store: o, dir: id + "/" + dir}
+	data, err := o.get(ctx, head.dir+"/"+streamHead)
 	if err != nil {
 		return head, err
 	}
@@ -197,9 +197,9 @@ func (o *Outputs) Open(ctx context.Context, id, folder string) (*Output, error) 
 // no complete backup with that ID.
 func (o *Outputs) Find(ctx context.Context, id string) (*Output, error) {
 	completeDir := ""
-	err := o.list(ctx, id, maxOutputObjects, func(folder, name string, _ int64) error {
+	err := o.list(ctx, id, maxOutputObjects, func(dir, name string, _ int64) error {
 		if name == streamHead {
-			completeDir = folder
+			completeDir = dir
 		}
 		return nil
 	})
@@ -211,13 +211,13 @@ func (o *Outputs) Find(ctx context.Context, id string) (*Output, error) {
 
 // Load writes the output's content to a writer.
 func (o *Output) Load(ctx context.Context, to io.Writer) error {
-	return o.store.readParts(ctx, o.folder, o.Parts, to)
+	return o.store.readParts(ctx, o.dir, o.Parts, to)
 }
 
 // ReadAt returns an output's content from offset to the end of the part that contains offset.
-func (o *Outputs) ReadAt(ctx context.Context, id, folder string, offset int64) ([]byte, error) {
+func (o *Outputs) ReadAt(ctx context.Context, id, dir string, offset int64) ([]byte, error) {
 	number := int(offset / chunks.Size)
-	part, err := o.get(ctx, streamPart(id+"/"+folder, number))
+	part, err := o.get(ctx, streamPart(id+"/"+dir, number))
 	if err != nil {
 		return nil, err
 	}
@@ -229,8 +229,8 @@ func (o *Outputs) ReadAt(ctx context.Context, id, folder string, offset int64) (
 // Check makes sure that all parts exist, and reads a random one.
 func (o *Output) Check(ctx context.Context) error {
 	listed := make([]bool, o.Parts)
-	err := o.store.list(ctx, o.ID, maxOutputObjects, func(folder, name string, _ int64) error {
-		if folder != path.Base(o.folder) {
+	err := o.store.list(ctx, o.ID, maxOutputObjects, func(dir, name string, _ int64) error {
+		if dir != path.Base(o.dir) {
 			return nil
 		}
 
@@ -254,7 +254,7 @@ func (o *Output) Check(ctx context.Context) error {
 		if number != sample && listed[number] {
 			continue
 		}
-		if _, err := o.store.get(ctx, streamPart(o.folder, number)); err != nil {
+		if _, err := o.store.get(ctx, streamPart(o.dir, number)); err != nil {
 			return err
 		}
 	}
@@ -262,18 +262,18 @@ func (o *Output) Check(ctx context.Context) error {
 }
 
 // Delete removes a backup, complete or not. It's safe to call again.
-func (o *Outputs) Delete(ctx context.Context, id string) error { return o.deleteFolders(ctx, id, "") }
+func (o *Outputs) Delete(ctx context.Context, id string) error { return o.deleteDirs(ctx, id, "") }
 
-// deleteFolders deletes a backup's directories whose names start with prefix. Heads go first, so a half-deleted
+// deleteDirs deletes a backup's directories whose names start with prefix. Heads go first, so a half-deleted
 // backup doesn't look complete.
-func (o *Outputs) deleteFolders(ctx context.Context, id, prefix string) error {
+func (o *Outputs) deleteDirs(ctx context.Context, id, prefix string) error {
 	var heads, parts []string
-	listErr := o.list(ctx, id, maxOutputObjects, func(folder, name string, _ int64) error {
-		if !strings.HasPrefix(folder, prefix) {
+	listErr := o.list(ctx, id, maxOutputObjects, func(dir, name string, _ int64) error {
+		if !strings.HasPrefix(dir, prefix) {
 			return nil
 		}
 
-		object := o.prefix + path.Join(id, folder, name)
+		object := o.prefix + path.Join(id, dir, name)
 		if name == streamHead {
 			heads = append(heads, object)
 		} else {

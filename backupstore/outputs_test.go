@@ -78,7 +78,7 @@ func TestCheckFindsEachMissingPartOfAnOutput(t *testing.T) {
 	for number := range 3 {
 		objects := newMemoryStore()
 		saved := saveOutput(t, OpenOutputs(objects, testKeys("k")), model.SubjectResults, strings.Repeat("x", 3*chunks.Size))
-		objects.objects.Delete("outputs/" + streamPart(saved.folder, number))
+		objects.objects.Delete("outputs/" + streamPart(saved.dir, number))
 		if err := saved.Check(t.Context()); !errors.Is(err, ErrDamaged) {
 			t.Errorf("part %d: %v", number, err)
 		}

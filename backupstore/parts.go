@@ -13,18 +13,18 @@ import (
 // streamHead is the name of the object in DIR that describes the stream. It's written last.
 const streamHead = "head"
 
-// streamPart returns the object name of one part of the stream in folder.
-func streamPart(folder string, number int) string {
-	return folder + "/" + partPrefix + strconv.Itoa(number)
+// streamPart returns the object name of one part of the stream in dir.
+func streamPart(dir string, number int) string {
+	return dir + "/" + partPrefix + strconv.Itoa(number)
 }
 
 // writeParts splits the stream that write produces into parts, and calls put for each. Every part but the last is
 // chunks.Size bytes long. It returns the number of calls to put, including one that failed.
 func writeParts(
-	folder string, write func(io.Writer) error, put func(name string, part []byte) error,
+	dir string, write func(io.Writer) error, put func(name string, part []byte) error,
 ) (count int, err error) {
 	out := &partWriter{put: func(part []byte) error {
-		name := streamPart(folder, count)
+		name := streamPart(dir, count)
 		count++
 		return put(name, part)
 	}}
@@ -62,10 +62,10 @@ func (w *partWriter) Write(data []byte) (n int, err error) {
 	return n, w.err
 }
 
-// readParts copies the first count parts of the stream in folder to a writer.
-func (f *sealedFolder) readParts(ctx context.Context, folder string, count int, to io.Writer) error {
+// readParts copies the first count parts of the stream in dir to a writer.
+func (f *sealedDir) readParts(ctx context.Context, dir string, count int, to io.Writer) error {
 	for number := range count {
-		data, err := f.get(ctx, streamPart(folder, number))
+		data, err := f.get(ctx, streamPart(dir, number))
 		if err != nil {
 			return err
 		}

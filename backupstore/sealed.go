@@ -34,9 +34,9 @@ const (
 	objectsPurpose = "storage: objects of "
 )
 
-// sealedFolder is a directory in a store whose objects are compressed, and encrypted with keys derived for that
+// sealedDir is a directory in a store whose objects are compressed, and encrypted with keys derived for that
 // directory. Its methods take names relative to the directory, and are safe for concurrent use.
-type sealedFolder struct {
+type sealedDir struct {
 	store   model.ObjectStore
 	prefix  string     // ends with a slash
 	names   keyset.Set // keys for deriving object IDs from checksums
@@ -45,12 +45,12 @@ type sealedFolder struct {
 	decoder *zstd.Decoder
 }
 
-func newSealedFolder(store model.ObjectStore, keys Keys, folder string) *sealedFolder {
-	return &sealedFolder{
+func newSealedDir(store model.ObjectStore, keys Keys, dir string) *sealedDir {
+	return &sealedDir{
 		store:   store,
-		prefix:  folder + "/",
-		names:   keys.DeriveKeys(namesPurpose + folder),
-		objects: keys.DeriveKeys(objectsPurpose + folder),
+		prefix:  dir + "/",
+		names:   keys.DeriveKeys(namesPurpose + dir),
+		objects: keys.DeriveKeys(objectsPurpose + dir),
 		encoder: must(zstd.NewWriter(nil,
 			zstd.WithEncoderLevel(zstd.SpeedFastest),
 			zstd.WithEncoderConcurrency(parallelCoders),
@@ -82,7 +82,7 @@ func objectIDOf(nameKey keyset.Key, sum chunks.Sum) objectID { return objectID(n
 
 // idOf returns the ID of an object in a new backup, using the newest key. An existing backup may use an older key, so
 // use entry.id for its chunks.
-func (f *sealedFolder) idOf(sum chunks.Sum) objectID { return objectIDOf(f.names.Newest(), sum) }
+func (f *sealedDir) idOf(sum chunks.Sum) objectID { return objectIDOf(f.names.Newest(), sum) }
 
 // decodeHex decodes text into buffer, and reports whether it was valid hex of exactly the right length.
 func decodeHex(buffer []byte, text string) bool {
@@ -94,18 +94,18 @@ func decodeHex(buffer []byte, text string) bool {
 }
 
 // seal compresses and encrypts up to chunks.Size bytes. The result can only be decrypted under the same name.
-func (f *sealedFolder) seal(name string, data []byte) []byte {
+func (f *sealedDir) seal(name string, data []byte) []byte {
 	capacity := f.encoder.MaxEncodedSize(len(data)) + keyset.MaxOverhead
 	packed := f.encoder.EncodeAll(data, make([]byte, 0, capacity))
 	return f.objects.Seal(packed, packed, f.prefix+name)
 }
 
-func (f *sealedFolder) put(ctx context.Context, name string, data []byte) error {
+func (f *sealedDir) put(ctx context.Context, name string, data []byte) error {
 	return f.store.Put(ctx, f.prefix+name, f.seal(name, data))
 }
 
 // get reads, decrypts and decompresses an object. It returns ErrDamaged if the object is missing or invalid.
-func (f *sealedFolder) get(ctx context.Context, name string) ([]byte, error) {
+func (f *sealedDir) get(ctx context.Context, name string) ([]byte, error) {
 	data, err := f.store.Get(ctx, f.prefix+name)
 	if model.CodeOf(err) == model.CodeNotFound {
 		return nil, f.damageError(name, "is missing")
@@ -130,22 +130,22 @@ func (f *sealedFolder) get(ctx context.Context, name string) ([]byte, error) {
 	return data, nil
 }
 
-func (f *sealedFolder) damageError(name, problem string) error {
+func (f *sealedDir) damageError(name, problem string) error {
 	return fmt.Errorf("%w: object %s%s %s", ErrDamaged, f.prefix, name, problem)
 }
 
 var errLongListing = errors.New("backup store listed more objects than expected")
 
-// list calls visit for each object named folder/GROUP/NAME, where GROUP is any subdirectory, such as one backup's. It
+// list calls visit for each object named dir/GROUP/NAME, where GROUP is any subdirectory, such as one backup's. It
 // skips other objects, and fails if the store lists more than limit objects in all.
-func (f *sealedFolder) list(
-	ctx context.Context, folder string, limit int64, visit func(group, name string, bytes int64) error,
+func (f *sealedDir) list(
+	ctx context.Context, dir string, limit int64, visit func(group, name string, bytes int64) error,
 ) error {
 	ctx, cancel := context.WithTimeout(ctx, maxListingTime)
 	defer cancel()
 
-	prefix := f.prefix + folder + "/"
-	return f.store.List(ctx, f.prefix+folder, func(path string, bytes int64) error {
+	prefix := f.prefix + dir + "/"
+	return f.store.List(ctx, f.prefix+dir, func(path string, bytes int64) error {
 		limit--
 		if limit < 0 {
 			return errLongListing

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	snapshotsFolder = "snapshots"
+	snapshotsDir = "snapshots"
 
 	// Retention, which applies to each series separately.
 	recentSnapshots = 3 // keep this many of the newest snapshots
@@ -26,11 +26,11 @@ const (
 // Snapshots holds the snapshots of cluster state in a store. They are grouped into series. Each cluster has its own
 // series, and starts a new one after each restore, so neither a new cluster nor a mistaken restore can displace an
 // existing snapshot.
-type Snapshots struct{ *sealedFolder }
+type Snapshots struct{ *sealedDir }
 
 // OpenSnapshots returns the snapshots in a store. It doesn't contact the store.
 func OpenSnapshots(store model.ObjectStore, keys Keys) *Snapshots {
-	return &Snapshots{newSealedFolder(store, keys, snapshotsFolder)}
+	return &Snapshots{newSealedDir(store, keys, snapshotsDir)}
 }
 
 // Snapshot describes a stored snapshot file. The file is split into parts, and this description is written after them
@@ -42,7 +42,7 @@ type Snapshot struct {
 	Parts  int                  `json:"parts"`
 	Target string               `json:"target,omitempty"` // identifies the store, as in model.Backup
 	Claim  string               `json:"claim,omitempty"`  // ID of the writing cluster's model.BucketClaim
-	folder string               // SERIES/SNAPSHOT
+	dir    string               // SERIES/SNAPSHOT
 }
 
 // Save stores the file that write produces, and then deletes old snapshots of the same series.
@@ -57,9 +57,9 @@ func (s *Snapshots) Save(
 	series := fmt.Sprintf("%s-%d-%d", cluster.ID, cluster.Incarnation, since)
 	id := strings.ToLower(rand.Text()[:10])
 	name := fmt.Sprintf("%020d-%s-%s", header.Index, header.TakenAt.UTC().Format("20060102-150405"), id)
-	folder := series + "/" + name
+	dir := series + "/" + name
 
-	parts, err := writeParts(folder, write, func(name string, part []byte) error { return s.put(ctx, name, part) })
+	parts, err := writeParts(dir, write, func(name string, part []byte) error { return s.put(ctx, name, part) })
 	if err != nil {
 		return "", err
 	}
@@ -79,18 +79,18 @@ func (s *Snapshots) Save(
 	if err != nil {
 		return "", err
 	}
-	if err := s.put(ctx, folder+"/"+streamHead, data); err != nil {
+	if err := s.put(ctx, dir+"/"+streamHead, data); err != nil {
 		return "", err
 	}
 	if err := s.store.Sync(ctx); err != nil {
 		return "", err
 	}
-	return folder, s.pruneSeries(ctx, series, name)
+	return dir, s.pruneSeries(ctx, series, name)
 }
 
-// Has reports whether the store contains the snapshot that Save wrote to folder.
-func (s *Snapshots) Has(ctx context.Context, folder string) (bool, error) {
-	_, err := s.store.Get(ctx, s.prefix+folder+"/"+streamHead)
+// Has reports whether the store contains the snapshot that Save wrote to dir.
+func (s *Snapshots) Has(ctx context.Context, dir string) (bool, error) {
+	_, err := s.store.Get(ctx, s.prefix+dir+"/"+streamHead)
 	if model.CodeOf(err) == model.CodeNotFound {
 		return false, nil
 	}
@@ -150,5 +150,5 @@ func (s *Snapshots) pruneSeries(ctx context.Context, series, newest string) erro
 
 // Load writes a snapshot's content to file.
 func (s *Snapshots) Load(ctx context.Context, snapshot Snapshot, file io.Writer) error {
-	return s.readParts(ctx, snapshot.folder, snapshot.Parts, file)
+	return s.readParts(ctx, snapshot.dir, snapshot.Parts, file)
 }

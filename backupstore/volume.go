@@ -24,12 +24,12 @@ import (
 const (
 	formatVersion = 1
 
-	volumesFolder = "volumes"
-	chunksFolder  = "chunks"
-	listsFolder   = "lists"
-	headPrefix    = "head-"
-	partPrefix    = "part-"
-	markerName    = "begun"
+	volumesDir = "volumes"
+	chunksDir  = "chunks"
+	listsDir   = "lists"
+	headPrefix = "head-"
+	partPrefix = "part-"
+	markerName = "begun"
 
 	entriesPerPart = 4096
 )
@@ -37,11 +37,11 @@ const (
 // Volume holds the backups of one volume in one store. It is safe for concurrent use, even by several servers, on two
 // conditions. First, a backup must not be deleted while a Save is using it as SaveRequest.Base. Second, Delete calls
 // must not overlap, or they may leave unused chunks behind.
-type Volume struct{ *sealedFolder }
+type Volume struct{ *sealedDir }
 
 // OpenVolume returns the backups of the volume with the given ID (Backup.Volume). It doesn't contact the store.
 func OpenVolume(store model.ObjectStore, keys Keys, id string) *Volume {
-	return &Volume{newSealedFolder(store, keys, volumesFolder+"/"+id)}
+	return &Volume{newSealedDir(store, keys, volumesDir+"/"+id)}
 }
 
 // Ref identifies a complete backup by its ID and the checksum of its head.
@@ -97,10 +97,10 @@ func parseEntry(line string) (e entry, ok bool) {
 	return e, ok
 }
 
-func listName(backupID, name string) string { return listsFolder + "/" + backupID + "/" + name }
+func listName(backupID, name string) string { return listsDir + "/" + backupID + "/" + name }
 
 func chunkName(storedBy string, id objectID) string {
-	return chunksFolder + "/" + storedBy + "/" + id.String()
+	return chunksDir + "/" + storedBy + "/" + id.String()
 }
 
 func (v *Volume) readHead(ctx context.Context, ref Ref) (*head, error) {
@@ -166,7 +166,7 @@ func (v *Volume) readList(ctx context.Context, ref Ref, visit func(entry)) (*hea
 func (v *Volume) listChunks(
 	ctx context.Context, limit int64, visit func(storedBy string, id objectID, bytes int64) error,
 ) error {
-	return v.list(ctx, chunksFolder, limit, func(storedBy, name string, bytes int64) error {
+	return v.list(ctx, chunksDir, limit, func(storedBy, name string, bytes int64) error {
 		var id objectID
 		if decodeHex(id[:], name) {
 			return visit(storedBy, id, bytes)
