@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"sync/atomic"
+	"syscall"
 
 	"github.com/coder/websocket"
 	"golang.org/x/sync/errgroup"
@@ -98,14 +99,36 @@ func writeSpec(ctx context.Context, ws *websocket.Conn, spec process.ExecSpec) e
 	return ws.Write(ctx, websocket.MessageText, text)
 }
 
-// sendInput sends stdin, followed by the end of input. It ignores errors, because a broken session reports its own.
+// sendInput sends stdin, which may be nil, followed by the end of input. It doesn't report failures to send, because a
+// broken session reports its own error.
 func sendInput(s *Session, stdin io.Reader) {
 	if stdin != nil {
-		if _, err := io.Copy(s.Writer(Stdin), stdin); err != nil {
+		if _, err := io.Copy(s.Writer(Stdin), &input{session: s, stdin: stdin}); err != nil {
 			return
 		}
 	}
 	_ = s.CloseWrite()
+}
+
+// input reads a process's stdin, and interrupts the session if that fails. Otherwise the process would either wait for
+// more input forever, or take partial input for complete.
+type input struct {
+	session *Session
+	stdin   io.Reader
+}
+
+func (in *input) Read(p []byte) (int, error) {
+	n, err := in.stdin.Read(p)
+
+	// nohup gives a command a stdin that is open only for writing, to mean that there's no input.
+	if errors.Is(err, syscall.EBADF) {
+		return n, io.EOF
+	}
+
+	if err != nil && err != io.EOF {
+		in.session.Interrupt(fmt.Errorf("read stdin: %w", err))
+	}
+	return n, err
 }
 
 func sendSizes(s *Session, sizes <-chan process.TerminalSize) {
