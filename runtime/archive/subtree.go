@@ -42,6 +42,7 @@ func copySubtree(w io.Writer, r io.Reader, name, base string) (redirect string, 
 	in := tar.NewReader(r)
 	out := tar.NewWriter(w)
 	found := false
+	copiedPrevious := false
 	for {
 		entry, err := in.Next()
 		if errors.Is(err, io.EOF) {
@@ -49,6 +50,16 @@ func copySubtree(w io.Writer, r io.Reader, name, base string) (redirect string, 
 		}
 		if err != nil {
 			return "", err
+		}
+
+		// A file that shrank while it was packed is followed by a header with its real size, which must stay with it.
+		if entry.Typeflag == tar.TypeXGlobalHeader {
+			if copiedPrevious {
+				if err := out.WriteHeader(entry); err != nil {
+					return "", err
+				}
+			}
+			continue
 		}
 
 		// If this entry is a symlink at name or at one of its parents, resolve it.
@@ -61,6 +72,7 @@ func copySubtree(w io.Writer, r io.Reader, name, base string) (redirect string, 
 
 		rest, hasPrefix := strings.CutPrefix(entry.Name, name)
 		inSubtree := hasPrefix && (rest == "" || rest[0] == '/')
+		copiedPrevious = inSubtree
 		if !inSubtree {
 			continue
 		}

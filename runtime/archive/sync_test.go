@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"archive/tar"
 	"bytes"
 	"errors"
 	"fmt"
@@ -111,6 +112,31 @@ func TestLinksIntoResultsSurvive(t *testing.T) {
 	}
 	if got := runShell(t, to, "cat one; cd all; cat last/best alias around; ls"); got != "9 9 9 9 9.pt alias around last sub" {
 		t.Error(got)
+	}
+}
+
+func TestSubtreeKeepsTheSizeOfAFileThatShrank(t *testing.T) {
+	load := func(w io.Writer) error {
+		out := tar.NewWriter(w)
+		writePadded := func(name string, size int64) error {
+			header := &tar.Header{Name: name, Mode: 0o644, Size: 4}
+			headerErr := out.WriteHeader(header)
+			_, dataErr := out.Write([]byte("ab\x00\x00"))
+			return errors.Join(headerErr, dataErr, out.WriteHeader(sizeHeader(size)))
+		}
+		return errors.Join(writePadded("r/log", 2), writePadded("r/other", 1), out.Close())
+	}
+
+	var packed bytes.Buffer
+	if err := Subtree(&packed, load, "r/log"); err != nil {
+		t.Fatal(err)
+	}
+	to := t.TempDir()
+	if _, err := unpack(&packed, to, "log"); err != nil {
+		t.Fatal(err)
+	}
+	if got := runShell(t, to, "wc -c <log"); got != "2" {
+		t.Errorf("the file has %s bytes, want 2", got)
 	}
 }
 
