@@ -27,6 +27,9 @@ type firewall struct {
 	// differs, another program has changed the rules.
 	applied, listed string
 
+	// inUse is true if this process has loaded rules and hasn't removed them, even if a later load failed.
+	inUse bool
+
 	// generation is the kernel's ruleset generation right after the rules were applied, or 0 if it's unknown.
 	generation uint32
 
@@ -51,12 +54,18 @@ const countProbe = "table inet berth-probe {\n chain count {\n ct count over 1 d
 func (f *firewall) countsConnections(ctx context.Context) bool {
 	if f.counts == nil {
 		_, err := run(ctx, countProbe, "nft", "-c", "-f", "-")
-		if ctx.Err() != nil {
-			return false // the probe was interrupted, so don't cache its result
+		if err != nil && !isMissingModule(err) {
+			return false // the kernel gave no answer, so ask again next time
 		}
 		f.counts = new(err == nil)
 	}
 	return *f.counts
+}
+
+// isMissingModule reports whether nft failed because the kernel doesn't know an expression in a rule.
+func isMissingModule(err error) bool {
+	text := err.Error()
+	return strings.Contains(text, "No such file or directory") || strings.Contains(text, "not supported")
 }
 
 // apply loads the rules in text. It does nothing if the kernel is known to have them already, because running nft
@@ -79,6 +88,7 @@ func (f *firewall) apply(ctx context.Context, text string) error {
 	}
 
 	f.applied = text
+	f.inUse = true
 
 	// Loading the rules adds one to the generation. Any other result means that another program changed the ruleset at
 	// the same time, so the generation says nothing about our rules.
@@ -154,6 +164,7 @@ func (f *firewall) list(ctx context.Context) string {
 
 // removeRules removes berth's nftables table and iptables chains.
 func (f *firewall) removeRules(ctx context.Context) error {
+	f.inUse = false
 	f.applied = ""
 	f.listed = ""
 	_, tableErr := run(ctx, f.tableDeletion(), "nft", "-f", "-")

@@ -32,7 +32,7 @@ func (n *Networks) Repair(ctx context.Context) ([]string, error) {
 
 	idle := len(records) == 0
 	if idle {
-		if n.firewall.applied == "" { // this process hasn't loaded any rules
+		if !n.firewall.inUse {
 			return nil, nil
 		}
 		if err := n.moveIdleBridge(ctx, records); err != nil {

@@ -86,6 +86,52 @@ func TestRepair(t *testing.T) {
 	}
 }
 
+// withFailingNFT calls do while nft fails, as it does when the host is briefly out of memory.
+func withFailingNFT(t *testing.T, do func()) {
+	dir := t.TempDir()
+	script := "#!/bin/sh\necho 'netlink: Error: Cannot allocate memory' >&2\nexit 1\n"
+	if err := os.WriteFile(filepath.Join(dir, "nft"), []byte(script), 0o755); err != nil {
+		t.Fatal(err)
+	}
+
+	path := os.Getenv("PATH")
+	t.Setenv("PATH", dir+":"+path)
+	do()
+	t.Setenv("PATH", path)
+}
+
+func TestFailedProbeDoesNotDropTheConnectionLimit(t *testing.T) {
+	want := new(firewall).countsConnections(t.Context())
+
+	f := new(firewall)
+	withFailingNFT(t, func() { f.countsConnections(t.Context()) })
+	if f.counts != nil {
+		t.Error("the failure was taken for the kernel's answer")
+	}
+	if got := f.countsConnections(t.Context()); got != want || f.counts == nil {
+		t.Errorf("once nft works again: %t, want %t, and cached", got, want)
+	}
+}
+
+func TestIdleHostKeepsItsFirewallAfterAFailedLoad(t *testing.T) {
+	n := newNetworks(t, nil)
+	attach(t, n, "a")
+	if err := n.Detach(t.Context(), "a"); err != nil {
+		t.Fatal(err)
+	}
+
+	withFailingNFT(t, func() {
+		if err := n.firewall.apply(t.Context(), "# other rules"); err == nil {
+			t.Error("the rules were loaded without nft")
+		}
+	})
+
+	mustRun(t, "nft", "delete", "table", "inet", n.firewall.tableName())
+	if missing, err := n.Repair(t.Context()); len(missing) != 1 || err != nil {
+		t.Errorf("Repair: %q, %v, want the table", missing, err)
+	}
+}
+
 // A container without ports changes no rule, but never starts behind a firewall that another program has removed.
 func TestAttachSetsRulesOnlyIfNeeded(t *testing.T) {
 	serveWorld(t)
