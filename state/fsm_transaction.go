@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
+	"strings"
 	"time"
 
 	"berth/internal/message"
@@ -53,6 +54,17 @@ type entryTx struct {
 
 // view returns the state including this entry's writes so far.
 func (t *entryTx) view() View { return View{txn: t.Txn} }
+
+// addNotice adds text, which may be empty, to what the command tells its caller, unless it's there already.
+func (t *entryTx) addNotice(text string) {
+	if strings.Contains(t.result.Notice, text) {
+		return
+	}
+	if t.result.Notice != "" {
+		t.result.Notice += "; "
+	}
+	t.result.Notice += text
+}
 
 // PutRow implements memdb.Writer. It writes a row, and keeps the derived tables and work lists up to date.
 func (t *entryTx) PutRow(to memdb.AnyTable, row any) (was any) {

@@ -127,8 +127,8 @@ func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 	}
 
 	if n.HasFailover() && !old.HasFailover() && n.RestartPolicy.Mode == model.RestartNever {
-		t.result.Notice = "the job won't fail over because its restart policy is \"never\". To allow failover: berth set " +
-			n.Name + " --restart on-loss"
+		t.addNotice("the job won't fail over because its restart policy is \"never\". To allow failover: berth set " +
+			n.Name + " --restart on-loss")
 	}
 
 	t.instances.putWithParts(old, n)
@@ -166,7 +166,7 @@ func (t instanceRules) checkNextGPUs(old, n *model.Instance) error {
 	}
 
 	if denial := t.view().checkLimitsWithout(&next, run); denial != nil {
-		t.result.Notice = "the instance can't restart with these settings right now: " + denial.Message
+		t.addNotice("the instance can't restart with these settings right now: " + denial.Message)
 	}
 	return nil
 }
@@ -305,7 +305,7 @@ func (t instanceRules) checkChangeable(old, n *model.Instance, changed []model.I
 		case field.Name == "port_access" && t.env.Principal != old.Owner && opensPort(old, n):
 			return t.deniedError("only " + old.Owner + " can make a port of instance " + old.Name + " public")
 		case field.Name == "api" && model.LesserAPI(old.Spec.API, n.Spec.API) == n.Spec.API:
-			t.result.Notice = "the reduced API access applies immediately"
+			t.addNotice("the reduced API access applies immediately")
 		case field.Name == "api" && t.env.Principal != old.Owner:
 			return t.deniedError("only " + old.Owner + " can give instance " + old.Name + " API access")
 		case field.Name == "secrets" && t.env.Principal != old.Owner:
@@ -441,7 +441,7 @@ func (c *UpdateInstance) changeRuns(t *entryTx, gang []*model.Instance) error {
 	}
 
 	if blocker != "" && c.Spec.MaxDuration != nil {
-		t.result.Notice = "the new max duration won't apply to the current run: " + blocker
+		t.addNotice("the new max duration won't apply to the current run: " + blocker)
 	}
 
 	for _, inst := range gang {
@@ -538,7 +538,7 @@ func (t runRules) changeActive(old, n *model.Run) {
 
 	t.put(n)
 	if node := nodes.Get(t, "id", n.Node); !node.Reachable && !reflect.DeepEqual(n.Spec, old.Spec) {
-		t.result.Notice = "the new time limits won't take effect until node " + node.Name + " is reachable again"
+		t.addNotice("the new time limits won't take effect until node " + node.Name + " is reachable again")
 	}
 }
 

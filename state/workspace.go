@@ -237,20 +237,16 @@ func (c *UpdateWorkspace) apply(t *entryTx) error {
 	t.addEventOf("workspace.updated", &w, "", "workspace "+w.Slug+" updated")
 
 	// Pass the changes on to the workspace's jobs and runs, and tell the caller about the effects.
-	addNotice := func(notice string) {
-		t.result.Notice = strings.Trim(t.result.Notice+"; "+notice, "; ")
-	}
 	if !slices.Equal(w.Pools, old.Pools) {
-		addNotice(describePoolChange(t, old, &w))
+		t.addNotice(describePoolChange(t, old, &w))
 	}
 	if w.Retention.Duration() != old.Retention.Duration() {
 		notice := t.retention.followWorkspace(w.ID)
-		addNotice(notice)
+		t.addNotice(notice)
 	}
 	// Comparing pointers is enough, because an unchanged limit keeps its pointer.
 	if w.Limits.MaxDuration != old.Limits.MaxDuration || w.Limits.IdleTimeout != old.Limits.IdleTimeout {
-		notice := t.workspaces.propagateTimeLimits(&w)
-		addNotice(notice)
+		t.workspaces.propagateTimeLimits(&w)
 	}
 	if w.OnFault != old.OnFault {
 		t.workspaces.propagateFaultPolicy(&w)

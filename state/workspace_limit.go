@@ -144,7 +144,7 @@ func (t workspaceRules) limitToPlan(w *model.Workspace) {
 
 	if len(removed) > 0 {
 		flags := strings.Join(removed, " and ")
-		t.result.Notice = fmt.Sprintf("removed %s (not included in the %s plan)", flags, w.Plan)
+		t.addNotice(fmt.Sprintf("removed %s (not included in the %s plan)", flags, w.Plan))
 	}
 }
 

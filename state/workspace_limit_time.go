@@ -15,8 +15,8 @@ import (
 
 // propagateTimeLimits applies w's changed time limits to its runs. An active run gets the new idle timeout, since an
 // idle stop always comes with a warning. It keeps its max duration, since a shorter one could stop it without warning.
-// The returned notice names the runs that lose time, and is empty if none do.
-func (t workspaceRules) propagateTimeLimits(w *model.Workspace) (notice string) {
+// The caller gets a notice that names the runs that lose time.
+func (t workspaceRules) propagateTimeLimits(w *model.Workspace) {
 	var shorter, idleSooner []string
 	for _, old := range t.liveRuns(w.ID) {
 		inst := instanceOfLatest(t, old)
@@ -66,13 +66,12 @@ func (t workspaceRules) propagateTimeLimits(w *model.Workspace) (notice string) 
 	}
 
 	if len(shorter) > 0 {
-		notice = "the workspace's max duration now applies to these queued runs: " + shortList(shorter) + "; "
+		t.addNotice("the workspace's max duration now applies to these queued runs: " + shortList(shorter))
 	}
 	if len(idleSooner) > 0 {
-		notice += "idle timeout shortened for these runs (those already idle will get a warning immediately): " +
-			shortList(idleSooner)
+		t.addNotice("idle timeout shortened for these runs (those already idle will get a warning immediately): " +
+			shortList(idleSooner))
 	}
-	return notice
 }
 
 // isShorterTime reports whether time limit a is shorter than b. Both are in seconds, and 0 means no limit.
@@ -83,8 +82,8 @@ func (t runRules) noteMaxDuration(inst *model.Instance) {
 	w := t.workspace(inst.Workspace)
 	seconds := model.CapTime(inst.Spec.MaxDuration, w.Limits.MaxDuration)
 	if seconds != inst.Spec.MaxDuration {
-		t.result.Notice = fmt.Sprintf("runs will stop after %s (max duration in workspace %s)",
-			words.Seconds(seconds), w.Slug)
+		t.addNotice(fmt.Sprintf("runs will stop after %s (max duration in workspace %s)",
+			words.Seconds(seconds), w.Slug))
 	}
 }
 
