@@ -15,7 +15,7 @@ import (
 var version = "dev"
 
 func main() {
-	// The heap is small, so with the default setting an upload spends a tenth of its time on garbage collection.
+	// The heap is small, so at the default GOGC of 100, garbage collection takes a tenth of an upload's time.
 	debug.SetGCPercent(400)
 
 	os.Exit(run(os.Args[1:], os.Stdin, os.Stdout, os.Stderr))

@@ -7,7 +7,10 @@ import (
 	"berth/internal/message"
 )
 
-// printOutcome is like App.PrintResult, but in human-readable output it also prints the message's advice below it.
+// A message.Text has two parts: a brief statement of what happened, and optional advice on what to do about it. The
+// helpers in this file lay out the advice on separate lines below the statement.
+
+// printOutcome is like App.PrintResult, but in human-readable output it also prints the message's advice.
 func printOutcome(a *cli.App, object any, name string, text message.Text) error {
 	if err := a.PrintResult(object, name, "%s", text.Brief()); err != nil {
 		return err
@@ -30,7 +33,8 @@ func messageSection(label string, text message.Text) output.Section {
 	return s
 }
 
-// noticeRows returns a row for each notice, followed by indented rows for its advice.
+// noticeRows returns a row for each GPU notice, followed by indented rows for its advice. A notice is a warning that
+// doesn't affect scheduling.
 func noticeRows(notices []gpu.Notice) (rows [][]string) {
 	for _, n := range notices {
 		rows = append(rows, []string{n.Brief()})

@@ -56,7 +56,8 @@ Add --file to also verify the records exported by history.audit_export.`,
 	return c
 }
 
-// latestAudit returns the newest audit records, oldest first. It returns at most last records, or all if last is 0.
+// latestAudit returns the most recent audit records, oldest first. It returns at most last records, or all of them if
+// last is 0.
 func latestAudit(ctx context.Context, cl *client.Client, o client.ListOptions, last int) ([]model.AuditRecord, error) {
 	var records []model.AuditRecord
 	o.Limit = cli.PageSize
@@ -74,7 +75,7 @@ func latestAudit(ctx context.Context, cl *client.Client, o client.ListOptions, l
 		}
 	}
 
-	slices.Reverse(records)
+	slices.Reverse(records) // the API lists the newest record first
 	return records, nil
 }
 
@@ -101,6 +102,8 @@ func auditView(n *cli.NameResolver) output.View[model.AuditRecord] {
 	}
 }
 
+// auditResult returns the text of the RESULT column. A record with a nonzero Count also stands for similar requests
+// that weren't logged individually.
 func auditResult(r *model.AuditRecord) string {
 	if r.Count == 0 {
 		return r.Result

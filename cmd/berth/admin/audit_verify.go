@@ -20,8 +20,8 @@ import (
 )
 
 // verifyAudit implements "berth admin audit --verify". Audit records form a hash chain, which reveals any changed,
-// missing or inserted record. It verifies the exported file first, if there is one, and then the cluster's records.
-// The two may overlap.
+// missing or inserted record. If file names an exported audit log, its records are verified first, followed by the
+// cluster's. The same record may appear in both.
 func verifyAudit(ctx context.Context, a *cli.App, cl *client.Client, file string) error {
 	var chain model.AuditVerifier
 	if file != "" {
@@ -43,7 +43,7 @@ func verifyAudit(ctx context.Context, a *cli.App, cl *client.Client, file string
 		latestInCluster = records[i].Number
 	}
 
-	// The cluster never deletes its latest record, so the file can't legitimately be ahead of it.
+	// The cluster never deletes its latest record, so the file can't legitimately contain a later one.
 	count, latest := chain.Verified()
 	if latest > latestInCluster {
 		const format = "%s ends at audit record %d, but the cluster's log ends at %d"
@@ -55,7 +55,7 @@ func verifyAudit(ctx context.Context, a *cli.App, cl *client.Client, file string
 	return nil
 }
 
-// eachAuditLine calls next for each record of an exported audit log.
+// eachAuditLine calls visit for each record in an exported audit log, which has one JSON record per line.
 func eachAuditLine(env local.Env, file string, next func(*model.AuditRecord) error) error {
 	f, err := os.Open(env.Path(file)) // #nosec G304 -- the caller names it
 	if err != nil {
@@ -91,7 +91,8 @@ func eachAuditLine(env local.Env, file string, next func(*model.AuditRecord) err
 func parseAuditLine(line []byte) (*model.AuditRecord, error) {
 	line = bytes.Trim(line, "\x00\r\n") // a file system can leave zeros after a power failure
 
-	// Only a truncated line matters here. Unmarshal reports any other syntax error below.
+	// Decode the raw fields, both to detect a truncated line and for the comparison at the end. Other syntax errors are
+	// ignored here, because Unmarshal reports them next.
 	var fields map[string]any
 	err := json.NewDecoder(bytes.NewReader(line)).Decode(&fields)
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
@@ -103,8 +104,9 @@ func parseAuditLine(line []byte) (*model.AuditRecord, error) {
 		return nil, fmt.Errorf("invalid audit record: %w", err)
 	}
 
-	// Unmarshal ignores unknown fields and the case of names, so the line could show other programs values that the
-	// hash doesn't cover. Check that every field survives a round trip through the record.
+	// Unmarshal ignores unknown fields and matches names case-insensitively. A tampered line could therefore pass the
+	// hash check, yet show different values to other programs that read the file. To rule that out, check that every
+	// raw field survives a round trip through the record.
 	text, err := json.Marshal(record)
 	if err != nil {
 		return nil, fmt.Errorf("audit record %d: %w", record.Number, err)

@@ -20,6 +20,10 @@ import (
 	"berth/model"
 )
 
+// A drain takes a GPU out of service. No new runs are placed on the GPU, and those still on it at the drain's deadline
+// are stopped. The drain itself lasts until the end set by --for or --until, or until it's removed by "device enable".
+// A GPU can have several drains at once, from different users and tools.
+
 // deviceDrainFlags holds the flags of "berth admin device drain".
 type deviceDrainFlags struct {
 	drainFlags
@@ -69,7 +73,7 @@ Repeating the same --deadline doesn't extend it.`,
 	return c
 }
 
-// completeRequest fills in the request's deadline, and its end or duration, from the flags.
+// completeRequest uses the flags to fill in when remaining runs are stopped and when the drain ends.
 func (f *deviceDrainFlags) completeRequest(now time.Time) error {
 	deadlineSeconds := int64(f.timeForRuns().Seconds())
 	f.request.DeadlineSeconds = &deadlineSeconds
@@ -105,6 +109,7 @@ func drainDevices(ctx context.Context, a *cli.App, cl *client.Client, refs []str
 		return nil
 	})
 
+	// Report on each GPU whose drain started. With --wait, all of the GPUs share one timeout.
 	waitCtx, cancel := context.WithTimeout(ctx, f.waitTimeout())
 	defer cancel()
 
@@ -148,8 +153,8 @@ func countRunsOn(ctx context.Context, cl *client.Client, d *gpu.Device) (current
 	return current, runs, nil
 }
 
-// awaitEmptyGPU waits until no run holds a drained GPU or its slices. It takes and returns the same values that
-// countRunsOn returns.
+// awaitEmptyGPU polls until no run is using a drained GPU or its MIG slices. d and runs are the results of an earlier
+// call to countRunsOn. On success, it returns the GPU's latest state and a run count of 0.
 func awaitEmptyGPU(
 	ctx context.Context, a *cli.App, cl *client.Client, d *gpu.Device, runs int,
 ) (*gpu.Device, int, error) {
@@ -185,6 +190,7 @@ func awaitEmptyGPU(
 	return d, 0, nil
 }
 
+// describeRunsLeft says how many runs are still on a drained GPU, and what will happen to them.
 func describeRunsLeft(d *gpu.Device, runs int) string {
 	switch {
 	case runs == 0:
@@ -221,6 +227,7 @@ before using the GPU, unless its config has [gpu] health_check = false.`,
 				case d.IsDrained():
 					return stillDrainedError(d)
 				case d.Reason != "" && d.Reason != gpu.ReasonUnusable:
+					// The GPU also has a fault. ReasonUnusable (MIG is enabled, for example) isn't reported here.
 					return printOutcome(a, d, d.UUID, d.Prefix("%s enabled, but still unavailable: ", d.Name))
 				}
 				return a.PrintResult(d, d.UUID, "%s enabled", d.Name)
@@ -262,6 +269,7 @@ func drainSummary(d *gpu.Device) string {
 	return strings.Join(summaries, "; ")
 }
 
+// drainRows returns a row for each of a GPU's drains, for the detail view.
 func drainRows(d *gpu.Device) [][]string {
 	return output.Map(d.Drains, func(drain gpu.Drain) []string {
 		end := "indefinitely"

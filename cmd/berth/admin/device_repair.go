@@ -17,6 +17,9 @@ import (
 	"berth/model"
 )
 
+// The cluster carries out a repair in the background: it drains the GPU, resets it and runs a health check. The request
+// and its progress are stored in the device's RepairOrder, which this command polls.
+
 // deviceRepairFlags holds the flags of "berth admin device repair".
 type deviceRepairFlags struct {
 	request             model.RepairDeviceRequest
@@ -76,7 +79,8 @@ another repair succeeds or you use --cancel.`,
 	return c
 }
 
-// completeRequest rejects conflicting flags, sets the request's deadline, and expands service names to unit names.
+// completeRequest rejects conflicting flags, sets the request's deadline, and adds the ".service" suffix of a systemd
+// unit to the names given with --stop.
 func (f *deviceRepairFlags) completeRequest(c *cobra.Command) error {
 	conflicts := [][2]string{
 		{"now", "deadline"},
@@ -91,6 +95,7 @@ func (f *deviceRepairFlags) completeRequest(c *cobra.Command) error {
 		}
 	}
 
+	// Without a deadline, the repair waits for runs to finish. --now sends a deadline of zero.
 	if f.now || c.Flags().Changed("deadline") {
 		f.request.DeadlineSeconds = new(int64(f.deadline.Seconds()))
 	}
@@ -191,7 +196,7 @@ func followRepair(ctx context.Context, a *cli.App, cl *client.Client, d *gpu.Dev
 		if err != nil {
 			switch model.ErrorOf(err).Code {
 			case model.CodeNotFound, model.CodeUnauthorized, model.CodeDenied:
-				return nil, err
+				return nil, err // retrying won't help
 			}
 			status = "cluster isn't responding (repair continues)"
 			continue

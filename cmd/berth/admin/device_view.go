@@ -15,12 +15,13 @@ import (
 )
 
 // deviceView describes how to print a device, which is a GPU or a MIG slice. A device's holders are the runs that it's
-// allocated to, each with a share in thousandths.
+// allocated to. Runs can share a device, so each holder has a fraction of it, measured in thousandths (Milli).
 func deviceView(n *cli.NameResolver) output.View[gpu.Device] {
 	usedBy := func(d *gpu.Device) string {
 		users := cmp.Or(holderText(n, d), reservationText(d))
 		return withHostProcesses(users, d)
 	}
+	// MultiGPUProblem is the broadest check: it also reports faults that still allow single-GPU runs.
 	reason := func(d *gpu.Device) string { return words.Reason(d.MultiGPUProblem().Reason) }
 	messages := func(d *gpu.Device) string { return strings.Join(deviceMessages(d), ". ") }
 
@@ -109,6 +110,7 @@ func deviceMessages(d *gpu.Device) (messages []string) {
 	if d.Message != "" {
 		messages = append(messages, d.Message)
 	}
+	// If the drain is the device's main problem, d.Message already describes it.
 	if d.IsDrained() && d.Reason != gpu.ReasonDrained {
 		messages = append(messages, d.DescribeDrains())
 	}
@@ -118,8 +120,10 @@ func deviceMessages(d *gpu.Device) (messages []string) {
 	return messages
 }
 
-// problemCause is like deviceMessages, but returns one line without advice.
+// problemCause returns the text of the PROBLEM column. It's like deviceMessages, but returns one line without advice.
 func problemCause(d *gpu.Device) string {
+	// An ordinary drain is described by drainSummary. A drain for a repair is described by the problem's own message,
+	// as is any problem other than a drain.
 	problem := d.MultiGPUProblem()
 	inRepair := problem.Reason == gpu.ReasonDrained && d.RepairDrain() != ""
 	hasOtherProblem := problem.Reason != gpu.ReasonDrained && problem.Message != ""
@@ -160,7 +164,8 @@ func holderText(n *cli.NameResolver, d *gpu.Device) string {
 	return strings.Join(holders, ", ")
 }
 
-// withHostProcesses appends the host processes that are using a device to the description of its holders.
+// withHostProcesses appends a note such as " (host: Xorg)" to holders, the description of who is using a device. The
+// note names the first of d.Tolerated, the processes outside containers that are allowed to use the GPU alongside runs.
 func withHostProcesses(holders string, d *gpu.Device) string {
 	if len(d.Tolerated) == 0 {
 		return holders

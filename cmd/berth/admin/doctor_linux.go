@@ -79,12 +79,12 @@ to measure disk speed, and it creates missing NVIDIA device nodes.`,
 	return c
 }
 
-// askDaemon returns a function that asks the local berthd for its status, even if the environment points the CLI at
-// another one.
+// askDaemon returns the function that the checks call to get the status of the berthd on this machine. That function
+// always connects to socket, even if the environment points the CLI at a remote berthd.
 func askDaemon(env local.Env, socket string) func(context.Context) (doctor.Daemon, error) {
 	return func(ctx context.Context) (doctor.Daemon, error) {
-		// First try without an API key: the control socket needs none, and a worker forwards requests with a key to a
-		// server instead of answering for itself.
+		// Try without an API key first. The control socket doesn't require one, and a worker forwards any request that
+		// has a key to a server, so the response would describe the wrong node.
 		d, err := describeDaemon(ctx, client.Options{Socket: socket})
 		if model.CodeOf(err) == model.CodeUnauthorized && env.Get("BERTH_TOKEN") != "" {
 			return describeDaemon(ctx, client.Options{Socket: socket, Token: env.Get("BERTH_TOKEN")})
@@ -117,6 +117,7 @@ func describeDaemon(ctx context.Context, o client.Options) (d doctor.Daemon, err
 				d.Message = w.Message
 			case model.WarningHardwareWaiting: // new or changed hardware gets no runs until a cluster admin accepts it
 				d.AcceptCommand = w.Command
+			// A gang is a job that runs on several nodes at once, and needs a network between them.
 			case model.WarningGangNetwork:
 				d.GangNetworkProblem = w.Text
 			}
@@ -124,7 +125,7 @@ func describeDaemon(ctx context.Context, o client.Options) (d doctor.Daemon, err
 		return d, nil
 	}
 
-	node, err := cl.Nodes.Get(ctx, s.Server)
+	node, err := cl.Nodes.Get(ctx, s.Server) // s.Server is the ID of the node that responded
 	if model.CodeOf(err) == model.CodeNotFound {
 		return d, nil
 	}
@@ -141,6 +142,7 @@ func describeDaemon(ctx context.Context, o client.Options) (d doctor.Daemon, err
 		d.GangNetworkProblem = node.Facts.GangNetworkProblem()
 	}
 
+	// Shares are the node's shared directories.
 	shares, err := cli.ListAll(ctx, cl.Shares, client.ListOptions{Node: node.ID})
 	if err != nil {
 		return d, err

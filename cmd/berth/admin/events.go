@@ -22,10 +22,10 @@ func eventSubject(n *cli.NameResolver, e *model.Event) string {
 	if e.InstanceName != "" {
 		return e.InstanceName
 	}
-	if name := n.Instance(e.Instance); name != e.Instance {
+	if name := n.Instance(e.Instance); name != e.Instance { // an unknown ID resolves to itself
 		return name
 	}
-	return "" // the instance was deleted before the event, but -o wide shows its ID
+	return "" // the instance was deleted before the event, so it has no name; -o wide shows its ID
 }
 
 // eventActor returns the name of the user or node that caused an event.
@@ -113,7 +113,8 @@ prints one event per line.`,
 	return c
 }
 
-// latestEvents returns the newest events, oldest first. It returns at most last events, or all if last is 0.
+// latestEvents returns the most recent events, oldest first. It returns at most last events, or all of them if last is
+// 0. If object isn't empty, it returns only the events about the object with that ID.
 func latestEvents(ctx context.Context, cl *client.Client, object string, last int) ([]model.Event, error) {
 	events, err := cli.ListAll(ctx, cl.Events, client.ListOptions{Object: object})
 	if err != nil {

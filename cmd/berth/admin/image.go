@@ -15,7 +15,8 @@ func ImageCommand(a *cli.App) *cobra.Command {
 	c := a.Group("image", "Manage container images", []string{"images", "img"}, imageReferences,
 		imageListCommand(a), imagePullCommand(a), imageImportCommand(a), imagePublishCommand(a), imageRemoveCommand(a))
 
-	// These don't take an image reference as their first argument, so they don't get the group's completion.
+	// These commands don't take an image reference as their first argument. Add them separately, so that Group doesn't
+	// set up shell completion of image references for them.
 	c.AddCommand(imageSaveCommand(a))
 	c.AddCommand(imageWithdrawCommand(a), imageWithdrawnCommand(a), imageReinstateCommand(a))
 	return c

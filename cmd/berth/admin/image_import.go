@@ -44,7 +44,7 @@ Who can use an image depends on who imports it:
 					Advise("Save the archive to a file first, or use --node")
 			}
 			if len(nodes) == 0 {
-				nodes = []string{o.Node}
+				nodes = []string{o.Node} // an empty name means the node that the CLI is connected to
 			}
 			return importToNodes(c.Context(), a, cl, args[0], nodes, o)
 		}),
@@ -98,7 +98,8 @@ func importToNodes(
 	return errors.Join(errs...)
 }
 
-// openArchive opens a file, or standard input if file is "-", and returns its size. The size of standard input is 0.
+// openArchive opens a file, or standard input if file is "-". It also returns the size in bytes, or 0 for standard
+// input, whose size isn't known.
 func openArchive(a *cli.App, file string) (io.ReadCloser, int64, error) {
 	if file == "-" {
 		return io.NopCloser(a.Stdin), 0, nil
@@ -139,7 +140,8 @@ func sendArchive(
 		return cl.ImportImage(ctx, archive, o, nil)
 	}
 
-	var nextUpdate int64 // in bytes sent
+	// Redraw the progress line once every ProgressStep bytes, and when the upload completes.
+	var nextUpdate int64
 	return cl.ImportImage(ctx, archive, o, func(sent int64) {
 		if sent < nextUpdate && sent != size {
 			return

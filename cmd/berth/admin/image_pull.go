@@ -38,8 +38,8 @@ to 7 days.`,
 	return c
 }
 
-// pullImage pulls an image and prints which nodes got it. Meanwhile, it shows a progress bar on a terminal, or else a
-// line for every ten percent.
+// pullImage pulls an image and prints the nodes that received it. During the pull, it shows a progress bar on a
+// terminal. Without a terminal, it prints a line at every 10% of progress.
 func pullImage(ctx context.Context, a *cli.App, cl *client.Client, request model.PullImageRequest) error {
 	display := a.NewProgress()
 	progress := pullProgress{}
@@ -93,7 +93,7 @@ func (p pullProgress) describe() (percent int64, detail string) {
 	for _, event := range p {
 		pull := event.Progress
 		switch {
-		case pull == nil:
+		case pull == nil: // a node's final event has no progress
 			percentSum += 100
 			finished++
 		case pull.Unpacking:

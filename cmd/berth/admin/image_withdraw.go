@@ -69,6 +69,8 @@ func imageWithdrawnCommand(a *cli.App) *cobra.Command {
 		Short:   "List withdrawn images (cluster admins)",
 		Example: `  berth image withdrawn`,
 	}, cli.WithdrawnImages.All(), withdrawnView)
+
+	// Replace ListCommand's default name, "ls", and drop the aliases that go with that name.
 	c.Use = "withdrawn"
 	c.Aliases = nil
 	return c

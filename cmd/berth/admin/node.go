@@ -30,11 +30,11 @@ func nodeListCommand(a *cli.App) *cobra.Command {
   berth admin node ls --label pool=teaching -o name`,
 	}, cli.Nodes.All().Only(selected), nodeView)
 
-	// Each use of --label narrows the selector further.
+	// The flag parser calls addSelector for each --label, and each call narrows the selector further.
 	var selectorText string
 	addSelector := func(value string) (err error) {
 		switch value {
-		case "": // an unset variable in a script must not select all nodes
+		case "": // probably an unset shell variable, which must not select all nodes by accident
 			return errors.New(`selector can't be empty (use "any" to match all nodes)`)
 		case "any":
 			return nil

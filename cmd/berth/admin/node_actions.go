@@ -22,7 +22,8 @@ func plainAction(name string) nodeAction {
 	}
 }
 
-// nodeActionCommand returns a command that calls do for each node in its arguments and prints the outcome.
+// nodeActionCommand turns c into a command that takes a list of nodes. For each node in turn, the command calls do,
+// and then prints the message that outcome returns for the updated node.
 func nodeActionCommand(
 	a *cli.App, c cobra.Command, do nodeAction, outcome func(*model.Node) message.Text,
 ) *cobra.Command {
@@ -113,7 +114,8 @@ You can't fence a reachable node.`,
 		Example: `  berth admin node fence gpu-2`,
 	}
 
-	// fence sets lostRuns for each node, and outcome reads it right afterward.
+	// lostRuns is the number of runs that were on the current node before it was fenced. The fence function sets it,
+	// and outcome reads it before the command moves on to the next node.
 	var lostRuns int
 	fence := func(ctx context.Context, cl *client.Client, ref string) (*model.Node, error) {
 		n, err := cl.Nodes.Get(ctx, ref)
@@ -122,7 +124,7 @@ You can't fence a reachable node.`,
 		}
 		lostRuns = len(n.Runs)
 
-		// There's no point in asking about a reachable node: the server will refuse the request.
+		// Ask for confirmation only if the node is unreachable. The server refuses to fence a reachable node anyway.
 		if !n.Reachable {
 			const question = "Is node %s really powered off? %s will be marked lost and may restart elsewhere."
 			if err := a.ConfirmOnTerminal(question, n.Name, words.Count(lostRuns, "run")); err != nil {

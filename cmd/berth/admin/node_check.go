@@ -94,7 +94,8 @@ func checkNodes(ctx context.Context, a *cli.App, cl *client.Client, nodes []stri
 	return errors.Join(errs...)
 }
 
-// healthCheckErrors summarizes the GPUs that failed or couldn't be checked. The totals leave out skipped GPUs.
+// healthCheckErrors returns up to two errors: one that counts the GPUs that failed, and one that counts those whose
+// check was inconclusive. The total that each error mentions doesn't include skipped GPUs.
 func healthCheckErrors(gpus []model.DeviceHealthCheck) (errs []error) {
 	counts := map[string]int{} // keyed by result
 	for _, g := range gpus {
@@ -114,6 +115,7 @@ func healthCheckErrors(gpus []model.DeviceHealthCheck) (errs []error) {
 }
 
 func healthCheckView() output.View[model.DeviceHealthCheck] {
+	// speed returns a column for one of the measured bandwidths. bytesPerSecond picks that bandwidth from a result.
 	speed := func(title string, bytesPerSecond func(*gpu.HealthCheck) int64) output.Column[model.DeviceHealthCheck] {
 		return output.Column[model.DeviceHealthCheck]{
 			Title: title,

@@ -14,6 +14,9 @@ import (
 	"berth/model"
 )
 
+// Cordoning a node keeps new runs off it and leaves its active runs alone. Draining a node also stops the runs that are
+// still active at a deadline, and can move the node's volumes elsewhere.
+
 func nodeCordonCommand(a *cli.App) *cobra.Command {
 	return nodeActionCommand(a, cobra.Command{
 		Use:   "cordon",
@@ -105,7 +108,8 @@ func drainNode(ctx context.Context, a *cli.App, cl *client.Client, ref string, f
 	progress := a.NewProgress()
 	defer progress.Clear()
 
-	// Moving volumes has no default timeout. If --timeout is given, it covers both waits together.
+	// There are two waits: first for the runs to stop, then for the volumes to move. The second has no default timeout.
+	// Its context is created now so that --timeout, if given, covers both waits together.
 	volumesCtx, cancel := cli.WithTimeout(ctx, f.timeout)
 	defer cancel()
 

@@ -13,8 +13,9 @@ import (
 	"berth/model"
 )
 
-// nodeOrphan is a quarantined container and the node that it's on. The container doesn't belong to any run in this
-// cluster, and keeps running until an operator reaps or adopts it.
+// nodeOrphan is an orphan, also called a quarantined container, along with the node that it's on. An orphan doesn't
+// belong to any run in this cluster. It keeps running until an operator reaps it (stops and removes it) or adopts it
+// (reattaches it to its instance).
 type nodeOrphan struct {
 	Node     string `json:"node"`
 	NodeName string `json:"node_name"`
@@ -54,6 +55,7 @@ To reattach one to its instance: berth admin node adopt`,
   berth admin node reap gpu-1 01980000-0000-7000-800d-000000000007`,
 	}, orphansOf(&node), orphanView)
 
+	// The fetcher doesn't see the command's arguments, so store the optional node where orphansOf will read it.
 	c.PreRun = func(_ *cobra.Command, args []string) {
 		if len(args) > 0 {
 			node = args[0]

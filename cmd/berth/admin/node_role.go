@@ -42,21 +42,26 @@ func changeRole(ctx context.Context, a *cli.App, cl *client.Client, ref, role st
 
 		current, err := cl.Nodes.Get(ctx, n.ID)
 		if err != nil {
-			// The leader may be changing, the node may have been removed, or we may be connected to the very node
-			// that was just demoted. The server's status tells these apart.
+			// The request can fail for three reasons, and the status of the node we're connected to tells them apart.
 			status, statusErr := cl.Status(ctx)
 			if statusErr != nil {
 				continue
 			}
+
+			// We're connected to the node that was just demoted, so the change is complete.
 			if status.Server == n.ID && status.Role == model.NodeWorker {
 				n.Role = model.NodeWorker
 				n.NextRole = ""
 				n.Address = ""
 				return n, nil
 			}
+
+			// The node was removed.
 			if model.CodeOf(err) == model.CodeNotFound {
 				return nil, err
 			}
+
+			// The leader may be changing, so try again.
 			continue
 		}
 
@@ -64,7 +69,7 @@ func changeRole(ctx context.Context, a *cli.App, cl *client.Client, ref, role st
 		case current.RoleProblem != "":
 			return nil, fmt.Errorf("can't promote node %s to server: %s", n.Name, current.RoleProblem)
 		case current.Role == role:
-			// A promotion isn't complete until the leader has heard from the new server.
+			// A demotion is now complete. A promotion also needs the leader to have heard from the new server.
 			if role == model.NodeWorker || isHealthyServer(ctx, cl, n.ID) {
 				return current, nil
 			}

@@ -62,6 +62,8 @@ If an instance can no longer use the node, its volume moves elsewhere on the nex
 		if runs != "" {
 			change.NoRuns = new(runs == "off")
 		}
+
+		// RequireChange rejects an empty update, but --role is sent separately and counts as a change by itself.
 		if role != "" {
 			return nil
 		}
@@ -75,7 +77,7 @@ If an instance can no longer use the node, its volume moves elsewhere on the nex
 	return c
 }
 
-// addNodeSettingFlags adds the --label and --runs flags to c.
+// addNodeSettingFlags adds the --label and --runs flags to c. They store their values in *labels and *runs.
 func addNodeSettingFlags(c *cobra.Command, labels *map[string]string, runs *string) {
 	c.Flags().Func("label", "set a `KEY=VALUE` label, e.g. pool=teaching (repeatable)", func(text string) error {
 		for pair := range strings.SplitSeq(text, ",") {

@@ -18,6 +18,7 @@ import (
 	"berth/model/label"
 )
 
+// nodeView describes how to print nodes, both as table rows and in the detail view of "berth admin node get".
 func nodeView(names *cli.NameResolver) output.View[model.Node] {
 	return output.View[model.Node]{
 		ID: func(n *model.Node) string { return n.ID },
@@ -73,7 +74,7 @@ func nodeStatus(n *model.Node) string {
 		status += ", fenced"
 	case n.Draining && len(n.Runs) == 0:
 		status += ", drained"
-	case n.Draining && n.DrainDeadline.IsZero():
+	case n.Draining && n.DrainDeadline.IsZero(): // only a drain for a repair has no deadline
 		status += fmt.Sprintf(", draining for repair (%s)", runs)
 	case n.Draining && !n.DrainDeadlinePassed:
 		timeLeft := words.RoughDuration(time.Until(n.DrainDeadline))
@@ -113,6 +114,7 @@ func nodeRunCells(r model.NodeRun) []string {
 	return []string{cmp.Or(r.Name, r.Run, "(hidden)"), r.User, string(r.Phase), ends, afterDrainTexts[r.AfterStop]}
 }
 
+// afterDrainTexts describes what would happen to a run after a drain stopped it.
 var afterDrainTexts = map[model.AfterStop]string{
 	model.AfterStopMoves: "if drained: moves to another node",
 	model.AfterStopWaits: "if drained: waits for this node",
@@ -127,6 +129,8 @@ func nodeDetail(names *cli.NameResolver, n *model.Node) []output.Section {
 		whyNoGPUs = cmp.Or(facts.GPUMessage, "none")
 	}
 
+	// A gang is a job that runs on several nodes at once. Show the problem with the network that gangs use, if there is
+	// one, and otherwise the interface or address.
 	gangInterface := cmp.Or(facts.GangInterface.String(), facts.GangAddress)
 	gangNetwork := cmp.Or(facts.GangNetworkProblem(), message.Plain(gangInterface))
 
@@ -229,7 +233,7 @@ func freeDevices(devices []gpu.Device) int {
 	return free
 }
 
-// rdmaText describes a node's RDMA devices, or says why gangs can't use RDMA there.
+// rdmaText describes a node's RDMA devices, or says why gangs (multi-node jobs) can't use RDMA there.
 func rdmaText(f model.RDMAFacts) string {
 	if f.Link == "" {
 		return f.Problem
@@ -242,7 +246,8 @@ func capacityText(cpuMilli, memoryMiB, storageMiB int64) string {
 		words.Cores(cpuMilli), words.Size(memoryMiB), words.Size(storageMiB))
 }
 
-// freeText describes a node's free capacity. For a node with GPUs, it adds how much of that CPU-only runs can use.
+// freeText describes a node's free capacity. If the node sets CPUs or memory aside for its GPUs, which is when OneGPU
+// is non-nil, the text also gives the amount that CPU-only runs can use.
 func freeText(n *model.Node) string {
 	text := capacityText(n.Free.CPUMilli, n.Free.MemoryMiB, n.Free.StorageMiB)
 	if n.OneGPU == nil {
@@ -253,6 +258,7 @@ func freeText(n *model.Node) string {
 	return text + " (for CPU-only runs: " + capacityText(cpuOnly.CPUMilli, cpuOnly.MemoryMiB, cpuOnly.StorageMiB) + ")"
 }
 
+// oneGPUText describes the default resources for a run with one GPU. It returns "" if r is nil.
 func oneGPUText(r *model.Resources) string {
 	if r == nil {
 		return ""

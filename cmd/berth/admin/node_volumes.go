@@ -50,7 +50,7 @@ func waitForVolumes(ctx context.Context, cl *client.Client, node *model.Node, p 
 	n, err := cl.WaitVolumesMoved(ctx, node.ID, func(n *model.Node) {
 		line := n.Name + ": " + words.Count(len(n.Volumes), "volume") + " left"
 
-		// There's only space for the status of one moving volume.
+		// The progress line is only wide enough for one volume's status, so show the first that's moving.
 		for _, v := range n.Volumes {
 			if !v.IsStuck && v.Message != "" {
 				line += " (" + v.Name + ": " + v.Message + ")"
@@ -72,6 +72,7 @@ func waitForVolumes(ctx context.Context, cl *client.Client, node *model.Node, p 
 		return nil, err
 	}
 
+	// Any volume that's still here can't be moved. n.Stuck describes the data that the drain couldn't back up.
 	var errs []error
 	for _, v := range n.Volumes {
 		errs = append(errs, model.Errorf(model.CodeConflict,

@@ -73,7 +73,7 @@ users can see command lines.`,
 
 // readPassword reads a registry's password from standard input or the terminal.
 func readPassword(a *cli.App, host, user string, fromStdin bool) (string, error) {
-	file := ""
+	file := "" // ReadSecret prompts on the terminal for "", and reads standard input for "-"
 	switch {
 	case fromStdin:
 		file = "-"

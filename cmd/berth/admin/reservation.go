@@ -16,7 +16,8 @@ import (
 	"berth/model"
 )
 
-// ReservationCommand returns the "berth admin reservation" command group.
+// ReservationCommand returns the "berth admin reservation" command group. A reservation sets GPUs aside for a period of
+// time for its holder, which is a user or a whole workspace.
 func ReservationCommand(a *cli.App) *cobra.Command {
 	fetchByStart := func(ctx context.Context, cl *client.Client) ([]model.Reservation, error) {
 		all, err := cli.Reservations.All()(ctx, cl)
@@ -54,7 +55,7 @@ You must be the holder, an owner or admin of the holder's workspace, or a cluste
 // reservedForText names the holder of a reservation, which is a user or a whole workspace.
 func reservedForText(n *cli.NameResolver, r *model.Reservation) string {
 	switch {
-	case r.Workspace == "":
+	case r.Workspace == "": // hidden from the caller
 		return "another workspace"
 	case r.User == "":
 		return "workspace " + n.Workspace(r.Workspace)

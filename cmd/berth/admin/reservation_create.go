@@ -28,14 +28,15 @@ type periodFlags struct {
 	length      *time.Duration // the value of --for, or nil if it wasn't given
 }
 
+// addTo adds the flags to c. defaultStart is the default value of --from.
 func (f *periodFlags) addTo(c *cobra.Command, defaultStart string) {
 	c.Flags().StringVar(&f.from, "from", defaultStart, "start `time`, e.g. \"Thu 9:00\"")
 	c.Flags().StringVar(&f.until, "until", "", "end `time`, e.g. 18:00")
 	c.Flags().Var(quantity.DurationFlag(&f.length), "for", "reservation length, e.g. 4h or 2d")
 }
 
-// parse returns the reservation's start, and either its end or its length in seconds. Both of those are zero if
-// neither flag was given. Without --from, the start is defaultStart.
+// parse returns the period that the flags describe. from is the value of --from, or defaultStart if that's empty. At
+// most one of the other results is nonzero: until if --until was given, or seconds if --for was.
 func (f *periodFlags) parse(now, defaultStart time.Time) (from, until time.Time, seconds int64, err error) {
 	from = defaultStart
 	if f.from != "" {
@@ -134,8 +135,8 @@ func (f *reserveFlags) setGPUs(text string) (err error) {
 	return err
 }
 
-// setPeriod sets the request's start and end. If the start is "now", it's left unset so that the cluster uses its own
-// clock, which may differ from ours.
+// setPeriod sets the request's start and end. A start of "now" is left unset, so that the cluster uses its own clock,
+// which may differ from ours.
 func (f *reserveFlags) setPeriod(now time.Time) error {
 	from, until, seconds, err := f.parse(now, now)
 	if err != nil {
@@ -158,7 +159,7 @@ func (f *reserveFlags) setPeriod(now time.Time) error {
 // and asks for confirmation if any runs would be stopped.
 func reserve(a *cli.App, n *cli.NameResolver, dryRun bool, send func(dryRun bool) (*model.Reservation, error)) error {
 	if !dryRun && !a.Yes && a.IsInteractive() {
-		preview, err := send(true)
+		preview, err := send(true) // dry run
 		if err != nil {
 			return err
 		}
@@ -202,6 +203,7 @@ func reserve(a *cli.App, n *cli.NameResolver, dryRun bool, send func(dryRun bool
 	return nil
 }
 
+// describeBlockingRuns returns a line for each run that will be stopped to free the reserved GPUs.
 func describeBlockingRuns(n *cli.NameResolver, r *model.Reservation) []string {
 	return output.Map(r.InTheWay, func(run model.RunInTheWay) string {
 		return fmt.Sprintf("blocking run %s (%s, workspace %s) will be stopped and requeued by %s",

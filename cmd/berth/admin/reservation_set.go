@@ -47,6 +47,7 @@ For time formats, see berth admin reservation create --help-all`,
 				change.User = new("")
 			}
 
+			// On a terminal, reserve may call update twice: first as a dry run, to preview the change.
 			update := func(dryRun bool) (*model.Reservation, error) {
 				change.DryRun = dryRun
 				return cl.Reservations.Update(c.Context(), old.ID, change, 0)
@@ -55,7 +56,7 @@ For time formats, see berth admin reservation create --help-all`,
 		}),
 	}
 
-	period.addTo(c, "")
+	period.addTo(c, "") // --from has no default, so the start changes only on request
 	f := c.Flags()
 	f.Var(quantity.NumberFlag(&change.GPUCount, ""), "gpus", "number of GPUs")
 	f.Var(quantity.TextFlag(&change.User), "for-user", "`user` to reserve for")

@@ -56,8 +56,8 @@ var runbookView = output.View[runbooks.Runbook]{
 	Name: func(r *runbooks.Runbook) string { return r.Name },
 }
 
-// runbookCommands returns the commands that print the runbooks for the given warnings, or "" if there are none.
-// Informational notes don't need a runbook.
+// runbookCommands returns the "berth admin runbook" command lines for the given warnings, joined with semicolons, or ""
+// if there are none. It skips informational warnings, which don't need a runbook.
 func runbookCommands(warnings []model.StatusWarning) string {
 	var commands []string
 	for _, w := range warnings {

@@ -58,7 +58,8 @@ existing file is replaced only after the new one is complete.`,
 				file = snapshotFile(cluster.Name, time.Now())
 			}
 
-			// Verify the snapshot before WriteFrom puts it in place, so that a bad one never replaces a good one.
+			// WriteFrom writes to a temporary file, and replaces the target only if the callback succeeds.
+			// Verifying the snapshot inside the callback ensures that a bad one never replaces a good one.
 			var head model.SnapshotHeader
 			err := durablefile.WriteFrom(a.Env.Path(file), func(w io.Writer) (err error) {
 				if err := cl.SaveSnapshot(c.Context(), w); err != nil {
@@ -81,7 +82,8 @@ func snapshotFile(cluster string, at time.Time) string {
 	return cmp.Or(model.Slugify(cluster), "cluster") + "-" + at.UTC().Format("20060102T150405Z") + ".snapshot"
 }
 
-// verifyWritten reads the new snapshot back and verifies its checksums, so that damage is found before a restore.
+// verifyWritten reads back the snapshot that was just written to w, which must be a file, and verifies its checksums.
+// This catches corruption now, rather than during a restore.
 func verifyWritten(w io.Writer) (head model.SnapshotHeader, err error) {
 	f, ok := w.(*os.File)
 	if !ok {

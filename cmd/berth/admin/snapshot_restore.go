@@ -31,7 +31,8 @@ their own snapshots. secret.key must contain the keys for the snapshot's secrets
 		Example: `  berth admin cluster snapshot restore berth.snapshot --dry-run
   berth admin cluster snapshot restore berth.snapshot --yes`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			// A restore undoes everything since the snapshot, so show what it would change unless --yes was given.
+			// A restore undoes everything since the snapshot, so preview the changes first. --yes skips the preview,
+			// unless --dry-run asks for it.
 			if dryRun || !a.Yes {
 				plan, err := sendSnapshot(c, a.Env, cl, args[0], true) // dry run
 				if err != nil {
@@ -57,7 +58,8 @@ their own snapshots. secret.key must contain the keys for the snapshot's secrets
 	return a.WithYesFlag(c)
 }
 
-// sendSnapshot uploads a snapshot file for the cluster to restore, or only to evaluate if dryRun is set.
+// sendSnapshot uploads a snapshot file for the cluster to restore. If dryRun is set, the cluster only reports what
+// would change.
 func sendSnapshot(
 	c *cobra.Command, env local.Env, cl *client.Client, file string, dryRun bool,
 ) (*model.RestoreResult, error) {
@@ -98,6 +100,7 @@ func restoreSummary(r *model.RestoreResult) []string {
 		}
 	}
 
+	// Containers whose runs aren't in the snapshot are quarantined: they keep running until reaped or adopted.
 	var quarantined []string
 	for _, q := range r.Quarantined {
 		quarantined = append(quarantined, cmp.Or(q.Name, q.Run)+" on "+cmp.Or(q.NodeName, q.Node))

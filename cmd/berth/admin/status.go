@@ -77,13 +77,14 @@ with more than 10 nodes. Use --all to see everything.`,
 
 var severityLabels = map[model.Severity]string{model.SeverityError: "ERROR", model.SeverityInfo: "NOTE"}
 
-// printWarning prints a warning. Below it go its advice and the command that shows more details.
+// printWarning prints a warning, followed by its advice and a "See also" command that fixes or explains the problem.
 func printWarning(a *cli.App, w *model.StatusWarning) {
 	a.PrintLine("%s: %s", cmp.Or(severityLabels[w.Severity], "WARNING"), w.Brief())
 	for _, line := range w.AdviceLines() {
 		a.PrintLine("  %s", line)
 	}
 
+	// w.More is the "See also" command, and w.Command is the first command in the advice. Don't print one twice.
 	alreadyAdvised := w.More == w.Command && strings.Contains(w.Advice, w.More)
 	if w.More != "" && w.Severity != model.SeverityInfo && !alreadyAdvised {
 		a.PrintLine("  See also: %s", w.More)
@@ -158,7 +159,8 @@ func showStatus(ctx context.Context, a *cli.App, cl *client.Client, s *model.Ove
 	}
 
 	for _, e := range s.EndingSoon {
-		// Make the commands that the message suggests refer to the right job, owner and workspace.
+		// These runs will be stopped soon. Add the run's ID, owner and workspace to any commands that the message
+		// suggests, so that they refer to the right job.
 		ending := output.Ending(e.EndsAt, e.Message)
 		ending = n.WithID(e.Run, ending)
 		ending = n.WithOwner(e.Owner, e.Name, ending)
@@ -170,6 +172,7 @@ func showStatus(ctx context.Context, a *cli.App, cl *client.Client, s *model.Ove
 
 // backupsText says how up to date the volume backups are. It returns "" if no volume needs a backup.
 func backupsText(s *model.Overview) string {
+	// Each volume is counted once: its backup is up to date (Current), stale (Changed) or nonexistent (Missing).
 	c := s.Backups
 	total := c.Current + c.Changed + c.Missing
 	switch {
@@ -249,12 +252,13 @@ func deviceCounts(devices []gpu.Device) string {
 	return text
 }
 
-// hasSlices reports whether devices contains a MIG slice of the GPU whole.
+// hasSlices reports whether devices contains a MIG slice of parent.
 func hasSlices(devices []gpu.Device, whole *gpu.Device) bool {
 	return slices.ContainsFunc(devices, func(d gpu.Device) bool { return d.Parent == whole.UUID })
 }
 
-// optionalRequestTimeout limits requests that only add details, since they can block on a node with a hung GPU driver.
+// optionalRequestTimeout is the timeout for requests whose results the output can omit. Such a request can block on a
+// node with a hung GPU driver.
 const optionalRequestTimeout = 2 * time.Second
 
 // idleDevicesText says how many GPUs are allocated but idle, and what they cost. It returns "" if there are none, or
@@ -269,7 +273,7 @@ func idleDevicesText(ctx context.Context, cl *client.Client) string {
 	}
 
 	count := 0
-	rate := int64(0)
+	rate := int64(0) // in micro-USD per hour
 	for i := range samples {
 		if samples[i].IsIdle(time.Now()) {
 			count++
@@ -294,8 +298,8 @@ var (
 	}
 )
 
-// countsText lists the nonzero counts, as in "2 free, 1 held". The names in order come first, and any others follow
-// alphabetically.
+// countsText lists the nonzero counts, as in "2 free, 1 held". The keys listed in order come first, and any other keys
+// follow alphabetically.
 func countsText(counts map[string]int, order []string) string {
 	names := slices.Clone(order)
 	for _, name := range slices.Sorted(maps.Keys(counts)) {

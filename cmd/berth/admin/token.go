@@ -48,6 +48,8 @@ func tokenView(n *cli.NameResolver) output.View[model.JoinToken] {
 // joinedNodes lists the nodes that joined with a token, each with the address that it connected from.
 func joinedNodes(n *cli.NameResolver, j *model.JoinToken) (nodes []string) {
 	for _, id := range j.Nodes {
+		// Use the name and address recorded when the node joined. Nodes that joined before berth kept such records have
+		// only their current name.
 		text := n.Node(id)
 		i := slices.IndexFunc(j.Hosts, func(h model.JoinedHost) bool { return h.Node == id })
 		if i >= 0 {
@@ -135,8 +137,8 @@ command lines.`,
 	return c
 }
 
-// printJoinLines prints the lines to paste into a shell on the new node. They pass the token in a here-document,
-// because every user on a machine can read command lines. "sudo NAME=TOKEN berthd" would expose it too.
+// printJoinLines prints the lines to paste into a shell on the new node. The token is passed in a here-document,
+// because every user on a machine can read command lines. "sudo NAME=TOKEN berthd" would expose the token too.
 func printJoinLines(a *cli.App, issued *model.IssuedJoinToken) {
 	a.PrintLine("Run this as root on the new %s (valid until %s):", issued.Role, words.Time(issued.ExpiresAt))
 	for _, line := range []string{"", "berthd join " + issued.Address + " <<END", issued.Token, "END", ""} {

@@ -141,6 +141,7 @@ type instanceLoad struct {
 }
 
 func fetchInstanceLoad(ctx context.Context, cl *client.Client) ([]instanceLoad, error) {
+	// Array: "*" includes the tasks of every job array.
 	filter := client.ListOptions{Status: string(model.StatusRunning), Array: "*"}
 	running, err := cli.ListAll(ctx, cl.Instances, filter)
 	if err != nil {
@@ -152,12 +153,12 @@ func fetchInstanceLoad(ctx context.Context, cl *client.Client) ([]instanceLoad, 
 		return nil, err
 	}
 
-	values := map[string]metrics{}
+	values := map[string]metrics{} // keyed by instance ID
 	for _, r := range samples.Items {
 		values[r.Instance] = r.Values
 	}
 
-	// Leave out arrays and gangs, since their tasks and ranks have their own rows.
+	// Leave out job arrays and gangs (multi-node jobs). Each of their parts is an instance with its own row.
 	running = slices.DeleteFunc(running, func(i model.Instance) bool { return i.HasParts() })
 	loads := output.Map(running, func(i model.Instance) instanceLoad {
 		return instanceLoad{Instance: i, Values: values[i.ID]}
@@ -188,7 +189,7 @@ const bytesPerMiB = 1 << 20
 // metrics maps each measured quantity, such as power or temperature, to its current value.
 type metrics map[gpu.Quantity]float64
 
-// format formats a measurement with the function text. It returns "" if the quantity wasn't measured.
+// format returns the value of q as formatted by toText, or "" if q wasn't measured.
 func (m metrics) format(q gpu.Quantity, text func(value float64) string) string {
 	value, known := m[q]
 	if !known {
