@@ -44,19 +44,19 @@ func verifyAudit(ctx context.Context, a *cli.App, cl *client.Client, file string
 	}
 
 	// The cluster never deletes its latest record, so the file can't legitimately contain a later one.
-	count, latest := chain.Verified()
-	if latest > latestInCluster {
+	count, latestVerified := chain.Verified()
+	if latestVerified > latestInCluster {
 		const format = "%s ends at audit record %d, but the cluster's log ends at %d"
-		return message.Errorf(format, file, latest, latestInCluster).
+		return message.Errorf(format, file, latestVerified, latestInCluster).
 			Advise("Records were either added to the file or removed from the cluster's log")
 	}
 
-	a.PrintLine("verified %s (through record %d)", words.Count(int64(count), "audit record"), latest)
+	a.PrintLine("verified %s (through record %d)", words.Count(int64(count), "audit record"), latestVerified)
 	return nil
 }
 
 // eachAuditLine calls visit for each record in an exported audit log, which has one JSON record per line.
-func eachAuditLine(env local.Env, file string, next func(*model.AuditRecord) error) error {
+func eachAuditLine(env local.Env, file string, visit func(*model.AuditRecord) error) error {
 	f, err := os.Open(env.Path(file)) // #nosec G304 -- the caller names it
 	if err != nil {
 		return fmt.Errorf("read audit export: %w", err)
@@ -72,7 +72,7 @@ func eachAuditLine(env local.Env, file string, next func(*model.AuditRecord) err
 			return fmt.Errorf("%s:%d: %w", file, number, err)
 		}
 		if record != nil {
-			if err := next(record); err != nil {
+			if err := visit(record); err != nil {
 				return fmt.Errorf("%s:%d: %w", file, number, err)
 			}
 		}
@@ -107,17 +107,17 @@ func parseAuditLine(line []byte) (*model.AuditRecord, error) {
 	// Unmarshal ignores unknown fields and matches names case-insensitively. A tampered line could therefore pass the
 	// hash check, yet show different values to other programs that read the file. To rule that out, check that every
 	// raw field survives a round trip through the record.
-	text, err := json.Marshal(record)
+	encoded, err := json.Marshal(record)
 	if err != nil {
 		return nil, fmt.Errorf("audit record %d: %w", record.Number, err)
 	}
-	var known map[string]any
-	if err := json.Unmarshal(text, &known); err != nil {
+	var roundTripped map[string]any
+	if err := json.Unmarshal(encoded, &roundTripped); err != nil {
 		return nil, fmt.Errorf("audit record %d: %w", record.Number, err)
 	}
 
 	for name, value := range fields {
-		if !reflect.DeepEqual(value, known[name]) {
+		if !reflect.DeepEqual(value, roundTripped[name]) {
 			return nil, fmt.Errorf("audit record %d was modified: unexpected field or value %.40q", record.Number, name)
 		}
 	}

@@ -243,8 +243,8 @@ before using the GPU, unless its config has [gpu] health_check = false.`,
 // stillDrainedError says who else has drained a GPU, and how to remove those drains.
 func stillDrainedError(d *gpu.Device) error {
 	err := model.Errorf(model.CodeConflict, "%s is still %s", d.Name, d.DescribeDrains())
-	if repaired := d.RepairDrain(); repaired != "" {
-		return err.Advise("To check on the repair: `berth admin device get %s`", repaired)
+	if gpuInRepair := d.RepairDrain(); gpuInRepair != "" {
+		return err.Advise("To check on the repair: `berth admin device get %s`", gpuInRepair)
 	}
 
 	i := slices.IndexFunc(d.Drains, func(drain gpu.Drain) bool { return drain.Source != "" })
@@ -277,12 +277,13 @@ func drainRows(d *gpu.Device) [][]string {
 			end = "until " + words.Time(drain.Until)
 		}
 
-		runs := ""
-		willStopRuns := !drain.Deadline.IsZero() && !drain.DeadlinePassed && !drain.HasEnded(drain.Deadline)
-		if willStopRuns {
-			runs = "stops runs at " + words.Time(drain.Deadline)
+		// Mention the deadline only if it's still ahead, and the drain won't have ended by then.
+		stopsRunsAt := ""
+		deadlineAhead := !drain.Deadline.IsZero() && !drain.DeadlinePassed
+		if deadlineAhead && !drain.HasEnded(drain.Deadline) {
+			stopsRunsAt = "stops runs at " + words.Time(drain.Deadline)
 		}
 
-		return []string{drain.Owner(), "since " + words.Time(drain.Since), end, runs, drain.Reason}
+		return []string{drain.Owner(), "since " + words.Time(drain.Since), end, stopsRunsAt, drain.Reason}
 	})
 }

@@ -133,23 +133,24 @@ func repairDevice(ctx context.Context, a *cli.App, cl *client.Client, ref string
 		return err
 	}
 
-	order := d.RepairOrder
-	switch order.Step {
+	repair := d.RepairOrder
+	switch repair.Step {
 	case gpu.RepairSucceeded:
-		return printOutcome(a, d, d.UUID, withRemainingProblem(d, d.Name+" repaired: "+order.Message))
+		return printOutcome(a, d, d.UUID, withRemainingProblem(d, d.Name+" repaired: "+repair.Message))
 	case gpu.RepairCanceled:
-		return fmt.Errorf("repair of %s didn't finish: %s", d.Name, order.Message)
+		return fmt.Errorf("repair of %s didn't finish: %s", d.Name, repair.Message)
 	}
 
-	if len(order.NeededServices) > 0 && a.IsInteractive() {
-		// If the user declines, report the failed repair rather than the refusal.
-		err := a.Confirm("Temporarily stop %s to reset the GPU?", strings.Join(order.NeededServices, ", "))
+	// The repair failed. If systemd services blocked the reset, offer to stop them and try again.
+	if len(repair.NeededServices) > 0 && a.IsInteractive() {
+		// Confirm returns an error if the user declines. Drop that error, and report the failed repair below.
+		err := a.Confirm("Temporarily stop %s to reset the GPU?", strings.Join(repair.NeededServices, ", "))
 		if err == nil {
-			f.request.StopServices = slices.Concat(order.StopServices, order.NeededServices)
+			f.request.StopServices = slices.Concat(repair.StopServices, repair.NeededServices)
 			return repairDevice(ctx, a, cl, d.UUID, f)
 		}
 	}
-	return message.Errorf("failed to repair %s: %s", d.Name, order.Message).Advise("The GPU remains out of service")
+	return message.Errorf("failed to repair %s: %s", d.Name, repair.Message).Advise("The GPU remains out of service")
 }
 
 // warnIfOnlyServer warns that a reboot will take the cluster down if the GPU's node is the only server.
@@ -177,12 +178,12 @@ func followRepair(ctx context.Context, a *cli.App, cl *client.Client, d *gpu.Dev
 	tick := time.NewTicker(time.Second / 2)
 	defer tick.Stop()
 
-	shown := ""
+	lastPrinted := ""
 	status := d.RepairOrder.Message
 	for d.RepairOrder.IsActive() {
-		if status != shown {
+		if status != lastPrinted {
 			a.PrintNote("%s: %s", d.Name, status)
-			shown = status
+			lastPrinted = status
 		}
 
 		select {

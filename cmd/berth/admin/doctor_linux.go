@@ -147,7 +147,7 @@ func describeDaemon(ctx context.Context, o client.Options) (d doctor.Daemon, err
 	if err != nil {
 		return d, err
 	}
-	d.Shares = output.Map(shares, func(s model.ShareOnNode) model.Share { return s.Share })
+	d.Shares = output.Map(shares, func(onNode model.ShareOnNode) model.Share { return onNode.Share })
 	return d, nil
 }
 

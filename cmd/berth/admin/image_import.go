@@ -77,7 +77,7 @@ func importToNodes(
 		}
 	}
 
-	var done []storedImage
+	var imported []storedImage
 	var errs []error
 	for _, node := range nodes {
 		o.Node = node
@@ -88,12 +88,12 @@ func importToNodes(
 		errs = append(errs, err)
 
 		for _, image := range images {
-			done = append(done, storedImage{NodeImage: image, Node: node})
+			imported = append(imported, storedImage{NodeImage: image, Node: node})
 		}
 	}
 
-	if len(done) > 0 {
-		errs = append(errs, printStored(a, done, "imported"))
+	if len(imported) > 0 {
+		errs = append(errs, printStored(a, imported, "imported"))
 	}
 	return errors.Join(errs...)
 }

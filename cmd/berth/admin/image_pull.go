@@ -43,12 +43,12 @@ to 7 days.`,
 func pullImage(ctx context.Context, a *cli.App, cl *client.Client, request model.PullImageRequest) error {
 	display := a.NewProgress()
 	progress := pullProgress{}
-	shownTenth := int64(-1)
-	var done []storedImage
+	shownTenth := int64(-1) // percent/10 for the last line printed, or -1 before the first
+	var pulled []storedImage
 	_, pullErr := cl.PullImage(ctx, request, func(e model.NodePullEvent) {
 		progress[e.Node] = e
 		if e.Image != nil {
-			done = append(done, storedImage{NodeImage: *e.Image, Node: e.Node})
+			pulled = append(pulled, storedImage{NodeImage: *e.Image, Node: e.Node})
 		}
 		if e.Progress == nil {
 			return
@@ -66,20 +66,21 @@ func pullImage(ctx context.Context, a *cli.App, cl *client.Client, request model
 	})
 	display.Clear()
 
-	// Even if the pull failed on some nodes, report the ones where it succeeded.
-	if len(done) == 0 {
+	if len(pulled) == 0 {
 		return pullErr
 	}
-	slices.SortFunc(done, func(x, y storedImage) int { return strings.Compare(x.Node, y.Node) })
 
-	// The image is the same on all nodes, so people get a single line that lists them.
+	// Even if the pull failed on some nodes, report the ones where it succeeded.
+	slices.SortFunc(pulled, func(x, y storedImage) int { return strings.Compare(x.Node, y.Node) })
+
+	// The image is the same on all nodes, so human-readable output has a single entry that lists the nodes.
 	if !a.IsMachineReadable() {
-		nodes := output.Map(done, func(i storedImage) string { return i.Node })
-		done = done[:1]
-		done[0].Reference = request.Reference
-		done[0].Node = strings.Join(nodes, ", ")
+		nodes := output.Map(pulled, func(i storedImage) string { return i.Node })
+		pulled = pulled[:1]
+		pulled[0].Reference = request.Reference
+		pulled[0].Node = strings.Join(nodes, ", ")
 	}
-	return errors.Join(pullErr, printStored(a, done, "pulled"))
+	return errors.Join(pullErr, printStored(a, pulled, "pulled"))
 }
 
 // pullProgress holds the latest event from each node, keyed by node name.

@@ -64,33 +64,37 @@ To accept all changes automatically: berth admin cluster set --auto-accept alway
 		Example: `  berth admin node accept gpu-2`,
 	}
 
-	// accept sets waiting for each node, and outcome reads it right afterward.
-	var waiting *model.WaitingHardware
+	// pending is the hardware awaiting acceptance on the current node, or nil if there is none. The accept function
+	// sets it, and outcome reads it before the command moves on to the next node.
+	var pending *model.WaitingHardware
 	accept := func(ctx context.Context, cl *client.Client, ref string) (*model.Node, error) {
 		n, err := cl.Nodes.Get(ctx, ref)
 		if err != nil {
 			return nil, err
 		}
-		waiting = n.Waiting
-		if waiting == nil {
+		pending = n.Waiting
+		if pending == nil {
 			return n, nil
 		}
 
-		// There's no point in asking a caller who isn't allowed to see the items: the server will refuse the request.
-		if len(waiting.Items) > 0 {
+		// Ask for confirmation only if there is a list to show. The list is empty unless the caller is a cluster admin,
+		// and the server rejects the request from anyone else.
+		if len(pending.Items) > 0 {
 			a.PrintNote("node %s reports:", n.Name)
-			for _, item := range waiting.Items {
+			for _, item := range pending.Items {
 				a.PrintNote("  %s", item)
 			}
 			if err := a.ConfirmOnTerminal("Accept this hardware for node %s?", n.Name); err != nil {
 				return nil, err
 			}
 		}
-		return cl.Nodes.DoWith(ctx, n.ID, "accept", model.AcceptNodeRequest{Index: waiting.Index})
+
+		// Index is the version of the list, so the request fails if the hardware has changed since we showed it.
+		return cl.Nodes.DoWith(ctx, n.ID, "accept", model.AcceptNodeRequest{Index: pending.Index})
 	}
 
 	outcome := func(n *model.Node) message.Text {
-		if waiting == nil {
+		if pending == nil {
 			return message.New("node %s has no new hardware to accept", n.Name)
 		}
 		return message.New("accepted hardware on node %s", n.Name)

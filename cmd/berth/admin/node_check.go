@@ -134,21 +134,22 @@ func healthCheckView() output.View[model.DeviceHealthCheck] {
 			{Title: "GPU", Cell: func(d *model.DeviceHealthCheck) string { return d.Name }},
 			{Title: "UUID", Wide: true, Cell: func(d *model.DeviceHealthCheck) string { return d.UUID }},
 			{Title: "RESULT", Cell: func(d *model.DeviceHealthCheck) string { return healthCheckResult(d.Result) }},
-			speed("TO GPU", func(v *gpu.HealthCheck) int64 { return v.ToDevice }),
-			speed("FROM GPU", func(v *gpu.HealthCheck) int64 { return v.FromDevice }),
-			speed("TO PEER", func(v *gpu.HealthCheck) int64 { return v.ToPeer }),
+			speed("TO GPU", func(check *gpu.HealthCheck) int64 { return check.ToDevice }),
+			speed("FROM GPU", func(check *gpu.HealthCheck) int64 { return check.FromDevice }),
+			speed("TO PEER", func(check *gpu.HealthCheck) int64 { return check.ToPeer }),
 			{Title: "MESSAGE", HasAdvice: true, Cell: healthCheckMessage},
 		},
 	}
 }
 
-func healthCheckResult(v *gpu.HealthCheck) string {
+// healthCheckResult sums up a health check in one word. check is nil if the GPU was skipped.
+func healthCheckResult(check *gpu.HealthCheck) string {
 	switch {
-	case v == nil:
+	case check == nil:
 		return "skipped"
-	case v.IsInconclusive:
+	case check.IsInconclusive:
 		return "untested"
-	case v.HasFailed():
+	case check.HasFailed():
 		return "failed"
 	}
 	return "ok"
@@ -156,23 +157,23 @@ func healthCheckResult(v *gpu.HealthCheck) string {
 
 // healthCheckMessage says why a GPU was skipped or failed the check. For a GPU that passed, it gives the details.
 func healthCheckMessage(d *model.DeviceHealthCheck) string {
-	v := d.Result
-	if v == nil {
+	check := d.Result
+	if check == nil {
 		return d.Skipped
 	}
-	if v.Failure != "" {
-		return v.Failure
+	if check.Failure != "" {
+		return check.Failure
 	}
 
 	var parts []string
-	if v.LoadSeconds > 0 {
-		parts = append(parts, "under load for "+words.Seconds(int64(v.LoadSeconds)))
+	if check.LoadSeconds > 0 {
+		parts = append(parts, "under load for "+words.Seconds(int64(check.LoadSeconds)))
 	}
-	if v.Temperature > 0 {
-		parts = append(parts, fmt.Sprintf("peak %d °C", v.Temperature))
+	if check.Temperature > 0 {
+		parts = append(parts, fmt.Sprintf("peak %d °C", check.Temperature))
 	}
-	if v.Note != "" {
-		parts = append(parts, v.Note)
+	if check.Note != "" {
+		parts = append(parts, check.Note)
 	}
 	return strings.Join(parts, ", ")
 }

@@ -40,9 +40,11 @@ you're sure that none of its old containers are still running.`,
 
 // drainFlags holds the flags that "node drain" and "device drain" share.
 type drainFlags struct {
-	deadline, timeout time.Duration
-	now, wait         bool
-	volumes           bool // only for nodes
+	deadline time.Duration // how long active runs can continue
+	timeout  time.Duration // how long --wait waits, or 0 for the default
+	now      bool          // stop active runs immediately
+	wait     bool          // wait for the drain to finish
+	volumes  bool          // also move volumes to other nodes ("node drain" only)
 }
 
 // addTo adds the flags to c. object is what c drains, such as "node", for use in the help text.

@@ -24,16 +24,16 @@ type nodeOrphan struct {
 
 func orphanView(*cli.NameResolver) output.View[nodeOrphan] {
 	return output.View[nodeOrphan]{
-		ID:   func(s *nodeOrphan) string { return s.Node + " " + s.Container },
-		Name: func(s *nodeOrphan) string { return s.Container },
+		ID:   func(o *nodeOrphan) string { return o.Node + " " + o.Container },
+		Name: func(o *nodeOrphan) string { return o.Container },
 		Columns: []output.Column[nodeOrphan]{
-			{Title: "NODE", Cell: func(s *nodeOrphan) string { return s.NodeName }},
-			{Title: "CONTAINER", Cell: func(s *nodeOrphan) string { return s.Container }},
-			{Title: "REASON", Cell: func(s *nodeOrphan) string { return s.Reason }},
-			{Title: "GPUS", Cell: func(s *nodeOrphan) string { return strconv.Itoa(len(s.Devices)) }},
-			{Title: "REAPING", Cell: func(s *nodeOrphan) string { return output.YesOrNothing(s.Reaping) }},
-			{Title: "DEVICES", Wide: true, Cell: func(s *nodeOrphan) string { return strings.Join(s.Devices, ", ") }},
-			{Title: "CLUSTER", Wide: true, Cell: func(s *nodeOrphan) string { return s.Cluster }},
+			{Title: "NODE", Cell: func(o *nodeOrphan) string { return o.NodeName }},
+			{Title: "CONTAINER", Cell: func(o *nodeOrphan) string { return o.Container }},
+			{Title: "REASON", Cell: func(o *nodeOrphan) string { return o.Reason }},
+			{Title: "GPUS", Cell: func(o *nodeOrphan) string { return strconv.Itoa(len(o.Devices)) }},
+			{Title: "REAPING", Cell: func(o *nodeOrphan) string { return output.YesOrNothing(o.Reaping) }},
+			{Title: "DEVICES", Wide: true, Cell: func(o *nodeOrphan) string { return strings.Join(o.Devices, ", ") }},
+			{Title: "CLUSTER", Wide: true, Cell: func(o *nodeOrphan) string { return o.Cluster }},
 		},
 	}
 }
@@ -127,7 +127,7 @@ func orphanActionCommand(a *cli.App, c cobra.Command, action, done string) *cobr
 		if len(args) == 0 {
 			return a.Complete(cli.NodeNames)(c, args, prefix)
 		}
-		containers := orphansOf(&args[0]).Names(func(s *nodeOrphan) string { return s.Container })
+		containers := orphansOf(&args[0]).Names(func(o *nodeOrphan) string { return o.Container })
 		return a.Complete(containers)(c, args[1:], prefix)
 	}
 

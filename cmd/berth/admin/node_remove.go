@@ -64,13 +64,13 @@ func describeVolumesOn(ctx context.Context, cl *client.Client, ref string) (stri
 		return "", err
 	}
 
-	all, err := cli.ListAll(ctx, cl.Volumes, client.ListOptions{Workspace: "*"})
+	volumes, err := cli.ListAll(ctx, cl.Volumes, client.ListOptions{Workspace: "*"}) // in all workspaces
 	if err != nil {
 		return "", err
 	}
 
 	var lost []string
-	for _, v := range all {
+	for _, v := range volumes {
 		if v.Node == node.ID && v.OnDisk {
 			lost = append(lost, fmt.Sprintf("%s (%s)", v.Name, words.Size(v.SizeMiB)))
 		}

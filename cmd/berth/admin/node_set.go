@@ -54,7 +54,8 @@ If an instance can no longer use the node, its volume moves elsewhere on the nex
 	}
 
 	outcome := func(n *model.Node) message.Text {
-		return message.Plain(describeNodeSettings(n, change, role != ""))
+		showRole := role != ""
+		return message.Plain(describeNodeSettings(n, change, showRole))
 	}
 
 	c := nodeActionCommand(a, spec, update, outcome)
@@ -86,8 +87,8 @@ func addNodeSettingFlags(c *cobra.Command, labels *map[string]string, runs *stri
 				return message.Errorf("label %q must be KEY=VALUE, e.g. pool=teaching", pair).
 					Advise("To remove a label: `berth admin node set NODE --remove-label KEY`")
 			}
-			if old, exists := (*labels)[key]; exists && old != value {
-				return fmt.Errorf("conflicting values for label %s: %s and %s", key, old, value)
+			if previous, exists := (*labels)[key]; exists && previous != value {
+				return fmt.Errorf("conflicting values for label %s: %s and %s", key, previous, value)
 			}
 
 			if *labels == nil {

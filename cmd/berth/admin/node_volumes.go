@@ -29,8 +29,8 @@ func drainOutcome(n *model.Node) message.Text {
 	names := output.Map(n.Volumes, func(v model.NodeVolume) string {
 		return fmt.Sprintf("%s (%s, %s)", v.Name, v.Owner, words.Size(v.DataMiB))
 	})
-	if more := len(names) - maxNamedVolumes; more > 0 {
-		names = append(names[:maxNamedVolumes], fmt.Sprintf("and %d more", more))
+	if omitted := len(names) - maxNamedVolumes; omitted > 0 {
+		names = append(names[:maxNamedVolumes], fmt.Sprintf("and %d more", omitted))
 	}
 	volumes := strings.Join(names, ", ")
 
@@ -78,8 +78,8 @@ func waitForVolumes(ctx context.Context, cl *client.Client, node *model.Node, p 
 		errs = append(errs, model.Errorf(model.CodeConflict,
 			"can't move volume %s (owner %s) off node %s: %s", v.Name, v.Owner, n.Name, v.Message))
 	}
-	for _, what := range n.Stuck {
-		errs = append(errs, model.Errorf(model.CodeConflict, "node %s has the only copy of %s", n.Name, what))
+	for _, data := range n.Stuck {
+		errs = append(errs, model.Errorf(model.CodeConflict, "node %s has the only copy of %s", n.Name, data))
 	}
 	return n, errors.Join(errs...)
 }

@@ -20,12 +20,12 @@ import (
 // time for its holder, which is a user or a whole workspace.
 func ReservationCommand(a *cli.App) *cobra.Command {
 	fetchByStart := func(ctx context.Context, cl *client.Client) ([]model.Reservation, error) {
-		all, err := cli.Reservations.All()(ctx, cl)
+		reservations, err := cli.Reservations.All()(ctx, cl)
 		if err != nil {
 			return nil, err
 		}
-		slices.SortStableFunc(all, func(x, y model.Reservation) int { return x.From.Compare(y.From) })
-		return all, nil
+		slices.SortStableFunc(reservations, func(x, y model.Reservation) int { return x.From.Compare(y.From) })
+		return reservations, nil
 	}
 	list := cli.ListCommand(a, cobra.Command{
 		Short:   "List active and upcoming reservations",

@@ -27,7 +27,7 @@ For time formats, see berth admin reservation create --help-all`,
 		Example: `  berth admin reservation set lab-1 --until 18:00
   berth admin reservation set thesis --gpus 4 --for-user bob`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			old, err := cl.Reservations.Get(c.Context(), args[0])
+			existing, err := cl.Reservations.Get(c.Context(), args[0])
 			if err != nil {
 				return err
 			}
@@ -35,7 +35,7 @@ For time formats, see berth admin reservation create --help-all`,
 			if err := cli.RejectBoth(c, "for", "until"); err != nil {
 				return err
 			}
-			if err := period.applyTo(&change, old, time.Now()); err != nil {
+			if err := period.applyTo(&change, existing, time.Now()); err != nil {
 				return err
 			}
 			if err := cli.RequireChange(c, change); err != nil {
@@ -49,8 +49,9 @@ For time formats, see berth admin reservation create --help-all`,
 
 			// On a terminal, reserve may call update twice: first as a dry run, to preview the change.
 			update := func(dryRun bool) (*model.Reservation, error) {
+				const anyVersion = 0 // don't require the reservation to be unchanged since we read it
 				change.DryRun = dryRun
-				return cl.Reservations.Update(c.Context(), old.ID, change, 0)
+				return cl.Reservations.Update(c.Context(), existing.ID, change, anyVersion)
 			}
 			return reserve(a, cli.NewNameResolver(c.Context(), cl), change.DryRun, update)
 		}),
@@ -67,16 +68,20 @@ For time formats, see berth admin reservation create --help-all`,
 
 // applyTo writes a reservation's new period to request. A start of "now" is sent as StartsNow rather than as a time,
 // so that the cluster uses its own clock.
-func (f *periodFlags) applyTo(request *model.UpdateReservationRequest, old *model.Reservation, now time.Time) error {
-	from, until, seconds, err := f.parse(now, old.From)
+func (f *periodFlags) applyTo(
+	request *model.UpdateReservationRequest, existing *model.Reservation, now time.Time,
+) error {
+	from, until, seconds, err := f.parse(now, existing.From)
 	if err != nil {
 		return err
 	}
 
 	request.Until = until
 	request.DurationSeconds = seconds
-	request.StartsNow = f.from != "" && from.Equal(now)
-	if f.from != "" && !request.StartsNow {
+
+	startGiven := f.from != ""
+	request.StartsNow = startGiven && from.Equal(now)
+	if startGiven && !request.StartsNow {
 		request.From = from.Truncate(time.Second)
 	}
 	return nil

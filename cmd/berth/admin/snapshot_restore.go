@@ -47,11 +47,11 @@ their own snapshots. secret.key must contain the keys for the snapshot's secrets
 				}
 			}
 
-			done, err := sendSnapshot(c, a.Env, cl, args[0], false) // the real restore
+			result, err := sendSnapshot(c, a.Env, cl, args[0], false) // the real restore
 			if err != nil {
 				return err
 			}
-			return printRestoreResult(a, done)
+			return printRestoreResult(a, result)
 		}),
 	}
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "show what would change without restoring")

@@ -253,8 +253,8 @@ func deviceCounts(devices []gpu.Device) string {
 }
 
 // hasSlices reports whether devices contains a MIG slice of parent.
-func hasSlices(devices []gpu.Device, whole *gpu.Device) bool {
-	return slices.ContainsFunc(devices, func(d gpu.Device) bool { return d.Parent == whole.UUID })
+func hasSlices(devices []gpu.Device, parent *gpu.Device) bool {
+	return slices.ContainsFunc(devices, func(d gpu.Device) bool { return d.Parent == parent.UUID })
 }
 
 // optionalRequestTimeout is the timeout for requests whose results the output can omit. Such a request can block on a

@@ -64,13 +64,13 @@ func fetchGPULoad(ctx context.Context, cl *client.Client) ([]gpuLoad, error) {
 		return nil, err
 	}
 
-	list, err := cli.ListAll(ctx, cl.DeviceMetrics, client.ListOptions{})
+	sampleList, err := cli.ListAll(ctx, cl.DeviceMetrics, client.ListOptions{})
 	if err != nil {
 		return nil, err
 	}
 
-	samples := map[string]gpu.Sample{}
-	for _, sample := range list {
+	samples := map[string]gpu.Sample{} // keyed by GPU UUID
+	for _, sample := range sampleList {
 		samples[sample.UUID] = sample
 	}
 
@@ -190,12 +190,12 @@ const bytesPerMiB = 1 << 20
 type metrics map[gpu.Quantity]float64
 
 // format returns the value of q as formatted by toText, or "" if q wasn't measured.
-func (m metrics) format(q gpu.Quantity, text func(value float64) string) string {
+func (m metrics) format(q gpu.Quantity, toText func(value float64) string) string {
 	value, known := m[q]
 	if !known {
 		return ""
 	}
-	return text(value)
+	return toText(value)
 }
 
 // text returns a measurement with its unit.
