@@ -29,7 +29,7 @@ func nodeView(names *cli.NameResolver) output.View[model.Node] {
 			{Title: "GPUS", Cell: func(n *model.Node) string { return inventoryText(names.NodeDevices(n.ID)) }},
 			{Title: "FREE GPUS", Cell: func(n *model.Node) string {
 				devices := names.NodeDevices(n.ID)
-				return strconv.Itoa(freeDevices(devices))
+				return strconv.Itoa(countFreeDevices(devices))
 			}},
 			{Title: "USED BY", Wide: true, Cell: func(n *model.Node) string {
 				devices := names.NodeDevices(n.ID)
@@ -222,8 +222,8 @@ func inventoryText(devices []gpu.Device) string {
 	return strings.Join(parts, ", ")
 }
 
-// freeDevices counts the devices that can be allocated.
-func freeDevices(devices []gpu.Device) int {
+// countFreeDevices counts the devices that can be allocated.
+func countFreeDevices(devices []gpu.Device) int {
 	free := 0
 	for i := range devices {
 		if devices[i].State == gpu.Free {

@@ -52,8 +52,8 @@ You must be the holder, an owner or admin of the holder's workspace, or a cluste
 		list, get, reservationCreateCommand(a), reservationSetCommand(a), remove)
 }
 
-// reservedForText names the holder of a reservation, which is a user or a whole workspace.
-func reservedForText(n *cli.NameResolver, r *model.Reservation) string {
+// reservationHolderText names the holder of a reservation, which is a user or a whole workspace.
+func reservationHolderText(n *cli.NameResolver, r *model.Reservation) string {
 	switch {
 	case r.Workspace == "": // hidden from the caller
 		return "another workspace"
@@ -63,8 +63,8 @@ func reservedForText(n *cli.NameResolver, r *model.Reservation) string {
 	return r.User + " in workspace " + n.Workspace(r.Workspace)
 }
 
-// reservedText describes the reserved GPUs, as in "8 H100 on gpu-1 and 4 H100 on gpu-2".
-func reservedText(n *cli.NameResolver, r *model.Reservation) string {
+// reservedGPUsText describes the reserved GPUs, as in "8 H100 on gpu-1 and 4 H100 on gpu-2".
+func reservedGPUsText(n *cli.NameResolver, r *model.Reservation) string {
 	if len(r.Nodes) == 0 {
 		return "none"
 	}
@@ -95,8 +95,10 @@ func reservationView(n *cli.NameResolver) output.View[model.Reservation] {
 		Columns: []output.Column[model.Reservation]{
 			{Title: "NAME", Cell: func(r *model.Reservation) string { return r.Name }},
 			{Title: "STATUS", Cell: reservationStatus},
-			{Title: "HOLDER", Cell: func(r *model.Reservation) string { return cmp.Or(r.User, reservedForText(n, r)) }},
-			{Title: "GPUS", Cell: func(r *model.Reservation) string { return reservedText(n, r) }},
+			{Title: "HOLDER", Cell: func(r *model.Reservation) string {
+				return cmp.Or(r.User, reservationHolderText(n, r))
+			}},
+			{Title: "GPUS", Cell: func(r *model.Reservation) string { return reservedGPUsText(n, r) }},
 			{Title: "STARTS", Cell: func(r *model.Reservation) string { return output.Relative(r.From) }},
 			{Title: "ENDS", Cell: func(r *model.Reservation) string { return output.Relative(r.Until) }},
 			{Title: "STARTS AT", Wide: true, Cell: func(r *model.Reservation) string { return words.Time(r.From) }},
@@ -119,7 +121,7 @@ func reservationDetail(n *cli.NameResolver, r *model.Reservation) []output.Secti
 		{Label: "Status", Text: reservationStatus(r)},
 		{Label: "Problem", Text: r.Problem},
 		{Label: "Note", Text: r.Note},
-		{Label: "Holder", Text: reservedForText(n, r)},
+		{Label: "Holder", Text: reservationHolderText(n, r)},
 		{Label: "Starts", Text: output.Time(r.From)},
 		{Label: "Ends", Text: output.Time(r.Until)},
 		{Label: "Reserved", Rows: output.Map(r.Nodes, func(h model.ReservedHost) []string {

@@ -165,7 +165,8 @@ func reserve(a *cli.App, n *cli.NameResolver, dryRun bool, send func(dryRun bool
 		}
 		if len(preview.InTheWay) > 0 {
 			effects := describeBlockingRuns(n, preview)
-			err := a.ConfirmEffects(effects, "Reserve %s from %s?", reservedText(n, preview), localMoment(preview.From))
+			err := a.ConfirmEffects(effects, "Reserve %s from %s?",
+				reservedGPUsText(n, preview), localMoment(preview.From))
 			if err != nil {
 				return err
 			}
@@ -181,7 +182,8 @@ func reserve(a *cli.App, n *cli.NameResolver, dryRun bool, send func(dryRun bool
 	if dryRun {
 		head = "dry run (nothing reserved)"
 	}
-	if err := a.PrintResult(r, r.Name, "%s: %s for %s", head, reservedText(n, r), reservedForText(n, r)); err != nil {
+	err = a.PrintResult(r, r.Name, "%s: %s for %s", head, reservedGPUsText(n, r), reservationHolderText(n, r))
+	if err != nil {
 		return err
 	}
 	if !a.IsForPeople() {

@@ -56,9 +56,9 @@ var runbookView = output.View[runbooks.Runbook]{
 	Name: func(r *runbooks.Runbook) string { return r.Name },
 }
 
-// runbookCommands returns the "berth admin runbook" command lines for the given warnings, joined with semicolons, or ""
+// runbookCommandLines returns the "berth admin runbook" commands for the given warnings, joined with semicolons, or ""
 // if there are none. It skips informational warnings, which don't need a runbook.
-func runbookCommands(warnings []model.StatusWarning) string {
+func runbookCommandLines(warnings []model.StatusWarning) string {
 	var commands []string
 	for _, w := range warnings {
 		r, known := runbooks.Find(w.Code)

@@ -64,7 +64,7 @@ with more than 10 nodes. Use --all to see everything.`,
 			for _, warning := range s.Warnings {
 				printWarning(a, &warning)
 			}
-			if commands := runbookCommands(s.Warnings); commands != "" {
+			if commands := runbookCommandLines(s.Warnings); commands != "" {
 				a.PrintLine("For troubleshooting steps: %s", commands)
 			}
 			return nil
