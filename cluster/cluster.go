@@ -1,5 +1,8 @@
-// Package cluster replicates the cluster state with Raft. It starts and stops leader duties, accepts commands on any
-// server, serves reads, handles joins, and connects agents to servers.
+// Package cluster replicates the cluster state with Raft and connects the cluster's nodes to each other.
+//
+// A node is either a server, which has a copy of the Raft log and runs a Cluster, or a worker, which has none and runs
+// a Worker. The state changes only through commands, each of which becomes an entry in the log. Any server accepts
+// commands, serves reads and admits new nodes. Only the leader performs the leader's duties (see Config.RunLeader).
 package cluster
 
 import (
@@ -23,8 +26,9 @@ import (
 	"berth/state"
 )
 
-// Cluster is one server's part of the cluster. Open reads the data directory, opens the port and starts Raft. Run
-// performs the leader's duties whenever this server is the leader, and Close shuts everything down.
+// Cluster is one server's part of the cluster. Open reads the data directory, opens the cluster port (where other
+// nodes connect) and starts Raft. Run performs the leader's duties whenever this server is the leader, and Close shuts
+// everything down.
 //
 // A Cluster is safe for concurrent use.
 type Cluster struct {
@@ -37,16 +41,16 @@ type Cluster struct {
 
 	// Open reads these fields from the data directory.
 	*keyring.Keyring
-	joinState    *savedJoinState
+	joinState    *savedJoinState // the contents of cluster.json
 	stores       *raftstore.Store
 	raftID       raft.ServerID
-	raftGroup    model.RaftGroup   // never changes while berthd runs
+	raftGroup    model.RaftGroup   // identifies the servers that share this log; never changes while berthd runs
 	savedServers map[string]string // the other servers' addresses at startup, keyed by node ID
 
-	// These fields serve the port, which opens before Raft starts.
+	// These fields serve the cluster port, which opens before Raft starts.
 	network  *network
-	refusals refusals
-	reports  nodeapi.RequestLimiter
+	refusals refusals               // why other servers were rejected
+	reports  nodeapi.RequestLimiter // limits the reports that agents send
 
 	// These fields are Raft and the parts that depend on it.
 	raft      *raft.Raft
@@ -63,7 +67,7 @@ type Cluster struct {
 	inputs atomic.Pointer[nodeapi.InputsFunc]
 
 	autopilot atomic.Pointer[autopilotLoop] // nil unless this server is the leader
-	termsLed  atomic.Uint64
+	termsLed  atomic.Uint64                 // how many terms this server has led since Open
 }
 
 // Open reads the latest snapshot and the log from cfg.Dir and starts Raft. If the directory is empty, it creates a
@@ -105,7 +109,8 @@ func Open(cfg Config) (*Cluster, error) {
 		return nil, errors.Join(c.joinState.withAdvice(err), c.stores.Close())
 	}
 
-	// Digests are state checksums that servers compare. A server that has always been alone doesn't need them.
+	// Digests are checksums of the state that servers compare. InQuorum means that this server has shared its log with
+	// others. A server that has always been alone has nobody to compare with.
 	if c.joinState.get().InQuorum {
 		c.fsm.digests.Enable()
 	}
@@ -117,6 +122,7 @@ func Open(cfg Config) (*Cluster, error) {
 	c.stopWithoutJoinState()
 	close(c.started)
 
+	// Start the background tasks, which run until Close.
 	c.tasks.Go(c.watchLeader)
 	c.tasks.Go(c.registerWhenReady)
 	c.tasks.Go(c.announceCommits)
@@ -131,8 +137,8 @@ func Open(cfg Config) (*Cluster, error) {
 	return c, nil
 }
 
-// start brings up the network and then Raft. In between, it asks the other servers whether the cluster was recovered
-// without this one, in which case Raft must not start.
+// start brings up the network and then Raft. In between, it asks the other servers whether berthd recover has rebuilt
+// the cluster without this server, in which case Raft must not start.
 func (c *Cluster) start() error {
 	if err := c.network.open(); err != nil {
 		return err
@@ -143,8 +149,8 @@ func (c *Cluster) start() error {
 	return c.startRaft()
 }
 
-// startMesh starts the tasks that maintain sessions with the other servers, find servers whose address has changed,
-// and watch for a change of this node's role.
+// startMesh starts the tasks that stay connected to the other servers, find servers whose address has changed, and
+// watch for this server's demotion to a worker.
 func (c *Cluster) startMesh() {
 	search := &serverSearch{
 		mesh:        c.network.mesh,
@@ -156,7 +162,7 @@ func (c *Cluster) startMesh() {
 	role := &roleWatcher{
 		mesh:          c.network.mesh,
 		joinState:     c.joinState,
-		isPromoted:    func() bool { return false },
+		isPromoted:    func() bool { return false }, // only a worker can be promoted
 		serverAddress: func() (string, error) { return c.Address(), nil },
 	}
 
@@ -201,14 +207,15 @@ func (c *Cluster) startRaft() error {
 		if err := c.stores.MarkOwner(string(c.raftID)); err != nil {
 			return err
 		}
-		// This must come after MarkOwner. Otherwise a crash between the two would make checkUsable report a lost log.
+		// This must come after MarkOwner. checkUsable takes InQuorum without an owner to mean that the log was lost, so
+		// in the opposite order, a crash between the two writes would keep the server from starting.
 		if err := c.markInQuorum(); err != nil {
 			return err
 		}
 	}
 
 	err := raftstore.RecoverFaults(func() error {
-		// A server that has joined a cluster gets its configuration from the leader instead.
+		// Create the initial Raft configuration. A server that has joined a cluster gets it from the leader instead.
 		if !joined {
 			if err := c.stores.Bootstrap(conf, c.transport); err != nil {
 				return err
@@ -255,8 +262,9 @@ func (c *Cluster) startRaft() error {
 
 // observeNewEvents passes the events of future log entries to Config.OnEvents. It must be called before Raft starts.
 //
-// Raft applies the stored log again after every start, and doesn't record how far the last process got. Skipping all
-// stored entries never repeats an event, but loses those of entries that the last process hadn't applied yet.
+// Raft applies the stored log again after every start, and doesn't record how far the previous process got. So the
+// events of all stored entries are skipped. No event is ever repeated, but events are lost if the previous process had
+// stored an entry without applying it.
 func (c *Cluster) observeNewEvents() error {
 	if c.cfg.OnEvents == nil {
 		return nil
@@ -318,9 +326,9 @@ func (c *Cluster) transferLeadership() {
 // fatalWait is how long a server waits for the leader's duties to stop after a fatal error.
 const fatalWait = time.Second
 
-// waitUnlessFatal waits until done is closed, but no longer than fatalWait after a fatal error. The work it waits for
-// calls Raft, which may never answer at that point: its main goroutine may have exited, or it may remain the leader
-// with an unreadable log.
+// waitUnlessFatal waits until done is closed, but no longer than fatalWait after a fatal error. The leader's duties
+// call Raft, which may never answer after such an error: Raft's main goroutine may have exited, or this server may
+// remain the leader with an unreadable log.
 func (c *Cluster) waitUnlessFatal(done <-chan struct{}) {
 	if !waitFor(c.fatal, done, nil) {
 		waitFor(context.Background(), done, time.After(fatalWait))
@@ -346,6 +354,6 @@ func (c *Cluster) closeAll() error {
 	return nil
 }
 
-// View returns this server's current state. It may lag behind the leader's if this server is a follower or has just
-// started.
+// View returns an immutable snapshot of this server's current state. It may lag behind the leader's if this server is
+// a follower or has just started.
 func (c *Cluster) View() state.View { return c.fsm.view() }

@@ -30,8 +30,8 @@ type Config struct {
 	// Prepare completes each command on the leader. If it's nil, commands enter the log unchanged.
 	Prepare Prepare
 
-	// RunLeader performs the leader's duties. It's called once the state includes everything that earlier leaders
-	// committed, and ctx is canceled when leadership is lost.
+	// RunLeader performs the leader's duties, the work that only one server may do at a time. It's called once the
+	// state includes everything that earlier leaders committed, and ctx is canceled when leadership is lost.
 	//
 	// If it returns an error, leadership moves to another server. If none can take over, RunLeader is called again
 	// after a pause. If it returns nil, it isn't called again in the same term, unless the clock jumps forward.
@@ -74,8 +74,8 @@ type Config struct {
 	simulated *simulated // nil in production
 }
 
-// Prepare completes a command on the leader just before it enters the log, for example by assigning IDs. It's never
-// called concurrently. A command that's proposed again in a later term is prepared again.
+// Prepare completes a command (a change to the state) on the leader just before it enters the log, for example by
+// assigning IDs. It's never called concurrently. A command that's proposed again in a later term is prepared again.
 type Prepare func(view state.View, cmd state.Command)
 
 // simulated replaces the disk and the network in tests that use simulated time.
@@ -91,7 +91,7 @@ type simulated struct {
 }
 
 // Timers holds the timeouts and intervals between servers. Fields that are zero get their defaults.
-// Config.RaftMultiplier scales the first five defaults.
+// Config.RaftMultiplier scales the defaults of the timeouts, Heartbeat through DiskTimeout.
 type Timers struct {
 	// Heartbeat is how long a follower goes without hearing from a leader before it starts an election. The default
 	// is 200ms.

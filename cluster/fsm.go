@@ -15,13 +15,14 @@ import (
 	"berth/state"
 )
 
-// fsm applies Raft log entries to the replicated state. Once an entry has failed to apply, it applies no more and
-// refuses to take snapshots, because this server's state would differ from the others'.
+// fsm is Raft's finite state machine: it applies log entries to the replicated state. Once an entry has failed to
+// apply, the fsm applies no more entries and refuses to take snapshots, because this server's state would differ from
+// the other servers'.
 type fsm struct {
 	store   *state.Store
 	fatal   *fatalError
-	applied notifier // notified after each batch
-	digests *digest.Digester
+	applied notifier         // notified after each batch
+	digests *digest.Digester // computes checksums of the state, which servers compare to detect divergence
 }
 
 func (f *fsm) view() state.View { return f.store.View() }
@@ -58,7 +59,7 @@ func (f *fsm) ApplyBatch(entries []*raft.Log) []any {
 		}
 	}
 
-	// apply may stop early for a digest, so call it until every command has a result.
+	// apply stops early when it's time to compute a digest, so call it until every command has a result.
 	for len(commands) > 0 {
 		results, err := f.apply(commands)
 		for i, res := range results {
@@ -125,7 +126,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	return errors.Join(err, r.Close())
 }
 
-// isNewerData reports whether err means that this berthd is too old to read some data, rather than that it's corrupt.
+// isNewerData reports whether err means that the data is too new for this berthd to read, as opposed to corrupt.
 func isNewerData(err error) bool {
 	_, ok := errors.AsType[*gate.NewerDataError](err)
 	return ok

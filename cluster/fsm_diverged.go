@@ -12,8 +12,12 @@ import (
 	"berth/model"
 )
 
-// compareStates compares the servers' digests (checksums of the whole state), and stops any server that disagrees with
-// the majority. It skips servers that run a different version, which may encode the same state differently.
+// All servers apply the same log, so their states must be identical. To catch bugs and corruption, each server computes
+// a digest (a checksum of the whole state) at the same log entries, and the leader regularly compares them. A server
+// whose digest differs from the majority's has diverged, and is stopped until an operator runs berthd rejoin.
+
+// compareStates compares the servers' latest digests, and stops any server that disagrees with the majority. It skips
+// servers that run a different berthd version, because they may encode the same state differently.
 func (a *autopilotLoop) compareStates(ctx context.Context) {
 	self := a.c.cfg.NodeID
 	digests := map[string][]digest.Digest{self: a.c.fsm.digests.Latest()}
@@ -40,6 +44,7 @@ func (a *autopilotLoop) compareStates(ctx context.Context) {
 		return
 	}
 
+	// Stop the servers in the minority, which may include the leader itself.
 	majority := digest.Digest{Index: diff.Index, Sum: diff.Majority}
 	for _, id := range diff.Servers {
 		if id == self {
@@ -74,7 +79,7 @@ func stopOther(ctx context.Context, client *http.Client, majority digest.Digest)
 }
 
 // markDiverged records that a server was stopped because its state had diverged at index. Cluster.Servers shows that
-// reason until the server reports in again.
+// reason until the server answers the leader again.
 func (a *autopilotLoop) markDiverged(id string, index uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -99,7 +104,7 @@ func (c *Cluster) handleDiverged(_ context.Context, majority digest.Digest) (str
 }
 
 // stopDiverged stops this server and keeps it from restarting, because its snapshots may contain the wrong state too.
-// It has to get a fresh log with Rejoin.
+// The server can only come back with a fresh log, through Rejoin.
 func (c *Cluster) stopDiverged(majority digest.Digest) {
 	reason := fmt.Sprintf("server state diverged from the majority at index %d (majority digest %.16s)",
 		majority.Index, majority.Sum)

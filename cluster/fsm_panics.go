@@ -35,7 +35,8 @@ func newPanicLog(log *slog.Logger) *PanicLog {
 	return &PanicLog{log: log, recorded: make(chan struct{}, 1), loggedAt: map[string]time.Time{}}
 }
 
-// Record logs a panic in the task named by what, at most once per panicInterval. It's a state.PanicHandler.
+// Record logs a panic, at most once per panicInterval for each task. what names the task that panicked, and value is
+// the result of recover. Record is a state.PanicHandler.
 func (p *PanicLog) Record(what string, value any) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -61,9 +62,10 @@ func (p *PanicLog) Warning() string {
 		p.latest, words.Time(at))
 }
 
-// snapshotAfterPanics writes a snapshot after a panic. A log entry that panics is rejected, and the snapshot keeps it
-// from being replayed at the next startup. Otherwise a berthd with the bug fixed would accept the entry, even though
-// its caller was told that nothing happened.
+// snapshotAfterPanics writes a Raft snapshot whenever a panic is recorded, until the server shuts down.
+//
+// If applying a log entry panics, the entry is rejected, and the client is told that nothing happened. The snapshot
+// keeps that entry from being replayed at the next startup, when a berthd with the bug fixed would accept it.
 func (c *Cluster) snapshotAfterPanics() {
 	for {
 		select {

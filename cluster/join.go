@@ -20,7 +20,7 @@ import (
 type JoinConfig struct {
 	Dir       string // the data directory, which berthd must not be using
 	Server    string // the address (host:port) of any server in the cluster
-	Token     string
+	Token     string // a join token from Cluster.Invite
 	Name      string // this node's name
 	Listen    string // like Config.Listen; used if this node becomes a server
 	Advertise string // like Config.Advertise
@@ -41,8 +41,9 @@ const joiningSubdir = "joining"
 
 // Join adds this node to a cluster. If it's interrupted, it can be repeated with the same token.
 //
-// A node that already has a cluster of its own gets a new ID and key. Its disk may have been cloned after berthd first
-// ran, so other machines may have the old ones. Join writes nothing else until the cluster has accepted the node.
+// A node that already has a cluster of its own gets a new ID and key, because its disk may have been cloned after
+// berthd first ran, leaving other machines with the same ID and key. Apart from saving those two, Join writes nothing
+// until the cluster has accepted the node.
 func Join(ctx context.Context, j JoinConfig) (JoinResult, error) {
 	token, err := trust.ParseToken(j.Token)
 	if err != nil {
@@ -60,7 +61,8 @@ func Join(ctx context.Context, j JoinConfig) (JoinResult, error) {
 		return JoinResult{}, fmt.Errorf("join cluster at %s: %w", j.Server, err)
 	}
 
-	// A server that was in this cluster before has lost its old log, so it needs a new Raft ID.
+	// The node was in this cluster before if its current certificate is from the cluster's certificate authority. A
+	// returning server starts without its old log, so it needs a new Raft ID.
 	wasJoined := trust.AuthorityHash(identity.Authority()) == token.Authority
 	files, err := j.newNodeFiles(identity, &answer, wasJoined)
 	if err != nil {
@@ -91,7 +93,7 @@ func (j *JoinConfig) identityDir() (string, error) {
 	return j.Dir, nil
 }
 
-// request builds the join request, and returns it with the identity to send it under.
+// request builds the join request, and returns it along with the TLS identity (key and certificate) to connect with.
 func (j *JoinConfig) request(token trust.Token) (joinRequest, *trust.Identity, error) {
 	var none joinRequest
 	dir, err := j.identityDir()
@@ -143,8 +145,8 @@ func futureAddress(listen, advertise string) (string, error) {
 }
 
 // loadJoiningIdentity loads this node's identity, or creates and saves one. The key has to be on disk before the
-// cluster sees it, because a repeated Join must use the same key. The first certificate comes from a throwaway
-// certificate authority, and Join replaces it.
+// cluster sees it, because a repeated Join must use the same key. A new identity's certificate comes from a throwaway
+// certificate authority, and Join replaces it with one from the cluster.
 func loadJoiningIdentity(dir, node string) (*trust.Identity, error) {
 	path := filepath.Join(dir, identityFile)
 	old, err := trust.LoadIdentity(path)
@@ -172,14 +174,14 @@ func moveOldCluster(dir string) (string, error) {
 		return "", fmt.Errorf("move existing cluster data aside: %w", err)
 	}
 
-	// Stop at the first failure. If the log stays, so must the keys that decrypt its secrets.
+	// Stop at the first failure: if the log can't be moved, the keys that decrypt its secrets must stay with it.
 	for _, name := range []string{raftSubdir, keysFile, gpuhistory.FileName} {
 		if err := moveAway(dir, name, to); err != nil {
 			return "", fmt.Errorf("move existing cluster data aside: %w", err)
 		}
 	}
 
-	// Removing the directory only succeeds if it's empty.
+	// Don't leave an empty directory behind. Remove fails if anything was moved there.
 	if err := os.Remove(to); err == nil {
 		return "", nil
 	}

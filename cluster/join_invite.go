@@ -9,8 +9,10 @@ import (
 	"berth/state"
 )
 
-// Invite creates a join token and opens this server's cluster port. The port stays closed if the caller isn't allowed
-// to create tokens.
+// Invite creates a join token, which lets new nodes join, and opens the cluster port that they will connect to.
+//
+// propose writes the token to the log on behalf of the requesting user. If that user isn't allowed to create tokens,
+// it fails, and the port stays closed.
 func (c *Cluster) Invite(
 	ctx context.Context, propose state.SecretProposer, in model.CreateJoinTokenRequest,
 ) (model.IssuedJoinToken, error) {
@@ -35,10 +37,11 @@ func (c *Cluster) Invite(
 		return none, err
 	}
 
-	// If this request is a retry, the token is the one that the first attempt created.
+	// If this request is a retry, propose returns the ID and secret of the token that the first attempt created.
 	token.ID = res.Object
 	token.Secret = secret
 
+	// The token is useless without an open port, so revoke it if the port can't be opened.
 	if err := c.openForNodes(ctx); err != nil {
 		_, revokeErr := c.Propose(ctx, &state.RevokeToken{ID: token.ID}, state.Caller{Role: model.RoleSystem})
 		return none, errors.Join(err, revokeErr)
@@ -64,7 +67,7 @@ func (c *Cluster) openForNodes(ctx context.Context) error {
 // data directory, the port is still closed, but the nodes in the snapshot need to connect.
 func (c *Cluster) openForKnownNodes(ctx context.Context) error {
 	if c.cfg.Listen == "" || c.Address() != "" {
-		return nil
+		return nil // the port is disabled or already open
 	}
 	for n := range c.View().Nodes() {
 		if n.ID != c.cfg.NodeID {

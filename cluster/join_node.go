@@ -11,8 +11,8 @@ import (
 	"berth/model"
 )
 
-// Running berthd join a second time must change nothing, so the command first asks whether the node is already a
-// member.
+// Running berthd join a second time must change nothing. So before it calls Join, the command uses FindJoinedNode to
+// check whether the node is already a member.
 
 // JoinedNode describes a node that's already in the cluster that a join token is for.
 type JoinedNode struct {
@@ -20,8 +20,8 @@ type JoinedNode struct {
 	Node    string `json:"node"`    // the node's name
 	Role    string `json:"role"`
 
-	// Unconfirmed is why no server confirmed the membership, or nil if one did. If it's set, the only other field
-	// that's set is Role, which then comes from the node's own files.
+	// Unconfirmed is the error that kept a server from confirming the membership, or nil if a server confirmed it. If
+	// Unconfirmed is set, Cluster and Node are empty, and Role comes from the node's own files.
 	Unconfirmed error `json:"-"`
 }
 
@@ -60,8 +60,8 @@ func (j *JoinConfig) joinedIdentity(authority string) *trust.Identity {
 		return nil
 	}
 
-	// A node that's alone and has never opened its port may come from the same disk image as the first server. In
-	// that case it has the same certificate authority without being a member.
+	// A standalone node that has never opened its cluster port may come from the same disk image as the cluster's first
+	// server. In that case it has the same certificate authority without being a member.
 	mayBeClone := js.IsAlone() && js.Address == ""
 	stoppedForGood := js.Diverged != "" || js.Successor.Reason != ""
 	if mayBeClone || stoppedForGood {
@@ -83,7 +83,8 @@ func (c *Cluster) handleJoined(ctx context.Context, _ struct{}) (JoinedNode, err
 		return JoinedNode{}, err
 	}
 
-	// Catch up with the leader first, because the node may have just joined through another server.
+	// Current catches up with the leader. Call it before checkPeer, because the node may have just joined through
+	// another server.
 	view := c.Current(ctx)
 	if err := c.checkPeer(peer, trust.KeyHash(certificate.PublicKey)); err != nil {
 		return JoinedNode{}, err

@@ -14,7 +14,8 @@ import (
 // registration adds an entry to the Raft log.
 const registrationPause = time.Second
 
-// registerServer writes this server's address and key to the state if they have changed.
+// registerServer records this server's address and the hash of its public key in the replicated state, if either has
+// changed.
 func (c *Cluster) registerServer(ctx context.Context) error {
 	key := trust.KeyHash(c.network.identity.Load().Key().Public())
 	node := c.View().Node(c.cfg.NodeID)
@@ -45,6 +46,7 @@ func (c *Cluster) registerWhenReady() {
 	}
 	c.setReady()
 
+	// Retry until the registration succeeds. An empty address means that the port is closed.
 	for c.Address() != "" {
 		err := c.registerServer(c.ctx)
 		if err == nil || c.ctx.Err() != nil {

@@ -18,25 +18,27 @@ import (
 // they're valid from an hour before they're issued.
 const maxJoinClockSkew = 10 * time.Minute
 
-// These paths serve nodes that don't have a session with this server.
+// These paths serve nodes that can't open a session (the long-lived connection between members), for example because
+// they haven't joined yet.
 const (
 	pathJoin   = "/join"
 	pathRejoin = "/rejoin"
 	pathJoined = "/joined"
 )
 
-// joinRequest is a node's request to join the cluster. By the time it's sent, the node has checked the server's
-// certificate against the token, and the TLS handshake has proved that the node holds its own certificate's private
-// key. berthd rejoin sets only Version and Now.
+// joinRequest is a node's request to join the cluster. Before sending it, the node has checked the server's certificate
+// against the join token, and has proved in the TLS handshake that it holds its own private key.
+//
+// berthd rejoin sends a joinRequest too, but sets only Version and Now.
 type joinRequest struct {
-	Token   string    `json:"token"` // the token's ID
-	Secret  string    `json:"secret"`
-	Node    string    `json:"node"`
+	Token   string    `json:"token"`  // the token's ID
+	Secret  string    `json:"secret"` // the token's secret
+	Node    string    `json:"node"`   // the node's ID
 	Name    string    `json:"name"`
 	Role    string    `json:"role"`
-	Address string    `json:"address,omitempty"`
-	Version uint64    `json:"version"` // the newest state version that the node supports
-	Now     time.Time `json:"now"`
+	Address string    `json:"address,omitempty"` // empty for a worker
+	Version uint64    `json:"version"`           // the newest state version that the node supports
+	Now     time.Time `json:"now"`               // the time on the node's clock
 }
 
 // joinAnswer is what a node receives when it joins, rejoins or changes its role.
@@ -83,7 +85,8 @@ func (c *Cluster) handleJoin(ctx context.Context, in joinRequest) (joinAnswer, e
 	}
 
 	if err := state.CheckJoin(view, admit, view.At()); err != nil {
-		// Another server may have just created the token. A rejection is final, so check against the leader's state.
+		// This server may not know yet about a token that was just created. A rejection is final, so catch up with the
+		// leader and check again.
 		current, err := c.leadersView(ctx, &c.indexQueries)
 		if err != nil {
 			return joinAnswer{}, err

@@ -28,16 +28,18 @@ type JoinState struct {
 	// Joined is set once the node has joined a cluster. It then never creates one of its own.
 	Joined bool `json:"joined,omitempty"`
 
-	// Address is the advertised address of this node's cluster port, or empty if the port is closed.
+	// Address is the address at which other nodes reach this one, or empty if its cluster port is closed.
 	Address string `json:"address,omitempty"`
 
-	// Servers lists the cluster's servers. A server dials the ones in its Raft log instead.
+	// Servers lists the cluster's servers. A worker dials these, while a server dials the ones in its Raft log.
 	Servers []nodeapi.ServerAddress `json:"servers,omitempty"`
 
-	// ServerAddresses is a copy of model.Cluster.ServerAddresses, and JoinedAt is the address that was passed to
-	// berthd join. Both may use DNS names. The node tries them to find servers whose address has changed.
+	// ServerAddresses is a copy of model.Cluster.ServerAddresses, and may include DNS names. The node tries these
+	// addresses to find servers that have moved.
 	ServerAddresses []string `json:"server_addresses,omitempty"`
-	JoinedAt        string   `json:"joined_at,omitempty"`
+
+	// JoinedAt is the server address that was passed to berthd join. It's tried along with ServerAddresses.
+	JoinedAt string `json:"joined_at,omitempty"`
 
 	// RaftID is the new Raft ID that this server got after losing its log. If it's empty, the node ID is used.
 	RaftID raft.ServerID `json:"raft_id,omitempty"`
@@ -47,14 +49,19 @@ type JoinState struct {
 	// elect a leader that's missing a committed entry.
 	InQuorum bool `json:"counted,omitempty"`
 
-	// Diverged, if set, is the reason why this server must never start from its log again.
+	// Diverged, if set, is the reason why this server must never start from its log again: its state came to differ
+	// from the majority's, or berthd rejoin was interrupted.
 	Diverged string `json:"sealed,omitempty"`
 
-	// RaftGroup identifies the servers that shared a Raft log when this node created or joined the cluster. When
-	// berthd recover starts a new group, workers save it here, while the recovered server keeps it in its state.
+	// RaftGroup identifies the Raft log that the cluster's servers share. It's set when the node creates or joins a
+	// cluster.
+	//
+	// berthd recover, which rebuilds a cluster from one server, starts a new group. Workers then update this field. The
+	// recovered server doesn't, because its new group is stored in the replicated state.
 	RaftGroup model.RaftGroup `json:"raft_group,omitzero"`
 
-	// Successor is set if a recovery has replaced this server's Raft group. The server must then never start again.
+	// Successor is the Raft group that replaced this server's, if the cluster was recovered without this server. The
+	// server must then never start again.
 	Successor successor `json:"successor,omitzero"`
 }
 
@@ -183,8 +190,11 @@ func (s *savedJoinState) checkUsable() error {
 	return nil
 }
 
-// stopWithoutJoinState stops this server if it has lost cluster.json but its Raft log still lists other servers.
-// Without the file it wouldn't open its port, so no leader could reach it.
+// stopWithoutJoinState shuts this server down with a fatal error if it has lost cluster.json. Without the file the
+// server wouldn't open its port, so no leader could reach it.
+//
+// The loss shows as a contradiction: the join state says that the server is alone, which is the default when there's no
+// file, but the Raft log lists other servers.
 func (c *Cluster) stopWithoutJoinState() {
 	if c.cfg.Listen == "" || !c.joinState.get().IsAlone() {
 		return
@@ -206,8 +216,8 @@ func (c *Cluster) markInQuorum() error {
 	return c.joinState.update(func(js *JoinState) { js.InQuorum = true })
 }
 
-// stopForGood stops this server with a fatal error. First it calls forbidStart, which must change the join state so
-// that the server can't start again.
+// stopForGood stops this server with a fatal error and keeps it from restarting. forbidStart must set the field of the
+// join state that blocks startup, either Diverged or Successor.
 func (c *Cluster) stopForGood(reason error, forbidStart func(*JoinState)) {
 	if err := c.joinState.update(forbidStart); err != nil {
 		c.log.Error("failed to mark this server as unsafe to restart", "error", err)

@@ -10,11 +10,11 @@ import (
 	"berth/cluster/link"
 )
 
-// leaderClient finds the leader, and sends it requests when it's another server.
+// leaderClient finds the Raft leader, and lets a follower send requests to it.
 type leaderClient struct {
 	nodeID string
 	raft   *raft.Raft
-	mesh   *mesh
+	mesh   *mesh // the connections to other nodes
 }
 
 // route describes how to reach the leader at one point in time.
@@ -22,13 +22,14 @@ type route struct {
 	// leader is the leader's node ID, or empty if no leader is known.
 	leader string
 
-	// client sends requests to the leader. It's nil if this server is the leader or has no session with one.
+	// client sends requests to the leader. It's nil if this server is the leader or isn't connected to the leader.
 	client *http.Client
 
 	// changed is closed when the route may be out of date.
 	changed <-chan struct{}
 }
 
+// route returns the current route to the leader.
 func (l *leaderClient) route() route {
 	r := route{changed: l.mesh.notifier.Changed()}
 	_, id := l.raft.LeaderWithID()
@@ -39,7 +40,8 @@ func (l *leaderClient) route() route {
 	return r
 }
 
-// isLeader reports whether this server is the leader, so that there's nobody to forward to on r.
+// isLeader reports whether this server should act as the leader: r has no other server to forward to, and Raft is in
+// the leader state.
 func (l *leaderClient) isLeader(r *route) bool {
 	return r.client == nil && l.raft.State() == raft.Leader
 }
@@ -50,6 +52,7 @@ func (l *leaderClient) call(ctx context.Context, r route, path string, in, out a
 	callCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
+	// Cancel the call if another server becomes the leader.
 	go func() {
 		for {
 			current := l.route()
@@ -71,7 +74,7 @@ func (l *leaderClient) call(ctx context.Context, r route, path string, in, out a
 	return err
 }
 
-// watchLeader closes every route's changed channel whenever the leader changes.
+// watchLeader closes every route's changed channel whenever the leader changes, until the server shuts down.
 func (c *Cluster) watchLeader() {
 	changes := make(chan raft.Observation, 16)
 	observer := raft.NewObserver(changes, false, func(o *raft.Observation) bool {
@@ -92,8 +95,8 @@ func (c *Cluster) watchLeader() {
 	}
 }
 
-// Followers use these paths to call the leader. A server that isn't the leader says so instead of forwarding the
-// request.
+// Followers use these paths to call the leader. A server that's no longer the leader rejects such a request instead of
+// forwarding it.
 const (
 	pathPropose         = "/server/propose"
 	pathIndex           = "/server/index"

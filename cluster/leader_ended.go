@@ -8,11 +8,11 @@ import (
 	"berth/internal/retry"
 )
 
-// replaceExitedLeader speeds up the election when the leader's process has exited. The mesh calls it for every server
-// that refuses a TCP connection, and it does nothing unless that server is the leader.
+// replaceExitedLeader speeds up the election when the leader's process has exited. It's called whenever another server,
+// node, refuses a TCP connection, and does nothing unless that server is the leader.
 //
 // Raft followers check on the leader at random intervals, so they take one to three heartbeat timeouts to notice that
-// it's gone. This makes the check happen after one.
+// it's gone. replaceExitedLeader triggers the check after about one timeout.
 func (c *Cluster) replaceExitedLeader(node string) {
 	followers := c.configuredServers()
 	delete(followers, node)
@@ -32,7 +32,7 @@ func (c *Cluster) replaceExitedLeader(node string) {
 		return
 	}
 
-	// Wait out the silence, and make sure that nothing was heard in the meantime.
+	// Wait until the leader has been silent for long enough. Give up if it's heard from or replaced in the meantime.
 	deadline := c.raft.LastContact().Add(silence)
 	if !retry.Sleep(c.ctx, time.Until(deadline), nil) {
 		return

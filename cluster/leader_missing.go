@@ -21,17 +21,17 @@ func (c *Cluster) ExplainNoLeader() string {
 	return contact.explain(c.namesOf(contact.silent), c.network.mesh.addresses.advice())
 }
 
-// voterContact summarizes which voters a server can reach.
+// voterContact summarizes which of Raft's voters this server can reach.
 type voterContact struct {
-	voters  int
-	reached int      // includes the server itself
+	voters  int      // the total number of voters
+	reached int      // how many are reachable, including this server
 	silent  []string // node IDs of the unreachable voters that may come back
 }
 
 func (v voterContact) hasMajority() bool { return v.reached > v.voters/2 }
 
-// explain describes why there's no leader. silent names the voters that don't respond, and search says which
-// addresses were tried and what an operator can do.
+// explain describes why there's no leader. silentNames names the voters that don't respond, and searchAdvice says
+// which addresses were tried and what an operator can do.
 func (v voterContact) explain(silent, search string) string {
 	if v.hasMajority() {
 		return "no cluster leader: election in progress (usually takes a few seconds)"
@@ -49,7 +49,8 @@ func (c *Cluster) voterContact() (v voterContact) {
 		id := NodeOf(voter)
 		switch {
 		case latest[id].ID != voter:
-			// This is the old Raft ID of a node that lost its log. The vote will soon move to its new ID.
+			// The node lost its log and came back with a new Raft ID. This voter is its old ID, which will soon be
+			// replaced, so it counts as neither reached nor silent.
 		case id == c.cfg.NodeID || c.network.mesh.client(id) != nil:
 			v.reached++
 		default:
@@ -66,7 +67,7 @@ func (c *Cluster) namesOf(servers []string) string {
 	addresses := c.configuredServers()
 	for _, id := range servers {
 		name := nameOf(c.View(), id)
-		if name == id {
+		if name == id { // the node isn't in the state
 			name = cmp.Or(addresses[id], id)
 		}
 		names = append(names, name)

@@ -11,8 +11,8 @@ import (
 	"berth/internal/retry"
 )
 
-// runTerm runs everything that only the leader does, for one term. It starts once the state includes all previously
-// committed entries. After ctx is canceled, it waits until every proposed command has an outcome.
+// runTerm runs everything that only the leader does, for one Raft term. The work starts once the state includes all
+// previously committed entries. After ctx is canceled, runTerm waits until every proposed command has an outcome.
 func (c *Cluster) runTerm(ctx context.Context) {
 	term := c.raft.CurrentTerm()
 	err := c.applyEarlierEntries(ctx)
@@ -23,9 +23,9 @@ func (c *Cluster) runTerm(ctx context.Context) {
 
 	c.log.Info("leading", "node", c.cfg.NodeID, "term", term)
 	c.termsLed.Add(1)
-	c.settledTerm.Store(term)
+	c.settledTerm.Store(term) // reads can now be served from this server's state
 	c.setReady()
-	c.network.mesh.notifier.Notify()
+	c.network.mesh.notifier.Notify() // wake the requests that are waiting for a leader
 
 	for ctx.Err() == nil {
 		c.runTermWork(ctx, term)
@@ -112,8 +112,8 @@ func newTermRunner(ctx context.Context, run func(context.Context)) *termRunner {
 	return &termRunner{ctx: ctx, run: run, cancel: func() {}, last: last}
 }
 
-// setLeading ends the current term and, if isLeader is true, starts the next. It doesn't block, because Raft waits for
-// whoever receives from its leader channel.
+// setLeading ends the current term and, if isLeader is true, starts the next. It must not block: its caller receives
+// Raft's leadership notifications, and Raft stalls until each one is received.
 func (t *termRunner) setLeading(isLeader bool) {
 	t.cancel()
 	if !isLeader {

@@ -27,8 +27,8 @@ func (t termClock) entryTime() time.Time {
 	return t.wallStart.Add(elapsed)
 }
 
-// forCommand returns the clock to use for cmd. ResetClock, which turns the state's time back, gets a fresh one,
-// because the wall clock may have been wrong when the term started.
+// forCommand returns the clock to use for cmd, which is normally t. For ResetClock, the command that turns the state's
+// time back, it returns a new clock, because the wall clock may have been wrong when the term started.
 func (t termClock) forCommand(cmd state.Command) termClock {
 	if _, ok := cmd.(*state.ResetClock); ok {
 		return newTermClock(t.now, t.wall)
@@ -38,10 +38,10 @@ func (t termClock) forCommand(cmd state.Command) termClock {
 
 const (
 	jumpCheckInterval = time.Minute // how often the term's clock is compared with the wall clock
-	minClockJump      = time.Minute
+	minClockJump      = time.Minute // smaller differences are ignored
 
-	// jumpConfirmations is how many checks in a row must see a jump, so that a clock or leader that's only briefly
-	// wrong has no effect.
+	// jumpConfirmations is how many checks in a row must see a jump, so that a wall clock that's only briefly wrong, or
+	// a server with a wrong clock that only briefly leads, has no effect.
 	jumpConfirmations = 5
 )
 
@@ -70,5 +70,5 @@ func (c *Cluster) wallClock() func() time.Time {
 	if c.cfg.simulated != nil && c.cfg.simulated.wall != nil {
 		return c.cfg.simulated.wall
 	}
-	return func() time.Time { return c.cfg.Now().Round(0) }
+	return func() time.Time { return c.cfg.Now().Round(0) } // Round(0) strips the monotonic reading
 }

@@ -49,7 +49,8 @@ func (l *lifecycle) isReady() bool {
 	}
 }
 
-// whenStarted holds requests until Raft is running, because the port opens before that.
+// whenStarted returns a handler that delays requests until Raft is running, because the cluster port opens before Raft
+// starts. It aborts a request if the server shuts down or the client gives up first.
 func (l *lifecycle) whenStarted(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		select {

@@ -15,12 +15,13 @@ import (
 	"berth/internal/retry"
 )
 
-// network connects a server to the other nodes. It holds the server's certificate, the port, the sessions and Raft's
-// connections.
+// network connects a server to the other nodes. It holds the server's certificate, the cluster port that other nodes
+// dial, and the mesh of sessions (long-lived TLS connections that carry requests in both directions). Raft's
+// connections use the same port.
 type network struct {
 	*lifecycle
 	cfg         Config
-	authority   *trust.Authority // issues certificates that name this server's Raft group
+	authority   *trust.Authority // the cluster's certificate authority; its certificates name this server's Raft group
 	joinState   *savedJoinState
 	identity    atomic.Pointer[trust.Identity]
 	mesh        *mesh
@@ -41,6 +42,7 @@ func (c *Cluster) newNetwork() *network {
 		joinHandler: c.whenStarted(c.joinHandler()),
 	}
 
+	// Raft needs a net.Addr for its listener, but only uses it as this server's name. There's no Unix socket.
 	raftAddr := &net.UnixAddr{Name: string(placeholderAddress(string(c.raftID)))}
 	config := link.Config{
 		Identity:       n.identity.Load,
@@ -168,7 +170,7 @@ func AdvertiseAddress(configured string, listener net.Addr) (string, error) {
 		return listener.String(), nil
 	}
 
-	// Connecting a UDP socket picks a route without sending anything. The address is one reserved for documentation.
+	// Connecting a UDP socket picks a route without sending anything. 192.0.2.1 is reserved for documentation.
 	conn, err := net.Dial("udp", "192.0.2.1:9")
 	if err != nil {
 		return "", message.Errorf("can't detect this node's address: no default route (%w)", err).

@@ -14,8 +14,10 @@ import (
 	"berth/model"
 )
 
-// Every node has a certificate from the cluster's own certificate authority, valid for a day. A server issues its own
-// in network.renewIdentity. A worker requests one in Worker.renewIdentity, which a server answers in issueCertificate.
+// Every node has an identity: a private key, and a certificate from the cluster's own certificate authority that's
+// valid for a day. There are three methods that keep it current. mesh.renewIdentity is the loop that decides when to
+// renew, and it calls one of the other two: a server issues its own certificate in network.renewIdentity, and a worker
+// asks a server for one in Worker.renewIdentity.
 
 // renewalInterval is how often a node checks whether its certificate needs renewing. A single timer set for the
 // renewal time would miss clock changes and suspends.
@@ -35,7 +37,7 @@ func (m *mesh) renewIdentity(
 			err = renew(ctx)
 		}
 
-		// After a failure, retry as soon as the sessions change, because a server may have become reachable.
+		// After a failure, retry as soon as a connection opens or closes, because a server may have become reachable.
 		var retryEarly <-chan struct{}
 		if err != nil && ctx.Err() == nil {
 			m.log.Warn("failed to renew node certificate; will retry",
@@ -49,8 +51,8 @@ func (m *mesh) renewIdentity(
 	}
 }
 
-// renewIdentity loads the server's certificate, and replaces it if it's missing, halfway to expiring or no longer
-// matches. A server has the certificate authority's key, so it can do this on its own.
+// renewIdentity loads the server's certificate, and replaces it if it's missing or halfway to expiring, or if its node,
+// role or issuer is no longer correct. A server has the certificate authority's key, so it needs no other node's help.
 func (n *network) renewIdentity(context.Context) error {
 	path := filepath.Join(n.cfg.Dir, identityFile)
 	now := n.cfg.Now()
@@ -119,7 +121,8 @@ type certificateAnswer struct {
 	Chain []byte `json:"chain"`
 }
 
-// issueCertificate issues a new certificate for a node. checkPeer already verified the node when its session started.
+// issueCertificate is the server side of Worker.renewIdentity. It doesn't authenticate the node, because checkPeer did
+// that when the node connected.
 func (c *Cluster) issueCertificate(nodeID string, key crypto.PublicKey) (certificateAnswer, error) {
 	node := c.View().Node(nodeID)
 	if node == nil {

@@ -41,7 +41,7 @@ func moveAway(dir, name, oldDir string) error {
 		return err
 	}
 
-	// The directory is a mount point, which can't be renamed. Move its contents to a new directory inside it instead.
+	// EBUSY means that path is a mount point, which can't be renamed. Move its contents to a new subdirectory instead.
 	files, err := os.ReadDir(path)
 	if err != nil {
 		return err
@@ -75,6 +75,7 @@ func deleteServerFiles(dir string, log *slog.Logger) error {
 			log.Info("node is now a worker; deleting leftover server file", "path", path)
 			errs = append(errs, removeContents(path))
 
+			// Now remove path itself. That has to succeed only for a regular file, which still holds its data.
 			info, err := os.Lstat(path)
 			if err == nil && info.Mode().IsRegular() {
 				errs = append(errs, os.Remove(path))

@@ -11,9 +11,9 @@ import (
 	"berth/internal/message"
 )
 
-// A machine that boots from a clone of another's disk has the same node ID and key. To detect this, every berthd has a
-// random process ID, which its peers ask for when a session starts. If two different processes answer for one node,
-// the one that connected later has to exit.
+// A machine that boots from a clone of another's disk has the same node ID and key. To detect this, every berthd picks
+// a random process ID (unrelated to its PID), which its peers ask for whenever a session (a connection between two
+// nodes) starts. If two different processes answer for one node, the one that connected later has to exit.
 
 // These paths are used to detect and stop a duplicate.
 const (
@@ -29,8 +29,9 @@ var errDuplicate error = message.Errorf(
 	"another machine with the same node identity is already connected (cloned disk?)").
 	Advise("If this machine is the clone, run `berthd clear --move-files`, start berthd, then run `berthd join`")
 
-// withDuplicateCheck returns a handler that answers the peer's isDuplicate and refuseDuplicate calls right away, and
-// holds all other requests until checked is closed.
+// withDuplicateCheck wraps the handler for a session's requests. The requests that the peer sends for its own duplicate
+// check are answered right away. All others wait until checked is closed, meaning that the peer has passed this node's
+// check.
 func (m *mesh) withDuplicateCheck(peer trust.Peer, checked <-chan struct{}, next http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	handleProcess := link.Handle(func(context.Context, struct{}) (string, error) {
@@ -55,9 +56,11 @@ func (m *mesh) withDuplicateCheck(peer trust.Peer, checked <-chan struct{}, next
 	return mux
 }
 
-// isDuplicate reports whether a different process with the same identity as s's peer still answers on an older
-// session. If so, the new peer is running on a cloned disk. After an ordinary reboot, nothing answers on the old
-// session. A peer that doesn't answer is never considered a duplicate.
+// isDuplicate reports whether the peer on the new session s is a clone of a node that's already connected. That's the
+// case if the node's older session still answers, with a different process ID. After an ordinary reboot, nothing
+// answers on the older session. candidate is the peerConn for s.
+//
+// A peer that doesn't answer is never considered a duplicate.
 func (m *mesh) isDuplicate(ctx context.Context, s *link.Session, candidate *peerConn) bool {
 	process, err := m.processOf(ctx, candidate)
 	if err != nil {

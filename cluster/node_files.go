@@ -7,16 +7,16 @@ import (
 	"berth/internal/durablefile"
 )
 
-// nodeFiles holds the files that a node has to write after a server has admitted it.
+// nodeFiles holds the files that a node has to write to its data directory after it joins, rejoins or changes its role.
 type nodeFiles struct {
-	dir       string
-	identity  *trust.Identity
-	keys      []byte // the contents of secret.key, which only servers get
-	joinState JoinState
-	movedTo   string // where a rejoin keeps the old files; set by copyJoinState
+	dir       string          // the data directory
+	identity  *trust.Identity // the node's key and its new certificate
+	keys      []byte          // the contents of secret.key, which only servers receive
+	joinState JoinState       // the contents of cluster.json
+	movedTo   string          // where a rejoin keeps the old files; set by copyJoinState
 }
 
-// newNodeFiles is like the function newNodeFiles, but also fills in the address that j configures.
+// newNodeFiles calls the function of the same name, and adds the address that this node will advertise.
 func (j *JoinConfig) newNodeFiles(old *trust.Identity, answer *joinAnswer, wasJoined bool) (*nodeFiles, error) {
 	files, err := newNodeFiles(j.Dir, old, answer, wasJoined)
 	if err != nil {
@@ -29,8 +29,8 @@ func (j *JoinConfig) newNodeFiles(old *trust.Identity, answer *joinAnswer, wasJo
 	return files, nil
 }
 
-// newNodeFiles builds a node's files from its existing key and a server's response. wasJoined says whether the node
-// was in this cluster before.
+// newNodeFiles builds a node's files from a server's response. old is the node's previous identity, whose private key
+// is kept. wasJoined says whether the node was in this cluster before.
 func newNodeFiles(dir string, old *trust.Identity, answer *joinAnswer, wasJoined bool) (*nodeFiles, error) {
 	identity, err := trust.NewIdentity(old.Key(), answer.Chain)
 	if err != nil {
@@ -40,7 +40,7 @@ func newNodeFiles(dir string, old *trust.Identity, answer *joinAnswer, wasJoined
 	peer := identity.Peer()
 	js := JoinState{Role: peer.Role, Joined: true, Servers: answer.Servers, ServerAddresses: answer.ServerAddresses}
 	if wasJoined && peer.Role == trust.Server {
-		// The server starts without its old log, so it must not vote under its old ID.
+		// A returning server starts without its old Raft log, so it must not vote under its old Raft ID.
 		js.RaftID = newRaftID(peer.Node)
 	}
 

@@ -10,9 +10,9 @@ import (
 
 // Heartbeat delivers a node's heartbeat to Config.OnHeartbeat on the leader.
 //
-// It returns CodeUnavailable if this server finds no leader within model.HeartbeatInterval, and the worker then tries
-// another server. That matters because, without heartbeats, the leader stops renewing the leases that let the worker's
-// runs continue.
+// It returns CodeUnavailable if this server finds no leader within model.HeartbeatInterval, so that the node tries
+// another server. Delivery matters because a node may only keep running its workloads while the leader renews their
+// leases, and the leader stops renewing them when heartbeats stop.
 func (c *Cluster) Heartbeat(ctx context.Context, heartbeat model.Heartbeat) error {
 	waitCtx, cancel := context.WithTimeout(ctx, model.HeartbeatInterval)
 	defer cancel()
@@ -31,8 +31,8 @@ func (c *Cluster) Heartbeat(ctx context.Context, heartbeat model.Heartbeat) erro
 	}
 }
 
-// recordHeartbeat handles a heartbeat on the leader. If this server's disk is hung, another server may have taken over
-// already, so it returns an error to make the node send the heartbeat there too.
+// recordHeartbeat handles a heartbeat on the leader. If this server's disk is hung, another server may already have
+// taken over. The heartbeat is then recorded but reported as undelivered, so that the node also tries other servers.
 func (c *Cluster) recordHeartbeat(heartbeat model.Heartbeat) error {
 	if c.raft.State() != raft.Leader {
 		return errHeartbeatUndelivered()

@@ -42,7 +42,7 @@ func saveNodeID(dir, id string) error {
 	return durablefile.Write(filepath.Join(dir, nodeIDFile), []byte(id+"\n"))
 }
 
-// newRaftID returns a new Raft ID for a server that has lost its log. All other servers use their node ID.
+// newRaftID returns a new Raft ID for a server that has lost its log. Normally a server's Raft ID is its node ID.
 //
 // Such a server must not vote under its old ID: the lost log may have been part of the majority for a committed entry,
 // and the server may already have voted in the current term. The new ID is the node ID plus a random suffix. A counter
@@ -58,7 +58,7 @@ func NodeOf(id raft.ServerID) string {
 	return node
 }
 
-// raftID returns this server's Raft ID.
+// raftID returns the Raft ID of the server with the given data directory and node ID.
 func (js *JoinState) raftID(dir, node string) raft.ServerID {
 	if js.RaftID != "" {
 		return js.RaftID

@@ -10,8 +10,8 @@ import (
 	"berth/internal/message"
 )
 
-// openKeys loads secret.key. Only a standalone server creates a missing file, because all servers in a cluster must
-// have the same keys.
+// openKeys loads the cluster's secret keys from secret.key. Only a standalone server creates the file if it's missing,
+// because all servers in a cluster must have the same keys.
 func (c *Cluster) openKeys() (err error) {
 	path := filepath.Join(c.cfg.Dir, keysFile)
 	if c.joinState.get().IsAlone() {
@@ -30,7 +30,8 @@ func (c *Cluster) openKeys() (err error) {
 	return nil
 }
 
-// acmeAccountPurpose must never change, because ACME providers identify the account by the key derived from it.
+// acmeAccountPurpose is the label from which the ACME account's key is derived. It must never change, because ACME
+// providers identify the account by that key.
 const acmeAccountPurpose = "acme account"
 
 // ACMEAccountSeed returns the secret of the cluster's ACME account, which is the same on all servers.

@@ -13,11 +13,11 @@ import (
 type addressBook struct {
 	mu     sync.Mutex
 	found  map[string]string // where each server last answered, keyed by node ID
-	inUse  map[string]string // the IP address and port of each session that this node dialed, keyed by node ID
-	failed []string          // where the latest search found no server, each with the reason
+	inUse  map[string]string // the IP address and port of each open connection that this node dialed, keyed by node ID
+	failed []string          // the addresses at which the latest serverSearch found no server, each with the reason
 }
 
-// get returns the address at which a server last answered, or listed if there is none.
+// get returns the address at which a server last answered, or fallback if there is none.
 func (b *addressBook) get(node, listed string) string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -36,7 +36,7 @@ func (b *addressBook) set(node, address string) (changed bool) {
 	return changed
 }
 
-// forget deletes a server's address, unless a search has found a different one in the meantime.
+// forget deletes a server's entry if it still holds address. A search may have found a newer address in the meantime.
 func (b *addressBook) forget(node, address string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -45,7 +45,7 @@ func (b *addressBook) forget(node, address string) {
 	}
 }
 
-// use records that this node has a session with a server at address, until release is called.
+// use records that this node is connected to a server at address, until release is called.
 func (b *addressBook) use(node, address string) (release func()) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -17,6 +17,10 @@ import (
 	"berth/state"
 )
 
+// This file routes the requests that a server receives from other nodes, its peers. They arrive on sessions: TLS
+// connections that carry HTTP requests in both directions. Each node runs an agent, which manages that node's
+// containers. Agents call servers, and servers call agents.
+
 const (
 	pathCertificate = "/node/certificate"
 	pathGPUHistory  = "/server/gpu-history"
@@ -25,11 +29,10 @@ const (
 // SetAPI sets the handler for API requests that workers forward. Each request carries its user's credentials.
 func (c *Cluster) SetAPI(api http.Handler) { c.api.Store(&api) }
 
-// SetInputs sets the function that sends a run's inputs to its node.
+// SetInputs sets the function that sends a node the input files for a run (one execution of a workload).
 func (c *Cluster) SetInputs(write nodeapi.InputsFunc) { c.inputs.Store(&write) }
 
-// SetAgent sets this node's own agent. All other agents are reached through sessions, the TLS connections between
-// nodes.
+// SetAgent sets this node's own agent. All other agents are reached through sessions.
 func (c *Cluster) SetAgent(agent model.NodeService) { c.agent.Store(&agent) }
 
 // Node returns a node's agent. It fails with CodeNotFound if the cluster has no such node, and with CodeUnavailable if
@@ -110,6 +113,7 @@ func (c *Cluster) peerHandler(s peerSession) http.Handler {
 	return mux
 }
 
+// serveAPI handles a user's API request that another node has forwarded.
 func (c *Cluster) serveAPI(w http.ResponseWriter, r *http.Request) {
 	api := c.api.Load()
 	if api == nil {
@@ -119,11 +123,12 @@ func (c *Cluster) serveAPI(w http.ResponseWriter, r *http.Request) {
 	(*api).ServeHTTP(w, r)
 }
 
-// addServerRoutes registers the handlers for requests that only servers may send.
+// addServerRoutes registers the handlers for requests that only servers may send. node is the server at the other end
+// of the session.
 func (c *Cluster) addServerRoutes(mux *http.ServeMux, node string) {
 	mux.Handle(pathPropose, link.Handle(func(ctx context.Context, in proposedEntry) (proposedOutcome, error) {
 		out, err := c.handleForwarded(ctx, in)
-		// The other server is waiting for this commit, and Raft could take up to 100ms to tell it.
+		// The follower is waiting to learn that its entry was committed, and Raft could take up to 100ms to tell it.
 		if out.Result.Index > 0 {
 			c.sendCommitIndex(ctx, node)
 		}
@@ -132,6 +137,7 @@ func (c *Cluster) addServerRoutes(mux *http.ServeMux, node string) {
 
 	mux.Handle(pathIndex, link.Handle(func(ctx context.Context, in indexRequest) (indexAnswer, error) {
 		out, err := c.handleIndex(ctx, in)
+		// A follower that's behind will now wait for out.Index, so tell it right away what's committed.
 		if out.Index > in.At {
 			c.sendCommitIndex(ctx, node)
 		}

@@ -7,8 +7,10 @@ import (
 	"berth/model"
 )
 
-// checkPeer returns an error unless the peer is a member of the cluster. While this server's own member list may be
-// out of date, it also accepts other servers with a valid certificate.
+// checkPeer decides whether another node may connect. p is the node and role that its certificate names, and keyHash
+// identifies its public key. checkPeer returns an error unless the node is a member of the cluster with that role.
+//
+// While this server's own member list may be out of date, it also accepts other servers with a valid certificate.
 func (c *Cluster) checkPeer(p trust.Peer, keyHash string) error {
 	node := c.View().Node(p.Node)
 	ready := c.isReady()
@@ -19,7 +21,7 @@ func (c *Cluster) checkPeer(p trust.Peer, keyHash string) error {
 		case sameRole:
 			return nil // servers issue their own certificates, so any key will do
 		case !ready:
-			return nil // this server needs the others to catch up with the log
+			return nil // this server is still catching up with the log, and needs the other servers for that
 		case c.hasLostLeader() && !c.View().IsRemovedOrDemoted(p.Node):
 			return nil // the leader may be a node that became a server while this one was cut off
 		}

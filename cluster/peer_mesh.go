@@ -35,6 +35,7 @@ type mesh struct {
 	// onRefused, if set, is called when a server refuses a TCP connection, which means that berthd isn't running there.
 	onRefused func(node string)
 
+	// mu guards the three fields below it.
 	mu        sync.Mutex
 	conns     map[string][]*peerConn    // keyed by node ID, oldest first
 	transfers map[string]*peerTransfers // keyed by node ID
@@ -49,9 +50,9 @@ type mesh struct {
 // peerConn is a session with a node.
 type peerConn struct {
 	client *http.Client
-	agent  model.NodeService
-	since  time.Time
-	end    func() // closes the session
+	agent  model.NodeService // calls the agent on that node
+	since  time.Time         // when the session started
+	end    func()            // closes the session
 
 	// process is the peer's process ID, or empty if it isn't known yet. It's guarded by mesh.mu.
 	process string
@@ -133,7 +134,8 @@ func (m *mesh) dialError(node string) error {
 func (m *mesh) serve(ctx context.Context, s *link.Session) {
 	defer s.Close() //nolint:errcheck // the session has ended
 
-	// Requests are held until checked is closed, so the goroutine below can safely replace handler before that.
+	// checked is closed once the peer is known not to be a clone of a connected node. Requests wait until then, so the
+	// goroutine below can replace handler without a race.
 	checked := make(chan struct{})
 	handler := m.handlerFor(s)
 
@@ -148,6 +150,7 @@ func (m *mesh) serve(ctx context.Context, s *link.Session) {
 				return
 			}
 
+			// Resume the bulk transfers that were interrupted when the peer's previous session broke.
 			transfers := m.transfersFor(s.Peer(), conn, handler)
 			release := transfers.Use(s)
 			defer release()
@@ -162,6 +165,7 @@ func (m *mesh) serve(ctx context.Context, s *link.Session) {
 		})
 	}
 
+	// Look up handler for each request, because the goroutine above replaces it.
 	latestHandler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { handler.ServeHTTP(w, r) })
 	err := s.Serve(ctx, m.withDuplicateCheck(s.Peer(), checked, latestHandler))
 	if err != nil && ctx.Err() == nil {
@@ -214,7 +218,8 @@ func (m *mesh) maintain(ctx context.Context, servers func() map[string]string) {
 	}
 }
 
-// maintainSession keeps a session open to one server until ctx is canceled. It logs a repeated error only once.
+// maintainSession keeps a session open to one server until ctx is canceled. It dials the address at which the server
+// last answered, or else listedAddress. It logs a repeated error only once.
 func (m *mesh) maintainSession(ctx context.Context, node, listed string) {
 	pause := minDialPause
 	logged := ""

@@ -13,12 +13,13 @@ import (
 	"berth/cluster/trust"
 )
 
-// Probe is the result of a TLS handshake that checks which server is at an address.
+// Probe is the result of a TLS handshake that checks which server is at an address. Nodes use probes to find servers
+// whose addresses have changed.
 type Probe struct {
 	Address string // the IP address and port, or the DNS name and port if the name didn't resolve
 	Name    string // the DNS name that resolved to Address, if any
 	Node    string // the ID of the server that answered
-	Err     error  // why none of this cluster's servers answered
+	Err     error  // why none of this cluster's servers answered, or nil if one did
 }
 
 // String returns the address, followed by the result in parentheses.
@@ -53,8 +54,8 @@ func (p Probe) result() string {
 // lookupHost returns the IP addresses of a name. Tests replace it.
 var lookupHost = net.DefaultResolver.LookupHost
 
-// probeAll resolves addresses (host:port), and concurrently probes every resulting IP address that isn't in skip. The
-// results are sorted by address.
+// probeAll resolves addresses (host:port), and concurrently probes every resulting IP address that isn't in skip. own
+// is the identity that this node connects with. The results are sorted by address.
 func probeAll(ctx context.Context, own *trust.Identity, addresses, skip []string) (all []Probe) {
 	var mu sync.Mutex
 	var probes sync.WaitGroup
@@ -64,6 +65,7 @@ func probeAll(ctx context.Context, own *trust.Identity, addresses, skip []string
 		all = append(all, p)
 	}
 
+	// One goroutine resolves each distinct address, and starts another for each of its IP addresses.
 	sorted := slices.Sorted(slices.Values(addresses))
 	for _, address := range slices.Compact(sorted) {
 		probes.Go(func() {

@@ -9,11 +9,12 @@ import (
 	"berth/internal/bandwidth"
 )
 
-// peerTransfers holds the bulk transfers with one berthd process on another node. They outlive individual sessions.
+// peerTransfers holds the bulk transfers (requests that move a lot of data) with one berthd process on another node.
+// A transfer outlives the session, or connection, that it started on, and resumes on the next one.
 type peerTransfers struct {
 	*link.Transfers
 	peer    trust.Peer
-	process string // the peer's process ID
+	process string // the random ID of the peer's berthd process, which changes when it restarts
 }
 
 // transfersFor returns the transfers that a new session should resume. If the peer has restarted or changed its role,
@@ -43,8 +44,9 @@ func (m *mesh) transfersFor(peer trust.Peer, conn *peerConn, handler http.Handle
 	return t
 }
 
-// canFailOver reports whether this node is a worker with a session that has been up for link.FailoverTime. Its network
-// is then working, and any server can answer its requests.
+// canFailOver reports whether a stalled transfer can be given up in favor of another server. That's true on a worker
+// with at least one session that has been up for link.FailoverTime: the worker's own network is working, and any server
+// can answer its requests.
 func (m *mesh) canFailOver() bool {
 	if m.link.Identity().Peer().Role != trust.Worker {
 		return false
@@ -79,7 +81,7 @@ func (m *mesh) abortTransfers() {
 	clear(m.transfers)
 }
 
-// close aborts all transfers and waits for the mesh's tasks. The caller must have canceled their contexts.
+// close aborts all transfers and waits for the mesh's tasks. The caller must already have canceled the tasks' contexts.
 func (m *mesh) close() {
 	m.mu.Lock()
 	m.closed = true

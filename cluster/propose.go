@@ -21,7 +21,10 @@ const leaderTimeout = 5 * time.Second
 // retryPause is how long a request waits between attempts while the next leader isn't known yet.
 const retryPause = 10 * time.Millisecond
 
-// proposer gets commands into the log, either directly or by forwarding them to the leader.
+// proposer appends commands (changes to the replicated state) to the Raft log.
+//
+// A follower forwards each command to the leader. On the leader, callers submit a proposal to queue. serve takes the
+// proposals in order and hands them to Raft, and deliverOutcomes sends each caller its outcome.
 type proposer struct {
 	*lifecycle
 	leader  *leaderClient
@@ -60,8 +63,8 @@ func newProposal(cmd state.Command, caller state.Caller) *proposal {
 // If there's no leader, Propose waits up to 5s for one. If the leader fails while handling the command, it's resent to
 // the next leader. CodeUnavailable means that there was no leader, this server is stopping, or the outcome is unknown.
 //
-// Retrying with the same request ID applies the command only once. Propose generates an ID if the caller has none,
-// except for nodes and the system, whose commands are safe to apply twice.
+// Retrying with the same request ID applies the command only once. If caller has no request ID, Propose generates one,
+// unless the caller is a node or the system, whose commands are safe to apply twice.
 func (p *proposer) Propose(ctx context.Context, cmd state.Command, caller state.Caller) (state.Result, error) {
 	idempotent := caller.Role == model.RoleNode || caller.Role == model.RoleSystem
 	if caller.RequestID == "" && !idempotent {
@@ -117,9 +120,10 @@ func (p *proposer) attempt(
 	return p.waitOutcome(ctx, proposal)
 }
 
-// ProposeAsync is a variant of Propose for the leader's own duties. It returns as soon as the command's position in
-// the log is fixed, so commands proposed afterward come after it. The returned function waits for the outcome, and
-// proposes the command again if this server is no longer the leader.
+// ProposeAsync is a variant of Propose for work that runs on the leader. It returns as soon as the command's position
+// in the log is fixed, so commands proposed later come after this one. The returned function waits for the outcome.
+//
+// If this server is no longer the leader, the returned function falls back to Propose.
 func (p *proposer) ProposeAsync(
 	ctx context.Context, cmd state.Command, caller state.Caller,
 ) (applied func() error, err error) {
@@ -157,8 +161,8 @@ func (p *proposer) ProposeAsync(
 
 var errLeaderChanged = errors.New("leader changed")
 
-// submit sends request on queue, which is only drained while this server is the leader. If it returns an error, the
-// request wasn't sent and nothing has happened.
+// submit sends request on queue, which is only drained while this server is the leader. It gives up with
+// errLeaderChanged if changed is closed first. After any error, the request wasn't sent and nothing has happened.
 func submit[T any](
 	ctx context.Context, l *lifecycle, queue chan<- T, request T, changed <-chan struct{}, timeout <-chan time.Time,
 ) error {
@@ -300,9 +304,9 @@ func (p *proposer) enqueue(proposal *proposal, entryTime time.Time) {
 	}
 }
 
-// encode returns a log entry that every server can read, including those with an older berthd. It's safe if this
-// server's view lags: the cluster version (the format that all servers can read) never decreases, so a stale view only
-// results in an older format.
+// encode returns a log entry that every server can read, including those with an older berthd. The cluster version in
+// the state says which format that is. It doesn't matter if this server's state lags behind: the version never
+// decreases, so a stale one only results in an older format.
 func (p *proposer) encode(cmd state.Command, caller state.Caller, entryTime time.Time) ([]byte, error) {
 	cmd, caller, err := p.fsm.view().FitToVersion(cmd, caller)
 	if err != nil {

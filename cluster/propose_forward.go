@@ -13,6 +13,9 @@ import (
 	"berth/state"
 )
 
+// Only the leader can append a command (a change to the replicated state) to the Raft log. A follower sends the command
+// there with forward, and the leader receives it in handleForwarded.
+
 // errLeaderConnLost means that the connection broke while the leader was handling a command.
 var errLeaderConnLost = errors.New("lost connection to the leader")
 
@@ -24,14 +27,14 @@ type proposedEntry struct {
 // proposedOutcome is the leader's response to a proposedEntry. Result is only valid if the other fields are unset.
 type proposedOutcome struct {
 	Result    state.Result `json:"result"`
-	NotLeader bool         `json:"not_leader,omitempty"` // the command wasn't proposed
-	Lost      string       `json:"lost,omitempty"`       // why the outcome is unknown
+	NotLeader bool         `json:"not_leader,omitempty"` // the server isn't the leader, and didn't propose the command
+	Lost      string       `json:"lost,omitempty"`       // if set, why the outcome is unknown
 }
 
 // forward sends a command from a follower to the leader, and waits until this server has applied the entry. An error
 // in the outcome may allow a retry, while a returned error is final.
 func (p *proposer) forward(ctx context.Context, leader route, cmd state.Command, caller state.Caller) (outcome, error) {
-	entry, err := p.encode(cmd, caller, time.Time{})
+	entry, err := p.encode(cmd, caller, time.Time{}) // the leader sets the timestamp
 	if err != nil {
 		return outcome{err: err}, nil
 	}
@@ -89,7 +92,7 @@ func (p *proposer) handleForwarded(ctx context.Context, in proposedEntry) (propo
 		return proposedOutcome{Lost: err.Error()}, nil
 	case wasRejected(out.err):
 		return proposedOutcome{NotLeader: true}, nil
-	case errors.As(out.err, &refused):
+	case errors.As(out.err, &refused): // the command never reached the log
 		return proposedOutcome{}, refused
 	case out.err != nil:
 		return proposedOutcome{Lost: out.err.Error()}, nil

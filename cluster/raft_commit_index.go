@@ -9,6 +9,9 @@ import (
 	"berth/internal/retry"
 )
 
+// A follower applies an entry only after it learns from the leader's commit index that the entry is committed. When no
+// further entry follows, Raft takes 50 to 100ms to send that index. The code in this file sends it sooner.
+
 // commitIndexPause is how long to wait between attempts to send the commit index.
 const commitIndexPause = 2 * time.Millisecond
 
@@ -17,9 +20,10 @@ const commitIndexPause = 2 * time.Millisecond
 const quietTime = time.Millisecond
 
 // announceCommits promptly tells all followers about new commits while this server is the leader. That way, nodes
-// connected to a follower learn about their work as quickly as those connected to the leader.
+// connected to a follower learn about new work as quickly as nodes connected to the leader. It starts one goroutine per
+// follower, and runs until the server shuts down.
 func (c *Cluster) announceCommits() {
-	started := map[string]bool{c.cfg.NodeID: true}
+	started := map[string]bool{c.cfg.NodeID: true} // this server needs no goroutine
 	for c.ctx.Err() == nil {
 		applied := c.fsm.applied.Changed()
 		for node := range c.configuredServers() {
@@ -45,10 +49,10 @@ func (c *Cluster) announceCommitsTo(node string) {
 
 		time.Sleep(quietTime)
 		if c.pending.Load() > 0 {
-			continue
+			continue // the next entry will carry the commit index
 		}
 
-		// Give up after Raft's CommitTimeout, when Raft sends the index itself.
+		// Heartbeat/4 is Raft's CommitTimeout. Give up after that, because Raft then sends the index itself.
 		ctx, cancel := context.WithTimeout(c.ctx, c.cfg.Timers.Heartbeat/4)
 		c.sendCommitIndex(ctx, node)
 		cancel()
@@ -56,8 +60,8 @@ func (c *Cluster) announceCommitsTo(node string) {
 	}
 }
 
-// sendCommitIndex sends a follower the commit index right away. Raft would only send it with the next entry, or 50 to
-// 100ms later.
+// sendCommitIndex sends a follower the commit index right away. It retries until the follower has the committed entry
+// or ctx is canceled.
 //
 // The message is an ordinary AppendEntries request and follows Raft's rules: this server is the leader in the
 // message's term, and a follower with a different log rejects it.

@@ -19,9 +19,11 @@ import (
 	"berth/state"
 )
 
-// A Raft group is the set of servers that share one Raft log. A new cluster starts a group, and so does berthd recover,
-// which continues with one server after a majority is lost. The lost servers may come back with their old log. To
-// prevent a split brain, certificates name the group, and every TLS handshake compares the two sides' groups.
+// A Raft group is the set of servers that share one Raft log. A new cluster starts a group. So does berthd recover,
+// which rebuilds the cluster from a single server after a majority is lost; its group replaces the old one.
+//
+// The lost servers may come back with their old log. To prevent a split brain, every certificate names a group, and
+// every TLS handshake compares the two sides' groups.
 
 // successor is a Raft group that has replaced this server's group.
 type successor struct {
@@ -31,9 +33,10 @@ type successor struct {
 	Reason string `json:"reason,omitempty"`
 }
 
-// latestRaftGroup returns a server's group: recovered if it's set, and otherwise the one in cluster.json. A recovery
-// stores the new group in the same snapshot as the recovered state, so that a crash leaves either the old group or the
-// new one.
+// latestRaftGroup returns a server's current group. recovered is the group in the server's snapshot, which is only set
+// after a recovery, and takes precedence over the one in cluster.json.
+//
+// A recovery stores the new group in the same snapshot as the recovered state, so that a crash can't separate the two.
 func (js *JoinState) latestRaftGroup(recovered model.RaftGroup) model.RaftGroup {
 	if recovered.ID != "" {
 		return recovered
@@ -65,7 +68,8 @@ func (c *Cluster) openRaftGroup() error {
 
 		c.raftGroup = js.latestRaftGroup(recovered)
 
-		// Running berthd recover on a replaced server gives it a new group, which allows it to start again.
+		// Lift the ban on starting if it no longer applies. That happens when an operator runs berthd recover on a
+		// replaced server, which gives that server a new group.
 		if !js.Successor.Group.HasReplaced(c.raftGroup) {
 			js.Successor = successor{}
 		}
@@ -87,6 +91,7 @@ func (c *Cluster) contactServers() error {
 	}
 	contacts.Wait()
 
+	// A handshake that revealed a newer group has set a fatal error. An earlier run may have recorded one, too.
 	if err := c.fatal.Get(); err != nil {
 		return err
 	}
@@ -138,6 +143,7 @@ func (c *Cluster) checkRaftGroup(peer trust.Peer, group model.RaftGroup) error {
 		})
 	}
 
+	// The groups differ, and neither has replaced the other.
 	return c.refusals.add(peer.Node, func() *model.Error {
 		return model.Errorf(model.CodeConflict,
 			"%s and %s have conflicting data because they were recovered or restored separately",
@@ -151,8 +157,8 @@ const rebootTime = 10 * time.Minute
 
 // stopReplaced stops this server permanently, because peer belongs to a newer Raft group.
 //
-// If the peer was connected to this server just before, the recovery was probably a mistake or a test on a cloned
-// disk. In that case this server only rejects the peer, to give an operator time to stop the recovered server.
+// There's one exception. If the peer was connected within the last rebootTime, the recovery was probably a mistake or
+// a test on a cloned disk. This server then only rejects the peer, to give an operator time to stop it.
 func (c *Cluster) stopReplaced(peer trust.Peer, group model.RaftGroup) error {
 	if c.network.mesh.wasConnected(peer.Node, rebootTime) {
 		return c.refusals.add(peer.Node, func() *model.Error {
@@ -184,8 +190,8 @@ func (c *Cluster) addressOf(node string) string {
 	return c.savedServers[node]
 }
 
-// RefusedServers returns a message for each cluster member that was rejected because of its Raft group. It says why,
-// and what to do.
+// RefusedServers returns a message for each cluster member that was rejected because of its Raft group. Each message
+// gives the reason and says what to do.
 func (c *Cluster) RefusedServers() (reasons []string) {
 	for n := range c.View().Nodes() {
 		if reason := c.refusals.get(n.ID); reason != "" {
@@ -195,8 +201,9 @@ func (c *Cluster) RefusedServers() (reasons []string) {
 	return reasons
 }
 
-// refusals records why servers were rejected because of their Raft group, keyed by node ID. Each reason is a function,
-// because a server that has just started may reject a node before it has read the node's name from its log.
+// refusals records why servers were rejected because of their Raft group, keyed by node ID. Each reason is stored as a
+// function that builds the message on demand, because a server that has just started may reject a node before it has
+// read that node's name from the log.
 type refusals struct{ sync.Map }
 
 // add records why node was rejected, and returns the reason as an error.

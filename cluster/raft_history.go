@@ -14,10 +14,11 @@ type raftHistory struct {
 	// index and term identify the last entry. They're zero if there's neither a snapshot nor a log.
 	index, term uint64
 
-	configuration raft.Configuration
+	configuration raft.Configuration // the latest list of servers
 }
 
-// readRaftHistory passes the latest snapshot to restore, and then each later command in the log to apply.
+// readRaftHistory reads a server's stored history without starting Raft. It passes the latest snapshot to restore, and
+// then each later command in the log to apply.
 func readRaftHistory(
 	stores *raftstore.Store, restore func(io.Reader) error, apply func(*raft.Log) error,
 ) (raftHistory, error) {

@@ -11,6 +11,7 @@ import (
 
 // raftLogger returns a logger for Raft that writes to log.
 func raftLogger(log *slog.Logger) hclog.Logger {
+	// Turn off the logger's own output. The sink receives every message regardless.
 	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Name: "raft", Level: hclog.Off, Output: io.Discard})
 	l.RegisterSink(slogSink{log})
 	return l
@@ -23,8 +24,9 @@ type slogSink struct{ log *slog.Logger }
 // sendCommitIndex's messages can arrive before the entry itself.
 const missingEntry = "failed to get previous log"
 
-// Accept logs Raft's errors as errors, its warnings at info level, and everything else at debug level. Raft's info
-// lines only help with debugging Raft, and it warns about every election, even a single server's first.
+// Accept logs Raft's errors as errors, its warnings at info level, and everything else at debug level. The levels are
+// lowered because Raft warns about every election, even a lone server's first, and its info lines only help with
+// debugging Raft itself.
 func (s slogSink) Accept(name string, level hclog.Level, msg string, args ...any) {
 	slogLevel := slog.LevelDebug
 	switch {

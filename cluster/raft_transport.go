@@ -17,10 +17,13 @@ import (
 )
 
 const (
-	raftPool    = 3 // how many idle connections Raft keeps to each server
-	raftTimeout = 2 * time.Second
+	raftPool    = 3               // how many idle connections Raft keeps to each server
+	raftTimeout = 2 * time.Second // the default for Timers.TransportTimeout
 )
 
+// newRaftTransport returns the transport that carries Raft's messages. In production it has three layers:
+// limitedTransport adds timeouts and a disk check, idTransport names the recipient of each connection, and streamLayer
+// makes the connections.
 func (c *Cluster) newRaftTransport() raft.Transport {
 	t := limitedTransport{
 		checkDisk: c.checkDisk,
@@ -102,8 +105,8 @@ func (t limitedTransport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	})
 }
 
-// TimeoutNow asks a server to take over leadership. It needs a timeout, because Raft accepts no entries until the
-// request returns, even if the other server failed after the transfer and this one is the leader again.
+// TimeoutNow asks a server to take over leadership. The request needs a timeout, because Raft accepts no entries until
+// it returns. That holds even if the other server failed right after taking over and this server is the leader again.
 func (t limitedTransport) TimeoutNow(
 	id raft.ServerID, address raft.ServerAddress, request *raft.TimeoutNowRequest, _ *raft.TimeoutNowResponse,
 ) error {
@@ -208,8 +211,8 @@ type streamLayer struct {
 	mesh *mesh
 }
 
-// placeholderAddress returns the address that a server has in the Raft configuration until its port is open, which is
-// simply its ID.
+// placeholderAddress returns the address that a server has in the Raft configuration until its port is open. The
+// placeholder is simply the server's Raft ID.
 func placeholderAddress(id string) raft.ServerAddress { return raft.ServerAddress(id) }
 
 // Dial connects to an address returned by withRaftID. It prefers the address at which the server last answered,

@@ -16,8 +16,11 @@ import (
 const currentTimeout = time.Second
 
 // reader returns views (immutable snapshots of the replicated state) that are as fresh as the leader's. A follower
-// asks the leader for its index and waits for that entry. A leader uses its own state once it's settled, meaning that
-// it has applied all entries from earlier terms.
+// asks the leader for its applied index and waits for that entry. A leader uses its own state once it's settled,
+// meaning that it has applied all entries from earlier terms.
+//
+// There are two strengths of read. Current is cheap, and falls back to a stale view. Consistent makes the leader verify
+// that it hasn't been replaced, and fails if there's no such proof.
 type reader struct {
 	*lifecycle
 	leader   *leaderClient
@@ -29,7 +32,8 @@ type reader struct {
 	settledTerm atomic.Uint64     // the latest term in which this server was a settled leader
 	queue       chan chan<- error // requests to verify leadership, drained by serve while this server is the leader
 
-	indexQueries         indexQueries // for Current and for refused joins
+	// These batch a follower's requests for the leader's index.
+	indexQueries         indexQueries // for Current, and for rechecking a join request before it's rejected
 	verifiedIndexQueries indexQueries // for Consistent
 }
 
@@ -92,7 +96,7 @@ func (r *reader) isSettledLeader(route *route) bool {
 }
 
 // isUnsettledLeader reports whether this server is the leader but may not yet have applied everything that earlier
-// leaders acknowledged.
+// leaders acknowledged. It isn't the opposite of isSettledLeader: on a follower, both return false.
 func (r *reader) isUnsettledLeader(route *route) bool {
 	return route.leader == r.leader.nodeID && r.settledTerm.Load() != r.raft.CurrentTerm()
 }
@@ -109,6 +113,7 @@ func (r *reader) waitForReplay(ctx context.Context) {
 	for {
 		route := r.leader.route()
 		if route.leader == "" && r.now().Sub(r.openedAt) > leaderTimeout {
+			// The server has been up for a while and has no leader, so don't make every read wait.
 			return
 		}
 
@@ -127,25 +132,26 @@ func (r *reader) waitForReplay(ctx context.Context) {
 }
 
 // Consistent returns a view that includes every write acknowledged before the call. To guarantee that, the leader has
-// to prove that it's still the leader. If there's none, Consistent waits up to 5s.
+// to prove that it's still the leader. If there's no leader, Consistent waits up to 5s for one.
 func (r *reader) Consistent(ctx context.Context) (state.View, error) {
 	return r.leadersView(ctx, &r.verifiedIndexQueries)
 }
 
 // leadersView returns a view at least as fresh as the leader's at the time of the call. Unlike Current, it waits up to
-// 5s for a leader, and returns an error rather than a stale view. Only verified queries write to the log.
+// 5s for a leader, and returns an error rather than a stale view. If queries.verified is set, the leader must also
+// prove its leadership, which can cost a log entry.
 func (r *reader) leadersView(ctx context.Context, queries *indexQueries) (state.View, error) {
 	timeout := time.After(leaderTimeout)
 	for {
 		route := r.leader.route()
 		var err error
 		switch {
-		case route.client != nil:
+		case route.client != nil: // another server is the leader
 			err = r.catchUp(ctx, route, queries)
 		case queries.verified:
 			err = r.waitVerified(ctx, route.changed, timeout)
 		case !r.isSettledLeader(&route):
-			err = errLeaderChanged
+			err = errLeaderChanged // no leader is ready yet, so retry below
 		}
 		if err == nil {
 			return r.fsm.view(), nil
@@ -183,8 +189,8 @@ func (r *reader) waitVerified(ctx context.Context, changed <-chan struct{}, time
 
 // serve answers waitVerified's requests for the duration of a term.
 //
-// A verified leader's state is current: it applies each entry before acknowledging it, and the barrier at the start of
-// its term follows everything that earlier leaders acknowledged.
+// Once leadership is verified, the leader's own state is current. The leader applies each entry before acknowledging
+// it, and it began its term with a Raft barrier, which applied everything that earlier leaders acknowledged.
 func (r *reader) serve(ctx context.Context, term uint64) {
 	for {
 		var waiting []chan<- error

@@ -14,6 +14,7 @@ type indexRequest struct {
 	Verified bool   `json:"verified,omitempty"` // whether the leader must prove its leadership
 }
 
+// indexAnswer is the response to an indexRequest. Index is only valid if NotLeader is false.
 type indexAnswer struct {
 	Index     uint64 `json:"index"`
 	NotLeader bool   `json:"not_leader,omitempty"`
@@ -54,7 +55,7 @@ func (r *reader) handleIndex(ctx context.Context, in indexRequest) (indexAnswer,
 // flight waits for the next one, because it needs an answer from after its own call.
 type indexQueries struct {
 	reader   *reader
-	verified bool
+	verified bool // whether the leader must prove its leadership for each request
 
 	mu   sync.Mutex
 	next *indexQuery // the request to send next, or nil if nobody is waiting for one
@@ -77,7 +78,7 @@ func (q *indexQueries) query(ctx context.Context, leader route) (indexAnswer, er
 	}
 
 	query := q.next
-	query.leader = leader
+	query.leader = leader // the latest caller has the most recent route
 	if !q.busy {
 		q.busy = true
 		q.reader.tasks.Go(q.send)

@@ -37,14 +37,15 @@ type Recovery struct {
 	NodeID string        // this server's node ID
 	RaftID raft.ServerID // this server's Raft ID
 
-	// Replaced, if set, explains that this server has stopped permanently because of another recovery.
+	// Replaced is set if the cluster was already recovered from another server, which disabled this one. It holds the
+	// explanation for the operator.
 	Replaced string
 
 	dir           string
-	raftGroup     model.RaftGroup
+	raftGroup     model.RaftGroup // identifies the servers that shared the log before this recovery
 	configuration raft.Configuration
-	store         *state.Store
-	stores        *raftstore.Store
+	store         *state.Store     // the replicated state, rebuilt in memory
+	stores        *raftstore.Store // the Raft log and snapshots on disk
 	log           *slog.Logger
 }
 
@@ -153,6 +154,7 @@ func (r *Recovery) Recover(now time.Time) error {
 		}
 	}
 
+	// Write the state as a snapshot whose Raft configuration lists only this server.
 	conf := Config{NodeID: r.NodeID, Log: r.log}.withDefaults().raftConfig(nil)
 	conf.LocalID = r.RaftID
 	err = raftstore.RecoverFaults(func() error {
@@ -165,8 +167,9 @@ func (r *Recovery) Recover(now time.Time) error {
 	return nil
 }
 
-// recoveredFSM lets raft.RecoverCluster snapshot the state that Recovery.load has built. It ignores the entries that
-// RecoverCluster replays, because RecoverCluster would ignore any error from applying them.
+// recoveredFSM lets raft.RecoverCluster snapshot the state that Recovery.load has already built. It discards the
+// snapshot and entries that RecoverCluster replays. load applies them instead, because RecoverCluster ignores errors
+// from applying an entry.
 type recoveredFSM struct{ store *state.Store }
 
 func (recoveredFSM) Apply(*raft.Log) any { return nil }
@@ -188,7 +191,8 @@ func (r *Recovery) CheckOthersStopped(ctx context.Context) error {
 		return nil
 	}
 
-	// keyring.Open would create a missing file, and running servers wouldn't answer to its new certificate authority.
+	// Check for the file first. keyring.Open would create it with a new certificate authority, which running servers
+	// wouldn't recognize.
 	keysPath := filepath.Join(r.dir, keysFile)
 	if _, err := os.Stat(keysPath); errors.Is(err, fs.ErrNotExist) {
 		return message.Errorf("%s is missing", keysPath).
@@ -200,6 +204,7 @@ func (r *Recovery) CheckOthersStopped(ctx context.Context) error {
 		return err
 	}
 
+	// Issue a temporary certificate to connect with.
 	authority := keys.Authority().WithRaftGroup(r.raftGroup)
 	self, err := issueIdentity(authority, nil, trust.Peer{Node: r.NodeID, Role: trust.Server}, time.Now())
 	if err != nil {

@@ -20,14 +20,17 @@ import (
 // draftSubdir is the subdirectory of the data directory that holds a Draft.
 const draftSubdir = "restoring"
 
-// Draft is a new cluster to restore a snapshot into. It uses a given secret.key and lives in its own directory. It has
-// no port, agent or leader duties, so a half-restored state has no effect.
+// Draft is a temporary single-server cluster to restore a snapshot into. The caller opens it with OpenDraft, restores
+// the snapshot, and then calls Install to make it the node's real cluster.
+//
+// A Draft lives in its own directory. It accepts no connections and runs no workloads, so a half-restored state has no
+// effect.
 type Draft struct {
 	*Cluster
 	NodeID string
 
 	dataDir string
-	stop    func() error
+	stop    func() error // stops the Cluster and waits for it; safe to call more than once
 }
 
 // OpenDraft starts a Draft in the data directory dataDir, where berthd must not be running. keys is the contents of
@@ -70,6 +73,7 @@ func OpenDraft(ctx context.Context, dataDir string, keys []byte, log *slog.Logge
 		return nil, err
 	}
 
+	// Run the cluster in the background, and wait until it's ready.
 	runCtx, cancel := context.WithCancel(ctx)
 	ended := make(chan error, 1)
 	go func() { ended <- d.Run(runCtx) }()
@@ -86,8 +90,8 @@ func OpenDraft(ctx context.Context, dataDir string, keys []byte, log *slog.Logge
 	}
 }
 
-// checkServersLost returns an error if a restore could replace something better: this node still has its Raft log, or
-// one of its cluster's servers is running. It also rejects a node from a cluster with a different key.
+// checkServersLost returns an error if newer data than the snapshot may still exist: this node has its Raft log, or one
+// of its cluster's servers is running. It also returns an error if this node's cluster has a different key.
 func checkServersLost(ctx context.Context, dir string, authority *trust.Authority) error {
 	js, err := LoadJoinState(dir)
 	if err != nil {
@@ -135,8 +139,8 @@ func (d *Draft) Install() (movedTo string, err error) {
 		}
 	}
 
-	// The Raft log comes last, so that an interrupted Install doesn't leave a cluster that would refuse the next
-	// restore.
+	// Move the Raft log last. If Install is interrupted before that, the node has no log yet, so the restore can be run
+	// again.
 	for _, name := range []string{keysFile, joinStateFile, raftSubdir} {
 		from := filepath.Join(d.dataDir, draftSubdir, name)
 		if err := os.Rename(from, filepath.Join(d.dataDir, name)); err != nil {

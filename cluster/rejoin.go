@@ -117,7 +117,8 @@ func (j *JoinConfig) askToRejoin(ctx context.Context, identity *trust.Identity) 
 // rejoinSteps returns the changes to make to the data directory, in order. The old files are moved aside rather than
 // deleted, so that a rejoin never destroys data.
 func (f *nodeFiles) rejoinSteps() []func() error {
-	// berthd refuses to start from this step until the last one rewrites cluster.json.
+	// Setting Diverged keeps berthd from starting with half-replaced files. The last step rewrites cluster.json
+	// without it.
 	blockStartup := func() error {
 		blocked := f.joinState
 		blocked.Diverged = "berthd rejoin was interrupted"

@@ -9,9 +9,9 @@ import (
 	"berth/model"
 )
 
-// handleRejoin is the server side of Rejoin. It sends a node that has lost files a new certificate, the servers'
-// addresses and, if the node is a server, secret.key. The node's certificate may have expired, but the node must still
-// be a member, and its berthd must be stopped.
+// handleRejoin is the server side of Rejoin, which repairs a node that has lost some of its files. It sends the node a
+// new certificate, the servers' addresses and, if the node is a server, secret.key. The node's old certificate may have
+// expired, but the node must still be a member, and its berthd must be stopped.
 func (c *Cluster) handleRejoin(ctx context.Context, in joinRequest) (joinAnswer, error) {
 	certificate, _ := link.JoiningHost(ctx)
 	peer, err := c.identifyNode(certificate)
@@ -62,6 +62,7 @@ func (c *Cluster) handleRejoin(ctx context.Context, in joinRequest) (joinAnswer,
 }
 
 // errNoMajority returns the error for a rejoin that failed for lack of a quorum, with advice for the operator.
+// rejoining is the ID of the node that tried to rejoin. In the advice, "here" means that node.
 func (c *Cluster) errNoMajority(rejoining string) error {
 	contact := c.voterContact()
 	others := slices.DeleteFunc(contact.silent, func(id string) bool { return id == rejoining })

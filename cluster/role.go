@@ -22,7 +22,7 @@ import (
 // new Cluster or Worker.
 var ErrRestart = errors.New("berthd needs to restart")
 
-// roleWatcher detects when this node's role in the state differs from the one that berthd is running in.
+// roleWatcher detects when the cluster has given this node a different role from the one that berthd is running as.
 type roleWatcher struct {
 	mesh      *mesh
 	joinState *savedJoinState
@@ -127,8 +127,8 @@ func (w *roleWatcher) ask(ctx context.Context, server string) (*nodeFiles, error
 	}
 
 	if files.joinState.Role == trust.Server {
-		// After an interrupted promotion, the state may list this node as a server although it can't be one. Keep
-		// running as a worker, because the containers need berthd.
+		// After an interrupted promotion, the cluster may list this node as a server even though it can't start as one.
+		// Keep running as a worker in that case, because the node's containers need a running berthd.
 		if request.Problem != "" {
 			return nil, errors.New(request.Problem)
 		}
@@ -144,9 +144,11 @@ type roleChange struct{ files *nodeFiles }
 
 func (r *roleChange) Error() string { return "changing node role to " + r.files.joinState.Role }
 
-// finishRoleChange writes the new role's files and returns ErrRestart if ended is a roleChange. Otherwise it returns
-// ended. The node must already be closed. If it crashes before the last file is written, it starts in its old role and
-// fetches the files again.
+// finishRoleChange takes the error that a Cluster or Worker stopped with. If it's a roleChange, finishRoleChange writes
+// the new role's files and returns ErrRestart. Any other error, or nil, is returned unchanged.
+//
+// The Cluster or Worker must already be closed. If berthd crashes before the last file is written, the node starts in
+// its old role and fetches the files again.
 func finishRoleChange(ended error) error {
 	change, ok := errors.AsType[*roleChange](ended)
 	if !ok {

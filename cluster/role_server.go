@@ -9,12 +9,12 @@ import (
 	"berth/state"
 )
 
-// When a cluster admin changes a node's role, that only sets Node.NextRole. A worker becomes a server when it asks for
-// its role, in handleRole. A server becomes a worker once it has left the Raft configuration, in finishDemotions.
-// role.go is the node's side of this.
+// When a cluster admin changes a node's role, that only sets Node.NextRole. This file completes the change on the
+// servers. A worker is promoted to a server when it asks for its new role, in handleRole. A server is demoted to a
+// worker once it has left the Raft configuration, in finishDemotions. role.go is the node's side.
 
-// pathRole is where a node requests the files for its role. Like a rejoin, the request doesn't use a session, because
-// servers refuse sessions from a certificate with the wrong role.
+// pathRole is where a node requests the files for its role. The request uses a connection of its own, because servers
+// refuse the usual long-lived sessions from a certificate with the wrong role.
 const pathRole = "/role"
 
 // roleRequest is the body of a request to pathRole. The connection's certificate identifies the node.
@@ -23,8 +23,8 @@ type roleRequest struct {
 	Problem     string `json:"problem,omitempty"` // why the node can't be a server
 }
 
-// handleRole sends a node the certificate for its role in the state and, if it's a server, the keys. If a cluster admin
-// has requested the node's promotion, it completes that first.
+// handleRole sends a node a certificate for the role that the state gives it, and sends a server the cluster's secret
+// keys too. If a cluster admin has requested the node's promotion, handleRole completes the promotion first.
 func (c *Cluster) handleRole(ctx context.Context, in roleRequest) (joinAnswer, error) {
 	certificate, _ := link.JoiningHost(ctx)
 	peer, err := c.identifyNode(certificate)
@@ -105,7 +105,8 @@ func checkRoleRequest(view state.View, peer trust.Peer, key string) error {
 }
 
 // finishDemotions proposes DemoteNode for each server that's being demoted and has left the Raft configuration. The
-// command comes after the configuration change in the log, so it can't be committed first.
+// configuration change may not be committed yet. That's safe, because DemoteNode follows it in the log, and so can't be
+// committed before it.
 func (a *autopilotLoop) finishDemotions(ctx context.Context) error {
 	configured := latestServers(configurationOf(a.c.raft))
 	for n := range a.c.View().Nodes() {

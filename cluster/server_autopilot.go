@@ -28,14 +28,15 @@ const (
 	pathDiverged = "/server/diverged"
 )
 
-// autopilotLoop monitors all servers while this server is the leader, and makes the Raft configuration changes that
-// package autopilot decides on.
+// autopilotLoop keeps Raft's membership in line with the servers in the replicated state. It runs only on the leader.
+// In each round it polls all servers for their health, and makes at most one change, such as adding a server or giving
+// it a vote. Package autopilot decides which change to make.
 type autopilotLoop struct {
 	c         *Cluster
 	startedAt time.Time
 
-	// loggedIndex is the log index at which the servers' states last diverged with no majority. It keeps that from
-	// being logged repeatedly.
+	// loggedIndex is the log index at which the servers' states last diverged with no majority. It keeps the same
+	// divergence from being logged in every round.
 	loggedIndex uint64
 
 	mu     sync.Mutex
@@ -165,6 +166,8 @@ func (a *autopilotLoop) findServers() map[raft.ServerID]*autopilot.Server {
 	configuration := configurationOf(a.c.raft)
 	all := map[raft.ServerID]*autopilot.Server{}
 	configured := latestServers(configuration)
+
+	// Start with the servers in the state.
 	for n := range a.c.View().Nodes() {
 		if n.Role == trust.Server {
 			id := a.raftID(n.ID, configured)
@@ -172,6 +175,7 @@ func (a *autopilotLoop) findServers() map[raft.ServerID]*autopilot.Server {
 		}
 	}
 
+	// Add what the Raft configuration says about them, and the servers that appear only there.
 	for _, peer := range configuration.Servers {
 		s := all[peer.ID]
 		if s == nil {

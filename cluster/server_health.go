@@ -21,17 +21,17 @@ const (
 	maxLag = 1000
 )
 
-// serverReport is the status that a server reports to the leader.
+// serverReport is the status that a server reports each time the leader polls it.
 type serverReport struct {
 	Version     string          `json:"version"` // the berthd version
 	RaftID      raft.ServerID   `json:"raft_id"`
 	Supports    uint64          `json:"supports"` // the newest state version that the server supports
 	Term        uint64          `json:"term"`
 	LastIndex   uint64          `json:"last_index"` // the index of the last entry in the log
-	Applied     uint64          `json:"applied"`
+	Applied     uint64          `json:"applied"`    // the index that the server's state has reached
 	Now         time.Time       `json:"now"`
-	Certificate time.Time       `json:"certificate"` // when the server's certificate expires
-	Digests     []digest.Digest `json:"digests,omitempty"`
+	Certificate time.Time       `json:"certificate"`       // when the server's certificate expires
+	Digests     []digest.Digest `json:"digests,omitempty"` // recent checksums of the server's state
 }
 
 // serverHealth is what the leader has learned about a server during the current term.
@@ -41,7 +41,8 @@ type serverHealth struct {
 	lastContact  time.Time
 	healthySince time.Time // zero if the server is unhealthy
 
-	// divergedAt is the index at which the server's state diverged, causing it to stop. Each report resets it to 0.
+	// divergedAt is the log index at which the server's state was found to differ from the majority's, which made the
+	// server stop. It's 0 if that hasn't happened, or if the server has sent a report since.
 	divergedAt uint64
 }
 
@@ -49,7 +50,7 @@ type serverHealth struct {
 func (h *serverHealth) update(r serverReport, lastIndex, term uint64, now time.Time) {
 	healthy := r.LastIndex+maxLag >= lastIndex && r.Term == term
 	wasSilent := now.Sub(h.lastContact) > maxSilence
-	rejoined := r.RaftID != h.report.RaftID
+	rejoined := r.RaftID != h.report.RaftID // a server gets a new Raft ID when it loses its log
 	switch {
 	case !healthy:
 		h.healthySince = time.Time{}

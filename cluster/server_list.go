@@ -25,8 +25,8 @@ func (c *Cluster) otherServers() map[string]string {
 	return all
 }
 
-// listServers is like otherServers, but also saves the addresses in cluster.json. Rejoin can't read them from a
-// corrupt log, and a server without a leader can't read them from the state.
+// listServers is like otherServers, but also saves the addresses in cluster.json. That copy is for when the usual
+// sources fail: Rejoin may find the log corrupt, and a server that starts without a leader has no current state.
 func (c *Cluster) listServers() map[string]string {
 	all := c.otherServers()
 	ready := c.isReady()
@@ -66,8 +66,8 @@ func votersOf(configuration raft.Configuration) (voters []raft.ServerID) {
 	return voters
 }
 
-// addressesOf returns the addresses of the servers in a Raft configuration, keyed by node ID. It leaves out the node
-// except, and servers that have no real address yet.
+// addressesOf returns the addresses of the servers in a Raft configuration, keyed by node ID. It leaves out skipNode,
+// which may be empty, and servers that have no real address yet.
 func addressesOf(servers raft.Configuration, except string) map[string]string {
 	all := map[string]string{}
 	for _, s := range servers.Servers {
@@ -94,7 +94,7 @@ func (c *Cluster) clusterInfoOf(node string) nodeapi.ClusterInfo {
 	view := c.View()
 	if n := view.Node(node); n != nil && view.Cluster() != nil {
 		info.ServerAddresses = view.Cluster().ServerAddresses
-		info.Role = cmp.Or(n.NextRole, n.Role)
+		info.Role = cmp.Or(n.NextRole, n.Role) // a pending role change tells the worker to ask for its promotion
 	}
 	return info
 }

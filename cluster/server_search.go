@@ -35,6 +35,10 @@ const (
 const connectAdvice = "If the server addresses changed, run berthd connect ADDRESS on this node with a server's current address"
 
 // serverSearch finds servers whose addresses have changed. Both servers and workers use it.
+//
+// Every node has a list of the cluster's servers. When a listed server can't be reached, or there's no leader, the
+// search probes every address that the node knows with a TLS handshake. It records which server answered where in the
+// mesh's address book, and the mesh then dials the new address.
 type serverSearch struct {
 	mesh        *mesh
 	joinState   *savedJoinState
@@ -79,7 +83,7 @@ func (s *serverSearch) run(ctx context.Context) {
 	}
 }
 
-// isNeeded reports whether this node has no leader or can't dial one of the listed servers.
+// isNeeded reports whether this node has no leader or isn't connected to one of the listed servers.
 func (s *serverSearch) isNeeded() bool {
 	inUse := s.mesh.addresses.copyInUse()
 	for node := range s.listed() {
@@ -97,6 +101,7 @@ func (s *serverSearch) searchOnce(ctx context.Context) (found bool) {
 	listed := s.listed()
 	js := s.joinState.get()
 
+	// Probe every address except those that this node is already connected to.
 	addresses := js.knownAddresses(s.joinState.dir)
 	addresses = slices.AppendSeq(addresses, maps.Values(listed))
 	addresses = append(addresses, s.askServers(ctx)...)
@@ -110,7 +115,8 @@ func (s *serverSearch) searchOnce(ctx context.Context) (found bool) {
 			continue
 		}
 
-		// Skip servers that this node doesn't need a new session with. Unlisted ones only matter without a leader.
+		// Skip this node itself and servers that are already connected. Unlisted servers matter only while there's no
+		// leader.
 		_, isListed := listed[p.Node]
 		wanted := p.Node != own.Peer().Node && (isListed || s.lacksLeader())
 		connected := book.copyInUse()[p.Node] != ""
@@ -194,8 +200,8 @@ func (js *JoinState) KnowsAddress(dir, address string) bool {
 }
 
 // Connect tells the node with the data directory dir where to find its cluster's servers. It works while berthd is
-// running. The addresses replace those from an earlier call, but only if one of the cluster's servers answers at one
-// of them.
+// running. The addresses replace those from an earlier call, but only if at least one leads to another server in this
+// cluster.
 func Connect(ctx context.Context, dir string, addresses []string) ([]Probe, error) {
 	addresses, err := model.NormalizeServerAddresses("ADDRESS", addresses)
 	if err != nil {

@@ -18,6 +18,7 @@ func (c *Cluster) Servers(ctx context.Context) ([]model.Server, error) {
 		return out, err
 	}
 
+	// The autopilot loop tracks the servers' health, and runs only on the leader.
 	a := c.autopilot.Load()
 	if a == nil {
 		return nil, model.Errorf(model.CodeUnavailable, "%s", c.ExplainNoLeader())
@@ -33,7 +34,7 @@ func (c *Cluster) Servers(ctx context.Context) ([]model.Server, error) {
 	return out, nil
 }
 
-// describeServer returns the status of s as the API shows it.
+// describeServer returns the status of s as the API shows it. servers lists all servers, including s.
 func (a *autopilotLoop) describeServer(s *autopilot.Server, all []autopilot.Server) model.Server {
 	node := nodeOfServer(s)
 	out := model.Server{
@@ -50,6 +51,7 @@ func (a *autopilotLoop) describeServer(s *autopilot.Server, all []autopilot.Serv
 		out.Name = n.Name
 	}
 
+	// If this server refuses the node's connections, the reason is all there is to show.
 	if reason := a.c.refusals.get(node); reason != "" {
 		out.Message = reason
 		return out
@@ -62,7 +64,7 @@ func (a *autopilotLoop) describeServer(s *autopilot.Server, all []autopilot.Serv
 		defer a.mu.Unlock()
 		h := a.health[node]
 		if h == nil {
-			return out
+			return out // the server has never answered this leader
 		}
 		report = h.report
 		out.ClockOffsetMS = h.clockOffset.Milliseconds()

@@ -39,7 +39,8 @@ func (c *Cluster) Status() Status {
 		lastContact := cmp.Or(c.raft.LastContact(), c.openedAt)
 		s.SinceLeader = c.cfg.Now().Sub(lastContact)
 	} else if c.checkDisk() != nil {
-		// The disk is hung, so the role is out of date. By now there's another leader, or none.
+		// Raft still calls this server the leader, but with a hung disk it sends no heartbeats. By now the cluster has
+		// another leader or none, so count the time since the disk hung.
 		s.SinceLeader = c.stores.Hanging()
 	}
 	return s
