@@ -91,17 +91,17 @@ func (f *fsm) apply(entries []state.Entry) ([]state.Result, error) {
 		return nil, err
 	}
 
-	due := false
+	digestDue := false
 	results, err := f.store.ApplyBatch(entries, func(entryTime time.Time) bool {
-		due = f.digests.IsDue(entryTime)
-		return due
+		digestDue = f.digests.IsDue(entryTime)
+		return digestDue // true ends the batch after this entry
 	})
 	if err != nil {
 		f.fatal.Set(fmt.Errorf("shutting down: can't apply Raft log: %w", err))
 		return results, err
 	}
 
-	if due {
+	if digestDue {
 		f.digests.Start(f.store)
 	}
 	return results, nil

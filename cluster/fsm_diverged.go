@@ -23,7 +23,8 @@ func (a *autopilotLoop) compareStates(ctx context.Context) {
 	digests := map[string][]digest.Digest{self: a.c.fsm.digests.Latest()}
 	a.mu.Lock()
 	for id, h := range a.health {
-		if h.report.Version == a.c.cfg.Version && h.divergedAt == 0 {
+		alreadyStopped := h.divergedAt != 0
+		if h.report.Version == a.c.cfg.Version && !alreadyStopped {
 			digests[id] = h.report.Digests
 		}
 	}

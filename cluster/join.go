@@ -149,9 +149,9 @@ func futureAddress(listen, advertise string) (string, error) {
 // certificate authority, and Join replaces it with one from the cluster.
 func loadJoiningIdentity(dir, node string) (*trust.Identity, error) {
 	path := filepath.Join(dir, identityFile)
-	old, err := trust.LoadIdentity(path)
+	existing, err := trust.LoadIdentity(path)
 	if !errors.Is(err, fs.ErrNotExist) {
-		return old, err
+		return existing, err
 	}
 
 	authority, err := trust.NewAuthority(time.Now())

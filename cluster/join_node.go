@@ -43,8 +43,9 @@ func FindJoinedNode(ctx context.Context, j JoinConfig) (*JoinedNode, error) {
 	var joined JoinedNode
 	client := link.JoinClient(j.Server, token.Authority, identity)
 	err = link.Call(ctx, client, pathJoined, struct{}{}, &joined)
+	rejectedByServer := model.CodeOf(err) == model.CodeDenied && !errors.Is(err, link.ErrNotSent)
 	switch {
-	case model.CodeOf(err) == model.CodeDenied && !errors.Is(err, link.ErrNotSent):
+	case rejectedByServer:
 		return nil, fmt.Errorf("join cluster at %s: %w", j.Server, err)
 	case err != nil:
 		return &JoinedNode{Role: identity.Peer().Role, Unconfirmed: err}, nil
@@ -63,8 +64,10 @@ func (j *JoinConfig) joinedIdentity(authority string) *trust.Identity {
 	// A standalone node that has never opened its cluster port may come from the same disk image as the cluster's first
 	// server. In that case it has the same certificate authority without being a member.
 	mayBeClone := js.IsAlone() && js.Address == ""
-	stoppedForGood := js.Diverged != "" || js.Successor.Reason != ""
-	if mayBeClone || stoppedForGood {
+
+	// A server is disabled if its state has diverged, or if the cluster was recovered without it.
+	disabled := js.Diverged != "" || js.Successor.Reason != ""
+	if mayBeClone || disabled {
 		return nil
 	}
 

@@ -77,7 +77,7 @@ func (l *leaderClient) call(ctx context.Context, r route, path string, in, out a
 // watchLeader closes every route's changed channel whenever the leader changes, until the server shuts down.
 func (c *Cluster) watchLeader() {
 	changes := make(chan raft.Observation, 16)
-	observer := raft.NewObserver(changes, false, func(o *raft.Observation) bool {
+	observer := raft.NewObserver(changes, false /* blocking */, func(o *raft.Observation) bool {
 		_, ok := o.Data.(raft.LeaderObservation)
 		return ok
 	})

@@ -19,9 +19,9 @@ func (c *Cluster) replaceExitedLeader(node string) {
 
 	// Stagger the followers by ID, so that they don't all become candidates at once and split the vote.
 	ids := slices.Sorted(maps.Keys(followers))
-	silence := c.cfg.Timers.Heartbeat
+	requiredSilence := c.cfg.Timers.Heartbeat
 	if position := slices.Index(ids, c.cfg.NodeID); position > 0 {
-		silence += time.Duration(position) * c.cfg.Timers.Heartbeat / 4
+		requiredSilence += time.Duration(position) * c.cfg.Timers.Heartbeat / 4
 	}
 
 	stillLeader := func() bool {
@@ -33,11 +33,11 @@ func (c *Cluster) replaceExitedLeader(node string) {
 	}
 
 	// Wait until the leader has been silent for long enough. Give up if it's heard from or replaced in the meantime.
-	deadline := c.raft.LastContact().Add(silence)
+	deadline := c.raft.LastContact().Add(requiredSilence)
 	if !retry.Sleep(c.ctx, time.Until(deadline), nil) {
 		return
 	}
-	if !stillLeader() || time.Since(c.raft.LastContact()) < silence {
+	if !stillLeader() || time.Since(c.raft.LastContact()) < requiredSilence {
 		return
 	}
 

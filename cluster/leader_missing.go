@@ -32,13 +32,13 @@ func (v voterContact) hasMajority() bool { return v.reached > v.voters/2 }
 
 // explain describes why there's no leader. silentNames names the voters that don't respond, and searchAdvice says
 // which addresses were tried and what an operator can do.
-func (v voterContact) explain(silent, search string) string {
+func (v voterContact) explain(silentNames, searchAdvice string) string {
 	if v.hasMajority() {
 		return "no cluster leader: election in progress (usually takes a few seconds)"
 	}
 	return fmt.Sprintf("no cluster leader: only %d of %d voters reachable, including this server (quorum is %d). "+
 		"Start berthd on %s or fix the network. %s. If a majority of voters is permanently lost, run: berthd recover",
-		v.reached, v.voters, v.voters/2+1, silent, search)
+		v.reached, v.voters, v.voters/2+1, silentNames, searchAdvice)
 }
 
 func (c *Cluster) voterContact() (v voterContact) {

@@ -52,11 +52,11 @@ const (
 // for the whole term. If earlier entries had later timestamps, the state's time would even stand still until the new
 // ones caught up, because an ordinary entry can't turn it back.
 func (t termClock) waitForClockJump(ctx context.Context) time.Duration {
-	for ahead := 0; ; ahead++ {
+	for checks := 0; ; checks++ {
 		jump := t.wall().Sub(t.entryTime())
 		if jump < minClockJump {
-			ahead = 0
-		} else if ahead == jumpConfirmations {
+			checks = 0 // start counting again
+		} else if checks == jumpConfirmations {
 			return jump
 		}
 		if !retry.Sleep(ctx, jumpCheckInterval, nil) {

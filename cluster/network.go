@@ -76,7 +76,8 @@ func (n *network) open() error {
 	if err := n.renewIdentity(n.ctx); err != nil {
 		return err
 	}
-	if n.joinState.get().Address != "" || n.cfg.WebCertificate != nil {
+	wasOpen := n.joinState.get().Address != ""
+	if wasOpen || n.cfg.WebCertificate != nil {
 		return n.openPort()
 	}
 	return nil

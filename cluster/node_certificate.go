@@ -31,7 +31,7 @@ func (m *mesh) renewIdentity(
 	renew func(context.Context) error,
 ) {
 	for {
-		changed := m.notifier.Changed()
+		sessionsChanged := m.notifier.Changed()
 		var err error
 		if identity.Load().IsDue(now()) {
 			err = renew(ctx)
@@ -42,7 +42,7 @@ func (m *mesh) renewIdentity(
 		if err != nil && ctx.Err() == nil {
 			m.log.Warn("failed to renew node certificate; will retry",
 				"expires", identity.Load().NotAfter(), "error", err)
-			retryEarly = changed
+			retryEarly = sessionsChanged
 		}
 
 		if !waitFor(ctx, retryEarly, time.After(renewalInterval)) {
@@ -58,16 +58,17 @@ func (n *network) renewIdentity(context.Context) error {
 	now := n.cfg.Now()
 	self := trust.Peer{Node: n.cfg.NodeID, Role: trust.Server}
 
-	old, err := trust.LoadIdentity(path)
+	stored, err := trust.LoadIdentity(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if err == nil && old.Peer() == self && !old.IsDue(now) && n.hasIssued(old) {
-		n.identity.Store(old)
+	usable := err == nil && stored.Peer() == self && !stored.IsDue(now) && n.hasIssued(stored)
+	if usable {
+		n.identity.Store(stored)
 		return nil
 	}
 
-	next, err := issueIdentity(n.authority, old, self, now)
+	next, err := issueIdentity(n.authority, stored, self, now)
 	if err != nil {
 		return err
 	}

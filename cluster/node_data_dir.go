@@ -63,9 +63,9 @@ func moveAway(dir, name, oldDir string) error {
 // deleteServerFiles deletes what a worker has left over from being a server: the Raft log and secret.key, including
 // the copies that berthd rejoin kept. Only servers may have these, because they expose all of the cluster's secrets.
 func deleteServerFiles(dir string, log *slog.Logger) error {
-	subdirs, _ := fs.Glob(os.DirFS(dir), OldFilesPrefix+"rejoin-*") // the pattern is valid
+	rejoinDirs, _ := fs.Glob(os.DirFS(dir), OldFilesPrefix+"rejoin-*") // the pattern is valid
 	var errs []error
-	for _, subdir := range append(subdirs, ".") {
+	for _, subdir := range append(rejoinDirs, ".") {
 		for _, name := range []string{keysFile, raftSubdir} {
 			path := filepath.Join(dir, subdir, name)
 			if _, err := os.Lstat(path); err != nil {

@@ -62,7 +62,7 @@ func (m *mesh) withDuplicateCheck(peer trust.Peer, checked <-chan struct{}, next
 //
 // A peer that doesn't answer is never considered a duplicate.
 func (m *mesh) isDuplicate(ctx context.Context, s *link.Session, candidate *peerConn) bool {
-	process, err := m.processOf(ctx, candidate)
+	newProcess, err := m.processOf(ctx, candidate)
 	if err != nil {
 		return false
 	}
@@ -72,14 +72,14 @@ func (m *mesh) isDuplicate(ctx context.Context, s *link.Session, candidate *peer
 	}
 
 	m.mu.Lock()
-	same := older.process == process
+	sameProcess := older.process == newProcess
 	m.mu.Unlock()
-	if same {
+	if sameProcess {
 		return false
 	}
 
-	other, err := m.processOf(ctx, older)
-	return err == nil && other != process
+	olderProcess, err := m.processOf(ctx, older)
+	return err == nil && olderProcess != newProcess
 }
 
 // isAnswering reports whether node has a session on which it still answers.

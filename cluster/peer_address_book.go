@@ -18,10 +18,10 @@ type addressBook struct {
 }
 
 // get returns the address at which a server last answered, or fallback if there is none.
-func (b *addressBook) get(node, listed string) string {
+func (b *addressBook) get(node, fallback string) string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return cmp.Or(b.found[node], listed)
+	return cmp.Or(b.found[node], fallback)
 }
 
 // set records a server's address, and reports whether it has changed.

@@ -220,15 +220,15 @@ func (m *mesh) maintain(ctx context.Context, servers func() map[string]string) {
 
 // maintainSession keeps a session open to one server until ctx is canceled. It dials the address at which the server
 // last answered, or else listedAddress. It logs a repeated error only once.
-func (m *mesh) maintainSession(ctx context.Context, node, listed string) {
+func (m *mesh) maintainSession(ctx context.Context, node, listedAddress string) {
 	pause := minDialPause
-	logged := ""
+	loggedError := ""
 	for ctx.Err() == nil {
-		address := m.addresses.get(node, listed)
+		address := m.addresses.get(node, listedAddress)
 		s, err := m.dial(ctx, node, address)
 		if err == nil {
 			pause = minDialPause
-			logged = ""
+			loggedError = ""
 			release := m.addresses.use(node, s.RemoteAddr().String())
 
 			// Serve in a goroutine, so that it can't delay the next dial. serve waits for all of its requests, and a
@@ -236,8 +236,8 @@ func (m *mesh) maintainSession(ctx context.Context, node, listed string) {
 			m.tasks.Go(func() { m.serve(ctx, s) })
 			waitFor(ctx, s.Done(), nil)
 			release()
-		} else if err.Error() != logged && ctx.Err() == nil {
-			logged = err.Error()
+		} else if err.Error() != loggedError && ctx.Err() == nil {
+			loggedError = err.Error()
 			m.log.Warn("failed to connect to server; will retry", "server", node, "address", address, "error", err)
 		}
 

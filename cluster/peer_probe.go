@@ -56,13 +56,13 @@ var lookupHost = net.DefaultResolver.LookupHost
 
 // probeAll resolves addresses (host:port), and concurrently probes every resulting IP address that isn't in skip. own
 // is the identity that this node connects with. The results are sorted by address.
-func probeAll(ctx context.Context, own *trust.Identity, addresses, skip []string) (all []Probe) {
+func probeAll(ctx context.Context, own *trust.Identity, addresses, skip []string) (results []Probe) {
 	var mu sync.Mutex
 	var probes sync.WaitGroup
 	add := func(p Probe) {
 		mu.Lock()
 		defer mu.Unlock()
-		all = append(all, p)
+		results = append(results, p)
 	}
 
 	// One goroutine resolves each distinct address, and starts another for each of its IP addresses.
@@ -90,15 +90,15 @@ func probeAll(ctx context.Context, own *trust.Identity, addresses, skip []string
 	probes.Wait()
 
 	// Keep one result per address. Names sort in reverse, so that a result with a name wins over one without.
-	slices.SortFunc(all, func(a, b Probe) int {
+	slices.SortFunc(results, func(a, b Probe) int {
 		return cmp.Or(cmp.Compare(a.Address, b.Address), cmp.Compare(b.Name, a.Name))
 	})
-	return slices.CompactFunc(all, func(a, b Probe) bool { return a.Address == b.Address })
+	return slices.CompactFunc(results, func(a, b Probe) bool { return a.Address == b.Address })
 }
 
 // resolve returns a Probe for each IP address of address (host:port), without performing the handshakes. If the DNS
 // lookup fails, it returns one Probe with the error.
-func resolve(ctx context.Context, address string) (all []Probe) {
+func resolve(ctx context.Context, address string) (probes []Probe) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil { // a server whose port is closed has an empty address
 		return nil
@@ -116,7 +116,7 @@ func resolve(ctx context.Context, address string) (all []Probe) {
 	}
 
 	for _, ip := range ips {
-		all = append(all, Probe{Address: net.JoinHostPort(ip, port), Name: host})
+		probes = append(probes, Probe{Address: net.JoinHostPort(ip, port), Name: host})
 	}
-	return all
+	return probes
 }

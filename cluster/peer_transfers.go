@@ -23,13 +23,13 @@ func (m *mesh) transfersFor(peer trust.Peer, conn *peerConn, handler http.Handle
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	if old := m.transfers[peer.Node]; old != nil {
-		// The process ID is unknown if the session broke during its first request.
-		sameProcess := old.process == conn.process || conn.process == ""
-		if old.peer == peer && sameProcess {
-			return old.Transfers
+	if existing := m.transfers[peer.Node]; existing != nil {
+		// conn.process is empty if the session broke before the peer sent its ID. Assume that it hasn't restarted.
+		sameProcess := existing.process == conn.process || conn.process == ""
+		if existing.peer == peer && sameProcess {
+			return existing.Transfers
 		}
-		m.tasks.Go(old.Close)
+		m.tasks.Go(existing.Close)
 	}
 
 	t := link.NewTransfers(peer, bandwidth.Node, handler, m.canFailOver)

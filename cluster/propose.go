@@ -87,9 +87,12 @@ func (p *proposer) Propose(ctx context.Context, cmd state.Command, caller state.
 			return state.Result{}, giveUp(err)
 		}
 
-		if isOutcomeLost(out.err) {
-			lost = out.err
-		} else if !wasRejected(out.err) {
+		switch {
+		case isOutcomeLost(out.err):
+			lost = out.err // try again; the command is safe to repeat
+		case wasRejected(out.err):
+			// Nothing was written, so try again.
+		default:
 			return toResult(out, caller)
 		}
 
@@ -127,20 +130,20 @@ func (p *proposer) attempt(
 func (p *proposer) ProposeAsync(
 	ctx context.Context, cmd state.Command, caller state.Caller,
 ) (applied func() error, err error) {
-	retry := func() error {
+	proposeAgain := func() error {
 		_, err := p.Propose(ctx, cmd, caller)
 		return err
 	}
 
 	r := p.leader.route()
 	if r.client != nil {
-		return retry, nil
+		return proposeAgain, nil
 	}
 
 	proposal := newProposal(cmd, caller)
 	err = submit(ctx, p.lifecycle, p.queue, proposal, r.changed, nil)
 	if errors.Is(err, errLeaderChanged) {
-		return retry, nil
+		return proposeAgain, nil
 	}
 	if err != nil {
 		return nil, err
@@ -152,7 +155,7 @@ func (p *proposer) ProposeAsync(
 			return err
 		}
 		if wasRejected(out.err) || isOutcomeLost(out.err) {
-			return retry()
+			return proposeAgain()
 		}
 		_, err = toResult(out, caller)
 		return err

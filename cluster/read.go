@@ -202,12 +202,12 @@ func (r *reader) serve(ctx context.Context, term uint64) {
 		}
 
 		// Collect everyone else who's waiting, so that one proof serves them all.
-		for more := true; more; {
+		for drained := false; !drained; {
 			select {
 			case verified := <-r.queue:
 				waiting = append(waiting, verified)
 			default:
-				more = false
+				drained = true
 			}
 		}
 

@@ -238,8 +238,8 @@ func (r *Recovery) CheckOthersStopped(ctx context.Context) error {
 	// Servers may have moved, so try every other known address as well.
 	js, _ := LoadJoinState(r.dir) // OpenRecovery has already read the file successfully
 	for _, p := range probeAll(ctx, self, js.knownAddresses(r.dir), nil) {
-		address, isOther := others[p.Node]
-		if p.Err == nil && isOther && address != p.Address {
+		configuredAddress, isOther := others[p.Node]
+		if p.Err == nil && isOther && configuredAddress != p.Address {
 			markRunning(p.Node, p.Address)
 		}
 	}

@@ -43,8 +43,8 @@ func Rejoin(ctx context.Context, j JoinConfig) (JoinResult, error) {
 		return JoinResult{}, fmt.Errorf("rejoin cluster: %w", err)
 	}
 
-	old, _ := LoadJoinState(j.Dir) // the file may be corrupt, which is one reason to rejoin
-	files.joinState.JoinedAt = cmp.Or(j.Server, old.JoinedAt)
+	previous, _ := LoadJoinState(j.Dir) // the file may be corrupt, which is one reason to rejoin
+	files.joinState.JoinedAt = cmp.Or(j.Server, previous.JoinedAt)
 
 	if err := runSteps(files.rejoinSteps()); err != nil {
 		return JoinResult{}, message.Errorf("rejoin cluster: %w", err).Advise("Run the command again")
@@ -60,13 +60,14 @@ func (j *JoinConfig) nodeIdentity() (*trust.Identity, error) {
 		return identity, nil
 	}
 
-	keys := filepath.Join(j.Dir, keysFile)
-	if _, statErr := os.Stat(keys); statErr != nil {
+	// Only servers have secret.key.
+	keysPath := filepath.Join(j.Dir, keysFile)
+	if _, statErr := os.Stat(keysPath); statErr != nil {
 		return nil, message.Errorf("%w", err).
 			Advise("Without that file the node needs a new key. Run `berth admin node reset-key NODE` on a server, then `berthd join` here")
 	}
 
-	ring, err := keyring.Open(keys)
+	ring, err := keyring.Open(keysPath)
 	if err != nil {
 		return nil, err
 	}
@@ -103,7 +104,8 @@ func (j *JoinConfig) askToRejoin(ctx context.Context, identity *trust.Identity) 
 		if callErr == nil {
 			return answer, nil
 		}
-		if err == nil || !errors.Is(callErr, link.ErrNotSent) {
+		reachedServer := !errors.Is(callErr, link.ErrNotSent)
+		if err == nil || reachedServer {
 			err = fmt.Errorf("can't rejoin cluster at %s (nothing was changed): %w", address, callErr)
 		}
 	}
@@ -128,8 +130,8 @@ func (f *nodeFiles) rejoinSteps() []func() error {
 		return moveAway(f.dir, raftSubdir, f.movedTo)
 	}
 	moveKeys := func() error {
-		old, err := os.ReadFile(filepath.Join(f.dir, keysFile))
-		if err == nil && bytes.Equal(old, f.keys) {
+		oldKeys, err := os.ReadFile(filepath.Join(f.dir, keysFile))
+		if err == nil && bytes.Equal(oldKeys, f.keys) {
 			return nil // the new file is identical, so there's nothing to preserve
 		}
 		return moveAway(f.dir, keysFile, f.movedTo)

@@ -65,16 +65,16 @@ func (c *Cluster) handleRejoin(ctx context.Context, in joinRequest) (joinAnswer,
 // rejoining is the ID of the node that tried to rejoin. In the advice, "here" means that node.
 func (c *Cluster) errNoMajority(rejoining string) error {
 	contact := c.voterContact()
-	others := slices.DeleteFunc(contact.silent, func(id string) bool { return id == rejoining })
+	silentOthers := slices.DeleteFunc(contact.silent, func(id string) bool { return id == rejoining })
 
 	err := model.Errorf(model.CodeUnavailable, "the other servers have no quorum without this node")
 	switch {
 	case contact.hasMajority():
 		return err.Advise("Try again in a moment")
-	case len(others) == 0:
+	case len(silentOthers) == 0: // there's no other server to start
 		return err.Advise("Run `berthd recover` on %s, then try again here", c.cfg.Name)
 	}
 	return err.Advise(
 		"Start berthd on %s, then try again here. If that's no longer possible, run `berthd recover` on %s first",
-		c.namesOf(others), c.cfg.Name)
+		c.namesOf(silentOthers), c.cfg.Name)
 }

@@ -46,13 +46,13 @@ const (
 // run watches this node's role until ctx is canceled. As soon as a server sends the files for a different role, it
 // shuts the node down by setting fatal to a roleChange.
 func (w *roleWatcher) run(ctx context.Context, fatal *fatalError) {
-	logged := ""
+	loggedError := "" // keeps a repeated error from being logged again
 	pause := minRolePause
 	for retry.Sleep(ctx, pause, nil) {
 		servers := w.serversToAsk()
 		if len(servers) == 0 {
 			pause = minRolePause
-			logged = ""
+			loggedError = ""
 			continue
 		}
 		pause = min(2*pause, maxRolePause)
@@ -66,8 +66,8 @@ func (w *roleWatcher) run(ctx context.Context, fatal *fatalError) {
 
 			// A denial only means that the server has no new role for this node.
 			unexpected := err != nil && model.CodeOf(err) != model.CodeDenied && ctx.Err() == nil
-			if unexpected && err.Error() != logged {
-				logged = err.Error()
+			if unexpected && err.Error() != loggedError {
+				loggedError = err.Error()
 				w.mesh.log.Warn("failed to check or change node role", "error", err)
 			}
 		}
@@ -89,7 +89,7 @@ func (w *roleWatcher) serversToAsk() (addresses []string) {
 // ask requests this node's role from a server. It returns the files for the new role, or nil if the role is unchanged.
 func (w *roleWatcher) ask(ctx context.Context, server string) (*nodeFiles, error) {
 	own := w.mesh.link.Identity()
-	old := w.joinState.get()
+	current := w.joinState.get()
 
 	address, err := w.serverAddress()
 	request := roleRequest{joinRequest: joinRequest{Address: address, Version: state.Version, Now: time.Now()}}
@@ -110,14 +110,15 @@ func (w *roleWatcher) ask(ctx context.Context, server string) (*nodeFiles, error
 	if err != nil {
 		return nil, err
 	}
-	if files.joinState.Role == old.Role && own.Peer().Role == old.Role {
+	// After an interrupted role change, the certificate and cluster.json may disagree, so check both.
+	if files.joinState.Role == current.Role && own.Peer().Role == current.Role {
 		return nil, nil //nolint:nilnil // the role is unchanged
 	}
 
 	// A server only accepts a demotion from its own Raft group. A cluster that was restored from an old snapshot, or
 	// recovered from a lagging server, may have missed this node's promotion. Becoming a worker would then delete a
 	// log that may be the only copy of the newer state.
-	if old.Role == trust.Server {
+	if current.Role == trust.Server {
 		group, err := trust.RaftGroupOf(own.Certificate())
 		if err != nil || group.ID != files.joinState.RaftGroup.ID {
 			return nil, message.Errorf(
@@ -135,7 +136,7 @@ func (w *roleWatcher) ask(ctx context.Context, server string) (*nodeFiles, error
 		files.joinState.Address = request.Address
 	}
 
-	files.joinState.JoinedAt = old.JoinedAt
+	files.joinState.JoinedAt = current.JoinedAt
 	return files, nil
 }
 
@@ -149,10 +150,10 @@ func (r *roleChange) Error() string { return "changing node role to " + r.files.
 //
 // The Cluster or Worker must already be closed. If berthd crashes before the last file is written, the node starts in
 // its old role and fetches the files again.
-func finishRoleChange(ended error) error {
-	change, ok := errors.AsType[*roleChange](ended)
+func finishRoleChange(runErr error) error {
+	change, ok := errors.AsType[*roleChange](runErr)
 	if !ok {
-		return ended
+		return runErr
 	}
 	if err := runSteps(change.files.writeSteps()); err != nil {
 		return fmt.Errorf("%w: %w", change, err)

@@ -128,14 +128,14 @@ func (a *autopilotLoop) raftID(node string, configured map[string]raft.Server) r
 
 // servers returns every server in the state or the Raft configuration, with its health, sorted by Raft ID.
 func (a *autopilotLoop) servers() []autopilot.Server {
-	all := a.findServers()
+	byID := a.findServers()
 	now := time.Now()
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
 	var out []autopilot.Server
-	for _, id := range slices.Sorted(maps.Keys(all)) {
-		s := all[id]
+	for _, id := range slices.Sorted(maps.Keys(byID)) {
+		s := byID[id]
 		node := NodeOf(id)
 		health := a.health[node]
 		switch {
@@ -164,43 +164,43 @@ func (a *autopilotLoop) servers() []autopilot.Server {
 // findServers returns every server in the state or the Raft configuration, without its health, keyed by Raft ID.
 func (a *autopilotLoop) findServers() map[raft.ServerID]*autopilot.Server {
 	configuration := configurationOf(a.c.raft)
-	all := map[raft.ServerID]*autopilot.Server{}
+	byID := map[raft.ServerID]*autopilot.Server{}
 	configured := latestServers(configuration)
 
 	// Start with the servers in the state.
 	for n := range a.c.View().Nodes() {
 		if n.Role == trust.Server {
 			id := a.raftID(n.ID, configured)
-			all[id] = &autopilot.Server{ID: string(id), Address: n.Address, IsLeaving: n.NextRole == trust.Worker}
+			byID[id] = &autopilot.Server{ID: string(id), Address: n.Address, IsLeaving: n.NextRole == trust.Worker}
 		}
 	}
 
 	// Add what the Raft configuration says about them, and the servers that appear only there.
 	for _, peer := range configuration.Servers {
-		s := all[peer.ID]
+		s := byID[peer.ID]
 		if s == nil {
 			s = &autopilot.Server{ID: string(peer.ID)}
 			currentID := a.raftID(NodeOf(peer.ID), configured)
-			if current := all[currentID]; current != nil {
+			if current := byID[currentID]; current != nil {
 				s.IsReplaced = true // the node lost its log and has a new Raft ID
 				s.Address = string(placeholderAddress(s.ID))
 				s.IsLeaving = current.IsLeaving
 			}
-			all[peer.ID] = s
+			byID[peer.ID] = s
 		}
 
 		s.RaftAddress = string(peer.Address)
 		s.IsVoter = peer.Suffrage == raft.Voter
 		s.IsLeader = peer.ID == a.c.raftID
 	}
-	return all
+	return byID
 }
 
 // step makes at most one change. It transfers leadership if this server's clock is wrong, or else changes the Raft
 // configuration. If neither is needed, it finishes demotions and raises the cluster version.
 func (a *autopilotLoop) step(ctx context.Context) error {
-	all := a.servers()
-	if better, found := autopilot.FindBetterLeader(all); found {
+	servers := a.servers()
+	if better, found := autopilot.FindBetterLeader(servers); found {
 		a.c.log.Error("clock skew detected on this server; transferring leadership", "next", better.ID)
 		id := raft.ServerID(better.ID)
 		address := raft.ServerAddress(better.RaftAddress)
@@ -210,17 +210,17 @@ func (a *autopilotLoop) step(ctx context.Context) error {
 		return nil // the next leader takes it from here
 	}
 
-	next := autopilot.NextChange(all, a.c.cfg.Timers.StabilizationTime)
+	next := autopilot.NextChange(servers, a.c.cfg.Timers.StabilizationTime)
 	if next.Kind == autopilot.NoChange {
 		// These are independent, so try both even if one fails.
-		return errors.Join(a.finishDemotions(ctx), a.raiseVersion(ctx, all))
+		return errors.Join(a.finishDemotions(ctx), a.raiseVersion(ctx, servers))
 	}
 
 	a.c.log.Info("updating Raft configuration", "server", next.ID, "address", next.Address, "change", string(next.Kind))
 
-	// After markInQuorum, this server refuses to start without its log. A lone server isn't marked, because it has to
-	// start after losing its log so that an operator can restore a snapshot.
-	if len(all) > 1 {
+	// Other servers are about to rely on this server's log, so record that it must never start without that log. A lone
+	// server isn't marked: it has to start even after losing its log, so that an operator can restore a snapshot.
+	if len(servers) > 1 {
 		if err := a.c.markInQuorum(); err != nil {
 			return err
 		}
@@ -253,13 +253,13 @@ func (a *autopilotLoop) change(next autopilot.Change) raft.Future {
 
 // raiseVersion raises the cluster version (the version of the state's format) as soon as all nodes support a newer one.
 // It also checks the servers' responses to pollServer, which are more recent than the versions in the state.
-func (a *autopilotLoop) raiseVersion(ctx context.Context, all []autopilot.Server) error {
+func (a *autopilotLoop) raiseVersion(ctx context.Context, servers []autopilot.Server) error {
 	view := a.c.View()
-	supported := a.supportedVersion(all)
+	supported := a.supportedVersion(servers)
 	if view.Cluster() == nil || supported <= view.Cluster().Version {
 		return nil
 	}
-	if view.VersionObstacles(supported) != "" {
+	if obstacles := view.VersionObstacles(supported); obstacles != "" {
 		return nil
 	}
 
@@ -269,13 +269,14 @@ func (a *autopilotLoop) raiseVersion(ctx context.Context, all []autopilot.Server
 }
 
 // supportedVersion returns the newest state version that all servers support, or 0 if any server isn't responding.
-func (a *autopilotLoop) supportedVersion(all []autopilot.Server) uint64 {
+func (a *autopilotLoop) supportedVersion(servers []autopilot.Server) uint64 {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
 	supported := uint64(state.Version)
-	for _, s := range all {
-		if s.IsLeader || s.IsReplaced || s.RaftAddress == "" {
+	for _, s := range servers {
+		inRaft := s.RaftAddress != ""
+		if s.IsLeader || s.IsReplaced || !inRaft {
 			continue
 		}
 		h := a.health[nodeOfServer(&s)]

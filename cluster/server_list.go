@@ -15,26 +15,26 @@ import (
 // otherServers returns the addresses of all other servers, keyed by node ID. It combines two sources: a new server is
 // in the state before it's in the Raft configuration, and after a restart the state is empty at first.
 func (c *Cluster) otherServers() map[string]string {
-	all := c.configuredServers()
+	servers := c.configuredServers()
 	for n := range c.View().Nodes() {
-		if n.Role == trust.Server && n.Address != "" && all[n.ID] == "" {
-			all[n.ID] = n.Address
+		if n.Role == trust.Server && n.Address != "" && servers[n.ID] == "" {
+			servers[n.ID] = n.Address
 		}
 	}
-	delete(all, c.cfg.NodeID)
-	return all
+	delete(servers, c.cfg.NodeID)
+	return servers
 }
 
 // listServers is like otherServers, but also saves the addresses in cluster.json. That copy is for when the usual
 // sources fail: Rejoin may find the log corrupt, and a server that starts without a leader has no current state.
 func (c *Cluster) listServers() map[string]string {
-	all := c.otherServers()
+	servers := c.otherServers()
 	ready := c.isReady()
 	cluster := c.View().Cluster()
 
 	err := c.joinState.update(func(js *JoinState) {
-		if len(all) > 0 {
-			js.Servers = sortedAddresses(all)
+		if len(servers) > 0 {
+			js.Servers = sortedAddresses(servers)
 		}
 		if ready && cluster != nil {
 			js.ServerAddresses = cluster.ServerAddresses
@@ -43,7 +43,7 @@ func (c *Cluster) listServers() map[string]string {
 	if err != nil {
 		c.log.Warn("failed to save server addresses; will retry", "error", err)
 	}
-	return all
+	return servers
 }
 
 // configuredServers returns the addresses of the servers in the Raft configuration, keyed by node ID. It's cheaper
@@ -68,24 +68,24 @@ func votersOf(configuration raft.Configuration) (voters []raft.ServerID) {
 
 // addressesOf returns the addresses of the servers in a Raft configuration, keyed by node ID. It leaves out skipNode,
 // which may be empty, and servers that have no real address yet.
-func addressesOf(servers raft.Configuration, except string) map[string]string {
-	all := map[string]string{}
-	for _, s := range servers.Servers {
+func addressesOf(configuration raft.Configuration, skipNode string) map[string]string {
+	addresses := map[string]string{}
+	for _, s := range configuration.Servers {
 		id := NodeOf(s.ID)
-		if id != except && s.Address != placeholderAddress(string(s.ID)) {
-			all[id] = autopilot.HostPort(string(s.Address))
+		if id != skipNode && s.Address != placeholderAddress(string(s.ID)) {
+			addresses[id] = autopilot.HostPort(string(s.Address))
 		}
 	}
-	return all
+	return addresses
 }
 
 // knownServers returns the servers that a worker can send requests to, including this one.
 func (c *Cluster) knownServers() []nodeapi.ServerAddress {
-	all := c.configuredServers()
+	servers := c.configuredServers()
 	if own := c.Address(); own != "" {
-		all[c.cfg.NodeID] = own
+		servers[c.cfg.NodeID] = own
 	}
-	return sortedAddresses(all)
+	return sortedAddresses(servers)
 }
 
 // clusterInfoOf returns the information that a worker gets in response to each heartbeat.
@@ -100,10 +100,10 @@ func (c *Cluster) clusterInfoOf(node string) nodeapi.ClusterInfo {
 }
 
 // sortedAddresses turns a map from node ID to address into a list sorted by node ID.
-func sortedAddresses(all map[string]string) []nodeapi.ServerAddress {
+func sortedAddresses(addresses map[string]string) []nodeapi.ServerAddress {
 	var out []nodeapi.ServerAddress
-	for _, id := range slices.Sorted(maps.Keys(all)) {
-		out = append(out, nodeapi.ServerAddress{Node: id, Address: all[id]})
+	for _, id := range slices.Sorted(maps.Keys(addresses)) {
+		out = append(out, nodeapi.ServerAddress{Node: id, Address: addresses[id]})
 	}
 	return out
 }

@@ -49,19 +49,19 @@ type serverSearch struct {
 // serversToDial returns the listed servers. While there's no leader, the list may be out of date, so it adds any other
 // servers that a search has found. Once there's a leader again, it forgets those.
 func (s *serverSearch) serversToDial() map[string]string {
-	all := s.listed()
+	servers := s.listed()
 	lacksLeader := s.lacksLeader()
 	for node, address := range s.mesh.addresses.copyFound() {
-		if _, listed := all[node]; listed {
+		if _, listed := servers[node]; listed {
 			continue
 		}
 		if lacksLeader {
-			all[node] = address
+			servers[node] = address
 		} else {
 			s.mesh.addresses.forget(node, address)
 		}
 	}
-	return all
+	return servers
 }
 
 // run searches for servers whenever that's needed, until ctx is canceled.
@@ -187,11 +187,11 @@ func (js *JoinState) knownAddresses(dir string) []string {
 	// Ignore errors, because most nodes don't have this file.
 	data, _ := os.ReadFile(filepath.Join(dir, connectFile)) // #nosec G304 -- below the data directory
 
-	all := slices.Concat(strings.Fields(string(data)), js.ServerAddresses, strings.Fields(js.JoinedAt))
+	addresses := slices.Concat(strings.Fields(string(data)), js.ServerAddresses, strings.Fields(js.JoinedAt))
 	for _, s := range js.Servers {
-		all = append(all, s.Address)
+		addresses = append(addresses, s.Address)
 	}
-	return all
+	return addresses
 }
 
 // KnowsAddress reports whether address is this node's own, or a server address in the data directory dir.

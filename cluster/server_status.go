@@ -24,18 +24,19 @@ func (c *Cluster) Servers(ctx context.Context) ([]model.Server, error) {
 		return nil, model.Errorf(model.CodeUnavailable, "%s", c.ExplainNoLeader())
 	}
 
-	all := a.servers()
-	out := make([]model.Server, 0, len(all))
-	for i := range all {
-		if !all[i].IsReplaced {
-			out = append(out, a.describeServer(&all[i], all))
+	servers := a.servers()
+	out := make([]model.Server, 0, len(servers))
+	for i := range servers {
+		// A server that has lost its log may still be listed under its old Raft ID too. Show it only once.
+		if !servers[i].IsReplaced {
+			out = append(out, a.describeServer(&servers[i], servers))
 		}
 	}
 	return out, nil
 }
 
 // describeServer returns the status of s as the API shows it. servers lists all servers, including s.
-func (a *autopilotLoop) describeServer(s *autopilot.Server, all []autopilot.Server) model.Server {
+func (a *autopilotLoop) describeServer(s *autopilot.Server, servers []autopilot.Server) model.Server {
 	node := nodeOfServer(s)
 	out := model.Server{
 		Node:           node,
@@ -44,7 +45,7 @@ func (a *autopilotLoop) describeServer(s *autopilot.Server, all []autopilot.Serv
 		Leader:         s.IsLeader,
 		Healthy:        s.SilentFor == 0,
 		MissingEntries: s.MissingEntries,
-		Message:        autopilot.WhyNoVote(s, all, a.c.cfg.Timers.StabilizationTime),
+		Message:        autopilot.WhyNoVote(s, servers, a.c.cfg.Timers.StabilizationTime),
 	}
 
 	if n := a.c.View().Node(node); n != nil {
