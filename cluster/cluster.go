@@ -119,7 +119,7 @@ func Open(cfg Config) (*Cluster, error) {
 	if err := c.start(); err != nil {
 		return nil, errors.Join(err, c.network.close(), c.stores.Close())
 	}
-	c.stopWithoutJoinState()
+	c.stopIfJoinStateLost()
 	close(c.started)
 
 	// Start the background tasks, which run until Close.
@@ -155,7 +155,7 @@ func (c *Cluster) startMesh() {
 	search := &serverSearch{
 		mesh:        c.network.mesh,
 		joinState:   c.joinState,
-		listed:      c.listServers,
+		listed:      c.listAndSaveServers,
 		lacksLeader: func() bool { return c.leader.route().leader == "" },
 	}
 

@@ -57,7 +57,7 @@ func (a *autopilotLoop) compareStates(ctx context.Context) {
 			continue
 		}
 
-		err := stopOther(ctx, client, majority)
+		err := stopDivergedServer(ctx, client, majority)
 		if err != nil {
 			a.c.log.Error("server with diverged state didn't confirm shutdown; will retry when it next reports in",
 				"server", id, "index", diff.Index, "error", err)
@@ -71,9 +71,9 @@ func (a *autopilotLoop) compareStates(ctx context.Context) {
 	}
 }
 
-// stopOther asks a server that has diverged from the majority to stop. It gives up after serverTimeout, in case that
-// server's disk is hung.
-func stopOther(ctx context.Context, client *http.Client, majority digest.Digest) error {
+// stopDivergedServer asks a server that has diverged from the majority to stop. It gives up after serverTimeout, in
+// case that server's disk is hung.
+func stopDivergedServer(ctx context.Context, client *http.Client, majority digest.Digest) error {
 	ctx, cancel := context.WithTimeout(ctx, serverTimeout)
 	defer cancel()
 	return link.Call(ctx, client, pathDiverged, majority, &struct{}{})
@@ -110,5 +110,5 @@ func (c *Cluster) stopDiverged(majority digest.Digest) {
 	reason := fmt.Sprintf("server state diverged from the majority at index %d (majority digest %.16s)",
 		majority.Index, majority.Sum)
 	err := raftstore.Untrusted(fmt.Errorf("shutting down: %s", reason))
-	c.stopForGood(c.joinState.withAdvice(err), func(js *JoinState) { js.Diverged = reason })
+	c.stopPermanently(c.joinState.withAdvice(err), func(js *JoinState) { js.Diverged = reason })
 }

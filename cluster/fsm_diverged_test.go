@@ -83,7 +83,7 @@ func TestDivergedServerHangs(t *testing.T) {
 			<-r.Context().Done()
 			return nil, r.Context().Err()
 		})
-		wantCode(t, stopOther(t.Context(), &http.Client{Transport: silent}, digest.Digest{}), model.CodeUnavailable)
+		wantCode(t, stopDivergedServer(t.Context(), &http.Client{Transport: silent}, digest.Digest{}), model.CodeUnavailable)
 	})
 }
 

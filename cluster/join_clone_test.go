@@ -122,7 +122,7 @@ func (letters) Read(p []byte) (int, error) {
 func TestLongProcessName(t *testing.T) {
 	for n, valid := range map[int]bool{maxProcessID: true, maxProcessID + 1: false, 8 << 20: false} {
 		conn := &peerConn{client: &http.Client{Transport: longAnswer(n)}}
-		if got, err := (&mesh{}).processOf(t.Context(), conn); (err == nil) != valid || valid != (len(conn.process) == n) {
+		if got, err := (&mesh{}).fetchProcessID(t.Context(), conn); (err == nil) != valid || valid != (len(conn.processID) == n) {
 			t.Errorf("a name of %d bytes: %d, %v", n, len(got), err)
 		}
 	}

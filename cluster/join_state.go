@@ -190,12 +190,12 @@ func (s *savedJoinState) checkUsable() error {
 	return nil
 }
 
-// stopWithoutJoinState shuts this server down with a fatal error if it has lost cluster.json. Without the file the
+// stopIfJoinStateLost shuts this server down with a fatal error if it has lost cluster.json. Without the file the
 // server wouldn't open its port, so no leader could reach it.
 //
 // The loss shows as a contradiction: the join state says that the server is alone, which is the default when there's no
 // file, but the Raft log lists other servers.
-func (c *Cluster) stopWithoutJoinState() {
+func (c *Cluster) stopIfJoinStateLost() {
 	if c.cfg.Listen == "" || !c.joinState.get().IsAlone() {
 		return
 	}
@@ -216,9 +216,9 @@ func (c *Cluster) markInQuorum() error {
 	return c.joinState.update(func(js *JoinState) { js.InQuorum = true })
 }
 
-// stopForGood stops this server with a fatal error and keeps it from restarting. forbidStart must set the field of the
-// join state that blocks startup, either Diverged or Successor.
-func (c *Cluster) stopForGood(reason error, forbidStart func(*JoinState)) {
+// stopPermanently stops this server with a fatal error and keeps it from restarting. forbidStart must set the field of
+// the join state that blocks startup, either Diverged or Successor.
+func (c *Cluster) stopPermanently(reason error, forbidStart func(*JoinState)) {
 	if err := c.joinState.update(forbidStart); err != nil {
 		c.log.Error("failed to mark this server as unsafe to restart", "error", err)
 	}

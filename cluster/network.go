@@ -59,7 +59,7 @@ func (c *Cluster) newNetwork() *network {
 		link:        config,
 		log:         c.log,
 		notifier:    &notifier{},
-		process:     rand.Text(),
+		processID:   rand.Text(),
 		onDuplicate: c.fatal.Set,
 		onRefused:   c.replaceExitedLeader,
 		handlerFor:  func(s *link.Session) http.Handler { return c.whenStarted(c.peerHandler(s)) },

@@ -35,7 +35,7 @@ var errDuplicate error = message.Errorf(
 func (m *mesh) withDuplicateCheck(peer trust.Peer, checked <-chan struct{}, next http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	handleProcess := link.Handle(func(context.Context, struct{}) (string, error) {
-		return m.process, nil
+		return m.processID, nil
 	})
 	mux.Handle(pathProcess, http.MaxBytesHandler(handleProcess, nodeapi.MaxQuestionBytes))
 
@@ -62,7 +62,7 @@ func (m *mesh) withDuplicateCheck(peer trust.Peer, checked <-chan struct{}, next
 //
 // A peer that doesn't answer is never considered a duplicate.
 func (m *mesh) isDuplicate(ctx context.Context, s *link.Session, candidate *peerConn) bool {
-	newProcess, err := m.processOf(ctx, candidate)
+	newProcess, err := m.fetchProcessID(ctx, candidate)
 	if err != nil {
 		return false
 	}
@@ -72,13 +72,13 @@ func (m *mesh) isDuplicate(ctx context.Context, s *link.Session, candidate *peer
 	}
 
 	m.mu.Lock()
-	sameProcess := older.process == newProcess
+	sameProcess := older.processID == newProcess
 	m.mu.Unlock()
 	if sameProcess {
 		return false
 	}
 
-	olderProcess, err := m.processOf(ctx, older)
+	olderProcess, err := m.fetchProcessID(ctx, older)
 	return err == nil && olderProcess != newProcess
 }
 
@@ -88,7 +88,7 @@ func (m *mesh) isAnswering(ctx context.Context, node string) bool {
 	if conn == nil {
 		return false
 	}
-	_, err := m.processOf(ctx, conn)
+	_, err := m.fetchProcessID(ctx, conn)
 	return err == nil
 }
 
@@ -100,8 +100,8 @@ func (m *mesh) refuseDuplicate(ctx context.Context, s *link.Session) {
 	s.Close()                                                      //nolint:errcheck // as above
 }
 
-// processOf asks a peer for its process ID, and stores it in conn.
-func (m *mesh) processOf(ctx context.Context, conn *peerConn) (process string, err error) {
+// fetchProcessID asks a peer for its process ID, and stores it in conn.
+func (m *mesh) fetchProcessID(ctx context.Context, conn *peerConn) (process string, err error) {
 	if err := link.CallNode(ctx, conn.client, pathProcess, struct{}{}, &process); err != nil {
 		return "", err
 	}
@@ -111,6 +111,6 @@ func (m *mesh) processOf(ctx context.Context, conn *peerConn) (process string, e
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	conn.process = process
+	conn.processID = process
 	return process, nil
 }

@@ -25,9 +25,9 @@ type mesh struct {
 	// notifier fires when a session starts or ends, or when the leader may have changed.
 	notifier *notifier
 
-	// process is a random ID for this process. If two processes have the same node identity but different IDs, one
+	// processID is a random ID for this process. If two processes have the same node identity but different IDs, one
 	// of them is running on a clone of the other's disk.
-	process string
+	processID string
 
 	// onDuplicate is called if another process with this node's identity connected first.
 	onDuplicate func(error)
@@ -54,8 +54,8 @@ type peerConn struct {
 	since  time.Time         // when the session started
 	end    func()            // closes the session
 
-	// process is the peer's process ID, or empty if it isn't known yet. It's guarded by mesh.mu.
-	process string
+	// processID is the peer's process ID, or empty if it isn't known yet. It's guarded by mesh.mu.
+	processID string
 }
 
 // add registers a session with a node until remove is called.

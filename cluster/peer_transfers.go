@@ -13,8 +13,8 @@ import (
 // A transfer outlives the session, or connection, that it started on, and resumes on the next one.
 type peerTransfers struct {
 	*link.Transfers
-	peer    trust.Peer
-	process string // the random ID of the peer's berthd process, which changes when it restarts
+	peer      trust.Peer
+	processID string // the random ID of the peer's berthd process, which changes when it restarts
 }
 
 // transfersFor returns the transfers that a new session should resume. If the peer has restarted or changed its role,
@@ -24,8 +24,8 @@ func (m *mesh) transfersFor(peer trust.Peer, conn *peerConn, handler http.Handle
 	defer m.mu.Unlock()
 
 	if existing := m.transfers[peer.Node]; existing != nil {
-		// conn.process is empty if the session broke before the peer sent its ID. Assume that it hasn't restarted.
-		sameProcess := existing.process == conn.process || conn.process == ""
+		// conn.processID is empty if the session broke before the peer sent its ID. Assume that it hasn't restarted.
+		sameProcess := existing.processID == conn.processID || conn.processID == ""
 		if existing.peer == peer && sameProcess {
 			return existing.Transfers
 		}
@@ -40,7 +40,7 @@ func (m *mesh) transfersFor(peer trust.Peer, conn *peerConn, handler http.Handle
 	if m.transfers == nil {
 		m.transfers = map[string]*peerTransfers{}
 	}
-	m.transfers[peer.Node] = &peerTransfers{Transfers: t, peer: peer, process: conn.process}
+	m.transfers[peer.Node] = &peerTransfers{Transfers: t, peer: peer, processID: conn.processID}
 	return t
 }
 

@@ -178,7 +178,7 @@ func (c *Cluster) stopReplaced(peer trust.Peer, group model.RaftGroup) error {
 	}
 
 	err := errors.New(next.Reason)
-	c.stopForGood(err, func(js *JoinState) { js.Successor = next })
+	c.stopPermanently(err, func(js *JoinState) { js.Successor = next })
 	return err
 }
 

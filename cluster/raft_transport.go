@@ -26,9 +26,9 @@ const (
 // makes the connections.
 func (c *Cluster) newRaftTransport() raft.Transport {
 	t := limitedTransport{
-		checkDisk: c.checkDisk,
-		pipeline:  c.cfg.Timers.TransportTimeout,
-		transfer:  c.cfg.Timers.Election,
+		checkDisk:       c.checkDisk,
+		pipelineTimeout: c.cfg.Timers.TransportTimeout,
+		transferTimeout: c.cfg.Timers.Election,
 	}
 
 	switch {
@@ -67,9 +67,9 @@ type fullTransport interface {
 // Otherwise Raft would keep up the heartbeats, and the cluster would accept no entries until the disk recovered.
 type limitedTransport struct {
 	fullTransport
-	checkDisk func() error  // returns an error while the disk hangs
-	pipeline  time.Duration // timeout for a pipelined entry
-	transfer  time.Duration // timeout for a request to take over leadership
+	checkDisk       func() error  // returns an error while the disk hangs
+	pipelineTimeout time.Duration // timeout for a pipelined entry
+	transferTimeout time.Duration // timeout for a request to take over leadership
 }
 
 // AppendEntries sends entries or a heartbeat to a follower.
@@ -119,7 +119,7 @@ func (t limitedTransport) TimeoutNow(
 	select {
 	case err := <-answered:
 		return err
-	case <-time.After(t.transfer):
+	case <-time.After(t.transferTimeout):
 		return errors.New("timed out waiting for server")
 	}
 }
@@ -143,7 +143,7 @@ func (p limitedPipeline) AppendEntries(
 		return nil, err
 	}
 
-	timer := time.AfterFunc(p.limits.pipeline, func() {
+	timer := time.AfterFunc(p.limits.pipelineTimeout, func() {
 		_ = p.Close() // only needed to unblock the call below
 	})
 	defer timer.Stop()

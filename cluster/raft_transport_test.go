@@ -29,7 +29,7 @@ func (s stuckPipeline) Close() error {
 func TestStuckPipelineIsGivenUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		timeout, began := Config{RaftMultiplier: 5}.withDefaults().Timers.TransportTimeout, time.Now()
-		p := limitedPipeline{stuckPipeline{closed: make(chan struct{})}, limitedTransport{pipeline: timeout, checkDisk: func() error { return nil }}}
+		p := limitedPipeline{stuckPipeline{closed: make(chan struct{})}, limitedTransport{pipelineTimeout: timeout, checkDisk: func() error { return nil }}}
 		if _, err := p.AppendEntries(nil, nil); !errors.Is(err, raft.ErrPipelineShutdown) || time.Since(began) != 10*time.Second {
 			t.Errorf("%v after %s", err, time.Since(began))
 		}
@@ -57,7 +57,7 @@ func TestUnansweredTransferEnds(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer transport.Close()
-	err = limitedTransport{fullTransport: transport, transfer: time.Millisecond}.TimeoutNow("node-2",
+	err = limitedTransport{fullTransport: transport, transferTimeout: time.Millisecond}.TimeoutNow("node-2",
 		address, &raft.TimeoutNowRequest{}, &raft.TimeoutNowResponse{})
 	if err == nil {
 		t.Error("a server that never answered took over leadership")

@@ -58,7 +58,7 @@ func (w *roleWatcher) run(ctx context.Context, fatal *fatalError) {
 		pause = min(2*pause, maxRolePause)
 
 		for _, address := range servers {
-			files, err := w.ask(ctx, address)
+			files, err := w.fetchRole(ctx, address)
 			if files != nil {
 				fatal.Set(&roleChange{files})
 				return
@@ -86,8 +86,9 @@ func (w *roleWatcher) serversToAsk() (addresses []string) {
 	return addresses
 }
 
-// ask requests this node's role from a server. It returns the files for the new role, or nil if the role is unchanged.
-func (w *roleWatcher) ask(ctx context.Context, server string) (*nodeFiles, error) {
+// fetchRole requests this node's role from a server. It returns the files for the new role, or nil if the role is
+// unchanged.
+func (w *roleWatcher) fetchRole(ctx context.Context, server string) (*nodeFiles, error) {
 	own := w.mesh.link.Identity()
 	current := w.joinState.get()
 

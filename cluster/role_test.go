@@ -226,7 +226,7 @@ func TestOtherRaftGroupDemotesNobody(t *testing.T) {
 			}
 			var files *nodeFiles
 			eventually(t, "an answer", func() bool {
-				files, err = w.ask(t.Context(), c.Address())
+				files, err = w.fetchRole(t.Context(), c.Address())
 				return err == nil || strings.Contains(err.Error(), "berthd rejoin")
 			})
 			if (files != nil) != demoted {

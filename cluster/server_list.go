@@ -25,9 +25,9 @@ func (c *Cluster) otherServers() map[string]string {
 	return servers
 }
 
-// listServers is like otherServers, but also saves the addresses in cluster.json. That copy is for when the usual
-// sources fail: Rejoin may find the log corrupt, and a server that starts without a leader has no current state.
-func (c *Cluster) listServers() map[string]string {
+// listAndSaveServers is like otherServers, but also saves the addresses in cluster.json. That copy is for when the
+// usual sources fail: Rejoin may find the log corrupt, and a server that starts without a leader has no current state.
+func (c *Cluster) listAndSaveServers() map[string]string {
 	servers := c.otherServers()
 	ready := c.isReady()
 	cluster := c.View().Cluster()
