@@ -10,8 +10,9 @@ import (
 // timestamps log entries, so it decides when a daily budget rolls over.
 const MaxClockSkew = time.Second
 
-// FindBetterLeader returns the voter with the median clock, if the leader's clock is more than MaxClockSkew away
-// from it and that voter can take over.
+// FindBetterLeader returns the voter that should take over from a leader whose clock is wrong. That's the voter with
+// the median clock. found is false if the leader's clock is within MaxClockSkew of the median, or if that voter isn't
+// fit to lead.
 func FindBetterLeader(all []Server) (better Server, found bool) {
 	var voters []Server
 	for _, s := range all {
@@ -26,10 +27,11 @@ func FindBetterLeader(all []Server) (better Server, found bool) {
 
 	slices.SortStableFunc(voters, func(a, b Server) int { return cmp.Compare(a.ClockOffset, b.ClockOffset) })
 	median := voters[len(voters)/2]
-	skewed := median.ClockOffset.Abs() > MaxClockSkew
+	skewed := median.ClockOffset.Abs() > MaxClockSkew // offsets are relative to the leader's clock
 
 	// An unhealthy voter may need minutes to catch up, and Raft accepts no entries during a leadership transfer.
-	// A voter that's becoming a worker would only hand leadership back, so the current leader removes it first.
+	// A voter that's leaving to become a worker would only hand leadership back, so the current leader removes that
+	// voter first.
 	canLead := median.HealthyFor > 0 && !median.IsLeaving
 	return median, skewed && canLead
 }

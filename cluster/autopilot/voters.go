@@ -1,5 +1,9 @@
 // Package autopilot decides which servers vote and whether the leader should be replaced. It only makes decisions; the
 // leader gathers the inputs and changes the Raft configuration.
+//
+// There are two lists of servers. A server is "in the cluster" if the replicated state lists it, and "in Raft" if the
+// Raft configuration does. Autopilot makes the second list follow the first. A worker is a node that takes no part in
+// Raft.
 package autopilot
 
 import (
@@ -43,7 +47,7 @@ type Server struct {
 	ClockOffset time.Duration
 	// MissingEntries is how many log entries the server is behind the leader.
 	MissingEntries uint64
-	// DivergedAt is the log index at which the server stopped because its state was wrong, or zero if it hasn't.
+	// DivergedAt is the log index at which the server found its state to be wrong and stopped, or zero if it hasn't.
 	DivergedAt uint64
 }
 
@@ -124,8 +128,9 @@ func canRemove(all []Server, s *Server) bool {
 	return !s.IsVoter || hasQuorumWithout(all, s.ID)
 }
 
-// removeOrReplace returns the next step for a server that's leaving. A working voter stays until its successor has
-// been promoted, so that fault tolerance never drops. ranked must be sorted by compareRank.
+// removeOrReplace returns the next step for a server that's leaving, or no change if it has to wait. A working voter
+// stays until its successor has been promoted, so that fault tolerance never drops. ranked must be sorted by
+// compareRank.
 func removeOrReplace(ranked []Server, s *Server, stabilizationTime time.Duration) Change {
 	i := slices.IndexFunc(ranked, mayVoteSoon)
 	workingVoter := s.IsVoter && s.isInCluster() && s.SilentFor <= 0
@@ -146,8 +151,8 @@ func mayVoteSoon(s Server) bool {
 }
 
 // uniqueAddress returns the address to use for s in the Raft configuration. Raft rejects duplicates, but servers can
-// swap addresses or take over that of a lost server. So while another server holds the address in the configuration,
-// it's prefixed with the ID of s.
+// swap addresses or take over the address of a lost server. So while the configuration lists another server at the
+// same address, the result has the form "ID@host:port".
 func uniqueAddress(all []Server, s *Server) string {
 	for _, other := range all {
 		if other.ID != s.ID && other.RaftAddress == s.Address {
