@@ -132,13 +132,14 @@ func canRemove(all []Server, s *Server) bool {
 // stays until its successor has been promoted, so that fault tolerance never drops. ranked must be sorted by
 // compareRank.
 func removeOrReplace(ranked []Server, s *Server, stabilizationTime time.Duration) Change {
-	i := slices.IndexFunc(ranked, mayVoteSoon)
+	successorIndex := slices.IndexFunc(ranked, mayVoteSoon)
 	workingVoter := s.IsVoter && s.isInCluster() && s.SilentFor <= 0
-	if i < 0 || !workingVoter || countVoters(ranked)%2 == 0 {
+	hasSpareVoter := countVoters(ranked)%2 == 0 // as is the case once a successor has been promoted
+	if successorIndex < 0 || !workingVoter || hasSpareVoter {
 		return Change{Remove, s.ID, s.RaftAddress}
 	}
 
-	successor := ranked[i]
+	successor := ranked[successorIndex]
 	if successor.isInRaft() && successor.HealthyFor >= stabilizationTime {
 		return Change{Promote, successor.ID, successor.RaftAddress}
 	}
@@ -261,13 +262,13 @@ func chooseVoters(ranked []Server, stabilizationTime time.Duration) map[string]b
 		}
 	}
 
-	n := min(len(candidates), MaxVoters)
-	if n%2 == 0 && n > 0 {
-		n--
+	count := min(len(candidates), MaxVoters)
+	if count%2 == 0 && count > 0 {
+		count-- // an even number of voters tolerates no more failures than the odd number below it
 	}
 
 	chosen := map[string]bool{}
-	for _, id := range candidates[:n] {
+	for _, id := range candidates[:count] {
 		chosen[id] = true
 	}
 	return chosen
