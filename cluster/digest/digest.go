@@ -29,8 +29,8 @@ const (
 	timeDivisor = 64 // at most 1/64 of the time is spent computing digests
 )
 
-// Digester computes one server's digests, one after the first log entry in each interval. Intervals go by the
-// entries' timestamps, so all servers choose the same entries.
+// Digester computes one server's digests. It divides time into intervals, and computes a digest after the first log
+// entry in each. The intervals are based on the entries' timestamps, so all servers choose the same entries.
 //
 // If computing a digest is slow, the interval doubles as often as needed. Longer intervals are multiples of shorter
 // ones, so slow and fast servers still have some digests in common.
@@ -45,8 +45,8 @@ type Digester struct {
 
 	mu       sync.Mutex
 	interval time.Duration // minInterval times a power of two
-	busy     bool
-	digests  []Digest // oldest first
+	busy     bool          // a digest is being computed
+	digests  []Digest      // oldest first
 }
 
 // NewDigester returns a Digester that starts out disabled, because a single server has nothing to compare with.
@@ -156,8 +156,8 @@ type Difference struct {
 	Servers []string
 }
 
-// FindDifference compares the servers' digests, which are keyed by server ID. servers is the total number of servers
-// in the cluster. If there are several differences, it prefers one with a majority, and then the newest.
+// FindDifference compares the servers' digests, which are keyed by server ID. serverCount is the total number of
+// servers in the cluster. If there are several differences, it prefers one with a majority, and then the newest.
 func FindDifference(digests map[string][]Digest, servers int) (found Difference) {
 	sums := map[uint64]map[string][]string{} // server IDs, keyed by log index and then by checksum
 	for _, id := range slices.Sorted(maps.Keys(digests)) {
@@ -171,7 +171,7 @@ func FindDifference(digests map[string][]Digest, servers int) (found Difference)
 
 	for index, idsBySum := range sums {
 		if len(idsBySum) == 1 {
-			continue
+			continue // the servers agree
 		}
 
 		d := Difference{Index: index}
