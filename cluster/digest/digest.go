@@ -73,13 +73,15 @@ func (d *Digester) IsDue(entryTime time.Time) bool {
 		return false
 	}
 
-	before := d.lastEntry
-	now := entryTime.UnixNano()
-	d.lastEntry = now
+	previous := d.lastEntry
+	current := entryTime.UnixNano()
+	d.lastEntry = current
 
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return !d.busy && before/int64(d.interval) != now/int64(d.interval)
+
+	startsInterval := previous/int64(d.interval) != current/int64(d.interval)
+	return !d.busy && startsInterval
 }
 
 // Start computes a digest of the current state in the background.
@@ -158,7 +160,7 @@ type Difference struct {
 
 // FindDifference compares the servers' digests, which are keyed by server ID. serverCount is the total number of
 // servers in the cluster. If there are several differences, it prefers one with a majority, and then the newest.
-func FindDifference(digests map[string][]Digest, servers int) (found Difference) {
+func FindDifference(digests map[string][]Digest, serverCount int) (found Difference) {
 	sums := map[uint64]map[string][]string{} // server IDs, keyed by log index and then by checksum
 	for _, id := range slices.Sorted(maps.Keys(digests)) {
 		for _, d := range digests[id] {
@@ -176,7 +178,7 @@ func FindDifference(digests map[string][]Digest, servers int) (found Difference)
 
 		d := Difference{Index: index}
 		for sum, ids := range idsBySum {
-			if 2*len(ids) > servers {
+			if 2*len(ids) > serverCount {
 				d.Majority = sum
 			} else {
 				d.Servers = append(d.Servers, ids...)
