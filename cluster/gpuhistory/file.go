@@ -22,7 +22,8 @@ import (
 const FileName = "gpu-history"
 
 const (
-	// minGrowth is how many bytes may be appended to a small file before Save rewrites the file.
+	// minGrowth is the smallest appendBudget after a rewrite, in bytes. It keeps a small file from being rewritten
+	// too often.
 	minGrowth = 1 << 20
 	// maxLine exceeds the length of any record, so a longer line must be corrupt.
 	maxLine = 1 << 20
@@ -43,7 +44,7 @@ func Open(dir string, log *slog.Logger) *Store {
 	s := New()
 	s.file = &file{path: filepath.Join(dir, FileName), appendBudget: -1}
 
-	// Clean up after a crash during Save. Errors are ignored, because the next start tries again.
+	// Remove temporary files left by a crash during Save. Errors are ignored, because the next start tries again.
 	leftovers, _ := filepath.Glob(s.file.path + ".new-*")
 	for _, path := range leftovers {
 		_ = os.Remove(path)
@@ -114,7 +115,7 @@ func writeRecords(to io.Writer, records []record) (size int, err error) {
 }
 
 // Save appends the unsaved changes to the file. It rewrites the whole file instead after startup, after an error, and
-// once the file has doubled in size. That bounds the file's size, and never appends to a half-written line.
+// once the file has doubled in size. Rewriting bounds the file's size, and avoids appending to a half-written line.
 func (s *Store) Save() (err error) {
 	f := s.file
 	f.mu.Lock()
@@ -140,6 +141,7 @@ func (s *Store) Save() (err error) {
 	return nil
 }
 
+// replace rewrites the file with records, and sets the budget so that appends can double its size.
 func (f *file) replace(records []record) error {
 	return durablefile.WriteFrom(f.path, func(w io.Writer) error {
 		size, err := writeRecords(w, records)

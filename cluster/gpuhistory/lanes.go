@@ -10,7 +10,7 @@ import (
 )
 
 // A lane is one GPU's row in the timeline, identified by its node and an index. A replacement GPU continues the old
-// GPU's lane, and a MIG slice shares its parent GPU's lane.
+// GPU's lane, and a MIG slice (a hardware partition of a GPU) shares its parent GPU's lane.
 
 // lanes maps lane indexes to a node's GPUs. It doesn't include MIG slices.
 type lanes map[int]*gpu.Device
@@ -24,7 +24,7 @@ func lanesOf(view state.View, node string) lanes {
 	var rest []*gpu.Device
 	devices := slices.Collect(view.NodeDevices(node))
 
-	// GPUs that are present get their index before missing ones do.
+	// Make two passes, so that GPUs that are present claim their index before missing ones do.
 	for _, missing := range []bool{false, true} {
 		for _, d := range devices {
 			if d.Parent != "" || d.Missing != missing || d.ReplacedBy != "" {
@@ -55,6 +55,7 @@ func (l lanes) indexOf(d *gpu.Device) (index int, ok bool) {
 		return 0, false
 	}
 
+	// A MIG slice is in its parent's lane, and a replaced GPU is in its replacement's.
 	uuid := cmp.Or(d.Parent, d.ReplacedBy, d.UUID)
 	for index, candidate := range l {
 		if candidate.UUID == uuid {
@@ -64,7 +65,7 @@ func (l lanes) indexOf(d *gpu.Device) (index int, ok bool) {
 	return 0, false
 }
 
-// portionOf returns a MIG slice's share of the memory of the GPU in lane index, in thousandths.
+// portionOf returns the size of a MIG slice, in thousandths of its parent GPU's memory. index is the parent's lane.
 func (l lanes) portionOf(slice *gpu.Device, index int) int {
 	totalMiB := max(1, l[index].MemoryMiB) // avoid dividing by zero
 	milli := gpu.MilliPerDevice * slice.MemoryMiB / totalMiB

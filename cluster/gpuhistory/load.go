@@ -8,8 +8,9 @@ import (
 	"berth/model/timeline"
 )
 
-// A GPU's load on a UTC day is stored as a list of cells, one per minute. Once the whole day is older than
-// fineRetention, it's downsampled to one cell per 15 minutes.
+// A GPU's load (its utilization) on a UTC day is stored as a list of cells, one per minute. Once the whole day is older
+// than fineRetention, it's downsampled to "coarse" cells, one per 15 minutes. The length of a day's list tells which
+// resolution it has.
 const (
 	minutesPerDay = 24 * 60
 	coarseMinutes = 15
@@ -24,8 +25,8 @@ type Load struct {
 	From     time.Time `json:"from"`
 	IsCoarse bool      `json:"thin,omitempty"` // each value covers 15 minutes instead of one
 	Percent  []byte    `json:"percent"`        // the mean, or timeline.UnknownLoad
-	Min      []byte    `json:"min,omitempty"`  // defaults to the mean, as does Max
-	Max      []byte    `json:"max,omitempty"`
+	Min      []byte    `json:"min,omitempty"`  // defaults to the mean
+	Max      []byte    `json:"max,omitempty"`  // defaults to the mean
 }
 
 // cell is the utilization over a span of time, in percent. It keeps the extremes too, because a mean hides bursts
@@ -36,6 +37,7 @@ var unknownCell = cellOf(timeline.UnknownLoad)
 
 func cellOf(percent byte) cell { return cell{percent, percent, percent} }
 
+// newLoad returns cells as a Load. They must be either one-minute cells or a whole day of coarse cells.
 func newLoad(lane laneKey, from time.Time, cells []cell) *Load {
 	l := &Load{Node: lane.node, GPU: lane.gpu, From: from, IsCoarse: len(cells) == coarseCells}
 	l.Percent, l.Min, l.Max = splitCells(cells)
@@ -54,7 +56,7 @@ func splitCells(cells []cell) (means, lows, highs []byte) {
 	return means, lows, highs
 }
 
-// minutes returns a cell for each minute.
+// minutes returns a cell for each minute that l covers. A coarse value is repeated for each of its minutes.
 func (l *Load) minutes() (cells []cell) {
 	width := 1
 	if l.IsCoarse {
@@ -127,7 +129,7 @@ func (s *Store) cellsOf(lane laneKey, day model.Day, coarse bool) []cell {
 	return s.loads[lane][day]
 }
 
-// downsample combines one-minute cells into 15-minute cells. first is the minute of the day that minutes[0] covers.
+// downsample combines one-minute cells into 15-minute cells. minutes[0] covers minute startMinute of the day.
 func downsample(minutes []cell, first int) []cell {
 	offset := first % coarseMinutes
 	summaries := make([]summary, ceilDiv(offset+len(minutes), coarseMinutes))
@@ -161,7 +163,7 @@ func (s *Store) pruneLoads(now time.Time) {
 	}
 }
 
-// loadOf returns a lane's load for each step of w, leaving out any unknown steps at the end.
+// loadOf returns a lane's load in the window w, as one cell per time step. It leaves out any unknown steps at the end.
 func (s *Store) loadOf(lane laneKey, w *window) []cell {
 	// All times here are in minutes since the Unix epoch.
 	first := w.from.Unix() / 60

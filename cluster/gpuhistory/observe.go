@@ -10,7 +10,8 @@ import (
 	"berth/state"
 )
 
-// Observe records the runs and outages in a view of the state. It ignores a view that's no newer than the last one.
+// Observe copies runs and outages into the history from view, a snapshot of the replicated state. A run is one
+// execution of an instance on a node. Observe ignores a view that's no newer than the last one.
 func (s *Store) Observe(view state.View, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -27,12 +28,14 @@ func (s *Store) Observe(view state.View, now time.Time) {
 		}
 	}
 
+	// Record the runs that have ended since the last view, unless they're too old to keep.
 	for run := range view.RunsWrittenSince(s.observed) {
 		if run.Times.Ended.After(now.Add(-Retention)) {
 			add(run)
 		}
 	}
 
+	// Record the active runs in every workspace.
 	for w := range view.Workspaces("") {
 		for run := range view.ActiveRuns(w.ID) {
 			add(run)
@@ -46,13 +49,13 @@ func (s *Store) Observe(view state.View, now time.Time) {
 	s.observedAt = epoch
 }
 
-// endForgottenRuns marks active runs as lost if they're no longer active in the state. That happens when an older
-// backup is restored, or when this server was down or partitioned for longer than the state keeps finished runs.
-// The end time is a guess.
+// endForgottenRuns marks runs as lost if they're active in the history but no longer in the state. That happens when
+// an older backup is restored, or when this server was down or partitioned for longer than the state keeps finished
+// runs. The real end time is unknown, so it uses now.
 func (s *Store) endForgottenRuns(view state.View, now time.Time) {
 	for id, r := range s.runs {
 		if !r.Until.IsZero() {
-			continue
+			continue // already ended
 		}
 		if run := view.Run(id); run == nil || !run.Phase.IsActive() {
 			ended := *r
@@ -104,7 +107,7 @@ func describeRun(view state.View, run *model.Run, lanes lanes) *Run {
 	}
 
 	slices.Sort(r.GPUs)
-	r.GPUs = slices.Compact(r.GPUs)
+	r.GPUs = slices.Compact(r.GPUs) // slices of the same GPU share a lane
 	r.addNames(view, run)
 	return r
 }

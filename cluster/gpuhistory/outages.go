@@ -14,8 +14,9 @@ import (
 	"berth/state/billing"
 )
 
-// An outage is a period in which a node or a GPU accepts no runs. The state only knows the current condition, so the
-// Store compares each view with the ongoing outages in Store.current. GPUs are identified by timeline row (lane).
+// An outage is a period in which a node or a GPU accepts no runs. The replicated state only knows the current
+// condition, so the Store finds where outages start and end by comparing each view of the state with the ongoing
+// outages in Store.current. An outage identifies its GPUs by lane, which is a GPU's row in the timeline.
 
 // observeOutages starts or updates the outages that the view shows, and ends all the others.
 func (s *Store) observeOutages(view state.View, lanes laneCache, now time.Time) {
@@ -32,7 +33,7 @@ func (s *Store) observeOutages(view state.View, lanes laneCache, now time.Time) 
 	}
 
 	for key, o := range ended {
-		// Prefer the time at which the node or GPU recovered to the time of the view.
+		// End the outage when the node or GPU recovered, if that's known, and otherwise at the time of the view.
 		end := view.At()
 		node := view.Node(key.node)
 		device := lanes.of(key.node)[key.gpu]
@@ -75,7 +76,7 @@ func outagesOf(view state.View, n *model.Node, lanes lanes) (all []Outage) {
 	return all
 }
 
-// outageOfNode returns the node's current outage. Its Kind is empty if the node accepts runs.
+// outageOfNode returns the node's current outage. Its Kind is noOutage if the node accepts runs.
 func outageOfNode(view state.View, n *model.Node) timeline.Outage {
 	switch {
 	case !n.Reachable:
@@ -113,7 +114,7 @@ func outageOfNode(view state.View, n *model.Node) timeline.Outage {
 	return timeline.Outage{}
 }
 
-// outageOfGPU returns the GPU's current outage. Its Kind is empty if the GPU or its MIG slices accept runs.
+// outageOfGPU returns the GPU's current outage. Its Kind is noOutage if the GPU or its MIG slices accept runs.
 func outageOfGPU(view state.View, d *gpu.Device) timeline.Outage {
 	problem := d.Problem()
 	// Waiting for a health check is routine.
@@ -144,6 +145,7 @@ func outageOfGPU(view state.View, d *gpu.Device) timeline.Outage {
 	return o
 }
 
+// isSliced reports whether d is partitioned into MIG slices.
 func isSliced(view state.View, d *gpu.Device) bool {
 	for other := range view.NodeDevices(d.Node) {
 		if other.Parent == d.UUID {

@@ -27,8 +27,9 @@ const (
 	maxIdleSpans  = 10_000
 )
 
-// Reader says what the caller of a query may see.
+// Reader describes the user who is reading a timeline, and supplies details that the history doesn't have.
 type Reader struct {
+	// CanSee reports whether the user may see the details of a workspace's runs and reservations.
 	CanSee func(workspaceID string) bool
 	// LatestEnd returns the time by which an active run will have ended, or the zero time if that's unknown.
 	LatestEnd func(*model.Run) time.Time
@@ -37,10 +38,10 @@ type Reader struct {
 // window is the period that a timeline covers.
 type window struct {
 	from, to, now time.Time
-	stepSeconds   int64
+	stepSeconds   int64 // the time that each load value covers; a multiple of 60
 }
 
-// newWindow returns the window for q, with defaults and limits applied. lanes is the number of lanes to show.
+// newWindow returns the window for q, with defaults and limits applied. laneCount is the number of lanes to show.
 func newWindow(q timeline.Query, now time.Time, lanes int) (*window, error) {
 	to, err := model.StoredTime("to", cmp.Or(q.To, now))
 	if err != nil {
@@ -97,7 +98,7 @@ type query struct {
 // Timeline answers a query from memory. q.Node and q.Instance must be IDs. An invalid period is an error with
 // CodeInvalid.
 func (s *Store) Timeline(view state.View, now time.Time, q timeline.Query, reader Reader) (*timeline.Timeline, error) {
-	s.Observe(view, now)
+	s.Observe(view, now) // bring the history up to date with view
 
 	b := &query{
 		Query:  q,
@@ -108,7 +109,8 @@ func (s *Store) Timeline(view state.View, now time.Time, q timeline.Query, reade
 		nodes:  map[string]*timeline.NodeLanes{},
 	}
 
-	// A query for one instance shows only the lanes of its runs, which addRuns adds below.
+	// Start with a lane for every GPU on the selected nodes. A query for one instance skips this, because it shows
+	// only the lanes of the instance's runs, which addRuns adds below.
 	laneCount := 0
 	if q.Instance == "" {
 		for n := range view.Nodes() {
@@ -173,13 +175,14 @@ func (b *query) addLanes(node, name, gpuType string, indexes []int) *timeline.No
 	return h
 }
 
+// findLane returns the position of a lane in the node's sorted list, or the position at which to insert it.
 func findLane(h *timeline.NodeLanes, index int) (at int, found bool) {
 	return slices.BinarySearchFunc(h.Lanes, index, func(l timeline.Lane, index int) int {
 		return cmp.Compare(l.Index, index)
 	})
 }
 
-// onLanes returns those of indexes that are among the node's lanes in the timeline. h may be nil.
+// onLanes filters indexes down to the lanes that the timeline shows for a node. It returns nil if nodeLanes is nil.
 func onLanes(h *timeline.NodeLanes, indexes []int) (shown []int) {
 	if h == nil {
 		return nil
@@ -216,6 +219,7 @@ func (b *query) completeLanes(h *timeline.NodeLanes) {
 	}
 }
 
+// addOutages adds the outages that overlap the window to the lanes already in the timeline.
 func (b *query) addOutages() {
 	all := b.store.allOutages()
 	slices.SortFunc(all, func(x, y Outage) int {
@@ -238,6 +242,8 @@ func (b *query) addOutages() {
 	}
 }
 
+// addReservations adds reservations to the lanes already in the timeline. It says who a reservation is for only if the
+// reader can see its workspace.
 func (b *query) addReservations() {
 	for r := range state.Reservations(b.view) {
 		for _, part := range r.Nodes {

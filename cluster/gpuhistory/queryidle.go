@@ -11,8 +11,8 @@ import (
 )
 
 // An idle span is a period in which a run paid for GPUs without using them. The spans come from this server's
-// samples, while the run's total idle cost comes from the ledger. Costs are in micro-USD, and a span with a zero Until
-// is still going on.
+// samples, while the run's total idle cost comes from the billing ledger. Costs are in micro-USD. A run or span with a
+// zero Until is still in progress.
 
 // withIdleSpans returns a copy of a run with its current cost and the priced idle spans that overlap the window.
 func (b *query) withIdleSpans(stored *Run) *Run {
@@ -28,6 +28,7 @@ func (b *query) withIdleSpans(stored *Run) *Run {
 		toleranceMS := int64(len(r.Idle)) * maxClockError.Milliseconds()
 		spreadDifference(r.Idle, r.IdleCost-sum, model.Cost(r.Rate, toleranceMS))
 	} else if run := b.view.Run(r.Run); run != nil {
+		// The run is active, so get its cost so far from the replicated state.
 		metered := b.view.WithMeter(run, b.now)
 		r.Cost = metered.Cost
 		r.IdleCost = max(sum, model.Cost(r.Rate, metered.Unused.IdleMS))
@@ -45,11 +46,11 @@ func (b *query) idleSpansOf(r *Run) (spans []timeline.IdleSpan) {
 	latest := b.store.samples[r.Node]
 	end := cmp.Or(r.Until, b.now)
 	for _, idle := range b.store.idle[r.Run] {
-		until := earlier(idle.Until, end)
-		shownUntil := until
+		until := earlier(idle.Until, end) // the time up to which the span is priced
+		shownUntil := until               // the same, but zero if the span is in progress
 		idleNow := r.Until.IsZero() && latest.isFresh(b.now) && latest.idle[runLane{r.Run, idle.GPU}]
 		if idleNow && idle.Until.After(latest.at.Add(-maxClockError)) {
-			// The span is still going on.
+			// The GPU is idle now, and this span reaches the latest sample, so it's still in progress.
 			until = b.now
 			shownUntil = time.Time{}
 		}
@@ -57,6 +58,7 @@ func (b *query) idleSpansOf(r *Run) (spans []timeline.IdleSpan) {
 			continue
 		}
 
+		// Start a new span, unless this GPU was idle for the same period as the previous one.
 		last := len(spans) - 1
 		matchesLast := last >= 0 && isSameTime(spans[last].From, idle.From) && isSameTime(spans[last].Until, shownUntil)
 		if !matchesLast {
@@ -64,7 +66,7 @@ func (b *query) idleSpansOf(r *Run) (spans []timeline.IdleSpan) {
 		}
 
 		span := &spans[len(spans)-1]
-		rate := r.Rate / int64(len(r.GPUs))
+		rate := r.Rate / int64(len(r.GPUs)) // this GPU's share
 		span.GPUs = append(span.GPUs, idle.GPU)
 		slices.Sort(span.GPUs)
 		span.Rate += rate

@@ -27,6 +27,7 @@ func (b *query) addRuns() (omitted int) {
 	})
 
 	periodOf := func(r *Run) (from, until time.Time) { return closePeriod(r.From, r.Until) }
+	// The zero time means that no run is dropped because of its age.
 	runs := keepLongest(b.joinShortRuns(selected), maxRuns, time.Time{}, periodOf)
 	limitIdleSpans(runs)
 
@@ -76,7 +77,7 @@ func limitIdleSpans(runs []*Run) {
 	}
 }
 
-// closePeriod treats a period with no end as lasting for Retention, so that keepLongest prefers it.
+// closePeriod gives an ongoing period (one with a zero until) a length of Retention, so that keepLongest prefers it.
 func closePeriod(from, until time.Time) (start, end time.Time) {
 	return from, cmp.Or(until, from.Add(Retention))
 }
@@ -98,6 +99,7 @@ func (b *query) joinShortRuns(runs []*Run) (joined []*Run) {
 			continue
 		}
 
+		// Later runs can't merge with earlier ones across r.
 		for _, index := range r.GPUs {
 			delete(open, laneKey{r.Node, index})
 		}
@@ -112,7 +114,7 @@ func (b *query) joinShortRuns(runs []*Run) (joined []*Run) {
 
 // isSameWork reports whether two runs are similar enough to draw as one bar.
 func isSameWork(a, b *Run) bool {
-	if a.Array == "" && a.Name != b.Name { // only an array's tasks may differ in name
+	if a.Array == "" && a.Name != b.Name { // only the tasks of a job array may differ in name
 		return false
 	}
 
@@ -158,7 +160,7 @@ func (b *query) redact(r timeline.LaneRun) timeline.LaneRun {
 		}
 	}
 
-	// An array's tasks exist for as long as the array does.
+	// A job array's tasks exist for as long as the array does, so look up the array for a task.
 	instanceID := cmp.Or(r.ArrayID, r.Instance)
 	if b.view.Instance(instanceID) == nil {
 		r.Instance = ""

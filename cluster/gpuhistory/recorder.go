@@ -23,13 +23,16 @@ const (
 // Cluster is the part of a server that a Recorder needs.
 type Cluster interface {
 	View() state.View
-	// Node returns the agent of a node.
+	// Node returns a client for the agent on a node.
 	Node(id string) (model.NodeService, error)
 	// GPUHistoryOf returns the result of Store.Export on another server.
 	GPUHistoryOf(ctx context.Context, server string, day model.Day) (json.RawMessage, error)
 }
 
-// Recorder fills a server's Store. All fields are required, and the Store must come from Open.
+// Recorder keeps a server's Store up to date. It follows the replicated state for runs and outages, polls the nodes
+// for GPU samples, copies missed history from the other servers, and saves the result to disk.
+//
+// All fields are required, and the Store must come from Open.
 type Recorder struct {
 	Store   *Store
 	Cluster Cluster
@@ -69,6 +72,7 @@ func repeat(ctx context.Context, pause time.Duration, step func()) {
 	}
 }
 
+// observeState records runs and outages whenever the state changes, until ctx is done.
 func (r *Recorder) observeState(ctx context.Context) {
 	repeat(ctx, observePause, func() {
 		view := r.Cluster.View()
@@ -155,6 +159,7 @@ func (r *Recorder) copyFromServers(ctx context.Context) {
 				continue
 			}
 
+			// Overlap the previous copy by a minute, but don't go back further than Retention.
 			from := later(copied[n.ID].Add(-time.Minute), now.Add(-Retention))
 			if err := r.copyDays(ctx, n.ID, from, now); err != nil {
 				r.Log.Debug("failed to fetch GPU history from peer", "server", n.Name, "error", err)

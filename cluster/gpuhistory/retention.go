@@ -35,7 +35,7 @@ func (s *Store) prune(now time.Time) {
 		s.runs[r.Run] = r
 	}
 
-	// An idle span is only shown as part of its run, so it goes when the run does.
+	// An idle span is only shown as part of its run, so it's deleted along with the run.
 	idle := concatValues(s.idle)
 	idle = slices.DeleteFunc(idle, func(i Idle) bool { return s.runs[i.Run] == nil })
 	clear(s.idle)
@@ -58,8 +58,8 @@ func concatValues[K comparable, V any](m map[K][]V) []V {
 	return slices.Concat(lists...)
 }
 
-// keepLongest drops the items that ended before oldest, and then the shortest ones until at most limit remain. It
-// modifies items in place and preserves their order.
+// keepLongest drops the items that ended before cutoff, and then the shortest ones until at most limit remain. period
+// returns an item's start and end. keepLongest modifies items in place and preserves their order.
 func keepLongest[T any](items []T, limit int, oldest time.Time, period func(T) (from, until time.Time)) []T {
 	items = slices.DeleteFunc(items, func(x T) bool {
 		_, until := period(x)

@@ -9,8 +9,9 @@ import (
 	"berth/state"
 )
 
-// A lane is one GPU's row in the timeline, identified by its node and an index. Each minute's samples are combined
-// into a single load value for the lane, called a cell.
+// The Recorder polls each node for the utilization of its GPUs, and this file turns the answers into history. A lane is
+// one GPU's row in the timeline, identified by its node and an index. Each minute's samples are combined into a single
+// load value for the lane, called a cell.
 
 // sampleInterval is how often each node is sampled.
 const sampleInterval = 10 * time.Second
@@ -27,6 +28,7 @@ type sample struct {
 	idle    map[runLane]bool // the GPUs that are idle now
 }
 
+// runLane identifies one of a run's GPUs, by run ID and lane index.
 type runLane struct {
 	run string
 	gpu int
@@ -55,7 +57,7 @@ func (s *Store) AddSamples(view state.View, node string, samples []gpu.Sample, n
 			continue
 		}
 
-		if d.Parent == "" {
+		if d.Parent == "" { // not a MIG slice
 			whole[index] = utilization
 		} else {
 			sliced[index] += utilization * float64(lanes.portionOf(d, index)) / gpu.MilliPerDevice
@@ -68,7 +70,7 @@ func (s *Store) AddSamples(view state.View, node string, samples []gpu.Sample, n
 		}
 	}
 
-	// If a GPU reports both, its own figure wins over the sum of its slices.
+	// If a GPU reports its own utilization, that overwrites the sum of its slices.
 	for index, utilization := range sliced {
 		next.percent[index] = toPercent(utilization)
 	}
@@ -99,10 +101,11 @@ func (s *Store) addSample(node string, next *sample) {
 	day := model.DayOf(next.at)
 	minuteOfDay := int(minute.Sub(day.Start()) / time.Minute)
 	for index, percent := range next.percent {
-		cells := s.cellsOf(laneKey{node, index}, day, false)
+		cells := s.cellsOf(laneKey{node, index}, day, false) // create a new day with one-minute cells
 		cell := &cells[minuteOfDay*len(cells)/minutesPerDay]
 		if next.minute[index] == nil {
-			// The cell may already hold a load from before a restart. Weight it by the samples it stands for.
+			// The cell may already hold a load from before a restart. Weight that load by the number of samples that
+			// fit in the minute so far.
 			earlierSamples := 1 + int64(next.at.Sub(minute)/sampleInterval)
 			next.minute[index] = &summary{}
 			next.minute[index].add(*cell, earlierSamples)

@@ -1,5 +1,8 @@
 // Package gpuhistory records who used which GPU and when, along with utilization, idle time and outages. Each server
 // keeps its own copy in memory and on disk. The history is informational and isn't part of the replicated state.
+//
+// The history is shown as a timeline with one row, called a lane, for each GPU. A GPU is identified by its node and its
+// lane index, and its utilization is called its load.
 package gpuhistory
 
 import (
@@ -19,7 +22,8 @@ import (
 // Retention is how long history is kept.
 const Retention = 35 * 24 * time.Hour
 
-// Run is a run that used GPUs. The LaneRun fields that depend on the query or the caller are left empty.
+// Run is one execution of an instance that used GPUs. The LaneRun fields that depend on the query or the caller are
+// left empty.
 type Run struct {
 	timeline.LaneRun
 	Node     string `json:"node"`
@@ -60,7 +64,8 @@ func (o *Outage) key() outageKey {
 	return outageKey{o.Node, o.Kind, allGPUs}
 }
 
-// record is a line of the file, and the unit in which servers copy history. Exactly one field is set.
+// record is one item of history. It's stored as a line of the file, and servers copy history as lists of records.
+// Exactly one field is set.
 type record struct {
 	Run    *Run    `json:"run,omitempty"`
 	Idle   *Idle   `json:"idle,omitempty"`
@@ -81,8 +86,8 @@ type Store struct {
 	current    map[outageKey]Outage             // ongoing outages
 	loads      map[laneKey]map[model.Day][]cell // each GPU's utilization, day by day
 	samples    map[string]*sample               // the latest sample, keyed by node ID
-	observed   state.View                       // the latest view that Observe has read
-	observedAt gpu.Epoch                        // the epoch of that view
+	observed   state.View                       // the latest view of the replicated state that Observe has read
+	observedAt gpu.Epoch                        // the position of that view, to recognize older ones
 	unsaved    []record                         // changes not yet written to the file
 }
 
@@ -108,7 +113,7 @@ func (s *Store) AddIdle(i Idle) { s.addAll(record{Idle: &i}) }
 // AddOutage adds an outage that has ended.
 func (s *Store) AddOutage(o Outage) { s.addAll(record{Outage: &o}) }
 
-// AddLoad fills in unknown load. Known values don't change.
+// AddLoad records load for the minutes that have none yet. It never overwrites a known value.
 func (s *Store) AddLoad(l Load) { s.addAll(record{Load: &l}) }
 
 func (s *Store) addAll(records ...record) {
@@ -144,7 +149,8 @@ func (s *Store) merge(r record) bool {
 }
 
 // mergeRun stores a run. The state forgets a deleted instance's name and a destroyed MIG slice's GPU, so those fields
-// are carried over from the stored version of the run.
+// are carried over from the stored version of the run. Like the other merge methods, it reports whether the history
+// changed.
 func (s *Store) mergeRun(r *Run) bool {
 	old := s.runs[r.Run]
 	if old != nil {
@@ -213,6 +219,7 @@ const shortestDowntime = time.Minute
 func (s *Store) mergeOutage(o Outage) bool {
 	key := o.key()
 	current, hasCurrent := s.current[key]
+	// An ongoing outage replaces the previous version of itself.
 	if o.Until.IsZero() {
 		s.current[key] = o
 		return !reflect.DeepEqual(o, current)
@@ -223,6 +230,7 @@ func (s *Store) mergeOutage(o Outage) bool {
 		delete(s.current, key)
 	}
 
+	// Discard an outage that's too short to keep.
 	briefDowntime := o.Kind == timeline.Down && o.Until.Sub(o.From) < shortestDowntime
 	if briefDowntime || !o.Until.After(o.From) {
 		return endsCurrent
@@ -242,8 +250,8 @@ func (s *Store) mergeOutage(o Outage) bool {
 	return true
 }
 
-// records returns copies of the items on the selected days. A span belongs to the day on which it ended, and an
-// ongoing span to day 0. The caller must hold s.mu.
+// records returns the history of the selected days. A run, idle span or outage belongs to the day on which it ended,
+// or to day 0 if it hasn't ended. The caller must hold s.mu.
 func (s *Store) records(isSelected func(model.Day) bool) (all []record) {
 	endsOnDay := func(until time.Time) bool {
 		day := max(0, model.DayOf(until)) // the zero time is before day 0
