@@ -29,6 +29,9 @@ const (
 	maxLine = 1 << 20
 )
 
+// rewriteNeeded is an appendBudget that makes the next Save rewrite the whole file.
+const rewriteNeeded = -1
+
 // file is the history on disk. Each line is one record: a checksum, a space and JSON. Corruption therefore loses only
 // the lines that it touches.
 type file struct {
@@ -42,7 +45,7 @@ type file struct {
 // Open reads the history from a data directory. It never fails: unreadable parts are logged and skipped.
 func Open(dir string, log *slog.Logger) *Store {
 	s := New()
-	s.file = &file{path: filepath.Join(dir, FileName), appendBudget: -1}
+	s.file = &file{path: filepath.Join(dir, FileName), appendBudget: rewriteNeeded}
 
 	// Remove temporary files left by a crash during Save. Errors are ignored, because the next start tries again.
 	leftovers, _ := filepath.Glob(s.file.path + ".new-*")
@@ -121,21 +124,24 @@ func (s *Store) Save() (err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
+	rewrite := f.appendBudget < 0
+
 	s.mu.Lock()
 	records := s.unsaved
 	s.unsaved = nil
-	if f.appendBudget < 0 {
-		records = s.records(func(model.Day) bool { return true })
+	if rewrite {
+		everyDay := func(model.Day) bool { return true }
+		records = s.records(everyDay)
 	}
 	s.mu.Unlock()
 
-	if f.appendBudget < 0 {
+	if rewrite {
 		err = f.replace(records)
 	} else if len(records) > 0 {
 		err = f.append(records)
 	}
 	if err != nil {
-		f.appendBudget = -1
+		f.appendBudget = rewriteNeeded
 		return fmt.Errorf("save GPU history: %w", err)
 	}
 	return nil

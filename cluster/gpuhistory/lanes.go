@@ -20,33 +20,34 @@ type lanes map[int]*gpu.Device
 // Two kinds of GPU get the first free lane instead: one that went missing on a reboot and whose index the driver gave
 // to another GPU, and one whose index is out of range, since a worker can report anything.
 func lanesOf(view state.View, node string) lanes {
-	all := lanes{}
-	var rest []*gpu.Device
+	assigned := lanes{}
+	var displaced []*gpu.Device // GPUs that can't have the lane that matches their index
 	devices := slices.Collect(view.NodeDevices(node))
 
 	// Make two passes, so that GPUs that are present claim their index before missing ones do.
 	for _, missing := range []bool{false, true} {
 		for _, d := range devices {
-			if d.Parent != "" || d.Missing != missing || d.ReplacedBy != "" {
+			sharesLane := d.Parent != "" || d.ReplacedBy != "" // a MIG slice, or a GPU that was replaced
+			if sharesLane || d.Missing != missing {
 				continue
 			}
 
 			inRange := d.Index >= 0 && d.Index < model.MaxNodeDevices
-			if inRange && all[d.Index] == nil {
-				all[d.Index] = d
+			if inRange && assigned[d.Index] == nil {
+				assigned[d.Index] = d
 			} else {
-				rest = append(rest, d)
+				displaced = append(displaced, d)
 			}
 		}
 	}
 
-	for index := 0; len(rest) > 0; index++ {
-		if all[index] == nil {
-			all[index] = rest[0]
-			rest = rest[1:]
+	for index := 0; len(displaced) > 0; index++ {
+		if assigned[index] == nil {
+			assigned[index] = displaced[0]
+			displaced = displaced[1:]
 		}
 	}
-	return all
+	return assigned
 }
 
 // indexOf returns the lane of a GPU or a MIG slice. d may be nil.

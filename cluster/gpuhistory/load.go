@@ -92,20 +92,20 @@ func (s *Store) mergeLoad(l *Load) (changed bool) {
 	for len(minutes) > 0 {
 		// Take one day's worth of minutes at a time.
 		day := model.DayOf(from)
-		first := int(from.Sub(day.Start()) / time.Minute)
-		part := minutes[:min(len(minutes), minutesPerDay-first)]
+		start := int(from.Sub(day.Start()) / time.Minute) // the index of part[0] among the day's cells
+		part := minutes[:min(len(minutes), minutesPerDay-start)]
 		minutes = minutes[len(part):]
 		from = (day + 1).Start()
 
 		cells := s.cellsOf(laneKey{l.Node, l.GPU}, day, l.IsCoarse)
 		if len(cells) == coarseCells {
-			part = downsample(part, first)
-			first /= coarseMinutes
+			part = downsample(part, start)
+			start /= coarseMinutes
 		}
 
 		for i, value := range part {
-			if value != unknownCell && cells[first+i] == unknownCell {
-				cells[first+i] = value
+			if value != unknownCell && cells[start+i] == unknownCell {
+				cells[start+i] = value
 				changed = true
 			}
 		}
@@ -130,8 +130,8 @@ func (s *Store) cellsOf(lane laneKey, day model.Day, coarse bool) []cell {
 }
 
 // downsample combines one-minute cells into 15-minute cells. minutes[0] covers minute startMinute of the day.
-func downsample(minutes []cell, first int) []cell {
-	offset := first % coarseMinutes
+func downsample(minutes []cell, startMinute int) []cell {
+	offset := startMinute % coarseMinutes
 	summaries := make([]summary, ceilDiv(offset+len(minutes), coarseMinutes))
 	for i, value := range minutes {
 		summaries[(offset+i)/coarseMinutes].add(value, 1)
@@ -166,24 +166,24 @@ func (s *Store) pruneLoads(now time.Time) {
 // loadOf returns a lane's load in the window w, as one cell per time step. It leaves out any unknown steps at the end.
 func (s *Store) loadOf(lane laneKey, w *window) []cell {
 	// All times here are in minutes since the Unix epoch.
-	first := w.from.Unix() / 60
+	start := w.from.Unix() / 60
 	step := w.stepSeconds / 60
-	end := ceilDiv(earlier(w.to, w.now).Unix(), 60)
-	steps := max(0, ceilDiv(end-first, step)) // the window may be in the future
-	end = first + steps*step
+	lastMinute := ceilDiv(earlier(w.to, w.now).Unix(), 60)
+	steps := max(0, ceilDiv(lastMinute-start, step)) // the window may be in the future
+	end := start + steps*step
 
 	// Add each cell to the steps that it overlaps, weighted by the minutes of overlap.
 	summaries := make([]summary, steps)
 	for day, cells := range s.loads[lane] {
 		dayStart := int64(day) * minutesPerDay
 		cellWidth := int64(minutesPerDay / len(cells))
-		at := max(first, dayStart)
+		at := max(start, dayStart)
 		stop := min(end, dayStart+minutesPerDay)
 		for at < stop {
 			cellIndex := (at - dayStart) / cellWidth
-			stepIndex := (at - first) / step
+			stepIndex := (at - start) / step
 			cellEnd := dayStart + (cellIndex+1)*cellWidth
-			stepEnd := first + (stepIndex+1)*step
+			stepEnd := start + (stepIndex+1)*step
 			next := min(cellEnd, stepEnd)
 
 			summaries[stepIndex].add(cells[cellIndex], next-at)

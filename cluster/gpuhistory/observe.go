@@ -22,7 +22,7 @@ func (s *Store) Observe(view state.View, now time.Time) {
 	}
 
 	lanes := laneCache{view, map[string]lanes{}}
-	add := func(run *model.Run) {
+	addRun := func(run *model.Run) {
 		if len(run.Devices) > 0 && !run.Times.Assigned.IsZero() {
 			s.add(record{Run: describeRun(view, run, lanes.of(run.Node))})
 		}
@@ -31,14 +31,14 @@ func (s *Store) Observe(view state.View, now time.Time) {
 	// Record the runs that have ended since the last view, unless they're too old to keep.
 	for run := range view.RunsWrittenSince(s.observed) {
 		if run.Times.Ended.After(now.Add(-Retention)) {
-			add(run)
+			addRun(run)
 		}
 	}
 
 	// Record the active runs in every workspace.
 	for w := range view.Workspaces("") {
 		for run := range view.ActiveRuns(w.ID) {
-			add(run)
+			addRun(run)
 		}
 	}
 

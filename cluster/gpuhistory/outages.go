@@ -18,6 +18,9 @@ import (
 // condition, so the Store finds where outages start and end by comparing each view of the state with the ongoing
 // outages in Store.current. An outage identifies its GPUs by lane, which is a GPU's row in the timeline.
 
+// noOutage is the Kind of the zero Outage, which stands for a node or GPU that accepts runs.
+const noOutage timeline.OutageKind = ""
+
 // observeOutages starts or updates the outages that the view shows, and ends all the others.
 func (s *Store) observeOutages(view state.View, lanes laneCache, now time.Time) {
 	// Start with all ongoing outages, and cross off those that the view still shows.
@@ -50,7 +53,7 @@ func (s *Store) observeOutages(view state.View, lanes laneCache, now time.Time) 
 }
 
 // outagesOf returns a node's current outages. An outage of the whole node hides GPU outages of the same kind.
-func outagesOf(view state.View, n *model.Node, lanes lanes) (all []Outage) {
+func outagesOf(view state.View, n *model.Node, lanes lanes) (outages []Outage) {
 	add := func(o timeline.Outage, indexes ...int) {
 		outage := Outage{Outage: o, Node: n.ID}
 		outage.GPUs = indexes
@@ -59,21 +62,21 @@ func outagesOf(view state.View, n *model.Node, lanes lanes) (all []Outage) {
 			price, _ := billing.FindGPUPrice(view, lanes[index]) // a GPU without a price adds nothing
 			outage.Rate += price
 		}
-		all = append(all, outage)
+		outages = append(outages, outage)
 	}
 
-	whole := outageOfNode(view, n)
+	nodeOutage := outageOfNode(view, n)
 	indexes := slices.Sorted(maps.Keys(lanes))
-	if whole.Kind != "" && len(lanes) > 0 {
-		add(whole, indexes...)
+	if nodeOutage.Kind != noOutage && len(lanes) > 0 {
+		add(nodeOutage, indexes...)
 	}
 
 	for _, index := range indexes {
-		if o := outageOfGPU(view, lanes[index]); o.Kind != "" && o.Kind != whole.Kind {
+		if o := outageOfGPU(view, lanes[index]); o.Kind != noOutage && o.Kind != nodeOutage.Kind {
 			add(o, index)
 		}
 	}
-	return all
+	return outages
 }
 
 // outageOfNode returns the node's current outage. Its Kind is noOutage if the node accepts runs.

@@ -42,7 +42,7 @@ type window struct {
 }
 
 // newWindow returns the window for q, with defaults and limits applied. laneCount is the number of lanes to show.
-func newWindow(q timeline.Query, now time.Time, lanes int) (*window, error) {
+func newWindow(q timeline.Query, now time.Time, laneCount int) (*window, error) {
 	to, err := model.StoredTime("to", cmp.Or(q.To, now))
 	if err != nil {
 		return nil, err
@@ -64,19 +64,19 @@ func newWindow(q timeline.Query, now time.Time, lanes int) (*window, error) {
 	}
 
 	// Work in seconds, because a time.Duration overflows at 292 years.
-	first := max(0, from.Unix())
-	seconds := to.Unix() - first
+	start := max(0, from.Unix())
+	seconds := to.Unix() - start
 
 	// Use the requested step, unless that would make the response too large.
-	cellsPerLane := maxLoadCells / max(1, lanes)
+	cellsPerLane := maxLoadCells / max(1, laneCount)
 	stepLimit := max(1, min(maxSteps, cellsPerLane))
 	shortestStep := ceilDiv(seconds, int64(stepLimit))
 	requestedStep := cmp.Or(q.StepSeconds, seconds/defaultSteps)
 	step := max(1, requestedStep, shortestStep)
 	step = ceilDiv(step, 60) * 60 // round up to whole minutes
 
-	first -= first % step
-	return &window{from: time.Unix(first, 0).UTC(), to: to, now: now.UTC(), stepSeconds: step}, nil
+	start -= start % step // align the window to a step boundary
+	return &window{from: time.Unix(start, 0).UTC(), to: to, now: now.UTC(), stepSeconds: step}, nil
 }
 
 // overlaps reports whether a span overlaps the window. A span whose until is zero never ends.
@@ -213,7 +213,7 @@ func (b *query) completeLanes(h *timeline.NodeLanes) {
 			lane.UUID = d.UUID
 			lane.Type = d.Type
 			lane.Rate, _ = billing.FindGPUPrice(b.view, d) // zero if the GPU has no price
-			nodeAcceptsRuns := outageOfNode(b.view, n).Kind == ""
+			nodeAcceptsRuns := outageOfNode(b.view, n).Kind == noOutage
 			lane.IsFree = nodeAcceptsRuns && state.WithReservation(b.view, d).State == gpu.Free
 		}
 	}
@@ -221,12 +221,12 @@ func (b *query) completeLanes(h *timeline.NodeLanes) {
 
 // addOutages adds the outages that overlap the window to the lanes already in the timeline.
 func (b *query) addOutages() {
-	all := b.store.allOutages()
-	slices.SortFunc(all, func(x, y Outage) int {
+	outages := b.store.allOutages()
+	slices.SortFunc(outages, func(x, y Outage) int {
 		return cmp.Or(x.From.Compare(y.From), slices.Compare(x.GPUs, y.GPUs))
 	})
 
-	for _, o := range all {
+	for _, o := range outages {
 		h := b.nodes[o.Node]
 		shown := onLanes(h, o.GPUs)
 		if shown == nil || !b.overlaps(o.From, o.Until) {

@@ -18,20 +18,20 @@ import (
 func (b *query) withIdleSpans(stored *Run) *Run {
 	r := *stored
 	r.Idle = b.idleSpansOf(stored)
-	var sum int64
+	var spansCost int64
 	for _, span := range r.Idle {
-		sum += span.Cost
+		spansCost += span.Cost
 	}
 
 	if !r.Until.IsZero() {
 		// The run has finished, so make its spans add up to the idle cost in the ledger.
 		toleranceMS := int64(len(r.Idle)) * maxClockError.Milliseconds()
-		spreadDifference(r.Idle, r.IdleCost-sum, model.Cost(r.Rate, toleranceMS))
+		spreadDifference(r.Idle, r.IdleCost-spansCost, model.Cost(r.Rate, toleranceMS))
 	} else if run := b.view.Run(r.Run); run != nil {
 		// The run is active, so get its cost so far from the replicated state.
 		metered := b.view.WithMeter(run, b.now)
 		r.Cost = metered.Cost
-		r.IdleCost = max(sum, model.Cost(r.Rate, metered.Unused.IdleMS))
+		r.IdleCost = max(spansCost, model.Cost(r.Rate, metered.Unused.IdleMS))
 		if end := b.LatestEnd(run); !end.IsZero() {
 			r.EndsBy = later(end, b.now).UTC()
 		}

@@ -89,11 +89,11 @@ func (b *query) joinShortRuns(runs []*Run) (joined []*Run) {
 		return !until.IsZero() && until.Unix()-from.Unix() < b.stepSeconds
 	}
 
-	open := map[laneKey]*Run{} // short runs that the next run can still merge into, keyed by their first lane
+	mergeable := map[laneKey]*Run{} // short runs that the next run can still merge into, keyed by their first lane
 	for _, stored := range runs {
 		r := b.withIdleSpans(stored)
 		lane := laneKey{stored.Node, stored.GPUs[0]}
-		last := open[lane]
+		last := mergeable[lane]
 		if last != nil && isShort(r.From, r.Until) && isShort(last.Until, r.From) && isSameWork(last, r) {
 			last.join(r)
 			continue
@@ -101,12 +101,12 @@ func (b *query) joinShortRuns(runs []*Run) (joined []*Run) {
 
 		// Later runs can't merge with earlier ones across r.
 		for _, index := range r.GPUs {
-			delete(open, laneKey{r.Node, index})
+			delete(mergeable, laneKey{r.Node, index})
 		}
 
 		joined = append(joined, r)
-		if isShort(r.From, r.Until) && b.Instance == "" {
-			open[lane] = r
+		if isShort(r.From, r.Until) && b.Instance == "" { // a query for one instance shows each run separately
+			mergeable[lane] = r
 		}
 	}
 	return joined

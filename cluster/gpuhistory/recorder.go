@@ -153,9 +153,9 @@ func (r *Recorder) copyFromServers(ctx context.Context) {
 	repeat(ctx, sampleInterval, func() {
 		for n := range r.Cluster.View().Nodes() {
 			now := r.Now()
-			peer := n.Role == model.NodeServer && n.ID != r.NodeID
+			isPeer := n.Role == model.NodeServer && n.ID != r.NodeID
 			due := now.Sub(copied[n.ID]).Abs() >= copyInterval
-			if !peer || !n.Reachable || !due {
+			if !isPeer || !n.Reachable || !due {
 				continue
 			}
 

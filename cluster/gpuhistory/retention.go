@@ -60,31 +60,31 @@ func concatValues[K comparable, V any](m map[K][]V) []V {
 
 // keepLongest drops the items that ended before cutoff, and then the shortest ones until at most limit remain. period
 // returns an item's start and end. keepLongest modifies items in place and preserves their order.
-func keepLongest[T any](items []T, limit int, oldest time.Time, period func(T) (from, until time.Time)) []T {
+func keepLongest[T any](items []T, limit int, cutoff time.Time, period func(T) (from, until time.Time)) []T {
 	items = slices.DeleteFunc(items, func(x T) bool {
 		_, until := period(x)
-		return until.Before(oldest)
+		return until.Before(cutoff)
 	})
 	if len(items) <= limit {
 		return items
 	}
 
 	lengths := make([]time.Duration, len(items))
-	order := make([]int, len(items))
+	indexes := make([]int, len(items))
 	for i, x := range items {
 		from, until := period(x)
 		lengths[i] = until.Sub(from)
-		order[i] = i
+		indexes[i] = i
 	}
 
 	// Find the indexes of the longest items, and move those items to the front in their original order.
-	slices.SortFunc(order, func(a, b int) int {
+	slices.SortFunc(indexes, func(a, b int) int {
 		return cmp.Or(cmp.Compare(lengths[b], lengths[a]), cmp.Compare(a, b))
 	})
-	longest := order[:limit]
+	longest := indexes[:limit]
 	slices.Sort(longest)
-	for to, from := range longest {
-		items[to] = items[from]
+	for dst, src := range longest {
+		items[dst] = items[src]
 	}
 	return items[:limit]
 }

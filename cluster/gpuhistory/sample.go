@@ -16,6 +16,9 @@ import (
 // sampleInterval is how often each node is sampled.
 const sampleInterval = 10 * time.Second
 
+// maxSampleAge is how long a node's latest sample counts as current.
+const maxSampleAge = 4 * sampleInterval
+
 // maxClockError is how far a sample's timestamp may be from the server's clock. Beyond that, the sample's times are
 // shifted to the server's clock.
 const maxClockError = 3 * sampleInterval
@@ -35,7 +38,7 @@ type runLane struct {
 }
 
 // isFresh reports whether the sample is recent enough to count as current. x may be nil.
-func (x *sample) isFresh(now time.Time) bool { return x != nil && now.Sub(x.at) < 4*sampleInterval }
+func (x *sample) isFresh(now time.Time) bool { return x != nil && now.Sub(x.at) < maxSampleAge }
 
 // AddSamples records the load and idle time that a node measured. It ignores samples for other nodes' GPUs.
 func (s *Store) AddSamples(view state.View, node string, samples []gpu.Sample, now time.Time) {
