@@ -33,6 +33,7 @@ type keyFile struct {
 	Authority string       `json:"authority"` // output of trust.Authority.PEM
 }
 
+// sealingKey is a key that encrypts secrets. It has the same fields as keyset.Key, plus JSON tags.
 type sealingKey struct {
 	ID     string `json:"id"`
 	Secret []byte `json:"key"`
@@ -50,6 +51,7 @@ func Open(path string) (*Keyring, error) {
 		}
 	}
 
+	// The second argument is the advice to give if other users could have read the file.
 	content, err := trust.ReadKeyFile(path, "rotate all cluster secrets")
 	if err != nil {
 		return nil, fmt.Errorf("open keyring: %w", err)
@@ -90,6 +92,7 @@ func (k *Keyring) addKey(key keyset.Key) error {
 	return nil
 }
 
+// create writes a key file with one new key and a new certificate authority.
 func create(path string) error {
 	authority, err := trust.NewAuthority(time.Now())
 	if err != nil {
@@ -116,9 +119,10 @@ func (k *Keyring) Authority() *trust.Authority { return k.authority }
 // FileContent returns the raw key file, to send to a server that's joining.
 func (k *Keyring) FileContent() []byte { return k.content }
 
-// Seal encrypts a secret with AES-256-GCM.
+// Seal encrypts a secret with AES-256-GCM, using the newest key.
 func (k *Keyring) Seal(s model.Secret) (model.SealedSecret, error) {
 	key := k.keys.Newest()
+	// The AEAD generates a random nonce, and puts it in front of the ciphertext.
 	sealed := key.AEAD().Seal(nil, nil, []byte(s.Reveal()), nil)
 	return model.SealedSecret{KeyID: key.ID, Nonce: sealed[:nonceLen:nonceLen], Ciphertext: sealed[nonceLen:]}, nil
 }
