@@ -14,13 +14,15 @@ import (
 // A node's heartbeats say how long each of its runs has been alive. Charging a run writes that time to the replicated
 // state, which records the cost.
 
-// chargeInterval is how often all runs are charged. Only the leader sees heartbeats, so this is the most time that
-// goes unbilled if a node and the leader fail together.
+// chargeInterval is how often all runs are charged. Only the leader sees heartbeats, so if a node and the leader fail
+// together, up to this much of each run's time goes unbilled.
 const chargeInterval = time.Minute
 
+// maxChargesPerEntry limits the number of runs charged in one Raft log entry.
 const maxChargesPerEntry = 1024
 
-// chargeAll charges the runs of all reachable nodes, if chargeInterval has passed.
+// chargeAll charges the runs on all reachable nodes, if chargeInterval has passed since the last time or since the term
+// started. now is a reading of this server's boot clock.
 func (m *leaseManager) chargeAll(ctx context.Context, now time.Duration) error {
 	if now < max(m.startedAt, m.chargedAt)+chargeInterval {
 		return nil

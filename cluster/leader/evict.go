@@ -15,7 +15,8 @@ import (
 // nothing changes, so nothing else would wake the evictor.
 const evictionRetry = time.Second
 
-// evictor moves runs from broken GPUs to other GPUs.
+// evictor moves runs off broken GPUs. It runs on the leader, and proposes evictions through the Raft log so that the
+// runs can be placed on other GPUs.
 type evictor struct {
 	cluster proposer
 	canMove func(state.View, *model.Run) bool // reports whether other GPUs could hold a run
@@ -52,7 +53,7 @@ func (e *evictor) RunOnce(ctx context.Context, view state.View) (next time.Durat
 		return evictionRetry, nil
 	}
 
-	if plan.Waiting == 0 {
+	if plan.Waiting == 0 { // the rate limit on evictions isn't holding back any runs
 		return noTimeout, nil
 	}
 	return max(evictionRetry, plan.Next.Sub(now)), nil

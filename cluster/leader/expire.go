@@ -10,18 +10,22 @@ import (
 	"berth/state"
 )
 
+// A lease is the time that a run may continue without contacting the cluster, after which its node kills it. A grant is
+// the run's first lease or a renewal. This file decides when the leader can be sure that a run on an unreachable node
+// is dead, and expires its lease.
+
 // killMargin is how much longer the leader waits after a lease has ended. It covers the time from SIGKILL until the
 // last process exits, plus a round trip to the node.
 const killMargin = 15 * time.Second
 
-// driftDivisor bounds clock drift: over a lease, two clocks drift apart by at most its duration divided by
+// driftDivisor bounds clock drift: during a lease, two clocks drift apart by at most the lease's duration divided by
 // driftDivisor. The node's clock may be slow and the leader's fast, each by 500 ppm.
 const driftDivisor = 1_000_000 / (2 * 500)
 
+// maxExpiriesPerEntry limits the number of leases expired in one Raft log entry.
 const maxExpiriesPerEntry = 256
 
-// expiryWait returns how long after first seeing a grant the leader waits before it declares the run lost. (A lease is
-// the time that a run may continue without contacting the cluster. A grant is its first lease or a renewal.)
+// expiryWait returns how long after first seeing a grant the leader waits before it declares the run lost.
 //
 // The wait is the granted time, which started before the grant was applied, plus killMargin and the drift of both
 // clocks. After that, none of the run's processes can be alive unless the node received a later grant. This assumes
@@ -31,15 +35,17 @@ func expiryWait(lease *model.Lease) time.Duration {
 	return granted + killMargin + granted/driftDivisor
 }
 
-// grant is the latest grant of a run's lease that the leader has seen in this term. A lease can expire only if the
-// node has confirmed that it will enforce the deadline, because any other run might still be alive.
+// grant is the latest grant of a run's lease that the leader has seen in this term.
 type grant struct {
-	number    uint64
+	number    uint64        // the lease's GrantNumber
 	expiresAt time.Duration // on this server's boot clock
 }
 
 // observeGrants updates and returns the grants of a node's expirable leases, keyed by run ID. The wait for a grant to
-// expire starts when it's first seen here, which is always after its entry was applied.
+// expire starts when it's first seen here, which is always after its log entry was applied.
+//
+// A lease is expirable only if the node has confirmed that it will enforce the deadline. Without that confirmation, the
+// run might still be alive.
 func (m *leaseManager) observeGrants(view state.View, node string, now time.Duration) map[string]grant {
 	old := m.grants[node]
 	grants := map[string]grant{}
@@ -68,7 +74,8 @@ func (m *leaseManager) expireLeases(ctx context.Context, now time.Duration) (nex
 	cmd := &state.ExpireLeases{Term: m.term}
 	for node := range view.Nodes() {
 		if node.Reachable {
-			// Start the wait at the beginning of the term, since the node may have failed along with the last leader.
+			// Note the node's grants once, at the beginning of the term, so that their wait starts right away. The
+			// node may have failed along with the last leader, and still be listed as reachable.
 			if m.grants[node.ID] == nil {
 				m.observeGrants(view, node.ID, now)
 			}

@@ -13,15 +13,16 @@ import (
 const unreachableAfter = 5 * model.HeartbeatInterval
 
 // maxHeartbeatAge is how old a heartbeat may be and still start a run's first lease (the time that the run may
-// continue without contacting the cluster). The lease starts at the heartbeat's timestamp, so the run loses the time
-// between that and its placement.
+// continue without contacting the cluster). The lease counts from the heartbeat's timestamp, so the older the
+// heartbeat, the less of the lease is left when the run is placed.
 const maxHeartbeatAge = 2 * model.HeartbeatInterval
 
-// maxBootsPerNode is how many of a node's boots the table keeps a heartbeat for. Heartbeats can arrive out of order,
-// so only Node.PastBoots in the state says which boots are over.
+// maxBootsPerNode limits how many heartbeats the table keeps for a node. The table keeps one for each boot of the node,
+// because heartbeats can arrive out of order, and only Node.PastBoots in the replicated state says which boots have
+// ended.
 const maxBootsPerNode = 4
 
-// heartbeatTable holds each node's latest heartbeats. All methods are safe for concurrent use.
+// heartbeatTable holds each node's latest heartbeats, in the leader's memory. All methods are safe for concurrent use.
 type heartbeatTable struct {
 	boottime func() time.Duration // reads this server's CLOCK_BOOTTIME
 	received chan struct{}        // signals a new heartbeat

@@ -22,6 +22,7 @@ import (
 )
 
 const (
+	// maxRunsPerEntry and maxAuditsPerEntry limit how much one Raft log entry deletes.
 	maxRunsPerEntry   = 500
 	maxAuditsPerEntry = 4 * maxRunsPerEntry // each run has a few audit records
 	// maxAudits is the most audit records that the state keeps. Each takes about 0.5 KiB.
@@ -40,8 +41,9 @@ type HistoryConfig struct {
 	AuditExport  string // file for deleted audit records, as JSON lines
 }
 
-// history prunes old runs and audit records from the state. It deletes nothing while exports are failing, because the
-// export is the only copy that remains.
+// history is the leader's loop that prunes finished runs and old audit records from the replicated state. It first
+// exports them to files (for a run, its entries in the billing ledger). It deletes nothing while exports are failing,
+// because the export is the only copy that remains.
 type history struct {
 	HistoryConfig
 	log *slog.Logger
@@ -114,7 +116,7 @@ func (h *history) RunOnce(ctx context.Context, cluster proposer) (next time.Dura
 
 	fold := &state.FoldHistory{Before: before.UnixMicro(), Runs: runs, Excess: excess}
 	if len(audits) > 0 {
-		fold.Audits = audits[len(audits)-1].Number
+		fold.Audits = audits[len(audits)-1].Number // the last record to delete
 	}
 	if err := cluster.Propose(ctx, fold); err != nil {
 		return 0, fmt.Errorf("prune runs that finished before %s: %w", before.Format(time.RFC3339), err)
@@ -163,7 +165,7 @@ func excessRuns(view state.View, before time.Time) (excess []string) {
 	return excess
 }
 
-// expiredAudits returns the next batch of audit records to delete: those older than before, and the oldest ones if
+// expiredAudits returns the next batch of audit records to delete: those older than cutoff, and the oldest ones if
 // the state has more than maxRecords. The state always keeps the latest record, however old it is.
 func expiredAudits(view state.View, before time.Time, maxRecords uint64) (expired []*model.AuditRecord) {
 	// Records numbered up to excess are over the limit. The loop reads only the latest record.

@@ -1,6 +1,9 @@
-// Package leader implements the duties of the cluster leader. It fills in values such as IDs before commands enter the
-// log, grants and expires leases, places pending runs, and proposes scheduled work such as deletions. A lease is how
-// long a run may continue, with its cost reserved in the budgets.
+// Package leader implements the duties of the cluster's Raft leader. It fills in values such as IDs before commands
+// enter the log, grants and expires leases, places pending runs on nodes, and proposes scheduled work such as
+// deletions.
+//
+// A command is a change to the replicated state. A run is one execution of a notebook, job or service. Its lease is how
+// long it may continue without contacting the cluster, and the cost of that time is reserved in the budgets.
 package leader
 
 import (
@@ -99,8 +102,7 @@ func (l *Leader) HistoryError() error {
 // errRestart stops all the loops so that Run can restart them within the same term.
 var errRestart = errors.New("state was restored or the cluster clock was set back")
 
-// Run performs the leader's duties for the Raft term with the given number, until ctx is done. Cancellation isn't an
-// error.
+// Run performs the leader's duties for one Raft term, until ctx is done. Cancellation isn't an error.
 //
 // It restarts all loops after the state is restored or its clock is set back, because their cached data then comes
 // from the old state or has timestamps in the future.
@@ -162,7 +164,8 @@ func (l *Leader) prepareState(ctx context.Context, t *term) error {
 		}
 	}
 
-	// A panic in the state's code must not end the term, because the next leader would hit the same bug.
+	// hasRuleFailed means that applying the command panicked. That must not end the term, because the next leader would
+	// hit the same bug.
 	if err := installTemplates(ctx, t, l.Templates); err != nil && !hasRuleFailed(err) {
 		return err
 	}
@@ -180,7 +183,7 @@ func (l *Leader) prepareState(ctx context.Context, t *term) error {
 // waitForRestart returns errRestart once the state is restored or its clock is reset, or nil when ctx is done.
 func waitForRestart(ctx context.Context, view func() state.View) error {
 	current := view()
-	incarnation := current.Cluster().Incarnation
+	incarnation := current.Cluster().Incarnation // each restore increments this
 	clockResets := current.ClockResets()
 
 	for {

@@ -33,14 +33,15 @@ func (l *Leader) keepRunning(ctx context.Context, name string, loop func(context
 	})
 }
 
-// retryInParts splits up cmd and proposes each part separately, if err says that cmd made a rule panic. That way, when
-// one run triggers a bug, the other runs are still placed and their leases are still renewed. It returns err, unless a
-// part fails for some other reason.
+// retryInParts handles err, the result of proposing cmd. If cmd made a rule panic, retryInParts splits it up and
+// proposes each part separately. That way, when one run triggers a bug, the other runs are still placed and their
+// leases are still renewed. It returns err, unless a part fails for some other reason.
 func (t *term) retryInParts(ctx context.Context, cmd state.Command, err error) error {
 	if !hasRuleFailed(err) {
 		return err
 	}
 
+	// Propose calls retryInParts again, so a part that still panics is split further.
 	for _, part := range divideCommand(t.View(), cmd) {
 		if partErr := t.Propose(ctx, part); partErr != nil && !hasRuleFailed(partErr) {
 			return partErr
@@ -74,7 +75,7 @@ func divideCommand(view state.View, cmd state.Command) (parts []state.Command) {
 			parts = append(parts, &state.PlaceRuns{Placements: slices.Concat(groups...)})
 		}
 	case *state.Tick:
-		if c.Part != 0 {
+		if c.Part != 0 { // 0 runs every timer, and any other value selects one
 			return nil // already divided
 		}
 		for part := 1; part <= state.TickParts(); part++ {
@@ -84,7 +85,7 @@ func divideCommand(view state.View, cmd state.Command) (parts []state.Command) {
 	return parts
 }
 
-// splitInHalves returns the two halves of all, or nil if it's too short to split.
+// splitInHalves returns the two halves of items, or nil if it's too short to split.
 func splitInHalves[T any](all []T) [][]T {
 	if len(all) < 2 {
 		return nil
@@ -93,8 +94,8 @@ func splitInHalves[T any](all []T) [][]T {
 	return [][]T{all[:middle], all[middle:]}
 }
 
-// groupByGang groups the placements of each gang (runs that must be placed together). Any other run gets a group of
-// its own.
+// groupByGang groups the placements of each gang (runs that must be placed together), which must be adjacent in the
+// list. Any other run is in a group by itself.
 func groupByGang(view state.View, placements []state.Placement) (groups [][]state.Placement) {
 	lastGang := ""
 	for _, p := range placements {

@@ -8,9 +8,13 @@ import (
 	"berth/state"
 )
 
-// Prepare fills in what the state can't know, just before a command enters the log: random IDs, the reason why no node
-// could ever run a new instance, and the timestamp at which a placed run's first lease starts. A lease is the time
-// that a run may continue without contacting the cluster.
+// Prepare fills in parts of a command just before it enters the Raft log. Every server must apply the command the same
+// way, so the replicated state can't work out these values itself:
+//
+//   - random IDs
+//   - the reason, if any, why no node could ever run an instance
+//   - the timestamp at which a placed run's first lease starts (a lease is the time that a run may continue without
+//     contacting the cluster)
 func (l *Leader) Prepare(view state.View, cmd state.Command) {
 	switch c := cmd.(type) {
 	case *state.CreateWorkspace:
@@ -31,6 +35,7 @@ func (l *Leader) Prepare(view state.View, cmd state.Command) {
 		}
 		l.checkPossible(view, c)
 	case *state.UpdateInstance:
+		// If the update changes the instance's resources, check that the cluster could still run it.
 		if run := c.NextRequest(view); run != nil {
 			request := scheduler.RequestForRun(view, run)
 			ranks := max(1, view.Instance(c.ID).Size)
@@ -56,8 +61,8 @@ func (l *Leader) Prepare(view state.View, cmd state.Command) {
 	}
 }
 
-// checkPossible sets c.Impossible if the cluster's nodes could never run the instance, or never run all the ranks of
-// its gang at once.
+// checkPossible sets c.Impossible if the cluster's nodes could never run the instance. For a gang (runs, called ranks,
+// that must be placed together), all ranks have to fit at once.
 func (l *Leader) checkPossible(view state.View, c *state.CreateInstance) {
 	if !c.Start {
 		return

@@ -6,22 +6,22 @@ import (
 	"berth/scheduler"
 )
 
-// Stepper does the work of Leader.Run one step at a time, for simulations such as the demo that control the Leader's
-// clocks. It delivers no notifications, and isn't safe for concurrent use.
+// Stepper does the work of Leader.Run one step at a time, instead of in background loops. It's for simulations, such as
+// the demo, that control the Leader's clocks. It delivers no notifications, and isn't safe for concurrent use.
 type Stepper struct {
 	leader *Leader
 	term   *term
 	loop   *scheduler.Loop
 }
 
-// NewStepper starts the Raft term with the given number, and creates the cluster if it doesn't exist.
+// NewStepper starts a Raft term, and creates the cluster if it doesn't exist.
 func (l *Leader) NewStepper(ctx context.Context, cluster Cluster, number uint64) (*Stepper, error) {
 	t, loop := l.newTerm(cluster, number)
 	err := l.prepareState(ctx, t)
 	return &Stepper{leader: l, term: t, loop: loop}, err
 }
 
-// Step runs one pass of each of the leader's loops.
+// Step runs one pass of each of the leader's loops: leases, timers, evictions, history pruning, and then scheduling.
 func (s *Stepper) Step(ctx context.Context) error {
 	t := s.term
 	ticks := &ticker{t}

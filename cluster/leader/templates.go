@@ -10,7 +10,8 @@ import (
 	"berth/state"
 )
 
-// installTemplates brings the cluster's built-in templates up to date with files, which may be nil.
+// installTemplates brings the cluster's built-in templates up to date with the JSON files in files. It does nothing if
+// files is nil.
 func installTemplates(ctx context.Context, cluster proposer, files fs.FS) error {
 	if files == nil {
 		return nil

@@ -40,15 +40,20 @@ func (t *term) View() state.View { return t.cluster.View() }
 
 func (t *term) Now() time.Time { return t.now() }
 
+// Propose proposes cmd on behalf of the system. If applying cmd panics, it retries the command in smaller parts.
 func (t *term) Propose(ctx context.Context, cmd state.Command) error {
 	_, err := t.cluster.Propose(ctx, cmd, state.Caller{Role: model.RoleSystem})
 	return t.retryInParts(ctx, cmd, err)
 }
 
+// RenewLeases renews the active runs' leases that are due. The scheduler calls it before placing pending runs. A panic
+// is returned as an error.
 func (t *term) RenewLeases(ctx context.Context) error {
 	return t.onPanic.Guard("lease renewal", func() error { return t.leases.RenewRecent(ctx) })
 }
 
+// ProposePlacements proposes the scheduler's placements without waiting for them to be applied. Call applied to wait
+// for that. Like Propose, applied retries the command in smaller parts after a panic.
 func (t *term) ProposePlacements(ctx context.Context, placements []state.Placement) (applied func() error, err error) {
 	cmd := &state.PlaceRuns{Placements: placements}
 	wait, err := t.cluster.ProposeAsync(ctx, cmd, state.Caller{Role: model.RoleSystem})

@@ -9,12 +9,13 @@ import (
 )
 
 // tickRetry is how soon the ticker checks again after proposing a Tick. A Tick does the work that's due at the
-// timestamp of its log entry. That can lag behind the leader's clock, in which case the Tick does nothing and has to
-// be repeated.
+// timestamp of its log entry. That timestamp can lag behind the leader's clock, in which case the Tick does nothing and
+// has to be repeated.
 const tickRetry = time.Second
 
-// ticker proposes a Tick whenever something in the state comes due, such as the end of a lifetime, a warning, or the
-// deletion of a volume or a run's results.
+// ticker proposes a Tick command whenever something in the replicated state comes due, such as the end of a run's time
+// limit, a warning, or the deletion of a volume or a run's results. The state never reads a clock, so nothing expires
+// without a Tick.
 type ticker struct{ cluster proposer }
 
 // Run proposes ticks until ctx is done, and then returns nil. It wakes when the state changes or something comes due.
