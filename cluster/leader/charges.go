@@ -40,15 +40,14 @@ func (m *leaseManager) chargeAll(ctx context.Context, now time.Duration) error {
 
 // charge charges the runs on the given nodes, up to each node's latest heartbeat.
 func (m *leaseManager) charge(ctx context.Context, nodes ...*model.Node) error {
-	var all []model.RunLifetime
+	var uncharged []model.RunLifetime
 	for _, node := range nodes {
 		if latest, ok := m.heartbeats.latest(node); ok {
-			uncharged := m.cluster.View().UnchargedRuns(latest.beat)
-			all = append(all, uncharged...)
+			uncharged = append(uncharged, m.cluster.View().UnchargedRuns(latest.beat)...)
 		}
 	}
 
-	for runs := range slices.Chunk(all, maxChargesPerEntry) {
+	for runs := range slices.Chunk(uncharged, maxChargesPerEntry) {
 		if err := m.propose(ctx, &state.ChargeRuns{Runs: runs}); err != nil {
 			return fmt.Errorf("charge %s: %w", words.Count(len(runs), "run"), err)
 		}

@@ -47,7 +47,7 @@ type grant struct {
 // A lease is expirable only if the node has confirmed that it will enforce the deadline. Without that confirmation, the
 // run might still be alive.
 func (m *leaseManager) observeGrants(view state.View, node string, now time.Duration) map[string]grant {
-	old := m.grants[node]
+	previous := m.grants[node]
 	grants := map[string]grant{}
 	for run := range view.NodeRuns(node) {
 		lease := view.ExpirableLease(run.ID)
@@ -55,7 +55,7 @@ func (m *leaseManager) observeGrants(view state.View, node string, now time.Dura
 			continue
 		}
 
-		g, ok := old[run.ID]
+		g, ok := previous[run.ID]
 		if !ok || g.number != lease.GrantNumber {
 			g = grant{number: lease.GrantNumber, expiresAt: now + m.expiryWait(lease)}
 		}

@@ -89,9 +89,9 @@ func (h *history) RunOnce(ctx context.Context, cluster proposer) (next time.Dura
 	midnight := (model.DayOf(now) + 1).Start()
 	next = min(midnight.Sub(now), checkInterval)
 
-	runs, before := h.expiredRuns(view, now)
-	excess := excessRuns(view, before)
-	audits := expiredAudits(view, before, maxAudits)
+	runs, cutoff := h.expiredRuns(view, now)
+	excess := excessRuns(view, cutoff)
+	audits := expiredAudits(view, cutoff, maxAudits)
 	if len(runs)+len(excess)+len(audits) == 0 {
 		h.exportErr.Store(nil)
 		return next, nil
@@ -114,17 +114,18 @@ func (h *history) RunOnce(ctx context.Context, cluster proposer) (next time.Dura
 	}
 	h.exportErr.Store(nil)
 
-	fold := &state.FoldHistory{Before: before.UnixMicro(), Runs: runs, Excess: excess}
+	// FoldHistory deletes the details, but keeps their totals.
+	fold := &state.FoldHistory{Before: cutoff.UnixMicro(), Runs: runs, Excess: excess}
 	if len(audits) > 0 {
 		fold.Audits = audits[len(audits)-1].Number // the last record to delete
 	}
 	if err := cluster.Propose(ctx, fold); err != nil {
-		return 0, fmt.Errorf("prune runs that finished before %s: %w", before.Format(time.RFC3339), err)
+		return 0, fmt.Errorf("prune runs that finished before %s: %w", cutoff.Format(time.RFC3339), err)
 	}
 
 	h.log.Info("pruned old history",
 		"runs", len(runs), "excess_runs", len(excess), "rows", len(rows), "audit_records", len(audits),
-		"before", before)
+		"before", cutoff)
 	if len(runs) == maxRunsPerEntry || len(excess) == maxRunsPerEntry || len(audits) == maxAuditsPerEntry {
 		next = 0 // the entry was full, so there may be more to delete
 	}
@@ -133,28 +134,28 @@ func (h *history) RunOnce(ctx context.Context, cluster proposer) (next time.Dura
 
 // expiredRuns returns the next batch of runs that are past the retention period, and the cutoff time before which
 // they all ended.
-func (h *history) expiredRuns(view state.View, now time.Time) (runs []string, before time.Time) {
+func (h *history) expiredRuns(view state.View, now time.Time) (runs []string, cutoff time.Time) {
 	// Count back from the latest log entry if that's earlier than now. Otherwise, the state could refuse to delete
 	// runs that have already been exported.
 	if at := view.At(); at.Before(now) {
 		now = at
 	}
-	before = now.Add(-h.Retention).Truncate(time.Microsecond)
+	cutoff = now.Add(-h.Retention).Truncate(time.Microsecond)
 
-	for r := range view.FoldableRuns(before) {
+	for r := range view.FoldableRuns(cutoff) {
 		runs = append(runs, r.ID)
 		if len(runs) == maxRunsPerEntry {
 			break
 		}
 	}
-	return runs, before
+	return runs, cutoff
 }
 
 // excessRuns returns the next batch of runs to delete before their retention period is up, because their workspace or
 // user has too many runs in the state. View.ExcessRuns picks them.
-func excessRuns(view state.View, before time.Time) (excess []string) {
+func excessRuns(view state.View, cutoff time.Time) (excess []string) {
 	for r := range view.ExcessRuns() {
-		if r.Times.Ended.Before(before) {
+		if r.Times.Ended.Before(cutoff) {
 			continue // expiredRuns covers this one
 		}
 		excess = append(excess, r.ID)
@@ -167,12 +168,12 @@ func excessRuns(view state.View, before time.Time) (excess []string) {
 
 // expiredAudits returns the next batch of audit records to delete: those older than cutoff, and the oldest ones if
 // the state has more than maxRecords. The state always keeps the latest record, however old it is.
-func expiredAudits(view state.View, before time.Time, maxRecords uint64) (expired []*model.AuditRecord) {
-	// Records numbered up to excess are over the limit. The loop reads only the latest record.
-	var excess uint64
+func expiredAudits(view state.View, cutoff time.Time, maxRecords uint64) (expired []*model.AuditRecord) {
+	// Records numbered up to lastExcess are over the limit. The loop reads only the latest record.
+	var lastExcess uint64
 	for latest := range view.AuditsBefore(math.MaxUint64) {
 		if latest.Number > maxRecords {
-			excess = latest.Number - maxRecords
+			lastExcess = latest.Number - maxRecords
 		}
 		break
 	}
@@ -185,8 +186,8 @@ func expiredAudits(view state.View, before time.Time, maxRecords uint64) (expire
 		}
 		previous = r
 
-		kept := !r.At.Before(before) && r.Number > excess
-		if kept || len(expired) == maxAuditsPerEntry {
+		keep := !r.At.Before(cutoff) && r.Number > lastExcess
+		if keep || len(expired) == maxAuditsPerEntry {
 			break
 		}
 	}

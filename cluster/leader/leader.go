@@ -106,9 +106,9 @@ var errRestart = errors.New("state was restored or the cluster clock was set bac
 //
 // It restarts all loops after the state is restored or its clock is set back, because their cached data then comes
 // from the old state or has timestamps in the future.
-func (l *Leader) Run(ctx context.Context, cluster Cluster, number uint64) error {
+func (l *Leader) Run(ctx context.Context, cluster Cluster, termNumber uint64) error {
 	for {
-		err := l.runLoops(ctx, cluster, number)
+		err := l.runLoops(ctx, cluster, termNumber)
 		if !errors.Is(err, errRestart) {
 			return err
 		}
@@ -116,14 +116,16 @@ func (l *Leader) Run(ctx context.Context, cluster Cluster, number uint64) error 
 	}
 }
 
-func (l *Leader) newTerm(cluster Cluster, number uint64) (*term, *scheduler.Loop) {
+// newTerm creates the term that the leader's loops share, and the scheduler's loop.
+func (l *Leader) newTerm(cluster Cluster, termNumber uint64) (*term, *scheduler.Loop) {
 	t := &term{cluster: cluster, now: monotonicClock(l.Now), onPanic: l.OnPanic}
-	t.leases = newLeaseManager(t, l.heartbeats, number, l.leaseLog)
+	t.leases = newLeaseManager(t, l.heartbeats, termNumber, l.leaseLog)
 	return t, &scheduler.Loop{Cluster: t, Planner: scheduler.NewPlanner(), Log: l.log, Now: t.now}
 }
 
-func (l *Leader) runLoops(ctx context.Context, cluster Cluster, number uint64) error {
-	t, loop := l.newTerm(cluster, number)
+// runLoops runs all of the leader's loops until ctx is done, one of them fails, or they need a restart (errRestart).
+func (l *Leader) runLoops(ctx context.Context, cluster Cluster, termNumber uint64) error {
+	t, scheduling := l.newTerm(cluster, termNumber)
 	if err := l.prepareState(ctx, t); err != nil {
 		return err
 	}
@@ -134,9 +136,9 @@ func (l *Leader) runLoops(ctx context.Context, cluster Cluster, number uint64) e
 	}
 
 	ticks := &ticker{t}
-	evictions := &evictor{t, loop.Planner.CanMove}
+	evictions := &evictor{t, scheduling.Planner.CanMove}
 	start("lease renewal", t.leases.Run)
-	start("scheduling", loop.Run)
+	start("scheduling", scheduling.Run)
 	start("timer processing", ticks.Run)
 	start("run eviction", evictions.Run)
 	start("history pruning", func(ctx context.Context) error { return l.history.Run(ctx, t) })
@@ -155,11 +157,11 @@ func (l *Leader) runLoops(ctx context.Context, cluster Cluster, number uint64) e
 // parts left over from a restore that was interrupted by a leader change.
 func (l *Leader) prepareState(ctx context.Context, t *term) error {
 	if t.View().Cluster() == nil {
-		first := l.NewCluster
-		first.ID = cmp.Or(first.ID, uuid.NewString())
-		ensureID(&first.Workspace)
-		first.Version = state.Version
-		if err := t.Propose(ctx, &first); err != nil {
+		initCluster := l.NewCluster
+		initCluster.ID = cmp.Or(initCluster.ID, uuid.NewString())
+		ensureID(&initCluster.Workspace)
+		initCluster.Version = state.Version
+		if err := t.Propose(ctx, &initCluster); err != nil {
 			return fmt.Errorf("create cluster: %w", err)
 		}
 	}

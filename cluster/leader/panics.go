@@ -86,12 +86,12 @@ func divideCommand(view state.View, cmd state.Command) (parts []state.Command) {
 }
 
 // splitInHalves returns the two halves of items, or nil if it's too short to split.
-func splitInHalves[T any](all []T) [][]T {
-	if len(all) < 2 {
+func splitInHalves[T any](items []T) [][]T {
+	if len(items) < 2 {
 		return nil
 	}
-	middle := len(all) / 2
-	return [][]T{all[:middle], all[middle:]}
+	middle := len(items) / 2
+	return [][]T{items[:middle], items[middle:]}
 }
 
 // groupByGang groups the placements of each gang (runs that must be placed together), which must be adjacent in the
@@ -104,7 +104,8 @@ func groupByGang(view state.View, placements []state.Placement) (groups [][]stat
 			continue
 		}
 
-		if run.Group == "" || run.Group != lastGang {
+		inGang := run.Group != ""
+		if !inGang || run.Group != lastGang {
 			groups = append(groups, nil)
 		}
 		last := len(groups) - 1

@@ -55,8 +55,8 @@ func (l *Leader) Prepare(view state.View, cmd state.Command) {
 		c.Stamp = l.recentStamp(view, c.Node)
 	case *state.PlaceRuns:
 		for i := range c.Placements {
-			s := &c.Placements[i].Suggestion
-			s.Stamp = l.recentStamp(view, s.Node)
+			suggestion := &c.Placements[i].Suggestion
+			suggestion.Stamp = l.recentStamp(view, suggestion.Node)
 		}
 	}
 }
@@ -78,8 +78,8 @@ func (l *Leader) checkPossible(view state.View, c *state.CreateInstance) {
 
 // recentStamp returns the timestamp of a node's latest heartbeat, on the node's CLOCK_BOOTTIME. It returns nil if
 // there's no recent heartbeat, in which case a run that needs a lease waits for the next one.
-func (l *Leader) recentStamp(view state.View, id string) *model.BootTimestamp {
-	if node := view.Node(id); node != nil {
+func (l *Leader) recentStamp(view state.View, nodeID string) *model.BootTimestamp {
+	if node := view.Node(nodeID); node != nil {
 		return l.heartbeats.recentStamp(node)
 	}
 	return nil

@@ -15,8 +15,8 @@ type Stepper struct {
 }
 
 // NewStepper starts a Raft term, and creates the cluster if it doesn't exist.
-func (l *Leader) NewStepper(ctx context.Context, cluster Cluster, number uint64) (*Stepper, error) {
-	t, loop := l.newTerm(cluster, number)
+func (l *Leader) NewStepper(ctx context.Context, cluster Cluster, termNumber uint64) (*Stepper, error) {
+	t, loop := l.newTerm(cluster, termNumber)
 	err := l.prepareState(ctx, t)
 	return &Stepper{leader: l, term: t, loop: loop}, err
 }

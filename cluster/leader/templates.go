@@ -61,8 +61,8 @@ func readTemplates(files fs.FS) ([]model.Template, error) {
 // its copy, or share a name with a template that isn't built in.
 func outdatedTemplates(view state.View, templates []model.Template) (outdated []model.Template) {
 	for _, t := range templates {
-		old := view.Template(t.Name)
-		if old == nil || !old.BuiltIn || !state.SameTemplate(old, &t) {
+		installed := view.Template(t.Name)
+		if installed == nil || !installed.BuiltIn || !state.SameTemplate(installed, &t) {
 			outdated = append(outdated, t)
 		}
 	}
