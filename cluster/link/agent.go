@@ -18,15 +18,16 @@ import (
 	"berth/model/stream"
 )
 
-// Agent returns a client for the agent at the other end of a session, which must be running ServeAgent. Connection
-// errors are the same as for Call.
+// Agent returns a client for the agent (the service that manages a node's containers, images and disks) at the other
+// end of a session. That node must be running ServeAgent. Connection errors are the same as for Call.
 func Agent(s *Session, t *Transfers) model.NodeService {
 	return &agent{http: s.Client(), bulk: t.Client(), sessionDone: s.Done()}
 }
 
+// agent implements model.NodeService, which documents its methods, by sending HTTP requests to another node.
 type agent struct {
 	http        *http.Client // for small requests and interactive streams, which fail when their session ends
-	bulk        *http.Client // for every step of a transfer, which can continue in the next session
+	bulk        *http.Client // for all requests that are part of a transfer, which can continue in the next session
 	sessionDone <-chan struct{}
 }
 
@@ -54,8 +55,8 @@ func (a *agent) CopyTo(ctx context.Context, run, dir string, r io.Reader) error 
 	return a.upload(ctx, pathCopyTo, url.Values{"run": {run}, "dir": {dir}}, r, &empty{})
 }
 
-// upload streams the contents of from to the agent, and decodes the response into out. No new Read of from starts
-// after upload returns, but upload doesn't wait for one that's in progress.
+// upload streams src to the agent, and decodes the response into out. No new Read of src starts after upload returns,
+// but upload doesn't wait for one that's in progress.
 func (a *agent) upload(ctx context.Context, path string, query url.Values, from io.Reader, out any) error {
 	return a.postBytes(ctx, path, query, from, func(res *http.Response) error {
 		return readResponse(ctx, res, path, maxAgentBytes, out)
@@ -81,7 +82,7 @@ func (a *agent) postBytes(
 	return read(res)
 }
 
-// ask is like CallNode, but returns the decoded response.
+// ask makes a small request with CallNode, and returns the decoded response.
 func ask[Out any](ctx context.Context, a *agent, path string, in any) (out Out, err error) {
 	err = CallNode(ctx, a.http, path, in, &out)
 	return out, err
@@ -179,6 +180,7 @@ func (a *agent) RunMetrics(ctx context.Context, request jobmetrics.Request) ([]j
 }
 
 func (a *agent) Logs(ctx context.Context, run string, spec model.LogSpec, w io.Writer) error {
+	// Following a log is an interactive stream, while fetching one is a bulk transfer.
 	if spec.Follow {
 		return Download(ctx, a.http, pathLogs, logsRequest{run, spec}, w)
 	}

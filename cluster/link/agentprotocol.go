@@ -126,5 +126,5 @@ type chunksRequest struct {
 	Name     string `json:"name"`
 }
 
-// maxChunksResponse is a response size limit that's large enough for chunked.MaxIndexed hashes.
+// maxChunksResponse limits the response to a chunksRequest, in bytes. It's large enough for chunked.MaxIndexed hashes.
 const maxChunksResponse = 4 << 20

@@ -18,8 +18,8 @@ import (
 	"berth/model/stream"
 )
 
-// ServeAgent returns a handler that serves Agent's requests, under /agent/. The caller must ensure that only servers
-// can reach it.
+// ServeAgent returns a handler that makes this node's agent available to other nodes, under /agent/. It's the server
+// side of the client that Agent returns. The caller must ensure that only the cluster's servers can reach it.
 func ServeAgent(agent model.NodeService) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle(pathHealthCheck, Handle(
@@ -155,7 +155,7 @@ func HandleDownload[In any](f func(context.Context, In, io.Writer) error) http.H
 	}
 }
 
-// writeStream streams the output of write as the response, followed by its error, if any.
+// writeStream calls write to produce the response body. If write fails, its error is sent after the data.
 func writeStream(w http.ResponseWriter, r *http.Request, write func(io.Writer) error) {
 	// Interrupt a blocked write if the client goes away.
 	stop := context.AfterFunc(r.Context(), func() {

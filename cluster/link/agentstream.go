@@ -49,7 +49,7 @@ func (a *agent) openStream(ctx context.Context, to stream.Target) (*websocket.Co
 	traced, unanswered := traceConn(ctx)
 	readRefusal := func(res *http.Response) error { return readError(res, pathStream) }
 	ws, refusal, err := stream.Dial(traced, a.http.Transport, streamURL(to), nil, readRefusal)
-	if refusal != nil {
+	if refusal != nil { // the node responded with an error
 		return nil, refusal
 	}
 	if err != nil {
@@ -76,7 +76,8 @@ func copyWebSocketHeaders(to, from http.Header) {
 	}
 }
 
-// ServeStream implements stream.RemoteNode.
+// ServeStream implements stream.RemoteNode. It proxies the WebSocket request r to the node, and then relays bytes in
+// both directions.
 func (a *agent) ServeStream(w http.ResponseWriter, r *http.Request, to stream.Target) error {
 	ctx := r.Context()
 	traced, unanswered := traceConn(ctx)
@@ -93,6 +94,7 @@ func (a *agent) ServeStream(w http.ResponseWriter, r *http.Request, to stream.Ta
 	}
 	defer res.Body.Close()
 
+	// After a successful upgrade, the response body is the connection itself.
 	node, writable := res.Body.(io.ReadWriteCloser)
 	if !writable || res.StatusCode != http.StatusSwitchingProtocols {
 		return peerError(ctx, readError(res, pathStream), pathStream)

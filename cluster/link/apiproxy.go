@@ -7,8 +7,8 @@ import (
 	"berth/internal/resume"
 )
 
-// pathAPI is the path prefix for API requests within a session. A worker doesn't serve the API itself, so it forwards
-// its users' requests to a server.
+// pathAPI is the path prefix for API requests within a session (a connection between two nodes). A worker doesn't serve
+// the API itself, so it forwards its users' requests to a server.
 const pathAPI = "/api"
 
 // ServeAPI serves the requests that arrive through an APITransport. Each must carry the user's own credentials,
@@ -18,7 +18,7 @@ func ServeAPI(mux *http.ServeMux, api http.Handler) {
 }
 
 // APITransport returns a transport that sends API requests to the server at the other end of a session, regardless of
-// the host in their URLs. Uploads and downloads go through bulk, and everything else through c.
+// the host in their URLs. Uploads and downloads go through bulk, and everything else through regular.
 func APITransport(c, bulk *http.Client) http.RoundTripper {
 	return apiTransport{c.Transport, bulk.Transport}
 }

@@ -22,7 +22,7 @@ const (
 	maxObjectLines = 1 << 25 // enough for 32 TiB in one directory
 )
 
-// backupStore implements model.ObjectStore.
+// backupStore implements model.ObjectStore with the backup storage on another node. serveBackupStore is the other end.
 type backupStore struct{ node *agent }
 
 func (a *agent) BackupStore() model.ObjectStore { return backupStore{a} }
@@ -62,7 +62,7 @@ func (s backupStore) List(ctx context.Context, folder string, visit func(name st
 	for range maxObjectLines {
 		line, err := lines.ReadSlice('\n')
 		if errors.Is(err, io.EOF) && len(line) == 0 {
-			return stream.EndError(res)
+			return stream.EndError(res) // nil, unless the node's listing ended with an error
 		}
 		if err != nil {
 			return newUnavailable(ErrBroken, rootCause(ctx, err), "read response from "+pathListObjects)

@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	peerURL   = "http://peer"
+	peerURL   = "http://peer" // a placeholder, because each client is already tied to one node (the peer)
 	jsonType  = "application/json"
 	bytesType = "application/octet-stream"
 	errorType = "application/vnd.berth.error+json" // marks a model.Error; no other server would send this type
@@ -48,6 +48,7 @@ func call(ctx context.Context, c *http.Client, path string, maxBytes int64, in, 
 	return readResponse(ctx, res, path, maxBytes, out)
 }
 
+// readResponse decodes a response body of at most maxBytes into out, as described at Call.
 func readResponse(ctx context.Context, res *http.Response, path string, maxBytes int64, out any) error {
 	text, err := readAll(res.Body, maxBytes, res.ContentLength)
 	if err != nil {
@@ -102,8 +103,8 @@ func peerError(ctx context.Context, err error, path string) error {
 	return err
 }
 
-// traceConn returns a context for a single request. If the request gets no response, unanswered says how far it got:
-// ErrBroken if it had a connection, and ErrNotSent if it didn't.
+// traceConn returns a context for a single request. If the request gets no response, call failureKind to find out how
+// far it got: ErrBroken if it had a connection, and ErrNotSent if it didn't.
 func traceConn(ctx context.Context) (traced context.Context, unanswered func() error) {
 	var connected atomic.Bool
 	traced = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{

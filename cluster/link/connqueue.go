@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// ConnQueue is a net.Listener for connections that Port has accepted.
+// ConnQueue is a net.Listener that's fed by a Port. The Port accepts connections for several protocols on one TCP port,
+// and hands each to the queue for its protocol.
 type ConnQueue struct {
 	addr   net.Addr
 	conns  chan net.Conn

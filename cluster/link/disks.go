@@ -11,8 +11,12 @@ import (
 	"berth/model/stream"
 )
 
-// disks implements model.DiskService. Lists and disk contents are streamed rather than held in memory. The caller must
-// limit their length, because only it knows the size of the volume.
+// disks implements model.DiskService for another node, so that a server can move or back up that node's volumes. A node
+// sends a volume only if it has a model.SendInstruction, which is identified by its ID. It receives one only if it has
+// a model.ReceiveInstruction, which is identified by its file name.
+//
+// Chunk lists and disk contents are streamed rather than held in memory. The caller must limit their length, because
+// only the caller knows the size of the volume.
 type disks struct{ node *agent }
 
 func (a *agent) Disks() model.DiskService { return disks{a} }
@@ -36,6 +40,7 @@ func (d disks) ReceiveStatus(ctx context.Context, file string) (model.ReceiveSta
 	return ask[model.ReceiveStatus](ctx, d.node, pathReceiveStatus, file)
 }
 
+// serveDisks registers the handlers for the requests that disks makes.
 func serveDisks(mux *http.ServeMux, agent model.NodeService) {
 	mux.Handle(pathSendDisk, allowLateReads(func(w http.ResponseWriter, r *http.Request) {
 		writeStream(w, r, func(answer io.Writer) error {

@@ -13,7 +13,8 @@ import (
 	"berth/model"
 )
 
-// Handle returns a handler that serves Call with f. The context is canceled when the caller goes away.
+// Handle returns a handler for the requests that another node makes with Call. It decodes the JSON request, passes it
+// to f, and sends back f's result or error. f's context is canceled when the calling node goes away.
 //
 // A result that implements encoding.BinaryMarshaler is sent as raw bytes. For large data, JSON would be a third
 // bigger and much slower.
@@ -69,6 +70,7 @@ func readRequest(w http.ResponseWriter, r *http.Request, in any) error {
 	return nil
 }
 
+// bodyError converts an error from reading a request body to the error to send to the client.
 func bodyError(err error) error {
 	if limit, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		return model.Errorf(model.CodeMalformed, "request body exceeds %d bytes", limit.Limit)

@@ -22,7 +22,7 @@ type peerInfo struct {
 	peer    trust.Peer
 	key     crypto.PublicKey
 	keyHash string
-	// dateErr is set if the certificate has expired or isn't valid yet.
+	// dateErr is set if the certificate has expired or isn't valid yet, but is otherwise acceptable.
 	dateErr error
 }
 
@@ -49,6 +49,8 @@ func (c Config) authenticate(certificates []*x509.Certificate, own *trust.Identi
 	return info, nil
 }
 
+// checkRaftGroup returns an error that wraps ErrOtherGroup if Config.CheckRaftGroup refuses the Raft group named in the
+// peer's certificate.
 func (c Config) checkRaftGroup(peer trust.Peer, certificate *x509.Certificate) error {
 	if c.CheckRaftGroup == nil {
 		return nil
@@ -102,6 +104,7 @@ func (c Config) serverTLS() *tls.Config {
 	}
 }
 
+// isNodeProtocol reports whether protocol is one of berth's own ALPN protocols, as opposed to HTTP's.
 func isNodeProtocol(protocol string) bool {
 	return slices.Contains([]string{protocolJoin, protocolRaft, protocolNode}, protocol)
 }
@@ -124,9 +127,9 @@ func (c Config) webConfig(hello *tls.ClientHelloInfo, own *trust.Identity) (*tls
 	}, nil
 }
 
-// The greeting is the first message that the port sends to a node. It exists because TLS alone would give a refused
-// client only an alert, with no reason. It's a big-endian uint16 length followed by that many bytes: the reason for
-// refusal, as a model.Error in JSON. A length of 0 means that the node is accepted.
+// The greeting is the first message that a server sends to a node after the TLS handshake. It exists because TLS alone
+// would give a refused client only an alert, with no reason. It's a big-endian uint16 length followed by that many
+// bytes: the reason for refusal, as a model.Error in JSON. A length of 0 means that the node is accepted.
 
 // maxGreeting is the maximum length of the reason in a greeting, in bytes.
 const maxGreeting = 4 << 10

@@ -18,8 +18,9 @@ import (
 	"berth/internal/connlimit"
 )
 
-// A machine that isn't a member yet can't open a session. Instead, it sends single HTTP requests with the ALPN protocol
-// protocolJoin. It recognizes the cluster by the hash of its certificate authority, which is in the join token.
+// A machine that isn't a cluster member yet can't open a session, which is the usual connection between nodes. Instead,
+// it sends single HTTP requests with the ALPN protocol protocolJoin. It recognizes the cluster by the hash of the
+// cluster's certificate authority, which is in the join token.
 
 // JoinClient returns a client for sending a join request to the server at address. The host in request URLs is ignored.
 //
@@ -93,6 +94,7 @@ func (p *Port) joinServer(ctx context.Context, join http.Handler) *http.Server {
 		MaxHeaderBytes: 8 << 10,
 		ErrorLog:       slog.NewLogLogger(p.c.Log.Handler(), slog.LevelDebug),
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			// Read the whole body first, so that a slow sender keeps counting toward the limit.
 			body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxJoinBytes))
 			if err != nil {
 				writeError(w, bodyError(err))
@@ -105,7 +107,7 @@ func (p *Port) joinServer(ctx context.Context, join http.Handler) *http.Server {
 		}),
 	}
 
-	connlimit.Watch(server)
+	connlimit.Watch(server) // report each connection's state to the port's limiter
 	server.SetKeepAlivesEnabled(false)
 
 	// Put the connection in the request context, for JoiningHost.

@@ -1,6 +1,9 @@
 // Package link connects cluster nodes over a single TLS 1.3 port, using ALPN to select the protocol. A session carries
 // HTTP requests in both directions over one connection. Nodes are authorized by certificate (package trust) and cluster
 // membership.
+//
+// A node is either a server, which takes part in Raft and listens on the port, or a worker, which is less trusted. The
+// peer is the node at the other end of a connection.
 package link
 
 import (
@@ -77,8 +80,8 @@ func (c Config) withDefaults() Config {
 
 // Errors from connection attempts. Certificate errors are in package trust.
 var (
-	// ErrRefused means that the peer refused this node. The wrapped *model.Error gives the reason, where CodeDenied
-	// means that this node isn't a member.
+	// ErrRefused means that the peer refused this node. The wrapped *model.Error gives the reason. If its code is
+	// CodeDenied, this node isn't a member.
 	ErrRefused = errors.New("server rejected this node")
 	// ErrNotInCluster means that Admit refused the peer.
 	ErrNotInCluster = errors.New("peer isn't part of this cluster")
@@ -106,6 +109,7 @@ type unavailableError struct {
 func (u *unavailableError) Error() string   { return u.public.Error() }
 func (u *unavailableError) Unwrap() []error { return []error{u.public, u.kind, u.cause} }
 
+// newUnavailable returns an unavailableError. kind is ErrBroken or ErrNotSent, and what describes the request.
 func newUnavailable(kind, cause error, what string) error {
 	return &unavailableError{
 		public: model.Errorf(model.CodeUnavailable, "%s: %v: %v", what, kind, cause),

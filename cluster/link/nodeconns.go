@@ -9,13 +9,15 @@ import (
 	"berth/cluster/trust"
 )
 
-// nodeConns tracks the open connections from nodes to a port.
+// nodeConns tracks the open connections from other nodes to a server's port, so that the server can limit each worker's
+// connections and disconnect nodes that are removed from the cluster.
 type nodeConns struct {
 	mu     sync.Mutex
 	open   map[*nodeConn]bool
 	closed bool
 }
 
+// nodeConn is a connection that removes itself from its nodeConns when it's closed.
 type nodeConn struct {
 	net.Conn
 	peer peerInfo
@@ -25,8 +27,8 @@ type nodeConn struct {
 	streamSlots chan struct{}
 }
 
-// Limits for each worker. Every stream can take up 256 KiB of this server's memory, or more if its flow control window
-// grows. maxGrownWindows limits that growth.
+// Limits for each worker. A connection carries many streams, one per request. Every stream can take up 256 KiB of this
+// server's memory, or more if its flow control window grows. maxGrownWindows limits that growth.
 const (
 	maxWorkerConns   = 4    // a worker needs only one, but dead connections linger for a few seconds
 	maxWorkerStreams = 1024 // concurrent requests; any more have to wait
@@ -92,6 +94,7 @@ func (n *nodeConns) closeUnless(keep func(peerInfo) bool) {
 	}
 }
 
+// close closes all connections, and makes add refuse new ones.
 func (n *nodeConns) close() {
 	n.mu.Lock()
 	n.closed = true

@@ -18,8 +18,9 @@ import (
 	"berth/internal/connlimit"
 )
 
-// Session is a connection to another node, over which both sides can send any number of concurrent requests. All
-// methods are safe for concurrent use.
+// Session is a connection to another node (the peer), over which both sides can send any number of concurrent HTTP
+// requests. yamux multiplexes the connection into streams, and each stream acts as one HTTP/1 connection. All methods
+// are safe for concurrent use.
 type Session struct {
 	peerInfo
 	conn        *timeoutConn
@@ -66,6 +67,8 @@ func newSession(conn net.Conn, info peerInfo, c Config, dials bool) (*Session, e
 
 	s := &Session{peerInfo: info, conn: timed, mux: mux, log: c.Log}
 	s.transport = newTransport(s.open)
+
+	// Ping the peer for as long as the session lasts, and then close the idle streams.
 	s.pings.Go(func() {
 		defer s.transport.CloseIdleConnections()
 		runPings(s.Done(), c.PeerTimeout/4, func() {
@@ -86,6 +89,7 @@ func newTransport(dial func(context.Context) (net.Conn, error)) *http.Transport 
 	}
 }
 
+// open opens a new stream to the peer.
 func (s *Session) open(ctx context.Context) (net.Conn, error) {
 	stream, err := s.mux.OpenStream(ctx)
 	if err != nil {
@@ -97,7 +101,8 @@ func (s *Session) open(ctx context.Context) (net.Conn, error) {
 // timeoutConn is a session's underlying connection. It fails if no bytes arrive within the timeout. Any data counts,
 // not just the reply to a ping, because on a slow link that reply queues behind other data.
 //
-// Only Read returns errors, so that the session always ends with the first error.
+// Only Read returns errors. A failed Write closes the connection and leaves the error for Read to report, so that the
+// session always ends with the first error that occurred.
 type timeoutConn struct {
 	net.Conn
 	timeout time.Duration

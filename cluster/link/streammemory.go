@@ -10,8 +10,9 @@ import (
 	"github.com/libp2p/go-yamux/v5"
 )
 
-// grownWindows is the total number of bytes by which the receive windows of all yamux streams have grown. yamux asks a
-// MemoryManager before it grows a window, so refusing at maxGrownWindows bounds this process's memory use.
+// grownWindows is the total number of bytes by which the receive windows of all yamux streams have grown. (A window is
+// how much unread data a stream may buffer.) yamux asks a MemoryManager before it grows a window, so refusing at
+// maxGrownWindows bounds this process's memory use.
 var grownWindows atomic.Int64
 
 var errManyWindows = errors.New("stream window memory limit reached")
@@ -19,14 +20,14 @@ var errManyWindows = errors.New("stream window memory limit reached")
 // streamMemory implements yamux.MemoryManager for one stream.
 type streamMemory struct {
 	mu    sync.Mutex
-	grown int64
-	ended bool
+	grown int64 // this stream's share of grownWindows
+	ended bool  // Done has been called
 }
 
 func newStreamMemory() (yamux.MemoryManager, error) { return &streamMemory{}, nil }
 
-// ReserveMemory decides whether the stream's window may grow by size. yamux also calls it for the initial window, with
-// the highest priority, and that's always allowed.
+// ReserveMemory decides whether the stream's window may grow by size. yamux also calls it for the initial window, which
+// is always allowed.
 func (m *streamMemory) ReserveMemory(size int, priority uint8) error {
 	if priority == math.MaxUint8 {
 		return nil

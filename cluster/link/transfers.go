@@ -16,6 +16,7 @@ import (
 	"berth/model"
 )
 
+// pathTransfer is where a peer opens or resumes a resumable connection.
 const pathTransfer = "/peer/transfer"
 
 // Limits on the resumable connections that a peer may open. Any further requests use plain streams.
@@ -24,8 +25,9 @@ const (
 	maxServerTransfers = 256
 )
 
-// Transfers carries bulk requests to and from one process on another node. The requests count toward the bandwidth
-// limit, and continue in the next session if theirs ends. All methods are safe for concurrent use.
+// Transfers carries bulk requests, such as those for images and disks, to and from one process on another node (the
+// peer). The requests count toward the bandwidth limit. They travel over resumable connections (package resume), so if
+// the Session with the peer ends, they continue in the next one. All methods are safe for concurrent use.
 type Transfers struct {
 	canFailOver func() bool
 	ctx         context.Context
@@ -39,8 +41,8 @@ type Transfers struct {
 	lostAt   time.Time  // when a session last ended
 }
 
-// FailoverTime is how long transfers wait for their peer when another peer could take over. When a whole network link
-// goes down or comes back, all of its sessions do so within this time of each other.
+// FailoverTime is how long transfers wait for their peer to reconnect when another peer could take over. When a whole
+// network link goes down or comes back, all the sessions on that link end or reconnect within this time of each other.
 const FailoverTime = 5 * time.Second
 
 // NewTransfers returns a Transfers with no session yet. handler serves the peer's requests. canFailOver reports
@@ -66,7 +68,7 @@ func NewTransfers(peer trust.Peer, limit *bandwidth.Limit, handler http.Handler,
 	return t
 }
 
-// Use sends transfers through a session until release is called.
+// Use makes s available for transfers until release is called. Transfers use the newest available session.
 func (t *Transfers) Use(s *Session) (release func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -116,8 +118,8 @@ func (t sessionTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return s.transport.RoundTrip(r)
 }
 
-// dial opens a resumable connection, retrying until an outage is over. If the peer refuses, it opens a plain stream
-// instead.
+// dial opens a resumable connection, retrying for up to resume.MaxOutage while the peer is unreachable. If the peer
+// refuses, dial opens a plain stream instead.
 func (t *Transfers) dial(ctx context.Context) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, resume.MaxOutage)
 	defer cancel()
@@ -126,7 +128,7 @@ func (t *Transfers) dial(ctx context.Context) (net.Conn, error) {
 
 	dialer := &resume.Dialer{Config: t.server.Config, Transport: sessionTransport{t}, URL: peerURL + pathTransfer}
 	for {
-		conn, err := dialer.Dial(ctx, t.ctx)
+		conn, err := dialer.Dial(ctx, t.ctx) // ctx limits the attempt, and t.ctx the life of the connection
 		switch {
 		case err == nil:
 			return conn, nil
@@ -166,6 +168,8 @@ func (t *Transfers) Handler(s *Session, next http.Handler) http.Handler {
 			return
 		}
 
+		// Accept returns a connection only if the request opens a new one, rather than resuming one. The owner is empty
+		// because all of these connections belong to the same peer.
 		conn := t.server.Accept(t.ctx, w, r, "")
 		if conn != nil {
 			go conn.Serve(s.newServer(&t.handlers))
@@ -181,7 +185,7 @@ func (t *Transfers) Close() {
 }
 
 // FailFast returns a context that's canceled when the node's current session ends, so that a transfer from it fails
-// instead of resuming. It's for callers that can get the data elsewhere.
+// instead of resuming. It's for callers that can get the data elsewhere. It has no effect for this node's own agent.
 func FailFast(ctx context.Context, node model.NodeService) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	if remote, ok := node.(*agent); ok {
