@@ -38,8 +38,8 @@ func (a *agent) ImportImage(
 	return images, err
 }
 
-func (a *agent) SaveImage(ctx context.Context, order model.SaveInstruction) (image model.SavedImage, err error) {
-	err = CallNode(ctx, a.bulk, pathSave, saveRequest{order, toWire(order.Base)}, &image)
+func (a *agent) SaveImage(ctx context.Context, instruction model.SaveInstruction) (image model.SavedImage, err error) {
+	err = CallNode(ctx, a.bulk, pathSave, saveRequest{instruction, toWire(instruction.Base)}, &image)
 	return image, err
 }
 
@@ -47,8 +47,8 @@ func (a *agent) PublishImage(ctx context.Context, reference, name string, needed
 	return ask[model.NodeImage](ctx, a, pathPublish, publishRequest{reference, name, needed})
 }
 
-func (a *agent) FindSecrets(ctx context.Context, order model.SecretSearch) ([]secretscan.Finding, error) {
-	return ask[[]secretscan.Finding](ctx, a, pathFindSecrets, order)
+func (a *agent) FindSecrets(ctx context.Context, search model.SecretSearch) ([]secretscan.Finding, error) {
+	return ask[[]secretscan.Finding](ctx, a, pathFindSecrets, search)
 }
 
 func (a *agent) CopyTo(ctx context.Context, run, dir string, r io.Reader) error {
@@ -57,17 +57,17 @@ func (a *agent) CopyTo(ctx context.Context, run, dir string, r io.Reader) error 
 
 // upload streams src to the agent, and decodes the response into out. No new Read of src starts after upload returns,
 // but upload doesn't wait for one that's in progress.
-func (a *agent) upload(ctx context.Context, path string, query url.Values, from io.Reader, out any) error {
-	return a.postBytes(ctx, path, query, from, func(res *http.Response) error {
+func (a *agent) upload(ctx context.Context, path string, query url.Values, src io.Reader, out any) error {
+	return a.postBytes(ctx, path, query, src, func(res *http.Response) error {
 		return readResponse(ctx, res, path, maxAgentBytes, out)
 	})
 }
 
 // postBytes is like upload, but calls read to handle the response.
 func (a *agent) postBytes(
-	ctx context.Context, path string, query url.Values, from io.Reader, read func(*http.Response) error,
+	ctx context.Context, path string, query url.Values, src io.Reader, read func(*http.Response) error,
 ) error {
-	body := &errorRecorder{from: from}
+	body := &errorRecorder{from: src}
 	defer body.closed.Store(true)
 
 	res, err := post(ctx, a.bulk, path+"?"+query.Encode(), bytesType, body)

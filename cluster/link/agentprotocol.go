@@ -94,8 +94,8 @@ type (
 		Path string `json:"path"`
 	}
 	saveRequest struct {
-		Order model.SaveInstruction `json:"order"`
-		Base  imageSource           `json:"base"`
+		Instruction model.SaveInstruction `json:"order"`
+		Base        imageSource           `json:"base"` // Instruction.Base with its registry password
 	}
 	publishRequest struct {
 		Reference string   `json:"reference"`

@@ -118,8 +118,8 @@ func serveImages(mux *http.ServeMux, agent model.NodeService) {
 	}))
 
 	mux.Handle(pathSave, Handle(func(ctx context.Context, in saveRequest) (model.SavedImage, error) {
-		in.Order.Base = in.Base.source()
-		return agent.SaveImage(ctx, in.Order)
+		in.Instruction.Base = in.Base.source() // restore the registry password, which is sent separately
+		return agent.SaveImage(ctx, in.Instruction)
 	}))
 
 	mux.Handle(pathFindSecrets, Handle(func(ctx context.Context, in model.SecretSearch) ([]secretscan.Finding, error) {
@@ -151,7 +151,7 @@ func HandleDownload[In any](f func(context.Context, In, io.Writer) error) http.H
 			writeError(w, err)
 			return
 		}
-		writeStream(w, r, func(answer io.Writer) error { return f(r.Context(), in, answer) })
+		writeStream(w, r, func(body io.Writer) error { return f(r.Context(), in, body) })
 	}
 }
 

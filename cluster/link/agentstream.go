@@ -46,14 +46,14 @@ func streamURL(to stream.Target) string {
 }
 
 func (a *agent) openStream(ctx context.Context, to stream.Target) (*websocket.Conn, error) {
-	traced, unanswered := traceConn(ctx)
+	traced, failureKind := traceConn(ctx)
 	readRefusal := func(res *http.Response) error { return readError(res, pathStream) }
 	ws, refusal, err := stream.Dial(traced, a.http.Transport, streamURL(to), nil, readRefusal)
 	if refusal != nil { // the node responded with an error
 		return nil, refusal
 	}
 	if err != nil {
-		return nil, newUnavailable(unanswered(), rootCause(ctx, err), "call "+pathStream)
+		return nil, newUnavailable(failureKind(), rootCause(ctx, err), "call "+pathStream)
 	}
 	return ws, nil
 }
@@ -80,7 +80,7 @@ func copyWebSocketHeaders(to, from http.Header) {
 // both directions.
 func (a *agent) ServeStream(w http.ResponseWriter, r *http.Request, to stream.Target) error {
 	ctx := r.Context()
-	traced, unanswered := traceConn(ctx)
+	traced, failureKind := traceConn(ctx)
 	request, err := http.NewRequestWithContext(traced, http.MethodGet, streamURL(to), nil)
 	if err != nil {
 		return fmt.Errorf("call %s: %w", pathStream, err)
@@ -90,7 +90,7 @@ func (a *agent) ServeStream(w http.ResponseWriter, r *http.Request, to stream.Ta
 	copyWebSocketHeaders(request.Header, r.Header)
 	res, err := a.http.Transport.RoundTrip(request)
 	if err != nil {
-		return newUnavailable(unanswered(), rootCause(ctx, err), "call "+pathStream)
+		return newUnavailable(failureKind(), rootCause(ctx, err), "call "+pathStream)
 	}
 	defer res.Body.Close()
 

@@ -19,11 +19,11 @@ func ServeAPI(mux *http.ServeMux, api http.Handler) {
 
 // APITransport returns a transport that sends API requests to the server at the other end of a session, regardless of
 // the host in their URLs. Uploads and downloads go through bulk, and everything else through regular.
-func APITransport(c, bulk *http.Client) http.RoundTripper {
-	return apiTransport{c.Transport, bulk.Transport}
+func APITransport(regular, bulk *http.Client) http.RoundTripper {
+	return apiTransport{regular.Transport, bulk.Transport}
 }
 
-type apiTransport struct{ next, bulk http.RoundTripper }
+type apiTransport struct{ regular, bulk http.RoundTripper }
 
 func (t apiTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	r = r.Clone(r.Context())
@@ -36,5 +36,5 @@ func (t apiTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.Header.Get(resume.BulkHeader) != "" {
 		return t.bulk.RoundTrip(r)
 	}
-	return t.next.RoundTrip(r)
+	return t.regular.RoundTrip(r)
 }

@@ -51,8 +51,8 @@ func (s backupStore) Get(ctx context.Context, name string) (data []byte, err err
 	return data, err
 }
 
-func (s backupStore) List(ctx context.Context, folder string, visit func(name string, bytes int64) error) error {
-	res, err := postJSON(ctx, s.node.bulk, pathListObjects, folder)
+func (s backupStore) List(ctx context.Context, dir string, visit func(name string, bytes int64) error) error {
+	res, err := postJSON(ctx, s.node.bulk, pathListObjects, dir)
 	if err != nil {
 		return err
 	}
@@ -69,16 +69,16 @@ func (s backupStore) List(ctx context.Context, folder string, visit func(name st
 		}
 
 		text := strings.TrimSuffix(string(line), "\n")
-		name, number, _ := strings.Cut(text, " ")
-		size, err := strconv.ParseInt(number, 10, 64)
-		if err != nil || size < 0 || !strings.HasPrefix(name, folder) {
-			return fmt.Errorf("list directory %s: invalid line %.80q", folder, line)
+		name, sizeText, _ := strings.Cut(text, " ")
+		size, err := strconv.ParseInt(sizeText, 10, 64)
+		if err != nil || size < 0 || !strings.HasPrefix(name, dir) {
+			return fmt.Errorf("list directory %s: invalid line %.80q", dir, line)
 		}
 		if err := visit(name, min(size, model.MaxObjectBytes)); err != nil {
 			return err
 		}
 	}
-	return fmt.Errorf("directory %s has too many objects (%d or more)", folder, maxObjectLines)
+	return fmt.Errorf("directory %s has too many objects (%d or more)", dir, maxObjectLines)
 }
 
 func (s backupStore) Delete(ctx context.Context, names ...string) error {
@@ -103,9 +103,9 @@ func serveBackupStore(mux *http.ServeMux, agent model.NodeService) {
 		return agent.BackupStore().Get(ctx, name)
 	}))
 
-	mux.Handle(pathListObjects, HandleDownload(func(ctx context.Context, folder string, w io.Writer) error {
+	mux.Handle(pathListObjects, HandleDownload(func(ctx context.Context, dir string, w io.Writer) error {
 		lines := bufio.NewWriter(w)
-		err := agent.BackupStore().List(ctx, folder, func(name string, size int64) error {
+		err := agent.BackupStore().List(ctx, dir, func(name string, size int64) error {
 			_, err := fmt.Fprintln(lines, name, size)
 			return err
 		})

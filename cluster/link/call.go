@@ -76,7 +76,7 @@ func postJSON(ctx context.Context, c *http.Client, path string, in any) (*http.R
 
 // post sends a request, and returns the response if it succeeded. Any other response becomes an error.
 func post(ctx context.Context, c *http.Client, path, contentType string, body io.Reader) (*http.Response, error) {
-	traced, unanswered := traceConn(ctx)
+	traced, failureKind := traceConn(ctx)
 	r, err := http.NewRequestWithContext(traced, http.MethodPost, peerURL+path, body)
 	if err != nil {
 		return nil, fmt.Errorf("call %s: %w", path, err)
@@ -85,7 +85,7 @@ func post(ctx context.Context, c *http.Client, path, contentType string, body io
 
 	res, err := c.Do(r)
 	if err != nil {
-		return nil, newUnavailable(unanswered(), rootCause(ctx, err), "call "+path)
+		return nil, newUnavailable(failureKind(), rootCause(ctx, err), "call "+path)
 	}
 	if res.StatusCode != http.StatusOK {
 		defer res.Body.Close()
@@ -105,19 +105,19 @@ func peerError(ctx context.Context, err error, path string) error {
 
 // traceConn returns a context for a single request. If the request gets no response, call failureKind to find out how
 // far it got: ErrBroken if it had a connection, and ErrNotSent if it didn't.
-func traceConn(ctx context.Context) (traced context.Context, unanswered func() error) {
+func traceConn(ctx context.Context) (traced context.Context, failureKind func() error) {
 	var connected atomic.Bool
 	traced = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GotConn: func(httptrace.GotConnInfo) { connected.Store(true) },
 	})
 
-	unanswered = func() error {
+	failureKind = func() error {
 		if connected.Load() {
 			return ErrBroken
 		}
 		return ErrNotSent
 	}
-	return traced, unanswered
+	return traced, failureKind
 }
 
 // rootCause strips the URL from an http.Client error, because the URL is a placeholder. If ctx is done, it returns

@@ -21,8 +21,9 @@ type disks struct{ node *agent }
 
 func (a *agent) Disks() model.DiskService { return disks{a} }
 
-func (d disks) SendDisk(ctx context.Context, order string, base io.Reader, w io.Writer) error {
-	return d.node.postBytes(ctx, pathSendDisk, url.Values{"order": {order}}, base, func(res *http.Response) error {
+func (d disks) SendDisk(ctx context.Context, instructionID string, base io.Reader, w io.Writer) error {
+	query := url.Values{"order": {instructionID}}
+	return d.node.postBytes(ctx, pathSendDisk, query, base, func(res *http.Response) error {
 		err := stream.CopyBody(w, res)
 		return streamError(ctx, err, "read response from "+pathSendDisk)
 	})
@@ -43,8 +44,9 @@ func (d disks) ReceiveStatus(ctx context.Context, file string) (model.ReceiveSta
 // serveDisks registers the handlers for the requests that disks makes.
 func serveDisks(mux *http.ServeMux, agent model.NodeService) {
 	mux.Handle(pathSendDisk, allowLateReads(func(w http.ResponseWriter, r *http.Request) {
-		writeStream(w, r, func(answer io.Writer) error {
-			return agent.Disks().SendDisk(r.Context(), r.URL.Query().Get("order"), r.Body, answer)
+		writeStream(w, r, func(response io.Writer) error {
+			instructionID := r.URL.Query().Get("order")
+			return agent.Disks().SendDisk(r.Context(), instructionID, r.Body, response)
 		})
 	}))
 

@@ -20,8 +20,8 @@ type fakeStorage struct {
 func (*fakeAgent) Disks() model.DiskService       { return fakeStorage{} }
 func (*fakeAgent) BackupStore() model.ObjectStore { return fakeStorage{} }
 
-func (fakeStorage) SendDisk(_ context.Context, order string, base io.Reader, w io.Writer) error {
-	if order == "echo" {
+func (fakeStorage) SendDisk(_ context.Context, instructionID string, base io.Reader, w io.Writer) error {
+	if instructionID == "echo" {
 		data, _ := io.ReadAll(base)
 		w.Write(data)
 	}

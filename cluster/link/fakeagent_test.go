@@ -125,8 +125,8 @@ func (a *fakeAgent) Dial(ctx context.Context, _ string, port int, _ model.PortUs
 	return conn.(*net.TCPConn), nil
 }
 
-func (a *fakeAgent) SaveImage(_ context.Context, order model.SaveInstruction) (model.SavedImage, error) {
-	return model.SavedImage{Image: model.NodeImage{Reference: order.Name}, Logins: []string{order.Base.Login.Password.Reveal()}}, nil
+func (a *fakeAgent) SaveImage(_ context.Context, instruction model.SaveInstruction) (model.SavedImage, error) {
+	return model.SavedImage{Image: model.NodeImage{Reference: instruction.Name}, Logins: []string{instruction.Base.Login.Password.Reveal()}}, nil
 }
 
 func (a *fakeAgent) PublishImage(_ context.Context, _, name string, _ ...string) (model.NodeImage, error) {
@@ -140,8 +140,8 @@ func (a *fakeAgent) OpenDisk(_ context.Context, disk model.StoredDisk) (string, 
 	return disk.Volume + disk.ImageDigest, nil
 }
 
-func (a *fakeAgent) FindSecrets(_ context.Context, order model.SecretSearch) ([]secretscan.Finding, error) {
-	return []secretscan.Finding{{File: order.Disk}}, nil
+func (a *fakeAgent) FindSecrets(_ context.Context, search model.SecretSearch) ([]secretscan.Finding, error) {
+	return []secretscan.Finding{{File: search.Disk}}, nil
 }
 
 func (a *fakeAgent) StoreUpload(_ context.Context, prefix string, archive io.Reader) (model.Upload, error) {

@@ -42,7 +42,8 @@ func (c Config) authenticate(certificates []*x509.Certificate, own *trust.Identi
 		return peerInfo{}, err
 	}
 
-	info := peerInfo{peer: peer, key: leaf.PublicKey, keyHash: trust.KeyHash(leaf.PublicKey), dateErr: err}
+	dateErr := err // nil, or the reason why the certificate needs renewal
+	info := peerInfo{peer: peer, key: leaf.PublicKey, keyHash: trust.KeyHash(leaf.PublicKey), dateErr: dateErr}
 	if err := c.Admit(peer, info.keyHash); err != nil {
 		return peerInfo{}, fmt.Errorf("%w: %s: %w", ErrNotInCluster, peer, err)
 	}
@@ -81,7 +82,8 @@ func (c Config) serverTLS() *tls.Config {
 		MinVersion: tls.VersionTLS13,
 		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 			own := c.Identity()
-			if !slices.ContainsFunc(hello.SupportedProtos, isNodeProtocol) && c.WebCertificate != nil {
+			isWebClient := !slices.ContainsFunc(hello.SupportedProtos, isNodeProtocol)
+			if isWebClient && c.WebCertificate != nil {
 				return c.webConfig(hello, own)
 			}
 
@@ -154,20 +156,20 @@ func writeGreeting(conn net.Conn, refusal *model.Error) error {
 
 // readGreeting returns nil if the server accepts this node. If it refuses, the error wraps ErrRefused.
 func readGreeting(conn net.Conn) error {
-	var length [2]byte
-	if _, err := io.ReadFull(conn, length[:]); err != nil {
+	var header [2]byte
+	if _, err := io.ReadFull(conn, header[:]); err != nil {
 		return fmt.Errorf("wait for server handshake: %w", err)
 	}
 
-	n := binary.BigEndian.Uint16(length[:])
-	if n == 0 {
+	length := binary.BigEndian.Uint16(header[:])
+	if length == 0 {
 		return nil
 	}
-	if n > maxGreeting {
+	if length > maxGreeting {
 		return errors.New("server handshake is too long (is berthd running at that address?)")
 	}
 
-	text := make([]byte, n)
+	text := make([]byte, length)
 	refusal := &model.Error{}
 	if _, err := io.ReadFull(conn, text); err != nil {
 		return fmt.Errorf("%w (reason truncated: %w)", ErrRefused, err)

@@ -31,16 +31,19 @@ func JoinClient(address, authorityHash string, own *trust.Identity) *http.Client
 	return &http.Client{Transport: &http.Transport{
 		DisableKeepAlives: true, // the port answers one request per connection
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return dialTLS(ctx, own, address, config, func(net.Conn) error { return nil })
+			return dialTLS(ctx, own, address, config, skipGreeting)
 		},
 	}}
 }
+
+// skipGreeting is dialTLS's afterHandshake for protocolJoin, in which the server sends nothing after the handshake.
+func skipGreeting(net.Conn) error { return nil }
 
 // Identify returns the node ID of the server at address, provided that it's in the same cluster as own. It only does a
 // TLS handshake, so it works even without a leader or with an expired certificate.
 func Identify(ctx context.Context, address string, own *trust.Identity) (node string, err error) {
 	config := joinTLS(trust.AuthorityHash(own.Authority()), own)
-	conn, err := dialTLS(ctx, own, address, config, func(net.Conn) error { return nil })
+	conn, err := dialTLS(ctx, own, address, config, skipGreeting)
 	if err != nil {
 		return "", err
 	}

@@ -20,8 +20,8 @@ type nodeConns struct {
 // nodeConn is a connection that removes itself from its nodeConns when it's closed.
 type nodeConn struct {
 	net.Conn
-	peer peerInfo
-	all  *nodeConns
+	info  peerInfo
+	owner *nodeConns
 	// streamSlots is a semaphore that limits a worker's open streams, shared by all of that worker's connections.
 	// It's nil for a server, whose streams aren't limited.
 	streamSlots chan struct{}
@@ -44,7 +44,7 @@ func (n *nodeConns) add(c net.Conn, info peerInfo) *nodeConn {
 		return nil
 	}
 
-	conn := &nodeConn{Conn: c, peer: info, all: n}
+	conn := &nodeConn{Conn: c, info: info, owner: n}
 	if info.peer.Role == trust.Worker {
 		others := n.connsOf(info.peer)
 		switch {
@@ -67,7 +67,7 @@ func (n *nodeConns) add(c net.Conn, info peerInfo) *nodeConn {
 // connsOf returns the connections from a node. The caller must hold n.mu.
 func (n *nodeConns) connsOf(peer trust.Peer) (conns []*nodeConn) {
 	for conn := range n.open {
-		if conn.peer.peer == peer {
+		if conn.info.peer == peer {
 			conns = append(conns, conn)
 		}
 	}
@@ -75,9 +75,9 @@ func (n *nodeConns) connsOf(peer trust.Peer) (conns []*nodeConn) {
 }
 
 func (c *nodeConn) Close() error {
-	c.all.mu.Lock()
-	delete(c.all.open, c)
-	c.all.mu.Unlock()
+	c.owner.mu.Lock()
+	delete(c.owner.open, c)
+	c.owner.mu.Unlock()
 	return c.Conn.Close()
 }
 
@@ -88,7 +88,7 @@ func (n *nodeConns) closeUnless(keep func(peerInfo) bool) {
 	n.mu.Unlock()
 
 	for _, conn := range open {
-		if !keep(conn.peer) {
+		if !keep(conn.info) {
 			_ = conn.Close() // may be closed already
 		}
 	}

@@ -15,6 +15,9 @@ import (
 // maxGrownWindows bounds this process's memory use.
 var grownWindows atomic.Int64
 
+// initialWindowPriority is the priority with which yamux reserves a stream's initial window.
+const initialWindowPriority = math.MaxUint8
+
 var errManyWindows = errors.New("stream window memory limit reached")
 
 // streamMemory implements yamux.MemoryManager for one stream.
@@ -29,7 +32,7 @@ func newStreamMemory() (yamux.MemoryManager, error) { return &streamMemory{}, ni
 // ReserveMemory decides whether the stream's window may grow by size. yamux also calls it for the initial window, which
 // is always allowed.
 func (m *streamMemory) ReserveMemory(size int, priority uint8) error {
-	if priority == math.MaxUint8 {
+	if priority == initialWindowPriority {
 		return nil
 	}
 
