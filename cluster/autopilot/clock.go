@@ -13,9 +13,9 @@ const MaxClockSkew = time.Second
 // FindBetterLeader returns the voter that should take over from a leader whose clock is wrong. That's the voter with
 // the median clock. found is false if the leader's clock is within MaxClockSkew of the median, or if that voter isn't
 // fit to lead.
-func FindBetterLeader(all []Server) (better Server, found bool) {
+func FindBetterLeader(servers []Server) (better Server, found bool) {
 	var voters []Server
-	for _, s := range all {
+	for _, s := range servers {
 		answeringVoter := s.IsVoter && s.SilentFor <= 0
 		if s.IsLeader || answeringVoter {
 			voters = append(voters, s)

@@ -80,16 +80,16 @@ const (
 //
 // A dead voter is demoted only if that lets the cluster tolerate more failures. Otherwise it stays, because fewer
 // voters would mean fewer copies of each new entry.
-func NextChange(all []Server, stabilizationTime time.Duration) Change {
-	if faultTolerance(all, isVoter) < 0 {
+func NextChange(servers []Server, stabilizationTime time.Duration) Change {
+	if faultTolerance(servers, isVoter) < 0 {
 		return Change{} // no change can be committed
 	}
 
-	all = slices.Clone(all)
-	slices.SortFunc(all, compareRank)
+	servers = slices.Clone(servers)
+	slices.SortFunc(servers, compareRank)
 
 	// Handle replaced IDs first. The server's new ID needs the same address, and Raft allows each address only once.
-	for _, s := range all {
+	for _, s := range servers {
 		switch {
 		case s.IsReplaced && !s.IsVoter:
 			return Change{Remove, s.ID, s.RaftAddress}
@@ -99,12 +99,12 @@ func NextChange(all []Server, stabilizationTime time.Duration) Change {
 	}
 
 	// Make the members and addresses in the Raft configuration match the replicated state.
-	for _, s := range all {
-		address := uniqueAddress(all, &s)
+	for _, s := range servers {
+		address := uniqueAddress(servers, &s)
 		mustLeaveRaft := s.isInRaft() && (!s.isInCluster() || s.IsLeaving)
 		switch {
-		case mustLeaveRaft && canRemove(all, &s):
-			if change := removeOrReplace(all, &s, stabilizationTime); change.Kind != NoChange {
+		case mustLeaveRaft && canRemove(servers, &s):
+			if change := removeOrReplace(servers, &s, stabilizationTime); change.Kind != NoChange {
 				return change
 			}
 		case s.isInCluster() && !s.isInRaft() && s.SilentFor == 0 && !s.IsLeaving:
@@ -114,18 +114,18 @@ func NextChange(all []Server, stabilizationTime time.Duration) Change {
 		}
 	}
 
-	if change := replaceLeavingLeader(all, stabilizationTime); change.Kind != NoChange {
+	if change := replaceLeavingLeader(servers, stabilizationTime); change.Kind != NoChange {
 		return change
 	}
-	return balanceVotes(all, stabilizationTime)
+	return balanceVotes(servers, stabilizationTime)
 }
 
 // canRemove reports whether the cluster would keep its leader and its quorum without s.
-func canRemove(all []Server, s *Server) bool {
+func canRemove(servers []Server, s *Server) bool {
 	if s.IsLeader {
 		return false
 	}
-	return !s.IsVoter || hasQuorumWithout(all, s.ID)
+	return !s.IsVoter || hasQuorumWithout(servers, s.ID)
 }
 
 // removeOrReplace returns the next step for a server that's leaving, or no change if it has to wait. A working voter
@@ -154,8 +154,8 @@ func mayVoteSoon(s Server) bool {
 // uniqueAddress returns the address to use for s in the Raft configuration. Raft rejects duplicates, but servers can
 // swap addresses or take over the address of a lost server. So while the configuration lists another server at the
 // same address, the result has the form "ID@host:port".
-func uniqueAddress(all []Server, s *Server) string {
-	for _, other := range all {
+func uniqueAddress(servers []Server, s *Server) string {
+	for _, other := range servers {
 		if other.ID != s.ID && other.RaftAddress == s.Address {
 			return s.ID + "@" + s.Address
 		}
@@ -276,8 +276,8 @@ func chooseVoters(ranked []Server, stabilizationTime time.Duration) map[string]b
 
 func isVoter(s *Server) bool { return s.IsVoter }
 
-func countVoters(all []Server) (n int) {
-	for _, s := range all {
+func countVoters(servers []Server) (n int) {
+	for _, s := range servers {
 		if s.IsVoter {
 			n++
 		}
@@ -287,13 +287,13 @@ func countVoters(all []Server) (n int) {
 
 // faultTolerance returns how many more voters can fail before the quorum is lost, or a negative number if it's
 // already lost. The voters are the servers for which votes returns true.
-func faultTolerance(all []Server, votes func(*Server) bool) int {
+func faultTolerance(servers []Server, votes func(*Server) bool) int {
 	voters := 0
 	answering := 0
-	for i := range all {
-		if votes(&all[i]) {
+	for i := range servers {
+		if votes(&servers[i]) {
 			voters++
-			if all[i].SilentFor == 0 {
+			if servers[i].SilentFor == 0 {
 				answering++
 			}
 		}
@@ -304,12 +304,12 @@ func faultTolerance(all []Server, votes func(*Server) bool) int {
 }
 
 // hasQuorumWithout reports whether the other voters would have a quorum if the server with this ID were removed.
-func hasQuorumWithout(all []Server, id string) bool {
-	return faultTolerance(all, func(s *Server) bool { return s.IsVoter && s.ID != id }) >= 0
+func hasQuorumWithout(servers []Server, id string) bool {
+	return faultTolerance(servers, func(s *Server) bool { return s.IsVoter && s.ID != id }) >= 0
 }
 
 // WhyNoVote explains to an operator why s isn't a voter. It returns "" if s is one.
-func WhyNoVote(s *Server, all []Server, stabilizationTime time.Duration) string {
+func WhyNoVote(s *Server, servers []Server, stabilizationTime time.Duration) string {
 	switch {
 	case s.IsVoter:
 		return ""
@@ -322,7 +322,7 @@ func WhyNoVote(s *Server, all []Server, stabilizationTime time.Duration) string 
 	case s.HealthyFor < stabilizationTime:
 		return fmt.Sprintf("healthy for %s; can become a voter after %s",
 			words.Duration(s.HealthyFor), words.Duration(stabilizationTime))
-	case countVoters(all) >= MaxVoters:
+	case countVoters(servers) >= MaxVoters:
 		return fmt.Sprintf("standby (the cluster already has %d voters)", MaxVoters)
 	}
 	return "waiting for another server to keep the number of voters odd"

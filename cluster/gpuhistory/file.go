@@ -25,8 +25,8 @@ const (
 	// minGrowth is the smallest appendBudget after a rewrite, in bytes. It keeps a small file from being rewritten
 	// too often.
 	minGrowth = 1 << 20
-	// maxLine exceeds the length of any record, so a longer line must be corrupt.
-	maxLine = 1 << 20
+	// maxLineBytes exceeds the length of any record, so a longer line must be corrupt.
+	maxLineBytes = 1 << 20
 )
 
 // rewriteNeeded is an appendBudget that makes the next Save rewrite the whole file.
@@ -70,7 +70,7 @@ func readRecords(path string, add func(record)) (damaged int, err error) {
 	}
 	defer f.Close()
 
-	lines := bufio.NewReaderSize(f, maxLine)
+	lines := bufio.NewReaderSize(f, maxLineBytes)
 	for {
 		// ReadSlice returns what it has read even on an error, such as a last line without a newline.
 		line, err := lines.ReadSlice('\n')

@@ -16,7 +16,7 @@ import (
 
 // An outage is a period in which a node or a GPU accepts no runs. The replicated state only knows the current
 // condition, so the Store finds where outages start and end by comparing each view of the state with the ongoing
-// outages in Store.current. An outage identifies its GPUs by lane, which is a GPU's row in the timeline.
+// outages in Store.ongoing. An outage identifies its GPUs by lane, which is a GPU's row in the timeline.
 
 // noOutage is the Kind of the zero Outage, which stands for a node or GPU that accepts runs.
 const noOutage timeline.OutageKind = ""
@@ -24,11 +24,11 @@ const noOutage timeline.OutageKind = ""
 // observeOutages starts or updates the outages that the view shows, and ends all the others.
 func (s *Store) observeOutages(view state.View, lanes laneCache, now time.Time) {
 	// Start with all ongoing outages, and cross off those that the view still shows.
-	ended := maps.Clone(s.current)
+	ended := maps.Clone(s.ongoing)
 	for n := range view.Nodes() {
 		for _, o := range outagesOf(view, n, lanes.of(n.ID)) {
-			if current, ok := ended[o.key()]; ok {
-				o.From = current.From
+			if ongoing, ok := ended[o.key()]; ok {
+				o.From = ongoing.From
 			}
 			delete(ended, o.key())
 			s.add(record{Outage: &o})

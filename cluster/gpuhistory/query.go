@@ -84,8 +84,8 @@ func (w *window) overlaps(from, until time.Time) bool {
 	return from.Before(w.to) && (until.IsZero() || until.After(w.from))
 }
 
-// query builds one timeline.
-type query struct {
+// builder builds the timeline that answers one query.
+type builder struct {
 	timeline.Query
 	Reader
 	*window
@@ -100,7 +100,7 @@ type query struct {
 func (s *Store) Timeline(view state.View, now time.Time, q timeline.Query, reader Reader) (*timeline.Timeline, error) {
 	s.Observe(view, now) // bring the history up to date with view
 
-	b := &query{
+	b := &builder{
 		Query:  q,
 		Reader: reader,
 		store:  s,
@@ -144,9 +144,9 @@ func (s *Store) Timeline(view state.View, now time.Time, q timeline.Query, reade
 		StepSeconds: b.stepSeconds,
 		OmittedRuns: omitted,
 	}
-	for _, h := range b.nodes {
-		b.completeLanes(h)
-		result.Nodes = append(result.Nodes, *h)
+	for _, nodeLanes := range b.nodes {
+		b.completeLanes(nodeLanes)
+		result.Nodes = append(result.Nodes, *nodeLanes)
 	}
 	slices.SortFunc(result.Nodes, func(x, y timeline.NodeLanes) int {
 		return cmp.Or(cmp.Compare(x.Name, y.Name), cmp.Compare(x.ID, y.ID))
@@ -156,39 +156,39 @@ func (s *Store) Timeline(view state.View, now time.Time, q timeline.Query, reade
 
 // addLanes adds a node and the given lanes to the timeline, unless they're already there. name and gpuType are
 // fallbacks for a node or GPU that's no longer in the state.
-func (b *query) addLanes(node, name, gpuType string, indexes []int) *timeline.NodeLanes {
-	h := b.nodes[node]
-	if h == nil {
-		h = &timeline.NodeLanes{ID: node, Name: name, IsRemoved: true}
+func (b *builder) addLanes(node, name, gpuType string, indexes []int) *timeline.NodeLanes {
+	nodeLanes := b.nodes[node]
+	if nodeLanes == nil {
+		nodeLanes = &timeline.NodeLanes{ID: node, Name: name, IsRemoved: true}
 		if n := b.view.Node(node); n != nil {
-			h.Name = n.Name
-			h.IsRemoved = false
+			nodeLanes.Name = n.Name
+			nodeLanes.IsRemoved = false
 		}
-		b.nodes[node] = h
+		b.nodes[node] = nodeLanes
 	}
 
 	for _, index := range indexes {
-		if at, found := findLane(h, index); !found {
-			h.Lanes = slices.Insert(h.Lanes, at, timeline.Lane{Index: index, Type: gpuType})
+		if at, found := findLane(nodeLanes, index); !found {
+			nodeLanes.Lanes = slices.Insert(nodeLanes.Lanes, at, timeline.Lane{Index: index, Type: gpuType})
 		}
 	}
-	return h
+	return nodeLanes
 }
 
 // findLane returns the position of a lane in the node's sorted list, or the position at which to insert it.
-func findLane(h *timeline.NodeLanes, index int) (at int, found bool) {
-	return slices.BinarySearchFunc(h.Lanes, index, func(l timeline.Lane, index int) int {
+func findLane(nodeLanes *timeline.NodeLanes, index int) (at int, found bool) {
+	return slices.BinarySearchFunc(nodeLanes.Lanes, index, func(l timeline.Lane, index int) int {
 		return cmp.Compare(l.Index, index)
 	})
 }
 
-// onLanes filters indexes down to the lanes that the timeline shows for a node. It returns nil if nodeLanes is nil.
-func onLanes(h *timeline.NodeLanes, indexes []int) (shown []int) {
-	if h == nil {
+// shownLanes filters indexes down to the lanes that the timeline shows for a node. It returns nil if nodeLanes is nil.
+func shownLanes(nodeLanes *timeline.NodeLanes, indexes []int) (shown []int) {
+	if nodeLanes == nil {
 		return nil
 	}
 	for _, index := range indexes {
-		if _, found := findLane(h, index); found {
+		if _, found := findLane(nodeLanes, index); found {
 			shown = append(shown, index)
 		}
 	}
@@ -196,12 +196,12 @@ func onLanes(h *timeline.NodeLanes, indexes []int) (shown []int) {
 }
 
 // completeLanes fills in the load of each of a node's lanes, and the current details of their GPUs.
-func (b *query) completeLanes(h *timeline.NodeLanes) {
-	latest := b.store.samples[h.ID]
-	n := b.view.Node(h.ID)
-	for i := range h.Lanes {
-		lane := &h.Lanes[i]
-		cells := b.store.loadOf(laneKey{h.ID, lane.Index}, b.window)
+func (b *builder) completeLanes(nodeLanes *timeline.NodeLanes) {
+	latest := b.store.samples[nodeLanes.ID]
+	n := b.view.Node(nodeLanes.ID)
+	for i := range nodeLanes.Lanes {
+		lane := &nodeLanes.Lanes[i]
+		cells := b.store.loadOf(laneKey{nodeLanes.ID, lane.Index}, b.window)
 		lane.Load, lane.LoadMin, lane.LoadMax = splitCells(cells)
 		if latest.isFresh(b.now) {
 			if percent, ok := latest.percent[lane.Index]; ok {
@@ -209,7 +209,7 @@ func (b *query) completeLanes(h *timeline.NodeLanes) {
 			}
 		}
 
-		if d := b.lanes.of(h.ID)[lane.Index]; d != nil && n != nil {
+		if d := b.lanes.of(nodeLanes.ID)[lane.Index]; d != nil && n != nil {
 			lane.UUID = d.UUID
 			lane.Type = d.Type
 			lane.Rate, _ = billing.FindGPUPrice(b.view, d) // zero if the GPU has no price
@@ -220,15 +220,15 @@ func (b *query) completeLanes(h *timeline.NodeLanes) {
 }
 
 // addOutages adds the outages that overlap the window to the lanes already in the timeline.
-func (b *query) addOutages() {
+func (b *builder) addOutages() {
 	outages := b.store.allOutages()
 	slices.SortFunc(outages, func(x, y Outage) int {
 		return cmp.Or(x.From.Compare(y.From), slices.Compare(x.GPUs, y.GPUs))
 	})
 
 	for _, o := range outages {
-		h := b.nodes[o.Node]
-		shown := onLanes(h, o.GPUs)
+		nodeLanes := b.nodes[o.Node]
+		shown := shownLanes(nodeLanes, o.GPUs)
 		if shown == nil || !b.overlaps(o.From, o.Until) {
 			continue
 		}
@@ -238,13 +238,13 @@ func (b *query) addOutages() {
 		until := cmp.Or(o.Until, b.now)
 		o.Cost = model.Cost(rate, until.Sub(o.From).Milliseconds())
 		o.GPUs = shown
-		h.Outages = append(h.Outages, o.Outage)
+		nodeLanes.Outages = append(nodeLanes.Outages, o.Outage)
 	}
 }
 
 // addReservations adds reservations to the lanes already in the timeline. It says who a reservation is for only if the
 // reader can see its workspace.
-func (b *query) addReservations() {
+func (b *builder) addReservations() {
 	for r := range state.Reservations(b.view) {
 		for _, part := range r.Nodes {
 			var indexes []int
@@ -257,11 +257,11 @@ func (b *query) addReservations() {
 			slices.Sort(indexes)
 			indexes = slices.Compact(indexes)
 
-			h := b.nodes[part.Node]
+			nodeLanes := b.nodes[part.Node]
 			shown := timeline.LaneReservation{
 				ID:    r.ID,
 				Name:  r.Name,
-				GPUs:  onLanes(h, indexes),
+				GPUs:  shownLanes(nodeLanes, indexes),
 				From:  r.From,
 				Until: r.Until,
 			}
@@ -271,7 +271,7 @@ func (b *query) addReservations() {
 			}
 
 			if shown.GPUs != nil {
-				h.Reservations = append(h.Reservations, shown)
+				nodeLanes.Reservations = append(nodeLanes.Reservations, shown)
 			}
 		}
 	}

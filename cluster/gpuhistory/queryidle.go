@@ -15,7 +15,7 @@ import (
 // zero Until is still in progress.
 
 // withIdleSpans returns a copy of a run with its current cost and the priced idle spans that overlap the window.
-func (b *query) withIdleSpans(stored *Run) *Run {
+func (b *builder) withIdleSpans(stored *Run) *Run {
 	r := *stored
 	r.Idle = b.idleSpansOf(stored)
 	var spansCost int64
@@ -42,7 +42,7 @@ func (b *query) withIdleSpans(stored *Run) *Run {
 }
 
 // idleSpansOf returns all of a run's idle spans. GPUs that were idle at the same time share a span.
-func (b *query) idleSpansOf(r *Run) (spans []timeline.IdleSpan) {
+func (b *builder) idleSpansOf(r *Run) (spans []timeline.IdleSpan) {
 	latest := b.store.samples[r.Node]
 	end := cmp.Or(r.Until, b.now)
 	for _, idle := range b.store.idle[r.Run] {

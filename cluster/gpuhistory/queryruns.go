@@ -15,7 +15,7 @@ import (
 const namelessRun = "deleted instance"
 
 // addRuns adds the runs in the window, and returns how many it left out to stay within maxRuns.
-func (b *query) addRuns() (omitted int) {
+func (b *builder) addRuns() (omitted int) {
 	var selected []*Run
 	for _, r := range b.store.runs {
 		if b.matches(r) {
@@ -34,14 +34,14 @@ func (b *query) addRuns() (omitted int) {
 	shown := 0
 	for _, r := range runs {
 		shown += max(1, r.Count) // Count is set only on merged runs
-		h := b.addLanes(r.Node, r.NodeName, r.GPUType, r.GPUs)
-		h.Runs = append(h.Runs, b.redact(r.LaneRun))
+		nodeLanes := b.addLanes(r.Node, r.NodeName, r.GPUType, r.GPUs)
+		nodeLanes.Runs = append(nodeLanes.Runs, b.redact(r.LaneRun))
 	}
 	return len(selected) - shown
 }
 
 // matches reports whether a run overlaps the window and passes the query's node and instance filters.
-func (b *query) matches(r *Run) bool {
+func (b *builder) matches(r *Run) bool {
 	if !b.overlaps(r.From, r.Until) {
 		return false
 	}
@@ -84,7 +84,7 @@ func closePeriod(from, until time.Time) (start, end time.Time) {
 
 // joinShortRuns returns copies of the runs with their idle spans. It merges one owner's consecutive runs on the same
 // GPUs if each run, and each gap between them, is shorter than a step.
-func (b *query) joinShortRuns(runs []*Run) (joined []*Run) {
+func (b *builder) joinShortRuns(runs []*Run) (joined []*Run) {
 	isShort := func(from, until time.Time) bool {
 		return !until.IsZero() && until.Unix()-from.Unix() < b.stepSeconds
 	}
@@ -140,7 +140,7 @@ func (r *Run) join(next *Run) {
 }
 
 // redact removes the fields that the reader isn't allowed to see, and the IDs of deleted instances.
-func (b *query) redact(r timeline.LaneRun) timeline.LaneRun {
+func (b *builder) redact(r timeline.LaneRun) timeline.LaneRun {
 	if r.Workspace == "" || !b.CanSee(r.Workspace) {
 		for i := range r.Idle {
 			r.Idle[i].Rate = 0

@@ -83,7 +83,7 @@ type Store struct {
 	runs       map[string]*Run                  // keyed by run ID; a stored Run is never modified
 	idle       map[string][]Idle                // keyed by run ID and sorted by start time
 	outages    map[outageKey][]Outage           // outages that have ended
-	current    map[outageKey]Outage             // ongoing outages
+	ongoing    map[outageKey]Outage             // outages that haven't ended yet
 	loads      map[laneKey]map[model.Day][]cell // each GPU's utilization, day by day
 	samples    map[string]*sample               // the latest sample, keyed by node ID
 	observed   state.View                       // the latest view of the replicated state that Observe has read
@@ -98,7 +98,7 @@ func New() *Store {
 		runs:    map[string]*Run{},
 		idle:    map[string][]Idle{},
 		outages: map[outageKey][]Outage{},
-		current: map[outageKey]Outage{},
+		ongoing: map[outageKey]Outage{},
 		loads:   map[laneKey]map[model.Day][]cell{},
 		samples: map[string]*sample{},
 	}
@@ -152,31 +152,31 @@ func (s *Store) merge(r record) bool {
 // are carried over from the stored version of the run. Like the other merge methods, it reports whether the history
 // changed.
 func (s *Store) mergeRun(r *Run) bool {
-	old := s.runs[r.Run]
-	if old != nil {
+	stored := s.runs[r.Run]
+	if stored != nil {
 		// The end of a lost run may be another server's guess, so an earlier end that's already stored wins.
-		if r.Phase == model.PhaseLost && !old.Until.IsZero() && r.Until.After(old.Until) {
+		if r.Phase == model.PhaseLost && !stored.Until.IsZero() && r.Until.After(stored.Until) {
 			return false
 		}
 
-		r.GPUs = old.GPUs
-		r.FractionMilli = old.FractionMilli
-		r.Slice = old.Slice
-		r.GPUType = old.GPUType
-		r.NodeName = cmp.Or(r.NodeName, old.NodeName)
+		r.GPUs = stored.GPUs
+		r.FractionMilli = stored.FractionMilli
+		r.Slice = stored.Slice
+		r.GPUType = stored.GPUType
+		r.NodeName = cmp.Or(r.NodeName, stored.NodeName)
 
 		// A finished run keeps its name and owner, and so does a run whose name the state has forgotten.
-		keepNames := r.Name == "" || !old.Until.IsZero()
-		if keepNames && old.Name != "" {
-			r.Name = old.Name
-			r.Owner = old.Owner
-			r.Array = old.Array
-			r.Project = old.Project
-			r.WorkspaceSlug = old.WorkspaceSlug
+		keepNames := r.Name == "" || !stored.Until.IsZero()
+		if keepNames && stored.Name != "" {
+			r.Name = stored.Name
+			r.Owner = stored.Owner
+			r.Array = stored.Array
+			r.Project = stored.Project
+			r.WorkspaceSlug = stored.WorkspaceSlug
 		}
 	}
 
-	if len(r.GPUs) == 0 || reflect.DeepEqual(r, old) {
+	if len(r.GPUs) == 0 || reflect.DeepEqual(r, stored) {
 		return false
 	}
 
@@ -187,19 +187,19 @@ func (s *Store) mergeRun(r *Run) bool {
 // mergeIdle stores a span, merging it with any overlapping spans for the same run and GPU.
 func (s *Store) mergeIdle(span Idle) bool {
 	spans := s.idle[span.Run]
-	covered := slices.ContainsFunc(spans, func(old Idle) bool {
-		return old.GPU == span.GPU && !old.From.After(span.From) && !old.Until.Before(span.Until)
+	covered := slices.ContainsFunc(spans, func(stored Idle) bool {
+		return stored.GPU == span.GPU && !stored.From.After(span.From) && !stored.Until.Before(span.Until)
 	})
 	if covered || !span.Until.After(span.From) {
 		return false
 	}
 
 	// Remove the spans that overlap, and widen the new span to cover them.
-	spans = slices.DeleteFunc(spans, func(old Idle) bool {
-		overlaps := old.GPU == span.GPU && old.From.Before(span.Until) && span.From.Before(old.Until)
+	spans = slices.DeleteFunc(spans, func(stored Idle) bool {
+		overlaps := stored.GPU == span.GPU && stored.From.Before(span.Until) && span.From.Before(stored.Until)
 		if overlaps {
-			span.From = earlier(span.From, old.From)
-			span.Until = later(span.Until, old.Until)
+			span.From = earlier(span.From, stored.From)
+			span.Until = later(span.Until, stored.Until)
 		}
 		return overlaps
 	})
@@ -218,30 +218,30 @@ const shortestDowntime = time.Minute
 // server that was down notices both too late.
 func (s *Store) mergeOutage(o Outage) bool {
 	key := o.key()
-	current, hasCurrent := s.current[key]
+	ongoing, hasOngoing := s.ongoing[key]
 	// An ongoing outage replaces the previous version of itself.
 	if o.Until.IsZero() {
-		s.current[key] = o
-		return !reflect.DeepEqual(o, current)
+		s.ongoing[key] = o
+		return !reflect.DeepEqual(o, ongoing)
 	}
 
-	endsCurrent := hasCurrent && current.From.Equal(o.From)
-	if endsCurrent {
-		delete(s.current, key)
+	endsOngoing := hasOngoing && ongoing.From.Equal(o.From)
+	if endsOngoing {
+		delete(s.ongoing, key)
 	}
 
 	// Discard an outage that's too short to keep.
 	briefDowntime := o.Kind == timeline.Down && o.Until.Sub(o.From) < shortestDowntime
 	if briefDowntime || !o.Until.After(o.From) {
-		return endsCurrent
+		return endsOngoing
 	}
 
 	for i := range s.outages[key] {
-		old := &s.outages[key][i]
-		if old.From.Before(o.Until) && o.From.Before(old.Until) {
-			changed := endsCurrent || o.From.Before(old.From) || o.Until.Before(old.Until)
-			old.From = earlier(old.From, o.From)
-			old.Until = earlier(old.Until, o.Until)
+		stored := &s.outages[key][i]
+		if stored.From.Before(o.Until) && o.From.Before(stored.Until) {
+			changed := endsOngoing || o.From.Before(stored.From) || o.Until.Before(stored.Until)
+			stored.From = earlier(stored.From, o.From)
+			stored.Until = earlier(stored.Until, o.Until)
 			return changed
 		}
 	}
@@ -291,7 +291,7 @@ func (s *Store) records(isSelected func(model.Day) bool) (all []record) {
 // allOutages returns the finished outages, followed by the ongoing ones.
 func (s *Store) allOutages() []Outage {
 	finished := concatValues(s.outages)
-	return slices.AppendSeq(finished, maps.Values(s.current))
+	return slices.AppendSeq(finished, maps.Values(s.ongoing))
 }
 
 func earlier(a, b time.Time) time.Time {

@@ -101,7 +101,7 @@ func TestDamageCostsOnlyTheDamagedLines(t *testing.T) {
 		t.Fatal(err)
 	}
 	text = bytes.ReplaceAll(text, []byte("flipped"), []byte("flopped"))
-	if err := os.WriteFile(path, slices.Concat(make([]byte, 2*maxLine+1), []byte("\n"), text[:len(text)-20]), 0o600); err != nil {
+	if err := os.WriteFile(path, slices.Concat(make([]byte, 2*maxLineBytes+1), []byte("\n"), text[:len(text)-20]), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	l.history = Open(l.dir, discard)

@@ -13,7 +13,7 @@ import (
 // has to be repeated.
 const tickRetry = time.Second
 
-// ticker proposes a Tick command whenever something in the replicated state comes due, such as the end of a run's time
+// ticker proposes a Tick command whenever something in the replicated state comes due, such as the end of a lifetime
 // limit, a warning, or the deletion of a volume or a run's results. The state never reads a clock, so nothing expires
 // without a Tick.
 type ticker struct{ cluster proposer }

@@ -95,7 +95,7 @@ func (p *Port) joinServer(ctx context.Context, join http.Handler) *http.Server {
 		BaseContext:    func(net.Listener) context.Context { return ctx },
 		ReadTimeout:    handshakeTimeout,
 		MaxHeaderBytes: 8 << 10,
-		ErrorLog:       slog.NewLogLogger(p.c.Log.Handler(), slog.LevelDebug),
+		ErrorLog:       slog.NewLogLogger(p.config.Log.Handler(), slog.LevelDebug),
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			// Read the whole body first, so that a slow sender keeps counting toward the limit.
 			body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxJoinBytes))

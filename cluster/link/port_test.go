@@ -159,7 +159,7 @@ func TestRaftConnections(t *testing.T) {
 	from := c.node(trust.Server, "s2", 0)
 	accepted := make(chan net.Conn)
 	go func() {
-		conn, err := p.c.Raft.Accept()
+		conn, err := p.config.Raft.Accept()
 		if err != nil {
 			t.Error(err)
 		}
