@@ -16,8 +16,12 @@ import (
 	"berth/state"
 )
 
-// Assignments returns the runs and other work assigned to the node. If after is the epoch of the last view it sent, it
-// waits for a change and returns only what changed. For any other epoch, it returns the complete view immediately.
+// Two kinds of view appear in this file. A state.View is a read-only copy of the whole cluster's state. A
+// model.AssignmentView is the response built from it for one node. It has an assignment for each of the node's runs
+// (what the node needs to start or stop the run's container), and instructions for the node's other work.
+
+// Assignments returns the runs and other work assigned to the node. If after is the epoch of the previous response, it
+// waits for a change and returns only what changed. For any other epoch, it returns everything immediately.
 //
 // An epoch is a position in the cluster's history. It consists of the incarnation, which increases with each restore
 // from a backup, and the log index.
@@ -64,7 +68,9 @@ func (s *Server) hasChanges(v *model.AssignmentView) bool {
 }
 
 // buildView returns all of the node's assignments if complete is set, and otherwise only the changes since the last
-// view. The second result always lists every run on the node.
+// response. The second result always lists every run on the node.
+//
+// If a run's assignment can't be built or is too large, buildView marks that run as failed and leaves it out.
 func (s *Server) buildView(
 	ctx context.Context, view state.View, complete bool,
 ) (model.AssignmentView, sentRuns, error) {
@@ -109,6 +115,7 @@ func (s *Server) buildView(
 		return out, nil, err
 	}
 
+	// Tell the node which of the previously sent runs are gone.
 	if !complete {
 		for _, id := range slices.Sorted(maps.Keys(s.runs)) {
 			if _, present := runs[id]; !present {
@@ -125,7 +132,7 @@ const maxViewBytes = 48 << 20
 // limitSize fails the runs with the largest assignments until the view fits in maxViewBytes. Otherwise, one user's
 // oversized commands, secrets or SSH keys would keep the node from reading any assignments.
 func (s *Server) limitSize(ctx context.Context, out *model.AssignmentView, runs sentRuns) error {
-	sizes := map[string]int{}
+	sizes := map[string]int{} // encoded size by run ID, for the runs that can still be failed
 	total := 0
 	for i := range out.Upsert {
 		a := &out.Upsert[i]
@@ -136,7 +143,7 @@ func (s *Server) limitSize(ctx context.Context, out *model.AssignmentView, runs 
 		}
 
 		total += len(encoded)
-		// A run that has already finished can't be failed.
+		// A finished run counts toward the total, but it's too late to fail it.
 		if !a.Phase.IsTerminal() {
 			sizes[a.Run] = len(encoded)
 		}

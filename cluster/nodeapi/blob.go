@@ -16,6 +16,9 @@ import (
 	"berth/state"
 )
 
+// Nodes copy container images from each other, one blob (such as a layer) at a time. This file is the server's side of
+// that: it checks that the requesting node is allowed to read the image, and relays the data from a node that has it.
+
 // maxBlobWait limits how long to wait for other nodes, which may hang, when the image is also in a registry.
 const maxBlobWait = 10 * time.Second
 
@@ -66,6 +69,7 @@ func (s *Server) ReadBlob(ctx context.Context, request model.BlobRequest) (oci.B
 		ctx = limited
 	}
 
+	// With neither a registry nor a backup to fall back on, the last source is worth waiting for.
 	backedUp := view.FindBackedUpImage(image.owner, image.spec.ImageDigest)
 	if len(sources) > 0 && !needsRegistry && backedUp == nil {
 		sources[len(sources)-1].lastResort = true
@@ -77,7 +81,8 @@ func (s *Server) ReadBlob(ctx context.Context, request model.BlobRequest) (oci.B
 		part, err = transfer.ReadBlobBackup(ctx, s.cluster, backedUp, request.Digest, request.Offset)
 	}
 
-	// With no registry to fall back on, have the node try again later if a source may be about to reconnect.
+	// If there's no registry to fall back on and a source may be about to reconnect, return an empty part so that the
+	// node tries again later.
 	canWait := !needsRegistry && request.Source == 0
 	if err != nil && canWait && s.isSourceInterrupted(view, image, request.Digest) {
 		return oci.BlobPart{}, nil
@@ -170,8 +175,8 @@ func (b blobSource) read(
 	return agent.ReadBlob(ctx, blob, offset)
 }
 
-// readFrom tries the sources in order and returns the first part it gets. It returns an empty part if none has the data
-// yet but one may have it later.
+// readFrom tries the sources in order and returns the first part that one of them sends. It returns an empty part if
+// no source has the data yet but one may have it later.
 func (s *Server) readFrom(
 	ctx context.Context, sources []blobSource, blob oci.Blob, offset int64,
 ) (oci.BlobPart, error) {
@@ -196,7 +201,8 @@ func (s *Server) readFrom(
 			continue
 		}
 
-		// CodeUnavailable means that the node is busy sending other parts.
+		// The data may still come if the node has none yet, is still fetching the image, or is busy sending other
+		// parts (CodeUnavailable).
 		if err == nil || source.fetching || model.CodeOf(err) == model.CodeUnavailable {
 			mayComeLater = true
 		}

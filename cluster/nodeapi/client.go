@@ -19,7 +19,7 @@ type Client struct {
 // first one has already carried it out.
 type CallFunc func(ctx context.Context, path string, in, out any) error
 
-// IsBulk reports whether a request belongs to a bulk transfer.
+// IsBulk reports whether requests to path carry large amounts of data, namely image blobs or uploaded files.
 func IsBulk(path string) bool { return path == pathBlob || path == pathUpload }
 
 // NewClient returns a Client that sends its requests with call, and passes each heartbeat's response to onClusterInfo.
@@ -39,7 +39,7 @@ func (c *Client) Report(ctx context.Context, r model.Report) error {
 	return c.call(ctx, pathReport, r, &struct{}{})
 }
 
-// GoAhead asks for permission to start a run's container. See Server.GoAhead for how long the permission lasts.
+// GoAhead asks for permission to start a run's container. See Server.GoAhead for when the permission expires.
 func (c *Client) GoAhead(ctx context.Context, runID string, sent model.BootTimestamp) (model.GoAheadAnswer, error) {
 	var out model.GoAheadAnswer
 	err := c.call(ctx, pathGoAhead, goAheadRequest{runID, sent}, &out)
@@ -62,7 +62,8 @@ func (c *Client) ReadBlob(ctx context.Context, request model.BlobRequest) (part 
 	return part, err
 }
 
-// ReadUpload returns part of a run's upload, starting at offset. It returns no data at the end of the upload.
+// ReadUpload returns part of the archive that a user uploaded for a run, starting at offset. It returns no data at the
+// end of the archive.
 func (c *Client) ReadUpload(ctx context.Context, runID string, offset int64) (data []byte, err error) {
 	err = c.call(ctx, pathUpload, uploadRequest{runID, offset}, (*link.RawBytes)(&data))
 	return data, err

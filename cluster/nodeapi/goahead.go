@@ -8,8 +8,11 @@ import (
 	"berth/state"
 )
 
-// GoAhead decides whether a run may start now, based on a linearizable read of the state. sent is when the agent sent
-// the request, by the node's boot clock. The permission expires model.GoAheadWindow after that.
+// GoAhead decides whether a run may start now, based on a linearizable read of the state. An agent asks for this
+// permission before it starts a run's container, because its assignment may be out of date.
+//
+// sent is when the agent sent the request, measured as time since the node booted. The permission expires
+// model.GoAheadWindow after that time.
 func (s *Server) GoAhead(ctx context.Context, runID string, sent model.BootTimestamp) (model.GoAheadAnswer, error) {
 	view, err := s.cluster.Consistent(ctx)
 	if err != nil {
@@ -50,8 +53,8 @@ func (s *Server) whyNotStart(view state.View, run *model.Run, sent model.BootTim
 	case !canStart(run):
 		return fmt.Sprintf("run already started (%s)", run.Phase)
 
-	// Turning on a kill switch or archiving a workspace already stops the affected runs. These cases are a safety net
-	// in case that missed one.
+	// A kill switch is an emergency stop for all runs in the cluster or in a workspace. Turning one on, or archiving a
+	// workspace, already stops the affected runs. These three cases are a safety net in case a run was missed.
 	case view.Cluster().KillSwitch:
 		return "cluster kill switch is on"
 	case workspace != nil && workspace.KillSwitch:

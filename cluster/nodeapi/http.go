@@ -9,7 +9,7 @@ import (
 	"berth/model"
 )
 
-// The HTTP paths at which a Server is reached over a session between two nodes.
+// The HTTP paths of a Server's methods. Requests arrive over an established connection between two nodes.
 const (
 	pathAssignments = "/node/assignments"
 	pathReport      = "/node/report"
@@ -40,9 +40,9 @@ type Handler struct {
 	// ClusterInfo returns the response to a node's heartbeat.
 	ClusterInfo func(node string) ClusterInfo
 	// WhileCurrent returns a context that is canceled when this server loses contact with the leader. From then on,
-	// its assignments are stale and reports can't reach the leader, so the agent must switch to another server.
+	// the server's assignments are stale and reports can't reach the leader, so the agent must switch servers.
 	WhileCurrent func(context.Context) (context.Context, context.CancelFunc)
-	// Reports limits the reports and heartbeats of all nodes.
+	// Reports applies the per-node request limits. Despite its name, it covers other requests as well as reports.
 	Reports *RequestLimiter
 }
 
@@ -88,7 +88,7 @@ func (h Handler) Register(mux *http.ServeMux, s *Server) {
 	handle(pathHeartbeat, maxHeartbeatBytes, limitConcurrent(quota.heartbeats, heartbeat))
 }
 
-// handleWhile is like link.Handle, but calls f with a context from current, which is Handler.WhileCurrent.
+// handleWhile is like link.Handle, but derives f's context with whileCurrent (see Handler.WhileCurrent).
 func handleWhile[In, Out any](
 	current func(context.Context) (context.Context, context.CancelFunc),
 	f func(context.Context, In) (Out, error),
@@ -107,14 +107,15 @@ type goAheadRequest struct {
 }
 
 // wireAssignments is the JSON form of a model.AssignmentView together with its secrets, which the view's own JSON
-// omits. Only the node that a run is assigned to gets its secrets. They're sent as bytes because JSON escaping can make
-// a string six times as long, and responses have a size limit.
+// omits. A run's secrets go only to the node that the run is assigned to. They're sent as bytes because JSON escaping
+// can make a string six times as long, and responses have a size limit.
 type wireAssignments struct {
 	View    model.AssignmentView         `json:"view"`
 	Secrets map[string]map[string][]byte `json:"secrets,omitempty"` // keyed by run ID, then variable name
 	Logins  map[string]*link.Login       `json:"logins,omitempty"`  // keyed by run ID
 }
 
+// toWire returns view together with the secrets and registry credentials of its assignments.
 func toWire(view model.AssignmentView) wireAssignments {
 	w := wireAssignments{View: view, Secrets: map[string]map[string][]byte{}, Logins: map[string]*link.Login{}}
 	for i := range view.Upsert {

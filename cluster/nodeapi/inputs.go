@@ -10,7 +10,8 @@ import (
 	"berth/state"
 )
 
-// InputsFunc writes a run's inputs to w as a tar archive. The inputs are the results of the jobs that it depends on.
+// InputsFunc writes a run's inputs to w as a tar archive. The inputs are the results of the jobs that the run depends
+// on.
 type InputsFunc func(ctx context.Context, view state.View, run *model.Run, w io.Writer) error
 
 // ReadInputs writes a run's inputs to w. A node can read only the inputs of its own runs, and only before they start.

@@ -9,8 +9,8 @@ import (
 
 // Per-node request limits.
 const (
-	// Each report becomes an entry in every server's Raft log, which keeps several thousand entries. Without a rate
-	// limit, large reports could fill the disks.
+	// A report is a node's status update. Each one becomes an entry in every server's Raft log, which keeps several
+	// thousand entries. Without a rate limit, large reports could fill the disks.
 	reportBytesPerSecond = 16 << 10 // after a burst of maxReportBytes
 	minReportBytes       = 2 << 10  // smaller reports are charged this much, since they still take up an entry
 
@@ -40,6 +40,7 @@ type nodeQuota struct {
 	reportBytes *rate.Limiter
 }
 
+// quotaOf returns a node's quota, creating it on first use.
 func (l *RequestLimiter) quotaOf(node string) *nodeQuota {
 	l.mu.Lock()
 	defer l.mu.Unlock()

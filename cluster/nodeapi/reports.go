@@ -27,6 +27,7 @@ func (s *Server) propose(ctx context.Context, r model.Report) error {
 	return err
 }
 
+// reasonReportRefused is the reason shown for a node that isn't ready because it sent an invalid report.
 const reasonReportRefused = "report_refused"
 
 // markNotReady marks the node as not ready, so that operators can see why its reports aren't getting through.

@@ -9,6 +9,9 @@ import (
 	"berth/state"
 )
 
+// This file builds the assignment for a single run, which is one execution of an instance (a notebook, job or service)
+// in a container. Some runs belong to a gang: a set of jobs, called ranks, that start together.
+
 // assignment returns everything a node needs to start, monitor and stop a run's container. It includes the decrypted
 // secrets only if the run can still start or restart. An error means that a secret is missing or can't be decrypted.
 func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, error) {
@@ -44,7 +47,7 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 		a.Spec.Ports = unpublishPorts(run.Spec.Ports)
 	}
 
-	// In a gang with a launcher, only rank 0 runs the command that the probe checks.
+	// In a gang with a launcher, only rank 0 runs the command that the probe checks. The other ranks just serve SSH.
 	if run.ServesLauncher() {
 		a.Spec.Probe = nil
 	}
@@ -89,6 +92,7 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 		return a, nil
 	}
 
+	// Inputs are the results of the jobs that this one depends on.
 	if len(inst.After) > 0 || inst.IsPart() {
 		a.InputsMiB = view.InputsMiB(run)
 	}
@@ -103,8 +107,8 @@ func (s *Server) assignment(view state.View, run *model.Run) (model.Assignment, 
 	return a, nil
 }
 
-// restartsLocally reports whether a node that's cut off from the cluster may restart a run's process by itself. It
-// never may for a gang, whose ranks must restart together.
+// restartsLocally reports whether a node that's cut off from the cluster may restart a run's process by itself. That's
+// never allowed for a gang, whose ranks must restart together.
 func restartsLocally(inst *model.Instance, run *model.Run) bool {
 	inGang := run.Group != ""
 	return inst.RestartPolicy.ShouldRestart(model.PhaseFailed) && !inGang && run.Desired == model.RunDesiredRunning
@@ -171,8 +175,8 @@ func restrictSSHKeys(a *model.Assignment, run *model.Run, restrictions *model.Re
 	a.Spec.Env = others
 }
 
-// hardLease returns the run's lease if the node must stop the run when it expires, and nil otherwise. A lease is how
-// long a run may continue without contacting the cluster.
+// hardLease returns the run's lease if the node must stop the run when the lease expires, and nil otherwise. A lease
+// says how long a run may continue without contacting the cluster.
 func hardLease(view state.View, run *model.Run) *model.Lease {
 	if m := view.Meter(run.ID); m != nil && m.Lease != nil && m.Lease.IsDeadline {
 		return m.Lease
@@ -180,8 +184,8 @@ func hardLease(view state.View, run *model.Run) *model.Lease {
 	return nil
 }
 
-// openSecrets adds the instance's decrypted secrets to a: the run token, the template's secret variables, and any named
-// secrets that it uses.
+// openSecrets decrypts the instance's secrets and adds them to the assignment: the run's API token, the template's
+// secret variables, and any named secrets that the run uses.
 func (s *Server) openSecrets(a *model.Assignment, inst *model.Instance, view state.View) error {
 	if len(inst.Secrets) == 0 && len(a.Spec.Secrets) == 0 && a.Spec.API == "" {
 		return nil
@@ -214,7 +218,7 @@ func (s *Server) openSecrets(a *model.Assignment, inst *model.Instance, view sta
 	return nil
 }
 
-// openLogin adds the decrypted credentials for the image's registry to a, if the cluster has any.
+// openLogin adds the decrypted credentials for the image's registry to the assignment, if the cluster has any.
 func (s *Server) openLogin(a *model.Assignment, view state.View) error {
 	reference, err := oci.ParseReference(a.Spec.Image)
 	if err != nil {

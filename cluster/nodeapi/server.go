@@ -1,6 +1,6 @@
 // Package nodeapi is the API that agents use to talk to the cluster: assignments (what to run), reports, go-aheads
-// (permission to start a container) and heartbeats. On a server, the agent calls Server directly. On a worker, it uses
-// a Client, which can call any server.
+// (permission to start a container) and heartbeats. The agent on a server node calls Server directly. The agent on a
+// worker node uses a Client, which can call any server node.
 package nodeapi
 
 import (
@@ -15,9 +15,11 @@ import (
 
 // Cluster is what a Server needs from the rest of the cluster.
 type Cluster interface {
+	// View returns this server's copy of the replicated state, which may lag behind the leader's.
 	View() state.View
 	// Consistent returns a view that includes every change acknowledged before the call.
 	Consistent(ctx context.Context) (state.View, error)
+	// Propose commits a change to the replicated state through Raft.
 	Propose(ctx context.Context, cmd state.Command, caller state.Caller) (state.Result, error)
 	// Open decrypts a secret.
 	Open(secret model.SealedSecret) (model.Secret, error)
@@ -38,15 +40,16 @@ type Server struct {
 	log     *slog.Logger
 
 	mu   sync.Mutex
-	sent model.AssignmentView // the last view sent, without Upsert and Removed
-	runs sentRuns             // nil until the first view is sent
+	sent model.AssignmentView // the last response, without Upsert and Removed
+	runs sentRuns             // nil until the first response is sent
 
-	// generations caches the result of CacheGenerations as of lastView, the state that the last view was built from.
+	// generations holds the result of lastView.CacheGenerations, so that it's recomputed only when it changes.
 	generations map[string]string
-	lastView    *state.View
+	// lastView is the state that the last response was built from.
+	lastView *state.View
 }
 
-// sentRuns maps the ID of each run in the last view to its owner's SSH keys. Rows in the state are immutable, so
+// sentRuns maps the ID of each run that the agent knows about to its owner's SSH keys. State rows are immutable, so
 // comparing pointers is enough to tell whether the keys have changed.
 type sentRuns map[string]*model.AuthorizedKeys
 

@@ -309,7 +309,7 @@ func TestAssignmentsOfVolumesAndLogins(t *testing.T) {
 	}
 }
 
-// An operator's order to end a quarantined container is sent until the container is gone.
+// An operator's instruction to end a quarantined container is sent until the container is gone.
 func TestAssignmentsOfOrphans(t *testing.T) {
 	c := newCluster(t, 1)
 	s := c.server(testNode)
@@ -333,7 +333,7 @@ func TestAssignmentsOfOrphans(t *testing.T) {
 	}
 }
 
-// An operator's order to clear the faults of a GPU reaches its node, also after a restart.
+// An operator's instruction to clear the faults of a GPU reaches its node, also after a restart.
 func TestAssignmentsOfClearedDevices(t *testing.T) {
 	c := newCluster(t, 1)
 	s := c.server(testNode)
