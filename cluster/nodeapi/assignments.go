@@ -101,8 +101,8 @@ func (s *Server) buildView(
 
 		a, err := s.assignment(view, run)
 		if err != nil {
-			if err := s.failRun(ctx, run, err); err != nil {
-				return out, nil, err
+			if reportErr := s.failRun(ctx, run, err); reportErr != nil {
+				return out, nil, reportErr
 			}
 			continue
 		}

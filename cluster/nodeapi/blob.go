@@ -34,8 +34,9 @@ type neededImage struct {
 	owner oci.Scope
 	spec  *model.RunSpec // holds the image's name and digest
 
-	// before lists the nodes that started fetching the image before this one did. This node may wait for them.
-	before []*model.Node
+	// earlierFetchers lists the nodes that started fetching the image before the requesting node did. The requesting
+	// node is allowed to wait for them.
+	earlierFetchers []*model.Node
 }
 
 // ReadBlob returns part of an image blob. It reads from another node that has the image or is fetching it, and falls
@@ -53,12 +54,12 @@ func (s *Server) ReadBlob(ctx context.Context, request model.BlobRequest) (oci.B
 
 	needsRegistry := !isUsableWithoutRegistry(view, image)
 	sources := s.blobSources(view, image)
-	if n := request.Source; n > 0 {
-		// The node wants only the nth source. It may choose one only for an image that needs no registry.
-		if needsRegistry || n > len(sources) {
+	if position := request.Source; position > 0 {
+		// The node asked for one particular source, counting from 1. That's allowed only if no registry is needed.
+		if needsRegistry || position > len(sources) {
 			sources = nil
 		} else {
-			sources = sources[n-1 : n]
+			sources = sources[position-1 : position]
 		}
 	}
 
@@ -103,12 +104,12 @@ func (s *Server) findNeededImage(view state.View, request *model.BlobRequest) (*
 		return nil, model.Errorf(model.CodeNotFound, "run %.80q not found on this node", request.Run)
 	}
 
-	getting := view.NodesGettingImage(run)
-	var before []*model.Node
-	if i := slices.IndexFunc(getting, func(n *model.Node) bool { return n.ID == s.node }); i >= 0 {
-		before = getting[:i]
+	fetchers := view.NodesGettingImage(run)
+	var earlier []*model.Node
+	if i := slices.IndexFunc(fetchers, func(n *model.Node) bool { return n.ID == s.node }); i >= 0 {
+		earlier = fetchers[:i]
 	}
-	return &neededImage{owner: view.RunOwner(run), spec: &run.Spec, before: before}, nil
+	return &neededImage{owner: view.RunOwner(run), spec: &run.Spec, earlierFetchers: earlier}, nil
 }
 
 // openPass decrypts and checks an image pass, and returns the image that it gives access to.
@@ -127,7 +128,7 @@ func (s *Server) openPass(view state.View, sealed *model.SealedSecret) (*neededI
 	image := &neededImage{owner: pass.Owner, spec: &model.RunSpec{Image: pass.Image, ImageDigest: pass.Digest}}
 	for _, id := range pass.Before {
 		if n := view.Node(id); n != nil && n.Reachable {
-			image.before = append(image.before, n)
+			image.earlierFetchers = append(image.earlierFetchers, n)
 		}
 	}
 	return image, nil
@@ -136,8 +137,8 @@ func (s *Server) openPass(view state.View, sealed *model.SealedSecret) (*neededI
 // isSourceInterrupted reports whether a node with the image, or with the blob's backup, has just lost its connection.
 func (s *Server) isSourceInterrupted(view state.View, image *neededImage, digest string) bool {
 	var backup *model.Backup
-	if name := view.FindBackedUpImage(image.owner, image.spec.ImageDigest); name != nil {
-		backup = state.BackupToRead(view, state.BlobOf(name, digest))
+	if backedUp := view.FindBackedUpImage(image.owner, image.spec.ImageDigest); backedUp != nil {
+		backup = state.BackupToRead(view, state.BlobOf(backedUp, digest))
 	}
 
 	isImage := func(i model.NodeImage) bool {
@@ -250,7 +251,7 @@ func (s *Server) blobSources(view state.View, image *neededImage) (sources []blo
 		sources = append(sources, blobSource{node: n.ID})
 	}
 
-	for _, n := range s.selectSources(image.before) {
+	for _, n := range s.selectSources(image.earlierFetchers) {
 		if !slices.Contains(sources, blobSource{node: n.ID}) {
 			sources = append(sources, blobSource{node: n.ID, fetching: true})
 		}

@@ -90,11 +90,11 @@ func (h Handler) Register(mux *http.ServeMux, s *Server) {
 
 // handleWhile is like link.Handle, but derives f's context with whileCurrent (see Handler.WhileCurrent).
 func handleWhile[In, Out any](
-	current func(context.Context) (context.Context, context.CancelFunc),
+	whileCurrent func(context.Context) (context.Context, context.CancelFunc),
 	f func(context.Context, In) (Out, error),
 ) http.Handler {
 	return link.Handle(func(ctx context.Context, in In) (Out, error) {
-		ctx, cancel := current(ctx)
+		ctx, cancel := whileCurrent(ctx)
 		defer cancel()
 		return f(ctx, in)
 	})
@@ -127,8 +127,8 @@ func toWire(view model.AssignmentView) wireAssignments {
 			w.Secrets[a.Run][name] = []byte(s.Reveal())
 		}
 
-		if l := a.Login; l != nil {
-			w.Logins[a.Run] = link.NewLogin(l)
+		if login := a.Login; login != nil {
+			w.Logins[a.Run] = link.NewLogin(login)
 		}
 	}
 	return w

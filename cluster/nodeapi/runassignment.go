@@ -126,15 +126,15 @@ func withoutCommand(a model.Assignment) model.Assignment {
 
 // unpublishPorts returns a copy of ports in which none is published. Nodes always publish SSH ports, so those become
 // plain TCP ports: nothing guarantees that the process listening there requires a login.
-func unpublishPorts(ports []model.Port) (closed []model.Port) {
+func unpublishPorts(ports []model.Port) (unpublished []model.Port) {
 	for _, p := range ports {
 		p.Publish = false
 		if p.Protocol == "SSH" {
 			p.Protocol = "TCP"
 		}
-		closed = append(closed, p)
+		unpublished = append(unpublished, p)
 	}
-	return closed
+	return unpublished
 }
 
 // assignedGang returns what a run's node needs to know about the other ranks, or nil if the run has no gang network.
@@ -168,11 +168,11 @@ func restrictSSHKeys(a *model.Assignment, run *model.Run, restrictions *model.Re
 		return
 	}
 
-	publicKeys, others := run.Spec.SplitSSHKeys()
+	publicKeys, otherEnv := run.Spec.SplitSSHKeys()
 	for _, key := range publicKeys {
 		a.AuthorizedKeys = append(a.AuthorizedKeys, restrictions.AuthorizedLine(key))
 	}
-	a.Spec.Env = others
+	a.Spec.Env = otherEnv
 }
 
 // hardLease returns the run's lease if the node must stop the run when the lease expires, and nil otherwise. A lease

@@ -324,7 +324,7 @@ func TestAssignmentsOfOrphans(t *testing.T) {
 	c.propose(&state.ReapOrphan{Node: testNode, Container: "stray"}, admin)
 	for _, after := range []gpu.Epoch{view.At, {}} {
 		if view = assignments(t, s, after); !slices.Equal(view.KillOrphans, []string{"stray"}) {
-			t.Errorf("after the order, from %+v: %+v", after, view)
+			t.Errorf("after the instruction, from %+v: %+v", after, view)
 		}
 	}
 	has()
