@@ -11,9 +11,9 @@ import (
 	"berth/state"
 )
 
-// A target is a user's chat, mailbox or webhook. The state keeps a queue of notifications for each target, and counts
-// the ones dropped because the queue was full. A webhook gets one notification per message, while other targets can
-// get several.
+// This file builds the messages that are sent to a target, which is a user's chat, mailbox or webhook. The replicated
+// state keeps a queue of notifications for each target, and counts the ones dropped because the queue was full. A
+// message to a webhook holds exactly one notification, while a message to any other target can combine several.
 
 // payload is the body of a webhook request.
 type payload struct {
@@ -60,11 +60,12 @@ func detailsOf(view state.View, e *model.Event) details {
 	return d
 }
 
-// maxMessage is the most bytes of text in a message that combines several notifications. Chats reject longer messages.
+// maxMessage limits the text of a message that combines several notifications, in bytes. Chats reject longer messages.
 const maxMessage = 3000
 
-// nextMessage returns the next message for a target, and the command that records its delivery. A pending test comes
-// first, then the count of dropped notifications (if mayReportDrops is set), and then the queue.
+// nextMessage returns the next message for a target, and the Raft command that records its delivery. A test message
+// that the user has requested comes first, then the count of dropped notifications (if canReportDrops is set), and then
+// the queue. If there's nothing to send, the message is empty and the command has IsDiscarded set.
 func nextMessage(
 	view state.View, t *model.NotificationTarget, mayReportDrops bool, now time.Time,
 ) (send.Message, *state.RecordDelivery) {
@@ -75,7 +76,8 @@ func nextMessage(
 		return targetMessage(view, t, now, "test", t.PendingTest, "test notification", text), record
 	}
 
-	// Take as many notifications as fit in one message, skipping those that the target may no longer receive.
+	// Take as many notifications as fit in one message, skipping those that the user is no longer allowed to see.
+	// record.Through is the last queue position that this delivery removes.
 	var events []*model.Event
 	size := 0
 	for queued := range view.QueueOf(t.ID) {
@@ -118,7 +120,8 @@ func nextMessage(
 	return m, record
 }
 
-// droppedMessage returns a message that says how many notifications were dropped from before the oldest queued one.
+// droppedMessage returns a message that says how many notifications were dropped because the queue was full. oldest is
+// the oldest notification that's left.
 func droppedMessage(
 	view state.View, t *model.NotificationTarget, oldest *state.QueuedNotification, now time.Time,
 ) send.Message {
@@ -131,7 +134,8 @@ func droppedMessage(
 	return m
 }
 
-// targetMessage returns a message about the target itself, rather than about an event. index makes its ID unique.
+// targetMessage returns a message about the target itself, rather than about an event. kind is "test" or "dropped",
+// and index makes the message's ID unique.
 func targetMessage(
 	view state.View, t *model.NotificationTarget, now time.Time, what string, index uint64, title, text string,
 ) send.Message {
@@ -144,6 +148,7 @@ func targetMessage(
 	return m
 }
 
+// messageOf returns the message for a single event.
 func messageOf(view state.View, e *model.Event) send.Message {
 	cluster := view.Cluster()
 	return send.Message{

@@ -30,7 +30,7 @@ type Notifier struct {
 	Log  *slog.Logger
 
 	mu       sync.Mutex
-	counts   map[string]Count
+	counts   map[string]Count // keyed by service
 	limiters map[limiterKey]*rate.Limiter
 }
 
@@ -76,9 +76,11 @@ const (
 	messageInterval = 30 * time.Second
 )
 
-// limiterKey deliberately leaves out the target, so that adding a new target doesn't reset the limit.
+// limiterKey identifies a rate limiter. It deliberately leaves out the target, so that adding a new target doesn't
+// reset the limit.
 type limiterKey struct{ user, workspace, service string }
 
+// limiterOf returns the rate limiter that applies to a target, creating it if necessary.
 func (n *Notifier) limiterOf(t *model.NotificationTarget) *rate.Limiter {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -103,6 +105,7 @@ func (n *Notifier) Run(ctx context.Context, cluster Cluster) {
 	stops := map[string]context.CancelFunc{} // keyed by target ID
 	for {
 		view := cluster.View()
+		// Stop the couriers of removed targets.
 		for id, stop := range stops {
 			if view.Target(id) == nil {
 				stop()
@@ -110,6 +113,7 @@ func (n *Notifier) Run(ctx context.Context, cluster Cluster) {
 			}
 		}
 
+		// Start a courier for each new target.
 		for t := range view.Targets() {
 			if stops[t.ID] != nil {
 				continue
@@ -137,16 +141,17 @@ const (
 type courier struct {
 	*Notifier
 	cluster Cluster
-	target  string
+	target  string // the target's ID
 
 	failingSince time.Time // zero if the last attempt succeeded
-	failedAt     time.Time
+	failedAt     time.Time // when the most recent failure happened
 
 	// reportedDrops is set if the last message delivered only reported how many notifications were dropped. The next
 	// one must then come from the queue, so that a queue that keeps overflowing still makes progress.
 	reportedDrops bool
 }
 
+// run sends the target's messages as they come due, until ctx is done.
 func (c *courier) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		view := c.cluster.View()
@@ -174,7 +179,7 @@ func (c *courier) run(ctx context.Context) {
 	}
 }
 
-// delay returns the time until the next attempt.
+// delay returns the time until the next attempt, taking into account both the retry backoff and the rate limit.
 func (c *courier) delay(t *model.NotificationTarget) (delay time.Duration) {
 	if !c.failingSince.IsZero() {
 		pause := minRetryDelay
@@ -244,6 +249,7 @@ func (c *courier) noteFailure() {
 	}
 }
 
+// send decrypts the target's URL and signing secret, and makes one attempt to send m.
 func (c *courier) send(ctx context.Context, t *model.NotificationTarget, m send.Message) error {
 	url, err := c.cluster.Open(t.URL)
 	if err != nil {

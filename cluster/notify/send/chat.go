@@ -36,9 +36,9 @@ type chat struct {
 	form   string // the expected URL format, shown in error messages
 }
 
-// chats lists the allowed services by URL scheme. A service must send every request through the client it's given,
-// because only that client blocks forbidden addresses, such as private networks. TestEveryChatUsesTheGuard checks this,
-// and needs a sample URL for each service.
+// chats lists the allowed services by URL scheme. A service must send every request through the HTTP client that berth
+// supplies, because only that client blocks forbidden addresses, such as private networks. TestEveryChatUsesTheGuard
+// checks this, and needs a sample URL for each service.
 var chats = map[string]chat{
 	"discord": {
 		create: func() chatService { return &discord.Service{} },
@@ -107,8 +107,8 @@ func (do httpClient) Do(r *http.Request) (*http.Response, error) { return do(r) 
 // errRequestFailed hides the real error from a service, so that the service doesn't wait and retry by itself.
 var errRequestFailed = errors.New("request failed")
 
-// findChatEndpoint validates a chat URL and returns the URL that its first request would go to. It finds that out by
-// sending a message through an HTTP client that only records the request.
+// findChatEndpoint validates a chat URL and returns the HTTP URL that the service would contact first. To find that
+// URL, it sends a message through an HTTP client that only records the request.
 func findChatEndpoint(u *url.URL) (first *url.URL, err error) {
 	service, known := chats[u.Scheme]
 	if !known {
@@ -135,11 +135,13 @@ func findChatEndpoint(u *url.URL) (first *url.URL, err error) {
 // maxChatRequests limits the requests for one message, since a URL can list many rooms.
 const maxChatRequests = 20
 
+// slackErrorCode matches the code at the end of a Slack error message, such as channel_not_found.
 var slackErrorCode = regexp.MustCompile(`: ([a-z_]{1,40})$`)
 
 // mention matches an @ at the start of a word. The @ in a name like anna@example.org isn't a mention.
 var mention = regexp.MustCompile(`(^|[^a-zA-Z0-9])@+`)
 
+// linkBreaker breaks the <...> and [text](url) syntax that chats use for links and mentions.
 var linkBreaker = strings.NewReplacer("<", "‹", "](", "] (")
 
 // withoutMarkup defuses mentions such as @all and <!channel>, and links that hide their destination. Parts of a
@@ -176,8 +178,8 @@ func sendChat(u *url.URL, m Message, do httpClient) (err error) {
 		return response, nil
 	})
 
-	// Set the client both before and after Initialize, because it sends requests for some services and replaces the
-	// client for others.
+	// Set the client both before and after Initialize. Some services send requests in Initialize, and others replace
+	// the client there.
 	service := chats[u.Scheme].create()
 	service.SetHTTPClient(client)
 	err = service.Initialize(new(*u), nil)

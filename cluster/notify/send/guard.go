@@ -16,6 +16,9 @@ import (
 	"berth/runtime"
 )
 
+// Users choose the URLs that notifications go to. This file keeps them from using that to reach internal services
+// (server-side request forgery), by checking each address before connecting to it.
+
 // checkAddress rejects an address that isn't public, is on the operator's deny list, or belongs to this host, unless
 // the operator has explicitly allowed it for notifications.
 func (s *Sender) checkAddress(ip netip.Addr) error {
@@ -48,8 +51,8 @@ func isOwnAddress(ip netip.Addr) bool {
 // connectTimeout is short enough to leave time for trying a host's other addresses.
 const connectTimeout = 4 * time.Second
 
-// dial connects to a user-supplied host. To prevent DNS rebinding, it dials the IP address that it checked rather than
-// the name. proxy may be nil.
+// dial connects to a user-supplied host. To prevent DNS rebinding, it resolves the name once, and dials only the IP
+// addresses that pass checkAddress. proxy may be nil.
 func (s *Sender) dial(ctx context.Context, address string, proxy *url.URL) (net.Conn, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {

@@ -63,7 +63,8 @@ func NewMailServer(u *url.URL, password model.Secret, from string) (*MailServer,
 	return s, nil
 }
 
-// option returns the value of the first of the named query parameters that is present, ignoring the case of names.
+// option returns the value of a query parameter that has several possible names. Names are case-insensitive, and the
+// first one that's present wins.
 func option(u *url.URL, names ...string) string {
 	query := u.Query()
 	for _, name := range names {
@@ -126,8 +127,10 @@ type limitedConn struct {
 
 func (c limitedConn) Read(p []byte) (int, error) { return c.rest.Read(p) }
 
+// sendMail emails m to the target's recipients, over a new SMTP connection.
 func (s *Sender) sendMail(ctx context.Context, t *Target, m Message) (err error) {
-	// The operator's mail server is trusted. A user's own server goes through s.dial, which checks its address.
+	// A mailto: target uses the operator's mail server, which is trusted. A user's own server goes through s.dial,
+	// which checks its address. Neither uses a proxy.
 	var tcp net.Conn
 	address := net.JoinHostPort(t.server.host, t.server.port)
 	if t.Service == mailto {
@@ -212,6 +215,7 @@ func (s *MailServer) domain() string {
 	return s.from.Address[strings.LastIndex(s.from.Address, "@")+1:]
 }
 
+// writeMail writes m to w as a plain-text email, including the header.
 func (t *Target) writeMail(w io.Writer, m Message) error {
 	header := strings.Join([]string{
 		"From: " + t.server.from.String(),

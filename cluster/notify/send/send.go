@@ -34,13 +34,13 @@ type Sender struct {
 	// Proxy works like http.Transport.Proxy. If it's nil, no proxy is used.
 	Proxy func(*http.Request) (*url.URL, error)
 
-	// lookUp resolves host names. If it's nil, the default resolver is used.
+	// lookUp lets tests replace host name resolution. If it's nil, the default resolver is used.
 	lookUp func(ctx context.Context, network, host string) ([]netip.Addr, error)
-	// mailRoots verifies mail servers' certificates. If it's nil, the system's root certificates are used.
+	// mailRoots lets tests replace the root certificates for mail servers. If it's nil, the system's are used.
 	mailRoots *x509.CertPool
 }
 
-// Message is what gets sent to a target. Chats and mailboxes get Title and Text, and webhooks get Payload.
+// Message is a notification ready to be sent. Chats and email use Title and Text, and webhooks use Payload.
 type Message struct {
 	ID          string // stays the same across retries
 	Title, Text string
@@ -53,8 +53,8 @@ const timeout = 15 * time.Second
 // Names of the services that aren't chats.
 const (
 	Webhook = "webhook"
-	mailto  = "mailto"
-	ownSMTP = "smtp"
+	mailto  = "mailto" // email through the operator's mail server
+	ownSMTP = "smtp"   // email through a server that the user specifies
 )
 
 // Services returns all values that Target.Service can have.
@@ -125,8 +125,8 @@ func (s *Sender) parse(text string) (*Target, error) {
 	return t, s.checkHost(first.Hostname())
 }
 
-// checkHost rejects an empty host, as well as localhost or an IP address if dial would reject it. It doesn't resolve
-// names.
+// checkHost rejects a host that's empty, or that's localhost or an IP address and isn't allowed. It doesn't resolve
+// other names, which dial checks later.
 func (s *Sender) checkHost(host string) error {
 	switch host {
 	case "":
@@ -167,7 +167,7 @@ func (s *Sender) Send(ctx context.Context, address, signingSecret model.Secret, 
 	return explain(err)
 }
 
-// maxResponseBytes is the most bytes to read from a response body or a mail server.
+// maxResponseBytes limits how much is read from a response body or a mail server.
 const maxResponseBytes = 1 << 20
 
 // do sends a request to a permitted address. A status other than 2xx is an error, and redirects aren't followed.
@@ -217,7 +217,8 @@ type failure string
 
 func (f failure) Error() string { return string(f) }
 
-// explain converts err to a failure, because library errors can quote URLs and responses.
+// explain converts err to a failure, which is safe to show. Library errors aren't, because they can quote URLs and
+// responses.
 func explain(err error) error {
 	if err == nil {
 		return nil
