@@ -67,7 +67,7 @@ const maxMessage = 3000
 // that the user has requested comes first, then the count of dropped notifications (if canReportDrops is set), and then
 // the queue. If there's nothing to send, the message is empty and the command has IsDiscarded set.
 func nextMessage(
-	view state.View, t *model.NotificationTarget, mayReportDrops bool, now time.Time,
+	view state.View, t *model.NotificationTarget, canReportDrops bool, now time.Time,
 ) (send.Message, *state.RecordDelivery) {
 	record := &state.RecordDelivery{Target: t.ID}
 	if t.PendingTest != 0 {
@@ -85,12 +85,13 @@ func nextMessage(
 			record.Through = queued.Place
 			continue
 		}
-		if t.Dropped > 0 && mayReportDrops {
+		if t.Dropped > 0 && canReportDrops {
 			return droppedMessage(view, t, queued, now), &state.RecordDelivery{Target: t.ID, Dropped: t.Dropped}
 		}
 
 		size += len(paragraphOf(&queued.Event))
-		if len(events) > 0 && (t.Service == send.Webhook || size > maxMessage) {
+		full := len(events) > 0 && (t.Service == send.Webhook || size > maxMessage)
+		if full {
 			break
 		}
 		events = append(events, &queued.Event)
@@ -137,14 +138,14 @@ func droppedMessage(
 // targetMessage returns a message about the target itself, rather than about an event. kind is "test" or "dropped",
 // and index makes the message's ID unique.
 func targetMessage(
-	view state.View, t *model.NotificationTarget, now time.Time, what string, index uint64, title, text string,
+	view state.View, t *model.NotificationTarget, now time.Time, kind string, index uint64, title, text string,
 ) send.Message {
 	m := messageOf(view, &model.Event{
-		Type:         "notification." + what,
+		Type:         "notification." + kind,
 		At:           now.UTC(),
 		Notification: &model.Notification{Kinds: []model.NotificationKind{}, User: t.User, Title: title, Text: text},
 	})
-	m.ID = fmt.Sprintf("%s_%s_%d", what, t.ID, index)
+	m.ID = fmt.Sprintf("%s_%s_%d", kind, t.ID, index)
 	return m
 }
 

@@ -191,9 +191,9 @@ func (c *courier) delay(t *model.NotificationTarget) (delay time.Duration) {
 	}
 
 	// Also wait until the rate limiter has a whole token.
-	missing := 1 - c.limiterOf(t).Tokens()
-	if c.isLimited(t) && missing > 0 {
-		refill := time.Duration(missing * float64(messageInterval))
+	missingTokens := 1 - c.limiterOf(t).Tokens()
+	if c.isLimited(t) && missingTokens > 0 {
+		refill := time.Duration(missingTokens * float64(messageInterval))
 		delay = max(delay, refill+time.Millisecond)
 	}
 	return delay
@@ -211,7 +211,8 @@ func (c *courier) isLimited(t *model.NotificationTarget) bool {
 
 // deliver makes one attempt to send the next message, and records the outcome in the state.
 func (c *courier) deliver(ctx context.Context, view state.View, t *model.NotificationTarget) {
-	message, record := nextMessage(view, t, !c.reportedDrops, time.Now())
+	canReportDrops := !c.reportedDrops
+	message, record := nextMessage(view, t, canReportDrops, time.Now())
 
 	var sendErr error
 	if !record.IsDiscarded {
@@ -225,7 +226,8 @@ func (c *courier) deliver(ctx context.Context, view state.View, t *model.Notific
 	if sendErr != nil {
 		record.Error = sendErr.Error()
 		c.noteFailure()
-		if record.Error == t.LastError && record.Test == 0 {
+		isTest := record.Test != 0
+		if record.Error == t.LastError && !isTest {
 			return // this error is already recorded
 		}
 		c.Log.Warn("failed to deliver notification",

@@ -109,7 +109,7 @@ var errRequestFailed = errors.New("request failed")
 
 // findChatEndpoint validates a chat URL and returns the HTTP URL that the service would contact first. To find that
 // URL, it sends a message through an HTTP client that only records the request.
-func findChatEndpoint(u *url.URL) (first *url.URL, err error) {
+func findChatEndpoint(u *url.URL) (endpoint *url.URL, err error) {
 	service, known := chats[u.Scheme]
 	if !known {
 		return nil, fmt.Errorf("must start with mailto:, smtp://, https:// (signed webhook), or %s://",
@@ -117,8 +117,8 @@ func findChatEndpoint(u *url.URL) (first *url.URL, err error) {
 	}
 
 	recordURL := func(r *http.Request) (*http.Response, error) {
-		if first == nil {
-			first = r.URL
+		if endpoint == nil {
+			endpoint = r.URL
 		}
 		return nil, errRequestFailed
 	}
@@ -126,10 +126,10 @@ func findChatEndpoint(u *url.URL) (first *url.URL, err error) {
 
 	// Reject a Matrix URL with a user and password, because every message would log in to the Matrix server again.
 	matrixLogin := u.Scheme == "matrix" && u.User.Username() != ""
-	if first == nil || matrixLogin {
+	if endpoint == nil || matrixLogin {
 		return nil, fmt.Errorf("must be in the form %s", service.form)
 	}
-	return first, nil
+	return endpoint, nil
 }
 
 // maxChatRequests limits the requests for one message, since a URL can list many rooms.

@@ -122,10 +122,10 @@ func (t *Target) setRecipients(server *MailServer, list string) error {
 // limitedConn is a connection that limits how many bytes can be read from it.
 type limitedConn struct {
 	net.Conn
-	rest io.Reader
+	limited io.Reader // reads from Conn, up to the limit
 }
 
-func (c limitedConn) Read(p []byte) (int, error) { return c.rest.Read(p) }
+func (c limitedConn) Read(p []byte) (int, error) { return c.limited.Read(p) }
 
 // sendMail emails m to the target's recipients, over a new SMTP connection.
 func (s *Sender) sendMail(ctx context.Context, t *Target, m Message) (err error) {
@@ -147,7 +147,7 @@ func (s *Sender) sendMail(ctx context.Context, t *Target, m Message) (err error)
 	stop := context.AfterFunc(ctx, func() { _ = tcp.Close() })
 	defer stop()
 
-	conn := limitedConn{Conn: tcp, rest: io.LimitReader(tcp, maxResponseBytes)}
+	conn := limitedConn{Conn: tcp, limited: io.LimitReader(tcp, maxResponseBytes)}
 	client, err := t.server.logIn(conn, s.mailRoots)
 	if err != nil {
 		return err

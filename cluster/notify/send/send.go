@@ -116,13 +116,14 @@ func (s *Sender) parse(text string) (*Target, error) {
 		return t, s.checkHost(u.Hostname())
 	}
 
-	first, err := findChatEndpoint(u)
+	// Any other scheme must name a chat service.
+	endpoint, err := findChatEndpoint(u)
 	if err != nil {
 		return nil, err
 	}
 
-	t.Address = first.Host
-	return t, s.checkHost(first.Hostname())
+	t.Address = endpoint.Host
+	return t, s.checkHost(endpoint.Hostname())
 }
 
 // checkHost rejects a host that's empty, or that's localhost or an IP address and isn't allowed. It doesn't resolve
@@ -237,9 +238,9 @@ func explain(err error) error {
 		return failure("server certificate doesn't match the host name or isn't trusted by berthd")
 	}
 
-	network, isNetwork := errors.AsType[net.Error](err)
+	netErr, isNetErr := errors.AsType[net.Error](err)
 	switch {
-	case isNetwork && network.Timeout():
+	case isNetErr && netErr.Timeout():
 		return failure("request timed out")
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return failure("connection refused")
