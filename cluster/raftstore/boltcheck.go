@@ -14,6 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// This file checks the Raft log's database for corruption at startup, from the bottom up: first bbolt's page structure,
+// which it parses by hand, and then the checksums of the log entries and of Raft's term and vote.
+
 // check verifies the whole file before anything is written to it, and loads Raft's term and vote into l.values.
 func (l *boltLog) check(path string) error {
 	options := boltOptions()
@@ -103,8 +106,9 @@ const (
 
 // checkPages verifies all the offsets, sizes and page IDs that bbolt relies on to read pages and find free ones.
 //
-// Both meta pages must be intact. bbolt alternates between them, so if the newer one were damaged, it would silently
-// lose the last transaction. A power failure can't damage either, because a meta page's content fits in one sector.
+// Both meta pages must be intact. bbolt alternates between them, and if the newer one were damaged, bbolt would
+// silently lose the last transaction. A power failure can't damage either, because a meta page's content fits in one
+// sector.
 func checkPages(path string) error {
 	f, err := os.Open(path)
 	if err != nil {
@@ -173,7 +177,9 @@ func (b *boltFile) checkElements(id uint64, page []byte) error {
 	kind := binary.NativeEndian.Uint16(page[headerKind:])
 	count := int(binary.NativeEndian.Uint16(page[headerCount:]))
 
-	end := pageHeader * (1 + count) // the first key follows the page header and the element headers
+	// at is the offset of the current element's header, and end is where the data checked so far ends. The first key
+	// follows the page header and the element headers.
+	end := pageHeader * (1 + count)
 	for at := pageHeader; at <= pageHeader*count; at += pageHeader {
 		// A branch element has a position and key size (4 bytes each), and a child page ID (8 bytes). A leaf element
 		// has flags, a position, a key size and a value size (4 bytes each).
@@ -206,6 +212,7 @@ func (b *boltFile) checkElements(id uint64, page []byte) error {
 		end += keySize + valueSize
 	}
 
+	// Now that the size of the content is known, verify the page header.
 	storedID := binary.NativeEndian.Uint64(page)
 	knownKind := kind == branchPage || kind == leafPage
 	wantOverflow := (end - 1) / b.pageSize

@@ -70,8 +70,8 @@ func openBoltLog(path string) (*boltLog, error) {
 		return nil, damaged(path, err)
 	}
 
-	// Opening the file for writing also commits a transaction. If a sync failed before this start, l.check may have
-	// read data that was only in the page cache, and this gets it to disk.
+	// Opening the file for writing also commits a transaction, which syncs the file. That matters if an fsync failed
+	// before this start, because l.check may then have read data that was only in the page cache.
 	err = recoverFault(func() (err error) {
 		l.BoltStore, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions()})
 		return err
@@ -86,6 +86,7 @@ func openBoltLog(path string) (*boltLog, error) {
 	return l, nil
 }
 
+// damaged returns the ErrUntrusted error for a corrupt log.
 func damaged(path string, err error) error {
 	return Untrusted(fmt.Errorf("the Raft log %s is corrupt (left untouched): %w", path, err))
 }
@@ -131,7 +132,7 @@ func (l *boltLog) StoreLogs(entries []*raft.Log) error {
 		}
 	}
 
-	// AppendedAt is left out, because Raft needs it only for metrics.
+	// Store each entry's checksum in its Extensions field. Leave out AppendedAt, which Raft needs only for metrics.
 	checksummed := make([]*raft.Log, len(entries))
 	for i, e := range entries {
 		checksummed[i] = &raft.Log{

@@ -14,9 +14,10 @@ import (
 	"berth/internal/message"
 )
 
+// Names of the files in a store's directory.
 const (
 	logFile   = "raft.db"
-	ownerFile = "owner"
+	ownerFile = "owner" // holds the ID of the server that the log belongs to
 )
 
 // Exists reports whether dir contains a Raft log.
@@ -45,8 +46,8 @@ func (s *Store) checkHistory() error {
 }
 
 // checkOwner verifies that the owner file in dir, if there is one, names the given server. That catches another
-// server's log, or one from before `berthd rejoin`. The file also reveals a lost log, which would otherwise look like a
-// first start.
+// server's log, or one from before `berthd rejoin`. If the owner file exists, the log must exist too. That catches a
+// lost log, which would otherwise look like a first start.
 func checkOwner(dir, id string) error {
 	text, err := os.ReadFile(filepath.Join(dir, ownerFile))
 	if errors.Is(err, fs.ErrNotExist) {

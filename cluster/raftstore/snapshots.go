@@ -130,6 +130,7 @@ func (s *snapshotStore) check() (uint64, error) {
 	return newest, nil
 }
 
+// checkOne reads a snapshot to the end, and verifies its header and size.
 func (s *snapshotStore) checkOne(id string) error {
 	meta, state, err := s.Open(id)
 	if err != nil {
@@ -150,8 +151,8 @@ func (s *snapshotStore) checkOne(id string) error {
 // incompleteSuffix is appended to the name of a snapshot's directory until the snapshot is complete.
 const incompleteSuffix = ".tmp"
 
-// snapshotSink is a snapshot being written. It cleans up incomplete snapshots when it's done. Raft itself leaves their
-// directories behind after a crash or on a full disk, where every retry would add another one.
+// snapshotSink is a snapshot being written. When it's closed or canceled, it deletes any incomplete snapshots. Raft
+// itself leaves their directories behind after a crash or on a full disk, where every retry would add another one.
 type snapshotSink struct {
 	raft.SnapshotSink
 	store *snapshotStore

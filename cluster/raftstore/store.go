@@ -21,6 +21,7 @@ import (
 	"berth/internal/message"
 )
 
+// retainedSnapshots is the number of snapshots to keep on disk.
 const retainedSnapshots = 2
 
 // LogStore stores Raft's log, term and vote.
@@ -149,10 +150,12 @@ func (s *Store) undoPartialBootstrap() error {
 	return s.SetUint64(termKey, 0)
 }
 
+// verbRead is the verb that tells Store.call that an operation is a read.
 const verbRead = "read"
 
-// call runs an operation on the log, and treats any error other than "not found" as fatal. Only read errors are marked
-// as ErrUntrusted: after a failed write, such as on a full disk, the log is still intact.
+// call runs an operation on the log, and treats any error other than "not found" as fatal. verb names the operation in
+// error messages. Only read errors are marked as ErrUntrusted: after a failed write, such as on a full disk, the log is
+// still intact.
 func (s *Store) call(verb string, operation func() error) error {
 	if err := s.fatal.Get(); err != nil {
 		return err
@@ -183,7 +186,7 @@ func read[T any](s *Store, get func() (T, error)) (value T, err error) {
 	return value, err
 }
 
-// write is Store.call for an operation that changes the log. It records the start time for Hanging.
+// write is Store.call for an operation that changes the log. It records the start time, which Store.Hanging uses.
 func (s *Store) write(verb string, operation func() error) error {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
