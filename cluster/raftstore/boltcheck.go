@@ -133,7 +133,7 @@ func checkPages(path string) error {
 	b := &boltFile{content: content, pageSize: int(pageSize), checked: map[uint64]bool{}}
 
 	// Verify both meta pages, and take the root page from the newer one.
-	var root, newest uint64
+	var root, newestTransaction uint64
 	for page := range 2 {
 		meta := content[page*b.pageSize+pageHeader:]
 		sum := fnv.New64a()
@@ -142,9 +142,9 @@ func checkPages(path string) error {
 			return fmt.Errorf("checksum mismatch in meta page %d", page)
 		}
 
-		if transaction := binary.NativeEndian.Uint64(meta[metaTransaction:]); transaction >= newest {
+		if transaction := binary.NativeEndian.Uint64(meta[metaTransaction:]); transaction >= newestTransaction {
 			root = binary.NativeEndian.Uint64(meta[metaRoot:])
-			newest = transaction
+			newestTransaction = transaction
 		}
 	}
 	return b.checkPage(root)

@@ -29,18 +29,18 @@ func Exists(dir string) bool {
 // checkHistory verifies that there's no gap between the newest snapshot and the log. Raft itself falls back to an older
 // snapshot if it can't read the newest one, and would notice the missing entries too late.
 func (s *Store) checkHistory() error {
-	newest, err := s.snapshots.check()
+	snapshotIndex, err := s.snapshots.check()
 	if err != nil {
 		return Untrusted(fmt.Errorf("snapshot is corrupt (left untouched): %w", err))
 	}
 
-	first, err := s.FirstIndex()
+	firstIndex, err := s.FirstIndex()
 	if err != nil {
 		return err
 	}
-	if first > newest+1 {
+	if firstIndex > snapshotIndex+1 {
 		const format = "gap in Raft history: log starts at entry %d, but the latest snapshot in %s ends at %d"
-		return Untrusted(fmt.Errorf(format, first, s.snapshots.dir, newest))
+		return Untrusted(fmt.Errorf(format, firstIndex, s.snapshots.dir, snapshotIndex))
 	}
 	return nil
 }

@@ -54,9 +54,9 @@ func (s *snapshotStore) Create(
 
 	// Hold the lock until the new snapshot is in s.writing, so that removeIncomplete can't delete it.
 	s.mu.Lock()
-	file, err := s.FileSnapshotStore.Create(version, index, term, servers, serversIndex, transport)
+	fileSink, err := s.FileSnapshotStore.Create(version, index, term, servers, serversIndex, transport)
 	if err == nil {
-		s.writing[file.ID()] = true
+		s.writing[fileSink.ID()] = true
 	}
 	s.removeIncomplete() // even a failed Create can leave a directory behind
 	s.mu.Unlock()
@@ -64,7 +64,7 @@ func (s *snapshotStore) Create(
 		return nil, err
 	}
 
-	sink := snapshotSink{file, s}
+	sink := snapshotSink{fileSink, s}
 	if _, err := sink.Write(header); err != nil {
 		return nil, errors.Join(err, sink.Cancel())
 	}
@@ -92,9 +92,9 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 		return nil, nil, errors.Join(err, file.Close())
 	}
 
-	state := *meta
-	state.Size -= int64(len(header))
-	return &state, file, nil
+	withoutHeader := *meta
+	withoutHeader.Size -= int64(len(header))
+	return &withoutHeader, file, nil
 }
 
 // check verifies all snapshots and returns the log index of the newest one, or 0 if there are none.
@@ -132,13 +132,13 @@ func (s *snapshotStore) check() (uint64, error) {
 
 // checkOne reads a snapshot to the end, and verifies its header and size.
 func (s *snapshotStore) checkOne(id string) error {
-	meta, state, err := s.Open(id)
+	meta, content, err := s.Open(id)
 	if err != nil {
 		return err
 	}
-	defer state.Close()
+	defer content.Close()
 
-	n, err := io.Copy(io.Discard, state)
+	n, err := io.Copy(io.Discard, content)
 	if err != nil {
 		return err
 	}

@@ -200,8 +200,8 @@ func (s *Store) write(verb string, operation func() error) error {
 
 // Hanging returns how long the current write has been waiting for the disk, or 0 if there is none.
 func (s *Store) Hanging() time.Duration {
-	if began := s.writeStart.Load(); began != nil {
-		return time.Since(*began)
+	if start := s.writeStart.Load(); start != nil {
+		return time.Since(*start)
 	}
 	return 0
 }
