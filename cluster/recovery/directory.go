@@ -17,12 +17,16 @@ import (
 	"berth/state/snapshots"
 )
 
+// directoryInterval is the time between checks of the backup directory.
 const directoryInterval = 5 * time.Second
 
 // Directory makes the backup directory configured in berthd.toml the cluster's backup store, and checks that it stays
 // mounted. Every server runs one, because any server may read or write backups.
 //
-// An empty setting never removes the cluster's store. Otherwise, restoring on a machine without the setting, or
+// The state describes the backup store as a model.Bucket, even if it's a directory. The store holds a claim, which says
+// which cluster is allowed to write to it.
+//
+// An empty backups.dir never removes the cluster's store. Otherwise, restoring on a machine without the setting, or
 // electing such a server as leader, would drop all backups.
 type Directory struct {
 	Path     func() string // returns the current value of backups.dir, which may be empty
@@ -105,6 +109,7 @@ func (d *Directory) check(ctx context.Context, cluster Cluster) *model.StatusWar
 		return directoryWarning(text)
 	}
 
+	// Only the leader switches the cluster to a new directory.
 	isNew := configured != "" && (bucket == nil || bucket.URL != configured)
 	if isNew && d.IsLeader() {
 		if err := d.use(ctx, cluster, configured); err != nil {
@@ -116,6 +121,7 @@ func (d *Directory) check(ctx context.Context, cluster Cluster) *model.StatusWar
 		return nil
 	}
 
+	// Check the directory that the cluster is actually using, which may not be the configured one.
 	if err := backupstore.CheckMounted(bucket.URL, d.DataDir); err != nil {
 		return directoryError(err)
 	}
@@ -181,9 +187,9 @@ func (d *Directory) use(ctx context.Context, cluster Cluster, dir string) error 
 	return nil
 }
 
-// firstClaim returns the claim for an unused directory. It's deterministic, so that the cluster still recognizes it if
-// berthd crashes before recording it in the state. A restored copy of the cluster has a different incarnation, and
-// therefore a different claim.
+// firstClaim returns the claim to write to an unused directory. The claim is deterministic, so that the cluster still
+// recognizes it if berthd crashes before recording it in the state. A copy of the cluster that was restored from a
+// snapshot has a higher Incarnation, and therefore a different claim.
 func firstClaim(c *model.Cluster, dir string) model.BucketClaim {
 	id := fmt.Sprintf("%d-%d-%08x", c.Incarnation, c.IncarnationSince.UnixMicro(), crc32.ChecksumIEEE([]byte(dir)))
 	return model.BucketClaim{ID: id, Cluster: c.ID}

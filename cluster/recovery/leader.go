@@ -22,9 +22,9 @@ type Cluster interface {
 }
 
 const (
-	claimInterval     = 30 * time.Second
-	pollInterval      = 2 * time.Second // while a recovery is unfinished
-	readRetryInterval = 15 * time.Second
+	claimInterval     = 30 * time.Second // between WatchBucket's checks
+	pollInterval      = 2 * time.Second  // between Finish's passes while a recovery is unfinished
+	readRetryInterval = 15 * time.Second // replaces pollInterval after a failed scan of a backup store
 )
 
 func propose(ctx context.Context, cluster Cluster, cmd state.Command) error {
@@ -32,8 +32,11 @@ func propose(ctx context.Context, cluster Cluster, cmd state.Command) error {
 	return err
 }
 
-// WatchBucket polls the bucket for changes that an idle cluster would otherwise miss: a takeover, the loss of recent
-// objects, or the end of an outage. The leader runs it until ctx is done.
+// WatchBucket polls the backup bucket for changes that an idle cluster would otherwise miss: the loss of recent
+// objects, the end of an outage, or a takeover. The bucket stores a claim that names the one cluster allowed to write
+// to it, and in a takeover, a restored copy of the cluster replaces that claim.
+//
+// The leader runs WatchBucket until ctx is done.
 func WatchBucket(ctx context.Context, cluster Cluster) {
 	wasDown := false
 	for retry.Sleep(ctx, claimInterval, nil) {
@@ -54,14 +57,14 @@ func WatchBucket(ctx context.Context, cluster Cluster) {
 	}
 }
 
-// checkBucket verifies the cluster's claim on the bucket, and requests a rescan if the latest snapshot is missing. That
-// means the bucket was emptied or replaced with an older copy, so backups are probably missing too.
+// checkBucket verifies that the cluster still owns the bucket, and requests a rescan if the latest snapshot is missing.
+// In that case, the bucket was emptied or replaced with an older copy, so backups are probably missing too.
 func checkBucket(ctx context.Context, cluster Cluster, view state.View) error {
 	store, err := backupstore.OpenStore(cluster, view.Cluster().Bucket, "")
 	if err != nil {
 		return err
 	}
-	if err := store.Sync(ctx); err != nil {
+	if err := store.Sync(ctx); err != nil { // also verifies the claim
 		return err
 	}
 
@@ -85,9 +88,11 @@ func noteLostBucket(ctx context.Context, cluster Cluster, view state.View, err e
 	return propose(ctx, cluster, &state.LoseBucket{Claim: view.Cluster().Bucket.Claim.ID})
 }
 
-// Finish completes the recovery described by Cluster.Recovery: it scans the unread backup stores, and stops waiting for
-// missing nodes when their time is up. The leader runs it until ctx is done. The wait is measured from the start of the
-// leader's term, because berthd may be started long after Restore.
+// Finish completes the recovery described by model.Cluster.Recovery. It scans the remaining backup stores for backups
+// that are newer than the restored snapshot, and stops waiting for missing nodes when their time is up. That wait is
+// measured from the start of the leader's term, because berthd may be started long after Restore.
+//
+// The leader runs Finish until ctx is done.
 func Finish(ctx context.Context, cluster Cluster, log *slog.Logger) {
 	start := time.Now()
 	for ctx.Err() == nil {
@@ -97,6 +102,7 @@ func Finish(ctx context.Context, cluster Cluster, log *slog.Logger) {
 			pending = c.Recovery
 		}
 		if pending.WaitSeconds == 0 && len(pending.UnreadStores) == 0 {
+			// No recovery is in progress.
 			_ = view.Wait(ctx, state.TopicCluster) // the loop condition checks ctx
 			continue
 		}
@@ -109,7 +115,7 @@ func Finish(ctx context.Context, cluster Cluster, log *slog.Logger) {
 			}
 		}
 
-		if pending.WaitSeconds > 0 {
+		if pending.WaitSeconds > 0 { // still waiting for missing nodes
 			timedOut := time.Since(start).Seconds() >= float64(pending.WaitSeconds)
 			if timedOut || len(view.AwaitedNodes()) == 0 {
 				_ = propose(ctx, cluster, &state.EndRecovery{}) // retried on the next iteration

@@ -31,7 +31,7 @@ type Options struct {
 
 	// TakeOver makes the restored cluster the bucket's owner. Otherwise, it only reads from the bucket.
 	TakeOver bool
-	// TrustBackups has the same meaning as in model.RestoreNodeRequest.
+	// TrustBackups allows servers to restore from backups of workers' volumes. See model.RestoreNodeRequest.
 	TrustBackups bool
 	// Wait is how long to wait for the snapshot's nodes to connect before marking them as lost.
 	Wait time.Duration
@@ -42,8 +42,8 @@ type Options struct {
 }
 
 // Restore rebuilds a cluster from a backup store, with this node as its only server. The node keeps its ID and volumes.
-// Restore never modifies the store, and modifies the data directory only as its last step. It returns the directory
-// that the replaced files were moved to.
+// Restore builds the new state in a draft, a temporary cluster with its own directory. It never modifies the store, and
+// modifies the data directory only as its last step. It returns the directory that the replaced files were moved to.
 func Restore(ctx context.Context, o Options) (movedTo string, err error) {
 	draft, err := cluster.OpenDraft(ctx, o.Dir, o.Key, o.Log)
 	if err != nil {
@@ -101,7 +101,7 @@ func (o *Options) beginRecovery(ctx context.Context, draft *cluster.Draft, snaps
 		Recovery: model.Recovery{WaitSeconds: max(1, int64(o.Wait.Seconds())), TrustsBackups: o.TrustBackups},
 	}
 
-	// Work out which of the restored cluster's backup targets the source is.
+	// The state identifies each backup store by a target: a node ID, or bucketTarget. Work out the source's target.
 	target := snapshot.Target
 	switch {
 	case !o.Source.IsBucket() && isSameFile(o.Source.Place, o.BackupsDir):
@@ -109,7 +109,7 @@ func (o *Options) beginRecovery(ctx context.Context, draft *cluster.Draft, snaps
 		begin.MovedStore = &snapshot.Target
 		target = draft.NodeID
 	case o.Source.HasOwner():
-		// The source is a bucket or backup directory, for which the target is empty.
+		// The source is a bucket or a backup directory.
 		bucket, err := o.describeBucket(ctx, draft)
 		if err != nil {
 			return err
@@ -125,6 +125,8 @@ func (o *Options) beginRecovery(ctx context.Context, draft *cluster.Draft, snaps
 	if err := readStore(ctx, draft, o.Source, target); err != nil {
 		return err
 	}
+
+	// If an old node has this node's name, remove it, since this node has taken its place.
 	return propose(ctx, draft, &state.ReplaceNamesake{Node: draft.NodeID, Name: o.Name})
 }
 
@@ -144,6 +146,7 @@ func (o *Options) describeBucket(ctx context.Context, draft *cluster.Draft) (*mo
 		return bucket, nil
 	}
 
+	// Take over the bucket with a new claim that replaces the current owner's.
 	stored, err := backupstore.ReadClaim(ctx, o.Source)
 	if err != nil {
 		return nil, err

@@ -59,8 +59,8 @@ func (s Source) HasOwner() bool { return s.IsBucket() || backupstore.CheckClaime
 func (s Source) IsBucket() bool { return s.accessKey != "" }
 
 // ChooseSnapshot returns the snapshot with the given ID or, if id is empty, the newest one written by the store's
-// owner. It fails rather than skip a corrupt snapshot or guess between clusters: an older snapshot may contain keys
-// that have since been revoked, and the newer of two clusters may be empty.
+// owner. It fails rather than skip a corrupt snapshot, because an older snapshot may contain keys that have since been
+// revoked. It also won't choose between snapshots of different clusters, because the newer cluster may be empty.
 func (s Source) ChooseSnapshot(ctx context.Context, keys backupstore.Keys, id string) (backupstore.Snapshot, error) {
 	const advice = "Choose a snapshot with --snapshot. To list them: `berthd backups ls %s`"
 	var none backupstore.Snapshot
@@ -71,7 +71,8 @@ func (s Source) ChooseSnapshot(ctx context.Context, keys backupstore.Keys, id st
 	}
 	candidates := found.Items
 
-	// A snapshot that's requested by ID can be used even if the claim is unreadable.
+	// The claim identifies the store's owner. Its error is checked after the loop, because a snapshot that's requested
+	// by ID can be used even if the claim is unreadable.
 	claim, err := backupstore.ReadClaim(ctx, s)
 	for _, snapshot := range candidates {
 		if snapshot.ID == id {
@@ -112,6 +113,7 @@ func (s Source) ChooseSnapshot(ctx context.Context, keys backupstore.Keys, id st
 		}
 	}
 
+	// The incarnation increases with each restore. Pick the last snapshot of the highest one.
 	slices.SortStableFunc(candidates, func(a, b backupstore.Snapshot) int {
 		return cmp.Compare(a.Header.Incarnation, b.Header.Incarnation)
 	})

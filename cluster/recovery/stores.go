@@ -12,15 +12,19 @@ import (
 	"berth/state"
 )
 
+// A restored snapshot lists the backups that existed when it was taken. This file brings that list up to date by
+// scanning the backup stores. A store is identified by its target, which is a node ID or bucketTarget. Each complete
+// backup has a head object in its store that describes it.
+
 const (
-	// maxDroppedBackups is the most backups to drop with one command.
+	// maxDroppedBackups limits how many backups one Raft command drops.
 	maxDroppedBackups = 1000
 	// nodeReadTimeout keeps a compromised backup node from stalling the recovery with an endless listing.
 	nodeReadTimeout = 30 * time.Minute
 )
 
-// readStore updates the state's list of backups on target to match what's in its store. It drops the rows of backups
-// that are gone, and adopts backups that the state doesn't know about. It never deletes anything from the store.
+// readStore updates the state's list of backups on target to match what's in its store. It drops the backups that are
+// gone, and adopts (adds to the state) those that are new. It never deletes anything from the store.
 func readStore(ctx context.Context, cluster Cluster, store model.ObjectStore, target string) error {
 	// Get the view before listing the store, so that a backup that completes in between doesn't look lost.
 	view := cluster.View()
@@ -73,7 +77,7 @@ func readStore(ctx context.Context, cluster Cluster, store model.ObjectStore, ta
 }
 
 // compareForAdoption sorts backups oldest first, but with logs after everything else. If a run is still queued in the
-// snapshot, its log can be adopted only after its results have shown that it finished.
+// snapshot, its log can be adopted only after the backup of its results, which shows that the run finished.
 func compareForAdoption(a, b *state.AdoptBackup) int {
 	aIsLog := a.Backup.Subject.Kind == model.SubjectLog
 	bIsLog := b.Backup.Subject.Kind == model.SubjectLog
@@ -90,6 +94,7 @@ func compareForAdoption(a, b *state.AdoptBackup) int {
 func readHead(
 	ctx context.Context, keys backupstore.Keys, store model.ObjectStore, head backupstore.Head,
 ) (*state.AdoptBackup, error) {
+	// Read fills in stored with what the store knows about the backup, and returns the backup's encoded state record.
 	var stored model.Backup
 	record, err := head.Read(ctx, store, keys, &stored)
 	if err != nil {
@@ -114,8 +119,8 @@ func readHead(
 	return adopt, nil
 }
 
-// readUnreadStore scans the store on a backup node, or the bucket if target is empty, and marks it as read. If the node
-// is unreachable, its store stays unread for now.
+// readUnreadStore scans a store that hasn't been scanned since the restore, and marks it as read. If the store is on an
+// unreachable node, it stays unread for now.
 func readUnreadStore(ctx context.Context, cluster Cluster, target string) error {
 	view := cluster.View()
 	bucket := view.Cluster().Bucket

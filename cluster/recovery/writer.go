@@ -15,10 +15,13 @@ import (
 	"berth/state/snapshots"
 )
 
-// The pause after a snapshot depends on what has changed since. It's a multiple of how long the snapshot took, so that
-// a large state doesn't keep the leader busy.
+// The pause after a snapshot depends on what has changed since. Where possible, it's a multiple of how long the
+// snapshot took, so that a large state doesn't keep the leader busy.
 const (
-	urgentPauseFactor  = 4 // applies when state.View.UrgentIndex has changed
+	// After an urgent change, such as one that reduces someone's access (see state.View.UrgentIndex).
+	urgentPauseFactor = 4
+
+	// After any other change that matters.
 	routinePauseFactor = 100
 	minRoutinePause    = 30 * time.Second
 	maxRoutinePause    = 10 * time.Minute
@@ -40,7 +43,7 @@ type Writer struct {
 type attempt struct {
 	endedAt     time.Time
 	took        time.Duration
-	urgentIndex uint64
+	urgentIndex uint64        // the state's UrgentIndex at the time of the attempt
 	retryPause  time.Duration // zero if the attempt succeeded
 
 	// outdated is set once a user has issued a command, or instances or backups have changed, since the snapshot.
@@ -90,7 +93,8 @@ func (w *Writer) Run(ctx context.Context, cluster Cluster, term uint64) {
 	}
 }
 
-// tryWrite makes one attempt to write a snapshot. If it fails, the pause before the retry is double lastPause.
+// tryWrite makes one attempt to write a snapshot. If it fails, the pause before the retry is twice lastRetryPause,
+// within the limits.
 func (w *Writer) tryWrite(
 	ctx context.Context, cluster Cluster, view state.View, term uint64, lastPause time.Duration,
 ) attempt {
@@ -111,8 +115,8 @@ func (w *Writer) tryWrite(
 	return a
 }
 
-// writeAll writes a snapshot to every target in parallel, and reports whether all of them succeeded. A disconnected
-// worker makes the result incomplete but isn't an error, because `berth status` already warns about that node.
+// writeAll writes a snapshot to every target (backup store) in parallel, and reports whether all of them succeeded. A
+// disconnected worker makes the result incomplete but isn't an error, because `berth status` already warns about it.
 func (w *Writer) writeAll(
 	ctx context.Context, cluster Cluster, view state.View, term uint64,
 ) (complete bool, err error) {
@@ -155,8 +159,8 @@ func (w *Writer) writeAll(
 	return complete, nil
 }
 
-// write stores a snapshot on one target and returns its folder there. If another cluster has taken over the bucket, it
-// returns "" and no error.
+// write stores a snapshot on one target and returns the snapshot's directory there. If another cluster has taken over
+// the bucket, it returns "" and no error.
 func (w *Writer) write(
 	ctx context.Context, cluster Cluster, view state.View, target string, encode func() (*snapshots.File, error),
 ) (string, error) {
