@@ -156,25 +156,26 @@ func (d *Directory) use(ctx context.Context, cluster Cluster, dir string) error 
 	if err := backupstore.CheckMounted(dir, d.DataDir); err != nil {
 		return err
 	}
-	stored, err := backupstore.ReadClaim(ctx, backupstore.NewDir(dir))
+	storedClaim, err := backupstore.ReadClaim(ctx, backupstore.NewDir(dir))
 	if err != nil {
 		return fmt.Errorf("can't read backup directory %s: %w", dir, err)
 	}
 
 	c := cluster.View().Cluster()
-	own := firstClaim(c, dir)
-	bucket := &model.Bucket{URL: dir, Claim: own}
+	ownClaim := firstClaim(c, dir)
+	bucket := &model.Bucket{URL: dir, Claim: ownClaim}
 	switch {
-	case stored.ID == "":
-		if err := backupstore.ClaimDirectory(ctx, dir, own); err != nil {
+	case storedClaim.ID == "":
+		// No cluster has claimed the directory yet.
+		if err := backupstore.ClaimDirectory(ctx, dir, ownClaim); err != nil {
 			return fmt.Errorf("can't write to backup directory %s: %w", dir, err)
 		}
-	case stored.Cluster != c.ID:
+	case storedClaim.Cluster != c.ID:
 		return model.Errorf(model.CodeConflict, "backup directory %s belongs to another cluster", dir).
 			Advise("Use a different directory, or restore that cluster with berthd restore")
-	case stored.ID == own.ID, stored.ID == c.LastClaim:
-		// The cluster is returning to this directory, or it has been mounted at a new path.
-		bucket.Claim = stored
+	case storedClaim.ID == ownClaim.ID, storedClaim.ID == c.LastClaim:
+		// The cluster is returning to this directory, or the directory has been mounted at a new path.
+		bucket.Claim = storedClaim
 	default:
 		// Another copy of this cluster owns the directory, so leave its backups alone until an admin takes it over.
 		bucket = &model.Bucket{URL: dir, IsReadOnly: true}

@@ -27,6 +27,10 @@ const (
 	readRetryInterval = 15 * time.Second // replaces pollInterval after a failed scan of a backup store
 )
 
+// bucketTarget is the backup target that stands for the cluster's bucket or backup directory. Any other target is the
+// ID of a node that stores backups.
+const bucketTarget = ""
+
 func propose(ctx context.Context, cluster Cluster, cmd state.Command) error {
 	_, err := cluster.Propose(ctx, cmd, state.Caller{Role: model.RoleSystem})
 	return err
@@ -60,7 +64,7 @@ func WatchBucket(ctx context.Context, cluster Cluster) {
 // checkBucket verifies that the cluster still owns the bucket, and requests a rescan if the latest snapshot is missing.
 // In that case, the bucket was emptied or replaced with an older copy, so backups are probably missing too.
 func checkBucket(ctx context.Context, cluster Cluster, view state.View) error {
-	store, err := backupstore.OpenStore(cluster, view.Cluster().Bucket, "")
+	store, err := backupstore.OpenStore(cluster, view.Cluster().Bucket, bucketTarget)
 	if err != nil {
 		return err
 	}
@@ -68,11 +72,11 @@ func checkBucket(ctx context.Context, cluster Cluster, view state.View) error {
 		return err
 	}
 
-	folder := view.SnapshotInBucket()
-	if folder == "" {
+	snapshotDir := view.SnapshotInBucket()
+	if snapshotDir == "" {
 		return nil
 	}
-	found, err := backupstore.OpenSnapshots(store, cluster).Has(ctx, folder)
+	found, err := backupstore.OpenSnapshots(store, cluster).Has(ctx, snapshotDir)
 	if err != nil || found {
 		return err
 	}

@@ -64,7 +64,7 @@ func Restore(ctx context.Context, o Options) (movedTo string, err error) {
 	if err := o.loadSnapshot(ctx, draft, snapshot); err != nil {
 		return "", err
 	}
-	if err := o.beginRecovery(ctx, draft, snapshot); err != nil {
+	if err := o.startRecovery(ctx, draft, snapshot); err != nil {
 		return "", err
 	}
 	return draft.Install()
@@ -94,9 +94,9 @@ func (o *Options) loadSnapshot(ctx context.Context, draft *cluster.Draft, snapsh
 	return err
 }
 
-// beginRecovery makes this node the draft's only server, and brings the draft's list of backups in line with the store.
-func (o *Options) beginRecovery(ctx context.Context, draft *cluster.Draft, snapshot backupstore.Snapshot) error {
-	begin := &state.BeginRecovery{
+// startRecovery makes this node the draft's only server, and updates the draft's list of backups to match the store.
+func (o *Options) startRecovery(ctx context.Context, draft *cluster.Draft, snapshot backupstore.Snapshot) error {
+	cmd := &state.BeginRecovery{
 		Node:     draft.NodeID,
 		Recovery: model.Recovery{WaitSeconds: max(1, int64(o.Wait.Seconds())), TrustsBackups: o.TrustBackups},
 	}
@@ -106,7 +106,7 @@ func (o *Options) beginRecovery(ctx context.Context, draft *cluster.Draft, snaps
 	switch {
 	case !o.Source.IsBucket() && isSameFile(o.Source.Place, o.BackupsDir):
 		// The source is this node's own store.
-		begin.MovedStore = &snapshot.Target
+		cmd.MovedStore = &snapshot.Target
 		target = draft.NodeID
 	case o.Source.HasOwner():
 		// The source is a bucket or a backup directory.
@@ -114,10 +114,10 @@ func (o *Options) beginRecovery(ctx context.Context, draft *cluster.Draft, snaps
 		if err != nil {
 			return err
 		}
-		begin.Bucket = bucket
-		target = ""
+		cmd.Bucket = bucket
+		target = bucketTarget
 	}
-	if err := propose(ctx, draft, begin); err != nil {
+	if err := propose(ctx, draft, cmd); err != nil {
 		return err
 	}
 

@@ -97,14 +97,14 @@ func (s Source) ChooseSnapshot(ctx context.Context, keys backupstore.Keys, id st
 	}
 
 	// Prefer the current owner's snapshots, because a previous owner may have finished one after the takeover.
-	var own []backupstore.Snapshot
+	var byOwner []backupstore.Snapshot
 	for _, snapshot := range candidates {
 		if snapshot.Claim == claim.ID {
-			own = append(own, snapshot)
+			byOwner = append(byOwner, snapshot)
 		}
 	}
-	if len(own) > 0 {
-		candidates = own
+	if len(byOwner) > 0 {
+		candidates = byOwner
 	}
 
 	for _, snapshot := range candidates {

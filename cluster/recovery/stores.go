@@ -36,7 +36,7 @@ func readStore(ctx context.Context, cluster Cluster, store model.ObjectStore, ta
 	// Find the backups that are only in the store.
 	type headKey struct{ backup, head string }
 	listed := map[headKey]bool{}
-	var found []*state.AdoptBackup
+	var adoptions []*state.AdoptBackup
 	for _, head := range heads {
 		listed[headKey{head.ID, head.Name}] = true
 		if view.Backup(head.ID) != nil {
@@ -51,7 +51,7 @@ func readStore(ctx context.Context, cluster Cluster, store model.ObjectStore, ta
 			return err
 		}
 		adopt.Backup.Target = target
-		found = append(found, adopt)
+		adoptions = append(adoptions, adopt)
 	}
 
 	// Drop the backups that are only in the state, since there's no data to restore them from.
@@ -67,8 +67,8 @@ func readStore(ctx context.Context, cluster Cluster, store model.ObjectStore, ta
 		}
 	}
 
-	slices.SortFunc(found, compareForAdoption)
-	for _, adopt := range found {
+	slices.SortFunc(adoptions, compareForAdoption)
+	for _, adopt := range adoptions {
 		if err := propose(ctx, cluster, adopt); err != nil {
 			return err
 		}
@@ -126,7 +126,7 @@ func readUnreadStore(ctx context.Context, cluster Cluster, target string) error 
 	bucket := view.Cluster().Bucket
 	node := view.Node(target)
 
-	isBucket := node == nil && target == "" && bucket != nil
+	isBucket := node == nil && target == bucketTarget && bucket != nil
 	if node == nil && !isBucket {
 		// The node or bucket has been removed, so there's nothing to read.
 		return propose(ctx, cluster, &state.EndStoreRead{Target: target})

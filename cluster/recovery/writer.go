@@ -25,13 +25,20 @@ const (
 	routinePauseFactor = 100
 	minRoutinePause    = 30 * time.Second
 	maxRoutinePause    = 10 * time.Minute
-	maxPause           = 24 * time.Hour
-	minRetryPause      = 5 * time.Second
-	maxRetryPause      = 2 * time.Minute
-	snapshotTimeout    = 30 * time.Minute
+
+	// If nothing that matters has changed.
+	maxPause = 24 * time.Hour
+
+	// After a failed attempt.
+	minRetryPause = 5 * time.Second
+	maxRetryPause = 2 * time.Minute
 )
 
-// Writer keeps a recent snapshot of the cluster's state next to the backups.
+// snapshotTimeout limits one attempt to write a snapshot to all backup stores.
+const snapshotTimeout = 30 * time.Minute
+
+// Writer keeps a recent snapshot of the cluster's state next to the backups, so that the cluster can be restored after
+// losing all its servers.
 type Writer struct {
 	Now func() time.Time // the wall clock
 	Log *slog.Logger
@@ -96,7 +103,7 @@ func (w *Writer) Run(ctx context.Context, cluster Cluster, term uint64) {
 // tryWrite makes one attempt to write a snapshot. If it fails, the pause before the retry is twice lastRetryPause,
 // within the limits.
 func (w *Writer) tryWrite(
-	ctx context.Context, cluster Cluster, view state.View, term uint64, lastPause time.Duration,
+	ctx context.Context, cluster Cluster, view state.View, term uint64, lastRetryPause time.Duration,
 ) attempt {
 	start := time.Now()
 	complete, err := w.writeAll(ctx, cluster, view, term)
@@ -106,7 +113,7 @@ func (w *Writer) tryWrite(
 	if complete {
 		a.took = time.Since(start)
 	} else {
-		a.retryPause = min(max(2*lastPause, minRetryPause), maxRetryPause)
+		a.retryPause = min(max(2*lastRetryPause, minRetryPause), maxRetryPause)
 	}
 
 	if err != nil && ctx.Err() == nil {
@@ -124,21 +131,21 @@ func (w *Writer) writeAll(
 	defer cancel()
 
 	encode := sync.OnceValues(func() (*snapshots.File, error) { return snapshots.New(view, term, w.Now()) })
-	targets := view.SnapshotTargets() // node IDs, or "" for the bucket
-	folders := make([]string, len(targets))
+	targets := view.SnapshotTargets() // node IDs, or bucketTarget
+	dirs := make([]string, len(targets))
 	errs := make([]error, len(targets))
 	var writes sync.WaitGroup
 	for i, target := range targets {
-		writes.Go(func() { folders[i], errs[i] = w.write(ctx, cluster, view, target, encode) })
+		writes.Go(func() { dirs[i], errs[i] = w.write(ctx, cluster, view, target, encode) })
 	}
 	writes.Wait()
 
 	// One stored copy is enough to record the snapshot in the state.
-	stored := slices.Index(errs, nil)
-	if stored >= 0 && folders[stored] != "" {
+	firstOK := slices.Index(errs, nil)
+	if firstOK >= 0 && dirs[firstOK] != "" {
 		record := &state.RecordSnapshot{At: view.At()}
-		if targets[stored] == "" {
-			record.FolderInBucket = folders[stored]
+		if targets[firstOK] == bucketTarget {
+			record.FolderInBucket = dirs[firstOK]
 		}
 		if err := propose(ctx, cluster, record); err != nil {
 			return false, nil // the next attempt will record its own snapshot
@@ -151,7 +158,7 @@ func (w *Writer) writeAll(
 			continue
 		}
 		complete = false
-		disconnected := target != "" && model.CodeOf(errs[i]) == model.CodeUnavailable
+		disconnected := target != bucketTarget && model.CodeOf(errs[i]) == model.CodeUnavailable
 		if !disconnected {
 			return false, errs[i]
 		}
@@ -165,7 +172,7 @@ func (w *Writer) write(
 	ctx context.Context, cluster Cluster, view state.View, target string, encode func() (*snapshots.File, error),
 ) (string, error) {
 	// Check the bucket first, because a new snapshot would hide the loss of the previous one.
-	if target == "" {
+	if target == bucketTarget {
 		if err := checkBucket(ctx, cluster, view); err != nil {
 			return "", noteLostBucket(ctx, cluster, view, err)
 		}
@@ -181,13 +188,13 @@ func (w *Writer) write(
 	}
 
 	snapshotStore := backupstore.OpenSnapshots(store, cluster)
-	folder, err := snapshotStore.Save(ctx, view.Cluster(), target, file.Header, file.Write)
+	dir, err := snapshotStore.Save(ctx, view.Cluster(), target, file.Header, file.Write)
 	if err != nil {
 		return "", noteLostBucket(ctx, cluster, view, err)
 	}
 
 	w.Log.Debug("snapshot stored", "target", target, "index", file.Header.Index)
-	return folder, nil
+	return dir, nil
 }
 
 // Warning describes why the last attempt failed. It returns "" if it didn't fail, or if this server isn't the leader.
