@@ -18,8 +18,8 @@ const (
 	// stallTimeout is how long a stream may stall, and how long attempts may keep failing without making progress.
 	stallTimeout = 2 * time.Minute
 
-	// Before and after the stream, a node may read, sync or check the whole volume without sending anything. It gets
-	// silenceTime for that, plus silenceTimePerMiB for each MiB of data.
+	// Before and after the stream, a node may read, sync or check the whole volume without sending anything. It's
+	// allowed silenceTime for that, plus silenceTimePerMiB for each MiB of data.
 	silenceTime       = 5 * time.Minute
 	silenceTimePerMiB = 50 * time.Millisecond
 )
@@ -27,17 +27,20 @@ const (
 // errObsolete aborts an attempt whose task the dispatcher is about to cancel.
 var errObsolete = model.Errorf(model.CodeUnavailable, "source data or bucket was removed")
 
-// attempt is one try at a task. It resumes from whatever earlier attempts left on the target.
+// attempt is one try at a task, such as moving a volume or writing a backup. The data flows as a stream from a source
+// to a target, each of which is a node or the backup bucket. An attempt resumes from whatever earlier attempts left on
+// the target.
 type attempt struct {
 	task
 	cluster   Cluster
 	view      state.View
 	watchdog  *time.Timer  // cancels the attempt if it stalls
-	received  *chunks.List // shared by all attempts, and passed as backupstore.SaveRequest.Received
+	received  *chunks.List // shared by the task's attempts, so that a backup can resume (see backupstore.SaveRequest)
 	sentBytes int64
 }
 
-// run makes the attempt and returns the command that records its success. That command is nil for an integrity check.
+// run makes the attempt and returns the Raft command that records its success, or nil for an integrity check. The
+// command is meaningful only if err is nil.
 func (a *attempt) run(ctx context.Context) (success state.Command, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -50,6 +53,7 @@ func (a *attempt) run(ctx context.Context) (success state.Command, err error) {
 	if a.backup != nil {
 		success, err = a.workOnBackup(ctx)
 	} else {
+		// The task moves or restores a volume.
 		success = &state.EndMove{Volume: a.subject.ID, File: a.id}
 		err = a.fillTarget(ctx)
 	}
@@ -65,8 +69,8 @@ func (a *attempt) maxSilence() time.Duration {
 	return silenceTime + time.Duration(a.dataMiB)*silenceTimePerMiB
 }
 
-// watchStream calls send to write the stream. From the first byte to the last, it shortens the watchdog's timeout to
-// stallTimeout.
+// watchStream calls send to write the stream, and attributes any error to the source. From the first byte to the last,
+// it shortens the watchdog's timeout to stallTimeout.
 func (a *attempt) watchStream(stream io.Writer, send func(io.Writer) error) error {
 	defer a.watchdog.Reset(a.maxSilence())
 

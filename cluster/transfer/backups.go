@@ -14,8 +14,8 @@ import (
 // behind.
 const cancelDelay = 5 * time.Second
 
-// format is a way of storing a backup, either diskFormat or streamFormat. Its methods operate on the task's backup in
-// the given store.
+// format is a way of storing a backup: diskFormat for volumes, and streamFormat for everything else. Its methods write,
+// delete or verify the current task's backup in the given store.
 type format interface {
 	save(context.Context, model.ObjectStore, *state.Source) (*state.EndBackup, error)
 	delete(context.Context, model.ObjectStore) (freedMiB int64, err error)
@@ -40,7 +40,7 @@ func (a *attempt) workOnBackup(ctx context.Context) (state.Command, error) {
 		f = diskFormat{a}
 	}
 
-	// A backup without a head was never completed, so it may still have writes in flight.
+	// Head is set when a backup completes. An incomplete backup may still have writes in flight.
 	if a.kind == kindDeletion && a.backup.Head == "" {
 		if !retry.Sleep(ctx, cancelDelay, nil) {
 			return nil, ctx.Err()
@@ -61,6 +61,7 @@ func (a *attempt) workOnBackup(ctx context.Context) (state.Command, error) {
 		return &state.ForgetBackup{ID: a.id, FreedMiB: freed}, a.blame(a.to, err)
 	}
 
+	// The task writes a backup. It's obsolete if the data is gone or the backup is no longer in progress.
 	src := state.FindSource(a.view, a.subject, a.view.At())
 	if src == nil || a.view.Backup(a.id).Phase != model.BackupOpen {
 		return nil, errObsolete
@@ -70,7 +71,7 @@ func (a *attempt) workOnBackup(ctx context.Context) (state.Command, error) {
 	return end, a.blame(a.to, err)
 }
 
-// slugOf returns the slug of the workspace that s belongs to, or "" if there is no such workspace.
+// slugOf returns the short name of the workspace that s belongs to, or "" if there is no such workspace.
 func (a *attempt) slugOf(s *state.Source) string {
 	if w := a.view.Workspace(s.Workspace); w != nil {
 		return w.Slug

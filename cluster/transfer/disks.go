@@ -11,7 +11,8 @@ import (
 	"berth/state"
 )
 
-// diskFormat stores a volume as chunks, which are shared between all of that volume's backups.
+// diskFormat is the backup format for volumes. It stores a volume as chunks, which are shared between all of that
+// volume's backups. A new backup transfers only the chunks that differ from its base, an earlier backup.
 type diskFormat struct{ *attempt }
 
 // refOf returns the reference to a backup in its store, or the zero Ref if b is nil.
@@ -22,6 +23,7 @@ func refOf(b *model.Backup) backupstore.Ref {
 	return backupstore.Ref{ID: b.ID, Sum: b.Head}
 }
 
+// save writes the task's backup to objects, and returns the Raft command that records the result.
 func (f diskFormat) save(ctx context.Context, objects model.ObjectStore, s *state.Source) (*state.EndBackup, error) {
 	send, sizeMiB, err := f.openSource()
 	if err != nil {
@@ -47,7 +49,7 @@ func (f diskFormat) save(ctx context.Context, objects model.ObjectStore, s *stat
 		},
 	})
 	if errors.Is(err, chunks.ErrInvalid) {
-		err = f.blame(f.from, err)
+		err = f.blame(f.from, err) // the source sent invalid data
 	}
 
 	end := &state.EndBackup{
@@ -60,7 +62,8 @@ func (f diskFormat) save(ctx context.Context, objects model.ObjectStore, s *stat
 	return end, err
 }
 
-// sendFunc works like DiskService.SendDisk: it reads an encoded chunk list from base, and writes the changes to stream.
+// sendFunc works like DiskService.SendDisk. It reads from base an encoded list of the chunks that the receiver already
+// has, and writes the chunks that differ to stream.
 type sendFunc func(ctx context.Context, base io.Reader, stream io.Writer) error
 
 // openSource opens the data to back up and returns its size. The source is the existing backup if the task copies one,
@@ -91,7 +94,7 @@ func (f diskFormat) openSource() (_ sendFunc, sizeMiB int64, _ error) {
 	return send, f.read.SizeMiB, nil
 }
 
-// openDiskBackup opens the volume backup that the task restores or copies.
+// openDiskBackup opens the volume backup that the task restores or copies, and returns a function that streams it.
 func (a *attempt) openDiskBackup() (source, error) {
 	objects, err := a.openStore(a.read)
 	if err != nil {

@@ -24,7 +24,10 @@ type Cluster interface {
 	Propose(ctx context.Context, cmd state.Command, by state.Caller) (state.Result, error)
 }
 
-// Driver runs one server's share of the transfers. All fields except OnPanic are required.
+// Driver runs one server's share of the transfers. It repeatedly derives a list of tasks (moves, restores and backup
+// operations) from the state, starts the new ones and cancels those that are no longer listed.
+//
+// All fields except OnPanic are required.
 type Driver struct {
 	Cluster  Cluster
 	NodeID   string
@@ -44,7 +47,8 @@ const (
 type execution struct {
 	task
 	cancel context.CancelFunc
-	// repeatAt is zero while the task is running. After that, it's when to run it again if the state still requires it.
+	// repeatAt is zero while the task is running. Afterward, it's the earliest time to run the task again, if the state
+	// still requires it.
 	repeatAt time.Time
 }
 
@@ -72,7 +76,8 @@ func (d *Driver) Run(ctx context.Context) error {
 		tasks := findTasks(view, d.NodeID, d.Now())
 		p.dispatch(ctx, tasks, wake)
 
-		// Whether the wait ends with a change, a finished task or the timeout, it's time for another pass.
+		// Wait for a change in the state, a finished task or maxPassPause. All three just mean that it's time for
+		// another pass, so the error doesn't matter.
 		retry.Sleep(ctx, minPassPause, nil)
 		_ = view.Wait(waitCtx, state.TopicVolumes, state.TopicBackups, state.TopicNodes)
 		wake()
@@ -92,8 +97,8 @@ func (p *dispatcher) dispatch(ctx context.Context, tasks []task, wake context.Ca
 		delete(obsolete, t.taskKey)
 	}
 
-	// A running task holds its slots until it returns, even if it's canceled. A finished task is remembered until
-	// repeatAt, which keeps it from being restarted sooner.
+	// A running task counts against the concurrency limits until it returns, even if it's canceled. A finished task is
+	// remembered until repeatAt, which keeps it from being restarted sooner.
 	used := usage{}
 	for key, e := range p.started {
 		if obsolete[key] != nil {

@@ -9,10 +9,14 @@ import (
 	"berth/model"
 )
 
-// source writes a stream of the changes that turn base into a volume's contents.
+// This file copies a volume to a target node, either from the node that has it (a move) or from a backup (a restore).
+// Volumes are transferred in chunks. The target first lists the chunks that it already has, called the base, so that an
+// interrupted transfer can resume.
+
+// source writes to stream the chunks of a volume that differ from base.
 type source func(ctx context.Context, base *chunks.List, stream io.Writer) error
 
-// fillTarget transfers whatever the target node is still missing of a volume that's being moved or restored.
+// fillTarget sends the target node the parts of the volume that it doesn't have yet.
 func (a *attempt) fillTarget(ctx context.Context) error {
 	node, err := a.cluster.Node(a.to)
 	if err != nil {
@@ -38,7 +42,7 @@ func (a *attempt) fillTarget(ctx context.Context) error {
 		return a.blame(a.to, err)
 	}
 
-	// Listing may have taken a while, so give the source its full time to start sending.
+	// Listing may have taken a while, so restart the stall timer to give the source its full time to start sending.
 	a.watchdog.Reset(a.maxSilence())
 
 	sendChanges := func(ctx context.Context, stream io.Writer) error {
@@ -65,7 +69,7 @@ func (a *attempt) listReceived(ctx context.Context, target model.DiskService) (l
 	return list, err
 }
 
-// openSource opens the backup being restored, or else the volume being moved.
+// openSource returns a function that streams the backup being restored, or else the volume being moved.
 func (a *attempt) openSource() (source, error) {
 	if a.kind == kindRestore {
 		return a.openDiskBackup()
@@ -75,6 +79,8 @@ func (a *attempt) openSource() (source, error) {
 	if err != nil {
 		return nil, err
 	}
+
+	// The node needs the base list first, so pipe it in while the node writes the changes to stream.
 	return func(ctx context.Context, base *chunks.List, stream io.Writer) error {
 		return pipe(ctx,
 			func(_ context.Context, w io.Writer) error { return base.Encode(w) },

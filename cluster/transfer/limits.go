@@ -2,8 +2,8 @@ package transfer
 
 import "berth/model"
 
-// maxDiskTasks and maxStreamTasks limit how many tasks a server runs at once, which bounds its memory use. The limits
-// apply separately to each kind of subject.
+// maxDiskTasks and maxStreamTasks limit how many tasks of each kind a server runs at once, which bounds its memory use.
+// maxDiskTasks is for volumes. maxStreamTasks applies separately to each other kind of data, such as logs or uploads.
 var (
 	maxDiskTasks = map[kind]int{
 		kindAwaitedMove: 16,
@@ -19,8 +19,8 @@ var (
 // usage counts the running tasks in each scope.
 type usage map[scope]int
 
-// scope is a group of tasks that share a limit: all tasks of one kind, those that involve a given node or bucket, or
-// those between a given pair of them.
+// scope is a group of tasks that share a limit: all tasks of one kind, those that involve a given end (a node or the
+// bucket), or those between a given pair of ends.
 type scope struct {
 	kind  kind
 	of    model.SubjectKind
@@ -28,7 +28,7 @@ type scope struct {
 	limit int
 }
 
-// scopesOf returns the scopes that a task counts against. One node or bucket gets at most half of the slots, and one
+// scopesOf returns the scopes that a task counts against. One node or bucket can use at most half of the slots, and one
 // pair a quarter. That way, a hung node or bucket can't take all of the server's slots, or all of another node's.
 func scopesOf(t task) []scope {
 	slots := maxStreamTasks[t.kind]

@@ -18,7 +18,10 @@ import (
 	"berth/state"
 )
 
-// original is the data to back up for any subject other than a volume, in the form of a stream.
+// A backup's subject is the thing that it backs up. This file reads the subjects that aren't volumes from their nodes:
+// logs, job results, users' uploads and image blobs.
+
+// original is a subject's data on its node, as opposed to a backup of it. Calling send streams the data.
 type original struct {
 	metrics *jobmetrics.Summary // set only for logs
 	send    func(io.Writer) error
@@ -89,6 +92,7 @@ func (a *attempt) sendResults(ctx context.Context, node model.NodeService, w io.
 	return err
 }
 
+// openUpload opens an archive that a user uploaded for a new instance.
 func (a *attempt) openUpload(ctx context.Context, node model.NodeService) (original, error) {
 	// An upload's ID ends with the SHA-256 of its content (see model.IsUploadID).
 	_, sum, _ := strings.Cut(a.subject.ID, "-")
@@ -101,8 +105,8 @@ func (a *attempt) openUpload(ctx context.Context, node model.NodeService) (origi
 // busyPause is how long to wait before retrying a node that's already sending as many blobs as it allows.
 const busyPause = 200 * time.Millisecond
 
-// openBlob opens an image blob on the best node that has it. It may have to try several, because a node that only
-// pulled the image may be missing layers.
+// openBlob opens an image blob. Reading starts with the best node that has the image and moves on to the others if
+// necessary, because a node that only pulled the image may be missing layers.
 func (a *attempt) openBlob(ctx context.Context, _ model.NodeService) (original, error) {
 	holders := state.BlobHolders(a.view, a.subject)
 	if len(holders) == 0 {
@@ -134,6 +138,7 @@ func (a *attempt) openBlob(ctx context.Context, _ model.NodeService) (original, 
 			case errors.Is(err, link.ErrBroken), errors.Is(err, link.ErrNotSent):
 				return nil, err
 			case model.CodeOf(err) == model.CodeUnavailable:
+				// The node is busy, so ask it again after a pause.
 				if !retry.Sleep(ctx, busyPause, nil) {
 					return part.Data, err
 				}
@@ -145,7 +150,7 @@ func (a *attempt) openBlob(ctx context.Context, _ model.NodeService) (original, 
 	return original{send: func(w io.Writer) error { return sendVerified(w, digest.Digest(blob.Digest), read) }}, nil
 }
 
-// sendVerified copies the parts returned by read to w, until it gets an empty one. It fails if the content doesn't
+// sendVerified copies the parts returned by read to w, stopping at the first empty one. It fails if the content doesn't
 // match the digest, so that neither a bad disk nor a malicious worker can leave behind a useless backup.
 func sendVerified(w io.Writer, want digest.Digest, read func(offset int64) ([]byte, error)) error {
 	if err := want.Validate(); err != nil {

@@ -11,7 +11,8 @@ import (
 	"berth/state"
 )
 
-// Reader is what a server needs in order to read uploads and blobs from their nodes or their backups.
+// Reader is what a server needs in order to read uploads (archives of users' files) and image blobs, either from the
+// nodes that hold them or from their backups.
 type Reader interface {
 	backupstore.Cluster
 	View() state.View
@@ -21,7 +22,8 @@ type Reader interface {
 const readTimeout = 30 * time.Second
 
 // ReadUpload returns up to model.MaxUploadChunk bytes of an upload, starting at offset, or no data at the end. It reads
-// the original if it can, and otherwise the backup. It returns model.CodeNotFound if both are gone for good.
+// the original on the server that received it if possible, and otherwise the backup. It returns model.CodeNotFound if
+// both are permanently gone.
 func ReadUpload(ctx context.Context, c Reader, upload *model.Upload, offset int64) ([]byte, error) {
 	view := c.View()
 	server := view.Node(upload.Node)
@@ -83,7 +85,7 @@ func ReadBlobBackup(
 	return part, err
 }
 
-// readBackup returns the part of a stream's backup that starts at offset. size is the length of the whole stream.
+// readBackup returns the part of a backed-up upload or blob that starts at offset. size is the total length.
 func readBackup(ctx context.Context, c Reader, b *model.Backup, offset, size int64) ([]byte, error) {
 	if offset < 0 || offset >= size {
 		return nil, nil

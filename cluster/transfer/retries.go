@@ -23,7 +23,8 @@ const (
 	repeatPause = 10 * time.Minute
 )
 
-// runTask runs a task and records its outcome. It returns how long to wait before the task may run again.
+// runTask runs a task (a move, restore or backup operation) and records its outcome in the state. It returns how long
+// to wait before the task may run again.
 func (d *Driver) runTask(ctx context.Context, t task) time.Duration {
 	success, err := d.repeatAttempts(ctx, t)
 	switch {
@@ -32,12 +33,14 @@ func (d *Driver) runTask(ctx context.Context, t task) time.Duration {
 	case err != nil:
 		d.Log.Warn("transfer failed", "work", t.kind, "kind", t.subject.Kind, "of", t.subject.ID, "error", err)
 		err = d.recordFailure(ctx, t, err)
-	case success == nil: // a check that passed has nothing to record
+	case success == nil:
+		// An integrity check passed. There's nothing to record, so just don't repeat the check while it's still due.
 		return checkWindow
 	default:
 		err = d.recordSuccess(ctx, success)
 	}
 
+	// If the cluster was unavailable, the outcome wasn't recorded, so the task can run again right away.
 	if model.CodeOf(err) == model.CodeUnavailable {
 		return 0
 	}
@@ -45,7 +48,7 @@ func (d *Driver) runTask(ctx context.Context, t task) time.Duration {
 }
 
 // repeatAttempts makes attempts at a task until one succeeds, fails permanently or runs out of time. It returns the
-// command that records the success, or else the last error.
+// Raft command that records the success, or else the last error. Only CodeUnavailable errors are retried.
 func (d *Driver) repeatAttempts(ctx context.Context, t task) (state.Command, error) {
 	limit := baseTaskTimeout + time.Duration(t.dataMiB)*resume.MaxTimePerMiB
 	timedOut := fmt.Errorf("%s timed out after %s", describeTask(d.Cluster.View(), t), words.Duration(limit))
@@ -55,11 +58,12 @@ func (d *Driver) repeatAttempts(ctx context.Context, t task) (state.Command, err
 	var (
 		failures     int // failed attempts since the last progress
 		failingSince time.Time
-		received     chunks.List
-		furthest     int64 // the most bytes of a plain stream that any attempt has sent
+		received     chunks.List // shared by the attempts, so that a backup can resume
+		furthest     int64       // the most bytes that any attempt has sent; stays 0 for a volume
 	)
 	for ctx.Err() == nil {
-		// A server that's cut off from the leader must not interrupt the server that has taken over its task.
+		// Confirm contact with the leader before each attempt. A server that's cut off must not interrupt the server
+		// that has taken over its task.
 		view, err := d.Cluster.Consistent(ctx)
 		if err != nil {
 			failures = 0
@@ -73,8 +77,8 @@ func (d *Driver) repeatAttempts(ctx context.Context, t task) (state.Command, err
 			return success, err
 		}
 
-		// A volume resumes where it left off, so any chunk sent is progress. A plain stream starts over with each
-		// attempt, so it has to get further than before.
+		// A volume resumes where it left off, so any chunk sent is progress. Other data starts over with each attempt,
+		// so it has to get further than before.
 		if a.sentBytes >= furthest+chunks.Size {
 			failures = 0
 		}
@@ -119,7 +123,7 @@ func (d *Driver) recordFailure(ctx context.Context, t task, cause error) error {
 
 	switch t.kind {
 	case kindDeletion, kindCheck:
-		return nil
+		return nil // these are simply repeated later
 	case kindBackup:
 		_, noSpace := errors.AsType[backupstore.NoSpaceError](cause)
 		return d.propose(ctx, &state.EndBackup{ID: t.id, Error: text, IsNoRoom: noSpace})

@@ -10,6 +10,9 @@ import (
 	"berth/state/memdb"
 )
 
+// The leader periodically scans the state for volume moves and backups that are due, and proposes the Raft commands
+// that start them. The transfers themselves happen later, once the commands have been applied.
+
 // Bounds on the time between two scans of all volumes and backups.
 const (
 	minScanPause = 2 * time.Second
@@ -20,7 +23,7 @@ const (
 const (
 	// pausePerScanTime keeps scans of a large state to about 1% of a core.
 	pausePerScanTime = 100
-	// rarePausePerScanTime keeps scans to 0.1% of a core.
+	// rarePausePerScanTime keeps full backup scans to 0.1% of a core, unless that would exceed maxScanPause.
 	rarePausePerScanTime = 1000
 	// urgentPausePerScanTime throttles the scans triggered by node changes, such as a node that keeps reconnecting.
 	urgentPausePerScanTime = 10
@@ -48,6 +51,7 @@ func (d *Driver) proposeDueBackups(ctx context.Context) {
 		idlePause := min(rarePausePerScanTime*fullScanTook, maxScanPause)
 		pause := max(pausePerScanTime*fullScanTook, idlePause)
 		if scan.HaveTargetsChanged(view, now) {
+			// An incremental scan could miss something now, so the next full scan is urgent.
 			pause = urgentPausePerScanTime * fullScanTook
 		}
 
@@ -64,8 +68,8 @@ func (d *Driver) proposeDueBackups(ctx context.Context) {
 }
 
 // proposeDue calls scan periodically while this server is the leader, and proposes the commands it returns. It scans
-// every maxScanPause, or sooner if scanEarly returns true. A slow scan delays the next one, unless it reports that it's
-// throttled separately.
+// every maxScanPause, or sooner if scanEarly returns true for the last scanned state and the current one. A slow scan
+// delays the next one, unless scan returns selfThrottled to say that it already limits its own CPU use.
 func (d *Driver) proposeDue(
 	ctx context.Context,
 	scanEarly func(scanned, current state.View) bool,

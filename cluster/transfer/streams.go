@@ -9,9 +9,11 @@ import (
 	"berth/state"
 )
 
-// streamFormat stores a subject as a single stream, which a server can read without mounting anything.
+// streamFormat is the backup format for everything except volumes: logs, job results, uploads and image blobs. It
+// stores the data as a single stream, which a server can read without mounting anything.
 type streamFormat struct{ *attempt }
 
+// open opens an existing backup for reading.
 func (f streamFormat) open(ctx context.Context, b *model.Backup) (*backupstore.Output, error) {
 	objects, err := f.openStore(b)
 	if err != nil {
@@ -21,6 +23,7 @@ func (f streamFormat) open(ctx context.Context, b *model.Backup) (*backupstore.O
 	return saved, f.blame(b.Target, err)
 }
 
+// save writes the task's backup to objects, and returns the Raft command that records the result.
 func (f streamFormat) save(ctx context.Context, objects model.ObjectStore, s *state.Source) (*state.EndBackup, error) {
 	from, err := f.openSource(ctx)
 	if err != nil {
@@ -46,7 +49,8 @@ func (f streamFormat) save(ctx context.Context, objects model.ObjectStore, s *st
 	return &state.EndBackup{ID: f.id, Head: stored.Folder, StoredMiB: stored.MiB, HasMetrics: from.metrics != nil}, err
 }
 
-// openSource opens the data to back up: the existing backup if the task copies one, and otherwise the original.
+// openSource opens the data to back up: the existing backup if the task copies one, and otherwise the original on its
+// node.
 func (f streamFormat) openSource(ctx context.Context) (original, error) {
 	if f.read != nil {
 		saved, err := f.open(ctx, f.read)

@@ -14,12 +14,12 @@ import (
 type kind string
 
 const (
-	kindAwaitedMove kind = "move for a run"
-	kindMove        kind = "move"
-	kindRestore     kind = "restore"
-	kindBackup      kind = "backup"
-	kindDeletion    kind = "deletion"
-	kindCheck       kind = "check"
+	kindAwaitedMove kind = "move for a run" // a move that a run is waiting for
+	kindMove        kind = "move"           // moves a volume to another node
+	kindRestore     kind = "restore"        // recreates a volume on a node from a backup
+	kindBackup      kind = "backup"         // writes a backup
+	kindDeletion    kind = "deletion"       // deletes a backup
+	kindCheck       kind = "check"          // verifies a backup's integrity
 )
 
 type taskKey struct {
@@ -27,20 +27,21 @@ type taskKey struct {
 	id   string // Move.File for a move or restore, and otherwise the backup's ID
 }
 
-// task is a move, restore or backup operation that the state calls for.
+// task is a move, restore or backup operation that the state calls for. Every server derives the same tasks from the
+// state, and chooseDriver picks the one server that drives (carries out) each of them.
 type task struct {
 	taskKey
-	subject model.Subject
+	subject model.Subject // the volume, log or other data that the task is about
 
 	// backup is the backup to write, delete or check. It's nil for a move or restore.
 	backup *model.Backup
 	// read is the backup to restore, copy or check, or nil if the task doesn't read one.
 	read *model.Backup
-	// from and to are node IDs, or empty for the bucket. For a deletion or check, both are the backup's target.
+	// from and to are node IDs, or empty for the bucket. For a deletion or check, both are where the backup is stored.
 	from, to string
 
-	dataMiB int64 // determines the time limits
-	since   time.Time
+	dataMiB int64     // determines the time limits
+	since   time.Time // when the move or backup was created; older tasks start first
 }
 
 // checkWindow is how long a backup remains due for an integrity check.
@@ -126,7 +127,8 @@ func findBackupTasks(view state.View, now time.Time) (tasks []task) {
 	return slices.DeleteFunc(tasks, func(t task) bool { return waitsForTarget(view, t, now) })
 }
 
-// writeTask returns the task that writes an open backup. It returns false if there's nothing to read from right now.
+// writeTask returns the task that writes an open (unfinished) backup. It returns false if there's nothing to read from
+// right now.
 func writeTask(view state.View, b *model.Backup, now time.Time) (task, bool) {
 	src := state.FindSource(view, b.Subject, now)
 	read := view.Backup(b.From)
@@ -150,11 +152,13 @@ func writeTask(view state.View, b *model.Backup, now time.Time) (task, bool) {
 		t.from = read.Target
 		t.dataMiB = max(src.SizeMiB, read.DataMiB)
 		return t, true
-	case b.ReadsDisk():
+	case b.ReadsDisk(): // read the volume on its node
 		return t, true
 	case b.From != "": // the backup to copy is gone
 		return task{}, false
 	}
+
+	// Read the original from its node, if that's possible now or the node has only just disconnected.
 	return t, src.IsReadable() || state.IsBrieflyAway(view.Node(src.Node), now)
 }
 
@@ -171,7 +175,8 @@ func storeTask(k kind, b *model.Backup) task {
 	}
 }
 
-// waitsForTarget reports whether a backup task should be put off because its backup node is unreachable.
+// waitsForTarget reports whether a backup task should be postponed because the node that stores the backup is
+// unreachable.
 func waitsForTarget(view state.View, t task, now time.Time) bool {
 	node := view.Node(t.to)
 	if node == nil || node.Reachable {
