@@ -52,6 +52,8 @@ type execution struct {
 	repeatAt time.Time
 }
 
+func (e *execution) isRunning() bool { return e.repeatAt.IsZero() }
+
 // dispatcher starts and cancels a Driver's tasks.
 type dispatcher struct {
 	*Driver
@@ -105,8 +107,7 @@ func (p *dispatcher) dispatch(ctx context.Context, tasks []task, wake context.Ca
 			e.cancel()
 		}
 
-		running := e.repeatAt.IsZero()
-		if running {
+		if e.isRunning() {
 			used.add(e.task)
 		} else if obsolete[key] != nil || time.Now().After(e.repeatAt) {
 			delete(p.started, key)

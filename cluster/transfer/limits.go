@@ -22,10 +22,14 @@ type usage map[scope]int
 // scope is a group of tasks that share a limit: all tasks of one kind, those that involve a given end (a node or the
 // bucket), or those between a given pair of ends.
 type scope struct {
-	kind  kind
-	of    model.SubjectKind
-	a, b  string // the ends of the transfer, if the scope is restricted to them
-	limit int
+	kind    kind
+	subject model.SubjectKind // the kind of data that the tasks transfer
+
+	// end1 and end2 are node IDs, or empty for the bucket. They're also empty if the scope isn't restricted to them, in
+	// which case limit tells the scopes apart.
+	end1, end2 string
+
+	limit int // the most tasks that can run at once
 }
 
 // scopesOf returns the scopes that a task counts against. One node or bucket can use at most half of the slots, and one
@@ -37,10 +41,10 @@ func scopesOf(t task) []scope {
 	}
 
 	return []scope{
-		{kind: t.kind, of: t.subject.Kind, limit: slots},
-		{kind: t.kind, of: t.subject.Kind, a: t.from, limit: slots / 2},
-		{kind: t.kind, of: t.subject.Kind, a: t.to, limit: slots / 2},
-		{kind: t.kind, of: t.subject.Kind, a: min(t.from, t.to), b: max(t.from, t.to), limit: slots / 4},
+		{kind: t.kind, subject: t.subject.Kind, limit: slots},
+		{kind: t.kind, subject: t.subject.Kind, end1: t.from, limit: slots / 2},
+		{kind: t.kind, subject: t.subject.Kind, end1: t.to, limit: slots / 2},
+		{kind: t.kind, subject: t.subject.Kind, end1: min(t.from, t.to), end2: max(t.from, t.to), limit: slots / 4},
 	}
 }
 

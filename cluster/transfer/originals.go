@@ -67,21 +67,21 @@ func (a *attempt) sendResults(ctx context.Context, node model.NodeService, w io.
 	volume := a.view.Volume(a.subject.ID)
 
 	// Find the last run that started on the volume. If there's none, go by whether the volume belongs to a job.
-	last := &model.Run{}
+	lastRun := &model.Run{}
 	if volume.Job != "" {
-		last.Kind = model.KindJob
+		lastRun.Kind = model.KindJob
 	}
 	for run := range a.view.RunsOn(volume) {
 		started := !run.Times.Starting.IsZero() || !run.Times.Running.IsZero() || run.ExitCode != nil
 		if started {
-			last = run
+			lastRun = run
 		}
 	}
-	if last.Kind != model.KindJob {
+	if lastRun.Kind != model.KindJob {
 		return nil
 	}
 
-	id, err := node.OpenDisk(ctx, a.view.StoredDisk(volume, last))
+	id, err := node.OpenDisk(ctx, a.view.StoredDisk(volume, lastRun))
 	if err == nil {
 		err = node.CopyFrom(ctx, id, "", w)
 	}

@@ -37,8 +37,10 @@ func ReadUpload(ctx context.Context, c Reader, upload *model.Upload, offset int6
 			return data, err
 		}
 
-		mayComeBack := code != model.CodeNotFound && server.FencedAt.IsZero()
-		if backup == nil && mayComeBack {
+		// The original is permanently gone if the server says it doesn't have it, or if an operator has fenced the
+		// server (confirmed that nothing runs on it anymore).
+		temporary := code != model.CodeNotFound && server.FencedAt.IsZero()
+		if backup == nil && temporary {
 			return nil, model.Errorf(model.CodeUnavailable,
 				"can't read uploaded files from server %s, which has the only copy: %s",
 				server.Name, model.ErrorOf(err).Message)

@@ -31,7 +31,7 @@ const (
 
 // proposeDueMoves starts the volume moves needed to drain nodes. It runs until ctx is done.
 func (d *Driver) proposeDueMoves(ctx context.Context) {
-	d.proposeDue(ctx, needsEarlyScan, func(view state.View, now time.Time) ([]state.Command, bool) {
+	d.proposeDue(ctx, needsEarlyScan, func(view state.View, now time.Time) (due []state.Command, selfThrottled bool) {
 		return view.DueMoves(now), false
 	})
 }
@@ -46,8 +46,9 @@ func (d *Driver) proposeDueBackups(ctx context.Context) {
 	var scan state.BackupScan
 	var fullScanAt time.Time
 	var fullScanTook time.Duration
-	d.proposeDue(ctx, hasChanged, func(view state.View, now time.Time) ([]state.Command, bool) {
-		// Unless a full scan is almost free, a busy cluster doesn't run one more often than an idle cluster does.
+	d.proposeDue(ctx, hasChanged, func(view state.View, now time.Time) (_ []state.Command, selfThrottled bool) {
+		// Work out the pause between full scans. Unless a full scan is almost free, a busy cluster doesn't run one more
+		// often than an idle cluster does.
 		idlePause := min(rarePausePerScanTime*fullScanTook, maxScanPause)
 		pause := max(pausePerScanTime*fullScanTook, idlePause)
 		if scan.HaveTargetsChanged(view, now) {
@@ -73,7 +74,7 @@ func (d *Driver) proposeDueBackups(ctx context.Context) {
 func (d *Driver) proposeDue(
 	ctx context.Context,
 	scanEarly func(scanned, current state.View) bool,
-	scan func(state.View, time.Time) (due []state.Command, throttled bool),
+	scan func(state.View, time.Time) (due []state.Command, selfThrottled bool),
 ) {
 	scanned := d.Cluster.View()
 	scannedAt := time.Now()
@@ -90,9 +91,9 @@ func (d *Driver) proposeDue(
 		}
 
 		err := d.OnPanic.Guard("move and backup scheduling", func() error {
-			due, throttled := scan(scanned, d.Now())
+			due, selfThrottled := scan(scanned, d.Now())
 			pause = minScanPause
-			if !throttled {
+			if !selfThrottled {
 				took := time.Since(scannedAt)
 				pause = min(max(pausePerScanTime*took, minScanPause), maxScanPause)
 			}

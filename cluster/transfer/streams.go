@@ -25,7 +25,7 @@ func (f streamFormat) open(ctx context.Context, b *model.Backup) (*backupstore.O
 
 // save writes the task's backup to objects, and returns the Raft command that records the result.
 func (f streamFormat) save(ctx context.Context, objects model.ObjectStore, s *state.Source) (*state.EndBackup, error) {
-	from, err := f.openSource(ctx)
+	data, err := f.openSource(ctx)
 	if err != nil {
 		return nil, f.blame(f.from, err)
 	}
@@ -41,12 +41,12 @@ func (f streamFormat) save(ctx context.Context, objects model.ObjectStore, s *st
 			Owner:     s.Owner,
 			Name:      s.Name,
 			CreatedAt: f.backup.CreatedAt,
-			Metrics:   from.metrics,
+			Metrics:   data.metrics,
 			Record:    f.view.EncodeBackupRecord(f.backup),
 		},
-		Send: func(w io.Writer) error { return f.watchStream(w, from.send) },
+		Send: func(w io.Writer) error { return f.watchStream(w, data.send) },
 	})
-	return &state.EndBackup{ID: f.id, Head: stored.Folder, StoredMiB: stored.MiB, HasMetrics: from.metrics != nil}, err
+	return &state.EndBackup{ID: f.id, Head: stored.Folder, StoredMiB: stored.MiB, HasMetrics: data.metrics != nil}, err
 }
 
 // openSource opens the data to back up: the existing backup if the task copies one, and otherwise the original on its

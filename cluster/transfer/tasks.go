@@ -187,5 +187,6 @@ func waitsForTarget(view state.View, t task, now time.Time) bool {
 	}
 
 	// A write goes ahead anyway if it reads a volume, or if the node has only just disconnected.
-	return !t.backup.ReadsDisk() && !state.IsBrieflyAway(node, now)
+	goesAhead := t.backup.ReadsDisk() || state.IsBrieflyAway(node, now)
+	return !goesAhead
 }
