@@ -33,6 +33,7 @@ const (
 	backdating = time.Hour
 )
 
+// PEM block types.
 const (
 	certificateBlock = "CERTIFICATE"
 	keyBlock         = "PRIVATE KEY" // PKCS #8

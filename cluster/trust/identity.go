@@ -15,7 +15,7 @@ import (
 	"berth/internal/message"
 )
 
-// Identity is a node's private key and certificate. It's immutable, so renewing the certificate takes a new Identity.
+// Identity is a node's private key and certificate. It's immutable, so renewing the certificate creates a new Identity.
 type Identity struct {
 	key       *ecdsa.PrivateKey
 	leaf      *x509.Certificate
@@ -90,7 +90,7 @@ func (i *Identity) IsDue(now time.Time) bool {
 }
 
 // ReadKeyFile reads a file that contains a private key or another secret. It fails if other users can access the file.
-// afterLeak goes into that error's advice, and says what to do if someone else may have read the secret.
+// afterLeak is added to that error's advice, and tells the user what to do if someone else may have read the secret.
 func ReadKeyFile(path, afterLeak string) ([]byte, error) {
 	const groupOrOthers = 0o077
 

@@ -65,10 +65,12 @@ func NeedsRenewal(err error) bool {
 	return errors.Is(err, ErrExpired) || errors.Is(err, ErrNotYetValid)
 }
 
-// VerifyCertificate checks that a certificate was issued by the CA, and returns the node that it names. It also returns
-// the node along with an error for which NeedsRenewal is true. It doesn't check that the node is still in the cluster.
+// VerifyCertificate checks that a certificate was issued by the CA, and returns the node that it names. If only the
+// certificate's dates are wrong, it returns both the node and an error for which NeedsRenewal is true. It doesn't check
+// that the node is still in the cluster.
 func VerifyCertificate(certificate, authority *x509.Certificate, now time.Time) (Peer, error) {
-	// If the dates are wrong, verify at a time when they're right, to find out whether that's the only problem.
+	// If the certificate isn't valid now, verify it as of its last valid moment, to find out whether the dates are the
+	// only problem.
 	at := now
 	var dateErr error
 	if now.Before(certificate.NotBefore) {

@@ -11,8 +11,9 @@ import (
 	"berth/internal/message"
 )
 
-// Token is a join token. It includes the fingerprint of the cluster's CA, so that a joining node can verify the server
-// before sending it the secret. Formatting a Token never reveals the secret. Only Text does.
+// Token is a join token, which lets a new node join the cluster. It includes the fingerprint of the cluster's CA, so
+// that the node can verify the server before sending the secret. Formatting a Token never reveals the secret. Only the
+// Text method does.
 type Token struct {
 	Role      string // the role that the node will have
 	ID        string
@@ -58,7 +59,8 @@ var (
 	tokenPattern = regexp.MustCompile(`^berth-([a-z]+)-([a-z2-7]{10})-([a-z2-7]{26})-([0-9a-f]{64})-([0-9a-f]{8})$`)
 )
 
-// tokenLength is the length of a complete token, which is the same for both roles.
+// tokenLength is the length of a complete token, which is the same for both roles. The numbers are the lengths of the
+// ID, the secret, the CA's fingerprint and the checksum.
 const tokenLength = len("berth-server-") + 10 + len("-") + 26 + len("-") + 64 + len("-") + 8
 
 const copyHint = "Copy the full token printed by `berth admin cluster token create`"
