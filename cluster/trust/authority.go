@@ -138,9 +138,9 @@ func (a *Authority) Issue(key crypto.PublicKey, peer Peer, now time.Time) (chain
 		return nil, fmt.Errorf("system clock is wrong: it reads %s, when the cluster's CA isn't valid", words.Time(now))
 	}
 
-	end := now.Add(nodeValidity)
-	if end.After(a.certificate.NotAfter) {
-		end = a.certificate.NotAfter
+	notAfter := now.Add(nodeValidity)
+	if notAfter.After(a.certificate.NotAfter) {
+		notAfter = a.certificate.NotAfter
 	}
 
 	group, err := asn1.Marshal(a.raftGroup)
@@ -151,7 +151,7 @@ func (a *Authority) Issue(key crypto.PublicKey, peer Peer, now time.Time) (chain
 	template := &x509.Certificate{
 		Subject:               pkix.Name{CommonName: peer.Node},
 		NotBefore:             now.Add(-backdating),
-		NotAfter:              end,
+		NotAfter:              notAfter,
 		BasicConstraintsValid: true,
 		KeyUsage:              x509.KeyUsageDigitalSignature,
 		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},

@@ -71,13 +71,13 @@ func NeedsRenewal(err error) bool {
 func VerifyCertificate(certificate, authority *x509.Certificate, now time.Time) (Peer, error) {
 	// If the certificate isn't valid now, verify it as of its last valid moment, to find out whether the dates are the
 	// only problem.
-	at := now
+	verifyAt := now
 	var dateErr error
 	if now.Before(certificate.NotBefore) {
-		at = certificate.NotAfter
+		verifyAt = certificate.NotAfter
 		dateErr = ErrNotYetValid
 	} else if now.After(certificate.NotAfter) {
-		at = certificate.NotAfter
+		verifyAt = certificate.NotAfter
 		dateErr = ErrExpired
 	}
 
@@ -85,7 +85,7 @@ func VerifyCertificate(certificate, authority *x509.Certificate, now time.Time) 
 	roots.AddCert(authority)
 	options := x509.VerifyOptions{
 		Roots:       roots,
-		CurrentTime: at,
+		CurrentTime: verifyAt,
 		KeyUsages:   []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	}
 	if _, err := certificate.Verify(options); err != nil {
