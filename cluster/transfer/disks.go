@@ -69,7 +69,7 @@ type sendFunc func(ctx context.Context, base io.Reader, stream io.Writer) error
 // openSource opens the data to back up and returns its size. The source is the existing backup if the task copies one,
 // and otherwise the volume itself.
 func (f diskFormat) openSource() (_ sendFunc, sizeMiB int64, _ error) {
-	if f.read == nil {
+	if f.backupToRead == nil {
 		node, err := f.cluster.Node(f.from)
 		if err != nil {
 			return nil, 0, err
@@ -85,24 +85,24 @@ func (f diskFormat) openSource() (_ sendFunc, sizeMiB int64, _ error) {
 		return nil, 0, err
 	}
 	send := func(ctx context.Context, base io.Reader, w io.Writer) error {
-		list, err := chunks.Decode(base, f.read.SizeMiB)
+		list, err := chunks.Decode(base, f.backupToRead.SizeMiB)
 		if err != nil {
 			return err
 		}
 		return load(ctx, list, w)
 	}
-	return send, f.read.SizeMiB, nil
+	return send, f.backupToRead.SizeMiB, nil
 }
 
 // openDiskBackup opens the volume backup that the task restores or copies, and returns a function that streams it.
-func (a *attempt) openDiskBackup() (source, error) {
-	objects, err := a.openStore(a.read)
+func (a *attempt) openDiskBackup() (volumeSource, error) {
+	objects, err := a.openStore(a.backupToRead)
 	if err != nil {
 		return nil, err
 	}
 	return func(ctx context.Context, base *chunks.List, stream io.Writer) error {
-		volume := backupstore.OpenVolume(objects, a.cluster, a.read.Subject.ID)
-		return volume.Load(ctx, refOf(a.read), base, stream)
+		volume := backupstore.OpenVolume(objects, a.cluster, a.backupToRead.Subject.ID)
+		return volume.Load(ctx, refOf(a.backupToRead), base, stream)
 	}, nil
 }
 

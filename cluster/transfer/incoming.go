@@ -13,8 +13,8 @@ import (
 // Volumes are transferred in chunks. The target first lists the chunks that it already has, called the base, so that an
 // interrupted transfer can resume.
 
-// source writes to stream the chunks of a volume that differ from base.
-type source func(ctx context.Context, base *chunks.List, stream io.Writer) error
+// volumeSource writes to stream the chunks of a volume that differ from base.
+type volumeSource func(ctx context.Context, base *chunks.List, stream io.Writer) error
 
 // fillTarget sends the target node the parts of the volume that it doesn't have yet.
 func (a *attempt) fillTarget(ctx context.Context) error {
@@ -70,7 +70,7 @@ func (a *attempt) listReceived(ctx context.Context, target model.DiskService) (l
 }
 
 // openSource returns a function that streams the backup being restored, or else the volume being moved.
-func (a *attempt) openSource() (source, error) {
+func (a *attempt) openSource() (volumeSource, error) {
 	if a.kind == kindRestore {
 		return a.openDiskBackup()
 	}

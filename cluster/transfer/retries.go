@@ -115,8 +115,8 @@ func (d *Driver) recordSuccess(ctx context.Context, success state.Command) error
 // off, that may be what caused the failure.
 func (d *Driver) recordFailure(ctx context.Context, t task, cause error) error {
 	text := fmt.Sprintf("%.*s", model.MaxReportText/2, words.Sanitize(cause.Error()))
-	if errors.Is(cause, backupstore.ErrDamaged) && t.read != nil {
-		if err := d.propose(ctx, &state.MarkBackupDamaged{ID: t.read.ID, Problem: text}); err != nil {
+	if errors.Is(cause, backupstore.ErrDamaged) && t.backupToRead != nil {
+		if err := d.propose(ctx, &state.MarkBackupDamaged{ID: t.backupToRead.ID, Problem: text}); err != nil {
 			return err
 		}
 	}

@@ -52,8 +52,8 @@ func (f streamFormat) save(ctx context.Context, objects model.ObjectStore, s *st
 // openSource opens the data to back up: the existing backup if the task copies one, and otherwise the original on its
 // node.
 func (f streamFormat) openSource(ctx context.Context) (original, error) {
-	if f.read != nil {
-		saved, err := f.open(ctx, f.read)
+	if f.backupToRead != nil {
+		saved, err := f.open(ctx, f.backupToRead)
 		if err != nil {
 			return original{}, err
 		}

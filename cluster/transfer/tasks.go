@@ -35,8 +35,8 @@ type task struct {
 
 	// backup is the backup to write, delete or check. It's nil for a move or restore.
 	backup *model.Backup
-	// read is the backup to restore, copy or check, or nil if the task doesn't read one.
-	read *model.Backup
+	// backupToRead is the backup to restore, copy or check, or nil if the task doesn't read one.
+	backupToRead *model.Backup
 	// from and to are node IDs, or empty for the bucket. For a deletion or check, both are where the backup is stored.
 	from, to string
 
@@ -87,17 +87,17 @@ func findIncoming(view state.View) (tasks []task) {
 	for volume := range view.IncomingVolumes() {
 		move := volume.Incoming
 		t := task{
-			taskKey: taskKey{kindMove, move.File},
-			subject: volume.Subject(),
-			read:    view.Backup(move.Backup),
-			from:    volume.Node,
-			to:      move.Node,
-			dataMiB: move.DataMiB,
-			since:   move.Since,
+			taskKey:      taskKey{kindMove, move.File},
+			subject:      volume.Subject(),
+			backupToRead: view.Backup(move.Backup),
+			from:         volume.Node,
+			to:           move.Node,
+			dataMiB:      move.DataMiB,
+			since:        move.Since,
 		}
-		if t.read != nil {
+		if t.backupToRead != nil {
 			t.kind = kindRestore
-			t.from = t.read.Target
+			t.from = t.backupToRead.Target
 		} else if move.Run != "" {
 			t.kind = kindAwaitedMove
 		}
@@ -120,7 +120,7 @@ func findBackupTasks(view state.View, now time.Time) (tasks []task) {
 
 	for _, b := range view.BackupsToCheck(now, checkWindow) {
 		t := storeTask(kindCheck, b)
-		t.read = b
+		t.backupToRead = b
 		tasks = append(tasks, t)
 	}
 
@@ -137,14 +137,14 @@ func writeTask(view state.View, b *model.Backup, now time.Time) (task, bool) {
 	}
 
 	t := task{
-		taskKey: taskKey{kindBackup, b.ID},
-		subject: b.Subject,
-		backup:  b,
-		read:    read,
-		from:    src.Node,
-		to:      b.Target,
-		dataMiB: src.SizeMiB,
-		since:   b.CreatedAt,
+		taskKey:      taskKey{kindBackup, b.ID},
+		subject:      b.Subject,
+		backup:       b,
+		backupToRead: read,
+		from:         src.Node,
+		to:           b.Target,
+		dataMiB:      src.SizeMiB,
+		since:        b.CreatedAt,
 	}
 
 	switch {
