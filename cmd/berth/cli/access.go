@@ -8,7 +8,8 @@ import (
 	"berth/model"
 )
 
-// The values of WHAT in --access WHAT=WHO.
+// The --access flag says who can reach a part of an instance or job: its web app, its results or one of its ports.
+// Each value has the form WHAT=WHO, such as web=members. These are the values of WHAT.
 const (
 	AccessWeb     = "web"
 	AccessResults = "results"
@@ -54,7 +55,7 @@ func ParseAccess(text string) (Access, error) {
 	what, port, hasPort := strings.Cut(subject, ":")
 	a := Access{What: what, Port: port, Who: who}
 
-	// "port" must be followed by ":PORT", and nothing else may be.
+	// "port" requires a ":PORT" suffix, and the other values of WHAT can't have one.
 	portOK := !hasPort
 	if what == AccessPort {
 		portOK = port != ""
@@ -105,7 +106,8 @@ func groupAllowed(what, who string) bool {
 	return false
 }
 
-// AccessGrants lists everything that is open to someone other than the owner, formatted as values of --access.
+// AccessGrants lists everything that is open to someone other than the owner, formatted as values of --access. It's the
+// inverse of ParseAccess.
 func AccessGrants(web model.WebAccess, webUsers []string, results model.ResultsAccess, publicPorts []string) []string {
 	var grants []string
 	if web != model.WebOwner && web != WhoOwner {

@@ -16,9 +16,12 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Messages from the client and the daemon suggest commands, such as "berth start nb". Their authors don't need to know
-// how the user invoked berth, because completeCommands adds the workspace, the cluster and sudo to each command before
-// it's printed.
+// Messages from the client and the daemon often suggest a command, such as "berth start nb". This file rewrites those
+// commands before they're printed, so that they work when the user pastes them. It adds sudo and the flags that select
+// the daemon and the workspace, and it replaces an ambiguous name with OWNER/NAME or with an ID.
+//
+// Some jobs have numbered parts, which are named after the job: an array has tasks, and a gang (a multi-node job) has
+// ranks.
 
 // Scope says which global flags a command needs when a message suggests it.
 type Scope string
@@ -75,12 +78,12 @@ var (
 	// commandWords matches the leading words that could be command names.
 	commandWords = regexp.MustCompile(`^[a-z][a-z -]*`)
 
-	// needsNoFlags matches what follows "berth " in a command that only prints help.
+	// needsNoFlags matches the rest of a command, after "berth ", if the command only prints help.
 	needsNoFlags = regexp.MustCompile(`^[^,;:()]* --help`)
 )
 
-// rewriteCommands finds each berth command in text and replaces the word "berth" with what program returns. program
-// receives the command's scope, and whether the command already has a -w flag.
+// rewriteCommands finds each berth command in text and replaces the word "berth" with the result of calling program,
+// such as "sudo berth -w lab". program receives the command's scope, and whether the command already has a -w flag.
 func rewriteCommands(root *cobra.Command, text string, program func(scope Scope, hasWorkspace bool) string) string {
 	var out strings.Builder
 	copied := 0 // text[:copied] has been written to out
@@ -116,7 +119,8 @@ func rewriteCommands(root *cobra.Command, text string, program func(scope Scope,
 func (a *App) completeCommands(text string) string {
 	text = withID(a.subject, text)
 
-	// Advice about anna/train must not point at the user's own instance named train.
+	// If the user typed OWNER/NAME, keep the owner in the suggested commands. Otherwise advice about anna/train would
+	// point at the user's own instance named train.
 	for _, ref := range a.arguments {
 		owner, name := model.SplitOwnedRef(ref)
 		if owner != "" && name != "" && strings.Contains(text, "berth ") {
@@ -151,7 +155,7 @@ func (a *App) completeCommands(text string) string {
 			add("--context", a.Env.Get("BERTH_CONTEXT"))
 		}
 
-		// Inside a run, there is only one workspace.
+		// A run token means that berth is running inside one of its own containers, which has only one workspace.
 		insideRun := model.IsRunToken(a.Env.Get("BERTH_TOKEN"))
 		if scope == ScopeWorkspace && !hasWorkspace && !insideRun {
 			add("-w", cmp.Or(a.workspace, a.Env.Get("BERTH_WORKSPACE")))
@@ -160,11 +164,11 @@ func (a *App) completeCommands(text string) string {
 	})
 }
 
-// SetSubject records the job that the rest of the output is about. If its name would resolve to a different job,
-// suggested commands use its ID instead.
+// SetSubject records the job that the rest of the output is about. If the job's name would resolve to a different job,
+// suggested commands use the job's ID instead.
 func (a *App) SetSubject(job *model.Instance) { a.subject = job }
 
-// findSubject looks up the subject (see SetSubject) if the command's only argument is an ID.
+// findSubject sets the subject (see SetSubject) to the job whose ID is the command's only argument, if there is one.
 func (a *App) findSubject(ctx context.Context, cl *client.Client) {
 	if len(a.arguments) != 1 {
 		return
@@ -176,7 +180,7 @@ func (a *App) findSubject(ctx context.Context, cl *client.Client) {
 	}
 }
 
-// withID replaces inst's name with its ID in the commands in text, if the name is ambiguous. inst can be nil.
+// withID rewrites the commands in text to use inst's ID, if inst's name is ambiguous. inst can be nil.
 func withID(inst *model.Instance, text string) string {
 	if inst == nil || !inst.NeedsID {
 		return text
@@ -270,8 +274,8 @@ func (n *NameResolver) WithOwner(owner, name, text string) string {
 	return addOwner(owner, name, text)
 }
 
-// addOwner replaces name with OWNER/NAME in the commands in text. It does the same for the names of an array's tasks
-// and a gang's ranks.
+// addOwner replaces name with OWNER/NAME in the commands in text, including where name is followed by the number of a
+// task or rank.
 func addOwner(owner, name, text string) string {
 	return message.ReplaceName(text, name, func(suffix string) string {
 		return LocalQuote(model.OwnedRef(owner, name+suffix))

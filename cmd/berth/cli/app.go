@@ -40,7 +40,7 @@ type App struct {
 	context      string
 	workspace    string
 
-	// request is the file that ReadRequest read, or nil if it hasn't been called.
+	// request is the YAML or JSON file that ReadRequest parsed, or nil if ReadRequest hasn't been called.
 	request *input.Document
 
 	root *cobra.Command
@@ -48,10 +48,12 @@ type App struct {
 	// args is the whole command line, without the program name.
 	args []string
 
-	// arguments holds the command's positional arguments, but only if its usage line starts with NAME or INSTANCE.
+	// arguments holds the command's positional arguments if they name objects, meaning that the first argument in its
+	// usage line is NAME or INSTANCE. Otherwise it's nil.
 	arguments []string
 
-	// subject is the job that the output is about, or nil. Suggested commands use its ID if its name is ambiguous.
+	// subject is the job that the output is about, or nil. Suggested commands use the job's ID if its name is
+	// ambiguous.
 	subject *model.Instance
 
 	// warned is the set of warnings that WarnOnce has printed.
@@ -94,8 +96,8 @@ func (a *App) ReadSecret(question, file string) (string, error) {
 }
 
 // client connects to the daemon selected by the flags, the environment or the current context (a saved login), in that
-// order of precedence. Any one of the flags overrides both BERTH_SOCKET and BERTH_ADDR. A context's API key is only
-// ever sent to that context's address.
+// order of precedence. Any of --socket, --addr and --context overrides both BERTH_SOCKET and BERTH_ADDR. A context's
+// API key is only ever sent to that context's address.
 func (a *App) client() (*client.Client, error) {
 	if a.FixedOptions != nil {
 		return a.newClient(*a.FixedOptions)
@@ -136,7 +138,7 @@ func (a *App) client() (*client.Client, error) {
 func (a *App) newClient(o client.Options) (*client.Client, error) {
 	o.Workspace = cmp.Or(a.workspace, o.Workspace)
 	if project := folder.FindProject(a.Env, "."); project != nil {
-		o.Scope = project.Scope
+		o.Scope = project.Scope // job names are looked up within the project
 	}
 
 	cl, err := client.New(o)
@@ -215,8 +217,9 @@ func (a *App) checkOutputFormat(c *cobra.Command) error {
 	return nil
 }
 
-// WorkspaceRef returns the slug or ID of the workspace to act on. That's the first argument if there is one, then the
-// workspace from --workspace, BERTH_WORKSPACE or the saved login, and finally the server's default for the user.
+// WorkspaceRef returns the slug or ID of the workspace to act on. In order of precedence, it uses args[0], the
+// workspace from --workspace, BERTH_WORKSPACE or the saved login, the server's default for the user, and finally the
+// user's only workspace if that one is archived.
 func WorkspaceRef(ctx context.Context, cl *client.Client, args []string) (string, error) {
 	if len(args) > 0 {
 		return args[0], nil
@@ -239,7 +242,7 @@ func WorkspaceRef(ctx context.Context, cl *client.Client, args []string) (string
 		Advise("Choose one with -w. To list workspaces: `berth workspace ls`")
 }
 
-// WithWorkspace is like WithClient, but also passes do the current workspace, as returned by WorkspaceRef.
+// WithWorkspace is like WithClient, but do also receives the current workspace, as returned by WorkspaceRef.
 func (a *App) WithWorkspace(
 	do func(c *cobra.Command, cl *client.Client, ref string, args []string) error,
 ) func(*cobra.Command, []string) error {

@@ -12,8 +12,8 @@ import (
 	"berth/cmd/berth/input"
 )
 
-// Args returns a validator for the number of positional arguments. "NAME" stands for one argument, "NAME..." for one
-// or more, and "[NAME]" for an optional one.
+// Args returns a validator for the number of positional arguments. names are the placeholders from a usage line: "NAME"
+// stands for one argument, "NAME..." for one or more, and "[NAME]" for an optional one.
 func Args(names ...string) cobra.PositionalArgs {
 	return func(c *cobra.Command, args []string) error {
 		minArgs := 0
@@ -23,11 +23,12 @@ func Args(names ...string) cobra.PositionalArgs {
 				minArgs++
 			}
 			if strings.Contains(name, "...") {
-				maxArgs = len(args)
+				maxArgs = len(args) // no upper limit
 			}
 		}
 
 		if len(args) < minArgs {
+			// Someone who runs "get" without a name is probably looking for a list.
 			if c.Name() == "get" {
 				if list := listCommandOf(c.Parent()); list != "" {
 					return Usagef("%s requires %s", c.CommandPath(), names[0]).Advise("To see what exists: `%s`", list)
@@ -49,7 +50,7 @@ func Args(names ...string) cobra.PositionalArgs {
 	}
 }
 
-// RejectBoth returns an error if both flags are set.
+// RejectBoth returns a usage error if both of the named flags are set.
 func RejectBoth(c *cobra.Command, x, y string) error {
 	if c.Flags().Changed(x) && c.Flags().Changed(y) {
 		return Usagef("--%s and --%s can't be combined", x, y)

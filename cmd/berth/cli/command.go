@@ -6,8 +6,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Group returns a command that does nothing but hold subcommands (verbs). names provides the shell completions for
-// their arguments. If it's nil, they complete instance names.
+// Group returns a command that only holds subcommands (verbs), such as "berth volume". names provides the shell
+// completions for the verbs' arguments. If names is nil, the verbs complete instance names.
 func (a *App) Group(use, short string, aliases []string, names NameLister, verbs ...*cobra.Command) *cobra.Command {
 	c := &cobra.Command{Use: use, Short: short, Aliases: aliases, Args: cobra.ArbitraryArgs, RunE: showHelp}
 	for _, verb := range verbs {
@@ -27,9 +27,9 @@ var usualAliases = map[string][]string{
 	"rm":     {"delete", "remove"},
 }
 
-// AddDefaults gives c and its subcommands the usual aliases, an argument count check and shell completion. The last two
-// are derived from the usage line, except that a command with COMMAND in its usage line checks its own arguments.
-// flags maps flag names to the functions that complete their values.
+// AddDefaults gives c and its subcommands the usual aliases, an argument count check and shell completion. The check
+// and the completion are derived from each command's usage line. flagCompletions maps flag names to the functions that
+// complete their values.
 func (a *App) AddDefaults(c *cobra.Command, flags map[string]cobra.CompletionFunc) {
 	for _, sub := range c.Commands() {
 		a.AddDefaults(sub, flags)
@@ -38,6 +38,9 @@ func (a *App) AddDefaults(c *cobra.Command, flags map[string]cobra.CompletionFun
 	if c.Aliases == nil {
 		c.Aliases = usualAliases[c.Name()]
 	}
+
+	// COMMAND in a usage line is a command line to run in a container. Commands that take one check their own
+	// arguments.
 	if c.Args == nil && !strings.Contains(c.Use, "COMMAND") {
 		c.Args = Args(argumentsOf(c)...)
 	}
@@ -49,7 +52,7 @@ func (a *App) AddDefaults(c *cobra.Command, flags map[string]cobra.CompletionFun
 	}
 }
 
-// argumentsOf returns the arguments in the usage line of a command, such as NAME... and [DIRECTORY].
+// argumentsOf returns the placeholders, such as NAME... and [DIRECTORY], that precede any flags in c's usage line.
 func argumentsOf(c *cobra.Command) (names []string) {
 	for _, word := range strings.Fields(c.Use)[1:] {
 		if strings.HasPrefix(strings.TrimLeft(word, "[("), "-") { // a flag

@@ -52,10 +52,10 @@ func (a *App) CompleteOne(names NameLister) cobra.CompletionFunc {
 	}
 }
 
-// completeArguments sets up completion for c's arguments based on its usage line. For a choice such as on|off, it
-// offers the alternatives. It offers names for the first argument, for the argument after a choice, and for every
-// argument of a usage such as "rm NAME...". It leaves c alone if c already has a completion function, or if its first
-// argument is a file or directory.
+// completeArguments sets up completion for c's arguments based on its usage line. For a choice such as on|off, the
+// shell offers the alternatives. The result of names is offered for the first argument, for the argument after a
+// choice, and for every argument of a usage such as "rm NAME...". If c already has a completion function, or its first
+// argument is a file or directory, c is left unchanged.
 func (a *App) completeArguments(c *cobra.Command, names NameLister) {
 	usage := argumentsOf(c)
 	takesPath := len(usage) > 0 && slices.Contains([]string{"FILE", "[FILE]", "DIR"}, usage[0])
@@ -88,8 +88,8 @@ func (a *App) isCompleting() bool {
 }
 
 // CompleteFlag sets the function that completes a flag's values. It does nothing unless a shell is asking for
-// completions, because cobra keeps these functions in a global map, and a process that runs many command lines would
-// never free their commands.
+// completions, because cobra keeps these functions in a global map. In a process that runs many command lines, that map
+// would keep every command tree from being garbage collected.
 func (a *App) CompleteFlag(c *cobra.Command, flag string, complete cobra.CompletionFunc) {
 	if a.isCompleting() {
 		Must(c.RegisterFlagCompletionFunc(flag, complete))
@@ -118,7 +118,8 @@ func excludeNames(names, used []string) []string {
 	})
 }
 
-// NamesWithRanks returns a NameLister for the instances that fetch returns, including the ranks of gangs.
+// NamesWithRanks returns a NameLister for the instances that fetch returns. For a gang (a multi-node job), it also
+// lists the name of each member, or rank.
 func NamesWithRanks(fetch Fetcher[model.Instance]) NameLister {
 	return func(ctx context.Context, cl *client.Client) ([]string, error) {
 		instances, err := fetch(ctx, cl)
@@ -138,7 +139,7 @@ func NamesWithRanks(fetch Fetcher[model.Instance]) NameLister {
 	}
 }
 
-// NameListers that commands in several packages share.
+// These NameListers are shared by commands in several packages.
 var (
 	InstanceNames  = NamesWithRanks(Instances.Where(&client.ListOptions{MaxWaiting: PageSize, MaxEnded: PageSize}))
 	WorkspaceNames = Workspaces.All().Names(func(w *model.Workspace) string { return w.Slug })

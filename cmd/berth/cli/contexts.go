@@ -80,14 +80,14 @@ The built-in context "local" connects to berthd on this node.`,
 				return err
 			}
 
-			// Make sure that the context exists.
+			// This call only checks that the context exists.
 			if _, err := logins.clientOptions(args[0]); err != nil {
 				return err
 			}
 
 			logins.Current = args[0]
 			if logins.Current == localContext {
-				logins.Current = ""
+				logins.Current = "" // the file stores the local context as an empty name
 			}
 			if err := logins.save(); err != nil {
 				return err

@@ -57,11 +57,11 @@ func exitCode(err error) int {
 
 	code := model.CodeOf(err)
 	if code.IsImpossible() || code.IsAdmission() {
-		return exitConflict
+		return exitConflict // no node could ever run the request, or a limit was reached
 	}
 
 	switch code {
-	case "":
+	case "": // err is nil
 		return exitOK
 	case model.CodeInvalid, model.CodeMalformed:
 		return exitUsage
@@ -79,7 +79,8 @@ func exitCode(err error) int {
 }
 
 // printError writes an error's cause, then details about any invalid fields, then its advice. It writes nothing for a
-// ProcessExitError, because the process has already printed its own message. request can be nil.
+// ProcessExitError, because the process has already printed its own message. request is the file that the command read
+// its request from, or nil if there was none.
 func printError(w io.Writer, err error, request *input.Document) {
 	// Print each error from errors.Join separately.
 	multi, ok := err.(interface{ Unwrap() []error }) //nolint:errorlint // only the outermost error
@@ -109,8 +110,8 @@ func printError(w io.Writer, err error, request *input.Document) {
 	}
 }
 
-// printFields writes what's wrong with each invalid field, and where the request file sets it. It doesn't repeat
-// anything in text, the error message that has already been printed.
+// printFields writes what's wrong with each invalid field, and where the request file sets that field. It skips any
+// problem that appears in printed, the error message that has already been written.
 func printFields(w io.Writer, e *model.Error, text string, request *input.Document) {
 	for _, field := range slices.Sorted(maps.Keys(e.Fields)) {
 		value := words.Sanitize(e.Fields[field])

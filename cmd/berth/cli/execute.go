@@ -44,13 +44,14 @@ func ExecuteContext(
 		args:       args,
 	}
 	if env.IsNotebookCell() && a.IsInteractive() {
-		a.Stdin = strings.NewReader("") // a prompt would wait forever
+		// Nobody can type in a Jupyter cell's terminal, so a prompt would wait forever.
+		a.Stdin = strings.NewReader("")
 	}
 
 	root := newRoot(a)
 	a.root = root
 	a.warned = map[string]bool{}
-	a.CompleteCommands = a.completeCommands
+	a.CompleteCommands = a.completeCommands // adds flags to the commands that messages suggest
 
 	// berth validates the command line and prints errors itself, rather than leaving that to cobra.
 	root.Args = cobra.ArbitraryArgs
@@ -74,7 +75,7 @@ func ExecuteContext(
 	}
 
 	if err != nil {
-		// Go through a.Sprintf, so that any suggested commands get the right flags.
+		// Format the text with a.Sprintf, which adds the right flags to any suggested commands.
 		var text strings.Builder
 		printError(&text, err, a.request)
 		fmt.Fprint(stderr, a.Sprintf("%s", text.String()))
@@ -96,9 +97,10 @@ func (a *App) runRoot(ctx context.Context) error {
 // checkCommandLine runs before every command. It validates the arguments and flags, and sets a.arguments.
 func (a *App) checkCommandLine(c *cobra.Command, args []string) error {
 	if c.Name() == cobra.ShellCompRequestCmd {
-		return nil
+		return nil // a command line that the shell is still completing isn't expected to be valid
 	}
 
+	// If the arguments are names, remember them so that suggested commands can refer to the same objects.
 	if usage := argumentsOf(c); len(usage) > 0 {
 		if strings.HasPrefix(usage[0], "NAME") || strings.HasPrefix(usage[0], "INSTANCE") {
 			a.arguments = args

@@ -8,7 +8,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// flagSynonyms maps abbreviated, singular and other alternative flag names to the names shown in the help.
+// flagSynonyms maps abbreviated, singular and other alternative flag names to the names shown in the help. A synonym
+// means the same flag in every command.
 var flagSynonyms = map[string]string{
 	"gpu":     "gpus",
 	"cpu":     "cpus",
@@ -25,7 +26,8 @@ func normalizeFlag(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 	return pflag.NormalizedName(FlagName(name))
 }
 
-// flagAliasGroups lists groups of flag names that different commands, or other tools, use for the same thing.
+// flagAliasGroups lists groups of flag names that different commands, or other tools, use for the same thing. Unlike in
+// flagSynonyms, the name shown in the help depends on the command.
 var flagAliasGroups = [][]string{
 	{"stdin", "interactive"},
 	{"tail", "last"},
@@ -36,7 +38,8 @@ var flagAliasGroups = [][]string{
 	{"node", "nodes"},
 }
 
-// addFlagAliases makes a command that has one flag from a group in flagAliasGroups accept the other names too.
+// addFlagAliases looks for flags of c that appear in flagAliasGroups, and adds the other names in each group as hidden
+// aliases.
 func addFlagAliases(c *cobra.Command) {
 	f := c.Flags()
 	for _, names := range flagAliasGroups {

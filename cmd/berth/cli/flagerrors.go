@@ -12,7 +12,8 @@ import (
 	"berth/internal/message"
 )
 
-// flagError returns the error for an invalid flag, with a hint if the flag or its value comes from another tool.
+// flagError turns pflag's error for an unknown flag or an invalid value into a usage error. If the flag or value looks
+// like it comes from another tool, such as Docker or Slurm, the error includes a hint about what to use instead.
 func flagError(c *cobra.Command, err error) error {
 	text := message.Plain(err.Error())
 	hint := ""
@@ -26,6 +27,8 @@ func flagError(c *cobra.Command, err error) error {
 			hyphens = "-"
 		}
 		commandAndFlag := strings.TrimPrefix(c.CommandPath(), "berth ") + " --" + name
+
+		// Use the most specific hint available.
 		hint = cmp.Or(CommandHints[commandAndFlag], unknownFlagHint(c, hyphens, name), commonFlagHint(c, name))
 
 	case errors.As(err, &invalid):

@@ -8,7 +8,10 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// FlagHint says what to use instead of flags that berth doesn't have.
+// People who know other tools, such as Docker or kubectl, try those tools' flags and settings with berth. The tables in
+// this file let the resulting error say what to use instead.
+
+// FlagHint says what to use instead of one or more flags that berth doesn't have.
 type FlagHint struct {
 	Names string // without hyphens, separated by spaces
 	Hint  string
@@ -42,8 +45,8 @@ var credentialFlags = FlagHints{
 	{"password", "enter the password at the prompt or pipe it to stdin. Change this password, since other users on this machine may have seen it on the command line"},
 }
 
-// ContainerFlags holds hints for flags that people try with run, up and set: plain guesses, and flags from Docker,
-// SkyPilot and kubectl. sbatch's flags are in SlurmOptions.
+// ContainerFlags holds hints for flags that people try with berth run, up and set. They're grouped into plain guesses,
+// Docker's flags, and those of SkyPilot and kubectl. Slurm's flags are in SlurmOptions.
 var ContainerFlags = FlagHints{
 	{"depends-on", "use --after JOB"},
 	{retryFlags, "use --restart on-failure:3"},
@@ -84,7 +87,7 @@ var ContainerFlags = FlagHints{
 	{"image-pull-policy", "images are pinned at creation; to get the latest, use berth start --pull NAME"},
 }
 
-// LaunchFlags holds hints for the commands that have a --detach flag.
+// LaunchFlags holds hints for the commands that launch a container, which are those with a --detach flag.
 var LaunchFlags = FlagHints{
 	{"i interactive tty stdin", "for a shell, run berth up NAME --image IMAGE, then berth shell NAME"},
 	{"rm down", "GPUs are released when a job finishes; to delete the job automatically, use --lifetime"},
@@ -112,15 +115,16 @@ func unknownFlagHint(c *cobra.Command, hyphens, name string) string {
 		return "not needed; the command returns right away unless you pass --wait"
 	}
 
-	// The flags that c does have tell what kind of command it is, and so which tables apply. The first match wins.
+	// Work out what kind of command c is from the flags that it does have, and search the tables for that kind. The
+	// first match wins.
 	hint := cmp.Or(credentialFlags.find(name), slurmHintFor(c, hyphens+name))
-	if hasFlag(c, "restart") {
+	if hasFlag(c, "restart") { // c configures a container
 		hint = cmp.Or(hint, ContainerFlags.find(name))
 	}
-	if hasFlag(c, "workdir") {
+	if hasFlag(c, "workdir") { // c runs something in an existing container
 		hint = cmp.Or(hint, execFlags.find(name))
 	}
-	if !hasFlag(c, "detach") {
+	if !hasFlag(c, "detach") { // c doesn't launch a container
 		return hint
 	}
 	hint = cmp.Or(hint, LaunchFlags.find(name))
@@ -169,8 +173,8 @@ func commonFlagHint(c *cobra.Command, name string) string {
 	return globalFlags.find(name)
 }
 
-// foreignSettings holds hints for keys from SkyPilot, dstack, submitit, dev container and Compose files. The keys are
-// in lowercase.
+// foreignSettings holds hints for keys that people copy into berth.yaml from SkyPilot, dstack, submitit, dev container
+// and Compose files. The keys are in lowercase.
 var foreignSettings = FlagHints{
 	{"run script cmd", "put commands in a task, as in tasks: {train: python train.py}"},
 	{"args", "add the arguments to the task's command"},
@@ -212,7 +216,7 @@ func SettingHint(key string) string {
 	return cmp.Or(foreignSettings.find(key), ContainerFlags.find(key), credentialFlags.find(key))
 }
 
-// dockerValueHint returns the hint for a value that only Docker's flag of the same name accepts.
+// dockerValueHint returns the hint for a flag value that Docker accepts but berth doesn't, or "" if there is none.
 func dockerValueHint(flag, value string) string {
 	switch {
 	case flag == "gpus" && (value == "all" || strings.Contains(value, "device=")):
@@ -223,7 +227,8 @@ func dockerValueHint(flag, value string) string {
 	return ""
 }
 
-// checkWorkspaceFlag rejects Docker's -w DIR. A workspace's slug or ID never looks like a path.
+// checkWorkspaceFlag rejects -w DIR, which sets the working directory in Docker but selects a workspace in berth. The
+// two are easy to tell apart, because a workspace's slug or ID never looks like a path.
 func checkWorkspaceFlag(c *cobra.Command) error {
 	f := c.Flags().Lookup("workspace")
 	if f == nil || !f.Changed {

@@ -19,8 +19,8 @@ func ForEach[T any](ctx context.Context, items []T, do func(T) error) error {
 	return errors.Join(errs...)
 }
 
-// ForEach is like the ForEach function, but prints a line after each success. done is the format of that line, with %s
-// for the name.
+// ForEach is like the ForEach function, but prints a line after each success. doneFormat is the format of that line,
+// with %s for the name.
 func (a *App) ForEach(ctx context.Context, names []string, done string, do func(name string) error) error {
 	return ForEach(ctx, names, func(name string) error {
 		if err := do(name); err != nil {

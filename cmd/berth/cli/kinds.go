@@ -11,8 +11,8 @@ import (
 
 // Kind represents one type of API object, such as templates. Calling it returns the collection of those objects.
 //
-// It's a function because commands are built before there is a client. For example, Nodes.All().Only(isReady) sends no
-// request. It returns a Fetcher, which the command calls when it runs.
+// Kind is a function because commands are built before there is a client. For example, Nodes.All().Only(isReady) sends
+// no request. It only builds a Fetcher, which the command calls later, when it runs.
 type Kind[T any] func(context.Context, *client.Client) (client.Collection[T], error)
 
 // The kinds that commands list, get and delete.
@@ -45,7 +45,7 @@ var (
 	SSHKeys  = kindInWorkspace((*client.Client).SSHKeys)
 )
 
-// kindOf returns a Kind for one of the client's fixed collections.
+// kindOf returns a Kind for a collection that is a field of the client, and so needs no workspace lookup.
 func kindOf[T any](collection func(*client.Client) client.Collection[T]) Kind[T] {
 	return func(_ context.Context, cl *client.Client) (client.Collection[T], error) {
 		return collection(cl), nil
@@ -86,10 +86,10 @@ func (k Kind[T]) Get(ctx context.Context, cl *client.Client, ref string) (*T, er
 	return collection.Get(ctx, ref)
 }
 
-// Fetcher requests a list from the daemon.
+// Fetcher requests a list of objects from the daemon each time it's called.
 type Fetcher[T any] func(context.Context, *client.Client) ([]T, error)
 
-// Only returns a Fetcher for just the objects that wanted returns true for.
+// Only returns a Fetcher that keeps only the objects for which wanted returns true.
 func (fetch Fetcher[T]) Only(wanted func(*T) bool) Fetcher[T] {
 	return func(ctx context.Context, cl *client.Client) ([]T, error) {
 		items, err := fetch(ctx, cl)

@@ -18,8 +18,8 @@ const (
 	lastOutputTimeout = 3 * time.Second
 )
 
-// LastOutput returns the last nonempty lines that a failed run wrote. It returns nil if the run hasn't failed, or if
-// the caller can't read its output.
+// LastOutput returns the last nonempty lines that a failed run (one execution of an instance or job) wrote. It returns
+// nil if the run hasn't failed, or if the caller can't read the run's output.
 func (n *NameResolver) LastOutput(r *model.Run) []string {
 	if r == nil || r.Phase != model.PhaseFailed || r.Node == "" || r.Instance == "" {
 		return nil

@@ -53,7 +53,7 @@ func ShowList[T any](
 	return nil
 }
 
-// printNotes writes the first few notes about the items to standard error.
+// printNotes writes the view's notes about the items to standard error, up to a limit.
 func printNotes[T any](a *App, view output.View[T], items []T) {
 	const maxNotes = 5
 	var notes []string
@@ -138,7 +138,8 @@ func ListAll[T any](ctx context.Context, list client.Collection[T], o client.Lis
 	return items, nil
 }
 
-// AllDevices returns the devices that match o, sorted by node and index. MIG slices follow their GPU.
+// AllDevices returns the devices that match o, sorted by node and index. Each GPU is followed by its MIG slices (the
+// hardware partitions of that GPU).
 func AllDevices(ctx context.Context, cl *client.Client, o client.ListOptions) ([]gpu.Device, error) {
 	devices, err := ListAll(ctx, cl.Devices, o)
 	if err != nil {
@@ -149,6 +150,8 @@ func AllDevices(ctx context.Context, cl *client.Client, o client.ListOptions) ([
 	for _, d := range devices {
 		indexes[d.UUID] = d.Index
 	}
+
+	// indexOfGPU returns the index of a whole GPU, or of the GPU that a slice belongs to.
 	indexOfGPU := func(d gpu.Device) int { return indexes[cmp.Or(d.Parent, d.UUID)] }
 
 	slices.SortStableFunc(devices, func(x, y gpu.Device) int {

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	apiPort      = "7181"
+	apiPort      = "7181"           // used if the user's address has no scheme or port
 	loginTimeout = 15 * time.Second // per request
 )
 
@@ -79,8 +79,8 @@ func RemoteLogin(s *model.Overview) string {
 	return "berth login " + s.Address + " --ca-hash " + s.Authority
 }
 
-// parseClusterAddress turns an address that the user typed into a URL. A bare host name gets HTTPS and apiPort. An
-// address that starts with https:// defaults to port 443 instead, as it would in a browser.
+// parseClusterAddress turns an address that the user typed into a URL. A bare host name defaults to HTTPS on apiPort.
+// An address that starts with https:// defaults to port 443 instead, as it would in a browser.
 func parseClusterAddress(typed string) (string, error) {
 	hasScheme := strings.Contains(typed, "://")
 	if !hasScheme {

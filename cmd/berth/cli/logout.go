@@ -37,7 +37,7 @@ everywhere, add --revoke. Keys and tokens that you created with it stay valid.`,
 			}
 			err := logOut(c.Context(), a, name, revoke)
 
-			// This is worth knowing whether or not there was a login to remove.
+			// Mention BERTH_TOKEN even if logOut failed, because commands use that key either way.
 			if a.Env.Get("BERTH_TOKEN") != "" {
 				a.PrintNote("BERTH_TOKEN is set, so commands will still use that key")
 				a.PrintNote("To clear it: %s", unsetCommand("BERTH_TOKEN"))
@@ -49,8 +49,9 @@ everywhere, add --revoke. Keys and tokens that you created with it stay valid.`,
 	return c
 }
 
-// chooseLogin returns the name of the context selected by the argument, the flags or the environment, with the same
-// precedence as in App.client. An address or socket must match exactly one login, or the named one if there is a name.
+// chooseLogin returns the name of the saved login (context) to remove. It's selected by name, the flags or the
+// environment, with the same precedence as in App.client. If an address or socket is given, it must match exactly one
+// login. If a name is given as well, the login must have that name.
 func (a *App) chooseLogin(saved *savedLogins, name string) (string, error) {
 	if name != "" && a.context != "" && name != a.context {
 		return "", Usagef("two contexts specified: %s and %s", name, a.context)
@@ -115,7 +116,7 @@ func logOut(ctx context.Context, a *App, name string, revoke bool) error {
 		return Usagef("context %q not found", name).Advise("To list contexts: `berth context ls`")
 	}
 
-	// Revoke the key before deleting the login, so that the user still has it for another try if that fails.
+	// Revoke the key before deleting the login, so that the user can try again if revoking fails.
 	keyID, _, _ := model.ParseKey(login.Token) // empty if berth didn't issue the token
 	if revoke {
 		if err := revokeLogin(ctx, login, keyID); err != nil {
@@ -137,11 +138,12 @@ func logOut(ctx context.Context, a *App, name string, revoke bool) error {
 	if revoke {
 		a.PrintLine("API key %s revoked", keyID)
 	} else {
-		// Bypass a.PrintNote, which would add flags to the suggested command that select the login we just removed.
+		// Bypass a.PrintNote, which would rewrite the suggested command to use the login that was just removed.
 		a.Console.PrintNote("The API key is still valid. To revoke it, run this from another login, or ask an admin to: berth key revoke %s",
 			cmp.Or(keyID, "ID"))
 	}
 
+	// With no current login, commands fall back on the local daemon. Mention that if this machine has one.
 	if wasCurrent {
 		if _, err := os.Stat(a.Env.Path(client.DefaultSocket)); err == nil {
 			a.PrintNote("Commands now connect to berthd on this node, using your Unix account.")
@@ -163,5 +165,7 @@ func revokeLogin(ctx context.Context, login savedLogin, keyID string) error {
 
 	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
+
+	// keep_issued leaves the keys and tokens that were created with this key valid.
 	return cl.Keys.DeleteWith(ctx, keyID, map[string]any{"keep_issued": true})
 }

@@ -51,8 +51,8 @@ func groupOfNoun(root *cobra.Command, word string) *cobra.Command {
 	return group
 }
 
-// checkNoun rejects a resource type in front of a list of names, unless an object really has that name. Otherwise
-// "berth rm volume NAME" would delete the instance NAME. It also rejects "berth get pods".
+// checkNoun rejects a resource type in front of a list of names, unless an object really has that type as its name.
+// Without this check, "berth rm volume NAME" would delete the instance called NAME. It also rejects "berth get pods".
 func (a *App) checkNoun(c *cobra.Command, args []string) error {
 	if len(args) == 0 || groupOfNoun(c.Root(), args[0]) == nil {
 		return nil
@@ -83,6 +83,7 @@ func (a *App) isName(c *cobra.Command, word string) (bool, error) {
 		return slices.Contains(names, word), nil
 	}
 
+	// Top-level commands act on instances, and a few act on volumes too, so ask the daemon.
 	lookUp := a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 		_, err := cl.Instances.Get(c.Context(), word)
 		if model.CodeOf(err) == model.CodeNotFound && acceptsVolumes(c) {
@@ -104,7 +105,8 @@ func (a *App) isName(c *cobra.Command, word string) (bool, error) {
 // acceptsVolumes reports whether a top-level command takes the names of volumes as well as instances.
 func acceptsVolumes(c *cobra.Command) bool { return c.Name() == "keep" || c.Name() == "transfer" }
 
-// nounError returns the error for arguments that start with a noun, with the command that the user probably meant.
+// nounError returns the error for arguments that start with a noun. The error suggests the command that the user
+// probably meant.
 func nounError(c *cobra.Command, args []string) error {
 	err := Usagef("expected a name, but %q is a resource type", args[0])
 	group := groupOfNoun(c.Root(), args[0])

@@ -13,15 +13,16 @@ import (
 	"berth/model"
 )
 
-// explainOlderDaemon handles the error from a daemon that is too old to know a flag or command, by reporting both the
-// daemon's version and the client's. It returns other errors unchanged.
+// explainOlderDaemon rewrites the error from a daemon that is too old to know a flag or command, so that the error
+// gives both the daemon's version and the client's. It returns other errors unchanged.
 func explainOlderDaemon(c *cobra.Command, err error) error {
 	unknown, ok := errors.AsType[*client.UnknownError](err)
 	if !ok {
 		return err
 	}
 
-	// Find the flags behind the fields that the daemon doesn't know at all, as opposed to those with unknown values.
+	// unknown.Fields lists the request fields that the daemon rejected, and unknown.Values lists the ones where only
+	// the value was unknown. Find the flags that set the others, which the daemon doesn't know at all.
 	var flags []string
 	for _, field := range unknown.Fields {
 		flag := flagOfField(c, field)
@@ -37,6 +38,7 @@ func explainOlderDaemon(c *cobra.Command, err error) error {
 		// This client accepted the flags, so they aren't typos.
 		unsupported = strings.Join(flags, " and ")
 	case unknown.Version == clientVersion:
+		// The daemon isn't older, so there is nothing to explain.
 		return err
 	case len(unknown.Fields) == 0:
 		unsupported = "this command"
@@ -54,7 +56,7 @@ func explainOlderDaemon(c *cobra.Command, err error) error {
 // flagOfField guesses which flag on the command line set a request field, such as --idle-timeout for
 // spec.idle_timeout_seconds. It returns "" if no flag has a similar name.
 func flagOfField(c *cobra.Command, path string) string {
-	// Spell the last element of the path like a flag, without any index.
+	// Convert the last element of the path to the style of a flag name: spec.env_files[0] becomes env-files.
 	field := path[strings.LastIndex(path, ".")+1:]
 	field, _, _ = strings.Cut(field, "[")
 	field = strings.ReplaceAll(field, "_", "-")

@@ -15,7 +15,10 @@ import (
 )
 
 // NameResolver looks up related information for a table or detail page, mostly the names behind IDs. It fetches each
-// list once, when it's first needed. It ignores errors, because the output can always fall back on showing the ID.
+// list once, on first use. It ignores errors, because the output can always fall back on showing the ID.
+//
+// A job is a kind of instance, and a run is one execution of an instance. Some jobs have numbered parts: an array has
+// tasks, and a gang (a multi-node job) has ranks. A part's ID and name are its job's, plus a suffix.
 type NameResolver struct {
 	ctx context.Context
 	cl  *client.Client
@@ -28,10 +31,11 @@ type NameResolver struct {
 	projects   map[string]string       // titles, keyed by project ID
 
 	// pressure and owners are filled in along with instances, and are keyed by run ID.
-	pressure map[string]string
-	owners   map[string]string
+	pressure map[string]string // the resource that the run is low on, if any
+	owners   map[string]string // the name of the user who owns the run
 
-	// past holds the names that events mention, keyed by instance, run or volume ID. It's nil until first needed.
+	// past holds the names recorded in events, which outlive deleted objects. It's keyed by instance, run or volume ID,
+	// and is nil until first needed.
 	past map[string]string
 
 	// queue is the first page of the queue. It's nil until first needed.
@@ -42,10 +46,11 @@ type NameResolver struct {
 	current string
 	user    string
 
-	// ambiguous holds the instances that commands must refer to by ID (see Instance.NeedsID), keyed like instances.
+	// ambiguous holds the instances that commands must refer to by ID (see Instance.NeedsID). It has the same keys as
+	// the instances map.
 	ambiguous map[string]*model.Instance
 
-	// onlyRecentJobs is set if instances holds only the newest jobs.
+	// onlyRecentJobs is set if older jobs may be missing from the instances map.
 	onlyRecentJobs bool
 
 	// singleRequests counts the calls to findOlderJob.
@@ -87,7 +92,7 @@ func (n *NameResolver) Project(id string) string {
 // Instance returns the name of an instance, given its ID or the ID of its latest run. If the name is unknown, it
 // returns id.
 func (n *NameResolver) Instance(id string) string {
-	// Lists don't include tasks or ranks, so derive their names from their job's.
+	// The list of instances doesn't include tasks or ranks, so build such a name from the name of the job.
 	if job, suffix := splitPartID(id); suffix != "" {
 		return n.Instance(job) + suffix
 	}
@@ -165,8 +170,8 @@ const (
 	maxSingleRequests = 20
 )
 
-// addInstances fills the instance cache. jobs limits how many of the newest queued and finished jobs it fetches. If
-// jobs is 0, it fetches all of them.
+// addInstances fills the instance cache. It fetches only the newest maxJobs queued jobs and the newest maxJobs finished
+// ones, or all jobs if maxJobs is 0.
 func (n *NameResolver) addInstances(jobs int) {
 	all, _ := ListAll(n.ctx, n.cl.Instances, client.ListOptions{
 		Workspace:  "*",
@@ -195,11 +200,11 @@ func (n *NameResolver) addInstance(i *model.Instance) {
 	}
 }
 
-// findOlderJob adds a job that wasn't among the recent ones to the cache, given its ID or the ID of one of its runs.
+// findOlderJob fetches and caches a job that wasn't among the recent ones. id is the ID of the job or one of its runs.
 func (n *NameResolver) findOlderJob(id string) {
 	n.singleRequests++
 	if n.singleRequests > maxSingleRequests {
-		n.addInstances(0)
+		n.addInstances(0) // fetch all jobs
 		return
 	}
 
@@ -223,8 +228,8 @@ func (n *NameResolver) QueueEntry(instance string) *model.QueueEntry {
 	if n.queue == nil {
 		n.queue = []model.QueueEntry{}
 
-		// The first page includes every run that has an expected start time. Each further page would make the daemon
-		// simulate the scheduler again.
+		// Fetch only the first page, which includes every run that has an expected start time. Each further page would
+		// make the daemon simulate the scheduler again.
 		if page, err := n.cl.Queue.List(n.ctx, client.ListOptions{Limit: PageSize}); err == nil {
 			n.queue = append(n.queue, page.Items...)
 		}
@@ -241,8 +246,8 @@ func (n *NameResolver) QueueEntry(instance string) *model.QueueEntry {
 	return nil
 }
 
-// findName looks up id in the cache *names, and returns id itself if the name is unknown. On first use, it fetches the
-// objects and calls add for each one to store its name in the cache.
+// findName looks up id in the cache *names, and returns id itself if the name is unknown. On first use, it creates the
+// cache, fetches the objects and calls add for each one. add must store the object's name in the cache.
 func findName[T any](n *NameResolver, names *map[string]string, id string, fetch Fetcher[T], add func(*T)) string {
 	if id == "" {
 		return ""
@@ -258,8 +263,8 @@ func findName[T any](n *NameResolver, names *map[string]string, id string, fetch
 	return cmp.Or((*names)[id], id)
 }
 
-// HolderName returns the name of the instance that a run belongs to. run is empty if the daemon has hidden it, because
-// it's in a workspace that the caller can't see.
+// HolderName returns the name of the instance that holds a GPU, given the ID of its run. run is empty if the
+// daemon has hidden the ID because the run is in a workspace that the caller can't see.
 func (n *NameResolver) HolderName(run string) string {
 	if run == "" {
 		return "another workspace"

@@ -16,8 +16,8 @@ import (
 	"berth/internal/platform"
 )
 
-// localContext is the name of the built-in context for this machine's control socket. Every other context is a named
-// savedLogin.
+// A context is a named way to connect to a cluster. localContext is the name of the built-in one, which uses berthd's
+// control socket on this machine. Every other context is a savedLogin.
 const localContext = "local"
 
 // savedLogins is the contents of the configuration file. The file holds API keys, so only its owner may read it.
@@ -41,8 +41,8 @@ type savedLogin struct {
 	Workspace string `toml:"workspace,omitempty"`
 }
 
-// ConfigDir returns the directory that holds the user's logins and SSH files. Unlike os.UserConfigDir, it's the same on
-// all operating systems.
+// ConfigDir returns the directory that holds the user's logins and SSH files. Unlike os.UserConfigDir, it follows the
+// same convention on all operating systems.
 func ConfigDir(env local.Env) (string, error) {
 	if dir := env.Get("XDG_CONFIG_HOME"); filepath.IsAbs(dir) {
 		return filepath.Join(dir, "berth"), nil

@@ -27,8 +27,8 @@ var (
 )
 
 // LocalQuote quotes an argument in a command that the user may paste on this machine. On Windows, it prefers double
-// quotes, which PowerShell, cmd.exe and Git Bash all understand. If a shell would expand something inside them, it uses
-// PowerShell's single quotes instead.
+// quotes, which PowerShell, cmd.exe and Git Bash all understand. If the argument has characters that are special inside
+// double quotes, it uses PowerShell's single quotes instead.
 func LocalQuote(argument string) string {
 	switch {
 	case !platform.IsWindows:
@@ -38,6 +38,8 @@ func LocalQuote(argument string) string {
 	case !strings.ContainsAny(argument, "$`\"“”„"):
 		return `"` + argument + `"`
 	}
+
+	// PowerShell escapes a single quote by doubling it.
 	return "'" + powerShellQuote.ReplaceAllString(argument, "$0$0") + "'"
 }
 

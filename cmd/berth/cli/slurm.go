@@ -76,7 +76,8 @@ func SlurmHint(option string) string {
 	return ""
 }
 
-// slurmHintFor is like SlurmHint, but returns "" unless c is a command that configures a job or an instance.
+// slurmHintFor is like SlurmHint, but returns "" unless c configures a job or an instance. Such commands are recognized
+// by their --max-duration flag.
 func slurmHintFor(c *cobra.Command, option string) string {
 	if !hasFlag(c, "max-duration") {
 		return ""
@@ -94,7 +95,7 @@ func slurmValueHint(c *cobra.Command, flag, value string) string {
 		return slurmHintFor(c, "--time")
 	case flag == "gpus" && strings.Contains(value, ":"):
 		return slurmHintFor(c, "--gres")
-	case flag == "output" && strings.ContainsAny(value, "./%"):
+	case flag == "output" && strings.ContainsAny(value, "./%"): // a file name, such as job-%j.out
 		return slurmHintFor(c, "--output")
 	}
 	return ""

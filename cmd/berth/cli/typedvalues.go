@@ -10,8 +10,8 @@ import (
 	"berth/cmd/berth/quantity"
 )
 
-// emptyHint is the advice for an empty argument or flag value. These usually come from an unset shell variable, so
-// berth rejects them rather than falling back on a default, such as the current login.
+// emptyHint is the advice for an empty argument or flag value. An empty value usually comes from an unset shell
+// variable, so berth rejects it rather than falling back on a default, such as the current login.
 const emptyHint = "If you used a shell variable, check that it's set"
 
 const allowEmptyAnnotation = "allow-empty"
@@ -25,6 +25,7 @@ func AllowEmpty(flags *pflag.FlagSet, names ...string) {
 
 // checkEmptyArguments rejects empty arguments, except within a command that will run in a container.
 func checkEmptyArguments(c *cobra.Command, args []string) error {
+	// With a usage line such as "run [NAME] -- COMMAND", check only the name. It was omitted if "--" comes first.
 	if strings.Contains(c.Use, "COMMAND") {
 		nameOmitted := strings.Contains(c.Use, "[NAME]") && c.ArgsLenAtDash() == 0
 		if nameOmitted || len(args) == 0 {
@@ -40,9 +41,9 @@ func checkEmptyArguments(c *cobra.Command, args []string) error {
 }
 
 // checkFlagValues returns the first error that checkFlagValue finds among the flags on the command line. It parses the
-// command line again, because a flag doesn't remember what was typed.
+// command line again, because pflag doesn't keep the text that the user typed.
 func (a *App) checkFlagValues(c *cobra.Command) error {
-	// Neither Find nor ParseAll can fail, because cobra has already done the same with these arguments.
+	// Neither Find nor ParseAll can fail, because cobra has already parsed the same arguments.
 	_, args, _ := c.Root().Find(a.args)
 	var firstErr error
 	_ = c.Flags().ParseAll(args, func(f *pflag.Flag, value string) error {

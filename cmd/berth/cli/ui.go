@@ -47,6 +47,7 @@ forwards it to your own computer.`,
 				}
 			}
 
+			// The login code is a one-time credential in the URL that signs the browser in.
 			code, err := cl.CreateLoginCode(c.Context())
 			if err != nil {
 				return err
@@ -93,7 +94,8 @@ func webAppPath(ctx context.Context, cl *client.Client, instance string) (string
 			continue // another endpoint may have a usable URL
 		}
 
-		// again=1 keeps berthd from reloading the path. A reload would drop the login code in the URL's fragment.
+		// berthd identifies an app by the first label of its host name. Without again=1, berthd would have the browser
+		// reload the path, which would drop the login code in the URL's fragment.
 		label, _, _ := strings.Cut(page.Hostname(), ".")
 		return "/ui/open?again=1&app=" + url.QueryEscape(label), nil
 	}
@@ -114,7 +116,7 @@ func hasDesktop(env local.Env) bool {
 }
 
 // openBrowser opens a URL in the default browser. The URL contains a login code, and other users on this machine can
-// see command lines, so the browser is given a private HTML file that redirects to it.
+// see command lines, so the browser is instead started on a private HTML file that redirects to the URL.
 func openBrowser(ctx context.Context, env local.Env, address string) error {
 	dir, err := env.CacheDir()
 	if err != nil {

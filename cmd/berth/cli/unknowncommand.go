@@ -9,10 +9,10 @@ import (
 )
 
 // CommandHints says what to use instead of a command that berth doesn't have. Each key is the words after "berth", and
-// the longest match wins. A key that ends in a flag covers a flag that people try when they need a different command.
+// the longest match wins. A key can also end in a flag that the command doesn't have, if another command does that job.
 // Slurm's commands are in SlurmCommands.
 var CommandHints = map[string]string{
-	// Guesses from docker, kubectl, SkyPilot, gh and others.
+	// Commands that people know from docker, kubectl, SkyPilot, gh and other tools.
 	"rerun":        againHint,
 	"retry":        againHint,
 	"apply":        "berth up -f FILE",
@@ -116,8 +116,8 @@ const (
 	urlHint      = "berth get NAME, with --show-secrets for tokens"
 )
 
-// showHelp runs when a group is called without a subcommand. Someone who types a plural, such as "berth images",
-// expects a list, so it points them to the list command instead of printing the help.
+// showHelp runs when a command group is called without a subcommand. Someone who types a plural, such as
+// "berth images", expects a list, so in that case showHelp suggests the list command instead of printing the help.
 func showHelp(c *cobra.Command, _ []string) error {
 	list := listCommandOf(c)
 	calledAsPlural := c.HasParent() && strings.HasSuffix(c.CalledAs(), "s")
@@ -174,7 +174,8 @@ func takesNextArgument(flag string) bool {
 
 // suggestCommand returns the advice to give when words[0] isn't a subcommand of group.
 func suggestCommand(group *cobra.Command, words []string) string {
-	// Look for a hint, starting with the most specific key: the group's path and up to two unknown words.
+	// Look for a hint, starting with the most specific key: the group's path and up to two unknown words. Each cmp.Or
+	// below keeps a hint that has already been found.
 	path := strings.Fields(group.CommandPath())[1:]
 	typed := slices.Concat(path, words[:min(2, len(words))])
 	hint := CommandHints[strings.Join(typed, " ")]
@@ -190,12 +191,13 @@ func suggestCommand(group *cobra.Command, words []string) string {
 		return "Use " + hint
 	}
 
-	// It may be a typo.
+	// There is no hint, so check for a typo.
 	group.SuggestionsMinimumDistance = 2
 	if near := group.SuggestionsFor(words[0]); len(near) > 0 {
 		return "Did you mean " + strings.Join(near, " or ") + "?"
 	}
 
+	// As a last resort, list the group's commands.
 	var names []string
 	for _, sub := range group.Commands() {
 		if sub.IsAvailableCommand() {

@@ -34,8 +34,8 @@ func WithTimeout(ctx context.Context, timeout time.Duration) (context.Context, c
 	return context.WithTimeout(ctx, timeout)
 }
 
-// watchInterval is the longest that watch waits before it fetches the objects again. Events alone aren't enough,
-// because progress within a phase doesn't generate any.
+// watchInterval is the longest that watch waits before it fetches the objects again. Waiting for events isn't enough,
+// because an object can make progress without changing its phase, and that doesn't generate an event.
 const watchInterval = 2 * time.Second
 
 // watch prints all objects, and then each object again whenever it changes. It fetches the objects after each event,
@@ -127,12 +127,13 @@ func notifyOnEvents(ctx context.Context, cl *client.Client) (wake <-chan struct{
 	return events, stop
 }
 
-// ShowLive shows a list on a terminal and redraws it every interval, until ctx is canceled, when it returns nil. It
-// prints the list just once if once is set, or if the output isn't a table on a terminal.
+// ShowLive shows a list on a terminal and redraws it in place every interval, like top. It returns nil when ctx is
+// canceled. If once is set, or if the output isn't a table on a terminal, it prints the list one time and returns.
 func ShowLive[T any](
 	ctx context.Context, a *App, cl *client.Client, once bool, interval time.Duration,
 	fetch Fetcher[T], newView ViewFunc[T],
 ) error {
+	// show fetches the list and draws it on screen. If screen is nil, it prints the list normally.
 	show := func(screen *output.Screen) error {
 		items, err := fetch(ctx, cl)
 		if err != nil {

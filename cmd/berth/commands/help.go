@@ -36,7 +36,8 @@ func setHelp(root *cobra.Command, sections []section) {
 	})
 }
 
-// writeOverview describes the commands in the first section, and only lists the names of the others.
+// writeOverview writes the output of berth --help. It describes each command in the first section, and lists only the
+// commands' names for the other sections.
 func writeOverview(w io.Writer, root *cobra.Command, sections []section) {
 	fmt.Fprintf(w, "berth: %s\n\n%s:\n", root.Short, sections[0].title)
 	for _, c := range sections[0].commands {

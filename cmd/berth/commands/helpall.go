@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
+// For a command with many flags, --help shows only a summary and the common flags, and --help-all shows everything.
 const (
 	helpAll = "help-all"
 	// fewFlags is the largest number of flags that --help lists in full.
@@ -47,6 +48,7 @@ func addHelpAll(c *cobra.Command) {
 
 	if count > fewFlags {
 		c.Flags().BoolFunc(helpAll, "show the full help, with all flags", func(string) error {
+			// Act as if --help had been given, so that cobra calls the help function instead of running the command.
 			c.InitDefaultHelpFlag()
 			return c.Flags().Set("help", "true")
 		})

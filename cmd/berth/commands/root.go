@@ -1,4 +1,4 @@
-// Package commands assembles berth's command tree. Its sibling packages implement the commands using the native API.
+// Package commands assembles berth's command tree. The commands themselves are implemented in sibling packages.
 package commands
 
 import (
@@ -86,8 +86,8 @@ Exit codes:
 	root.AddCommand(&cobra.Command{Use: "agents", Short: "A skill file for coding agents", Long: skill})
 	setHelp(root, sections)
 
-	// When a message suggests a command, berth adds the flags that select the daemon and the workspace. Commands with
-	// ScopeHost get neither, and commands with ScopeCluster get only the flags for the daemon.
+	// When a message suggests a command, berth adds the flags that select the daemon and the workspace. It adds neither
+	// for commands with ScopeHost, and only the daemon's flags for commands with ScopeCluster.
 	cli.SetScope(root, cli.ScopeHost,
 		"login", "logout", "context", "admin doctor", "admin runbook", "completion", "basics", "agents", "init")
 	cli.SetScope(root, cli.ScopeCluster,

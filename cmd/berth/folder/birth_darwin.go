@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// birth returns the directory's inode number and creation time, or "" if they're unknown. They tell the directory apart
-// from a later one at the same path, which must not inherit the user's approvals.
+// birth returns a string made of the directory's inode number and creation time, or "" if they're unknown. The string
+// distinguishes the directory from a later one at the same path, which must not inherit the user's approvals.
 func (f *Folder) birth() string {
 	var s unix.Stat_t
 	if err := unix.Stat(f.Path, &s); err != nil || s.Btim.Sec <= 0 {
@@ -17,7 +17,8 @@ func (f *Folder) birth() string {
 	return fmt.Sprintf("%d %d.%09d", s.Ino, s.Btim.Sec, s.Btim.Nsec)
 }
 
-// kernelTimes returns when a file's metadata last changed, or zero. It omits the creation time, which programs can set.
+// kernelTimes returns the timestamps of a file that only the kernel can set. changed is when the file's metadata last
+// changed, or zero if that's unknown. created is always zero, because programs can set the creation time on macOS.
 func kernelTimes(path string) (created, changed time.Time) {
 	var s unix.Stat_t
 	if unix.Lstat(path, &s) != nil {

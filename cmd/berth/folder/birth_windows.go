@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// birth returns the directory's file ID and creation time, or "" if they're unknown. They tell the directory apart from
-// a later one at the same path, which must not inherit the user's approvals.
+// birth returns a string made of the directory's file ID and creation time, or "" if they're unknown. The string
+// distinguishes the directory from a later one at the same path, which must not inherit the user's approvals.
 func (f *Folder) birth() string {
 	dir, err := os.Open(f.Path)
 	if err != nil {
@@ -26,7 +26,9 @@ func (f *Folder) birth() string {
 	return fmt.Sprintf("%d.%d %d", s.FileIndexHigh, s.FileIndexLow, s.CreationTime.Nanoseconds())
 }
 
-// kernelTimes returns when a file's metadata last changed, or zero. It omits the creation time, which programs can set.
+// kernelTimes returns the timestamps that berth trusts to be set by the kernel. changed is when the file's metadata
+// last changed, or zero if that's unknown. created is always zero, because programs can set the creation time on
+// Windows.
 func kernelTimes(path string) (created, changed time.Time) {
 	f, err := os.Open(path)
 	if err != nil {

@@ -10,7 +10,12 @@ import (
 	"berth/cmd/berth/output"
 )
 
-// gitDelay is how long git may take from reading the clock or writing a file to putting that file in place.
+// All clones of a repository share one cache, and berth recognizes a clone by the origin URL in its .git directory.
+// That URL can only be trusted if the user's own git wrote it, because a downloaded archive can include a .git
+// directory with any URL. The functions in this file check where a .git directory came from.
+
+// gitDelay is the longest we expect git to take between reading the clock or writing a file, and moving that file into
+// place. It's the tolerance for comparing timestamps.
 const gitDelay = 5 * time.Second
 
 // isCheckoutOf reports whether gitDir is root's own .git directory, or lists root as one of its worktrees. It isn't
@@ -31,8 +36,8 @@ func isCheckoutOf(root, gitDir string) bool {
 	return false
 }
 
-// isOwnClone is like wasClonedHere, but remembers a positive answer in the state directory, because git gc eventually
-// deletes the evidence. If state is empty, nothing is remembered.
+// isOwnClone is like wasClonedHere, but remembers a positive answer, because git gc eventually deletes the evidence.
+// The answer is stored in statePath under id, the ID of gitDir. If statePath is empty, nothing is remembered.
 func isOwnClone(gitDir, state, id string) bool {
 	file := filepath.Join(state, "clones", id)
 	birth := (&Folder{Path: gitDir}).birth()
@@ -51,9 +56,11 @@ func isOwnClone(gitDir, state, id string) bool {
 // firstCheckout matches the first entry of a reflog, and captures its time and action.
 var firstCheckout = regexp.MustCompile(`^0+ [^\t\n]*> (\d+) [-+]\d+\t?(\w*)`)
 
-// wasClonedHere tells a real clone from one that was unpacked or copied, using timestamps that only the kernel sets.
+// wasClonedHere reports whether git created gitDir on this machine, as opposed to gitDir having been unpacked or
+// copied. It relies on timestamps that only the kernel can set.
 func wasClonedHere(gitDir string) bool {
-	// A tool that restores modification times leaves the config file with one from before the file existed.
+	// Tools that unpack or copy files often restore their modification times. That makes the config file appear to
+	// have been modified before it was created.
 	config := filepath.Join(gitDir, "config")
 	info, err := os.Lstat(config)
 	if err != nil || !info.Mode().IsRegular() {

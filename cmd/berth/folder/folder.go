@@ -31,12 +31,13 @@ type Folder struct {
 	// Name is for display, such as laptop:~/train.
 	Name string
 
-	// Scope identifies the project that the directory belongs to, for job names. It's the same in all clones and
-	// worktrees of a git repository, on any machine. Each directory with a berth.yaml is a separate project.
+	// Scope identifies the project that the directory belongs to. Job names are looked up within a project. Scope is
+	// the same in all clones and worktrees of a git repository, on any machine. Each directory with a berth.yaml is a
+	// separate project.
 	Scope string
 
-	// Repository identifies the project for access to its cache. It's the same as Scope, unless someone else could have
-	// crafted the .git directory.
+	// Repository is the ID that gives access to the project's cache. It's the same as Scope, unless someone else could
+	// have forged the .git directory.
 	Repository string
 
 	state string // the directory where this package keeps its own files
@@ -58,8 +59,8 @@ func Find(env local.Env, dir string) (*Folder, error) {
 		return nil, err
 	}
 
-	// The random seed makes each user's IDs unique. It isn't kept in the configuration directory, because many
-	// people copy that directory to their other machines.
+	// The random seed makes each user's IDs unique. It's kept in the state directory rather than the configuration
+	// directory, which many people copy to their other machines.
 	seed, err := output.ReadOrCreate(filepath.Join(state, "folder_seed"), rand.Text)
 	if err != nil {
 		return nil, message.Errorf("can't save local state for %s: %w", path, err).
@@ -79,17 +80,19 @@ func newFolder(env local.Env, path, state, seed string) *Folder {
 
 // identify returns Folder.ID and Folder.Name for a path.
 func identify(env local.Env, seed, path string) (id, name string) {
-	machine, _ := os.Hostname() // without one, the path alone names the directory
+	machine, _ := os.Hostname() // without a host name, the path alone identifies the directory
 	name = machine + ":" + path
 
-	// Outside the home directory, the same path on another machine is a different directory.
+	// Outside the home directory, the same path on another machine is a different directory, so the ID depends on the
+	// host name. A home directory may be shared between machines, so IDs inside it don't.
 	identity := name
 	if below, inHome := belowHome(env, path); inHome {
 		identity = filepath.Join("~", below)
 		name = machine + ":" + identity
 	}
 
-	// A shell keeps whatever capitalization was typed after cd.
+	// On a case-insensitive filesystem, the path has whatever capitalization the user typed after cd. That must not
+	// change the ID.
 	if ignoresCase(filepath.Dir(path)) {
 		identity = FoldName(identity)
 	}
@@ -99,6 +102,7 @@ func identify(env local.Env, seed, path string) (id, name string) {
 	return encodeID(sum.Sum(nil)), name
 }
 
+// encodeID turns a hash into a 24-character ID. Base32 encodes 15 bytes without padding.
 func encodeID(hash []byte) string {
 	return strings.ToLower(base32.StdEncoding.EncodeToString(hash[:15]))
 }
@@ -124,7 +128,8 @@ func resolvedHome(env local.Env) (string, error) {
 	return platform.ResolveLinks(home)
 }
 
-// belowHome returns path relative to the home directory. path must be absolute, with symlinks resolved.
+// belowHome returns path relative to the home directory, and reports whether path is inside the home directory. path
+// must be absolute, with symlinks resolved.
 func belowHome(env local.Env, path string) (below string, inHome bool) {
 	home, err := resolvedHome(env)
 	if err != nil {

@@ -10,8 +10,8 @@ import (
 	"berth/cmd/berth/output"
 )
 
-// grants records what the user has approved for each container image in one directory. berth up asks before it gives an
-// image local files, variables or secrets.
+// grants records what the user has approved for each container image in one directory. berth up asks for approval
+// before it gives an image access to local files, variables or secrets, and saves the answers here.
 type grants struct {
 	// Folder is the directory's path. It's only there for people who read the file.
 	Folder string `json:"folder"`

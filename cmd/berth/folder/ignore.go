@@ -23,18 +23,18 @@ import (
 // ignoreRules decide which files of a directory aren't uploaded. The first rule that applies decides:
 //
 //  1. .git is left out.
-//  2. A .berthignore, which has the format of .gitignore, leaves a file out or includes the file.
+//  2. A .berthignore, which has the format of .gitignore, can leave a file out, or include it with a "!" pattern.
 //  3. A file in git's index is uploaded.
 //  4. A file that git ignores is left out.
-//  5. A file that may contain credentials is left out, and reported. A .berthignore that git tracks can't include it,
-//     because anyone who can push a commit could then read the user's credentials.
+//  5. A file that may contain credentials is left out, and reported. Only a .berthignore that git doesn't track can
+//     include such a file. Otherwise anyone who can push a commit could read the user's credentials.
 //
 // All paths are absolute, with symlinks resolved. As in git, the rules ignore case if the filesystem does.
 type ignoreRules struct {
 	env          local.Env
 	berthIgnore  *gitignore.Matcher     // rules from all .berthignore files
 	localIgnore  *gitignore.Matcher     // rules from the .berthignore files that can't have come from a commit
-	repositories map[string]*repository // the repository of each directory that enter has seen
+	repositories map[string]*repository // maps each directory visited so far to its repository
 	ignoresCase  bool
 	home         string   // the user's home directory, if it's part of the upload
 	credentials  []string // files left out by rule 5
@@ -59,7 +59,7 @@ func newIgnoreRules(env local.Env, dir string) *ignoreRules {
 	for !isRepository(dirs[0]) {
 		parent := filepath.Dir(dirs[0])
 		if parent == dirs[0] {
-			return readRules(env, dir)
+			return readRules(env, dir) // dir isn't in a repository
 		}
 		dirs = slices.Insert(dirs, 0, parent)
 	}
@@ -96,7 +96,7 @@ func isRepository(dir string) bool {
 	return err == nil
 }
 
-// enter reads the ignore files of a directory.
+// enter adds the rules in a directory's ignore files, and records which repository the directory belongs to.
 func (r *ignoreRules) enter(dir string) {
 	repo := r.repositories[filepath.Dir(dir)]
 	if repo == nil || isRepository(dir) {
@@ -112,8 +112,8 @@ func (r *ignoreRules) enter(dir string) {
 	}
 }
 
-// couldBeTracked reports whether a file could have come from a commit. It checks every enclosing repository, even those
-// whose ignore rules don't apply to the file, because a commit can arrange for them not to.
+// couldBeTracked reports whether a file could have come from a commit. It checks every enclosing repository, even one
+// whose ignore rules don't apply to the file, because a malicious commit can control which rules apply.
 func (r *ignoreRules) couldBeTracked(file string) bool {
 	for dir := file; dir != filepath.Dir(dir); {
 		dir = filepath.Dir(dir)
@@ -145,12 +145,14 @@ func (r *ignoreRules) fold(text string) string {
 	return text
 }
 
-// includesGit matches a rule that includes .git or anything in it.
+// includesGit matches a "!" pattern that would include .git, or anything inside .git, in the upload.
 var includesGit = regexp.MustCompile(`(?im)^\x{FEFF}?!(.*/)?\.git(/.*)?[ \r]*$`)
 
-// addRules reads an ignore file whose rules apply below the directory scope.
+// addRules reads an ignore file and adds its patterns to m. They apply to the files under the directory scope. addRules
+// stores any error in r.err.
 func (r *ignoreRules) addRules(m *gitignore.Matcher, file, scope string) {
-	// Reading a pipe, /dev/zero or /proc/self/pagemap would never end. Files in /proc report a size of 0.
+	// Skip special files, because reading a pipe, /dev/zero or /proc/self/pagemap would never end. Files in /proc look
+	// regular, but report a size of 0.
 	info, err := os.Stat(file)
 	if err != nil || !info.Mode().IsRegular() || info.Size() == 0 {
 		return
@@ -158,7 +160,7 @@ func (r *ignoreRules) addRules(m *gitignore.Matcher, file, scope string) {
 
 	text, err := os.ReadFile(file)
 	if slices.Contains(text, 0) {
-		// Redirecting output in Windows PowerShell writes UTF-16.
+		// NUL bytes suggest UTF-16, which Windows PowerShell writes when output is redirected to a file.
 		err = fmt.Errorf("%s must be UTF-8 encoded", file)
 	}
 	if err != nil {
@@ -202,7 +204,8 @@ func (r *ignoreRules) isIgnored(file string, isDir bool) bool {
 		return true
 	}
 
-	// Rule 5: credentials.
+	// Rule 5: credentials, unless they're tracked or an untracked .berthignore includes them. Negate is set if the
+	// matching pattern starts with "!".
 	namedLikeCredentials := !isDir && credentialFile.MatchString(filepath.Base(file))
 	mayHaveCredentials := namedLikeCredentials || r.isHomeDotfile(file)
 	if mayHaveCredentials && !tracked && !r.localIgnore.MatchDetail(name).Negate {
@@ -234,7 +237,7 @@ func (r *ignoreRules) isHomeDotfile(file string) bool {
 	return true
 }
 
-// isInIncludedDir reports whether a file is below a directory that git ignores and a .berthignore includes.
+// isInIncludedDir reports whether a file is inside a directory that git ignores but that a .berthignore includes.
 func (r *ignoreRules) isInIncludedDir(file string, repo *repository) bool {
 	for dir := filepath.Dir(file); len(dir) > len(repo.root); dir = filepath.Dir(dir) {
 		if r.berthIgnore.MatchDetail(r.key(dir)+"/").Negate && r.isIgnoredByGit(repo, dir, true) {
@@ -288,7 +291,7 @@ func (r *ignoreRules) openRepository(root string) *repository {
 	return repo
 }
 
-// gitTimeout limits each git command, because git blocks forever if one of the repository's files is a named pipe.
+// gitTimeout limits how long a git command can run. git blocks forever if a file in the repository is a named pipe.
 const gitTimeout = time.Minute
 
 // runGit runs a read-only git command and returns its output. The repository may have come from a stranger's archive,

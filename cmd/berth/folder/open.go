@@ -14,8 +14,9 @@ import (
 	"berth/internal/platform"
 )
 
-// A berth.yaml may have come from a stranger. So the files it names must be inside its own directory, and a berth.yaml
-// in a parent directory must belong to the user.
+// A project's berth.yaml may have come from a stranger, so this file enforces two rules. The files that a berth.yaml
+// names must be inside its own directory (OpenFile and OpenDir). A berth.yaml that is found in a parent directory must
+// belong to the user (ReadOwnFile).
 
 // ErrOutside means that a file or directory isn't inside the folder.
 var ErrOutside = errors.New("outside the directory")
@@ -47,7 +48,8 @@ func (f *Folder) OpenDir(path string) (*os.Root, error) {
 	return openInside(f, path, (*os.Root).OpenRoot)
 }
 
-// openInside calls open for a path, confined to the folder. It returns ErrOutside if the path leads out of it.
+// openInside opens path by calling open with an os.Root for the folder. It returns ErrOutside if path leads outside the
+// folder.
 func openInside[T any](f *Folder, path string, open func(*os.Root, string) (T, error)) (opened T, err error) {
 	root, err := os.OpenRoot(f.Path)
 	if err != nil {
@@ -75,8 +77,8 @@ func openInside[T any](f *Folder, path string, open func(*os.Root, string) (T, e
 // Contains reports whether a path is inside the folder. The path's symlinks must already be resolved.
 func (f *Folder) Contains(path string) bool { return isInside(f.Path, path) }
 
-// IsOnOtherDrive reports whether an absolute Windows path is on a different drive or server than the folder. Such a
-// path must not even be looked up, because for \\server\share, Windows logs in to the server as the user.
+// IsOnOtherDrive reports whether an absolute Windows path is on a different drive or server than the folder. Callers
+// must not even stat such a path, because accessing \\server\share makes Windows log in to that server as the user.
 func (f *Folder) IsOnOtherDrive(path string) bool {
 	return !strings.EqualFold(filepath.VolumeName(path), filepath.VolumeName(f.Path))
 }
@@ -92,7 +94,7 @@ func ReadOwnFile(env local.Env, file string) ([]byte, error) {
 		return nil, err
 	}
 
-	// If the file is a symlink, check the link here and its target below.
+	// The file may be a symlink. Check the owner of the link now, and the owner of the target once it's open.
 	if err := checkOwner(env, file, func() (os.FileInfo, error) { return os.Lstat(file) }); err != nil {
 		return nil, err
 	}

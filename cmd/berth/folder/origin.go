@@ -12,8 +12,8 @@ import (
 	"berth/internal/platform"
 )
 
-// Origin is what the user has agreed to upload to an instance. It's stored on this machine, so that neither the
-// instance nor a later berth.yaml can make a sync send anything else.
+// Origin records which local directories the user has agreed to upload to an instance. It's stored on this machine, so
+// that neither the instance nor a changed berth.yaml can make a later sync upload anything else.
 type Origin struct {
 	Dir      string   `json:"dir"`      // absolute, with symlinks resolved
 	Followed []string `json:"followed"` // the directories that symlinks may be followed into
@@ -55,7 +55,8 @@ func LoadOrigin(env local.Env, instanceID string) *Origin {
 		return nil
 	}
 
-	// A git pull can replace a directory with a symlink to ~/.ssh.
+	// Don't trust a directory that is gone or has become a symlink. A git pull can replace a directory with a symlink
+	// to ~/.ssh.
 	isReplaced := func(dir string) bool {
 		resolved, err := platform.ResolveLinks(dir)
 		return err != nil || resolved != dir

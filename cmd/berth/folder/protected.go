@@ -25,12 +25,13 @@ var protectedNames = []string{
 	".ssh", ".config", ".gitconfig", ".profile", ".bashrc", ".bash_profile", ".zshrc", ".zshenv", ".zprofile",
 }
 
-// ProtectedPart returns a slash-separated path up to its first protected name, or "" if it has none. A download from
-// someone else's container must not create such a path. The result is the same on every system, because a Linux
-// machine can mount a filesystem that follows the rules of Windows or macOS.
+// ProtectedPart returns the prefix of a slash-separated path that ends with its first protected name, or "" if the path
+// has no such name. A download from someone else's container must not create a protected path. The result is the same
+// on every operating system, because Linux can mount a filesystem that follows the naming rules of Windows or macOS.
 func ProtectedPart(file string, isDir bool) string {
 	names := strings.Split(file, "/")
 	for i, name := range names {
+		// Windows also treats a backslash as a separator.
 		if slices.ContainsFunc(strings.Split(name, `\`), isProtected) {
 			return path.Join(names[:i+1]...)
 		}
@@ -47,7 +48,8 @@ func ProtectedPart(file string, isDir bool) string {
 func isProtected(name string) bool {
 	name = canonicalName(name)
 
-	// A forged list could claim the user's own files as results, which uploads skip.
+	// berth keeps a list of the job results that it has downloaded, and leaves those files out of uploads. A forged
+	// list could make it leave out the user's own files.
 	if strings.HasPrefix(name, archive.ResultListName) {
 		return true
 	}
@@ -57,15 +59,16 @@ func isProtected(name string) bool {
 	})
 }
 
-// canonicalName extends FoldName by the rules of Windows, which compares names in upper case, ignores trailing dots and
-// spaces, and reads NAME:STREAM as a part of NAME.
+// canonicalName returns the same string for all names that may refer to one file. It applies FoldName and the rules of
+// Windows, which compares names in uppercase, ignores trailing dots and spaces, and treats NAME:STREAM as part of NAME.
 func canonicalName(name string) string {
 	name, _, _ = strings.Cut(name, ":")
 	name = FoldName(strings.ToUpper(name))
 	return strings.TrimRight(name, ". ")
 }
 
-// shortName matches the 8.3 aliases of Windows, such as git~1 and berth~1.yam.
+// shortName matches the short (8.3) aliases that Windows gives to files, such as git~1 and berth~1.yam. It captures the
+// stem and the extension.
 var shortName = regexp.MustCompile(`^([^.~]+)~\d+(\.[^.]+)?$`)
 
 // isShortNameOf reports whether Windows could use name as the 8.3 alias for long.

@@ -9,14 +9,16 @@ import (
 	"berth/cmd/berth/local"
 )
 
-// Checkout is the result of comparing an upload with git. Names are relative to the uploaded directory.
+// Checkout describes which git commit an upload comes from, and how the uploaded files differ from that commit. Names
+// are relative to the uploaded directory.
 type Checkout struct {
 	Commit  string // empty outside a repository, and before the first commit
 	Branch  string
 	IsDirty bool // the upload has changes or files that aren't in the commit
 
-	EmptySubmodules []string
-	LFSPointers     []string
+	// These lists hold what git tracks but the upload lacks, which could surprise the user.
+	EmptySubmodules []string // not checked out
+	LFSPointers     []string // Git LFS placeholders, uploaded instead of the real files
 	Sparse          []string // left out by a sparse checkout
 	Ignored         []string // tracked, but left out by a .berthignore rule that doesn't start with a slash
 }
@@ -25,9 +27,9 @@ type Checkout struct {
 type comparison struct {
 	Checkout
 	rules     *ignoreRules
-	dir       string
+	dir       string            // the uploaded directory
 	uploaded  map[string]*Entry // keyed by absolute path in dir
-	untracked int               // uploaded files that no index has listed so far
+	untracked int               // the number of uploaded files not yet found in a git index
 }
 
 // CompareWithGit returns the commit that the selection comes from, and how the selection differs from it.
@@ -35,7 +37,7 @@ func (s *Selection) CompareWithGit() (Checkout, error) {
 	c := &comparison{rules: s.rules, dir: s.Sources[0].Path, uploaded: make(map[string]*Entry, len(s.Entries))}
 	root := s.rules.repositories[c.dir].root
 	if readSmallFile(filepath.Join(commonGitDir(root), "HEAD")) == "" {
-		return Checkout{}, nil
+		return Checkout{}, nil // not in a git repository
 	}
 
 	for i, e := range s.Entries {
@@ -56,8 +58,9 @@ func (s *Selection) CompareWithGit() (Checkout, error) {
 	return c.Checkout, nil
 }
 
-// gitWithoutFilters returns a function like runGit for commands that read the working tree. Those would also run the
-// filter programs in the repository's configuration, so it disables them.
+// gitWithoutFilters returns a function like runGit for git commands that read the working tree. Such commands normally
+// run the filter programs named in the repository's configuration, which can't be trusted. The returned function
+// disables all filters.
 func gitWithoutFilters(env local.Env, root string) (func(...string) (string, error), error) {
 	// GIT_CONFIG would hide the repository's configuration from "git config", but not from other commands.
 	env.Vars = slices.DeleteFunc(slices.Clone(env.Vars), func(v string) bool {
@@ -69,6 +72,7 @@ func gitWithoutFilters(env local.Env, root string) (func(...string) (string, err
 		return runGit(env, root, slices.Concat(options, args)...)
 	}
 
+	// Override each filter setting with an empty value. The git closure sees the options that are appended here.
 	keys, err := git("config", "-z", "--list", "--name-only")
 	if err != nil {
 		return nil, err
@@ -85,14 +89,15 @@ func gitWithoutFilters(env local.Env, root string) (func(...string) (string, err
 	return git, nil
 }
 
-// compare compares the upload with the part of a repository or submodule that's inside dir.
+// compare compares the upload with the files under dir in the repository or submodule at root. It records the
+// differences in c, and returns what that repository has checked out.
 func (c *comparison) compare(root, dir string) (commit, branch string, err error) {
 	git, err := gitWithoutFilters(c.rules.env, root)
 	if err != nil {
 		return "", "", err
 	}
 
-	// git must not enter submodules, which have filters of their own.
+	// Keep git out of submodules, whose own filters haven't been disabled.
 	status, err := git("status", "--porcelain=v2", "--branch", "--untracked-files=no", "--ignore-submodules=dirty",
 		"--", dir)
 	if err != nil {
@@ -119,8 +124,8 @@ func (c *comparison) compare(root, dir string) (commit, branch string, err error
 }
 
 const (
-	// maxUnwatchedFiles keeps git's command line short. If more files would have to be hashed, the upload counts as
-	// dirty.
+	// maxUnwatchedFiles limits how many files compareIndex hashes because git status skips them. The limit keeps git's
+	// command line short. If there are more such files, the upload counts as dirty.
 	maxUnwatchedFiles = 100
 
 	// submoduleMode is the file mode of a submodule in git's index.
@@ -160,7 +165,7 @@ func (c *comparison) compareIndex(git func(...string) (string, error), root, dir
 				return err
 			}
 		case !e.Info.IsDir():
-			c.untracked--
+			c.untracked-- // the file is tracked after all
 			if isLFSPointer(e) {
 				c.LFSPointers = append(c.LFSPointers, e.Name)
 			}
@@ -186,10 +191,11 @@ func (c *comparison) compareIndex(git func(...string) (string, error), root, dir
 	return nil
 }
 
-// addMissing records a tracked file that isn't in the upload, if that could surprise the user. If whole directories are
-// missing, it records the topmost one instead.
+// addMissing records a tracked file that isn't in the upload, if its absence could surprise the user. If a whole parent
+// directory is missing, it records the topmost missing directory instead. sparse reports whether a sparse checkout left
+// the file out.
 func (c *comparison) addMissing(file string, sparse bool) {
-	slash := ""
+	slash := "" // becomes "/" if file is replaced with a directory
 	for len(filepath.Dir(file)) > len(c.dir) && c.uploaded[filepath.Dir(file)] == nil {
 		file = filepath.Dir(file)
 		slash = "/"
@@ -216,7 +222,7 @@ func (c *comparison) addMissing(file string, sparse bool) {
 
 // isLFSPointer reports whether a file is a Git LFS pointer. It only reads files that have a plausible size.
 func isLFSPointer(e *Entry) bool {
-	// A pointer has a fixed part, plus the digits of the real file's size.
+	// A pointer file is fixedSize bytes long, plus the decimal digits of the real file's size.
 	const fixedSize, maxDigits = 125, 19
 
 	digits := e.Info.Size() - fixedSize

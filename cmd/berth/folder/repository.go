@@ -13,10 +13,13 @@ import (
 	"berth/internal/platform"
 )
 
-// A repository's identity protects its cache, so it comes only from what a clone's author can't choose: the .git entry,
-// which git refuses to check out, and the URL that the user cloned. Commits don't count, because forks share them. git
-// itself isn't asked, because it would accept a bare repository that is committed as ordinary files.
-// An archive can bring its own .git, so clone.go checks where that came from.
+// This file works out which project a directory belongs to, and derives the project's IDs from its git repository.
+//
+// A project's ID gives access to its cache, so the ID must depend only on things that the repository's author can't
+// choose. Those are the .git entry, which git refuses to check out, and the URL that the user cloned. Commit hashes
+// aren't used, because forks share them. The files in .git are read directly, because git itself would accept a bare
+// repository that was committed as ordinary files. An archive can include its own .git, so clone.go checks where that
+// directory came from.
 
 // SettingsFile is the name of the file that makes a directory a project.
 const SettingsFile = "berth.yaml"
@@ -35,9 +38,9 @@ func findAbove(dir string, names ...string) string {
 	}
 }
 
-// FindProject returns the project whose job names apply in dir: the nearest directory with a berth.yaml, or else the
-// root of the git repository. It returns nil if there is neither. A dotfiles repository in the home directory doesn't
-// count.
+// FindProject returns the project that dir belongs to: the nearest directory at or above dir with a berth.yaml, or else
+// the root of the git repository. It returns nil if there is neither. A dotfiles repository in the home directory
+// doesn't count.
 func FindProject(env local.Env, dir string) *Folder {
 	dir, err := env.Abs(dir)
 	if err != nil {
@@ -46,6 +49,7 @@ func FindProject(env local.Env, dir string) *Folder {
 
 	project := findAbove(dir, SettingsFile)
 	if project == "" {
+		// Search again with symlinks resolved, and accept a git repository this time.
 		dir = resolveFrom(dir, ".")
 		project = cmp.Or(findAbove(dir, SettingsFile), findAbove(dir, ".git"))
 
@@ -60,7 +64,8 @@ func FindProject(env local.Env, dir string) *Folder {
 		return f
 	}
 
-	// Local state isn't available, but a clone can be identified without it.
+	// The state directory isn't available. A clone can still be identified by its URL, so continue without a state
+	// directory or a seed.
 	return newFolder(env, resolveFrom(project, "."), "", "")
 }
 
@@ -74,8 +79,8 @@ func identifyProject(dir, state string, folderID func(string) string) (scope, re
 
 	gitDir := commonGitDir(root)
 
-	// A submodule counts as part of its outer repository, which chooses the submodule's URL and commit. Git hosts serve
-	// a fork's commits at its parent's URL, so the submodule's own URL proves nothing.
+	// Treat a submodule as part of its outer repository, which chooses the submodule's URL and commit. The submodule's
+	// own URL proves nothing, because Git hosting services also serve a fork's commits from the original's URL.
 	for outer := root; outer != "" && outer != filepath.Dir(outer); {
 		outer = findAbove(filepath.Dir(outer), ".git")
 		if outer != "" && gitDir != commonGitDir(outer) && isInside(commonGitDir(outer), gitDir) {
@@ -98,7 +103,8 @@ func identifyProject(dir, state string, folderID func(string) string) (scope, re
 
 	scope = idOf(cmp.Or(origin, folderID(gitDir)))
 
-	// If the origin could be forged, the directory gets a cache of its own.
+	// If the origin URL could have been forged, mix a local ID into repository, so that the directory doesn't share the
+	// cache of that URL's other clones.
 	switch {
 	case !isCheckoutOf(root, gitDir):
 		return scope, idOf(folderID(root) + "\x00" + origin)
@@ -124,7 +130,7 @@ func resolveFrom(dir, path string) string {
 		path = filepath.Join(dir, path)
 	}
 
-	// Don't look up a path on another server, because Windows would log in to it as the user.
+	// Don't access a path on another server, because Windows would log in to that server as the user.
 	volume := filepath.VolumeName(path)
 	onServer := len(volume) > len("C:")
 	if onServer && !strings.EqualFold(volume, filepath.VolumeName(dir)) {
@@ -171,7 +177,8 @@ func originURL(config string) (first string) {
 	return first
 }
 
-// scpRemote matches [USER@]HOST:PATH. A single letter before the colon is a drive.
+// scpRemote matches a remote of the form [USER@]HOST:PATH. HOST needs two characters, because a single letter before
+// the colon is a Windows drive.
 var scpRemote = regexp.MustCompile(`^([^/:]{2,}):(.*)$`)
 
 // normalizeRemote returns the same string for a repository's SSH and HTTPS URLs, without any credentials. It returns ""
@@ -184,6 +191,7 @@ func normalizeRemote(root, remote string) string {
 		remote = "ssh://" + m[1] + "/" + m[2]
 	}
 
+	// A remote on the local filesystem is identified by its absolute path.
 	if !strings.Contains(remote, "://") || strings.HasPrefix(remote, "file://") {
 		path := strings.TrimPrefix(remote, "file://")
 		if !filepath.IsAbs(path) {
@@ -192,7 +200,7 @@ func normalizeRemote(root, remote string) string {
 		return trimGitSuffix(filepath.ToSlash(filepath.Clean(path)))
 	}
 
-	// git may not parse an unusual URL the way Go does.
+	// Reject unusual URLs, which git and Go might parse differently.
 	u, err := url.Parse(remote)
 	if err != nil || strings.ContainsAny(remote, "?#") {
 		return ""

@@ -9,9 +9,10 @@ import (
 	"berth/runtime/archive"
 )
 
-// skipResults removes downloaded job results from the selection, along with the directories that this leaves empty.
-// lists holds the paths of the files that list those results. A result stays in the upload if the user has changed it
-// or explicitly asked for it.
+// skipResults removes downloaded job results from the selection, so that they aren't uploaded again. It also removes
+// the directories that become empty as a result. Each download leaves a manifest, a file that lists the name and
+// version of each result, and manifests holds the paths of those files. A result stays in the upload if the user has
+// changed it or explicitly asked for it.
 func (s *Selection) skipResults(lists []string, rules *ignoreRules) {
 	if len(lists) == 0 {
 		return
@@ -20,7 +21,7 @@ func (s *Selection) skipResults(lists []string, rules *ignoreRules) {
 	type result struct{ file, version string }
 	listed := map[result]bool{}
 
-	// These are the directories in which something was skipped or kept.
+	// These sets hold the directories that contain a skipped entry, and those that contain a kept entry.
 	hasSkipped := map[string]bool{}
 	hasKept := map[string]bool{}
 
@@ -30,7 +31,7 @@ func (s *Selection) skipResults(lists []string, rules *ignoreRules) {
 
 		root, err := os.OpenRoot(dir)
 		if err != nil {
-			continue // without the list, the results are uploaded like any other file
+			continue // without the manifest, the results are uploaded like any other file
 		}
 		for name, version := range archive.LoadManifest(root, filepath.Base(list)) {
 			listed[result{filepath.Join(dir, name), version}] = true
@@ -38,7 +39,8 @@ func (s *Selection) skipResults(lists []string, rules *ignoreRules) {
 		root.Close()
 	}
 
-	// Go backward, so that a directory comes after its contents.
+	// Go backward, so that each directory is visited after its contents. A directory is skipped if something in it was
+	// skipped and nothing was kept.
 	var skipped []Entry
 	for _, e := range slices.Backward(s.Entries) {
 		isResult := hasSkipped[e.File] || listed[result{e.File, archive.ResultVersion(e.Info)}]
@@ -50,6 +52,8 @@ func (s *Selection) skipResults(lists []string, rules *ignoreRules) {
 		skipped = append(skipped, e)
 		delete(s.archivePaths, e.File)
 	}
+
+	// An entry is selected only as long as it has a path in the archive.
 	s.Entries = slices.DeleteFunc(s.Entries, func(e Entry) bool { return s.archivePaths[e.File] == "" })
 
 	// Only report the topmost skipped files and directories.
@@ -60,7 +64,8 @@ func (s *Selection) skipResults(lists []string, rules *ignoreRules) {
 	}
 }
 
-// isRequested reports whether git tracks a file, or a .berthignore includes it or one of its directories.
+// isRequested reports whether the user has explicitly asked to upload a file: either git tracks it, or a "!" pattern in
+// a .berthignore matches the file or one of its parent directories.
 func (r *ignoreRules) isRequested(file string, isDir bool) bool {
 	name := r.key(file)
 	if r.repositories[filepath.Dir(file)].tracked[name] {
@@ -71,6 +76,7 @@ func (r *ignoreRules) isRequested(file string, isDir bool) bool {
 		name += "/"
 	}
 
+	// Walk up through the directories whose ignore rules have been read.
 	for r.repositories[filepath.Dir(file)] != nil && file != filepath.Dir(file) {
 		if r.berthIgnore.MatchDetail(name).Negate {
 			return true

@@ -16,13 +16,14 @@ import (
 	"berth/runtime/archive"
 )
 
-// Selection lists what goes into the upload of a directory.
+// Selection lists the files that go into the upload of a directory, and those that are left out. The upload is an
+// archive with a single top-level directory, so each selected file has both a local path and a path in the archive.
 type Selection struct {
 	Sources     []archive.Source // the directory, then the targets of the links that are followed
 	Entries     []Entry          // all files, directories and links below the directory
-	Dead        []DeadLinks
-	Results     []string // skipped files and directories of downloaded job results
-	Credentials []string // skipped files and directories that may contain credentials
+	Dead        []DeadLinks      // symlinks that will be broken in the uploaded copy
+	Results     []string         // skipped files and directories of downloaded job results
+	Credentials []string         // skipped files and directories that may contain credentials
 	Warnings    []string
 	Err         error // set if an ignore file couldn't be read, so the selection may include private files
 
@@ -47,14 +48,17 @@ type DeadLinks struct {
 
 // Select returns the files in a directory that should be uploaded, according to ignoreRules.
 //
-// A symlink to an uploaded file stays a symlink, and works in the copy even if it's absolute. Any other symlink is only
-// replaced by a copy of its target if that's inside one of the directories in followed, because a symlink in an
-// untrusted repository could point to ~/.ssh. dir.Path and followed must be absolute, with symlinks resolved.
+// A symlink to an uploaded file stays a symlink, and is made relative if necessary so that it works in the copy. Any
+// other symlink is replaced by a copy of its target, but only if the target is inside one of the directories in
+// followed. That restriction matters because a symlink in an untrusted repository could point to ~/.ssh.
+//
+// dir.Path and followed must be absolute, with symlinks resolved.
 func Select(env local.Env, dir archive.Source, followed []string) *Selection {
 	s := &Selection{ignored: map[string]bool{}, archivePaths: map[string]string{}, targets: map[string]string{}}
 	rules := newIgnoreRules(env, dir.Path)
 	rules.home = homeInside(env, dir.Path)
 
+	// Scan the directory. Set aside the files that list downloaded job results, for skipResults below.
 	var resultLists []string
 	s.addSource(dir, func(file string, isDir bool) bool {
 		if !isDir && strings.HasPrefix(filepath.Base(file), archive.ResultListName) {
@@ -67,7 +71,8 @@ func Select(env local.Env, dir archive.Source, followed []string) *Selection {
 		return s.ignored[file]
 	})
 
-	// Warn if git ignores a file that the setup would use, such as a lock file, and the user hasn't said what to do.
+	// Warn if git ignores a file that the project's setup command would use, such as a lock file, unless a .berthignore
+	// ignores the file too.
 	for _, name := range setupcache.ProjectFiles() {
 		file := filepath.Join(dir.Path, name)
 		if !s.ignored[file] || rules.berthIgnore.MatchPath(rules.key(file), false) {
@@ -162,8 +167,8 @@ func (s *Selection) addSource(source archive.Source, isIgnored func(file string,
 	s.Sources = append(s.Sources, source)
 }
 
-// addLink decides what becomes of a symlink. It stays as it is, gets a relative target, is replaced by a copy of its
-// target, or is listed in s.Dead.
+// addLink decides how to upload a symlink. The link is either kept as is, rewritten with a relative target, replaced by
+// a copy of its target, or listed in s.Dead.
 func (s *Selection) addLink(link Entry, followed []string) {
 	target, err := platform.ResolveLinks(link.File)
 	if err != nil {
@@ -184,10 +189,12 @@ func (s *Selection) addLink(link Entry, followed []string) {
 		// The target is uploaded too, so point to its copy. Rel never fails for two relative paths.
 		s.targets[name], _ = filepath.Rel(path.Dir(name), s.archivePaths[target])
 	case slices.ContainsFunc(followed, func(dir string) bool { return canFollow(dir, target) }):
+		// Upload the target under the link's name.
 		delete(s.archivePaths, link.File)
 		isGit := func(file string, _ bool) bool { return isGitName(filepath.Base(file)) }
 		s.addSource(archive.Source{Path: target, Name: name}, isGit)
 	default:
+		// The link will be broken in the copy. Group it with the other links that point to the same place.
 		place := s.placeOf(target)
 		at := slices.IndexFunc(s.Dead, func(d DeadLinks) bool { return d.Place == place })
 		if at < 0 {
@@ -207,12 +214,13 @@ func canFollow(dir, target string) bool {
 	return !slices.ContainsFunc(strings.Split(filepath.ToSlash(below), "/"), isGitName)
 }
 
-// linkCache matches the caches that DVC and git-annex create symlinks into.
+// linkCache matches a path in a DVC or git-annex cache, and captures the cache's directory. Both tools replace large
+// files with symlinks into such a cache.
 var linkCache = regexp.MustCompile(`^(.+)/files/md5/|^(.+/annex)/objects/`)
 
-// placeOf returns the path that messages should name for a dead symlink's target: the cache or ignored directory that
-// contains it, or else the target itself. Any other parent, such as the home directory, would contain more than the
-// user wants to upload.
+// placeOf returns the path to show the user for a dead symlink's target: the cache or ignored directory that contains
+// the target, or else the target itself. It returns no other parent, such as the home directory, because that would
+// contain more than the user wants to upload.
 func (s *Selection) placeOf(target string) string {
 	if cache := linkCache.FindStringSubmatch(filepath.ToSlash(target)); cache != nil {
 		return filepath.FromSlash(cache[1] + cache[2])

@@ -14,7 +14,7 @@ import (
 // case, in Unicode normalization or in invisible characters.
 func FoldName(name string) string {
 	visible := strings.Map(func(r rune) rune {
-		if unicode.Is(unicode.Cf, r) {
+		if unicode.Is(unicode.Cf, r) { // an invisible formatting character
 			return -1
 		}
 		return r
@@ -22,12 +22,12 @@ func FoldName(name string) string {
 	return norm.NFC.String(cases.Fold().String(visible))
 }
 
-// isGitName reports whether any filesystem would treat a name as .git. Git allows no such name in a repository.
+// isGitName reports whether some filesystem would treat name as .git. Git never tracks a file with such a name.
 func isGitName(name string) bool { return FoldName(name) == ".git" }
 
 // ignoresCase reports whether file names in a directory are case-insensitive, as they usually are on macOS and Windows.
 func ignoresCase(dir string) bool {
-	// Look up an existing file with the case of its name swapped.
+	// Take an existing file, swap the case of its name, and see whether that name leads to the same file.
 	entries, _ := os.ReadDir(dir) // a directory that can't be listed has no names to try
 	for _, entry := range entries {
 		swapped := strings.Map(swapCase, entry.Name())

@@ -13,7 +13,11 @@ import (
 	"berth/runtime/archive"
 )
 
-// Tree describes the files as a container will see them. Each is read at most once, on demand.
+// Tree describes the selected files as a container will see them, for the setup cache. That cache reuses the result of
+// a project's setup command as long as the files that the command depends on haven't changed.
+//
+// The tree maps each file's name to a function that returns the file's version. A file is read only when its version is
+// needed, and at most once.
 func (s *Selection) Tree() setupcache.Tree {
 	tree := setupcache.Tree{}
 	for _, e := range s.Entries {
@@ -21,7 +25,7 @@ func (s *Selection) Tree() setupcache.Tree {
 		case 0: // a regular file
 			tree[e.Name] = sync.OnceValue(e.versionInContainer)
 		case fs.ModeSymlink:
-			target, _ := os.Readlink(e.File) // an empty target matches no setup
+			target, _ := os.Readlink(e.File) // on error, the empty target matches no cached setup
 			archivePath := path.Join(s.Sources[0].Name, e.Name)
 			target = filepath.ToSlash(cmp.Or(s.targets[archivePath], target))
 			tree[e.Name] = func() string { return setupcache.LinkVersion(target) }
@@ -31,7 +35,7 @@ func (s *Selection) Tree() setupcache.Tree {
 }
 
 // versionInContainer returns the file's version for the setup cache. If the file can't be read, it returns "", which
-// matches no setup.
+// matches no cached setup.
 func (e Entry) versionInContainer() string {
 	file, err := os.OpenFile(e.File, platform.ReadFlags, 0)
 	if err != nil {

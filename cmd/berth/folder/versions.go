@@ -6,7 +6,8 @@ import (
 	"slices"
 )
 
-// VersionPlugin is a Python build plugin that reads a package's version from .git.
+// VersionPlugin is a Python build plugin that reads a package's version from .git. Uploads never include .git, so such
+// a plugin needs to get the version from an environment variable instead.
 type VersionPlugin struct {
 	File     string // the file that enables the plugin
 	Variable string // the environment variable that can supply the version instead
@@ -24,7 +25,7 @@ var versionPlugins = []struct{ pattern, variable string }{
 	{`setuptools[-_]scm(?s:.*)\ndynamic *=[^\]]*version`, "SETUPTOOLS_SCM_PRETEND_VERSION"},
 }
 
-// VersionPlugins returns the plugins that the selection's packages use.
+// VersionPlugins returns the plugins used by the Python packages in the selection, with at most one for each variable.
 func (s *Selection) VersionPlugins() (found []VersionPlugin) {
 	for _, e := range s.Entries {
 		name := path.Base(e.Name)

@@ -15,6 +15,11 @@ import (
 	"berth/model/process"
 )
 
+// The API's types only know how to decode JSON. To read YAML into one, this file walks the YAML tree alongside the Go
+// type and builds maps, slices and scalars that can be encoded as JSON. Knowing the type lets it interpret each scalar
+// correctly, and report mistakes by line.
+
+// Types that convert treats specially.
 var (
 	textType     = reflect.TypeFor[encoding.TextUnmarshaler]()
 	decoderType  = reflect.TypeFor[json.Unmarshaler]()
@@ -37,7 +42,7 @@ func (d *Document) convert(n *yaml.Node, t reflect.Type, field string) (any, err
 		t = t.Elem()
 	}
 
-	// A model.Optional is converted like the value inside it.
+	// A struct that decodes its own JSON and has a Value field is a model.Optional. Convert it as the type of Value.
 	if t.Kind() == reflect.Struct && reflect.PointerTo(t).Implements(decoderType) {
 		if value, ok := t.FieldByName("Value"); ok {
 			return d.convert(n, value.Type, field)
@@ -52,6 +57,7 @@ func (d *Document) convert(n *yaml.Node, t reflect.Type, field string) (any, err
 		}
 		return value, nil
 	case reflect.PointerTo(t).Implements(textType):
+		// The error message assumes that this type is a timestamp.
 		target := reflect.New(t).Interface().(encoding.TextUnmarshaler)
 		if err := target.UnmarshalText([]byte(n.Value)); err != nil {
 			return nil, d.errorf(n, field, "expected a timestamp like 2026-01-31T12:00:00Z, got %s", describeValue(n))
@@ -77,7 +83,8 @@ func (d *Document) convert(n *yaml.Node, t reflect.Type, field string) (any, err
 	}
 }
 
-// resolve follows an alias. It also limits the total number of nodes, because an alias can contain itself.
+// resolve returns the node that an alias refers to, or n itself if it isn't an alias. It also counts the nodes visited
+// and fails if there are too many, because an alias can refer to a node that contains that same alias.
 func (d *Document) resolve(n *yaml.Node, field string) (*yaml.Node, error) {
 	d.nodes++
 	if d.nodes > maxNodes {
@@ -89,8 +96,8 @@ func (d *Document) resolve(n *yaml.Node, field string) (*yaml.Node, error) {
 	return n, nil
 }
 
-// object converts a YAML mapping. For a struct, fields holds the allowed keys and their types. For a map, fields is
-// nil, any key is allowed, and value is the type of all values.
+// object converts a YAML mapping. For a struct, structFields holds the allowed keys and their types. For a map,
+// structFields is nil, any key is allowed, and mapElem is the type of all values.
 func (d *Document) object(n *yaml.Node, field string, fields map[string]reflect.Type, value reflect.Type) (any, error) {
 	if n.Kind != yaml.MappingNode {
 		return nil, d.errorf(n, field, "expected a mapping (key: value), got %s", describeValue(n))
@@ -130,8 +137,8 @@ func (d *Document) object(n *yaml.Node, field string, fields map[string]reflect.
 	return result, nil
 }
 
-// merge adds the mapping that a merge key (<<) refers to to result. The merge key must come before the object's own
-// keys, which override the merged ones.
+// merge handles a YAML merge key (<<). It converts n, the key's value, and copies its entries into result. The merge
+// key must come before the object's own keys, which override the merged ones.
 func (d *Document) merge(
 	result map[string]any, n *yaml.Node, field string, fields map[string]reflect.Type, value reflect.Type,
 ) error {
@@ -187,7 +194,7 @@ func (d *Document) variables(n *yaml.Node, field string) (any, error) {
 	items := []any{}
 	remaining := values.(map[string]any)
 	for _, name := range keysOf(n) {
-		// A name appears twice if it overrides a merged one.
+		// keysOf returns a name twice if it overrides a merged one. Add each name only once.
 		if value, ok := remaining[name]; ok {
 			items = append(items, map[string]any{"name": name, "value": value})
 			delete(remaining, name)

@@ -26,7 +26,7 @@ type Document struct {
 	nodes int // how many nodes have been converted so far
 }
 
-// maxNodes limits the size of a document whose aliases contain other aliases.
+// maxNodes limits how many nodes are converted, because nested aliases can make a small file expand enormously.
 const maxNodes = 100_000
 
 // Read decodes a document into v, matching keys to v's JSON names. name identifies the file in error messages. Fields
@@ -77,10 +77,11 @@ func (d *Document) parse(text []byte) error {
 	return nil
 }
 
+// syntaxMessage matches the YAML library's errors, and captures the line number, if any, and the message.
 var syntaxMessage = regexp.MustCompile(`^yaml: (?:line (\d+): )?(.*)`)
 
-// syntaxError turns the YAML library's error into one that names the file and line. Tabs are the most common mistake,
-// and get their own message because the library's is hard to understand.
+// syntaxError turns the YAML library's error into one that names the file and line. Indenting with tabs is the most
+// common mistake. It has a dedicated message, because the library's message is hard to understand.
 func (d *Document) syntaxError(text []byte, err error) error {
 	for i, line := range strings.Split(string(text), "\n") {
 		content := strings.TrimLeft(line, " \t")
@@ -117,8 +118,9 @@ func (d *Document) errorf(n *yaml.Node, field, format string, args ...any) error
 	return errors.New(place + fmt.Sprintf(format, args...))
 }
 
-// Place returns where the document sets a field, such as "line 7 of job.yaml", or "" if it doesn't. Fields are named as
-// in the API's errors, so env.PATH is the variable PATH in the list env.
+// Place returns where the document sets a field, such as "line 7 of job.yaml". If the document sets only a parent of
+// the field, Place returns the parent's location, and if it sets neither, "". Fields are named as in the API's errors,
+// so env.PATH is the variable PATH in the list env. d can be nil.
 func (d *Document) Place(field string) string {
 	if d == nil {
 		return ""
@@ -141,7 +143,8 @@ func (d *Document) Place(field string) string {
 	return fmt.Sprintf("line %d of %s", line, d.name)
 }
 
-// child returns the value of a key in a mapping, or the item with that name in a list. It returns nil if there is none.
+// child returns the value of the key name in a mapping or, in a list, the item whose "name" key has that value. It
+// returns nil if there is none.
 func child(n *yaml.Node, name string) *yaml.Node {
 	n = resolveAlias(n)
 	if n.Kind == yaml.MappingNode {

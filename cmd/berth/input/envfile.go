@@ -25,7 +25,8 @@ type EnvFile struct {
 	// HostVariables names this machine's environment variables whose values the file uses.
 	HostVariables []string
 
-	// Warnings describes values that were dropped or changed. They never quote a value, which could be a password.
+	// Warnings describes values that were dropped or changed. A warning never quotes a value, which could be a
+	// password.
 	Warnings []string
 }
 
@@ -40,11 +41,13 @@ const (
 	// maxEnvFile limits the bytes in the file, and also the total bytes that its variable references insert.
 	maxEnvFile = 1 << 20
 
+	// maxValueLines limits how many lines a quoted value can span.
 	maxValueLines = 1000
 
-	// maxUnsetNames limits how many names lookUp reports as unset in one statement. Any more count as set but empty.
-	// When a name is unset, the parser falls back on an earlier variable in the same statement, and lookUp can't count
-	// those bytes against maxEnvFile. Without this limit, a single line could expand exponentially.
+	// maxUnsetNames limits how many names lookUp reports as unset in one statement. Beyond that, it reports them as set
+	// but empty. The reason is that for an unset name, Compose's parser falls back on an earlier variable in the same
+	// statement, and lookUp can't count those bytes against maxEnvFile. Without this limit, a single line could expand
+	// exponentially.
 	maxUnsetNames = 12
 )
 
@@ -62,7 +65,8 @@ func ReadEnvFile(env local.Env, name string, file io.Reader) (*EnvFile, error) {
 		return nil, fmt.Errorf("%s must be UTF-8 encoded", name)
 	}
 
-	// The parser logs unset variables without saying where they are. The result's warnings do.
+	// Silence Compose's parser, which logs unset variables without their locations. EnvFile.Warnings reports them
+	// instead.
 	logrus.SetOutput(io.Discard)
 
 	text := strings.TrimPrefix(string(content), "\uFEFF") // a byte order mark
@@ -83,7 +87,7 @@ func ReadEnvFile(env local.Env, name string, file io.Reader) (*EnvFile, error) {
 }
 
 // envParser feeds Compose's parser one statement at a time, because that parser reports neither the order of the
-// variables nor their line numbers.
+// variables nor their line numbers. A statement is one line, or several if a quoted value spans lines.
 type envParser struct {
 	env local.Env
 	EnvFile
@@ -126,7 +130,7 @@ func (p *envParser) readStatement(place string, lines []string) (count int, err 
 
 const dollarAdvice = "To keep a literal $, put the value in single quotes"
 
-// withDefault matches the references that expect a variable to be unset, such as ${NAME:-default}.
+// withDefault matches references that allow for an unset variable, such as ${NAME:-default}, and captures the name.
 var withDefault = regexp.MustCompile(`\$\{(\w+):?[-+]`)
 
 // addWarnings warns about anything that the parser dropped when it turned a statement's text into values.
@@ -144,7 +148,7 @@ func (p *envParser) addWarnings(place, text string, values map[string]string) {
 	}
 
 	switch {
-	case len(unset) > 0 && len(values) == 0:
+	case len(unset) > 0 && len(values) == 0: // a line with only a name
 		warn("%s isn't set on this machine, so it won't be passed to the container", unset[0])
 	case len(unset) > 0:
 		warn("%s refers to an unset $variable, which expands to nothing. %s", names, dollarAdvice)
@@ -169,7 +173,7 @@ func (p *envParser) lookUp(name string) (value string, isSet bool) {
 
 	p.inserted += len(value)
 	if p.inserted > maxEnvFile {
-		return "", true // readStatement returns an error
+		return "", true // stop expanding; readStatement will report the error
 	}
 	return value, true
 }

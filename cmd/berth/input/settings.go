@@ -38,6 +38,7 @@ func (s Setting) IsList() bool { return s.value.Kind == yaml.SequenceNode }
 // Settings returns the settings in a mapping. Those merged in with "<<: *other" come first, unless the mapping
 // overrides them.
 func (s Setting) Settings() ([]Setting, error) {
+	// Count the nodes visited, so that circular aliases can't cause endless recursion.
 	s.in.nodes += len(s.value.Content)
 	if s.in.nodes > maxNodes {
 		return nil, s.in.errorf(s.value, s.Name, "file is too large or has circular aliases")
@@ -126,7 +127,8 @@ func (s Setting) Entries() (entries []Setting, err error) {
 	return entries, nil
 }
 
-// Values returns a single value, the items in a list, or NAME=VALUE for each key of a mapping, as written in the file.
+// Values returns a setting as a list of strings, as they're written in the file: a single value, each item in a list,
+// or NAME=VALUE for each key of a mapping. Unlike Items, it rejects nested lists and mappings.
 func (s Setting) Values() (texts []string, err error) {
 	entries, err := s.Entries()
 	if err != nil {
@@ -146,7 +148,8 @@ func (s Setting) Values() (texts []string, err error) {
 	return texts, nil
 }
 
-// Items returns the items in a list as written in the file. An item that's a list or a mapping is returned as JSON.
+// Items returns the items in a list as they're written in the file. Unlike Values, it accepts an item that is itself a
+// list or a mapping, and returns that item as JSON.
 func (s Setting) Items() (texts []string, err error) {
 	entries, err := s.Entries()
 	if err != nil {

@@ -1,5 +1,6 @@
-// Package local gives a command its working directory and environment variables as a value, so that tests can run many
-// commands in one process. The rest of the CLI must not ask the process for them (test/rules checks this).
+// Package local represents a command's working directory and environment variables as a value, so that tests can run
+// many commands in one process. The rest of the CLI must use that value instead of calling functions such as os.Getenv
+// or os.Getwd (test/rules checks this).
 package local
 
 import (
@@ -45,15 +46,16 @@ func (e Env) Get(name string) string {
 }
 
 // IsNotebookCell reports whether a Jupyter kernel started the command. If so, the command may have a terminal, but
-// nobody can type in it, and the notebook doesn't erase lines.
+// nobody can type in that terminal, and the notebook can't erase lines once they're printed.
 func (e Env) IsNotebookCell() bool { return e.Get("JPY_PARENT_PID") != "" }
 
-// Path returns the name under which this process can open a file that may be relative to the working directory.
+// Path resolves a relative file name against e.Dir, so that the result can be passed to functions such as os.Open.
 func (e Env) Path(file string) string {
 	if e.Dir == "" || file == "" || filepath.IsAbs(file) {
 		return file
 	}
-	return e.Dir + string(filepath.Separator) + file // filepath.Join would change the meaning of link/..
+	// Don't use filepath.Join, which would clean "link/.." to "." even if link is a symlink.
+	return e.Dir + string(filepath.Separator) + file
 }
 
 // Abs is like filepath.Abs.
@@ -90,7 +92,8 @@ func (e Env) dirIn(variable string, below ...string) (string, error) {
 	return filepath.Join(dir, filepath.Join(below...)), nil
 }
 
-// Command is like exec.CommandContext for a program that inherits e. It still searches the PATH of this process.
+// Command is like exec.CommandContext, but the program runs in e's directory with e's variables. The program is still
+// looked up in the PATH of this process.
 func (e Env) Command(ctx context.Context, program string, args ...string) *exec.Cmd {
 	c := exec.CommandContext(ctx, program, args...)
 	c.Dir = e.Dir
