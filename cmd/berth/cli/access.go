@@ -110,7 +110,8 @@ func groupAllowed(what, who string) bool {
 // inverse of ParseAccess.
 func AccessGrants(web model.WebAccess, webUsers []string, results model.ResultsAccess, publicPorts []string) []string {
 	var grants []string
-	if web != model.WebOwner && web != WhoOwner {
+	ownerOnly := web == model.WebOwner || web == WhoOwner // model.WebOwner is the empty string
+	if !ownerOnly {
 		grants = append(grants, AccessWeb+"="+string(web))
 	}
 

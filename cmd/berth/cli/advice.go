@@ -150,8 +150,8 @@ func (a *App) completeCommands(text string) string {
 		add("--context", a.context)
 
 		// BERTH_CONTEXT only applies if nothing else selects the daemon.
-		daemon := cmp.Or(a.Socket, a.Addr, a.context, a.Env.Get("BERTH_SOCKET"), a.Env.Get("BERTH_ADDR"))
-		if daemon == "" {
+		explicitDaemon := cmp.Or(a.Socket, a.Addr, a.context, a.Env.Get("BERTH_SOCKET"), a.Env.Get("BERTH_ADDR"))
+		if explicitDaemon == "" {
 			add("--context", a.Env.Get("BERTH_CONTEXT"))
 		}
 

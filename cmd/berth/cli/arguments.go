@@ -51,9 +51,9 @@ func Args(names ...string) cobra.PositionalArgs {
 }
 
 // RejectBoth returns a usage error if both of the named flags are set.
-func RejectBoth(c *cobra.Command, x, y string) error {
-	if c.Flags().Changed(x) && c.Flags().Changed(y) {
-		return Usagef("--%s and --%s can't be combined", x, y)
+func RejectBoth(c *cobra.Command, flag1, flag2 string) error {
+	if c.Flags().Changed(flag1) && c.Flags().Changed(flag2) {
+		return Usagef("--%s and --%s can't be combined", flag1, flag2)
 	}
 	return nil
 }

@@ -30,9 +30,9 @@ var usualAliases = map[string][]string{
 // AddDefaults gives c and its subcommands the usual aliases, an argument count check and shell completion. The check
 // and the completion are derived from each command's usage line. flagCompletions maps flag names to the functions that
 // complete their values.
-func (a *App) AddDefaults(c *cobra.Command, flags map[string]cobra.CompletionFunc) {
+func (a *App) AddDefaults(c *cobra.Command, flagCompletions map[string]cobra.CompletionFunc) {
 	for _, sub := range c.Commands() {
-		a.AddDefaults(sub, flags)
+		a.AddDefaults(sub, flagCompletions)
 	}
 
 	if c.Aliases == nil {
@@ -48,7 +48,7 @@ func (a *App) AddDefaults(c *cobra.Command, flags map[string]cobra.CompletionFun
 	addFlagAliases(c)
 	a.completeArguments(c, InstanceNames)
 	if a.isCompleting() {
-		a.completeFlags(c, flags)
+		a.completeFlags(c, flagCompletions)
 	}
 }
 

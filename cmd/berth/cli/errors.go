@@ -112,11 +112,11 @@ func printError(w io.Writer, err error, request *input.Document) {
 
 // printFields writes what's wrong with each invalid field, and where the request file sets that field. It skips any
 // problem that appears in printed, the error message that has already been written.
-func printFields(w io.Writer, e *model.Error, text string, request *input.Document) {
+func printFields(w io.Writer, e *model.Error, printed string, request *input.Document) {
 	for _, field := range slices.Sorted(maps.Keys(e.Fields)) {
-		value := words.Sanitize(e.Fields[field])
-		if !strings.Contains(text, value) {
-			fmt.Fprintf(w, "  %s: %s\n", words.Sanitize(field), value)
+		problem := words.Sanitize(e.Fields[field])
+		if !strings.Contains(printed, problem) {
+			fmt.Fprintf(w, "  %s: %s\n", words.Sanitize(field), problem)
 		}
 		if place := request.Place(field); place != "" {
 			fmt.Fprintf(w, "  %s is set on %s\n", words.Sanitize(field), words.Sanitize(place))
@@ -125,8 +125,8 @@ func printFields(w io.Writer, e *model.Error, text string, request *input.Docume
 }
 
 // isJoined reports whether err came from errors.Join, as opposed to being a single message that wraps several errors.
-func isJoined(err error, all []error) bool {
-	return err.Error() == errors.Join(all...).Error()
+func isJoined(err error, wrapped []error) bool {
+	return err.Error() == errors.Join(wrapped...).Error()
 }
 
 // ErrorText returns the message of an error on one line, without the error code.

@@ -21,8 +21,8 @@ type FlagHint struct {
 type FlagHints []FlagHint
 
 // find returns the hint for a flag name, or "" if there is none.
-func (all FlagHints) find(name string) string {
-	for _, h := range all {
+func (hints FlagHints) find(name string) string {
+	for _, h := range hints {
 		if slices.Contains(strings.Fields(h.Names), name) {
 			return h.Hint
 		}

@@ -21,12 +21,12 @@ func ForEach[T any](ctx context.Context, items []T, do func(T) error) error {
 
 // ForEach is like the ForEach function, but prints a line after each success. doneFormat is the format of that line,
 // with %s for the name.
-func (a *App) ForEach(ctx context.Context, names []string, done string, do func(name string) error) error {
+func (a *App) ForEach(ctx context.Context, names []string, doneFormat string, do func(name string) error) error {
 	return ForEach(ctx, names, func(name string) error {
 		if err := do(name); err != nil {
 			return err
 		}
-		a.PrintLine(done, name)
+		a.PrintLine(doneFormat, name)
 		return nil
 	})
 }

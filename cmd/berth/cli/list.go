@@ -64,8 +64,8 @@ func printNotes[T any](a *App, view output.View[T], items []T) {
 	for _, note := range notes[:min(len(notes), maxNotes)] {
 		a.PrintNote("%s", note)
 	}
-	if more := len(notes) - maxNotes; more > 0 {
-		a.PrintNote("and %d more", more)
+	if omitted := len(notes) - maxNotes; omitted > 0 {
+		a.PrintNote("and %d more", omitted)
 	}
 }
 

@@ -155,18 +155,19 @@ func logIn(ctx context.Context, a *App, name string, login savedLogin) error {
 func authenticate(ctx context.Context, a *App, login *savedLogin) (*model.Overview, error) {
 	o := login.options()
 	requestCtx, cancel := context.WithTimeout(ctx, loginTimeout)
-	hash, err := client.FetchAuthority(requestCtx, o)
+	untrustedCAHash, err := client.FetchAuthority(requestCtx, o)
 	cancel()
 	if err != nil {
 		return nil, err
 	}
 
-	if hash != "" {
-		if err := confirmAuthority(a, login.Address, hash); err != nil {
+	// The hash is empty if the server's certificate is already trusted. Otherwise the user has to confirm its CA.
+	if untrustedCAHash != "" {
+		if err := confirmAuthority(a, login.Address, untrustedCAHash); err != nil {
 			return nil, err
 		}
-		login.CAHash = hash
-		o.CAHash = hash
+		login.CAHash = untrustedCAHash
+		o.CAHash = untrustedCAHash
 	}
 
 	login.Token, err = readAPIKey(a, login.endpoint())

@@ -140,7 +140,7 @@ func splitPartID(id string) (job, suffix string) {
 // InstanceOfRun returns the name of a run's instance, followed by "(deleted)" if the instance no longer exists.
 func (n *NameResolver) InstanceOfRun(r *model.Run) string {
 	name := n.Instance(r.Instance)
-	if name != r.Instance || name == "" {
+	if resolved := name != r.Instance; resolved || name == "" {
 		return name
 	}
 	return strings.TrimSpace(n.pastName(r.Instance) + " (deleted)")
@@ -172,18 +172,18 @@ const (
 
 // addInstances fills the instance cache. It fetches only the newest maxJobs queued jobs and the newest maxJobs finished
 // ones, or all jobs if maxJobs is 0.
-func (n *NameResolver) addInstances(jobs int) {
-	all, _ := ListAll(n.ctx, n.cl.Instances, client.ListOptions{
+func (n *NameResolver) addInstances(maxJobs int) {
+	instances, _ := ListAll(n.ctx, n.cl.Instances, client.ListOptions{
 		Workspace:  "*",
 		Array:      "*",
-		MaxWaiting: jobs,
-		MaxEnded:   jobs,
+		MaxWaiting: maxJobs,
+		MaxEnded:   maxJobs,
 	})
 
 	n.instances = map[string]string{}
-	n.onlyRecentJobs = jobs > 0 && len(all) >= jobs
-	for i := range all {
-		n.addInstance(&all[i])
+	n.onlyRecentJobs = maxJobs > 0 && len(instances) >= maxJobs
+	for i := range instances {
+		n.addInstance(&instances[i])
 	}
 }
 
@@ -239,7 +239,8 @@ func (n *NameResolver) QueueEntry(instance string) *model.QueueEntry {
 		e := &n.queue[i]
 		job, _ := splitPartID(e.Instance)
 		matches := instance == e.Instance || instance == e.Gang || instance == job
-		if matches && e.Position > 0 {
+		inLine := e.Position > 0 // a run that's held back, such as by a limit, has no position
+		if matches && inLine {
 			return e
 		}
 	}

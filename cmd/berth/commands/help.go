@@ -22,13 +22,13 @@ func setHelp(root *cobra.Command, sections []section) {
 	addHelpAll(root)
 	standard := root.HelpFunc()
 	root.SetHelpFunc(func(c *cobra.Command, args []string) {
-		all := c.Flags().Lookup(helpAll)
+		helpAllFlag := c.Flags().Lookup(helpAll)
 		switch {
 		case c == root:
 			writeOverview(c.OutOrStdout(), root, sections)
-		case all == nil:
+		case helpAllFlag == nil: // the command has few enough flags to list them all
 			standard(c, args)
-		case all.Changed:
+		case helpAllFlag.Changed:
 			writeFullHelp(c.OutOrStdout(), c)
 		default:
 			writeShortHelp(c.OutOrStdout(), c)

@@ -89,9 +89,9 @@ func writeUsage(w io.Writer, c *cobra.Command, description string) {
 }
 
 // writeFlags writes a section with the selected flags, unless it would be empty.
-func writeFlags(w io.Writer, title string, all *pflag.FlagSet, isSelected func(*pflag.Flag) bool) {
+func writeFlags(w io.Writer, title string, flags *pflag.FlagSet, isSelected func(*pflag.Flag) bool) {
 	var selected pflag.FlagSet
-	all.VisitAll(func(f *pflag.Flag) {
+	flags.VisitAll(func(f *pflag.Flag) {
 		if isSelected(f) {
 			selected.AddFlag(f)
 		}

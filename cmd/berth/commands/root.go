@@ -172,15 +172,17 @@ workspaces, templates and nodes.`,
   source <(berth completion zsh)
   berth completion fish >~/.config/fish/completions/berth.fish`,
 		RunE: func(c *cobra.Command, args []string) error {
+			const includeDescriptions = true
+
 			root := c.Root()
 			out := c.OutOrStdout()
 			switch args[0] {
 			case "bash":
-				return root.GenBashCompletionV2(out, true)
+				return root.GenBashCompletionV2(out, includeDescriptions)
 			case "zsh":
 				return root.GenZshCompletion(out)
 			case "fish":
-				return root.GenFishCompletion(out, true)
+				return root.GenFishCompletion(out, includeDescriptions)
 			case "powershell":
 				return root.GenPowerShellCompletionWithDesc(out)
 			}

@@ -38,17 +38,18 @@ func isCheckoutOf(root, gitDir string) bool {
 
 // isOwnClone is like wasClonedHere, but remembers a positive answer, because git gc eventually deletes the evidence.
 // The answer is stored in statePath under id, the ID of gitDir. If statePath is empty, nothing is remembered.
-func isOwnClone(gitDir, state, id string) bool {
-	file := filepath.Join(state, "clones", id)
+func isOwnClone(gitDir, statePath, id string) bool {
+	// The marker file holds gitDir's inode number and creation time, so it won't match a later directory at that path.
+	marker := filepath.Join(statePath, "clones", id)
 	birth := (&Folder{Path: gitDir}).birth()
-	canRemember := state != "" && birth != ""
-	if canRemember && readSmallFile(file) == birth {
+	canRemember := statePath != "" && birth != ""
+	if canRemember && readSmallFile(marker) == birth {
 		return true
 	}
 
 	isOwn := wasClonedHere(gitDir)
 	if isOwn && canRemember {
-		_ = output.WritePrivate(file, []byte(birth)) // the next command tries again
+		_ = output.WritePrivate(marker, []byte(birth)) // if this fails, the next command tries again
 	}
 	return isOwn
 }

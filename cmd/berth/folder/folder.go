@@ -86,8 +86,8 @@ func identify(env local.Env, seed, path string) (id, name string) {
 	// Outside the home directory, the same path on another machine is a different directory, so the ID depends on the
 	// host name. A home directory may be shared between machines, so IDs inside it don't.
 	identity := name
-	if below, inHome := belowHome(env, path); inHome {
-		identity = filepath.Join("~", below)
+	if rel, inHome := belowHome(env, path); inHome {
+		identity = filepath.Join("~", rel)
 		name = machine + ":" + identity
 	}
 
@@ -130,11 +130,11 @@ func resolvedHome(env local.Env) (string, error) {
 
 // belowHome returns path relative to the home directory, and reports whether path is inside the home directory. path
 // must be absolute, with symlinks resolved.
-func belowHome(env local.Env, path string) (below string, inHome bool) {
+func belowHome(env local.Env, path string) (rel string, inHome bool) {
 	home, err := resolvedHome(env)
 	if err != nil {
 		return "", false
 	}
-	below, err = filepath.Rel(home, path)
-	return below, err == nil && filepath.IsLocal(below)
+	rel, err = filepath.Rel(home, path)
+	return rel, err == nil && filepath.IsLocal(rel)
 }

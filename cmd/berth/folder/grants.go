@@ -55,9 +55,9 @@ func (f *Folder) Grant(image string, approvals []string) error {
 	g.Folder = f.Path
 	g.Birth = f.birth()
 
-	all := slices.Concat(g.Images[image], approvals)
-	slices.Sort(all)
-	g.Images[image] = slices.Compact(all)
+	merged := slices.Concat(g.Images[image], approvals)
+	slices.Sort(merged)
+	g.Images[image] = slices.Compact(merged)
 
 	text, _ := json.Marshal(g) // strings and lists always marshal
 	if err := output.WritePrivate(f.grantsFile(), append(text, '\n')); err != nil {

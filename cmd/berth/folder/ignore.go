@@ -70,7 +70,8 @@ func newIgnoreRules(env local.Env, dir string) *ignoreRules {
 	}
 
 	// If the outer rules ignore dir itself, drop them, because the user explicitly asked for dir.
-	if r.berthIgnore.MatchPath(r.key(dir), true) || r.isIgnoredByGit(r.repositories[dir], dir, true) {
+	const isDir = true
+	if r.berthIgnore.MatchPath(r.key(dir), isDir) || r.isIgnoredByGit(r.repositories[dir], dir, isDir) {
 		return readRules(env, dir)
 	}
 	return r
@@ -185,15 +186,15 @@ func (r *ignoreRules) isIgnored(file string, isDir bool) bool {
 	}
 
 	// Rules 1 and 2: .git, and whatever a .berthignore excludes.
-	own := r.berthIgnore.MatchDetail(name)
-	if isGitName(filepath.Base(file)) || own.Ignored {
+	berthRule := r.berthIgnore.MatchDetail(name)
+	if isGitName(filepath.Base(file)) || berthRule.Ignored {
 		return true
 	}
 
 	// Rules 3 and 4: whatever git ignores, unless it's tracked or a .berthignore includes it with "!".
 	repo := r.repositories[filepath.Dir(file)]
 	tracked := repo.tracked[r.key(file)]
-	included := own.Matched || tracked
+	included := berthRule.Matched || tracked
 	if !included && r.isIgnoredByGit(repo, file, isDir) && !r.isInIncludedDir(file, repo) {
 		if repo.indexErr != nil && !repo.hasWarned {
 			r.warnings = append(r.warnings, fmt.Sprintf(

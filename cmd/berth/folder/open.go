@@ -57,12 +57,12 @@ func openInside[T any](f *Folder, path string, open func(*os.Root, string) (T, e
 	}
 	defer root.Close()
 
-	below, err := filepath.Rel(f.Path, path)
+	rel, err := filepath.Rel(f.Path, path)
 	if err != nil {
 		return opened, err
 	}
 
-	opened, err = open(root, below)
+	opened, err = open(root, rel)
 	if err == nil || errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
 		return opened, err
 	}

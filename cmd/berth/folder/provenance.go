@@ -144,8 +144,8 @@ func (c *comparison) compareIndex(git func(...string) (string, error), root, dir
 
 	for line := range strings.SplitSeq(index, "\x00") {
 		// Each entry is "TAG MODE HASH STAGE\tNAME". The tag is H for a normal file, and S or s for skip-worktree.
-		facts, name, _ := strings.Cut(line, "\t")
-		fields := strings.Fields(facts)
+		metadata, name, _ := strings.Cut(line, "\t")
+		fields := strings.Fields(metadata)
 		file := filepath.Join(root, name)
 		if len(fields) != 4 || !filepath.IsLocal(name) || len(file) <= len(dir) {
 			continue
@@ -157,7 +157,8 @@ func (c *comparison) compareIndex(git func(...string) (string, error), root, dir
 		e := c.uploaded[file]
 		switch {
 		case e == nil:
-			c.addMissing(file, strings.EqualFold(tag, "S"))
+			skipWorktree := strings.EqualFold(tag, "S")
+			c.addMissing(file, skipWorktree)
 		case mode == submoduleMode && !isRepository(file):
 			c.EmptySubmodules = append(c.EmptySubmodules, e.Name)
 		case mode == submoduleMode && e.Info.IsDir():

@@ -53,8 +53,8 @@ func FindProject(env local.Env, dir string) *Folder {
 		dir = resolveFrom(dir, ".")
 		project = cmp.Or(findAbove(dir, SettingsFile), findAbove(dir, ".git"))
 
-		below, _ := belowHome(env, project)
-		isHome := below == "."
+		relToHome, _ := belowHome(env, project)
+		isHome := relToHome == "."
 		if project == "" || isHome {
 			return nil
 		}
@@ -89,15 +89,16 @@ func identifyProject(dir, state string, folderID func(string) string) (scope, re
 		}
 	}
 
-	below, _ := filepath.Rel(root, project) // both are absolute
+	// One repository can hold several projects, so the IDs include the project's path within it.
+	subdir, _ := filepath.Rel(root, project) // can't fail, because both are absolute
 	if ignoresCase(root) {
-		below = FoldName(below)
+		subdir = FoldName(subdir)
 	}
 
 	config := readSmallFile(filepath.Join(gitDir, "config"))
 	origin := normalizeRemote(root, originURL(config))
 	idOf := func(source string) string {
-		sum := sha256.Sum256([]byte(source + "\x00" + filepath.ToSlash(below)))
+		sum := sha256.Sum256([]byte(source + "\x00" + filepath.ToSlash(subdir)))
 		return encodeID(sum[:])
 	}
 
@@ -158,7 +159,8 @@ func readSmallFile(file string) string {
 }
 
 // originURL returns the URL of the remote "origin" in a git config file, or else that of the first remote.
-func originURL(config string) (first string) {
+func originURL(config string) string {
+	firstURL := ""
 	section := ""
 	for line := range strings.Lines(config) {
 		key, value, _ := strings.Cut(line, "=")
@@ -171,10 +173,10 @@ func originURL(config string) (first string) {
 		case key == "url" && section == `[remote "origin"]`:
 			return value
 		case key == "url" && strings.HasPrefix(section, `[remote "`):
-			first = cmp.Or(first, value)
+			firstURL = cmp.Or(firstURL, value)
 		}
 	}
-	return first
+	return firstURL
 }
 
 // scpRemote matches a remote of the form [USER@]HOST:PATH. HOST needs two characters, because a single letter before

@@ -13,8 +13,8 @@ import (
 // the directories that become empty as a result. Each download leaves a manifest, a file that lists the name and
 // version of each result, and manifests holds the paths of those files. A result stays in the upload if the user has
 // changed it or explicitly asked for it.
-func (s *Selection) skipResults(lists []string, rules *ignoreRules) {
-	if len(lists) == 0 {
+func (s *Selection) skipResults(manifests []string, rules *ignoreRules) {
+	if len(manifests) == 0 {
 		return
 	}
 
@@ -25,15 +25,15 @@ func (s *Selection) skipResults(lists []string, rules *ignoreRules) {
 	hasSkipped := map[string]bool{}
 	hasKept := map[string]bool{}
 
-	for _, list := range lists {
-		dir := filepath.Dir(list)
-		hasSkipped[dir] = true
+	for _, manifest := range manifests {
+		dir := filepath.Dir(manifest)
+		hasSkipped[dir] = true // the manifest itself is never uploaded
 
 		root, err := os.OpenRoot(dir)
 		if err != nil {
 			continue // without the manifest, the results are uploaded like any other file
 		}
-		for name, version := range archive.LoadManifest(root, filepath.Base(list)) {
+		for name, version := range archive.LoadManifest(root, filepath.Base(manifest)) {
 			listed[result{filepath.Join(dir, name), version}] = true
 		}
 		root.Close()
@@ -58,7 +58,8 @@ func (s *Selection) skipResults(lists []string, rules *ignoreRules) {
 
 	// Only report the topmost skipped files and directories.
 	for _, e := range slices.Backward(skipped) {
-		if path.Dir(e.Name) == "." || s.archivePaths[filepath.Dir(e.File)] != "" {
+		parentKept := path.Dir(e.Name) == "." || s.archivePaths[filepath.Dir(e.File)] != ""
+		if parentKept {
 			s.Results = append(s.Results, e.Name)
 		}
 	}

@@ -104,10 +104,13 @@ func Select(env local.Env, dir archive.Source, followed []string) *Selection {
 
 	// Drop the symlinks that were replaced by their targets.
 	s.Entries = slices.DeleteFunc(s.Entries, func(e Entry) bool {
-		return e.Info.Mode().Type() == fs.ModeSymlink && s.archivePaths[e.File] == ""
+		return e.Info.Mode().Type() == fs.ModeSymlink && !s.isSelected(e.File)
 	})
 	return s
 }
+
+// isSelected reports whether the file at a local path is part of the upload.
+func (s *Selection) isSelected(file string) bool { return s.archivePaths[file] != "" }
 
 // homeInside returns the user's home directory if it's dir or below dir, and otherwise "".
 func homeInside(env local.Env, dir string) string {
@@ -120,14 +123,16 @@ func homeInside(env local.Env, dir string) string {
 
 // IsExcluded reports whether a path is missing from the archive because of a rule, rather than because it was deleted.
 func (s *Selection) IsExcluded(archivePath string) bool {
-	_, below, _ := strings.Cut(archivePath, "/")
-	for name := path.Clean(below); name != "." && name != "/"; name = path.Dir(name) {
+	_, rel, _ := strings.Cut(archivePath, "/") // drop the archive's top-level directory
+
+	// Check the path and then each of its parents, up to the first one that's in the upload.
+	for name := path.Clean(rel); name != "." && name != "/"; name = path.Dir(name) {
 		file := filepath.Join(s.Sources[0].Path, name)
-		if s.archivePaths[file] != "" {
+		if s.isSelected(file) {
 			break
 		}
 
-		isParent := name != below
+		isParent := name != rel
 		if s.ignored[file] || slices.Contains(s.Results, name) ||
 			s.rules.berthIgnore.MatchPath(s.rules.key(file), isParent) {
 			return true
@@ -139,29 +144,31 @@ func (s *Selection) IsExcluded(archivePath string) bool {
 // addSource adds a directory or a file to the selection.
 func (s *Selection) addSource(source archive.Source, isIgnored func(file string, isDir bool) bool) {
 	// Skip what's already selected, because a followed directory can contain an earlier source.
-	source.IsIgnored = func(below string, isDir bool) bool {
-		file := filepath.Join(source.Path, below)
-		return s.archivePaths[file] != "" || isIgnored(file, isDir)
+	source.IsIgnored = func(rel string, isDir bool) bool {
+		file := filepath.Join(source.Path, rel)
+		return s.isSelected(file) || isIgnored(file, isDir)
 	}
 
-	source.Scan(func(below string, entry fs.DirEntry, err error) {
-		file := filepath.Join(source.Path, below)
-		name := path.Join(source.Name, below)
+	source.Scan(func(rel string, entry fs.DirEntry, err error) {
+		file := filepath.Join(source.Path, rel)
+		name := path.Join(source.Name, rel)
 		s.archivePaths[file] = name
 
-		// The top directory has no entry. Neither do unreadable files, which Pack reports later.
-		_, inside, isBelow := strings.Cut(name, "/")
-		if err != nil || !isBelow {
+		// Don't add an Entry for the top-level directory, or for an unreadable file. Packing the archive reports
+		// unreadable files later.
+		_, entryName, hasParent := strings.Cut(name, "/")
+		if err != nil || !hasParent {
 			return
 		}
 		if info, err := entry.Info(); err == nil {
-			s.Entries = append(s.Entries, Entry{Name: inside, Info: info, File: file})
+			s.Entries = append(s.Entries, Entry{Name: entryName, Info: info, File: file})
 		}
 	})
 
-	// When the source is packed later, it must only yield the files that are still selected then.
-	source.IsIgnored = func(below string, _ bool) bool {
-		return s.archivePaths[filepath.Join(source.Path, below)] != path.Join(source.Name, below)
+	// The source is scanned again when the archive is packed. Replace its filter, so that the second scan yields only
+	// the files that are still selected by then.
+	source.IsIgnored = func(rel string, _ bool) bool {
+		return s.archivePaths[filepath.Join(source.Path, rel)] != path.Join(source.Name, rel)
 	}
 	source.LinkTargets = s.targets
 	s.Sources = append(s.Sources, source)
@@ -177,15 +184,15 @@ func (s *Selection) addLink(link Entry, followed []string) {
 	}
 
 	name := s.archivePaths[link.File]
-	written, _ := os.Readlink(link.File) // the link has just been resolved
-	written = filepath.ToSlash(written)
-	localTarget := filepath.Join(filepath.Dir(link.File), written)
-	archiveTarget := path.Join(path.Dir(name), written)
+	rawTarget, _ := os.Readlink(link.File) // shouldn't fail, because the link was just resolved
+	rawTarget = filepath.ToSlash(rawTarget)
+	localTarget := filepath.Join(filepath.Dir(link.File), rawTarget)
+	archiveTarget := path.Join(path.Dir(name), rawTarget)
 
 	switch {
-	case !path.IsAbs(written) && s.archivePaths[localTarget] == archiveTarget:
+	case !path.IsAbs(rawTarget) && s.archivePaths[localTarget] == archiveTarget:
 		// The symlink works in the copy as it is.
-	case s.archivePaths[target] != "":
+	case s.isSelected(target):
 		// The target is uploaded too, so point to its copy. Rel never fails for two relative paths.
 		s.targets[name], _ = filepath.Rel(path.Dir(name), s.archivePaths[target])
 	case slices.ContainsFunc(followed, func(dir string) bool { return canFollow(dir, target) }):
@@ -207,11 +214,11 @@ func (s *Selection) addLink(link Entry, followed []string) {
 
 // canFollow reports whether target is inside dir, and not in a .git directory there. .git/config often holds a token.
 func canFollow(dir, target string) bool {
-	below, err := filepath.Rel(dir, target)
-	if err != nil || !filepath.IsLocal(below) {
+	rel, err := filepath.Rel(dir, target)
+	if err != nil || !filepath.IsLocal(rel) {
 		return false
 	}
-	return !slices.ContainsFunc(strings.Split(filepath.ToSlash(below), "/"), isGitName)
+	return !slices.ContainsFunc(strings.Split(filepath.ToSlash(rel), "/"), isGitName)
 }
 
 // linkCache matches a path in a DVC or git-annex cache, and captures the cache's directory. Both tools replace large
@@ -225,7 +232,7 @@ func (s *Selection) placeOf(target string) string {
 	if cache := linkCache.FindStringSubmatch(filepath.ToSlash(target)); cache != nil {
 		return filepath.FromSlash(cache[1] + cache[2])
 	}
-	for isInside(s.Sources[0].Path, filepath.Dir(target)) && s.archivePaths[filepath.Dir(target)] == "" {
+	for isInside(s.Sources[0].Path, filepath.Dir(target)) && !s.isSelected(filepath.Dir(target)) {
 		target = filepath.Dir(target)
 	}
 	return target
@@ -233,8 +240,8 @@ func (s *Selection) placeOf(target string) string {
 
 // isInside reports whether a file is dir, or is below dir.
 func isInside(dir, file string) bool {
-	below, err := filepath.Rel(dir, file)
-	return err == nil && filepath.IsLocal(below)
+	rel, err := filepath.Rel(dir, file)
+	return err == nil && filepath.IsLocal(rel)
 }
 
 // IgnoredNames returns the sorted base names of the ignored files, except for hidden files and Python's caches.

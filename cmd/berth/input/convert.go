@@ -98,7 +98,9 @@ func (d *Document) resolve(n *yaml.Node, field string) (*yaml.Node, error) {
 
 // object converts a YAML mapping. For a struct, structFields holds the allowed keys and their types. For a map,
 // structFields is nil, any key is allowed, and mapElem is the type of all values.
-func (d *Document) object(n *yaml.Node, field string, fields map[string]reflect.Type, value reflect.Type) (any, error) {
+func (d *Document) object(
+	n *yaml.Node, field string, structFields map[string]reflect.Type, mapElem reflect.Type,
+) (any, error) {
 	if n.Kind != yaml.MappingNode {
 		return nil, d.errorf(n, field, "expected a mapping (key: value), got %s", describeValue(n))
 	}
@@ -108,17 +110,17 @@ func (d *Document) object(n *yaml.Node, field string, fields map[string]reflect.
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		key := n.Content[i]
 		if key.Tag == "!!merge" {
-			if err := d.merge(result, n.Content[i+1], field, fields, value); err != nil {
+			if err := d.merge(result, n.Content[i+1], field, structFields, mapElem); err != nil {
 				return nil, err
 			}
 			continue
 		}
 
-		t := value
-		if fields != nil {
-			t = fields[key.Value]
+		t := mapElem
+		if structFields != nil {
+			t = structFields[key.Value]
 			if t == nil {
-				return nil, d.unknownKey(key, field, fields)
+				return nil, d.unknownKey(key, field, structFields)
 			}
 		}
 
@@ -140,7 +142,7 @@ func (d *Document) object(n *yaml.Node, field string, fields map[string]reflect.
 // merge handles a YAML merge key (<<). It converts n, the key's value, and copies its entries into result. The merge
 // key must come before the object's own keys, which override the merged ones.
 func (d *Document) merge(
-	result map[string]any, n *yaml.Node, field string, fields map[string]reflect.Type, value reflect.Type,
+	result map[string]any, n *yaml.Node, field string, structFields map[string]reflect.Type, mapElem reflect.Type,
 ) error {
 	n, err := d.resolve(n, field)
 	if err != nil {
@@ -150,7 +152,7 @@ func (d *Document) merge(
 		return d.errorf(n, field, "<< must be the first key and refer to a mapping")
 	}
 
-	converted, err := d.object(n, field, fields, value)
+	converted, err := d.object(n, field, structFields, mapElem)
 	if err != nil {
 		return err
 	}

@@ -157,7 +157,7 @@ func child(n *yaml.Node, name string) *yaml.Node {
 	}
 
 	for _, item := range n.Content {
-		if own := child(item, "name"); own != nil && own.Value == name {
+		if itemName := child(item, "name"); itemName != nil && itemName.Value == name {
 			return item
 		}
 	}

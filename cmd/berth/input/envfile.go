@@ -168,7 +168,8 @@ func (p *envParser) lookUp(name string) (value string, isSet bool) {
 
 	if !isSet {
 		p.unset = append(p.unset, name)
-		return "", len(p.unset) > maxUnsetNames
+		pretendSet := len(p.unset) > maxUnsetNames // see maxUnsetNames for why
+		return "", pretendSet
 	}
 
 	p.inserted += len(value)

@@ -84,12 +84,13 @@ func (e Env) CacheDir() (string, error) {
 	return e.dirIn("HOME", ".cache")
 }
 
-func (e Env) dirIn(variable string, below ...string) (string, error) {
+// dirIn returns the directory named by an environment variable, joined with subdirs.
+func (e Env) dirIn(variable string, subdirs ...string) (string, error) {
 	dir := e.Get(variable)
 	if dir == "" {
 		return "", fmt.Errorf("%s isn't set", variable)
 	}
-	return filepath.Join(dir, filepath.Join(below...)), nil
+	return filepath.Join(dir, filepath.Join(subdirs...)), nil
 }
 
 // Command is like exec.CommandContext, but the program runs in e's directory with e's variables. The program is still
