@@ -121,7 +121,7 @@ func (a *App) completeCommands(text string) string {
 
 	// If the user typed OWNER/NAME, keep the owner in the suggested commands. Otherwise advice about anna/train would
 	// point at the user's own instance named train.
-	for _, ref := range a.arguments {
+	for _, ref := range a.nameArgs {
 		owner, name := model.SplitOwnedRef(ref)
 		if owner != "" && name != "" && strings.Contains(text, "berth ") {
 			text = addOwner(owner, name, text)
@@ -147,10 +147,10 @@ func (a *App) completeCommands(text string) string {
 
 		add("--socket", a.Socket)
 		add("--addr", a.Addr)
-		add("--context", a.context)
+		add("--context", a.contextName)
 
 		// BERTH_CONTEXT only applies if nothing else selects the daemon.
-		explicitDaemon := cmp.Or(a.Socket, a.Addr, a.context, a.Env.Get("BERTH_SOCKET"), a.Env.Get("BERTH_ADDR"))
+		explicitDaemon := cmp.Or(a.Socket, a.Addr, a.contextName, a.Env.Get("BERTH_SOCKET"), a.Env.Get("BERTH_ADDR"))
 		if explicitDaemon == "" {
 			add("--context", a.Env.Get("BERTH_CONTEXT"))
 		}
@@ -170,11 +170,11 @@ func (a *App) SetSubject(job *model.Instance) { a.subject = job }
 
 // findSubject sets the subject (see SetSubject) to the job whose ID is the command's only argument, if there is one.
 func (a *App) findSubject(ctx context.Context, cl *client.Client) {
-	if len(a.arguments) != 1 {
+	if len(a.nameArgs) != 1 {
 		return
 	}
 
-	job, _ := splitPartID(a.arguments[0])
+	job, _ := splitPartID(a.nameArgs[0])
 	if uuid.Validate(job) == nil {
 		a.subject, _ = cl.Instances.Get(ctx, job) // the command itself will report any error
 	}
@@ -212,12 +212,12 @@ func (n *NameResolver) InWorkspace(workspaceID, text string) string {
 	}
 
 	slug := n.Workspace(workspaceID)
-	if n.current == "" {
-		n.current, _ = WorkspaceRef(n.ctx, n.cl, nil) // if this fails, the commands simply get an explicit -w
+	if n.currentWorkspace == "" {
+		n.currentWorkspace, _ = WorkspaceRef(n.ctx, n.cl, nil) // if this fails, the commands simply get an explicit -w
 	}
 
 	root, _ := n.ctx.Value(rootKey{}).(*cobra.Command)
-	if root == nil || n.current == slug || n.current == workspaceID {
+	if root == nil || n.currentWorkspace == slug || n.currentWorkspace == workspaceID {
 		return text
 	}
 

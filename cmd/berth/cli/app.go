@@ -37,7 +37,7 @@ type App struct {
 	// The values of --socket, --addr, --yes, --context and --workspace.
 	Socket, Addr string
 	Yes          bool
-	context      string
+	contextName  string
 	workspace    string
 
 	// request is the YAML or JSON file that ReadRequest parsed, or nil if ReadRequest hasn't been called.
@@ -48,9 +48,9 @@ type App struct {
 	// args is the whole command line, without the program name.
 	args []string
 
-	// arguments holds the command's positional arguments if they name objects, meaning that the first argument in its
+	// nameArgs holds the command's positional arguments if they name objects, meaning that the first argument in its
 	// usage line is NAME or INSTANCE. Otherwise it's nil.
-	arguments []string
+	nameArgs []string
 
 	// subject is the job that the output is about, or nil. Suggested commands use the job's ID if its name is
 	// ambiguous.
@@ -104,7 +104,7 @@ func (a *App) client() (*client.Client, error) {
 	}
 
 	o := client.Options{Socket: a.Socket, Addr: a.Addr}
-	if o.Socket == "" && o.Addr == "" && a.context == "" {
+	if o.Socket == "" && o.Addr == "" && a.contextName == "" {
 		o.Socket = a.Env.Get("BERTH_SOCKET")
 		o.Addr = a.Env.Get("BERTH_ADDR")
 	}
@@ -114,7 +114,7 @@ func (a *App) client() (*client.Client, error) {
 	}
 
 	hasEndpoint := o.Socket != "" || o.Addr != ""
-	if hasEndpoint && a.context != "" {
+	if hasEndpoint && a.contextName != "" {
 		return nil, Usagef("--context can't be combined with --socket or --addr")
 	}
 	if !hasEndpoint {
@@ -122,7 +122,7 @@ func (a *App) client() (*client.Client, error) {
 		if err != nil {
 			return nil, err
 		}
-		contextName := cmp.Or(a.context, a.Env.Get("BERTH_CONTEXT"))
+		contextName := cmp.Or(a.contextName, a.Env.Get("BERTH_CONTEXT"))
 		o, err = logins.clientOptions(contextName)
 		if err != nil {
 			return nil, err
@@ -162,7 +162,7 @@ func (a *App) ConnectionArgs() (args []string) {
 	}
 	add("--socket", a.Socket)
 	add("--addr", a.Addr)
-	add("--context", a.context)
+	add("--context", a.contextName)
 	add("--workspace", a.workspace)
 	return args
 }
@@ -189,7 +189,7 @@ func (a *App) AddConnectionFlags(root *cobra.Command) {
 		"berthd socket path (env: BERTH_SOCKET; default: "+client.DefaultSocket+
 			", or "+client.DefaultAPISocket+" with an API key)")
 	f.StringVar(&a.Addr, "addr", "", "berthd address, e.g. http://127.0.0.1:7180 (env: BERTH_ADDR)")
-	f.StringVar(&a.context, "context", "", "saved login to use (env: BERTH_CONTEXT)")
+	f.StringVar(&a.contextName, "context", "", "saved login to use (env: BERTH_CONTEXT)")
 	f.StringVarP(&a.workspace, "workspace", "w", "", "workspace slug or ID (env: BERTH_WORKSPACE)")
 
 	a.CompleteFlag(root, "context", a.contextNames)

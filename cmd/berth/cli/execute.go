@@ -94,7 +94,7 @@ func (a *App) runRoot(ctx context.Context) error {
 	return explainOlderDaemon(executed, err)
 }
 
-// checkCommandLine runs before every command. It validates the arguments and flags, and sets a.arguments.
+// checkCommandLine runs before every command. It validates the arguments and flags, and sets a.nameArgs.
 func (a *App) checkCommandLine(c *cobra.Command, args []string) error {
 	if c.Name() == cobra.ShellCompRequestCmd {
 		return nil // a command line that the shell is still completing isn't expected to be valid
@@ -103,7 +103,7 @@ func (a *App) checkCommandLine(c *cobra.Command, args []string) error {
 	// If the arguments are names, remember them so that suggested commands can refer to the same objects.
 	if usage := argumentsOf(c); len(usage) > 0 {
 		if strings.HasPrefix(usage[0], "NAME") || strings.HasPrefix(usage[0], "INSTANCE") {
-			a.arguments = args
+			a.nameArgs = args
 		}
 	}
 

@@ -37,7 +37,7 @@ func flagError(c *cobra.Command, err error) error {
 		cause := errors.Unwrap(invalid)
 
 		text = message.Of(cause).Prefix("--%s: ", flag.Name)
-		expected := flagValues[flag.Value.Type()]
+		expected := expectedByFlagType[flag.Value.Type()]
 		if expected != "" && isParseError(cause) {
 			text = message.New("--%s: invalid value %q (expected %s)", flag.Name, value, expected)
 		}
@@ -70,8 +70,8 @@ func isParseError(err error) bool {
 	return errors.As(err, &number) || strings.HasPrefix(err.Error(), "time: ")
 }
 
-// flagValues describes the values that a flag accepts, keyed by pflag's name for its type.
-var flagValues = map[string]string{
+// expectedByFlagType describes the values that a flag accepts, keyed by pflag's name for its type.
+var expectedByFlagType = map[string]string{
 	"int":      "an integer",
 	"duration": "a duration like 90s, 30m or 2h",
 	"bool":     "true or false",

@@ -53,11 +53,11 @@ everywhere, add --revoke. Keys and tokens that you created with it stay valid.`,
 // environment, with the same precedence as in App.client. If an address or socket is given, it must match exactly one
 // login. If a name is given as well, the login must have that name.
 func (a *App) chooseLogin(saved *savedLogins, name string) (string, error) {
-	if name != "" && a.context != "" && name != a.context {
-		return "", Usagef("two contexts specified: %s and %s", name, a.context)
+	if name != "" && a.contextName != "" && name != a.contextName {
+		return "", Usagef("two contexts specified: %s and %s", name, a.contextName)
 	}
 
-	name = cmp.Or(name, a.context)
+	name = cmp.Or(name, a.contextName)
 	addr := a.Addr
 	socket := a.Socket
 	if name == "" && addr == "" && socket == "" {

@@ -41,10 +41,10 @@ type NameResolver struct {
 	// queue is the first page of the queue. It's nil until first needed.
 	queue []model.QueueEntry
 
-	// current is the slug or ID of the command's workspace, and user is the caller's name. Each is empty until first
-	// needed.
-	current string
-	user    string
+	// currentWorkspace is the slug or ID of the command's workspace, and user is the caller's name. Each is empty
+	// until first needed.
+	currentWorkspace string
+	user             string
 
 	// ambiguous holds the instances that commands must refer to by ID (see Instance.NeedsID). It has the same keys as
 	// the instances map.

@@ -14,9 +14,9 @@ import (
 // That URL can only be trusted if the user's own git wrote it, because a downloaded archive can include a .git
 // directory with any URL. The functions in this file check where a .git directory came from.
 
-// gitDelay is the longest we expect git to take between reading the clock or writing a file, and moving that file into
-// place. It's the tolerance for comparing timestamps.
-const gitDelay = 5 * time.Second
+// maxGitDelay is the longest we expect git to take between reading the clock or writing a file, and moving that file
+// into place. It's the tolerance for comparing timestamps.
+const maxGitDelay = 5 * time.Second
 
 // isCheckoutOf reports whether gitDir is root's own .git directory, or lists root as one of its worktrees. It isn't
 // enough that root points to gitDir, because anyone can write such a pointer.
@@ -69,7 +69,7 @@ func wasClonedHere(gitDir string) bool {
 	}
 	created, changed := kernelTimes(config)
 	if created.IsZero() {
-		created = changed.Add(-gitDelay)
+		created = changed.Add(-maxGitDelay)
 	}
 	if info.ModTime().Before(created) || info.ModTime().After(changed) {
 		return false
@@ -88,5 +88,5 @@ func wasClonedHere(gitDir string) bool {
 	seconds, _ := strconv.ParseInt(entry[1], 10, 40) // an overflow gives a time that matches no file
 	checkedOut := time.Unix(seconds, 0)
 	created, changed = kernelTimes(logs)
-	return created.Sub(checkedOut).Abs() < gitDelay || changed.Sub(checkedOut).Abs() < gitDelay
+	return created.Sub(checkedOut).Abs() < maxGitDelay || changed.Sub(checkedOut).Abs() < maxGitDelay
 }

@@ -86,7 +86,7 @@ func identify(env local.Env, seed, path string) (id, name string) {
 	// Outside the home directory, the same path on another machine is a different directory, so the ID depends on the
 	// host name. A home directory may be shared between machines, so IDs inside it don't.
 	identity := name
-	if rel, inHome := belowHome(env, path); inHome {
+	if rel, inHome := relativeToHome(env, path); inHome {
 		identity = filepath.Join("~", rel)
 		name = machine + ":" + identity
 	}
@@ -128,9 +128,9 @@ func resolvedHome(env local.Env) (string, error) {
 	return platform.ResolveLinks(home)
 }
 
-// belowHome returns path relative to the home directory, and reports whether path is inside the home directory. path
-// must be absolute, with symlinks resolved.
-func belowHome(env local.Env, path string) (rel string, inHome bool) {
+// relativeToHome returns path relative to the home directory, and reports whether path is inside the home directory.
+// path must be absolute, with symlinks resolved.
+func relativeToHome(env local.Env, path string) (rel string, inHome bool) {
 	home, err := resolvedHome(env)
 	if err != nil {
 		return "", false

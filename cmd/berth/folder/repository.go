@@ -53,7 +53,7 @@ func FindProject(env local.Env, dir string) *Folder {
 		dir = resolveFrom(dir, ".")
 		project = cmp.Or(findAbove(dir, SettingsFile), findAbove(dir, ".git"))
 
-		relToHome, _ := belowHome(env, project)
+		relToHome, _ := relativeToHome(env, project)
 		isHome := relToHome == "."
 		if project == "" || isHome {
 			return nil
