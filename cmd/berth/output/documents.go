@@ -15,8 +15,8 @@ import (
 	"berth/internal/words"
 )
 
-// NewJSONEncoder returns an encoder that also escapes the control characters that encoding/json leaves alone. Other
-// users choose many of the strings, and the output may go to a terminal.
+// NewJSONEncoder returns an encoder that also escapes the control characters that encoding/json leaves alone. Many of
+// the strings come from other users, who could otherwise send escape sequences to this user's terminal.
 func NewJSONEncoder(w io.Writer) *json.Encoder {
 	enc := json.NewEncoder(escapingWriter{w})
 	enc.SetEscapeHTML(false)
@@ -34,8 +34,9 @@ func (e escapingWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// escapeControls replaces DEL and non-ASCII control characters with \uXXXX. They must only appear inside double-quoted
-// strings, as they do in JSON. Four digits are enough, because they're all below U+10000.
+// escapeControls replaces DEL and non-ASCII control characters with \uXXXX. That escape only works inside a
+// double-quoted string, so document must not have such characters anywhere else. Four hex digits are enough, because
+// all of these characters are below U+10000.
 func escapeControls(document []byte) []byte {
 	var out []byte
 	for _, c := range string(document) {
@@ -74,8 +75,9 @@ func marshalYAML(v any) ([]byte, error) {
 	return escapeControls(b.Bytes()), nil
 }
 
-// useBlockStyle removes JSON's brackets and quotes. Strings with control characters keep their quotes, because
-// escapeControls needs them, and because some wouldn't survive a round trip as a YAML block.
+// useBlockStyle switches n and its children from JSON's brackets and quotes to YAML's block style. Strings with control
+// characters keep their quotes, because escapeControls only works inside quotes, and because some of those strings
+// wouldn't survive a round trip as a YAML block.
 func useBlockStyle(n *yaml.Node) {
 	if !strings.ContainsFunc(n.Value, words.IsControl) {
 		n.Style = 0

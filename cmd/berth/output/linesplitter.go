@@ -5,12 +5,15 @@ import (
 	"strings"
 )
 
-// LineSplitter is a writer that splits timestamped output into lines. A carriage return also ends a line. Otherwise, a
-// progress bar would stay invisible until it finished, and then overwrite the rank or task number in front of it.
+// LineSplitter is a writer that splits the output of one process into Lines. It expects each line to start with a
+// timestamp and a space. Callers print each Line behind a prefix such as "[3]", which identifies the process.
+//
+// A carriage return also ends a Line. Otherwise, a progress bar would stay invisible until it finished, and would then
+// overwrite the prefix.
 type LineSplitter struct {
 	emit    func(Line) error
-	line    Line // holds the part number and the current line's timestamp
-	pending []byte
+	line    Line   // reused for every Line, so that Part and the current line's timestamp carry over
+	pending []byte // text that has been written but not yet emitted
 	state   lineState
 }
 
@@ -24,7 +27,7 @@ const (
 	afterText                       // some of the line has been emitted
 )
 
-// NewLineSplitter returns a writer that calls emit for each line.
+// NewLineSplitter returns a writer that calls emit for each line. part identifies the process, as in Line.Part.
 func NewLineSplitter(part string, emit func(Line) error) *LineSplitter {
 	return &LineSplitter{emit: emit, line: Line{Part: part}}
 }
@@ -52,7 +55,8 @@ func (s *LineSplitter) Write(p []byte) (int, error) {
 // Close emits the last line if it doesn't end in a newline.
 func (s *LineSplitter) Close() error { return s.flush(false) }
 
-// flush emits the pending text. Empty text is emitted only if the whole line is empty.
+// flush emits the pending text. endsLine is true if a newline follows that text. Empty text is emitted only if the
+// whole line is empty.
 func (s *LineSplitter) flush(endsLine bool) error {
 	s.line.Text = string(s.pending)
 	s.pending = s.pending[:0]

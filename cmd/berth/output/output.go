@@ -21,6 +21,7 @@ type View[T any] struct {
 	// Name returns the name that other commands accept, for -o name. If it's nil, the first column is used.
 	Name func(*T) string
 
+	// Detail returns the sections of the page that describes a single object.
 	Detail func(*T) []Section
 
 	// Notes, if not nil, returns lines to show below a list's table.
@@ -48,7 +49,7 @@ type Section struct {
 	Label string
 	Text  string
 	Rows  [][]string
-	// IsVerbatim marks user data, such as a program's output, in which times and commands must not be rewritten.
+	// IsVerbatim marks user data, such as a program's output, which must not be rewritten by Printer.Sprintf.
 	IsVerbatim bool
 }
 
@@ -118,7 +119,8 @@ func PrintChanges[T any](p *Printer, t *table, view View[T], items []T) error {
 	return nil
 }
 
-// printRows writes items as table rows or names. A stream gets more rows later, so it keeps its empty columns.
+// printRows writes items as table rows or names. isStream means that more rows will be added to the table later, so
+// columns are kept even if they're empty so far.
 func printRows[T any](p *Printer, t *table, view View[T], items []T, isStream bool) {
 	if p.Format == "name" {
 		for i := range items {

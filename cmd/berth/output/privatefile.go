@@ -18,15 +18,17 @@ func WritePrivate(file string, text []byte) error {
 	return durablefile.Write(file, text)
 }
 
-// ReadOrCreate returns a file's contents. If the file is missing, it first creates it atomically from text, readable
-// only by this user. If another process creates the file at the same time, both get the same contents.
+// ReadOrCreate returns a file's contents. A missing file is first created atomically, with the contents that generate
+// returns, and is readable only by this user. If two processes create the file at the same time, both get the same
+// contents.
 func ReadOrCreate(file string, text func() string) (string, error) {
 	old, err := os.ReadFile(file)
 	if !errors.Is(err, fs.ErrNotExist) {
 		return string(old), err
 	}
 
-	// Unlike a rename, a hard link fails if the file exists by then.
+	// Write a draft and link it into place. Unlike a rename, a hard link can't replace a file that another process has
+	// created in the meantime.
 	draft := file + "." + rand.Text()
 	defer func() { _ = os.Remove(draft) }()
 

@@ -42,7 +42,7 @@ func (p *Progress) Show(line string) {
 		return
 	}
 
-	// A line that wrapped couldn't be erased.
+	// Truncate the line to the terminal's width, because clearLine can't erase a line that has wrapped.
 	if width, _ := TerminalSize(p.w); utf8.RuneCountInString(line) >= width {
 		line = string([]rune(line)[:max(width-2, 0)]) + "…"
 	}
@@ -73,8 +73,8 @@ func (p *Progress) ShowState(reason, text string) {
 	fmt.Fprintf(p.w, clearLine+"%s\n", strings.Join(wrap(text, width-1), "\n"))
 }
 
-// ShowWithAdvice is like Show, but for a status that comes with advice. New advice is printed below its status, and
-// both stay on the screen.
+// ShowWithAdvice is like Show, but for a status that comes with advice on what to do. When the advice changes, it's
+// printed below the status, and both lines stay on the screen.
 func (p *Progress) ShowWithAdvice(text, advice string) {
 	if advice == p.advice {
 		p.Show(text)

@@ -9,7 +9,8 @@ import (
 	"sync"
 )
 
-// RankedLines writes the output of a gang or an array to W. Each line starts with the number of its rank or task, such
+// RankedLines writes the combined output of a job's processes to W. Those are either the ranks of a gang (a distributed
+// job) or the tasks of an array (a batch of similar jobs). Each line starts with the number of its rank or task, such
 // as [3] or [3-1].
 type RankedLines struct {
 	W          io.Writer
@@ -40,9 +41,11 @@ func (r *RankedLines) Print(l Line) error {
 	return err
 }
 
-// LineSource is the stored output of one rank or task. Read writes it with a timestamp and a space before each line.
+// LineSource is the stored output of one rank or task.
 type LineSource struct {
+	// Part is the rank or task number.
 	Part string
+	// Read copies the output to the writer, with a timestamp and a space before each line.
 	Read func(context.Context, io.Writer) error
 }
 

@@ -32,7 +32,7 @@ func ShowList[T any](s *Screen, view View[T], items []T) {
 func (s *Screen) Show(text string) {
 	lines := strings.SplitAfter(strings.TrimSuffix(text, "\n"), "\n")
 
-	// Keep one row for the cursor, and show at least one line besides the count.
+	// Keep one row free for the cursor. Even a tiny terminal shows one line of text and the count of hidden lines.
 	_, height := TerminalSize(s.p.Stdout)
 	maxLines := max(height, 3) - 1
 	if len(lines) > maxLines {

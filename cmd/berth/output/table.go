@@ -19,7 +19,7 @@ type Column[T any] struct {
 	IsRare bool
 	// HasAdvice marks cells that are berth's own messages, which may suggest commands.
 	HasAdvice bool
-	// IsVerbatim marks user data, such as file names, in which times must not be converted.
+	// IsVerbatim marks user data, such as file names. In all other cells, times are converted to the user's time zone.
 	IsVerbatim bool
 }
 
@@ -34,8 +34,8 @@ func (c *Column[T]) text(p *Printer, row *T) string {
 	return cellText(InLocalTime(c.Cell(row)))
 }
 
-// table writes rows in aligned columns. The widths only grow, so that rows that a watch adds later
-// stay aligned.
+// table writes rows in aligned columns. The column widths never shrink, so that rows stay aligned when a command that
+// watches for changes adds more of them later.
 type table struct {
 	w        io.Writer
 	printer  *Printer
@@ -44,6 +44,7 @@ type table struct {
 	widths   []int
 }
 
+// writeRows adds rows to the table, preceded by the header if that hasn't been written yet.
 func writeRows[T any](t *table, columns []Column[T], rows []T) {
 	var lines [][]string
 	if t.header {
@@ -58,7 +59,7 @@ func writeRows[T any](t *table, columns []Column[T], rows []T) {
 	writeAligned(t.w, t.widths, lines, t.colorize)
 }
 
-// Map returns the results of f for all items.
+// Map returns the result of calling f on each item.
 func Map[T, U any](all []T, f func(T) U) []U {
 	out := make([]U, 0, len(all))
 	for _, x := range all {

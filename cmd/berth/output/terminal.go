@@ -10,7 +10,7 @@ import (
 	"berth/internal/prompt"
 )
 
-// TerminalSize returns the size in characters of the first stream that has a size, or else 80 by 24.
+// TerminalSize returns the size, in characters, of the first stream that's a terminal. The default is 80 by 24.
 func TerminalSize(streams ...any) (width, height int) {
 	for _, stream := range streams {
 		if f, ok := stream.(prompt.FileDescriptor); ok && width == 0 {

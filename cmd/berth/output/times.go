@@ -50,8 +50,8 @@ func Time(at time.Time) string {
 	return words.ExactTime(at) + " (" + Relative(at) + ")"
 }
 
-// ExpectedTime is like Time, but for a future time that isn't known to the second.
+// ExpectedTime is like Time, but leaves out the seconds. It's meant for future times that are only estimates.
 func ExpectedTime(at time.Time) string { return words.Time(at) + " (" + Remaining(at) + ")" }
 
-// Ending says when a run or an instance ends, and why.
+// Ending returns a phrase that says when and why something will stop, such as a job or a notebook.
 func Ending(at time.Time, why string) string { return "will stop at " + ExpectedTime(at) + ": " + why }

@@ -41,7 +41,8 @@ func ParseDuration(text string) (time.Duration, error) {
 	return total, nil
 }
 
-// RejectPlus returns an error for a duration such as +14h, which in Slurm adds to the current value.
+// RejectPlus returns an error for a duration such as +14h. Slurm users would expect that to extend the current value,
+// which berth doesn't support.
 func RejectPlus(text string) error {
 	if strings.HasPrefix(text, "+") {
 		return fmt.Errorf("can't add %s to the current value (pass the total duration, without the +)", text[1:])

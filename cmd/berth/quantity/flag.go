@@ -59,8 +59,8 @@ func ListFlag[T any](items *[]T, parse func(string) ([]T, error)) pflag.Value {
 	}
 }
 
-// DurationFlag returns a flag value for a duration such as 90s, 8h or 7d. As with the other pointer flags, the target
-// stays nil if the flag isn't given.
+// DurationFlag returns a flag value for a duration such as 90s, 8h or 7d. Like all targets of type **T in this file,
+// *span stays nil if the flag isn't given.
 func DurationFlag(span **time.Duration) pflag.Value {
 	return pointerFlag(span, "duration", ParseDuration)
 }
@@ -115,7 +115,7 @@ type unit struct {
 	format func(int64) string
 }
 
-// units is keyed by the values of model.Option.Unit.
+// units maps the name of each unit, as used in model.Option.Unit, to its syntax. The empty name is for plain integers.
 var units = map[string]unit{
 	"seconds": {"duration", parseSeconds, words.Seconds},
 	"MiB":     {"size", parseSize, words.FlagSize},
@@ -124,7 +124,8 @@ var units = map[string]unit{
 	"":        {"int", func(text string) (int64, error) { return strconv.ParseInt(text, 10, 64) }, words.Number},
 }
 
-// NumberFlag returns a flag value for a number in one of model.Option's units. Each of zeroWords is accepted as 0.
+// NumberFlag returns a flag value for a number. unit is "seconds", "MiB", "cores", "percent", or "" for a plain
+// integer. Each of zeroWords, such as "off", is accepted as 0.
 func NumberFlag[T int | int64](number **T, unit string, zeroWords ...string) pflag.Value {
 	u := units[unit]
 	return pointerFlag(number, u.kind, func(text string) (T, error) {
@@ -136,7 +137,7 @@ func NumberFlag[T int | int64](number **T, unit string, zeroWords ...string) pfl
 	})
 }
 
-// FormatNumber formats a number in one of model.Option's units the way people write it.
+// FormatNumber formats a number the way people write it. It takes the same units as NumberFlag.
 func FormatNumber(n int64, unit string) string { return units[unit].format(n) }
 
 // LimitFlag returns a flag value for a limit, or "none". If the flag isn't given, target stays unset.
@@ -150,7 +151,7 @@ func LimitFlag(l *model.Limit, target *model.Optional[int64]) pflag.Value {
 	return limitFlag("number|none", parseCount, target)
 }
 
-// refuseZero wraps a parser to reject 0, for limits where some people would mean "nothing" and others "no limit".
+// refuseZero wraps a parser to reject 0. As a limit, 0 is ambiguous: it could mean "allow nothing" or "no limit".
 func refuseZero(parse func(string) (int64, error)) func(string) (int64, error) {
 	return func(text string) (int64, error) {
 		n, err := parse(text)
@@ -180,6 +181,8 @@ func MoneyLimitFlag(target *model.Optional[int64]) pflag.Value {
 	return limitFlag("usd|none", ParseUSD, target)
 }
 
+// limitFlag returns a flag value that accepts "none" or anything that parse accepts. For "none", target is marked as
+// set but has no value, which removes the limit.
 func limitFlag(kind string, parse func(string) (int64, error), target *model.Optional[int64]) pflag.Value {
 	return flagValue{
 		kind: kind,

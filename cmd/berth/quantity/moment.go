@@ -11,8 +11,9 @@ import (
 	"berth/model"
 )
 
-// momentText matches a lowercase day, time of day, or both.
-var momentText = regexp.MustCompile(`^(?:([a-z]+),? ?)??` + // a word, tried last so that it can't swallow "utc"
+// momentText matches a day, a time of day or both, in lowercase, such as "thu 9:00" or "2026-12-31 9am utc". The
+// leading word is optional and non-greedy, so that it can't swallow "utc".
+var momentText = regexp.MustCompile(`^(?:([a-z]+),? ?)??` +
 	`(\d{4}-\d\d-\d\d)?[ t]?` +
 	`(?:(\d\d?)(?::(\d\d)(?::(\d\d))?)? ?(am|pm)?)?` +
 	`( ?utc)?$`)
@@ -29,8 +30,8 @@ const (
 )
 
 // ParseMoment parses a time the way people type it: "now", "+2h", "9:00", "tomorrow 9am", "Thu 9:00", "2026-12-31 9:00"
-// or RFC 3339. Without "UTC" or an offset, the time is in now's time zone. A weekday or time of day without a date
-// means its first occurrence that's later than after.
+// or RFC 3339. Without "UTC" or an offset, the time is in now's time zone. A weekday or a time of day recurs, so it's
+// resolved to its first occurrence later than the after parameter.
 func ParseMoment(text string, now, after time.Time) (time.Time, error) {
 	lower := strings.ToLower(strings.Join(strings.Fields(text), " "))
 	if lower == "now" {
@@ -44,6 +45,7 @@ func ParseMoment(text string, now, after time.Time) (time.Time, error) {
 		}
 	}
 
+	// Accept the formats that the API takes and that berth itself prints.
 	if at, err := model.ParseTime("", text); err == nil {
 		return at, nil
 	}
@@ -69,7 +71,8 @@ func ParseMoment(text string, now, after time.Time) (time.Time, error) {
 		return time.Time{}, invalid
 	}
 
-	// If the time has already passed on the first day, use the next one.
+	// wall is what the clocks in zone should show, stored as if it were UTC. If that time has already passed on the
+	// first candidate day, use the second.
 	wall := days[0].Add(clock)
 	if len(days) > 1 && !inZone(wall, zone).After(after) {
 		wall = days[1].Add(clock)
@@ -99,8 +102,9 @@ func parseClock(hour, minute, second, half string) (clock time.Duration, ok bool
 	return clock, inRange && !numberAlone
 }
 
-// findDays returns the first day that a word and a date could mean, followed by the next such day if they recur. Each
-// day is represented by its midnight in UTC.
+// findDays returns the days that a word ("today", "tomorrow" or a weekday) and a date could refer to, each as midnight
+// UTC. Either can be empty. For a weekday, or if both are empty, it returns the first two occurrences, starting on the
+// day of after. Otherwise, it returns a single day, or nil if the input is invalid.
 func findDays(word, date string, now, after time.Time) []time.Time {
 	dayOf := func(at time.Time) time.Time { return time.Date(at.Year(), at.Month(), at.Day(), 0, 0, 0, 0, time.UTC) }
 	isNamed := func(day time.Time) bool {
@@ -111,7 +115,7 @@ func findDays(word, date string, now, after time.Time) []time.Time {
 	switch {
 	case err == nil && (word == "" || isNamed(day)):
 		return []time.Time{day}
-	case date != "":
+	case date != "": // the date is invalid, or the word doesn't match it
 		return nil
 	case word == "today":
 		return []time.Time{dayOf(now)}

@@ -21,7 +21,8 @@ func ParsePeriod(text string, now time.Time) (first, last time.Time, err error) 
 		text = now.AddDate(0, 0, -1).Format(time.DateOnly) + rest
 	}
 
-	// ParseMoment looks forward, so start it a day back for a time of day, or a week back for a weekday.
+	// ParseMoment finds the next occurrence of a time of day or a weekday, but we want the most recent one. So start
+	// its search a day ago, or a week ago for a weekday.
 	m := momentText.FindStringSubmatch(strings.ToLower(text))
 	after := now.AddDate(0, 0, -1)
 	if m != nil && m[groupWord] != "" {
@@ -29,6 +30,8 @@ func ParsePeriod(text string, now time.Time) (first, last time.Time, err error) 
 	}
 
 	first, err = ParseMoment(text, now, after)
+	// Replace a syntax error with one whose examples are in the past. Errors that come with a time, such as the one
+	// about daylight saving time, are returned unchanged.
 	if err != nil && first.IsZero() {
 		return first, last, fmt.Errorf(
 			"invalid time %q (expected e.g. today, yesterday, tuesday, 2026-12-29, 2026-12-29T14:30, or 3h for three hours ago)",
@@ -41,9 +44,9 @@ func ParsePeriod(text string, now time.Time) (first, last time.Time, err error) 
 	// The period is as long as the smallest unit that was given.
 	var end time.Time
 	switch {
-	case m != nil && m[groupHour] == "":
+	case m != nil && m[groupHour] == "": // no time of day
 		end = first.AddDate(0, 0, 1)
-	case strings.Count(text, ":") < 2:
+	case strings.Count(text, ":") < 2: // no seconds
 		end = first.Add(time.Minute)
 	default:
 		end = first.Add(time.Second)

@@ -1,5 +1,5 @@
-// Package quantity parses sizes, CPU counts, dollar amounts, durations and times from flags. Package words formats
-// them.
+// Package quantity parses sizes, CPU counts, dollar amounts, durations and times from flags. For formatting such
+// values, see package words.
 package quantity
 
 import (
@@ -92,6 +92,7 @@ func parseGPUFraction(text string) (milli int64, err error) {
 	return int64(10 * percent), nil
 }
 
+// parseCount parses a non-negative integer. Its error mentions "none", which the callers handle before calling it.
 func parseCount(text string) (int64, error) {
 	n, err := strconv.ParseInt(text, 10, 64)
 	if err != nil || n < 0 {
@@ -100,8 +101,10 @@ func parseCount(text string) (int64, error) {
 	return n, nil
 }
 
-// ParseUSD parses a dollar amount into micro-USD. Its error doesn't name a field, so that the caller can name the flag.
+// ParseUSD parses a dollar amount into millionths of a dollar. Its error doesn't name a field, so that the caller can
+// name the flag.
 func ParseUSD(text string) (micro int64, err error) {
+	// model.ParseUSD reports errors by field name. Pass an empty name, and extract the bare message.
 	micro, err = model.ParseUSD("", text)
 	if e, ok := errors.AsType[*model.Error](err); ok {
 		return 0, errors.New(e.Fields[""])

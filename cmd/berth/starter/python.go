@@ -23,7 +23,7 @@ var (
 	versionClause = regexp.MustCompile(`([<>=!~^]*) *\b3\.(\d+)(\.[\d*]+)?`)
 )
 
-// pythonVersion returns the tag of the python image that suits the project.
+// pythonVersion returns the Python version to use for the project, as a tag of the "python" container image.
 func (p *project) pythonVersion() string {
 	if pin := pinnedVersion.FindSubmatch(p.read(".python-version")); pin != nil {
 		return string(pin[1])
@@ -76,8 +76,10 @@ func allows(clauses string, minor int) bool {
 			// ~=3.10 allows later minor versions, but ~=3.10.2 doesn't.
 			ok = minor == bound || (patch == "" && minor > bound)
 		case "<", "<=":
+			// The latest release of 3.10 is later than 3.10.0, so it doesn't satisfy <=3.10 either.
 			ok = minor < bound
 		case "!=":
+			// Only !=3.10.* excludes a whole minor version.
 			ok = minor != bound || patch != ".*"
 		}
 		if !ok {

@@ -1,4 +1,5 @@
-// Package starter generates a project's first berth.yaml.
+// Package starter generates a Python project's first berth.yaml, the file that tells berth which container image to
+// use, how to install the project's dependencies, and which commands (tasks) can be run as jobs.
 package starter
 
 import (
@@ -17,9 +18,9 @@ import (
 type File struct {
 	Tool   string // the package manager, or empty if no dependencies were found
 	Image  string
-	Setup  []string
-	Task   string // the name of the task that runs script, or empty if no script was found
-	script string
+	Setup  []string // the shell commands that install the dependencies
+	Task   string   // the name of the task that runs script, or empty if no script was found
+	script string   // the path of the project's main script, such as train.py
 }
 
 // pyproject holds the parts of pyproject.toml that affect the settings.
@@ -41,6 +42,7 @@ type pyproject struct {
 	}
 }
 
+// project is a project's directory, together with its parsed pyproject.toml.
 type project struct {
 	fs.FS
 	pyproject
@@ -69,7 +71,8 @@ func Detect(dir fs.FS) (*File, error) {
 		return nil, fmt.Errorf("read pyproject.toml: %w", err)
 	}
 
-	// Other tools use names such as env.yml too, so only a broken environment.yml is an error.
+	// Other tools also use names such as env.yml, so a file that doesn't parse is only an error if it's named
+	// environment.yml or environment.yaml.
 	conda := p.find("environment.yml", "environment.yaml", "conda.yml", "conda.yaml", "env.yml", "env.yaml")
 	var environment struct{ Dependencies []any }
 	if err := yaml.Unmarshal(p.read(conda), &environment); err != nil && strings.HasPrefix(conda, "environment") {
@@ -80,7 +83,7 @@ func Detect(dir fs.FS) (*File, error) {
 		"requirements.txt", "requirements/requirements.txt", "requirements/base.txt", "requirements.in")
 	lock := p.find("uv.lock", "poetry.lock")
 
-	// A lock file settles which package manager to use.
+	// Choose the package manager. A lock file takes precedence over all other signs.
 	f := &File{Image: "python:" + p.pythonVersion()}
 	switch {
 	case lock == "" && len(environment.Dependencies) > 0:
@@ -141,11 +144,12 @@ func (p *project) needsUV(requirements string) bool {
 	return !p.isInstallable() && requirements == ""
 }
 
+// isInstallable reports whether pip can install the project itself as a package.
 func (p *project) isInstallable() bool {
 	return p.find("setup.py") != "" || p.BuildSystem.Backend != ""
 }
 
-// hasPackage reports whether Poetry would find code to install. Otherwise, poetry install fails.
+// hasPackage reports whether Poetry would find code to install. Without any, poetry install needs --no-root.
 func (p *project) hasPackage() bool {
 	var names []string
 	if p.Project != nil {
@@ -173,7 +177,8 @@ func (p *project) hasPackage() bool {
 // editableSelf matches a line in a dependency file that installs the project itself, such as "-e .".
 var editableSelf = regexp.MustCompile(`(?m)^[ "'-]*(-e|--editable) +\./?(\[|["'\s]|$)`)
 
-// installEditable returns the command that installs the project itself, unless its dependency file already does.
+// installEditable returns the command that installs the project itself. It returns nil if the project isn't
+// installable, or if dependencyFile already installs it. pip is the command that runs pip.
 func (p *project) installEditable(dependencies, pip string) []string {
 	if !p.isInstallable() || editableSelf.Match(p.read(dependencies)) {
 		return nil

@@ -33,6 +33,8 @@ func ClusterGetCommand(a *cli.App) *cobra.Command {
 	}
 }
 
+// clusterDetail describes the cluster's settings and limits, followed by the defaults for new workspaces. A ceiling is
+// the highest value that a workspace's owners can set one of its limits to.
 func clusterDetail(c *model.Cluster) []output.Section {
 	killSwitch := "off"
 	if c.KillSwitch {
@@ -169,6 +171,7 @@ func ClusterSetCommand(a *cli.App) *cobra.Command {
 		})
 
 	f.Var(quantity.TextFlag(&change.Defaults.Plan, planNames...), "default-plan", "plan for new workspaces")
+	// A grant, such as guaranteed GPUs, gives a workspace something instead of restricting it, and has no default.
 	addLimitFlags(f, "default-", "for new workspaces: ", &change.Defaults.LimitTable,
 		func(l *model.Limit) bool { return !l.IsGrant })
 	addCeilingFlags(f, "default-ceiling-", "owners of new workspaces", &change.Defaults.Ceilings.LimitTable)

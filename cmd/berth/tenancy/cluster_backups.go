@@ -11,6 +11,7 @@ import (
 	"berth/model"
 )
 
+// backupSections describes the volume backup settings for "berth admin cluster get".
 func backupSections(s *model.BackupSettings) []output.Section {
 	interval := "off"
 	if s.Interval() > 0 {
@@ -41,6 +42,7 @@ func backupSections(s *model.BackupSettings) []output.Section {
 	}
 }
 
+// addBackupFlags adds the backup flags of "berth admin cluster set", which store their values in change.
 func addBackupFlags(f *pflag.FlagSet, change *model.UpdateClusterRequest) {
 	f.Var(quantity.NumberFlag(&change.BackupIntervalSeconds, "seconds", "off"), "backup-interval",
 		"how often to back up in-use volumes, e.g. 6h, or off")
@@ -52,14 +54,15 @@ func addBackupFlags(f *pflag.FlagSet, change *model.UpdateClusterRequest) {
 		"confirm that secret.key is backed up outside the cluster").NoOptDefVal = "true"
 	f.Func("bucket", "S3 bucket `URL` for volume backups, or none",
 		func(text string) error {
-			// Validation is left to completeBucket. An error from here would quote the URL, which may
-			// contain a password.
+			// Validation is left to completeBucket. If this function returned an error, pflag would quote the URL,
+			// which may contain a password.
 			change.Bucket = &model.BucketRequest{URL: text}
 			return nil
 		})
 }
 
-// completeBucket validates the value of --bucket and adds the credentials from the environment. b may be nil.
+// completeBucket validates the value of --bucket and adds the credentials from the environment. b is nil if the flag
+// wasn't given.
 func completeBucket(env local.Env, b *model.BucketRequest) error {
 	if b == nil {
 		return nil

@@ -252,7 +252,8 @@ func confirmRevocation(ctx context.Context, a *cli.App, cl *client.Client, ids [
 			continue
 		}
 
-		// A key's family is the key itself and all keys issued through it.
+		// Find the other users who would lose a valid key. A key's family is the key itself and all keys issued
+		// through it.
 		var users []string
 		for _, k := range revoked.Family(slices.Values(others)) {
 			if k.User != revoked.User && k.Status(time.Now()) == "valid" && !slices.Contains(users, k.User) {

@@ -15,6 +15,9 @@ import (
 	"berth/model"
 )
 
+// A kill switch stops all runs (running notebooks, services and jobs) in a workspace or in the whole cluster, and keeps
+// new ones from starting until it's turned off.
+
 func workspaceKillSwitchCommand(a *cli.App) *cobra.Command {
 	return killSwitchCommand(a, "workspace", "a workspace", `  berth workspace kill-switch on vision
   berth workspace kill-switch off vision`)
@@ -104,6 +107,7 @@ func stoppedRunsText(k *model.KillSwitch, how string) string {
 	return cmp.Or(strings.Join(parts, "; "), "no active runs")
 }
 
+// countedRunsText returns a phrase such as "2 runs will be stopped (A, B)", where describe supplies A and B.
 func countedRunsText(runs []model.StoppedRun, how string, describe func(model.StoppedRun) string) string {
 	list := strings.Join(output.Map(runs, describe), ", ")
 	return fmt.Sprintf("%s %s (%s)", words.Count(len(runs), "run"), how, list)

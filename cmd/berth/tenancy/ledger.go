@@ -17,7 +17,8 @@ import (
 	"berth/model"
 )
 
-// LedgerCommand returns the "berth admin ledger" command group.
+// LedgerCommand returns the "berth admin ledger" command group. The ledger records what each run (one execution of a
+// notebook, service or job) cost on each UTC day.
 func LedgerCommand(a *cli.App) *cobra.Command {
 	return a.Group("ledger", "Export per-run costs", nil, nil, ledgerExportCommand(a))
 }
@@ -86,6 +87,7 @@ func (e *ledgerExporter) summary() string {
 // progressRows is how many rows are written between progress updates.
 const progressRows = 1000
 
+// write streams the ledger entries that match q to the writer, and adds them to the totals.
 func (e *ledgerExporter) write(ctx context.Context, cl *client.Client, q client.UsageQuery, to io.Writer) error {
 	defer e.progress.Clear()
 

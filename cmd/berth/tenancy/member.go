@@ -47,8 +47,8 @@ they're blocked.`,
 	}, cli.Members.All(), memberView)
 }
 
-// addRoleFlag adds --role to a command. The role can also be given as the argument after USER. The returned function
-// gets it from either place, and returns an empty role if there is none.
+// addRoleFlag adds --role to a command. The role can also be given as the argument after USER. The command calls
+// roleOf with its arguments to read the role from either place. The role is empty if it wasn't given at all.
 func addRoleFlag(c *cobra.Command, help string) (roleOf func(args []string) (model.Role, error)) {
 	var role model.Role
 	value := quantity.WordFlag(&role, "owner", "admin", "member")
@@ -61,6 +61,8 @@ func addRoleFlag(c *cobra.Command, help string) (roleOf func(args []string) (mod
 		if role != "" {
 			return "", cli.Usagef("role specified twice: %s and --role %s", args[1], role)
 		}
+
+		// Parse the argument as if it were the flag's value, which stores it in role.
 		if err := value.Set(args[1]); err != nil {
 			return "", cli.Usagef("role: %v", err)
 		}

@@ -17,7 +17,8 @@ import (
 	"berth/model"
 )
 
-// NotifyCommand returns the "berth notify" command group.
+// NotifyCommand returns the "berth notify" command group. It manages notification targets, which are the email
+// addresses, chat channels and webhooks that berth sends notifications to.
 func NotifyCommand(a *cli.App) *cobra.Command {
 	names := cli.Targets.All().Names(func(t *model.NotificationTarget) string { return t.Name })
 	return a.Group("notify", "Get notifications by chat, email or webhook", []string{"notifications"}, names,
@@ -44,6 +45,7 @@ func targetView(*cli.NameResolver) output.View[model.NotificationTarget] {
 	}
 }
 
+// kindsText lists the kinds of notifications that a target subscribes to, or returns "all".
 func kindsText(t *model.NotificationTarget) string {
 	// With nil, ChooseNotificationKinds returns every kind that's allowed, and can't fail.
 	all, _ := model.ChooseNotificationKinds(nil, t.IsAdmin)
@@ -143,6 +145,8 @@ func notifyAddCommand(a *cli.App) *cobra.Command {
 			for _, kind := range on {
 				request.On = append(request.On, model.NotificationKind(strings.TrimSpace(kind)))
 			}
+
+			// Check only that the kinds exist. The server decides whether this user can subscribe to them.
 			if _, err := model.ChooseNotificationKinds(request.On, true /* isAdmin */); err != nil {
 				return err
 			}
@@ -265,6 +269,7 @@ func testTarget(ctx context.Context, cl *client.Client, ref string) (*model.Noti
 		return nil, err
 	}
 
+	// The server clears PendingTest when the test finishes, and records a failure in LastError.
 	start := time.Now()
 	for target.PendingTest != 0 {
 		if time.Since(start) > testTimeout {

@@ -90,8 +90,8 @@ func printUnusedWarning(ctx context.Context, a *cli.App, cl *client.Client, gpuT
 	return nil
 }
 
-// parsePriceArgs parses the arguments that identify a price: the resource and, for a GPU, its type. The command
-// expects wantRest more arguments after those, such as the amount. They're returned in rest.
+// parsePriceArgs parses the arguments that identify a price: the resource and, for a GPU, its type. wantRest is the
+// number of arguments that the command expects after those, such as the amount. Those arguments are returned in rest.
 func parsePriceArgs(c *cobra.Command, args []string, wantRest int) (p model.Price, rest []string, err error) {
 	p.Resource = args[0]
 	rest = args[1:]
@@ -129,6 +129,7 @@ for any type. The longest match wins, and a node's price overrides the cluster-w
   berth admin price set gpu '*' 1
   berth admin price set cpu 0.01
   berth admin price set memory 0.002 --node gpu-1`,
+		// A GPU price takes three arguments, and the others take two. parsePriceArgs checks the exact count.
 		Args:              cli.Args("gpu|cpu|memory", "AMOUNT", "[AMOUNT]"),
 		ValidArgsFunction: completeResource(a),
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
@@ -198,7 +199,7 @@ func priceRemoveCommand(a *cli.App) *cobra.Command {
 				return err
 			}
 
-			// Warn if this leaves a GPU type without a price.
+			// readPriceBook prints a warning if a GPU type is now left without a price.
 			if _, err := readPriceBook(c.Context(), a, cl); err != nil {
 				return err
 			}
@@ -226,4 +227,5 @@ func completeResource(a *cli.App) cobra.CompletionFunc {
 	}
 }
 
+// gpuTypes lists the types of the cluster's GPUs.
 var gpuTypes = cli.Devices.All().Names(func(d *gpu.Device) string { return d.Type })

@@ -47,7 +47,7 @@ func projectListCommand(a *cli.App) *cobra.Command {
 	}, cli.Projects.All(), projectView)
 }
 
-// projectWithStats is a project together with its run counts by phase.
+// projectWithStats is a project together with the number of its runs in each phase, such as pending or running.
 type projectWithStats struct {
 	*model.Project
 	Stats *model.ProjectStats `json:"stats"`

@@ -29,7 +29,7 @@ func secretView(*cli.NameResolver) output.View[model.NamedSecret] {
 	}
 }
 
-// usersText says whose instances may use a secret.
+// usersText says who can use a secret. A secret without an owner is shared with the whole workspace.
 func usersText(s *model.NamedSecret) string { return cmp.Or(s.Owner, "all members") }
 
 func secretListCommand(a *cli.App) *cobra.Command {

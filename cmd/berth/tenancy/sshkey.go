@@ -66,6 +66,7 @@ if that API key is revoked. To renew it, log in again and re-add it.`,
 		Example: `  berth ssh-key add ~/.ssh/id_ed25519.pub
   berth ssh-key add key.pub --name laptop`,
 		RunE: a.WithWorkspace(func(c *cobra.Command, cl *client.Client, ref string, args []string) error {
+			// A public key isn't secret, but ReadSecret knows how to read from either a file or stdin.
 			text, err := a.ReadSecret("", args[0])
 			if err != nil {
 				return err

@@ -44,6 +44,8 @@ func UsageCommand(a *cli.App) *cobra.Command {
 	var days daysFlags
 	var by []string
 	var fair bool
+	// A dimension is something that costs can be grouped by. --by spells them with hyphens, and the API with
+	// underscores.
 	dimensions := output.Map(model.UsageDimensions, func(d string) string { return strings.ReplaceAll(d, "_", "-") })
 	c := &cobra.Command{
 		Use:   "usage",
@@ -92,6 +94,7 @@ func UsageCommand(a *cli.App) *cobra.Command {
 	return c
 }
 
+// showUsage prints a usage report in the selected output format.
 func showUsage(ctx context.Context, a *cli.App, cl *client.Client, report *model.UsageReport) error {
 	n := cli.NewNameResolver(ctx, cl)
 	switch {
@@ -123,7 +126,7 @@ func showUsage(ctx context.Context, a *cli.App, cl *client.Client, report *model
 
 // showForecast prints the cost so far and the forecast, for today and for this month.
 func showForecast(ctx context.Context, a *cli.App, cl *client.Client) error {
-	// The forecast includes other users' costs, so it isn't shown inside a container.
+	// The forecast includes other users' costs, so it isn't shown when the CLI runs inside a berth container.
 	if cl.IsInside() {
 		return nil
 	}
@@ -142,12 +145,14 @@ func showForecast(ctx context.Context, a *cli.App, cl *client.Client) error {
 	return nil
 }
 
+// forecastText describes the spending in one period. period names it, such as "Today", and end is a phrase for when it
+// ends, such as "by midnight UTC".
 func forecastText(period, end string, p *model.SpendingPeriod) string {
 	text := fmt.Sprintf("%s: %s spent, %s forecast %s", period, words.Money(p.Spent), words.Money(p.Forecast), end)
 	switch {
 	case p.Limit == nil:
 		return text
-	case p.UsedUpAt.IsZero():
+	case p.UsedUpAt.IsZero(): // the budget is expected to last
 		return text + " (budget " + words.ExactMoney(*p.Limit) + ")"
 	}
 	return text + " (" + words.ExactMoney(*p.Limit) + " budget runs out around " + words.Time(p.UsedUpAt) + ")"
@@ -169,11 +174,12 @@ var dimensionCells = map[string]func(*cli.NameResolver, *model.UsageRow) string{
 	"hour": func(_ *cli.NameResolver, r *model.UsageRow) string { return r.Hour.Format("2006-01-02T15:04Z") },
 }
 
+// usageColumns returns a column for each dimension in by, followed by the cost and time columns.
 func usageColumns(n *cli.NameResolver, by []string) []output.Column[model.UsageRow] {
 	var columns []output.Column[model.UsageRow]
 	for _, d := range by {
 		cell := dimensionCells[d]
-		if d == "hour" { // dimensionCells formats the hour for CSV
+		if d == "hour" { // the format in dimensionCells is meant for CSV, so use a more readable one
 			cell = func(_ *cli.NameResolver, r *model.UsageRow) string { return words.Time(r.Hour) }
 		}
 

@@ -16,8 +16,8 @@ import (
 // showFairShare implements "berth usage --fair", which shows who is next in the queue and why.
 //
 // A user's score is their recent GPU time, plus an amount for what they're using now. The lowest score goes first.
-// Some users, such as those added by a workspace admin, compete with other workspaces by their combined usage, the
-// group score. That way a workspace can't get ahead by making up users.
+// Some users, such as those added by a workspace admin, compete with other workspaces as a group, with a combined group
+// score. That way, a workspace can't get ahead by creating fake users.
 func showFairShare(ctx context.Context, a *cli.App, cl *client.Client) error {
 	report, err := cl.FairShare(ctx)
 	if err != nil {
@@ -58,7 +58,7 @@ func fairShareColumns(n *cli.NameResolver, rows []model.FairShareUser) (columns 
 	}
 
 	add("POSITION", func(r *model.FairShareUser) string {
-		if r.Position == 0 {
+		if r.Position == 0 { // the user has no queued runs
 			return ""
 		}
 		return strconv.Itoa(r.Position)
@@ -82,6 +82,7 @@ func fairShareColumns(n *cli.NameResolver, rows []model.FairShareUser) (columns 
 
 	add("SCORE", func(r *model.FairShareUser) string { return words.Hours(r.ScoreMS) })
 	if slices.ContainsFunc(rows, func(r model.FairShareUser) bool { return r.GroupScoreMS > 0 }) {
+		// The API omits the group score if it equals the user's own score.
 		add("GROUP SCORE", func(r *model.FairShareUser) string { return words.Hours(max(r.GroupScoreMS, r.ScoreMS)) })
 	}
 
@@ -114,7 +115,7 @@ func writeFairShareCSV(a *cli.App, n *cli.NameResolver, report *model.FairShare)
 	number := func(value int64) string { return strconv.FormatInt(value, 10) }
 	for i := range report.Items {
 		r := &report.Items[i]
-		groupScore := max(r.GroupScoreMS, r.ScoreMS)
+		groupScore := max(r.GroupScoreMS, r.ScoreMS) // GroupScoreMS is omitted if the two are equal
 		w.Write([]string{
 			strconv.Itoa(r.Position), r.User, n.Workspace(r.Workspace), number(r.RecentGPUMS), number(r.HeldGPUMilli),
 			number(r.ScoreMS), number(groupScore), strconv.Itoa(r.Waiting), r.NextName, r.Why,

@@ -76,7 +76,7 @@ func membershipText(m model.Member) string {
 	switch {
 	case !m.Blocked:
 		return "(" + string(m.Role) + ")"
-	case m.Role == "":
+	case m.Role == "": // a user can be blocked without being a member
 		return "(blocked)"
 	}
 	return "(" + string(m.Role) + ", blocked)"

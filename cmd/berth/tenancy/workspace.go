@@ -1,5 +1,8 @@
 // Package tenancy implements the commands for workspaces, members, projects, API keys, limits, prices, usage and the
 // ledger.
+//
+// A workspace is a team's space, with its own members, limits and budget. Commands refer to it by its ID or by its
+// slug, a short unique name. Variables named ref can hold either.
 package tenancy
 
 import (
@@ -30,8 +33,8 @@ instances (notebooks, dev boxes, services) and jobs. Use -w to pick one for any 
 	return c
 }
 
-// parsePools splits a list of node pools. It rejects "none" and "any", which reset other flags to their defaults. Here
-// they would be taken as pool names, and leave the workspace without any nodes.
+// parsePools splits a list of node pools. It rejects "none" and "any", which users may expect to restore the default,
+// as they do for other flags. Here they would be taken as pool names, and leave the workspace without any nodes.
 func parsePools(text string) ([]string, error) {
 	pools := strings.Fields(strings.ReplaceAll(text, ",", " "))
 	if len(pools) == 0 || text == "none" || text == "any" {
@@ -60,6 +63,7 @@ func workspaceGetCommand(a *cli.App) *cobra.Command {
 		Short:   "Show a workspace's settings and limits",
 		Example: `  berth workspace get default -o json`,
 	}, func(ctx context.Context, cl *client.Client, slug string) (*model.Workspace, error) {
+		// The slug is optional. If it's empty, Fields returns no arguments, which selects the current workspace.
 		ref, err := cli.WorkspaceRef(ctx, cl, strings.Fields(slug))
 		if err != nil {
 			return nil, err
@@ -133,6 +137,7 @@ func addWorkspaceFlags(c *cobra.Command, limits *model.WorkspaceLimitsChange, re
 	addCeilingFlags(f, "ceiling-", "workspace owners", &limits.Ceilings.LimitTable)
 }
 
+// parseRetention parses a whole number of hours or days, such as "36h" or "7d".
 func parseRetention(text string) (*model.Retention, error) {
 	units := map[string]string{"h": "hours", "d": "days"}
 	number := strings.TrimRight(text, "hd")

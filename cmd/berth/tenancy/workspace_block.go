@@ -25,8 +25,8 @@ func workspaceUnblockCommand(a *cli.App) *cobra.Command {
 	}, "unblock", "%s unblocked in workspace %s")
 }
 
-// blockUserCommand makes c apply action ("block" or "unblock") to a user. done is the format of the success message,
-// and takes the user and the workspace.
+// blockUserCommand completes c as a command that applies action ("block" or "unblock") to a user. successFormat is the
+// format of the message to print afterward, with one %s for the user and one for the workspace.
 func blockUserCommand(a *cli.App, c cobra.Command, action, done string) *cobra.Command {
 	c.ValidArgsFunction = cobra.NoFileCompletions
 	c.RunE = a.WithWorkspace(func(c *cobra.Command, cl *client.Client, ref string, args []string) error {

@@ -73,7 +73,8 @@ ledger under the workspace ID.`,
 	return a.WithYesFlag(c)
 }
 
-// confirmArchiveOrDelete shows the effects of archiving or deleting a workspace, and asks for confirmation.
+// confirmArchiveOrDelete shows the effects of archiving or deleting a workspace, and asks for confirmation. verb is
+// "Archive" or "Delete". describeEffects takes the workspace's ID, and returns a phrase such as "stops 2 runs".
 func confirmArchiveOrDelete(ctx context.Context, a *cli.App, cl *client.Client, verb, ref string,
 	describeEffects func(ctx context.Context, cl *client.Client, id string) (string, error)) error {
 	if a.Yes {
@@ -111,7 +112,7 @@ func lostRunsAndFilesText(ctx context.Context, cl *client.Client, id string) (st
 		return "", err
 	}
 
-	// Nothing is lost with a volume that's empty or already being deleted.
+	// Don't count volumes that are empty or already being deleted.
 	volumes = slices.DeleteFunc(volumes, func(v model.Volume) bool { return !v.MayHaveData() || v.Purging })
 	if len(volumes) == 0 {
 		return runs, nil

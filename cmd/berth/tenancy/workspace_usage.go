@@ -99,6 +99,7 @@ func resetText(now, at time.Time) string {
 	return "in " + words.RoughDuration(at.Sub(now))
 }
 
+// budgetNames maps the API's name for each budget to the name that users see.
 var budgetNames = map[string]string{
 	"workspace_daily":   "daily budget",
 	"user_daily":        "per-user daily budget",
@@ -123,6 +124,7 @@ func budgetRows(u *model.WorkspaceUsage) [][]string {
 	return withHeader(rows, "BUDGET", "USER", "LIMIT", "SPENT", "RESERVED", "LEFT", "RESETS")
 }
 
+// activeRunRows returns a row for each run that counts against the workspace's limit on concurrent runs.
 func activeRunRows(n *cli.NameResolver, holders []model.ConcurrencyHolder) [][]string {
 	rows := output.Map(holders, func(h model.ConcurrencyHolder) []string {
 		return []string{
@@ -147,6 +149,7 @@ func withHeader(rows [][]string, titles ...string) [][]string {
 	return append([][]string{titles}, rows...)
 }
 
+// deniedRows returns a row for each reason that runs were denied, with the number of denials.
 func deniedRows(denied map[model.Code]int64) [][]string {
 	codes := slices.Sorted(maps.Keys(denied))
 	return output.Map(codes, func(code model.Code) []string {

@@ -76,6 +76,7 @@ func workspaceDetail(w *model.Workspace) []output.Section {
 
 func poolsText(w *model.Workspace) string { return cmp.Or(strings.Join(w.Pools, ","), label.Open) }
 
+// idleDefaultText returns the default idle timeout that's in effect, which the workspace's idle timeout limit may cap.
 func idleDefaultText(w *model.Workspace) string {
 	seconds := model.CapTime(w.DefaultIdleTimeout, w.Limits.IdleTimeout)
 	if seconds == 0 {
@@ -89,7 +90,7 @@ func idleDefaultText(w *model.Workspace) string {
 	return text
 }
 
-// slugText returns a workspace's slug, with a note if a cluster admin hasn't confirmed it.
+// slugText returns a workspace's slug (its short, unique name), with a note if a cluster admin hasn't confirmed it.
 func slugText(w *model.Workspace) string {
 	if w.SlugUnconfirmed {
 		return w.Slug + " (can't be used in SSO tokens or share settings until a cluster admin confirms it)"

@@ -17,9 +17,10 @@ import (
 	"berth/model"
 )
 
-// arrayFlags are the flags that make a job an array.
+// arrayFlags are the flags that make a job an array. An array runs the same command many times, as separate tasks that
+// differ in their index or in their parameter values. A sweep lists those parameters and the values to try.
 type arrayFlags struct {
-	indexes *string
+	indexes *string // the value of --array, or nil if it wasn't given
 	sweep   []model.SweepParameter
 	budget  model.Optional[int64]
 }
@@ -51,8 +52,8 @@ func (f *arrayFlags) mergeInto(r *model.CreateInstanceRequest) {
 	}
 }
 
-// applyTo returns a copy of old with the flags applied, or nil if the flags change nothing. old is nil for a job that
-// isn't an array. A --sweep parameter replaces the old parameter of the same name.
+// applyTo returns a copy of base with the flags applied, or nil if neither --array nor --sweep was given. base is nil
+// for a job that isn't an array yet. A --sweep parameter replaces any parameter of the same name in base.
 func (f *arrayFlags) applyTo(old *model.ArraySpec) *model.ArraySpec {
 	if f.indexes == nil && f.sweep == nil {
 		return nil
@@ -131,8 +132,8 @@ func arrayPriceText(i *model.Instance) string {
 	return text + " (use --budget to cap the total)"
 }
 
-// printArrayPlan prints the result of an array's dry run. Most tasks have to wait anyway, so it only returns an error
-// if the array can never run.
+// printArrayPlan prints the result of an array's dry run. It returns an error if the array can never run, but not if
+// the first task would have to wait, because most tasks have to wait anyway.
 func printArrayPlan(a *cli.App, n *cli.NameResolver, inst *model.Instance) error {
 	p := inst.Plan.Placement
 	p.Price = nil // the price of the whole array is printed instead
@@ -151,8 +152,8 @@ func printArrayPlan(a *cli.App, n *cli.NameResolver, inst *model.Instance) error
 	return nil
 }
 
-// arrayReasonText says how many of an array's tasks are in each status. If those counts don't explain the array's own
-// status, they're preceded by its reason.
+// arrayReasonText says how many of an array's tasks are in each status. If those counts aren't enough to explain the
+// array's status, the reason for that status comes first.
 func arrayReasonText(i *model.Instance) string {
 	counts := i.JobArray.Counts.String()
 	switch i.Reason {
@@ -173,6 +174,7 @@ func valuesText(i *model.Instance) string {
 // arraySections describes an array or one of its tasks.
 func arraySections(n *cli.NameResolver, i *model.Instance) []output.Section {
 	a := i.JobArray
+	// Only the array itself has a JobArray. Its tasks don't.
 	if a == nil {
 		return []output.Section{{Label: "Values", IsVerbatim: true, Text: valuesText(i)}}
 	}

@@ -11,7 +11,8 @@ import (
 	"berth/model/process"
 )
 
-// parseSweep parses NAME=VALUE,VALUE.
+// parseSweep parses the value of --sweep, NAME=VALUE,VALUE. A sweep runs a job once for each combination of its
+// parameters' values. Each of those runs is called a task.
 func parseSweep(text string) ([]model.SweepParameter, error) {
 	name, list, _ := strings.Cut(text, "=")
 	values := splitValues(list)
@@ -36,6 +37,7 @@ func splitValues(list string) (values []string) {
 			value = nil
 			continue
 		case strings.IndexByte("([{", c) >= 0 && strings.ContainsAny(list[at:], ")]}"):
+			// An opening bracket only counts if a closing one follows.
 			depth++
 		case strings.IndexByte(")]}", c) >= 0 && depth > 0:
 			depth--
@@ -80,6 +82,7 @@ func noteUnusedValues(a *cli.App, r *model.CreateInstanceRequest, command []stri
 	for _, p := range r.JobArray.Sweep {
 		variable := model.SweepVariable(p.Name)
 		uses := func(text string) bool {
+			// ${NAME} is a shell variable, not a placeholder.
 			hasPlaceholder := strings.Contains(text, "{"+p.Name+"}") && !strings.Contains(text, "${"+p.Name+"}")
 			return hasPlaceholder || strings.Contains(text, variable)
 		}

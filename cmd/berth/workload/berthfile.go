@@ -32,26 +32,28 @@ const (
 	commandsKey = "commands"
 )
 
-// berthFile is a parsed and validated berth.yaml.
+// berthFile is a parsed and validated berth.yaml, the file that describes how to run a project. It has three parts:
+// top-level settings, which are named after command-line flags; a setup, which installs the project's dependencies; and
+// tasks, which are named commands that "berth run NAME" starts as jobs.
 type berthFile struct {
 	path   string
-	folder *folder.Folder
-	shared task  // top-level settings, which apply to the instance and all tasks
-	setup  *task // nil if the file has no setup
+	folder *folder.Folder // the directory that contains the file
+	shared task           // top-level settings, which apply to every instance and job created from the file
+	setup  *task          // nil if the file has no setup
 	tasks  []task
 }
 
-// task is a named command with settings.
+// task is a named command with settings. The setup and the top-level settings are stored as tasks too.
 type task struct {
 	name     string
 	place    string   // where it's defined, such as berth.yaml:3
 	command  []string // a program and its arguments, or a single line for a shell
 	settings []input.Setting
-	level    level
+	level    level // whether this is the top level, a real task or the setup
 }
 
-// readBerthFile reads the file given on the command line, or else the nearest berth.yaml in the working directory or
-// above it. It returns nil if there is no such file.
+// readBerthFile reads typedPath, the value of --file. If that's empty, it reads the nearest berth.yaml in the working
+// directory or above it, and returns nil if there is none.
 func readBerthFile(env local.Env, typedPath string) (*berthFile, error) {
 	path, text, err := findBerthFile(env, typedPath)
 	if path == "" || err != nil {
@@ -77,6 +79,7 @@ func (f *berthFile) parse(text []byte) error {
 		return err
 	}
 
+	// Only a service has a command at the top level: the one that starts its server.
 	isService := slices.ContainsFunc(settings, func(s input.Setting) bool { return s.Name == "serve" })
 	for _, s := range settings {
 		switch {
@@ -132,7 +135,7 @@ func (f *berthFile) readTask(s input.Setting, at level) (t *task, err error) {
 			return s.Name == commandKey || s.Name == commandsKey
 		})
 		if i < 0 {
-			// A setup may consist of nothing but root commands.
+			// A setup needs no command if it has commands to run as root instead.
 			hasRoot := slices.ContainsFunc(t.settings, func(s input.Setting) bool { return s.Name == rootKey })
 			if at == setupLevel && hasRoot {
 				return t, f.validate(t)
@@ -144,6 +147,7 @@ func (f *berthFile) readTask(s input.Setting, at level) (t *task, err error) {
 		t.settings = slices.Delete(slices.Clone(t.settings), i, i+1)
 	}
 
+	// In a task's "command", a list can be one program and its arguments (an argv). Elsewhere, it's several commands.
 	allowArgv := at == taskLevel && command.Name != commandsKey
 	t.command, err = readCommand(command, allowArgv)
 	if err != nil {

@@ -11,6 +11,12 @@ import (
 	"berth/cmd/berth/output"
 )
 
+// This file reads the commands in berth.yaml, and appends arguments to them. A command is a []string: either a program
+// and its arguments (an argv), or a single element that holds a shell script.
+//
+// Scripts are examined through maskShell, which blanks out comments, quoted text and the contents of brackets without
+// changing any offsets. That way, regular expressions only see the script's top-level syntax.
+
 // launcher matches programs that do nothing useful without arguments.
 var launcher = regexp.MustCompile(
 	`^(python[\d.]*|(ba|da|z)?sh|torchrun|accelerate|deepspeed|mpirun|uv|poetry|conda|node|Rscript|julia|sleep)$`)
@@ -48,8 +54,8 @@ func readCommand(s input.Setting, allowArgv bool) ([]string, error) {
 	return []string{joinCommands(items)}, nil
 }
 
-// joinCommands returns a script that stops at the first command that fails. strictScript covers the failures that
-// set -e misses.
+// joinCommands returns a script that stops at the first command that fails. The failures that set -e ignores are
+// handled separately, by strictScript.
 func joinCommands(commands []string) string {
 	script := strings.Join(output.Map(commands, strings.TrimSpace), "\n")
 	if strings.Contains(script, "\n") {
@@ -59,11 +65,11 @@ func joinCommands(commands []string) string {
 }
 
 var (
-	// lastCommand matches the last pipeline in the output of maskShell. An & in a redirection doesn't separate
-	// commands.
+	// lastCommand matches the last pipeline in a masked script. An & that's part of a redirection, as in 2>&1, doesn't
+	// start a new command.
 	lastCommand = regexp.MustCompile(`(?:[<>|]&|&>|\|\s*\n|[^;&\n])*$`)
 
-	// outputFilters matches the end of a pipeline that only processes a program's output.
+	// outputFilters matches the trailing stages of a pipeline if they only process output, as in "| tee log".
 	outputFilters = regexp.MustCompile(
 		`([^|\s])(\s*\|&?\s*(tee|grep|sed|awk|cat|ts|tail|head|tr|cut|sort|gzip|jq)([ \t]([<>]&|[^|;&\n])*)?)+$`)
 
@@ -71,7 +77,7 @@ var (
 	dropsArguments = regexp.MustCompile(
 		`^$|[|]|^[({]|^(done|fi|esac|wait|exit)(\s|$)|\b(ba|da|z)?sh\s+(-\S+\s+)*-[a-z]*c\s`)
 
-	// housekeeping matches commands that usually come after the program that the arguments are meant for.
+	// housekeeping matches commands that typically run after the main program, so the arguments aren't meant for them.
 	housekeeping = regexp.MustCompile(`^(echo|printf|true|date|ls|cat|cp|mv|rm|touch|tar|rsync|sync|sleep|kill)(\s|$)`)
 )
 
@@ -93,8 +99,8 @@ func appendArguments(t *task, args []string) ([]string, error) {
 		return []string{"set -- " + quoted + "\n" + script}, nil
 	}
 
-	// Find where the last command ends, not counting filters such as "| tee log". Masking preserves offsets, so the
-	// length of code is also a position in script.
+	// Find where the last command ends, not counting filters such as "| tee log". Masking preserves offsets, so
+	// len(code) is the position in script at which to insert the arguments.
 	code := strings.TrimRight(maskShell(script), " \t\n;")
 	code = outputFilters.ReplaceAllString(code, "$1")
 	last := strings.TrimSpace(lastCommand.FindString(code))

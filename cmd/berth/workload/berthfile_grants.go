@@ -16,10 +16,14 @@ import (
 )
 
 // grant is a permission that berth.yaml asks for, such as giving the image access to secrets or local files. The file
-// may come from someone else, for example in a cloned repository, so the user has to approve each grant once.
+// may come from someone else, for example in a cloned repository, so the user has to approve each grant once. Approvals
+// are remembered for each combination of project directory and image.
+//
+// Settings from the command line never need approval. That's why the code below often compares what the file sets
+// (createFlags.fromFile) with what the user typed (createFlags.typed).
 type grant struct {
-	kind  string // such as "secrets"
-	names []string
+	kind  string   // such as "secrets"
+	names []string // what's requested, such as the names of the secrets
 }
 
 // entry returns the string that records the user's approval of one of the grant's names.
@@ -35,9 +39,9 @@ const (
 	maxGrantText = 800
 )
 
-// obtainGrants shows the grants that haven't been approved for image yet, asks question, and saves the approval.
-// others are needed in addition to the grants from fileGrants. answered reports whether the user was asked, which
-// doesn't happen if nothing is new or with --trust.
+// obtainGrants shows the grants that haven't been approved for image yet, asks question, and saves the approval. The
+// grants are those from fileGrants, plus extra. answered reports whether the user was asked, which doesn't happen if
+// nothing is new or with --trust.
 func (n *createFlags) obtainGrants(ctx context.Context, a *cli.App, cl *client.Client, image, question string,
 	others ...grant) (answered bool, err error) {
 	if n.file == nil {
@@ -123,7 +127,7 @@ func (n *createFlags) showGrants(a *cli.App, image string, fresh []grant, approv
 }
 
 // volumeGrants returns the grant needed for image to read an existing instance's volume. None is needed if the
-// instance's latest run used the same image, or a setup built on it.
+// instance's latest run used the same image, or an image that a setup built on top of it.
 func (n *createFlags) volumeGrants(ctx context.Context, cl *client.Client, old *model.Instance, image string) []grant {
 	run, err := cl.Runs.Get(ctx, old.Run)
 	sameImage := err == nil && (run.Spec.Image == image || isSetupOf(run.Spec.Image, image))
@@ -133,8 +137,8 @@ func (n *createFlags) volumeGrants(ctx context.Context, cl *client.Client, old *
 	return []grant{{kind: "files on the existing volume", names: []string{old.Name}}}
 }
 
-// fileGrants returns the access that berth.yaml gives to the image and to other people. Settings from the command
-// line don't need approval.
+// fileGrants returns the access that berth.yaml gives to the image and to other people. t is the template that the
+// instance is created from.
 func (n *createFlags) fileGrants(t *model.Template) (grants []grant) {
 	file := &n.fromFile.request
 	typed := &n.typed
@@ -150,7 +154,7 @@ func (n *createFlags) fileGrants(t *model.Template) (grants []grant) {
 		}
 	}
 
-	// Commands go first. showGrants relies on that.
+	// Commands go first, so that a long one can't scroll the other grants off the screen.
 	if n.file.setup != nil {
 		n.file.addSetupGrants(add)
 	}
@@ -190,6 +194,7 @@ func (n *createFlags) fileGrants(t *model.Template) (grants []grant) {
 		add("job results", output.Map(file.After, func(d model.Dependency) string { return d.Job })...)
 	}
 
+	// If the command line passes private data, the user must also approve the file's choice of code that can read it.
 	choices, onlyTemplate := n.programChoices()
 	if n.flagsPassPrivateData() {
 		add("code that can read the secrets and data you passed", choices...)
@@ -239,7 +244,7 @@ func (n *createFlags) addAccessAndTimes(t *model.Template, add func(kind string,
 }
 
 // programChoices returns the file's settings that can affect which code runs. That includes variables, because of
-// ones like LD_PRELOAD. onlyTemplate reports whether the file sets none of them except, possibly, the template.
+// ones like LD_PRELOAD. onlyTemplate reports whether choices is empty or holds nothing but the template.
 func (n *createFlags) programChoices() (choices []string, onlyTemplate bool) {
 	file := &n.fromFile.request
 	typed := &n.typed
@@ -275,12 +280,13 @@ func (n *createFlags) flagsPassPrivateData() bool {
 	return secrets || localEnv || localFiles || clusterData || apiAccess
 }
 
-// uploadsFileDir reports whether the directory to upload is the one that berth.yaml asks for. That's still the
-// case if the command line names the same directory, as the suggested command for uploading again does.
+// uploadsFileDir reports whether the directory to upload is the one that berth.yaml asks for. It's true even if the
+// command line names that directory too, because berth itself suggests such a command for repeating an upload.
 func (n *createFlags) uploadsFileDir() bool {
 	return n.upload.dir != "" && n.upload.dir == n.fromFile.upload.dir
 }
 
+// isSharedCache reports whether the value of a cache setting names a cache that other repositories can use too.
 func isSharedCache(name string) bool {
 	return name != "" && name != model.RepositoryCache && name != model.NoCache
 }

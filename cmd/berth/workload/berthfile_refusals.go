@@ -14,8 +14,10 @@ import (
 	"berth/model"
 )
 
-// The server knows nothing about berth.yaml. To find the line that caused a request to be rejected, the CLI repeats
-// the dry run with one setting removed at a time. That works for every rule the server has, including future ones.
+// This file makes errors point to the lines in berth.yaml that caused them, which it calls blaming those lines.
+//
+// The server knows nothing about berth.yaml. So when it rejects a request, the CLI repeats the request as a dry run,
+// with one setting removed at a time. That works for every rule the server has, including future ones.
 
 // withHelp adds a setting's description to an error.
 func withHelp(err *message.Error, flag *pflag.Flag) error {
@@ -32,8 +34,8 @@ func (n *createFlags) blame(err error, keys ...string) error {
 		return nil
 	}
 
-	// A task adds to lists and overrides everything else. So search from the end, and for keys that aren't lists,
-	// blame only the last occurrence.
+	// A task's settings come after the top-level ones, and override them unless they're lists, which accumulate. So
+	// search from the end, and for keys that aren't lists, blame only the last occurrence.
 	var places, names []string
 	flags := taskLevel.flags(&requestFlags{})
 	for _, s := range slices.Backward(n.fromFile.settings) {
@@ -81,7 +83,7 @@ func (n *createFlags) blameUpload(err error) error {
 	return n.blame(err, "upload")
 }
 
-// tryRequest is like planInstance, but its errors point to the lines in berth.yaml that caused them.
+// tryRequest does a dry run of r. Any error points to the lines in berth.yaml that caused it.
 func (n *createFlags) tryRequest(ctx context.Context, cl *client.Client, r model.CreateInstanceRequest,
 	findsImage bool) (*model.Instance, error) {
 	planned, err := planInstance(ctx, cl, r, findsImage)
@@ -103,7 +105,8 @@ func (n *createFlags) explainRefusal(ctx context.Context, cl *client.Client, r m
 		return refuseImpossible(planned)
 	}
 
-	// Reproduce the error first. try skips the registry, so if it succeeds, the problem was the image.
+	// Reproduce the error first. try doesn't look up the image in its registry, so if it succeeds, the problem was the
+	// image.
 	again := try(r)
 	if again == nil && n.typed.Image == "" {
 		return n.blame(err, "image")
@@ -112,8 +115,8 @@ func (n *createFlags) explainRefusal(ctx context.Context, cl *client.Client, r m
 		return err
 	}
 
-	// Look for keys whose removal fixes the error. If the file has a second mistake, removing a key only changes
-	// the error, so fall back to those keys.
+	// Look for keys whose removal fixes the error. If the file has two mistakes, no single removal is enough, so fall
+	// back to the keys whose removal leads to a different error.
 	var fixesError, changesError []string
 	for _, s := range n.fromFile.settings {
 		key := cli.FlagName(s.Name)
@@ -178,7 +181,7 @@ func (n *createFlags) withoutSetting(r model.CreateInstanceRequest, key string) 
 
 	// Restore whatever the command line set.
 	typed := n.typed
-	typed.Volume = r.Volume // already resolved
+	typed.Volume = r.Volume // keep the resolved volume instead of what the user typed
 	model.Overlay(&r, &typed)
 	return r
 }

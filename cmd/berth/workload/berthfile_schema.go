@@ -4,9 +4,11 @@ import (
 	"github.com/spf13/pflag"
 )
 
+// schema is a JSON Schema object.
 type schema = map[string]any
 
-// berthFileSchema returns the JSON schema for berth.yaml, which editors use for completion and validation.
+// berthFileSchema returns the JSON schema for berth.yaml, which editors use for completion and validation. The file has
+// three levels (the top level, the setup and each task), and the settings at each level come from command-line flags.
 func berthFileSchema() schema {
 	root := sharedLevel.schema(schema{
 		setupKey: setupLevel.commandSchema("commands that install dependencies; the result is cached as an image"),
@@ -31,7 +33,7 @@ func berthFileSchema() schema {
 func (at level) commandSchema(description string) schema {
 	command := schema{"description": description, "type": []string{"string", "array"}}
 	object := at.schema(schema{commandKey: command, commandsKey: command})
-	if at != setupLevel { // a setup may consist of nothing but root commands
+	if at != setupLevel { // a setup needs no command if it has commands to run as root instead
 		object["oneOf"] = []schema{{"required": []string{commandKey}}, {"required": []string{commandsKey}}}
 	}
 	return schema{"description": description, "anyOf": []schema{command, object}}
@@ -43,6 +45,7 @@ func (at level) schema(properties schema) schema {
 	return schema{"type": "object", "properties": properties, "additionalProperties": false}
 }
 
+// flagSchema returns the schema of the setting that corresponds to a flag.
 func flagSchema(f *pflag.Flag) schema {
 	_, description := pflag.UnquoteUsage(f)
 	s := schema{"description": description, "type": []string{"string", "number", "array"}}

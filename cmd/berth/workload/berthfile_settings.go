@@ -17,7 +17,8 @@ import (
 	"berth/model"
 )
 
-// The settings in berth.yaml are named after flags, and are parsed by those flags.
+// The settings in berth.yaml are named after command-line flags, and are parsed by those flags. They can appear at the
+// top level, in a task (a named command that runs as a job), or in the setup (the commands that install dependencies).
 
 // level says where in berth.yaml a setting appears: at the top level, in a task or in the setup.
 type level int
@@ -28,8 +29,8 @@ const (
 	setupLevel
 )
 
-// setupSettings are the general settings that a setup accepts. It inherits the image, variables and shares from its
-// job.
+// setupSettings are the flags that a setup accepts besides its own. A setup inherits its image, variables and shares
+// from the job that needs it.
 var setupSettings = []string{"cpus", "memory", "storage", "max-duration", "gpus", "gpu-type"}
 
 // flags returns a flag for each setting that's allowed at this level. The flags store their values in r.
@@ -222,13 +223,15 @@ func (n *createFlags) useFile(a *cli.App, kind model.RunKind, t *task) (err erro
 		from.upload.dir = cmp.Or(from.upload.dir, dir.Path)
 	}
 
-	// Drop the file's variables that the command line overrides, so that their values aren't looked up on this machine.
+	// Drop the file's variables that the command line overrides. Otherwise, any that have no value would still be
+	// looked up in the local environment.
 	from.variables = withoutNames(from.variables, n.variables)
 	from.env.variables = withoutNames(from.env.variables, n.env.variables)
 
 	// The upload and the env files named in berth.yaml must be inside its directory.
 	from.env.confinedTo = dir
 	if err := from.complete(a); err != nil {
+		// complete can fail because of a zero lifetime, an env file or a variable. Point to the responsible setting.
 		if from.lifetime != nil && *from.lifetime == 0 {
 			return n.blame(err, "lifetime")
 		}
@@ -264,7 +267,8 @@ func (r *requestFlags) override(own *requestFlags) {
 	r.upload.followed = append(r.upload.followed, own.upload.followed...)
 }
 
-// withoutNames removes from texts the variables that are also set in others. Each element is NAME=VALUE or NAME.
+// withoutNames removes from texts the variables that are also set in others. Each element is NAME=VALUE or NAME. It
+// modifies texts in place.
 func withoutNames(texts, others []string) []string {
 	return slices.DeleteFunc(texts, func(text string) bool {
 		return slices.ContainsFunc(others, func(other string) bool { return variableName(other) == variableName(text) })
