@@ -38,7 +38,7 @@ func (s *LineSplitter) Write(p []byte) (int, error) {
 		if end < 0 {
 			s.pending = append(s.pending, rest...)
 			if len(s.pending) >= maxLineBytes {
-				return len(p), s.flush(false)
+				return len(p), s.flush(false /* endsLine */)
 			}
 			break
 		}
@@ -53,7 +53,7 @@ func (s *LineSplitter) Write(p []byte) (int, error) {
 }
 
 // Close emits the last line if it doesn't end in a newline.
-func (s *LineSplitter) Close() error { return s.flush(false) }
+func (s *LineSplitter) Close() error { return s.flush(false /* endsLine */) }
 
 // flush emits the pending text. endsLine is true if a newline follows that text. Empty text is emitted only if the
 // whole line is empty.
@@ -66,14 +66,14 @@ func (s *LineSplitter) flush(endsLine bool) error {
 	}
 
 	blankLine := endsLine && s.state == afterTimestamp
-	shown := s.line.Text != "" || blankLine
+	shouldEmit := s.line.Text != "" || blankLine
 	if endsLine {
 		s.state = atLineStart
-	} else if shown {
+	} else if shouldEmit {
 		s.state = afterText
 	}
 
-	if !shown {
+	if !shouldEmit {
 		return nil
 	}
 	return s.emit(s.line)

@@ -92,7 +92,7 @@ func PrintList[T any](p *Printer, view View[T], items []T) error {
 		}
 		return p.WriteDocument(items)
 	}
-	printRows(p, p.NewTable(), view, items, false)
+	printRows(p, p.NewTable(), view, items, false /* isStream */)
 	return nil
 }
 
@@ -114,7 +114,7 @@ func PrintChanges[T any](p *Printer, t *table, view View[T], items []T) error {
 			}
 		}
 	default:
-		printRows(p, t, view, items, true)
+		printRows(p, t, view, items, true /* isStream */)
 	}
 	return nil
 }
@@ -131,16 +131,17 @@ func printRows[T any](p *Printer, t *table, view View[T], items []T, isStream bo
 
 	columns := view.Columns
 	if p.Format != "wide" {
-		columns = slices.DeleteFunc(slices.Clone(columns), func(c Column[T]) bool {
+		isHidden := func(c Column[T]) bool {
 			if c.Wide {
 				return true
 			}
-			if !c.IsRare || isStream {
-				return false
+			if c.IsRare && !isStream {
+				hasValue := func(item T) bool { return c.Cell(&item) != "" }
+				return !slices.ContainsFunc(items, hasValue)
 			}
-			hasValue := func(item T) bool { return c.Cell(&item) != "" }
-			return !slices.ContainsFunc(items, hasValue)
-		})
+			return false
+		}
+		columns = slices.DeleteFunc(slices.Clone(columns), isHidden)
 	}
 	writeRows(t, columns, items)
 }

@@ -21,10 +21,10 @@ func WritePrivate(file string, text []byte) error {
 // ReadOrCreate returns a file's contents. A missing file is first created atomically, with the contents that generate
 // returns, and is readable only by this user. If two processes create the file at the same time, both get the same
 // contents.
-func ReadOrCreate(file string, text func() string) (string, error) {
-	old, err := os.ReadFile(file)
+func ReadOrCreate(file string, generate func() string) (string, error) {
+	existing, err := os.ReadFile(file)
 	if !errors.Is(err, fs.ErrNotExist) {
-		return string(old), err
+		return string(existing), err
 	}
 
 	// Write a draft and link it into place. Unlike a rename, a hard link can't replace a file that another process has
@@ -32,7 +32,7 @@ func ReadOrCreate(file string, text func() string) (string, error) {
 	draft := file + "." + rand.Text()
 	defer func() { _ = os.Remove(draft) }()
 
-	if err := WritePrivate(draft, []byte(text())); err != nil {
+	if err := WritePrivate(draft, []byte(generate())); err != nil {
 		return "", err
 	}
 	if err := os.Link(draft, file); err != nil && !errors.Is(err, fs.ErrExist) {

@@ -60,11 +60,11 @@ func (p *Progress) Clear() {
 // fit the terminal. Instead, it's wrapped and left on the screen, so that people can read all of it.
 func (p *Progress) ShowState(reason, text string) {
 	text = words.Sanitize(text)
-	isNew := reason != p.reason
+	newReason := reason != p.reason
 	p.reason = reason
 
 	width, _ := TerminalSize(p.w)
-	if !p.IsLive || !isNew || utf8.RuneCountInString(text) < width {
+	if !p.IsLive || !newReason || utf8.RuneCountInString(text) < width {
 		p.Show(text)
 		return
 	}

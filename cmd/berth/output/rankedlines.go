@@ -30,14 +30,14 @@ type Line struct {
 
 // Print writes a whole line. It's safe for concurrent use.
 func (r *RankedLines) Print(l Line) error {
-	at := ""
+	timestamp := ""
 	if r.ShowsTimes {
-		at = l.Time + " "
+		timestamp = l.Time + " "
 	}
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	_, err := fmt.Fprintf(r.W, "%s[%*s] %s\n", at, r.Width, l.Part, l.Text)
+	_, err := fmt.Fprintf(r.W, "%s[%*s] %s\n", timestamp, r.Width, l.Part, l.Text)
 	return err
 }
 
@@ -113,19 +113,19 @@ func (r *RankedLines) printInOrder(queues []chan Line) error {
 	}
 
 	for {
-		first := -1
+		earliest := -1
 		for i := range next {
-			if isOpen[i] && (first < 0 || next[i].Time < next[first].Time) {
-				first = i
+			if isOpen[i] && (earliest < 0 || next[i].Time < next[earliest].Time) {
+				earliest = i
 			}
 		}
 
-		if first < 0 {
+		if earliest < 0 {
 			return nil
 		}
-		if err := r.Print(next[first]); err != nil {
+		if err := r.Print(next[earliest]); err != nil {
 			return err
 		}
-		next[first], isOpen[first] = <-queues[first]
+		next[earliest], isOpen[earliest] = <-queues[earliest]
 	}
 }

@@ -24,7 +24,7 @@ func ShowList[T any](s *Screen, view View[T], items []T) {
 	var text strings.Builder
 	t := s.p.NewTable()
 	t.w = &text
-	printRows(s.p, t, view, items, false)
+	printRows(s.p, t, view, items, false /* isStream */)
 	s.Show(text.String())
 }
 
@@ -41,13 +41,13 @@ func (s *Screen) Show(text string) {
 		lines = append(lines[:shown], fmt.Sprintf("%d more (enlarge the window or use --once)", hidden))
 	}
 
-	before := clearToEnd
+	erasePrevious := clearToEnd
 	if s.lines > 0 {
-		before = fmt.Sprintf(moveUpFormat, s.lines) + clearToEnd
+		erasePrevious = fmt.Sprintf(moveUpFormat, s.lines) + clearToEnd
 	}
 
 	s.lines = len(lines)
-	fmt.Fprint(s.p.Stdout, before+lineWrapOff+strings.Join(lines, "")+lineWrapOn+"\n")
+	fmt.Fprint(s.p.Stdout, erasePrevious+lineWrapOff+strings.Join(lines, "")+lineWrapOn+"\n")
 }
 
 // These are terminal control sequences from ECMA-48 and DEC. With line wrap off, the terminal truncates long lines.

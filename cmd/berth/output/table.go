@@ -60,9 +60,9 @@ func writeRows[T any](t *table, columns []Column[T], rows []T) {
 }
 
 // Map returns the result of calling f on each item.
-func Map[T, U any](all []T, f func(T) U) []U {
-	out := make([]U, 0, len(all))
-	for _, x := range all {
+func Map[T, U any](items []T, f func(T) U) []U {
+	out := make([]U, 0, len(items))
+	for _, x := range items {
 		out = append(out, f(x))
 	}
 	return out
@@ -81,6 +81,9 @@ func growWidths(widths []int, lines [][]string) []int {
 	return widths
 }
 
+// columnGap is the number of spaces between columns.
+const columnGap = 2
+
 // writeAligned writes lines of cells in columns. It measures each cell before coloring it, because color codes take up
 // no width.
 func writeAligned(w io.Writer, widths []int, lines [][]string, paint func(string) string) {
@@ -94,7 +97,7 @@ func writeAligned(w io.Writer, widths []int, lines [][]string, paint func(string
 			}
 			b.WriteString(cell)
 			if !last {
-				b.WriteString(strings.Repeat(" ", widths[i]-width+2))
+				b.WriteString(strings.Repeat(" ", widths[i]-width+columnGap))
 			}
 		}
 		b.WriteByte('\n')

@@ -25,8 +25,8 @@ func ParseDuration(text string) (time.Duration, error) {
 	}
 
 	invalid := fmt.Errorf("invalid duration %q (expected e.g. 90s, 8h or 7d)", text)
-	n, err := strconv.Atoi(days)
-	if err != nil || n < 0 || n > maxDays {
+	dayCount, err := strconv.Atoi(days)
+	if err != nil || dayCount < 0 || dayCount > maxDays {
 		return 0, invalid
 	}
 	span, err := time.ParseDuration(rest)
@@ -34,7 +34,7 @@ func ParseDuration(text string) (time.Duration, error) {
 		return 0, invalid
 	}
 
-	total := time.Duration(n)*24*time.Hour + span
+	total := time.Duration(dayCount)*24*time.Hour + span
 	if total < 0 { // the sum overflowed
 		return 0, invalid
 	}

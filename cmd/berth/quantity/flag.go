@@ -52,8 +52,8 @@ func ListFlag[T any](items *[]T, parse func(string) ([]T, error)) pflag.Value {
 	return flagValue{
 		kind: "strings",
 		set: func(text string) error {
-			more, err := parse(text)
-			*items = append(*items, more...)
+			parsed, err := parse(text)
+			*items = append(*items, parsed...)
 			return err
 		},
 	}

@@ -81,24 +81,24 @@ func ParseMoment(text string, now, after time.Time) (time.Time, error) {
 }
 
 // parseClock returns the time since midnight. It rejects a bare number, which could be either a day or an hour.
-func parseClock(hour, minute, second, half string) (clock time.Duration, ok bool) {
+func parseClock(hour, minute, second, amPM string) (clock time.Duration, ok bool) {
 	// Each string is either all digits, or empty for 0.
 	h, _ := strconv.Atoi(hour)
 	m, _ := strconv.Atoi(minute)
 	s, _ := strconv.Atoi(second)
-	if half != "" { // am or pm
+	if amPM != "" {
 		if h < 1 || h > 12 {
 			return 0, false
 		}
 		h %= 12
-		if half == "pm" {
+		if amPM == "pm" {
 			h += 12
 		}
 	}
 
 	clock = time.Duration(h*3600+m*60+s) * time.Second
 	inRange := clock <= 24*time.Hour && m < 60 && s < 60
-	numberAlone := hour != "" && minute == "" && half == ""
+	numberAlone := hour != "" && minute == "" && amPM == ""
 	return clock, inRange && !numberAlone
 }
 
@@ -107,13 +107,13 @@ func parseClock(hour, minute, second, half string) (clock time.Duration, ok bool
 // day of after. Otherwise, it returns a single day, or nil if the input is invalid.
 func findDays(word, date string, now, after time.Time) []time.Time {
 	dayOf := func(at time.Time) time.Time { return time.Date(at.Year(), at.Month(), at.Day(), 0, 0, 0, 0, time.UTC) }
-	isNamed := func(day time.Time) bool {
+	matchesWeekday := func(day time.Time) bool {
 		return len(word) >= 3 && strings.HasPrefix(strings.ToLower(day.Weekday().String()), word)
 	}
 
 	day, err := time.Parse(time.DateOnly, date)
 	switch {
-	case err == nil && (word == "" || isNamed(day)):
+	case err == nil && (word == "" || matchesWeekday(day)):
 		return []time.Time{day}
 	case date != "": // the date is invalid, or the word doesn't match it
 		return nil
@@ -127,7 +127,7 @@ func findDays(word, date string, now, after time.Time) []time.Time {
 
 	// The word can only be a weekday.
 	for i := range 7 {
-		if day := dayOf(after).AddDate(0, 0, i); isNamed(day) {
+		if day := dayOf(after).AddDate(0, 0, i); matchesWeekday(day) {
 			return []time.Time{day, day.AddDate(0, 0, 7)}
 		}
 	}
@@ -164,18 +164,18 @@ func unambiguousInZone(wall time.Time, zone *time.Location) (time.Time, error) {
 // "Thu 2026-12-31 09:00 CET (08:00 UTC)".
 func FormatMoment(at time.Time, zone *time.Location) string {
 	local := at.In(zone)
-	clock := "15:04"
+	clockLayout := "15:04"
 	if at.Second() != 0 {
-		clock = time.TimeOnly
+		clockLayout = time.TimeOnly
 	}
 
-	text := local.Format("Mon 2006-01-02 " + clock + " MST")
+	text := local.Format("Mon 2006-01-02 " + clockLayout + " MST")
 	if _, offset := local.Zone(); offset == 0 {
 		return text
 	}
 
 	if local.Day() != at.UTC().Day() {
-		clock = "Mon " + clock
+		clockLayout = "Mon " + clockLayout
 	}
-	return text + " (" + at.UTC().Format(clock) + " UTC)"
+	return text + " (" + at.UTC().Format(clockLayout) + " UTC)"
 }

@@ -39,7 +39,7 @@ func parseSize(text string) (mib int64, err error) {
 	}
 
 	number, err := strconv.ParseFloat(text[:unitAt], 64)
-	per, known := mibPer[strings.ToUpper(strings.TrimSpace(text[unitAt:]))]
+	mibPerUnit, known := mibPer[strings.ToUpper(strings.TrimSpace(text[unitAt:]))]
 	if err != nil || !known {
 		return 0, fmt.Errorf("invalid size %q (expected a number with MiB, GiB or TiB, e.g. 512MiB)", text)
 	}
@@ -47,7 +47,7 @@ func parseSize(text string) (mib int64, err error) {
 		return 0, fmt.Errorf("size %s needs a unit, e.g. %[1]sGiB or %[1]sMiB", text)
 	}
 
-	size := math.Ceil(number * float64(per))
+	size := math.Ceil(number * float64(mibPerUnit))
 	if size > model.MaxStorageMiB {
 		return 0, fmt.Errorf("%q exceeds the maximum of %s", text, words.Size(model.MaxStorageMiB))
 	}
@@ -65,13 +65,13 @@ func parseCores(text string) (milli int64, err error) {
 		return int64(n), nil
 	}
 
-	whole, part, _ := strings.Cut(text, ".")
+	whole, decimals, _ := strings.Cut(text, ".")
 	cores, err := strconv.ParseUint(whole, 10, 31)
-	if len(part) > 3 || err != nil {
+	if len(decimals) > 3 || err != nil {
 		return 0, notCores(text)
 	}
 
-	padded := part + "000"
+	padded := decimals + "000"
 	thousandths, err := strconv.ParseUint(padded[:3], 10, 16)
 	if err != nil {
 		return 0, notCores(text)

@@ -62,8 +62,8 @@ func (p *project) pythonConstraint() string {
 }
 
 // allows reports whether the latest release of Python 3.minor satisfies a constraint in PEP 440's or Poetry's syntax.
-func allows(clauses string, minor int) bool {
-	for _, m := range versionClause.FindAllStringSubmatch(clauses, -1) {
+func allows(constraint string, minor int) bool {
+	for _, m := range versionClause.FindAllStringSubmatch(constraint, -1) {
 		operator := m[1]
 		bound, _ := strconv.Atoi(m[2])
 		patch := m[3]

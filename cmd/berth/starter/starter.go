@@ -73,10 +73,11 @@ func Detect(dir fs.FS) (*File, error) {
 
 	// Other tools also use names such as env.yml, so a file that doesn't parse is only an error if it's named
 	// environment.yml or environment.yaml.
-	conda := p.find("environment.yml", "environment.yaml", "conda.yml", "conda.yaml", "env.yml", "env.yaml")
+	condaFile := p.find("environment.yml", "environment.yaml", "conda.yml", "conda.yaml", "env.yml", "env.yaml")
 	var environment struct{ Dependencies []any }
-	if err := yaml.Unmarshal(p.read(conda), &environment); err != nil && strings.HasPrefix(conda, "environment") {
-		return nil, fmt.Errorf("read %s: %w", conda, err)
+	err := yaml.Unmarshal(p.read(condaFile), &environment)
+	if err != nil && strings.HasPrefix(condaFile, "environment") {
+		return nil, fmt.Errorf("read %s: %w", condaFile, err)
 	}
 
 	requirements := p.find(
@@ -91,11 +92,11 @@ func Detect(dir fs.FS) (*File, error) {
 		f.Image = "condaforge/miniforge3"
 		f.Setup = []string{
 			"pip install jupyterlab",
-			"conda env create -q -n project -f " + conda,
+			"conda env create -q -n project -f " + condaFile,
 			"conda activate project",
 			"python -m pip install ipykernel",
 		}
-		f.Setup = append(f.Setup, p.installEditable(conda, "python -m pip")...)
+		f.Setup = append(f.Setup, p.installEditable(condaFile, "python -m pip")...)
 
 	case lock == "poetry.lock" || (lock == "" && p.usesPoetry()):
 		f.Tool = "Poetry"
@@ -179,8 +180,8 @@ var editableSelf = regexp.MustCompile(`(?m)^[ "'-]*(-e|--editable) +\./?(\[|["'\
 
 // installEditable returns the command that installs the project itself. It returns nil if the project isn't
 // installable, or if dependencyFile already installs it. pip is the command that runs pip.
-func (p *project) installEditable(dependencies, pip string) []string {
-	if !p.isInstallable() || editableSelf.Match(p.read(dependencies)) {
+func (p *project) installEditable(dependencyFile, pip string) []string {
+	if !p.isInstallable() || editableSelf.Match(p.read(dependencyFile)) {
 		return nil
 	}
 	return []string{pip + " install -e ."}

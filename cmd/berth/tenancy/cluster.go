@@ -127,7 +127,7 @@ func ClusterSetCommand(a *cli.App) *cobra.Command {
 				return err
 			}
 
-			cluster, err := cl.UpdateCluster(c.Context(), change, 0)
+			cluster, err := cl.UpdateCluster(c.Context(), change, 0 /* ifIndex */)
 			if err != nil {
 				return err
 			}

@@ -50,16 +50,16 @@ func keyView(n *cli.NameResolver) output.View[model.Key] {
 
 // keyRestrictions lists a key's restrictions: the IP addresses that may use it, and any limit on its permissions.
 func keyRestrictions(k *model.Key) string {
-	limits := slices.Clone(k.AllowedIPs)
+	restrictions := slices.Clone(k.AllowedIPs)
 	switch {
 	case k.ServicesOnly:
-		limits = append(limits, "services-only")
+		restrictions = append(restrictions, "services-only")
 	case k.ReadContents:
-		limits = append(limits, "read-contents")
+		restrictions = append(restrictions, "read-contents")
 	case k.ReadOnly:
-		limits = append(limits, "read-only")
+		restrictions = append(restrictions, "read-only")
 	}
-	return strings.Join(limits, ",")
+	return strings.Join(restrictions, ",")
 }
 
 // keyIDs lists the IDs of valid keys, for shell completion.
@@ -78,7 +78,8 @@ func keyListCommand(a *cli.App) *cobra.Command {
 func keyCreateCommand(a *cli.App) *cobra.Command {
 	var key model.CreateKeyRequest
 	ttl := new(time.Duration)
-	kinds := map[model.KeyKind]*bool{
+	// Each of these kinds has its own flag. Without any of them, the key is for a single workspace.
+	kindFlags := map[model.KeyKind]*bool{
 		model.KeyAdmin:   new(bool),
 		model.KeyUser:    new(bool),
 		model.KeyMetrics: new(bool),
@@ -103,7 +104,7 @@ Revoking your own key also revokes the new one.`,
 			key.Name = strings.Join(args, "")
 			key.TTLSeconds = int64(ttl.Seconds())
 			key.Kind = model.KeyWorkspace
-			for kind, chosen := range kinds {
+			for kind, chosen := range kindFlags {
 				if *chosen {
 					key.Kind = kind
 				}
@@ -118,10 +119,10 @@ Revoking your own key also revokes the new one.`,
 	}
 
 	f := c.Flags()
-	f.BoolVar(kinds[model.KeyAdmin], "admin", false, "grant cluster admin access")
-	f.BoolVar(kinds[model.KeyUser], "all", false, "grant access to all of the user's workspaces")
-	f.BoolVar(kinds[model.KeyMetrics], "metrics", false, "only allow reading /metrics")
-	f.BoolVar(kinds[model.KeyDrain], "drain", false,
+	f.BoolVar(kindFlags[model.KeyAdmin], "admin", false, "grant cluster admin access")
+	f.BoolVar(kindFlags[model.KeyUser], "all", false, "grant access to all of the user's workspaces")
+	f.BoolVar(kindFlags[model.KeyMetrics], "metrics", false, "only allow reading /metrics")
+	f.BoolVar(kindFlags[model.KeyDrain], "drain", false,
 		"only allow listing, draining and enabling GPUs (for monitoring tools)")
 	c.MarkFlagsMutuallyExclusive("admin", "all", "metrics", "drain")
 
@@ -164,8 +165,10 @@ func printLogin(ctx context.Context, a *cli.App, cl *client.Client, key *model.I
 		}
 	}
 
+	// A client that runs on one of the cluster's nodes uses the local socket, and has no address.
+	onNode := cl.Address() == ""
 	remote := cli.RemoteLogin(status)
-	if cl.Address() == "" {
+	if onNode {
 		a.PrintLine("To log in as %s on this node:", key.User)
 		a.PrintLine("  BERTH_TOKEN=%s berth login%s", key.Secret, flags)
 	} else if remote == "" {
@@ -195,7 +198,7 @@ stolen, use berth key revoke instead.`,
 			if err != nil {
 				return err
 			}
-			return showKey(c.Context(), a, cl, issued, "")
+			return showKey(c.Context(), a, cl, issued, "" /* workspace */)
 		}),
 	}
 }
@@ -239,10 +242,10 @@ func confirmRevocation(ctx context.Context, a *cli.App, cl *client.Client, ids [
 	}
 
 	// Leave out the key that we're logged in with. It stays valid, and so do the keys it issued.
-	var others []*model.Key
+	var revocable []*model.Key
 	for i := range keys {
 		if keys[i].ID != cl.KeyID {
-			others = append(others, &keys[i])
+			revocable = append(revocable, &keys[i])
 		}
 	}
 
@@ -255,7 +258,7 @@ func confirmRevocation(ctx context.Context, a *cli.App, cl *client.Client, ids [
 		// Find the other users who would lose a valid key. A key's family is the key itself and all keys issued
 		// through it.
 		var users []string
-		for _, k := range revoked.Family(slices.Values(others)) {
+		for _, k := range revoked.Family(slices.Values(revocable)) {
 			if k.User != revoked.User && k.Status(time.Now()) == "valid" && !slices.Contains(users, k.User) {
 				users = append(users, k.User)
 			}

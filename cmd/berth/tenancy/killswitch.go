@@ -80,16 +80,16 @@ You'll see the affected runs before you confirm. In scripts, add --yes.`,
 			}
 		}
 
-		done, err := set(c.Context(), on)
+		result, err := set(c.Context(), on)
 		if err != nil {
 			return err
 		}
 
 		state := "queued jobs can start, but stopped runs won't restart"
-		if done.Active {
-			state = stoppedRunsText(done, "stopping")
+		if result.Active {
+			state = stoppedRunsText(result, "stopping")
 		}
-		return a.PrintResult(done, done.Name, "kill switch %s for %s %s: %s", args[0], scope, done.Name, state)
+		return a.PrintResult(result, result.Name, "kill switch %s for %s %s: %s", args[0], scope, result.Name, state)
 	})
 	return a.WithYesFlag(c)
 }

@@ -92,10 +92,10 @@ func (e *ledgerExporter) write(ctx context.Context, cl *client.Client, q client.
 	defer e.progress.Clear()
 
 	out := bufio.NewWriter(to)
-	table := output.NewCSVWriter(out)
-	lines := output.NewJSONEncoder(out)
+	csvWriter := output.NewCSVWriter(out)
+	jsonEncoder := output.NewJSONEncoder(out)
 	if e.csv && e.headers {
-		table.Write(ledgerHeader)
+		csvWriter.Write(ledgerHeader)
 	}
 
 	for entry, err := range cl.Ledger(ctx, q) {
@@ -104,10 +104,10 @@ func (e *ledgerExporter) write(ctx context.Context, cl *client.Client, q client.
 		}
 
 		if e.csv {
-			table.Write(ledgerCells(&entry))
-			err = table.Error()
+			csvWriter.Write(ledgerCells(&entry))
+			err = csvWriter.Error()
 		} else {
-			err = lines.Encode(&entry)
+			err = jsonEncoder.Encode(&entry)
 		}
 		if err != nil {
 			return err
@@ -123,8 +123,8 @@ func (e *ledgerExporter) write(ctx context.Context, cl *client.Client, q client.
 		}
 	}
 
-	table.Flush()
-	if err := table.Error(); err != nil {
+	csvWriter.Flush()
+	if err := csvWriter.Error(); err != nil {
 		return err
 	}
 	return out.Flush()

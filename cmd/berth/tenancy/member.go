@@ -49,10 +49,10 @@ they're blocked.`,
 
 // addRoleFlag adds --role to a command. The role can also be given as the argument after USER. The command calls
 // roleOf with its arguments to read the role from either place. The role is empty if it wasn't given at all.
-func addRoleFlag(c *cobra.Command, help string) (roleOf func(args []string) (model.Role, error)) {
+func addRoleFlag(c *cobra.Command, helpSuffix string) (roleOf func(args []string) (model.Role, error)) {
 	var role model.Role
 	value := quantity.WordFlag(&role, "owner", "admin", "member")
-	c.Flags().Var(value, "role", "owner, admin or member"+help)
+	c.Flags().Var(value, "role", "owner, admin or member"+helpSuffix)
 
 	return func(args []string) (model.Role, error) {
 		if len(args) == 1 {
@@ -155,7 +155,7 @@ func memberSetCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 
-		m, err := cl.Members(ref).Update(c.Context(), args[0], model.UpdateMemberRequest{Role: role}, 0)
+		m, err := cl.Members(ref).Update(c.Context(), args[0], model.UpdateMemberRequest{Role: role}, 0 /* ifIndex */)
 		if err != nil {
 			return err
 		}

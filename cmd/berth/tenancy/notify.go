@@ -47,9 +47,9 @@ func targetView(*cli.NameResolver) output.View[model.NotificationTarget] {
 
 // kindsText lists the kinds of notifications that a target subscribes to, or returns "all".
 func kindsText(t *model.NotificationTarget) string {
-	// With nil, ChooseNotificationKinds returns every kind that's allowed, and can't fail.
-	all, _ := model.ChooseNotificationKinds(nil, t.IsAdmin)
-	if len(all) == len(t.On) {
+	// Given nil, ChooseNotificationKinds returns every kind that's allowed, and can't fail.
+	allowed, _ := model.ChooseNotificationKinds(nil, t.IsAdmin)
+	if len(allowed) == len(t.On) {
 		return "all"
 	}
 	return joinKinds(t.On)
@@ -237,15 +237,15 @@ func ownTargets(ctx context.Context, cl *client.Client) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	all, err := cli.Targets.All()(ctx, cl)
+	targets, err := cli.Targets.All()(ctx, cl)
 	if err != nil {
 		return nil, err
 	}
 
 	var ids []string
-	for i := range all {
-		if all[i].User == me.User {
-			ids = append(ids, all[i].ID)
+	for i := range targets {
+		if targets[i].User == me.User {
+			ids = append(ids, targets[i].ID)
 		}
 	}
 	if len(ids) == 0 {

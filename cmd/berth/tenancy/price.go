@@ -133,7 +133,7 @@ for any type. The longest match wins, and a node's price overrides the cluster-w
 		Args:              cli.Args("gpu|cpu|memory", "AMOUNT", "[AMOUNT]"),
 		ValidArgsFunction: completeResource(a),
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			p, rest, err := parsePriceArgs(c, args, 1)
+			p, rest, err := parsePriceArgs(c, args, 1 /* wantRest */)
 			if err != nil {
 				return err
 			}
@@ -143,7 +143,7 @@ for any type. The longest match wins, and a node's price overrides the cluster-w
 			}
 
 			p.Node = node
-			set, err := cl.SetPrice(c.Context(), p)
+			saved, err := cl.SetPrice(c.Context(), p)
 			if err != nil {
 				return err
 			}
@@ -152,15 +152,15 @@ for any type. The longest match wins, and a node's price overrides the cluster-w
 			if err != nil {
 				return err
 			}
-			if slices.Contains(book.Unused, set.GPUType) {
-				if err := printUnusedWarning(c.Context(), a, cl, set.GPUType); err != nil {
+			if slices.Contains(book.Unused, saved.GPUType) {
+				if err := printUnusedWarning(c.Context(), a, cl, saved.GPUType); err != nil {
 					return err
 				}
 			}
 
 			n := cli.NewNameResolver(c.Context(), cl)
-			return a.PrintResult(set, priceName(set), "price for %s%s set to %s/h",
-				priceName(set), nodeSuffix(n, set), words.ExactMoney(set.Amount))
+			return a.PrintResult(saved, priceName(saved), "price for %s%s set to %s/h",
+				priceName(saved), nodeSuffix(n, saved), words.ExactMoney(saved.Amount))
 		}),
 	}
 
@@ -189,7 +189,7 @@ func priceRemoveCommand(a *cli.App) *cobra.Command {
 		Args:              cli.Args("gpu|cpu|memory", "[TYPE]"),
 		ValidArgsFunction: completeResource(a),
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			p, _, err := parsePriceArgs(c, args, 0)
+			p, _, err := parsePriceArgs(c, args, 0 /* wantRest */)
 			if err != nil {
 				return err
 			}

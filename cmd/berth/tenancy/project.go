@@ -173,7 +173,7 @@ func projectSetCommand(a *cli.App) *cobra.Command {
 				return err
 			}
 
-			p, err := cl.Projects(ref).Update(c.Context(), args[0], change, 0)
+			p, err := cl.Projects(ref).Update(c.Context(), args[0], change, 0 /* ifIndex */)
 			if err != nil {
 				return err
 			}

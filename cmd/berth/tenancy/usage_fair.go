@@ -89,14 +89,15 @@ func fairShareColumns(n *cli.NameResolver, rows []model.FairShareUser) (columns 
 	add("QUEUED", func(r *model.FairShareUser) string { return strconv.Itoa(r.Waiting) })
 	add("NEXT", func(r *model.FairShareUser) string { return r.NextName })
 
-	start := func(r *model.FairShareUser) string {
+	expectedStart := func(r *model.FairShareUser) string {
 		if e := n.QueueEntry(r.NextInstance); e != nil && !e.StartsAt.IsZero() {
 			return output.Remaining(e.StartsAt)
 		}
 		return ""
 	}
-	if slices.ContainsFunc(rows, func(r model.FairShareUser) bool { return r.Position > 0 && start(&r) != "" }) {
-		add("EXPECTED START", start)
+	hasExpectedStart := func(r model.FairShareUser) bool { return r.Position > 0 && expectedStart(&r) != "" }
+	if slices.ContainsFunc(rows, hasExpectedStart) {
+		add("EXPECTED START", expectedStart)
 	}
 
 	add("WHY", func(r *model.FairShareUser) string { return r.Why })

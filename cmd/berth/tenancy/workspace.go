@@ -182,7 +182,7 @@ func workspaceSetCommand(a *cli.App) *cobra.Command {
 				return err
 			}
 
-			w, err := cl.Workspaces.Update(c.Context(), args[0], change, 0)
+			w, err := cl.Workspaces.Update(c.Context(), args[0], change, 0 /* ifIndex */)
 			if err != nil {
 				return err
 			}

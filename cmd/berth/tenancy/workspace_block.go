@@ -27,14 +27,14 @@ func workspaceUnblockCommand(a *cli.App) *cobra.Command {
 
 // blockUserCommand completes c as a command that applies action ("block" or "unblock") to a user. successFormat is the
 // format of the message to print afterward, with one %s for the user and one for the workspace.
-func blockUserCommand(a *cli.App, c cobra.Command, action, done string) *cobra.Command {
+func blockUserCommand(a *cli.App, c cobra.Command, action, successFormat string) *cobra.Command {
 	c.ValidArgsFunction = cobra.NoFileCompletions
 	c.RunE = a.WithWorkspace(func(c *cobra.Command, cl *client.Client, ref string, args []string) error {
 		m, err := cl.Members(ref).Do(c.Context(), args[0], action)
 		if err != nil {
 			return err
 		}
-		return a.PrintResult(m, m.User, done, m.User, ref)
+		return a.PrintResult(m, m.User, successFormat, m.User, ref)
 	})
 	return &c
 }

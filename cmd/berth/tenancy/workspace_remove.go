@@ -102,7 +102,7 @@ func confirmArchiveOrDelete(ctx context.Context, a *cli.App, cl *client.Client, 
 
 // lostRunsAndFilesText is like affectedRunsText, but also says whose files will be lost with the workspace.
 func lostRunsAndFilesText(ctx context.Context, cl *client.Client, id string) (string, error) {
-	runs, err := affectedRunsText(ctx, cl, id)
+	runsText, err := affectedRunsText(ctx, cl, id)
 	if err != nil {
 		return "", err
 	}
@@ -115,14 +115,14 @@ func lostRunsAndFilesText(ctx context.Context, cl *client.Client, id string) (st
 	// Don't count volumes that are empty or already being deleted.
 	volumes = slices.DeleteFunc(volumes, func(v model.Volume) bool { return !v.MayHaveData() || v.Purging })
 	if len(volumes) == 0 {
-		return runs, nil
+		return runsText, nil
 	}
 
 	owners := output.Map(volumes, func(v model.Volume) string { return v.Owner })
 	slices.Sort(owners)
 	owners = slices.Compact(owners)
 	return fmt.Sprintf("%s. The files on %s (owned by %s) can't be restored afterward",
-		runs, words.Count(len(volumes), "volume"), strings.Join(owners, ", ")), nil
+		runsText, words.Count(len(volumes), "volume"), strings.Join(owners, ", ")), nil
 }
 
 // affectedRunsText says how many runs would be stopped or canceled if a workspace were archived or deleted.

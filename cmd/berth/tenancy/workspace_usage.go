@@ -54,8 +54,8 @@ spend is released when they finish.`,
 
 func usageDetail(n *cli.NameResolver, u *model.WorkspaceUsage) []output.Section {
 	killSwitch := ""
-	if u.KillSwitch != "" {
-		killSwitch = "ON for the " + u.KillSwitch + " (no runs can start)"
+	if scope := u.KillSwitch; scope != "" {
+		killSwitch = "ON for the " + scope + " (no runs can start)"
 	}
 
 	return []output.Section{

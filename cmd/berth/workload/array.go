@@ -54,21 +54,21 @@ func (f *arrayFlags) mergeInto(r *model.CreateInstanceRequest) {
 
 // applyTo returns a copy of base with the flags applied, or nil if neither --array nor --sweep was given. base is nil
 // for a job that isn't an array yet. A --sweep parameter replaces any parameter of the same name in base.
-func (f *arrayFlags) applyTo(old *model.ArraySpec) *model.ArraySpec {
+func (f *arrayFlags) applyTo(base *model.ArraySpec) *model.ArraySpec {
 	if f.indexes == nil && f.sweep == nil {
 		return nil
 	}
-	if old == nil {
-		old = &model.ArraySpec{}
+	if base == nil {
+		base = &model.ArraySpec{}
 	}
 
-	spec := &model.ArraySpec{Indexes: old.Indexes, Sweep: slices.Clone(old.Sweep)}
+	spec := &model.ArraySpec{Indexes: base.Indexes, Sweep: slices.Clone(base.Sweep)}
 	if f.indexes != nil {
 		spec.Indexes = *f.indexes
 	}
 	for _, p := range f.sweep {
-		if at := slices.IndexFunc(old.Sweep, func(o model.SweepParameter) bool { return o.Name == p.Name }); at >= 0 {
-			spec.Sweep[at] = p
+		if i := slices.IndexFunc(base.Sweep, func(o model.SweepParameter) bool { return o.Name == p.Name }); i >= 0 {
+			spec.Sweep[i] = p
 		} else {
 			spec.Sweep = append(spec.Sweep, p)
 		}

@@ -191,14 +191,17 @@ func findBerthFile(env local.Env, typedPath string) (path string, text []byte, e
 		return "", nil, nil // the working directory was deleted, so there's nothing to find
 	}
 
-	for at := dir; ; at = filepath.Dir(at) {
-		path = filepath.Join(at, berthFileName)
+	// Search upward, skipping directories that we aren't allowed to look in.
+	for current := dir; ; current = filepath.Dir(current) {
+		path = filepath.Join(current, berthFileName)
 		_, err := os.Lstat(env.Path(path))
-		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission) {
-			text, err = readFound(env, path, at != dir)
+		missing := errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission)
+		if !missing {
+			inParent := current != dir
+			text, err = readFound(env, path, inParent)
 			return path, text, err
 		}
-		if at == filepath.Dir(at) {
+		if current == filepath.Dir(current) {
 			return "", nil, nil
 		}
 	}

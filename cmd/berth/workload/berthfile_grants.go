@@ -43,7 +43,7 @@ const (
 // grants are those from fileGrants, plus extra. answered reports whether the user was asked, which doesn't happen if
 // nothing is new or with --trust.
 func (n *createFlags) obtainGrants(ctx context.Context, a *cli.App, cl *client.Client, image, question string,
-	others ...grant) (answered bool, err error) {
+	extra ...grant) (answered bool, err error) {
 	if n.file == nil {
 		return false, nil
 	}
@@ -55,20 +55,20 @@ func (n *createFlags) obtainGrants(ctx context.Context, a *cli.App, cl *client.C
 
 	wanted := n.fileGrants(t)
 	granted := n.file.folder.Granted(image)
-	var fresh []grant
-	for _, g := range append(wanted, others...) {
+	var unapproved []grant
+	for _, g := range append(wanted, extra...) {
 		g.names = slices.DeleteFunc(slices.Clone(g.names), func(name string) bool {
 			return slices.Contains(granted, g.entry(name))
 		})
 		if len(g.names) > 0 {
-			fresh = append(fresh, g)
+			unapproved = append(unapproved, g)
 		}
 	}
 
-	if len(fresh) == 0 {
+	if len(unapproved) == 0 {
 		return false, nil
 	}
-	if err := n.showGrants(a, image, fresh, len(granted) > 0); err != nil {
+	if err := n.showGrants(a, image, unapproved, len(granted) > 0); err != nil {
 		return false, err
 	}
 
@@ -83,7 +83,7 @@ func (n *createFlags) obtainGrants(ctx context.Context, a *cli.App, cl *client.C
 		}
 	}
 
-	for _, g := range fresh {
+	for _, g := range unapproved {
 		granted = append(granted, output.Map(g.names, g.entry)...)
 	}
 	return !n.trust, n.file.folder.Grant(image, granted)
@@ -91,14 +91,14 @@ func (n *createFlags) obtainGrants(ctx context.Context, a *cli.App, cl *client.C
 
 // showGrants prints the grants that need approval. approvedBefore says that the user has already approved others for
 // this image.
-func (n *createFlags) showGrants(a *cli.App, image string, fresh []grant, approvedBefore bool) error {
+func (n *createFlags) showGrants(a *cli.App, image string, unapproved []grant, approvedBefore bool) error {
 	request := "requests the following"
 	if approvedBefore {
 		request = "now also requests the following"
 	}
 
 	a.PrintNote("%s %s for image %s:", filepath.Base(n.file.path), request, image)
-	for _, g := range fresh {
+	for _, g := range unapproved {
 		text := strings.Join(g.names, ", ")
 		switch {
 		case g.kind == filesGrant:
@@ -128,13 +128,13 @@ func (n *createFlags) showGrants(a *cli.App, image string, fresh []grant, approv
 
 // volumeGrants returns the grant needed for image to read an existing instance's volume. None is needed if the
 // instance's latest run used the same image, or an image that a setup built on top of it.
-func (n *createFlags) volumeGrants(ctx context.Context, cl *client.Client, old *model.Instance, image string) []grant {
-	run, err := cl.Runs.Get(ctx, old.Run)
+func (n *createFlags) volumeGrants(ctx context.Context, cl *client.Client, inst *model.Instance, image string) []grant {
+	run, err := cl.Runs.Get(ctx, inst.Run)
 	sameImage := err == nil && (run.Spec.Image == image || isSetupOf(run.Spec.Image, image))
 	if n.file == nil || sameImage {
 		return nil
 	}
-	return []grant{{kind: "files on the existing volume", names: []string{old.Name}}}
+	return []grant{{kind: "files on the existing volume", names: []string{inst.Name}}}
 }
 
 // fileGrants returns the access that berth.yaml gives to the image and to other people. t is the template that the
@@ -255,18 +255,18 @@ func (n *createFlags) programChoices() (choices []string, onlyTemplate bool) {
 	}
 
 	add("image", file.Image, typed.Image != "")
-	before := len(choices)
+	countBefore := len(choices)
 	add("template", file.Template.Name, typed.Template.Name != "")
-	templates := len(choices) - before
+	templateChoices := len(choices) - countBefore // 0 or 1
 
 	add("entrypoint", shellLine(file.Entrypoint), typed.Entrypoint != nil)
 	for _, text := range n.fromFile.variables {
-		add("var", variableName(text), false)
+		add("var", variableName(text), false /* overridden */)
 	}
 	for _, text := range n.fromFile.env.variables {
-		add("env", variableName(text), false)
+		add("env", variableName(text), false /* overridden */)
 	}
-	return choices, len(choices) == templates
+	return choices, len(choices) == templateChoices
 }
 
 // flagsPassPrivateData reports whether the command line gives the container anything that may be private.

@@ -107,11 +107,11 @@ func (n *createFlags) explainRefusal(ctx context.Context, cl *client.Client, r m
 
 	// Reproduce the error first. try doesn't look up the image in its registry, so if it succeeds, the problem was the
 	// image.
-	again := try(r)
-	if again == nil && n.typed.Image == "" {
+	retryErr := try(r)
+	if retryErr == nil && n.typed.Image == "" {
 		return n.blame(err, "image")
 	}
-	if again == nil || again.Error() != err.Error() {
+	if retryErr == nil || retryErr.Error() != err.Error() {
 		return err
 	}
 
@@ -120,10 +120,10 @@ func (n *createFlags) explainRefusal(ctx context.Context, cl *client.Client, r m
 	var fixesError, changesError []string
 	for _, s := range n.fromFile.settings {
 		key := cli.FlagName(s.Name)
-		other := try(n.withoutSetting(r, key))
-		if other == nil {
+		errWithoutKey := try(n.withoutSetting(r, key))
+		if errWithoutKey == nil {
 			fixesError = append(fixesError, key)
-		} else if isRejection(other) && other.Error() != err.Error() {
+		} else if isRejection(errWithoutKey) && errWithoutKey.Error() != err.Error() {
 			changesError = append(changesError, key)
 		}
 	}

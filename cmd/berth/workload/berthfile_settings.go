@@ -44,8 +44,8 @@ func (at level) flags(r *requestFlags) *pflag.FlagSet {
 
 	allowed := pflag.NewFlagSet("", pflag.ContinueOnError)
 	c.Flags().VisitAll(func(f *pflag.Flag) {
-		inTask := at == taskLevel && f.Name != "name"
-		if at == sharedLevel || inTask || slices.Contains(setupSettings, f.Name) {
+		allowedInTask := at == taskLevel && f.Name != "name"
+		if at == sharedLevel || allowedInTask || slices.Contains(setupSettings, f.Name) {
 			allowed.AddFlag(f)
 		}
 	})
