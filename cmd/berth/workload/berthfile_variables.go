@@ -13,7 +13,11 @@ import (
 	"berth/model/process"
 )
 
-// namedValues is like s.Values, but a key without a value becomes a bare NAME, as in --env NAME.
+// This file handles the environment variables in berth.yaml. It reads them, checks that the required ones are set, and
+// catches syntax and names that users carry over from other tools, such as SkyPilot, dstack and dev containers.
+
+// namedValues returns a setting's values as flag arguments, such as NAME=VALUE. Unlike s.Values, it turns a key with a
+// null value into a bare NAME, as in --env NAME.
 func namedValues(s input.Setting) (values []string, err error) {
 	if !s.IsObject() {
 		return s.Values()
@@ -43,7 +47,7 @@ func namedValues(s input.Setting) (values []string, err error) {
 var foreignVariable = regexp.MustCompile(
 	`\$\{\{ *(secrets|env|run)\.[^}]*\}\}|\$\{(local|container)(Env:|WorkspaceFolder)[^}]*\}`)
 
-// readSetting reads the env key of berth.yaml.
+// readSetting reads the env key of berth.yaml. A variable whose value is null is required: the user must supply it.
 func (e *envFlags) readSetting(s input.Setting) error {
 	values, err := namedValues(s)
 	if err != nil {
@@ -54,6 +58,7 @@ func (e *envFlags) readSetting(s input.Setting) error {
 		return err
 	}
 
+	// values[i] is the NAME=VALUE or NAME form of entries[i].
 	for i, entry := range entries {
 		if err := model.ValidateEnvName(entry.Place+": env", variableName(values[i])); err != nil {
 			return err
@@ -88,11 +93,11 @@ func (n *createFlags) checkRequired() error {
 }
 
 var (
-	// launcherVariable matches a use of a SkyPilot or dstack variable. It captures the name with and without its
-	// prefix.
+	// launcherVariable matches a reference to a variable that SkyPilot or dstack would set. Group 1 is the full name,
+	// and group 2 is the name without the SKYPILOT_ or DSTACK_ prefix.
 	launcherVariable = regexp.MustCompile(`\$\{?((?:SKYPILOT|DSTACK)_(\w+))`)
 
-	// equivalentVariables maps those variables, without their prefix, to berth's equivalents.
+	// equivalentVariables maps SkyPilot and dstack variables, without their prefix, to berth's equivalents.
 	equivalentVariables = map[string]string{
 		"NODE_RANK":         "$BERTH_RANK",
 		"NUM_NODES":         "$BERTH_SIZE",
@@ -106,7 +111,7 @@ var (
 	}
 )
 
-// noteForeignVariables warns if script uses a SkyPilot or dstack variable that neither it nor env sets.
+// noteForeignVariables warns if script uses a SkyPilot or dstack variable that isn't set in env or in the script.
 func noteForeignVariables(a *cli.App, script string, env []process.EnvVar) {
 	for _, match := range launcherVariable.FindAllStringSubmatch(script, -1) {
 		name := match[1]

@@ -51,8 +51,9 @@ func completeVariables(a *cli.App) cobra.CompletionFunc {
 	}
 }
 
-// completeCopyPath completes instance names and files in the working directory. It lists the files itself, because
-// shells don't add them to a program's suggestions. Once the word has a slash or colon, the shell takes over.
+// completeCopyPath completes an argument of berth cp with instance names and the files in the working directory. The
+// files have to be listed here, because shells don't add file names to a program's suggestions. Once the argument
+// contains a slash or colon, completion is left to the shell.
 func completeCopyPath(a *cli.App) cobra.CompletionFunc {
 	return func(c *cobra.Command, _ []string, start string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		if strings.ContainsAny(start, `/\:`) {
@@ -64,6 +65,8 @@ func completeCopyPath(a *cli.App) cobra.CompletionFunc {
 
 		entries, _ := os.ReadDir(a.Env.Path(".")) // completion has no way to report an error
 		files := output.Map(entries, os.DirEntry.Name)
+
+		// Only suggest names that a shell reads literally.
 		files = slices.DeleteFunc(files, func(file string) bool { return !model.IsPlain(file) })
 		return append(found, files...), cobra.ShellCompDirectiveNoSpace
 	}

@@ -14,11 +14,13 @@ import (
 	"berth/model/process"
 )
 
-// setCommand sets the command that a request runs.
+// setCommand stores the user's command in r. Where the command goes depends on the request's template, which has a
+// command line of its own and may define a variable named "command":
 //
-// If the template has a "command" variable, the command goes there and the template's own command is kept, because it
-// may do more than run the variable. The template's command is replaced if there is no such variable, or if it's just
-// "SHELL -c ${command}".
+//   - If the template has no such variable, the user's command replaces the template's command line.
+//   - If it has the variable, the user's command becomes the variable's value. The template's command line is kept,
+//     because it may do more than run the variable.
+//   - If the template's command line is just "SHELL -c ${command}", the variable is set and the line is replaced too.
 func setCommand(ctx context.Context, cl *client.Client, r *model.CreateInstanceRequest, command []string) error {
 	if len(command) == 0 {
 		return nil
@@ -51,7 +53,7 @@ func isShellOnly(command []string) bool {
 	if slices.Equal(command, process.ShellCommand(args...)) {
 		return true
 	}
-	return len(command) == 3 && slices.Equal(command[1:], args)
+	return len(command) == 3 && slices.Equal(command[1:], args) // any other shell, such as sh -c ${command}
 }
 
 // programArguments returns a command as a program and its arguments. A single argument that contains spaces or
@@ -94,7 +96,7 @@ func commandText(s *model.RunSpec) string {
 	}
 
 	argv := slices.Concat(s.Entrypoint, s.Command)
-	if slices.Equal(s.Entrypoint, []string{""}) { // only clears the image's entrypoint
+	if slices.Equal(s.Entrypoint, []string{""}) { // [""] isn't a program; it just clears the image's entrypoint
 		argv = s.Command
 	}
 	if slices.Equal(argv, []string{process.HelperPath, "pause"}) {

@@ -26,6 +26,8 @@ import (
 	"berth/runtime/archive"
 )
 
+// copyCommand returns berth cp. Files travel as tar archives in one of three directions, which are implemented by
+// copyToInstance, copyFromInstance and copyBetween.
 func copyCommand(a *cli.App) *cobra.Command {
 	var allFiles bool
 	cmd := &cobra.Command{
@@ -110,7 +112,7 @@ func copyAll(ctx context.Context, a *cli.App, cl *client.Client, sources []copyS
 
 // copyPath is a source or the destination of a copy.
 type copyPath struct {
-	instance string // empty for a local path
+	instance string // names an instance, volume or backup; empty for a local path
 	path     string
 }
 
@@ -121,6 +123,7 @@ func (p copyPath) String() string {
 	return p.instance + ":" + p.path
 }
 
+// parseCopyPaths parses the arguments of berth cp, and rejects the combinations that it doesn't support.
 func parseCopyPaths(env local.Env, args []string) (sources []copyPath, to copyPath, err error) {
 	paths := output.Map(args, func(arg string) copyPath { return parseCopyPath(env, arg) })
 	for _, p := range paths {
@@ -157,8 +160,8 @@ func parseCopyPaths(env local.Env, args []string) (sources []copyPath, to copyPa
 	return sources, to, nil
 }
 
-// pathInBackup matches NAME@WHEN:PATH where WHEN itself contains a colon or a dot, as in a time of day or an age such
-// as 1.5h.
+// pathInBackup matches NAME@WHEN:PATH where WHEN itself contains a colon or a dot, as in nb@14:30:train.py or
+// nb@1.5h:train.py. Group 1 is NAME@WHEN, and group 2 is PATH.
 var pathInBackup = regexp.MustCompile(
 	`(?is)^([\w-]+@(?:(?:[\w -]*[t ])?\d\d?(?::\d\d){1,2}(?:[+-]\d\d:\d\d| ?[a-z]+)?|\d+\.\d+[hm]))(?::(.*))?$`)
 
@@ -219,8 +222,9 @@ func expandWildcards(env local.Env, sources []copyPath) (expanded []copyPath) {
 	return expanded
 }
 
-// completePath makes a path in an instance absolute, by resolving it against the instance's start directory. For a
-// path in a backup, it also replaces the backup's name with the ID of a temporary volume that holds its files.
+// completePath makes a path in an instance absolute, by resolving it against the directory from findStartDir. For a
+// path in a backup, it also replaces the backup's name with the ID of a temporary volume that holds the backup's files.
+// A local path is returned unchanged.
 func completePath(ctx context.Context, a *cli.App, cl *client.Client, p copyPath) (_ copyPath, err error) {
 	if namesBackup(p.instance) {
 		p.instance, err = openBackup(ctx, a, cl, p.instance)
@@ -265,6 +269,8 @@ func findStartDir(ctx context.Context, cl *client.Client, instance string) (stri
 // copyFromInstance copies a file or directory from an instance to this machine.
 func copyFromInstance(ctx context.Context, a *cli.App, cl *client.Client, from copySource, to copyPath) error {
 	download := func(w io.Writer) error { return cl.CopyFrom(ctx, from.instance, from.path, w) }
+
+	// Job results are downloaded along with a list of their files, so that later uploads can skip them.
 	isResult := strings.HasPrefix(path.Clean(from.path)+"/", process.ResultsPath+"/")
 	if to.path == "-" {
 		if isResult {
@@ -277,7 +283,7 @@ func copyFromInstance(ctx context.Context, a *cli.App, cl *client.Client, from c
 	if inst, err := cl.Instances.Get(ctx, from.instance); err == nil && inst.Kind == model.KindJob {
 		options.isResult = true // many jobs write their output outside the results directory
 		if path.Clean(from.path) == process.ResultsPath {
-			options.source = cmp.Or(inst.Volume, inst.ID)
+			options.source = cmp.Or(inst.Volume, inst.ID) // a full set of results, to be kept apart from other jobs'
 		}
 	}
 
@@ -300,7 +306,7 @@ func localDestination(env local.Env, to, base string) (dir, name string, err err
 		return "", "", message.Errorf("%s isn't a regular file or directory", to).Advise("To write to stdout, use -")
 	case strings.HasSuffix(filepath.ToSlash(to), "/") || base == "/":
 		return "", "", fmt.Errorf("%s isn't a directory", to)
-	case err == nil:
+	case err == nil: // an existing file, or a link to one
 		resolved, err := platform.ResolveLinks(env.Path(to))
 		if err != nil {
 			return "", "", fmt.Errorf("copy to %s: %w", to, err)
@@ -346,7 +352,7 @@ func copyToInstance(ctx context.Context, a *cli.App, cl *client.Client, sources 
 	}
 
 	t := newTransfer(a)
-	pack := func(w io.Writer) error { return t.pack(io.MultiWriter(w, t), packed...) }
+	pack := func(w io.Writer) error { return t.pack(io.MultiWriter(w, t), packed...) } // writing to t counts progress
 	upload := func(r io.Reader) error { return cl.CopyTo(ctx, to.instance, dir, r) }
 	err = pipe(pack, upload)
 	return t.finish(err, to.instance+":"+where)
@@ -368,6 +374,7 @@ func copyBetween(ctx context.Context, a *cli.App, cl *client.Client, from copySo
 		options.Exclude = t.excludeProtected
 	}
 
+	// The archive streams through three stages: download, relay (which renames and filters the entries) and upload.
 	download := func(w io.Writer) error { return cl.CopyFrom(ctx, from.instance, from.path, w) }
 	relay := func(w io.Writer) error {
 		return pipe(download, func(r io.Reader) (err error) {

@@ -11,19 +11,22 @@ import (
 	"berth/model"
 )
 
-// contentsOnly is the copySource name that copies a directory's contents straight into the destination.
+// contentsOnly is a special value of copySource.name. It means that a directory's contents are copied straight into
+// the destination, without the directory itself.
 const contentsOnly = "."
 
-// copySource is a file or directory to copy.
+// copySource is a file or directory for berth cp to copy.
 type copySource struct {
 	copyPath
 	// name is what the copy is called if the destination is a directory. It's "/" for a container's whole filesystem.
 	name string
-	// allFiles also copies files that the user's tools act on, such as .git. folder.ProtectedPart defines them.
+	// allFiles includes the files that are normally skipped because the user's tools act on them, such as .git. See
+	// folder.ProtectedPart.
 	allFiles bool
 }
 
-// completeSource resolves a source as the user typed it. allFiles is the value of --all-files.
+// completeSource resolves a source argument as the user typed it, and decides what the copy will be called. allFiles
+// is the value of --all-files, which is implied for the user's own instances.
 func completeSource(ctx context.Context, a *cli.App, cl *client.Client, typed copyPath,
 	allFiles bool) (copySource, error) {
 	if typed.instance == "" {
@@ -49,8 +52,8 @@ func completeSource(ctx context.Context, a *cli.App, cl *client.Client, typed co
 	case namesContents(typed.path):
 		source.name = contentsOnly
 	case !source.allFiles && (typedName == "." || typedName == ".."):
-		// The name would come from the start directory, which the instance's owner chose. It could be .git or src,
-		// so use the instance's name instead.
+		// For a path such as ".", the copy would be named after a directory that the instance's owner chose, which
+		// could be .git or src. Name it after the instance instead, without any OWNER/ prefix or @WHEN suffix.
 		_, instance := model.SplitOwnedRef(typed.instance)
 		source.name, _, _ = strings.Cut(instance, "@")
 	}

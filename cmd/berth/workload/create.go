@@ -23,7 +23,7 @@ type createFlags struct {
 	// requestFlags starts out with the typed flags. After buildRequest, its request includes the file's settings too.
 	requestFlags
 
-	typedFile string
+	typedFile string // the value of --file
 	dryRun    bool
 	detach    bool
 	trust     bool
@@ -33,7 +33,7 @@ type createFlags struct {
 
 	typed    model.CreateInstanceRequest // only what was set on the command line
 	file     *berthFile                  // nil if there is no berth.yaml
-	fromFile fileSettings
+	fromFile fileSettings                // the file's top-level settings, combined with the task's
 
 	// hasKeptSecrets is set if berth up is reusing an earlier --env value that looks like a secret.
 	hasKeptSecrets bool
@@ -44,7 +44,8 @@ func (n *createFlags) addFlags(a *cli.App, c *cobra.Command) {
 	addAfterFlag(c, &n.request.After)
 	f := c.Flags()
 
-	// --volume isn't allowed in berth.yaml, or someone else's file could give its image another instance's data.
+	// --volume isn't allowed in berth.yaml. Otherwise, a file written by someone else could attach the data of one of
+	// the user's instances to an image of the author's choosing.
 	f.StringVar(&n.request.Volume, "volume", "",
 		"reuse a deleted instance's volume (name or ID) or a backup (NAME@WHEN)")
 
@@ -62,7 +63,8 @@ func nameTwiceError(argument, flag string) error {
 	return cli.Usagef("name specified twice: %s and --name %s", argument, flag)
 }
 
-// readFile saves a copy of the typed request, and then reads berth.yaml if there is one.
+// readFile reads berth.yaml, if there is one. It first copies n.request to n.typed, because at this point the request
+// holds only the command-line flags, and later steps merge the file's settings into it.
 func (n *createFlags) readFile(env local.Env) (err error) {
 	n.typed = n.request
 	n.file, err = readBerthFile(env, n.typedFile)
@@ -76,8 +78,8 @@ func (n *createFlags) readFile(env local.Env) (err error) {
 	return nil
 }
 
-// buildRequest merges the flags with the settings from berth.yaml and from t, which may be nil. kind overrides the
-// template's kind.
+// buildRequest merges the flags with the top-level settings in berth.yaml and those of task t, which may be nil. kind
+// overrides the template's kind.
 func (n *createFlags) buildRequest(a *cli.App, kind model.RunKind, t *task) error {
 	if err := n.readLayers(a, kind, t); err != nil {
 		return err
@@ -85,7 +87,8 @@ func (n *createFlags) buildRequest(a *cli.App, kind model.RunKind, t *task) erro
 	return n.mergeLayers(a, kind)
 }
 
-// readLayers fills in the values that the file's settings and the flags take from this machine, such as variables.
+// readLayers loads the file's settings. For both those and the flags, it resolves the values that come from this
+// machine, such as environment variables.
 func (n *createFlags) readLayers(a *cli.App, kind model.RunKind, t *task) error {
 	if n.file != nil {
 		if err := n.useFile(a, kind, t); err != nil {
@@ -108,7 +111,7 @@ func (n *createFlags) mergeLayers(a *cli.App, kind model.RunKind) error {
 		merged.IdleTimeout = nil // it needs GPUs
 	}
 	if n.typed.After != nil {
-		merged.After = nil
+		merged.After = nil // --after replaces the file's dependencies
 	}
 
 	model.Overlay(&merged, &n.request)
@@ -120,7 +123,7 @@ func (n *createFlags) mergeLayers(a *cli.App, kind model.RunKind) error {
 	}
 	access := slices.Concat(n.fromFile.access, n.access)
 	if err := access.applyToRequest(&n.request); err != nil {
-		return n.blame(err, accessKey)
+		return n.blame(err, accessKey) // adds the location in berth.yaml
 	}
 	return n.checkRequired()
 }
@@ -143,6 +146,8 @@ func (n *createFlags) completeRequest(ctx context.Context, a *cli.App, cl *clien
 		return err
 	}
 
+	// A command from the command line starts in the uploaded copy of the current directory. A script from berth.yaml
+	// is rewritten to stop at the first failure.
 	if n.fromFile.command == nil {
 		if err := n.useSubdirectory(a, command); err != nil {
 			return err
@@ -155,13 +160,15 @@ func (n *createFlags) completeRequest(ctx context.Context, a *cli.App, cl *clien
 	return n.blameTemplate(err)
 }
 
-// hasSetup reports whether berth.yaml has a setup that applies, so that its image may replace the request's.
+// hasSetup reports whether to use the setup in berth.yaml, which installs dependencies and saves the result as an image
+// that may replace the request's. The setup doesn't apply if --image already names such an image.
 func (n *createFlags) hasSetup() bool {
 	return n.file != nil && n.file.setup != nil && !setupcache.IsImage(n.typed.Image)
 }
 
-// planInstance does a dry run of r, and returns the instance it would create or the error it would get. Unless
-// findsImage is set, no registry is contacted, because the user may not have approved the image in berth.yaml yet.
+// planInstance does a dry run of r, and returns the instance that r would create or the error it would fail with. The
+// image's registry is contacted only if checkRegistry is set, because the user may not have approved the image in
+// berth.yaml yet.
 func planInstance(ctx context.Context, cl *client.Client, r model.CreateInstanceRequest,
 	findsImage bool) (*model.Instance, error) {
 	r.DryRun = true
@@ -169,7 +176,8 @@ func planInstance(ctx context.Context, cl *client.Client, r model.CreateInstance
 	return cl.Instances.Create(ctx, r)
 }
 
-// refuseImpossible returns the error that creating a planned instance would fail with if no node could ever run it.
+// refuseImpossible returns an error if a dry run found that no node could ever run the instance. A real request would
+// fail with the same error.
 func refuseImpossible(planned *model.Instance) error {
 	if p := &planned.Plan.Placement; p.Impossible {
 		return model.Errorf(model.CodeConflict, "%s", p.Message)

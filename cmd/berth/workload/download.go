@@ -17,14 +17,15 @@ import (
 	"berth/runtime/archive"
 )
 
-// downloadOptions say how a container's files are stored on this machine.
+// downloadOptions control how files downloaded from a container are stored on this machine.
 type downloadOptions struct {
-	// allFiles also stores files that the user's tools act on, such as .git. folder.ProtectedPart defines them.
+	// allFiles includes protected files, which are normally skipped because the user's tools act on them. An example is
+	// .git. See folder.ProtectedPart.
 	allFiles bool
 	// isResult records the files as job results, so that later uploads skip them.
 	isResult bool
-	// source identifies a complete set of results, which must not be mixed with another set. It's empty when only
-	// some of the results are copied.
+	// source is the ID of the volume or job whose complete results are being downloaded. It's used to keep results from
+	// different sources apart. It's empty when only some of the results are copied.
 	source string
 }
 
@@ -41,6 +42,8 @@ func unpackHere(a *cli.App, dir, name string, o downloadOptions, download func(i
 	if !o.allFiles {
 		options.Exclude = t.excludeProtected
 	}
+
+	// When downloading results, back up any of the user's own files they replace, and move other results aside.
 	if o.isResult {
 		options.OnBackup = t.noteBackup
 		options.Source = o.source
@@ -51,14 +54,15 @@ func unpackHere(a *cli.App, dir, name string, o downloadOptions, download func(i
 	}
 
 	err := pipe(download, func(r io.Reader) (err error) {
-		t.done, err = archive.Unpack(io.TeeReader(r, t), a.Env.Path(dir), options)
+		t.done, err = archive.Unpack(io.TeeReader(r, t), a.Env.Path(dir), options) // writing to t counts progress
 		return err
 	})
 	return t.finish(err, destination)
 }
 
-// claimResultsDir creates a directory for the results of source. Any other results already there are moved aside, so
-// that the two sets don't mix. add is called to record the files that the caller puts there.
+// claimResultsDir creates dir if needed, and marks it as holding the results of source, a volume or job ID. Results
+// from another source are moved aside, so that the two sets don't mix. add is called with the directory's list of
+// downloaded files, so that the caller can record what it puts there.
 func claimResultsDir(a *cli.App, dir, source string, add func(*archive.ResultList) error) error {
 	// #nosec G301 -- the umask applies
 	if err := os.MkdirAll(a.Env.Path(dir), 0o777); err != nil {
@@ -89,7 +93,8 @@ func noteSetAside(a *cli.App, dir string) {
 // maxProtectedNames caps how many skipped names are kept in memory, since the container controls how many there are.
 const maxProtectedNames = 1000
 
-// excludeProtected reports whether an entry has a protected name or links to one, and remembers it for the summary.
+// excludeProtected reports whether to skip an archive entry because it has a protected name, such as .git, or links to
+// one. It records the skipped names for the summary that's printed after the copy.
 func (t *transfer) excludeProtected(name string, entry *tar.Header) bool {
 	skipped := folder.ProtectedPart(name, entry.Typeflag == tar.TypeDir)
 

@@ -95,6 +95,8 @@ func runExec(ctx context.Context, a *cli.App, cl *client.Client, instance string
 
 	if len(command) == 0 {
 		command = process.ShellCommand()
+
+		// Unless -i or -t was given, make the shell interactive if we're on a terminal.
 		if !e.sendStdin && !e.allocateTTY {
 			e.sendStdin = a.IsInteractive() && prompt.IsTerminal(a.Stdout)
 			e.allocateTTY = e.sendStdin
@@ -121,7 +123,7 @@ func runExec(ctx context.Context, a *cli.App, cl *client.Client, instance string
 		code, err = cl.Exec(ctx, instance, spec, streams)
 	}
 
-	if code > signalExitCode {
+	if code > signalExitCode { // the process was killed by a signal
 		noteInstanceStopped(ctx, a, cl, instance)
 	}
 	if err != nil {
@@ -133,7 +135,7 @@ func runExec(ctx context.Context, a *cli.App, cl *client.Client, instance string
 	return nil
 }
 
-// signalExitCode plus a signal's number is the exit code of a process that was killed by that signal.
+// signalExitCode is the base for the exit codes of killed processes: one killed by signal N exits with 128+N.
 const signalExitCode = 128
 
 // noteInstanceStopped prints an instance's status if its run is stopping, has finished or is being replaced. That tells
@@ -191,7 +193,7 @@ func watchTerminalSize(a *cli.App, last process.TerminalSize) (sizes <-chan proc
 	var watcher sync.WaitGroup
 	watcher.Go(func() {
 		for {
-			// Only send a size that's new. A send on a nil channel is never selected.
+			// Send the size only if it has changed. Otherwise, disable the send case by making its channel nil.
 			size := terminalSize(a)
 			ifNew := out
 			if size == last {

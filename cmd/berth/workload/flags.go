@@ -13,9 +13,9 @@ import (
 	"berth/model"
 )
 
-// addOptionFlags adds a flag for each option in layer, which is a pointer to a struct of optional settings, such as
-// model.CreateInstanceRequest. An option stays unset unless its flag is given, so that berth.yaml or the template can
-// set it.
+// addOptionFlags adds a flag for each option in layer, other than the flags named in except. layer points to a struct
+// of optional settings, such as model.CreateInstanceRequest, and an option is one of its fields. An option stays unset
+// unless its flag is given, so that berth.yaml or the template can set it.
 func addOptionFlags(c *cobra.Command, layer any, except ...string) {
 	for _, o := range model.OptionsOf(layer) {
 		value := optionFlag(o)
@@ -25,7 +25,7 @@ func addOptionFlags(c *cobra.Command, layer any, except ...string) {
 
 		f := c.Flags().VarPF(value, o.Flag, shorthands[o.Flag], o.Help)
 		if f.Value.Type() == "bool" {
-			f.NoOptDefVal = "true"
+			f.NoOptDefVal = "true" // --flag means --flag=true
 		}
 		if o.Flag == "entrypoint" {
 			cli.AllowEmpty(c.Flags(), o.Flag)
@@ -33,15 +33,17 @@ func addOptionFlags(c *cobra.Command, layer any, except ...string) {
 	}
 }
 
+// shorthands maps flag names to their one-letter forms.
 var shorthands = map[string]string{"ports": "p"}
 
-// optionFlag returns the flag value for an option, or nil if the option has a flag of its own, such as --env.
+// optionFlag returns a flag value that writes to an option's field. It returns nil for an option whose flag is defined
+// by hand elsewhere, such as --env. Fields that can be unset are pointers, which is why some cases have two stars.
 func optionFlag(o model.Option) pflag.Value {
 	switch field := o.Value.(type) {
 	case *string:
 		return quantity.WordFlag(field, o.Words...)
 	case **string:
-		if o.Flag == "on" {
+		if o.Flag == "on" { // --on takes a node selector
 			return quantity.SelectorFlag(field)
 		}
 		return quantity.TextFlag(field)

@@ -13,6 +13,7 @@ import (
 	"berth/model"
 )
 
+// accessKey is the name of the --access flag, and of the matching key in berth.yaml.
 const accessKey = "access"
 
 const accessUsage = "grant access as `WHAT=WHO`: web=members|public|USER,... (web app), " +
@@ -50,12 +51,13 @@ func (f *accessFlag) has(a cli.Access) bool {
 	return slices.ContainsFunc(*f, func(other cli.Access) bool { return other.What == a.What && other.Port == a.Port })
 }
 
-// below returns the values in f that aren't overridden by higher.
+// below returns the values in f that still apply when higher takes priority: those whose subject isn't in higher.
 func (f *accessFlag) below(higher accessFlag) accessFlag {
 	return slices.DeleteFunc(slices.Clone(*f), higher.has)
 }
 
-// applyToRequest sets the access in r. The ports from all layers must already have been merged into r.
+// applyToRequest applies the values to a request for a new instance. r.Ports must already include the ports from both
+// berth.yaml and the command line.
 func (f *accessFlag) applyToRequest(r *model.CreateInstanceRequest) (err error) {
 	for _, a := range *f {
 		switch a.What {
@@ -64,7 +66,7 @@ func (f *accessFlag) applyToRequest(r *model.CreateInstanceRequest) (err error) 
 			r.WebUsers = a.Users
 		case cli.AccessResults:
 			r.ResultsAccess = model.ResultsAccess(a.Who)
-		default:
+		default: // a port
 			r.Ports, err = withPortAccess(r.Ports, a)
 			if err != nil {
 				return err
@@ -74,6 +76,7 @@ func (f *accessFlag) applyToRequest(r *model.CreateInstanceRequest) (err error) 
 	return nil
 }
 
+// applyToChange applies the values to a request that updates an existing instance.
 func (f *accessFlag) applyToChange(change *model.UpdateInstanceRequest) error {
 	for _, a := range *f {
 		switch a.What {
@@ -83,7 +86,7 @@ func (f *accessFlag) applyToChange(change *model.UpdateInstanceRequest) error {
 			change.WebUsers = &users
 		case cli.AccessResults:
 			change.ResultsAccess = model.ResultsAccess(a.Who)
-		default:
+		default: // a port
 			port, err := parsePortReference(a.Port)
 			if err != nil {
 				return err
@@ -97,8 +100,9 @@ func (f *accessFlag) applyToChange(change *model.UpdateInstanceRequest) error {
 	return nil
 }
 
-// withPortAccess returns a copy of ports in which the port that a refers to, by name or number, is public or private.
-// If the port isn't in the list, it's added, as long as it's being made public or a defines it in full.
+// withPortAccess returns a copy of ports with a applied, which makes one port public or private. a.Port is the port's
+// name, its number, or a full definition such as web:8080. A port that isn't in the list is added, provided that it's
+// being made public or a.Port is a full definition.
 func withPortAccess(ports []model.Port, a cli.Access) ([]model.Port, error) {
 	port, err := parsePortReference(a.Port)
 	if err != nil {
@@ -149,6 +153,7 @@ func (f *accessFlag) grants() (texts []string) {
 // grantsText says who has access to an instance, in the syntax of --access.
 func grantsText(i *model.Instance) string { return strings.Join(grantsOf(i), " ") }
 
+// grantsOf returns the access that an instance gives to people other than its owner, as values of --access.
 func grantsOf(i *model.Instance) []string {
 	var web model.WebAccess
 	if i.ChangeableOptions != nil {

@@ -20,17 +20,17 @@ import (
 )
 
 // envFlags are the flags for environment variables. --env works as in docker run, and --env-file follows Docker
-// Compose's rules for .env files.
+// Compose's rules for .env files. The same type holds the matching settings from berth.yaml.
 type envFlags struct {
-	variables []string
-	files     []string
-	required  []input.Setting // variables that are set to null in berth.yaml
+	variables []string        // values of --env: NAME=VALUE or NAME
+	files     []string        // values of --env-file
+	required  []input.Setting // variables that are null in berth.yaml, which the user must supply
 
 	// confinedTo is the directory of berth.yaml, which the env files must be inside. It's nil if the flags came from
 	// the command line.
 	confinedTo *folder.Folder
 
-	// read fills in these lists of variable names.
+	// The read method fills in these lists of variable names.
 	fromFiles    []string // variables defined in the env files
 	fromLocalEnv []string // local variables whose values are used by the flags or the files
 }
@@ -72,10 +72,11 @@ func (e *envFlags) read(a *cli.App) (env []process.EnvVar, err error) {
 				name)
 		}
 
+		// A bare NAME takes its value from this machine's environment.
 		if !hasValue {
 			value, hasValue = a.Env.Lookup(name)
 			if !hasValue {
-				// A missing variable that's required gets an error from checkRequired instead.
+				// Don't warn about a required variable, because checkRequired will report it as an error.
 				required := slices.ContainsFunc(e.required, func(s input.Setting) bool { return s.Name == name })
 				if !required {
 					a.PrintNote("warning: skipping --env %s: not set in your environment", name)
@@ -120,8 +121,9 @@ func (e *envFlags) readFile(a *cli.App, name string) (*input.EnvFile, error) {
 	return file, nil
 }
 
-// hasReferences reports whether the node should expand $NAME in text, which is NAME=VALUE or NAME. On the command line,
-// the local shell may have inserted arbitrary data, so only search paths are expanded there.
+// hasReferences reports whether text, which is NAME=VALUE or NAME, contains $VARIABLE references that the node should
+// expand. Secrets are never expanded. On the command line, only search paths such as PATH are, because the local shell
+// may have inserted arbitrary data that happens to contain a $.
 func hasReferences(text string, inBerthFile bool) bool {
 	if !strings.Contains(text, "$") || redact.IsSecretVariable(text) {
 		return false
@@ -129,7 +131,8 @@ func hasReferences(text string, inBerthFile bool) bool {
 	return inBerthFile || process.IsSearchPath(variableName(text))
 }
 
-// overrideEnv puts a task's variables on top of the shared ones. A task's PATH=/tools:$PATH extends the shared PATH.
+// overrideEnv merges two lists of variables from berth.yaml: the top-level ones (shared) and a task's (own). The task's
+// take priority, but can extend a shared value, as in PATH=/tools:$PATH.
 func overrideEnv(shared, own []string) []string {
 	own = slices.Clone(own)
 	for _, sharedText := range shared {

@@ -12,14 +12,15 @@ import (
 	"berth/model"
 )
 
-// requestFlags are the flags that describe an instance or a job. They are also the settings of berth.yaml.
+// requestFlags are the flags that describe an instance or a job. The keys in berth.yaml mirror these flags, so this
+// type also holds the file's settings.
 type requestFlags struct {
 	setup     setupFlags
-	request   model.CreateInstanceRequest
+	request   model.CreateInstanceRequest // most flags write directly to this
 	variables variableFlags
 	env       envFlags
 	access    accessFlag
-	lifetime  *time.Duration
+	lifetime  *time.Duration // how long until the instance is deleted; nil if not set
 	upload    uploadFlags
 	array     arrayFlags
 }

@@ -17,14 +17,17 @@ const restartHelp = "`when` to restart: never, on-loss (node reboot or drain), o
 	"or ,on-timeout:5 to requeue a job at its max duration (:never to disable). " +
 	"Defaults to on-loss for instances, never for jobs and on-unreachable:15m for multi-node gangs"
 
-// noFaultPolicy clears the template's or the instance's fault policy, leaving the decision to the workspace or node.
+// noFaultPolicy overrides any on-gpu-fault policy that would be inherited from the template or the existing instance.
+// With this value, the workspace or node decides what happens on a GPU fault.
 const noFaultPolicy model.FaultPolicy = "node"
 
-// addRestartFlag adds --restart, which uses the same syntax as model.Instance.DescribeRestart. Parts that the value
-// leaves out stay unset, so they come from the template or the existing instance.
+// addRestartFlag adds --restart. Its value is a comma-separated list of parts: at most one mode (never, on-loss,
+// on-failure or always), plus any of on-unreachable, on-timeout and on-gpu-fault. Parts that are left out stay unset,
+// so they come from the template or the existing instance. model.Instance.DescribeRestart prints the same syntax.
 func addRestartFlag(c *cobra.Command, spec *model.Spec, policies *model.PolicyRequest) {
 	c.Flags().Func("restart", restartHelp, func(text string) error {
-		// The flag can be repeated, and the last mode given wins.
+		// The flag can be repeated, and the last mode given wins. Clear the previous mode so that setRestartPart
+		// doesn't see a conflict, and restore it below if this value has no mode.
 		earlier := policies.RestartPolicy
 		policies.RestartPolicy = model.RestartRequest{}
 		for part := range strings.SplitSeq(text, ",") {
@@ -33,6 +36,7 @@ func addRestartFlag(c *cobra.Command, spec *model.Spec, policies *model.PolicyRe
 			}
 		}
 
+		// A plain "never" also turns off restarts after a timeout.
 		if text == string(model.RestartNever) {
 			policies.TimeoutRestarts = new(0)
 		}
@@ -45,8 +49,8 @@ func addRestartFlag(c *cobra.Command, spec *model.Spec, policies *model.PolicyRe
 	})
 }
 
-// implyFaultPolicy clears an inherited on-gpu-fault policy if the mode is "never", because that policy would still
-// restart the instance. If another mode later replaces "never", the policy is inherited again.
+// implyFaultPolicy keeps the GPU fault policy consistent with the restart mode. With "never", it overrides an inherited
+// on-gpu-fault policy, which would otherwise still restart the instance. With any other mode, it removes that override.
 func implyFaultPolicy(spec *model.Spec, mode model.RestartMode) {
 	switch {
 	case mode == model.RestartNever && spec.OnFault == "":

@@ -47,7 +47,7 @@ Use 0 to pick a free local port.`,
 // portForward is a local listener whose connections are forwarded to a port in an instance.
 type portForward struct {
 	instance string // instance ID
-	remote   int
+	remote   int    // port number in the instance
 	listener net.Listener
 }
 
@@ -210,8 +210,8 @@ func forwardConnection(ctx context.Context, cl *client.Client, f *portForward, l
 	return both.Wait()
 }
 
-// copyStream copies one direction of a connection, and then closes it for writing. It's not an error if the
-// connection has already been closed.
+// copyStream copies one direction of a connection until EOF, and then closes the destination for writing. It's not an
+// error if either side has already been closed.
 func copyStream(to, from model.Stream) error {
 	_, err := io.Copy(to, from)
 	if err == nil {

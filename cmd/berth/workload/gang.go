@@ -12,6 +12,9 @@ import (
 	"berth/model"
 )
 
+// A gang is a multi-node job whose containers, called ranks, start and stop together. This file formats gangs for the
+// CLI's output.
+
 const gangHelp = `--gang runs a multi-node job. Its ranks (NAME-0, NAME-1 and so on) start together, and all
 stop if one fails. torchrun and accelerate find the other ranks automatically. For mpirun
 or deepspeed, add --launcher to run the command only on rank 0. With --sweep or --array,
@@ -32,11 +35,11 @@ func printGangLines(a *cli.App, gang *model.Instance) {
 // gangText describes a gang, or a rank's place in its gang. It returns an empty string for any other instance.
 func gangText(i *model.Instance) string {
 	switch {
-	case i.Size == 0:
+	case i.Size == 0: // not a gang
 		return ""
-	case i.Group != "":
+	case i.Group != "": // a rank; Group is its gang's ID
 		return fmt.Sprintf("rank %d of %d (to see all ranks: berth get %s)", i.Rank, i.Size, i.TaskName())
-	case i.JobArray != nil:
+	case i.JobArray != nil: // an array whose tasks are gangs
 		return fmt.Sprintf("%d ranks per task (resources are per rank)", i.Size)
 	}
 	return fmt.Sprintf("%d ranks (resources are per rank)", i.Size)

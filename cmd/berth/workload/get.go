@@ -91,12 +91,12 @@ type instanceReport struct {
 	Runs         []model.Run        `json:"runs,omitempty"`          // oldest first
 
 	hiddenSecrets []string // names of the secrets left out without --show-secrets
-	forwardAdvice string
+	forwardAdvice string   // a suggested port-forward command, if the endpoints can't be reached from here
 }
 
 // newInstanceReport fetches the rest of the information that berth get shows for inst. If a part can't be fetched, it
-// prints a warning and leaves that part out, so that the status is always available. The exception is secrets that
-// the user asked for.
+// prints a warning and leaves that part out, so that the status is always available. However, if showSecrets is set
+// and the secrets can't be fetched, it returns an error.
 func newInstanceReport(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance,
 	showSecrets bool) (*instanceReport, error) {
 	r := &instanceReport{Instance: inst}
@@ -125,7 +125,8 @@ func newInstanceReport(ctx context.Context, a *cli.App, cl *client.Client, inst 
 		}
 	}
 
-	// Don't list the runs of an array, which can have thousands.
+	// Fetch the run history, unless this is an array, which can have thousands of runs. The default format only shows
+	// the history if there is more than one attempt.
 	if inst.JobArray == nil && (inst.Attempts > 1 || a.Format != "table") {
 		runs, err := cli.ListAll(ctx, cl.InstanceRuns(inst.ID), client.ListOptions{})
 		if err != nil {
@@ -136,6 +137,8 @@ func newInstanceReport(ctx context.Context, a *cli.App, cl *client.Client, inst 
 	return r, ctx.Err()
 }
 
+// addEndpoints fetches the ways to reach the instance, along with the names of its secrets or, if showSecrets is set,
+// their values.
 func (r *instanceReport) addEndpoints(ctx context.Context, cl *client.Client, showSecrets bool) error {
 	get := cl.InstanceAddresses
 	if showSecrets {
@@ -164,10 +167,10 @@ func (r *instanceReport) addEndpoints(ctx context.Context, cl *client.Client, sh
 func (r *instanceReport) explanationSections(n *cli.NameResolver) []output.Section {
 	sections := slices.Concat(queueSections(n, r.Queue), networkSections(r.Network))
 	sections = append(sections, output.Section{Label: "Idle", Text: r.Idle})
-	if p := r.Placement; p != nil && (p.Fits || p.Message != r.Message) {
+	if p := r.Placement; p != nil && (p.Fits || p.Message != r.Message) { // don't repeat the status message
 		sections = append(sections, output.Section{Label: "Placement", Text: n.About(r.Instance, placementText(n, p))})
 	}
-	if r.Borrowed && r.HasParts() { // for a single run, runSections shows this
+	if r.Borrowed && r.HasParts() { // an array or gang; for other instances, runSections shows the guarantee
 		sections = append(sections, output.Section{Label: "Guarantee", Text: borrowedGuarantee})
 	}
 	return sections
@@ -180,12 +183,12 @@ func (r *instanceReport) endpointSections(n *cli.NameResolver) []output.Section 
 		if e.WebAppURL != "" {
 			rows = append(rows, []string{e.Name, e.WebAppURL})
 		}
-		if e.Port != 0 || e.WebAppURL == "" { // a web app needs no port-forward
+		if e.Port != 0 || e.WebAppURL == "" { // for a web app with no published port, its URL is enough
 			rows = append(rows, []string{e.Name, n.About(r.Instance, endpointText(e))})
 		}
 	}
 
-	if rows == nil { // a restricted key may still see the published ports
+	if rows == nil { // a restricted API key may not see the endpoints, but can still see the published ports
 		rows = output.Map(r.Access, func(i model.AccessInfo) []string { return []string{i.Name, accessURL(i)} })
 	}
 

@@ -46,7 +46,7 @@ func accessLines(ctx context.Context, cl *client.Client, inst *model.Instance) (
 	}
 
 	access, err := cl.InstanceAccess(ctx, inst.ID)
-	if err != nil {
+	if err != nil { // fall back to the published addresses, which contain no secrets
 		return output.Map(inst.Access, func(i model.AccessInfo) string { return withName(i.Name, accessURL(i)) })
 	}
 	if access.Service != nil {
@@ -116,6 +116,7 @@ func runsOnAnotherMachine(ctx context.Context, cl *client.Client, instance strin
 		return true
 	}
 
+	// We're talking to a server on this machine, so check whether the instance runs on that server's node.
 	_, run := findLatestRun(ctx, cl, instance)
 	if run == nil {
 		return false

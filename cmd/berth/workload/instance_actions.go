@@ -11,13 +11,13 @@ import (
 	"berth/model"
 )
 
-// instanceAction is a command that changes instances, such as stop.
+// instanceAction describes a command that changes the state of instances: berth start, stop, restart or rm.
 type instanceAction struct {
 	apply       actionFunc
-	targetPhase string // the phase that --wait waits for
+	targetPhase string // the state that the action leads to and --wait waits for: "running", "stopped" or "deleted"
 
-	// confirmVerb is set for actions that kill an instance's processes, to a verb such as "Stop". On a terminal,
-	// those actions ask for confirmation before touching another user's run.
+	// confirmVerb is the verb for the confirmation prompt, such as "Stop". It's set only for actions that kill an
+	// instance's processes. See confirmAction for when the prompt appears.
 	confirmVerb string
 }
 
@@ -25,7 +25,7 @@ type instanceAction struct {
 // (*client.Client).StopInstance have this type.
 type actionFunc func(cl *client.Client, ctx context.Context, ref string) (*model.Instance, error)
 
-// applyAction applies an action to each instance in turn.
+// applyAction applies an action to each instance in turn, waits for it if --wait was given, and prints the result.
 func applyAction(ctx context.Context, a *cli.App, cl *client.Client, refs []string, act instanceAction,
 	w waitFlags) error {
 	apply := func(ref string) error {
@@ -50,11 +50,12 @@ func applyAction(ctx context.Context, a *cli.App, cl *client.Client, refs []stri
 	}
 
 	if act.targetPhase == "running" && len(refs) > 1 {
-		return startInOrder(ctx, cl, refs, apply)
+		return startInOrder(ctx, cl, refs, apply) // dependencies first
 	}
 	return cli.ForEach(ctx, refs, apply)
 }
 
+// instanceActionCommand completes c, which has only its help text and own flags, into a command that runs act.
 func instanceActionCommand(a *cli.App, c cobra.Command, act instanceAction) *cobra.Command {
 	var w waitFlags
 	c.RunE = a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {

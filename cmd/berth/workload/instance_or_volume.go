@@ -14,8 +14,8 @@ type instanceOrVolume struct {
 	instance *model.Instance
 	volume   *model.Volume
 
-	// namesake is the volume left by a deleted instance with the same name and owner as instance, or nil if there is
-	// none.
+	// namesake is a volume that the argument could also mean: one left behind by a deleted instance with the same name
+	// and owner as this instance. It's nil if there is none.
 	namesake *model.Volume
 }
 

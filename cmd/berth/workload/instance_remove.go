@@ -37,8 +37,9 @@ func deleteInstance(a *cli.App) actionFunc {
 			return nil, err
 		}
 
-		// Deleting an array always deletes its results, whereas other volumes follow their storage policy. So this is
-		// the only case in which scripts need --yes. On a terminal, confirmAction has already asked.
+		// In a script, deleting an array requires --yes, because it always deletes the tasks' results. Other volumes
+		// follow their storage policy. Without a terminal, ConfirmEffects just returns the error that asks for --yes.
+		// On a terminal, confirmAction has already asked.
 		if before.JobArray != nil && !a.Yes && !a.IsInteractive() {
 			return nil, a.ConfirmEffects([]string{"this deletes the results of all tasks in " + before.Name}, "Delete?")
 		}

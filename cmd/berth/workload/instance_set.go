@@ -57,6 +57,7 @@ Limitations:
 				return err
 			}
 
+			// After a change to a pending job's dependencies, show what it's waiting for now.
 			if change.After != nil && inst.Status == model.StatusPending {
 				return printState(c.Context(), a, cl, inst)
 			}
@@ -67,7 +68,7 @@ Limitations:
 	return c
 }
 
-// changeFlags are the flags that change an instance.
+// changeFlags are the flags that change an existing instance. Both berth set and berth start accept them.
 type changeFlags struct {
 	change               model.UpdateInstanceRequest
 	description, project *string
@@ -141,6 +142,7 @@ func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.
 		return nil
 	}
 
+	// Explain how the update affects an array's tasks or a queued run.
 	run := inst.LatestRun
 	var details []string
 	if c.Flags().Changed("max-parallel") {
@@ -166,7 +168,7 @@ func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.
 	a.VisitTypedFlags(c, func(flag *pflag.Flag, value string) {
 		deferred := slices.ContainsFunc(inst.NextStart, func(ch model.Change) bool { return ch.Flag == flag.Name })
 		if flag.Name == accessKey {
-			deferred = strings.HasPrefix(value, cli.AccessPort+":")
+			deferred = strings.HasPrefix(value, cli.AccessPort+":") // only access to a port needs a restart
 		}
 		if !deferred && !strings.HasPrefix(flag.Name, "env") {
 			now = append(now, flag.Name+" "+value)
@@ -178,6 +180,7 @@ func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.
 		a.PrintLine("  applied now: %s", strings.Join(now, ", "))
 	}
 
+	// Then list the changes that have to wait for the next start.
 	if later := nextStartText(inst); later != "" {
 		a.PrintLine("  at next start: %s", n.About(inst, later))
 	}

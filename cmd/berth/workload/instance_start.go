@@ -29,7 +29,7 @@ func instanceStartCommand(a *cli.App) *cobra.Command {
 				return nil, err
 			}
 		}
-		if !reflect.ValueOf(*change).IsZero() {
+		if !reflect.ValueOf(*change).IsZero() { // the user also passed flags of berth set
 			ref, err = changeBeforeStart(ctx, cl, ref, change)
 			if err != nil {
 				return nil, err

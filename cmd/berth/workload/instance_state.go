@@ -62,8 +62,8 @@ func statusPhrase(i *model.Instance) string {
 // schedulerTimeout is how long a command waits for the scheduler, which normally takes about 10 ms.
 const schedulerTimeout = 2 * time.Second
 
-// awaitScheduler waits until the scheduler has either placed an instance's run or said why it has to wait, and returns
-// the instance's latest state.
+// awaitScheduler waits until the scheduler has either assigned an instance's run to a node or reported why the run has
+// to wait. It returns the instance's latest state, even if the wait fails or times out.
 func awaitScheduler(ctx context.Context, cl *client.Client, inst *model.Instance) *model.Instance {
 	if inst.Reason != model.ReasonWaitingForPlacement {
 		return inst
@@ -72,6 +72,7 @@ func awaitScheduler(ctx context.Context, cl *client.Client, inst *model.Instance
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
+	// Wait for "running", but give up as soon as an update shows that the scheduler has looked at the run.
 	running, err := cl.Wait(ctx, inst.ID, "running", schedulerTimeout, func(next *model.Instance) {
 		inst = next
 		if next.Reason != model.ReasonWaitingForPlacement {

@@ -54,7 +54,9 @@ func transferOwnership(ctx context.Context, a *cli.App, cl *client.Client, ref s
 	if err != nil {
 		return err
 	}
-	if found.namesake != nil { // a transfer can't be undone, so don't guess
+
+	// If ref names both an instance and a volume, don't guess, because a transfer can't be undone.
+	if found.namesake != nil {
 		return model.Errorf(model.CodeConflict, "%s matches both an instance and a detached volume", ref).
 			Advise("Use an ID: %s for the instance, or %s for the volume", found.instance.ID, found.namesake.ID)
 	}

@@ -16,11 +16,16 @@ import (
 	"berth/model"
 )
 
-// detailColumns returns the columns that follow the status. To keep the table narrow, some need -o wide depending on
-// the list: columns about finished runs in a list of current work, and columns about interactive instances in a list
-// of jobs.
+// This file formats instances and jobs for people: the table that berth ps prints, and the details that berth get
+// prints. A run is one attempt to execute an instance or job. A column marked Wide appears only with -o wide.
+
+// detailColumns returns the table columns that follow the status. To keep the table narrow, less relevant columns are
+// marked Wide. A list of current work hides the columns about finished runs, and a list of jobs hides the columns about
+// interactive instances.
 func (l *listFlags) detailColumns() []output.Column[model.Instance] {
 	isJobList := l.Array != "" || l.Kind == string(model.KindJob)
+
+	// ofRun turns a function that formats a run into a cell function that formats an instance's latest run.
 	ofRun := func(show func(*model.RunSummary) string) func(*model.Instance) string {
 		return func(i *model.Instance) string { return latestRunText(i, show) }
 	}
@@ -87,8 +92,8 @@ func (l *listFlags) instanceView(n *cli.NameResolver) output.View[model.Instance
 	}
 }
 
-// otherDirectoryText returns the directory that a job was submitted from, if its name alone doesn't identify it for
-// the caller. That tells apart jobs with the same name from different repositories.
+// otherDirectoryText returns the directory that a job was submitted from, but only if the job's name is ambiguous or
+// belongs to another repository. The directory lets the user tell apart jobs with the same name.
 func otherDirectoryText(i *model.Instance) string {
 	if !i.NeedsID {
 		return ""
@@ -100,6 +105,7 @@ func otherDirectoryText(i *model.Instance) string {
 // jobs that the instance is waiting for.
 func reasonText(i *model.Instance) string {
 	if i.HasStaleInputs() && i.Status != model.StatusPending {
+		// Get the ordinary reason from a copy without dependencies, which can't have stale inputs.
 		bare := *i
 		bare.After = nil
 		return reasonText(&bare) + " (stale inputs)"
@@ -135,7 +141,7 @@ func addressText(i *model.Instance) string {
 // GPUs can be preempted by a queued run.
 func gpusCell(i *model.Instance) string {
 	text := gpusText(i.ResourcesInUse())
-	if i.HasParts() && i.Size > 0 && i.Resources.GPUCount > 0 {
+	if i.HasParts() && i.Size > 0 && i.Resources.GPUCount > 0 { // a gang, whose GPU count is per rank
 		text += fmt.Sprintf(" × %d ranks", i.Size)
 	}
 	if i.Borrowed {
@@ -298,8 +304,8 @@ func runSections(n *cli.NameResolver, i *model.Instance) []output.Section {
 	return slices.Concat(sections, unusedSections(run), failureSections(n, run, i.Name))
 }
 
-// orAuto formats an amount of CPU or memory. An amount that depends on the node is 0 until the run is placed, and is
-// shown as "auto".
+// orAuto formats an amount of CPU or memory, or returns "auto" if it's 0. An amount that depends on the node stays 0
+// until the run is assigned to one.
 func orAuto(amount int64, format func(int64) string) string {
 	if amount == 0 {
 		return "auto"
@@ -307,6 +313,7 @@ func orAuto(amount int64, format func(int64) string) string {
 	return format(amount)
 }
 
+// sizeText describes the requested CPUs and memory. An amount of 0 means the default per GPU.
 func sizeText(r *model.Resources) string {
 	cores := words.Cores(r.CPUMilli)
 	memory := words.Size(r.MemoryMiB) + " memory"

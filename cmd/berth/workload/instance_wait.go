@@ -30,6 +30,7 @@ can't be reached (e.g. the instance failed) and 6 on timeout.`,
 		Example: `  berth wait train --logs --timeout 1h
   berth wait nb --for stopped`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			// If NAME is a job and there is no --for, wait for the job to finish.
 			if phase == "" {
 				inst, err := cl.Instances.Get(c.Context(), args[0])
 				if err != nil {
@@ -72,7 +73,7 @@ func waitForState(ctx context.Context, a *cli.App, cl *client.Client, ref, phase
 	switch {
 	case err != nil:
 		return err
-	case inst == nil:
+	case inst == nil: // the instance no longer exists
 		a.PrintLine("%s deleted", ref)
 		return nil
 	case phase == "deleted":
@@ -106,15 +107,15 @@ func waitForInstance(ctx context.Context, a *cli.App, cl *client.Client, ref, ph
 		return nil, message.Errorf("interrupted").
 			Advise("The operation continues in the background. To check on it: `berth ps`")
 	}
-	if model.CodeOf(err) == model.CodeConflict {
+	if model.CodeOf(err) == model.CodeConflict { // the phase can't be reached, e.g. because the instance failed
 		p.Clear()
 		printLastOutput(ctx, a, cl, ref)
 	}
 	return inst, err
 }
 
-// waitForAction is like waitForInstance, for use after requesting the phase. A stop also counts as complete if the
-// instance failed before or during it, since nothing is running anymore.
+// waitForAction is like waitForInstance, but for commands such as berth stop that have just requested the phase. When
+// waiting for "stopped", it also accepts a failed instance, since nothing is running anymore.
 func waitForAction(ctx context.Context, a *cli.App, cl *client.Client, id, phase string,
 	timeout time.Duration) (*model.Instance, error) {
 	inst, err := waitForInstance(ctx, a, cl, id, phase, timeout)
@@ -126,8 +127,8 @@ func waitForAction(ctx context.Context, a *cli.App, cl *client.Client, id, phase
 	return inst, err
 }
 
-// waitThroughMove is like Client.Wait, but restarts the default timeout if the instance's volume was being moved, which
-// can take hours.
+// waitThroughMove is like Client.Wait, but if the default timeout expires and the instance's volume was moving between
+// nodes during that time, it waits again. A move can take hours. Any other timeout is left as is.
 func waitThroughMove(ctx context.Context, cl *client.Client, ref, phase string, timeout time.Duration,
 	show func(*model.Instance)) (*model.Instance, error) {
 	for {

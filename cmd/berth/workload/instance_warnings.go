@@ -9,10 +9,11 @@ import (
 )
 
 // berth stops a run or deletes an instance on its own for reasons such as its max duration, its lifetime, a budget or
-// idle GPUs. Ahead of that, the server adds a model.Warning that says when it will happen and how to prevent it.
+// idle GPUs. Ahead of that, the server adds a model.Warning that says when it will happen and how to prevent it. A
+// warning can carry two commands: Command is part of its message, and Fix is one that would keep the run going.
 
-// warningSections describes each warning, along with a command that fixes it. Each text is passed through complete,
-// which fills in the commands it contains.
+// warningSections describes each warning, along with a command that fixes it. Each string is passed through qualify,
+// which adds what its commands need to work for this user, such as the workspace or owner.
 func warningSections(warnings []model.Warning, complete func(text string) string) []output.Section {
 	var sections []output.Section
 	for _, w := range warnings {
@@ -36,7 +37,7 @@ func warningNotes(n *cli.NameResolver, i *model.Instance) (notes []string) {
 		}
 
 		text := message.Plain(i.Name+" "+output.Ending(w.EndsAt, w.Brief())).Advise("%s", w.Advice)
-		if w.Command == "" { // otherwise the message already includes a command
+		if w.Command == "" { // the message doesn't suggest a command, so add the fix
 			text = text.Advise("To keep it running: %s", w.Fix)
 		}
 		for _, line := range text.Lines() {
@@ -54,7 +55,7 @@ func warningNotes(n *cli.NameResolver, i *model.Instance) (notes []string) {
 func preemptionLines(i *model.Instance) (lines []string) {
 	if w := model.Warnings(i.Warnings).Of(model.ReasonReserved); w != nil {
 		lines = append(lines, output.Ending(w.EndsAt, w.Brief()))
-		lines = append(lines, w.Lines()[1:]...)
+		lines = append(lines, w.Lines()[1:]...) // the advice that follows the first line
 	}
 	if i.Borrowed {
 		lines = append(lines, borrowedText)
@@ -62,8 +63,8 @@ func preemptionLines(i *model.Instance) (lines []string) {
 	return lines
 }
 
-// endText says when and why an instance or its run will be ended automatically. If the reason is the instance's
-// lifetime, it's only shown once there is a warning.
+// endText says when and why an instance or its run will be ended automatically. It omits the reason if the instance is
+// simply reaching the end of its lifetime and there is no warning yet.
 func endText(i *model.Instance) string {
 	switch {
 	case i.EndsAt.IsZero():
@@ -76,6 +77,7 @@ func endText(i *model.Instance) string {
 
 // runEndText says when and why a run will be ended automatically.
 func runEndText(r *model.Run) string {
+	// The run ends at its max duration or at the earliest warning's deadline, whichever comes first.
 	end := r.LatestEnd()
 	reason := model.ReasonMaxDuration
 	for _, w := range r.Warnings {
@@ -90,7 +92,7 @@ func runEndText(r *model.Run) string {
 		return ""
 	case !end.IsZero():
 		return output.Remaining(end) + " (" + words.Reason(reason) + ")"
-	case !r.ExpiresAt.IsZero():
+	case !r.ExpiresAt.IsZero(): // the deadline for a queued run to start
 		return output.Remaining(r.ExpiresAt)
 	}
 	return ""

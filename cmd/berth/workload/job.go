@@ -28,6 +28,7 @@ func findJob(ctx context.Context, cl *client.Client, ref string) (*model.Instanc
 	return inst, nil
 }
 
+// jobNames lists job names for shell completion. It includes at most one page each of waiting and finished jobs.
 var jobNames = cli.NamesWithRanks(cli.Instances.Where(&client.ListOptions{
 	Kind:       string(model.KindJob),
 	MaxWaiting: cli.PageSize,

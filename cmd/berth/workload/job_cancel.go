@@ -17,11 +17,13 @@ import (
 	"berth/model"
 )
 
-// jobCanceler implements --cancel-on-exit. It wraps a whole command, so it covers every way of giving up early.
+// jobCanceler implements --cancel-on-exit. A CLI command runs its body inside run, and creates jobs through create or
+// track. If the body fails for any reason, such as an interrupt or a timeout, run cancels those jobs.
 type jobCanceler struct {
 	enabled bool
 
-	// jobs are the jobs to cancel. They never include a setup job that another command started.
+	// jobs are the jobs to cancel. A setup job that another berth command started is never included, even if this
+	// command is waiting for it.
 	jobs []*model.Instance
 }
 
@@ -66,21 +68,22 @@ func (j *jobCanceler) track(ctx context.Context,
 		return job, err
 	}
 
-	if job.Plan == nil { // a dry run has nothing to cancel
+	if job.Plan == nil { // Plan is set only for a dry run, which creates nothing to cancel
 		j.jobs = append(j.jobs, job)
 	}
 	return job, nil
 }
 
-// run calls command, and cancels its unfinished jobs if it fails. The timeout covers the whole command, including any
-// setup.
+// run calls command. If --cancel-on-exit is set, it limits the whole command, including any setup, to timeout, and
+// cancels the unfinished tracked jobs if the command fails.
 func (j *jobCanceler) run(ctx context.Context, cl *client.Client, timeout time.Duration,
 	command func(context.Context) error) error {
 	if !j.enabled {
 		return command(ctx)
 	}
 
-	// In "berth run | tee", tee gets the interrupt too and exits first. Survive that, so we can still cancel the jobs.
+	// In "berth run | tee", tee is interrupted too and exits first. Ignore the resulting SIGPIPE, so that we live long
+	// enough to cancel the jobs.
 	signal.Ignore(syscall.SIGPIPE)
 
 	limited, cancel := cli.WithTimeout(ctx, timeout)
@@ -91,7 +94,8 @@ func (j *jobCanceler) run(ctx context.Context, cl *client.Client, timeout time.D
 		return nil
 	}
 
-	// Drop the error's own advice, which would say that the job keeps running.
+	// outcome replaces err if we time out or try to cancel a job. It leaves out err's advice, which would wrongly say
+	// that the job keeps running.
 	outcome := model.Errorf(model.CodeOf(err), "%s", message.Of(err).Brief())
 	if errors.Is(limited.Err(), context.DeadlineExceeded) {
 		outcome = model.Errorf(model.CodeUnavailable, "timed out after %s", words.Duration(timeout))

@@ -11,7 +11,8 @@ import (
 	"berth/model"
 )
 
-// addAfterFlag adds --after. If the flag isn't given, *after stays nil. With "none", it becomes an empty list.
+// addAfterFlag adds --after, which names the jobs that must finish before this one starts. If the flag isn't given,
+// *after stays nil. With "none", it becomes an empty list, which clears any existing dependencies.
 func addAfterFlag(c *cobra.Command, after *[]model.Dependency) {
 	hasNone := false
 	parse := func(text string) (more []model.Dependency, err error) {

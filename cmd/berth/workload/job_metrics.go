@@ -65,8 +65,8 @@ a single JSON object, or one object per line.`,
 	return command
 }
 
-// metricsTableView returns a table with one column for each of the named metrics. If sweepValues, which is keyed by
-// task ID, isn't empty, the table also shows each task's sweep values.
+// metricsTableView returns a table with one column for each of the named metrics. sweepValues holds each task's --sweep
+// parameters, keyed by task ID. If there are any, the table has a column for them too.
 func metricsTableView(names []string, sweepValues map[string]string) output.View[jobmetrics.Report] {
 	columns := []output.Column[jobmetrics.Report]{
 		{Title: "NAME", Cell: func(r *jobmetrics.Report) string { return r.Name }},
@@ -133,7 +133,8 @@ func readMetrics(ctx context.Context, cl *client.Client, job string) ([]jobmetri
 // readSweepValues returns the sweep values of each task in an array, such as "lr=0.1 seed=2", keyed by task ID. The
 // result is empty if the job isn't an array.
 func readSweepValues(ctx context.Context, cl *client.Client, array string) map[string]string {
-	jobs, _ := cli.ListAll(ctx, cl.Instances, client.ListOptions{Array: array}) // an error means a single job
+	// Ignore the error, which means that the job isn't an array.
+	jobs, _ := cli.ListAll(ctx, cl.Instances, client.ListOptions{Array: array})
 	values := map[string]string{}
 	for i := range jobs {
 		if text := valuesText(&jobs[i]); text != "" {
@@ -147,17 +148,18 @@ func metricTitle(name string) string { return words.Sanitize(strings.ToUpper(nam
 
 // taskMetrics holds the metrics that berth ps shows next to an array's tasks.
 type taskMetrics struct {
-	// names is set only by the first fetch, because --watch prints the column titles only once.
+	// names lists the metrics that have a column. Only the first fetch sets it, because --watch prints the column
+	// titles only once.
 	names     []string
 	summaries map[string]jobmetrics.Summary // keyed by task ID
 }
 
-// withMetrics wraps fetch so that it also reads the metrics when listing an array's tasks. A user who isn't allowed to
-// read the metrics gets the list without those columns.
+// withMetrics wraps fetch so that, when listing one array's tasks, it also stores their metrics in l.metrics. A user
+// who isn't allowed to read the metrics sees the list without the metric columns.
 func (l *listFlags) withMetrics(fetch cli.Fetcher[model.Instance]) cli.Fetcher[model.Instance] {
 	return func(ctx context.Context, cl *client.Client) ([]model.Instance, error) {
 		tasks, err := fetch(ctx, cl)
-		if err != nil || l.Array == "" || l.Array == "*" {
+		if err != nil || l.Array == "" || l.Array == "*" { // "*" means all arrays
 			return tasks, err
 		}
 
@@ -166,7 +168,7 @@ func (l *listFlags) withMetrics(fetch cli.Fetcher[model.Instance]) cli.Fetcher[m
 			return tasks, nil
 		}
 
-		if l.metrics.summaries == nil {
+		if l.metrics.summaries == nil { // the first fetch
 			l.metrics.names = jobmetrics.Names(reports)
 		}
 		l.metrics.summaries = jobmetrics.ByInstance(reports)

@@ -20,8 +20,8 @@ import (
 // jobOutput streams a job's output while a command waits for the job. The command calls show whenever the job changes
 // and finish once it has ended, and must always call close.
 //
-// Each start or retry of a job is an attempt. An attempt has one run, or one run per rank for a gang, in which case
-// the runs are followed concurrently. In an array, each task has its own attempts.
+// Each start or retry of a job is an attempt. An attempt has one run, except in a gang (a multi-node job), where it has
+// one run per rank and they're followed concurrently. In an array of tasks, each task has its own attempts.
 type jobOutput struct {
 	a   *cli.App
 	cl  *client.Client
@@ -49,10 +49,10 @@ type jobOutput struct {
 	lines *output.RankedLines
 
 	// The remaining fields are used only for arrays.
-	stopPolling   func()
+	stopPolling   func()             // nil until startPolling is called
 	changed       client.ListOptions // selects the runs that may have changed since the last poll
-	firstAttempts map[int]int        // keyed by task number
-	noteBacklog   sync.Once
+	firstAttempts map[int]int        // the first attempt to show for each task, keyed by task number
+	noteBacklog   sync.Once          // for the note that there are more logs than can be followed at once
 }
 
 func newJobOutput(a *cli.App, cl *client.Client, job *model.Instance) *jobOutput {
@@ -75,8 +75,9 @@ func hasOutput(job *model.Instance) bool {
 	return slices.ContainsFunc(job.GangRanks, func(r model.RankSummary) bool { return r.Status != model.StatusPending })
 }
 
-// hasStarted reports whether a run's process has started, even if the node has only reported its exit. A run that is
-// still starting counts too, because a service writes output long before it's ready.
+// hasStarted reports whether a run's process has started. An exit code counts as proof, since the node may have
+// reported nothing else. A run that is still starting counts too, because a service writes output long before it's
+// ready.
 func hasStarted(r *model.Run) bool {
 	return !r.Times.Running.IsZero() || r.ExitCode != nil || r.Phase == model.PhaseStarting
 }
@@ -103,7 +104,8 @@ func (o *jobOutput) show(ctx context.Context) {
 	}
 }
 
-// startPolling looks for an array's new runs on a timer, because the array doesn't change when a task's process starts.
+// startPolling looks for an array's new runs on a timer. Waiting for calls to show wouldn't work, because the array
+// itself doesn't change when a task's process starts.
 func (o *jobOutput) startPolling(ctx context.Context) {
 	polling, cancel := context.WithCancel(ctx)
 	var poller sync.WaitGroup
@@ -158,6 +160,7 @@ func (o *jobOutput) listRuns(ctx context.Context) ([]model.Run, error) {
 	return runs, nil
 }
 
+// firstAttemptOf returns the first attempt to show for the job or array task that r belongs to.
 func (o *jobOutput) firstAttemptOf(r *model.Run) int {
 	if o.job.JobArray != nil {
 		return o.firstAttempts[taskNumber(r)]
@@ -165,6 +168,7 @@ func (o *jobOutput) firstAttemptOf(r *model.Run) int {
 	return o.firstAttempt
 }
 
+// followNewRuns follows each started run that isn't being followed yet, and stops following runs that were lost.
 func (o *jobOutput) followNewRuns(ctx context.Context) {
 	runs, err := o.listRuns(ctx)
 	if err != nil {
@@ -209,20 +213,20 @@ func (o *jobOutput) follow(ctx context.Context, r *model.Run) {
 	}
 	o.attempt = max(o.attempt, r.Attempt)
 
-	// Retry after errors, because the node may come back.
+	// Retry after errors, because the run's node may come back.
 	var warning sync.Once
 	options.ShouldRetry = func(err error) bool {
 		if o.draining.Load() {
 			return false
 		}
 		if o.job.JobArray != nil && r.Phase.IsTerminal() {
-			return false // other tasks need the slot
+			return false // free this stream's slot in o.followers for other tasks
 		}
 		warning.Do(func() { o.warn(ctx, "logs (retrying)", err) })
 		return true
 	}
 
-	if o.lines == nil {
+	if o.lines == nil { // a single container, whose lines need no prefix
 		o.followers.add(func() { o.warn(ctx, "logs", o.copyLogs(ctx, r.Instance, options)) })
 		return
 	}
@@ -239,8 +243,8 @@ func (o *jobOutput) follow(ctx context.Context, r *model.Run) {
 	})
 }
 
-// copyLogs streams a run's output to stdout. If the last line has no newline, it prints one to stderr, so that berth's
-// next message gets its own line and stdout stays exactly what the job wrote.
+// copyLogs streams a run's output to stdout. If the output doesn't end with a newline, it prints one, so that berth's
+// next message starts on its own line. That newline goes to stderr, to keep stdout exactly what the job wrote.
 func (o *jobOutput) copyLogs(ctx context.Context, instance string, options client.LogOptions) error {
 	out := &lineTracker{w: o.a.Stdout}
 	err := o.cl.FollowLogs(ctx, instance, options, out)

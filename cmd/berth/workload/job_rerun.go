@@ -10,8 +10,10 @@ import (
 )
 
 // confirmReruns asks for confirmation before rerunning jobs that succeeded, since that can overwrite their results. It
-// doesn't ask if the intent is clear: the job's inputs are stale, or the command also names another job in its
-// pipeline.
+// doesn't ask about a job if the intent is clear, which is the case when:
+//
+//   - the job's inputs are stale, meaning that it used results of a dependency that are now out of date; or
+//   - refs also names a job in the same pipeline, meaning that one of the two depends on the other.
 func confirmReruns(ctx context.Context, a *cli.App, cl *client.Client, refs []string) error {
 	if a.Yes {
 		return nil
@@ -25,7 +27,7 @@ func confirmReruns(ctx context.Context, a *cli.App, cl *client.Client, refs []st
 	var effects []string
 	for _, ref := range refs {
 		if graph.ids[ref] == "" {
-			continue // the job doesn't exist, which starting it will report
+			continue // the job doesn't exist; the start request will report that
 		}
 
 		inPipeline := slices.ContainsFunc(refs, func(other string) bool {

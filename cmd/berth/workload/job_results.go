@@ -17,6 +17,9 @@ import (
 	"berth/runtime/archive"
 )
 
+// A job writes its results to its volume. All of the job's attempts, or runs, normally share one volume, but a job can
+// end up with several, for example after losing its node. berth job results downloads from all of them.
+
 func jobResultsCommand(a *cli.App) *cobra.Command {
 	var run string
 	var allFiles bool
@@ -76,8 +79,8 @@ a deleted gang, specify a rank, e.g. train-0.`,
 	return c
 }
 
-// findRunsWithResults returns the run with the given ID. If id is empty, it returns one run for each of the job's
-// volumes, newest first: the last run that got as far as starting on that volume.
+// findRunsWithResults returns the runs to download results from. If id is set, that's just the run with that ID.
+// Otherwise, it's one run for each of the job's volumes, newest first: the last run that started on that volume.
 //
 // The API serves results by run ID, and a volume has the same ID as its first run. So a volume whose runs aren't
 // listed is represented by a placeholder run with the volume's ID.
@@ -100,6 +103,7 @@ func findRunsWithResults(ctx context.Context, cl *client.Client, job, id string)
 		return nil, err
 	}
 
+	// Drop the runs that never started.
 	runs = slices.DeleteFunc(runs, func(r model.Run) bool {
 		return r.Times.Starting.IsZero() && r.Times.Running.IsZero() && r.ExitCode == nil
 	})
@@ -124,12 +128,13 @@ func findRunsWithResults(ctx context.Context, cl *client.Client, job, id string)
 		return nil, model.Errorf(model.CodeConflict, "no results: job %s hasn't started yet", job)
 	}
 
+	// Sort newest first, and keep only the newest run on each volume.
 	slices.SortStableFunc(runs, func(a, b model.Run) int { return cmp.Compare(b.Attempt, a.Attempt) })
 	return slices.CompactFunc(runs, func(a, b model.Run) bool { return a.Volume == b.Volume }), nil
 }
 
-// findJobAndVolume returns the IDs of a job and its volume. A deleted job is found through its volume, which has the same
-// name.
+// findJobAndVolume returns the IDs of a job and its volume. A deleted job is found through its volume, which has the
+// same name.
 func findJobAndVolume(ctx context.Context, cl *client.Client, job string) (instanceID, volumeID string, err error) {
 	inst, err := cl.Instances.Get(ctx, job)
 	if err == nil {
@@ -142,7 +147,8 @@ func findJobAndVolume(ctx context.Context, cl *client.Client, job string) (insta
 }
 
 // fetchResults downloads a job's results to a directory, or to stdout if to is "-". runs must come from
-// findRunsWithResults. Failing to read an earlier volume is only a warning, since its node may never come back.
+// findRunsWithResults, so runs[0] is on the latest volume. Failing to read an earlier volume is only a warning, since
+// that volume's node may never come back.
 func fetchResults(
 	ctx context.Context, a *cli.App, cl *client.Client, job string, runs []model.Run, to string, allFiles bool,
 ) error {
@@ -157,6 +163,7 @@ func fetchResults(
 			continue
 		}
 
+		// Record the subdirectory as part of the downloaded results, and then fill it.
 		err := claimResultsDir(a, to, resultsSource(&runs[0]), func(list *archive.ResultList) error {
 			list.AddNested(folder)
 			return nil
@@ -168,10 +175,10 @@ func fetchResults(
 		switch {
 		case err == nil:
 			if model.CodeOf(latestErr) == model.CodeNotFound {
-				latestErr = nil // only an earlier volume has results
+				latestErr = nil // the latest volume has no results, but this one does
 			}
 		case run.Array != "" && model.CodeOf(err) == model.CodeNotFound:
-			// This is expected: a task's volume is deleted if it's empty.
+			// This is expected for a task in an array, whose volume is deleted if it's empty.
 		default:
 			a.PrintNote("warning: can't download earlier results for %s (%s): %s", job, folder, cli.ErrorText(err))
 		}
@@ -179,8 +186,8 @@ func fetchResults(
 	return latestErr
 }
 
-// resultsSource identifies a run's results by its volume, which all attempts share. A volume has the same ID as its
-// first run.
+// resultsSource returns the ID that identifies a run's results, which is the ID of the volume that all attempts share.
+// If the volume isn't known, it falls back to the run's ID, since a volume has the same ID as its first run.
 func resultsSource(run *model.Run) string {
 	return cmp.Or(run.Volume, run.ID)
 }
@@ -194,8 +201,8 @@ func fetchVolumeResults(
 		return archive.WithResultList(a.Stdout, download)
 	}
 
-	// If the directory exists, unpack inside it rather than from its parent. That also works for "..", a drive, or a
-	// name that differs only in case.
+	// If the directory exists, unpack into it as "." rather than by name from its parent. Unlike the name, that also
+	// works if the directory is "..", a drive root, or spelled with different case on disk.
 	cleaned := filepath.Clean(to)
 	dir, name := filepath.Split(cleaned)
 	if info, err := os.Lstat(a.Env.Path(cleaned)); err == nil && info.IsDir() {
@@ -215,6 +222,7 @@ func noteResultsRetention(ctx context.Context, a *cli.App, cl *client.Client, ru
 	}
 	text := volumeRetentionText(volume)
 
+	// If the volume is deleted along with its job, the job's retention is what matters.
 	job, err := cl.Instances.Get(ctx, cmp.Or(volume.Array, volume.Instance))
 	keptWithJob := volume.Job != "" || !volume.Detached
 	if err == nil && keptWithJob {

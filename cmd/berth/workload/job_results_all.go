@@ -15,8 +15,9 @@ import (
 	"berth/runtime/archive"
 )
 
-// fetchAllPartResults downloads the results of each task or rank of an array or gang into a numbered subdirectory, and
-// writes a summary table. If one download fails, the others still go ahead.
+// fetchAllPartResults downloads the results of a job that has parts: the tasks of an array, or the ranks of a gang (a
+// multi-node job). Each part's results go in a numbered subdirectory of to, next to a summary table. If one download
+// fails, the others still go ahead.
 func fetchAllPartResults(
 	ctx context.Context, a *cli.App, cl *client.Client, array *model.Instance, to string, allFiles bool,
 ) error {
@@ -64,7 +65,8 @@ func fetchAllPartResults(
 	return ctx.Err()
 }
 
-// listContainers returns every rank of every task of an array or gang, and their metrics.
+// listContainers returns the parts of job that have a container, along with their metrics. Those are an array's tasks,
+// a gang's ranks or, for an array of gangs, the ranks of all its tasks.
 func listContainers(
 	ctx context.Context, cl *client.Client, job *model.Instance,
 ) (all []model.Instance, reports []jobmetrics.Report, err error) {
@@ -89,14 +91,14 @@ func listContainers(
 	return all, reports, nil
 }
 
-// fetchPartResults downloads the results of one task or rank into its subdirectory of to. Having no results isn't an
-// error.
+// fetchPartResults downloads the results of one task or rank into a numbered subdirectory of the directory to. Having
+// no results isn't an error.
 func fetchPartResults(
 	ctx context.Context, a *cli.App, cl *client.Client, part *model.Instance, to string, allFiles bool,
 ) (hasResults bool, err error) {
 	run := part.LatestRun
 
-	// A lost run counts as started: its node may have started it and failed before it could report that.
+	// A lost run counts as started, because its node may have failed between starting the run and reporting that.
 	latestStarted := run != nil && (run.ExitCode != nil || !run.StartedAt.IsZero() || run.Phase == model.PhaseLost)
 	neverStarted := part.Attempts == 0 || (part.Attempts == 1 && run != nil && !latestStarted)
 
@@ -106,6 +108,7 @@ func fetchPartResults(
 		return false, nil
 	}
 
+	// In the usual case of one attempt that started, there's no need to look up the runs.
 	runs := []model.Run{{ID: part.Run, Volume: part.Volume}}
 	if part.Attempts > 1 || !latestStarted {
 		runs, err = findRunsWithResults(ctx, cl, part.ID, "")
@@ -132,7 +135,8 @@ func fetchPartResults(
 	return err == nil, err
 }
 
-// preparePartResultsDir claims a directory for the results of an array or gang, and writes the summary table there.
+// preparePartResultsDir sets up dir for the results of an array or gang. It moves any other job's results aside, and
+// writes the summary table.
 func preparePartResultsDir(
 	a *cli.App, dir string, job *model.Instance, parts []model.Instance, reports []jobmetrics.Report,
 ) error {

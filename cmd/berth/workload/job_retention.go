@@ -23,7 +23,7 @@ func jobRetentionText(j *model.Instance) string {
 		return ""
 	case !j.DeletionTime().IsZero():
 		return "until " + output.Time(j.DeletionTime())
-	case j.Keep || !j.EndedAt.IsZero():
+	case j.Keep || !j.EndedAt.IsZero(): // kept indefinitely, or finished with no deletion scheduled
 		return "until you delete the job"
 	case j.KeptUntil.After(time.Now()):
 		return "at least until " + output.Time(j.KeptUntil)
@@ -31,6 +31,7 @@ func jobRetentionText(j *model.Instance) string {
 	return "for the workspace's retention period after the job finishes"
 }
 
+// keptUntilCell is the short form of jobRetentionText for a table. It's empty if the deletion time isn't known yet.
 func keptUntilCell(j *model.Instance) string {
 	switch {
 	case !j.DeletionTime().IsZero():

@@ -10,7 +10,8 @@ import (
 	"berth/model"
 )
 
-// dependencyGraph loads jobs and their direct and indirect dependencies. A task or rank stands for its whole job.
+// dependencyGraph holds jobs and their direct and indirect dependencies, as set with --after. Commands that start
+// several jobs use it to start them in order. A task of an array or a rank of a gang is treated as its whole job.
 type dependencyGraph struct {
 	cl *client.Client
 
@@ -33,7 +34,7 @@ func (g *dependencyGraph) load(ctx context.Context, ref string) (id string, err 
 	}
 	code := model.CodeOf(err)
 	if code == model.CodeNotFound || code == model.CodeConflict {
-		// This is a deleted dependency, or a bad name that starting the job will report.
+		// Either a dependency was deleted, or the user gave a bad name. The start request will report a bad name.
 		return "", nil
 	}
 	if err != nil {
@@ -48,6 +49,7 @@ func (g *dependencyGraph) load(ctx context.Context, ref string) (id string, err 
 
 	g.upstream[id] = map[string]bool{}
 	for _, d := range inst.After {
+		// If a newer job has taken over the dependency's name, depend on both.
 		for _, job := range []string{d.ID, d.ReplacedBy} {
 			other, err := g.load(ctx, job)
 			if err != nil {
@@ -77,8 +79,8 @@ func (g *dependencyGraph) dependsOn(ref, other string) bool {
 	return g.upstream[g.ids[ref]][g.ids[other]]
 }
 
-// startInOrder calls start for dependencies before their dependents, which would otherwise run on the old results. For
-// the same reason, it skips the dependents of a job that fails to start.
+// startInOrder calls start for each of refs, with dependencies before the jobs that depend on them. Otherwise, those
+// jobs would run on old results. For the same reason, if a job fails to start, the jobs that depend on it are skipped.
 func startInOrder(ctx context.Context, cl *client.Client, refs []string, start func(ref string) error) error {
 	g, err := loadDependencyGraph(ctx, cl, refs)
 	if err != nil {

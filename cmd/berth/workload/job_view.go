@@ -17,8 +17,8 @@ func latestRunText(j *model.Instance, show func(*model.RunSummary) string) strin
 	return show(j.LatestRun)
 }
 
-// attemptText returns the number of the current attempt and, if restarts are limited, the highest
-// possible number.
+// attemptText returns the number of the current attempt. If restarts are limited, it adds the highest possible number,
+// as in "2/4".
 func attemptText(j *model.Instance) string {
 	if j.JobArray != nil {
 		return ""
@@ -26,7 +26,7 @@ func attemptText(j *model.Instance) string {
 
 	text := strconv.Itoa(j.Attempts)
 	limitedRestarts := j.RestartPolicy.ShouldRestart(model.PhaseFailed) && j.RestartPolicy.MaxRestarts > 0
-	if limitedRestarts && j.TimeoutRestarts == 0 {
+	if limitedRestarts && j.TimeoutRestarts == 0 { // restarts after a timeout don't count toward the limit
 		text += fmt.Sprintf("/%d", j.Attempts+retriesLeft(j))
 	}
 	return text
@@ -59,7 +59,7 @@ func totalCostText(i *model.Instance) string {
 	return words.Money(i.Cost)
 }
 
-// jobSections describe the retries and the times of a job's latest run.
+// jobSections describes a job's remaining restarts, and when its latest run r started and finished.
 func jobSections(j *model.Instance, r *model.Run) []output.Section {
 	return []output.Section{
 		{Label: "Restarts left", Text: retriesText(j)},

@@ -21,7 +21,8 @@ type jobWaitFlags struct {
 // maxJobWait is effectively no timeout, so that only the context limits the wait.
 const maxJobWait = 10 * 365 * 24 * time.Hour
 
-// waitForJob waits for a job to finish and prints the result. It returns a nonzero exit code as an error.
+// waitForJob waits for a job to finish and prints the result. If the job didn't succeed, it returns the error from
+// jobExitError.
 func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, job *model.Instance, w jobWaitFlags) error {
 	const advice = "The job continues in the background. To keep waiting: `berth wait %s`"
 	waiting, cancel := cli.WithTimeout(ctx, w.timeout)
@@ -77,8 +78,8 @@ func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, job *model.I
 	return printJobEnd(ctx, a, cl, j, w.logs)
 }
 
-// printJobEnd prints how a job ended, and returns its jobExitError. If the job's output was shown, the message goes to
-// stderr.
+// printJobEnd prints how a job ended, and returns the error from jobExitError. If outputShown is set, stdout holds the
+// job's own output, so the message goes to stderr.
 func printJobEnd(ctx context.Context, a *cli.App, cl *client.Client, j *model.Instance, outputShown bool) error {
 	exitErr := jobExitError(j)
 	_, hasExitCode := errors.AsType[*cli.ProcessExitError](exitErr)
@@ -103,8 +104,8 @@ func printJobEnd(ctx context.Context, a *cli.App, cl *client.Client, j *model.In
 	return exitErr
 }
 
-// jobExitError returns nil for a successful job. Otherwise the error carries the job's exit code, or explains why there
-// isn't one.
+// jobExitError returns nil for a successful job. If the job's process exited with a nonzero code, it returns a
+// cli.ProcessExitError, so that berth exits with the same code. Any other error explains how the job ended.
 func jobExitError(j *model.Instance) error {
 	if j.Reason == model.ReasonDependencyFailed {
 		return model.Errorf(model.CodeConflict, "job %s: %s", j.Name, j.Message)
@@ -118,6 +119,7 @@ func jobExitError(j *model.Instance) error {
 		if j.JobStatus() == model.JobSucceeded {
 			return nil
 		}
+		// The task never ran, or it was canceled after its latest run had already ended some other way.
 		if r == nil || (j.Desired == model.DesiredStopped && r.Phase != model.PhaseStopped) {
 			return model.Errorf(model.CodeConflict, "%s", stateText(j))
 		}
@@ -127,7 +129,7 @@ func jobExitError(j *model.Instance) error {
 			Advise("To start it: `berth start %s`", j.Name)
 	}
 
-	// The exit code of a stopped run only reflects the signal, so it doesn't count.
+	// Ignore the exit code of a run that berth stopped, because it only reflects the signal that berth sent.
 	exitedWithError := r.ExitCode != nil && *r.ExitCode != 0 && r.Phase != model.PhaseStopped
 	text := "job " + stateText(j)
 	switch {

@@ -72,6 +72,7 @@ If an instance and a detached volume have the same name, use the ID to select th
 	return c
 }
 
+// keep applies r to the instance, job or volume that ref names, and prints how long it will now be kept.
 func keep(ctx context.Context, a *cli.App, cl *client.Client, ref string, r model.KeepRequest) error {
 	found, err := findInstanceOrVolume(ctx, cl, ref)
 	if err != nil {
@@ -91,6 +92,7 @@ func keep(ctx context.Context, a *cli.App, cl *client.Client, ref string, r mode
 		return err
 	}
 
+	// The user may have meant a detached volume with the same name, so warn if that volume is going to be deleted.
 	if v := found.namesake; v != nil && !v.PurgeAt.IsZero() && !r.Undo {
 		a.PrintNote("note: a detached volume also named %s will be deleted %s", v.Name, output.Remaining(v.PurgeAt))
 		a.PrintNote("To keep it too: berth keep %s", v.ID)
@@ -114,6 +116,7 @@ func keptLines(n *cli.NameResolver, i *model.Instance, r model.KeepRequest) (lin
 		run = &model.Run{} // without an active run, there's no idle timeout or max duration to report
 	}
 
+	// When will it be stopped for being idle?
 	switch {
 	case run.KeptUntil.After(time.Now()):
 		lines = append(lines, "is exempt from the idle timeout until "+output.Time(run.KeptUntil))
@@ -121,8 +124,9 @@ func keptLines(n *cli.NameResolver, i *model.Instance, r model.KeepRequest) (lin
 		lines = append(lines, "will be stopped if it's idle for "+words.Seconds(run.Spec.IdleTimeout))
 	}
 
+	// When will it be deleted? r.Until is zero unless the user gave --for or --until.
 	switch {
-	case i.IsPart(): // it's deleted with its job
+	case i.IsPart(): // a task or rank is deleted with its job, so there's nothing to report
 	case i.Kind == model.KindJob:
 		lines = append(lines, "will be kept "+jobRetentionText(i))
 	case !i.ToBeDeletedAt.IsZero():
@@ -131,6 +135,7 @@ func keptLines(n *cli.NameResolver, i *model.Instance, r model.KeepRequest) (lin
 		lines = append(lines, "will be kept until you delete it")
 	}
 
+	// berth keep doesn't extend the max duration, so point that out if the run will reach it first.
 	end := run.LatestEnd()
 	endsSooner := !end.IsZero() && (r.Until.IsZero() || end.Before(r.Until))
 	if endsSooner && !r.Undo {

@@ -15,11 +15,15 @@ import (
 	"berth/model"
 )
 
-// A worker, or a server without a leader, can't answer for the whole cluster. When berth ps and berth logs talk to such
-// a node's control socket, they fall back to what the node knows by itself, called its local view.
+// A worker node, or a server in a cluster that has no leader, can't give an up-to-date answer for the whole cluster.
+// When berth ps and berth logs talk to such a node's control socket, they fall back to the node's local view, which
+// lists only the runs on that node.
 
-// listWithLocalView calls listCluster if the node has the cluster's state. If the node can't answer for the cluster, it
-// lists the node's own runs, either instead or in addition.
+// listWithLocalView implements berth ps on a node's control socket. listCluster prints the normal list.
+//
+//   - If the node is up to date, it calls listCluster.
+//   - If the node has only the cluster's last known state, it calls listCluster, and may add the node's own runs.
+//   - Otherwise, it lists only the node's own runs.
 func listWithLocalView(
 	c *cobra.Command, a *cli.App, cl *client.Client, w *cli.WatchFlags, listCluster func() error,
 ) error {
@@ -27,7 +31,7 @@ func listWithLocalView(
 	if err != nil {
 		return err
 	}
-	if view.Why == "" { // the node can answer for the cluster
+	if view.Why == "" { // Why gives the reason for falling back, and there is none
 		return listCluster()
 	}
 
@@ -38,6 +42,8 @@ func listWithLocalView(
 		if err := listCluster(); err != nil {
 			return err
 		}
+
+		// Add a second table only to unfiltered, one-time output that's meant for a person.
 		if !canTruncateList(a, c) || filtered || len(view.Runs) == 0 {
 			return nil
 		}
@@ -100,6 +106,8 @@ func findLocalRun(view model.LocalView, ref string) (string, error) {
 		if ref != r.Name && ref != r.Owner+"/"+r.Name {
 			continue
 		}
+
+		// If an earlier run matched too, it has to belong to the same instance.
 		if found.Run != "" && (found.Workspace != r.Workspace || found.Owner != r.Owner) {
 			return "", model.Errorf(model.CodeConflict, "several instances on %s are named %s", view.Node, ref).
 				Advise("Choose one with -w WORKSPACE or OWNER/NAME")
