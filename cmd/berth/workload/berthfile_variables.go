@@ -120,7 +120,8 @@ func noteForeignVariables(a *cli.App, script string, env []process.EnvVar) {
 			continue
 		}
 
-		replacement := cmp.Or(equivalentVariables[match[2]], "the variables in docs/users/gangs.md")
+		unprefixed := match[2]
+		replacement := cmp.Or(equivalentVariables[unprefixed], "the variables in docs/users/gangs.md")
 		a.WarnOnce("the command uses $"+name+", which won't be set", "In a gang, use "+replacement)
 	}
 }

@@ -9,7 +9,7 @@ import (
 
 // CacheCommand returns the "berth cache" command group.
 func CacheCommand(a *cli.App) *cobra.Command {
-	return a.Group("cache", "Manage the files that your jobs keep in ~/.cache", nil, nil, &cobra.Command{
+	clearCommand := &cobra.Command{
 		Use:     "clear",
 		Aliases: []string{"clean", "purge"},
 		Short:   "Clear your caches on all nodes",
@@ -17,10 +17,13 @@ func CacheCommand(a *cli.App) *cobra.Command {
 aren't affected.`,
 		Example: `  berth cache clear
   berth cache clear -w vision`,
-		RunE: a.WithWorkspace(func(c *cobra.Command, cl *client.Client, ref string, _ []string) error {
-			return a.ForEach(c.Context(), []string{ref}, "cleared your caches in workspace %s", func(ref string) error {
+		RunE: a.WithWorkspace(func(c *cobra.Command, cl *client.Client, workspace string, _ []string) error {
+			// There's only one workspace. ForEach is used because it prints the success message.
+			workspaces := []string{workspace}
+			return a.ForEach(c.Context(), workspaces, "cleared your caches in workspace %s", func(ref string) error {
 				return cl.ClearCaches(c.Context(), ref)
 			})
 		}),
-	})
+	}
+	return a.Group("cache", "Manage the files that your jobs keep in ~/.cache", nil, nil, clearCommand)
 }

@@ -36,7 +36,7 @@ func FlagCompletions(a *cli.App) map[string]cobra.CompletionFunc {
 // completeVariables completes the variables of the template given with --template, or else of the default job
 // template.
 func completeVariables(a *cli.App) cobra.CompletionFunc {
-	return func(c *cobra.Command, _ []string, start string) ([]cobra.Completion, cobra.ShellCompDirective) {
+	return func(c *cobra.Command, _ []string, prefix string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		template := cmp.Or(c.Flag("template").Value.String(), defaultJobTemplate)
 		listVariables := func(ctx context.Context, cl *client.Client) ([]string, error) {
 			t, err := cl.Templates.Get(ctx, template)
@@ -46,7 +46,7 @@ func completeVariables(a *cli.App) cobra.CompletionFunc {
 			return output.Map(t.Variables, func(v model.Variable) string { return v.Name + "=" }), nil
 		}
 
-		names, directive := a.Complete(listVariables)(c, nil, start)
+		names, directive := a.Complete(listVariables)(c, nil, prefix)
 		return names, directive | cobra.ShellCompDirectiveNoSpace
 	}
 }
@@ -55,19 +55,19 @@ func completeVariables(a *cli.App) cobra.CompletionFunc {
 // files have to be listed here, because shells don't add file names to a program's suggestions. Once the argument
 // contains a slash or colon, completion is left to the shell.
 func completeCopyPath(a *cli.App) cobra.CompletionFunc {
-	return func(c *cobra.Command, _ []string, start string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		if strings.ContainsAny(start, `/\:`) {
+	return func(c *cobra.Command, _ []string, prefix string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		if strings.ContainsAny(prefix, `/\:`) {
 			return nil, cobra.ShellCompDirectiveDefault
 		}
 
-		names, _ := a.Complete(cli.InstanceNames)(c, nil, start)
-		found := output.Map(names, func(n string) string { return n + ":/" })
+		names, _ := a.Complete(cli.InstanceNames)(c, nil, prefix)
+		instanceRoots := output.Map(names, func(name string) string { return name + ":/" })
 
 		entries, _ := os.ReadDir(a.Env.Path(".")) // completion has no way to report an error
 		files := output.Map(entries, os.DirEntry.Name)
 
 		// Only suggest names that a shell reads literally.
 		files = slices.DeleteFunc(files, func(file string) bool { return !model.IsPlain(file) })
-		return append(found, files...), cobra.ShellCompDirectiveNoSpace
+		return append(instanceRoots, files...), cobra.ShellCompDirectiveNoSpace
 	}
 }

@@ -59,7 +59,8 @@ func isShellOnly(command []string) bool {
 // programArguments returns a command as a program and its arguments. A single argument that contains spaces or
 // special characters is run by a shell.
 func programArguments(command []string) []string {
-	if len(command) == 1 && cli.ShellQuote(command[0]) != command[0] {
+	isShellCode := len(command) == 1 && cli.ShellQuote(command[0]) != command[0]
+	if isShellCode {
 		return process.ShellCommand("-c", command[0])
 	}
 	return command

@@ -69,7 +69,7 @@ Good to know:
   berth cp nb:/var/log - | tar tv`,
 		ValidArgsFunction: completeCopyPath(a),
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			typed, to, err := parseCopyPaths(a.Env, args)
+			typedSources, to, err := parseCopyPaths(a.Env, args)
 			if err != nil {
 				return err
 			}
@@ -78,9 +78,9 @@ Good to know:
 				return err
 			}
 
-			sources := make([]copySource, len(typed))
-			for i := range typed {
-				sources[i], err = completeSource(c.Context(), a, cl, typed[i], allFiles)
+			sources := make([]copySource, len(typedSources))
+			for i := range typedSources {
+				sources[i], err = completeSource(c.Context(), a, cl, typedSources[i], allFiles)
 				if err != nil {
 					return err
 				}
@@ -99,12 +99,12 @@ func copyAll(ctx context.Context, a *cli.App, cl *client.Client, sources []copyS
 	if len(sources) > 1 { // the destination must be a directory
 		to.path = strings.TrimSuffix(to.path, "/") + "/"
 	}
-	if sources[0].instance == "" {
+	if sources[0].isLocal() {
 		return copyToInstance(ctx, a, cl, sources, to)
 	}
 
 	copyOne := copyFromInstance
-	if to.instance != "" {
+	if !to.isLocal() {
 		copyOne = copyBetween
 	}
 	return cli.ForEach(ctx, sources, func(from copySource) error { return copyOne(ctx, a, cl, from, to) })
@@ -116,8 +116,11 @@ type copyPath struct {
 	path     string
 }
 
+// isLocal reports whether p is a path on this machine.
+func (p copyPath) isLocal() bool { return p.instance == "" }
+
 func (p copyPath) String() string {
-	if p.instance == "" {
+	if p.isLocal() {
 		return p.path
 	}
 	return p.instance + ":" + p.path
@@ -128,7 +131,7 @@ func parseCopyPaths(env local.Env, args []string) (sources []copyPath, to copyPa
 	paths := output.Map(args, func(arg string) copyPath { return parseCopyPath(env, arg) })
 	for _, p := range paths {
 		switch {
-		case p.instance != "" && strings.HasPrefix(p.path, "~"):
+		case !p.isLocal() && strings.HasPrefix(p.path, "~"):
 			return nil, to,
 				cli.Usagef("%s: ~ isn't supported in instance paths", p).
 					Advise("Use a relative path, or an absolute one like %s:/root/", p.instance)
@@ -145,16 +148,16 @@ func parseCopyPaths(env local.Env, args []string) (sources []copyPath, to copyPa
 
 	for _, from := range sources {
 		switch {
-		case from.instance == "" && to.instance == "":
+		case from.isLocal() && to.isLocal():
 			return nil, to, cli.Usagef("%q and %q are both local paths", from.path, to.path).
 				Advise("Use INSTANCE:PATH for a path in an instance")
-		case (from.instance == "") != (sources[0].instance == ""):
+		case from.isLocal() != sources[0].isLocal():
 			return nil, to, cli.Usagef("can't mix local and remote sources (%s and %s)", sources[0], from).
 				Advise("Copy them separately")
 		}
 	}
 
-	if sources[0].instance == "" {
+	if sources[0].isLocal() {
 		sources = expandWildcards(env, sources)
 	}
 	return sources, to, nil
@@ -233,7 +236,7 @@ func completePath(ctx context.Context, a *cli.App, cl *client.Client, p copyPath
 		}
 	}
 
-	if p.instance == "" || path.IsAbs(p.path) {
+	if p.isLocal() || path.IsAbs(p.path) {
 		return p, nil
 	}
 
@@ -345,17 +348,17 @@ func copyToInstance(ctx context.Context, a *cli.App, cl *client.Client, sources 
 		return err
 	}
 
-	where := dir
+	shownPath := dir // the destination to report to the user
 	if len(packed) == 1 {
 		packed[0].Name = name
-		where = path.Join(dir, name)
+		shownPath = path.Join(dir, name)
 	}
 
 	t := newTransfer(a)
 	pack := func(w io.Writer) error { return t.pack(io.MultiWriter(w, t), packed...) } // writing to t counts progress
 	upload := func(r io.Reader) error { return cl.CopyTo(ctx, to.instance, dir, r) }
 	err = pipe(pack, upload)
-	return t.finish(err, to.instance+":"+where)
+	return t.finish(err, to.instance+":"+shownPath)
 }
 
 // copyBetween copies a file or directory from one instance to another, through this machine.

@@ -29,7 +29,7 @@ type copySource struct {
 // is the value of --all-files, which is implied for the user's own instances.
 func completeSource(ctx context.Context, a *cli.App, cl *client.Client, typed copyPath,
 	allFiles bool) (copySource, error) {
-	if typed.instance == "" {
+	if typed.isLocal() {
 		return completeLocalSource(a, typed)
 	}
 

@@ -107,8 +107,9 @@ func (n *createFlags) mergeLayers(a *cli.App, kind model.RunKind) error {
 	if n.typed.Template.Name != "" && n.typed.Template.Name != merged.Template.Name {
 		merged.Template.Variables = nil // they were meant for a different template
 	}
-	if gpus := n.typed.Resources.GPUCount; gpus != nil && *gpus == 0 && merged.Serve == nil {
-		merged.IdleTimeout = nil // it needs GPUs
+	typedNoGPUs := n.typed.Resources.GPUCount != nil && *n.typed.Resources.GPUCount == 0
+	if typedNoGPUs && merged.Serve == nil {
+		merged.IdleTimeout = nil // except in a service, an idle timeout requires GPUs
 	}
 	if n.typed.After != nil {
 		merged.After = nil // --after replaces the file's dependencies
@@ -170,9 +171,9 @@ func (n *createFlags) hasSetup() bool {
 // image's registry is contacted only if checkRegistry is set, because the user may not have approved the image in
 // berth.yaml yet.
 func planInstance(ctx context.Context, cl *client.Client, r model.CreateInstanceRequest,
-	findsImage bool) (*model.Instance, error) {
+	checkRegistry bool) (*model.Instance, error) {
 	r.DryRun = true
-	r.SkipsRegistry = !findsImage
+	r.SkipsRegistry = !checkRegistry
 	return cl.Instances.Create(ctx, r)
 }
 
@@ -203,13 +204,13 @@ func (n *createFlags) printPlan(ctx context.Context, a *cli.App, cl *client.Clie
 
 // printPlacementPlan prints the result of a dry run, and returns an error if the instance can't be placed right now.
 func printPlacementPlan(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) error {
-	n := cli.NewNameResolver(ctx, cl)
+	names := cli.NewNameResolver(ctx, cl)
 	if inst.JobArray != nil {
-		return printArrayPlan(a, n, inst)
+		return printArrayPlan(a, names, inst)
 	}
 
 	p := &inst.Plan.Placement
-	if err := a.PrintResult(p, p.Node, "%s: %s", inst.Name, placementText(n, p)); err != nil {
+	if err := a.PrintResult(p, p.Node, "%s: %s", inst.Name, placementText(names, p)); err != nil {
 		return err
 	}
 

@@ -195,13 +195,13 @@ func watchTerminalSize(a *cli.App, last process.TerminalSize) (sizes <-chan proc
 		for {
 			// Send the size only if it has changed. Otherwise, disable the send case by making its channel nil.
 			size := terminalSize(a)
-			ifNew := out
+			outIfChanged := out
 			if size == last {
-				ifNew = nil
+				outIfChanged = nil
 			}
 
 			select {
-			case ifNew <- size:
+			case outIfChanged <- size:
 				last = size
 			case <-changed:
 			case <-done:

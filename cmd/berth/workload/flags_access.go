@@ -112,14 +112,15 @@ func withPortAccess(ports []model.Port, a cli.Access) ([]model.Port, error) {
 	ports = slices.Clone(ports)
 	port.Publish = a.Who == cli.WhoPublic
 	at := slices.IndexFunc(ports, func(p model.Port) bool { return p.Name == port.Name || p.Number == a.Port })
+	listed := at >= 0
 	isDefinition := strings.ContainsAny(a.Port, ":/") // more than a bare name or number
 	switch {
-	case at < 0 && port.Number == "" && !port.Publish:
+	case !listed && port.Number == "" && !port.Publish:
 		return nil, cli.Usagef("can't make port %s private: port number required", a.Port).
 			Advise("To override a template's port, use --access port:%s:NUMBER=owner", a.Port)
-	case at < 0 && (port.Publish || isDefinition):
+	case !listed && (port.Publish || isDefinition):
 		ports = append(ports, port)
-	case at < 0:
+	case !listed:
 		return nil, cli.Usagef("can't make port %s private: no such port", a.Port).
 			Advise("To override a template's port, use --access port:NAME:%s=owner", a.Port)
 	case isDefinition:
@@ -128,7 +129,7 @@ func withPortAccess(ports []model.Port, a cli.Access) ([]model.Port, error) {
 		ports[at].Publish = port.Publish
 	}
 
-	if at >= 0 && !port.Publish && ports[at].Protocol == "SSH" {
+	if listed && !port.Publish && ports[at].Protocol == "SSH" {
 		return nil, cli.Usagef("can't make port %s private: SSH ports are always published and require a key", a.Port)
 	}
 

@@ -35,6 +35,9 @@ type envFlags struct {
 	fromLocalEnv []string // local variables whose values are used by the flags or the files
 }
 
+// isFromBerthFile reports whether the values came from berth.yaml rather than the command line.
+func (e *envFlags) isFromBerthFile() bool { return e.confinedTo != nil }
+
 func (e *envFlags) addFlags(c *cobra.Command) {
 	f := c.Flags()
 	f.StringArrayVarP(&e.variables, "env", "e", nil,
@@ -66,7 +69,7 @@ func (e *envFlags) read(a *cli.App) (env []process.EnvVar, err error) {
 			return nil, err
 		}
 
-		if value != "" && e.confinedTo == nil && redact.IsSecretVariable(text) {
+		if value != "" && !e.isFromBerthFile() && redact.IsSecretVariable(text) {
 			a.PrintNote("warning: %s is on the command line, where other users of this machine can see it", name)
 			a.PrintNote("Use -e %s to read it from your environment, or store it as a secret: berth secret set %[1]s",
 				name)
@@ -86,7 +89,7 @@ func (e *envFlags) read(a *cli.App) (env []process.EnvVar, err error) {
 			e.fromLocalEnv = append(e.fromLocalEnv, name)
 		}
 
-		expand := hasReferences(text, e.confinedTo != nil)
+		expand := hasReferences(text, e.isFromBerthFile())
 		env = append(env, process.EnvVar{Name: name, Value: value, Expand: expand})
 	}
 	return env, nil
@@ -95,7 +98,7 @@ func (e *envFlags) read(a *cli.App) (env []process.EnvVar, err error) {
 // readFile reads an --env-file, and tells the user which local variables it uses and which of them aren't set.
 func (e *envFlags) readFile(a *cli.App, name string) (*input.EnvFile, error) {
 	open := os.Open
-	if e.confinedTo != nil {
+	if e.isFromBerthFile() {
 		open = e.confinedTo.OpenFile
 	}
 
@@ -114,8 +117,8 @@ func (e *envFlags) readFile(a *cli.App, name string) (*input.EnvFile, error) {
 		a.PrintNote("%s", warning)
 	}
 
-	// For a file named in berth.yaml, the approval prompt shows these names instead.
-	if len(file.HostVariables) > 0 && e.confinedTo == nil {
+	// Skip the note for an env file named in berth.yaml. The prompt to approve berth.yaml lists those variables.
+	if len(file.HostVariables) > 0 && !e.isFromBerthFile() {
 		a.PrintNote("%s uses local environment variables: %s", name, strings.Join(file.HostVariables, ", "))
 	}
 	return file, nil

@@ -71,9 +71,9 @@ func forwardPorts(ctx context.Context, a *cli.App, cl *client.Client, ref string
 		return err
 	}
 
-	var all []*portForward
+	var forwards []*portForward
 	defer func() {
-		for _, f := range all {
+		for _, f := range forwards {
 			f.listener.Close()
 		}
 	}()
@@ -87,10 +87,10 @@ func forwardPorts(ctx context.Context, a *cli.App, cl *client.Client, ref string
 		if err != nil {
 			return message.Errorf("%w", err).Advise("Choose another local port, or use 0:%d to pick a free one", remote)
 		}
-		all = append(all, &portForward{instance: inst.ID, remote: remote, listener: l})
+		forwards = append(forwards, &portForward{instance: inst.ID, remote: remote, listener: l})
 	}
 
-	for _, f := range all {
+	for _, f := range forwards {
 		a.PrintLine("Forwarding %s -> %s:%d", f.listener.Addr(), inst.Name, f.remote)
 		if webApp := localWebAppURL(ctx, cl, inst, run, f); webApp != "" {
 			a.PrintLine("  %s", webApp)
@@ -98,7 +98,7 @@ func forwardPorts(ctx context.Context, a *cli.App, cl *client.Client, ref string
 	}
 
 	listeners, ctx := errgroup.WithContext(ctx)
-	for _, f := range all {
+	for _, f := range forwards {
 		listeners.Go(func() error { return acceptConnections(ctx, a, cl, f) })
 	}
 	return listeners.Wait()
@@ -146,9 +146,9 @@ func localWebAppURL(ctx context.Context, cl *client.Client, inst *model.Instance
 		return "" // forwarding works without the URL
 	}
 
-	for _, w := range access.Endpoints {
-		if w.Name == run.Spec.Ports[i].Name && (w.Protocol == "HTTP" || w.Protocol == "HTTPS") {
-			return strings.ToLower(w.Protocol) + "://" + localAddress(f.listener.Addr()) + w.Path
+	for _, e := range access.Endpoints {
+		if e.Name == run.Spec.Ports[i].Name && (e.Protocol == "HTTP" || e.Protocol == "HTTPS") {
+			return strings.ToLower(e.Protocol) + "://" + localAddress(f.listener.Addr()) + e.Path
 		}
 	}
 	return ""

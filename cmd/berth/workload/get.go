@@ -34,7 +34,7 @@ them can use the instance's published ports.`,
   berth get train -o json | jq .latest_run.exit_code`,
 	}
 
-	w := cli.AddWatchFlags(c)
+	watch := cli.AddWatchFlags(c)
 	c.RunE = a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 		if err := cli.RejectBoth(c, "watch", "show-secrets"); err != nil {
 			return err
@@ -44,15 +44,15 @@ them can use the instance's published ports.`,
 		ref := args[0]
 		inst, err := cl.Instances.Get(ctx, ref)
 		if model.CodeOf(err) == model.CodeNotFound && isRunID(ctx, cl, ref) {
-			return cli.ShowObject(ctx, a, cl, w, ref, cli.Runs.Get, runView)
+			return cli.ShowObject(ctx, a, cl, watch, ref, cli.Runs.Get, runView)
 		}
 		if err != nil {
 			return err
 		}
 
-		if w.Enabled {
+		if watch.Enabled { // show the instance as a table row, as berth ps does
 			list := &listFlags{ListOptions: client.ListOptions{Current: true}}
-			return cli.ShowObject(ctx, a, cl, w, ref, cli.Instances.Get, list.instanceView)
+			return cli.ShowObject(ctx, a, cl, watch, ref, cli.Instances.Get, list.instanceView)
 		}
 		if a.Format == "name" {
 			return a.PrintResult(inst, inst.Ref(), "")

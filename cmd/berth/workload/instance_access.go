@@ -18,13 +18,13 @@ import (
 // as a published port on the node, or with a command such as berth port-forward.
 
 // webAppsOf returns the endpoints that have a web app URL, which has its own host name and requires a berth login.
-func webAppsOf(x *model.InstanceEndpoints) []model.Endpoint {
-	return slices.DeleteFunc(slices.Clone(x.Endpoints), func(w model.Endpoint) bool { return w.WebAppURL == "" })
+func webAppsOf(access *model.InstanceEndpoints) []model.Endpoint {
+	return slices.DeleteFunc(slices.Clone(access.Endpoints), func(e model.Endpoint) bool { return e.WebAppURL == "" })
 }
 
 // endpointText returns the URL, command or address to use for an endpoint.
-func endpointText(w model.Endpoint) string {
-	return cmp.Or(w.URL, w.Command, fmt.Sprintf("%s:%d", w.Host, w.Port))
+func endpointText(e model.Endpoint) string {
+	return cmp.Or(e.URL, e.Command, fmt.Sprintf("%s:%d", e.Host, e.Port))
 }
 
 // accessLines tells the user how to reach an instance. For a running instance, it lists the endpoints and the command
@@ -54,10 +54,10 @@ func accessLines(ctx context.Context, cl *client.Client, inst *model.Instance) (
 	}
 
 	webApps := webAppsOf(access)
-	lines = output.Map(webApps, func(w model.Endpoint) string { return withName(w.Name, w.WebAppURL) })
-	for _, w := range access.Endpoints {
-		if w.WebAppURL == "" || w.Port != 0 { // a web app needs no port-forward
-			lines = append(lines, withName(w.Name, endpointText(w)))
+	lines = output.Map(webApps, func(e model.Endpoint) string { return withName(e.Name, e.WebAppURL) })
+	for _, e := range access.Endpoints {
+		if e.WebAppURL == "" || e.Port != 0 { // for a web app with no published port, its URL is enough
+			lines = append(lines, withName(e.Name, endpointText(e)))
 		}
 	}
 
@@ -65,8 +65,9 @@ func accessLines(ctx context.Context, cl *client.Client, inst *model.Instance) (
 		lines = append(lines, "To open it in a browser: berth ui "+inst.Name)
 	}
 
-	// A caller who can only see the web apps isn't allowed to open a shell.
-	if len(webApps) == 0 || len(directEndpoints(access)) > 0 {
+	// Suggest a shell, unless the caller can see nothing but web apps. Such a caller isn't allowed to open one.
+	onlyWebApps := len(webApps) > 0 && len(directEndpoints(access)) == 0
+	if !onlyWebApps {
 		lines = append(lines, "To open a shell: berth exec "+inst.Name)
 	}
 	if advice := portForwardAdvice(ctx, cl, access); advice != "" {
@@ -76,8 +77,8 @@ func accessLines(ctx context.Context, cl *client.Client, inst *model.Instance) (
 }
 
 // directEndpoints returns the endpoints that can be reached without the web proxy, by a published port or a command.
-func directEndpoints(x *model.InstanceEndpoints) []model.Endpoint {
-	return slices.DeleteFunc(slices.Clone(x.Endpoints), func(e model.Endpoint) bool {
+func directEndpoints(access *model.InstanceEndpoints) []model.Endpoint {
+	return slices.DeleteFunc(slices.Clone(access.Endpoints), func(e model.Endpoint) bool {
 		return e.Command == "" && e.Port == 0
 	})
 }
@@ -94,15 +95,15 @@ func withName(name, address string) string {
 // portForwardAdvice suggests a port-forward command if the instance listens only on another machine's loopback
 // address. Otherwise it returns an empty string.
 func portForwardAdvice(ctx context.Context, cl *client.Client, access *model.InstanceEndpoints) string {
-	local := slices.IndexFunc(access.Endpoints, func(w model.Endpoint) bool { return cli.IsLoopback(w.Host) })
-	if local < 0 || !runsOnAnotherMachine(ctx, cl, access.Instance) {
+	onLoopback := slices.ContainsFunc(access.Endpoints, func(e model.Endpoint) bool { return cli.IsLoopback(e.Host) })
+	if !onLoopback || !runsOnAnotherMachine(ctx, cl, access.Instance) {
 		return ""
 	}
 
 	var names []string
-	for _, w := range access.Endpoints {
-		if w.Name != "" {
-			names = append(names, model.ShellWord(w.Name))
+	for _, e := range access.Endpoints {
+		if e.Name != "" {
+			names = append(names, model.ShellWord(e.Name))
 		}
 	}
 

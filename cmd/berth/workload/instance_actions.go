@@ -37,14 +37,14 @@ func applyAction(ctx context.Context, a *cli.App, cl *client.Client, refs []stri
 
 		if w.enabled {
 			// Wait by ID, because a deleted instance's name may already have been reused.
-			last, err := waitForAction(ctx, a, cl, inst.ID, act.targetPhase, w.timeout)
+			latest, err := waitForAction(ctx, a, cl, inst.ID, act.targetPhase, w.timeout)
 			if err != nil {
 				return err
 			}
 			if act.targetPhase == "deleted" {
 				return a.PrintResult(inst, inst.Ref(), "%s deleted", inst.Name)
 			}
-			inst = last
+			inst = latest
 		}
 		return printState(ctx, a, cl, inst)
 	}
@@ -138,19 +138,20 @@ func confirmAction(ctx context.Context, a *cli.App, cl *client.Client, refs []st
 			continue
 		}
 
-		name := inst.Name
+		// Build a prompt such as "nb belongs to anna and is running. Stop it?".
+		subject := inst.Name
 		question := act.confirmVerb + " it?"
 		if inst.IsGang() {
-			name += " (" + words.Count(len(inst.GangRanks), "rank") + ")"
+			subject += " (" + words.Count(len(inst.GangRanks), "rank") + ")"
 		}
 		if inst.JobArray != nil && act.targetPhase == "deleted" {
 			question = "Delete it and the results of all its tasks?"
 		}
 		if !own {
-			name += " belongs to " + inst.Owner + " and"
+			subject += " belongs to " + inst.Owner + " and"
 		}
 
-		if err := a.Confirm("%s %s. %s", name, statusPhrase(inst), question); err != nil {
+		if err := a.Confirm("%s %s. %s", subject, statusPhrase(inst), question); err != nil {
 			return err
 		}
 	}

@@ -46,7 +46,8 @@ func findInstanceOrVolume(ctx context.Context, cl *client.Client, ref string) (i
 	for i := range volumes {
 		v := &volumes[i]
 		sameName := v.Name == inst.Name && v.Owner == inst.Owner && v.Instance != inst.ID
-		holdsFiles := v.MayHaveData() && !v.Purging && v.ShowsBackup == ""
+		isTemporary := v.ShowsBackup != "" // restored only to read files from a backup
+		holdsFiles := v.MayHaveData() && !v.Purging && !isTemporary
 		if sameName && holdsFiles {
 			found.namesake = v
 		}

@@ -52,7 +52,7 @@ Limitations:
 				return cli.Usagef("nothing to change").Advise("Run `berth set --help` for usage")
 			}
 
-			inst, err := cl.Instances.Update(c.Context(), args[0], change, 0)
+			inst, err := cl.Instances.Update(c.Context(), args[0], change, 0 /* ifIndex */)
 			if err != nil {
 				return err
 			}
@@ -163,21 +163,22 @@ func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.
 		return nil
 	}
 
-	// List the flags that apply to the active run. Leave out --env and --env-file, whose values may be secret.
-	var now []string
+	// The rest is about an active run. First, list the flags that take effect without a restart. Leave out --env and
+	// --env-file, whose values may be secret.
+	var immediate []string
 	a.VisitTypedFlags(c, func(flag *pflag.Flag, value string) {
 		deferred := slices.ContainsFunc(inst.NextStart, func(ch model.Change) bool { return ch.Flag == flag.Name })
 		if flag.Name == accessKey {
 			deferred = strings.HasPrefix(value, cli.AccessPort+":") // only access to a port needs a restart
 		}
 		if !deferred && !strings.HasPrefix(flag.Name, "env") {
-			now = append(now, flag.Name+" "+value)
+			immediate = append(immediate, flag.Name+" "+value)
 		}
 	})
-	if len(now) > 0 && inst.MayBeRunningOn != "" {
-		a.PrintLine("  once node %s is back: %s", inst.MayBeRunningOn, strings.Join(now, ", "))
-	} else if len(now) > 0 {
-		a.PrintLine("  applied now: %s", strings.Join(now, ", "))
+	if len(immediate) > 0 && inst.MayBeRunningOn != "" { // the run's node is unreachable
+		a.PrintLine("  once node %s is back: %s", inst.MayBeRunningOn, strings.Join(immediate, ", "))
+	} else if len(immediate) > 0 {
+		a.PrintLine("  applied now: %s", strings.Join(immediate, ", "))
 	}
 
 	// Then list the changes that have to wait for the next start.
@@ -222,7 +223,7 @@ func changeText(c model.Change) string {
 		}
 	}
 
-	text := func(value any) string {
+	format := func(value any) string {
 		n, isNumber := value.(float64) // encoding/json decodes all numbers as float64
 		if isNumber && n == 0 && unit == "seconds" {
 			return "none"
@@ -236,5 +237,5 @@ func changeText(c model.Change) string {
 		}
 		return cmp.Or(fmt.Sprint(value), "none")
 	}
-	return fmt.Sprintf("%s %s → %s", c.Flag, text(c.Has), text(c.Wants))
+	return fmt.Sprintf("%s %s → %s", c.Flag, format(c.Has), format(c.Wants))
 }

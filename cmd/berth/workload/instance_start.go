@@ -108,6 +108,6 @@ func changeBeforeStart(ctx context.Context, cl *client.Client, ref string,
 			Advise("To restart it: `berth restart %s`", ref)
 	}
 
-	_, err = cl.Instances.Update(ctx, inst.ID, change, 0)
+	_, err = cl.Instances.Update(ctx, inst.ID, change, 0 /* ifIndex */)
 	return inst.ID, err
 }

@@ -25,7 +25,10 @@ func printState(ctx context.Context, a *cli.App, cl *client.Client, inst *model.
 	if inst.Desired == model.DesiredRunning {
 		printPrice(a, inst.Price)
 	}
-	if changes := nextStartText(inst); changes != "" && inst.Desired == model.DesiredRunning && inst.NextRun == "" {
+
+	// List the changes that need a restart, unless the instance is stopped or a restart is already under way.
+	restartPending := inst.NextRun != ""
+	if changes := nextStartText(inst); changes != "" && inst.Desired == model.DesiredRunning && !restartPending {
 		a.PrintLine("  at next start: %s", n.About(inst, changes))
 	}
 

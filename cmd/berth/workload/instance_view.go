@@ -56,7 +56,7 @@ func (l *listFlags) detailColumns() []output.Column[model.Instance] {
 
 // instanceView returns the table layout for a list of instances and jobs. The columns depend on the list's flags.
 func (l *listFlags) instanceView(n *cli.NameResolver) output.View[model.Instance] {
-	first := []output.Column[model.Instance]{
+	leading := []output.Column[model.Instance]{
 		{Title: "NAME", Cell: func(i *model.Instance) string { return i.Name }},
 		{Title: "WORKSPACE", Wide: l.Workspace == "", Cell: func(i *model.Instance) string {
 			return n.Workspace(i.Workspace)
@@ -72,7 +72,7 @@ func (l *listFlags) instanceView(n *cli.NameResolver) output.View[model.Instance
 		details = append(details, l.metrics.columns()...)
 	}
 
-	last := []output.Column[model.Instance]{
+	trailing := []output.Column[model.Instance]{
 		{Title: "PARENT", IsRare: true, Cell: func(i *model.Instance) string { return i.ParentName }},
 		{Title: "DIRECTORY", IsRare: true, Cell: otherDirectoryText},
 		{Title: "ID", Wide: true, Cell: func(i *model.Instance) string { return i.ID }},
@@ -85,7 +85,7 @@ func (l *listFlags) instanceView(n *cli.NameResolver) output.View[model.Instance
 	return output.View[model.Instance]{
 		ID:      func(i *model.Instance) string { return i.ID },
 		Name:    (*model.Instance).Ref,
-		Columns: slices.Concat(first, details, last),
+		Columns: slices.Concat(leading, details, trailing),
 		Notes: func(i *model.Instance) []string {
 			return slices.Concat(warningNotes(n, i), waiting.next(i), l.metrics.problemNotes(i))
 		},

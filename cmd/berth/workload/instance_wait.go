@@ -151,10 +151,10 @@ func waitThroughMove(ctx context.Context, cl *client.Client, ref, phase string, 
 // followProgress returns a callback that shows each new state of the instance being waited for. When a run enters the
 // queue, the callback also prints its position, its expected start and any advice.
 func followProgress(ctx context.Context, a *cli.App, cl *client.Client, p *output.Progress) func(*model.Instance) {
-	described := "" // ID of the last run whose queue position was printed
+	announcedRun := "" // ID of the last run whose queue position was printed
 	return func(i *model.Instance) {
-		if isQueued(i) && i.Run != described {
-			described = i.Run
+		if isQueued(i) && i.Run != announcedRun {
+			announcedRun = i.Run
 			p.Clear()
 			for _, line := range queueLines(ctx, cl, i) {
 				a.PrintNote("%s: %s", i.Name, line)

@@ -14,15 +14,15 @@ import (
 
 // warningSections describes each warning, along with a command that fixes it. Each string is passed through qualify,
 // which adds what its commands need to work for this user, such as the workspace or owner.
-func warningSections(warnings []model.Warning, complete func(text string) string) []output.Section {
+func warningSections(warnings []model.Warning, qualify func(text string) string) []output.Section {
 	var sections []output.Section
 	for _, w := range warnings {
 		ending := output.Ending(w.EndsAt, w.Brief())
 		sections = append(sections,
-			output.Section{Label: "Warning", Text: complete(ending)},
-			output.Section{Label: "Hint", Text: complete(w.Advice)})
-		if fix := w.Fix.String(); fix != w.Command {
-			sections = append(sections, output.Section{Label: "Fix", Text: complete(fix)})
+			output.Section{Label: "Warning", Text: qualify(ending)},
+			output.Section{Label: "Hint", Text: qualify(w.Advice)})
+		if fix := w.Fix.String(); fix != w.Command { // don't repeat the message's command
+			sections = append(sections, output.Section{Label: "Fix", Text: qualify(fix)})
 		}
 	}
 	return sections

@@ -15,7 +15,9 @@ import (
 // *after stays nil. With "none", it becomes an empty list, which clears any existing dependencies.
 func addAfterFlag(c *cobra.Command, after *[]model.Dependency) {
 	hasNone := false
-	parse := func(text string) (more []model.Dependency, err error) {
+
+	// parse is called for each use of the flag, and returns the dependencies to append to *after.
+	parse := func(text string) (added []model.Dependency, err error) {
 		if *after == nil {
 			*after = []model.Dependency{}
 		}
@@ -23,16 +25,16 @@ func addAfterFlag(c *cobra.Command, after *[]model.Dependency) {
 		if text == model.NoDependencies {
 			hasNone = true
 		} else {
-			more, err = model.ParseDependencies(text)
+			added, err = model.ParseDependencies(text)
 			if err != nil {
 				return nil, err
 			}
 		}
 
-		if hasNone && len(*after)+len(more) > 0 {
+		if hasNone && len(*after)+len(added) > 0 {
 			return nil, errors.New(`can't combine "` + model.NoDependencies + `" with job names`)
 		}
-		return more, nil
+		return added, nil
 	}
 
 	c.Flags().Var(quantity.ListFlag(after, parse), "after",

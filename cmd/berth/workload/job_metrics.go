@@ -18,7 +18,7 @@ import (
 )
 
 func jobMetricsCommand(a *cli.App) *cobra.Command {
-	var order string
+	var sortBy string
 	command := &cobra.Command{
 		Use:   "metrics NAME",
 		Short: "Show the metrics reported by a job or array",
@@ -37,7 +37,7 @@ a single JSON object, or one object per line.`,
 			}
 
 			names := jobmetrics.Names(reports)
-			if err := sortByMetric(reports, order); err != nil {
+			if err := sortByMetric(reports, sortBy); err != nil {
 				return err
 			}
 
@@ -61,7 +61,7 @@ a single JSON object, or one object per line.`,
 			return printErr
 		}),
 	}
-	command.Flags().StringVar(&order, "sort", "", "sort tasks by `METRIC`, lowest first (-METRIC: highest first)")
+	command.Flags().StringVar(&sortBy, "sort", "", "sort tasks by `METRIC`, lowest first (-METRIC: highest first)")
 	return command
 }
 
@@ -105,7 +105,7 @@ func sortByMetric(reports []jobmetrics.Report, order string) error {
 			Advise("Available metrics: %s", words.Sanitize(strings.Join(names, ", ")))
 	}
 
-	rank := func(r jobmetrics.Report) float64 {
+	sortKey := func(r jobmetrics.Report) float64 {
 		for _, m := range r.Metrics {
 			if m.Name == name && m.Value != nil {
 				return sign * *m.Value
@@ -114,7 +114,7 @@ func sortByMetric(reports []jobmetrics.Report, order string) error {
 		return math.Inf(1)
 	}
 
-	slices.SortStableFunc(reports, func(a, b jobmetrics.Report) int { return cmp.Compare(rank(a), rank(b)) })
+	slices.SortStableFunc(reports, func(a, b jobmetrics.Report) int { return cmp.Compare(sortKey(a), sortKey(b)) })
 	return nil
 }
 

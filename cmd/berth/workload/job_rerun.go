@@ -60,11 +60,16 @@ func hasCurrentResults(ctx context.Context, cl *client.Client, ref string) (bool
 		return false, err
 	}
 
-	// Starting a whole array reruns the tasks that succeeded only if its inputs are stale.
-	if inst.JobStatus() != model.JobSucceeded || inst.JobArray != nil {
+	if inst.JobStatus() != model.JobSucceeded {
 		return false, nil
 	}
 
+	// A whole array is safe to start: the tasks that succeeded are rerun only if the array's inputs are stale.
+	if inst.JobArray != nil {
+		return false, nil
+	}
+
+	// For a task or rank, check the inputs of the job that it belongs to.
 	if inst.IsPart() {
 		if inst, err = cl.Instances.Get(ctx, inst.JobID()); err != nil {
 			return false, err

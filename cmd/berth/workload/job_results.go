@@ -21,7 +21,7 @@ import (
 // end up with several, for example after losing its node. berth job results downloads from all of them.
 
 func jobResultsCommand(a *cli.App) *cobra.Command {
-	var run string
+	var runID string
 	var allFiles bool
 	c := &cobra.Command{
 		Use:   "results NAME [DIRECTORY]",
@@ -55,11 +55,11 @@ a deleted gang, specify a rank, e.g. train-0.`,
 
 			// An error isn't fatal here, because a deleted job's results may still be on its volume.
 			job, err := cl.Instances.Get(ctx, ref)
-			if err == nil && job.HasParts() && run == "" {
+			if err == nil && job.HasParts() && runID == "" { // an array or gang
 				return fetchAllPartResults(ctx, a, cl, job, to, allFiles)
 			}
 
-			runs, err := findRunsWithResults(ctx, cl, ref, run)
+			runs, err := findRunsWithResults(ctx, cl, ref, runID)
 			if err != nil {
 				return err
 			}
@@ -73,7 +73,7 @@ a deleted gang, specify a rank, e.g. train-0.`,
 			return nil
 		}),
 	}
-	c.Flags().StringVar(&run, "run", "",
+	c.Flags().StringVar(&runID, "run", "",
 		"download results only from the volume used by the run with this ID (see berth get NAME -o wide)")
 	addAllFilesFlag(c, &allFiles)
 	return c
@@ -156,20 +156,20 @@ func fetchResults(
 
 	// The results from each earlier volume go in their own subdirectory.
 	for _, run := range runs[1:] {
-		folder := model.ResultsDirName(run.Volume, run.Attempt)
+		subdir := model.ResultsDirName(run.Volume, run.Attempt)
 		if to == "-" {
-			a.PrintNote("Skipping results from an earlier volume (%s)", folder)
+			a.PrintNote("Skipping results from an earlier volume (%s)", subdir)
 			a.PrintNote("To include them, download to a directory: berth job results %s", job)
 			continue
 		}
 
 		// Record the subdirectory as part of the downloaded results, and then fill it.
 		err := claimResultsDir(a, to, resultsSource(&runs[0]), func(list *archive.ResultList) error {
-			list.AddNested(folder)
+			list.AddNested(subdir)
 			return nil
 		})
 		if err == nil {
-			err = fetchVolumeResults(ctx, a, cl, &run, filepath.Join(to, folder), allFiles)
+			err = fetchVolumeResults(ctx, a, cl, &run, filepath.Join(to, subdir), allFiles)
 		}
 
 		switch {
@@ -180,7 +180,7 @@ func fetchResults(
 		case run.Array != "" && model.CodeOf(err) == model.CodeNotFound:
 			// This is expected for a task in an array, whose volume is deleted if it's empty.
 		default:
-			a.PrintNote("warning: can't download earlier results for %s (%s): %s", job, folder, cli.ErrorText(err))
+			a.PrintNote("warning: can't download earlier results for %s (%s): %s", job, subdir, cli.ErrorText(err))
 		}
 	}
 	return latestErr

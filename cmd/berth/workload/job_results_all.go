@@ -19,46 +19,46 @@ import (
 // multi-node job). Each part's results go in a numbered subdirectory of to, next to a summary table. If one download
 // fails, the others still go ahead.
 func fetchAllPartResults(
-	ctx context.Context, a *cli.App, cl *client.Client, array *model.Instance, to string, allFiles bool,
+	ctx context.Context, a *cli.App, cl *client.Client, job *model.Instance, to string, allFiles bool,
 ) error {
 	if to == "-" {
-		return cli.Usagef("can't write the results of %s to stdout: each task or rank has its own archive", array.Name).
-			Advise("Specify a directory, or pick a single task or rank from `berth ps -a --array %s`", array.Name)
+		return cli.Usagef("can't write the results of %s to stdout: each task or rank has its own archive", job.Name).
+			Advise("Specify a directory, or pick a single task or rank from `berth ps -a --array %s`", job.Name)
 	}
 
-	jobs, reports, err := listContainers(ctx, cl, array)
+	parts, reports, err := listContainers(ctx, cl, job)
 	if err != nil {
 		return err
 	}
-	if err := preparePartResultsDir(a, to, array, jobs, reports); err != nil {
+	if err := preparePartResultsDir(a, to, job, parts, reports); err != nil {
 		return err
 	}
 
 	copied := 0
 	failed := 0
-	for i := range jobs {
+	for i := range parts {
 		if ctx.Err() != nil {
 			break
 		}
 
-		hasResults, err := fetchPartResults(ctx, a, cl, &jobs[i], to, allFiles)
+		hasResults, err := fetchPartResults(ctx, a, cl, &parts[i], to, allFiles)
 		switch {
 		case err != nil:
 			failed++
-			a.PrintNote("%s: %s", jobs[i].Name, cli.ErrorText(err))
+			a.PrintNote("%s: %s", parts[i].Name, cli.ErrorText(err))
 		case hasResults:
 			copied++
 		}
 	}
 
 	noun := "task"
-	if array.Size > 0 {
+	if job.Size > 0 { // a gang, or an array of gangs
 		noun = "rank"
 	}
 
 	a.PrintNote("Downloaded results for %d of %s to %s (summary in %s)",
-		copied, words.Count(len(jobs), noun), to, model.TaskTableName)
-	a.PrintNote("Results are kept %s", jobRetentionText(array))
+		copied, words.Count(len(parts), noun), to, model.TaskTableName)
+	a.PrintNote("Results are kept %s", jobRetentionText(job))
 	if failed > 0 {
 		return fmt.Errorf("failed to download results for %s", words.Count(failed, noun))
 	}
@@ -69,7 +69,7 @@ func fetchAllPartResults(
 // a gang's ranks or, for an array of gangs, the ranks of all its tasks.
 func listContainers(
 	ctx context.Context, cl *client.Client, job *model.Instance,
-) (all []model.Instance, reports []jobmetrics.Report, err error) {
+) (containers []model.Instance, reports []jobmetrics.Report, err error) {
 	parts, err := cli.ListAll(ctx, cl.Instances, client.ListOptions{Array: job.ID})
 	if err != nil {
 		return nil, nil, err
@@ -85,10 +85,10 @@ func listContainers(
 		if err != nil {
 			return nil, nil, err
 		}
-		all = append(all, ranks...)
+		containers = append(containers, ranks...)
 		reports = append(reports, rankReports...)
 	}
-	return all, reports, nil
+	return containers, reports, nil
 }
 
 // fetchPartResults downloads the results of one task or rank into a numbered subdirectory of the directory to. Having

@@ -125,9 +125,9 @@ func (f *pruneFlags) pruneJobs(ctx context.Context, a *cli.App, cl *client.Clien
 
 // selectJobs returns the finished jobs that match the flags.
 func (f *pruneFlags) selectJobs(ctx context.Context, cl *client.Client) (selected []model.Instance, err error) {
-	all, err := cli.ListAll(ctx, cl.Instances, client.ListOptions{Kind: string(model.KindJob), Mine: f.owner == ""})
-	for i := range all {
-		j := &all[i]
+	jobs, err := cli.ListAll(ctx, cl.Instances, client.ListOptions{Kind: string(model.KindJob), Mine: f.owner == ""})
+	for i := range jobs {
+		j := &jobs[i]
 
 		// Never prune a job that is still active, or that the user has protected with berth keep.
 		if j.EndedAt.IsZero() || j.IsKeptAt(time.Now()) {

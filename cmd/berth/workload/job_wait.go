@@ -32,7 +32,7 @@ func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, job *model.I
 	defer out.close()
 
 	p := a.NewProgress()
-	show := followProgress(waiting, a, cl, p)
+	showState := followProgress(waiting, a, cl, p)
 	var notedPrice, notedBudgetEnd bool
 	_, err := cl.Wait(waiting, job.ID, "stopped", maxJobWait, func(i *model.Instance) {
 		// Print the price once it's known, and again if it turns out that a budget will stop the job.
@@ -45,7 +45,7 @@ func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, job *model.I
 			notedBudgetEnd = hasBudgetEnd(i)
 		}
 
-		show(i)
+		showState(i)
 		if w.logs && hasOutput(i) {
 			p.Clear()
 			out.show(waiting)

@@ -16,7 +16,7 @@ import (
 
 func keepCommand(a *cli.App) *cobra.Command {
 	var r model.KeepRequest
-	var span *time.Duration
+	var duration *time.Duration
 	var until string
 	c := &cobra.Command{
 		Use:   "keep NAME... [--for DURATION | --until TIME | --undo]",
@@ -47,14 +47,14 @@ If an instance and a detached volume have the same name, use the ID to select th
 			if err := cli.RejectBoth(c, "until", "undo"); err != nil {
 				return err
 			}
-			if span != nil && *span == 0 {
+			if duration != nil && *duration == 0 {
 				return cli.Usagef("--for must be greater than 0").
 					Advise("To keep it until you delete it, omit --for. To restore the defaults, use --undo")
 			}
 
 			now := time.Now().Truncate(time.Second)
-			if span != nil {
-				r.Until = now.Add(*span)
+			if duration != nil {
+				r.Until = now.Add(*duration)
 			} else if c.Flags().Changed("until") {
 				if r.Until, err = quantity.ParseMoment(until, now, now); err != nil {
 					return cli.Usagef("--until: %v", err)
@@ -66,7 +66,7 @@ If an instance and a detached volume have the same name, use the ID to select th
 			})
 		}),
 	}
-	c.Flags().Var(quantity.DurationFlag(&span), "for", "keep for this long from now, e.g. 4h or 30d")
+	c.Flags().Var(quantity.DurationFlag(&duration), "for", "keep for this long from now, e.g. 4h or 30d")
 	c.Flags().StringVar(&until, "until", "", `keep until this `+"`time`"+`, e.g. 18:00, "Fri 9:00" or 2027-03-31`)
 	c.Flags().BoolVar(&r.Undo, "undo", false, "restore the default retention and idle timeout")
 	return c
