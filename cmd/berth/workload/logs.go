@@ -62,6 +62,9 @@ For an array or a gang, each line is prefixed with its task or rank, e.g. [3] or
 	return c
 }
 
+// printLogs prints the logs of the instance or job that ref names. A job may be tried several times, and each attempt
+// is a run with its own log. A job can also have parts: the tasks of an array, which run independently, or the ranks of
+// a gang, which run together.
 func printLogs(ctx context.Context, a *cli.App, cl *client.Client, ref string, o client.LogOptions) error {
 	view, err := cl.LocalView(ctx)
 	if err != nil {
@@ -101,8 +104,8 @@ func isUnfinished(inst *model.Instance) bool {
 	return inst.Status == model.StatusPending || inst.Status == model.StatusRunning
 }
 
-// followLogs streams the output of inst, starting with its latest attempt, until job has ended for good. job is inst
-// itself, or its gang if inst is a rank.
+// followLogs streams the output of inst, starting with its latest attempt, until job has ended and won't be retried.
+// job is inst itself, or its gang if inst is a rank.
 func followLogs(
 	ctx context.Context, a *cli.App, cl *client.Client, inst, job *model.Instance, o client.LogOptions,
 ) error {
@@ -119,13 +122,15 @@ func followLogs(
 	out.firstAttempt = inst.Attempts
 	out.firstRange = o
 	out.async = true
-	if inst.Run == "" { // an array, or a task that's waiting for its next run
+	// An array, or a task that's waiting for its next run, has no current run, so start with the next attempt.
+	if inst.Run == "" {
 		out.firstAttempt++
 	}
 	if out.lines != nil {
 		out.lines.ShowsTimes = o.Timestamps
 	}
 
+	// Wait for the job to end, showing its progress whenever it has no output to show.
 	p := a.NewProgress()
 	show := followProgress(ctx, a, cl, p)
 	_, err = cl.Wait(ctx, job.ID, "stopped", maxJobWait, func(i *model.Instance) {
@@ -134,7 +139,7 @@ func followLogs(
 		} else {
 			show(i)
 		}
-		out.show(ctx) // a short run may never be seen running
+		out.show(ctx) // call this in every state, because a short run may end before it's seen running
 	})
 	p.Clear()
 

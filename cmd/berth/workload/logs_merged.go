@@ -13,9 +13,13 @@ import (
 	"berth/model"
 )
 
+// Some jobs have several parts, each with its own log. An array's parts are tasks, which run and are retried
+// independently. A gang's parts are ranks, which run together. This file merges the parts' logs into one stream.
+
 // maxLogStreams is how many logs a command reads at a time.
 const maxLogStreams = model.MaxGangSize
 
+// newRankedLines returns a printer that prefixes each line with the number of the task or rank that wrote it.
 func newRankedLines(a *cli.App, job *model.Instance) *output.RankedLines {
 	if job.IsGang() {
 		return &output.RankedLines{W: a.Stdout, Noun: "rank", Width: len(strconv.Itoa(job.Size - 1))}
@@ -57,7 +61,7 @@ func printMergedLogs(
 	lines := newRankedLines(a, job)
 	lines.ShowsTimes = o.Timestamps
 
-	// Round the batch size down so that a batch holds whole gangs.
+	// Round the batch size down so that a task's ranks stay in one batch. job.Size is the number of ranks in a gang.
 	runsPerTask := max(1, job.Size)
 	batchSize := maxLogStreams - maxLogStreams%runsPerTask
 

@@ -13,8 +13,10 @@ import (
 	"berth/model/process"
 )
 
-// startProvenance starts comparing an upload with its git checkout in the background. The returned function waits for
-// the result and passes it to addProvenance.
+// Provenance is the record of which git commit and which upload the code of an instance or job came from.
+
+// startProvenance starts comparing the files to upload with their git checkout, in the background. Call finish before
+// sending r: it waits for the comparison and records the result in r.
 func startProvenance(a *cli.App, files *folder.Selection, r *model.CreateInstanceRequest) (finish func()) {
 	compare := sync.OnceValues(files.CompareWithGit)
 	go compare() //nolint:errcheck // addProvenance gets the same result
@@ -66,6 +68,7 @@ func addProvenance(
 		return
 	}
 
+	// Record the commit.
 	branch := checkout.Branch[:min(len(checkout.Branch), model.MaxName)]
 	r.Provenance = &model.Provenance{
 		Commit:  checkout.Commit,
@@ -73,6 +76,7 @@ func addProvenance(
 		IsDirty: checkout.IsDirty,
 	}
 
+	// Some build plugins read a package's version from .git, unless an environment variable provides the version.
 	for _, p := range files.VersionPlugins() {
 		hasVersion := slices.ContainsFunc(r.Env, func(v process.EnvVar) bool {
 			return strings.HasPrefix(v.Name, p.Variable)

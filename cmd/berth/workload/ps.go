@@ -15,9 +15,9 @@ import (
 // listFlags select instances, jobs, runs or volumes for a list.
 type listFlags struct {
 	client.ListOptions
-	status    string // in the form that Instance.JobStatus returns
-	metrics   taskMetrics
-	truncated bool // whether the oldest pending jobs were left out of the list
+	status    string      // value of --status, in the form that Instance.JobStatus returns
+	metrics   taskMetrics // metrics of the tasks that --array lists
+	truncated bool        // whether the oldest pending jobs were left out of the list
 }
 
 // addAllWorkspacesFlag adds the -A flag to c.
@@ -70,7 +70,7 @@ runs (work that a client reports from outside the cluster).`,
 	fetch := func(ctx context.Context, cl *client.Client) ([]model.Instance, error) {
 		l.Current = !all && l.status == ""
 		if l.Current && l.Array == "" && canTruncateList(a, c) {
-			return l.fetchTable(ctx, a, c, cl)
+			return l.fetchTable(ctx, a, c, cl) // like fetch, but limits the number of pending jobs
 		}
 		return l.fetch(ctx, cl)
 	}
@@ -84,6 +84,7 @@ runs (work that a client reports from outside the cluster).`,
 		return cli.ShowList(c.Context(), a, cl, w, l.fetchRuns, runView)
 	}
 	c.RunE = a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
+		// If the node can't answer for the cluster, this also lists the node's own runs, or only those.
 		return listWithLocalView(c, a, cl, w, func() error { return list(cl) })
 	})
 

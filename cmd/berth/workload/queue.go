@@ -14,7 +14,7 @@ import (
 )
 
 func queueCommand(a *cli.App) *cobra.Command {
-	var c *cobra.Command
+	var c *cobra.Command // declared first because fetch refers to it
 	all := false
 	fetch := func(ctx context.Context, cl *client.Client) ([]model.QueueEntry, error) {
 		if !all && canTruncateList(a, c) {
@@ -62,6 +62,7 @@ func queueView(n *cli.NameResolver) output.View[model.QueueEntry] {
 	}
 }
 
+// positionText returns a run's position in the queue, or "" if it's waiting for something else, such as a limit.
 func positionText(e *model.QueueEntry) string {
 	if e.Position == 0 { // positions count from 1
 		return ""
@@ -76,7 +77,7 @@ func startCell(e *model.QueueEntry) string {
 	return output.Remaining(e.StartsAt)
 }
 
-// expectedStartText describes when a run is expected to start, or why that's unknown.
+// expectedStartText is like startCell, but adds the reason for the estimate, or the reason that there is none.
 func expectedStartText(e *model.QueueEntry) string {
 	if e.StartsAt.IsZero() {
 		return "unknown (" + e.UnknownBecause + ")"

@@ -34,7 +34,7 @@ func queueSections(n *cli.NameResolver, e *model.QueueEntry) []output.Section {
 // blockerCells describes a run that must end before the waiting run can start.
 func blockerCells(b model.Blocker) []string {
 	who := "a run in another workspace"
-	if b.Name != "" {
+	if b.Name != "" { // runs in other workspaces are anonymous
 		who = b.Name + " (" + b.Owner + ")"
 	}
 
@@ -59,6 +59,9 @@ func adviceLines(n *cli.NameResolver, e *model.QueueEntry) (lines []string) {
 		}
 
 		text := fmt.Sprintf("To start %s: berth set %s %s", when, name, advice.Flags)
+
+		// Make the suggested command refer to this run even if its name is ambiguous, or if it belongs to another user
+		// or workspace.
 		text = n.WithID(e.Instance, text)
 		text = n.WithOwner(e.User, name, text)
 		lines = append(lines, n.InWorkspace(e.Workspace, text))
@@ -103,8 +106,8 @@ func queueLines(ctx context.Context, cl *client.Client, i *model.Instance) []str
 	return append([]string{start}, adviceLines(cli.NewNameResolver(ctx, cl), e)...)
 }
 
-// maxWaitNotes is how many queued instances get a note with their expected start below a list. A list shows only a few
-// notes, and some must be left for warnings about other instances.
+// maxWaitNotes is how many queued instances get a note with their expected start below a list. It's low because a list
+// shows only a few notes in total, and warnings about other instances need space too.
 const maxWaitNotes = 2
 
 // waitNotes generates the notes about queued instances that appear below a list.
@@ -116,8 +119,8 @@ type waitNotes struct {
 	disabled bool
 }
 
-// next returns the note for the next instance in the list. The first maxWaitNotes queued instances get their position
-// and expected start, the one after that gets a pointer to berth queue, and the rest get nothing.
+// next returns the note, if any, for i. Call it for each instance in the list, in order. For the first maxWaitNotes
+// queued instances, the note has the position and expected start. One more note then suggests running berth queue.
 func (w *waitNotes) next(i *model.Instance) []string {
 	activeArray := i.JobArray != nil && i.IsCurrent() // its tasks may be queued
 	mayWait := isQueued(i) || activeArray

@@ -11,8 +11,8 @@ import (
 	"berth/model"
 )
 
-// tableRows is the most pending jobs that a table shows, because nobody reads thousands of them. A note below the table
-// says how many were left out.
+// tableRows is the maximum number of pending jobs or queued runs in a table, because nobody reads thousands of them. A
+// note below the table says how many were left out.
 const tableRows = 100
 
 // canTruncateList reports whether the command prints a single table for a person to read, which can be truncated.
@@ -56,7 +56,7 @@ func (l *listFlags) fetchTable(
 
 	// The list may have been truncated, so ask for the total number of pending jobs.
 	o.MaxWaiting = 0
-	o.Limit = 1
+	o.Limit = 1 // only the total is needed
 	o.Kind = string(model.KindJob)
 	o.Status = string(model.StatusPending)
 	waiting, err := cl.Instances.List(ctx, o)

@@ -8,8 +8,11 @@ import (
 	"berth/model"
 )
 
-// addRepository records in the request which repository the code comes from, and which project the instance's name is
-// scoped to. berth.yaml can't override either.
+// addRepository records in the request which repository the code comes from, and which project the job's or instance's
+// name belongs to. berth.yaml can't override either.
+//
+// A project is the nearest directory with a berth.yaml, or else the root of the git repository. Each project is a
+// separate scope for names, so jobs from different projects can have the same name.
 func (n *createFlags) addRepository(env local.Env) error {
 	var code, project *folder.Folder
 	if n.file != nil {
@@ -20,9 +23,9 @@ func (n *createFlags) addRepository(env local.Env) error {
 		project = folder.FindProject(env, ".")
 	}
 
-	// A directory given on the command line is where the code comes from, whatever berth.yaml says.
+	// If --upload names a directory, the code comes from there, regardless of berth.yaml.
 	if n.upload.dir != "" && !n.upload.isFromFile() {
-		if _, err := n.upload.nameOnDisk(env); err != nil {
+		if _, err := n.upload.nameOnDisk(env); err != nil { // called only to validate the directory
 			return err
 		}
 		code, _ = folder.Find(env, n.upload.dir) // this fails without a home directory, but the upload still works
@@ -40,7 +43,8 @@ func (n *createFlags) addRepository(env local.Env) error {
 	return nil
 }
 
-// isFromSameFile reports whether a job was started with this berth.yaml, in any clone.
+// isFromSameFile reports whether a job was started with the berth.yaml in n.file, either from the same directory or
+// from another clone of the repository.
 func (n *createFlags) isFromSameFile(job *model.Instance) bool {
 	f := job.LocalFolder
 	if f.ID == n.file.folder.ID {

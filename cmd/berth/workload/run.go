@@ -18,10 +18,14 @@ import (
 	"berth/model"
 )
 
-// runFlags are the flags of berth run, which starts a job.
+// runFlags holds the flags and working state of berth run, which starts a job.
+//
+// The job's settings come from two places: r.typed holds those from the command line, and r.fromFile holds those from
+// berth.yaml. They're merged into r.request. The blame methods add the responsible line of berth.yaml to an error. In
+// this file, a task is a named command in berth.yaml.
 type runFlags struct {
 	createFlags
-	like string
+	like string // value of --like: the job to copy the settings from
 }
 
 // defaultJobTemplate is the template that a job uses if --template isn't given.
@@ -80,6 +84,8 @@ func runCommand(a *cli.App) *cobra.Command {
 			}
 
 			name := strings.Join(names, "") // checkJobName allows at most one
+
+			// With --cancel-on-exit, the canceler cancels the job if berth exits before the job ends.
 			return r.canceler.run(c.Context(), cl, r.timeout, func(ctx context.Context) error {
 				if r.like != "" {
 					return r.runLike(ctx, a, c, cl, name, command)
@@ -148,7 +154,7 @@ func (r *runFlags) run(ctx context.Context, a *cli.App, cl *client.Client, name 
 	if err := r.buildRequest(a, model.KindJob, task); err != nil {
 		return err
 	}
-	if err := r.inherit(ctx, a, cl); err != nil {
+	if err := r.inherit(ctx, a, cl); err != nil { // does nothing unless berth is running inside an instance
 		return err
 	}
 
@@ -160,7 +166,8 @@ func (r *runFlags) run(ctx context.Context, a *cli.App, cl *client.Client, name 
 		}
 	}
 
-	// A typed command starts in the copy of the current directory, but a task starts at the root of the upload.
+	// A command from the command line starts in the uploaded copy of the current directory, but a task starts at the
+	// root of the upload. startDir is the local counterpart of that directory.
 	startDir := filepath.Join(r.upload.dir, r.upload.subdirectory(a.Env))
 	if task != nil {
 		name = model.Slugify(task.name)
@@ -188,6 +195,7 @@ func (r *runFlags) run(ctx context.Context, a *cli.App, cl *client.Client, name 
 	noteUnusedValues(a, &r.request, command)
 	r.noteMissingFiles(a, cl, command)
 
+	// Check that the template, the dependencies and the directory to upload are usable.
 	if err := r.checkTemplate(ctx, cl, command); err != nil {
 		return r.blameTemplate(err)
 	}
@@ -292,7 +300,7 @@ func (r *runFlags) checkAwaitedTasks(ctx context.Context, cl *client.Client) err
 			return err
 		}
 
-		// A dependency given with --after can be any job with that name.
+		// A dependency from berth.yaml must be a job from the same file. One from --after can be any job with the name.
 		if job == nil || (r.typed.After == nil && !r.isFromSameFile(job)) {
 			return model.Errorf(model.CodeConflict, "%s depends on task %s, which hasn't been run from this directory",
 				r.request.Name, d.Job).
@@ -317,13 +325,16 @@ func (r *runFlags) submit(ctx context.Context, a *cli.App, cl *client.Client) er
 			return r.explainRefusal(ctx, cl, r.request, err)
 		}
 
+		// Ask the user to approve what berth.yaml requests, such as access to files or an expensive job. Each such
+		// request is called a grant.
 		costs := r.jobCostGrants(a, planned)
 		if _, err := r.obtainGrants(ctx, a, cl, planned.Plan.Spec.Image, "Start the job?", costs...); err != nil {
 			return err
 		}
 	}
 
-	// Look up the image only after the user has approved it, but before the upload.
+	// Run berth.yaml's setup commands, unless their result is cached. This looks up the image, so it must come after
+	// the user's approval. It also comes before the upload.
 	if r.file != nil {
 		planned, err := r.tryRequest(ctx, cl, r.request, true /* findsImage */)
 		if err != nil {
@@ -347,7 +358,7 @@ func (r *runFlags) submit(ctx context.Context, a *cli.App, cl *client.Client) er
 
 // follow waits for a new job, or with --detach prints its status and its price.
 func (r *runFlags) follow(ctx context.Context, a *cli.App, cl *client.Client, job *model.Instance) error {
-	a.SetSubject(job)
+	a.SetSubject(job) // suggested commands will use the job's ID if its name is ambiguous
 	if !r.detach {
 		if price := arrayPriceText(job); price != "" {
 			a.PrintNote("%s", price)
@@ -358,7 +369,8 @@ func (r *runFlags) follow(ctx context.Context, a *cli.App, cl *client.Client, jo
 		})
 	}
 
-	if a.IsForPeople() && job.JobArray == nil { // only a placed run has a price
+	// Wait for the scheduler's first decision, because a run has no price until it's placed on a node.
+	if a.IsForPeople() && job.JobArray == nil {
 		job = awaitScheduler(ctx, cl, job)
 	}
 

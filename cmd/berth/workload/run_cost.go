@@ -51,7 +51,7 @@ func hasBudgetEnd(inst *model.Instance) bool {
 	return inst.Price != nil && !inst.Price.PaidUntil.IsZero()
 }
 
-// notePrice prints the price of an instance's run, unless the run is free.
+// notePrice is like printPrice, but prints the price as a note that starts with the instance's name.
 func notePrice(a *cli.App, inst *model.Instance) {
 	if inst.Price == nil {
 		return
@@ -93,7 +93,8 @@ func moneySections(r *model.Run) []output.Section {
 
 	if !r.Phase.IsTerminal() {
 		label := "Queue deadline"
-		// An external run runs outside of berth, and ends at ExpiresAt unless its client renews it.
+		// An external run is work that a client reports from outside the cluster. It never queues, but it ends at
+		// ExpiresAt unless the client renews it.
 		if r.Kind == model.KindExternal {
 			label = "Expires"
 		}

@@ -23,8 +23,7 @@ func failureSections(n *cli.NameResolver, r *model.Run, name string) []output.Se
 	}
 }
 
-// printLastOutput writes the last output of an instance's latest run to standard error, if the run has
-// failed.
+// printLastOutput writes the last output of an instance's latest run to standard error, if the run has failed.
 func printLastOutput(ctx context.Context, a *cli.App, cl *client.Client, ref string) {
 	inst, run := findLatestRun(ctx, cl, ref)
 	lines := cli.NewNameResolver(ctx, cl).LastOutput(run)
@@ -34,7 +33,7 @@ func printLastOutput(ctx context.Context, a *cli.App, cl *client.Client, ref str
 
 	a.PrintNote("Last output from %s (full logs: berth logs %s):", inst.Name, inst.Name)
 	for _, line := range lines {
-		a.Console.PrintNote("  %s", line) // print the line as the program wrote it
+		a.Console.PrintNote("  %s", line) // unlike a.PrintNote, this prints the line as the program wrote it
 	}
 }
 

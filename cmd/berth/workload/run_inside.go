@@ -14,8 +14,9 @@ import (
 	"berth/model/setupcache"
 )
 
-// inherit applies when berth itself runs inside an instance. It copies that instance's settings into the request,
-// except for those that the flags or berth.yaml have set.
+// inherit provides defaults for a job that's submitted from inside an instance, called the parent. It copies the
+// parent's settings into the request, except for those that the flags or berth.yaml have set. Outside of an instance,
+// it does nothing.
 func (r *runFlags) inherit(ctx context.Context, a *cli.App, cl *client.Client) error {
 	if !cl.IsInside() {
 		return nil
@@ -29,13 +30,15 @@ func (r *runFlags) inherit(ctx context.Context, a *cli.App, cl *client.Client) e
 	parent := me.Instance
 	request := &r.request
 
-	// berth.yaml also describes the parent, so its "api: jobs" isn't meant for this job.
+	// The parent can submit jobs because of "api: jobs", which may come from the same berth.yaml. That access is meant
+	// for the parent, so this job only gets it if --api asks for it.
 	if r.typed.API == "" && request.API == model.APIJobs {
 		request.API = model.APIServices
 		r.fromFile.request.API = model.APIServices
 	}
 
-	// Inherit the image, unless that would run the setup on top of its own result.
+	// Inherit the image, unless the parent's image was built by a setup (berth.yaml's install commands) and this job
+	// would run the setup on top of it again.
 	imageChosen := request.Image != "" || request.Template.Variables["image"] != "" || request.Template.Name != ""
 	repeatsSetup := r.hasSetup() && setupcache.IsImage(parent.Image)
 	if !imageChosen && !repeatsSetup {
@@ -44,8 +47,9 @@ func (r *runFlags) inherit(ctx context.Context, a *cli.App, cl *client.Client) e
 			parent.Name, parent.Name)
 	}
 
-	// Treat inherited secrets and shares as if they were given on the command line, so that berth.yaml needs the user's
-	// approval to choose the code that gets them.
+	// Inherit secrets and shares, except for secrets whose variable the job already sets. Also record them in r.typed,
+	// as if they came from the command line, so that the user must approve any code that berth.yaml chooses to run with
+	// them.
 	if len(request.Secrets) == 0 {
 		request.Secrets = slices.DeleteFunc(parent.Secrets, func(s model.SecretRef) bool {
 			return slices.ContainsFunc(request.Env, func(v process.EnvVar) bool { return v.Name == s.EnvName() })
@@ -97,6 +101,7 @@ func noteActiveJobs(a *cli.App, inst *model.Instance) {
 	}
 }
 
+// apiText returns an instance's level of API access for berth get, or "" if its options aren't available.
 func apiText(i *model.Instance) string {
 	if i.ChangeableOptions == nil {
 		return ""

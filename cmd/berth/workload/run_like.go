@@ -18,6 +18,7 @@ import (
 func (r *runFlags) runLike(
 	ctx context.Context, a *cli.App, c *cobra.Command, cl *client.Client, name string, command []string,
 ) error {
+	// Reject flags for settings that are always copied from the original job.
 	allowed := []string{"like", "name", "dry-run", "detach", "timeout", "cancel-on-exit", "array", "sweep", "budget"}
 	for _, o := range model.OptionsOf(&model.ResourceRequest{}) {
 		allowed = append(allowed, o.Flag)
@@ -48,13 +49,14 @@ func (r *runFlags) runLike(
 		DryRun:    r.dryRun,
 	}
 
+	// Apply the array and sweep flags on top of the original job's array settings.
 	spec := &model.ArraySpec{}
 	if old.JobArray != nil {
 		spec = &old.JobArray.ArraySpec
 	}
 	request.JobArray = r.array.applyTo(spec)
 
-	// The old command can't contain a placeholder for a new sweep parameter.
+	// Warn if a new sweep parameter is used with the original command, which can't have a placeholder for it.
 	for _, p := range r.array.sweep {
 		known := slices.ContainsFunc(spec.Sweep, func(o model.SweepParameter) bool { return o.Name == p.Name })
 		if len(command) == 0 && !known {
@@ -63,6 +65,7 @@ func (r *runFlags) runLike(
 		}
 	}
 
+	// Create the job through the canceler, so that --cancel-on-exit applies to it.
 	job, err := r.canceler.track(ctx, func(ctx context.Context) (*model.Instance, error) {
 		return cl.Instances.DoWith(ctx, old.ID, "again", request)
 	})

@@ -13,6 +13,8 @@ import (
 	"berth/model"
 )
 
+// runView describes how runs are printed, as a table and in detail. A run is one attempt to run an instance or job. An
+// external run is work that a client reports from outside the cluster.
 func runView(n *cli.NameResolver) output.View[model.Run] {
 	return output.View[model.Run]{
 		Columns: []output.Column[model.Run]{
@@ -68,6 +70,8 @@ func runDetail(n *cli.NameResolver, r *model.Run) []output.Section {
 		{Label: "Replaces", Text: r.Replaces},
 	}
 
+	// Make the commands that warnings suggest work even if the name is ambiguous, or if the run belongs to another user
+	// or workspace.
 	warnings := warningSections(r.Warnings, func(text string) string {
 		text = n.WithID(r.Instance, text)
 		text = n.WithOwner(r.User, n.InstanceOfRun(r), text)
@@ -135,6 +139,7 @@ func deviceRows(n *cli.NameResolver, r *model.Run) [][]string {
 	})
 }
 
+// runIDs provides the IDs of all runs for shell completion.
 var runIDs = cli.Runs.All().Names(func(r *model.Run) string { return r.ID })
 
 // logSections describes how long a finished run's log is kept, or when it expired.

@@ -13,6 +13,9 @@ import (
 	"berth/model"
 )
 
+// People who come from the Slurm scheduler often submit scripts written for its sbatch command. This file lets berth
+// run point out the parts of those scripts that won't work.
+
 var (
 	// sbatchLine matches a line with options for Slurm's sbatch, up to a comment.
 	sbatchLine = regexp.MustCompile(`(?m)^#SBATCH(\s[^#\n]*)`)
@@ -32,6 +35,7 @@ const (
 // command and in any local scripts that the command names. dir is the local counterpart of the directory that the
 // command starts in, or empty if there is none.
 func noteSlurmScripts(a *cli.App, dir string, command []string, isArray bool) {
+	// source names where text came from, for use in the warnings.
 	note := func(source, text string) {
 		noteSbatchOptions(a, source, text)
 		noteSlurmVariables(a, source, text, isArray)

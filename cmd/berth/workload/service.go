@@ -14,7 +14,7 @@ import (
 // completeURLs makes a service's URLs absolute when berthd only knows their paths, using the address that the client
 // connects to. info may be nil.
 func completeURLs(cl *client.Client, info *model.ServiceInfo) *model.ServiceInfo {
-	origin, _, _ := strings.Cut(cl.Address(), "/w/")
+	origin, _, _ := strings.Cut(cl.Address(), "/w/") // drop the workspace's path, if the address has one
 	if info == nil || !strings.HasPrefix(info.URL, "/") || !strings.HasPrefix(origin, "http") {
 		return info
 	}
@@ -54,7 +54,8 @@ func serviceLines(cl *client.Client, inst *model.Instance, access *model.Instanc
 }
 
 // noteSilentPorts points out web app ports that nothing is listening on yet, so that "running" isn't mistaken for
-// "ready". berth only waits for the port of a service, because a dev box's ports may stay unused for days.
+// "ready". It doesn't wait for them. berth only waits for a service's port, because the ports of other instances may
+// stay unused for days.
 func noteSilentPorts(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance, ports []model.Port) {
 	for _, p := range ports {
 		number, err := strconv.Atoi(p.Number)
@@ -62,6 +63,7 @@ func noteSilentPorts(ctx context.Context, a *cli.App, cl *client.Client, inst *m
 			continue
 		}
 
+		// Connect only to find out whether anything is listening.
 		conn, err := cl.Forward(ctx, inst.ID, number)
 		if err != nil {
 			a.PrintNote("  Port %d isn't listening yet. To wait until a server is ready, use --serve %[1]d instead of -p",

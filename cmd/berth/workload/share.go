@@ -69,6 +69,7 @@ func shareListCommand(a *cli.App) *cobra.Command {
 	return c
 }
 
+// shareNames provides the names of all shares for shell completion.
 var shareNames = cli.Shares.All().Names(func(s *model.ShareOnNode) string { return s.Name })
 
 // shareRows returns a run's shares and where each is mounted in the container.

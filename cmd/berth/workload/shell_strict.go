@@ -7,11 +7,14 @@ import (
 	"mvdan.cc/sh/v3/syntax"
 )
 
+// A shell with set -e stops at most failed commands, but ignores a failure of the first command in "a && b" or "a | b".
+// This file inserts code into a script to make those failures stop it too, except where a failure is expected.
+
 // enablePipefail is shell code that turns on pipefail. It does nothing in a shell that lacks the option.
 const enablePipefail = "command set -o pipefail 2>/dev/null || true; "
 
 var (
-	// condition matches commands whose failure is an answer, not an error.
+	// condition matches commands that are used as tests, such as grep, where a nonzero status just means "no".
 	condition = regexp.MustCompile(
 		`^(\(\(|(!|\[\[?|test|command -v|which|type|hash|[efp]?grep|cmp)\s|"?\$\{?\w+\}?"?$)`)
 
@@ -25,8 +28,8 @@ var (
 		`^(head($|\s)|[ef]?grep\s(.*\s)?(-\w*[qm]|--quiet|--max-count)|awk\s.*\bexit\b|sed\s.*[\d/; ]q\b)`)
 )
 
-// strictScript rewrites a script so that it also stops on failures that set -e ignores: those of the first command in
-// "a && b" and in "a | b". Line numbers don't change.
+// strictScript rewrites a script that runs with set -e so that it also stops if a fails in "a && b" or "a | b". Line
+// numbers don't change.
 func strictScript(script string) string {
 	file, err := syntax.NewParser().Parse(strings.NewReader(script), "")
 	if err != nil {
@@ -63,6 +66,7 @@ func (e *scriptEditor) text(n syntax.Node) string {
 	return e.script[n.Pos().Offset():min(int(n.End().Offset()), len(e.script))] // #nosec G115 -- an offset in a string
 }
 
+// visit is the callback for syntax.Walk. It reports whether to descend into node's children.
 func (e *scriptEditor) visit(node syntax.Node) bool {
 	switch n := node.(type) {
 	case *syntax.File:
@@ -87,7 +91,8 @@ func (e *scriptEditor) visit(node syntax.Node) bool {
 		if n.Op == syntax.Pipe || n.Op == syntax.PipeAll {
 			e.checkPipe(n)
 		}
-	case *syntax.CmdSubst: // offsets are unreliable after an escape in backquotes
+	case *syntax.CmdSubst:
+		// Skip backquotes that contain a backslash, because the parser's offsets are unreliable after the escape.
 		return !n.Backquotes || !strings.Contains(e.text(n), `\`)
 	}
 	return true
@@ -102,7 +107,7 @@ func (e *scriptEditor) checkLists(statements []*syntax.Stmt, end syntax.Pos) {
 		if !ok || list.Op != syntax.AndStmt || s.Background {
 			continue
 		}
-		// Leave lists that stand in for an if statement, such as "test -f x && a" or "a && break".
+		// Skip lists that are used like an if statement, such as "test -f x && a" or "a && break".
 		if e.isCondition(list.X) || jump.MatchString(e.text(list.Y)) {
 			continue
 		}
@@ -112,9 +117,10 @@ func (e *scriptEditor) checkLists(statements []*syntax.Stmt, end syntax.Pos) {
 			next = statements[i+1].Pos()
 		}
 		if !next.IsValid() {
-			continue
+			continue // nothing follows, so the list's status is already the status of the enclosing script or subshell
 		}
 
+		// Terminate the list first, unless a semicolon or a newline already does.
 		if !s.Semicolon.IsValid() && s.End().Line() == next.Line() {
 			e.inserts[next.Offset()] += "; "
 		}
@@ -122,7 +128,7 @@ func (e *scriptEditor) checkLists(statements []*syntax.Stmt, end syntax.Pos) {
 	}
 }
 
-// isCondition reports whether s may fail as the answer to a test, rather than because of an error.
+// isCondition reports whether s is a test, so that a nonzero status means "no" rather than an error.
 func (e *scriptEditor) isCondition(s *syntax.Stmt) bool {
 	if pair, ok := s.Cmd.(*syntax.BinaryCmd); ok && !s.Negated {
 		return e.isCondition(pair.Y) || (pair.Op == syntax.AndStmt && e.isCondition(pair.X))
@@ -130,8 +136,9 @@ func (e *scriptEditor) isCondition(s *syntax.Stmt) bool {
 	return condition.MatchString(e.text(s))
 }
 
-// checkPipe turns on pipefail for a pipe, unless its writer is expected to fail when the reader exits. In that case it
-// makes the script ignore the writer's status.
+// checkPipe handles a pipe, "writer | reader". Normally it turns on pipefail. But a writer is expected to fail if it
+// never stops by itself, like yes, or if the reader exits early, like head. In that case, checkPipe makes the script
+// ignore the writer's status.
 func (e *scriptEditor) checkPipe(pipe *syntax.BinaryCmd) {
 	_, simple := pipe.X.Cmd.(*syntax.CallExpr) // in "yes | a | b", only yes may fail
 	endless := simple && endlessWriter.MatchString(e.text(pipe.X.Cmd))
@@ -140,9 +147,10 @@ func (e *scriptEditor) checkPipe(pipe *syntax.BinaryCmd) {
 		return
 	}
 
-	// Ignore any status, not just 141 (SIGPIPE), because Python exits with 1 or 120 on a broken pipe.
+	// Rewrite the writer as "{ writer || true; }". That ignores any status, not just 141 (SIGPIPE), because Python
+	// exits with 1 or 120 on a broken pipe.
 	start := pipe.X.Pos().Offset()
-	if e.script[start] == '!' { // negates the whole pipeline
+	if e.script[start] == '!' { // ! negates the whole pipeline, so it stays outside the braces
 		start++
 	}
 	e.inserts[start] += " { "

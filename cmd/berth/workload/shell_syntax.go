@@ -5,7 +5,8 @@ import (
 	"strings"
 )
 
-// This file knows just enough shell syntax to tell commands from comments and quoted text.
+// This file knows just enough shell syntax to tell commands from comments and quoted text. To mask part of a script is
+// to overwrite it with filler of the same length, so that a search skips that part but still finds valid offsets.
 
 var (
 	// shellText matches an escaped character, a quoted string, or a comment with the character before it.
@@ -20,11 +21,13 @@ var (
 func maskShellText(script string) string {
 	return shellText.ReplaceAllStringFunc(script, func(text string) string {
 		switch {
-		case text == "\\\n":
+		case text == "\\\n": // a line continuation
 			return "  "
-		case strings.ContainsAny(text[:1], "\\'\"`"):
+		case strings.ContainsAny(text[:1], "\\'\"`"): // an escaped character or a quoted string
 			return strings.Repeat("_", len(text))
 		}
+
+		// This is a comment. Keep the separator that was matched before the #.
 		before, _, _ := strings.Cut(text, "#")
 		return before + strings.Repeat(" ", len(text)-len(before))
 	})

@@ -19,7 +19,8 @@ import (
 // sshDomain is the suffix of the host names that ssh uses for instances, as in nb.berth.
 const sshDomain = ".berth"
 
-// sshCommand runs ssh with berth ssh-proxy as its ProxyCommand. The proxy reaches the container through berthd.
+// sshCommand returns berth ssh, which runs the local ssh client with berth ssh-proxy as its ProxyCommand. The proxy
+// reaches the container through berthd.
 func sshCommand(a *cli.App) *cobra.Command {
 	start := false
 	c := &cobra.Command{
@@ -54,7 +55,8 @@ To use plain ssh, scp, rsync or an editor instead, run berth ssh-config.`,
 
 		var proxyFlags []string
 		if start {
-			proxyFlags = []string{"--start", "--after-idle-stop"} // this is a person, not an editor reconnecting
+			// A person typed this command, so skip the check for editors that reconnect after an idle stop.
+			proxyFlags = []string{"--start", "--after-idle-stop"}
 		}
 		options, err := sshOptions(a, proxyFlags)
 		if err != nil {
@@ -81,8 +83,8 @@ To use plain ssh, scp, rsync or an editor instead, run berth ssh-config.`,
 	return c
 }
 
-// addSSHFlags adds the flags that are passed through to ssh, under the same letters. The returned function converts the
-// ones that the user set into arguments for ssh.
+// addSSHFlags adds the flags that are passed through to ssh, under the same letters. Call the returned function after
+// the flags are parsed to get the arguments for ssh.
 func addSSHFlags(f *pflag.FlagSet) func() []string {
 	own := pflag.NewFlagSet("ssh", pflag.ContinueOnError)
 	own.BoolP("forward-agent", "A", false, "forward your SSH agent, e.g. for git push")
@@ -112,11 +114,12 @@ func addSSHFlags(f *pflag.FlagSet) func() []string {
 type sshStart struct {
 	enabled bool
 
-	// afterIdleStop starts the instance even right after an idle stop, when the connection might come from an editor
-	// that reconnects automatically.
+	// afterIdleStop starts the instance even if it was just stopped for being idle. By default, such a connection is
+	// refused, because it might come from an editor that reconnects automatically.
 	afterIdleStop bool
 }
 
+// sshProxyCommand returns berth ssh-proxy, which ssh runs as its ProxyCommand.
 func sshProxyCommand(a *cli.App) *cobra.Command {
 	var start sshStart
 	c := &cobra.Command{
@@ -137,6 +140,7 @@ func sshProxyCommand(a *cli.App) *cobra.Command {
 				a.UseWorkspace(workspace)
 			}
 
+			// Create the client only now that the workspace is known.
 			connect := a.WithClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 				return connectSSH(c.Context(), a, cl, name, start)
 			})
@@ -152,7 +156,7 @@ func sshProxyCommand(a *cli.App) *cobra.Command {
 
 // startAfterStop starts an instance that has stopped or is stopping.
 func startAfterStop(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) (*model.Instance, error) {
-	if inst.Status == model.StatusRunning {
+	if inst.Status == model.StatusRunning { // still stopping
 		if _, err := waitForAction(ctx, a, cl, inst.ID, "stopped", defaultWait); err != nil {
 			return nil, err
 		}
@@ -187,13 +191,13 @@ func connectSSH(ctx context.Context, a *cli.App, cl *client.Client, name string,
 		}
 	}
 
-	// The server reads the seed of its host key from the first line. The SSH protocol follows.
+	// The SSH server expects one line with the seed of its host key, followed by the SSH protocol.
 	code, err := cl.Exec(ctx, inst.ID, process.ExecSpec{SSH: true}, process.ExecStreams{
 		Stdin:  io.MultiReader(strings.NewReader(seed+"\n"), a.Stdin),
 		Stdout: a.Stdout,
 		Stderr: a.Stderr,
 	})
-	if ctx.Err() != nil { // ssh sends this command SIGHUP at the end of every connection
+	if ctx.Err() != nil { // not an error: ssh sends its ProxyCommand SIGHUP at the end of every connection
 		return nil
 	}
 	if err != nil {

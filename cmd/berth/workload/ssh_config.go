@@ -85,8 +85,8 @@ without connection attempts, so an editor that keeps reconnecting doesn't undo t
 // sshOption is an OpenSSH client option, as described in ssh_config(5).
 type sshOption struct{ name, value string }
 
-// sshOptions returns the options that make ssh reach instances through berthd. proxyFlags are passed to
-// berth ssh-proxy.
+// sshOptions returns the options that make ssh reach instances through berthd, and writes the known_hosts file that
+// they refer to. proxyFlags are passed to berth ssh-proxy.
 func sshOptions(a *cli.App, proxyFlags []string) ([]sshOption, error) {
 	program, err := os.Executable()
 	if err != nil {
@@ -119,7 +119,7 @@ func proxyCommand(args []string) string {
 	}
 	line := strings.Join(output.Map(args, quote), " ")
 
-	// Quote the host name, because a git repository can supply an arbitrary one.
+	// Quote the host name, because it may be untrusted: a git repository can make ssh connect to any name.
 	return escapeSSHTokens(line) + " -- '%h'"
 }
 

@@ -13,10 +13,11 @@ import (
 	"berth/model"
 )
 
-// An editor reconnects automatically when its instance stops. If that started the instance, a forgotten window would
-// undo every idle stop. An editor keeps trying, while a person comes back after a pause, so the pause tells them apart.
+// berth stops instances that sit idle, and connecting over SSH can start them again. But an editor reconnects
+// automatically when its instance stops, so a forgotten window would undo every idle stop. An editor retries
+// constantly, while a person comes back after a break, so a connection only starts the instance after a quiet period.
 //
-// Each machine remembers its own attempts. That way, a window on your desktop doesn't lock out your laptop.
+// Attempts are recorded in a local file. That way, a window on your desktop doesn't lock out your laptop.
 
 // quietTimeAfterIdleStop is how long an instance that was stopped for being idle must go without connection attempts
 // before connecting starts it again.
@@ -45,11 +46,14 @@ func checkNotReconnecting(
 
 	now := time.Now()
 	isLongAgo := func(at time.Time) bool { return now.Sub(at) >= quietTimeAfterIdleStop }
+
+	// Allow the connection if the quiet period has passed since both the stop and the previous attempt.
 	if run.Phase.IsTerminal() && isLongAgo(run.Times.Ended) && isLongAgo(readLastAttempt(env, file)) {
 		_ = os.Remove(env.Path(file)) // it may not exist
 		return nil
 	}
 
+	// Refuse the connection, and restart the quiet period.
 	if err := output.WritePrivate(file, []byte(now.Format(time.RFC3339Nano))); err != nil {
 		return err
 	}

@@ -2,13 +2,13 @@ package workload
 
 import "sync"
 
-// streamPool runs up to maxLogStreams functions at a time, in the order in which they were added.
+// streamPool runs functions that stream logs, up to maxLogStreams at a time, in the order in which they were added.
 type streamPool struct {
 	workers sync.WaitGroup
 
 	mu      sync.Mutex
-	active  int
-	backlog []func()
+	active  int      // number of slots in use, each by one goroutine
+	backlog []func() // functions that are waiting for a slot
 }
 
 // add runs stream in the background, or queues it if all slots are taken. It never blocks.

@@ -10,8 +10,11 @@ import (
 	"berth/cmd/berth/local"
 )
 
-// subdirectory returns the current directory's path relative to the directory that berth.yaml uploads, or "" if it
-// isn't a subdirectory of it.
+// berth.yaml can name a directory to upload, called the upload's root, and the user can run berth from anywhere below
+// it. This file keeps relative paths in the user's command pointing to the right files in that case.
+
+// subdirectory returns the path of the current directory relative to the upload's root. It returns "" if the current
+// directory isn't below the root, or if the root doesn't come from berth.yaml.
 func (u *uploadFlags) subdirectory(env local.Env) string {
 	if !u.isFromFile() {
 		return ""
@@ -28,14 +31,15 @@ func (u *uploadFlags) subdirectory(env local.Env) string {
 }
 
 // useSubdirectory makes a command given on the command line start in the uploaded copy of the current directory. It
-// doesn't change the spec's WorkDir, which must remain the upload's root because syncs and the setup's files go there.
+// sets the request's CommandDir rather than WorkDir, which must remain the upload's root: that's where berth sync and
+// berth.yaml's setup put their files.
 func (n *createFlags) useSubdirectory(a *cli.App, command []string) error {
 	dir := n.upload.subdirectory(a.Env)
 	if dir == "" || len(command) == 0 {
 		return nil
 	}
 
-	// Like a task, an entrypoint from berth.yaml expects to start at the upload's root.
+	// An entrypoint from berth.yaml expects to start at the upload's root, so stay there and only check the arguments.
 	hasEntrypoint := strings.Join(n.request.Entrypoint, "") != ""
 	if hasEntrypoint && n.typed.Entrypoint == nil {
 		return n.upload.checkArguments(a.Env, command)

@@ -23,6 +23,12 @@ import (
 	"berth/runtime/archive"
 )
 
+// berth sync updates a directory that was uploaded to an instance. It relies on two records:
+//
+//   - The origin is stored on this machine. It names the local directory that was last sent to the instance.
+//   - The sync base is stored in the instance. It lists the file versions that the instance last received, which shows
+//     whether a file has since changed locally, in the instance, or both.
+
 const syncHelp = `Send your local changes to the directory you uploaded to an instance. The instance can be
 running or stopped. It isn't restarted, so notebook kernels keep running.
 
@@ -66,7 +72,7 @@ func syncCommand(a *cli.App) *cobra.Command {
 				policy = archive.Force
 			}
 
-			// Even a sync that fails may have changed some files, and made the setup stale.
+			// Check before looking at err, because even a failed sync may have changed files that the setup depends on.
 			done, err := typed.sync(c.Context(), a, cl, inst.ID, policy)
 			noteStaleSetup(c.Context(), a, cl, inst, slices.Concat(done.Updated, done.Deleted))
 			if err != nil {
@@ -77,7 +83,7 @@ func syncCommand(a *cli.App) *cobra.Command {
 			}
 
 			ref := inst.Name
-			if len(args) > 0 { // may include the owner
+			if len(args) > 0 { // repeat the name as it was typed, since it may include the owner
 				ref = args[0]
 			}
 			if force && len(done.Conflicts) > 0 {
@@ -114,7 +120,7 @@ func findInstanceToSync(ctx context.Context, env local.Env, cl *client.Client, a
 		return nil, err
 	}
 
-	// Keep the instances that were created from this directory, or whose upload contains it.
+	// Keep only the instances that were created from the current directory, or whose uploaded directory contains it.
 	own = slices.DeleteFunc(own, func(inst model.Instance) bool {
 		if inst.LocalFolder.ID == here.ID {
 			return false
@@ -138,8 +144,9 @@ func findInstanceToSync(ctx context.Context, env local.Env, cl *client.Client, a
 	return &own[0], nil
 }
 
-// sync sends local changes to an instance and prints them, except for conflicts. It needs no approval, because it only
-// reads directories that were already uploaded to the instance or are named on the command line.
+// sync sends local changes to an instance and prints them, except for conflicts. Unlike an upload that berth.yaml asks
+// for, a sync doesn't need the user's approval: it only reads directories that were already uploaded to the instance or
+// are named on the command line.
 func (u *uploadFlags) sync(
 	ctx context.Context, a *cli.App, cl *client.Client, id string, policy archive.Policy,
 ) (done archive.Outcome, err error) {
@@ -148,12 +155,13 @@ func (u *uploadFlags) sync(
 		return done, err
 	}
 
+	// Work out what to sync from, ignoring any directory that berth.yaml names.
 	from := uploadFlags{followed: u.followed, name: path.Base(inst.StartDir), allowAnyName: u.allowAnyName}
 	if !u.isFromFile() {
 		from.dir = u.dir
 	}
 
-	// Default to the directory that was last uploaded or synced from this machine. Its name needs no check.
+	// Default to the origin. It's known to be the right directory, so its name doesn't have to match the instance's.
 	if origin := folder.LoadOrigin(a.Env, id); origin != nil {
 		from.dir = cmp.Or(from.dir, origin.Dir)
 		from.followedByFile = origin.Followed
@@ -264,6 +272,7 @@ func (t *transfer) sync(
 	}
 	t.noteWarnings(files)
 
+	// Send the changes. Writing to t updates the progress line.
 	packChanges := func(w io.Writer) error { return t.packCode(io.MultiWriter(w, t), changes, files) }
 	send := func(r io.Reader) error { return cl.CopyTo(ctx, inst.ID, path.Dir(inst.StartDir), r) }
 	if err := pipe(packChanges, send); err != nil {
@@ -321,8 +330,8 @@ func saveOrigin(a *cli.App, inst *model.Instance, origin *folder.Origin) {
 	}
 }
 
-// noteStaleSetup warns if a sync changed files that the instance's setup may depend on. It guesses from the file names,
-// because an exact answer would need berth.yaml, which a sync doesn't read.
+// noteStaleSetup warns if a sync changed files that the instance's setup (the install commands in berth.yaml) may
+// depend on. It guesses from the file names, because an exact answer would need berth.yaml, which a sync doesn't read.
 func noteStaleSetup(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance, changed []string) {
 	setupFiles := append(setupcache.ProjectFiles(), berthFileName)
 	if !slices.ContainsFunc(setupFiles, func(name string) bool { return slices.Contains(changed, name) }) {

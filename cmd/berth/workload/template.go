@@ -15,7 +15,8 @@ import (
 	"berth/model"
 )
 
-// TemplateCommand returns the berth template command.
+// TemplateCommand returns the berth template command. A template is a named set of defaults for instances or jobs, such
+// as the image and command, with variables that the user fills in.
 func TemplateCommand(a *cli.App) *cobra.Command {
 	return a.Group("template", "Manage instance and job templates", []string{"templates", "tmpl"}, templateNames,
 		templateListCommand(a), templateGetCommand(a), templateCreateCommand(a), templateRemoveCommand(a))
@@ -173,6 +174,7 @@ func secretArgument(t *model.Template) string {
 			if variable.Type != model.VarSecret || !strings.Contains(env.Value, "${"+variable.Name+"}") {
 				continue
 			}
+			// Match an option followed by the variable, as in --token $NAME or --token="${NAME}".
 			option := regexp.MustCompile(`(^|\s)-[-\w]+[= ]?"?\$+\{?` + regexp.QuoteMeta(env.Name) + `\b`)
 			if slices.ContainsFunc(t.Command, option.MatchString) {
 				return env.Name
@@ -190,4 +192,5 @@ func templateRemoveCommand(a *cli.App) *cobra.Command {
 	}, cli.Templates, "template %s deleted")
 }
 
+// templateNames provides the names of all templates for shell completion.
 var templateNames = cli.Templates.All().Names(func(t *model.Template) string { return t.Name })

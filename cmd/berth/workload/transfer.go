@@ -15,24 +15,25 @@ import (
 	"berth/runtime/archive"
 )
 
-// transfer reports the progress and result of one copy. Bytes written to a transfer count as progress.
+// transfer tracks and reports the progress and result of copying files to or from an instance. It's an io.Writer that
+// only counts bytes, so the copied data can be teed into it to update the progress line.
 type transfer struct {
 	a          *cli.App
 	progress   *output.Progress
-	sent       int64 // bytes copied so far
-	nextUpdate int64 // value of sent at which to update the progress
-	done       archive.Stats
+	sent       int64         // bytes copied so far
+	nextUpdate int64         // value of sent at which to update the progress
+	done       archive.Stats // number and size of the files that were copied
 
-	// notes holds messages about individual files. Only the first maxCopyNotes are kept, because the container controls
-	// how many files there are. noteCount counts all of them.
+	// notes holds messages about individual files. Only the first maxCopyNotes are kept, because a container can send
+	// any number of files. noteCount includes the notes that were dropped.
 	notes     []string
 	noteCount int
 
 	fileIncomplete bool // whether a file was skipped or only partly copied
 	sawEdit        bool // whether a file changed or vanished during packCode
 
-	// protected lists the paths that excludeProtected left out. They're printed separately, so that other notes can't
-	// crowd them out.
+	// protected lists the files that weren't downloaded because they could run code on this machine or change what gets
+	// uploaded (see excludeProtected). They're printed separately, so that other notes can't crowd them out.
 	protected []string
 }
 
@@ -51,6 +52,7 @@ func (t *transfer) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
+// addNote records a note to print later. fileIncomplete is true if the note is about a file that wasn't fully copied.
 func (t *transfer) addNote(note string, fileIncomplete bool) {
 	t.noteCount++
 	if t.noteCount <= maxCopyNotes {
@@ -64,6 +66,7 @@ func (t *transfer) skip(entry *tar.Header, reason string) {
 	t.addNote(fmt.Sprintf("skipped %.200q: %s", entry.Name, reason), entry.Typeflag == tar.TypeReg)
 }
 
+// noteBackup records that an existing file was renamed to backup before it was replaced.
 func (t *transfer) noteBackup(name, backup string) {
 	t.addNote(backupText(name, backup), false /* fileIncomplete */)
 }
@@ -79,7 +82,8 @@ func (t *transfer) pack(w io.Writer, sources ...archive.Source) (err error) {
 	return err
 }
 
-// packCode writes the archive for an upload, or for a sync if sync isn't nil.
+// packCode is like pack, but for a project's code. If sync is nil, it writes the archive for a full upload. Otherwise
+// it writes only the changes in sync.
 func (t *transfer) packCode(w io.Writer, sync *archive.Sync, files *folder.Selection) (err error) {
 	onError := func(err error) {
 		if errors.Is(err, archive.ErrChanged) || errors.Is(err, fs.ErrNotExist) {
@@ -91,6 +95,7 @@ func (t *transfer) packCode(w io.Writer, sync *archive.Sync, files *folder.Selec
 	return err
 }
 
+// noteResults adds a note if files leaves out job results that were downloaded into the directory.
 func (t *transfer) noteResults(files *folder.Selection) {
 	if len(files.Results) > 0 {
 		const prefix = "Skipping downloaded results (to include one, add !PATH to .berthignore): "
@@ -98,6 +103,7 @@ func (t *transfer) noteResults(files *folder.Selection) {
 	}
 }
 
+// noteWarnings adds notes about the other problems that came up while selecting files, such as possible credentials.
 func (t *transfer) noteWarnings(files *folder.Selection) {
 	if len(files.Credentials) > 0 {
 		const prefix = "Skipping files that may contain credentials (to include one, add !PATH to an untracked .berthignore): "

@@ -44,12 +44,13 @@ func typedFlags(a *cli.App, c *cobra.Command) (flags [][]string) {
 			value = variableName(value)
 		}
 
+		// NoOptDefVal is the value that a flag takes when it's given without one.
 		switch flag.NoOptDefVal {
-		case "":
+		case "": // the flag requires a value
 			flags = append(flags, []string{"--" + flag.Name, value})
-		case value:
+		case value: // the bare flag implies this value
 			flags = append(flags, []string{"--" + flag.Name})
-		default:
+		default: // an optional value must be attached with =
 			flags = append(flags, []string{"--" + flag.Name + "=" + value})
 		}
 	})

@@ -13,7 +13,11 @@ import (
 )
 
 // With --recreate, berth up deletes the old instance and gives its volume to the new one. The checks, the confirmation,
-// the setup and the upload all happen before the deletion, so the old instance is untouched if any of them fails.
+// the setup (berth.yaml's install commands) and the upload all happen before the deletion, so the old instance is
+// untouched if any of them fails.
+//
+// In this file, old is the instance to replace, or nil if there is none. "Kept" settings are those that carry over from
+// its earlier flags. A plan is the result of a dry run.
 
 // create creates the instance and waits until it's running. If old isn't nil, the new instance replaces it and takes
 // over its volume.
@@ -43,7 +47,7 @@ func (u *upFlags) create(ctx context.Context, a *cli.App, cl *client.Client, old
 	}
 
 	if old != nil {
-		// Somebody may have deleted the instance since the user confirmed. Its files are still on the volume.
+		// It's fine if someone has deleted the instance since the user confirmed. Its files are still on the volume.
 		if _, err := cl.DeleteInstance(ctx, old.ID); err != nil && model.CodeOf(err) != model.CodeNotFound {
 			return err
 		}
@@ -63,11 +67,12 @@ func (u *upFlags) create(ctx context.Context, a *cli.App, cl *client.Client, old
 		return err
 	}
 
-	saveOrigin(a, inst, u.upload.origin)
+	saveOrigin(a, inst, u.upload.origin) // tells later syncs which local directory to use
 	return u.await(ctx, a, cl, inst)
 }
 
-// takeOver ties the request to berth.yaml's directory, if any. If old isn't nil, it also takes old's name and volume.
+// takeOver ties the request to berth.yaml's directory, if any. If old isn't nil, it also copies old's name and volume
+// into the request.
 func (u *upFlags) takeOver(ctx context.Context, cl *client.Client, old *model.Instance) error {
 	if u.file != nil {
 		f := &u.request.LocalFolder
@@ -80,6 +85,7 @@ func (u *upFlags) takeOver(ctx context.Context, cl *client.Client, old *model.In
 		return nil
 	}
 
+	// If the directory is the same, keep the name that it originally asked for, which findInstance looks up.
 	if old.LocalFolder.ID == u.request.LocalFolder.ID {
 		u.request.LocalFolder.Name = old.LocalFolder.Name
 	}
@@ -97,6 +103,8 @@ func (u *upFlags) takeOver(ctx context.Context, cl *client.Client, old *model.In
 // prepare checks the plan, asks the user for confirmation, runs the setup and uploads the files.
 func (u *upFlags) prepare(ctx context.Context, a *cli.App, cl *client.Client, old, planned *model.Instance) error {
 	plan := planned.Plan
+
+	// Refuse a request that no node could ever run, unless it's for a new instance that won't be started now.
 	if err := refuseImpossible(planned); err != nil {
 		if old != nil {
 			return fmt.Errorf("%s left unchanged: %w", old.Name, err)
@@ -152,6 +160,7 @@ func (u *upFlags) confirm(ctx context.Context, a *cli.App, cl *client.Client, ol
 		}
 	}
 
+	// obtainGrants only asks the question if there's new access to approve. Otherwise, ask it here.
 	question = fmt.Sprintf(question, u.request.Name)
 	answered, err := u.obtainGrants(ctx, a, cl, image, question, others...)
 	if err != nil || answered {
@@ -218,7 +227,7 @@ func (u *upFlags) keepVolumeSize(
 		return changes, nil
 	}
 
-	// After a restore, the ID refers to a backup of the volume.
+	// After a restore, volume holds the ID of a backup (see volumeToKeep). Use the volume that was backed up.
 	if backup, err := cl.Backups.Get(ctx, volume); err == nil {
 		volume = backup.Subject.ID
 	}

@@ -12,8 +12,8 @@ import (
 	"berth/model"
 )
 
-// With a berth.yaml, berth up names an instance after its local directory. That name may already be taken by the
-// instance for another of the user's directories.
+// With a berth.yaml, berth up names an instance after its local directory. This preferred name (u.name) may already be
+// taken, such as by the instance for another directory with the same name. The new instance then gets a numbered name.
 
 // folderName returns the name set in berth.yaml, or else the name of its directory, converted to a valid instance name.
 func (n *createFlags) folderName() string {
@@ -103,12 +103,14 @@ func (u *upFlags) pickFreeName(ctx context.Context, a *cli.App, cl *client.Clien
 	if err != nil {
 		return nil, err
 	}
+
+	// Don't name an instance after a task in berth.yaml, because berth run gives that name to the task's job.
 	reservedForTask := u.typed.Name == "" && u.file.findTask(u.name) != nil
 	if taken == nil && !reservedForTask {
 		return nil, nil
 	}
 
-	// Describe what has the name, for the messages below.
+	// Describe the name's current holder, for the messages below.
 	holder := "a job"
 	advice := ""
 	if taken != nil && taken.Kind == model.KindInteractive {

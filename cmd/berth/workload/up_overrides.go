@@ -14,9 +14,13 @@ import (
 	"berth/model/redact"
 )
 
-// An instance remembers the flags that it was given (model.Overrides), and berth up treats them as if they were typed
-// again. It doesn't remember settings from berth.yaml, so one that is removed from the file is gone after --recreate.
-// The cluster stores values rather than command lines, so it can't make berth up read local files or variables.
+// An instance remembers the flags that it was given, called its overrides, and berth up treats them as if they were
+// typed again. In this file, "typed" settings are on the current command line, "kept" settings carry over from earlier
+// ones, and old is the existing instance that they come from.
+//
+// An instance doesn't remember settings from berth.yaml, so a setting that's removed from the file is gone after
+// --recreate. Overrides are stored as values rather than as command lines, so the cluster can't use them to make
+// berth up read local files or environment variables.
 
 // imageVariable is the template variable that --image sets in the built-in templates.
 const imageVariable = "image"
@@ -49,7 +53,7 @@ func (u *upFlags) findPredecessor(
 		return nil, err
 	}
 
-	// A new instance can't depend on a job that was deleted.
+	// Drop dependencies on jobs that were deleted, because a new instance can't depend on them.
 	old.After = slices.DeleteFunc(old.After, func(d model.Dependency) bool {
 		job, err := cl.Instances.Get(ctx, d.ID)
 		if err != nil {
@@ -75,6 +79,7 @@ func (u *upFlags) mergeFlags(a *cli.App, old *model.Instance) error {
 		u.useOverrides(overrides, old)
 	}
 
+	// Merge in berth.yaml, and then apply --access to the ports from all sources.
 	definedPorts := slices.Concat(u.fromFile.request.Ports, u.request.Ports)
 	if err := u.mergeLayers(a, model.KindInteractive); err != nil {
 		return err
@@ -103,6 +108,7 @@ func (u *upFlags) typedOverrides(a *cli.App) (*model.Overrides, error) {
 		}
 	}
 
+	// A directory given with --upload is remembered by its name on the volume.
 	if u.upload.dir == "" || u.upload.isFromFile() {
 		return typed, nil
 	}
@@ -115,7 +121,7 @@ func (u *upFlags) typedOverrides(a *cli.App) (*model.Overrides, error) {
 func (u *upFlags) earlierOverrides(old *model.Instance, typed *model.Overrides) *model.Overrides {
 	hadDefaultTemplate := old.Template.Name == shellTemplate || old.Template.Name == defaultJobTemplate
 
-	// An instance that was transferred has no overrides, so only its template is known.
+	// An instance that was transferred to another owner has no overrides, so only its template is known.
 	if old.Overrides == nil {
 		if hadDefaultTemplate {
 			return &model.Overrides{}
@@ -126,7 +132,7 @@ func (u *upFlags) earlierOverrides(old *model.Instance, typed *model.Overrides) 
 	kept := *old.Overrides
 	kept.Variables = maps.Clone(kept.Variables)
 
-	// Variables belong to one template.
+	// Variables are specific to a template, so drop them if the template changes.
 	template := cmp.Or(typed.Template, kept.Template, u.fromFile.request.Template.Name)
 	sameTemplate := template == old.Template.Name || (template == "" && hadDefaultTemplate)
 	if !sameTemplate {
@@ -160,6 +166,7 @@ func (u *upFlags) useOverrides(overrides *model.Overrides, old *model.Instance) 
 	r.Spec = overrides.Spec
 	r.Command = nil // completeRequest adds it in the form that the template expects
 
+	// For these settings, the overrides only record that the flag was given. The value comes from the old instance.
 	if u.kept.HasDescription {
 		r.Description = cmp.Or(r.Description, old.Description)
 	}
@@ -175,15 +182,15 @@ func (u *upFlags) useOverrides(overrides *model.Overrides, old *model.Instance) 
 		u.access = append(u.access, web)
 	}
 
-	// Only a flag can give an instance dependencies.
+	// Only a flag can give an instance dependencies, so any that old has came from --after and carry over.
 	if r.After == nil {
 		for _, d := range old.After {
 			r.After = append(r.After, model.Dependency{Job: d.ID, Condition: d.Condition})
 		}
 	}
 
-	// Count the earlier flags as typed, so they need no approval. berth.yaml still needs approval to choose the code
-	// that gets their secrets.
+	// Count the earlier flags as typed, so that the user isn't asked to approve them. The user must still approve any
+	// code that berth.yaml chooses to run with the secrets in those flags.
 	typedName := u.typed.Name
 	u.typed = *r
 	u.typed.Name = typedName
@@ -210,6 +217,7 @@ func (u *upFlags) recordPortAccess(overrides *model.Overrides, definedPorts []mo
 		}
 		typed.PortAccess[port.Name] = access.Who
 
+		// If --access is what defined the port, remember the port itself too.
 		isNew := !slices.ContainsFunc(definedPorts, func(p model.Port) bool { return p.Name == port.Name })
 		if isNew && port.Number != "" {
 			typed.Spec.Ports = append(typed.Spec.Ports, port)
@@ -218,8 +226,8 @@ func (u *upFlags) recordPortAccess(overrides *model.Overrides, definedPorts []mo
 	*overrides = *overrides.With(typed)
 }
 
-// applyPortAccess makes the request's ports public or private by name. A name that isn't in the request may refer to
-// one of the template's ports.
+// applyPortAccess makes the request's ports public or private. access says who can reach each port, keyed by port name.
+// A name that isn't in the request may refer to one of the template's ports.
 func (u *upFlags) applyPortAccess(access map[string]string) {
 	ports := slices.Clone(u.request.Ports)
 	for _, name := range slices.Sorted(maps.Keys(access)) {
@@ -230,12 +238,15 @@ func (u *upFlags) applyPortAccess(access map[string]string) {
 			ports = append(ports, model.Port{Name: name, Publish: true})
 		}
 	}
+
+	// A port without a number only refers to a template's port, so it's only needed to make that port public.
 	u.request.Ports = slices.DeleteFunc(ports, func(p model.Port) bool { return p.Number == "" && !p.Publish })
 }
 
 // dropAccessToRemovedPorts forgets that a port was made public if neither berth.yaml nor the template has it anymore.
 func (u *upFlags) dropAccessToRemovedPorts(ctx context.Context, cl *client.Client) error {
-	// A port without a number refers to one of the template's ports. If it was typed now, the server checks it.
+	// A port without a number refers to one of the template's ports. Only references from earlier flags are dropped. If
+	// one was typed now, it stays in the request for the server to check.
 	isKeptReference := func(p model.Port) bool {
 		typed := u.access.has(cli.Access{What: cli.AccessPort, Port: p.Name})
 		return p.Number == "" && !typed && u.kept.PortAccess[p.Name] != ""
@@ -265,7 +276,8 @@ func (u *upFlags) dropAccessToRemovedPorts(ctx context.Context, cl *client.Clien
 	return nil
 }
 
-// checkKeptVariables refuses a replacement that would lose a secret variable, which can't be read back.
+// checkKeptVariables returns an error if old has a secret template variable that wasn't given again. The new instance
+// would lose the variable, because secrets can't be read back from the server.
 func (u *upFlags) checkKeptVariables(old *model.Instance) error {
 	if u.kept == nil {
 		return nil
@@ -304,6 +316,7 @@ func (u *upFlags) noteKept(a *cli.App) {
 	}
 	a.PrintNote("Keeping your earlier settings (to drop them, add --reset-flags): %s", kept)
 
+	// Point out each berth.yaml setting that a kept flag overrides. This flag set only serves to look up their flags.
 	flags := sharedLevel.flags(&requestFlags{})
 	for _, s := range u.fromFile.settings {
 		flag := flags.Lookup(cli.FlagName(s.Name))

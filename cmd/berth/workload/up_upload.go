@@ -14,11 +14,17 @@ import (
 	"berth/runtime/archive"
 )
 
-// sendFiles uploads the directory for berth up. When the new instance replaces old, its volume may already contain the
-// directory, along with changes that people made there. An upload would overwrite those, so in that case sendFiles
-// syncs instead, unless --upload is on the command line.
+// berth up has two ways to get local files to an instance. An upload sends a whole directory along with the request
+// for a new instance. A sync sends only the local changes to a directory that's already on the instance's volume, and
+// leaves changes made in the instance alone. The origin records which local directory an instance's files came from.
+
+// sendFiles uploads the directory for berth up. old is the instance that's being replaced, or nil. Its volume may
+// already contain the directory, along with changes that people made there. An upload would overwrite those, so in that
+// case sendFiles syncs instead, unless --upload is on the command line.
 func (u *upFlags) sendFiles(ctx context.Context, a *cli.App, cl *client.Client, old *model.Instance) error {
-	u.upload.synced = true
+	u.upload.synced = true // prepare the instance for later syncs
+
+	// With no directory to upload now, a WorkDir can only be left from an earlier --upload.
 	if old != nil && u.upload.dir == "" && u.request.WorkDir != "" {
 		return u.keepUpload(ctx, a, cl, old)
 	}
@@ -26,6 +32,7 @@ func (u *upFlags) sendFiles(ctx context.Context, a *cli.App, cl *client.Client, 
 		return u.upload.send(ctx, a, cl, &u.request)
 	}
 
+	// berth.yaml names the directory. Upload it unless an earlier run has already put it on the volume.
 	dirName, err := u.upload.nameOnDisk(a.Env)
 	if err != nil {
 		return err
@@ -38,7 +45,7 @@ func (u *upFlags) sendFiles(ctx context.Context, a *cli.App, cl *client.Client, 
 		return u.upload.send(ctx, a, cl, &u.request)
 	}
 
-	// The directory is already on the volume.
+	// The directory is already on the volume, so sync it through the old instance.
 	u.request.WorkDir = dirName
 	u.request.Provenance = run.Spec.Provenance
 	u.needsSync = true
@@ -46,7 +53,8 @@ func (u *upFlags) sendFiles(ctx context.Context, a *cli.App, cl *client.Client, 
 
 	u.upload.origin = folder.LoadOrigin(a.Env, old.ID)
 	if u.upload.origin != nil && len(u.upload.followedByFile) > 0 {
-		// berth.yaml's follow-links were approved only for the new instance, so it needs its own sync.
+		// The user approved berth.yaml's follow-links only for the new instance, so the sync above didn't follow them.
+		// Sync again once the new instance exists.
 		u.upload.origin.Followed = append(u.upload.origin.Followed, u.upload.followedByFile...)
 		u.needsSync = true
 	}
@@ -71,7 +79,8 @@ func findRunInDir(ctx context.Context, cl *client.Client, inst *model.Instance, 
 	return nil, nil
 }
 
-// chooseKeptUpload lets an earlier --upload override berth.yaml, as it did when it was typed.
+// chooseKeptUpload decides which directory to use if old was created with --upload and berth.yaml names a different
+// one. The earlier flag wins, as it did when it was typed, so berth.yaml's directory isn't uploaded.
 func (u *upFlags) chooseKeptUpload(a *cli.App, old *model.Instance) error {
 	if old == nil || u.request.WorkDir == "" || !u.upload.isFromFile() {
 		return nil
@@ -80,7 +89,7 @@ func (u *upFlags) chooseKeptUpload(a *cli.App, old *model.Instance) error {
 		return nil
 	}
 
-	if u.hasSetup() { // the setup needs a local copy of the files
+	if u.hasSetup() { // berth.yaml's setup commands need a local copy of the files
 		return u.missingUploadError(old)
 	}
 	u.upload.dir = ""
@@ -129,7 +138,8 @@ func (u *upFlags) syncAfterStart(ctx context.Context, a *cli.App, cl *client.Cli
 
 // syncFiles sends local changes to the instance. Conflicts are only a warning, because the instance is still usable.
 func (u *upFlags) syncFiles(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) error {
-	// With --recreate, an instance can pass to another project, which must not sync the previous one's directory.
+	// --recreate can hand an instance over to another project. That project's berth.yaml must not cause the previous
+	// project's directory to be synced.
 	origin := folder.LoadOrigin(a.Env, inst.ID)
 	if origin != nil && u.upload.isFromFile() {
 		if dir, _ := resolvePath(a.Env, u.upload.dir); dir != origin.Dir {

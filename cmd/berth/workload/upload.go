@@ -27,8 +27,10 @@ import (
 )
 
 // uploadFlags are the flags of commands that create instances from local files. The client first sends a compressed
-// archive to the server, and the request for the instance then refers to that upload.
+// archive to the server, and the request for the instance then refers to that upload. The archive is split into chunks,
+// so that chunks the server has from an earlier upload don't need to be sent again.
 type uploadFlags struct {
+	// dir is the local directory to upload, or empty if there is none.
 	dir string
 
 	// confinedTo is the directory of berth.yaml, which must contain dir. It is nil if dir was given on the command
@@ -45,13 +47,14 @@ type uploadFlags struct {
 	// allowAnyName lets a sync use a local directory whose name differs from the one in the instance.
 	allowAnyName bool
 
-	// synced makes send prepare the instance for later syncs.
+	// synced makes send prepare the instance for later syncs, which send only the files that have changed.
 	synced bool
 
 	// origin is set by send, and records where the upload came from.
 	origin *folder.Origin
 
-	// setup records the files that the image was built from. It is nil if the image didn't come from a setup.
+	// setup records the files that berth.yaml's setup commands built the image from. It is nil if the image didn't come
+	// from a setup.
 	setup *setupcache.Observation
 }
 
@@ -66,7 +69,8 @@ func (u *uploadFlags) addFlags(c *cobra.Command) {
 // isFromFile reports whether the directory to upload comes from berth.yaml rather than the command line.
 func (u *uploadFlags) isFromFile() bool { return u.dir != "" && u.confinedTo != nil }
 
-// maxUploadAttempts limits how often an upload starts over. A file such as a log may never stop changing.
+// maxUploadAttempts limits how many times send tries an upload while files keep changing. A file such as a log may
+// never stop changing.
 const maxUploadAttempts = 3
 
 // send uploads the directory, except for files that git or .berthignore ignores, and adds the upload to the request.
@@ -129,6 +133,7 @@ func (u *uploadFlags) sendOnce(
 		return err
 	}
 
+	// Record the git commit in r. The comparison with git runs in the background during the upload.
 	finishProvenance := startProvenance(t.a, files, r)
 	defer finishProvenance()
 	defer t.progress.Clear()
@@ -161,6 +166,7 @@ func (u *uploadFlags) sendOnce(
 		return fmt.Errorf("--upload %s: %w", u.dir, err)
 	}
 
+	// The uploaded files must match the ones that the image was built from.
 	if u.setup != nil && u.setup.Inputs.Digest(files.Tree()) != u.setup.Digest {
 		return model.Errorf(model.CodeConflict, "a file that the setup uses changed during the upload").
 			Advise("Run the same command again")

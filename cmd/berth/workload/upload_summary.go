@@ -73,14 +73,15 @@ func summarizeNames(names []string) string {
 }
 
 const (
-	// maxNamedFiles is the most names that summarizeNames shows.
+	// maxNamedFiles is the maximum number of names that summarizeNames shows.
 	maxNamedFiles = 12
-	// maxShownName is the most characters that summarizeNames shows of each name.
+	// maxShownName is the maximum number of characters that summarizeNames shows for each name.
 	maxShownName = 60
 )
 
-// deadLinksText says which links won't work in the instance, and how to copy their targets. If the targets may contain
-// secrets, as in ~/.ssh, the text doesn't suggest --follow-links, because people copy suggestions without checking.
+// deadLinksText describes symlinks that won't work in the instance because they point to d.Place, which isn't uploaded.
+// It suggests --follow-links to copy their targets, unless those may contain secrets, as in ~/.ssh, because people copy
+// suggestions without checking.
 func deadLinksText(env local.Env, d folder.DeadLinks) string {
 	text := fmt.Sprintf("symlink %s points to %s, which isn't uploaded", summarizeNames(d.Names[:1]), d.Place)
 	if len(d.Names) > 1 {
@@ -93,14 +94,16 @@ func deadLinksText(env local.Env, d folder.DeadLinks) string {
 	return text + ". To include it, add --follow-links " + cli.LocalQuote(d.Place)
 }
 
-// mayContainSecrets reports whether a path contains the home directory, is one of its hidden files such as ~/.pgpass, or
-// has a name that is typical for secrets. Symlinks in the path must already be resolved.
+// mayContainSecrets reports whether the path place is the home directory or one of its parents, is a hidden file in the
+// home directory such as ~/.pgpass, or has a name that is typical for secrets. Symlinks in place must already be
+// resolved.
 func mayContainSecrets(env local.Env, place string) bool {
 	home, _ := env.HomeDir()
 	if resolved, err := platform.ResolveLinks(home); err == nil {
 		home = resolved
 	}
 
+	// Normalize both paths, so that the comparisons ignore case.
 	home = folder.FoldName(filepath.ToSlash(home))
 	place = folder.FoldName(filepath.ToSlash(place))
 	dir := strings.TrimSuffix(place, "/") + "/"

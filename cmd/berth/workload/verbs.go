@@ -10,7 +10,8 @@ import (
 	"berth/model/process"
 )
 
-// VerbCommands returns the commands that people use every day, and those that reach into an instance.
+// VerbCommands returns two groups of top-level commands: those that people use every day, such as up and run, and those
+// that work inside an instance, such as exec and cp.
 func VerbCommands(a *cli.App) (everyDay, inside []*cobra.Command) {
 	everyDay = []*cobra.Command{
 		upCommand(a), runCommand(a), psCommand(a), logsCommand(a), shellCommand(a),
@@ -23,7 +24,7 @@ func VerbCommands(a *cli.App) (everyDay, inside []*cobra.Command) {
 	return everyDay, inside
 }
 
-// ManagingCommands returns the other commands for instances and jobs.
+// ManagingCommands returns the remaining top-level commands for instances and jobs, such as get, set and restart.
 func ManagingCommands(a *cli.App) []*cobra.Command {
 	return []*cobra.Command{
 		getCommand(a), instanceSetCommand(a), instanceRestartCommand(a), waitCommand(a),

@@ -15,7 +15,8 @@ import (
 	"berth/model"
 )
 
-// VolumeCommand returns the berth volume command.
+// VolumeCommand returns the berth volume command. A volume holds an instance's files on one node. When the instance is
+// deleted, the volume becomes detached, and its storage policy determines how long it's kept.
 func VolumeCommand(a *cli.App) *cobra.Command {
 	return a.Group("volume", "Manage volumes and their backups", []string{"volumes", "vol"}, allVolumeNames,
 		volumeListCommand(a), volumeGetCommand(a), volumeMoveCommand(a),
@@ -77,7 +78,8 @@ func spaceOnDisk(v *model.Volume) string {
 	return words.Size(v.PromisedMiB())
 }
 
-// volumeState returns the state to show for a volume. If several apply, it picks the most important one.
+// volumeState returns the state to show for a volume. If several apply, it picks the most important one. The help text
+// in volumeListCommand explains the states.
 func volumeState(v *model.Volume) string {
 	switch {
 	case v.KeepsBackups() && v.IsLost():
@@ -88,18 +90,19 @@ func volumeState(v *model.Volume) string {
 		return "purging"
 	case v.IsMoving():
 		return fmt.Sprintf("moving %d%%", v.Incoming.Percent())
-	case v.Incoming != nil:
+	case v.Incoming != nil: // data is arriving, but not from a move
 		return fmt.Sprintf("restoring %d%%", v.Incoming.Percent())
 	case v.ShowsBackup != "":
 		return "backup view"
 	case v.Detached:
 		return "detached"
-	case !v.OnDisk:
+	case !v.OnDisk: // the node hasn't created it yet
 		return "planned"
 	}
 	return "attached"
 }
 
+// lastBackupCell returns the age of a volume's last backup, for the list.
 func lastBackupCell(v *model.Volume) string {
 	if v.BackupProblem != "" {
 		return cmp.Or(output.Ago(v.LastBackupAt), "none") + " (overdue)"
@@ -107,6 +110,7 @@ func lastBackupCell(v *model.Volume) string {
 	return output.Ago(v.LastBackupAt)
 }
 
+// lastBackupText is the longer form of lastBackupCell, for the detail view.
 func lastBackupText(v *model.Volume) string {
 	text := cmp.Or(output.Time(v.LastBackupAt), "none")
 	if v.IsBackupCurrent {
@@ -255,7 +259,7 @@ up to 7 days.`,
 }
 
 func pruneDetachedVolumes(ctx context.Context, a *cli.App, cl *client.Client) error {
-	// Keep volumes that are waiting for their node to come back, because nobody has seen their newest files.
+	// Skip volumes that are waiting for their node to come back, because they may hold files that no one has seen yet.
 	listPrunable := listDetached.Only(func(v *model.Volume) bool { return !v.AwaitsNode })
 	volumes, err := listPrunable(ctx, cl)
 	if err != nil {
@@ -292,8 +296,8 @@ func pruneDetachedVolumes(ctx context.Context, a *cli.App, cl *client.Client) er
 	return nil
 }
 
-// volumeNames returns a way to refer to each volume on the command line. That's normally its instance's name, but it's
-// the ID for a backup view, or if several deleted instances had the same name.
+// volumeNames returns a way to refer to each volume on the command line. That's normally its instance's name. It's the
+// ID if several deleted instances had the same name, or for a backup view (a temporary volume with a backup's files).
 func volumeNames(volumes []model.Volume) []string {
 	detached := map[string]int{}
 	for _, v := range volumes {
@@ -327,6 +331,7 @@ func detachedVolumeNames(ctx context.Context, cl *client.Client) ([]string, erro
 var listDetached = cli.Volumes.Where(&client.ListOptions{Detached: true}).
 	Only(func(v *model.Volume) bool { return !v.Purging })
 
+// volumeRetentionText describes how long a volume will be kept, as a phrase that can follow "kept".
 func volumeRetentionText(v *model.Volume) string {
 	switch {
 	case v.Policy == model.PolicyWithJob:

@@ -15,6 +15,7 @@ import (
 	"berth/model"
 )
 
+// whenHelp explains the NAME@WHEN syntax for backups, for the help of each command that accepts it.
 const whenHelp = `NAME@WHEN selects the latest backup as of WHEN, in your time zone: latest, today, yesterday,
 tuesday, 2026-12-29, 2026-12-29T14:30 or an age like 3h. WHEN can also be a backup ID.`
 
@@ -62,7 +63,7 @@ func openBackup(ctx context.Context, a *cli.App, cl *client.Client, ref string) 
 	if err != nil {
 		return "", err
 	}
-	v, err := cl.ShowBackup(ctx, id)
+	v, err := cl.ShowBackup(ctx, id) // starts restoring the backup to a temporary volume
 	if err != nil {
 		return "", err
 	}
@@ -70,8 +71,9 @@ func openBackup(ctx context.Context, a *cli.App, cl *client.Client, ref string) 
 	return v.ID, err
 }
 
-// removeBackup deletes the backup NAME@WHEN. WHEN must be its ID, or a period that contains no other backup. With the
-// usual meaning, the latest backup as of WHEN, repeating the command would delete a different backup each time.
+// removeBackup deletes the backup NAME@WHEN. WHEN must be the backup's ID, or a period that contains no other backup.
+// Elsewhere, NAME@WHEN means the latest backup as of WHEN, but here that would delete a different backup each time the
+// command is repeated.
 func removeBackup(ctx context.Context, a *cli.App, cl *client.Client, ref string) error {
 	name, when, _ := cutWhen(ref)
 	all, err := cli.ListAll(ctx, cl.VolumeBackups(name), client.ListOptions{})

@@ -88,7 +88,7 @@ func backupView(n *cli.NameResolver, name string) output.View[model.Backup] {
 	}
 }
 
-// backupLocationText describes where a backup is stored.
+// backupLocationText returns the name of the node that stores a backup, or "cluster storage" if it isn't on a node.
 func backupLocationText(n *cli.NameResolver, b *model.Backup) string {
 	return cmp.Or(n.Node(b.Target), "cluster storage")
 }
@@ -128,11 +128,11 @@ files from it with berth cp.
 				return err
 			}
 
-			if w.enabled {
+			if w.enabled { // --start
 				start := instanceAction{apply: (*client.Client).StartInstance, targetPhase: "running"}
 				return applyAction(c.Context(), a, cl, []string{inst.ID}, start, w)
 			}
-			if inst.Status == model.StatusPending {
+			if inst.Status == model.StatusPending { // it's already waiting to start
 				return printState(c.Context(), a, cl, inst)
 			}
 
@@ -157,12 +157,14 @@ func restoreVolume(ctx context.Context, a *cli.App, cl *client.Client, ref strin
 		return nil, err
 	}
 
+	// NAME is usually the instance's name, but it can also be the ID of a volume.
 	name, _, _ := cutWhen(ref)
 	instance := name
 	if v := volumeWithID(ctx, cl, name); v != nil {
 		instance = v.Instance
 	}
 
+	// If the instance might still be running on an unreachable node, ask before making a second copy of it.
 	var inst *model.Instance
 	err = confirmSecondCopy(ctx, a, cl, instance)
 	if err == nil {
