@@ -70,7 +70,10 @@ func printLogs(ctx context.Context, a *cli.App, cl *client.Client, ref string, o
 	if err != nil {
 		return err
 	}
-	if view.Why != "" && !view.HasClusterState {
+
+	// A node that can't speak for the cluster, such as when there is no leader, may only know about its own runs.
+	speaksForCluster := view.Why == ""
+	if !speaksForCluster && !view.HasClusterState {
 		return printLocalLogs(ctx, a, cl, view, ref, o)
 	}
 
@@ -81,7 +84,8 @@ func printLogs(ctx context.Context, a *cli.App, cl *client.Client, ref string, o
 
 	// Following a job across attempts means waiting for it to end, which a node without a leader would never learn.
 	followsLatest := o.Follow && !o.Previous && o.Run == ""
-	if followsLatest && (view.Why == "" || inst.HasParts()) {
+	if followsLatest && (speaksForCluster || inst.HasParts()) {
+		// A rank is followed until its whole gang ends. inst.Group is the gang's ID.
 		job, err := cl.Instances.Get(ctx, cmp.Or(inst.Group, inst.ID))
 		if err != nil {
 			return err
@@ -132,12 +136,12 @@ func followLogs(
 
 	// Wait for the job to end, showing its progress whenever it has no output to show.
 	p := a.NewProgress()
-	show := followProgress(ctx, a, cl, p)
+	showProgress := followProgress(ctx, a, cl, p)
 	_, err = cl.Wait(ctx, job.ID, "stopped", maxJobWait, func(i *model.Instance) {
 		if hasOutput(i) {
 			p.Clear()
 		} else {
-			show(i)
+			showProgress(i)
 		}
 		out.show(ctx) // call this in every state, because a short run may end before it's seen running
 	})
@@ -151,7 +155,7 @@ func followLogs(
 		return err
 	}
 
-	last, err := cl.Instances.Get(ctx, job.ID)
+	ended, err := cl.Instances.Get(ctx, job.ID)
 	if model.CodeOf(err) == model.CodeNotFound {
 		a.PrintNote("%s was deleted", job.Name)
 		return nil
@@ -161,6 +165,6 @@ func followLogs(
 	}
 
 	out.finish(ctx)
-	a.PrintNote("%s", stateText(last))
+	a.PrintNote("%s", stateText(ended))
 	return nil
 }

@@ -101,14 +101,14 @@ func selectRuns(ctx context.Context, cl *client.Client, job *model.Instance, o c
 
 	// Choose which attempt to show for each task.
 	attempts := latestAttempts(job, runs)
-	requested := slices.IndexFunc(runs, func(r model.Run) bool { return r.ID == o.Run })
+	requestedIndex := slices.IndexFunc(runs, func(r model.Run) bool { return r.ID == o.Run })
 	switch {
 	case o.Previous:
 		for task := range attempts {
 			attempts[task]--
 		}
-	case requested >= 0:
-		run := &runs[requested]
+	case requestedIndex >= 0:
+		run := &runs[requestedIndex]
 		attempts = map[int]int{taskNumber(run): run.Attempt}
 	case o.Run != "":
 		return nil, model.Errorf(model.CodeNotFound, "run %q not found in %s %s, or it never started",

@@ -32,16 +32,17 @@ To list instances, use berth ps.
 		},
 		ValidArgsFunction: completeCopyPath(a),
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			at := parseCopyPath(a.Env, args[0])
-			if at.instance == "" {
-				at = copyPath{instance: args[0]}
+			target := parseCopyPath(a.Env, args[0])
+			if target.instance == "" {
+				// berth cp would take this for a local path, but here it can only be an instance's name.
+				target = copyPath{instance: args[0]}
 			}
-			at, err := completePath(c.Context(), a, cl, at)
+			target, err := completePath(c.Context(), a, cl, target) // makes the path absolute
 			if err != nil {
 				return err
 			}
 
-			result, err := cl.Files(c.Context(), at.instance, at.path)
+			result, err := cl.Files(c.Context(), target.instance, target.path)
 			if err != nil {
 				return err
 			}
@@ -54,7 +55,7 @@ To list instances, use berth ps.
 				files = []listing.File{result.File}
 			}
 			if result.Truncated {
-				a.PrintNote("Showing only %d entries in %s (list truncated)", len(files), at)
+				a.PrintNote("Showing only %d entries in %s (list truncated)", len(files), target)
 			}
 			return output.PrintList(a.Printer, fileView(), files)
 		}),

@@ -67,16 +67,17 @@ runs (work that a client reports from outside the cluster).`,
 	}
 	w := cli.AddWatchFlags(c)
 
-	fetch := func(ctx context.Context, cl *client.Client) ([]model.Instance, error) {
-		l.Current = !all && l.status == ""
+	fetchInstances := func(ctx context.Context, cl *client.Client) ([]model.Instance, error) {
+		l.Current = !all && l.status == "" // by default, hide stopped instances and finished jobs
 		if l.Current && l.Array == "" && canTruncateList(a, c) {
 			return l.fetchTable(ctx, a, c, cl) // like fetch, but limits the number of pending jobs
 		}
 		return l.fetch(ctx, cl)
 	}
 	list := func(cl *client.Client) error {
-		if !runs && l.Kind != string(model.KindExternal) {
-			return cli.ShowList(c.Context(), a, cl, w, l.withMetrics(fetch), l.instanceView)
+		listsRuns := runs || l.Kind == string(model.KindExternal)
+		if !listsRuns {
+			return cli.ShowList(c.Context(), a, cl, w, l.withMetrics(fetchInstances), l.instanceView)
 		}
 		if l.Mine || l.Array != "" {
 			return cli.Usagef("--mine and --array can't be used when listing runs")

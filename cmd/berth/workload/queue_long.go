@@ -44,13 +44,13 @@ func (l *listFlags) fetchTable(
 		return items, err
 	}
 
-	shown := 0
+	pendingShown := 0
 	for i := range items {
 		if items[i].IsPendingJob() {
-			shown++
+			pendingShown++
 		}
 	}
-	if shown < tableRows {
+	if pendingShown < tableRows {
 		return items, nil
 	}
 
@@ -59,18 +59,18 @@ func (l *listFlags) fetchTable(
 	o.Limit = 1 // only the total is needed
 	o.Kind = string(model.KindJob)
 	o.Status = string(model.StatusPending)
-	waiting, err := cl.Instances.List(ctx, o)
+	pending, err := cl.Instances.List(ctx, o)
 	if err != nil {
 		return nil, err
 	}
 
-	l.truncated = waiting.Total > shown
+	l.truncated = pending.Total > pendingShown
 	advice := "To list them all: berth ps --status PENDING (add --mine for just yours)"
 	if l.Mine {
 		advice = "To list them all: berth ps --mine --status PENDING"
 	}
 
-	noteOmitted(a, c, waiting.Total-shown, "older pending job", advice)
+	noteOmitted(a, c, pending.Total-pendingShown, "older pending job", advice)
 	return items, nil
 }
 

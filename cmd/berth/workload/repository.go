@@ -14,9 +14,9 @@ import (
 // A project is the nearest directory with a berth.yaml, or else the root of the git repository. Each project is a
 // separate scope for names, so jobs from different projects can have the same name.
 func (n *createFlags) addRepository(env local.Env) error {
-	var code, project *folder.Folder
+	var codeDir, project *folder.Folder
 	if n.file != nil {
-		code = n.file.folder
+		codeDir = n.file.folder
 		project = folder.FindProject(env, n.file.folder.Path)
 	}
 	if project == nil {
@@ -28,13 +28,13 @@ func (n *createFlags) addRepository(env local.Env) error {
 		if _, err := n.upload.nameOnDisk(env); err != nil { // called only to validate the directory
 			return err
 		}
-		code, _ = folder.Find(env, n.upload.dir) // this fails without a home directory, but the upload still works
+		codeDir, _ = folder.Find(env, n.upload.dir) // this fails without a home directory, but the upload still works
 		project = cmp.Or(project, folder.FindProject(env, n.upload.dir))
 	}
 
 	f := &n.request.LocalFolder
-	if code != nil {
-		f.Repository = code.Repository
+	if codeDir != nil {
+		f.Repository = codeDir.Repository
 	}
 	if project != nil {
 		f.Scope = project.Scope
@@ -50,5 +50,6 @@ func (n *createFlags) isFromSameFile(job *model.Instance) bool {
 	if f.ID == n.file.folder.ID {
 		return true
 	}
-	return f.ID != "" && f.Repository == n.file.folder.Repository
+	usedBerthFile := f.ID != ""
+	return usedBerthFile && f.Repository == n.file.folder.Repository
 }

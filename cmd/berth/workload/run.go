@@ -235,8 +235,9 @@ func (r *runFlags) chooseTemplate(name string, command []string) error {
 	request := &r.request
 	hasCommand := len(command) > 0 || len(request.Entrypoint) > 0
 	hasOwnTemplate := r.typed.Template.Name != "" && r.typed.Template.Name != defaultJobTemplate
+	hasSomethingToRun := hasCommand || len(r.variables) > 0 || r.typed.Image != "" || hasOwnTemplate
 	switch {
-	case hasCommand || len(r.variables) > 0 || r.typed.Image != "" || hasOwnTemplate:
+	case hasSomethingToRun:
 		request.Template.Name = cmp.Or(request.Template.Name, defaultJobTemplate)
 	case len(r.file.taskNames()) > 0:
 		return cli.Usagef("missing task name or command after --").
@@ -301,7 +302,8 @@ func (r *runFlags) checkAwaitedTasks(ctx context.Context, cl *client.Client) err
 		}
 
 		// A dependency from berth.yaml must be a job from the same file. One from --after can be any job with the name.
-		if job == nil || (r.typed.After == nil && !r.isFromSameFile(job)) {
+		declaredInFile := r.typed.After == nil
+		if job == nil || (declaredInFile && !r.isFromSameFile(job)) {
 			return model.Errorf(model.CodeConflict, "%s depends on task %s, which hasn't been run from this directory",
 				r.request.Name, d.Job).
 				Advise("Start it first: `berth run -d %s`", d.Job)
@@ -314,7 +316,7 @@ func (r *runFlags) checkAwaitedTasks(ctx context.Context, cl *client.Client) err
 func (r *runFlags) submit(ctx context.Context, a *cli.App, cl *client.Client) error {
 	// Do a dry run first, so that a prompt, setup or upload isn't wasted on a request that the server will refuse.
 	if r.dryRun || r.file != nil || r.upload.dir != "" {
-		planned, err := r.tryRequest(ctx, cl, r.request, r.dryRun)
+		planned, err := r.tryRequest(ctx, cl, r.request, r.dryRun /* findsImage */)
 		if err != nil {
 			return err
 		}

@@ -24,18 +24,18 @@ func (r *runFlags) runLike(
 		allowed = append(allowed, o.Flag)
 	}
 
-	var others []string
+	var rejected []string
 	a.VisitTypedFlags(c, func(flag *pflag.Flag, _ string) {
 		if !slices.Contains(allowed, flag.Name) {
-			others = append(others, "--"+flag.Name)
+			rejected = append(rejected, "--"+flag.Name)
 		}
 	})
-	if len(others) > 0 {
-		return cli.Usagef("can't combine --like with %s", strings.Join(others, " or ")).
+	if len(rejected) > 0 {
+		return cli.Usagef("can't combine --like with %s", strings.Join(rejected, " or ")).
 			Advise("With --like, you can only change the command, resources and array or sweep settings")
 	}
 
-	old, err := findJob(ctx, cl, r.like)
+	original, err := findJob(ctx, cl, r.like)
 	if err != nil {
 		return err
 	}
@@ -51,8 +51,8 @@ func (r *runFlags) runLike(
 
 	// Apply the array and sweep flags on top of the original job's array settings.
 	spec := &model.ArraySpec{}
-	if old.JobArray != nil {
-		spec = &old.JobArray.ArraySpec
+	if original.JobArray != nil {
+		spec = &original.JobArray.ArraySpec
 	}
 	request.JobArray = r.array.applyTo(spec)
 
@@ -61,13 +61,13 @@ func (r *runFlags) runLike(
 		known := slices.ContainsFunc(spec.Sweep, func(o model.SweepParameter) bool { return o.Name == p.Name })
 		if len(command) == 0 && !known {
 			a.PrintNote("warning: %s has no parameter %s, so tasks will repeat the same work unless they read $%s",
-				old.Name, p.Name, model.SweepVariable(p.Name))
+				original.Name, p.Name, model.SweepVariable(p.Name))
 		}
 	}
 
 	// Create the job through the canceler, so that --cancel-on-exit applies to it.
 	job, err := r.canceler.track(ctx, func(ctx context.Context) (*model.Instance, error) {
-		return cl.Instances.DoWith(ctx, old.ID, "again", request)
+		return cl.Instances.DoWith(ctx, original.ID, "again", request)
 	})
 	if err != nil {
 		return err

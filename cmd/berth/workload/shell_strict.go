@@ -140,9 +140,11 @@ func (e *scriptEditor) isCondition(s *syntax.Stmt) bool {
 // never stops by itself, like yes, or if the reader exits early, like head. In that case, checkPipe makes the script
 // ignore the writer's status.
 func (e *scriptEditor) checkPipe(pipe *syntax.BinaryCmd) {
-	_, simple := pipe.X.Cmd.(*syntax.CallExpr) // in "yes | a | b", only yes may fail
-	endless := simple && endlessWriter.MatchString(e.text(pipe.X.Cmd))
-	if !endless && !partialReader.MatchString(e.text(pipe.Y.Cmd)) {
+	// The writer must be a single command. In "yes | a | b", b's writer is "yes | a", and a failure of a still counts.
+	_, singleCommand := pipe.X.Cmd.(*syntax.CallExpr)
+	endless := singleCommand && endlessWriter.MatchString(e.text(pipe.X.Cmd))
+	failureExpected := endless || partialReader.MatchString(e.text(pipe.Y.Cmd))
+	if !failureExpected {
 		e.needsPipefail = true
 		return
 	}

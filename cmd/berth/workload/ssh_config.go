@@ -26,7 +26,7 @@ const (
 
 func sshConfigCommand(a *cli.App) *cobra.Command {
 	start := false
-	show := false
+	printOnly := false
 	c := &cobra.Command{
 		Use:   "ssh-config",
 		Short: "Set up ssh, scp, rsync and editors to reach instances by name",
@@ -62,13 +62,13 @@ without connection attempts, so an editor that keeps reconnecting doesn't undo t
 			for _, i := range instances {
 				hosts = append(hosts, i.Name+sshDomain)
 			}
-			part := sshConfigBlock(hosts, options)
-			if show {
-				_, err := io.WriteString(a.Stdout, part)
+			block := sshConfigBlock(hosts, options)
+			if printOnly {
+				_, err := io.WriteString(a.Stdout, block)
 				return err
 			}
 
-			file, err := writeSSHConfig(a.Env, part)
+			file, err := writeSSHConfig(a.Env, block)
 			if err != nil {
 				return err
 			}
@@ -78,7 +78,7 @@ without connection attempts, so an editor that keeps reconnecting doesn't undo t
 		}),
 	}
 	c.Flags().BoolVar(&start, "start", false, "start stopped instances on connect")
-	c.Flags().BoolVar(&show, "print", false, "print the config block instead of writing it")
+	c.Flags().BoolVar(&printOnly, "print", false, "print the config block instead of writing it")
 	return c
 }
 
@@ -128,19 +128,19 @@ func escapeSSHTokens(text string) string { return strings.ReplaceAll(text, "%", 
 
 // sshConfigBlock returns berth's block for ~/.ssh/config.
 func sshConfigBlock(hosts []string, options []sshOption) string {
-	var part strings.Builder
-	fmt.Fprintf(&part, "%s\nHost %s\n", sshConfigBegin, strings.Join(hosts, " "))
+	var block strings.Builder
+	fmt.Fprintf(&block, "%s\nHost %s\n", sshConfigBegin, strings.Join(hosts, " "))
 	for _, o := range options {
-		fmt.Fprintf(&part, "  %s %s\n", o.name, o.value)
+		fmt.Fprintf(&block, "  %s %s\n", o.name, o.value)
 	}
 	// "Host *" ends berth's Host block, so that the options after it in the file apply to all hosts again.
-	fmt.Fprintf(&part, "Host *\n%s\n", sshConfigEnd)
-	return part.String()
+	fmt.Fprintf(&block, "Host *\n%s\n", sshConfigEnd)
+	return block.String()
 }
 
 // writeSSHConfig writes berth's block at the top of ~/.ssh/config, and removes any previous one. The block goes first
 // because ssh uses the first value that it finds for each option.
-func writeSSHConfig(env local.Env, part string) (file string, err error) {
+func writeSSHConfig(env local.Env, block string) (file string, err error) {
 	home, err := env.HomeDir()
 	if err != nil {
 		return "", err
@@ -151,23 +151,24 @@ func writeSSHConfig(env local.Env, part string) (file string, err error) {
 		file = target // replace the target and keep the symbolic link
 	}
 
-	old, err := os.ReadFile(env.Path(file))
+	existing, err := os.ReadFile(env.Path(file))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", err
 	}
 
 	// Editors on Windows may add a byte order mark and CRLF line endings.
-	rest := strings.TrimPrefix(string(old), "\uFEFF")
+	rest := strings.TrimPrefix(string(existing), "\uFEFF")
 	rest = strings.ReplaceAll(rest, "\r\n", "\n")
 
-	before, owned, found := strings.Cut(rest, sshConfigBegin+"\n")
+	// Cut out the previous block.
+	before, afterBegin, found := strings.Cut(rest, sshConfigBegin+"\n")
 	if found {
-		_, after, hasEnd := strings.Cut(owned, sshConfigEnd+"\n")
+		_, after, hasEnd := strings.Cut(afterBegin, sshConfigEnd+"\n")
 		if !hasEnd { // without the end marker, there's no telling where the user's own settings resume
 			return "", cli.Usagef("the berth block in %s is missing its last line (%q)", file, sshConfigEnd).
 				Advise("Remove the block and try again")
 		}
 		rest = before + after
 	}
-	return file, output.WritePrivate(file, []byte(part+rest))
+	return file, output.WritePrivate(file, []byte(block+rest))
 }

@@ -23,11 +23,11 @@ func (u *uploadFlags) subdirectory(env local.Env) string {
 	// If either path can't be resolved, Rel fails too.
 	root, _ := resolvePath(env, u.dir)
 	here, _ := resolvePath(env, ".")
-	below, err := filepath.Rel(root, here)
-	if err != nil || below == "." || !filepath.IsLocal(below) {
+	rel, err := filepath.Rel(root, here)
+	if err != nil || rel == "." || !filepath.IsLocal(rel) {
 		return ""
 	}
-	return filepath.ToSlash(below)
+	return filepath.ToSlash(rel)
 }
 
 // useSubdirectory makes a command given on the command line start in the uploaded copy of the current directory. It

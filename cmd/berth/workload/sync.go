@@ -50,12 +50,12 @@ func syncCommand(a *cli.App) *cobra.Command {
   berth sync nb --force
   berth sync nb ~/train`,
 		ValidArgsFunction: func(
-			c *cobra.Command, args []string, start string,
+			c *cobra.Command, args []string, toComplete string,
 		) ([]cobra.Completion, cobra.ShellCompDirective) {
 			if len(args) > 0 {
 				return nil, cobra.ShellCompDirectiveFilterDirs
 			}
-			return a.Complete(cli.InstanceNames)(c, args, start)
+			return a.Complete(cli.InstanceNames)(c, args, toComplete)
 		},
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			inst, err := findInstanceToSync(c.Context(), a.Env, cl, args)
@@ -242,7 +242,7 @@ func (t *transfer) sync(
 	ctx context.Context, cl *client.Client, inst *model.Instance, files *folder.Selection, policy archive.Policy,
 ) (done archive.Outcome, err error) {
 	// A missing or invalid base isn't an error. Everything is sent, and each file that differs is a conflict.
-	before, err := readSyncBase(ctx, cl, inst)
+	baseBefore, err := readSyncBase(ctx, cl, inst)
 	noBase := model.CodeOf(err) == model.CodeNotFound || model.CodeOf(err) == model.CodeInvalid
 	if err != nil && !noBase {
 		return done, err
@@ -260,7 +260,7 @@ func (t *transfer) sync(
 	}
 
 	// Excluded and unreadable files look as if they were deleted locally, but the instance must keep its copies.
-	changes := archive.Diff(before, current, policy)
+	changes := archive.Diff(baseBefore, current, policy)
 	changes.Deleted = slices.DeleteFunc(changes.Deleted, files.IsExcluded)
 	if t.fileIncomplete {
 		changes.Deleted = nil
@@ -280,11 +280,11 @@ func (t *transfer) sync(
 	}
 
 	// The new base shows which changes the instance accepted.
-	after, err := readSyncBase(ctx, cl, inst)
+	baseAfter, err := readSyncBase(ctx, cl, inst)
 	if err != nil {
 		return done, err
 	}
-	return changes.Outcome(before, after), nil
+	return changes.Outcome(baseBefore, baseAfter), nil
 }
 
 // readSyncBase returns an instance's sync base: the manifest of the file versions that it last received.
@@ -293,12 +293,13 @@ func readSyncBase(ctx context.Context, cl *client.Client, inst *model.Instance) 
 		return cl.CopyFrom(ctx, inst.ID, archive.BasePath(inst.StartDir), w)
 	}
 	decode := func(r io.Reader) error {
-		file := tar.NewReader(r)
-		_, err := file.Next()
+		// The manifest arrives as the only file in a tar archive.
+		tr := tar.NewReader(r)
+		_, err := tr.Next()
 		if err != nil {
 			return err
 		}
-		if base, err = archive.DecodeManifest(file); err != nil {
+		if base, err = archive.DecodeManifest(tr); err != nil {
 			return err
 		}
 		_, err = io.Copy(io.Discard, r) // let the download finish

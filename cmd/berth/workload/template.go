@@ -61,7 +61,7 @@ func initText(hasBerthInit *bool) string {
 }
 
 func templateDetail(t *model.Template) []output.Section {
-	full := (&model.ResourceRequest{}).WithDefaults(t.Resources)
+	resources := (&model.ResourceRequest{}).WithDefaults(t.Resources)
 	spec := t.WithDefaults()
 	variables := output.Map(t.Variables, func(v model.Variable) []string {
 		return []string{variableText(v), string(v.Type), v.Default, strings.Join(v.Options, "|"), v.Description}
@@ -82,7 +82,7 @@ func templateDetail(t *model.Template) []output.Section {
 		{Label: "Ports", Rows: ports},
 		{Label: "Volume path", Text: t.VolumePath},
 		{Label: "Shares", Text: strings.Join(shares, " ")},
-		{Label: "Resources", Text: resourcesText(&full)},
+		{Label: "Resources", Text: resourcesText(&resources)},
 		{Label: "Stoppable", Text: strconv.FormatBool(spec.Stoppable)},
 		{Label: "Grace period", Text: words.Seconds(spec.StopGrace)},
 		{Label: "Storage policy", Text: t.StoragePolicy},

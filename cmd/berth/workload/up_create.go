@@ -34,7 +34,7 @@ func (u *upFlags) create(ctx context.Context, a *cli.App, cl *client.Client, old
 
 	needsPlan := u.dryRun || u.file != nil || old != nil || u.upload.dir != ""
 	if needsPlan {
-		planned, err := u.plan(ctx, a.Env, cl, old, u.dryRun)
+		planned, err := u.plan(ctx, a.Env, cl, old, u.dryRun /* findsImage */)
 		if err != nil {
 			return err
 		}
@@ -151,10 +151,10 @@ func (u *upFlags) prepare(ctx context.Context, a *cli.App, cl *client.Client, ol
 // variables and secrets that berth.yaml names.
 func (u *upFlags) confirm(ctx context.Context, a *cli.App, cl *client.Client, old *model.Instance, image string) error {
 	question := "Create %s?"
-	var others []grant
+	var volumeGrants []grant // access to old's files that needs the user's approval
 	if old != nil {
 		question = "Recreate %s? Its files will be kept."
-		others = u.volumeGrants(ctx, cl, old, image)
+		volumeGrants = u.volumeGrants(ctx, cl, old, image)
 		if u.upload.dir != "" && !u.upload.isFromFile() {
 			question = "Recreate %s? Uploaded files will overwrite those with the same name."
 		}
@@ -162,7 +162,7 @@ func (u *upFlags) confirm(ctx context.Context, a *cli.App, cl *client.Client, ol
 
 	// obtainGrants only asks the question if there's new access to approve. Otherwise, ask it here.
 	question = fmt.Sprintf(question, u.request.Name)
-	answered, err := u.obtainGrants(ctx, a, cl, image, question, others...)
+	answered, err := u.obtainGrants(ctx, a, cl, image, question, volumeGrants...)
 	if err != nil || answered {
 		return err
 	}
@@ -193,7 +193,9 @@ func (u *upFlags) createWithFreeName(ctx context.Context, a *cli.App, cl *client
 		}
 
 		inst, err = cl.Instances.Create(ctx, u.request)
-		if model.CodeOf(err) != model.CodeExists || u.typed.Name != "" || attempt == maxNameAttempts {
+		nameTaken := model.CodeOf(err) == model.CodeExists
+		canRename := u.typed.Name == "" && attempt < maxNameAttempts
+		if !nameTaken || !canRename {
 			return inst, err
 		}
 	}
@@ -222,8 +224,8 @@ func volumeToKeep(ctx context.Context, cl *client.Client, inst *model.Instance) 
 func (u *upFlags) keepVolumeSize(
 	ctx context.Context, a *cli.App, cl *client.Client, volume string, changes []model.Change,
 ) ([]model.Change, error) {
-	at := slices.IndexFunc(changes, func(c model.Change) bool { return c.Flag == "storage" })
-	if at < 0 || volume == "" {
+	storageIndex := slices.IndexFunc(changes, func(c model.Change) bool { return c.Flag == "storage" })
+	if storageIndex < 0 || volume == "" {
 		return changes, nil
 	}
 
@@ -237,12 +239,12 @@ func (u *upFlags) keepVolumeSize(
 		return nil, err
 	}
 
-	wantedMiB, _ := changes[at].Wants.(float64) // encoding/json decodes numbers as float64
+	wantedMiB, _ := changes[storageIndex].Wants.(float64) // encoding/json decodes numbers as float64
 	if int64(wantedMiB) >= v.SizeMiB {
 		return changes, nil
 	}
 
 	a.PrintNote("Keeping volume %s at %s because volumes can't shrink", v.Name, words.Size(v.SizeMiB))
 	u.request.Resources.StorageMiB = &v.SizeMiB
-	return slices.Delete(changes, at, at+1), nil
+	return slices.Delete(changes, storageIndex, storageIndex+1), nil
 }

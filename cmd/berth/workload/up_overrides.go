@@ -209,11 +209,11 @@ func (u *upFlags) recordPortAccess(overrides *model.Overrides, definedPorts []mo
 		}
 
 		port, _ := parsePortReference(access.Port) // already validated when the flag was parsed
-		at := slices.IndexFunc(u.request.Ports, func(p model.Port) bool {
+		index := slices.IndexFunc(u.request.Ports, func(p model.Port) bool {
 			return p.Name == port.Name || p.Number == access.Port
 		})
-		if at >= 0 {
-			port = u.request.Ports[at]
+		if index >= 0 {
+			port = u.request.Ports[index]
 		}
 		typed.PortAccess[port.Name] = access.Who
 

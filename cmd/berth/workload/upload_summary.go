@@ -31,7 +31,7 @@ func (u *uploadFlags) summarize(env local.Env) (string, error) {
 	defer source.Root.Close()
 
 	var total archive.Stats
-	var private, hidden, top []string
+	var sensitive, hidden, topLevel []string
 	for _, e := range files.Entries {
 		if e.Info.Mode().IsRegular() {
 			total.Files++
@@ -42,17 +42,17 @@ func (u *uploadFlags) summarize(env local.Env) (string, error) {
 		target := filepath.Base(e.File)
 		switch {
 		case secretFileName.MatchString(name):
-			private = append(private, e.Name)
+			sensitive = append(sensitive, e.Name)
 		case secretFileName.MatchString(folder.FoldName(target)): // a symlink with a harmless name
-			private = append(private, e.Name+" -> "+target)
+			sensitive = append(sensitive, e.Name+" -> "+target)
 		case strings.HasPrefix(name, "."):
 			hidden = append(hidden, e.Name)
 		case !strings.Contains(e.Name, "/"):
-			top = append(top, e.Name)
+			topLevel = append(topLevel, e.Name)
 		}
 	}
 
-	names := summarizeNames(slices.Concat(private, hidden, top))
+	names := summarizeNames(slices.Concat(sensitive, hidden, topLevel))
 	return fmt.Sprintf("%d (%s) from %s: %s", total.Files, words.Bytes(total.Bytes), source.Path, names), nil
 }
 

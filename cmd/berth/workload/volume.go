@@ -299,15 +299,15 @@ func pruneDetachedVolumes(ctx context.Context, a *cli.App, cl *client.Client) er
 // volumeNames returns a way to refer to each volume on the command line. That's normally its instance's name. It's the
 // ID if several deleted instances had the same name, or for a backup view (a temporary volume with a backup's files).
 func volumeNames(volumes []model.Volume) []string {
-	detached := map[string]int{}
+	detachedCount := map[string]int{} // keyed by name
 	for _, v := range volumes {
 		if v.Detached {
-			detached[v.Name]++
+			detachedCount[v.Name]++
 		}
 	}
 
 	return output.Map(volumes, func(v model.Volume) string {
-		ambiguous := v.Detached && detached[v.Name] > 1
+		ambiguous := v.Detached && detachedCount[v.Name] > 1
 		if ambiguous || v.ShowsBackup != "" {
 			return v.ID
 		}

@@ -38,11 +38,12 @@ func findBackup(ctx context.Context, cl *client.Client, ref string) (*model.Back
 	if !hasWhen || strings.EqualFold(when, model.LatestBackup) {
 		when = model.LatestBackup
 	} else if uuid.Validate(when) != nil { // not a backup ID, so it must be a time
-		_, last, err := quantity.ParsePeriod(when, time.Now())
+		// WHEN names a period, such as a whole day. Ask for the latest backup as of the period's end.
+		_, end, err := quantity.ParsePeriod(when, time.Now())
 		if err != nil {
 			return nil, cli.Usagef("%s: %v", ref, err)
 		}
-		when = last.UTC().Format(time.RFC3339Nano)
+		when = end.UTC().Format(time.RFC3339Nano)
 	}
 	return cl.VolumeBackups(name).Get(ctx, when)
 }
@@ -76,15 +77,15 @@ func openBackup(ctx context.Context, a *cli.App, cl *client.Client, ref string) 
 // command is repeated.
 func removeBackup(ctx context.Context, a *cli.App, cl *client.Client, ref string) error {
 	name, when, _ := cutWhen(ref)
-	all, err := cli.ListAll(ctx, cl.VolumeBackups(name), client.ListOptions{})
+	backups, err := cli.ListAll(ctx, cl.VolumeBackups(name), client.ListOptions{})
 	if err != nil {
 		return err
 	}
 
-	first, last, periodErr := quantity.ParsePeriod(when, time.Now()) // fails if WHEN is an ID
+	start, end, periodErr := quantity.ParsePeriod(when, time.Now()) // fails if WHEN is an ID
 	var matches []model.Backup
-	for _, b := range all {
-		inPeriod := periodErr == nil && !b.CreatedAt.Before(first) && !b.CreatedAt.After(last)
+	for _, b := range backups {
+		inPeriod := periodErr == nil && !b.CreatedAt.Before(start) && !b.CreatedAt.After(end)
 		if inPeriod || b.ID == model.CanonicalID(when) {
 			matches = append(matches, b)
 		}

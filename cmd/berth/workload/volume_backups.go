@@ -58,12 +58,12 @@ are kept for up to 7 days after they're superseded.
   berth cp nb@tuesday:train.py .
   berth up nb2 --template jupyter-notebook --volume nb@3h`,
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			all, err := cli.ListAll(c.Context(), cl.VolumeBackups(args[0]), client.ListOptions{})
+			backups, err := cli.ListAll(c.Context(), cl.VolumeBackups(args[0]), client.ListOptions{})
 			if err != nil {
 				return err
 			}
 			view := backupView(cli.NewNameResolver(c.Context(), cl), args[0])
-			return output.PrintList(a.Printer, view, all)
+			return output.PrintList(a.Printer, view, backups)
 		}),
 	}
 }
@@ -152,7 +152,7 @@ files from it with berth cp.
 // restoreVolume restores the backup NAME[@WHEN] for its instance. It doesn't print the outcome, because the daemon
 // sends a notice that says which backup is used and what's missing from it.
 func restoreVolume(ctx context.Context, a *cli.App, cl *client.Client, ref string) (*model.Instance, error) {
-	from, err := findBackup(ctx, cl, ref)
+	backup, err := findBackup(ctx, cl, ref)
 	if err != nil {
 		return nil, err
 	}
@@ -168,12 +168,12 @@ func restoreVolume(ctx context.Context, a *cli.App, cl *client.Client, ref strin
 	var inst *model.Instance
 	err = confirmSecondCopy(ctx, a, cl, instance)
 	if err == nil {
-		inst, err = cl.RestoreVolume(ctx, instance, from.ID)
+		inst, err = cl.RestoreVolume(ctx, instance, backup.ID)
 	}
 	if model.CodeOf(err) == model.CodeNotFound { // from either call
 		return inst, model.Errorf(model.CodeNotFound, "can't restore %s: the instance was deleted", name).
 			Advise("To create a new one from the backup: `berth up NAME --template TEMPLATE --volume %s@%s`",
-				name, from.ID)
+				name, backup.ID)
 	}
 	return inst, err
 }

@@ -24,12 +24,12 @@ berth start moves a volume automatically if the instance can start much sooner e
 		Example: `  berth volume move nb
   berth volume move nb gpu-3`,
 		ValidArgsFunction: func(
-			c *cobra.Command, args []string, start string,
+			c *cobra.Command, args []string, toComplete string,
 		) ([]cobra.Completion, cobra.ShellCompDirective) {
 			if len(args) == 0 {
-				return a.Complete(allVolumeNames)(c, nil, start)
+				return a.Complete(allVolumeNames)(c, nil, toComplete)
 			}
-			return a.Complete(cli.NodeNames)(c, nil, start)
+			return a.Complete(cli.NodeNames)(c, nil, toComplete)
 		},
 		RunE: a.WithClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			node := ""
