@@ -10,6 +10,7 @@ export class ApiError extends Error {
   constructor(
     message: string,
     readonly code: string,
+    /** What is wrong with each invalid field of the request, by field name. */
     readonly fields: Record<string, string> = {},
     /** The command that the message suggests. */
     readonly command?: string,
@@ -111,15 +112,15 @@ export interface PageQuery {
 
 /** Reads all pages of a list. */
 export async function listAll<T>(readPage: (page: PageQuery) => Promise<ApiResult<Page<T>>>): Promise<T[]> {
-  const all: T[] = [];
+  const items: T[] = [];
   let cursor: string | undefined;
   do {
     const page = await bodyOf(readPage({ cursor, limit: 500 }));
-    all.push(...page.items);
+    items.push(...page.items);
     cursor = page.next_cursor || undefined;
   } while (cursor);
 
-  return all;
+  return items;
 }
 
 /**

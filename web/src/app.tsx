@@ -16,11 +16,15 @@ import { session } from "./session";
 
 export function App() {
   const user = session.value?.user;
-  if (!session.value) return <EmptyBar />;
+  if (!session.value) return <EmptyBar />; // the session is still loading
+
+  // The key discards the state of every screen when a different user signs in.
   return user ? <Frame key={user} /> : <SignIn />;
 }
 
+/** The page for a signed-in user: the current screen and everything around it. */
 function Frame() {
+  // Open the stream of cluster events, and use it to keep the user's workspaces and roles up to date.
   useEffect(connect, []);
   useResource(loadMe, [], { changedBy: eventsOf("member.", "workspace.") });
 

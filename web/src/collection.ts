@@ -4,6 +4,7 @@ import type { Listener, Resource } from "./resource";
 import { throttled } from "./throttle";
 
 export interface CollectionOptions<T> {
+  /** Fetches the whole list. */
   all: () => Promise<T[]>;
   /** Fetches one object, or the row that represents it. Returns undefined if the object no longer exists. */
   one: (id: string) => Promise<T | undefined>;
@@ -20,12 +21,12 @@ export function collectionUpdater<T>(
   { value: list, error, refresh }: Resource<T[]>,
   options: CollectionOptions<T>,
 ): Listener {
-  const changed = new Set<string>();
+  const changedIds = new Set<string>();
   let mayHaveMissedEvents = false;
 
   const update = throttled(async () => {
-    const ids = [...changed];
-    changed.clear();
+    const ids = [...changedIds];
+    changedIds.clear();
 
     if (mayHaveMissedEvents || error.value || !list.value || ids.length > maxSingleReads) {
       mayHaveMissedEvents = false;
@@ -36,7 +37,7 @@ export function collectionUpdater<T>(
       const rows = await Promise.all(ids.map(options.one));
       list.value = merge(list.value, ids, rows, options.idOf);
     } catch {
-      return refresh(); // if the problem persists, this reports it as the list's error
+      return refresh(); // if the problem persists, refresh reports it as the list's error
     }
   });
 
@@ -46,7 +47,7 @@ export function collectionUpdater<T>(
     } else {
       const id = options.changed(event);
       if (!id) return;
-      changed.add(id);
+      changedIds.add(id);
     }
     update();
   };
@@ -57,13 +58,15 @@ export function collectionUpdater<T>(
  * object was deleted. New rows go at the end.
  */
 function merge<T>(list: T[], ids: string[], rows: (T | undefined)[], idOf: (row: T) => string): T[] {
-  // A row's ID can differ from the ID that was requested, for example when a gang represents its ranks.
+  // A row's ID can differ from the ID that was requested. For example, a group of jobs that run together (a gang)
+  // has a single row, which is returned for any of those jobs.
   const updates = new Map<string, T | undefined>();
   for (const [index, id] of ids.entries()) {
     const row = rows[index];
     updates.set(row ? idOf(row) : id, row);
   }
 
+  // Replace or drop the existing rows. Any updates that are left afterward are new rows.
   const merged = list.flatMap((row) => {
     const id = idOf(row);
     if (!updates.has(id)) return [row];

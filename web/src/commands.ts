@@ -20,6 +20,7 @@ export function workspaceOption(workspace: string): string {
   return `-w ${quote(found?.slug ?? workspace)}`;
 }
 
+/** The fields that determine how a command refers to an instance (a notebook, service or job). */
 type Named = Pick<Instance, "name" | "owner" | "needs_id"> & { id?: string };
 
 /**
@@ -41,10 +42,10 @@ export function berth(verb: string, instance: Instance, rest = ""): string {
 /** Returns the command that starts a shell in a container: bash if the image has it, otherwise sh. */
 export const shellCommand = (...args: string[]) => ["/.berth/helper", "sh", ...args];
 
-/** The commands that depend on a workspace. A CLI test checks this list against the real commands. */
+/** The subcommands that depend on a workspace. A CLI test checks this list against the real commands. */
 const workspaceCommands = "admin audit|admin ledger|cache|cp|events|exec|get|image|job|keep|key|logs|ls|member|port-forward|project|ps|restart|rm|run|secret|set|share|shell|ssh|ssh-config|ssh-key|start|stop|sync|top|transfer|ui|up|usage|volume|wait|workspace";
 
-/** Matches the "berth " at the start of one of those commands. */
+/** Matches "berth " when it's followed by one of workspaceCommands. */
 const workspaceCommand = new RegExp("(?<=^|[\\s(`])berth (?=(?:" + workspaceCommands + ")(?![a-z-]))", "g");
 
 /** Adds the flag that selects a workspace to the commands in a server message. */
@@ -53,18 +54,22 @@ export function withWorkspace(workspace: string | undefined, message: string | u
   return (message ?? "").replace(workspaceCommand, (program) => (option ? `berth ${option} ` : program));
 }
 
-/** Matches a command and its first argument. cmd/berth/cli/advice.go has the same pattern, and the same tests. */
+/**
+ * Matches a command and its first argument, as two groups: "berth logs " and "train", for example.
+ * internal/message/names.go has the same pattern, and the same tests.
+ */
 const namedArgument = /\b(berth (?:-w \S+ )?(?:(?:job|volume) )?[a-z-]+ (?:-f |(?:-a )?--array |NAME --volume )?)([\w/-]+)/g;
 
 /**
  * Rewrites the commands in text so that they refer to an instance as refOf does, for example as owner/name.
- * This includes the jobs of an array or gang, which are named after it with a suffix.
+ * It also rewrites the names of the individual jobs in a group, which are the group's name plus a suffix.
  */
 export function withOwner({ name, owner, id, needs_id }: Named, text: string): string {
   return text.replace(namedArgument, (command, words: string, argument: string) => {
     const withoutIndex = argument.replace(/[-_]\d+$/, "");
     const beforeUnderscore = argument.split("_")[0];
-    if (![argument, withoutIndex, beforeUnderscore].includes(name)) return command;
+    const refersToInstance = [argument, withoutIndex, beforeUnderscore].includes(name);
+    if (!refersToInstance) return command;
 
     const suffix = argument.slice(name.length);
     const ref = refOf({ name: argument, owner, needs_id, id: id ? id + suffix : undefined });

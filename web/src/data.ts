@@ -1,4 +1,6 @@
-// Data that several screens read.
+// API requests that several screens share. The read functions fetch once, and the hooks keep their data up to date.
+//
+// An instance is a notebook, service or job. A run is one execution of an instance on a node.
 import { api, ApiError, bodyOf, listAll } from "./api";
 import { eventsOf, useResource } from "./live";
 import type {
@@ -64,7 +66,7 @@ export const readRecentInstances = (query: InstanceQuery, jobs = recentJobs) =>
 export const readInstances = (query: InstanceQuery) =>
   listAll<Instance>((page) => api.GET("/berth/v1/instances", { params: { query: { ...query, ...page } } }));
 
-/** Picks the word of a search to look for in names, which is the longest one. */
+/** Returns the longest word of a search query. That's the word to look for in instance names. */
 export function searchedName(text: string): string {
   const words = text.split(/\s+/);
   return words.reduce((longest, word) => (word.length > longest.length ? word : longest));
@@ -94,7 +96,10 @@ export function readVolume(id: string) {
   return bodyOf(request).catch(ignoreNotFound) as Promise<Volume | undefined>;
 }
 
-/** Fetches an instance, or its whole gang if it's a rank. Returns undefined if it was deleted. */
+/**
+ * Fetches an instance. If it belongs to a gang (a group of jobs that run together), the gang is fetched instead.
+ * Returns undefined if the instance was deleted.
+ */
 export async function readWholeJob(id: string): Promise<Instance | undefined> {
   const instance = await readInstance(id);
   return instance?.group ? readInstance(instance.group) : instance;
@@ -107,7 +112,7 @@ export const readRun = (id: string) =>
 export const readRuns = (id: string) =>
   listAll<Run>((page) => api.GET("/berth/v1/instances/{id}/runs", { params: { path: { id }, query: page } }));
 
-/** Fetches the base directory for relative paths in "berth cp". Its files are kept when the instance stops. */
+/** Fetches the base directory for relative paths in "berth cp". Files there are kept when the instance stops. */
 export async function readStartDirectory({ id }: Instance): Promise<string> {
   const instance = await readInstance(id);
   return instance?.start_dir || "/";

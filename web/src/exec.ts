@@ -1,6 +1,8 @@
 // Runs a process in a container over a WebSocket. Each binary message is a frame: a channel byte followed by the
 // content. The operation "exec-in-instance" in the OpenAPI document describes the protocol.
 //
+// Each channel has flow control: a sender may have at most a window of bytes that the receiver hasn't acknowledged.
+//
 // A persistent terminal is a shell in the container that outlives the connection, as in tmux.
 
 export interface Size {
@@ -16,7 +18,7 @@ export interface Spec {
 }
 
 export interface Handlers {
-  /** Receives output. Call done once it's displayed: the server sends at most 512 KiB that isn't acknowledged. */
+  /** Receives output. Call done once it's displayed, because the server pauses after 512 KiB without that call. */
   onOutput: (bytes: Uint8Array, done: () => void) => void;
   /** Called once, with the exit code or with a message that explains why there is none. */
   onEnd: (end: End) => void;
@@ -36,6 +38,7 @@ const channel = { stdin: 0, stdout: 1, stderr: 2, resize: 3, ended: 5, acknowled
 
 /** The most bytes that can be in flight on a channel without being acknowledged. */
 const windowSize = 512 * 1024;
+/** The most bytes of input to send in one frame. */
 const frameSize = 32 * 1024;
 
 /**
@@ -76,7 +79,7 @@ export function runOver(socket: WebSocket, spec: Spec, { onOutput, onEnd }: Hand
   const receiveOutput = (kind: number, content: Uint8Array) => {
     unread += content.length;
     if (unread > 2 * windowSize) {
-      // That's more than the windows of stdout and stderr together allow.
+      // The server ignored flow control: this is more than the windows of stdout and stderr together allow.
       end({ problem: "Disconnected: too much output to display" });
       socket.close();
       return;
@@ -104,7 +107,7 @@ export function runOver(socket: WebSocket, spec: Spec, { onOutput, onEnd }: Hand
         receiveOutput(kind, content);
         break;
       case channel.acknowledgement:
-        // The byte count comes after the frame's channel byte and the acknowledged channel's.
+        // Byte 0 is this frame's channel, and byte 1 is the channel being acknowledged. The byte count follows.
         input.grant(new DataView(data).getUint32(2));
         break;
       case channel.ended:
@@ -119,7 +122,7 @@ export function runOver(socket: WebSocket, spec: Spec, { onOutput, onEnd }: Hand
     write: input.add,
     resize: (size) => send(channel.resize, encode(size)),
     close: () => {
-      ended = true;
+      ended = true; // the caller closed the connection, so don't call onEnd
       socket.close();
     },
   };
@@ -141,9 +144,9 @@ function inputQueue(send: (bytes: Uint8Array) => void) {
 
   const flush = () => {
     while (credit > 0 && waiting.length) {
-      const first = waiting.shift()!;
-      const part = first.subarray(0, Math.min(frameSize, credit));
-      if (part.length < first.length) waiting.unshift(first.subarray(part.length));
+      const chunk = waiting.shift()!;
+      const part = chunk.subarray(0, Math.min(frameSize, credit));
+      if (part.length < chunk.length) waiting.unshift(chunk.subarray(part.length));
 
       credit -= part.length;
       send(part);
@@ -162,7 +165,10 @@ function inputQueue(send: (bytes: Uint8Array) => void) {
   };
 }
 
-/** Returns a function that counts the displayed bytes of each channel and acknowledges every quarter of a window. */
+/**
+ * Returns a function to call whenever output has been displayed. It counts the bytes of each channel, and sends an
+ * acknowledgement each time they add up to a quarter of the window.
+ */
 function acknowledger(send: (content: Uint8Array) => void) {
   const counts = new Map<number, number>();
 

@@ -32,7 +32,7 @@ export function money(micro: number | null | undefined): string {
   return dollars(micro, showCents ? 2 : 0);
 }
 
-/** Formats a configured price with all of its digits, such as "$0.125". */
+/** Formats a configured price with all of its digits, such as "$0.125". It keeps at least two decimals. */
 export const exactMoney = (micro: number) => dollars(micro, 6).replace(/0{1,4}$/, "");
 
 /** Formats an amount with cents however large it is, such as "$12,904.18". Use it for amounts that tick up live. */
@@ -84,7 +84,7 @@ export const percent = (fraction: number | null | undefined) =>
 /** Formats thousandths of a core, such as "1.5". */
 export const cores = (milli: number | null | undefined) => (isKnown(milli) ? short(milli / 1000) : unknown);
 
-/** Formats a run's CPUs. Zero is "auto": when the run starts, it gets its GPUs' share of the node. */
+/** Formats the CPUs of a run. Zero is "auto": the run gets a share of its node that's proportional to its GPUs. */
 export function runCores(milli: number | undefined): string {
   const amount = milli ? cores(milli) : "auto";
   const unit = milli === 1000 ? "CPU" : "CPUs";
@@ -144,7 +144,7 @@ function formatTime(at: Moment, format: (date: Date) => string): string {
 const twoDigits = (number: number) => String(number).padStart(2, "0");
 const midnight = (date: Date) => new Date(date).setHours(0, 0, 0, 0);
 const weekdayName = (date: Date) => date.toDateString().slice(0, 3);
-const monthName = (date: Date) => date.toDateString().slice(4, 7);
+const monthName = (date: Date) => date.toDateString().slice(4, 7); // toDateString returns "Wed Dec 22 2027"
 
 /** Formats the time of day, such as "16:05". */
 export const clock = (at: Moment) =>
@@ -192,7 +192,10 @@ export const inLocalTime = (message = "") =>
 export const withAdvice = ({ message, cause, advice }: { message?: string; cause?: string; advice?: string }) =>
   inLocalTime(cause && advice ? `${cause}\n${advice}` : message);
 
-/** Reports whether a line is a single berth command with no shell syntax. A node can send anything as advice. */
+/**
+ * Reports whether a line is a single berth command with no shell syntax. Advice from a node can contain anything,
+ * so it needs this check before it's offered as a command.
+ */
 export const isPlainCommand = (line = "") => /^berth [\w ./:=-]+$/.test(line);
 
 /**

@@ -3,15 +3,18 @@
 import { count, listOf } from "./format";
 import type { Instance, QueueEntry } from "./model";
 
-/** Returns the ID of a rank's gang, or else the instance's own ID. */
+/** Returns the ID of a rank's gang, which the API calls its group. For any other instance, returns its own ID. */
 export const gangId = ({ group, id }: Instance) => group ?? id;
 
-/** Reports whether an instance is a task of an array or a rank of a gang. Those can only be started and stopped. */
+/**
+ * Reports whether an instance is part of a larger job: a rank of a gang, or a task of an array (a set of similar,
+ * independent jobs). Such a part can only be started and stopped.
+ */
 export const isPart = ({ array, group }: Instance) => !!(array ?? group);
 
 export const ranksOf = ({ gang_jobs }: Instance) => gang_jobs ?? [];
 
-/** Returns the latest run of an instance. For a gang, it returns the latest run of each rank. */
+/** Returns the latest run (execution) of an instance. For a gang, it returns the latest run of each rank. */
 export function latestRuns(instance: Instance) {
   const jobs = instance.gang_jobs ?? [instance];
   return jobs.flatMap(({ latest_run }) => latest_run ?? []);
@@ -37,10 +40,10 @@ export const countRunGpus = (instance: Instance) =>
 export const standsFor = (instance: Instance, id: string | undefined) =>
   instance.id === id || ranksOf(instance).some((rank) => rank.id === id);
 
-/** A queued run, or all ranks of a queued gang. */
+/** A queued run, or a whole queued gang. ranks is the number of queue entries that it represents. */
 export type WaitingJob = QueueEntry & { ranks: number };
 
-/** Gives the queue entry of a rank the ID and name of its gang. */
+/** Replaces the ID and name in a rank's queue entry with those of its gang. Other entries are returned unchanged. */
 export function asGang(entry: QueueEntry): QueueEntry {
   if (!entry.gang) return entry;
   return { ...entry, instance: entry.gang, name: entry.name.replace(/-\d+$/, "") };

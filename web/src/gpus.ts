@@ -1,6 +1,7 @@
 // Describes the state of GPUs for display.
 //
-// A drain takes a GPU out of use: new runs avoid it, and the runs that hold it are stopped at a deadline.
+// A run is a container that holds GPUs. A drain takes a GPU out of use: new runs avoid the GPU, and the runs that
+// already hold it are stopped at a deadline.
 import type { Tone } from "./components/badges";
 import { inLocalTime, when, withAdvice } from "./format";
 import type { Device } from "./model";
@@ -43,11 +44,12 @@ export function gpuState(device: Device): GpuState {
 
 const finalRepairSteps = ["succeeded", "failed", "canceled"];
 
+/** Reports whether a repair was requested for a GPU and hasn't finished yet. */
 export const isInRepair = ({ repair_order: order }: Device) => !!order && !finalRepairSteps.includes(order.step);
 
 export type GpuDrain = NonNullable<Device["drains"]>[number];
 
-/** Returns a GPU's drains, except those created by a repair, which shows its own progress instead. */
+/** Returns a GPU's drains. Those that a repair created are left out, because its progress is shown instead. */
 export const drainsOf = (device: Device): GpuDrain[] => (device.drains ?? []).filter((drain) => !drain.repair_of);
 
 /** Reports whether a drain has a deadline that is still ahead, and that comes before the drain expires. */
@@ -119,8 +121,8 @@ export function brokenGpus(devices: Device[]): Device[] {
 }
 
 /** Returns the index of a GPU. For a MIG slice, the parent GPU's index comes first, as in "1:0". */
-export function gpuIndex(device: Device, all: Device[]): string {
-  const parent = device.parent && all.find(({ uuid }) => uuid === device.parent);
+export function gpuIndex(device: Device, devices: Device[]): string {
+  const parent = device.parent && devices.find(({ uuid }) => uuid === device.parent);
   return parent ? `${parent.index}:${device.index}` : String(device.index);
 }
 

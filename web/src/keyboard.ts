@@ -1,10 +1,11 @@
 // Single-key shortcuts.
 import { useLayoutEffect, useRef } from "preact/hooks";
 
-/** Calls act when a key is pressed, unless the user is typing or a dialog is open. */
-export function useKey(key: string, act: () => void) {
-  const latest = useRef(act);
-  latest.current = act;
+/** Calls onPress when a key is pressed, unless the user is typing or a dialog is open. */
+export function useKey(key: string, onPress: () => void) {
+  // The ref lets the listener call the newest callback without being added again on every render.
+  const latest = useRef(onPress);
+  latest.current = onPress;
 
   useLayoutEffect(() => {
     const listener = (event: KeyboardEvent) => {

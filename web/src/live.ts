@@ -14,7 +14,10 @@ const reconnectDelayMs = 2000;
 const pollIntervalMs = 10_000;
 const connectionTimeoutMs = 15_000;
 
-/** The highest number that an event can have within one Raft log entry. */
+/**
+ * A position in the event stream is "INDEX.NUMBER": the index of an entry in the cluster's Raft log, and the number
+ * of an event within that entry. This is the highest possible NUMBER.
+ */
 const maxEventNumber = 2 ** 32 - 1;
 
 /** When the event stream broke, in milliseconds since the epoch, or undefined while it's connected. */
@@ -62,8 +65,7 @@ export function connect() {
     if (closed) return;
     if (!identity) return retry();
 
-    // A position is "INDEX.NUMBER": the index of a Raft log entry, and the number of an event within that entry.
-    // The first stream starts after all events of the current entry.
+    // The first stream starts after all events of the current log entry, whose index is in a response header.
     if (position === undefined) {
       const { response } = await request;
       position = `${response.headers.get("X-Berth-Index")}.${maxEventNumber}`;
@@ -71,7 +73,7 @@ export function connect() {
 
     stream = new EventSource(`/berth/v1/events/stream?after=${position}`);
     stream.onopen = () => {
-      // Do this on the first connection too: a screen may have loaded its data before the stream's position.
+      // Refetch on the first connection too, because a screen may hold data from before the stream's start.
       publish("reconnected");
       staleSince.value = undefined;
     };
@@ -91,6 +93,7 @@ export function connect() {
   };
 }
 
+/** Passes an event to all listeners. "reconnected" tells them to refetch everything. */
 const publish: Listener = (event) => {
   if (document.hidden) return; // everything is refetched when the page becomes visible
 
@@ -103,7 +106,7 @@ const publish: Listener = (event) => {
 /** Whether checkConnection found the connection lost although the stream reported no error. */
 let lostSilently = false;
 
-/** Probes the server, because a stream reports no error when the network or the server just goes quiet. */
+/** Checks that the server still responds. The stream reports no error if the network or server just goes quiet. */
 async function checkConnection() {
   if (listeners.size === 0) return;
   if (isStale.value && !lostSilently) return; // the stream is already reconnecting
@@ -139,6 +142,7 @@ document.addEventListener("visibilitychange", () => {
   publish("reconnected");
 });
 
+/** When useResource refetches its data. */
 interface Options {
   /** Reports whether an event changes the data. If it's omitted, events never trigger a refetch. */
   changedBy?: (event: Event) => boolean;

@@ -1,4 +1,5 @@
-// What the signed-in user can see and do. The server enforces this. The page only hides what would be refused.
+// What the signed-in user can see and do. The server enforces these rules. The page only uses them to hide actions
+// that the server would refuse.
 import { effect, signal } from "@preact/signals";
 import { api, bodyOf } from "./api";
 import type { Instance, Me, OwnWorkspace } from "./model";
@@ -9,12 +10,12 @@ const retryDelayMs = 2000;
 /** The signed-in user, or undefined until the server has responded. */
 export const me = signal<Me | undefined>(undefined);
 
-// Forget the previous user when the session changes hands.
+// Forget the previous user after a sign-out, or when someone else signs in.
 effect(() => {
   if (session.value?.user !== me.peek()?.user) me.value = undefined;
 });
 
-/** Loads the user's workspaces and roles. The screens can't work without them, so it retries while signed in. */
+/** Loads the user's workspaces and roles. Every screen needs them, so a failed request is retried until sign-out. */
 export async function loadMe() {
   try {
     me.value = (await bodyOf(api.GET("/berth/v1/me"))) as Me;
@@ -27,10 +28,10 @@ export async function loadMe() {
 export const findWorkspace = (workspace: string | undefined): OwnWorkspace | undefined =>
   me.value?.workspaces.find(({ id, slug }) => id === workspace || slug === workspace);
 
-/** Returns the user's workspaces that aren't archived, so that instances can run in them. */
+/** Returns the user's workspaces that aren't archived. Instances can run only in these. */
 export const openWorkspaces = () => (me.value?.workspaces ?? []).filter(({ archived }) => !archived);
 
-/** Returns the workspace to preselect: the one that commands use without -w, or else the first. */
+/** Returns the workspace to preselect: the one that the CLI uses when -w isn't given, or else the first. */
 export function homeWorkspace() {
   const workspaces = openWorkspaces();
   return workspaces.find(({ slug }) => slug === me.value?.implicit_workspace) ?? workspaces[0];
@@ -58,13 +59,13 @@ export function canRead(instance: Instance): boolean {
   return me.value.user === instance.owner || isAdminOf(instance.workspace);
 }
 
-/** Whether the user may read the sweep values, metrics and results of an instance. */
+/** Whether the user may read an instance's results, its metrics and its parameter values in a sweep. */
 export function canReadResults(instance: Instance): boolean {
   if (canRead(instance)) return true;
   return !!me.value?.read_contents && instance.results_access === "members";
 }
 
-/** Whether to show an instance's log. The server may still refuse the log of a colleague's job, and will say why. */
+/** Whether to show an instance's log. For a colleague's job, the server may still refuse, with an explanation. */
 export function canReadLog(instance: Instance): boolean {
   if (canRead(instance)) return true;
   return canReadResults(instance) && instance.kind === "job";

@@ -61,10 +61,10 @@ export type OwnWorkspace = Schemas["WorkspaceRole"];
 /** The signed-in user. */
 export type Me = Schemas["Identity"];
 
-/** A file or directory in an instance. Its name is whatever the instance's user chose. */
+/** A file or directory in an instance. The name is untrusted, because the instance's user chose it. */
 export type FileEntry = Schemas["File"];
 
-/** A directory with its entries, or a file without entries. */
+/** The result of listing a path: a directory and its entries, or a single file. */
 export type Listing = Schemas["Listing"];
 export type Backup = Schemas["Backup"];
 export type Upload = Schemas["Upload"];

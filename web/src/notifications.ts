@@ -4,7 +4,7 @@ import type { Event } from "./model";
 import { navigate } from "./router";
 import { session } from "./session";
 
-/** Browsers offer notifications only over HTTPS or on localhost. */
+/** Returns the current permission. It's "unavailable" unless the page is served over HTTPS or from localhost. */
 function readPermission() {
   const supported = "Notification" in window && isSecureContext;
   return supported ? Notification.permission : "unavailable";
@@ -28,6 +28,8 @@ export async function askForNotifications() {
 // After maxBurst notifications within burstPeriodMs, each new one silently replaces the previous one.
 const maxBurst = 5;
 const burstPeriodMs = 60_000;
+
+/** When each of the recent notifications was shown, in milliseconds since the epoch. */
 let shownAt: number[] = [];
 
 /** Shows an event's notification, if it has one for the signed-in user. */
@@ -40,7 +42,7 @@ export function showNotification({ notification, id, instance, job }: Event) {
   shownAt.push(Date.now());
 
   // Notifications with the same tag replace each other, so several open tabs show each event only once.
-  // The ones over the limit all share a tag, and the title counts those that were replaced.
+  // Notifications beyond maxBurst all share one tag, and the title says how many were replaced.
   const overLimit = shownAt.length - maxBurst;
   const tag = overLimit > 0 ? "berth" : `berth ${id}`;
   const title = overLimit > 1 ? `${notification.title} (+${overLimit - 1} more)` : notification.title;
@@ -65,7 +67,7 @@ function isForMe(notification: NonNullable<Event["notification"]>): boolean {
 /** The tab's normal title, saved while a notification is shown in its place. */
 let usualTitle: string | undefined;
 
-/** Shows a notification in the title of a hidden tab, which needs no permission. */
+/** Shows a notification in the title of a hidden tab. Changing the title needs no permission. */
 function markTab(text: string) {
   usualTitle ??= document.title;
   document.title = `● ${text}`;

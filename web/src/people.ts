@@ -1,4 +1,7 @@
 // The colors and initials of people. A color is always shown together with a name or initials.
+//
+// Each color has three shades, which the parameter "use" selects: a solid fill ("load"), a pale background ("held")
+// and a line color ("edge").
 import { computed } from "@preact/signals";
 import { me } from "./me";
 import { palette, shade, type Use } from "./palette";
@@ -10,11 +13,11 @@ export type { Use };
 /** The palette index that the server assigned to each member of the user's workspaces. */
 export const colorNumbers = computed(() => new Map(Object.entries(me.value?.colours ?? {})));
 
+/** Returns a neutral color: a blue with only a tenth of the usual saturation. */
 const gray = (use: Use) => shade([250, 0], use, isDark.value, 0.1);
 
 /** Returns the color at an index of the palette, wrapping around at the end. */
-export const colorOf = (number: number, use: Use = "load") =>
-  shade(palette[number % palette.length], use, isDark.value);
+export const colorOf = (index: number, use: Use = "load") => shade(palette[index % palette.length], use, isDark.value);
 
 const hash = (name: string) => [...name].reduce((sum, letter) => (sum * 31 + letter.charCodeAt(0)) % 65_521, 0);
 
@@ -22,7 +25,7 @@ function paletteIndexOf(user: string): number {
   const assigned = colorNumbers.value.get(user);
   if (assigned !== undefined) return assigned;
 
-  // Cluster admins and former members have no assigned color. Root gets the first, which the server hands out last.
+  // Cluster admins and former members have no assigned color. Root uses index 0, which the server assigns last.
   return user === "root" ? 0 : hash(user);
 }
 

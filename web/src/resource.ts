@@ -13,6 +13,7 @@ export interface Resource<T> {
   refresh: () => Promise<void>;
 }
 
+/** Wraps load in a Resource. Nothing is fetched until the first call to refresh. */
 export function createResource<T>(load: () => Promise<T>): Resource<T> {
   const resource: Resource<T> = { value: signal(undefined), error: signal(undefined), refresh };
 
@@ -22,11 +23,11 @@ export function createResource<T>(load: () => Promise<T>): Resource<T> {
 
   async function refresh() {
     lastSent++;
-    const request = lastSent;
+    const requestNumber = lastSent;
 
     const receive = (value: T | undefined, error: ApiError | undefined) => {
-      if (request < lastReceived) return;
-      lastReceived = request;
+      if (requestNumber < lastReceived) return;
+      lastReceived = requestNumber;
 
       if (!error) resource.value.value = value;
       resource.error.value = error;

@@ -12,6 +12,7 @@ export const path = computed(() => {
   return segments.filter(Boolean).map(decodeURIComponent);
 });
 
+// enterEntry and leaveEntry restore and save the scroll position of the current history entry.
 enterEntry();
 
 addEventListener("popstate", () => {

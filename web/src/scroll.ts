@@ -3,7 +3,7 @@
 
 history.scrollRestoration = "manual";
 
-/** The scroll position of each history entry, by the key that enterEntry stores in the entry's state. */
+/** The scroll position of each history entry. The key is a random ID that enterEntry stores in history.state. */
 const positions = new Map<string, number>(JSON.parse(sessionStorage.getItem("positions") ?? "[]"));
 const maxSavedPositions = 100;
 

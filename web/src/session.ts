@@ -29,6 +29,7 @@ const signedOut: Session = { user: "", role: "", workspace: "", read_only: false
 export async function loadSession() {
   const code = codeInAddress();
   if (code) {
+    // Remove the code from the address bar.
     history.replaceState(history.state, "", location.pathname + location.search);
     const problem = await signIn({ code });
     if (!problem) return;
@@ -53,15 +54,18 @@ async function readSession(): Promise<Session | undefined> {
   return response?.ok ? response.json() : undefined;
 }
 
-/** Reports whether the server responds in time. If another tab has signed in as someone else, this tab follows. */
+/**
+ * Reports whether the server responds in time. As a side effect, if another tab has signed in as someone else, this
+ * tab switches to that user.
+ */
 export async function isServerAnswering(timeoutMs: number): Promise<boolean> {
   const before = session.value;
   const response = await fetch(path, { signal: AbortSignal.timeout(timeoutMs) }).catch(() => undefined);
   const current: Session | undefined = response?.ok ? await response.json().catch(() => undefined) : undefined;
 
   // Don't overwrite a session that this tab changed while the request was in flight.
-  const otherUser = current?.user && current.user !== before?.user;
-  if (otherUser && session.value === before) session.value = current;
+  const userChanged = current?.user && current.user !== before?.user;
+  if (userChanged && session.value === before) session.value = current;
 
   return !!response;
 }
@@ -83,8 +87,9 @@ export async function signIn(credential: { key: string } | { code: string }): Pr
 }
 
 /**
- * Continues to the web app that the user was trying to open. At /ui/open, the server shows the sign-in screen to
- * browsers without a session, and redirects those with a session to the web app.
+ * Continues to the web app (such as JupyterLab) that the user was trying to open, if any. Links to web apps go
+ * through /ui/open, where the server shows the sign-in screen to browsers without a session and redirects the others.
+ * So once the user is signed in, it's enough to request that URL again.
  */
 function continueToWebApp() {
   const query = new URLSearchParams(location.search);
@@ -94,6 +99,7 @@ function continueToWebApp() {
   location.replace(`${location.pathname}?${query}`);
 }
 
+/** Ends the session, and tells the other tabs. */
 export async function signOut() {
   const response = await fetch(path, { method: "DELETE" }).catch(() => undefined);
   const problem = response?.ok
@@ -128,12 +134,12 @@ export function protectTabStorage() {
 
 /** Shows the sign-in screen. The URL doesn't change, so signing in again brings the user back to the same place. */
 export function sessionEnded(problem = "") {
-  const old = session.value;
-  if (!old?.user) return;
+  const previous = session.value;
+  if (!previous?.user) return;
 
   session.value = {
     ...signedOut,
-    provider: old.provider,
+    provider: previous.provider,
     problem: problem || "Your session expired. Sign in again.",
   };
 }

@@ -3,7 +3,7 @@
 const minDelayMs = 200;
 const maxDelayMs = 30_000;
 
-/** The delay is this many times the duration of the previous run. */
+/** Each delay is the duration of the previous run times this factor, so that slow work runs less often. */
 const delayFactor = 10;
 
 /**

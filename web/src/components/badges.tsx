@@ -59,7 +59,7 @@ export type Tone = "good" | "busy" | "warn" | "bad" | "off";
 
 const toneStates = { good: "running", busy: "stopped", warn: "idle", bad: "failed", off: "stopped" } as const;
 
-/** The state of something that isn't a run. */
+/** Shows the condition of a node, GPU or request, using the same icons as State. */
 export const Badge = ({ tone, children }: { tone: Tone; children: ComponentChildren }) => (
   <State kind={toneStates[tone]}>{children}</State>
 );

@@ -7,12 +7,13 @@ import { Command } from "./copy";
 interface ConfirmProps {
   /** The button's label, such as "Remove". */
   text: string;
-  /** The question, such as "Remove anna?". */
+  /** The question, such as "Remove anna?". Without its question mark, it also labels the button that confirms. */
   title: string;
   /** An explanation of what will happen. */
   children: ComponentChildren;
   /** The equivalent CLI command. */
   command?: string;
+  /** Makes the change. */
   run: () => Promise<unknown>;
 }
 

@@ -1,4 +1,6 @@
-// The ways to connect to an instance: its web apps, a terminal, SSH and editors.
+// The ways to connect to an instance (a notebook, service or job): its web apps, a terminal, SSH and editors.
+//
+// An endpoint is a port that an instance exposes. A web app is an endpoint that berth serves at its own URL.
 import { api, bodyOf } from "../api";
 import { about, refOf, berth, quote } from "../commands";
 import { readStartDirectory } from "../data";
@@ -15,7 +17,7 @@ import { isSleeping } from "./status";
 
 /** A menu of ways to connect to a running instance. For a stopped instance, it's a Start button. */
 export function Connect({ instance, kind }: { instance: Instance; kind?: "primary" }) {
-  if (instance.job_array) return null; // each task of an array has its own container
+  if (instance.job_array) return null; // a job array has no container of its own, only its tasks do
   if (!canChange(instance)) return <SharedWebApps instance={instance} kind={kind} />;
 
   if (instance.status === "RUNNING") {
@@ -42,6 +44,7 @@ function SharedWebApps({ instance, kind }: { instance: Instance; kind?: "primary
   );
 }
 
+/** The content of the SharedWebApps menu: a link and a copyable URL for each web app. */
 function WebApps({ instance }: { instance: Instance }) {
   const { value, error } = useResource(() => readEndpoints(instance), [instance.id, instance.run]);
   const webApps = value.value?.filter(({ web_app_url }) => web_app_url);
@@ -62,6 +65,7 @@ function WebApps({ instance }: { instance: Instance }) {
   );
 }
 
+/** The content of the Connect menu. */
 function Connections({ instance }: { instance: Instance }) {
   const { value, error } = useResource(() => readConnections(instance), [instance.id, instance.run]);
   const host = sshHost(instance);
@@ -94,6 +98,7 @@ async function readConnections(instance: Instance) {
   return { endpoints, directory };
 }
 
+/** Fetches the details of how to connect to an instance, including its endpoints. */
 export const readAccess = ({ id }: Instance, query?: { hide_secrets: boolean }) =>
   bodyOf(api.GET("/berth/v1/instances/{id}/access", { params: { path: { id }, query } }));
 
@@ -147,9 +152,12 @@ export const isLoopback = (host: string) =>
 /** Whether this browser can reach a host. A loopback address only works if the browser runs on the server. */
 const isReachable = (host: string) => !isLoopback(host) || isLoopback(location.hostname);
 
-/** Returns an instance's SSH hostname, as "berth ssh-config" defines it. A gang is reached through its first rank. */
+/**
+ * Returns an instance's SSH hostname, as "berth ssh-config" defines it. For a gang (a group of jobs that run
+ * together), it's the hostname of the first job.
+ */
 export function sshHost(instance: Instance): string {
-  // Editors don't accept a slash in a hostname, so use the ID when the plain name isn't enough.
+  // Editors don't accept a slash in a hostname, so use the ID wherever a command would use owner/name.
   const target = instance.gang_jobs?.[0] ?? instance;
   const name = refOf(instance) === instance.name ? target.name : target.id;
 

@@ -29,6 +29,8 @@ export function Action({ run, children, kind = "plain", small, disabled }: Actio
       await run();
     } catch (cause) {
       if (!(cause instanceof ApiError)) throw cause;
+
+      // isStale means that the whole page has lost its connection, not only this request.
       const disconnected = cause.code === "unreachable" && isStale.value;
       error.value = disconnected ? new Error(noConnection) : cause;
     } finally {

@@ -4,7 +4,7 @@ import { useSignal } from "@preact/signals";
 /** How long a button confirms that it has copied the text. */
 const confirmationMs = 1500;
 
-/** A command for the terminal, with a copy button. */
+/** A shell command shown inline, with a copy icon. */
 export function Command({ text }: { text: string }) {
   return (
     <span class="command">
@@ -14,7 +14,7 @@ export function Command({ text }: { text: string }) {
   );
 }
 
-/** A single-line command with a Copy button. */
+/** A shell command on a line of its own, with a button labeled "Copy". */
 export function CopyLine({ text }: { text: string }) {
   const copied = useSignal(false);
   const copy = async () => {
@@ -56,7 +56,7 @@ export function Copy({ text, label }: { text: string; label?: string }) {
   );
 }
 
-/** Two sheets of paper, drawn as SVG because many fonts lack the character. */
+/** Two sheets of paper. It's an SVG because many fonts lack the Unicode symbol for copying. */
 const CopyIcon = () => (
   <svg
     viewBox="0 0 16 16"
@@ -76,7 +76,7 @@ const CopyIcon = () => (
 export async function copyText(text: string) {
   if (navigator.clipboard) return navigator.clipboard.writeText(text);
 
-  // Copy from a temporary field instead. If a dialog is open, nothing outside it can get the focus.
+  // Copy from a temporary field instead. It goes inside the open dialog, if any, or else it couldn't be focused.
   const field = document.createElement("textarea");
   field.value = text;
   const parent = document.querySelector("dialog:modal") ?? document.body;

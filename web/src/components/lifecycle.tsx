@@ -1,7 +1,8 @@
 // Buttons that start, stop, restart and delete an instance, or change its settings and expiration.
 //
-// An array is a set of similar jobs. The instance that represents the whole array has the field job_array, and each
-// task has the array's ID in the field array.
+// An instance is a notebook, service or job. Two kinds of jobs have parts, which are instances too: an array is a
+// set of similar jobs called tasks, and a gang is a group of jobs, called ranks, that run together. An array has the
+// field job_array, and each of its tasks has the array's ID in the field array.
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { api, bodyOf } from "../api";
@@ -35,6 +36,7 @@ interface MoreActionsProps extends LifecycleProps {
 export function Lifecycle({ instance, onChange, extra }: MoreActionsProps) {
   if (!canChange(instance) || instance.deleted_at) return null;
 
+  // If the server suggests a remedy, such as more memory, then GiveMore is the primary button instead.
   const startIsPrimary = instance.kind !== "job" && !instance.remedy && !isSleeping(instance);
   return (
     <>
@@ -44,13 +46,16 @@ export function Lifecycle({ instance, onChange, extra }: MoreActionsProps) {
   );
 }
 
+/** Reports whether an instance is running or about to, and hasn't been asked to stop. */
 const isStarted = ({ desired, status }: Instance) =>
   desired === "running" && (status === "RUNNING" || status === "PENDING");
 
 /**
- * The Stop and Start buttons. Stop takes effect immediately and can be undone. A sleeping service gets both,
- * because Stop keeps requests from waking it. A job that succeeded gets no Start, which would overwrite its
- * results. "Rerun…" submits a copy instead.
+ * The Stop and Start buttons. Stop takes effect immediately and can be undone.
+ *
+ * A sleeping service (one that stopped while idle, and starts on the next request) shows both buttons, because Stop
+ * keeps requests from waking it. A job that succeeded has no Start button, because running it again would overwrite
+ * its results. "Rerun…" submits a copy instead.
  */
 function StartOrStop({ instance, onChange, isPrimary }: LifecycleProps & { isPrimary?: boolean }) {
   const arrayCounts = instance.job_array?.counts;
@@ -88,7 +93,10 @@ const verbs = {
 
 type Verb = keyof typeof verbs;
 
-/** A button that gives an instance more of the resource that it ran short of, and starts it again. */
+/**
+ * A button that applies the server's remedy for an instance that ran out of a resource, such as memory. It raises
+ * the amount and starts the instance again.
+ */
 export function GiveMore({ instance, onChange }: LifecycleProps) {
   const { remedy } = instance;
   if (!remedy || !canChange(instance)) return null;
@@ -137,8 +145,10 @@ export function MoreActions({ instance, onChange, hasStop, extra }: MoreActionsP
   if (isPart(instance) && !hasStop) return null; // tasks and ranks can only be started and stopped
 
   const close = () => (dialog.value = "");
-  const change = (verb: Verb) => () => verbs[verb](instance).then(onChange).then(close);
+  const applyAndClose = (verb: Verb) => verbs[verb](instance).then(onChange).then(close);
+  const question = dialog.value === "restart" || dialog.value === "remove" ? dialog.value : undefined;
 
+  // Menu calls this only while it's open.
   const items = (closeMenu: () => void) => {
     const openDialog = (name: DialogName) => {
       closeMenu();
@@ -178,9 +188,7 @@ export function MoreActions({ instance, onChange, hasStop, extra }: MoreActionsP
       </Menu>
       {dialog.value === "lifetime" && <Lifetime instance={instance} onClose={close} onChange={onChange} />}
       {dialog.value === "settings" && <Settings instance={instance} onClose={close} onChange={onChange} />}
-      {(dialog.value === "restart" || dialog.value === "remove") && (
-        <Question instance={instance} verb={dialog.value} run={change(dialog.value)} onClose={close} />
-      )}
+      {question && <Question instance={instance} verb={question} run={() => applyAndClose(question)} onClose={close} />}
     </>
   );
 }

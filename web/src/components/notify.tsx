@@ -1,4 +1,4 @@
-// Offers browser notifications. It goes at the end of a sentence about work that the user is waiting for.
+// A prompt to turn on browser notifications. Place it at the end of a sentence about work the user is waiting for.
 import { askForNotifications, permission } from "../notifications";
 
 const answers = {
@@ -7,7 +7,7 @@ const answers = {
   unavailable: "Watch this tab's title for status updates.",
 };
 
-/** A button that asks for permission to notify. Once that's decided, it shows the outcome instead. */
+/** A button that asks for permission to show notifications. Once the user has answered, it shows the outcome. */
 export function NotifyMe({ text = "Notify me when it finishes" }: { text?: string }) {
   const answer = permission();
   if (answer !== "default") return <small>{answers[answer]}</small>;

@@ -9,7 +9,7 @@ export interface Series {
   label: string;
   /** One value for each time. A null leaves a gap in the line. */
   values: (number | null)[];
-  /** The user whose color a single line gets. Without a user it's gray. Several lines use the palette instead. */
+  /** The user whose color to use if this is the only line, or undefined for gray. With several lines, it's ignored. */
   user?: string;
 }
 
@@ -37,6 +37,8 @@ export function Plot({ label, times, series, format, max, isBinary }: PlotProps)
   const plot = useRef<uPlot | undefined>(undefined);
 
   const data = [times, ...series.map(({ values }) => values)] as uPlot.AlignedData;
+
+  // uPlot loads asynchronously, so draw reads the data through a ref to get the newest.
   const latest = useRef(data);
   latest.current = data;
 
@@ -97,7 +99,7 @@ function optionsOf(
         ...axis,
         grid: { show: false },
         values: (_, ticks) => ticks.map((tick) => clock(tick * 1000)),
-        incrs: [60, 120, 300, 600, 900, 1800],
+        incrs: [60, 120, 300, 600, 900, 1800], // the allowed distances between ticks, in seconds
         space: 70,
         size: 26,
       },

@@ -1,6 +1,8 @@
-// An instance is deleted automatically either at a time that the user set (its lifetime), or a while after a job
-// finishes (retention). The storage policy says how long its files are kept after that, such as "retain:45" for
-// 45 days.
+// Controls for when an instance (a notebook, service or job) is deleted automatically.
+//
+// That happens either at a time that the user set (the lifetime, in to_be_deleted_at), or a while after a job
+// finishes (retention, in expires_at). The storage policy says how long the files are kept after the deletion, such
+// as "retain:45" for 45 days.
 import { berth } from "../commands";
 import { count, when } from "../format";
 import { isPart } from "../gangs";
@@ -28,7 +30,7 @@ export const deletionTime = ({ to_be_deleted_at, expires_at }: Instance) => to_b
 export function Retention({ instance, onChange }: RetentionProps) {
   const { ended_at, expires_at, keep, to_be_deleted_at, deleted_at } = instance;
   if (!ended_at || deleted_at || to_be_deleted_at) return null;
-  if (!expires_at && !keep) return null;
+  if (!expires_at && !keep) return null; // the job never expires anyway
 
   const expiresSoon = !!expires_at && Date.parse(expires_at) - Date.now() < warningMs;
   return (
@@ -52,14 +54,14 @@ const extensions: [text: string, hours: number][] = [
 
 /** A dialog that sets, extends or removes the time at which an instance is deleted. */
 export function Lifetime({ instance, onClose, onChange }: RetentionProps & { onClose: () => void }) {
-  const end = deletionTime(instance);
+  const deletesAt = deletionTime(instance);
   const isJob = instance.kind === "job";
   const subjectToRetention = isJob && !instance.keep;
 
   // Postpones the deletion by some hours, or cancels it if hours is undefined. To be kept forever, a job must also
   // be exempted from retention.
   const extend = async (hours: number | undefined) => {
-    const from = end ? Date.parse(end) : Date.now();
+    const from = deletesAt ? Date.parse(deletesAt) : Date.now();
     const to_be_deleted_at = hours ? new Date(from + hours * hourMs).toISOString() : null;
     await update(instance, { to_be_deleted_at, keep: isJob ? !hours : undefined });
 
@@ -68,8 +70,8 @@ export function Lifetime({ instance, onClose, onChange }: RetentionProps & { onC
   };
 
   const defaultExpiry = subjectToRetention ? "expires when the workspace's retention period ends" : "never expires";
-  const prompt = end
-    ? `${instance.name} will be deleted at ${when(end)}. Extend by:`
+  const prompt = deletesAt
+    ? `${instance.name} will be deleted at ${when(deletesAt)}. Extend by:`
     : `${instance.name} ${defaultExpiry}. Delete it in:`;
 
   return (
@@ -82,7 +84,7 @@ export function Lifetime({ instance, onClose, onChange }: RetentionProps & { onC
               {text}
             </Action>
           ))}
-          {(end || subjectToRetention) && <Action run={() => extend(undefined)}>Keep forever</Action>}
+          {(deletesAt || subjectToRetention) && <Action run={() => extend(undefined)}>Keep forever</Action>}
         </div>
         <Command text={berth("keep", instance, "--for 7d")} />
       </div>
@@ -99,11 +101,12 @@ export function filesAfterDeletion(instance: Instance): string {
   if (job_array) return "This also deletes the results of every job.";
   if (!volume && !run && !gang_jobs) return "This instance has no files.";
 
+  // gang_jobs is set for a group of jobs that run together. Each of those jobs is a rank.
   const files = gang_jobs ? "Files from all ranks" : "Its files";
   const [policy, days] = (storage_policy ?? defaultStoragePolicy).split(":");
   if (policy === "delete") return `${files} are deleted too.`;
 
-  // Unless a job has its own storage policy, its files don't outlast its retention period.
+  // Unless a job has its own storage policy, its files are deleted when its retention period ends, at the latest.
   let limit = "";
   if (kind === "job" && !storage_policy) {
     const expiry = expires_at ? when(expires_at) : "the job's retention period ends";

@@ -7,7 +7,9 @@ interface HeadProps {
   title: ComponentChildren;
   /** The label and path of a breadcrumb link to the list that this screen belongs to. */
   crumb?: readonly [text: string, to: string];
+  /** A status badge to show after the title. */
   state?: ComponentChildren;
+  /** A summary to show below the title. */
   sentence?: ComponentChildren;
   /** Buttons to show next to the title. */
   children?: ComponentChildren;

@@ -12,8 +12,11 @@ import { Command } from "./copy";
 import { toast } from "./toasts";
 
 /**
- * Changes the given fields of an instance, and returns the server's notice about any that have no immediate effect.
- * With ifIndex, the request fails if the instance has changed in any way, even just its status.
+ * Changes the given fields of an instance. Returns the server's notice about changes that don't take effect
+ * immediately, or "" if there is none.
+ *
+ * ifIndex is the version of the instance that the caller last saw. If it's set, the request fails if the instance
+ * has changed in any way since then, even just its status.
  */
 export async function update(
   { id, workspace }: Instance,
@@ -46,7 +49,10 @@ const limits = [
   { flag: "idle-timeout", label: "Idle timeout (hours, 0 to disable)", field: "idle_timeout_seconds" },
 ] as const;
 
-/** Returns the environment variables that came from secrets in the latest run. The API has no list for an instance. */
+/**
+ * Returns the names of the environment variables that are set from secrets. The API doesn't list them for an
+ * instance, so they're read from the instance's latest run.
+ */
 function useAttachedSecrets({ run }: Instance): string[] {
   const latestRun = useResource(async () => (run ? readRun(run) : undefined), [run]);
   const spec = latestRun.value.value?.spec;
@@ -64,7 +70,7 @@ export function Settings({ instance, onClose, onChange }: SettingsProps) {
   const typed = useSignal<Record<string, string>>({});
   const queued = instance.latest_run?.phase === "pending";
 
-  // Returns the props that connect an input to typed.
+  // Returns the props for an input. It shows the current value until the user edits it, and stores edits in typed.
   const bind = (flag: string, current: string | number) => ({
     name: flag,
     value: typed.value[flag] ?? String(current),

@@ -1,4 +1,4 @@
-// The status of instances and jobs, and the reasons why they stop.
+// The status of instances and jobs, and the reasons why they stop. A run is one execution of an instance on a node.
 import { about } from "../commands";
 import type { Instance } from "../model";
 import { State, type StateKind } from "./badges";
@@ -7,11 +7,15 @@ import { Command } from "./copy";
 /** Whether the instance is a service that the next request will wake. */
 export const isSleeping = (instance: Instance) => statusOf(instance) === "SLEEPING";
 
-/** Returns the status as the CLI shows it: a stopped job succeeded or was canceled, and a service may be sleeping. */
+/**
+ * Returns the status as the CLI shows it. That's the API's status, except that STOPPED becomes SLEEPING for a service
+ * that waits for a request, and SUCCEEDED or CANCELLED for a finished job.
+ */
 export function statusOf({ kind, status, run, reason, job_array, array }: Instance): string {
   if (status !== "STOPPED") return status;
   if (reason === "sleeping") return "SLEEPING";
 
+  // A job that has no run yet isn't finished, unless it's a job array (job_array) or one of its tasks (array).
   const finishedJob = kind === "job" && (run || job_array || array);
   if (!finishedJob) return status;
   return reason === "exited" || reason === "launcher_ended" ? "SUCCEEDED" : "CANCELLED";
@@ -29,7 +33,7 @@ const endReasons: Record<string, string> = {
   over_memory_limit: "memory limit",
 };
 
-/** Explains what running on borrowed GPUs means for a run. */
+/** The notice for a run on borrowed GPUs, which berth can take back. */
 export const borrowedText =
   "Running on borrowed GPUs. It can be preempted, with a warning, if another workspace or an earlier queued run needs them.";
 
@@ -63,7 +67,8 @@ export function lookOf(instance: Instance): [StateKind, string] {
 
   const active = status === "RUNNING" || status === "PENDING";
   if (active && desired !== "running") return ["waiting", "Stopping"];
-  if (status === "PENDING" && run?.node && !run.ended_at) return ["waiting", "Starting"];
+  const placedOnNode = run?.node && !run.ended_at;
+  if (status === "PENDING" && placedOnNode) return ["waiting", "Starting"];
 
   return looks[statusOf(instance)] ?? ["stopped", "Unknown"];
 }

@@ -26,7 +26,7 @@ const nameOf = (instances: Instance[]) =>
 
 /**
  * Stops instances immediately, and offers to start them again. As in the CLI, stopping someone else's work needs
- * confirmation. If the server refuses to stop one instance, the others still stop, and then the error is thrown.
+ * confirmation. If the server refuses to stop one instance, the others are still stopped before the error is thrown.
  */
 export async function stopWithUndo(instances: Instance[]) {
   if (instances.some(({ owner }) => !isMe(owner))) {
@@ -63,7 +63,10 @@ async function startAgain(instances: Instance[]) {
   toast(`Restarting ${nameOf(instances)}`);
 }
 
-/** Explains that Undo is a fresh start: processes and the place in the queue are lost, and the GPUs may be taken. */
+/**
+ * Returns a sentence for the toast about what Undo does. Undo is a fresh start: it restores neither the processes
+ * nor the place in the queue, and someone else may have taken the GPUs by then.
+ */
 function whatUndoDoes(instances: Instance[]): string {
   if (instances.some(({ job_array }) => job_array)) {
     return "Undo requeues every job that didn't succeed.";

@@ -25,7 +25,7 @@ interface TableProps<T> {
   idOf: (row: T) => string;
 }
 
-const rowHeight = 48;
+const rowHeight = 48; // in pixels
 const spareRows = 10; // rendered above and below the visible ones
 
 type BodyRef = { current: HTMLTableSectionElement | null };
@@ -39,20 +39,22 @@ const scrolledPast = (body: BodyRef) => -(body.current?.getBoundingClientRect().
  */
 export function Table<T>({ label, rows, columns, idOf }: TableProps<T>) {
   const body = useRef<HTMLTableSectionElement>(null);
-  const first = useSignal(0);
-  const count = useSignal(50);
+
+  // The range of rows to render. The effect below updates it on every scroll and resize.
+  const firstRow = useSignal(0);
+  const renderCount = useSignal(50);
   const sorted = useMemo(() => sortRows(rows, columns), [rows, columns, query("sort")]);
 
   // A filter may have shortened the list, so keep the rendered range within it.
-  const start = Math.max(0, Math.min(first.value, sorted.length - count.value));
-  const shown = sorted.slice(start, start + count.value);
+  const start = Math.max(0, Math.min(firstRow.value, sorted.length - renderCount.value));
+  const shown = sorted.slice(start, start + renderCount.value);
 
   // Track which rows are in view.
   useEffect(() => {
     const measure = () => {
       const firstVisible = Math.floor(scrolledPast(body) / rowHeight);
-      first.value = Math.max(0, firstVisible - spareRows);
-      count.value = Math.ceil(innerHeight / rowHeight) + 2 * spareRows;
+      firstRow.value = Math.max(0, firstVisible - spareRows);
+      renderCount.value = Math.ceil(innerHeight / rowHeight) + 2 * spareRows;
     };
 
     measure();
@@ -107,6 +109,7 @@ function Spacer({ rows }: { rows: number }) {
 
 const arrows = { ascending: " ↑", descending: " ↓", none: "" };
 
+/** A column's header cell. If the column is sortable, a click sorts by it or reverses the direction. */
 function Title<T>({ column }: { column: Column<T> }) {
   const order = sortOrder();
   const style = { width: column.width };
@@ -156,6 +159,7 @@ function sortRows<T>(rows: T[], columns: Column<T>[]): T[] {
   return keyed.map(({ row }) => row);
 }
 
+/** How many of the visible rows useStableScroll tracks. */
 const anchorRows = 3;
 
 /**
@@ -163,9 +167,10 @@ const anchorRows = 3;
  * first three visible rows, so that the page doesn't follow a single row that moves, such as a job that finished.
  */
 function useStableScroll<T>(body: BodyRef, rows: T[], idOf: (row: T) => string) {
-  // The first visible rows, the index of the first of them, and the sort order at the time.
+  // The IDs of the first visible rows, the index where they start, and the sort order when they were recorded.
   const anchor = useRef<{ ids: string[]; index: number; order: string } | undefined>(undefined);
 
+  // When the rows change, scroll by as much as the recorded rows have moved.
   useLayoutEffect(() => {
     const scrolled = scrolledPast(body);
     const before = anchor.current;
@@ -182,6 +187,7 @@ function useStableScroll<T>(body: BodyRef, rows: T[], idOf: (row: T) => string) 
     if (median) scrollBy({ top: median * rowHeight, behavior: "instant" });
   }, [rows]);
 
+  // Record the first visible rows after each change and each scroll.
   useEffect(() => {
     const remember = () => {
       const index = Math.max(0, Math.floor(scrolledPast(body) / rowHeight));

@@ -3,6 +3,7 @@ import { now } from "../live";
 
 /** A relative time, such as "5m ago". The tooltip shows the exact time. */
 export function Time({ at }: { at: string | undefined }) {
+  // Reading the signal "now" rerenders the component periodically. It can lag by 10 seconds, so use the later time.
   return (
     <time dateTime={at} title={absolute(at)}>
       {relative(at, Math.max(now.value, Date.now()))}

@@ -16,9 +16,9 @@ const maxToasts = 3;
 let lastKey = 0;
 
 /** Shows a message for 10 seconds. */
-export function toast(text: string, more: Pick<Toast, "detail" | "undo"> = {}) {
+export function toast(text: string, options: Pick<Toast, "detail" | "undo"> = {}) {
   lastKey++;
-  const added = { key: lastKey, text, ...more };
+  const added = { key: lastKey, text, ...options };
   toasts.value = [...toasts.value, added].slice(-maxToasts);
 }
 
@@ -26,7 +26,7 @@ function dismiss(key: number) {
   toasts.value = toasts.value.filter((other) => other.key !== key);
 }
 
-/** Shows the current toasts, each until its CSS animation ends. It's rendered once, in the app's frame. */
+/** Shows the current toasts, each until the CSS animation of its <i> ends. Render it only once, at the app's root. */
 export function Toasts() {
   // Drop the toasts on sign-out, so that the next user doesn't see them.
   useEffect(() => {

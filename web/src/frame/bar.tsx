@@ -55,7 +55,7 @@ export const EmptyBar = () => (
 
 export function Bar({ current, onFind }: { current?: Screen; onFind: () => void }) {
   const searchKeys = /Mac/.test(navigator.userAgent) ? "⌘ K" : "Ctrl K";
-  const onTimeline = current?.path === "";
+  const onTimeline = current?.path === ""; // the timeline is the home screen
 
   return (
     <header class="top">
@@ -137,7 +137,7 @@ function AccountMenu() {
 export function TabBar({ current }: { current?: Screen }) {
   const tabs = navScreens().filter(({ icon }) => icon);
   const rest = navScreens().filter(({ icon }) => !icon);
-  const more = (
+  const moreLabel = (
     <>
       <Icon path="M4 10h.01M10 10h.01M16 10h.01" weight={2.6} />
       More
@@ -149,7 +149,7 @@ export function TabBar({ current }: { current?: Screen }) {
       {tabs.map((screen) => (
         <Link key={screen.path} screen={screen} current={current} icon={screen.icon} />
       ))}
-      <Menu text={more} kind={current && rest.includes(current) ? "current" : undefined}>
+      <Menu text={moreLabel} kind={current && rest.includes(current) ? "current" : undefined}>
         {() => rest.map((screen) => <Link key={screen.path} screen={screen} current={current} />)}
       </Menu>
     </nav>

@@ -16,12 +16,15 @@ import { navigate } from "../router";
 import { screens } from "../screens";
 import { type Findable, rank } from "./rank";
 
+/** One possible search result. */
 interface Entry extends Findable {
   /** The path that the entry opens. */
   to: string;
   /** A short description, such as "anna's job". */
   what: string;
+  /** The user whose avatar is shown. */
   user?: string;
+  /** What to show at the right end of the row, such as a status. */
   end?: ComponentChildren;
 }
 
@@ -37,7 +40,8 @@ export function Find({ onClose }: { onClose: () => void }) {
   // Only the newest jobs are loaded up front. If there may be more, the server is searched too.
   const instances = useResource(() => readRecentInstances({ workspace: "*" }), []);
   const recent = instances.value.value ?? [];
-  const search = recent.length < recentJobs ? "" : searchedName(text.value);
+  const mayHaveOlderJobs = recent.length >= recentJobs;
+  const search = mayHaveOlderJobs ? searchedName(text.value) : "";
   const readOlder = async () => (search ? readRecentInstances({ workspace: "*", search }, maxShown) : []);
   const older = useResource(readOlder, [search]);
 
@@ -138,7 +142,7 @@ function statusLine(text: string, found: number, loading: boolean): string {
   return "↑↓ to navigate, Enter to open, Esc to close";
 }
 
-/** Returns the screens that the user can use, followed by shortcuts to parts of them. */
+/** Returns the screens that the user can use, followed by direct links to some of their tabs and forms. */
 function screenEntries(): Entry[] {
   const canWrite = !me.value?.read_only;
   const canAudit = openWorkspaces().some(({ role }) => role !== "member");
@@ -160,6 +164,7 @@ function screenEntries(): Entry[] {
   return entries;
 }
 
+/** Names the kind of an instance. A sweep is a set of similar jobs, and a gang is a group of jobs that run together. */
 function nounOf({ job_array, gang_jobs, kind }: Instance): string {
   if (job_array) return "sweep";
   if (gang_jobs) return "gang";
@@ -174,8 +179,8 @@ function instanceEntry(instance: Instance): Entry {
   const where = workspace ? ` in ${workspace}` : "";
   const what = `${whose} ${nounOf(instance)}${where}`;
 
-  const rankNames = ranksOf(instance).map(({ name }) => name);
-  const words = [what, owner, description, template?.name, ...nodesOf(instance), ...rankNames].join(" ");
+  const gangJobNames = ranksOf(instance).map(({ name }) => name);
+  const words = [what, owner, description, template?.name, ...nodesOf(instance), ...gangJobNames].join(" ");
   const isSuggested = isMe(owner) && (status === "RUNNING" || status === "PENDING");
 
   return {
@@ -203,6 +208,7 @@ function nodeEntries(nodes: Node[], devices: Device[]): Entry[] {
 
 /** Returns links to each person's instances and jobs, and to each workspace. */
 function peopleEntries(): Entry[] {
+  // Every member of the user's workspaces has a color, so colorNumbers doubles as the list of people.
   const people = [...colorNumbers.value.keys()].flatMap((user) =>
     ["instances", "jobs"].map((list) => ({
       name: user,

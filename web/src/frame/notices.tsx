@@ -4,6 +4,7 @@ import { when } from "../format";
 import { isStale, staleSince } from "../live";
 import { session, signOut } from "../session";
 
+/** Warns that the connection to the server is lost, so the page may be out of date. */
 export function StaleNotice() {
   if (!isStale.value) return null;
 
@@ -15,7 +16,10 @@ export function StaleNotice() {
   );
 }
 
-/** Warns that a sign-in link from "berth ui" was refused, so that nobody unknowingly works as another user. */
+/**
+ * Warns that a sign-in link from "berth ui" was refused while another session is still active. Otherwise, the person
+ * who opened the link could work under someone else's account without noticing.
+ */
 export function RefusedCode() {
   const { user, problem } = session.value!;
   if (!problem) return null;

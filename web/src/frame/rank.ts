@@ -4,7 +4,7 @@ export interface Findable {
   name: string;
   /** Additional keywords to match. */
   words?: string;
-  /** The ID only matches in full, because short words turn up in IDs by chance. */
+  /** The ID must match in full, because a short word can appear in an ID by chance. */
   id?: string;
   /** Whether the item is listed before anything is typed. It also wins ties. */
   isSuggested?: boolean;

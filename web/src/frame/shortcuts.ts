@@ -24,7 +24,7 @@ export function useShortcuts(openSearch: () => void) {
 
   useLayoutEffect(() => {
     const listener = (event: KeyboardEvent) => {
-      // In a terminal, Ctrl+K belongs to the shell, so leave events alone that were already handled.
+      // Ignore events that were already handled. In a terminal, for example, Ctrl+K belongs to the shell.
       if (!isSearchShortcut(event) || event.defaultPrevented) return;
 
       event.preventDefault();

@@ -26,7 +26,7 @@ export function Costs() {
 const units: Unit[] = ["day", "month", "year"];
 
 function Content() {
-  const scope = chosenWorkspace()?.slug ?? "*";
+  const scope = chosenWorkspace()?.slug ?? "*"; // "*" means all workspaces
   const spending = useSpending(scope);
 
   // The server's clock decides which day it is. The URL can select an earlier period, but not a future one.
@@ -35,10 +35,13 @@ function Content() {
   const requestedTime = Date.parse(query("at")) || present;
   const period = periodAt(unit, Math.min(requestedTime, present));
 
-  // Only the current period has a spending rate, and only the current day and month have a forecast.
+  // Only the current period has a spending rate. Only the current day and month have an outlook, which is the
+  // server's forecast together with the budget.
   const ongoing = present < period.until;
   const rate = ongoing ? (spending.value.value?.rate_micro_usd_per_hour ?? 0) : 0;
   const outlook = ongoing && unit !== "year" ? spending.value.value?.[unit] : undefined;
+
+  // The chart's forecast levels off when the budget runs out, or else when a spending limit stops all runs.
   const chartOutlook = outlook && { ...outlook, used_up_at: outlook.used_up_at ?? endOfSpending(spending.value.value) };
 
   const by = chosenDimension(scope);

@@ -3,7 +3,7 @@ import { path } from "../router";
 import { InstanceScreen } from "./instance";
 import { List } from "./instances/list";
 
-/** Returns a screen that shows one instance if the path includes an ID, and otherwise lists that kind of instance. */
+/** Returns a screen component. It shows one instance if the path includes an ID, or else all instances of a kind. */
 function screenOf(kind: "interactive" | "job") {
   return () => {
     const id = path.value[1];

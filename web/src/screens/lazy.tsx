@@ -3,7 +3,7 @@ import type { ComponentType } from "preact";
 import { useEffect } from "preact/hooks";
 import { Failure, Skeleton } from "../components/placeholders";
 
-/** Returns a screen whose code is downloaded when it's first opened, which keeps the first visit small. */
+/** Returns a screen component whose code is downloaded when it's first opened, so that the first page loads faster. */
 export function lazy(load: () => Promise<ComponentType>): ComponentType {
   const view = signal<ComponentType | undefined>(undefined);
   const error = signal<Error | undefined>(undefined);

@@ -22,7 +22,7 @@ import { FreeGpus, gpuSummary } from "./nodes/summary";
 
 export const Nodes = () => (path.value[1] ? <NodeScreen id={path.value[1]} /> : <NodeList />);
 
-/** Shorter lists don't get a search field. */
+/** The search field only appears if there are at least this many nodes. */
 const minNodesForSearch = 6;
 
 const byName = (a: Node, b: Node) => a.name.localeCompare(b.name, "en", { numeric: true });
@@ -37,19 +37,19 @@ function NodeList() {
   // Hold back the nodes until their GPUs have loaded too, or have failed to load.
   const gpus = devices.value.value;
   const gpusSettled = gpus || devices.error.value;
-  const all = gpusSettled ? nodes.value.value?.toSorted(byName) : undefined;
-  const loading = !all && !nodes.error.value;
+  const allNodes = gpusSettled ? nodes.value.value?.toSorted(byName) : undefined;
+  const loading = !allNodes && !nodes.error.value;
 
   const gpusByNode = groupBy(gpus ?? [], (device) => device.node);
   const gpusOf = (node: Node) => gpusByNode.get(node.id) ?? [];
-  const list = all?.filter((node) => matches(searchText(node, gpusOf(node))));
+  const matching = allNodes?.filter((node) => matches(searchText(node, gpusOf(node))));
 
   const placeholder = loading && <Skeleton width={280} />;
-  const sentence = all && gpus ? <FreeGpus nodes={all} devices={gpus} /> : placeholder;
+  const sentence = allNodes && gpus ? <FreeGpus nodes={allNodes} devices={gpus} /> : placeholder;
 
   return (
     <>
-      <Head title={all ? titleOf(all) : "Nodes"} sentence={sentence}>
+      <Head title={allNodes ? titleOf(allNodes) : "Nodes"} sentence={sentence}>
         {canManageCluster() && (
           <button type="button" class="primary" onClick={() => (adding.value = true)}>
             Add node
@@ -57,12 +57,12 @@ function NodeList() {
         )}
       </Head>
       <Problem of={nodes.error.value ? nodes : devices} />
-      {!!all && all.length >= minNodesForSearch && (
+      {!!allNodes && allNodes.length >= minNodesForSearch && (
         <div class="tools plain">
           <Search label="Search nodes" />
         </div>
       )}
-      {!!all?.length && list?.length === 0 && <Empty>No matching nodes</Empty>}
+      {!!allNodes?.length && matching?.length === 0 && <Empty>No matching nodes</Empty>}
       <ul class="node-rows">
         {loading && (
           <li class="node-row">
@@ -70,20 +70,20 @@ function NodeList() {
             <Skeleton width={380} height={44} />
           </li>
         )}
-        {list?.map((node) => (
+        {matching?.map((node) => (
           <NodeRow key={node.id} node={node} devices={gpusOf(node)} samples={samples.value.value} />
         ))}
       </ul>
-      {all && <Servers />}
+      {allNodes && <Servers />}
       {adding.value && <AddNode onClose={() => (adding.value = false)} />}
     </>
   );
 }
 
-function titleOf(all: Node[]): string {
-  // A server that is configured not to take runs isn't a problem, so leave those out unless there's nothing else.
-  const runNodes = all.filter((node) => !node.no_runs);
-  const nodes = runNodes.length > 0 ? runNodes : all;
+function titleOf(allNodes: Node[]): string {
+  // A node that is configured not to run workloads isn't a problem, so count those only if there are no others.
+  const workloadNodes = allNodes.filter((node) => !node.no_runs);
+  const nodes = workloadNodes.length > 0 ? workloadNodes : allNodes;
   const ready = nodes.filter((node) => nodeState(node).isReady).length;
 
   if (nodes.length === 0) return "No nodes yet";
@@ -141,10 +141,10 @@ function NodeRow({ node, devices, samples }: NodeRowProps) {
 
 /** Lists the repairs, drains and notices of a node's GPUs. GPUs with the same remark share a line. */
 function Remarks({ devices }: { devices: Device[] }) {
-  const wholeGpus = devices.filter(({ parent }) => !parent); // no MIG slices
+  const wholeGpus = devices.filter(({ parent }) => !parent); // only MIG slices have a parent
   const indexesByRemark = new Map<string, number[]>();
   for (const device of sortGpus(wholeGpus)) {
-    for (const text of gpuRemarks(device, true)) {
+    for (const text of gpuRemarks(device, /* omitAdvice */ true)) {
       const indexes = indexesByRemark.get(text) ?? [];
       indexesByRemark.set(text, [...indexes, device.index]);
     }

@@ -27,7 +27,7 @@ interface Tab {
   isHidden?: () => boolean;
 }
 
-/** Returns a Tab.command that adds the workspace flag to a command, if it's needed. */
+/** Builds a Tab's command function from a subcommand. The command includes the workspace flag if one is needed. */
 function inWorkspace(verb: string) {
   return (workspace: OwnWorkspace) => `berth ${verb} ${workspaceOption(workspace.id)}`.trim();
 }

@@ -1,4 +1,4 @@
-// The sign-in screen. It leaves the URL unchanged, so that the user ends up on the screen they were on.
+// The sign-in screen. It leaves the URL unchanged, so that signing in takes the user back to where they were.
 import { useSignal } from "@preact/signals";
 import { Field } from "../components/controls";
 import { Command } from "../components/copy";

@@ -6,10 +6,10 @@ import { query, setQuery } from "../router";
 
 /** Returns the user's only workspace, or the one selected in the URL. Undefined means all workspaces. */
 export function chosenWorkspace() {
-  const all = openWorkspaces();
-  if (all.length === 1) return all[0];
+  const workspaces = openWorkspaces();
+  if (workspaces.length === 1) return workspaces[0];
 
-  return all.find(({ slug, id }) => slug === query("workspace") || id === query("workspace"));
+  return workspaces.find(({ slug, id }) => slug === query("workspace") || id === query("workspace"));
 }
 
 interface WorkspaceChoiceProps {

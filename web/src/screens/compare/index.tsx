@@ -1,4 +1,7 @@
-// Compares the metrics of any jobs. The URL lists them (?jobs=ID,ID), and a sweep stands for all of its tasks.
+// The screen that compares the metrics of several jobs, which the URL lists as ?jobs=ID,ID.
+//
+// A sweep (job_array in the API) runs the same job with different parameters, once per task. Its ID adds a row for
+// each task. A curve is the history of one metric.
 import { useSignal } from "@preact/signals";
 import { ApiError } from "../../api";
 import { Empty, Problem, Skeleton } from "../../components/placeholders";
@@ -22,22 +25,24 @@ import { namesOf } from "../sweep/runs";
 
 /** A job, or one task of a sweep. */
 interface Row {
-  /** The ID in the URL. */
+  /** The ID in the URL that this row came from. All tasks of a sweep have the same one. */
   chosen: string;
+  /** The job or sweep, or undefined if it wasn't found. */
   job?: Instance;
+  /** The row's metrics, or the problem that explains why there are none. */
   report: Partial<Report>;
 }
 
 const chosenIds = () => query("jobs").split(",").filter(Boolean);
 const choose = (ids: string[]) => setQuery({ jobs: ids.join(","), q: "" });
 
-/** Fetches the rows for one ID in the URL. A job that can't be read gets a row saying why, so the others still show. */
+/** Fetches the rows for one ID in the URL. An unreadable job yields a row that says why, rather than an error. */
 async function readRows(chosen: string): Promise<Row[]> {
   const job = await readInstance(chosen);
   if (!job) return [{ chosen, report: { problem: "deleted, or not in your workspaces" } }];
 
   try {
-    // For a sweep, fetch only the curves of the selected metric. For a single job, fetch all of them.
+    // For a single job, fetch all curves ("*"). For a sweep, fetch only the curves of the selected metric.
     let curves = "*";
     if (job.job_array) {
       const withoutCurves = await readMetrics(job.id, "");
@@ -75,12 +80,12 @@ export function Compare() {
 
   const rows = resource.value.value;
   const reports = rows?.map(({ report }) => report as Report) ?? [];
-  const names = namesOf(reports, true).filter((name) => !isProgress(name));
+  const names = namesOf(reports, /* onlyNumbers */ true).filter((name) => !isProgress(name));
   const metric = chosenMetric(reports);
 
-  // The table's first column is the metric in the chart.
+  // The metric in the chart comes first among the table's metric columns.
   const columns = [...new Set([metric, ...names])].filter(Boolean).slice(0, maxMetricColumns);
-  const pointed = useSignal<string | undefined>(undefined);
+  const pointed = useSignal<string | undefined>(undefined); // the ID of the row whose curve is under the pointer
 
   return (
     <>

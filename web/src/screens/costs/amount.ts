@@ -20,8 +20,8 @@ export const amountText = (micro: number | null | undefined) =>
 export const limitText = (micro: number) => money(micro).replace(/\.00$/, "");
 
 /**
- * Formats one amount in a list. Amounts of $1,000 or more have no cents, so if the largest is that high, amounts
- * of $10 or more drop their cents too.
+ * Formats one amount in a list, given the list's largest amount. money omits the cents from $1,000 up. If the list
+ * has such an amount, then amounts of $10 or more omit their cents too, to match.
  */
 export function costText(micro: number, largest: number): string {
   const dropCents = largest >= 1000 * dollar && micro >= 10 * dollar;

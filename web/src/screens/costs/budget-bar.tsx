@@ -6,7 +6,7 @@ interface BudgetBarProps {
   limit: number | null | undefined;
 }
 
-/** Shows spending in the text color and the forecast in gray. Without a limit, the forecast fills the whole bar. */
+/** Draws the amount spent on top of the forecast. The full width is the limit, or the forecast if there's no limit. */
 export function BudgetBar({ spent, forecast, limit }: BudgetBarProps) {
   const whole = limit ?? forecast;
 

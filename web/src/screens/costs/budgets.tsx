@@ -1,4 +1,5 @@
-// The budgets with their forecasts, and the buttons for limits and kill switches.
+// The Limits section of the Costs screen. It lists the budgets with their forecasts, and then a row for each
+// workspace and for the cluster, with buttons for its limits and its kill switch (which stops all of its runs).
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { LiveAmount } from "../../components/amount";
@@ -18,6 +19,7 @@ import { KillSwitchButton } from "./killswitch";
 import { ClusterLimits, WorkspaceLimits } from "./limits";
 import { utcDate } from "./period";
 
+// The most rows of each kind that the section shows.
 const maxBudgets = 10;
 const maxWorkspaces = 3;
 
@@ -31,9 +33,9 @@ export function Budgets({ spending }: { spending: Resource<Spending> }) {
   // The ID of the workspace being edited. It's kept here so that the dialog stays open if its row disappears.
   const edited = useSignal<string | undefined>(undefined);
 
-  const all = spending.value.value?.budgets;
-  const tooManyBudgets = !!all && all.length > maxBudgets;
-  const budgets = tooManyBudgets ? all.toSorted(byUrgency).slice(0, maxBudgets) : all;
+  const allBudgets = spending.value.value?.budgets;
+  const tooManyBudgets = !!allBudgets && allBudgets.length > maxBudgets;
+  const budgets = tooManyBudgets ? allBudgets.toSorted(byUrgency).slice(0, maxBudgets) : allBudgets;
   const someHidden = !chosen && (openWorkspaces().length > maxWorkspaces || tooManyBudgets);
 
   return (
@@ -64,7 +66,7 @@ export function Budgets({ spending }: { spending: Resource<Spending> }) {
 
 const keyOf = ({ budget, workspace, user }: BudgetForecast) => `${budget} ${workspace} ${user}`;
 
-/** Sorts the budgets that are expected to run out first. Within each group, cluster-wide budgets come first. */
+/** Puts budgets that are expected to run out before the others. Within each group, cluster-wide budgets come first. */
 function byUrgency(a: BudgetForecast, b: BudgetForecast): number {
   if (a.used_up_at && !b.used_up_at) return -1;
   if (!a.used_up_at && b.used_up_at) return 1;
@@ -73,9 +75,9 @@ function byUrgency(a: BudgetForecast, b: BudgetForecast): number {
   return 0;
 }
 
-function periodOf({ budget, day }: BudgetForecast): string {
-  if (budget?.endsWith("daily")) return "Today";
-  if (budget?.endsWith("monthly")) return utcDate(Date.parse(day ?? ""), { month: "long" });
+function periodOf({ budget: kind, day }: BudgetForecast): string {
+  if (kind?.endsWith("daily")) return "Today";
+  if (kind?.endsWith("monthly")) return utcDate(Date.parse(day ?? ""), { month: "long" });
   return "Total";
 }
 

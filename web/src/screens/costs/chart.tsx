@@ -1,4 +1,7 @@
 // A stacked area chart of a period's cumulative costs, with the budget and the forecast.
+//
+// A group is a person, project, workspace or GPU type, and a layer is the area drawn for it. The period is divided
+// into steps, which are hours or days. Times are in milliseconds since the epoch.
 import { useSignal } from "@preact/signals";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { LiveAmount } from "../../components/amount";
@@ -11,9 +14,11 @@ import { gridLines, type Group, stackEdges } from "./sums";
 
 interface ChartProps {
   period: Period;
+  /** The current time, according to the server. */
   present: number;
   /** The costs by group, or undefined until they have loaded. */
   groups?: Group[];
+  /** The forecast and the budget. Only the current day and the current month have them. */
   outlook?: SpendingPeriod;
   /** The current spending rate, in micro-USD per hour. */
   rate: number;
@@ -26,7 +31,7 @@ type Layer = Pick<Group, "id" | "name" | "cost" | "steps"> & { fill: string };
 // Sizes and positions are in pixels.
 const height = 250;
 const topMargin = 8;
-const baseline = height - 20; // the y of the time axis
+const baseline = height - 20; // the y coordinate of the time axis
 const narrowWidth = 600; // narrower charts get fewer ticks
 const legend = { width: 176, rowHeight: 14 };
 
@@ -98,7 +103,7 @@ export function Chart({ period, present, groups, outlook, rate, pointed }: Chart
   const limit = outlook?.limit_micro_usd ?? undefined;
   const ongoing = present < period.until;
 
-  // The scale leaves some headroom. A budget far above the forecast stays off it, because it would flatten the areas.
+  // The y-axis leaves some headroom. It excludes a budget far above the forecast, which would flatten the areas.
   const limitInScale = limit !== undefined && (limit <= 4 * forecast || forecast === 0);
   const highest = Math.max(forecast * 1.18, limitInScale ? limit * 1.07 : 0) || emptyScale;
 
@@ -111,9 +116,11 @@ export function Chart({ period, present, groups, outlook, rate, pointed }: Chart
   const endX = x(end);
   const totalY = y(total);
   const limitY = limitInScale ? y(limit) : undefined;
+
+  // A grid line that is close to the budget line is hidden, so that their labels don't overlap.
   const crowdsLimit = (amount: number) => limitY !== undefined && Math.abs(y(amount) - limitY) < 32;
 
-  // A layer's outline runs along its own edge, and back along the edge of the layer below it.
+  // A layer's outline runs forward along its upper edge, and back along the upper edge of the layer below it.
   const edges = stackEdges(layers);
   const pointsOf = (edge: number[]) =>
     edge.map((amount, step) => {
@@ -126,7 +133,7 @@ export function Chart({ period, present, groups, outlook, rate, pointed }: Chart
     return [...pointsOf(upper), ...pointsOf(lower).reverse()].join(" ");
   };
 
-  // The total goes to the left of the current time, or above it if that's too close to the left edge.
+  // The total's label goes to the left of the current time's marker, or above the marker if there's no space there.
   const totalPosition =
     endX < 180 ? { top: `${totalY - 46}px`, left: 0 } : { top: `${totalY - 28}px`, right: `${width - endX + 8}px` };
 
@@ -243,10 +250,11 @@ type Point = [x: number, y: number];
 
 interface ForecastLineProps {
   from: Point;
-  /** The x at which the budget runs out. The line is flat from there on. */
+  /** The x coordinate at which the budget runs out. The line is flat from there on. */
   bend: number;
   to: Point;
   amount: number;
+  /** The y coordinate of the budget line, if it's within the chart. */
   limitY?: number;
 }
 
@@ -259,7 +267,7 @@ function ForecastLine({ from, bend, to, amount, limitY }: ForecastLineProps) {
   let labelY = toY - 8;
   if (toX - fromX < 100) labelY = Math.min(labelY, fromY - 34);
 
-  // If the budget line would cross the label, move the label above it.
+  // If the budget line would cross the label, move the label above that line.
   if (limitY !== undefined && labelY > limitY - 4 && labelY < limitY + 12) labelY = limitY - 6;
 
   return (

@@ -1,4 +1,6 @@
-// The costs of a period by person, project, workspace or GPU type.
+// Loads the costs of a period, grouped by one dimension: person, project, workspace or GPU type.
+//
+// The scope is a workspace, or "*" for all workspaces. Times are in milliseconds since the epoch.
 import { api, bodyOf, listAll } from "../../api";
 import { gpuName } from "../../format";
 import { eventsOf, useResource } from "../../live";
@@ -19,9 +21,10 @@ export const dimensionsOf = (scope: string): Dimension[] =>
 
 export const chosenDimension = (scope: string) => dimensionsOf(scope).find((name) => name === query("by")) ?? "user";
 
+/** A field that the server can group usage rows by. */
 type Column = "day" | "hour" | Dimension;
 
-/** Loads the usage rows for a time range. If growing is set, the range includes now, so they're kept up to date. */
+/** Loads the usage rows for a time range. Set growing if the range hasn't ended yet, to keep the rows up to date. */
 function useRows(workspace: string, from: number, until: number, by: Column[], growing: boolean) {
   const load = async (): Promise<UsageRow[]> => {
     if (from >= until) return [];
@@ -51,7 +54,10 @@ function useProjectTitles(workspaces: string[]) {
   return useResource(load, [workspaces.join()], { changedBy: eventsOf("project.") });
 }
 
-/** Keeps the costs of a period up to date. groups is undefined until all sources have loaded. */
+/**
+ * Keeps the costs of a period up to date. present is the current time. The result's sources are the underlying
+ * requests, for reporting errors, and groups is undefined until all of them have loaded.
+ */
 export function useCosts(
   scope: string,
   period: Period,
@@ -64,10 +70,11 @@ export function useCosts(
   // Split the period at the start of the current month, so that only this month's rows are polled.
   const monthStart = periodAt("month", present).from;
   const split = Math.min(period.until, Math.max(period.from, monthStart));
-  const earlier = useRows(scope, period.from, split, columns, false);
+  const earlier = useRows(scope, period.from, split, columns, /* growing */ false);
   const recent = useRows(scope, split, period.until, columns, present < period.until);
   const rows = earlier.value.value && recent.value.value && [...earlier.value.value, ...recent.value.value];
 
+  // Look up project titles in the workspaces that the user can still see.
   const projectRows = rows?.filter(({ project, workspace }) => project && findWorkspace(workspace)) ?? [];
   const workspaces = new Set(projectRows.map(({ workspace }) => workspace!));
   const titles = useProjectTitles([...workspaces].sort());
@@ -81,7 +88,7 @@ export function useCosts(
   return { groups, sources };
 }
 
-/** Adds a name and a color to a group's sums. Workspaces and GPU types are colored by their rank in cost. */
+/** Adds a name and a color to a group's sums. Workspaces and GPU types take the palette's colors in order of cost. */
 function groupOf(sums: Sums, by: Dimension, rank: number, projectTitles: Map<string, string>): Group {
   const { id } = sums;
   if (by === "user") return { ...sums, name: id, color: (use?: Use) => color(id, use) };

@@ -1,4 +1,4 @@
-// Converts ledger entries to CSV.
+// Converts ledger entries to CSV. An entry records what one run was charged on one day.
 import type { LedgerEntry } from "../../model";
 
 /** A ledger entry with the durations from its "unused" field copied to the top level. */
@@ -29,8 +29,8 @@ export const columns = [
 ] as const satisfies (keyof Row)[];
 
 /**
- * Formats a value as a CSV cell. A spreadsheet would run a string such as =HYPERLINK(…) as a formula, so those get
- * a leading apostrophe, which marks the cell as text.
+ * Formats a value as a CSV cell. A spreadsheet would run a string such as =HYPERLINK(…) as a formula, so such strings
+ * are prefixed with an apostrophe, which marks the cell as text.
  */
 export function csvCell(value: unknown): string {
   if (typeof value !== "string") return String(value ?? "");

@@ -20,7 +20,7 @@ export const useSpending = (workspace: string) =>
     ),
   });
 
-/** Returns the budget that will be the first to stop the user's runs, if any will. */
+/** Returns the budget that is expected to run out first, among those that apply to the signed-in user. */
 export function firstToRunOut(spending: Spending | undefined) {
   const runningOut = spending?.budgets?.filter(({ used_up_at, user }) => used_up_at && (!user || isMe(user)));
   return runningOut?.toSorted((a, b) => Date.parse(a.used_up_at!) - Date.parse(b.used_up_at!))[0];

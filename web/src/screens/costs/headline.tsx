@@ -10,14 +10,17 @@ import type { Group } from "./sums";
 
 interface Facts {
   period: Period;
+  /** The current time, in milliseconds since the epoch. */
   present: number;
   /** The forecast. Only the current day and the current month have one. */
   outlook?: SpendingPeriod;
-  /** The costs by group, or undefined until they have loaded. */
+  /** The costs by person, project, workspace or GPU type, or undefined until they have loaded. */
   groups?: Group[];
+  /** Whether a request for this data failed. */
   hasFailed: boolean;
 }
 
+/** Returns the title and sentence for the screen's Head. They give the forecast, if any, or else the total. */
 export function headline({ period, present, outlook, groups, hasFailed }: Facts) {
   const name = nameOf(period, present);
   const ongoing = present < period.until;

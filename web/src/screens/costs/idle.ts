@@ -2,6 +2,7 @@
 import { countRunGpus, latestRuns } from "../../gangs";
 import type { Device, Instance, Sample } from "../../model";
 
+/** An instance (a notebook, service or job) that holds idle GPUs. */
 export interface IdleRun {
   instance: Instance;
   /** The number of idle GPUs. */
@@ -16,7 +17,7 @@ export interface IdleRun {
 
 const hourMs = 3_600_000;
 
-/** Shorter pauses are normal. The server only counts idle time after this grace period. */
+/** Short pauses are normal, so the server only counts idle time after this grace period. */
 const gracePeriodMs = 60_000;
 
 /** Returns the instances with GPUs that have been idle for at least a minute, longest first. now is in milliseconds. */
@@ -26,6 +27,7 @@ export function findIdleRuns(
   samples: Map<string, Sample>,
   now: number,
 ): IdleRun[] {
+  // A GPU lists its holders by run ID. A run is one execution of an instance.
   const instanceByRun = new Map<string | undefined, Instance>();
   for (const instance of instances) {
     for (const run of latestRuns(instance)) instanceByRun.set(run.id, instance);
@@ -34,7 +36,7 @@ export function findIdleRuns(
   const found = new Map<Instance, IdleRun>();
   for (const { uuid, holders } of devices) {
     const since = Date.parse(samples.get(uuid)?.idle_since ?? "");
-    if (Number.isNaN(since)) continue;
+    if (Number.isNaN(since)) continue; // not known to be idle
 
     const idleMs = now - since - gracePeriodMs;
     if (idleMs < 0) continue;

@@ -1,4 +1,4 @@
-// The kill switch of a workspace or the cluster, with a preview of the runs that it would stop.
+// The kill switch of a workspace or the cluster. Turning it on stops everything that runs there, and blocks new runs.
 import { useSignal } from "@preact/signals";
 import { api, bodyOf } from "../../api";
 import { quote } from "../../commands";
@@ -24,13 +24,14 @@ function readSwitch(id: string | undefined): Promise<KillSwitch> {
   return bodyOf(api.GET("/berth/v1/workspaces/{id}/kill-switch", { params: { path: { id } } }));
 }
 
-/** Turns a kill switch on or off. The ID is as in readSwitch. */
+/** Turns a workspace's kill switch on or off, or the cluster's if there is no ID. */
 function setSwitch(id: string | undefined, active: boolean): Promise<KillSwitch> {
   const body = { active };
   if (!id) return bodyOf(api.POST("/berth/v1/cluster/kill-switch", { body }));
   return bodyOf(api.POST("/berth/v1/workspaces/{id}/kill-switch", { params: { path: { id } }, body }));
 }
 
+/** A button that turns the switch off right away, or opens a confirmation dialog to turn it on. */
 export function KillSwitchButton(props: SwitchProps) {
   const open = useSignal(false);
 

@@ -1,9 +1,9 @@
-// Exports the ledger as a CSV file, with one row per run and day.
+// Exports the ledger (the record of all charges) as a CSV file, with one row per run and day.
 import { api, bodyOf, linesOf } from "../../api";
 import { columns, csvLines } from "./csv";
 import { dayOf, type Period } from "./period";
 
-/** How long the browser gets to save the file before its memory is released. */
+/** How long to wait for the browser to save the file before releasing the file's memory. */
 const saveTimeoutMs = 60_000;
 
 /** Downloads the ledger of a workspace, or of all workspaces ("*"). */

@@ -19,11 +19,12 @@ interface Limit {
   hint: string;
   /** The CLI flag that sets the limit. */
   flag: string;
+  /** Whether only cluster admins can change the limit. */
   isForAdmins: boolean;
   isMoney: boolean;
   /** Whether the value is a duration. It's stored in seconds, and typed in hours or as minutes, such as "20m". */
   isTime: boolean;
-  /** Whether the value grants something to the workspace, so that leaving it empty means none rather than unlimited. */
+  /** Whether the value is an entitlement rather than a cap, so that an empty value means "none", not "unlimited". */
   isGrant: boolean;
 }
 
@@ -35,7 +36,7 @@ const minute = 60;
 const quarterHour = 15 * minute;
 const hour = 60 * minute;
 
-/** Formats a limit's current value for its input. */
+/** Formats a limit's current value for its input. A duration is in hours if it's a multiple of 15 minutes. */
 function textOf({ name, isMoney, isTime }: Limit, values: Values) {
   const value = values[name] as number | undefined;
   if (isTime && value) {

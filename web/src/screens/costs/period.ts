@@ -34,7 +34,7 @@ export function periodAt(unit: Unit, at: number): Period {
   }
 }
 
-/** Returns how many of a period's steps have started by the given time. The result is at least 1. */
+/** Returns how many of a period's steps (hours or days) have started by the given time. The result is at least 1. */
 export function stepsUntil({ from, until, step }: Period, at: number): number {
   const elapsed = Math.min(at, until - 1) - from;
   return Math.max(1, Math.floor(elapsed / step) + 1);

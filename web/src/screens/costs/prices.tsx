@@ -15,6 +15,8 @@ import { amountText, parseAmount } from "./amount";
 
 export function Prices() {
   const prices = useResource(() => bodyOf(api.GET("/berth/v1/prices")), [], { changedBy: eventsOf("price.") });
+
+  // The price that the dialog is editing, or undefined if the dialog is closed.
   const edited = useSignal<Partial<Price> | undefined>(undefined);
   const edit = (price: Partial<Price> | undefined) => {
     edited.value = price;
@@ -24,14 +26,14 @@ export function Prices() {
   const { items, unpriced_gpu_types: unpriced } = prices.value.value ?? {};
   const hasPrices = !!items?.length;
 
-  const add = canEdit && (
+  const addButton = canEdit && (
     <button type="button" class="small" onClick={() => edit({ resource: "gpu" })}>
       Add price
     </button>
   );
 
   return (
-    <Section title="Prices" end={add} class="costs-prices">
+    <Section title="Prices" end={addButton} class="costs-prices">
       <Problem of={prices} />
       {items?.length === 0 && <p class="empty">No prices set. Runs are free and budgets have no effect.</p>}
       {hasPrices && !!unpriced?.length && (

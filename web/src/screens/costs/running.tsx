@@ -38,12 +38,13 @@ export function ActiveRuns({ scope }: { scope: string }) {
   const devices = useDevices().value.value;
   const samples = useDeviceMetrics().value.value;
 
-  // A gang's instance includes its ranks, so leave those out. The tasks of an array only appear in the idle list.
-  const all = instances.value.value?.filter(({ group }) => !group);
-  const running = all?.filter(({ array }) => !array).sort(byRelevance);
+  // Some jobs have parts, which the API lists as instances too. Parts with a group are left out, because the job that
+  // they belong to already includes them. The tasks of a job array appear in the idle list, but not in the running one.
+  const active = instances.value.value?.filter(({ group }) => !group);
+  const running = active?.filter(({ array }) => !array).sort(byRelevance);
   const hasRunning = !!running?.length;
 
-  const idle = all && devices && samples ? findIdleRuns(all, devices, samples, Date.now()) : [];
+  const idle = active && devices && samples ? findIdleRuns(active, devices, samples, Date.now()) : [];
   idle.sort((a, b) => mineFirst(a.instance, b.instance));
 
   const idleRate = sumOf(idle, ({ rate }) => rate);
@@ -95,14 +96,14 @@ const Name = ({ instance }: { instance: Instance }) => (
 );
 
 function IdleRow({ instance, gpus, since, cost, rate }: IdleRun) {
-  const held = countRunGpus(instance);
+  const totalGpus = countRunGpus(instance);
   return (
     <li>
       <Avatar user={instance.owner} />
       <span class="name">
         <Name instance={instance} />
         <span class="soft">
-          {gpus < held && `${gpus} of ${held} GPUs `}since {when(since)}
+          {gpus < totalGpus && `${gpus} of ${totalGpus} GPUs `}since {when(since)}
         </span>
       </span>
       <b class="right fades">

@@ -13,6 +13,7 @@ export interface Sums {
   steps: number[];
 }
 
+/** Sums with a name and a color for display. The color's shades are a fill (load), a pale fill (held) and an edge. */
 export interface Group extends Sums {
   name: string;
   color: (use?: "load" | "held" | "edge") => string;
@@ -23,31 +24,34 @@ export function sumRows(
   rows: UsageRow[],
   idOf: (row: UsageRow) => string,
   { from, step }: Period,
-  steps: number,
+  stepCount: number,
 ): Sums[] {
-  const all = new Map<string, Sums>();
+  const sumsById = new Map<string, Sums>();
   for (const row of rows) {
     const id = idOf(row);
-    const sums = all.get(id) ?? { id, cost: 0, idleCost: 0, gpuMs: 0, idleMs: 0, steps: Array<number>(steps).fill(0) };
-    all.set(id, sums);
+    let sums = sumsById.get(id);
+    if (!sums) {
+      sums = { id, cost: 0, idleCost: 0, gpuMs: 0, idleMs: 0, steps: Array<number>(stepCount).fill(0) };
+      sumsById.set(id, sums);
+    }
 
     sums.cost += row.spent_micro_usd;
     sums.idleCost += row.idle_micro_usd ?? 0;
     sums.gpuMs += row.gpu_ms;
     sums.idleMs += row.idle_gpu_ms ?? 0;
 
-    // A row that is newer than the last step counts toward that step.
+    // A row that is newer than the last step is added to the last step.
     const time = Date.parse(row.hour ?? row.day ?? "");
-    const index = Math.min(steps - 1, Math.floor((time - from) / step));
+    const index = Math.min(stepCount - 1, Math.floor((time - from) / step));
     sums.steps[index] += row.spent_micro_usd;
   }
 
-  return [...all.values()].sort((a, b) => b.cost - a.cost || b.gpuMs - a.gpuMs || a.id.localeCompare(b.id));
+  return [...sumsById.values()].sort((a, b) => b.cost - a.cost || b.gpuMs - a.gpuMs || a.id.localeCompare(b.id));
 }
 
 /**
- * Returns the upper edge of each group's area in a stacked chart. An edge starts at 0, followed by the running total
- * at the end of each step for that group and all groups before it.
+ * Returns the upper edge of each group's area in a stacked chart. An edge is a list of amounts: 0, and then one for
+ * each step. That amount is the total cost up to the end of the step, for the group and all groups below it.
  */
 export function stackEdges(groups: Pick<Sums, "steps">[]): number[][] {
   const edges: number[][] = [];

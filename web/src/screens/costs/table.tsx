@@ -18,7 +18,7 @@ const names: Record<Dimension, { singular: string; plural: string }> = {
   gpu_type: { singular: "GPU type", plural: "GPU types" },
 };
 
-/** What one bar in a row's chart stands for, by the length of the period. */
+/** The time that one bar in a row's chart covers, for each length of period. */
 const barUnits = { day: "hour", month: "day", year: "month" };
 
 const idleRatio = ({ gpuMs, idleMs }: Group) => (gpuMs ? idleMs / gpuMs : undefined);
@@ -30,19 +30,23 @@ const sortKeys: Record<string, (group: Group) => number> = {
   idle: (group) => idleRatio(group) ?? -1,
 };
 
-const firstRows = 25;
-const highIdleRatio = 0.3;
+const firstRows = 25; // shown until the user clicks "Show all"
+const highIdleRatio = 0.3; // a higher share of idle time is shown as a warning
 
 const gpuTime = (ms: number) => (ms ? hours(ms) : "–");
 
 interface CostTableProps {
+  /** A workspace, or "*" for all workspaces. */
   scope: string;
   period: Period;
+  /** The current time, in milliseconds since the epoch. */
   present: number;
+  /** What each row represents. */
   by: Dimension;
   /** The costs by group, or undefined until they have loaded. */
   groups?: Group[];
   hasFailed: boolean;
+  /** Called with the ID of the row under the pointer, or with undefined when the pointer leaves the table. */
   onPoint: (id: string | undefined) => void;
 }
 
@@ -139,7 +143,7 @@ interface RowProps {
   group: Group;
   isPerson: boolean;
   period: Period;
-  /** The cost of the most expensive group, which gets a full-width bar. */
+  /** The cost of the most expensive group, which corresponds to a full-width bar. */
   highest: number;
   onPoint: (id: string) => void;
 }

@@ -1,5 +1,5 @@
 // The create form's "Code" field. A job's code is either already in its image, or is uploaded from a source: a folder
-// on the user's computer, or a directory in one of the user's instances.
+// on the user's computer, or a directory in one of the user's instances (such as a notebook).
 //
 // The field lists the source's top-level files and directories, called items, with a checkbox each. useCode holds the
 // selection and uploads it when the form is submitted, and CodeField renders it.
@@ -35,6 +35,7 @@ interface Source {
   read: (names: string[]) => Promise<Entry[]>;
 }
 
+/** The state of the field, as returned by useCode. */
 export interface Code {
   /** The source has no value until the user has chosen a folder or directory. */
   source: Resource<Source | undefined>;
@@ -106,7 +107,7 @@ async function readDirectory(id: string, path: string): Promise<Source> {
   };
 }
 
-/** Rethrows a failure to read the folder with advice. Browsers won't read a file that changed after it was chosen. */
+/** Rethrows a folder's read error with advice. Browsers won't read a file that changed after it was chosen. */
 function explainStaleFolder(error: unknown): never {
   if (error instanceof ApiError) throw error;
   throw new ApiError(
@@ -117,7 +118,7 @@ function explainStaleFolder(error: unknown): never {
 
 /** Tracks the code that the user selected in the form, and uploads it on request. */
 export function useCode({ flags }: Draft, set: FormProps["set"]): Code {
-  // code is fromComputer, an instance's ID, or empty if the code is already in the image.
+  // The draft holds the form's values. code is fromComputer, an instance's ID, or empty for code in the image.
   const { code, "code-path": path } = flags;
   const folder = useSignal<Entry[] | undefined>(undefined);
 
@@ -130,7 +131,8 @@ export function useCode({ flags }: Draft, set: FormProps["set"]): Code {
   };
   const source = useResource(readSource, [code, path, folder.value]);
 
-  // The draft lists the items whose checkbox differs from its default, separated by slashes, which no name contains.
+  // "code-toggled" lists the items whose checkbox differs from its default. Slashes separate them, because a file
+  // name can't contain one.
   const toggled = flags["code-toggled"]?.split("/") ?? [];
 
   const isChecked = (name: string) => {
@@ -187,23 +189,23 @@ interface CodeFieldProps {
 }
 
 export function CodeField({ form, code, defaultImage }: CodeFieldProps) {
-  const { code: from = "", "code-path": path, image } = form.draft.flags;
-  const isUploaded = !!from;
-  const fromInstance = isUploaded && from !== fromComputer;
+  const { code: origin = "", "code-path": path, image } = form.draft.flags;
+  const isUploaded = !!origin;
+  const fromInstance = isUploaded && origin !== fromComputer; // then origin is the instance's ID
 
   const ownInstances = useResource(() => readInstances({ workspace: "*", kind: "interactive", mine: true }), []);
-  const selected = useResource(async () => (fromInstance ? readWithImage(from) : undefined), [from]);
+  const selected = useResource(async () => (fromInstance ? readWithImage(origin) : undefined), [origin]);
   const instance = selected.value.value;
 
   // Suggest an image that suits the code, but never replace one that the user entered. The draft remembers the last
   // suggestion, so an image that differs from it must be the user's.
-  const suggested = fromInstance ? instance?.image : from && defaultImage;
+  const suggested = fromInstance ? instance?.image : origin && defaultImage;
   useEffect(() => {
     const { "suggested-image": previous = "" } = form.draft.flags;
     const userChoseImage = image && image !== previous;
     if (suggested && !userChoseImage) form.set({ image: suggested, "suggested-image": suggested });
 
-    // Once the instance has loaded, fill in a default directory, and record its name for the CLI equivalent.
+    // Once the instance has loaded, fill in a default directory, and save the instance's name for the CLI command.
     if (instance) form.set({ "code-path": path || instance.start_dir || "/", "code-instance": instance.name });
   }, [suggested, instance]);
 
@@ -228,7 +230,7 @@ export function CodeField({ form, code, defaultImage }: CodeFieldProps) {
       {fromInstance && <Text form={form} name="code-path" label="Directory" required />}
       {isUploaded && (
         <div class="wide stack code-files">
-          {from === fromComputer && (
+          {origin === fromComputer && (
             <div class="buttons">
               <FileButton text="Choose folder" isFolder onChoose={code.chooseFolder} />
               {source && <b>{path}</b>}

@@ -4,7 +4,7 @@ import { bytes } from "../../format";
 import type { FileEntry, Upload } from "../../model";
 import { type Entry, tar, untar } from "../instance/tar";
 
-/** The server's upload limit. The browser applies it before compression, so that it never loads a whole dataset. */
+/** The server's upload limit. It's checked before compression here, so that the browser never loads a huge dataset. */
 const maxBytes = 2 ** 30;
 
 const tooLarge = () =>
@@ -24,7 +24,7 @@ const credentialFile =
 
 export const ignoreFiles = [".gitignore", ".berthignore"];
 
-/** Returns the entries that ignoreFiles don't exclude. .git and credential files are never uploaded. */
+/** Returns the entries to upload: all but .git, credential files, and whatever the ignoreFiles exclude. */
 export async function withoutIgnored(entries: Entry[]): Promise<Entry[]> {
   const { default: ignore } = await import("ignore");
 
@@ -79,7 +79,7 @@ export function withModes(entries: Entry[]) {
 
 /** Downloads the given entries of a directory in an instance. Their paths are relative to that directory. */
 export async function readFromInstance(id: string, directory: string, chosen: FileEntry[]): Promise<Entry[]> {
-  // Every download passes through a stream that fails once all of them together exceed maxBytes.
+  // limitSize returns a pass-through stream for one download. It fails once all downloads together exceed maxBytes.
   let total = 0;
   const limitSize = () =>
     new TransformStream<Uint8Array, Uint8Array>({
@@ -114,13 +114,14 @@ export async function readFromInstance(id: string, directory: string, chosen: Fi
   return entries.flat();
 }
 
-/** Throws if a symlink would be broken in the job. directory is where the entries came from. */
+/** Throws if a symlink would be broken in the job. directory is the path that the entries were copied from. */
 export function checkLinks(directory: string, entries: Entry[]) {
   const paths = new Set(entries.map(({ path }) => path));
   const links = entries.filter(({ link }) => link);
 
   const wouldBreak = (path: string, link: string) => {
-    // An absolute link into the original directory breaks. Other absolute links lead into the image or a share.
+    // An absolute link into the original directory breaks. Any other absolute link is assumed to point into the
+    // image or a shared directory.
     if (link.startsWith("/")) return link.startsWith(`${directory}/`);
 
     const target = resolveLink(path, link);

@@ -1,4 +1,5 @@
-// Builds the CLI command that creates the same instance or job as the form.
+// Builds the CLI command that creates the same instance or job as the form. A draft is what the user has entered in
+// the form, keyed by CLI flag.
 import { quote } from "../../commands";
 import type { Template } from "../../model";
 import { joinValues } from "../job/command";
@@ -41,12 +42,13 @@ export function commandLine(draft: Draft, template: Template | undefined): strin
     addFlag("sweep", `${name}=${joinValues(values, ",")}`);
   }
 
-  // These flags aren't in allOptions, so enteredOptions doesn't return them.
+  // The form has dedicated code for these flags, so enteredOptions doesn't return them.
   for (const name of ["lifetime", "restart", "volume", "gang"]) {
     addFlag(name, flags[name]);
   }
   if (flags.code) addFlag("upload", directoryName(flags["code-path"]));
 
+  // This is the command to run in the container.
   const jobCommand = lineOf(draft, template);
   if (jobCommand) parts.push(`-- ${quote(jobCommand)}`);
 

@@ -109,7 +109,7 @@ export const hasCommandVariable = (template: Template | undefined) =>
 export const lineOf = (draft: Draft, template: Template | undefined) =>
   hasCommandVariable(template) ? "" : textOf(draft, "command");
 
-/** Returns the values entered for a template's variables, without any left over from a previously selected one. */
+/** Returns the values entered for a template's variables. Values left over from another template are ignored. */
 export function enteredVariables(draft: Draft, template: Template | undefined): Record<string, string> {
   const pairs = variablesOf(template).map(({ name = "" }) => [name, draft.variables[name]?.trim()]);
   if (hasCommandVariable(template)) pairs.push(["command", textOf(draft, "command")]);
@@ -117,14 +117,14 @@ export function enteredVariables(draft: Draft, template: Template | undefined): 
   return Object.fromEntries(pairs.filter(([, value]) => value));
 }
 
-/** Returns the parameters of a sweep from lines such as "lr = 0.1, 0.01". */
+/** Parses lines such as "lr = 0.1, 0.01" into the parameters of a sweep, which runs a job with each of the values. */
 export const sweepOf = ({ flags }: Draft) =>
   linesOf(flags.sweep).map((line) => {
     const [name] = line.split("=", 1);
     return { name: name.trim(), values: splitValues(line.slice(name.length + 1)) };
   });
 
-/** Returns the environment variable that holds a sweep parameter, like model.SweepVariable. */
+/** Returns the environment variable that holds a sweep parameter. It must match model.SweepVariable in the Go code. */
 export const sweepVariable = (name: string) => `BERTH_SWEEP_${name.replace(/[.-]/g, "_").toUpperCase()}`;
 
 /** Returns the sweep parameters that neither the command nor the environment mentions. */
@@ -141,7 +141,7 @@ export function unusedParameters(draft: Draft): string[] {
   return names.filter((name) => !isUsed(name));
 }
 
-/** Returns the draft with one GPU if the cluster has any, unless the user or the template has chosen a number. */
+/** Returns the draft with a default of one GPU, unless the cluster has no GPUs or the user or template set a number. */
 export function withDefaultGpu(draft: Draft, template: Template | undefined, devices: Device[]): Draft {
   const alreadyChosen = draft.flags.gpus !== undefined || !!template?.resources?.gpu_count;
   const clusterHasGpus = devices.some(({ missing }) => !missing);
@@ -232,7 +232,7 @@ function isEmpty(value: unknown): boolean {
   return value === undefined || value === "" || Number.isNaN(value);
 }
 
-/** The value of the "code" flag for a folder on the user's computer. Any other value is an instance's ID. */
+/** The value of the "code" flag for a folder on the user's computer. Any other nonempty value is an instance's ID. */
 export const fromComputer = "computer";
 
 /** Returns the name of the job's working directory for the code at path. */

@@ -1,4 +1,7 @@
 // The collapsed sections of the create form, with the options that most people never change.
+//
+// The form's draft holds what the user has entered, keyed by the equivalent CLI flag. A list, such as the selected
+// secrets, is stored as text with one item per line. A template supplies defaults, and can declare its own variables.
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { api, listAll } from "../../api";
@@ -12,20 +15,23 @@ import { SetSecret } from "../people/secrets";
 import { allOptions, linesOf, restarts, variablesOf } from "./draft";
 import { Choice, type FormProps, Lines, OptionInput } from "./input";
 
+/** The choices for who can open the instance's web apps, as pairs of a value and its label. */
 const webAccess: [string, string][] = [
   ["", "You and workspace admins"],
   ["members", "All workspace members"],
   ["public", "Public (no sign-in)"],
 ];
 
-/** Flags that have a dedicated input, so "Advanced options" leaves them out. */
+/** Flags that have their own input elsewhere in the form, so "Advanced options" leaves them out. */
 const dedicated = ["image", "gpus", "gpu-fraction", "gpu-type", "cpus", "memory", "storage", "env", "secret", "share"];
 
 /** Setting one of these flags opens the "Environment, secrets, and storage" section. */
 const environmentFlags = ["env", "secret", "share", "volume", "restart", "access web"];
 
+/** Lists the shared directories that an instance can mount. */
 const listShares = () => listAll<ShareOnNode>((page) => api.GET("/berth/v1/shares", { params: { query: page } }));
 
+/** Renders the two collapsed sections: "Environment, secrets, and storage" and "Advanced options". */
 export function Extras(form: FormProps) {
   const { draft, template, problem } = form;
   const isJob = draft.kind === "job";
@@ -33,7 +39,7 @@ export function Extras(form: FormProps) {
   const secrets = useSecrets(workspace);
   const shares = useResource(listShares, []).value.value;
 
-  // A secret that the user creates from this form is checked right away.
+  // When the user creates a secret from this form, select it and reload the list.
   const selectSecret = (name: string) => {
     const selected = new Set([...linesOf(draft.flags.secret), name]);
     form.set({ secret: [...selected].join("\n") });
@@ -41,18 +47,22 @@ export function Extras(form: FormProps) {
   };
 
   const optionalVariables = variablesOf(template).filter(({ required }) => !required);
+
+  // A job is meant to finish, so it isn't offered the "always" restart policy.
   const restartChoices = Object.entries(restarts)
-    .filter(([value]) => !isJob || value !== "always")
+    .filter(([value]) => !(isJob && value === "always"))
     .map(([value, { label }]): [string, string] => [value, label]);
 
+  // "Advanced options" has a generic input for every remaining option.
   const dedicatedForKind = isJob ? ["max-duration"] : ["access web", "idle-timeout"];
-  const advanced = allOptions.filter(({ flag }) => !dedicated.includes(flag) && !dedicatedForKind.includes(flag));
+  const hasOwnInput = (flag: string) => dedicated.includes(flag) || dedicatedForKind.includes(flag);
+  const advanced = allOptions.filter(({ flag }) => !hasOwnInput(flag));
 
   return (
     <>
       <Fold
         title="Environment, secrets, and storage"
-        isUsed={environmentFlags.some((flag) => draft.flags[flag])}
+        hasValues={environmentFlags.some((flag) => draft.flags[flag])}
         problem={problem("env", "secrets", "shares", "volume", "restart_policy", "web_access", "template.variables")}
       >
         <fieldset>
@@ -91,7 +101,7 @@ export function Extras(form: FormProps) {
       </Fold>
       <Fold
         title="Advanced options"
-        isUsed={advanced.some(({ flag }) => draft.flags[flag])}
+        hasValues={advanced.some(({ flag }) => draft.flags[flag])}
         problem={problem(...advanced.map(({ path }) => path))}
       >
         <fieldset class="others">
@@ -104,24 +114,23 @@ export function Extras(form: FormProps) {
   );
 }
 
-/** A collapsed section that opens by itself when one of its inputs has a value or an error. */
-function Fold({
-  title,
-  isUsed,
-  problem,
-  children,
-}: {
+interface FoldProps {
   title: string;
-  isUsed: boolean;
+  /** Whether the user has filled in any of the section's inputs. */
+  hasValues: boolean;
+  /** The server's error message for one of the section's inputs, if there is one. */
   problem: string | undefined;
   children: ComponentChildren;
-}) {
+}
+
+/** A collapsed section that opens by itself when one of its inputs has a value or an error. */
+function Fold({ title, hasValues, problem, children }: FoldProps) {
   const details = useRef<HTMLDetailsElement>(null);
 
   // Never close the section automatically, or an input could disappear while the user is typing.
   useLayoutEffect(() => {
-    if (isUsed || problem) details.current!.open = true;
-  }, [isUsed, problem]);
+    if (hasValues || problem) details.current!.open = true;
+  }, [hasValues, problem]);
 
   return (
     <details ref={details}>
@@ -135,7 +144,7 @@ function Fold({
 export function Variable({ form, variable }: { form: FormProps; variable: TemplateVariable }) {
   const { name = "", description, options, type, required, generate } = variable;
   const value = form.draft.variables[name] ?? "";
-  const set = (text: string) => form.set({}, { [name]: text });
+  const set = (text: string) => form.set(/* flags */ {}, /* variables */ { [name]: text });
   const defaultText = variable.default ?? (generate ? "generated" : "");
 
   return (
@@ -199,7 +208,7 @@ function Checks({ form, name, label, available = [], hint, emptyHint, children }
   );
 }
 
-/** Reports whether the user can give this detached volume to a new instance. */
+/** Reports whether the user can attach this volume to a new instance. A detached volume is one without an instance. */
 function canAttach(volume: Volume): boolean {
   const hasAccess = volume.owner === me.value?.user || canManage(volume.workspace);
   const isGone = volume.purging || volume.reason === "volume_lost";
@@ -213,7 +222,7 @@ const listDetachedVolumes = (workspace: string | undefined) =>
     api.GET("/berth/v1/volumes", { params: { query: { workspace, detached: true, ...page } } }),
   );
 
-/** Lets the new instance reuse the volume of a deleted one. */
+/** A dropdown that lets the new instance reuse the volume of a deleted one. It's hidden if there are none. */
 function Volumes(form: FormProps) {
   const workspace = form.draft.flags.workspace || undefined;
   const volumes = useResource(() => listDetachedVolumes(workspace), [workspace]).value.value;
