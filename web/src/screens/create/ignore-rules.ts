@@ -28,7 +28,8 @@ export async function readIgnoreRules(id: string, path: string, listing: FileEnt
     parents = await Promise.all(names.map((_, depth) => listParent(id, pathAt(depth))));
   }
 
-  // Downloads the ignore files at one depth, and gives them absolute paths. The last depth is the directory itself.
+  // Downloads the ignore files at one depth, and gives them absolute paths. One level below the last parent is the
+  // directory itself, whose contents are in listing.
   const readRules = async (depth: number) => {
     const files = (parents[depth] ?? listing).filter(({ name }) => ignoreFiles.includes(name));
     const entries = await readFromInstance(id, pathAt(depth), files);
@@ -45,7 +46,7 @@ export async function readIgnoreRules(id: string, path: string, listing: FileEnt
   }
   const ownRules = await readRules(names.length);
 
-  // If the parents' rules exclude the directory itself, skip them, or nothing would be left to upload.
+  // If the parents' rules exclude the directory itself, skip those rules. Otherwise nothing would be left to upload.
   const keptByParents = await withoutIgnored([...parentRules, { path: directory }]);
   const isDirectoryIgnored = !keptByParents.some(({ path }) => path === directory);
   const rules = isDirectoryIgnored ? ownRules : [...parentRules, ...ownRules];
@@ -59,8 +60,8 @@ export async function readIgnoreRules(id: string, path: string, listing: FileEnt
 }
 
 /**
- * Lists a parent directory. If the container's user can't read it, it counts as empty and adds no rules. Any other
- * error must stop the upload, which could otherwise include files that the user meant to exclude.
+ * Lists a parent directory. A directory that the container's user can't read counts as empty, so it adds no rules. Any
+ * other error must stop the upload, which could otherwise include files that the user meant to exclude.
  */
 async function listParent(id: string, path: string): Promise<FileEntry[]> {
   try {

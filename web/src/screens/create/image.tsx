@@ -10,6 +10,7 @@ function imageVariableOf(template: Template | undefined) {
   return template?.variables?.find(({ name }) => template.image === `\${${name}}`);
 }
 
+/** Returns the image that the template uses if the user doesn't enter one. */
 export function defaultImageOf(template: Template | undefined) {
   const variable = imageVariableOf(template);
   return variable ? variable.default : template?.image;

@@ -58,7 +58,7 @@ function Form({ kind }: { kind: Draft["kind"] }) {
     templatesOfKind.find(({ name }) => name === defaultTemplate[kind]) ??
     templatesOfKind[0];
 
-  // Fill in the template and workspace that are preselected, and save the result in case the page is reloaded.
+  // Fill in the preselected template and workspace, and save the result in case the page is reloaded.
   const { flags, variables } = draft.value;
   const draftToSave = {
     kind,
@@ -67,8 +67,8 @@ function Form({ kind }: { kind: Draft["kind"] }) {
   };
   useSaved(draftToSave, template);
 
-  // entered is what the form shows and submits. Its default GPU count depends on the cluster's devices, so the form
-  // can't be submitted while they're loading.
+  // entered is the draft that the form shows and submits, with a default GPU count filled in. That default depends on
+  // the cluster's devices, so the form can't be submitted until they have loaded.
   const devices = useDevices();
   const entered = withDefaultGpu(draftToSave, template, devices.value.value ?? []);
   const isLoaded = !!template && !!(devices.value.value ?? devices.error.value);
@@ -93,7 +93,7 @@ function Form({ kind }: { kind: Draft["kind"] }) {
   };
   const code = useCode(entered, form.set);
 
-  // The notebook template's image has Python, so it's the one suggested for an uploaded folder.
+  // Uploaded code needs an image to run in. The form suggests the notebook template's image, because it has Python.
   const notebook = templates.value.value?.find(({ name }) => name === defaultTemplate.interactive);
 
   const submit = async (event: SubmitEvent) => {
@@ -173,6 +173,7 @@ function Form({ kind }: { kind: Draft["kind"] }) {
   );
 }
 
+/** Returns the submit button's text. A sweep runs one job for each combination of parameter values. */
 function submitLabel(draft: Draft): string {
   if (draft.kind !== "job") return "Create instance";
   return sweepOf(draft).length ? "Submit sweep" : "Submit job";
@@ -189,7 +190,7 @@ function preselectedWorkspace(): string {
   const home = homeWorkspace();
   if (!home) return "";
 
-  // implicit_workspace is set if the server can pick a workspace for a request that names none.
+  // implicit_workspace is set if the server can choose the workspace when a request doesn't specify one.
   const hasOnlyDefault = home.default && me.value?.implicit_workspace && workspaces.length === 1;
   return hasOnlyDefault ? "" : home.slug;
 }
@@ -215,8 +216,8 @@ function Basics({ form, children }: { form: FormProps; children: ComponentChildr
   const workspaces = openWorkspaces();
   const isJob = draft.kind === "job";
 
-  // Focus the name, because a letter typed outside an input is a shortcut that opens another screen. Skip this on
-  // phones, which have no shortcuts and would cover the form with their keyboard.
+  // Focus the name input, because a letter typed outside an input is a shortcut that opens another screen. Skip this
+  // on phones, which have no shortcuts and would cover the form with their keyboard.
   useLayoutEffect(() => {
     const isTouchScreen = matchMedia("(pointer: coarse)").matches;
     if (isTouchScreen) return;

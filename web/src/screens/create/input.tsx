@@ -48,7 +48,7 @@ export function Text(props: InputProps & { required?: boolean; list?: string; pa
   );
 }
 
-/** A numeric input. min defaults to 0. Pass noMinimum to allow any number. */
+/** A numeric input. min defaults to 0. Set min to noMinimum to allow negative numbers too. */
 export function NumberInput(props: InputProps & { step: string; min?: string }) {
   const { field, input } = bind(props);
   return (
@@ -92,7 +92,7 @@ export function Lines(props: InputProps & { required?: boolean; rows?: number })
   );
 }
 
-/** Renders the right kind of input for one of the options generated from the API's schema. */
+/** Renders an input that suits the option's type. An option is a setting generated from the API's schema. */
 export function OptionInput({ form, option }: { form: FormProps; option: Option }) {
   const { flag, type, unit, hint, words: enumValues } = option;
 

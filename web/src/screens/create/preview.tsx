@@ -1,7 +1,9 @@
 // Previews when a new instance would start and what it would cost, by sending the form's request as a dry run.
 //
-// The server's answer has three verdicts. fits means that a node has room now. impossible means that waiting won't
-// help. denied is the reason why the instance may not start, even if it fits.
+// Three fields of the server's answer say whether the instance can start:
+// - fits is true if a node has enough free resources now.
+// - impossible is true if waiting won't help.
+// - denied is the reason the instance isn't allowed to start, even if it fits.
 import { useSignal } from "@preact/signals";
 import { useEffect, useRef } from "preact/hooks";
 import { api, bodyOf } from "../../api";
@@ -14,12 +16,12 @@ import type { CreateInstanceRequest, Placement, Template } from "../../model";
 import { type Draft, isComplete, requestOf } from "./draft";
 
 /**
- * Where and when a new instance would run. For a sweep, runs is the number of jobs, and the placement and price
- * describe just one of them.
+ * Where and when a new instance would run. A sweep submits one job for each combination of parameter values. In that
+ * case, runs is the number of jobs, and the placement and price describe just one of them.
  */
 type Plan = Placement & { runs?: number };
 
-/** The sentence at the top of the form. */
+/** The sentence at the top of the form, which says when the instance will start and what it will cost. */
 export function Outlook({ kind, answer }: { kind: Draft["kind"]; answer: Plan | undefined }) {
   if (!answer) {
     return (
@@ -122,7 +124,7 @@ const debounceMs = 300;
 
 /** Asks the server where the instance would run, and asks again whenever the form or the cluster changes. */
 export function usePlacement(draft: Draft, template: Template | undefined) {
-  // Leave out the expiration time. It's the only field that depends on the clock, so the time passed here is unused.
+  // Leave out to_be_deleted_at. It's the only field that depends on the clock, so requestOf can take 0 as the time.
   const request: CreateInstanceRequest = {
     ...requestOf(draft, template, 0),
     name: draft.flags.name || "new",
@@ -131,7 +133,7 @@ export function usePlacement(draft: Draft, template: Template | undefined) {
     skip_registry: true, // don't look up the image on every change
   };
 
-  // As JSON, requests can be compared by value. An empty string means that there's nothing to ask yet.
+  // Serialize the request so that the hooks below compare it by value. It's empty until the form is complete.
   const json = isComplete(draft, template) ? JSON.stringify(request) : "";
 
   const debouncedJson = useSignal(json);

@@ -62,7 +62,7 @@ const commonPercentages = [10, 25, 50];
 
 /**
  * Returns the GPU counts that fit on one node, followed by fractions of a GPU if any node allows sharing. The
- * template's own count is always included. Its value is "", which in a draft means the template's default.
+ * template's own count is always included. That option's value is "", which tells the form to use the default.
  */
 function countOptions(devices: Device[], nodes: Node[], templateCount = 0): [string, string][] {
   const byNode = groupBy(devices, ({ node }) => node);

@@ -1,4 +1,4 @@
-// Keeps the create form's values in session storage, so that they survive a page reload.
+// Keeps the create form's values (the draft) in session storage, so that they survive a page reload.
 import { type Signal, signal } from "@preact/signals";
 import { useEffect, useMemo } from "preact/hooks";
 import type { Template } from "../../model";
@@ -17,11 +17,11 @@ export function useDraft(kind: Draft["kind"]): Signal<Draft> {
       workspace: query("workspace") || saved.flags?.workspace || "",
     };
 
-    // The "Run as job" link names an instance and a directory to take the code from.
+    // The "Run as job" link in an instance's Files tab puts the instance ID (code) and a directory (path) in the URL.
     if (kind === "job" && query("code")) {
       flags.code = query("code");
       flags["code-path"] = query("path");
-      flags["code-toggled"] = "";
+      flags["code-toggled"] = ""; // reset the file checkboxes to their defaults
     }
 
     return signal({ ...emptyDraft(kind), ...saved, flags });
@@ -36,8 +36,8 @@ export function useSaved(draft: Draft, template: Template | undefined) {
     const saved = { ...draft, variables: Object.fromEntries(nonSecret) };
     sessionStorage.setItem(keyOf(draft.kind), JSON.stringify(saved));
 
-    // After a reload, the URL would override what the user has entered since. So remove the code source from the URL,
-    // and keep its workspace, if it has one, up to date.
+    // After a reload, the URL's parameters would override what the user has entered since. To prevent that, remove
+    // the code and path parameters, and keep the workspace parameter (if there is one) in sync with the form.
     if (query("code") || query("workspace")) {
       const workspace = query("workspace") ? draft.flags.workspace : "";
       setQuery({ code: "", path: "", workspace });

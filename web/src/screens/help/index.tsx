@@ -17,6 +17,7 @@ async function readPage(name: string): Promise<string> {
 }
 
 export function Help() {
+  // The URL is help/NAME, where NAME can contain slashes. README lists all topics.
   const name = path.value.slice(1).join("/") || "README";
   const page = useResource(() => readPage(name), [name]);
   const html = page.value.value;

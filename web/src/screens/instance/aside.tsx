@@ -57,7 +57,7 @@ export function Aside({ instance, details }: AsideProps) {
 }
 
 function Connect({ instance, details: { endpoints, run } }: AsideProps) {
-  // The first endpoint with a web address already has a button at the top of the screen.
+  // Leave out the first endpoint with a web address, because it already has a button at the top of the screen.
   const primary = endpoints.find(addressOf);
   const otherEndpoints = endpoints.filter((endpoint) => endpoint !== primary);
   const directory = run?.spec?.work_dir || run?.spec?.volume_path;
@@ -85,9 +85,10 @@ function Connect({ instance, details: { endpoints, run } }: AsideProps) {
   );
 }
 
+/** A series of samples, with null wherever a sample is missing. */
 type Values = (number | null)[] | null | undefined;
 
-/** Adds up series that share the same times. It skips a time if any series has no value for it. */
+/** Adds up several series, sample by sample. A sample is left out if it's missing from any of the series. */
 function sumOf(series: Values[]): number[] {
   return (series[0] ?? []).flatMap((_, index) => {
     const isComplete = series.every((values) => values?.[index] != null);
@@ -139,6 +140,7 @@ function Utilization({ instance, metrics }: { instance: Instance; metrics: Metri
 
 const maxPoints = 60;
 
+/** A sparkline of values as fractions of whole, followed by the latest value. It's hidden if there is no data. */
 function Gauge({
   name,
   values,
@@ -183,6 +185,7 @@ function About({ instance, details }: AsideProps) {
   const { cpu_milli, memory_mib, storage_mib, gpu_count } = resourcesInUse(instance);
   const spec = details.run?.spec;
 
+  // An array is a set of similar jobs, called tasks. A task's name is the array's name followed by "_" and a number.
   const arrayName = instance.name.replace(/_\d+$/, "");
   const shortImage = spec?.image?.replace(/^docker\.io\/(library\/)?/, "");
   const secretNames = spec?.secrets?.map(({ name }) => name) ?? [];
@@ -243,6 +246,7 @@ function VolumeFacts({ id, instance }: { id: string; instance: Instance }) {
   if (!volume) return null;
 
   const { incoming, message, last_backup_at, is_backup_current, results_backup_at, backup_problem } = volume;
+  // incoming is set during a move. If the instance is waiting for the move, the headline already reports it.
   const isMovingInBackground = incoming && instance.reason !== "volume_incoming";
   const hasResultsBackup = results_backup_at && !is_backup_current;
 
@@ -259,6 +263,7 @@ function VolumeFacts({ id, instance }: { id: string; instance: Instance }) {
   );
 }
 
+/** Says how long the volume is kept. The storage policy can end in a colon and a number of days. */
 function describeStorage({ kind, array, storage_policy }: Instance): string {
   if (array || (kind === "job" && !storage_policy)) return "kept until the job is deleted";
 
@@ -273,6 +278,7 @@ function Place({ instance, details: { lanes } }: AsideProps) {
   const { gpu_count = 0, gpu_fraction, gpu_type, gpu_memory_mib } = resourcesInUse(instance);
   const { node, node_name } = instance.latest_run ?? {};
 
+  // lanes describes the GPUs that were actually assigned to the run.
   const type = lanes?.type ? gpuName(lanes.type) : gpu_type || "GPU";
   const amount = describeGpus(type, gpu_count, gpu_fraction);
   const minimumMemory = !node && gpu_memory_mib ? ` with at least ${size(gpu_memory_mib)}` : "";

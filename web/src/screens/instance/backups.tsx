@@ -31,12 +31,14 @@ export function Backups({ instance }: TabProps) {
   const volumes = useResource(() => listDetachedVolumes(instance), [id], refreshOptions);
 
   const all = backups.value.value?.toReversed();
-  const isRunning = !!all?.some(({ phase }) => phase === "open");
-  useRefresh(backups.refresh, isRunning);
+  const isBackingUp = !!all?.some(({ phase }) => phase === "open"); // a backup is "open" until it's complete
+  useRefresh(backups.refresh, isBackingUp);
 
-  // These volumes hold the files that the instance had before a restore.
+  // A restore detaches the instance's old volume, which keeps the files from before the restore. Leave out volumes
+  // that are being deleted, and the temporary ones that the server creates for browsing a backup.
   const earlier = volumes.value.value?.filter(({ purging, shows_backup }) => !purging && !shows_backup) ?? [];
 
+  // If the URL names a backup or an old volume, show its files instead of the list.
   const browsed = all?.find((backup) => backup.id === query("backup"));
   const browsedVolume = earlier.find((volume) => volume.id === query("volume"));
   if (browsed) return <BackupFiles key={browsed.id} instance={instance} backup={browsed} />;
@@ -56,7 +58,7 @@ export function Backups({ instance }: TabProps) {
         </p>
         {canChange(instance) && instance.volume && (
           <div class="end">
-            <Action small disabled={isRunning} run={backUp}>
+            <Action small disabled={isBackingUp} run={backUp}>
               Back up now
             </Action>
           </div>
@@ -168,6 +170,8 @@ function BackupFiles({ instance, backup }: { instance: Instance; backup: Backup 
 
   const resource = useResource(read, [backup.id]);
   const volume = resource.value.value;
+
+  // The volume's incoming field is set while the backup is still being restored to it.
   const { data_mib = 0, received_mib = 0 } = volume?.incoming ?? {};
   const progress = received_mib / (data_mib || 1);
   useRefresh(resource.refresh, !!volume?.incoming && !resource.error.value);
@@ -191,6 +195,7 @@ function BackupFiles({ instance, backup }: { instance: Instance; backup: Backup 
   );
 }
 
+/** Browses a volume that holds the instance's files from before a restore. */
 function EarlierFiles({ volume: { id } }: { volume: Volume }) {
   // Fetch the volume again, because list responses omit start_dir.
   const resource = useResource(() => readVolume(id), [id]);

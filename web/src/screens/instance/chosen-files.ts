@@ -7,7 +7,7 @@ export const fromInput = (input: HTMLInputElement): Entry[] =>
 
 /** Returns all dropped files, including everything inside dropped directories. */
 export async function fromDrop(data: DataTransfer): Promise<Entry[]> {
-  // The browser empties the list once the event is over, so take every item before the first await.
+  // The browser empties data.items as soon as the event handler returns, so read them all before the first await.
   const items = [...data.items].map((item) => item.webkitGetAsEntry()).filter((item) => item !== null);
   return (await Promise.all(items.map(readItem))).flat();
 }

@@ -1,5 +1,5 @@
-// Loads the rest of what the instance screen shows: the latest run, the history of its GPUs (lanes), its queue
-// position, its metrics and its endpoints.
+// Loads the data that the instance screen needs besides the instance itself: the latest run, the history of that run's
+// GPUs (called lanes), the queue position, the metrics and the endpoints. A run is one start of an instance.
 import { api, bodyOf } from "../../api";
 import { readEndpoints } from "../../components/connect";
 import { isSleeping } from "../../components/status";
@@ -13,7 +13,7 @@ import { type End, findEnd } from "./end";
 import { useMetrics } from "./metrics";
 import { findLanes, type Lanes } from "./run-spans";
 
-/** A field is undefined if it hasn't loaded yet or doesn't apply. */
+/** The data that useDetails loads. A field is undefined if it hasn't loaded yet or doesn't apply. */
 export interface Details {
   /** The request for the run or its timeline, if one of them failed. */
   failed: Resource<unknown> | undefined;
@@ -24,12 +24,13 @@ export interface Details {
   endpoints: Endpoint[];
   /** When the last of the run's GPUs went idle, in ms since the epoch. */
   idleSince: number | undefined;
+  /** When and why the instance will be stopped or deleted automatically. */
   end: End | undefined;
 }
 
 export const isNotebook = ({ template }: Instance) => /notebook|jupyter/.test(template.name);
 
-/** Reports whether the instance is running or about to, and nobody has asked it to stop. */
+/** Reports whether the instance is running or waiting to run, and hasn't been asked to stop. */
 export const isLive = ({ status, desired }: Instance) =>
   desired === "running" && (status === "RUNNING" || status === "PENDING");
 
@@ -42,9 +43,11 @@ export function useDetails(instance: Instance): Details {
   const latest = useResource(async () => (summary ? readRun(summary.id) : undefined), [summary?.id], refreshOptions);
   const run = latest.value.value;
 
-  // A run has a timeline only once it has been assigned GPUs. In a gang, the latest run belongs to one of the ranks.
+  // Load the GPU timeline. A run has one only after it has been assigned GPUs.
   const from = run?.resources.gpu_count ? run.times?.assigned : undefined;
   const to = summary?.ended_at;
+
+  // A gang is a group of jobs, called ranks. Its latest run belongs to one of the ranks, so ask for that rank.
   const runInstance = ranksOf(instance).find(({ latest_run }) => latest_run?.id === summary?.id)?.id ?? id;
   const readLanes = async () => {
     if (!from) return undefined;
@@ -56,6 +59,7 @@ export function useDetails(instance: Instance): Details {
   const timeline = useResource(readLanes, [from, to], refreshOptions);
   const lanes = timeline.value.value;
 
+  // Load the queue position while the run is waiting.
   const isWaiting = summary?.phase === "pending";
   const readQueue = async () => {
     if (!isWaiting) return undefined;
@@ -68,7 +72,7 @@ export function useDetails(instance: Instance): Details {
     polls: true,
   }).value.value;
 
-  // A sleeping service counts too, because a request wakes it up.
+  // Load the endpoints if the user can open them. A sleeping service has endpoints too, because a request wakes it up.
   const isRunning = status === "RUNNING" && instance.reason !== "node_unreachable";
   const takesRequests = isSleeping(instance) || (isRunning && isLive(instance));
   const canOpen = takesRequests && (canChange(instance) || canVisit(instance));

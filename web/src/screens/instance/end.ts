@@ -1,13 +1,16 @@
 // Works out when an instance will be stopped or deleted automatically, and how to postpone that.
 import type { Instance, Run } from "../../model";
 
+/** An upcoming automatic stop or deletion. */
 export interface End {
   /** The time, in ms since the epoch. */
   at: number;
   cause: "idle" | "time limit" | "deletion" | "budget" | "start" | "other work" | "drain" | "lost node" | "GPU memory";
+  /** Whether the time is an estimate rather than a fixed deadline. */
   isForecast?: boolean;
 }
 
+/** Maps an instance's ends_reason to a cause. Any reason that isn't listed is treated as a budget running out. */
 const causes: Record<string, End["cause"]> = {
   idle_timeout: "idle",
   max_duration: "time limit",
@@ -53,12 +56,13 @@ function forecastIdleEnd(run: Run | undefined, idleSince: number | undefined, no
   if (!idleSince || !timeoutMs) return undefined;
   if (run?.warnings?.some((warning) => warning.reason === "idle_timeout")) return undefined;
 
-  // The server warns before it stops an idle run, but never stops a run whose CPUs or connections are in use. So if
-  // the warning is a minute late, assume that the run is busy in one of those ways.
+  // The server warns before it stops an idle run, and never stops a run whose CPUs or connections are in use. So if
+  // the warning is more than a minute overdue, assume that the run is using its CPUs or has an active connection.
   const timeoutAt = idleSince + timeoutMs;
   const warningAt = timeoutAt - warningLeadMs(timeoutMs);
   if (now > warningAt + minuteMs) return undefined;
 
+  // kept_until is set if the user has paused the idle timeout.
   const keptUntil = Date.parse(run?.kept_until ?? "") || 0;
   return { at: Math.max(timeoutAt, keptUntil), cause: "idle", isForecast: true };
 }
@@ -74,6 +78,7 @@ function warningLeadMs(timeoutMs: number): number {
 
 /** The changes that keep an instance running until a given time. Fields that need no change are undefined. */
 export interface Postponement {
+  /** Whether the run has an idle timeout, which must be paused until that time. */
   isIdleAllowed: boolean;
   max_duration_seconds?: number;
   to_be_deleted_at?: string;
@@ -81,6 +86,7 @@ export interface Postponement {
 
 /** Returns the changes that put off the idle timeout, time limit and scheduled deletion until the given time. */
 export function postpone(instance: Instance, run: Run | undefined, until: number): Postponement {
+  // The time limit counts from the start of the run. The new limit is rounded up to whole minutes.
   const limitSeconds = run?.spec?.max_duration_seconds ?? 0;
   const startedAt = Date.parse(run?.times?.starting ?? run?.times?.running ?? "");
   const neededSeconds = Math.ceil((until - startedAt) / minuteMs) * 60;

@@ -17,8 +17,8 @@ export const phrase = (message: string | undefined, { workspace }: Instance) =>
   withWorkspace(workspace, inLocalTime(message));
 
 /**
- * Formats a server message as the end of a sentence. A message that contains a command gets no period, because people
- * would copy it along with the command.
+ * Formats a server message as the end of a sentence, by adding a period. The period is left off if the message
+ * contains a command, because people would copy it along with the command.
  */
 export function clause(message: string | undefined, instance: Instance): string {
   const text = phrase(message, instance);
@@ -44,11 +44,12 @@ export function sentence(message: string | undefined, instance: Instance, user?:
 }
 
 /**
- * Reports whether a stopped run's message just names the user who stopped it. Array tasks don't count, because they
- * may have been stopped along with their array.
+ * Reports whether a user stopped the run directly, in which case the server's message only names that user. It's false
+ * for a task in a job array, because the task may have been stopped along with the whole array.
  */
 export const isStoppedByUser = (reason: string, { array }: Instance) => reason === "stop_requested" && !array;
 
+/** Returns a one-line description of an event. */
 export function describeEvent({ type, principal, message = "" }: Event, instance: Instance): string {
   if (type === "instance.created") return `Created from template ${instance.template.name}`;
   if (type === "run.stop_requested") return `Stopping (${phrase(message, instance)})`;

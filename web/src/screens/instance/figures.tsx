@@ -24,7 +24,9 @@ const Figure = ({ title, unit, children }: { title: string; unit?: string | fals
 
 export function Figures({ instance, details }: { instance: Instance; details: Details }) {
   const run = instance.latest_run;
-  const rate = run?.node ? sumOf(latestRuns(instance), (one) => one.rate_micro_usd_per_hour) : undefined;
+
+  // The price is known once the run has a node. For a group of jobs that run together (a gang), it's their total.
+  const rate = run?.node ? sumOf(latestRuns(instance), (jobRun) => jobRun.rate_micro_usd_per_hour) : undefined;
 
   return (
     <div class="figures fades">
@@ -47,6 +49,7 @@ export function Figures({ instance, details }: { instance: Instance; details: De
   );
 }
 
+/** The text that follows the end time, as in "in 5m, if still idle". */
 const conditions: Record<End["cause"], string> = {
   idle: "if still idle",
   "time limit": "at the time limit",
@@ -126,7 +129,7 @@ function Budget({ instance: { workspace, owner } }: { instance: Instance }) {
   const remaining = (budget: BudgetUsage) => Math.max(0, budget.limit_micro_usd! - budget.spent_micro_usd);
   const [budget] = limited.sort((a, b) => remaining(a) - remaining(b));
 
-  // This is the hourly spend of one user, or of the whole workspace if no user is given.
+  // Returns the hourly spend of one user, or of the whole workspace if no user is given.
   const rate = (user?: string) => {
     const running = usage.concurrency.holders?.filter((run) => run.phase === "running") ?? [];
     return rateOf(running.filter((run) => !user || run.user === user));

@@ -14,7 +14,7 @@ import { href, query, setQuery } from "../../router";
 import { tabAddress, type TabProps, useTabQuery } from "./tab";
 import { Uploads } from "./uploads";
 
-/** Returns the API URL for a path in an instance. With "/content", the URL downloads a single file. */
+/** Returns the API URL for a path in an instance. With the "/content" suffix, the URL downloads a single file. */
 const fileAddress = (instance: string, what: "" | "/content", path: string) =>
   `/berth/v1/instances/${instance}/files${what}?${new URLSearchParams({ path })}`;
 
@@ -26,9 +26,11 @@ export function copyCommand(instance: Instance): string {
   return ["berth cp", source, ".", workspaceOption(instance.workspace)].filter(Boolean).join(" ");
 }
 
-/** Opens at the instance's start directory. Uploads continue while the user looks at another tab. */
+/** The tab's contents. They stay mounted while hidden, so that uploads continue while the user is on another tab. */
 export function Files({ instance, isShown }: TabProps) {
   const path = useTabQuery(isShown)("path");
+
+  // If the URL has no path yet, go to the instance's start directory, or to "/" if that request fails.
   useEffect(() => {
     if (path || !isShown) return;
 
@@ -88,7 +90,9 @@ interface FolderProps {
   /** Returns the URL of the screen that shows another path. */
   linkTo: (path: string) => string;
   isShown?: boolean;
+  /** Extra buttons for the toolbar. */
   tools?: ComponentChildren;
+  /** Renders the upload area, which must call onEnd after each upload to refresh the listing. */
   uploads?: (onEnd: () => void) => ComponentChildren;
 }
 
@@ -141,6 +145,7 @@ export function Folder(props: FolderProps) {
   );
 }
 
+/** Reports whether an entry is a directory or a symlink to one. */
 const isFolder = ({ type, target_type }: FileEntry) => (target_type ?? type) === "directory";
 
 /** Returns an entry's sort key. Hidden entries come last, and within each group directories come before files. */

@@ -3,14 +3,17 @@ import { useSignal } from "@preact/signals";
 import { useEffect, useLayoutEffect, useRef } from "preact/hooks";
 import type { Block } from "./log-blocks";
 
-/** Within this distance of the bottom, the reader counts as being at the end. */
+/** The log counts as scrolled to the end when it's within this distance of the bottom. */
 const endTolerancePx = 8;
 
 function scrollToEnd(element: HTMLElement | null) {
   if (element) element.scrollTop = element.scrollHeight;
 }
 
-/** Keeps the end of the output visible until the reader scrolls up. */
+/**
+ * Keeps the end of the output visible until the user scrolls up. Attach the returned box ref to the scrolling element.
+ * isShown is false while another tab hides the log.
+ */
 export function useFollowedScroll(blocks: Block[], isShown: boolean) {
   const lastTop = useRef(0);
   const box = useRef<HTMLDivElement>(null);
@@ -31,6 +34,7 @@ export function useFollowedScroll(blocks: Block[], isShown: boolean) {
     element.scrollTop += offset - element.clientHeight / 2;
   };
 
+  // When new output arrives or the tab is shown again, scroll to the end or restore the previous position.
   useLayoutEffect(() => {
     if (!isShown) return;
 
@@ -52,14 +56,14 @@ export function useFollowedScroll(blocks: Block[], isShown: boolean) {
       if (distanceToEnd < endTolerancePx) {
         isAtEnd.value = true;
       } else if (element.scrollTop < lastTop.current) {
-        // New output never scrolls up, so the reader did.
+        // New output never moves the position up, so the user must have scrolled.
         isAtEnd.value = false;
       }
       lastTop.current = element.scrollTop;
     };
     element.addEventListener("scroll", scroll, { passive: true });
 
-    // Lines only get their exact height once they're visible, which moves the end again.
+    // A line's exact height isn't known until it's visible, so the content can grow after scrolling to the end.
     const sizes = new ResizeObserver(() => {
       if (isAtEnd.peek()) scrollToEnd(element);
     });

@@ -1,4 +1,5 @@
-// The headline of the instance screen, which says what the instance is doing and what happens next.
+// The headline of the instance screen, which says what the instance is doing and what happens next. Most of the text
+// describes the latest run, which is the most recent start of the instance.
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { State } from "../../components/badges";
@@ -29,6 +30,7 @@ export function StateBadge({ instance, details: { idleSince } }: HeadlineProps) 
   return isIdle ? <State kind="idle">Idle for {span(now.value - idleSince)}</State> : <Status instance={instance} />;
 }
 
+/** Renders a time in bold. */
 const at = (time: string | number | undefined) => <b>{when(time)}</b>;
 
 /** The sentence below the title, followed by the actions that make sense in this state. */
@@ -40,6 +42,7 @@ export function Headline({ instance, details, onChange }: HeadlineProps & { onCh
   // Deletion and the start timeout also apply to an instance that isn't running.
   const showsEnd = end && (isRunning || end.cause === "deletion" || end.cause === "start");
 
+  // "Keep running" postpones these limits. It isn't offered for a job that is part of a job array or a gang (isPart).
   const hasLimit = !!(run?.spec?.idle_timeout_seconds || run?.spec?.max_duration_seconds || instance.to_be_deleted_at);
   const canKeep = isRunning && canChange(instance) && !isPart(instance) && hasLimit;
 
@@ -77,7 +80,7 @@ function describe(instance: Instance, { idleSince, queue, run: fullRun }: Detail
   const node = <b>{nodeNames(instance) || "its node"}</b>;
   const gpus = resourcesInUse(instance).gpu_count ?? 0;
 
-  // Prefer the cause to the full message, because a button already offers the message's remedy.
+  // The full message also suggests a remedy. A button already offers that remedy, so prefer the shorter cause.
   const why = clause(instance.cause ?? instance.message, instance);
 
   if (status === "DELETED") return `${it} is being deleted.`;
@@ -173,6 +176,7 @@ function describe(instance: Instance, { idleSince, queue, run: fullRun }: Detail
   );
 }
 
+/** Describes a queued instance's position and estimated start. subject is a phrase such as "Your job". */
 function describeWait(it: string, queue: QueueEntry, instance: Instance) {
   const place = queue.position === 1 ? <b>next</b> : <b>#{queue.position}</b>;
   if (!queue.starts_at) {
@@ -192,6 +196,7 @@ function describeWait(it: string, queue: QueueEntry, instance: Instance) {
   );
 }
 
+/** Returns a sentence about the instance's upcoming automatic stop or deletion. */
 function describeEnd({ at, cause, isForecast }: End, { service }: Instance): string {
   const time = `${isForecast ? "around" : "at"} ${when(at)}`;
   if (cause === "deletion") return `It will be deleted ${time}.`;

@@ -1,4 +1,4 @@
-// The History tab, which lists an instance's runs and events.
+// The History tab, which lists an instance's events and its runs. Each start of the instance creates a new run.
 import { State, type StateKind } from "../../components/badges";
 import { Empty, Problem } from "../../components/placeholders";
 import { Section } from "../../components/sections";
@@ -55,6 +55,7 @@ export function History({ instance }: TabProps) {
   );
 }
 
+/** The badge for each phase of a run. Other phases get the "waiting" badge. */
 const kinds: Record<string, StateKind> = {
   running: "running",
   succeeded: "done",

@@ -25,6 +25,7 @@ import { RunChart } from "./run-chart";
 import { Share } from "./share";
 import { Tabs } from "./tabs";
 
+/** Returns the title and path of the breadcrumb that leads back to the list. */
 const crumbOf = (isJob: boolean) => (isJob ? (["Jobs", "jobs"] as const) : (["Instances", "instances"] as const));
 
 /** Shows an instance. The id can also be a name, if the URL has a workspace parameter. */
@@ -35,6 +36,7 @@ export function InstanceScreen({ id }: { id: string }) {
     return (await bodyOf(api.GET("/berth/v1/instances/{id}", { params }))) as Instance;
   };
   const resource: Resource<Instance> = useResource(read, [id, workspace], {
+    // Reload when an event concerns this instance, one of the jobs it's made of, or any node.
     changedBy: ({ type, instance, job }) => {
       const shown = resource.value.value;
       const isShown = (changed: string | undefined) => (shown ? standsFor(shown, changed) : changed === id);
@@ -47,6 +49,7 @@ export function InstanceScreen({ id }: { id: string }) {
   const isJob = instance ? instance.kind === "job" : path.value[0] === "jobs";
   const crumb = crumbOf(isJob);
 
+  // If the instance disappears while it's on screen, its last loaded value is still available.
   if (resource.error.value?.code === "not_found") {
     if (!instance) {
       return (
@@ -66,6 +69,7 @@ export function InstanceScreen({ id }: { id: string }) {
     );
   }
 
+  // A job array, which is a set of similar jobs, has a screen of its own.
   if (instance?.job_array && me.value) return <Sweep key={instance.id} array={instance} resource={resource} />;
   if (instance && me.value) return <Loaded instance={instance} resource={resource} />;
 
@@ -82,12 +86,16 @@ export function InstanceScreen({ id }: { id: string }) {
   );
 }
 
+/** The screen's contents once the instance has loaded. */
 function Loaded({ instance, resource }: { instance: Instance; resource: Resource<Instance> }) {
   const details = useDetails(instance);
+
+  // The tabs show a single container. For a gang (a group of jobs that run together), that's one of its jobs.
   const container = useShownContainer(instance);
   const isSharing = useSignal(false);
   const page = details.endpoints.find(addressOf);
 
+  // The Share button is rendered twice: in the header on wide screens, and in the menu on phones.
   const canShare = canChange(instance) && !isPart(instance) && !instance.deleted_at;
   const shareButton = (className: string, closeMenu?: () => void) => {
     if (!canShare) return false;
@@ -103,7 +111,7 @@ function Loaded({ instance, resource }: { instance: Instance; resource: Resource
     );
   };
 
-  // Until a job starts, its forecast matters more than its results.
+  // Until a job starts, its estimated start and price matter more than its results.
   const showsResultsFirst = instance.kind === "job" && !!instance.latest_run?.started_at;
   const costAndTime = (
     <section class="life" aria-label="Cost and time">

@@ -14,7 +14,7 @@ const hour = 3_600_000;
 const maxExtension = 30 * 24 * hour; // the server's limit
 const morningHour = 9;
 
-/** The reasons for a coming stop that this dialog can postpone. */
+/** The warning reasons for the stops that this dialog can postpone. */
 const postponableReasons = ["idle_timeout", "max_duration", "lifetime"];
 
 /** Formats a time in the local time zone, for a datetime-local input. */
@@ -41,8 +41,8 @@ interface KeepProps {
 }
 
 export function Keep({ instance, details: { run, end }, onChange, onClose }: KeepProps) {
-  // Suggestions normally start at the scheduled end. If that's more than a day away and there's an idle timeout, the
-  // user is here to pause the timeout, so they start now.
+  // The suggested times normally come after the scheduled end. But if that end is more than a day away and the run has
+  // an idle timeout, the user presumably wants to pause the timeout, so the suggestions start from now.
   const postponesEnd = end && (end.at < now.value + 24 * hour || !run?.spec?.idle_timeout_seconds);
   const after = postponesEnd ? Math.max(end.at, now.value) : now.value;
 
@@ -57,6 +57,7 @@ export function Keep({ instance, details: { run, end }, onChange, onClose }: Kee
   const { isIdleAllowed, ...change } = postpone(instance, run, until);
   const hasChange = !!(change.max_duration_seconds || change.to_be_deleted_at);
 
+  // Raising the time limit takes one request. A second one pauses the idle timeout and postpones the deletion.
   const keep = async () => {
     const { max_duration_seconds } = change;
     let notice = "";
@@ -72,6 +73,8 @@ export function Keep({ instance, details: { run, end }, onChange, onClose }: Kee
     }
 
     onChange();
+
+    // Throwing keeps the dialog open, so that the user sees the server's notice.
     if (notice) throw new ApiError(`Saved with a warning: ${notice}`, "conflict");
     toast(`Keeping ${instance.name} running until ${when(until)}`);
     onClose();

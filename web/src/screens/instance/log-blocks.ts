@@ -8,9 +8,9 @@ export interface Block {
 }
 
 const blockSize = 200;
-/** How many blocks are kept while the reader is at the end of the log. */
+/** How many blocks are kept while the log is scrolled to the end. */
 const maxBlocks = 50;
-/** More blocks are kept while the reader has scrolled up, so that the visible lines don't disappear. */
+/** How many blocks are kept while the user has scrolled up. It's higher so that the visible lines don't disappear. */
 const maxUnreadBlocks = 150;
 
 /** Returns blocks with lines added at the end, and the oldest blocks dropped if there are too many. */
@@ -43,7 +43,7 @@ export function countLevels(blocks: Block[]): Record<Level, number> {
   return counts;
 }
 
-/** Returns the indexes of the lines that contain search, ignoring case. If level is set, only its lines count. */
+/** Returns the indexes of the lines that contain search, ignoring case. If level is set, other levels are skipped. */
 export function findMatches(blocks: Block[], search: string, level = ""): number[] {
   if (!search) return [];
 

@@ -23,7 +23,7 @@ interface LinesProps {
   current: number | undefined;
 }
 
-/** Removes and returns the notes up to the time of line. If the line has no time, it takes none. */
+/** Removes and returns the notes that belong before line, based on its time. It returns none if line has no time. */
 function takeNotes(notes: Note[], line: Line | undefined): Note[] {
   const lineTime = Date.parse(line?.time ?? "");
   const isDue = ({ time }: Note) => Date.parse(time) <= lineTime;
@@ -35,7 +35,8 @@ function takeNotes(notes: Note[], line: Line | undefined): Note[] {
 export function LogLines({ blocks, notes, current, ...rest }: LinesProps) {
   const remainingNotes = [...notes];
 
-  // A block gets only its own notes and selected match, so that changes elsewhere don't re-render it.
+  // Pass each block only the notes and the selected match that fall inside it, so that changes to other blocks don't
+  // re-render it.
   const shown = blocks.map((block) => {
     const lastTimedLine = block.lines.findLast(({ time }) => time);
     const blockNotes = takeNotes(remainingNotes, lastTimedLine);
@@ -59,6 +60,7 @@ export function LogLines({ blocks, notes, current, ...rest }: LinesProps) {
   );
 }
 
+/** Renders a block of consecutive lines, with the notes inserted between them in time order. */
 function LogBlock({ block, notes, search, level, current }: Omit<LinesProps, "blocks"> & { block: Block }) {
   const noteIds = notes.map(({ id }) => id).join();
 

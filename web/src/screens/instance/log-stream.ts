@@ -7,6 +7,7 @@ interface Options {
   run: string;
   /** Called with new lines, several times per second. */
   onLines: (lines: Line[]) => void;
+  /** Called with the error when a request fails, and with undefined when one succeeds. */
   onError: (error: ApiError | undefined) => void;
   /** Reports whether the run can still produce output. */
   isActive: () => boolean;
@@ -36,6 +37,7 @@ export function followLog(options: Options): () => void {
 /** Error codes that are worth a retry. A conflict means that the run has no container yet. */
 const temporaryErrors = ["unreachable", "unavailable", "conflict"];
 
+/** Reads the log and reconnects as needed, until the run has ended, an error is permanent, or signal aborts. */
 async function repeat(options: Options, signal: AbortSignal) {
   const seen: Position = { time: "", count: 0 };
   for (;;) {
@@ -51,7 +53,8 @@ async function repeat(options: Options, signal: AbortSignal) {
       if (!temporaryErrors.includes(code)) return;
     }
 
-    // After any other error, some output may be unread, so retry even if the run has ended.
+    // There's nothing left to read if the stream ended normally or the run has no container. After any other error,
+    // some output may still be unread, so retry even if the run has ended.
     const isComplete = code === undefined || code === "conflict";
     if (isComplete && !options.isActive()) return;
 
@@ -60,6 +63,7 @@ async function repeat(options: Options, signal: AbortSignal) {
   }
 }
 
+/** Streams the log over one connection, starting at seen. It updates seen as lines arrive. */
 async function readOnce({ instance, run, onLines, onError }: Options, signal: AbortSignal, seen: Position) {
   const range = seen.time ? { since: seen.time } : { tail: firstLines };
   const query = { run, follow: true, timestamps: true, line_numbers: true, ...range };
@@ -68,8 +72,8 @@ async function readOnce({ instance, run, onLines, onError }: Options, signal: Ab
   );
   onError(undefined);
 
-  // After a reconnect, the server resends every line that has the same time as the last one. acceptIfNew skips those
-  // that were already received, and advances seen past the others.
+  // After a reconnect, the server resends every line that has the same time as the last one received. acceptIfNew
+  // rejects those duplicates, and records each new line in seen.
   let repeated = seen.count;
   const acceptIfNew = ({ time }: Line) => {
     if (time === seen.time && repeated > 0) {

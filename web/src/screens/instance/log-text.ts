@@ -19,7 +19,7 @@ const levelSearchLength = 400;
 
 const prefix = /^(?:(\d+) )?(\d{4}-\d\d-\d\dT[\d:.]+Z) ?/;
 
-/** Parses a line from the server, which prefixes the text with a line number and a time. */
+/** Parses a line from the server, which adds a line number and a time. levelBefore is the previous line's level. */
 export function parseLine(line: string, levelBefore: Level = "info"): Line {
   const [start = "", number, time = ""] = prefix.exec(line) ?? [];
 
@@ -51,6 +51,7 @@ const warningMarkers = [
 ];
 const infoMarkers = [/\b(?:INFO|DEBUG)\b/, /^\[?[ID](?:\d{4})? \d/, /level\W{1,4}(?:info|debug)\b/];
 
+/** Returns the source of a regular expression that matches any of the patterns. */
 const anyOf = (patterns: RegExp[]) => patterns.map(({ source }) => source).join("|");
 
 const markers = new RegExp(
@@ -73,14 +74,15 @@ function levelOf(text: string, before: Level): Level {
   return "info";
 }
 
+/** A part of a line that has a single style. */
 export interface Piece {
   text: string;
   /** CSS classes for the color and weight, such as "c1 bold". */
   style: string;
 }
 
-// Only control sequences that end in "m" set colors. The others move the cursor or set a title, which means nothing in
-// a log, so they're dropped.
+// This matches all escape sequences and control characters. Only control sequences that end in "m" set colors. The
+// rest do things like move the cursor or set a title, which make no sense in a log, so they're dropped.
 const sequences = new RegExp(
   anyOf([
     /\x1b\[([\d;:]*)([ -/]*[@-~])/, // a control sequence, capturing its parameters and its command
@@ -134,6 +136,7 @@ const sgr = {
   lastBrightColor: 97,
 };
 
+/** Updates style according to the parameters of one SGR sequence, such as "1;31" for bold red. */
 function applyCodes(style: { color: string; isBold: boolean; isDim: boolean }, codes: string) {
   const list = codes.split(/[;:]/).map(Number);
   for (let index = 0; index < list.length; index++) {
@@ -174,7 +177,8 @@ interface MarkedPiece extends Piece {
 export function markMatches(pieces: Piece[], search: string): MarkedPiece[] {
   if (!search) return pieces.map((piece) => ({ ...piece, isMatch: false }));
 
-  // Search the whole line, because a match can span several pieces. The borders alternate between start and end.
+  // Search the whole line, because a match can span several pieces. borders lists the start and end offset of each
+  // match in turn.
   const text = pieces.reduce((all, piece) => all + piece.text, "").toLowerCase();
   const borders: number[] = [];
   let matchStart = text.indexOf(search);

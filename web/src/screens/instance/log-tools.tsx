@@ -7,9 +7,11 @@ import { setQuery } from "../../router";
 
 interface SearchProps {
   search: string;
+  /** The number of matches. */
   matches: number;
-  /** The index of the selected match, or -1. */
+  /** The index of the selected match, or -1 if none is selected. */
   position: number;
+  /** Called with 1 to select the next match, or -1 for the previous one. */
   onStep: (step: number) => void;
 }
 
@@ -63,13 +65,13 @@ export function LogSearch({ search, matches, position, onStep }: SearchProps) {
   );
 }
 
-/** Lets the user pick a run, if the instance has had more than one. */
+/** Lets the user choose which run's log to show. It's hidden unless the instance has run more than once. */
 export function RunChoice({ instance, run }: { instance: Instance; run: string }) {
   const runs = useResource(() => readRuns(instance.id), [instance.id, instance.run]);
   const list = runs.value.value?.toReversed() ?? [];
   if (list.length < 2) return null;
 
-  // The latest run stays out of the URL, so that the log moves on to the next run after a restart.
+  // Keep the latest run's ID out of the URL, so that the log switches to the new run after a restart.
   const select = (id: string) => setQuery({ run: id === instance.run ? "" : id });
 
   return (

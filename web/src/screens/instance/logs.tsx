@@ -1,4 +1,5 @@
-// The Logs tab: a run's live output mixed with berth's own events, with a search and a level filter.
+// The Logs tab: a run's live output mixed with berth's own events, with a search and a level filter. A run is one
+// start of an instance, so a restart creates a new run.
 import { useSignal } from "@preact/signals";
 import { useEffect, useMemo, useRef } from "preact/hooks";
 import type { ApiError } from "../../api";
@@ -22,7 +23,7 @@ interface RunLogProps extends TabProps {
   level: string;
 }
 
-/** This tab stays mounted while it's hidden, so that the reader comes back to the same lines. */
+/** The tab's contents. They stay mounted while hidden, so that the user comes back to the same lines. */
 export function Logs({ instance, isShown }: TabProps) {
   const read = useTabQuery(isShown);
   const chosen = read("run");
@@ -119,7 +120,10 @@ function RunLog({ instance, run, search, level, isShown }: RunLogProps) {
   );
 }
 
-/** Returns berth's own log lines, which are the events of every run shown so far. If since is set, they start there. */
+/**
+ * Returns the events of every run shown so far, as notes to insert between the log lines. If since is set, events
+ * before that time are left out.
+ */
 function useNotes(instance: Instance, run: string, since: string): Note[] {
   const events = useEvents(instance).value.value;
   const shownRuns = useRef(new Set<string | undefined>()).current;
@@ -136,7 +140,7 @@ function useNotes(instance: Instance, run: string, since: string): Note[] {
 
 const phasesWithoutContainer = ["pending", "assigned", "pulling"];
 
-/** Streams a run's output to add, followed by the output of each later run of the instance. */
+/** Streams a run's output to the add callback. When run changes, it adds a separator and streams the new run. */
 function useOutput(instance: Instance, run: string, add: (lines: Line[]) => void) {
   const error = useSignal<ApiError | undefined>(undefined);
   const isLatest = run === instance.run;
@@ -152,6 +156,7 @@ function useOutput(instance: Instance, run: string, add: (lines: Line[]) => void
   useEffect(() => {
     if (!followedRun.current) return;
 
+    // "\x1b[2m" dims the separator.
     if (previousRun.current) add([{ time: "", level: "info", text: `\x1b[2m── ${instance.name} restarted ──` }]);
     previousRun.current = followedRun.current;
 

@@ -8,6 +8,7 @@ import { useResource } from "../../live";
 import type { Instance, MetricsHistory } from "../../model";
 import type { TabProps } from "./tab";
 
+/** A series of samples, with null wherever a sample is missing. */
 type Values = (number | null)[] | null | undefined;
 
 async function readUtilization(id: string) {
@@ -93,6 +94,7 @@ interface QuantityProps {
   series: Series[];
   format: (value: number | null | undefined) => string;
   max?: number;
+  /** Whether to put the y-axis ticks at powers of two, for sizes in bytes. */
   isBinary?: boolean;
 }
 

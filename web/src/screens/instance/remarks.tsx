@@ -11,7 +11,7 @@ import type { Instance, QueueEntry } from "../../model";
 import { clause, sentence } from "./events";
 import { ContinueElsewhere } from "./restore";
 
-/** For a running instance with one of these reasons, the headline already says everything. */
+/** The status reasons that the headline fully explains. A running instance with any other reason gets a warning. */
 const usualReasons = ["running", "stopping", "node_unreachable"];
 
 /** Warnings with these reasons aren't listed, because the headline already announces them. */
@@ -23,7 +23,7 @@ interface RemarksProps {
   onChange: () => void;
 }
 
-/** Everything the user should know or can do that the headline doesn't cover. */
+/** Lists the warnings, notices and suggested commands that the headline doesn't cover. */
 export function Remarks({ instance, queue, onChange }: RemarksProps) {
   const { price, remedy, warnings = [] } = instance;
   const listedWarnings = warnings?.filter(({ reason }) => !headlineWarnings.includes(reason)) ?? [];
@@ -54,6 +54,7 @@ export function Remarks({ instance, queue, onChange }: RemarksProps) {
         </p>
       )}
       {price?.note && <p>{sentence(price.note, instance)}</p>}
+      {/* in_the_way says who is waiting for this run's resources. */}
       {instance.in_the_way && <p class="warn">{sentence(instance.in_the_way, instance)}</p>}
       {instance.pinned_image?.command && (
         <p class={instance.pinned_image.is_withdrawn ? "warn" : undefined}>
@@ -61,6 +62,7 @@ export function Remarks({ instance, queue, onChange }: RemarksProps) {
           <Command text={about(instance, instance.pinned_image.command)} />
         </p>
       )}
+      {/* A run that has borrowed its resources can be preempted. */}
       {instance.borrowed && !listedWarnings.length && <p>{borrowedText}</p>}
       <NextStart instance={instance} />
       <Retention instance={instance} onChange={onChange} />
@@ -71,6 +73,7 @@ export function Remarks({ instance, queue, onChange }: RemarksProps) {
 
 const maxListedBlockers = 4;
 
+/** Describes each active run that must finish before the queued run can start. */
 function describeBlockers(queue: QueueEntry): string[] {
   const runs = (queue.in_the_way ?? []).map(({ name, owner, holds, node, ends_by }) => {
     const run = name ? `${owner}'s ${name}` : "a run in another workspace";
@@ -79,7 +82,7 @@ function describeBlockers(queue: QueueEntry): string[] {
   });
   if (runs.length <= maxListedBlockers) return runs;
 
-  // The count of the remaining runs takes the last slot.
+  // Use the last list item to say how many runs were left out.
   const listed = runs.slice(0, maxListedBlockers - 1);
   return [...listed, `${runs.length - listed.length} more runs`];
 }
@@ -88,7 +91,7 @@ function describeBlockers(queue: QueueEntry): string[] {
 function Obstacles({ instance, queue }: { instance: Instance; queue: QueueEntry }) {
   const blockers = describeBlockers(queue);
 
-  // For an array task, the suggested command changes the whole array.
+  // If the run is a task in a job array, the suggested command must name the whole array.
   const changed = { ...instance, name: queue.array ?? instance.name };
 
   return (
@@ -107,7 +110,7 @@ function Obstacles({ instance, queue }: { instance: Instance; queue: QueueEntry 
 
 const seconds = (count: number) => (count ? span(count * 1000) : "none");
 
-/** Formatters for the settings that have a unit, keyed by flag. */
+/** Formatters for the settings that have a unit, keyed by CLI flag. */
 const formats: Record<string, (value: number) => string> = {
   memory: size,
   storage: size,
@@ -134,6 +137,7 @@ function NextStart({ instance }: { instance: Instance }) {
     return `${flag} ${formatSetting(flag, has)} → ${formatSetting(flag, wants)}`;
   });
 
+  // size is set only for a gang, which is a group of jobs that start and stop together.
   return (
     <p role="status">
       Pending changes: <span class="mono">{changes.join(", ")}</span>.{" "}

@@ -17,7 +17,10 @@ import { setQuery } from "../../router";
 
 const pollIntervalMs = 500;
 
-/** Reports whether a reachable node is running the instance, or is about to. */
+/**
+ * Reports whether a reachable node is running the instance, or is about to. may_be_running_on is set when the node is
+ * unreachable.
+ */
 const isUsingVolume = ({ latest_run: run, may_be_running_on }: Instance) =>
   !!run?.node && !run.ended_at && !may_be_running_on;
 
@@ -45,6 +48,7 @@ async function tryStart(instance: Instance): Promise<Error | undefined> {
   }
 }
 
+/** The dialog that stops the instance, restores the backup and starts the instance again. */
 export function Restore({ instance, backup, onClose }: { instance: Instance; backup: Backup; onClose: () => void }) {
   const { id, name, may_be_running_on: node } = instance;
   const command = `berth volume restore ${refOf(instance)}@${backup.id} --start ${workspaceOption(instance.workspace)}`;
@@ -96,11 +100,13 @@ export function Restore({ instance, backup, onClose }: { instance: Instance; bac
 }
 
 /**
- * Checks whether the instance's volume is lost or on an unreachable node. If so, the result holds the latest backup,
- * if there is one. Otherwise it returns undefined.
+ * Checks for an outage, which means that the instance's volume is lost or on an unreachable node. Returns undefined if
+ * there is no outage. Otherwise, the result holds the latest backup, if there is one.
  */
 async function readOutage({ id, volume: volumeId }: Instance): Promise<{ backup?: Backup } | undefined> {
   const volume = await readVolume(volumeId!);
+
+  // There's nothing to offer if the volume has no node, or if a backup is already being restored to it.
   if (!volume?.node || volume.incoming?.backup) return undefined;
 
   // If this request fails, assume that the node is up.

@@ -1,5 +1,5 @@
-// Draws an instance's latest run as a horizontal band over time. It shows the wait in the queue, the load, the active
-// and idle time with their costs, and what happens next.
+// Draws an instance's latest run as a horizontal band over time. It shows the wait in the queue, the load, and the
+// expected start or stop. The run is divided into spans of active, idle or broken time, each labeled with its cost.
 import { useSignal } from "@preact/signals";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { clock, day, money, span, when } from "../../format";
@@ -49,11 +49,12 @@ export function RunChart({ instance, details }: RunChartProps) {
 const timeOf = (text: string | undefined) => (text ? Date.parse(text) : undefined);
 
 /**
- * Returns the times that the band is drawn from, in ms since the epoch:
- * - last is when the run ended, or the current time.
+ * Returns the times needed to draw the band, in ms since the epoch:
+ * - created, placed and ended are when the run was queued, was assigned to a node, and ended.
+ * - last is when the run ended, or the current time if it hasn't. That time stops while the page is disconnected.
  * - expected is the estimated start of a queued run.
- * - next is the run's upcoming end.
- * - from and to are the edges of the band, which includes the upcoming end only if it's near.
+ * - next is when the run is expected to stop.
+ * - from and to are the edges of the band, which includes the expected stop only if it's near.
  */
 function momentsOf(run: Run, { queue, end }: Details, isWide: boolean) {
   const created = timeOf(run.times?.created) ?? now.value;
@@ -66,13 +67,14 @@ function momentsOf(run: Run, { queue, end }: Details, isWide: boolean) {
   if (placed && !ended) next = end?.at;
   if (expected) next = timeOf(queue?.ends_at);
 
-  // A wait that is longer than the run would crowd it out, so it's cut to a quarter of the run's length.
+  // If the wait was longer than the run, it would take up most of the band. Show only the end of the wait, a quarter
+  // as long as the run.
   let first = created;
   if (placed && placed - created > last - placed) first = placed - (last - placed) / 4;
   const pastLength = Math.max(last - first, ended ? 1000 : minActiveMs);
 
-  // Look ahead from the expected start, or from now. The band reaches to the upcoming end if that's within the
-  // lookahead, and otherwise covers half of the lookahead.
+  // Decide how far into the future the band goes, measured from the expected start or else from now. It extends to
+  // the expected stop if that's within the lookahead. Otherwise it covers half of the lookahead.
   const ahead = Math.max(last, expected ?? last);
   let lookahead = 0;
   if (!ended) lookahead = expected ? Math.max(pastLength, ahead - first) : pastLength / 2;
@@ -98,6 +100,7 @@ function Band({ instance, details, run, width }: RunChartProps & { run: Run; wid
   const isWide = width > minWideWidth;
   const { created, placed, ended, last, expected, next, from, to } = momentsOf(run, details, isWide);
 
+  // x converts a time to a pixel position. box returns the rectangle for a period, hanging from the top of the band.
   const x = (at: number) => {
     const position = ((at - from) / (to - from)) * width;
     return Math.min(width, Math.max(0, position));
@@ -109,6 +112,7 @@ function Band({ instance, details, run, width }: RunChartProps & { run: Run; wid
     height: (bottom - top) * fraction,
   });
 
+  // These are three shades of the owner's color: for the load, for the time the run holds resources, and for outlines.
   const load = color(instance.owner, "load");
   const held = color(instance.owner, "held");
   const edge = color(instance.owner, "edge");
@@ -117,7 +121,7 @@ function Band({ instance, details, run, width }: RunChartProps & { run: Run; wid
   const gpus = details.lanes?.gpus.length ?? 0;
   const spans = placed ? cutSpans(placed, last, run.cost_micro_usd ?? 0, details.lanes) : [];
 
-  // Every span gets a label. So does the wait, unless the run was placed within a minute.
+  // Label the wait in the queue, unless the run was placed within a minute. Then label every span.
   const labels: { from: number; until: number; texts: string[] }[] = [];
   const wait = (placed ?? last) - created;
   if (wait >= minuteMs || !placed) {
@@ -220,8 +224,8 @@ function activityWord(idleGpus: number, gpus: number, run: Run): string {
 }
 
 /**
- * Returns the run's load as [time, load] pairs. The last hour comes from its metrics, which are finer than the
- * timeline. A run without GPUs shows its CPU load.
+ * Returns the run's load as [time, load] pairs. It combines two sources: the metrics, which are detailed but cover
+ * only the last hour, and the coarser GPU timeline (lanes). For a run without GPUs, it returns the CPU load.
  */
 function loadOf({ lanes, metrics, run }: Details, layer: LoadSeries): [number, number][] {
   const { times = [], values, gpus } = metrics.value.value ?? {};
@@ -267,6 +271,7 @@ const Stripes = ({ id, angle, color }: { id: string; angle: number; color: strin
   </pattern>
 );
 
+/** An offscreen canvas for measuring text, created on first use. */
 let ruler: CanvasRenderingContext2D | undefined;
 
 const labelPaddingPx = 18;
@@ -282,7 +287,7 @@ function widthOf(text: string): number {
 
 /** Shows the longest of texts that fits in a span, and adds a tooltip for the whole span. */
 function SpanLabel({ x, width, texts, tip }: { x: number; width: number; texts: string[]; tip: string }) {
-  // All but the shortest text need 30% of extra width, so that some of the load stays visible.
+  // A text must leave 30% of its width to spare, so that some of the load stays visible. The shortest one is exempt.
   const fits = (text: string) => {
     const factor = text === texts.at(-1) ? 1 : 1.3;
     return widthOf(text) * factor <= width;

@@ -5,7 +5,7 @@ import { combine, type LoadSeries, unknownLoad } from "../../utilization";
 
 type Timeline = components["schemas"]["Timeline"];
 
-/** A period when some of the run's GPUs were idle or broken. Stretches can overlap, but spans can't. */
+/** A period when some of the run's GPUs were idle or broken. Stretches can overlap. until is Infinity if ongoing. */
 interface Stretch {
   from: number;
   until: number;
@@ -16,6 +16,7 @@ interface Stretch {
 
 /** What the timeline knows about the GPUs of one run. */
 export interface Lanes {
+  /** The indexes of the run's GPUs on its node. */
   gpus: number[];
   type: string | undefined;
   /** Returns the GPUs' utilization over time, from 0 to 1. */
@@ -35,7 +36,7 @@ export function findLanes(timeline: Timeline, id: string): Lanes | undefined {
   const gpus = run.gpus ?? [];
   const lanes = (node.lanes ?? []).filter(({ index }) => gpus.includes(index));
 
-  // A lane's series is base64, with one byte per step that holds the load in percent.
+  // A lane's series is base64-encoded. Each byte is the load during one time step, in percent.
   const load = (series: LoadSeries) => {
     const loads = lanes.map((lane) => atob(lane[series] ?? ""));
     const steps = Math.max(0, ...loads.map(({ length }) => length));
@@ -63,6 +64,7 @@ export function findLanes(timeline: Timeline, id: string): Lanes | undefined {
     .map(toStretch)
     .filter((part) => part.gpus > 0);
 
+  // The run as a whole is idle only if the ongoing idle stretches cover all of its GPUs.
   const ongoing = idle.filter(({ until }) => until === Infinity);
   const idleGpus = ongoing.reduce((sum, part) => sum + part.gpus, 0);
   const isIdle = ongoing.length > 0 && idleGpus >= gpus.length;
@@ -71,12 +73,13 @@ export function findLanes(timeline: Timeline, id: string): Lanes | undefined {
   return { gpus, type: lanes[0]?.type, load, idle, broken, idleSince };
 }
 
+/** A period during which the state of the run's GPUs didn't change. Unlike stretches, spans never overlap. */
 export interface Span {
   from: number;
   until: number;
   idleGpus: number;
   isBroken: boolean;
-  /** In micro-USD. If any GPUs are idle, this is the cost of just those. */
+  /** The cost in micro-USD. If any GPUs were idle, it covers only the idle ones. */
   cost: number;
 }
 
@@ -117,7 +120,8 @@ export function cutSpans(from: number, until: number, cost: number, lanes: Lanes
     }
   }
 
-  // Spread the rest of the cost over the time when GPUs were in use.
+  // Spread the rest of the cost over the time when GPUs were in use. A partly idle span counts toward that time, but
+  // keeps only its idle cost.
   const usedTime = (span: Span) => {
     if (span.isBroken) return 0;
     const busyShare = 1 - span.idleGpus / (lanes?.gpus.length || 1);

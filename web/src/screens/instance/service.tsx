@@ -6,7 +6,7 @@ import { Section } from "../../components/sections";
 import { useResource } from "../../live";
 import type { Instance } from "../../model";
 
-/** Makes a URL absolute. berthd returns only a path when it doesn't know its own address. */
+/** Makes a URL absolute. The server returns only a path when it doesn't know its own address. */
 const absolute = (url: string) => new URL(url, location.origin).href;
 
 export function CallService({ instance }: { instance: Instance }) {

@@ -19,7 +19,7 @@ import { type Details, isNotebook } from "./details";
 
 interface ShareProps {
   instance: Instance;
-  /** This is undefined for a sweep, which can only share its results. */
+  /** It's undefined for a sweep (a set of jobs with different parameters), which can only share its results. */
   details?: Details;
   onChange: () => Promise<void>;
   onClose: () => void;
@@ -53,6 +53,7 @@ export function Share({ instance, details, onChange, onClose }: ShareProps) {
   );
 }
 
+/** Offers a link to the instance's screen, for an instance that has no web app to share. */
 function StatusLink({ instance }: { instance: Instance }) {
   return (
     <Section title="Share a link">
@@ -105,7 +106,8 @@ function Visitors({ instance, details, others, onChange }: VisitorsProps) {
   const visitors = instance.web_users ?? [];
   const noun = isNotebook(instance) ? "Notebook" : "Web app";
 
-  // Fetch the instance again first, so that a change made in another window isn't undone.
+  // Applies the settings that edit returns for the current list of visitors. It fetches the instance again first, so
+  // that a change made in another window isn't undone.
   const change = async (edit: (visitors: string[]) => Parameters<typeof update>[1]) => {
     const latest = (await readInstance(instance.id)) ?? instance;
     await update(latest, edit(latest.web_users ?? []), latest.modify_index);
@@ -163,6 +165,7 @@ function Visitors({ instance, details, others, onChange }: VisitorsProps) {
   );
 }
 
+/** Shows the URLs of the instance's web apps, or explains why there are none yet. */
 function Addresses({ instance, details }: { instance: Instance; details: Details }) {
   const pages = details.endpoints.flatMap(({ web_app_url }) => web_app_url || []);
   if (instance.status !== "RUNNING") return <p>The URL will appear here once {instance.name} is running.</p>;
@@ -194,7 +197,10 @@ const extraStopSeconds = 180;
 
 const hasEnded = (instance: Instance | undefined) => !instance?.latest_run || !!instance.latest_run.ended_at;
 
-/** Only a stopped instance can be transferred. If the run doesn't end in time, the server refuses and says why. */
+/**
+ * Stops the instance, waits for its run to end, and transfers it. If the wait times out, the transfer is attempted
+ * anyway, so that the user sees the server's reason for rejecting it.
+ */
 async function stopAndTransfer(instance: Instance, to: string) {
   const params = { path: { id: instance.id } };
   if (!hasEnded(instance)) await bodyOf(api.POST("/berth/v1/instances/{id}/stop", { params }));

@@ -24,8 +24,8 @@ export interface Shell {
 }
 
 /**
- * "lost" means that the page is reconnecting by itself, and "moved" that another window shows the terminal. Once the
- * shell is gone, ended holds a message for the user.
+ * The state of the connection. "lost" means that the page is reconnecting automatically. "moved" means that another
+ * window has taken over the terminal. Once the shell is gone, ended holds a message for the user.
  */
 export type ShellState = "connecting" | "open" | "lost" | "moved" | { ended: string };
 
@@ -34,7 +34,7 @@ interface Handlers {
   onInput: () => void;
 }
 
-// "berth shell" starts the same command.
+// This is the same command that "berth shell" runs.
 const loginShell = shellCommand("-l");
 const env = [
   { name: "TERM", value: "xterm-256color" },
@@ -59,7 +59,7 @@ export function openShell(box: HTMLElement, instance: string, number: number, ha
   const stopFitting = fitInto(box, terminal);
   const link = keepConnected(terminal, instance, number, handlers.onState);
 
-  let hasControl = false;
+  let hasControl = false; // whether the on-screen Ctrl key applies to the next keystroke
   const type = (keys: string) => {
     const input = hasControl && keys.length === 1 ? controlCharacter(keys) : keys;
     link.write(new TextEncoder().encode(input));
@@ -69,7 +69,7 @@ export function openShell(box: HTMLElement, instance: string, number: number, ha
   terminal.onData(type);
   terminal.onBinary((keys) => link.write(Uint8Array.from(keys, (key) => key.charCodeAt(0))));
   terminal.attachCustomKeyEventHandler((event) => {
-    // Returning false keeps the key from the shell.
+    // Returning false stops xterm.js from sending the key to the shell.
     const copied = copySelection(terminal, event);
     return !copied;
   });
@@ -105,7 +105,7 @@ export function openShell(box: HTMLElement, instance: string, number: number, ha
   };
 }
 
-/** berth-helper sends its marks as operating system commands (OSC) with this number. */
+/** berth's helper program in the container sends marks as OSC escape sequences with this number. */
 const markCommand = 7180;
 
 const firstRetryMs = 250;
@@ -130,6 +130,7 @@ function keepConnected(terminal: Terminal, instance: string, number: number, onS
     mark = "";
   };
 
+  // Disconnects without retrying, and reports the final state.
   const stop = (state: ShellState) => {
     disconnect();
 
@@ -148,6 +149,7 @@ function keepConnected(terminal: Terminal, instance: string, number: number, onS
     onState("lost");
   };
 
+  // Decides what to do when the connection ends, based on the last mark and on how it ended.
   const onEnd = (end: End) => {
     if (mark === "moved") {
       stop("moved");
@@ -157,7 +159,7 @@ function keepConnected(terminal: Terminal, instance: string, number: number, onS
     } else if ("problem" in end && !end.isTemporary) {
       stop({ ended: sentence(end.problem) });
     } else if ("code" in end && end.code !== 0 && !mark) {
-      // The output already says why.
+      // The process failed before the replay finished. Its output already shows the reason.
       stop({ ended: "Couldn't open the terminal." });
     } else {
       retryLater();
@@ -175,8 +177,8 @@ function keepConnected(terminal: Terminal, instance: string, number: number, onS
       terminal.write(bytes, done);
     };
 
-    // The emulator parses output asynchronously, so wait until it has seen every mark. By then, a newer connection
-    // may have replaced this one.
+    // The emulator parses output asynchronously. The callback of an empty write runs after all earlier output,
+    // including the marks, has been parsed. By then, a newer connection may have replaced this one.
     const onEndAfterOutput = (end: End) => {
       terminal.write("", () => {
         if (process === opened) onEnd(end);
@@ -188,6 +190,7 @@ function keepConnected(terminal: Terminal, instance: string, number: number, onS
     process = opened;
   };
 
+  // Record each mark. Returning true tells xterm.js that the sequence was handled.
   terminal.parser.registerOscHandler(markCommand, (text) => {
     if (!process) return true;
 
@@ -209,7 +212,8 @@ function keepConnected(terminal: Terminal, instance: string, number: number, onS
   return {
     connect,
     write(bytes: Uint8Array) {
-      // During the replay, the emulator answers programs' old queries again. Those answers must not reach the shell.
+      // Ignore input until the replay is complete. The replayed output can contain old terminal queries, which the
+      // emulator answers again, and those answers must not reach the shell.
       if (mark === "replayed") process?.write(bytes);
     },
     end() {
@@ -231,7 +235,7 @@ function keepConnected(terminal: Terminal, instance: string, number: number, onS
 
 const sentence = (message: string) => `${message.charAt(0).toUpperCase()}${message.slice(1)}.`;
 
-/** Calls onChange when the system or the user switches between light and dark. Returns a function that stops this. */
+/** Calls onChange when the system or the user switches between light and dark. Returns a function that unsubscribes. */
 function followTheme(onChange: () => void): () => void {
   const scheme = matchMedia("(prefers-color-scheme: dark)");
   const choices = new MutationObserver(onChange);
@@ -265,7 +269,7 @@ function copySelection(terminal: Terminal, event: KeyboardEvent): boolean {
   const isCtrlC = event.type === "keydown" && event.ctrlKey && event.key.toLowerCase() === "c";
   if (!isCtrlC || !terminal.hasSelection()) return false;
 
-  // The terminal handles the copy event by supplying its selection. This also works on pages served without TLS.
+  // xterm.js handles the copy event by supplying its selection. Unlike the Clipboard API, this works without TLS.
   document.execCommand("copy");
   terminal.clearSelection();
   event.preventDefault();

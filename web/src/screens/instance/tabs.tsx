@@ -74,6 +74,7 @@ export function Tabs({ instance }: { instance: Instance }) {
   const current = shown.find((tab) => tab.name === query("tab")) ?? shown[0];
   const command = current.command(instance);
 
+  // Mount the current tab, plus any staysOpen tab that the user has already visited.
   if (current.staysOpen) opened.current.add(current);
   const mounted = shown.filter((tab) => tab === current || opened.current.has(tab));
 

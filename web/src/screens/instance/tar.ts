@@ -1,4 +1,5 @@
-// Reads and writes tar archives (POSIX pax). The browser doesn't read the files until the archive is uploaded.
+// Reads and writes tar archives in the POSIX pax format. Each entry has a fixed-size header in the older ustar format.
+// Values that don't fit in that header go in extended (pax) records just before it.
 
 export interface Entry {
   /** The path relative to the target directory, such as "data/a.csv". */
@@ -40,7 +41,7 @@ function typeOf({ file, link }: Entry): string {
   return link ? types.symlink : types.directory;
 }
 
-/** Returns an archive that contains the entries. */
+/** Returns an archive that contains the entries. The browser doesn't read the files until the archive is uploaded. */
 export function tar(entries: Entry[]): Blob {
   const parts: BlobPart[] = [];
   for (const entry of entries) {
@@ -67,7 +68,7 @@ const padding = (size: number) => new Uint8Array((blockSize - (size % blockSize)
 
 const encoder = new TextEncoder();
 
-/** Returns pax records for a symlink's target and for what ustar can't hold: long or non-ASCII names, large sizes. */
+/** Returns the pax records for an entry: its symlink target, a long or non-ASCII name, and a size that's too large. */
 function extendedRecords(name: string, size: number, link?: string): Uint8Array<ArrayBuffer> {
   const records: Uint8Array[] = [];
   if (link) records.push(record("linkpath", link));
@@ -88,7 +89,7 @@ function extendedRecords(name: string, size: number, link?: string): Uint8Array<
 function record(key: string, value: string): Uint8Array {
   const rest = encoder.encode(` ${key}=${value}\n`);
 
-  // The length includes its own digits, and adding those can make it one digit longer.
+  // LENGTH counts its own digits, and adding them can make the number one digit longer. Repeat until it's stable.
   let length = rest.length;
   while (length !== rest.length + String(length).length) {
     length = rest.length + String(length).length;

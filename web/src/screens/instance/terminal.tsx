@@ -6,6 +6,7 @@ import { Empty } from "../../components/placeholders";
 import type { Shell, ShellState } from "./shell";
 import type { TabProps } from "./tab";
 
+/** The on-screen keys, as pairs of label and the bytes to send. */
 const keys = [
   ["Esc", "\x1b"],
   ["Tab", "\t"],
@@ -15,7 +16,7 @@ const keys = [
   ["→", "\x1b[C"],
 ] as const;
 
-/** The server keeps four terminals for each user and instance. */
+/** The choices of shell, as pairs of number and label. The server keeps four for each user and instance. */
 const numbers: [number, string][] = [
   [1, "Shell 1"],
   [2, "2"],
@@ -23,9 +24,11 @@ const numbers: [number, string][] = [
   [4, "4"],
 ];
 
-/** The shell runs in the container, and keeps running after the page is closed. */
+/** The tab's contents. The shell runs in the container, so it keeps running after the page is closed. */
 export function Terminal({ instance }: TabProps) {
   const isRunning = instance.status === "RUNNING";
+
+  // Once the terminal has been shown, keep its output on screen even if the instance stops.
   const wasRunning = useRef(false);
   if (isRunning) wasRunning.current = true;
 
@@ -43,6 +46,7 @@ export function Terminal({ instance }: TabProps) {
 
 interface EmulatorProps extends Pick<TabProps, "instance"> {
   isRunning: boolean;
+  /** Which of the user's shells to show, from 1 to 4. */
   number: number;
   onNumber: (number: number) => void;
 }
@@ -51,8 +55,9 @@ function Emulator({ instance, isRunning, number, onNumber }: EmulatorProps) {
   const box = useRef<HTMLDivElement>(null);
   const shell = useRef<Shell | undefined>(undefined);
   const state = useSignal<ShellState>("connecting");
-  const hasControl = useSignal(false);
+  const hasControl = useSignal(false); // whether the on-screen Ctrl key is pressed
 
+  // Load the emulator on demand, and attach it to the chosen shell.
   useEffect(() => {
     let isGone = false;
     state.value = "connecting";
@@ -83,7 +88,8 @@ function Emulator({ instance, isRunning, number, onNumber }: EmulatorProps) {
   const kind = typeof state.value === "string" ? state.value : "ended";
   const status = !isRunning && kind !== "open" ? `${instance.name} isn't running.` : textOf(state.value);
 
-  // One button closes the shell while it's attached, and reconnects when it isn't.
+  // The same button closes the shell while it's attached, and reconnects once the shell has ended or moved to another
+  // window.
   const isDetached = kind === "moved" || kind === "ended";
   const isButtonEnabled = isDetached ? isRunning : kind === "open";
   const onButtonClick = () => {

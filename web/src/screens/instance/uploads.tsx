@@ -12,10 +12,12 @@ import { type Entry, tar } from "./tar";
 interface UploadsProps {
   /** The API URL of the target directory. */
   address: string;
+  /** The path of the target directory, for messages. */
   folder: string;
   isShown: boolean;
   /** Fetches a fresh listing of the directory, because the one on screen may be out of date. */
   list: () => Promise<Listing>;
+  /** Called after each upload, whether or not it succeeded. */
   onEnd: () => void;
 }
 
@@ -44,7 +46,7 @@ export function Uploads({ address, folder, isShown, list, onEnd }: UploadsProps)
     waiting.value = [];
   };
 
-  // A confirmation only applies to the directory that it asked about.
+  // Drop a pending confirmation when the user changes directories, because it was about the previous directory.
   useEffect(cancel, [address]);
   useDrop(isOver, choose, isShown);
 
@@ -127,7 +129,7 @@ function useUpload(address: string, folder: string, onEnd: () => void) {
       await upload(address, archive, showProgress, control.signal);
     } catch (cause) {
       error.value = cause as ApiError;
-      // The upload continues when the user goes to another screen, where the inline error isn't visible.
+      // Also show a toast, because the user may have gone to another screen, where the inline error isn't visible.
       if (!control.signal.aborted) toast(`Couldn't upload ${text}`, { detail: error.value.message });
     }
 
@@ -151,7 +153,10 @@ function describe(entries: Entry[]): string {
   return count(files.length, "file");
 }
 
-/** Returns the existing names that the upload would change. Without a complete listing, any of its names might. */
+/**
+ * Returns the top-level names in the upload that already exist in the directory. If the listing is missing or
+ * truncated, any of the names might exist, so it returns them all.
+ */
 function findConflicts(entries: Entry[], listing: Listing | undefined): string[] {
   const names = new Set(entries.map(({ path }) => path.split("/")[0]));
   if (!listing || listing.truncated) return [...names];
@@ -192,6 +197,7 @@ export function FileButton({ text, isFolder, onChoose }: FileButtonProps) {
 
 /** Accepts files that are dropped anywhere on the page. isOver is true while the user drags files over it. */
 function useDrop(isOver: { value: boolean }, choose: (entries: Entry[]) => void, isEnabled: boolean) {
+  // The listeners call choose through a ref, so that they don't have to be registered again on every render.
   const latest = useRef(choose);
   latest.current = choose;
 
@@ -211,6 +217,7 @@ function useDrop(isOver: { value: boolean }, choose: (entries: Entry[]) => void,
       isOver.value = true;
     });
     listen("dragleave", (event) => {
+      // relatedTarget is null when the pointer leaves the window rather than moving to another element.
       if (!event.relatedTarget) isOver.value = false;
     });
     listen("drop", async (event) => {

@@ -33,8 +33,10 @@ export interface Activity {
   starts: ReadonlySignal<Map<string | undefined, string | undefined> | undefined>;
 }
 
+/** A run isn't shown as idle until its GPUs have been idle for this long. */
 const minIdleMs = 10 * 60_000;
 
+/** Summarizes the GPUs that each run holds, keyed by run ID. samples is keyed by GPU UUID. at is the current time. */
 function heldGpus(devices: Device[], samples: Map<string, Sample> | undefined, at: number): Activity["gpus"]["value"] {
   const holdings: { run: string; device: Device }[] = [];
   for (const device of devices) {
@@ -45,7 +47,7 @@ function heldGpus(devices: Device[], samples: Map<string, Sample> | undefined, a
 
   const held = new Map<string | undefined, HeldGpus>();
   for (const [run, runHoldings] of groupBy(holdings, ({ run }) => run)) {
-    // A busy GPU has no idle time. That parses as NaN, so the maximum is NaN too and the run isn't idle.
+    // A busy GPU has no idle_since, which parses as NaN. That makes the maximum NaN too, so isIdle is false.
     const idleTimes = runHoldings.map(({ device }) => Date.parse(samples?.get(device.uuid)?.idle_since ?? ""));
     const since = Math.max(...idleTimes);
     const isIdle = at - since >= minIdleMs;
@@ -54,7 +56,10 @@ function heldGpus(devices: Device[], samples: Map<string, Sample> | undefined, a
   return held;
 }
 
-/** Returns when the last GPU of an instance or a whole gang went idle, in ms, or undefined if any is busy. */
+/**
+ * Returns when the instance's last GPU went idle, in ms, or undefined if any is busy. For a gang (a group of jobs that
+ * run together), it covers the GPUs of all the jobs.
+ */
 export function idleSinceOf(instance: Instance, { gpus }: Activity): number | undefined {
   const times = latestRuns(instance).map(({ id }) => gpus.value.get(id)?.idleSince);
   const idleTimes = times.filter((time) => time !== undefined);
@@ -62,7 +67,7 @@ export function idleSinceOf(instance: Instance, { gpus }: Activity): number | un
   return Math.max(...idleTimes);
 }
 
-/** Returns an instance's resource usage. For a whole gang, the values are averaged over its ranks. */
+/** Returns an instance's resource usage. For a gang, the values are averaged over its jobs. */
 export function sampleOf(instance: Instance, { samples }: Activity): RunSample {
   const all = (instance.gang_jobs ?? [instance]).flatMap(({ id }) => samples.value?.get(id) ?? []);
   const names = Object.keys(all[0] ?? {}) as (keyof RunSample)[];

@@ -1,4 +1,5 @@
-// The table cells of the instance and job lists.
+// The table cells of the instance and job lists. A row can stand for several jobs: a sweep (job_array), whose jobs are
+// called tasks, or a gang (gang_jobs), whose jobs are called ranks and run together.
 import { about } from "../../commands";
 import { LiveAmount } from "../../components/amount";
 import { State, Avatar } from "../../components/badges";
@@ -69,6 +70,7 @@ export function NameCell({ instance }: CellProps) {
 /** With these reasons, the server's message adds nothing to the status. */
 const routineReasons = ["running", "exited", "stop_requested"];
 
+/** Returns a server message with its times in local time and its commands ready to paste. */
 const readable = (instance: Instance, text: string | undefined) => inLocalTime(about(instance, text));
 
 /** Explains an instance's status, or returns an empty string if it needs no explanation. */
@@ -86,7 +88,7 @@ function explainStatus(instance: Instance, expectedStart: string | undefined): s
   return isRoutine ? "" : readable(instance, instance.message);
 }
 
-/** Says how long a running instance has been running, or when any other instance's status last changed. */
+/** Says how long the instance has been running. If it isn't running, it says when the status last changed. */
 function statusAge(instance: Instance) {
   const { status, since, latest_run: run } = instance;
   if (status !== "RUNNING") return when(since, now.value);
@@ -103,6 +105,7 @@ export function StatusCell({ instance, activity }: CellProps & { activity?: Acti
   const expectedStart = status === "PENDING" ? activity?.starts.value?.get(instance.id) : undefined;
   const idleSince = status === "RUNNING" && activity && idleSinceOf(instance, activity);
 
+  // in_the_way says who is waiting for the run's resources. borrowed means that the run can be preempted.
   const warning = readable(instance, warnings?.[0]?.message ?? instance.in_the_way);
   const reason = warning || explainStatus(instance, expectedStart);
   const tooltip = warning || (borrowed && !reason ? borrowedText : readable(instance, instance.message));

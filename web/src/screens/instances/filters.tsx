@@ -1,4 +1,5 @@
-// The filters of the instance and job lists. They're all stored in the URL.
+// The filters of the instance and job lists. Each one is stored in a URL parameter: q (the search text), status, owner
+// and workspace.
 import { Segments } from "../../components/controls";
 import { Search, searchFilter } from "../../components/search";
 import { statusOf, statusWords } from "../../components/status";
@@ -32,16 +33,19 @@ export function searched(all: Instance[]): Instance[] {
 
   return all.filter((instance) => {
     if (owner && instance.owner !== owner) return false;
+
+    // The search text can be an exact ID, or text from any of the fields above.
     return standsFor(instance, text) || matches(textOf(instance).join(" "));
   });
 }
 
+/** Reports whether an instance passes the status filter. Every instance passes if no status is chosen. */
 export const hasChosenStatus = (instance: Instance) => !query("status") || statusOf(instance) === query("status");
 
 export const clearFilters = () => setQuery({ q: "", status: "", owner: "" });
 
 interface FiltersProps {
-  /** The counts cover all instances or jobs, including those that the page hasn't loaded. */
+  /** How many instances or jobs exist for each owner and status, including those that the page hasn't loaded. */
   counts: Count[];
   /** The rows that pass all filters except the status. */
   found: Instance[];
@@ -51,20 +55,23 @@ interface FiltersProps {
   noun: string;
 }
 
+/** The filter bar: a search box, a button with a count for each status, and dropdowns for the owner and workspace. */
 export function Filters({ counts, found, shown, noun }: FiltersProps) {
   const total = sumOf(counts);
   const chosenOwner = query("owner");
 
-  // The counts can be filtered by owner, but a search has to count the rows that it found.
+  // The numbers on the status buttons reflect the other filters. counts can be narrowed down by owner but not by
+  // search text, so during a search, count the rows that were found instead.
   const isSearching = !!query("q").trim();
-  const matching = isSearching ? countsOf(found) : counts.filter(({ owner }) => !chosenOwner || owner === chosenOwner);
+  const ownerCounts = counts.filter(({ owner }) => !chosenOwner || owner === chosenOwner);
+  const matching = isSearching ? countsOf(found) : ownerCounts;
 
-  // Offer each status that occurs, and the selected one even if it doesn't.
+  // Show a button for each status that has any rows. Keep the selected status's button even if it has none.
   const occurring = new Set(counts.map(({ status }) => status));
   const states = statusWords.filter(([status]) => occurring.has(status) || status === query("status"));
   const options = states.map(([status, word]) => [status, `${word} ${sumOf(matching, status)}`] as const);
 
-  // List the user first, and include the selected owner even if they have no rows.
+  // List the signed-in user first, and include the selected owner even if they have no rows.
   const sortedOwners = counts.map(({ owner }) => owner).sort();
   const owners = [...new Set([session.value?.user, ...sortedOwners, chosenOwner])].filter((owner) => !!owner);
 

@@ -19,6 +19,7 @@ import { clearFilters, Filters, hasChosenStatus, searched, workspaceFilter } fro
 import { type Kind, useInstances } from "./rows";
 import { OwnWork, titleOf } from "./summary";
 
+/** The wording for each kind of list. */
 const texts = {
   interactive: {
     title: "Instances",
@@ -57,6 +58,7 @@ export function List({ kind }: { kind: Kind }) {
   const isWriter = !session.value?.read_only;
   const columns = useMemo(() => columnsOf(activity, isWriter), [activity, isWriter]);
 
+  // Filter in two steps, because the status buttons show counts from before the status filter is applied.
   const found = useMemo(() => searched(all ?? []), [all, query("q"), query("owner")]);
   const rows = useMemo(() => found.filter(hasChosenStatus), [found, query("status")]);
   const workspace = findWorkspace(query("workspace"))?.slug;

@@ -15,8 +15,11 @@ import { session } from "../../session";
 import { ownWorkFirst } from "./order";
 
 export type Kind = "interactive" | "job";
+
+/** The number of instances that have one owner and status. */
 export type Count = Pick<StatusCount, "owner" | "status" | "count">;
 
+/** Converts loaded rows to counts, with one entry for each row. */
 export const countsOf = (rows: Instance[]): Count[] =>
   rows.map((row) => ({ owner: row.owner, status: statusOf(row), count: 1 }));
 
@@ -29,13 +32,18 @@ export function sumOf(counts: Count[], status = ""): number {
 /** Each click on "Show more" multiplies the job limit by this. */
 const showMoreFactor = 5;
 
-/** The highest limit that "Show more" reaches. The server allows twice as many. */
+/** The highest job limit that "Show more" can reach. The server's own limit is twice as high. */
 const maxJobs = 2500;
 
 /** The latest rows of each list, so that going back to a list shows it immediately while it refreshes. */
 const cachedRows = new Map<string, Instance[]>();
 
-/** Loads the instances or jobs and keeps them up to date. In the result, unread is how many weren't loaded. */
+/**
+ * Loads the instances or jobs and keeps them up to date. In the result:
+ * - all holds the loaded rows in their default order, or is undefined until they first arrive.
+ * - counts also covers the rows that weren't loaded, and unread is the number of those rows.
+ * - readMore loads more rows. It's undefined once the limit can't be raised any further.
+ */
 export function useInstances(kind: Kind, workspace: string) {
   const limit = useSignal(recentJobs);
 
@@ -45,7 +53,8 @@ export function useInstances(kind: Kind, workspace: string) {
   const finished = sumOf(serverCounts) - queued - sumOf(serverCounts, "RUNNING");
   const isTruncated = kind === "job" && Math.max(queued, finished) > limit.value;
 
-  // A truncated list also loads older jobs: those that match the filters, or else the user's own queued jobs.
+  // If the list is truncated, a second request loads older jobs that match the URL's filters. Without filters, it
+  // loads the user's own queued jobs, which could otherwise be cut off.
   const ownQueued: Filter | undefined =
     queued > limit.value ? { owner: session.value?.user, status: "PENDING" } : undefined;
   const filter = filterFromUrl() ?? ownQueued;
@@ -79,13 +88,14 @@ function filterFromUrl(): Filter | undefined {
   const search = searchedName(query("q")) || undefined;
   const owner = query("owner") || undefined;
 
-  // A search ignores the status filter, because the page counts its results for every status.
+  // During a search, don't send the status filter, because the page shows the number of results for every status.
   const status = search ? undefined : (query("status") as Filter["status"]) || undefined;
 
   const filter = { search, owner, status };
   return Object.values(filter).some(Boolean) ? filter : undefined;
 }
 
+/** Loads the server's job counts. The list of instances is never truncated, so it doesn't need any. */
 function useCounts(kind: Kind, workspace: string): Count[] {
   const read = async () => {
     if (kind !== "job") return [];
@@ -97,15 +107,16 @@ function useCounts(kind: Kind, workspace: string): Count[] {
   return useResource(read, [kind, workspace], { changedBy: eventsOf("run.", "instance.") }).value.value ?? [];
 }
 
-/** Loads the rows that match filter and keeps them up to date. If filter is undefined, it loads nothing. */
+/** Loads the rows that match filter and keeps them up to date. {} matches every row, and undefined loads nothing. */
 function useRows(kind: Kind, workspace: string, filter: Filter | undefined, jobs: number) {
+  // A job array or a gang is a single row that stands for several jobs, so an event about one of them updates that row.
   const rowOf = (id: string | undefined) => rows.value.value?.find((row) => standsFor(row, id))?.id ?? id;
   const rows: Resource<Instance[]> = useCollection<Instance>(
     {
       all: async () => (filter ? readRecentInstances({ workspace, kind, ...filter }, jobs) : []),
       one: (id) => readOne(id, kind, workspace),
       idOf: ({ id }) => id,
-      changed: (event) => filter && (event.job ?? rowOf(event.instance)), // an array or a gang is one row
+      changed: (event) => filter && (event.job ?? rowOf(event.instance)),
     },
     [kind, workspace, JSON.stringify(filter), jobs],
   );

@@ -22,6 +22,8 @@ export function titleOf(counts: Count[], noun: string, workspace: string | undef
     .map((status, index) => {
       const number = sumOf(counts, status);
       const word = status.toLowerCase();
+
+      // Only the first part names the noun and the workspace.
       return index === 0 ? `${count(number, noun)} ${word}${place}` : `${number} ${word}`;
     });
   return parts.join(", ") || `No running ${noun}s${place}`;

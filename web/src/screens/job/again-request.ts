@@ -1,4 +1,7 @@
 // Converts between a job and the fields of the "Rerun…" form, which submits a modified copy of the job.
+//
+// The job can be an array of similar jobs. An array is defined by its indexes, by a sweep (parameters that each have
+// a list of values), or by both.
 import { quote, refOf, workspaceOption } from "../../commands";
 import { flagSize, withDecimalPoint } from "../../format";
 import type { Instance } from "../../model";
@@ -10,8 +13,10 @@ export type AgainRequest = components["schemas"]["AgainRequest"];
 const microPerUsd = 1e6;
 
 /**
- * The resources that the form can change. factor converts the form's unit to the API's, zero is the text that stands
- * for a value of 0, and flag formats a value for the CLI.
+ * The resources that the form can change. For each one:
+ * - factor converts the form's unit to the API's.
+ * - zero is the text that the form shows for a value of 0.
+ * - flag formats a value as a CLI flag.
  */
 export const amounts = [
   {
@@ -59,7 +64,10 @@ export function textsOf(job: Instance, command: string[]): Record<string, string
   return texts;
 }
 
-/** Returns the request for the changed fields, the equivalent CLI command, and the first validation error, if any. */
+/**
+ * Returns the API request, the equivalent CLI command (line), and the first validation error (mistake), if any.
+ * command is the job's original command, and changed holds the text of each edited input, keyed by input name.
+ */
 export function requestOf(job: Instance, command: string[], changed: Record<string, string>) {
   const request: AgainRequest = { resources: {} };
   const flags: string[] = [];
@@ -112,6 +120,7 @@ export function requestOf(job: Instance, command: string[], changed: Record<stri
   }
 
   if (changed.budget !== undefined) {
+    // A blank input sends null, which means no budget.
     const budget = changed.budget.trim() ? parseAmount("Budget", changed.budget, microPerUsd) : null;
     request.budget_micro_usd = budget;
     flags.push(`--budget ${budget ? budget / microPerUsd : "none"}`);
@@ -121,7 +130,7 @@ export function requestOf(job: Instance, command: string[], changed: Record<stri
     if (!changed.command.trim()) mistake ||= "Enter a command.";
     request.command = commandOf(changed.command, command);
 
-    // A line that berth's helper passes to a shell is a single argument for the CLI.
+    // If commandOf wrapped the line in berth's own shell, the CLI takes the original line as a single argument.
     const isShellLine = request.command[0] === "/.berth/helper" && lineOf(request.command) === changed.command;
     const words = isShellLine ? [changed.command] : request.command;
     flags.push("--", ...words.map(quote));

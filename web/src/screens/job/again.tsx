@@ -65,7 +65,7 @@ const submit = async ({ id }: Instance, body: AgainRequest) =>
 
 const debounceMs = 250;
 
-/** Dry-runs the request whenever the user pauses typing, and returns the latest result. */
+/** Dry-runs the request whenever the user pauses typing. Returns the job that would be created (plan), or the error. */
 function usePlan(job: Instance, request: AgainRequest | undefined) {
   const answer = useSignal<{ plan?: Instance; error?: ApiError }>({});
 
@@ -81,7 +81,7 @@ function usePlan(job: Instance, request: AgainRequest | undefined) {
       if (isCurrent) answer.value = next;
     };
 
-    // Send the first request right away.
+    // Only debounce after the first answer, so that the dialog fills in right away when it opens.
     const hasAnswer = answer.value.plan || answer.value.error;
     const timer = setTimeout(ask, hasAnswer ? debounceMs : 0);
 
@@ -117,6 +117,8 @@ function Form({ job, usualTime, command, hasCode, onClose }: FormProps) {
   const set = (name: string, text: string) => {
     edits.value = { ...edits.value, [name]: text };
   };
+
+  // These helpers render the inputs. bind returns the props that connect an input to the text with the given name.
   const bind = (name: string) => ({
     id: id + name,
     name,

@@ -1,4 +1,5 @@
-// A line chart of a metric. Hovering selects the nearest curve, and dragging zooms in.
+// A line chart of a metric. Hovering selects the nearest curve, and dragging zooms in. Positions on the x-axis are
+// called steps, as in training steps. Levels are the values on the y-axis that have a grid line.
 import { useSignal } from "@preact/signals";
 import type { RefObject } from "preact";
 import { useId, useLayoutEffect, useRef } from "preact/hooks";
@@ -9,15 +10,16 @@ export interface Line {
   id: string;
   curve: MetricCurve;
   color: string;
+  /** The stroke width, in pixels. */
   weight: number;
   /** The text shown at the end of the line. */
   label?: string;
-  /** The index of a point that gets a dot. */
+  /** The index of a point to mark with a dot. */
   dotAt?: number;
 }
 
 interface ChartProps {
-  /** What screen readers say. */
+  /** The chart's description for screen readers. */
   label: string;
   /** Later lines are drawn on top of earlier ones. */
   lines: Line[];
@@ -29,6 +31,7 @@ interface ChartProps {
   stepNames?: string[];
   /** Called with the line ID and index of the point nearest to the pointer. The ID is undefined if none is near. */
   onPoint?: (id: string | undefined, at: number) => void;
+  /** Called with a line's ID when the user clicks the line. */
   onOpen?: (id: string) => void;
 }
 
@@ -60,9 +63,10 @@ const isShown = (step: number, zoom?: Zoom) => !zoom || (step >= zoom[0] && step
 const valuesIn = (lines: Line[], zoom?: Zoom) =>
   lines.map(({ curve }) => curve.values.filter((_, index) => isShown(curve.steps[index], zoom)));
 
+/** The chart together with its zoom and log scale controls. */
 export function Chart(props: ChartProps) {
   const zoom = useSignal<Zoom | undefined>(undefined);
-  const wantsLogarithm = useSignal<boolean | undefined>(undefined);
+  const wantsLogarithm = useSignal<boolean | undefined>(undefined); // undefined until the user clicks the checkbox
   const values = valuesIn(props.lines, zoom.value);
   const fitted = zoom.value ? scaleOf(values) : props.scale;
   const scale = withLogarithm(fitted, wantsLogarithm.value ?? fitted.isLogarithmic, values);
@@ -129,9 +133,10 @@ function anchorAt(x: number, width: number) {
   return "middle";
 }
 
+/** The SVG itself, which also handles hovering, clicking and dragging. */
 function Drawing(props: ChartProps & { zoom?: Zoom; onZoom: (zoom: Zoom) => void }) {
   const { label, lines, scale, height, margin = 4, stepNames, onPoint, onOpen, zoom, onZoom } = props;
-  const drag = useSignal<[number, number] | undefined>(undefined); // where it started and where it is, in pixels
+  const drag = useSignal<[number, number] | undefined>(undefined); // the drag's starting and current x, in pixels
   const clip = useId();
   const box = useRef<HTMLDivElement>(null);
   const width = useWidth(box);
@@ -152,7 +157,8 @@ function Drawing(props: ChartProps & { zoom?: Zoom; onZoom: (zoom: Zoom) => void
       return [x(steps[index]), y(value)];
     });
 
-  // With a single line, only the horizontal distance counts, and the pointer can be anywhere in the chart.
+  // Finds the point nearest to the pointer. If the chart has a single line, only the horizontal distance counts, and
+  // there's no maximum distance.
   const nearest = ({ clientX, clientY }: MouseEvent) => {
     const origin = box.current!.getBoundingClientRect();
     const isSingle = lines.length === 1;
@@ -193,6 +199,7 @@ function Drawing(props: ChartProps & { zoom?: Zoom; onZoom: (zoom: Zoom) => void
     drag.value = [pixelOf(event), pixelOf(event)];
   };
 
+  // Ends a drag. A long one zooms in, and a short one is a click that opens the nearest line.
   const release = (event: PointerEvent) => {
     if (!drag.value) return;
 
@@ -214,6 +221,7 @@ function Drawing(props: ChartProps & { zoom?: Zoom; onZoom: (zoom: Zoom) => void
     if (pointerType === "mouse") onPoint?.(undefined, 0);
   };
 
+  // Work out what to draw: the dragged range, the grid lines, the x-axis ticks and the line labels.
   const dragged = drag.value?.toSorted((a, b) => a - b);
   const levels = levelsOf(scale, Math.max(3, Math.round(height / levelSpacing)));
 
@@ -260,7 +268,7 @@ function Drawing(props: ChartProps & { zoom?: Zoom; onZoom: (zoom: Zoom) => void
           onPointerCancel={() => (drag.value = undefined)}
           onPointerLeave={leave}
         >
-          {/* Outliers run off the chart. Drawn along its edge, they would look like a plateau. */}
+          {/* Let outliers run off the chart. If they were pinned to its edge, they would look like a plateau. */}
           <clipPath id={clip}>
             <rect x={-8} width={width + 16} height={height - bottom} />
           </clipPath>

@@ -1,5 +1,7 @@
-// Converts commands and lists of sweep values to and from text that people can edit.
+// Converts commands to and from text that people can edit. It does the same for the values of a sweep parameter. (A
+// sweep runs a job once for each combination of parameter values.)
 
+/** The command prefix that runs a line in a shell, through the helper program that berth mounts in containers. */
 const shell = ["/.berth/helper", "sh", "-c"];
 
 /** Longer commands are split over several lines. */
@@ -37,8 +39,8 @@ export function linesOf(command: string[]): string {
 }
 
 /**
- * Parses an edited line into a command. The line runs in a shell if the original command (before) did, or if it uses
- * pipes, variables or the like.
+ * Parses an edited line into a command. The line is wrapped in a shell if the original command was, or if it uses
+ * shell syntax such as pipes or variables.
  */
 export function commandOf(line: string, before: string[]): string[] {
   if (isShellLine(before)) return [...before.slice(0, -1), line];
@@ -58,7 +60,7 @@ export function commandOf(line: string, before: string[]): string[] {
   return words.map(unquote);
 }
 
-/** Joins a parameter's values into one string. As on the command line, a comma inside a value is escaped as \,. */
+/** Joins a parameter's values into one string. As in the CLI, a comma inside a value is escaped with a backslash. */
 export const joinValues = (values: string[], separator = ", ") =>
   values.map((value) => value.replaceAll(",", "\\,")).join(separator);
 

@@ -1,4 +1,4 @@
-// Loads the data for the job and sweep screens.
+// Loads the data for the job and sweep screens. A sweep is a job array: a set of similar jobs, called tasks.
 import { useEffect, useRef } from "preact/hooks";
 import { api, bodyOf, listAll } from "../../api";
 import { now, useResource } from "../../live";
@@ -8,7 +8,7 @@ import type { Report } from "./metrics";
 
 export const isLive = ({ status }: Instance) => status === "RUNNING" || status === "PENDING";
 
-/** Fetches the metrics of a job or an array's tasks, with the named metric's curve, or all curves for "*". */
+/** Fetches the metrics of a job, or of each task in an array. curve is the metric whose history to include, or "*". */
 export const readMetrics = (id: string, curve: string) =>
   listAll<Report>((page) =>
     api.GET("/berth/v1/instances/{id}/metrics", {
@@ -23,8 +23,8 @@ const pollMsPerTask = 10;
 const maxSmallArray = 200;
 
 /**
- * Keeps metrics up to date. Jobs write metrics without causing events, so this polls while the job is running, a node
- * isn't responding, or the last request failed. Large arrays are polled less often.
+ * Keeps metrics up to date. The server sends no event when a job writes metrics, so this hook polls. It does so while
+ * the job is running, a node isn't responding, or the last request failed. Large arrays are polled less often.
  */
 export function useMetrics(job: Instance, load: () => Promise<Report[]>): Resource<Report[]> {
   const resource = useResource(load, [job.id]);
@@ -35,7 +35,7 @@ export function useMetrics(job: Instance, load: () => Promise<Report[]>): Resour
   const pollMs = Math.max(minPollMs, total * pollMsPerTask);
   const tick = shouldPoll ? Math.floor(now.value / pollMs) : 0;
 
-  // Each change of version triggers a request.
+  // version combines everything that should trigger a refresh, including tick, which changes once per poll interval.
   const unfinished = total <= maxSmallArray ? running + waiting : 0;
   const version = [tick, job.status, job.run, unfinished].join();
   const requestedVersion = useRef(version);
@@ -47,5 +47,6 @@ export function useMetrics(job: Instance, load: () => Promise<Report[]>): Resour
   return resource;
 }
 
+/** Loads what a job runs: its command, image and uploaded code. */
 export const useSource = ({ id }: Instance) =>
   useResource(() => bodyOf(api.GET("/berth/v1/instances/{id}/source", { params: { path: { id } } })), [id]);

@@ -1,4 +1,5 @@
-// Shows a job's gang, which is a group of jobs that start and end together.
+// Shows a job's gang, which is a group of jobs that start and end together. Each job in a gang is called a rank. The
+// API also returns the gang as a whole, as an instance that lists its ranks in gang_jobs.
 import { Fragment } from "preact";
 import { api, listAll } from "../../api";
 import { Problem } from "../../components/placeholders";
@@ -11,8 +12,8 @@ import type { Instance } from "../../model";
 import { instanceHref } from "../../router";
 
 /**
- * Returns the instance whose logs, terminal and files the screen shows, or undefined while it's loading. For a whole
- * gang, that's the rank that determines the gang's status: the one that failed, or else the first.
+ * Returns the instance whose logs, terminal and files the screen shows, or undefined while it's loading. That's
+ * normally the instance itself. For a whole gang, it's the rank that failed, or the first rank if none did.
  */
 export function useShownContainer(instance: Instance): Instance | undefined {
   const ranks = ranksOf(instance);
@@ -32,7 +33,7 @@ function describeRank(rank: Instance): string {
 
 /** Lists all ranks in a job's gang, with links to the other ones. */
 export function GangRanks({ job }: { job: Instance }) {
-  const array = gangId(job);
+  const array = gangId(job); // the API's array filter also lists the ranks of a gang
   const resource = useResource<Instance[]>(
     () => listAll<Instance>((page) => api.GET("/berth/v1/instances", { params: { query: { array, ...page } } })),
     [array],

@@ -33,14 +33,14 @@ export function importanceOf(name: string): number {
   return datasetScore(name) + kindScore(name);
 }
 
-/** Ranks validation metrics above test metrics, and those above the rest. It always outweighs kindScore. */
+/** Scores validation metrics above test metrics, and test metrics above the rest. It always outweighs kindScore. */
 function datasetScore(name: string): number {
   if (/(^|[^a-z])(val|valid|validation|eval|dev)($|[^a-z])/i.test(name)) return 6;
   if (/test/i.test(name)) return 3;
   return 0;
 }
 
-/** Ranks losses above other well-known quality metrics, and those above the rest. */
+/** Scores losses highest, followed by other well-known quality metrics such as accuracy. */
 function kindScore(name: string): number {
   if (/loss/i.test(name)) return 2;
   if (/acc|score|reward|f1|auc|bleu|err|perplex|ppl|mse/i.test(name)) return 1;

@@ -24,11 +24,13 @@ export function JobResults({ job }: { job: Instance }) {
   const reports = resource.value.value;
   const report: Report | undefined = reports?.[0];
 
-  // A job can have a volume but no report, for example after a transfer. A job that hasn't started shows nothing.
+  // A report lists the job's metrics and result files. A job can have a volume but no report, for example after a
+  // transfer to another owner. A job that hasn't started has neither, so it shows nothing.
   const hasOnlyVolume = !!reports && !report && !!job.volume;
   const isAwaitingReport = !reports && !!job.latest_run?.started_at;
   if (!report && !hasOnlyVolume && !isAwaitingReport) return null;
 
+  // The most important metrics that have a curve get a chart. The rest are listed as plain values.
   const limits = showsAll.value ? undefined : collapsedLimits;
   const metrics = (report?.metrics ?? []).toSorted((a, b) => importanceOf(b.name) - importanceOf(a.name));
   const withCurves = metrics.filter(({ curve }) => curve).slice(0, limits?.curves);
@@ -122,6 +124,7 @@ export function JobResults({ job }: { job: Instance }) {
 /** Adds a period and capitalizes the first word, unless it's a file name. */
 const asSentence = (text: string) => `${text.replace(/^\w(?=\w* )/, (letter) => letter.toUpperCase())}.`;
 
+/** A chart of one metric. The caption shows the value under the pointer, or otherwise the latest value. */
 function MetricWithCurve({ metric, ink }: { metric: Metric; ink: string }) {
   const curve = metric.curve!;
   const pointed = useSignal<number | undefined>(undefined);

@@ -13,21 +13,21 @@ const maxLinearRatio = 300;
 
 const maxTicks = 20;
 
-/** Returns a scale that fits the curves. Runs that diverge may fall outside it, so they don't flatten the rest. */
+/** Returns a scale that fits the curves. Curves that diverge can run off it, so they don't flatten the rest. */
 export function scaleOf(curves: (number | null)[][]): Scale {
   const finite = curves.map((values) => values.filter((value) => value !== null)).filter((values) => values.length > 0);
   const highs = finite.map((values) => Math.max(...values)).sort((a, b) => a - b);
   const lows = finite.map((values) => Math.min(...values)).sort((a, b) => b - a);
 
-  // The usual range covers the highs and lows of three quarters of the curves. An outlier is a value that lies
-  // outside of it by more than half its size.
+  // The usual range covers the highs and lows of three quarters of the curves. A value is an outlier if it's more
+  // than half the range's size outside the range.
   const usualIndex = Math.floor((finite.length - 1) * 0.75);
   const usualHigh = highs[usualIndex];
   const usualLow = lows[usualIndex];
   const canHaveOutliers = finite.length > 2 && finite.some((values) => values.length > 1) && usualHigh > usualLow;
   const tolerance = canHaveOutliers ? 0.5 * (usualHigh - usualLow) : Infinity;
 
-  // First values always count. A curve that starts outside the usual range is just different, and hasn't diverged.
+  // Always include each curve's first value. A curve that starts outside the usual range hasn't diverged.
   const starts = finite.map((values) => values[0]);
   const high = Math.max(...starts, ...highs.filter((value) => value <= usualHigh + tolerance));
   const low = Math.min(...starts, ...lows.filter((value) => value >= usualLow - tolerance));
@@ -44,7 +44,10 @@ function defaultScale(low: number, high: number): Scale {
   return scaleBetween(low, high, isLogarithmic);
 }
 
-/** Returns a linear or logarithmic scale with the same upper end. A logarithmic one starts at a positive value. */
+/**
+ * Converts a scale to linear or logarithmic, keeping its upper end. A logarithmic scale can't reach zero, so if
+ * necessary its lower end is raised to the smallest positive value in curves, but no higher than half the upper end.
+ */
 export function withLogarithm({ low, high }: Scale, isLogarithmic: boolean, curves: (number | null)[][]): Scale {
   if (!isLogarithmic || high <= 0) return scaleBetween(low, high, false);
   if (low > 0) return scaleBetween(low, high, true);
@@ -56,7 +59,7 @@ export function withLogarithm({ low, high }: Scale, isLogarithmic: boolean, curv
   return scaleBetween(lowestPositive, high, true);
 }
 
-/** Returns the values that get a grid line. There are about count of them. */
+/** Returns the values at which to draw horizontal grid lines. There are about `count` of them. */
 export function levelsOf({ low, high, isLogarithmic }: Scale, count: number): number[] {
   if (isLogarithmic) {
     // Prefer powers of ten. If the range is too narrow for those, try 1, 3, 10, 30 and so on.
@@ -69,13 +72,14 @@ export function levelsOf({ low, high, isLogarithmic }: Scale, count: number): nu
     if (inRange.length > 1) return inRange;
   }
 
-  // A single line doesn't show the scale, so ask for more in that case.
+  // A single grid line isn't enough to read the scale, so ask for twice as many in that case.
   const levels = ticksBetween(low, high, count);
   return levels.length > 1 ? levels : ticksBetween(low, high, 2 * count);
 }
 
 function scaleBetween(low: number, high: number, isLogarithmic: boolean): Scale {
   const map = (value: number) => {
+    // Zero and negative values have no logarithm, so they're clamped to one decade below the scale.
     if (isLogarithmic) return Math.log10(Math.max(value, low / 10));
 
     // Halving keeps the difference between two huge values from overflowing.

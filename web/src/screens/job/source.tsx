@@ -23,7 +23,7 @@ export function WhatRuns({ job, before, after }: WhatRunsProps) {
   const command = [...(source?.entrypoint ?? []), ...(source?.command ?? [])];
   const shortImage = source?.image.replace(/^docker\.io\/(library\/)?/, "");
 
-  // Only array tasks have parameter values.
+  // A job has parameter values only if it's one of the jobs in an array, such as a parameter sweep.
   const values = Object.entries(job.values ?? {});
 
   return (
@@ -65,7 +65,10 @@ export function WhatRuns({ job, before, after }: WhatRunsProps) {
   );
 }
 
-/** The rows that identify the exact image and code. */
+/**
+ * The rows that identify the exact image and code. Set canSync if the code can change after the instance is created,
+ * so that the titles say "at creation".
+ */
 export function Provenance({
   of,
   canSync,
@@ -86,7 +89,7 @@ export function Provenance({
   );
 }
 
-/** A row with an abbreviated hash that copies in full. It's hidden if there is no hash. */
+/** A row that shows an abbreviated hash, and copies the full hash when clicked. It's hidden if there is no hash. */
 const Hash = ({ title, hash, children }: { title: string; hash?: string; children?: ComponentChildren }) =>
   hash ? (
     <>

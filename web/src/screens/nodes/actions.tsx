@@ -1,4 +1,7 @@
-// The buttons that a cluster admin uses to manage a node.
+// The buttons that a cluster admin uses to manage a node:
+// - Cordon stops new runs from being scheduled on the node.
+// - Drain does the same, and also stops the node's remaining runs at a deadline.
+// - Fence declares that an unreachable node is powered off, so that its runs can restart elsewhere.
 import { useSignal } from "@preact/signals";
 import { api, bodyOf } from "../../api";
 import { quote } from "../../commands";

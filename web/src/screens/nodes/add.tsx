@@ -61,6 +61,7 @@ const roleHints: Record<Role, string> = {
     "Runs workloads and stores cluster state, including the keys to all secrets. Use 1 or 3 servers. Other nodes must reach it on port 7181.",
 };
 
+/** The steps to follow on the new node, shown once the token has been created. */
 function Join({ token }: { token: IssuedJoinToken }) {
   return (
     <div class="content">

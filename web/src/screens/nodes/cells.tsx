@@ -6,7 +6,10 @@ import { color, initials, isMe, youOr } from "../../people";
 import { href } from "../../router";
 import { nodeState } from "./state";
 
-/** Returns the runs that hold a GPU. Runs that the user isn't allowed to see get a generic name. */
+/**
+ * Returns the runs that hold a GPU. Runs that the user isn't allowed to see get a generic name. In each result, to is
+ * the link to the run's instance, and milli is the run's share of the GPU in thousandths.
+ */
 export function holdersOf(device: Device, node: Node) {
   return (device.holders ?? []).map((holder) => {
     const run = node.runs?.find((candidate) => candidate.run && candidate.run === holder.run);
@@ -54,7 +57,10 @@ interface GpuProps {
 
 type Holder = ReturnType<typeof holdersOf>[number];
 
-/** Returns the text for a narrow cell, such as the user's initials or "free". */
+/**
+ * Returns the text for a narrow cell, such as the user's initials or "free". tone is "busy" for a GPU in use and "good"
+ * for a free one. sign is a symbol for any problem, such as "✕".
+ */
 function shortText(tone: string, sign: string | undefined, holders: Holder[]): string {
   if (tone === "busy") {
     if (holders.length > 1) return `${holders.length} runs`;
@@ -77,12 +83,13 @@ function Gpu({ device, index, sample, node }: GpuProps) {
   const user = holders[0]?.user;
   const hasOneKnownHolder = tone === "busy" && holders.length === 1 && user;
 
+  const omitAdvice = true;
   const label = [
     `GPU ${index}: ${text}`,
     holders.map(({ name, user }) => (user ? `${name} (${user})` : name)).join(", "),
     holders.length > 0 && load !== undefined && `${percent(load)} utilization`,
     gpuProblem(device),
-    ...gpuRemarks(device, true),
+    ...gpuRemarks(device, omitAdvice),
   ]
     .filter(Boolean)
     .join("; ");
@@ -98,6 +105,7 @@ function Gpu({ device, index, sample, node }: GpuProps) {
       aria-label={label}
     >
       {tone === "busy" && <i style={{ height: `${100 * (load ?? 0)}%`, background: color(user) }} />}
+      {/* The style sheet displays the data-text and data-short attributes as the cell's text. */}
       <span data-text={index} />
       <b data-text={hasOneKnownHolder ? holders[0].name : word} data-short={word} />
       {hasOneKnownHolder && <em data-text={youOr(user)} />}

@@ -1,9 +1,10 @@
-// Describes what draining a node does to each of its runs.
+// Describes what draining a node does to each of its runs. A drain stops the runs that are still active at a deadline.
 import { span } from "../../format";
 import type { Node } from "../../model";
 
 export type NodeRun = NonNullable<Node["runs"]>[number];
 
+/** The rest of the sentence "Stops now...", for each value of a run's after_stop field. */
 const afterStop: Record<string, string> = {
   moves: " and restarts on another node",
   waits: " and waits for this node to return",
@@ -12,6 +13,7 @@ const afterStop: Record<string, string> = {
 
 /** Describes what a drain does to a run. Both times are in ms, and deadline is Infinity if the drain has none. */
 export function consequence(run: NodeRun, deadline: number, now: number): string {
+  // If the run has no end time, end is NaN and the comparison is false.
   const end = Date.parse(run.ends_at ?? "");
   if (end <= deadline) return `Finishes on its own in ${span(end - now)}.`;
   if (deadline === Infinity) return "Keeps running (no end time).";

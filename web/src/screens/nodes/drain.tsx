@@ -1,4 +1,5 @@
-// The dialog for draining a node, which shows what will happen to each of its runs.
+// The dialog for draining a node, which shows what will happen to each of its runs. A drain keeps new runs off the
+// node, and stops the runs that are still active at a deadline.
 import { type Signal, useSignal } from "@preact/signals";
 import { api, bodyOf } from "../../api";
 import { quote } from "../../commands";
