@@ -198,7 +198,7 @@ function preselectedWorkspace(): string {
 const defaultTemplate = { interactive: "jupyter-notebook", job: "job" };
 
 /** The choices for time limits, as pairs of flag value and label. */
-const spans: [string, string][] = [
+const durations: [string, string][] = [
   ["1h", "1 hour"],
   ["4h", "4 hours"],
   ["8h", "8 hours"],
@@ -208,7 +208,7 @@ const spans: [string, string][] = [
   ["30d", "30 days"],
 ];
 
-const spansUpToOneDay = spans.slice(0, 4);
+const durationsUpToOneDay = durations.slice(0, 4);
 
 /** The main inputs: name, workspace, time limits, image, command and the template's required variables. */
 function Basics({ form, children }: { form: FormProps; children: ComponentChildren }) {
@@ -247,14 +247,14 @@ function Basics({ form, children }: { form: FormProps; children: ComponentChildr
         />
       )}
       {isJob ? (
-        <Choice form={form} name="max-duration" label="Time limit" options={[["", defaultLimit], ...spans]} />
+        <Choice form={form} name="max-duration" label="Time limit" options={[["", defaultLimit], ...durations]} />
       ) : (
         <Choice
           form={form}
           name="lifetime"
           label="Delete after"
           path={["to_be_deleted_at"]}
-          options={[["", "Never"], ...spans]}
+          options={[["", "Never"], ...durations]}
         />
       )}
       {!isJob && (
@@ -264,7 +264,7 @@ function Basics({ form, children }: { form: FormProps; children: ComponentChildr
           label="Stop when idle for"
           path={["idle_timeout_seconds"]}
           hint={<>Your files are kept. <HelpLink to="users/time-limits#idle-timeout" /></>}
-          options={[["", "Workspace default"], ...spansUpToOneDay, ["0s", "Never stop"]]}
+          options={[["", "Workspace default"], ...durationsUpToOneDay, ["0s", "Never stop"]]}
         />
       )}
       {children}

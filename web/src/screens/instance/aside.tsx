@@ -202,8 +202,8 @@ function About({ instance, details }: AsideProps) {
         <Fact title="Web access">{describeWebAccess(instance)}</Fact>
         <Fact title="Workspace">{openWorkspaces().length > 1 && findWorkspace(instance.workspace)?.slug}</Fact>
         <Fact title="Part of">{array && <a href={href(`jobs/${array}`)}>{arrayName}</a>}</Fact>
-        <Fact title={placeTitle(gpu_count)}>
-          {!!(gpu_count || run?.node) && <Place instance={instance} details={details} />}
+        <Fact title={gpusAndNodeTitle(gpu_count)}>
+          {!!(gpu_count || run?.node) && <GpusAndNode instance={instance} details={details} />}
         </Fact>
         <Fact title="Resources">
           {`${runCores(cpu_milli)}, ${runMemory(memory_mib)}, ${size(storage_mib)} storage`}
@@ -232,7 +232,7 @@ function describeWebAccess({ web_access, web_users }: Instance) {
   return listOf(web_users ?? []);
 }
 
-function placeTitle(gpuCount: number | undefined): string {
+function gpusAndNodeTitle(gpuCount: number | undefined): string {
   if (!gpuCount) return "Node";
   return gpuCount > 1 ? "GPUs" : "GPU";
 }
@@ -274,7 +274,7 @@ function describeStorage({ kind, array, storage_policy }: Instance): string {
 }
 
 /** Shows the latest run's GPUs and node, or the requested GPUs if it has no node yet. */
-function Place({ instance, details: { lanes } }: AsideProps) {
+function GpusAndNode({ instance, details: { lanes } }: AsideProps) {
   const { gpu_count = 0, gpu_fraction, gpu_type, gpu_memory_mib } = resourcesInUse(instance);
   const { node, node_name } = instance.latest_run ?? {};
 

@@ -30,18 +30,18 @@ export function Backups({ instance }: TabProps) {
   const backups = useResource(() => listBackups(id), [id], refreshOptions);
   const volumes = useResource(() => listDetachedVolumes(instance), [id], refreshOptions);
 
-  const all = backups.value.value?.toReversed();
-  const isBackingUp = !!all?.some(({ phase }) => phase === "open"); // a backup is "open" until it's complete
-  useRefresh(backups.refresh, isBackingUp);
+  const backupList = backups.value.value?.toReversed();
+  const isBackingUp = !!backupList?.some(({ phase }) => phase === "open"); // a backup is "open" until it's complete
+  usePolling(backups.refresh, isBackingUp);
 
   // A restore detaches the instance's old volume, which keeps the files from before the restore. Leave out volumes
   // that are being deleted, and the temporary ones that the server creates for browsing a backup.
-  const earlier = volumes.value.value?.filter(({ purging, shows_backup }) => !purging && !shows_backup) ?? [];
+  const oldVolumes = volumes.value.value?.filter(({ purging, shows_backup }) => !purging && !shows_backup) ?? [];
 
   // If the URL names a backup or an old volume, show its files instead of the list.
-  const browsed = all?.find((backup) => backup.id === query("backup"));
-  const browsedVolume = earlier.find((volume) => volume.id === query("volume"));
-  if (browsed) return <BackupFiles key={browsed.id} instance={instance} backup={browsed} />;
+  const browsedBackup = backupList?.find((backup) => backup.id === query("backup"));
+  const browsedVolume = oldVolumes.find((volume) => volume.id === query("volume"));
+  if (browsedBackup) return <BackupFiles key={browsedBackup.id} instance={instance} backup={browsedBackup} />;
   if (browsedVolume) return <EarlierFiles volume={browsedVolume} />;
 
   const backUp = async () => {
@@ -65,18 +65,18 @@ export function Backups({ instance }: TabProps) {
         )}
       </div>
       <Problem of={backups.error.value ? backups : volumes} />
-      {!all && !backups.error.value && <Skeleton width="60%" />}
-      {all?.length === 0 && <Empty>No backups yet</Empty>}
+      {!backupList && !backups.error.value && <Skeleton width="60%" />}
+      {backupList?.length === 0 && <Empty>No backups yet</Empty>}
       <ul class="entries" aria-label="Backups">
-        {all?.map((backup) => <BackupEntry key={backup.id} instance={instance} backup={backup} />)}
-        {earlier.map((volume) => <VolumeEntry key={volume.id} volume={volume} />)}
+        {backupList?.map((backup) => <BackupEntry key={backup.id} instance={instance} backup={backup} />)}
+        {oldVolumes.map((volume) => <VolumeEntry key={volume.id} volume={volume} />)}
       </ul>
     </div>
   );
 }
 
 /** Calls refresh every second while isActive is true, because the server sends no events for progress. */
-function useRefresh(refresh: () => unknown, isActive: boolean) {
+function usePolling(refresh: () => unknown, isActive: boolean) {
   useEffect(() => {
     const timer = isActive ? setInterval(refresh, 1000) : undefined;
     return () => clearInterval(timer);
@@ -174,7 +174,7 @@ function BackupFiles({ instance, backup }: { instance: Instance; backup: Backup 
   // The volume's incoming field is set while the backup is still being restored to it.
   const { data_mib = 0, received_mib = 0 } = volume?.incoming ?? {};
   const progress = received_mib / (data_mib || 1);
-  useRefresh(resource.refresh, !!volume?.incoming && !resource.error.value);
+  usePolling(resource.refresh, !!volume?.incoming && !resource.error.value);
 
   return (
     <div class="backups">

@@ -26,10 +26,10 @@ async function readItem(item: FileSystemEntry): Promise<Entry[]> {
 
 /** Reads a whole directory. Browsers return its entries in batches, ending with an empty one. */
 async function readDirectory(reader: FileSystemDirectoryReader): Promise<FileSystemEntry[]> {
-  const all: FileSystemEntry[] = [];
+  const entries: FileSystemEntry[] = [];
   for (;;) {
     const batch = await new Promise<FileSystemEntry[]>((resolve, reject) => reader.readEntries(resolve, reject));
-    if (!batch.length) return all;
-    all.push(...batch);
+    if (!batch.length) return entries;
+    entries.push(...batch);
   }
 }

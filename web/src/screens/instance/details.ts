@@ -48,11 +48,11 @@ export function useDetails(instance: Instance): Details {
   const to = summary?.ended_at;
 
   // A gang is a group of jobs, called ranks. Its latest run belongs to one of the ranks, so ask for that rank.
-  const runInstance = ranksOf(instance).find(({ latest_run }) => latest_run?.id === summary?.id)?.id ?? id;
+  const runInstanceId = ranksOf(instance).find(({ latest_run }) => latest_run?.id === summary?.id)?.id ?? id;
   const readLanes = async () => {
     if (!from) return undefined;
 
-    const query = { instance: runInstance, from, to };
+    const query = { instance: runInstanceId, from, to };
     const response = await bodyOf(api.GET("/berth/v1/timeline", { params: { query } }));
     return findLanes(response, run!.id);
   };

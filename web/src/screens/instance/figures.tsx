@@ -43,14 +43,14 @@ export function Figures({ instance, details }: { instance: Instance; details: De
           #{details.queue.position}
         </Figure>
       )}
-      <NextMoment instance={instance} details={details} />
+      <StartOrEnd instance={instance} details={details} />
       <Budget instance={instance} />
     </div>
   );
 }
 
 /** The text that follows the end time, as in "in 5m, if still idle". */
-const conditions: Record<End["cause"], string> = {
+const endConditions: Record<End["cause"], string> = {
   idle: "if still idle",
   "time limit": "at the time limit",
   deletion: "when it expires",
@@ -68,7 +68,7 @@ function timeUntil(at: number): string {
 }
 
 /** Shows when a queued run will start, when an active run will end, or when a finished run ended. */
-function NextMoment({ instance, details: { queue, end } }: { instance: Instance; details: Details }) {
+function StartOrEnd({ instance, details: { queue, end } }: { instance: Instance; details: Details }) {
   const { phase, started_at, ended_at } = instance.latest_run ?? {};
   if (phase === "pending") {
     const start = queue?.starts_at && Math.max(now.value, Date.parse(queue.starts_at));
@@ -97,7 +97,7 @@ function NextMoment({ instance, details: { queue, end } }: { instance: Instance;
 }
 
 function describeEnd(end: End | undefined, instance: Instance): string {
-  if (end) return `${timeUntil(end.at)}, ${conditions[end.cause]}`;
+  if (end) return `${timeUntil(end.at)}, ${endConditions[end.cause]}`;
   if (instance.kind === "job") return "runs until the command exits";
 
   const sleepsWhenIdle = instance.service && instance.idle_timeout_seconds;

@@ -15,8 +15,8 @@ import { tabAddress, type TabProps, useTabQuery } from "./tab";
 import { Uploads } from "./uploads";
 
 /** Returns the API URL for a path in an instance. With the "/content" suffix, the URL downloads a single file. */
-const fileAddress = (instance: string, what: "" | "/content", path: string) =>
-  `/berth/v1/instances/${instance}/files${what}?${new URLSearchParams({ path })}`;
+const fileAddress = (instance: string, suffix: "" | "/content", path: string) =>
+  `/berth/v1/instances/${instance}/files${suffix}?${new URLSearchParams({ path })}`;
 
 const join = (folder: string, name: string) => `${folder === "/" ? "" : folder}/${name}`;
 
@@ -115,7 +115,7 @@ export function Folder(props: FolderProps) {
   return (
     <>
       <div class="tools plain">
-        <Path {...props} />
+        <Breadcrumbs {...props} />
         <div class="end">
           {tools}
           <button type="button" class="small" onClick={files.refresh}>
@@ -128,13 +128,13 @@ export function Folder(props: FolderProps) {
       </div>
       <Problem of={files} />
       {!isSingleFile && uploads?.(files.refresh)}
-      {isSingleFile && <File instance={id} file={list} />}
+      {isSingleFile && <SingleFile instance={id} file={list} />}
       {list?.entries?.length === 0 && <Empty>This directory is empty</Empty>}
       {!!list?.entries?.length && (
         <div class="files">
           <Table
             label={`Files in ${path}`}
-            rows={inOrder(list.entries)}
+            rows={sortEntries(list.entries)}
             columns={columnsOf(props)}
             idOf={({ name }) => name}
           />
@@ -146,16 +146,16 @@ export function Folder(props: FolderProps) {
 }
 
 /** Reports whether an entry is a directory or a symlink to one. */
-const isFolder = ({ type, target_type }: FileEntry) => (target_type ?? type) === "directory";
+const isDirectory = ({ type, target_type }: FileEntry) => (target_type ?? type) === "directory";
 
 /** Returns an entry's sort key. Hidden entries come last, and within each group directories come before files. */
-function rank(entry: FileEntry): number {
+function sortGroup(entry: FileEntry): number {
   const isHidden = entry.name.startsWith(".");
-  if (isHidden) return isFolder(entry) ? 2 : 3;
-  return isFolder(entry) ? 0 : 1;
+  if (isHidden) return isDirectory(entry) ? 2 : 3;
+  return isDirectory(entry) ? 0 : 1;
 }
 
-const inOrder = (entries: FileEntry[]) => entries.toSorted((a, b) => rank(a) - rank(b));
+const sortEntries = (entries: FileEntry[]) => entries.toSorted((a, b) => sortGroup(a) - sortGroup(b));
 
 const columnsOf = (folder: FolderProps): Column<FileEntry>[] => [
   {
@@ -182,7 +182,7 @@ const columnsOf = (folder: FolderProps): Column<FileEntry>[] => [
 function Name({ folder, entry }: { folder: FolderProps; entry: FileEntry }) {
   const path = join(folder.path, entry.name);
   const target = entry.target && <span class="soft"> → {entry.target}</span>;
-  if (isFolder(entry)) {
+  if (isDirectory(entry)) {
     return (
       <>
         <a href={folder.linkTo(path)}>{entry.name}/</a>
@@ -213,7 +213,7 @@ function Name({ folder, entry }: { folder: FolderProps; entry: FileEntry }) {
   );
 }
 
-const File = ({ instance, file }: { instance: string; file: Listing }) => (
+const SingleFile = ({ instance, file }: { instance: string; file: Listing }) => (
   <p>
     {file.name}, {bytes(file.size_bytes)}, modified {when(file.modified_at)}{" "}
     <a class="button" href={fileAddress(instance, "/content", file.path)} download={file.name}>
@@ -223,7 +223,7 @@ const File = ({ instance, file }: { instance: string; file: Listing }) => (
 );
 
 /** Shows the path as breadcrumbs, with a link to each parent directory. */
-function Path({ path, linkTo }: FolderProps) {
+function Breadcrumbs({ path, linkTo }: FolderProps) {
   const names = path.split("/").filter(Boolean);
   return (
     <nav class="path" aria-label="Path">

@@ -48,7 +48,7 @@ export function useFollowedScroll(blocks: Block[], isShown: boolean) {
 
   useEffect(() => {
     const element = box.current!;
-    const scroll = () => {
+    const onScroll = () => {
       const isHidden = !element.clientHeight;
       if (isHidden) return;
 
@@ -61,18 +61,18 @@ export function useFollowedScroll(blocks: Block[], isShown: boolean) {
       }
       lastTop.current = element.scrollTop;
     };
-    element.addEventListener("scroll", scroll, { passive: true });
+    element.addEventListener("scroll", onScroll, { passive: true });
 
     // A line's exact height isn't known until it's visible, so the content can grow after scrolling to the end.
-    const sizes = new ResizeObserver(() => {
+    const resizeObserver = new ResizeObserver(() => {
       if (isAtEnd.peek()) scrollToEnd(element);
     });
-    sizes.observe(element);
-    sizes.observe(element.firstElementChild!);
+    resizeObserver.observe(element);
+    resizeObserver.observe(element.firstElementChild!);
 
     return () => {
-      element.removeEventListener("scroll", scroll);
-      sizes.disconnect();
+      element.removeEventListener("scroll", onScroll);
+      resizeObserver.disconnect();
     };
   }, []);
 

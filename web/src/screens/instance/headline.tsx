@@ -31,11 +31,11 @@ export function StateBadge({ instance, details: { idleSince } }: HeadlineProps) 
 }
 
 /** Renders a time in bold. */
-const at = (time: string | number | undefined) => <b>{when(time)}</b>;
+const boldTime = (time: string | number | undefined) => <b>{when(time)}</b>;
 
 /** The sentence below the title, followed by the actions that make sense in this state. */
 export function Headline({ instance, details, onChange }: HeadlineProps & { onChange: () => void }) {
-  const isKeeping = useSignal(false);
+  const isDialogOpen = useSignal(false);
   const { end, run } = details;
   const isRunning = instance.status === "RUNNING" && isLive(instance) && !isNodeLost(instance);
 
@@ -53,13 +53,13 @@ export function Headline({ instance, details, onChange }: HeadlineProps & { onCh
     <>
       {describe(instance, details)} {showsEnd && describeEnd(end, instance)}{" "}
       {canKeep && (
-        <button type="button" class="link" onClick={() => (isKeeping.value = true)}>
+        <button type="button" class="link" onClick={() => (isDialogOpen.value = true)}>
           Keep running…
         </button>
       )}{" "}
       {canNotify && <NotifyMe text={instance.kind === "job" ? undefined : "Notify me when it starts"} />}
-      {isKeeping.value && (
-        <Keep instance={instance} details={details} onChange={onChange} onClose={() => (isKeeping.value = false)} />
+      {isDialogOpen.value && (
+        <Keep instance={instance} details={details} onChange={onChange} onClose={() => (isDialogOpen.value = false)} />
       )}
     </>
   );
@@ -76,32 +76,32 @@ function nounOf(instance: Instance): string {
 function describe(instance: Instance, { idleSince, queue, run: fullRun }: Details): ComponentChildren {
   const { owner, reason, status, latest_run: run } = instance;
   const whose = isMe(owner) ? "Your" : `${owner}'s`;
-  const it = `${whose} ${nounOf(instance)}`;
+  const subject = `${whose} ${nounOf(instance)}`;
   const node = <b>{nodeNames(instance) || "its node"}</b>;
   const gpus = resourcesInUse(instance).gpu_count ?? 0;
 
   // The full message also suggests a remedy. A button already offers that remedy, so prefer the shorter cause.
   const why = clause(instance.cause ?? instance.message, instance);
 
-  if (status === "DELETED") return `${it} is being deleted.`;
+  if (status === "DELETED") return `${subject} is being deleted.`;
   if (isSleeping(instance)) {
     return (
       <>
-        {it} has been asleep since {at(instance.since)}: {why}
+        {subject} has been asleep since {boldTime(instance.since)}: {why}
       </>
     );
   }
   if (instance.service && run && status === "STOPPED") {
-    return `${it} is stopped (${phrase(instance.message, instance)}). Requests won't start it.`;
+    return `${subject} is stopped (${phrase(instance.message, instance)}). Requests won't start it.`;
   }
   if (!run) {
-    if (instance.attempts || reason !== "never_started") return `${it}: ${why}`;
-    return `${it} hasn't been started. It costs nothing until it runs.`;
+    if (instance.attempts || reason !== "never_started") return `${subject}: ${why}`;
+    return `${subject} hasn't been started. It costs nothing until it runs.`;
   }
   if (reason === "node_unreachable") {
     return (
       <>
-        {it} is unreachable: {why}
+        {subject} is unreachable: {why}
       </>
     );
   }
@@ -110,21 +110,21 @@ function describe(instance: Instance, { idleSince, queue, run: fullRun }: Detail
   if (run.phase === "lost") {
     return (
       <>
-        {it} lost its node at {at(run.ended_at)}: {why}
+        {subject} lost its node at {boldTime(run.ended_at)}: {why}
       </>
     );
   }
   if (run.phase === "failed") {
     return (
       <>
-        {it} failed at {at(run.ended_at)}: {why}
+        {subject} failed at {boldTime(run.ended_at)}: {why}
       </>
     );
   }
   if (run.phase === "succeeded") {
     return (
       <>
-        {it} finished successfully at {at(run.ended_at)}.
+        {subject} finished successfully at {boldTime(run.ended_at)}.
       </>
     );
   }
@@ -133,29 +133,31 @@ function describe(instance: Instance, { idleSince, queue, run: fullRun }: Detail
     const files = instance.volume ? " Its files are kept." : "";
     return isStoppedByUser(reason, instance) ? (
       <>
-        {it} stopped at {at(run.ended_at)} ({cause}).{files}
+        {subject} stopped at {boldTime(run.ended_at)} ({cause}).{files}
       </>
     ) : (
       <>
-        {it} was stopped at {at(run.ended_at)}: {clause(cause, instance)}
+        {subject} was stopped at {boldTime(run.ended_at)}: {clause(cause, instance)}
       </>
     );
   }
 
   // The run is stopping.
-  if (reason === "restarting") return `${it} is restarting.`;
-  if (!isLive(instance) || run.phase === "stopping") return `${it} is stopping. Its files are kept.`;
+  if (reason === "restarting") return `${subject} is restarting.`;
+  if (!isLive(instance) || run.phase === "stopping") return `${subject} is stopping. Its files are kept.`;
 
   // The run hasn't started yet.
-  if (reason === "dependency_failed") return `${it} can't start: ${why}`;
-  if (reason === "volume_incoming") return `${it} is waiting for its volume: ${why}`;
-  if (run.phase === "pending" && queue?.position) return describeWait(it, queue, instance);
-  if (run.phase === "pending") return `${it} is pending. ${sentence(instance.cause ?? instance.message, instance)}`;
+  if (reason === "dependency_failed") return `${subject} can't start: ${why}`;
+  if (reason === "volume_incoming") return `${subject} is waiting for its volume: ${why}`;
+  if (run.phase === "pending" && queue?.position) return describeWait(subject, queue, instance);
+  if (run.phase === "pending") {
+    return `${subject} is pending. ${sentence(instance.cause ?? instance.message, instance)}`;
+  }
   if (status === "PENDING") {
     const progress = run.pull_percent === undefined ? why : `pulling image (${percent(run.pull_percent / 100)}).`;
     return (
       <>
-        {it} is starting on {node}: {progress}
+        {subject} is starting on {node}: {progress}
       </>
     );
   }
@@ -164,33 +166,33 @@ function describe(instance: Instance, { idleSince, queue, run: fullRun }: Detail
   if (idleSince) {
     return (
       <>
-        {it} hasn't used its {gpus === 1 ? "GPU" : count(gpus, "GPU")} since {at(idleSince)}.
+        {subject} hasn't used its {gpus === 1 ? "GPU" : count(gpus, "GPU")} since {boldTime(idleSince)}.
       </>
     );
   }
   return (
     <>
-      {it} has been running on {node} since {at(run.started_at)}
+      {subject} has been running on {node} since {boldTime(run.started_at)}
       {gpus > 0 && ` with ${count(countRunGpus(instance), "GPU")}`}.
     </>
   );
 }
 
 /** Describes a queued instance's position and estimated start. subject is a phrase such as "Your job". */
-function describeWait(it: string, queue: QueueEntry, instance: Instance) {
+function describeWait(subject: string, queue: QueueEntry, instance: Instance) {
   const place = queue.position === 1 ? <b>next</b> : <b>#{queue.position}</b>;
   if (!queue.starts_at) {
     return (
       <>
-        {it} is {place} in the queue. No estimated start: {clause(queue.unknown_because, instance)}
+        {subject} is {place} in the queue. No estimated start: {clause(queue.unknown_because, instance)}
       </>
     );
   }
 
-  const start = Date.parse(queue.starts_at) <= now.value ? "any moment now" : <>around {at(queue.starts_at)}</>;
+  const start = Date.parse(queue.starts_at) <= now.value ? "any moment now" : <>around {boldTime(queue.starts_at)}</>;
   return (
     <>
-      {it} is {place} in the queue. It should start {start}
+      {subject} is {place} in the queue. It should start {start}
       {queue.why && ` (${phrase(queue.why, instance)})`}.
     </>
   );

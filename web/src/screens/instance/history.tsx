@@ -56,7 +56,7 @@ export function History({ instance }: TabProps) {
 }
 
 /** The badge for each phase of a run. Other phases get the "waiting" badge. */
-const kinds: Record<string, StateKind> = {
+const badgeKinds: Record<string, StateKind> = {
   running: "running",
   succeeded: "done",
   failed: "failed",
@@ -68,7 +68,7 @@ function RunRow({ run, instance }: { run: Run; instance: Instance }) {
   const hasLogs = canReadLog(instance) && run.node;
   return (
     <li>
-      <State kind={kinds[run.phase] ?? "waiting"}>Run {run.attempt}</State>
+      <State kind={badgeKinds[run.phase] ?? "waiting"}>Run {run.attempt}</State>
       <p>
         {describeRun(run, instance)} {hasLogs && <a href={tabAddress({ tab: "logs", run: run.id })}>View logs</a>}
       </p>

@@ -93,7 +93,7 @@ function Loaded({ instance, resource }: { instance: Instance; resource: Resource
   // The tabs show a single container. For a gang (a group of jobs that run together), that's one of its jobs.
   const container = useShownContainer(instance);
   const isSharing = useSignal(false);
-  const page = details.endpoints.find(addressOf);
+  const webEndpoint = details.endpoints.find(addressOf);
 
   // The Share button is rendered twice: in the header on wide screens, and in the menu on phones.
   const canShare = canChange(instance) && !isPart(instance) && !instance.deleted_at;
@@ -129,12 +129,12 @@ function Loaded({ instance, resource }: { instance: Instance; resource: Resource
         state={<StateBadge instance={instance} details={details} />}
         sentence={<Headline instance={instance} details={details} onChange={resource.refresh} />}
       >
-        {page && (
-          <a class="button primary" href={addressOf(page)} target="_blank" rel="noreferrer">
+        {webEndpoint && (
+          <a class="button primary" href={addressOf(webEndpoint)} target="_blank" rel="noreferrer">
             Open {isNotebook(instance) ? "notebook" : "web app"}
           </a>
         )}
-        <AgainButton job={instance} kind={page || instance.remedy ? undefined : "primary"} />
+        <AgainButton job={instance} kind={webEndpoint || instance.remedy ? undefined : "primary"} />
         {shareButton("hide")}
         <Lifecycle instance={instance} onChange={resource.refresh} extra={(close) => shareButton("on-phones", close)} />
       </Head>

@@ -10,8 +10,8 @@ import type { Instance } from "../../model";
 import type { Details } from "./details";
 import { postpone } from "./end";
 
-const hour = 3_600_000;
-const maxExtension = 30 * 24 * hour; // the server's limit
+const hourMs = 3_600_000;
+const maxExtensionMs = 30 * 24 * hourMs; // the server's limit
 const morningHour = 9;
 
 /** The warning reasons for the stops that this dialog can postpone. */
@@ -28,8 +28,8 @@ function suggestTimes(after: number): number[] {
   const nextFullHour = new Date(after).setMinutes(60, 0, 0);
   const morning = (days: number) => new Date(after).setHours(24 * days + morningHour, 0, 0, 0);
 
-  return [...new Set([nextFullHour + hour, nextFullHour + 3 * hour, morning(1), morning(3)])]
-    .filter((at) => at < Date.now() + maxExtension)
+  return [...new Set([nextFullHour + hourMs, nextFullHour + 3 * hourMs, morning(1), morning(3)])]
+    .filter((at) => at < Date.now() + maxExtensionMs)
     .sort((a, b) => a - b);
 }
 
@@ -43,15 +43,15 @@ interface KeepProps {
 export function Keep({ instance, details: { run, end }, onChange, onClose }: KeepProps) {
   // The suggested times normally come after the scheduled end. But if that end is more than a day away and the run has
   // an idle timeout, the user presumably wants to pause the timeout, so the suggestions start from now.
-  const postponesEnd = end && (end.at < now.value + 24 * hour || !run?.spec?.idle_timeout_seconds);
+  const postponesEnd = end && (end.at < now.value + 24 * hourMs || !run?.spec?.idle_timeout_seconds);
   const after = postponesEnd ? Math.max(end.at, now.value) : now.value;
 
   // The signal keeps its initial value, so the suggestions don't change while the dialog is open.
   const choices = useSignal(suggestTimes(after)).value;
 
-  const typed = useSignal(inputValue(choices[0] ?? now.value + hour));
+  const typed = useSignal(inputValue(choices[0] ?? now.value + hourMs));
   const until = new Date(typed.value).getTime();
-  const isInRange = until > now.value && until < now.value + maxExtension;
+  const isInRange = until > now.value && until < now.value + maxExtensionMs;
   const problem = isInRange ? undefined : "Choose a time within the next 30 days.";
 
   const { isIdleAllowed, ...change } = postpone(instance, run, until);
@@ -123,7 +123,7 @@ export function Keep({ instance, details: { run, end }, onChange, onClose }: Kee
             {rate > 0 && (
               <p>
                 Running for another {span(until - now.value)} costs about{" "}
-                <b>{money((rate * (until - now.value)) / hour)}</b>.
+                <b>{money((rate * (until - now.value)) / hourMs)}</b>.
               </p>
             )}
           </div>

@@ -11,7 +11,7 @@ const blockSize = 200;
 /** How many blocks are kept while the log is scrolled to the end. */
 const maxBlocks = 50;
 /** How many blocks are kept while the user has scrolled up. It's higher so that the visible lines don't disappear. */
-const maxUnreadBlocks = 150;
+const maxBlocksScrolledUp = 150;
 
 /** Returns blocks with lines added at the end, and the oldest blocks dropped if there are too many. */
 export function append(blocks: Block[], lines: Line[], isAtEnd: boolean): Block[] {
@@ -31,7 +31,7 @@ export function append(blocks: Block[], lines: Line[], isAtEnd: boolean): Block[
     next.push({ first, lines: lines.slice(taken, taken + blockSize) });
   }
 
-  return next.slice(isAtEnd ? -maxBlocks : -maxUnreadBlocks);
+  return next.slice(isAtEnd ? -maxBlocks : -maxBlocksScrolledUp);
 }
 
 /** Counts the lines at each level. */

@@ -20,7 +20,7 @@ interface Position {
 }
 
 /** How many lines from the end of the log the first request fetches. */
-const firstLines = 5000;
+const tailLines = 5000;
 const retryDelayMs = 2000;
 const batchIntervalMs = 100;
 
@@ -30,7 +30,7 @@ const batchIntervalMs = 100;
  */
 export function followLog(options: Options): () => void {
   const stop = new AbortController();
-  void repeat(options, stop.signal);
+  void readWithRetries(options, stop.signal);
   return () => stop.abort();
 }
 
@@ -38,7 +38,7 @@ export function followLog(options: Options): () => void {
 const temporaryErrors = ["unreachable", "unavailable", "conflict"];
 
 /** Reads the log and reconnects as needed, until the run has ended, an error is permanent, or signal aborts. */
-async function repeat(options: Options, signal: AbortSignal) {
+async function readWithRetries(options: Options, signal: AbortSignal) {
   const seen: Position = { time: "", count: 0 };
   for (;;) {
     let code: string | undefined;
@@ -65,7 +65,7 @@ async function repeat(options: Options, signal: AbortSignal) {
 
 /** Streams the log over one connection, starting at seen. It updates seen as lines arrive. */
 async function readOnce({ instance, run, onLines, onError }: Options, signal: AbortSignal, seen: Position) {
-  const range = seen.time ? { since: seen.time } : { tail: firstLines };
+  const range = seen.time ? { since: seen.time } : { tail: tailLines };
   const query = { run, follow: true, timestamps: true, line_numbers: true, ...range };
   const body = await bodyOf(
     api.GET("/berth/v1/instances/{id}/logs", { params: { path: { id: instance }, query }, parseAs: "stream", signal }),
@@ -74,14 +74,14 @@ async function readOnce({ instance, run, onLines, onError }: Options, signal: Ab
 
   // After a reconnect, the server resends every line that has the same time as the last one received. acceptIfNew
   // rejects those duplicates, and records each new line in seen.
-  let repeated = seen.count;
+  let duplicatesLeft = seen.count;
   const acceptIfNew = ({ time }: Line) => {
-    if (time === seen.time && repeated > 0) {
-      repeated--;
+    if (time === seen.time && duplicatesLeft > 0) {
+      duplicatesLeft--;
       return false;
     }
 
-    repeated = 0;
+    duplicatesLeft = 0;
     seen.count = time === seen.time ? seen.count + 1 : 1;
     seen.time = time || seen.time;
     return true;
@@ -123,7 +123,7 @@ function batched(onLines: (lines: Line[]) => void) {
       for (const line of lines) waiting.push(line);
 
       // If output arrives faster than it can be shown, keep only the newest lines.
-      if (waiting.length > 2 * firstLines) waiting = waiting.slice(-firstLines);
+      if (waiting.length > 2 * tailLines) waiting = waiting.slice(-tailLines);
       timer ??= setTimeout(flush, batchIntervalMs);
     },
   };

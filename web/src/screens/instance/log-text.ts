@@ -62,11 +62,11 @@ const markers = new RegExp(
  * Guesses a line's level from its first marker. An indented line without a marker continues the previous line, as in
  * a stack trace.
  */
-function levelOf(text: string, before: Level): Level {
+function levelOf(text: string, levelBefore: Level): Level {
   const marker = markers.exec(text)?.groups;
   if (!marker) {
     const isContinuation = /^\s+[^\s\d]/.test(text);
-    return isContinuation ? before : "info";
+    return isContinuation ? levelBefore : "info";
   }
 
   if (marker.error) return "error";

@@ -25,13 +25,20 @@ interface RunLogProps extends TabProps {
 
 /** The tab's contents. They stay mounted while hidden, so that the user comes back to the same lines. */
 export function Logs({ instance, isShown }: TabProps) {
-  const read = useTabQuery(isShown);
-  const chosen = read("run");
-  const run = chosen || instance.run;
+  const readQuery = useTabQuery(isShown);
+  const chosenRun = readQuery("run");
+  const run = chosenRun || instance.run;
   if (!run) return <Empty>No logs yet. Output will appear here once {instance.name} starts.</Empty>;
 
   return (
-    <RunLog key={chosen} instance={instance} run={run} search={read("find")} level={read("level")} isShown={isShown} />
+    <RunLog
+      key={chosenRun}
+      instance={instance}
+      run={run}
+      search={readQuery("find")}
+      level={readQuery("level")}
+      isShown={isShown}
+    />
   );
 }
 

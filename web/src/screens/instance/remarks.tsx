@@ -92,7 +92,7 @@ function Obstacles({ instance, queue }: { instance: Instance; queue: QueueEntry 
   const blockers = describeBlockers(queue);
 
   // If the run is a task in a job array, the suggested command must name the whole array.
-  const changed = { ...instance, name: queue.array ?? instance.name };
+  const target = { ...instance, name: queue.array ?? instance.name };
 
   return (
     <>
@@ -101,7 +101,7 @@ function Obstacles({ instance, queue }: { instance: Instance; queue: QueueEntry 
         queue.advice?.map(({ flags, starts_at }) => (
           <p key={flags}>
             To start {starts_at ? `around ${when(starts_at)}` : "now"}:{" "}
-            <Command text={berth("set", changed, flags)} />
+            <Command text={berth("set", target, flags)} />
           </p>
         ))}
     </>

@@ -30,9 +30,9 @@ export function RunChart({ instance, details }: RunChartProps) {
   const box = useRef<HTMLDivElement>(null);
   const width = useSignal(0);
   useLayoutEffect(() => {
-    const sizes = new ResizeObserver(() => (width.value = box.current?.clientWidth ?? 0));
-    sizes.observe(box.current!);
-    return () => sizes.disconnect();
+    const resizeObserver = new ResizeObserver(() => (width.value = box.current?.clientWidth ?? 0));
+    resizeObserver.observe(box.current!);
+    return () => resizeObserver.disconnect();
   }, []);
 
   return (
@@ -56,7 +56,7 @@ const timeOf = (text: string | undefined) => (text ? Date.parse(text) : undefine
  * - next is when the run is expected to stop.
  * - from and to are the edges of the band, which includes the expected stop only if it's near.
  */
-function momentsOf(run: Run, { queue, end }: Details, isWide: boolean) {
+function bandTimes(run: Run, { queue, end }: Details, isWide: boolean) {
   const created = timeOf(run.times?.created) ?? now.value;
   const placed = timeOf(run.times?.assigned);
   const ended = timeOf(run.times?.ended);
@@ -69,21 +69,21 @@ function momentsOf(run: Run, { queue, end }: Details, isWide: boolean) {
 
   // If the wait was longer than the run, it would take up most of the band. Show only the end of the wait, a quarter
   // as long as the run.
-  let first = created;
-  if (placed && placed - created > last - placed) first = placed - (last - placed) / 4;
-  const pastLength = Math.max(last - first, ended ? 1000 : minActiveMs);
+  let contentStart = created;
+  if (placed && placed - created > last - placed) contentStart = placed - (last - placed) / 4;
+  const pastLength = Math.max(last - contentStart, ended ? 1000 : minActiveMs);
 
   // Decide how far into the future the band goes, measured from the expected start or else from now. It extends to
   // the expected stop if that's within the lookahead. Otherwise it covers half of the lookahead.
-  const ahead = Math.max(last, expected ?? last);
+  const lookaheadStart = Math.max(last, expected ?? last);
   let lookahead = 0;
-  if (!ended) lookahead = expected ? Math.max(pastLength, ahead - first) : pastLength / 2;
-  const edge = next && next - ahead <= lookahead ? Math.max(next, last) : ahead + lookahead / 2;
+  if (!ended) lookahead = expected ? Math.max(pastLength, lookaheadStart - contentStart) : pastLength / 2;
+  const edge = next && next - lookaheadStart <= lookahead ? Math.max(next, last) : lookaheadStart + lookahead / 2;
 
   // Add a margin on both sides.
-  const length = Math.max(edge - first, pastLength);
-  const from = first - length * 0.04;
-  const to = first + length * (isWide ? 1.09 : 1.05);
+  const length = Math.max(edge - contentStart, pastLength);
+  const from = contentStart - length * 0.04;
+  const to = contentStart + length * (isWide ? 1.09 : 1.05);
 
   return { created, placed, ended, last, expected, next, from, to };
 }
@@ -98,7 +98,7 @@ const maxSpokenSpans = 10;
 
 function Band({ instance, details, run, width }: RunChartProps & { run: Run; width: number }) {
   const isWide = width > minWideWidth;
-  const { created, placed, ended, last, expected, next, from, to } = momentsOf(run, details, isWide);
+  const { created, placed, ended, last, expected, next, from, to } = bandTimes(run, details, isWide);
 
   // x converts a time to a pixel position. box returns the rectangle for a period, hanging from the top of the band.
   const x = (at: number) => {

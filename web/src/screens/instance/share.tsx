@@ -30,9 +30,9 @@ const listMembers = (id: string) =>
 
 export function Share({ instance, details, onChange, onClose }: ShareProps) {
   const members = useResource(() => listMembers(instance.workspace), [instance.workspace]);
-  const others = members.value.value?.filter(({ user, role }) => role && user !== instance.owner) ?? [];
-  const isAlone = members.value.value && !others.length;
-  const canTransfer = others.length > 0 && details && canManage(instance.workspace);
+  const otherMembers = members.value.value?.filter(({ user, role }) => role && user !== instance.owner) ?? [];
+  const isAlone = members.value.value && !otherMembers.length;
+  const canTransfer = otherMembers.length > 0 && details && canManage(instance.workspace);
 
   // Without a run, the ports are unknown, so assume that there's a web app.
   const hasWebApps = !details?.run || !!details.run.spec?.ports?.some(({ protocol }) => protocol?.startsWith("HTTP"));
@@ -44,10 +44,10 @@ export function Share({ instance, details, onChange, onClose }: ShareProps) {
         {isAlone && <p>No one else is in this workspace yet. Admins can add members on the Team page.</p>}
         {instance.kind === "job" && <ResultsAccess job={instance} onChange={onChange} />}
         {details && hasWebApps && (
-          <Visitors instance={instance} details={details} others={others} onChange={onChange} />
+          <Visitors instance={instance} details={details} others={otherMembers} onChange={onChange} />
         )}
         {details && !hasWebApps && <StatusLink instance={instance} />}
-        {canTransfer && <TransferOwnership instance={instance} users={others.map(({ user }) => user)} />}
+        {canTransfer && <TransferOwnership instance={instance} users={otherMembers.map(({ user }) => user)} />}
       </div>
     </Dialog>
   );
@@ -119,7 +119,7 @@ function Visitors({ instance, details, others, onChange }: VisitorsProps) {
   const setAccess = (web_access: "owner" | "members") => change(() => ({ web_access }));
 
   const candidates = others.map(({ user }) => user).filter((user) => !visitors.includes(user));
-  const isOpen = instance.web_access === "members" || instance.web_access === "public";
+  const isOpenToAll = instance.web_access === "members" || instance.web_access === "public";
   const everybody = `Everyone in ${findWorkspace(instance.workspace)?.slug ?? "the workspace"}`;
 
   return (
@@ -136,7 +136,7 @@ function Visitors({ instance, details, others, onChange }: VisitorsProps) {
             </Action>
           </li>
         ))}
-        {isOpen && (
+        {isOpenToAll && (
           <li>
             <span>{instance.web_access === "public" ? "Anyone with the URL (no sign-in)" : everybody}</span>
             <Action small run={() => setAccess("owner")}>
@@ -146,7 +146,7 @@ function Visitors({ instance, details, others, onChange }: VisitorsProps) {
         )}
       </ul>
       <div class="stack">
-        {!isOpen && others.length > 0 && (
+        {!isOpenToAll && others.length > 0 && (
           <div class="buttons">
             <UserChoice label="Member to share with" users={candidates} chosen={chosen} />
             <Action kind="primary" disabled={!chosen.value} run={grantChosen}>
@@ -167,18 +167,18 @@ function Visitors({ instance, details, others, onChange }: VisitorsProps) {
 
 /** Shows the URLs of the instance's web apps, or explains why there are none yet. */
 function Addresses({ instance, details }: { instance: Instance; details: Details }) {
-  const pages = details.endpoints.flatMap(({ web_app_url }) => web_app_url || []);
+  const urls = details.endpoints.flatMap(({ web_app_url }) => web_app_url || []);
   if (instance.status !== "RUNNING") return <p>The URL will appear here once {instance.name} is running.</p>;
-  if (!pages.length) {
+  if (!urls.length) {
     return <p>Web apps aren't reachable from other machines yet. Ask an operator to set up a domain for them.</p>;
   }
 
-  const { hostname, port } = new URL(pages[0]);
+  const { hostname, port } = new URL(urls[0]);
   return (
     <>
       <p>Share this URL. Teammates sign in with their own key.</p>
-      {pages.map((page) => (
-        <CopyLine key={page} text={page} />
+      {urls.map((url) => (
+        <CopyLine key={url} text={url} />
       ))}
       {isLoopback(hostname) && (
         <small>

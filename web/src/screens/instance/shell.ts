@@ -57,17 +57,17 @@ export function openShell(box: HTMLElement, instance: string, number: number, ha
     cursorBlink: true,
   });
   const stopFitting = fitInto(box, terminal);
-  const link = keepConnected(terminal, instance, number, handlers.onState);
+  const connection = keepConnected(terminal, instance, number, handlers.onState);
 
   let hasControl = false; // whether the on-screen Ctrl key applies to the next keystroke
   const type = (keys: string) => {
     const input = hasControl && keys.length === 1 ? controlCharacter(keys) : keys;
-    link.write(new TextEncoder().encode(input));
+    connection.write(new TextEncoder().encode(input));
     hasControl = false;
     handlers.onInput();
   };
   terminal.onData(type);
-  terminal.onBinary((keys) => link.write(Uint8Array.from(keys, (key) => key.charCodeAt(0))));
+  terminal.onBinary((keys) => connection.write(Uint8Array.from(keys, (key) => key.charCodeAt(0))));
   terminal.attachCustomKeyEventHandler((event) => {
     // Returning false stops xterm.js from sending the key to the shell.
     const copied = copySelection(terminal, event);
@@ -80,14 +80,14 @@ export function openShell(box: HTMLElement, instance: string, number: number, ha
 
   const connect = () => {
     handlers.onState("connecting");
-    link.connect();
+    connection.connect();
     terminal.focus();
   };
   connect();
 
   return {
     connect,
-    end: link.end,
+    end: connection.end,
     type: (keys) => {
       type(keys);
       terminal.focus();
@@ -99,7 +99,7 @@ export function openShell(box: HTMLElement, instance: string, number: number, ha
     close: () => {
       stopTheme();
       stopFitting();
-      link.close();
+      connection.close();
       terminal.dispose();
     },
   };
@@ -238,13 +238,13 @@ const sentence = (message: string) => `${message.charAt(0).toUpperCase()}${messa
 /** Calls onChange when the system or the user switches between light and dark. Returns a function that unsubscribes. */
 function followTheme(onChange: () => void): () => void {
   const scheme = matchMedia("(prefers-color-scheme: dark)");
-  const choices = new MutationObserver(onChange);
+  const themeObserver = new MutationObserver(onChange);
   scheme.addEventListener("change", onChange);
-  choices.observe(document.documentElement, { attributes: true });
+  themeObserver.observe(document.documentElement, { attributes: true });
 
   return () => {
     scheme.removeEventListener("change", onChange);
-    choices.disconnect();
+    themeObserver.disconnect();
   };
 }
 

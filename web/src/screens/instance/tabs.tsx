@@ -67,16 +67,16 @@ const tabs: Tab[] = [
 ];
 
 export function Tabs({ instance }: { instance: Instance }) {
-  const opened = useRef(new Set<Tab>());
+  const visitedTabs = useRef(new Set<Tab>());
   const addresses = useRef(new Map<Tab, string>());
 
-  const shown = tabs.filter((tab) => !tab.isHidden?.(instance));
-  const current = shown.find((tab) => tab.name === query("tab")) ?? shown[0];
+  const availableTabs = tabs.filter((tab) => !tab.isHidden?.(instance));
+  const current = availableTabs.find((tab) => tab.name === query("tab")) ?? availableTabs[0];
   const command = current.command(instance);
 
   // Mount the current tab, plus any staysOpen tab that the user has already visited.
-  if (current.staysOpen) opened.current.add(current);
-  const mounted = shown.filter((tab) => tab === current || opened.current.has(tab));
+  if (current.staysOpen) visitedTabs.current.add(current);
+  const mounted = availableTabs.filter((tab) => tab === current || visitedTabs.current.has(tab));
 
   // Remember each tab's URL, so that the user comes back to the same search or directory.
   const parameters = Object.fromEntries(url.value.searchParams);
@@ -85,7 +85,7 @@ export function Tabs({ instance }: { instance: Instance }) {
   return (
     <div>
       <nav class="tabs" aria-label={`${instance.name} sections`}>
-        {shown.map((tab) => (
+        {availableTabs.map((tab) => (
           <a
             key={tab.name}
             href={addresses.current.get(tab) ?? tabAddress({ tab: tab.name })}

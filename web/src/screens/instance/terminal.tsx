@@ -17,7 +17,7 @@ const keys = [
 ] as const;
 
 /** The choices of shell, as pairs of number and label. The server keeps four for each user and instance. */
-const numbers: [number, string][] = [
+const shellChoices: [number, string][] = [
   [1, "Shell 1"],
   [2, "2"],
   [3, "3"],
@@ -59,12 +59,12 @@ function Emulator({ instance, isRunning, number, onNumber }: EmulatorProps) {
 
   // Load the emulator on demand, and attach it to the chosen shell.
   useEffect(() => {
-    let isGone = false;
+    let isCanceled = false;
     state.value = "connecting";
 
     import("./shell").then(
       ({ openShell }) => {
-        if (isGone) return;
+        if (isCanceled) return;
         shell.current = openShell(box.current!, instance.id, number, {
           onState: (next) => (state.value = next),
           onInput: () => (hasControl.value = false),
@@ -74,7 +74,7 @@ function Emulator({ instance, isRunning, number, onNumber }: EmulatorProps) {
     );
 
     return () => {
-      isGone = true;
+      isCanceled = true;
       shell.current?.close();
       shell.current = undefined;
     };
@@ -100,7 +100,7 @@ function Emulator({ instance, isRunning, number, onNumber }: EmulatorProps) {
   return (
     <div class="terminal-frame" data-state={kind}>
       <div class="terminal-bar">
-        <Segments label="Shell sessions" options={numbers} value={number} onChange={onNumber} />
+        <Segments label="Shell sessions" options={shellChoices} value={number} onChange={onNumber} />
         <span role="status">{status}</span>
         <button type="button" disabled={!isButtonEnabled} onClick={onButtonClick}>
           {buttonLabel(kind)}
@@ -125,13 +125,13 @@ function buttonLabel(kind: string): string {
   return "Close shell";
 }
 
-const texts = {
+const statusTexts = {
   connecting: "Connecting…",
   open: "Your shell keeps running if you close this page.",
   lost: "Connection lost. Your shell is still running. Reconnecting…",
   moved: "This shell is open in another window.",
 };
-const textOf = (state: ShellState) => (typeof state === "string" ? texts[state] : state.ended);
+const textOf = (state: ShellState) => (typeof state === "string" ? statusTexts[state] : state.ended);
 
 const isMac = /Mac/.test(navigator.platform);
 const clipboardHint = isMac ? "⌘C to copy, ⌘V to paste" : "Ctrl+C to copy a selection, Ctrl+Shift+V to paste";

@@ -24,8 +24,8 @@ interface UploadsProps {
 const maxListedConflicts = 5;
 
 export function Uploads({ address, folder, isShown, list, onEnd }: UploadsProps) {
-  const waiting = useSignal<Entry[]>([]); // an upload that needs the user's confirmation
-  const isOver = useSignal(false);
+  const unconfirmed = useSignal<Entry[]>([]); // an upload that needs the user's confirmation
+  const isDraggingOver = useSignal(false);
   const { progress, error, start } = useUpload(address, folder, onEnd);
   const conflicts = useSignal<string[]>([]);
 
@@ -35,22 +35,22 @@ export function Uploads({ address, folder, isShown, list, onEnd }: UploadsProps)
 
     const listing = await list().catch(() => undefined);
     conflicts.value = findConflicts(entries, listing);
-    if (conflicts.value.length) waiting.value = entries;
+    if (conflicts.value.length) unconfirmed.value = entries;
     else start(entries);
   };
   const replace = () => {
-    start(waiting.value);
-    waiting.value = [];
+    start(unconfirmed.value);
+    unconfirmed.value = [];
   };
   const cancel = () => {
-    waiting.value = [];
+    unconfirmed.value = [];
   };
 
   // Drop a pending confirmation when the user changes directories, because it was about the previous directory.
   useEffect(cancel, [address]);
-  useDrop(isOver, choose, isShown);
+  useDrop(isDraggingOver, choose, isShown);
 
-  const names = waiting.value.length ? conflicts.value : [];
+  const names = unconfirmed.value.length ? conflicts.value : [];
   const renderContent = () => {
     if (progress) return <Progress {...progress} />;
 
@@ -82,7 +82,7 @@ export function Uploads({ address, folder, isShown, list, onEnd }: UploadsProps)
   };
 
   return (
-    <div class={`drop ${isOver.value ? "over" : ""}`}>
+    <div class={`drop ${isDraggingOver.value ? "over" : ""}`}>
       {renderContent()}
       <Failure error={error} />
     </div>
@@ -115,10 +115,10 @@ function useUpload(address: string, folder: string, onEnd: () => void) {
 
   const send = async (entries: Entry[]) => {
     const archive = tar(entries);
-    const control = new AbortController();
+    const controller = new AbortController();
     const text = `${describe(entries)} (${bytes(archive.size)}) to ${folder}`;
     const showProgress = (fraction: number) => {
-      progress.value = { fraction, text, stop: () => control.abort() };
+      progress.value = { fraction, text, stop: () => controller.abort() };
     };
 
     const askBeforeLeaving = (event: Event) => event.preventDefault();
@@ -126,11 +126,11 @@ function useUpload(address: string, folder: string, onEnd: () => void) {
     showProgress(0);
 
     try {
-      await upload(address, archive, showProgress, control.signal);
+      await upload(address, archive, showProgress, controller.signal);
     } catch (cause) {
       error.value = cause as ApiError;
       // Also show a toast, because the user may have gone to another screen, where the inline error isn't visible.
-      if (!control.signal.aborted) toast(`Couldn't upload ${text}`, { detail: error.value.message });
+      if (!controller.signal.aborted) toast(`Couldn't upload ${text}`, { detail: error.value.message });
     }
 
     removeEventListener("beforeunload", askBeforeLeaving);
@@ -195,11 +195,11 @@ export function FileButton({ text, isFolder, onChoose }: FileButtonProps) {
   );
 }
 
-/** Accepts files that are dropped anywhere on the page. isOver is true while the user drags files over it. */
-function useDrop(isOver: { value: boolean }, choose: (entries: Entry[]) => void, isEnabled: boolean) {
+/** Accepts files that are dropped anywhere on the page. isDraggingOver is true while files are dragged over it. */
+function useDrop(isDraggingOver: { value: boolean }, choose: (entries: Entry[]) => void, isEnabled: boolean) {
   // The listeners call choose through a ref, so that they don't have to be registered again on every render.
-  const latest = useRef(choose);
-  latest.current = choose;
+  const latestChoose = useRef(choose);
+  latestChoose.current = choose;
 
   useEffect(() => {
     if (!isEnabled) return;
@@ -214,16 +214,16 @@ function useDrop(isOver: { value: boolean }, choose: (entries: Entry[]) => void,
 
     listen("dragover", (event) => {
       event.preventDefault();
-      isOver.value = true;
+      isDraggingOver.value = true;
     });
     listen("dragleave", (event) => {
       // relatedTarget is null when the pointer leaves the window rather than moving to another element.
-      if (!event.relatedTarget) isOver.value = false;
+      if (!event.relatedTarget) isDraggingOver.value = false;
     });
     listen("drop", async (event) => {
       event.preventDefault();
-      isOver.value = false;
-      latest.current(await fromDrop(event.dataTransfer!));
+      isDraggingOver.value = false;
+      latestChoose.current(await fromDrop(event.dataTransfer!));
     });
 
     return () => listeners.abort();

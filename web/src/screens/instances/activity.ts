@@ -69,9 +69,9 @@ export function idleSinceOf(instance: Instance, { gpus }: Activity): number | un
 
 /** Returns an instance's resource usage. For a gang, the values are averaged over its jobs. */
 export function sampleOf(instance: Instance, { samples }: Activity): RunSample {
-  const all = (instance.gang_jobs ?? [instance]).flatMap(({ id }) => samples.value?.get(id) ?? []);
-  const names = Object.keys(all[0] ?? {}) as (keyof RunSample)[];
-  const mean = (name: keyof RunSample) => sumOf(all, (sample) => sample[name]) / all.length;
+  const jobSamples = (instance.gang_jobs ?? [instance]).flatMap(({ id }) => samples.value?.get(id) ?? []);
+  const names = Object.keys(jobSamples[0] ?? {}) as (keyof RunSample)[];
+  const mean = (name: keyof RunSample) => sumOf(jobSamples, (sample) => sample[name]) / jobSamples.length;
   return Object.fromEntries(names.map((name) => [name, mean(name)]));
 }
 

@@ -16,11 +16,11 @@ import { type Count, countsOf, sumOf } from "./rows";
 export const workspaceFilter = () => query("workspace") || "*";
 
 /** Returns the instances that match the search and the owner filter. */
-export function searched(all: Instance[]): Instance[] {
+export function searched(instances: Instance[]): Instance[] {
   const matches = searchFilter();
   const owner = query("owner");
   const text = query("q").trim();
-  const textOf = (instance: Instance) => [
+  const searchableFields = (instance: Instance) => [
     instance.name,
     instance.owner,
     instance.description,
@@ -31,11 +31,11 @@ export function searched(all: Instance[]): Instance[] {
     instance.message,
   ];
 
-  return all.filter((instance) => {
+  return instances.filter((instance) => {
     if (owner && instance.owner !== owner) return false;
 
     // The search text can be an exact ID, or text from any of the fields above.
-    return standsFor(instance, text) || matches(textOf(instance).join(" "));
+    return standsFor(instance, text) || matches(searchableFields(instance).join(" "));
   });
 }
 
@@ -64,12 +64,12 @@ export function Filters({ counts, found, shown, noun }: FiltersProps) {
   // search text, so during a search, count the rows that were found instead.
   const isSearching = !!query("q").trim();
   const ownerCounts = counts.filter(({ owner }) => !chosenOwner || owner === chosenOwner);
-  const matching = isSearching ? countsOf(found) : ownerCounts;
+  const filteredCounts = isSearching ? countsOf(found) : ownerCounts;
 
   // Show a button for each status that has any rows. Keep the selected status's button even if it has none.
   const occurring = new Set(counts.map(({ status }) => status));
-  const states = statusWords.filter(([status]) => occurring.has(status) || status === query("status"));
-  const options = states.map(([status, word]) => [status, `${word} ${sumOf(matching, status)}`] as const);
+  const statuses = statusWords.filter(([status]) => occurring.has(status) || status === query("status"));
+  const statusOptions = statuses.map(([status, word]) => [status, `${word} ${sumOf(filteredCounts, status)}`] as const);
 
   // List the signed-in user first, and include the selected owner even if they have no rows.
   const sortedOwners = counts.map(({ owner }) => owner).sort();
@@ -81,7 +81,7 @@ export function Filters({ counts, found, shown, noun }: FiltersProps) {
       {total > 0 && (
         <Segments
           label="Status"
-          options={[["", `All ${sumOf(matching)}`], ...options]}
+          options={[["", `All ${sumOf(filteredCounts)}`], ...statusOptions]}
           value={query("status")}
           onChange={(status) => setQuery({ status })}
         />

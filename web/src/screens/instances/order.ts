@@ -1,9 +1,9 @@
 // The default order of the lists, which applies until the user sorts by a column.
 import type { Instance } from "../../model";
 
-const names = new Intl.Collator("en", { numeric: true }); // run-2 before run-10
-const byName = (a: Instance, b: Instance) => names.compare(a.name, b.name);
-const byAge = (a: Instance, b: Instance) => Date.parse(b.created_at) - Date.parse(a.created_at) || byName(a, b);
+const collator = new Intl.Collator("en", { numeric: true }); // run-2 before run-10
+const byName = (a: Instance, b: Instance) => collator.compare(a.name, b.name);
+const newestFirst = (a: Instance, b: Instance) => Date.parse(b.created_at) - Date.parse(a.created_at) || byName(a, b);
 
 const groups = { ownRunning: 0, ownWaiting: 1, othersActive: 2, rest: 3 };
 
@@ -23,6 +23,6 @@ export function ownWorkFirst(rows: Instance[], user: string | undefined): Instan
   return rows.toSorted((a, b) => {
     const byGroup = groupOf(a) - groupOf(b);
     if (byGroup !== 0) return byGroup;
-    return a.kind === "job" ? byAge(a, b) : byName(a, b);
+    return a.kind === "job" ? newestFirst(a, b) : byName(a, b);
   });
 }

@@ -108,17 +108,17 @@ function useCounts(kind: Kind, workspace: string): Count[] {
 }
 
 /** Loads the rows that match filter and keeps them up to date. {} matches every row, and undefined loads nothing. */
-function useRows(kind: Kind, workspace: string, filter: Filter | undefined, jobs: number) {
+function useRows(kind: Kind, workspace: string, filter: Filter | undefined, jobLimit: number) {
   // A job array or a gang is a single row that stands for several jobs, so an event about one of them updates that row.
   const rowOf = (id: string | undefined) => rows.value.value?.find((row) => standsFor(row, id))?.id ?? id;
   const rows: Resource<Instance[]> = useCollection<Instance>(
     {
-      all: async () => (filter ? readRecentInstances({ workspace, kind, ...filter }, jobs) : []),
+      all: async () => (filter ? readRecentInstances({ workspace, kind, ...filter }, jobLimit) : []),
       one: (id) => readOne(id, kind, workspace),
       idOf: ({ id }) => id,
       changed: (event) => filter && (event.job ?? rowOf(event.instance)),
     },
-    [kind, workspace, JSON.stringify(filter), jobs],
+    [kind, workspace, JSON.stringify(filter), jobLimit],
   );
   return rows;
 }

@@ -44,14 +44,14 @@ export function OwnWork({ all, noun, activity }: { all: Instance[]; noun: string
   const rate = running.reduce((sum, instance) => sum + rateOf(instance), 0);
 
   const idleSince = (instance: Instance) => idleSinceOf(instance, activity);
-  const idle = running.find(idleSince);
+  const firstIdle = running.find(idleSince);
 
   // Start times are ISO 8601 strings, so "z" sorts an unknown start after all of them.
   const startOf = ({ id }: Instance) => activity.starts.value?.get(id);
   const sortKey = (instance: Instance) => startOf(instance) ?? "z";
-  const [next] = withStatus(own, "PENDING").sort((a, b) => sortKey(a).localeCompare(sortKey(b)));
+  const [nextToStart] = withStatus(own, "PENDING").sort((a, b) => sortKey(a).localeCompare(sortKey(b)));
 
-  const failed = withStatus(own, "FAILED").find(({ since }) => now.value - Date.parse(since ?? "") < dayMs);
+  const recentFailure = withStatus(own, "FAILED").find(({ since }) => now.value - Date.parse(since ?? "") < dayMs);
   const hasRunningJobs = noun === "job" && running.length > 0;
 
   const price = rate > 0 && (
@@ -63,7 +63,7 @@ export function OwnWork({ all, noun, activity }: { all: Instance[]; noun: string
 
   return (
     <>
-      {running.length === 0 && !next && `You have no running ${noun}s. `}
+      {running.length === 0 && !nextToStart && `You have no running ${noun}s. `}
       {running.length === 1 && (
         <>
           Your {noun} <Name of={running[0]} /> is running{price}.{" "}
@@ -74,27 +74,27 @@ export function OwnWork({ all, noun, activity }: { all: Instance[]; noun: string
           You have <b>{running.length}</b> {noun}s running{price}.{" "}
         </>
       )}
-      {idle && (
+      {firstIdle && (
         <>
-          <Name of={idle} /> has been idle since <b>{when(idleSince(idle))}</b>.{" "}
+          <Name of={firstIdle} /> has been idle since <b>{when(idleSince(firstIdle))}</b>.{" "}
         </>
       )}
-      {next &&
-        (startOf(next) ? (
+      {nextToStart &&
+        (startOf(nextToStart) ? (
           <>
-            Your {noun} <Name of={next} /> should start around <b>{when(startOf(next))}</b>.{" "}
+            Your {noun} <Name of={nextToStart} /> should start around <b>{when(startOf(nextToStart))}</b>.{" "}
           </>
         ) : (
           <>
-            Your {noun} <Name of={next} /> is pending.{" "}
+            Your {noun} <Name of={nextToStart} /> is pending.{" "}
           </>
         ))}
-      {failed && (
+      {recentFailure && (
         <>
-          <Name of={failed} /> failed at {when(failed.since)}.{" "}
+          <Name of={recentFailure} /> failed at {when(recentFailure.since)}.{" "}
         </>
       )}
-      {(next || hasRunningJobs) && (
+      {(nextToStart || hasRunningJobs) && (
         <NotifyMe text={noun === "job" ? "Notify me when my jobs finish" : "Notify me when it starts"} />
       )}
     </>

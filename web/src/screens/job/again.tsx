@@ -107,10 +107,10 @@ const maxCommandRows = 8;
 function Form({ job, usualTime, command, hasCode, onClose }: FormProps) {
   const id = useId();
   const edits = useSignal<Record<string, string>>({});
-  const before = textsOf(job, command);
-  const texts = { ...before, ...edits.value };
+  const initialTexts = textsOf(job, command);
+  const texts = { ...initialTexts, ...edits.value };
 
-  const changed = Object.entries(edits.value).filter(([name, text]) => text !== before[name]);
+  const changed = Object.entries(edits.value).filter(([name, text]) => text !== initialTexts[name]);
   const { request, line, mistake } = requestOf(job, command, Object.fromEntries(changed));
   const { plan, error } = usePlan(job, mistake ? undefined : request);
 
@@ -150,7 +150,7 @@ function Form({ job, usualTime, command, hasCode, onClose }: FormProps) {
     navigate(`jobs/${started.id}`);
   };
 
-  const gpuCounts = [...new Set([0, 1, 2, 4, 8, Number(before.gpus)])]
+  const gpuCounts = [...new Set([0, 1, 2, 4, 8, Number(initialTexts.gpus)])]
     .sort((a, b) => a - b)
     .map((gpus) => [String(gpus), gpus || "None"] as const);
   const gpuLabelSuffix = job.job_array ? " per task" : "";

@@ -2,7 +2,7 @@
 // sweep runs a job once for each combination of parameter values.)
 
 /** The command prefix that runs a line in a shell, through the helper program that berth mounts in containers. */
-const shell = ["/.berth/helper", "sh", "-c"];
+const shellPrefix = ["/.berth/helper", "sh", "-c"];
 
 /** Longer commands are split over several lines. */
 const maxLineLength = 38;
@@ -19,7 +19,7 @@ function quoteWord(text: string): string {
 /** Reports whether a command just passes a line to a shell, like "sh -c LINE" or "/.berth/helper sh -c LINE". */
 function isShellLine(command: string[]): boolean {
   if (command.at(-2) !== "-c") return false;
-  if (command.length === 4) return command[0] === shell[0];
+  if (command.length === 4) return command[0] === shellPrefix[0];
   return command.length === 3 && /(^|\/)(ba)?sh$/.test(command[0]);
 }
 
@@ -42,8 +42,8 @@ export function linesOf(command: string[]): string {
  * Parses an edited line into a command. The line is wrapped in a shell if the original command was, or if it uses
  * shell syntax such as pipes or variables.
  */
-export function commandOf(line: string, before: string[]): string[] {
-  if (isShellLine(before)) return [...before.slice(0, -1), line];
+export function commandOf(line: string, original: string[]): string[] {
+  if (isShellLine(original)) return [...original.slice(0, -1), line];
 
   // Each part of a word is single-quoted, double-quoted without expansions, escaped with a backslash, or bare.
   const part = /'([^']*)'|"([^"$`\\]*)"|\\(.)|((?:[\w@%+=:,./-]|\{[\w.-]+\}|[^\0-\x7f])+)/g;
@@ -52,7 +52,7 @@ export function commandOf(line: string, before: string[]): string[] {
   // Anything other than those parts and blanks is shell syntax.
   const hasShellSyntax = /[^ \t]/.test(joined.replace(part, ""));
   const setsVariable = /^\w+=/.test(joined);
-  if (hasShellSyntax || setsVariable) return [...shell, line];
+  if (hasShellSyntax || setsVariable) return [...shellPrefix, line];
 
   const words = joined.match(new RegExp(`(?:${part.source})+`, "g")) ?? [];
   const unquote = (word: string) =>

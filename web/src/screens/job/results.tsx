@@ -47,7 +47,7 @@ export function JobResults({ job }: { job: Instance }) {
   const canDownload = hasOnlyVolume || !!report?.file_count || hasEarlierRuns;
   const hasNoMetrics = report && !metrics.length && !report.problem;
 
-  const end = (
+  const buttons = (
     <>
       {(hasMore || showsAll.value) && (
         <button type="button" class="small" onClick={() => (showsAll.value = !showsAll.value)}>
@@ -68,7 +68,7 @@ export function JobResults({ job }: { job: Instance }) {
   );
 
   return (
-    <Section title="Results" class="job-results" end={end}>
+    <Section title="Results" class="job-results" end={buttons}>
       <Problem of={resource} />
       {hasOnlyVolume && <p class="soft">Any results from earlier runs will be listed here after the next start.</p>}
       {!reports && !resource.error.value && <Skeleton width="60%" />}
@@ -127,16 +127,16 @@ const asSentence = (text: string) => `${text.replace(/^\w(?=\w* )/, (letter) => 
 /** A chart of one metric. The caption shows the value under the pointer, or otherwise the latest value. */
 function MetricWithCurve({ metric, ink }: { metric: Metric; ink: string }) {
   const curve = metric.curve!;
-  const pointed = useSignal<number | undefined>(undefined);
-  const at = pointed.value ?? curve.steps.length - 1;
+  const hoveredIndex = useSignal<number | undefined>(undefined);
+  const at = hoveredIndex.value ?? curve.steps.length - 1;
   const value = curve.values[at];
 
   return (
     <figure>
       <figcaption>
         <small title={metric.name}>{titleOf(metric.name)}</small>
-        <strong class={hasDiverged(metric) && pointed.value === undefined ? "bad" : undefined}>
-          {pointed.value === undefined ? formatMetric(metric) : formatNumber(value ?? NaN)}
+        <strong class={hasDiverged(metric) && hoveredIndex.value === undefined ? "bad" : undefined}>
+          {hoveredIndex.value === undefined ? formatMetric(metric) : formatNumber(value ?? NaN)}
         </strong>{" "}
         <small>
           at {titleOf(curve.axis ?? "entry").trim()} {formatNumber(curve.steps[at] ?? 0)}
@@ -147,7 +147,7 @@ function MetricWithCurve({ metric, ink }: { metric: Metric; ink: string }) {
         lines={[{ id: metric.name, curve, color: ink, weight: 1.6, dotAt: at }]}
         scale={scaleOf([curve.values])}
         height={130}
-        onPoint={(id, at) => (pointed.value = id ? at : undefined)}
+        onPoint={(id, at) => (hoveredIndex.value = id ? at : undefined)}
       />
     </figure>
   );

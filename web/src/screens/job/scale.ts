@@ -78,14 +78,15 @@ export function levelsOf({ low, high, isLogarithmic }: Scale, count: number): nu
 }
 
 function scaleBetween(low: number, high: number, isLogarithmic: boolean): Scale {
-  const map = (value: number) => {
+  const transform = (value: number) => {
     // Zero and negative values have no logarithm, so they're clamped to one decade below the scale.
     if (isLogarithmic) return Math.log10(Math.max(value, low / 10));
 
     // Halving keeps the difference between two huge values from overflowing.
     return value / 2;
   };
-  return { low, high, isLogarithmic, place: (value) => (map(value) - map(low)) / (map(high) - map(low)) };
+  const place = (value: number) => (transform(value) - transform(low)) / (transform(high) - transform(low));
+  return { low, high, isLogarithmic, place };
 }
 
 /** Widens a scale to include the values of one more curve. */

@@ -13,7 +13,7 @@ import { navigate } from "../../router";
 import { Drain } from "./drain";
 
 export function NodeActions({ node }: { node: Node }) {
-  const isDraining = useSignal(false);
+  const isDrainDialogOpen = useSignal(false);
   if (!canManageCluster()) return null;
 
   const request = { params: { path: { id: node.id } } };
@@ -21,22 +21,22 @@ export function NodeActions({ node }: { node: Node }) {
   const uncordon = () => bodyOf(api.POST("/berth/v1/nodes/{id}/uncordon", request));
   const cordon = () => bodyOf(api.POST("/berth/v1/nodes/{id}/cordon", request));
 
-  const isClosed = node.cordoned || node.fenced_at !== undefined;
+  const isUnschedulable = node.cordoned || node.fenced_at !== undefined;
   const isDrained = node.draining && !node.runs?.length;
 
   return (
     <>
       {!node.reachable && !node.fenced_at && <Fence node={node} />}
       {node.draining && <Action run={undrain}>Cancel drain</Action>}
-      {isClosed && !node.draining && <Action run={uncordon}>Uncordon</Action>}
-      {!isClosed && !node.draining && <Action run={cordon}>Cordon</Action>}
+      {isUnschedulable && !node.draining && <Action run={uncordon}>Uncordon</Action>}
+      {!isUnschedulable && !node.draining && <Action run={cordon}>Cordon</Action>}
       {!node.draining && (
-        <button type="button" onClick={() => (isDraining.value = true)}>
+        <button type="button" onClick={() => (isDrainDialogOpen.value = true)}>
           Drain…
         </button>
       )}
       {(node.fenced_at || isDrained) && <Remove node={node} />}
-      {isDraining.value && <Drain node={node} onClose={() => (isDraining.value = false)} />}
+      {isDrainDialogOpen.value && <Drain node={node} onClose={() => (isDrainDialogOpen.value = false)} />}
     </>
   );
 }
