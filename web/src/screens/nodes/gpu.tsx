@@ -17,16 +17,19 @@ import { CancelRepair } from "./repair";
 
 interface GpuDetailsProps {
   device: Device;
+  /** The GPU's number on its node, as shown to the user. */
   index: string;
+  /** Reloads the node's devices after an action has changed this one. */
   refresh: () => Promise<void>;
 }
 
 export function GpuDetails({ device, index, refresh }: GpuDetailsProps) {
   const state = gpuState(device);
   const { uuid } = device;
+  const isMigSlice = !!device.parent;
   const clear = () => bodyOf(api.POST("/berth/v1/devices/{uuid}/clear", { params: { path: { uuid } } })).then(refresh);
 
-  // Other screens link straight to a GPU, and its details are below the table, so scroll to them.
+  // The details are below the GPU table, so scroll them into view for users who followed a link to this GPU.
   useEffect(() => document.querySelector(".gpu-details")?.scrollIntoView({ block: "nearest" }), []);
 
   return (
@@ -39,7 +42,7 @@ export function GpuDetails({ device, index, refresh }: GpuDetailsProps) {
         </p>
       ))}
       <CancelRepair device={device} />
-      {canManageCluster() && !device.parent && <GpuDrainActions device={device} refresh={refresh} />}
+      {canManageCluster() && !isMigSlice && <GpuDrainActions device={device} refresh={refresh} />}
       {device.can_clear && canManageCluster() && (
         <Confirm text="Clear fault…" title="Clear fault?" command={`berth admin device clear ${uuid}`} run={clear}>
           This makes the GPU schedulable again. Use it after a reset or repair if the GPU wasn't marked healthy
@@ -63,6 +66,7 @@ export function GpuDetails({ device, index, refresh }: GpuDetailsProps) {
   );
 }
 
+/** Plots a GPU's metrics for the last hour. If a refresh fails, the plots that are already loaded stay up. */
 function LastHour({ uuid }: { uuid: string }) {
   const readMetrics = () => bodyOf(api.GET("/berth/v1/devices/{uuid}/metrics", { params: { path: { uuid } } }));
   const history = useResource(readMetrics, [uuid], { polls: true });

@@ -1,4 +1,5 @@
-// The controls for draining a single GPU and enabling it again.
+// The controls for draining a single GPU and enabling it again. A drain keeps new runs off the GPU, and stops any runs
+// that are still on it at a deadline. A GPU can have several drains at once.
 import { useSignal } from "@preact/signals";
 import { api, bodyOf } from "../../api";
 import { quote } from "../../commands";
@@ -17,7 +18,7 @@ interface Props {
 
 export function GpuDrainActions({ device, refresh }: Props) {
   const isOpen = useSignal(false);
-  const owners = [...new Set(drainsOf(device).map(({ by }) => by))];
+  const drainedBy = [...new Set(drainsOf(device).map(({ by }) => by))];
 
   const enable = async () => {
     const params = { path: { uuid: device.uuid } };
@@ -30,15 +31,15 @@ export function GpuDrainActions({ device, refresh }: Props) {
       <button type="button" onClick={() => (isOpen.value = true)}>
         Drain GPU…
       </button>
-      {owners.length > 0 && (
+      {drainedBy.length > 0 && (
         <Confirm
           text="Enable…"
           title={`Enable ${device.name}?`}
           command={`berth admin device enable ${quote(device.name)} --all`}
           run={enable}
         >
-          This cancels all drains on this GPU (set by {listOf(owners)}). The GPU becomes schedulable again unless it has
-          a fault or fails its health check.
+          This cancels all drains on this GPU (set by {listOf(drainedBy)}). The GPU becomes schedulable again unless it
+          has a fault or fails its health check.
         </Confirm>
       )}
       {isOpen.value && <DrainDialog device={device} refresh={refresh} onClose={() => (isOpen.value = false)} />}
@@ -51,8 +52,8 @@ const drainHours = [0, 2, 8, 24, 7 * 24];
 
 function DrainDialog({ device, refresh, onClose }: Props & { onClose: () => void }) {
   const reason = useSignal("");
-  const deadline = useSignal(3600);
-  const hours = useSignal(0);
+  const deadline = useSignal(3600); // how long active runs have to finish, in seconds
+  const hours = useSignal(0); // one of drainHours
 
   const drain = async () => {
     const body = { reason: reason.value, deadline_seconds: deadline.value, duration_seconds: hours.value * 3600 };

@@ -1,4 +1,5 @@
 // The table of a node's GPUs, showing who is using each one and its latest metrics.
+// Columns with the class p3 are hidden in narrow windows, and those with p2 are hidden on phones.
 import { Badge, Avatar } from "../../components/badges";
 import { Meter } from "../../components/small-charts";
 import { Elapsed } from "../../components/time";
@@ -12,6 +13,7 @@ import { RepairOffer } from "./repair";
 
 interface GpuTableProps {
   devices: Device[];
+  /** The latest metrics, keyed by GPU UUID. */
   samples: Map<string, Sample> | undefined;
   node: Node;
 }
@@ -58,6 +60,7 @@ function Row({ device, index, sample, node }: RowProps) {
   const state = gpuState(device);
   const values = sample?.values ?? {};
   const holderColor = color(holdersOf(device, node)[0]?.user, "edge");
+  const omitAdvice = true; // the GPU's details show the advice
 
   // The link opens the GPU's details, or closes them if they're already open.
   const isSelected = query("gpu") === device.uuid;
@@ -77,7 +80,7 @@ function Row({ device, index, sample, node }: RowProps) {
         {gpuCause(device) && <p class="reason">{gpuCause(device)}</p>}
         <RepairOffer device={device} />
         {gpuTolerated(device) && <p class="reason">{gpuTolerated(device)}</p>}
-        {gpuRemarks(device, true).map((text) => (
+        {gpuRemarks(device, omitAdvice).map((text) => (
           <p key={text} class="warn reason">
             {text}
           </p>
@@ -102,6 +105,7 @@ function Row({ device, index, sample, node }: RowProps) {
   );
 }
 
+/** Lists who is using a GPU. For each holder, to is the URL to link to, and milli is its share in thousandths. */
 function Holders({ device, node }: { device: Device; node: Node }) {
   return (
     <>

@@ -1,4 +1,4 @@
-// New or changed hardware that a worker has reported. Runs can't use it until a cluster admin accepts it.
+// New or changed hardware that a worker node has reported. Runs can't use it until a cluster admin accepts it.
 import { api, bodyOf } from "../../api";
 import { quote } from "../../commands";
 import { Confirm } from "../../components/confirm";
@@ -11,7 +11,8 @@ export function WaitingHardware({ node: { id, name, waiting_hardware: waiting } 
   const accept = () =>
     bodyOf(api.POST("/berth/v1/nodes/{id}/accept", { params: { path: { id } }, body: { index: waiting.index } }));
 
-  // The key closes the dialog if the node reports different hardware, so nobody accepts hardware they haven't seen.
+  // waiting.index identifies the node's report. Using it as the key closes the dialog if the node reports different
+  // hardware, so nobody accepts hardware they haven't seen.
   const acceptButton = (
     <Confirm
       key={waiting.index}

@@ -21,6 +21,7 @@ import { Orphans } from "./orphans";
 import { nodeState, nodeWarnings } from "./state";
 import { FreeGpus } from "./summary";
 
+/** The breadcrumb that leads back to the list of nodes: its text and its path. */
 const crumb = ["Nodes", "nodes"] as const;
 
 export function NodeScreen({ id }: { id: string }) {
@@ -107,6 +108,7 @@ function Title({ node, devices }: { node: Node; devices: Device[] | undefined })
   );
 }
 
+/** Describes a run's phase for users, who don't need to tell the early phases or the final ones apart. */
 function phaseText(phase: string | undefined): string {
   switch (phase) {
     case "pending":
@@ -123,6 +125,10 @@ function phaseText(phase: string | undefined): string {
   }
 }
 
+/**
+ * Lists the node's runs. A run has no instance to link to if it's external, in which case only its user is known, or if
+ * it's in another workspace, in which case its user is hidden too.
+ */
 function Runs({ node }: { node: Node }) {
   const runs = node.runs ?? [];
   return (

@@ -1,4 +1,5 @@
-// Quarantined containers, which are running on a node but don't belong to any run that the cluster knows about.
+// Orphans are containers that are running on a node but don't belong to any run that the cluster knows about. The UI
+// calls them quarantined containers. An admin can adopt one or kill it, which the API calls reaping.
 import { api, bodyOf } from "../../api";
 import { Confirm } from "../../components/confirm";
 import { Action } from "../../components/controls";
@@ -26,7 +27,7 @@ export function Orphans({ node }: { node: Node }) {
             {orphan.reaping ? (
               <p class="soft">Killing container…</p>
             ) : (
-              orphan.container && <OrphanActions node={node.id} container={orphan.container} />
+              orphan.container && <OrphanActions nodeId={node.id} container={orphan.container} />
             )}
           </li>
         ))}
@@ -35,10 +36,10 @@ export function Orphans({ node }: { node: Node }) {
   );
 }
 
-function OrphanActions({ node, container }: { node: string; container: string }) {
+function OrphanActions({ nodeId, container }: { nodeId: string; container: string }) {
   if (!canManageCluster()) return null;
 
-  const params = { path: { id: node, container } };
+  const params = { path: { id: nodeId, container } };
   const adopt = () => bodyOf(api.POST("/berth/v1/nodes/{id}/orphans/{container}/adopt", { params }));
   const kill = () => bodyOf(api.POST("/berth/v1/nodes/{id}/orphans/{container}/reap", { params }));
 

@@ -1,4 +1,5 @@
-// Which GPUs can be repaired, and which runs are in the way of a repair.
+// Which GPUs can be repaired, and which runs have to finish first. A repair resets the GPU or reboots its node.
+// device.repair names the kind of repair that a GPU's fault calls for, if any.
 import { gpuState, isInRepair } from "../../gpus";
 import type { Device, Node } from "../../model";
 
@@ -32,8 +33,13 @@ function resetGroup({ uuid, cuda_compute_capability: capability }: Device, { lin
   return group;
 }
 
-/** Returns the runs that must finish before device can be repaired. devices lists all of the node's devices. */
-export function runsInTheWay(device: Device, devices: Device[], node: Node, mayReboot: boolean) {
+/**
+ * Returns the runs that must finish before device can be repaired. devices lists all of the node's devices, and
+ * allowsReboot says whether the repair is allowed to reboot the node.
+ */
+export function runsInTheWay(device: Device, devices: Device[], node: Node, allowsReboot: boolean) {
+  // A run blocks the reset if it holds one of the GPUs being reset, or a MIG slice of one. The repair doesn't wait for
+  // runs that are stuck.
   const group = resetGroup(device, node);
   const holders = devices
     .filter(({ uuid, parent }) => group.has(parent || uuid))
@@ -41,5 +47,5 @@ export function runsInTheWay(device: Device, devices: Device[], node: Node, mayR
   const blocksReset = (run: string | undefined) => holders.some((holder) => holder.run === run && !holder.stuck);
 
   // A reboot affects every run on the node.
-  return (node.runs ?? []).filter(({ run }) => mayReboot || blocksReset(run));
+  return (node.runs ?? []).filter(({ run }) => allowsReboot || blocksReset(run));
 }

@@ -1,4 +1,5 @@
-// Repairing a broken GPU. Cluster admins get a button and a dialog, and everyone else is told to ask an admin.
+// Repairing a broken GPU, which means resetting it or rebooting its node. Cluster admins see a button and a dialog, and
+// everyone else is told to ask an admin.
 import { useSignal } from "@preact/signals";
 import { api, bodyOf } from "../../api";
 import { quote } from "../../commands";
@@ -34,7 +35,7 @@ export function RepairOffer({ device }: { device: Device }) {
   );
 }
 
-/** Offers to repair several of a node's GPUs. gpus holds their indexes. */
+/** Offers to repair several of a node's GPUs. node is the node's ID, and gpus holds the GPUs' indexes. */
 export function RepairOffers({ node, gpus }: { node: string; gpus: number[] }) {
   const devices = useDevices(node).value.value ?? [];
   const broken = devices.filter((device) => gpus.includes(device.index) && isRepairable(device));
@@ -90,13 +91,17 @@ interface FormProps {
   onClose: () => void;
 }
 
-/** Returns the services to stop during the reset. There are none unless the last repair failed and named some. */
-function servicesToStop({ repair_order: order }: Device): string[] {
-  if (order?.step !== "failed" || !order.needed_services) return [];
-  return [...(order.stop_services ?? []), ...order.needed_services];
+/**
+ * Returns the services to stop during the reset. There are none unless the last repair failed and reported services
+ * that need to be stopped. Those are added to the services that it had already been asked to stop.
+ */
+function servicesToStop({ repair_order: lastRepair }: Device): string[] {
+  if (lastRepair?.step !== "failed" || !lastRepair.needed_services) return [];
+  return [...(lastRepair.stop_services ?? []), ...lastRepair.needed_services];
 }
 
 function RepairForm({ device, devices, node, isOnlyServer, onClose }: FormProps) {
+  // How long runs have to finish before they're stopped. Infinity means the repair waits for them indefinitely.
   const seconds = useSignal(Infinity);
   const allowsReboot = useSignal(false);
 

@@ -1,4 +1,4 @@
-// The table of servers, which store the cluster's state.
+// The table of servers, which are the nodes that store the cluster's state and replicate it with Raft.
 import { api, bodyOf } from "../../api";
 import { Badge } from "../../components/badges";
 import { Section } from "../../components/sections";
@@ -64,9 +64,9 @@ function FaultTolerance({ servers }: { servers: Server[] }) {
   }
 
   const quorum = Math.floor(voters.length / 2) + 1;
-  const spare = voters.filter((server) => server.healthy).length - quorum;
-  if (spare < 1) {
+  const tolerableFailures = voters.filter((server) => server.healthy).length - quorum;
+  if (tolerableFailures < 1) {
     return <span class="bad">If one more server fails, the cluster will lose quorum and stop accepting changes.</span>;
   }
-  return <span>The cluster can tolerate {count(spare, "server failure")}.</span>;
+  return <span>The cluster can tolerate {count(tolerableFailures, "server failure")}.</span>;
 }

@@ -15,8 +15,11 @@ interface NodeState {
 const newHardwareMessage =
   "This node has new or changed hardware. A cluster admin must accept it before runs can use it.";
 
+/** Returns the node's status. If several apply, the first one checked below wins. */
 export function nodeState(node: Node): NodeState {
   const message = [withAdvice(node), inLocalTime(node.runs_message)].filter(Boolean).join("\n");
+
+  // Builds a state in which the node isn't ready. defaultMessage is used if the server sent no message.
   const state = (tone: Tone, text: string, defaultMessage = "") => ({
     tone,
     text,
@@ -33,6 +36,7 @@ export function nodeState(node: Node): NodeState {
     return state("off", "Cordoned", "No new runs will be scheduled here. Active runs aren't affected.");
   }
 
+  // Runs can start in the remaining states. Only the new hardware is off limits until it's accepted.
   if (node.waiting_hardware) return { tone: "warn", text: "New hardware", message: newHardwareMessage, isReady: true };
   return { ...state("good", "Ready"), isReady: true };
 }

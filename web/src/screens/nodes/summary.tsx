@@ -10,7 +10,7 @@ import { nodeState } from "./state";
 export function gpuSummary(devices: Device[]): string {
   const wholeGpus = devices.filter(({ parent }) => !parent);
   const byName = groupBy(wholeGpus, ({ type }) => gpuName(type));
-  return [...byName].map(([name, all]) => `${all.length} × ${name}`).join(", ") || "no GPUs";
+  return [...byName].map(([name, gpus]) => `${gpus.length} × ${name}`).join(", ") || "no GPUs";
 }
 
 /** Above this many, unreachable nodes are counted instead of named. */
@@ -18,27 +18,29 @@ const maxNamedNodes = 3;
 
 /** Says how many GPUs are available to a new run, and which GPUs and nodes have problems. */
 export function FreeGpus({ nodes, devices }: { nodes: Node[]; devices: Device[] }) {
-  // A GPU that's split into MIG slices isn't counted itself, because runs get its slices.
+  // If a GPU is split into MIG slices, count the slices instead of the GPU, since those are what runs are given.
   const splitGpus = new Set(devices.map(({ parent }) => parent));
-  const all = devices.filter(({ uuid }) => !splitGpus.has(uuid));
+  const gpus = devices.filter(({ uuid }) => !splitGpus.has(uuid));
 
   const readyNodes = new Set(nodes.filter((node) => nodeState(node).isReady).map(({ id }) => id));
-  const free = all.filter((device) => gpuState(device).tone === "good" && readyNodes.has(device.node)).length;
+  const isFree = (device: Device) => gpuState(device).tone === "good" && readyNodes.has(device.node);
+  const free = gpus.filter(isFree).length;
 
   const broken = brokenGpus(devices);
   const brokenNode = nodes.find(({ id }) => id === broken[0]?.node);
 
+  // Unreachable nodes are only mentioned in a summary of several nodes. A single node's screen has a status badge.
   const isUnreachable = (node: Node) => !node.reachable && !node.fenced_at;
   const unreachable = nodes.length > 1 ? nodes.filter(isUnreachable).map(({ name }) => name) : [];
 
   return (
     <>
-      {all.length === 0 ? (
+      {gpus.length === 0 ? (
         "No GPUs found. "
       ) : (
         <>
           <b>
-            {free} of {count(all.length, "GPU")}
+            {free} of {count(gpus.length, "GPU")}
           </b>{" "}
           {free === 1 ? "is" : "are"} free.{" "}
         </>

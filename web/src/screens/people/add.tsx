@@ -19,7 +19,7 @@ export function AddPerson({ workspace, onClose }: AddPersonProps) {
   const role = useSignal<Role>("member");
   const canIssueKey = Boolean(me.value?.cluster_admin);
   const needsKey = useSignal(canIssueKey);
-  const issued = useSignal<IssuedKey | undefined>(undefined);
+  const issued = useSignal<IssuedKey | undefined>(undefined); // the new member's API key, once it's been created
 
   // Workspace admins can only add regular members.
   const canAssign = (choice: Role) => choice === "member" || roleIn(workspace.id) !== "admin";
@@ -91,7 +91,7 @@ export function AddPerson({ workspace, onClose }: AddPersonProps) {
   );
 }
 
-/** Adds a member. If needsKey is set, it's fine for them to be a member already, since they still get a new key. */
+/** Adds a member. If needsKey is set, it's not an error if they're already one, so the caller can still issue a key. */
 async function addMember(id: string, user: string, role: Role, needsKey: boolean) {
   const body = { user, role, new_login: needsKey };
   try {

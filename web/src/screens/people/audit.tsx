@@ -28,6 +28,7 @@ const idPattern = /[0-9a-f]{8}-[0-9a-f]{4}-|[0-9a-f]{16}/;
 
 export function Audit() {
   const [actor, action, object] = filters.map(({ name }) => query(name) || undefined);
+  // The table shows actions with spaces, but the API spells them with underscores.
   const filter = { actor, action: action?.replaceAll(" ", "_"), object };
 
   return (
@@ -50,8 +51,8 @@ export function Audit() {
 }
 
 /**
- * Lists the changes that match a filter. Give it a new key whenever the filter changes, so that a late response for
- * the old filter isn't shown.
+ * Lists the changes that match a filter. The parent must change this component's key whenever the filter changes, so
+ * that a late response for the old filter isn't shown.
  */
 function Changes({ filter }: { filter: { actor?: string; action?: string; object?: string } }) {
   const records = useSignal<AuditRecord[] | undefined>(undefined);
@@ -129,7 +130,7 @@ const Records = ({ records, known }: { records: AuditRecord[]; known: KnownObjec
   </div>
 );
 
-/** The name and link for each API key, recent instance and node, keyed by ID. */
+/** The name and link URL of each API key, recent instance and node, keyed by ID. Audit records hold only the ID. */
 type KnownObjects = Map<string, { name: string; to: string }>;
 
 const readKeys = () => listAll<Key>((page) => api.GET("/berth/v1/keys", { params: { query: page } }));
@@ -144,6 +145,7 @@ function useKnownObjects(): KnownObjects {
     known.set(id, { name: `key ${name ?? ""} (${user})`, to: href("people?tab=keys") });
   }
   for (const instance of instances) {
+    // A multi-node job has an instance for each of its members, called ranks.
     for (const { id, name } of [instance, ...ranksOf(instance)]) {
       known.set(id, { name, to: instanceHref({ id, kind: instance.kind }) });
     }
@@ -154,14 +156,14 @@ function useKnownObjects(): KnownObjects {
   return known;
 }
 
-/** Shows the name of the changed object. If only its ID is known, it links to the instance or the object's history. */
+/** Shows the name of the changed object. If the name is unknown, it shows a link to the instance or to its history. */
 function Target({ record: { target, action }, known }: { record: AuditRecord; known: KnownObjects }) {
   if (!target) return <>–</>;
 
   const found = known.get(target);
   if (found) return <a href={found.to}>{found.name}</a>;
   if (findWorkspace(target)) return <>{workspaceName(target)}</>;
-  if (!idPattern.test(target)) return <>{target}</>;
+  if (!idPattern.test(target)) return <>{target}</>; // already a readable name
 
   const isInstance = action.endsWith("_instance");
   const path = isInstance ? `instances/${target}` : `people?tab=audit&object=${encodeURIComponent(target)}`;

@@ -23,6 +23,7 @@ export function Keys({ workspace }: { workspace: OwnWorkspace }) {
   const issued = useSignal<IssuedKey | undefined>(undefined);
   const active = keys.value.value?.filter((key) => !key.revoked_at && !hasExpired(key));
 
+  // Runs after a key is created or rotated, which is the only time that the server reveals its secret.
   const showSecret = async (key: IssuedKey) => {
     issued.value = key;
     isCreating.value = false;
@@ -89,6 +90,7 @@ const KeyTable = ({ keys, refresh, onRotated }: KeyTableProps) => (
   </div>
 );
 
+/** Describes what each kind of key can access. For other kinds, the table shows the key's workspace. */
 const scopes: Partial<Record<Key["kind"], string>> = {
   admin: "entire cluster",
   user: "user's workspaces",
@@ -111,7 +113,7 @@ function canChange(key: Key): boolean {
 }
 
 function KeyRow({ apiKey: key, refresh, onRotated }: Omit<KeyTableProps, "keys"> & { apiKey: Key }) {
-  const keepsIssued = useSignal(false);
+  const keepsIssued = useSignal(false); // whether credentials created with this key stay valid after it's revoked
   const path = { id: key.id };
 
   const rotate = async () => {
@@ -171,7 +173,7 @@ function KeyRow({ apiKey: key, refresh, onRotated }: Omit<KeyTableProps, "keys">
 
 const secondsPerDay = 86_400;
 
-/** The choices for when a key expires, each with its lifetime in days. */
+/** The choices for when a key expires, each with a number of days. Zero means never. */
 const expiryChoices: [string, number][] = [
   ["Never", 0],
   ["In 7 days", 7],
@@ -194,6 +196,7 @@ function CreateKey({ workspace, onClose, onCreated }: CreateKeyProps) {
   const readsContents = useSignal(false);
 
   const create = async () => {
+    // A service account's key is a workspace key with the service flag set.
     const kind: Key["kind"] = scope.value === "user" ? "user" : "workspace";
     const workspaceFields = kind === "workspace" ? { workspace: workspace.id, service: scope.value === "service" } : {};
     const body = {

@@ -6,7 +6,10 @@ import { useStatus } from "../../data";
 import { findWorkspace } from "../../me";
 import type { IssuedKey, Overview } from "../../model";
 
-/** Returns the command for logging in from another machine, or "" if the API isn't exposed to other machines. */
+/**
+ * Returns the command for logging in from another machine, or "" if the API isn't exposed to other machines.
+ * authority is the hash of the cluster's CA certificate.
+ */
 function remoteLogin({ address, authority }: Pick<Overview, "address" | "authority">): string {
   if (!address) return "";
 
@@ -18,7 +21,7 @@ function remoteLogin({ address, authority }: Pick<Overview, "address" | "authori
 function workspaceFlag({ kind }: IssuedKey, workspace: string): string {
   if (kind === "workspace") return ` --name ${quote(workspace)}`;
 
-  // A user key works in all of the user's workspaces, so the command may have to pick one.
+  // A user key works in all of the user's workspaces, so the command has to name any workspace but the default one.
   if (kind === "user" && !findWorkspace(workspace)?.default) return ` -w ${quote(workspace)}`;
   return "";
 }
@@ -29,6 +32,7 @@ export function LoginLines({ issued, workspace }: { issued: IssuedKey; workspace
   const remote = status && remoteLogin(status);
   const flag = workspaceFlag(issued, workspace);
 
+  // These keys each serve one purpose and aren't used to log in, so they're shown without login commands.
   if (issued.kind === "metrics") return <Line title="Key for scraping /metrics:" text={issued.key} />;
   if (issued.services_only) return <Line title="Key for calling services:" text={issued.key} />;
   if (issued.kind === "drain") return <Line title="Key for draining and enabling GPUs:" text={issued.key} />;

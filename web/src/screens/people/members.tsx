@@ -32,7 +32,7 @@ const searchText = ({ user, role, blocked }: Member) => `${user} ${role} ${block
 
 export function Members({ team: { members, activity } }: { team: Team }) {
   const matches = searchFilter();
-  const list = members.value.value;
+  const list = members.value.value; // undefined while loading
   const found = list?.filter((member) => matches(searchText(member))) ?? [];
 
   return (
@@ -127,6 +127,7 @@ function canChangeRole(member: Member): boolean {
   return ownRole === "owner" || ownRole === "cluster_admin";
 }
 
+/** Shows a member's role, as a dropdown if the current user can change it. */
 function RoleOf({ member, refresh }: MemberProps) {
   const problem = useSignal<Error | undefined>(undefined);
   if (!canChangeRole(member) || !member.role) return <>{member.role || "not a member"}</>;
@@ -140,7 +141,7 @@ function RoleOf({ member, refresh }: MemberProps) {
       await bodyOf(api.PATCH("/berth/v1/workspaces/{id}/members/{user}", { params, body }));
       await refresh();
     } catch (error) {
-      select.value = member.role ?? "";
+      select.value = member.role ?? ""; // the change failed, so show the old role again
       problem.value = error as Error;
     }
   };

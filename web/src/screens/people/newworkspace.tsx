@@ -13,6 +13,8 @@ export function NewWorkspace({ onClose }: { onClose: () => void }) {
 
   const create = async () => {
     const { slug = "" } = await bodyOf(api.POST("/berth/v1/workspaces", { body: { name: trimmedName } }));
+
+    // Reload the user's list of workspaces so that it includes the new one, and then switch to it.
     await loadMe();
     setQuery({ workspace: slug, tab: "" });
     onClose();

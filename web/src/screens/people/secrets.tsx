@@ -13,7 +13,9 @@ import type { NamedSecret, OwnWorkspace } from "../../model";
 
 export function Secrets({ workspace: { id, slug } }: { workspace: OwnWorkspace }) {
   const secrets = useSecrets(id);
-  const all = secrets.value.value;
+  const list = secrets.value.value;
+
+  // A secret is either shared with the whole workspace or private to the current user.
   const canChange = ({ shared }: NamedSecret) => (shared ? canManage(id) : !me.value?.read_only);
 
   const remove = async ({ name, shared }: NamedSecret) => {
@@ -30,13 +32,13 @@ export function Secrets({ workspace: { id, slug } }: { workspace: OwnWorkspace }
           <HelpLink to="users/files" />
         </p>
         <div class="rest">
-          <SetSecret workspace={id} existing={all} onSaved={secrets.refresh} />
+          <SetSecret workspace={id} existing={list} onSaved={secrets.refresh} />
         </div>
       </div>
       <Problem of={secrets} />
-      {all?.length === 0 && <Empty>No secrets in {slug}</Empty>}
+      {list?.length === 0 && <Empty>No secrets in {slug}</Empty>}
       <ul class="entries" aria-label="Secrets">
-        {all?.map((secret) => (
+        {list?.map((secret) => (
           <li key={`${secret.name} ${secret.shared}`}>
             <span class="two-lines">
               <code>{secret.name}</code>
@@ -60,7 +62,9 @@ export function Secrets({ workspace: { id, slug } }: { workspace: OwnWorkspace }
 }
 
 interface SetSecretProps {
+  /** The workspace's ID. */
   workspace: string;
+  /** The secrets that already exist, for warning the user before they overwrite one. */
   existing?: NamedSecret[];
   /** The secret whose value is being replaced. Leave it out to add a new secret. */
   replaces?: NamedSecret;

@@ -22,6 +22,7 @@ async function readActivity(id: string) {
 
   return {
     runs: usage.concurrency?.holders ?? [],
+    // Micro-dollars, keyed by user.
     spent: new Map((costs.items ?? []).map((row) => [row.user ?? "", row.spent_micro_usd])),
   };
 }
@@ -41,6 +42,7 @@ export const useTeam = (id: string) => ({
 
 export type Team = ReturnType<typeof useTeam>;
 
+/** Returns the screen's title, such as "3 members in vision". Users who are listed without a role aren't members. */
 export function teamTitle({ members }: Team, workspace: OwnWorkspace): string {
   const memberCount = members.value.value?.filter(({ role }) => role).length;
   if (memberCount === undefined) return "Team";
@@ -50,11 +52,12 @@ export function teamTitle({ members }: Team, workspace: OwnWorkspace): string {
   return memberCount === 0 ? `No members${place} yet` : `${count(memberCount, "member")}${place}`;
 }
 
+/** Says how many users have active runs, and who has spent the most today. */
 export function TeamSentence({ team: { activity } }: { team: Team }) {
   if (!activity.value.value) return activity.error.value ? null : <Skeleton width={280} />;
 
   const { runs, spent } = activity.value.value;
-  const active = new Set(runs.map(({ user }) => user)).size;
+  const activeUsers = new Set(runs.map(({ user }) => user)).size;
   const [topSpender] = [...spent]
     .map(([user, amount]) => ({ user, amount }))
     .filter(({ user, amount }) => user && amount >= oneCent)
@@ -62,11 +65,11 @@ export function TeamSentence({ team: { activity } }: { team: Team }) {
 
   return (
     <>
-      {active === 0 ? (
+      {activeUsers === 0 ? (
         "No active runs. "
       ) : (
         <>
-          <b>{count(active, "user")}</b> {active === 1 ? "has" : "have"} active runs.{" "}
+          <b>{count(activeUsers, "user")}</b> {activeUsers === 1 ? "has" : "have"} active runs.{" "}
         </>
       )}
       {topSpender && (

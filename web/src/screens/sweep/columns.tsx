@@ -10,6 +10,7 @@ import { scaleOf } from "../job/scale";
 import type { SweepRun } from "./runs";
 import type { SweepView } from "./view";
 
+/** A column of the table. Columns with isDefault set are shown until the user hides them. */
 export interface Column {
   /** Identifies the column in the URL. Parameter keys start with "p." and metric keys with "m.". */
   key: string;
@@ -17,8 +18,7 @@ export interface Column {
   cell: (run: SweepRun) => ComponentChildren;
   /** Returns the value to sort by. Runs without one come last in either direction. */
   sort?: (run: SweepRun) => number | string | undefined;
-  /** Whether the column is shown by default. */
-  isUsual: boolean;
+  isDefault: boolean;
   /** Whether the column is hidden on phones. A column that the user turned on is shown there regardless. */
   isMinor?: boolean;
   class?: string;
@@ -30,52 +30,55 @@ export const numberColumn: Column = {
   title: "Task",
   cell: () => null,
   sort: ({ number }) => number,
-  isUsual: true,
+  isDefault: true,
   class: "left",
 };
 
 /** With more parameters than this, there's only space for one metric besides the goal, rather than two. */
 const maxParametersForTwoMetrics = 2;
 
-/** Returns every column that the table can show, apart from numberColumn. metrics lists the most important first. */
+/**
+ * Returns every column that the table can show, apart from numberColumn.
+ * metrics holds the names of the reported metrics, most important first.
+ */
 export function columnsOf(view: SweepView, metrics: string[]): Column[] {
   const { parameters, goal, runs } = view;
   const hasGoal = !!goal.name;
 
   const columns = parameters.map(({ name }, position) => parameterColumn(name, position));
-  if (hasGoal) columns.push(metricColumn(goal.name, { isUsual: true, isMinor: false }));
+  if (hasGoal) columns.push(metricColumn(goal.name, { isDefault: true, isMinor: false }));
   if (runs.some(({ curve }) => curve)) {
     columns.push({
       key: "curve",
       title: "Trend",
       cell: sparklineRenderer(view),
-      isUsual: true,
+      isDefault: true,
       isMinor: parameters.length > 1,
       class: "curve",
     });
   }
 
-  // Every other metric gets a column too, but only the first one or two results are shown by default. Step counters
-  // and bookkeeping such as the seed aren't results, and have a negative importance.
+  // Every other metric has a column too, but only the first one or two that are real results are shown by default.
+  // Step counters and bookkeeping such as the seed aren't results, and importanceOf is negative for them.
   const otherMetrics = metrics.filter((name) => name !== goal.name);
   const isParameter = (name: string) => parameters.some((parameter) => parameter.name === name);
   const isResult = (name: string) => importanceOf(name) >= 0 && !isParameter(name);
   const maxShown = parameters.length > maxParametersForTwoMetrics ? 1 : 2;
   const shownByDefault = otherMetrics.filter(isResult).slice(0, maxShown);
   for (const name of otherMetrics) {
-    columns.push(metricColumn(name, { isUsual: shownByDefault.includes(name), isMinor: true }));
+    columns.push(metricColumn(name, { isDefault: shownByDefault.includes(name), isMinor: true }));
   }
 
   // Without a goal there are no results to show, so the status and the node are shown by default instead.
   return [
     ...columns,
-    { key: "state", title: "Status", cell: stateText, sort: ({ state }) => state, isUsual: !hasGoal, class: "left" },
+    { key: "state", title: "Status", cell: stateText, sort: ({ state }) => state, isDefault: !hasGoal, class: "left" },
     {
       key: "node",
       title: "Node",
       cell: ({ task }) => task.latest_run?.node_name ?? "–",
       sort: ({ task }) => task.latest_run?.node_name,
-      isUsual: !hasGoal,
+      isDefault: !hasGoal,
       isMinor: true,
       class: "left",
     },
@@ -84,7 +87,7 @@ export function columnsOf(view: SweepView, metrics: string[]): Column[] {
       title: "Duration",
       cell: ({ time }) => span(time ?? NaN), // a task that hasn't started has no time
       sort: ({ time }) => time,
-      isUsual: true,
+      isDefault: true,
       isMinor: true,
     },
     {
@@ -92,12 +95,12 @@ export function columnsOf(view: SweepView, metrics: string[]): Column[] {
       title: "Cost",
       cell: costOf,
       sort: ({ task }) => task.cost_micro_usd,
-      isUsual: runs.some(({ task }) => task.cost_micro_usd || task.latest_run?.rate_micro_usd_per_hour),
+      isDefault: runs.some(({ task }) => task.cost_micro_usd || task.latest_run?.rate_micro_usd_per_hour),
     },
   ];
 }
 
-/** How many parameters get a column by default, on wide screens and on phones. */
+/** How many parameter columns are shown by default, on wide screens and on phones. */
 const defaultParameters = { wide: 5, phone: 2 };
 
 function parameterColumn(name: string, position: number): Column {
@@ -106,12 +109,12 @@ function parameterColumn(name: string, position: number): Column {
     title: titleOf(name),
     cell: ({ values }) => values[name],
     sort: ({ values }) => numberOrText(values[name]),
-    isUsual: position < defaultParameters.wide,
+    isDefault: position < defaultParameters.wide,
     isMinor: position >= defaultParameters.phone,
   };
 }
 
-function metricColumn(name: string, visibility: Pick<Column, "isUsual" | "isMinor">): Column {
+function metricColumn(name: string, visibility: Pick<Column, "isDefault" | "isMinor">): Column {
   return {
     key: `m.${name}`,
     title: titleOf(name),

@@ -22,7 +22,7 @@ export function Curves({ view }: { view: SweepView }) {
   const { runs, parameters, goal, best, pointed } = view;
   const hasCurves = runs.some(({ curve }) => curve);
   const xParameter = hasCurves ? undefined : parameters.find(({ values }) => values.length <= maxAxisValues);
-  const isBad = (run: SweepRun) => run.kind === "failed" || hasDiverged(run.metrics.get(goal.name));
+  const hasFailed = (run: SweepRun) => run.kind === "failed" || hasDiverged(run.metrics.get(goal.name));
 
   // Returns what to draw for a run, or undefined if there is nothing. A dot is a curve with a single point.
   const curveOf = (run: SweepRun | undefined) => {
@@ -33,35 +33,37 @@ export function Curves({ view }: { view: SweepView }) {
     return { steps: [x], values: [run.value!] };
   };
 
+  // Choose the runs to draw and the y scale. This is memoized because the chart rerenders on every hover.
   const { shown, total, scale } = useMemo(() => {
     const bestFirst = runs.filter(curveOf).sort(byMerit);
 
     // If there are too many runs, sample them evenly, but always keep the running ones and the extremes.
     const stride = Math.ceil(bestFirst.length / (hasCurves ? maxLines : maxDots));
     const worst = bestFirst.at(-1);
-    const worstGood = bestFirst.findLast((run) => !isBad(run));
-    const firstBad = bestFirst.find(isBad);
-    const isAlwaysKept = (run: SweepRun) => run.kind === "running" || [worst, worstGood, firstBad].includes(run);
+    const worstGood = bestFirst.findLast((run) => !hasFailed(run));
+    const firstFailed = bestFirst.find(hasFailed);
+    const isAlwaysKept = (run: SweepRun) => run.kind === "running" || [worst, worstGood, firstFailed].includes(run);
     const sampled = bestFirst.filter((run, at) => at % stride === 0 || isAlwaysKept(run));
 
     // Later lines are drawn on top, so put the best last.
     const shown = sampled.reverse();
 
     // Failed and diverged runs only affect the scale if there are no others.
-    const good = shown.filter((run) => !isBad(run));
+    const good = shown.filter((run) => !hasFailed(run));
     const scaled = good.length ? good : shown;
     const scale = scaleOf(scaled.map((run) => curveOf(run)!.values));
     return { shown, total: bestFirst.length, scale: widenScale(scale, curveOf(best)?.values ?? []) };
   }, [runs]);
 
-  const highlighted = runs.find(({ id }) => id === pointed.value);
+  const highlighted = runs.find(({ id }) => id === pointed.value); // the run that's hovered or focused
   const firstDiverged = shown.find((run) => hasDiverged(run.metrics.get(goal.name)));
 
+  // Styles a run's line. Only the highlighted run, the best run and the first diverged run are labeled.
   const lineOf = (run: SweepRun): Line => {
     const line = { id: run.id, curve: curveOf(run)! };
     if (run === highlighted) return { ...line, color: "var(--accent)", weight: 2.2, label: `task ${run.number}` };
     if (run === best) return { ...line, color: "var(--ink)", weight: 2, label: `task ${run.number}` };
-    if (isBad(run)) {
+    if (hasFailed(run)) {
       const label = run === firstDiverged ? `task ${run.number} diverged` : undefined;
       return { ...line, color: "var(--bad)", weight: 1.2, label };
     }

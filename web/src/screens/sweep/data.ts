@@ -1,5 +1,5 @@
 // Loads a sweep's tasks and their metrics. A sweep is a job array with one task for each combination of parameter
-// values.
+// values. A job array is an instance that groups similar jobs, called tasks, and each task is an instance too.
 import { useEffect, useRef } from "preact/hooks";
 import { api, listAll } from "../../api";
 import { readInstance } from "../../data";
@@ -12,8 +12,8 @@ import { isProgress, type Report } from "../job/metrics";
 import { namesOf } from "./runs";
 
 /**
- * Returns the forecast of when a budget will run out and stop the tasks. The server counts everything that's running
- * in each running task's forecast, so reading one task is enough.
+ * Returns the forecast of when a budget will run out and stop the tasks. It's part of a running task's price. Each
+ * task's forecast takes everything that's running into account, so reading one task is enough.
  */
 export function useBudgetForecast(tasks: Instance[] = []) {
   const id = tasks.find(({ status }) => status === "RUNNING")?.id;
@@ -21,7 +21,7 @@ export function useBudgetForecast(tasks: Instance[] = []) {
   const changedBy = ({ type }: { type: string }) => /^(run|workspace)\./.test(type);
   const task = useResource(readTask, [id], { changedBy });
 
-  // Drop the note, which only applies to that one task.
+  // Drop the price's note, which applies to the one task that was read rather than to the whole sweep.
   const price = task.value.value?.price;
   return price && { ...price, note: undefined };
 }
@@ -30,7 +30,7 @@ function readTasks(array: string) {
   return listAll<Instance>((page) => api.GET("/berth/v1/instances", { params: { query: { array, ...page } } }));
 }
 
-/** Returns the ID of the task that an event is about. A multi-node task's members add a "-RANK" suffix to its ID. */
+/** Returns the ID of the task that an event is about, without the "-N" suffix of a multi-node task's members. */
 const taskIdOf = (instance: string | undefined) => instance?.replace(/(_\d+)-\d+$/, "$1");
 
 /** Loads the array's tasks, and reloads each one when an event says that it changed. */
@@ -59,14 +59,17 @@ export function useTasks(array: Instance) {
   return tasks;
 }
 
-/** Loads each task's report, which has the latest value of every metric and the full curve of the selected one. */
+/**
+ * Loads a report for each task. A report has the latest value of every metric that the task wrote, and the full history
+ * (the curve) of the selected metric.
+ */
 export function useReports(array: Instance) {
   // The metric whose curves are requested.
   const curveMetric = useRef(query("metric"));
   const reports = useMetrics(array, async () => {
     if (!canReadResults(array)) return [];
 
-    // Which metric is selected depends on the names in the response, so its curves may take a second request.
+    // The selected metric depends on which metrics the response lists. If it's not the one we asked for, ask again.
     const requested = curveMetric.current;
     const response = await readMetrics(array.id, requested);
     curveMetric.current = chosenMetric(response);

@@ -1,4 +1,5 @@
 // The sidebar next to a sweep's task table, which shows the sweep's owner, resources and cost.
+// A sweep is a job array with one task for each combination of parameter values.
 import { LiveAmount } from "../../components/amount";
 import { Person } from "../../components/badges";
 import { rateOf } from "../../data";
@@ -32,7 +33,7 @@ export function Facts({ array, runs }: { array: Instance; runs: SweepRun[] }) {
   // A parameter with a single value is the same in every task, so it's listed here rather than in the table.
   const constants = (array.job_array?.sweep ?? []).filter(({ values }) => new Set(values).size === 1);
 
-  // WhatRuns renders the rows that every job has. These go before and after them.
+  // WhatRuns renders the rows that every job's sidebar has, between the sweep's own before and after rows.
   const before = (
     <>
       <dt>Owner</dt>

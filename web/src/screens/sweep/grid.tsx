@@ -2,7 +2,8 @@
 // of parameter values. The result is the run's value for the goal, which is the metric that the runs are ranked by.
 //
 // If the sweep has two or more parameters, two of them become the axes. Otherwise the cells fill the rows in order,
-// with a caption each if there aren't too many. Cells that are too small for text show only their color.
+// and if there aren't too many, each has a caption with its parameter value or task number. Cells that are too small
+// for text show only their color.
 import { computed, useSignal } from "@preact/signals";
 import { Fragment } from "preact";
 import { useMemo, useRef } from "preact/hooks";
@@ -24,7 +25,7 @@ const sizes = {
   /** The height of a row label, and the approximate width of one of its characters. */
   labelHeight: 16,
   labelCharWidth: 7,
-  /** A cell that exceeds both of these gets a larger font. */
+  /** A cell that exceeds both of these uses a larger font. */
   largeCellWidth: 100,
   largeCellHeight: 64,
   /** The height that the whole grid aims for. */
@@ -49,11 +50,11 @@ export function Grid({ view, layout }: { view: SweepView; layout: Layout }) {
   const columns = columnCount(layout, width, hasCaptions);
   const rows = Math.ceil(cells.length / columns);
   const cellWidth = (width - labelWidth) / columns - sizes.gap;
-  const fitsText = cellWidth >= sizes.textWidth - 4 && rows <= maxRowsWithText;
+  const fitsText = cellWidth >= sizes.textWidth - 4 && rows <= maxRowsWithText; // allow for 4 pixels of slack
   const hasText = hasCaptions || (!!axes && fitsText);
   const height = cellHeight(rows, width, { hasCaptions, hasText });
 
-  // When the cells are small, only every nth column and row gets a label.
+  // When the cells are small, only every nth column and row is labeled.
   const labelStride = {
     x: Math.ceil(sizes.textWidth / (cellWidth + sizes.gap + 2)),
     y: Math.ceil(sizes.labelHeight / (height + sizes.gap)),
@@ -213,6 +214,7 @@ function cellText(run: SweepRun, goal: string): string {
 /** A running task's progress bar stops short of full, since its progress is only an estimate. */
 const maxProgressPercent = 97;
 
+/** One cell of the grid, which links to the best of its runs. A finished run is shaded by its rank (its merit). */
 function Cell({ view, runs, hasText, hasCaption, isTabStop, progressOf }: CellProps) {
   // With a computed signal, moving the pointer rerenders only the cells that gain or lose the highlight.
   const pointedHere = useMemo(() => computed(() => runs.some(({ id }) => id === view.pointed.value)), [runs]);
@@ -274,7 +276,8 @@ export function Axes({ view: { parameters }, layout: { cells, axes } }: { view: 
 
   const choices = axesOf(parameters);
 
-  // Renders the name of one axis's parameter, as a dropdown if there are others to choose from.
+  // Renders the name of the parameter on axis, as a dropdown if there are others to choose from.
+  // other is the opposite axis.
   const axisName = (axis: "x" | "y", other: "x" | "y", label: string) => {
     if (choices.length === 2) return titleOf(axes[axis].name);
 

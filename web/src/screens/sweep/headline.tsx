@@ -1,5 +1,5 @@
 // The summary at the top of a sweep's screen. A sweep is a job array with one task for each combination of parameter
-// values.
+// values. A run is a task together with its metrics, and the goal is the metric that the runs are ranked by.
 import { Fragment } from "preact";
 import { NotifyMe } from "../../components/notify";
 import { count, listOf, when } from "../../format";
@@ -29,10 +29,10 @@ export function Sentence({ array, view: { runs, best, goal, parameters } }: { ar
     return at === shown.length - 1 ? " and" : ",";
   };
 
-  // Say how many tasks have finished, unless the sweep is still going and there's more useful news: a best run, plus
-  // the number of pending tasks or a finish time.
+  // The count of finished tasks is left out when there's something more useful to say. That's the case if the sweep is
+  // still going, has a best run, and has either pending tasks or an expected finish time.
   const hasOutlook = waiting > 0 || !!forecast;
-  const showsProgress = !best || !isLive(array) || !hasOutlook;
+  const hasBetterNews = !!best && isLive(array) && hasOutlook;
 
   return (
     <>
@@ -47,7 +47,7 @@ export function Sentence({ array, view: { runs, best, goal, parameters } }: { ar
           in <a href={instanceHref(best.task)}>task {best.number}</a>.{" "}
         </>
       )}
-      {showsProgress && `${progressOf(array)}. `}
+      {!hasBetterNews && `${progressOf(array)}. `}
       {waiting > 0 && `${count(waiting, "task")} pending. `}
       {forecast && (
         <>
@@ -73,7 +73,7 @@ function progressOf(array: Instance): string {
   return others.length ? `${progress}, ${listOf(others)}` : progress;
 }
 
-/** Returns why no task is running, or "" if some are or the task counts already explain it. */
+/** Returns the reason why no task is running. Returns "" if one is running, or if the task counts make it obvious. */
 function causeOf({ cause = "", reason, job_array }: Instance): string {
   const isRunning = job_array!.counts.running > 0;
   const isExplainedByCounts = ["exited", "jobs_failed"].includes(reason);

@@ -34,13 +34,13 @@ import type { SweepView } from "./view";
 /** Stands in until the reports load. It's a constant so that it doesn't invalidate the memos on every render. */
 const noReports: Report[] = [];
 
-/** resource is where array was loaded from. It's used to reload the array and to show a failure to load it. */
+/** The screen itself. resource is the request that loaded array, and is used to reload it and to show load errors. */
 export function Sweep({ array, resource }: { array: Instance; resource: Resource<Instance> }) {
   const tasks = useTasks(array);
   const price = useBudgetForecast(tasks.value.value);
   const reportsResource = useReports(array);
   const isSharing = useSignal(false);
-  const pointed = useSignal<string | undefined>(undefined);
+  const pointed = useSignal<string | undefined>(undefined); // the ID of the run that's hovered or focused
 
   // The URL can choose the goal and its direction. Otherwise, both are guessed from the metrics' names.
   const reports = reportsResource.value.value ?? noReports;
@@ -71,7 +71,7 @@ export function Sweep({ array, resource }: { array: Instance; resource: Resource
   const reportsSettled = !!(reportsResource.value.value ?? reportsResource.error.value);
   const isLoaded = runs.length > 0 && reportsSettled;
 
-  // Only one loading error is shown: the array's, or else the tasks', or else the reports'.
+  // Show at most one load error. The array's takes priority, followed by the tasks' and then the reports'.
   const errorSource = [resource, tasks].find(({ error }) => error.value) ?? reportsResource;
 
   const { running } = array.job_array!.counts;

@@ -1,7 +1,7 @@
 // Assigns a sweep's runs to the cells of its grid. A sweep has one run for each combination of parameter values.
 import type { Parameter, SweepRun } from "./runs";
 
-/** The grid's cells, row by row. Each cell holds the runs that it stands for. */
+/** The grid's cells, row by row. A cell holds several runs if they share both axis values, or if cells run short. */
 export interface Layout {
   cells: SweepRun[][];
   /** Without axes, the cells wrap from row to row like text. */
@@ -17,7 +17,7 @@ const maxCells = 1000;
  * xName and yName are the parameters that the user chose, if any.
  */
 export function layoutOf(runs: SweepRun[], parameters: Parameter[], xName: string, yName: string): Layout {
-  // An axis that the user didn't choose gets the first parameter that the other axis doesn't use.
+  // Use the parameters that the user chose. Otherwise, take the first one that isn't on the other axis.
   const usable = axesOf(parameters);
   const x = usable.find(({ name }) => name === xName) ?? usable.find(({ name }) => name !== yName) ?? usable[0];
   const remaining = usable.filter((parameter) => parameter !== x);

@@ -23,7 +23,7 @@ export interface SweepRun {
   metrics: Map<string, Metric>;
   /** What went wrong reading the task's metrics, if anything. */
   problem?: string;
-  /** Whether the run may have metrics that couldn't be read. */
+  /** Whether some of the run's metrics may be missing because they couldn't be read. */
   isMissing?: boolean;
   /** The latest value of the goal metric, and its history. */
   value?: number;
@@ -68,7 +68,10 @@ function durationOf(task: Instance, now: number): number | undefined {
   return Math.max(0, end - Date.parse(started_at));
 }
 
-/** Matches each task with its report, and ranks the tasks by the goal. lookOf returns a task's kind and state. */
+/**
+ * Matches each task with its report, and ranks the tasks by the goal.
+ * lookOf returns the category and the text of a task's status, which become the run's kind and state.
+ */
 export function runsOf(
   tasks: Instance[],
   reports: Report[],
@@ -126,6 +129,7 @@ const stateOrder: Record<StateKind, number> = {
  * run can only be the best if every run with a value has failed.
  */
 export function byMerit(a: SweepRun, b: SweepRun): number {
+  // Compare by group, then by merit, and then by task number.
   const noValuePenalty = 2; // more than stateOrder.failed
   const group = ({ merit, kind }: SweepRun) => stateOrder[kind] + (merit === undefined ? noValuePenalty : 0);
   return group(a) - group(b) || (b.merit ?? 0) - (a.merit ?? 0) || a.number - b.number;
@@ -140,7 +144,10 @@ export function bestOf(runs: SweepRun[]): SweepRun | undefined {
   return best?.value === undefined ? undefined : best;
 }
 
-/** Returns the sweep's parameters. If each combination runs once per array index, the index is a parameter too. */
+/**
+ * Returns the sweep's parameters. If the array also has numeric indexes, every combination of values is repeated for
+ * each index, so the index counts as another parameter.
+ */
 export function parametersOf({ job_array }: Instance, runs: SweepRun[]): Parameter[] {
   const sweep = (job_array?.sweep ?? []).map(({ name, values }) => ({ name, values: [...new Set(values)] }));
   const hasIndexes = /^\d/.test(job_array?.indexes ?? "");
@@ -182,7 +189,7 @@ export function forecastOf(runs: SweepRun[]): { time: number; cost: number } | u
   return { time: Math.max(...slotTimes), cost: (totalTime * averageRate) / msPerHour };
 }
 
-/** Returns the label for the best value, which is hedged if another run might turn out to be better. */
+/** Returns the label for the best value. It adds a caveat if another run might turn out to be better. */
 export function titleOfBest(runs: Pick<SweepRun, "isMissing">[], isLive: boolean): string {
   const missing = runs.filter((run) => run.isMissing).length;
   if (missing) return `Best (excluding ${count(missing, "task")} with unreadable metrics)`;

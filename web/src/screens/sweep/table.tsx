@@ -32,7 +32,7 @@ export function RunsTable({ view, metrics }: { view: SweepView; metrics: string[
 
   // The URL lists only the columns that differ from the default, so a metric that appears later isn't hidden.
   const toggled = query("columns").split(" ").filter(Boolean).map(unescapeKey);
-  const isShown = ({ key, isUsual }: Column) => (toggled.includes(key) ? !isUsual : isUsual);
+  const isShown = ({ key, isDefault }: Column) => (toggled.includes(key) ? !isDefault : isDefault);
   const columns = allColumns.filter(isShown).map((column) => {
     const alignment = column.class ?? "right";
     const isHiddenOnPhones = column.isMinor && !toggled.includes(column.key);
@@ -50,7 +50,7 @@ export function RunsTable({ view, metrics }: { view: SweepView; metrics: string[
   const rows = sorted(found, sortColumn, isDescending).slice(0, rowLimit);
   const showMore = () => setQuery({ rows: String(rows.length + rowsPerClick) });
 
-  // Offer the statuses that some run has, plus the selected one.
+  // Offer a filter for each status that at least one run has. The selected filter stays even if nothing matches it.
   const statusOptions = statusFilters.flatMap(([kind, text]) => {
     const runCount = runs.filter((run) => run.kind === kind).length;
     if (runCount === 0 && kind !== query("show")) return [];
@@ -129,8 +129,8 @@ export function RunsTable({ view, metrics }: { view: SweepView; metrics: string[
 /**
  * Reads the sort order from the URL. order is a column's key, with a leading "-" if it's descending.
  *
- * By default, runs are sorted best first. Then sortColumn is undefined, and order only puts the arrow on the column of
- * the goal, which is the metric that runs are ranked by. Without a goal, the default is to sort by task number.
+ * By default, runs are sorted best first by the goal metric. In that case sortColumn is undefined, and order is only
+ * used to put the sort arrow on the goal's column. Without a goal, the default is to sort by task number.
  */
 function sortingOf(columns: Column[], goal: SweepView["goal"]): { sortColumn?: Column; order: string } {
   const chosenKey = query("sort").replace(/^-/, "");
@@ -167,7 +167,7 @@ function matchesFilters(run: SweepRun): boolean {
   return !search || search.split(/\s+/).every((word) => matchesWord(run, word));
 }
 
-/** A search word can be NAME=VALUE, a task number, part of a parameter's value, or the start of its name. */
+/** A search word can be NAME=VALUE, a task number, part of a parameter's value, or the start of a parameter's name. */
 function matchesWord({ number, values }: SweepRun, word: string): boolean {
   const [name, value] = word.split(/=(.*)/); // split at the first "="
   if (value !== undefined) {
@@ -213,7 +213,7 @@ function Title({ column: { key, title, sort, class: className }, order }: { colu
   );
 }
 
-/** Returns a cell's tooltip: the full value for a parameter, or any problem with the report for a metric. */
+/** Returns a cell's tooltip: the full value for a parameter ("p."), or any read error for a metric ("m."). */
 function tooltipOf(run: SweepRun, columnKey: string): string | undefined {
   if (columnKey.startsWith("p.")) return run.values[columnKey.slice("p.".length)];
   if (columnKey.startsWith("m.")) return run.problem;
