@@ -45,7 +45,7 @@ interface AdviceProps {
   cause?: string;
   advice?: string;
   command?: string;
-  /** The line to offer for copying if command isn't a plain command. */
+  /** The line to offer for copying if command is missing or isn't a plain command. */
   more?: string;
 }
 
@@ -53,7 +53,7 @@ interface AdviceProps {
 export function Advice({ command, more, ...parts }: AdviceProps) {
   const line = isPlainCommand(command) ? command : more;
 
-  // Don't show the command twice if the text ends with it, unless the text would be left empty.
+  // The command is shown on its own line, so remove it from the end of the text, unless that would leave no text.
   let text = withAdvice(parts);
   if (command && line === command && text.endsWith(command)) {
     text = text.slice(0, -command.length).trimEnd() || text;

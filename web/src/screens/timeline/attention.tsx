@@ -12,27 +12,28 @@ import { Faults } from "./faults";
 import { Name } from "./headline";
 import { OthersIdle, OwnIdle } from "./idle-runs";
 
-/** Returns a node's ongoing outages. An outage that's split over several blocks is returned once. */
+/** Returns a node's ongoing outages. An outage on non-adjacent GPUs is drawn as several blocks, but returned once. */
 function ongoingOutages({ blocks }: ChartNode) {
   const outages = blocks.flatMap((block) => (block.kind === "outage" ? [block.outage] : []));
   return [...new Set(outages)].filter(({ until }) => !until);
 }
 
-export function Attention({ hosts, status, now }: { hosts: ChartNode[]; status: Overview | undefined; now: number }) {
-  // An idle span with no end is still going on.
-  const idle = activeRuns(hosts)
+export function Attention({ nodes, status, now }: { nodes: ChartNode[]; status: Overview | undefined; now: number }) {
+  // Find the runs that are idle right now, meaning they have an idle span with no end time. Hidden runs belong to other
+  // workspaces. Other users' idle runs are only mentioned if the current user has none.
+  const idle = activeRuns(nodes)
     .map((run) => ({ run, spans: (run.idle ?? []).filter(({ until }) => !until) }))
     .filter(({ run, spans }) => spans.length > 0 && !run.hidden);
   const own = idle.filter(({ run }) => isMe(run.owner));
   const others = idle.filter(({ run }) => !isMe(run.owner));
 
-  const faults = hosts.flatMap((host) => ongoingOutages(host).map((outage) => ({ host, outage })));
+  const faults = nodes.flatMap((node) => ongoingOutages(node).map((outage) => ({ node, outage })));
 
   return (
     <ul class="slips" aria-label="Needs attention">
       {own.length > 0 && <OwnIdle idle={own} now={now} />}
       <Faults faults={faults} status={status} now={now} />
-      <EndingSoon status={status} runs={activeRuns(hosts)} now={now} />
+      <EndingSoon status={status} runs={activeRuns(nodes)} now={now} />
       {own.length === 0 && others.length > 0 && <OthersIdle idle={others} now={now} />}
     </ul>
   );
@@ -41,8 +42,8 @@ export function Attention({ hosts, status, now }: { hosts: ChartNode[]; status: 
 /** Lists the runs that berth will stop soon, if the user can prevent it. Idle runs have an item of their own. */
 function EndingSoon({ status, runs, now }: { status: Overview | undefined; runs: LaneRun[]; now: number }) {
   const ending = (status?.ending_soon ?? []).filter(({ instance, workspace, reason }) => {
-    const run = runs.find((one) => instance && one.instance === instance);
-    if (!run) return true;
+    const run = runs.find((candidate) => instance && candidate.instance === instance);
+    if (!run) return true; // it isn't on the timeline, so there's no owner to check
     if (reason === "idle_timeout") return false;
     return isMe(run.owner) || canManage(workspace);
   });
@@ -57,12 +58,13 @@ function EndingSoon({ status, runs, now }: { status: Overview | undefined; runs:
   const details = (
     <DialogButton text="Details" title="Ending soon">
       <ul class="advice">
-        {ending.map((one) => {
-          const subject = { name: "", owner: "", ...one };
+        {ending.map((entry) => {
+          // about adds flags for the run's workspace and owner to any commands in the text.
+          const subject = { name: "", owner: "", ...entry };
           return (
-            <li key={one.instance ?? one.run}>
-              <p>{sentenceOf(one)}</p>
-              <Advice message={about(subject, one.message)} command={about(subject, one.command)} />
+            <li key={entry.instance ?? entry.run}>
+              <p>{sentenceOf(entry)}</p>
+              <Advice message={about(subject, entry.message)} command={about(subject, entry.command)} />
             </li>
           );
         })}

@@ -8,6 +8,7 @@ import { contains, type Range, ticksOf } from "./span";
 interface Props {
   layout: Layout;
   now: number;
+  /** Called with the new time range as the user drags. */
   dragRange: (range: Range) => void;
   /** The content of the corner above the node names. */
   children: ComponentChildren;
@@ -26,6 +27,7 @@ export function Axis({ layout, now, dragRange, children }: Props) {
   const { span, width } = layout;
   const length = span.to - span.from;
 
+  // During a drag, grabbed holds the pointer's x and the span's start time from when the drag began.
   const grabbed = useRef<{ x: number; from: number } | undefined>(undefined);
   const grab = (event: PointerEvent) => {
     grabbed.current = { x: event.clientX, from: span.from };
@@ -47,6 +49,7 @@ export function Axis({ layout, now, dragRange, children }: Props) {
   // When the current time is out of view, the axis starts with a date, since nothing else would show the month.
   const dateWidth = hasNow ? 0 : dayLabelWithGap;
 
+  // A tick's label is left out if it would run past either end, or overlap the current time's label or a day's.
   const labelFits = ({ x, isDay }: (typeof ticks)[number]) => {
     const left = isDay ? x : x - timeLabelHalfWidth;
     const right = isDay ? x + dayLabelWidth : x + timeLabelHalfWidth;

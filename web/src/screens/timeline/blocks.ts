@@ -15,6 +15,7 @@ export interface Area extends Span {
   last: number;
 }
 
+/** The part of a run during which some of its GPUs were idle. */
 export interface Idle extends Area {
   span: IdleSpan;
 }
@@ -22,7 +23,7 @@ export interface Idle extends Area {
 interface Common extends Area {
   /** Identifies the block across refreshes. */
   key: string;
-  host: ChartNode;
+  node: ChartNode;
 }
 
 export interface RunBlock extends Common {
@@ -33,7 +34,7 @@ export interface RunBlock extends Common {
   band?: [number, number];
 }
 
-/** Back-to-back tasks of a job array are merged into one block, and count is how many runs it stands for. */
+/** A queued run's expected placement. Back-to-back tasks of a job array share one block, and count says how many. */
 export type ExpectedBlock = Common & { kind: "expected"; entry: QueueEntry; count: number };
 export type OutageBlock = Common & { kind: "outage"; outage: Outage };
 export type ReservedBlock = Common & { kind: "reserved"; reservation: LaneReservation };
@@ -41,7 +42,7 @@ export type ReservedBlock = Common & { kind: "reserved"; reservation: LaneReserv
 export type FreeBlock = Common & { kind: "free"; slices?: number };
 export type Block = RunBlock | ExpectedBlock | OutageBlock | ReservedBlock | FreeBlock;
 
-/** A cluster of adjacent tasks from the same job array, which share one label. */
+/** A group of adjacent tasks from the same job array (a set of similar jobs), which share one label. */
 export interface Sweep extends Area {
   tasks: RunBlock[];
 }
@@ -62,12 +63,16 @@ export interface ChartNode {
 const timeOr = (time: string | undefined, otherwise: number) => (time ? Date.parse(time) : otherwise);
 
 /** Returns the nodes with their blocks. freeSlices maps a GPU's UUID to its number of free MIG slices. */
-export function buildNodes(timeline: Timeline, queue: QueueEntry[], freeSlices = new Map<string, number>()): ChartNode[] {
+export function buildNodes(
+  timeline: Timeline,
+  queue: QueueEntry[],
+  freeSlices = new Map<string, number>(),
+): ChartNode[] {
   const now = Date.parse(timeline.now);
   const expected = groupBy(queue, (entry) => entry.node);
 
   return timeline.nodes.map((source) => {
-    const host: ChartNode = {
+    const node: ChartNode = {
       id: source.id,
       name: source.name,
       isRemoved: !!source.removed,
@@ -77,34 +82,34 @@ export function buildNodes(timeline: Timeline, queue: QueueEntry[], freeSlices =
       sweeps: [],
     };
 
-    const runs = runBlocks(host, source, now);
+    const runs = runBlocks(node, source, now);
     const outages = source.outages.flatMap((outage): Block[] =>
-      lanesOf(host, outage.gpus).map((lanes) => ({
+      lanesOf(node, outage.gpus).map((lanes) => ({
         ...lanes,
         kind: "outage",
-        host,
+        node,
         outage,
-        key: `${host.id} ${outage.kind} ${outage.from} ${lanes.first}`,
+        key: `${node.id} ${outage.kind} ${outage.from} ${lanes.first}`,
         from: Date.parse(outage.from),
         to: timeOr(outage.until, Infinity),
       })),
     );
     const reserved = source.reservations.flatMap((reservation): Block[] =>
-      lanesOf(host, reservation.gpus).map((lanes) => ({
+      lanesOf(node, reservation.gpus).map((lanes) => ({
         ...lanes,
         kind: "reserved",
-        host,
+        node,
         reservation,
-        key: `${host.id} ${reservation.id} ${lanes.first}`,
+        key: `${node.id} ${reservation.id} ${lanes.first}`,
         from: Date.parse(reservation.from),
         to: Date.parse(reservation.until),
       })),
     );
 
-    const planned = [...reserved, ...expectedBlocks(host, expected.get(host.id) ?? [], now)];
-    host.blocks = [...freeBlocks(host, planned, runs, freeSlices, now), ...outages, ...planned, ...runs];
-    host.sweeps = findSweeps(runs, now);
-    return host;
+    const planned = [...reserved, ...expectedBlocks(node, expected.get(node.id) ?? [], now)];
+    node.blocks = [...freeBlocks(node, planned, runs, freeSlices, now), ...outages, ...planned, ...runs];
+    node.sweeps = findSweeps(runs, now);
+    return node;
   });
 }
 
@@ -126,7 +131,7 @@ export function lanesOf({ lanes }: ChartNode, gpus: number[]): { first: number; 
 
 export const sharesLane = (a: Area, b: Area) => a.first <= b.last && b.first <= a.last;
 
-function runBlocks(host: ChartNode, { runs }: NodeLanes, now: number): RunBlock[] {
+function runBlocks(node: ChartNode, { runs }: NodeLanes, now: number): RunBlock[] {
   const blocks = runs.flatMap((run) => {
     // An active run extends to its deadline, or to now if the deadline has passed.
     const latestEnd = Math.max(now, timeOr(run.ends_by, Infinity));
@@ -135,17 +140,17 @@ function runBlocks(host: ChartNode, { runs }: NodeLanes, now: number): RunBlock[
 
     const idle = (run.idle ?? []).flatMap((span) => {
       const times = { from: Date.parse(span.from), to: timeOr(span.until, now) };
-      return lanesOf(host, span.gpus).map((lanes) => ({ ...lanes, span, ...times }));
+      return lanesOf(node, span.gpus).map((lanes) => ({ ...lanes, span, ...times }));
     });
 
-    return lanesOf(host, run.gpus).map((lanes): RunBlock => {
+    return lanesOf(node, run.gpus).map((lanes): RunBlock => {
       const area = { ...lanes, from, to };
       return {
         ...area,
         kind: "run",
-        host,
+        node,
         run,
-        key: `${host.id} ${run.run ?? run.from} ${lanes.first}`,
+        key: `${node.id} ${run.run ?? run.from} ${lanes.first}`,
         idle: idle.filter((part) => sharesLane(part, area)),
       };
     });
@@ -155,7 +160,10 @@ function runBlocks(host: ChartNode, { runs }: NodeLanes, now: number): RunBlock[
   return blocks;
 }
 
-/** Places each run that shares a GPU in the topmost band of its lane that's empty when the run starts. */
+/**
+ * Sets the band of each run that shares a GPU. A band is the horizontal strip of the lane that the run is drawn in.
+ * Each run takes the topmost one that's empty when the run starts.
+ */
 function stackFractions(blocks: RunBlock[]) {
   const roundingError = 0.001;
   let active: RunBlock[] = [];
@@ -190,7 +198,7 @@ function continues(previous: Area, next: Area): boolean {
 const inSameArray = (a: QueueEntry, b: QueueEntry) => !!a.array && a.array === b.array && a.workspace === b.workspace;
 
 /** Returns blocks for where and when the queued runs are expected to run. */
-function expectedBlocks(host: ChartNode, entries: QueueEntry[], now: number): ExpectedBlock[] {
+function expectedBlocks(node: ChartNode, entries: QueueEntry[], now: number): ExpectedBlock[] {
   const scheduled = entries
     .filter((entry) => entry.starts_at)
     .sort((a, b) => Date.parse(a.starts_at!) - Date.parse(b.starts_at!));
@@ -200,7 +208,7 @@ function expectedBlocks(host: ChartNode, entries: QueueEntry[], now: number): Ex
     const from = Math.max(now, Date.parse(entry.starts_at!));
     const to = timeOr(entry.ends_at, Infinity);
 
-    for (const lanes of lanesOf(host, entry.gpus ?? [])) {
+    for (const lanes of lanesOf(node, entry.gpus ?? [])) {
       const area = { ...lanes, from, to };
       const previous = blocks.findLast((block) => sharesLane(block, area));
       if (previous && inSameArray(previous.entry, entry) && continues(previous, area)) {
@@ -209,8 +217,8 @@ function expectedBlocks(host: ChartNode, entries: QueueEntry[], now: number): Ex
         continue;
       }
 
-      const key = `${host.id} ${entry.run || entry.position} ${lanes.first}`;
-      blocks.push({ ...area, kind: "expected", host, entry, count: 1, key });
+      const key = `${node.id} ${entry.run || entry.position} ${lanes.first}`;
+      blocks.push({ ...area, kind: "expected", node, entry, count: 1, key });
     }
   }
   return blocks;
@@ -221,33 +229,35 @@ function expectedBlocks(host: ChartNode, entries: QueueEntry[], now: number): Ex
  * Adjacent GPUs that are free until the same time share a block.
  */
 function freeBlocks(
-  host: ChartNode,
+  node: ChartNode,
   planned: Block[],
   runs: RunBlock[],
   freeSlices: Map<string, number>,
   now: number,
 ): FreeBlock[] {
   const blocks: FreeBlock[] = [];
-  host.lanes.forEach((lane, at) => {
+  node.lanes.forEach((lane, at) => {
     const area = { first: at, last: at, from: now, to: Infinity };
 
-    // A GPU that isn't free still gets a block if it has free MIG slices and no run is drawn on its lane.
+    // A GPU that isn't free as a whole still has a block if it has free MIG slices and no run is drawn on its lane.
     const slices = lane.free ? undefined : freeSlices.get(lane.uuid ?? "");
     if (!lane.free) {
       if (!slices) return;
       if (runs.some((run) => sharesLane(run, area) && contains(run, now))) return;
     }
 
+    // The free time ends where a planned block starts.
     for (const block of planned) {
       if (sharesLane(block, area) && overlaps(block, area)) area.to = block.from;
     }
 
+    // Extend the block on the lane above if it ends at the same time. Blocks for MIG slices are never merged.
     const above = blocks.at(-1);
     const linesUp = above?.last === at - 1 && above.to === area.to;
     if (linesUp && !slices && !above.slices) {
       above.last = at;
     } else if (area.to > now) {
-      blocks.push({ ...area, kind: "free", host, slices, key: `${host.id} free ${at}` });
+      blocks.push({ ...area, kind: "free", node, slices, key: `${node.id} free ${at}` });
     }
   });
   return blocks;
@@ -267,7 +277,7 @@ function mostlyOverlap(a: Span, b: Span): boolean {
 function findSweeps(runs: RunBlock[], now: number): Sweep[] {
   // First, join tasks that run back to back on the same lanes into rows.
   const rows: Sweep[] = [];
-  const openRows = new Map<number, Sweep>(); // keyed by first lane
+  const openRows = new Map<number, Sweep>(); // the rows that can still be extended, keyed by their first lane
   for (const block of runs.filter(({ band }) => !band)) {
     const to = Math.min(now, block.to);
     const row = openRows.get(block.first);
@@ -284,7 +294,7 @@ function findSweeps(runs: RunBlock[], now: number): Sweep[] {
     }
   }
 
-  // Then merge each row into the one above it, if they cover about the same time.
+  // Then merge each row into the one above it if they cover about the same time, keeping only the time they share.
   rows.sort((a, b) => a.first - b.first);
   const sweeps: Sweep[] = [];
   for (const row of rows) {
@@ -320,9 +330,9 @@ export function ownerOf(block: Block): string {
 }
 
 /** Returns the runs that hold GPUs now. A run on non-adjacent lanes has several blocks, but is returned once. */
-export function activeRuns(hosts: ChartNode[]): LaneRun[] {
+export function activeRuns(nodes: ChartNode[]): LaneRun[] {
   const runs = new Set<LaneRun>();
-  for (const block of hosts.flatMap(({ blocks }) => blocks)) {
+  for (const block of nodes.flatMap(({ blocks }) => blocks)) {
     if (block.kind === "run" && !block.run.until) runs.add(block.run);
   }
   return [...runs];

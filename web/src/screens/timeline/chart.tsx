@@ -18,22 +18,23 @@ import { type Handlers, Pointer } from "./pointer";
 import { clamp, contains, type Span } from "./span";
 
 interface Props extends Handlers {
-  hosts: ChartNode[];
+  nodes: ChartNode[];
   timeline: Timeline | undefined;
   span: Span;
   now: number;
+  /** Whether nodes can be collapsed, which is the case in large clusters. */
   isFoldable: boolean;
   /** The person or project to highlight. If it's empty, no blocks are faded. */
   only: string;
   coloring: Coloring;
   /** Renders content below the lanes that lines up with their time axis. */
-  below: (layout: Layout) => ComponentChildren;
+  renderFooter: (layout: Layout) => ComponentChildren;
 }
 
 /** The height to leave in the window for everything above and below the lanes, in pixels. */
 const reservedHeight = 350;
 
-export function Chart({ hosts, timeline, span, now, isFoldable, only, coloring, below, ...handlers }: Props) {
+export function Chart({ nodes, timeline, span, now, isFoldable, only, coloring, renderFooter, ...handlers }: Props) {
   const box = useRef<HTMLDivElement>(null);
   const width = useSignal(0);
   const height = useSignal(innerHeight);
@@ -62,21 +63,22 @@ export function Chart({ hosts, timeline, span, now, isFoldable, only, coloring, 
   const open = query("open");
   const layout = useMemo(() => {
     const isOpen = ({ name }: ChartNode) => open === "*" || (!!name && open.split(",").includes(name));
-    return layOut(hosts, span, { width: width.value, height: height.value - reservedHeight, isFoldable, isOpen });
-  }, [hosts, span.from, span.to, width.value, height.value, isFoldable, open]);
+    return layOut(nodes, span, { width: width.value, height: height.value - reservedHeight, isFoldable, isOpen });
+  }, [nodes, span.from, span.to, width.value, height.value, isFoldable, open]);
   const scene = useMemo(() => ({ layout, now, timeline, only, coloring }), [layout, now, timeline, only, coloring]);
 
-  const toggle = (host: ChartNode) => {
-    const openRows = layout.rows.filter((row) => (row.host === host ? row.isFolded : !row.isFolded));
-    setQuery({ open: openRows.map((row) => row.host.name).join() });
+  // Expands or collapses one node, and leaves the others as they are.
+  const toggle = (node: ChartNode) => {
+    const openRows = layout.rows.filter((row) => (row.node === node ? row.isFolded : !row.isFolded));
+    setQuery({ open: openRows.map((row) => row.node.name).join() });
   };
 
-  const nowLeft = layout.names + Math.round(xOf(layout, now));
+  const nowLeft = layout.namesWidth + Math.round(xOf(layout, now));
   return (
     <div
       ref={box}
       class={layout.isNarrow ? "lanes narrow" : "lanes"}
-      style={{ "--names": `${layout.names}px` }}
+      style={{ "--names": `${layout.namesWidth}px` }}
       aria-busy={!timeline}
     >
       {width.value > 0 && (
@@ -94,7 +96,7 @@ export function Chart({ hosts, timeline, span, now, isFoldable, only, coloring, 
               <Canvas scene={scene} />
             </Pointer>
           </div>
-          {below(layout)}
+          {renderFooter(layout)}
           {contains(span, now) && <i class="now-line fades" style={{ left: `${nowLeft}px` }} />}
         </>
       )}
@@ -108,8 +110,8 @@ export function Chart({ hosts, timeline, span, now, isFoldable, only, coloring, 
  */
 function Canvas({ scene }: { scene: Scene }) {
   const ref = useRef<HTMLCanvasElement>(null);
-  const latest = useRef(scene);
-  const drawn = useRef({ top: 0, bottom: 0 });
+  const latest = useRef(scene); // lets the scroll listener, which is only added once, see the current scene
+  const drawn = useRef({ top: 0, bottom: 0 }); // the y range of the lanes that the canvas currently covers
   latest.current = scene;
 
   // Returns how far the top of the viewport is below the top of the lanes.

@@ -10,7 +10,10 @@ export interface Coloring {
   colorOf: (key: string, use?: Use) => string;
 }
 
-/** A few more people than there are colors are still easier to tell apart than the handful of projects they share. */
+/**
+ * With more people than this, blocks are colored by project. The limit is a little higher than the number of colors,
+ * since reusing a few colors still tells people apart better than the handful of projects that they share.
+ */
 const maxPeople = 24;
 
 const projectOf = (run: LaneRun) => run.project || run.workspace_slug || "";
@@ -38,6 +41,6 @@ export function coloringOf(timeline: Timeline | undefined): Coloring {
   };
 }
 
-/** Reports whether a block belongs to the person or project named by only. If only is empty, every block does. */
+/** Reports whether a block belongs to the highlighted person or project, only. If only is empty, every block does. */
 export const isChosen = (block: Block, only: string, { keyOf }: Coloring) =>
   !only || only === keyOf(block) || only === ownerOf(block);

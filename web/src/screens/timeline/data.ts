@@ -1,4 +1,8 @@
-// Loads the timeline's data. The user gets no events from other workspaces, so the data is polled as well.
+// Loads the timeline's data: which runs use which GPUs over time. Events trigger a reload, but the user receives none
+// from other workspaces, so the data is polled as well.
+//
+// A range is the user's choice of what to show, such as "two days around now". A span is the start and end time that a
+// range works out to. A lane is one GPU's row on the timeline.
 import { signal } from "@preact/signals";
 import { useEffect, useMemo, useRef } from "preact/hooks";
 import { api, bodyOf, listAll } from "../../api";
@@ -11,6 +15,7 @@ import { session } from "../../session";
 import { buildNodes, type ChartNode } from "./blocks";
 import { day, fittingLength, hour, minute, type Range, type Span, spanOf, stepOf } from "./span";
 
+/** The useResource options that keep the timeline's data up to date. */
 const live = { polls: true, changedBy: eventsOf("run.", "instance.", "node.", "device.", "reservation.") };
 
 /** The maximum number of queued runs that the timeline loads. */
@@ -24,11 +29,13 @@ async function readQueue() {
 }
 
 const maxPhoneWidth = 640;
+
+/** Returns how much time the timeline normally shows, in ms. */
 const usualLength = () => (innerWidth <= maxPhoneWidth ? 12 * hour : 2 * day);
 
 /**
  * When the earliest run started, or Infinity if there are no runs.
- * It's only updated from responses that go back as far as the usual view does.
+ * It's only updated from responses that cover at least as much of the past as usualLength shows.
  */
 const firstStart = signal(Infinity);
 
@@ -38,27 +45,31 @@ export function defaultLength() {
   return usualLength();
 }
 
+/**
+ * Loads the timeline for a range. In the result, nodes holds the nodes to draw for that range, while presentNodes holds
+ * the nodes that are in the cluster now, with their current runs, even if the range is in the past.
+ */
 export function useTimeline(range: Range) {
   const { resource, responses } = useResponses(range);
   const queue = useResource(readQueue, [], live);
   const freeSlices = useFreeSlices(responses?.present);
   const waiting = queue.value.value;
 
-  const { hosts, presentNodes } = useMemo(() => {
-    if (!responses) return { hosts: placeholderNodes(), presentNodes: [] };
+  const { nodes, presentNodes } = useMemo(() => {
+    if (!responses) return { nodes: placeholderNodes(), presentNodes: [] };
 
     const build = (timeline: Timeline) =>
       buildNodes(timeline, waiting ?? [], freeSlices).filter(({ lanes }) => lanes.length > 0);
-    const hosts = build(responses.shown);
-    const present = responses.present === responses.shown ? hosts : build(responses.present);
-    return { hosts, presentNodes: present.filter(({ isRemoved }) => !isRemoved) };
+    const nodes = build(responses.shown);
+    const present = responses.present === responses.shown ? nodes : build(responses.present);
+    return { nodes, presentNodes: present.filter(({ isRemoved }) => !isRemoved) };
   }, [responses, waiting, freeSlices]);
 
   return {
     resource,
     queue,
     timeline: responses?.shown,
-    hosts,
+    nodes,
     presentNodes,
     freeSlices: sumOf([...(freeSlices?.values() ?? [])], (free) => free),
     now: responses ? Date.parse(responses.shown.now) : serverTime(),
@@ -99,17 +110,18 @@ async function readResponses(range: Range): Promise<Responses> {
   const now = serverTime();
   const span = spanOf(range, now);
 
-  // Collapsed nodes don't show utilization, so a large cluster gets by with fewer samples per GPU.
+  // In a large cluster, nodes start out collapsed and don't show utilization, so fewer samples per GPU are enough.
   const isLargeCluster = sumOf(laneCounts.read(), (lanes) => lanes) > 100;
   const samplesPerGpu = isLargeCluster ? 200 : 1000;
   const step = stepOf(span, samplesPerGpu);
 
-  // If the span is entirely in the past, a second request gets the current state.
+  // If the span is entirely in the past, make a second request for the current state, with one sample per hour.
   const [shown, present] = await Promise.all([
     readSpan({ from: Math.min(span.from, now - minute), to: span.to + minute }, step),
     span.to <= now ? readSpan({ from: now - minute, to: now + day }, 3600) : undefined,
   ]);
 
+  // Record what this response tells us about the server's clock, the cluster's size and the length of its history.
   const offset = Date.parse(shown.now) - Date.now();
   clockOffset = Math.abs(offset) > minute ? offset : 0;
   laneCounts.write(shown);
@@ -117,7 +129,7 @@ async function readResponses(range: Range): Promise<Responses> {
   const coversUsualPast = span.from <= now - usualLength() / 2 && now < span.to;
   if (coversUsualPast) {
     const runs = shown.nodes.flatMap((node) => node.runs);
-    firstStart.value = runs.reduce((first, { from }) => Math.min(first, Date.parse(from)), Infinity);
+    firstStart.value = runs.reduce((earliest, { from }) => Math.min(earliest, Date.parse(from)), Infinity);
   }
 
   return { shown, present: present ?? shown };
@@ -137,6 +149,7 @@ function useResponses(range: Range) {
     void resource.refresh();
   }, [range.length, range.from]);
 
+  // Remembered responses are only shown to the user they were loaded for.
   const user = session.value?.user;
   if (resource.value.value) remembered = { user, responses: resource.value.value };
   return { resource, responses: remembered?.user === user ? remembered?.responses : undefined };

@@ -2,6 +2,7 @@
 //
 // A lane is one GPU's row, and a block is a rectangle on the lanes, such as a run or free time. Each person's color
 // comes in three shades: "held" is a run's pale background, "load" shows utilization, and "edge" is for lines.
+// A row holds all of one node's lanes. A sweep is a group of adjacent tasks from the same job array. An ink is a color.
 import { clock, count, money, span as duration, when } from "../../format";
 import type { Lane, Timeline } from "../../model";
 import { initials, isMe, youOr } from "../../people";
@@ -59,13 +60,13 @@ const radius = 3;
 /** The opacity of blocks that don't belong to the highlighted person or project. */
 const fadedOpacity = 0.18;
 
-/** A run has to be at least this tall to get a label. */
+/** A run has to be at least this tall to have a label. */
 const minLabelHeight = 12;
 
 /** A name is only drawn if it has more than this much width. */
 const minNameWidth = 28;
 
-/** The width that's enough for a whole label. */
+/** A gap this wide is assumed to fit a whole label. */
 const fullLabelWidth = 120;
 
 /** The user's own runs are outlined if they're wider than this. */
@@ -161,8 +162,8 @@ class Painter {
     const { pen, inks, layout } = this;
     for (const row of rows) {
       for (let top = row.top; top < row.bottom; top += row.pitch) {
-        pen.fill({ left: 0, right: layout.width, top, bottom: top + row.bar }, inks["lane-next"]);
-        pen.fill({ left: 0, right: this.nowX, top, bottom: top + row.bar }, inks.lane);
+        pen.fill({ left: 0, right: layout.width, top, bottom: top + row.laneHeight }, inks["lane-next"]);
+        pen.fill({ left: 0, right: this.nowX, top, bottom: top + row.laneHeight }, inks.lane);
       }
     }
 
@@ -186,8 +187,8 @@ class Painter {
       return;
     }
 
-    // The tasks of a sweep share one background, and one label that's added below.
-    const sweeps = row.host.sweeps.filter((sweep) => overlaps(sweep, this.layout.span));
+    // The tasks of a sweep share one background and one label. The label is drawn later, on top of the tasks.
+    const sweeps = row.node.sweeps.filter((sweep) => overlaps(sweep, this.layout.span));
     const sweepTasks = new Set<Block>(sweeps.flatMap(({ tasks }) => tasks));
     for (const sweep of sweeps) {
       const [task] = sweep.tasks;
@@ -198,7 +199,7 @@ class Painter {
     for (const sweep of sweeps) this.withFade(sweep.tasks[0], () => this.labelSweep(sweep, row));
     for (const outage of outages) this.withFade(outage, () => this.markOutage(outage, row, blocks));
 
-    // A reservation gets covered by its holder's runs, so its outline goes on top of everything.
+    // Runs are drawn over the reservation that they use, so the reservation's outline is drawn last.
     for (const block of blocks) {
       if (block.kind !== "reserved") continue;
 
@@ -295,7 +296,7 @@ class Painter {
     const labeledIdles = idles.filter(({ box }) => widthOf(box) > 20);
     for (const { idle, box } of labeledIdles) {
       // An idle span on non-adjacent lanes is drawn in parts, and only the first part shows the cost.
-      const isFirstPart = idle.span.gpus[0] === row.host.lanes[idle.first].index;
+      const isFirstPart = idle.span.gpus[0] === row.node.lanes[idle.first].index;
       this.labelIdleTime(box, idle.to - idle.from, isFirstPart ? idle.span.cost_micro_usd : 0);
     }
 
@@ -318,9 +319,9 @@ class Painter {
 
     for (let lane = block.first; lane <= block.last; lane++) {
       const top = row.top + lane * row.pitch;
-      const laneBox = { ...past, top, bottom: top + row.bar };
+      const laneBox = { ...past, top, bottom: top + row.laneHeight };
       for (const { series, ink, opacity } of loadLayers) {
-        pen.withOpacity(opacity, () => this.drawSeries(row.host.lanes[lane], series, laneBox, palette[ink]));
+        pen.withOpacity(opacity, () => this.drawSeries(row.node.lanes[lane], series, laneBox, palette[ink]));
       }
     }
   }
@@ -333,17 +334,18 @@ class Painter {
     const start = Date.parse(timeline.from);
     const step = timeline.step_seconds * 1000;
     const stepAt = (time: number) => Math.floor((time - start) / step);
-    const first = stepAt(timeAt(this.layout, box.left));
-    const last = stepAt(timeAt(this.layout, box.right));
-    const current = stepAt(now);
+    const firstStep = stepAt(timeAt(this.layout, box.left));
+    const lastStep = stepAt(timeAt(this.layout, box.right));
+    const currentStep = stepAt(now);
 
+    // Each character's code is a percentage. Codes from unknownLoad up mean that there's no sample.
     const samples = loadOf(lane, series);
     const percentAt = (at: number) => {
       const sample = samples.charCodeAt(at); // NaN if the response doesn't cover this step
       if (sample < unknownLoad) return sample;
 
       // The latest steps may not have a sample yet, so they use the live reading.
-      if (at >= current - 1) return lane.load_now ?? 0;
+      if (at >= currentStep - 1) return lane.load_now ?? 0;
       return 0;
     };
 
@@ -351,12 +353,12 @@ class Painter {
     context.fillStyle = ink;
     context.beginPath();
     context.moveTo(box.left, box.bottom);
-    for (let at = first; at <= last; at++) {
+    for (let at = firstStep; at <= lastStep; at++) {
       const x = xOf(this.layout, start + (at + 0.5) * step);
       const y = box.bottom - (percentAt(at) / 100) * heightOf(box);
-      if (at === first) context.lineTo(box.left, y);
+      if (at === firstStep) context.lineTo(box.left, y);
       context.lineTo(clamp(x, box.left, box.right), y);
-      if (at === last) context.lineTo(box.right, y);
+      if (at === lastStep) context.lineTo(box.right, y);
     }
     context.lineTo(box.right, box.bottom);
     context.fill();
@@ -377,11 +379,11 @@ class Painter {
     pen.write(text, x, y, style);
   }
 
-  /** Labels a run with its name and, if it's still active, when it will end. */
+  /** Labels a run with its name and, if it's still active, its end time. past is the space for a label before now. */
   private labelRun(block: RunBlock, row: Row, box: Box, past: Box) {
     const { pen, inks } = this;
 
-    // The name normally goes in the run's past, but a run that just started or is idle has more space in its future.
+    // The name normally goes to the left of now, but a run that just started or is idle has more space to the right.
     const future = { ...box, left: Math.max(box.left, this.nowX), right: Math.min(box.right, this.layout.width) };
     const fitsBetterInFuture = widthOf(past) < 64 && widthOf(future) > Math.max(48, widthOf(past));
     const labelEnd = this.label(row, block, fitsBetterInFuture ? future : past, runName(block.run), block);
@@ -410,7 +412,7 @@ class Painter {
     const lanes = area.last - area.first + 1;
     const left = Math.max(0, box.left);
     const maxWidth = box.right - left - 12;
-    const yOf = (lane: number) => (block.band ? middleOf(box) : box.top + lane * row.pitch + row.bar / 2);
+    const yOf = (lane: number) => (block.band ? middleOf(box) : box.top + lane * row.pitch + row.laneHeight / 2);
 
     const plain: TextStyle = {
       ink: block.run.hidden ? this.inks.ink : this.inks.on,
@@ -428,7 +430,7 @@ class Painter {
       return x + width;
     }
 
-    // A tall block gets a second line, with the owner and the number of GPUs.
+    // A tall block has space for a second line, with the owner and the number of GPUs.
     const who = owner && youOr(owner);
     if (lanes >= 4) {
       const x = left + 9;
@@ -453,6 +455,7 @@ class Painter {
     return ownerX + ownerWidth;
   }
 
+  /** Draws a queued run at the time and place where it's expected to run. */
   private drawExpected(block: ExpectedBlock, box: Box) {
     const { pen, inks } = this;
     const { entry } = block;

@@ -1,4 +1,5 @@
 // The dialog that explains the queue's order. The server gives each user a fair-share score based on their GPU usage.
+// Scores are in GPU time, and fields that end in gpu_milli are in thousandths of a GPU.
 import { useSignal } from "@preact/signals";
 import { api, bodyOf } from "../../api";
 import { withWorkspace } from "../../commands";

@@ -10,15 +10,16 @@ import { Advice, AttentionItem, capitalize, countGpus, DialogButton } from "./at
 import type { ChartNode } from "./blocks";
 import { gpuList } from "./words";
 
+/** An ongoing outage together with its node. */
 interface Fault {
-  host: ChartNode;
+  node: ChartNode;
   outage: Outage;
 }
 
-/** Reports whether id identifies what the fault is about: one of its broken GPUs, or otherwise its node. */
-function isAbout({ host, outage }: Fault, id: string | undefined): boolean {
-  if (outage.kind !== "broken") return host.id === id;
-  return host.lanes.some(({ uuid, index }) => uuid === id && outage.gpus.includes(index));
+/** Reports whether a warning's ID refers to the fault: to one of its GPUs if they're broken, or else to its node. */
+function isAbout({ node, outage }: Fault, id: string | undefined): boolean {
+  if (outage.kind !== "broken") return node.id === id;
+  return node.lanes.some(({ uuid, index }) => uuid === id && outage.gpus.includes(index));
 }
 
 /** Shows the current outages, along with any warnings from "berth status" that are about something else. */
@@ -65,26 +66,26 @@ export function Faults({ faults, status, now }: { faults: Fault[]; status: Overv
 
 /** Returns the list item for one fault in the details dialog. */
 function faultItem(fault: Fault, key: number, allWarnings: Overview["warnings"], now: number) {
-  const { host, outage } = fault;
+  const { node, outage } = fault;
   const isGpu = outage.kind === "broken";
 
-  // A broken GPU's warning only repeats the outage's advice, but a node can have other warnings too.
+  // The warning for a broken GPU only repeats the outage's advice, so skip it. A node's warnings may say more.
   const warnings = isGpu && outage.advice ? [] : allWarnings.filter(({ id }) => isAbout(fault, id));
 
   return (
     <li key={key}>
       <p>
-        {faultSentence(fault, now)} <a href={faultHref(host, outage)}>View {isGpu ? "GPU" : "node"}</a>
+        {faultSentence(fault, now)} <a href={faultHref(node, outage)}>View {isGpu ? "GPU" : "node"}</a>
       </p>
       {warnings.length
         ? warnings.map((warning) => <Advice key={warning.message} {...warning} />)
         : outage.advice && <Advice message={outage.advice} command={outage.command} />}
-      {isGpu && <RepairOffers node={host.id} gpus={outage.gpus} />}
+      {isGpu && <RepairOffers node={node.id} gpus={outage.gpus} />}
     </li>
   );
 }
 
-function faultSentence({ host, outage: { kind, gpus, from, cause } }: Fault, now: number) {
+function faultSentence({ node, outage: { kind, gpus, from, cause } }: Fault, now: number) {
   const time = when(from, now);
   const ending = cause && kind !== "maintenance" ? `: ${inLocalTime(cause)}.` : ".";
 
@@ -93,7 +94,7 @@ function faultSentence({ host, outage: { kind, gpus, from, cause } }: Fault, now
     return (
       <>
         <b>
-          {gpuList(gpus)} on {host.name}
+          {gpuList(gpus)} on {node.name}
         </b>{" "}
         failed {includesDay ? "on" : "at"} {time}
         {ending}
@@ -103,7 +104,7 @@ function faultSentence({ host, outage: { kind, gpus, from, cause } }: Fault, now
 
   return (
     <>
-      <b>{host.name}</b> has been {kind === "down" ? "down" : "in maintenance"} since {time}
+      <b>{node.name}</b> has been {kind === "down" ? "down" : "in maintenance"} since {time}
       {ending}
     </>
   );
@@ -115,11 +116,11 @@ function faultSummary(faults: Fault[], now: number) {
   const ofKind = (kind: string) => faults.filter(({ outage }) => outage.kind === kind);
   const describeNodes = (found: Fault[], state: string) => {
     if (found.length === 0) return "";
-    return found.length === 1 ? `${found[0].host.name} is ${state}` : `${found.length} nodes are ${state}`;
+    return found.length === 1 ? `${found[0].node.name} is ${state}` : `${found.length} nodes are ${state}`;
   };
 
   const broken = countGpus(ofKind("broken").map(({ outage }) => outage));
-  const [first, ...rest] = [
+  const [leadPart, ...rest] = [
     broken > 0 && `${count(broken, "GPU")} ${broken === 1 ? "is" : "are"} unhealthy`,
     describeNodes(ofKind("down"), "down"),
     describeNodes(ofKind("maintenance"), "in maintenance"),
@@ -127,7 +128,7 @@ function faultSummary(faults: Fault[], now: number) {
 
   return (
     <>
-      <b>{first}</b>
+      <b>{leadPart}</b>
       {rest.map((part, at) => `, ${at === rest.length - 1 ? "and " : ""}${part}`)}.
     </>
   );
@@ -141,7 +142,7 @@ const warningSign = (
 
 const maxCauseLength = 200;
 
-/** Returns the warning's cause if there's only one and it's short. Otherwise, it counts the warnings. */
+/** Returns the cause of a single warning if it's short, and otherwise a sentence with the number of warnings. */
 function warningSummary(warnings: Overview["warnings"]) {
   const { message, cause = message } = warnings[0];
   if (warnings.length === 1 && cause.length <= maxCauseLength) {

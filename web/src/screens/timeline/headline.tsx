@@ -14,17 +14,18 @@ import { entryHref, runHref } from "./words";
 
 interface Props {
   /** The nodes, or undefined while they're loading. */
-  hosts: ChartNode[] | undefined;
+  nodes: ChartNode[] | undefined;
   hasFailed: boolean;
   queue: QueueEntry[];
+  /** The number of free MIG slices, which are partitions of a GPU. */
   freeSlices: number;
   /** Whether nothing has run on the cluster yet. */
   isNew: boolean;
   now: number;
 }
 
-export function Headline({ hosts, hasFailed, queue, freeSlices, isNew, now }: Props) {
-  if (!hosts) {
+export function Headline({ nodes, hasFailed, queue, freeSlices, isNew, now }: Props) {
+  if (!nodes) {
     return (
       <div class="headline">
         <h1>{hasFailed ? "Timeline" : <Skeleton width={220} />}</h1>
@@ -35,16 +36,16 @@ export function Headline({ hosts, hasFailed, queue, freeSlices, isNew, now }: Pr
 
   return (
     <div class="headline">
-      <h1>{titleOf(hosts, freeSlices)}</h1>
-      <p>{isNew ? "No runs yet." : (ownSentence(hosts, queue, now) ?? clusterSentence(hosts, queue, now))}</p>
+      <h1>{titleOf(nodes, freeSlices)}</h1>
+      <p>{isNew ? "No runs yet." : (ownSentence(nodes, queue, now) ?? clusterSentence(nodes, queue, now))}</p>
     </div>
   );
 }
 
-function titleOf(hosts: ChartNode[], slices: number): string {
-  const free = sumOf(hosts, (host) => host.free);
-  const all = countLanes(hosts);
-  if (all === 0) return "No GPUs in this cluster";
+function titleOf(nodes: ChartNode[], slices: number): string {
+  const free = sumOf(nodes, (node) => node.free);
+  const total = countLanes(nodes); // each GPU has one lane on the timeline
+  if (total === 0) return "No GPUs in this cluster";
 
   if (slices > 0) {
     const freeSlices = `${count(slices, "GPU slice")} free`;
@@ -52,8 +53,8 @@ function titleOf(hosts: ChartNode[], slices: number): string {
   }
 
   if (free === 0) return "No free GPUs";
-  if (free === all) return all === 1 ? "1 GPU free" : `All ${all} GPUs free`;
-  return isLarge(hosts) ? `${free} of ${all} GPUs free` : `${count(free, "GPU")} free`;
+  if (free === total) return total === 1 ? "1 GPU free" : `All ${total} GPUs free`;
+  return isLarge(nodes) ? `${free} of ${total} GPUs free` : `${count(free, "GPU")} free`;
 }
 
 /** Shows a name in bold, as a link if there's somewhere to go. */
@@ -67,8 +68,10 @@ export const Name = ({ to, children }: { to: string | undefined; children: Compo
   );
 
 /** Describes the user's own active and queued runs. Returns undefined if they have none. */
-function ownSentence(hosts: ChartNode[], queue: QueueEntry[], now: number) {
-  const running = activeRuns(hosts).filter(({ owner }) => isMe(owner));
+function ownSentence(nodes: ChartNode[], queue: QueueEntry[], now: number) {
+  const running = activeRuns(nodes).filter(({ owner }) => isMe(owner));
+
+  // A gang is a multi-node job, whose members count as one queued run.
   const waiting = joinWaitingGangs(queue).filter(({ user }) => isMe(user));
   if (waiting.length === 0) return running.length > 0 ? runningSentence(running, now) : undefined;
 
@@ -77,12 +80,12 @@ function ownSentence(hosts: ChartNode[], queue: QueueEntry[], now: number) {
     .filter((entry) => entry.starts_at)
     .sort((a, b) => Date.parse(a.starts_at!) - Date.parse(b.starts_at!));
   const next = scheduled[0] ?? waiting[0];
-  const more = waiting.length - 1;
+  const otherCount = waiting.length - 1;
 
   return (
     <>
       Your run <Name to={entryHref(next)}>{next.name}</Name> {startPhrase(next, now)}
-      {more > 0 && `, with ${more} more queued`}
+      {otherCount > 0 && `, with ${otherCount} more queued`}
       {running.length === 1 && <>. {runLink(running[0])} is running</>}
       {running.length > 1 && `. Your ${running.length} active runs are using ${gpusUsedBy(running)}`}.
     </>
@@ -132,22 +135,22 @@ function startPhrase({ starts_at }: QueueEntry, now: number) {
   );
 }
 
-/** Returns when the first of a node's free GPUs stops being free. */
+/** Returns the earliest time at which one of a node's free GPUs is scheduled to be used, or Infinity if none is. */
 function freeUntil({ blocks }: ChartNode): number {
   const ends = blocks.filter(({ kind }) => kind === "free").map(({ to }) => to);
   return Math.min(...ends);
 }
 
 /** Returns the completely free node that will stay free the longest, if there is one. */
-function longestFreeNode(hosts: ChartNode[]): ChartNode | undefined {
-  const completelyFree = hosts.filter(({ free, lanes }) => free === lanes.length);
-  completelyFree.sort((a, b) => freeUntil(b) - freeUntil(a) || 0); // Infinity minus Infinity is NaN
+function longestFreeNode(nodes: ChartNode[]): ChartNode | undefined {
+  const completelyFree = nodes.filter(({ free, lanes }) => free === lanes.length);
+  completelyFree.sort((a, b) => freeUntil(b) - freeUntil(a) || 0); // "|| 0" because Infinity minus Infinity is NaN
   return completelyFree[0];
 }
 
 /** Describes the cluster as a whole, for users who have no runs of their own. */
-function clusterSentence(hosts: ChartNode[], queue: QueueEntry[], now: number) {
-  if (hosts.length === 0) {
+function clusterSentence(nodes: ChartNode[], queue: QueueEntry[], now: number) {
+  if (nodes.length === 0) {
     return (
       <>
         CPU-only runs are listed under <a href={href("instances")}>Instances</a> and <a href={href("jobs")}>Jobs</a>.
@@ -166,10 +169,10 @@ function clusterSentence(hosts: ChartNode[], queue: QueueEntry[], now: number) {
     </>
   );
 
-  const running = activeRuns(hosts);
+  const running = activeRuns(nodes);
   if (running.length === 0) return queueSentence || "No GPU runs are active or queued.";
 
-  const freeNode = hosts.length > 1 ? longestFreeNode(hosts) : undefined;
+  const freeNode = nodes.length > 1 ? longestFreeNode(nodes) : undefined;
   if (freeNode) {
     return (
       <>
@@ -185,7 +188,7 @@ function clusterSentence(hosts: ChartNode[], queue: QueueEntry[], now: number) {
     );
   }
 
-  const isFull = !hosts.some(({ free }) => free);
+  const isFull = !nodes.some(({ free }) => free);
   const ends = running.flatMap(({ ends_by }) => (ends_by ? [Date.parse(ends_by)] : []));
   if (isFull && waiting === 0 && ends.length > 0) {
     return (

@@ -14,17 +14,19 @@ import { runHref } from "./words";
 
 interface IdleRun {
   run: LaneRun;
+  /** The run's ongoing idle periods. Each covers some or all of its GPUs. */
   spans: IdleSpan[];
 }
 
-/** With more idle runs than this, the user gets a single item with a dialog instead of one item per run. */
+/** With more idle runs than this, they're combined into a single item with a dialog. */
 const maxSeparateItems = 2;
 
+/** Lists the current user's idle runs, with buttons to stop them. */
 export function OwnIdle({ idle, now }: { idle: IdleRun[]; now: number }) {
-  const items = idle.map((one) => (
-    <AttentionItem key={one.run.run} sign={idleSign} action={stopButton(one)}>
-      <IdleSince idle={one} now={now} />
-      <IdleCost idle={[one]} now={now} />
+  const items = idle.map((idleRun) => (
+    <AttentionItem key={idleRun.run.run} sign={idleSign} action={stopButton(idleRun)}>
+      <IdleSince idle={idleRun} now={now} />
+      <IdleCost idle={[idleRun]} now={now} />
     </AttentionItem>
   ));
   if (idle.length <= maxSeparateItems) return <>{items}</>;
@@ -42,6 +44,7 @@ export function OwnIdle({ idle, now }: { idle: IdleRun[]; now: number }) {
   );
 }
 
+/** Summarizes other users' idle runs in a single item. */
 export function OthersIdle({ idle, now }: { idle: IdleRun[]; now: number }) {
   const spans = idle.flatMap(({ spans }) => spans);
   const rate = sumOf(spans, (span) => span.rate_micro_usd_per_hour);
@@ -64,6 +67,7 @@ export function OthersIdle({ idle, now }: { idle: IdleRun[]; now: number }) {
 
 const idleSign = <i class="swatch idle" />;
 
+/** Shows what the idle time has cost so far, as an amount that keeps counting up. */
 function IdleCost({ idle, now }: { idle: IdleRun[]; now: number }) {
   const spans = idle.flatMap(({ spans }) => spans);
   const rate = sumOf(spans, (span) => span.rate_micro_usd_per_hour);

@@ -1,4 +1,7 @@
 // The home screen: a timeline of who has which GPU when, what's free and what's next. DESIGN.md explains the parts.
+//
+// A block is a rectangle on the timeline, such as a run, a reservation or free time. nodes holds the nodes for the time
+// range being viewed, and presentNodes holds the nodes as they are right now.
 import { useSignal } from "@preact/signals";
 import { useMemo, useRef } from "preact/hooks";
 import { Problem } from "../../components/placeholders";
@@ -25,33 +28,36 @@ import { Waiting, WaitingList } from "./waiting";
 
 export function Home() {
   const { range, settled, setRange, dragRange } = useRange();
-  const { resource, queue, timeline, hosts, presentNodes, freeSlices, now } = useTimeline(settled);
+  const { resource, queue, timeline, nodes, presentNodes, freeSlices, now } = useTimeline(settled);
   const status = useStatus().value.value;
   const reservations = useReservations();
 
-  // These hold what the user wants to reserve and the ID of the reservation they're viewing. Each opens a dialog.
+  // Setting either of these opens a dialog: one for making a reservation, and one for viewing an existing one.
   const draft = useSignal<ReservationDraft | undefined>(undefined);
-  const openReservation = useSignal("");
+  const openReservationId = useSignal("");
 
-  const zoom = (direction: number) => setRange(zoomed(range, direction));
-  useKey("+", () => zoom(-1));
-  useKey("=", () => zoom(-1)); // many keyboards have + and = on the same key
-  useKey("-", () => zoom(1));
+  const zoomIn = () => setRange(zoomed(range, -1));
+  const zoomOut = () => setRange(zoomed(range, 1));
+  useKey("+", zoomIn);
+  useKey("=", zoomIn); // many keyboards have + and = on the same key
+  useKey("-", zoomOut);
 
   const span = spanOf(range, now);
   const waiting = queue.value.value ?? [];
-  const isFoldable = isLarge(hosts);
+  const isFoldable = isLarge(nodes);
   const isFiltered = isFoldable && !!timeline && query("nodes") === "free";
-  const shownNodes = useMemo(() => (isFiltered ? hosts.filter(({ free }) => free > 0) : hosts), [hosts, isFiltered]);
+  const shownNodes = useMemo(() => (isFiltered ? nodes.filter(({ free }) => free > 0) : nodes), [nodes, isFiltered]);
   const isNew = isNewCluster(timeline, status);
   const coloring = useMemo(() => coloringOf(timeline), [timeline]);
   const isTable = query("view") === "table";
-  const reservation = reservations.value.value?.find(({ id }) => id === openReservation.value);
+  const reservation = reservations.value.value?.find(({ id }) => id === openReservationId.value);
 
   const refresh = () => Promise.all([resource.refresh(), reservations.refresh()]);
+
+  // Handles a click on a block that has no screen of its own. Free MIG slices can't be reserved, only whole GPUs.
   const choose = (block: Block) => {
-    if (block.kind === "reserved") openReservation.value = block.reservation.id;
-    if (block.kind === "free" && !block.slices && canAskToReserve()) draft.value = draftReservation(block.host, block);
+    if (block.kind === "reserved") openReservationId.value = block.reservation.id;
+    if (block.kind === "free" && !block.slices && canAskToReserve()) draft.value = draftReservation(block.node, block);
   };
 
   const canReserve = presentNodes.length > 0 && canAskToReserve();
@@ -64,22 +70,22 @@ export function Home() {
     <div class="home">
       <div class="brief">
         <Headline
-          hosts={timeline && presentNodes}
+          nodes={timeline && presentNodes}
           hasFailed={!!resource.error.value}
           queue={waiting}
           freeSlices={freeSlices}
           isNew={isNew}
           now={now}
         />
-        {(timeline || resource.error.value) && <Attention hosts={presentNodes} status={status} now={now} />}
+        {(timeline || resource.error.value) && <Attention nodes={presentNodes} status={status} now={now} />}
         <CostToday />
       </div>
-      {hosts.length > 0 && (
+      {nodes.length > 0 && (
         <Tools
           range={range}
           setRange={setRange}
           now={now}
-          hosts={hosts}
+          nodes={nodes}
           isFoldable={isFoldable && !!timeline}
           coloring={coloring}
         >
@@ -91,13 +97,13 @@ export function Home() {
       {isTable || shownNodes.length === 0 ? (
         <>
           {timeline && shownNodes.length > 0 && (
-            <BlockTable hosts={shownNodes} span={span} now={now} coloring={coloring} onChoose={choose} />
+            <BlockTable nodes={shownNodes} span={span} now={now} coloring={coloring} onChoose={choose} />
           )}
           <WaitingList queue={waiting} now={now} isComplete={isTable} />
         </>
       ) : (
         <Chart
-          hosts={shownNodes}
+          nodes={shownNodes}
           timeline={timeline}
           span={span}
           now={now}
@@ -109,23 +115,25 @@ export function Home() {
           onChoose={choose}
           onDraft={(value) => (draft.value = value)}
           onReserved={refresh}
-          below={(layout) => <Waiting queue={waiting} layout={layout} now={now} isByProject={coloring.isByProject} />}
+          renderFooter={(layout) => (
+            <Waiting queue={waiting} layout={layout} now={now} isByProject={coloring.isByProject} />
+          )}
         />
       )}
       {!resource.error.value && <Problem of={queue} />}
       <Reservations
         reservations={reservations.value.value ?? []}
-        hosts={hosts}
+        nodes={nodes}
         now={now}
-        onOpen={(id) => (openReservation.value = id)}
+        onOpen={(id) => (openReservationId.value = id)}
       />
-      {hosts.length > 0 && <div class="phone-buttons">{buttons}</div>}
+      {nodes.length > 0 && <div class="phone-buttons">{buttons}</div>}
       {isNew && <FirstSteps hasGpus={presentNodes.length > 0} />}
-      {timeline && <Notes hosts={hosts} omitted={timeline.omitted_runs} />}
+      {timeline && <Notes nodes={nodes} omitted={timeline.omitted_runs} />}
       {draft.value && (
         <ReserveDialog
-          wish={draft.value}
-          hosts={presentNodes}
+          draft={draft.value}
+          nodes={presentNodes}
           onReserved={refresh}
           onClose={() => (draft.value = undefined)}
         />
@@ -133,10 +141,10 @@ export function Home() {
       {reservation && (
         <ReservationDialog
           reservation={reservation}
-          hosts={hosts}
+          nodes={nodes}
           now={now}
           onDeleted={refresh}
-          onClose={() => (openReservation.value = "")}
+          onClose={() => (openReservationId.value = "")}
         />
       )}
     </div>
@@ -155,8 +163,9 @@ function isNewCluster(timeline: Timeline | undefined, status: Overview | undefin
 const settleDelay = 200;
 
 /**
- * Keeps the time range in the URL. Browsers limit how often the URL can change, so during a drag, range follows the
- * pointer while the URL and settled, which the data is loaded for, only catch up after a pause.
+ * Keeps the time range in the URL. It returns two ranges, because browsers limit how often the URL can change. range is
+ * the one to draw, and follows the pointer during a drag. settled is the one in the URL and the one to load data for,
+ * and only catches up once the drag pauses.
  */
 function useRange() {
   const dragged = useSignal<Range | undefined>(undefined);
@@ -203,7 +212,7 @@ function Buttons({ isTable, onReserve }: { isTable: boolean; onReserve: (() => v
   );
 }
 
-const mostFree = (hosts: ChartNode[]) => hosts.reduce((best, host) => (host.free > best.free ? host : best));
+const mostFree = (nodes: ChartNode[]) => nodes.reduce((best, node) => (node.free > best.free ? node : best));
 
 /** Above this many, nodes are counted instead of named. */
 const maxNamedNodes = 3;
@@ -214,16 +223,16 @@ function nameNodes(nodes: Node[]): string {
 }
 
 /** Footnotes about what the timeline doesn't show: omitted runs, nodes without GPUs, and simulated GPUs. */
-function Notes({ hosts, omitted }: { hosts: ChartNode[]; omitted: number | undefined }) {
-  const nodes = useAllNodes().value.value ?? [];
-  const hasLanes = (node: Node) => hosts.some(({ id }) => id === node.id);
-  const cpuOnly = nodes.filter((node) => !hasLanes(node));
-  const simulated = nodes.filter((node) => hasLanes(node) && node.facts.gpu_source === "simulated");
+function Notes({ nodes, omitted }: { nodes: ChartNode[]; omitted: number | undefined }) {
+  const allNodes = useAllNodes().value.value ?? [];
+  const hasLanes = (node: Node) => nodes.some(({ id }) => id === node.id);
+  const cpuOnly = allNodes.filter((node) => !hasLanes(node));
+  const simulated = allNodes.filter((node) => hasLanes(node) && node.facts.gpu_source === "simulated");
 
   return (
     <p class="small soft notes">
       {!!omitted && `Too many runs in this range. Zoom in to see ${count(omitted, "shorter run")}. `}
-      {cpuOnly.length > 0 && hosts.length > 0 && (
+      {cpuOnly.length > 0 && nodes.length > 0 && (
         <>
           <a href={href("nodes")}>{nameNodes(cpuOnly)}</a> {cpuOnly.length === 1 ? "has" : "have"} no GPUs.{" "}
         </>

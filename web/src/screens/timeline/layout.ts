@@ -13,12 +13,11 @@ export interface Box {
 }
 
 export interface Row {
-  host: ChartNode;
+  node: ChartNode;
   isFolded: boolean;
   top: number;
   bottom: number;
-  /** The height of a lane. */
-  bar: number;
+  laneHeight: number;
   /** The distance from the top of one lane to the top of the next. */
   pitch: number;
 }
@@ -27,7 +26,7 @@ export interface Layout {
   rows: Row[];
   span: Span;
   /** The width of the column of node names on the left. */
-  names: number;
+  namesWidth: number;
   /** The size of the lanes, not including the names. */
   width: number;
   height: number;
@@ -40,16 +39,16 @@ interface LayoutOptions {
   /** The height that the lanes should fill. */
   height: number;
   isFoldable: boolean;
-  isOpen: (host: ChartNode) => boolean;
+  isOpen: (node: ChartNode) => boolean;
 }
 
 /** With more GPUs than this, the lanes don't fit in one window. */
 const maxUnfoldedLanes = 48;
 
 /** Reports whether a cluster is large enough that its nodes start out folded. */
-export const isLarge = (hosts: ChartNode[]) => countLanes(hosts) > maxUnfoldedLanes;
+export const isLarge = (nodes: ChartNode[]) => countLanes(nodes) > maxUnfoldedLanes;
 
-export const countLanes = (hosts: ChartNode[]) => hosts.reduce((sum, { lanes }) => sum + lanes.length, 0);
+export const countLanes = (nodes: ChartNode[]) => nodes.reduce((sum, { lanes }) => sum + lanes.length, 0);
 
 /** Below this width, the chart uses its phone layout. */
 const narrowWidth = 600;
@@ -65,35 +64,35 @@ const foldedHeight = 18;
 const oneLineName = 24;
 const twoLineName = 34;
 
-function namesWidth(isNarrow: boolean, isFoldable: boolean): number {
+function namesWidthFor(isNarrow: boolean, isFoldable: boolean): number {
   if (isFoldable) return isNarrow ? 104 : 148;
   return isNarrow ? 18 : 172;
 }
 
 /** Returns the lane height that makes the nodes fill the given height, within limits. */
-function stretchedLaneHeight(hosts: ChartNode[], height: number): number {
-  const spaceBetweenNodes = 10 * hosts.length;
-  const pitch = (height - spaceBetweenNodes) / countLanes(hosts);
+function stretchedLaneHeight(nodes: ChartNode[], height: number): number {
+  const spaceBetweenNodes = 10 * nodes.length;
+  const pitch = (height - spaceBetweenNodes) / countLanes(nodes);
   return Math.round(clamp(pitch - laneGap, minLaneHeight, maxLaneHeight));
 }
 
-export function layOut(hosts: ChartNode[], span: Span, { width, height, isFoldable, isOpen }: LayoutOptions): Layout {
+export function layOut(nodes: ChartNode[], span: Span, { width, height, isFoldable, isOpen }: LayoutOptions): Layout {
   const isNarrow = width < narrowWidth;
   const isCompact = isNarrow || isFoldable;
-  const names = namesWidth(isNarrow, isFoldable);
-  const openBar = isCompact ? minLaneHeight : stretchedLaneHeight(hosts, height);
+  const namesWidth = namesWidthFor(isNarrow, isFoldable);
+  const openLaneHeight = isCompact ? minLaneHeight : stretchedLaneHeight(nodes, height);
 
   const rows: Row[] = [];
   let top = 0;
-  for (const host of hosts) {
+  for (const node of nodes) {
     // On phones, the node's name goes above its lanes.
     if (isNarrow && !isFoldable) top += oneLineName;
 
-    const isFolded = isFoldable && !isOpen(host);
-    const bar = isFolded ? Math.max(2, Math.floor(foldedHeight / host.lanes.length)) : openBar;
-    const pitch = isFolded ? bar : bar + laneGap;
-    const bottom = top + (host.lanes.length - 1) * pitch + bar;
-    rows.push({ host, isFolded, top, bottom, bar, pitch });
+    const isFolded = isFoldable && !isOpen(node);
+    const laneHeight = isFolded ? Math.max(2, Math.floor(foldedHeight / node.lanes.length)) : openLaneHeight;
+    const pitch = isFolded ? laneHeight : laneHeight + laneGap;
+    const bottom = top + (node.lanes.length - 1) * pitch + laneHeight;
+    rows.push({ node, isFolded, top, bottom, laneHeight, pitch });
 
     // Leave a gap before the next row. If a node has few GPUs, its name may be taller than its lanes.
     if (isFolded) {
@@ -105,7 +104,7 @@ export function layOut(hosts: ChartNode[], span: Span, { width, height, isFoldab
     }
   }
 
-  return { rows, span, names, width: Math.max(1, width - names), height: top, isNarrow, isFoldable };
+  return { rows, span, namesWidth, width: Math.max(1, width - namesWidth), height: top, isNarrow, isFoldable };
 }
 
 export const xOf = ({ span, width }: Layout, time: number) => ((time - span.from) / (span.to - span.from)) * width;
@@ -114,28 +113,31 @@ export const timeAt = ({ span, width }: Layout, x: number) => span.from + (x / w
 /** How far a box can extend past the edge of the chart, so that a block that's cut off shows no rounded corners. */
 export const overhang = 4;
 
-/** Returns an area's box, which is always at least one pixel wide. */
+/**
+ * Returns an area's box, which is always at least one pixel wide.
+ * A run that shares a GPU has a band, which gives its top and bottom as fractions of the lane's height.
+ */
 export function boxOf(layout: Layout, row: Row, area: Area & { band?: [number, number] }): Box {
   const clampedX = (time: number) => clamp(xOf(layout, time), -overhang, layout.width + overhang);
   const left = clampedX(area.from);
   const right = Math.max(left + 1, clampedX(area.to));
 
   const top = row.top + area.first * row.pitch;
-  const height = (area.last - area.first) * row.pitch + row.bar;
+  const height = (area.last - area.first) * row.pitch + row.laneHeight;
   const [bandTop, bandBottom] = area.band ?? [0, 1];
   return { left, right, top: top + bandTop * height, bottom: top + bandBottom * height };
 }
 
 export const rowAt = ({ rows }: Layout, y: number) => rows.find(({ top, bottom }) => top <= y && y < bottom);
-export const rowOf = ({ rows }: Layout, host: string) => rows.find((row) => row.host.id === host);
+export const rowOf = ({ rows }: Layout, nodeId: string) => rows.find((row) => row.node.id === nodeId);
 
 /** Returns the index of the row's lane that's closest to y. */
 export function laneAt(row: Row, y: number) {
   const lane = Math.floor((y - row.top) / row.pitch);
-  return clamp(lane, 0, row.host.lanes.length - 1);
+  return clamp(lane, 0, row.node.lanes.length - 1);
 }
 
-export const visibleBlocks = ({ span }: Layout, { host }: Row) => host.blocks.filter((block) => overlaps(block, span));
+export const visibleBlocks = ({ span }: Layout, { node }: Row) => node.blocks.filter((block) => overlaps(block, span));
 
 /** Narrower blocks are treated as this wide, so that the pointer can hit them. */
 const minHitWidth = 6;
@@ -164,21 +166,22 @@ export function neighbor(
   direction: Direction,
   now: number,
 ): Block | undefined {
-  const all = layout.rows.flatMap((row) =>
+  const candidates = layout.rows.flatMap((row) =>
     visibleBlocks(layout, row).map((block) => ({ block, box: boxOf(layout, row, block) })),
   );
   const nowX = clamp(xOf(layout, now), 0, layout.width);
 
   // Without a current block, search downward from just above the chart.
-  const currentIndex = all.findIndex(({ block }) => block.key === current?.key);
+  const currentIndex = candidates.findIndex(({ block }) => block.key === current?.key);
   const hasCurrent = currentIndex >= 0;
-  const from = hasCurrent ? all[currentIndex].box : { left: nowX, right: nowX, top: -1, bottom: -1 };
+  const from = hasCurrent ? candidates[currentIndex].box : { left: nowX, right: nowX, top: -1, bottom: -1 };
   const way = hasCurrent ? direction : "down";
 
-  // The distance in the key's direction decides. The offset across it is scaled down so that it only breaks ties.
+  // These measure how far ahead a box is in the direction of the move, or return Infinity if it isn't ahead at all.
+  // The sideways offset is scaled down so that it only breaks ties.
   const horizontalDistance = (box: Box, index: number) => {
     // Blocks that start at the same x are visited in list order.
-    const toTheRight = box.left !== from.left ? box.left - from.left : (index - currentIndex) / all.length;
+    const toTheRight = box.left !== from.left ? box.left - from.left : (index - currentIndex) / candidates.length;
     const ahead = way === "right" ? toTheRight : -toTheRight;
     const isOnSameLanes = box.top < from.bottom && from.top < box.bottom;
     const tieBreaker = Math.abs(box.top - from.top) / 1000;
@@ -195,7 +198,7 @@ export function neighbor(
 
   let nearest = current;
   let shortest = Infinity;
-  for (const [index, { block, box }] of all.entries()) {
+  for (const [index, { block, box }] of candidates.entries()) {
     const distance = distanceTo(box, index);
     if (distance < shortest) {
       nearest = block;

@@ -6,11 +6,11 @@ import { activeRuns, type ChartNode } from "./blocks";
 import type { Layout, Row } from "./layout";
 import { hardwareOf } from "./words";
 
-export function Names({ layout, onToggle }: { layout: Layout; onToggle: (host: ChartNode) => void }) {
+export function Names({ layout, onToggle }: { layout: Layout; onToggle: (node: ChartNode) => void }) {
   return (
     <ul class={layout.isFoldable ? "names foldable" : "names"} aria-label="Nodes">
       {layout.rows.map((row) => (
-        <li key={row.host.id} style={{ top: `${row.top}px` }}>
+        <li key={row.node.id} style={{ top: `${row.top}px` }}>
           {layout.isFoldable ? (
             <Fold row={row} isNarrow={layout.isNarrow} onToggle={onToggle} />
           ) : (
@@ -26,23 +26,23 @@ export function Names({ layout, onToggle }: { layout: Layout; onToggle: (host: C
 interface FoldProps {
   row: Row;
   isNarrow: boolean;
-  onToggle: (host: ChartNode) => void;
+  onToggle: (node: ChartNode) => void;
 }
 
 /** A node's name as a button that folds or expands its lanes. */
-function Fold({ row: { host, isFolded }, isNarrow, onToggle }: FoldProps) {
+function Fold({ row: { node, isFolded }, isNarrow, onToggle }: FoldProps) {
   return (
     <button
       type="button"
       class="fold"
       aria-expanded={!isFolded}
-      title={`${host.name}, ${hardwareOf(host)}`}
-      onClick={() => onToggle(host)}
+      title={`${node.name}, ${hardwareOf(node)}`}
+      onClick={() => onToggle(node)}
     >
-      <b>{host.name}</b>
-      {host.free > 0 && (
+      <b>{node.name}</b>
+      {node.free > 0 && (
         <small class="good">
-          {host.free}
+          {node.free}
           <span class={isNarrow ? "hidden-text" : undefined}> free</span>
         </small>
       )}
@@ -52,46 +52,46 @@ function Fold({ row: { host, isFolded }, isNarrow, onToggle }: FoldProps) {
 
 const lineHeight = 17;
 
-function NodeName({ row: { host, top, bottom }, isNarrow }: { row: Row; isNarrow: boolean }) {
-  const [rate, ...otherRates] = new Set(host.lanes.map((lane) => lane.rate_micro_usd_per_hour));
+function NodeName({ row: { node, top, bottom }, isNarrow }: { row: Row; isNarrow: boolean }) {
+  const [rate, ...otherRates] = new Set(node.lanes.map((lane) => lane.rate_micro_usd_per_hour));
   const hasSingleRate = !!rate && otherRates.length === 0;
 
   // The taller the row, the more details fit next to it.
   const lines = (bottom - top) / lineHeight;
   const showsRate = !isNarrow && lines >= 4 && hasSingleRate;
   const showsAvailability = isNarrow || lines >= 3;
-  const availability = host.isRemoved ? "removed" : `${host.free || "none"} free`;
+  const availability = node.isRemoved ? "removed" : `${node.free || "none"} free`;
 
   return (
     <div class="node-name">
-      {host.isRemoved ? (
-        <b title={host.name}>{host.name}</b>
+      {node.isRemoved ? (
+        <b title={node.name}>{node.name}</b>
       ) : (
-        <a href={href(`nodes/${host.id}`)} title={host.name}>
-          <b>{host.name}</b>
+        <a href={href(`nodes/${node.id}`)} title={node.name}>
+          <b>{node.name}</b>
         </a>
       )}
-      <small title={hardwareOf(host)}>{hardwareOf(host)}</small>
+      <small title={hardwareOf(node)}>{hardwareOf(node)}</small>
       {showsRate && <small title="Price per GPU">{hourly(rate)}</small>}
-      {showsAvailability && <small class={host.free ? "good" : undefined}>{availability}</small>}
+      {showsAvailability && <small class={node.free ? "good" : undefined}>{availability}</small>}
     </div>
   );
 }
 
 /** Labels each lane with its GPU's index. If hasLoad is set, GPUs that are in use also show their utilization. */
-function LaneNames({ row: { host, bar, pitch }, hasLoad }: { row: Row; hasLoad: boolean }) {
-  const held = new Set(activeRuns([host]).flatMap(({ gpus }) => gpus));
+function LaneNames({ row: { node, laneHeight, pitch }, hasLoad }: { row: Row; hasLoad: boolean }) {
+  const gpusInUse = new Set(activeRuns([node]).flatMap(({ gpus }) => gpus));
   return (
     <>
-      {host.lanes.map(({ index, load_now: load }, at) => (
+      {node.lanes.map(({ index, load_now: load }, at) => (
         <span
           key={index}
           class="lane-name"
           aria-hidden="true"
-          style={{ top: `${at * pitch}px`, lineHeight: `${bar}px` }}
+          style={{ top: `${at * pitch}px`, lineHeight: `${laneHeight}px` }}
         >
           <span>{index}</span>
-          {hasLoad && held.has(index) && load !== undefined && <span>{load}%</span>}
+          {hasLoad && gpusInUse.has(index) && load !== undefined && <span>{load}%</span>}
         </span>
       ))}
     </>

@@ -29,6 +29,7 @@ export function FocusRing({ box }: { box: Box }) {
   return <div ref={ref} class="ring" style={styleOf(box)} />;
 }
 
+/** The content of a block's tooltip. */
 export function Tip({ block, now }: { block: Block; now: number }) {
   const { name, user, place, time, cost, notes } = describe(block, now);
   const isReservable = block.kind === "free" && !block.slices && canAskToReserve();
@@ -47,20 +48,19 @@ export function Tip({ block, now }: { block: Block; now: number }) {
 }
 
 interface FloatingProps {
-  /** Where the panel's top left corner goes, relative to the lanes. */
+  /** Where the panel's top left corner goes, relative to the top left of the canvas area. */
   at: Point;
-  /** Where the panel's bottom edge goes instead if it would run off the bottom of the window. */
+  /** The y coordinate for the panel's bottom edge, used instead of at.y if the panel would run off the window. */
   above: number;
-  /** Whether the user can interact with the panel. */
-  isLive?: boolean;
+  isInteractive?: boolean;
   children: ComponentChildren;
 }
 
 /** The space to keep between a panel and the edge of the window, in pixels. */
 const windowMargin = 8;
 
-/** A panel that floats over the lanes, and moves left or up as needed to stay inside the window. */
-export function Floating({ at, above, isLive, children }: FloatingProps) {
+/** A panel that floats over the timeline, and moves left or up as needed to stay inside the window. */
+export function Floating({ at, above, isInteractive, children }: FloatingProps) {
   const ref = useRef<HTMLDivElement>(null);
 
   useLayoutEffect(() => {
@@ -75,7 +75,7 @@ export function Floating({ at, above, isLive, children }: FloatingProps) {
   });
 
   return (
-    <div ref={ref} class={isLive ? "tip live" : "tip"}>
+    <div ref={ref} class={isInteractive ? "tip live" : "tip"}>
       {children}
     </div>
   );

@@ -1,4 +1,4 @@
-// Draws shapes and text on a canvas. All sizes are in CSS pixels.
+// Draws shapes and text on a canvas. All sizes are in CSS pixels, and an ink is a CSS color.
 import type { Box } from "./layout";
 
 export interface TextStyle {
@@ -12,7 +12,7 @@ export interface TextStyle {
 
 const frameRadius = 3;
 
-/** Text isn't drawn at all in less space than this, whether whole or shortened with an ellipsis. */
+/** The least space in which whole text is drawn, and the least in which text is shortened with an ellipsis. */
 const minTextWidth = 8;
 const minShortenedWidth = 16;
 
@@ -20,6 +20,7 @@ const minShortenedWidth = 16;
 const minShortenedLength = 4;
 
 export class Pen {
+  /** The font that the canvas is currently set to, cached so that it's only set when it changes. */
   private font = "";
 
   constructor(
@@ -58,7 +59,10 @@ export class Pen {
     context.setLineDash([]);
   }
 
-  /** Calls draw with the canvas clipped to a box. draw must not write text, or the cached font would go stale. */
+  /**
+   * Calls draw with the canvas clipped to a box. draw must not measure or write text, because restoring the canvas
+   * afterward would reset its font without updating this.font.
+   */
   inside({ left, top, right, bottom }: Box, radius: number, draw: () => void) {
     const { context } = this;
     context.save();

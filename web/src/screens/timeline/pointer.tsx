@@ -25,25 +25,28 @@ import { clamp, type Range, rangeOf, snapped } from "./span";
 import { blockHref, describe } from "./words";
 
 export interface Handlers {
+  /** Changes the time range immediately. */
   setRange: (range: Range) => void;
+  /** Changes the time range during a drag or scroll. The URL is only updated once the movement pauses. */
   dragRange: (range: Range) => void;
   /** Opens a block that doesn't have its own screen. */
   onChoose: (block: Block) => void;
   /** Opens the reservation form. */
-  onDraft: (wish: ReservationDraft) => void;
+  onDraft: (draft: ReservationDraft) => void;
   onReserved: () => Promise<unknown>;
 }
 
 /** The area that the user has dragged over. A drag that starts on free time reserves it, and any other drag zooms. */
 interface Selection extends Area {
-  host: string;
+  nodeId: string;
   purpose: "reserve" | "zoom";
+  /** Whether the user has released the pointer. */
   isFinished?: boolean;
 }
 
 /** The block that's hovered or focused. It's stored by key, so that it can be found again after each refresh. */
 interface Target {
-  host: string;
+  nodeId: string;
   key: string;
   /** Where the pointer is. It's not set if the block was reached with the keyboard. */
   point?: Point;
@@ -61,14 +64,14 @@ const shortestDrag = 6;
 
 /** Returns the URL of the screen that a block opens, if it has one. */
 function screenOf(block: Block) {
-  if (block.kind === "outage" && !block.host.isRemoved) return faultHref(block.host, block.outage);
+  if (block.kind === "outage" && !block.node.isRemoved) return faultHref(block.node, block.outage);
   return blockHref(block);
 }
 
 /** Reports whether the user can start a reservation at a point, which has to be in the future and unoccupied. */
 function isReservable(layout: Layout, { x, y }: Point, now: number): boolean {
   const row = rowAt(layout, y);
-  if (!canAskToReserve() || !row || row.host.isRemoved) return false;
+  if (!canAskToReserve() || !row || row.node.isRemoved) return false;
 
   const block = blockAt(layout, x, y);
   const isUnoccupied = !block || (block.kind === "free" && !block.slices);
@@ -91,7 +94,7 @@ function selectionOf(layout: Layout, start: Point, end: Point, now: number): Sel
   const from = timeAt(layout, Math.min(start.x, endX));
   const to = timeAt(layout, Math.max(start.x, endX));
   const lanes = {
-    host: row.host.id,
+    nodeId: row.node.id,
     first: laneAt(row, Math.min(start.y, end.y)),
     last: laneAt(row, Math.max(start.y, end.y)),
   };
@@ -123,11 +126,11 @@ export function Pointer({ layout, now, children, setRange, dragRange, onChoose, 
   const target = useSignal<Target | undefined>(undefined);
   const selection = useSignal<Selection | undefined>(undefined);
   const surface = useRef<HTMLDivElement>(null);
-  const pressed = useRef<Point | undefined>(undefined);
+  const pressed = useRef<Point | undefined>(undefined); // where the mouse button went down, while it's held
   const isClick = useRef(true); // false after a drag, or after a press that only dismissed a selection
 
-  const targetRow = target.value && rowOf(layout, target.value.host);
-  const block = targetRow?.host.blocks.find(({ key }) => key === target.value!.key);
+  const targetRow = target.value && rowOf(layout, target.value.nodeId);
+  const block = targetRow?.node.blocks.find(({ key }) => key === target.value!.key);
 
   const pointOf = ({ clientX, clientY }: MouseEvent): Point => {
     const { left, top } = surface.current!.getBoundingClientRect();
@@ -173,7 +176,7 @@ export function Pointer({ layout, now, children, setRange, dragRange, onChoose, 
     if (selection.value || event.pointerType === "touch") return;
 
     const hovered = blockAt(layout, point.x, point.y);
-    target.value = hovered && { host: hovered.host.id, key: hovered.key, point };
+    target.value = hovered && { nodeId: hovered.node.id, key: hovered.key, point };
     surface.current!.style.cursor = cursorAt(layout, point, hovered, now);
   };
 
@@ -194,7 +197,7 @@ export function Pointer({ layout, now, children, setRange, dragRange, onChoose, 
     // Touch screens can't hover, so a tap is the only way to get the tooltip there.
     const point = pointOf(event);
     const clicked = blockAt(layout, point.x, point.y);
-    target.value = clicked && { host: clicked.host.id, key: clicked.key, point };
+    target.value = clicked && { nodeId: clicked.node.id, key: clicked.key, point };
     if (clicked) {
       open(clicked, event.ctrlKey || event.metaKey);
       return;
@@ -206,7 +209,7 @@ export function Pointer({ layout, now, children, setRange, dragRange, onChoose, 
 
     const lane = laneAt(row, point.y);
     const from = snapped(timeAt(layout, point.x), layout.span);
-    onDraft(draftReservation(row.host, { first: lane, last: lane, from, to: Infinity }));
+    onDraft(draftReservation(row.node, { first: lane, last: lane, from, to: Infinity }));
   };
 
   const onKey = (event: KeyboardEvent) => {
@@ -219,7 +222,7 @@ export function Pointer({ layout, now, children, setRange, dragRange, onChoose, 
       target.value = undefined;
     } else if (directions[event.key]) {
       const next = neighbor(layout, block, directions[event.key], now);
-      target.value = next && { host: next.host.id, key: next.key };
+      target.value = next && { nodeId: next.node.id, key: next.key };
       if (next) announce(next, now);
     } else {
       return;
@@ -295,7 +298,7 @@ interface SelectedProps extends Pick<Handlers, "onDraft" | "onReserved"> {
 /** The width that the reservation panel needs to fit next to the selection, in pixels. */
 const panelWidth = 300;
 
-/** Highlights the selection. An area to reserve also gets a panel for confirming the reservation. */
+/** Highlights the selection. If it's an area to reserve, it also shows a panel for confirming the reservation. */
 function Selected({ layout, selection, onDraft, onReserved, onClose }: SelectedProps) {
   useEffect(() => {
     const closeOnEscape = ({ key }: KeyboardEvent) => {
@@ -313,7 +316,7 @@ function Selected({ layout, selection, onDraft, onReserved, onClose }: SelectedP
     };
   }, []);
 
-  const row = rowOf(layout, selection.host);
+  const row = rowOf(layout, selection.nodeId);
   if (!row) return null;
 
   const box = boxOf(layout, row, selection);
@@ -321,10 +324,11 @@ function Selected({ layout, selection, onDraft, onReserved, onClose }: SelectedP
     return <div class="pick zoom" style={styleOf({ ...box, top: 0, bottom: layout.height - 8 })} />;
   }
 
-  const wish = draftReservation(row.host, selection, Infinity);
+  const maxLength = Infinity; // the user chose the length by dragging
+  const draft = draftReservation(row.node, selection, maxLength);
   const openForm = () => {
     onClose();
-    onDraft(wish);
+    onDraft(draft);
   };
 
   const isBeside = box.right + panelWidth < layout.width;
@@ -334,10 +338,10 @@ function Selected({ layout, selection, onDraft, onReserved, onClose }: SelectedP
       <Floating
         at={isBeside ? { x: box.right + 10, y: box.top - 8 } : { x: box.left, y: box.bottom + 8 }}
         above={isBeside ? box.bottom : box.top - 8}
-        isLive={selection.isFinished}
+        isInteractive={selection.isFinished}
       >
         <QuickReserve
-          wish={wish}
+          draft={draft}
           isFinished={!!selection.isFinished}
           onChange={openForm}
           onReserved={() => onReserved().then(onClose)}

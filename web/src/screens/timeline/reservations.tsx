@@ -1,4 +1,5 @@
 // The list of all reservations, including those outside the timeline's range, and the dialog that shows one of them.
+// A reservation sets GPUs aside for a period of time. Its holder is either one user or a whole workspace.
 import { useSignal } from "@preact/signals";
 import { api, bodyOf } from "../../api";
 import { Action, Dialog } from "../../components/controls";
@@ -11,15 +12,16 @@ import { isMe, youOr } from "../../people";
 import type { ChartNode } from "./blocks";
 import { anotherWorkspace } from "./words";
 
+/** Names a reservation's holder. Reservations in other workspaces have neither a user nor a workspace. */
 function holderOf({ user, workspace }: Reservation) {
   if (user) return youOr(user);
   if (workspace) return `workspace ${findWorkspace(workspace)?.slug ?? ""}`;
   return anotherWorkspace;
 }
 
-function gpusOf(reservation: Reservation, hosts: ChartNode[]) {
-  const parts = (reservation.nodes ?? []).map(({ node, gpus }) => {
-    const nodeName = hosts.find(({ id }) => id === node)?.name ?? "a node";
+function gpusOf(reservation: Reservation, nodes: ChartNode[]) {
+  const parts = (reservation.nodes ?? []).map(({ node: nodeId, gpus }) => {
+    const nodeName = nodes.find(({ id }) => id === nodeId)?.name ?? "a node";
     return `${count(gpus?.length ?? 0, "GPU")} on ${nodeName}`;
   });
   return parts.length ? listOf(parts) : "no GPUs";
@@ -32,12 +34,12 @@ function periodOf({ from, until, active }: Reservation, now: number) {
 
 interface ReservationsProps {
   reservations: Reservation[];
-  hosts: ChartNode[];
+  nodes: ChartNode[];
   now: number;
   onOpen: (id: string) => void;
 }
 
-export function Reservations({ reservations, hosts, now, onOpen }: ReservationsProps) {
+export function Reservations({ reservations, nodes, now, onOpen }: ReservationsProps) {
   if (reservations.length === 0) return null;
 
   return (
@@ -54,7 +56,7 @@ export function Reservations({ reservations, hosts, now, onOpen }: ReservationsP
                 </button>{" "}
                 for {holderOf(reservation)}{" "}
                 <span class="soft">
-                  {gpusOf(reservation, hosts)}, {periodOf(reservation, now)}
+                  {gpusOf(reservation, nodes)}, {periodOf(reservation, now)}
                 </span>
                 {reservation.problem && <span class="bad"> Not enough healthy GPUs.</span>}
                 {!!reservation.in_the_way?.length && (
@@ -76,14 +78,14 @@ function canDelete({ user, workspace }: Reservation): boolean {
 
 interface DialogProps {
   reservation: Reservation;
-  hosts: ChartNode[];
+  nodes: ChartNode[];
   now: number;
   onDeleted: () => Promise<unknown>;
   onClose: () => void;
 }
 
-export function ReservationDialog({ reservation, hosts, now, onDeleted, onClose }: DialogProps) {
-  const { id, name, problem, note, created_by: creator, in_the_way: inTheWay } = reservation;
+export function ReservationDialog({ reservation, nodes, now, onDeleted, onClose }: DialogProps) {
+  const { id, name, problem, note, created_by: creator, in_the_way: runsToPreempt } = reservation;
   const isConfirming = useSignal(false);
 
   const remove = async () => {
@@ -100,7 +102,7 @@ export function ReservationDialog({ reservation, hosts, now, onDeleted, onClose 
           <dt>Reserved for</dt>
           <dd>{holderOf(reservation)}</dd>
           <dt>GPUs</dt>
-          <dd>{gpusOf(reservation, hosts)}</dd>
+          <dd>{gpusOf(reservation, nodes)}</dd>
           <dt>Time</dt>
           <dd>{periodOf(reservation, now)}</dd>
           {creator && (
@@ -109,10 +111,10 @@ export function ReservationDialog({ reservation, hosts, now, onDeleted, onClose 
               <dd>{youOr(creator)}</dd>
             </>
           )}
-          {!!inTheWay?.length && (
+          {!!runsToPreempt?.length && (
             <>
               <dt>Will preempt</dt>
-              <dd>{listOf(inTheWay.map((run) => `${run.instance_name} (${run.user})`))}</dd>
+              <dd>{listOf(runsToPreempt.map((run) => `${run.instance_name} (${run.user})`))}</dd>
             </>
           )}
           {(problem || note) && (

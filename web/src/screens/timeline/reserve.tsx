@@ -19,7 +19,7 @@ import { hardwareOf, lanesIn } from "./words";
 
 /** What the user wants to reserve. */
 export interface ReservationDraft {
-  host: ChartNode;
+  node: ChartNode;
   gpus: number;
   /** The UUIDs of the GPUs that the user selected on the timeline. */
   preferred: string[];
@@ -27,22 +27,25 @@ export interface ReservationDraft {
   to: number;
 }
 
-/** Reports whether to offer reservations. Only cluster admins can make one. Others get a command to pass on. */
+/**
+ * Reports whether to show the controls for reserving GPUs. Only cluster admins can actually make a reservation. Other
+ * users are shown a command to send to an admin.
+ */
 export const canAskToReserve = () => !!me.value && !me.value.read_only && openWorkspaces().length > 0;
 
 const quarterHour = 15 * minute;
 
 /**
- * Proposes a reservation for an area of a node, or for one GPU starting now if there is no area.
- * It lasts at most longest ms, with the end rounded up to a quarter hour.
+ * Proposes a reservation for an area of the timeline (some of a node's GPUs over a span of time), or for one GPU
+ * starting now if there is no area. Its length is capped at maxLength ms, rounded up to end on a quarter hour.
  */
-export function draftReservation(host: ChartNode, area?: Area, longest = 4 * hour): ReservationDraft {
+export function draftReservation(node: ChartNode, area?: Area, maxLength = 4 * hour): ReservationDraft {
   const from = Math.max(serverTime(), area?.from ?? 0);
-  const lanes = area ? lanesIn(host, area) : [];
-  const latestEnd = Math.ceil((from + longest) / quarterHour) * quarterHour;
+  const lanes = area ? lanesIn(node, area) : [];
+  const latestEnd = Math.ceil((from + maxLength) / quarterHour) * quarterHour;
 
   return {
-    host,
+    node,
     gpus: lanes.length || 1,
     preferred: lanes.flatMap(({ uuid }) => uuid ?? []),
     from,
@@ -57,12 +60,12 @@ type Holder = Pick<CreateReservationRequest, "user" | "workspace" | "name">;
 
 const ownHolder = (): Holder => ({ user: me.value?.user, workspace: defaultWorkspace() });
 
-function requestOf({ host, gpus, preferred, from, to }: ReservationDraft, holder: Holder): CreateReservationRequest {
+function requestOf({ node, gpus, preferred, from, to }: ReservationDraft, holder: Holder): CreateReservationRequest {
   // A start time that passed while the dialog was open means "now". The server rejects one that's long past.
   const isNow = from <= serverTime() && from > serverTime() - hour;
   return {
     ...holder,
-    node: host.id,
+    node: node.id,
     gpu_count: gpus,
     preferred_gpus: preferred,
     from: isNow ? undefined : new Date(from).toISOString(),
@@ -72,36 +75,44 @@ function requestOf({ host, gpus, preferred, from, to }: ReservationDraft, holder
 
 const send = (body: CreateReservationRequest) => bodyOf(api.POST("/berth/v1/reservations", { body }));
 
-function priceOf({ host: { lanes }, gpus, preferred, from, to }: ReservationDraft): number {
+/** Returns what the reservation would cost if its GPUs were used the whole time, in micro-dollars. */
+function priceOf({ node: { lanes }, gpus, preferred, from, to }: ReservationDraft): number {
   const lane = lanes.find(({ uuid }) => uuid === preferred[0]) ?? lanes[0];
   return (gpus * (lane.rate_micro_usd_per_hour ?? 0) * (to - from)) / hour;
 }
 
-function Summary({ wish }: { wish: ReservationDraft }) {
-  const price = priceOf(wish);
+function Summary({ draft }: { draft: ReservationDraft }) {
+  const price = priceOf(draft);
   return (
     <div>
       <b>
-        {count(wish.gpus, "GPU")} on {wish.host.name}
+        {count(draft.gpus, "GPU")} on {draft.node.name}
       </b>
       <p class="soft">
-        {when(wish.from)} to {when(wish.to)}
+        {when(draft.from)} to {when(draft.to)}
       </p>
       {price > 0 && <p class="soft">{money(price)} if fully used</p>}
     </div>
   );
 }
 
+interface OutcomeProps {
+  draft: ReservationDraft;
+  holder: Holder;
+  onReserved: () => Promise<unknown>;
+}
+
 /**
  * Previews how the reservation would affect other runs, and shows the Reserve button.
  * Users who can't make reservations get a command to send to an admin instead.
  */
-function Outcome({ wish, holder, onReserved }: { wish: ReservationDraft; holder: Holder; onReserved: () => Promise<unknown> }) {
-  const request = requestOf(wish, holder);
+function Outcome({ draft, holder, onReserved }: OutcomeProps) {
+  const request = requestOf(draft, holder);
   const dryRun = useResource(() => send({ ...request, dry_run: true }), [JSON.stringify(request)]);
   const result = dryRun.value.value;
   const error = dryRun.error.value;
 
+  // When the server denies the request, its error includes the command that an admin would run.
   const command = error?.code === "denied" ? error.command : undefined;
   if (command && !me.value?.cluster_admin) {
     return (
@@ -118,8 +129,8 @@ function Outcome({ wish, holder, onReserved }: { wish: ReservationDraft; holder:
   }
 
   const reserve = async () => {
-    const { name } = await send(requestOf(wish, holder));
-    toast(`Reserved ${count(wish.gpus, "GPU")} on ${wish.host.name} (${name})`);
+    const { name } = await send(requestOf(draft, holder));
+    toast(`Reserved ${count(draft.gpus, "GPU")} on ${draft.node.name} (${name})`);
     await onReserved();
   };
 
@@ -139,7 +150,7 @@ function Outcome({ wish, holder, onReserved }: { wish: ReservationDraft; holder:
 }
 
 interface QuickReserveProps {
-  wish: ReservationDraft;
+  draft: ReservationDraft;
   /** Whether the user has finished dragging. */
   isFinished: boolean;
   /** Opens the full dialog. */
@@ -147,11 +158,11 @@ interface QuickReserveProps {
   onReserved: () => Promise<unknown>;
 }
 
-export function QuickReserve({ wish, isFinished, onChange, onReserved }: QuickReserveProps) {
+export function QuickReserve({ draft, isFinished, onChange, onReserved }: QuickReserveProps) {
   return (
     <div class="stack quick-reserve" role="group" aria-label="Reserve GPUs">
-      <Summary wish={wish} />
-      {isFinished && <Outcome wish={wish} holder={ownHolder()} onReserved={onReserved} />}
+      <Summary draft={draft} />
+      {isFinished && <Outcome draft={draft} holder={ownHolder()} onReserved={onReserved} />}
       {isFinished && (
         <button type="button" onClick={onChange}>
           {me.value?.cluster_admin ? "More options…" : "Edit…"}
@@ -168,15 +179,15 @@ function localInputValue(time: number): string {
 }
 
 interface ReserveDialogProps {
-  wish: ReservationDraft;
-  hosts: ChartNode[];
+  draft: ReservationDraft;
+  nodes: ChartNode[];
   onReserved: () => Promise<unknown>;
   onClose: () => void;
 }
 
-export function ReserveDialog({ wish: initial, hosts, onReserved, onClose }: ReserveDialogProps) {
+export function ReserveDialog({ draft: initial, nodes, onReserved, onClose }: ReserveDialogProps) {
   const form = useSignal({
-    host: initial.host.id,
+    host: initial.node.id,
     gpus: String(initial.gpus),
     from: localInputValue(initial.from),
     to: localInputValue(initial.to),
@@ -190,8 +201,9 @@ export function ReserveDialog({ wish: initial, hosts, onReserved, onClose }: Res
     requestAnimationFrame(() => firstInput.current?.focus());
   }, []);
 
-  // bind returns the props that connect an input to one of the form's fields.
   const values = form.value;
+
+  // bind returns the props that connect an input to one of the form's fields.
   const bind = (name: keyof typeof values) => ({
     name,
     value: values[name],
@@ -200,19 +212,19 @@ export function ReserveDialog({ wish: initial, hosts, onReserved, onClose }: Res
     },
   });
 
-  const host = hosts.find(({ id }) => id === values.host) ?? initial.host;
-  const wish = {
-    host,
+  const node = nodes.find(({ id }) => id === values.host) ?? initial.node;
+  const draft = {
+    node,
     gpus: Number(values.gpus),
     preferred: initial.preferred,
     from: Date.parse(values.from),
     to: Date.parse(values.to),
   };
 
-  const isValidGpuCount = Number.isInteger(wish.gpus) && wish.gpus >= 1 && wish.gpus <= host.lanes.length;
-  const gpuProblem = isValidGpuCount ? undefined : `Enter a number from 1 to ${host.lanes.length}.`;
-  const fromProblem = Number.isFinite(wish.from) ? undefined : "Enter a date and time.";
-  const toProblem = wish.to > (wish.from || 0) ? undefined : "End time must be after the start time.";
+  const isValidGpuCount = Number.isInteger(draft.gpus) && draft.gpus >= 1 && draft.gpus <= node.lanes.length;
+  const gpuProblem = isValidGpuCount ? undefined : `Enter a number from 1 to ${node.lanes.length}.`;
+  const fromProblem = Number.isFinite(draft.from) ? undefined : "Enter a date and time.";
+  const toProblem = draft.to > (draft.from || 0) ? undefined : "End time must be after the start time.";
   const isValid = !gpuProblem && !fromProblem && !toProblem;
 
   return (
@@ -220,13 +232,13 @@ export function ReserveDialog({ wish: initial, hosts, onReserved, onClose }: Res
       <div class="content">
         <div class="reserve-fields">
           <Field label="GPUs" problem={gpuProblem}>
-            <input ref={firstInput} type="number" min={1} max={host.lanes.length} {...bind("gpus")} />
+            <input ref={firstInput} type="number" min={1} max={node.lanes.length} {...bind("gpus")} />
           </Field>
           <Field label="Node">
             <select {...bind("host")}>
-              {hosts.map((one) => (
-                <option key={one.id} value={one.id}>
-                  {one.name}, {hardwareOf(one)}
+              {nodes.map((choice) => (
+                <option key={choice.id} value={choice.id}>
+                  {choice.name}, {hardwareOf(choice)}
                 </option>
               ))}
             </select>
@@ -253,13 +265,13 @@ export function ReserveDialog({ wish: initial, hosts, onReserved, onClose }: Res
         </div>
         {isValid && (
           <div class="stack">
-            <Summary wish={wish} />
+            <Summary draft={draft} />
             <p class="small soft">
               You only pay for reserved GPUs while you use them. Other users' runs can start on them only if they'll
               finish before the reservation begins.
             </p>
             <Outcome
-              wish={wish}
+              draft={draft}
               holder={{ user: values.user.trim(), workspace: values.workspace, name: values.name.trim() }}
               onReserved={() => onReserved().then(onClose)}
             />

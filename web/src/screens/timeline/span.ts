@@ -5,12 +5,13 @@ export const minute = 60_000;
 export const hour = 60 * minute;
 export const day = 24 * hour;
 
+/** A fixed period of time. It includes from but not to. */
 export interface Span {
   from: number;
   to: number;
 }
 
-/** The time range that the user chose. If from isn't set, the range follows the current time. */
+/** The time range that the user chose. If from isn't set, it moves with the clock. spanOf turns it into a Span. */
 export interface Range {
   length: number;
   from?: number;
@@ -55,7 +56,7 @@ export function formatRange({ length, from }: Range) {
   return { range, from: `${withoutSeconds}Z` };
 }
 
-/** Returns the span that a range covers. Long ranges show mostly the past, as little is planned over a day ahead. */
+/** Returns the span that a range covers. Long ranges show mostly the past, since little is planned far ahead. */
 export function spanOf({ length, from }: Range, now: number): Span {
   const maxFuture = length > 14 * day ? 2 * day : day;
   const future = Math.min(length / 2, maxFuture);
@@ -63,7 +64,7 @@ export function spanOf({ length, from }: Range, now: number): Span {
   return { from: start, to: start + length };
 }
 
-/** Returns the shortest zoom level, up to limit, that shows at least age ms of the past. */
+/** Returns the shortest zoom level, up to limit, whose past half is at least age ms long. */
 export const fittingLength = (age: number, limit: number) =>
   zoomLevels.find((level) => level < limit && age <= level / 2) ?? limit;
 
@@ -89,7 +90,7 @@ export function zoomed(range: Range, direction: number): Range {
   return { length, from: range.from + (range.length - length) / 2 };
 }
 
-/** Shifts a range by the given number of ms. If it ends up close to the live view, it follows the clock again. */
+/** Shifts a range by the given number of ms. If that brings it back near the default position, it follows the clock. */
 export function moved(range: Range, by: number, now: number): Range {
   const from = spanOf(range, now).from + by;
   const liveFrom = spanOf({ length: range.length }, now).from;
@@ -97,20 +98,20 @@ export function moved(range: Range, by: number, now: number): Range {
   return { length: range.length, from: isNearLive ? undefined : from };
 }
 
-/** Returns the first of the step sizes, in minutes, that divides a span into at most maxSteps, or else the last. */
+/** Returns the first size, in minutes, that divides a span into at most maxSteps steps, or the last if none does. */
 function chooseStep(sizes: number[], { from, to }: Span, maxSteps: number): number {
   return sizes.find((minutes) => (to - from) / (minutes * minute) <= maxSteps) ?? sizes.at(-1)!;
 }
 
 const sampleMinutes = [1, 2, 3, 5, 10, 15, 30, 60, 120, 180, 360];
 
-/** Returns the interval between utilization samples, in seconds, that gives a span at most about maxSamples. */
+/** Returns the interval between utilization samples, in seconds, so that a span has no more than about maxSamples. */
 export const stepOf = (span: Span, maxSamples: number) => 60 * chooseStep(sampleMinutes, span, maxSamples);
 
 const snapMinutes = [5, 15, 30, 60];
 const maxSnapPoints = 100;
 
-/** Rounds a time to a round local time, such as a quarter hour. The longer the span, the coarser the rounding. */
+/** Rounds a time to a convenient local time, such as a quarter hour. The longer the span, the coarser the rounding. */
 export function snapped(time: number, span: Span): number {
   const step = minute * chooseStep(snapMinutes, span, maxSnapPoints);
   const zoneOffset = new Date(time).getTimezoneOffset() * minute;
@@ -143,6 +144,8 @@ export function ticksOf(span: Span, width: number): Tick[] {
   const ticks: Tick[] = [];
   for (const midnight of midnights) {
     const date = new Date(midnight);
+
+    // When ticks are several days apart, count days from the epoch so that the same days have ticks while panning.
     const daysSinceEpoch = Math.round((midnight - date.getTimezoneOffset() * minute) / day);
     if (daysSinceEpoch % daysPerTick) continue;
 

@@ -1,4 +1,5 @@
-// The timeline as a table, for screen readers and for anyone who wants exact times.
+// The timeline as a table, for screen readers and for anyone who wants exact times. Each row describes a block, which
+// the chart would draw as a rectangle: a run, a queued run, a reservation, an outage or free time.
 import { useSignal } from "@preact/signals";
 import { when } from "../../format";
 import { query } from "../../router";
@@ -10,7 +11,7 @@ import { blockHref, describe } from "./words";
 
 const pageSize = 200;
 
-/** Returns the thing that a block represents. Something on non-adjacent lanes has several blocks but one source. */
+/** Returns the object that a block represents. A run on non-adjacent GPUs, for example, has several blocks. */
 function sourceOf(block: Block) {
   switch (block.kind) {
     case "run":
@@ -26,39 +27,39 @@ function sourceOf(block: Block) {
   }
 }
 
-/** Orders blocks for the table: current ones by node and lane, then future ones, then past ones, latest first. */
-function inTableOrder(blocks: Block[], hosts: ChartNode[], now: number): Block[] {
+/** Orders blocks for the table: current ones by node and GPU, then future ones, then past ones, latest first. */
+function inTableOrder(blocks: Block[], nodes: ChartNode[], now: number): Block[] {
   const current = blocks.filter((block) => contains(block, now));
   const future = blocks.filter((block) => block.from > now);
   const past = blocks.filter((block) => block.from <= now && block.to <= now);
 
-  current.sort((a, b) => hosts.indexOf(a.host) - hosts.indexOf(b.host) || a.first - b.first);
+  current.sort((a, b) => nodes.indexOf(a.node) - nodes.indexOf(b.node) || a.first - b.first);
   future.sort((a, b) => a.from - b.from);
   past.sort((a, b) => b.to - a.to);
   return [...current, ...future, ...past];
 }
 
 interface Props {
-  hosts: ChartNode[];
+  nodes: ChartNode[];
   coloring: Coloring;
   span: Span;
   now: number;
   onChoose: (block: Block) => void;
 }
 
-export function BlockTable({ hosts, span, now, coloring, onChoose }: Props) {
+export function BlockTable({ nodes, span, now, coloring, onChoose }: Props) {
   const rowLimit = useSignal(pageSize);
-  const only = query("only");
-  const blocks = hosts
+  const only = query("only"); // the person or project to filter by, if any
+  const blocks = nodes
     .flatMap(({ blocks }) => blocks)
     .filter((block) => overlaps(block, span) && isChosen(block, only, coloring));
 
   // Keep one row for each source.
-  const bySource = new Map(inTableOrder(blocks, hosts, now).map((block) => [sourceOf(block), block]));
+  const bySource = new Map(inTableOrder(blocks, nodes, now).map((block) => [sourceOf(block), block]));
   const rows = [...bySource.values()];
 
   const nameCell = (block: Block, text: string) => {
-    const url = block.kind === "outage" ? faultHref(block.host, block.outage) : blockHref(block);
+    const url = block.kind === "outage" ? faultHref(block.node, block.outage) : blockHref(block);
     if (url) {
       return (
         <a href={url}>

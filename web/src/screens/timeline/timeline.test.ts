@@ -25,8 +25,8 @@ function source(id: string, more: Partial<NodeLanes> = {}, free: number[] = []):
   return { id, name: id, lanes, runs: [], outages: [], reservations: [], ...more } as NodeLanes;
 }
 
-const build = (hosts: NodeLanes[], queue: QueueEntry[] = [], slices?: Map<string, number>) =>
-  buildNodes({ now: at(0), nodes: hosts } as Timeline, queue, slices);
+const build = (nodes: NodeLanes[], queue: QueueEntry[] = [], slices?: Map<string, number>) =>
+  buildNodes({ now: at(0), nodes } as Timeline, queue, slices);
 const nameOf = (block: Block | undefined) => (block?.kind === "run" ? block.run.name : block?.kind);
 const summary = ({ blocks }: ChartNode) =>
   blocks.map((block) => `${nameOf(block)} ${block.first}-${block.last} ${(block.from - now) / hour}..${(block.to - now) / hour}`);
@@ -67,14 +67,14 @@ test("marks and reservations are at round local times", () => {
 });
 
 test("a run is one block for each group of neighboring GPUs, and an overdue run still reaches the present", () => {
-  const [host] = build([source("a", { runs: [run("wide", [0, 1, 5], -2), run("late", [7], -3, undefined, { ends_by: at(-1) })] })]);
-  assert.deepEqual(summary(host), ["wide 0-1 -2..Infinity", "wide 5-5 -2..Infinity", "late 7-7 -3..0"]);
+  const [node] = build([source("a", { runs: [run("wide", [0, 1, 5], -2), run("late", [7], -3, undefined, { ends_by: at(-1) })] })]);
+  assert.deepEqual(summary(node), ["wide 0-1 -2..Infinity", "wide 5-5 -2..Infinity", "late 7-7 -3..0"]);
 });
 
 test("free GPUs are free until the next reservation or expected run", () => {
   const reservations = [{ id: "r", name: "course", gpus: [2, 3], from: at(5), until: at(6) }];
-  const [host] = build([source("a", { reservations }, [0, 1, 2, 3, 4])], [waiting("next", [4], 2, 3)], new Map([["a6", 3]]));
-  assert.deepEqual(summary(host), [
+  const [node] = build([source("a", { reservations }, [0, 1, 2, 3, 4])], [waiting("next", [4], 2, 3)], new Map([["a6", 3]]));
+  assert.deepEqual(summary(node), [
     "free 0-1 0..Infinity",
     "free 2-3 0..5",
     "free 4-4 0..2",
@@ -82,16 +82,16 @@ test("free GPUs are free until the next reservation or expected run", () => {
     "reserved 2-3 5..6",
     "expected 4-4 2..3",
   ]);
-  assert.equal(host.free, 5);
+  assert.equal(node.free, 5);
 });
 
 test("runs that share a GPU don't cover each other, and use the band of an ended run again", () => {
   const fraction = (name: string, from: number, to: number, milli: number) => run(name, [0], from, to, { fraction_milli: milli });
-  const [host] = build([
+  const [node] = build([
     source("a", { runs: [fraction("a", -5, -2, 250), fraction("b", -4, 1, 500), fraction("c", -3, 1, 250), fraction("d", -1, 1, 250)] }),
   ]);
   assert.deepEqual(
-    host.blocks.map((block) => block.kind === "run" && block.band),
+    node.blocks.map((block) => block.kind === "run" && block.band),
     [
       [0, 0.25],
       [0.25, 0.75],
@@ -111,30 +111,30 @@ test("the members of an array share a label, but not across the run of somebody 
     run("other", [3], -3, -2.95),
     task(3, -2.9, -2),
   ];
-  const [host] = build(
+  const [node] = build(
     [source("a", { runs })],
     [waiting("x", [0], 1, 2, "sweep"), waiting("y", [0], 2, 3, "sweep"), waiting("z", [0], 3, 4)],
   );
   assert.deepEqual(
-    host.sweeps.map(({ first, last, tasks }) => [first, last, tasks.length]),
+    node.sweeps.map(({ first, last, tasks }) => [first, last, tasks.length]),
     [[0, 1, 3]],
   );
   assert.deepEqual(
-    summary(host).filter((text) => text.startsWith("expected")),
+    summary(node).filter((text) => text.startsWith("expected")),
     ["expected 0-0 1..3", "expected 0-0 3..4"],
   );
 });
 
-test("few GPUs get high lanes, and the hosts of a large cluster are folded", () => {
-  const hosts = (count: number) => build(Array.from({ length: count }, (_, id) => source(String(id))));
+test("few GPUs get high lanes, and the nodes of a large cluster are folded", () => {
+  const nodes = (count: number) => build(Array.from({ length: count }, (_, id) => source(String(id))));
   assert.deepEqual(
-    [1, 2, 6].map((count) => layOut(hosts(count), twoDays, room).rows[0].bar),
+    [1, 2, 6].map((count) => layOut(nodes(count), twoDays, room).rows[0].laneHeight),
     [40, 28, 20],
   );
-  assert.deepEqual([isLarge(hosts(6)), isLarge(hosts(7))], [false, true]);
-  const { rows } = layOut(hosts(50), twoDays, { ...room, isFoldable: true, isOpen: ({ id }) => id === "1" });
+  assert.deepEqual([isLarge(nodes(6)), isLarge(nodes(7))], [false, true]);
+  const { rows } = layOut(nodes(50), twoDays, { ...room, isFoldable: true, isOpen: ({ id }) => id === "1" });
   assert.deepEqual(
-    rows.slice(0, 3).map(({ bar }) => bar),
+    rows.slice(0, 3).map(({ laneHeight }) => laneHeight),
     [2, 20, 2],
   );
   assert.ok(rows.every((row, index) => index === 0 || row.top > rows[index - 1].bottom));
@@ -142,7 +142,7 @@ test("few GPUs get high lanes, and the hosts of a large cluster are folded", () 
 
 test("the pointer finds a block, also a block that is thinner than a pixel", () => {
   const layout = layOut(build([source("a", { runs: [run("long", [0, 1], -12, 12), run("short", [2], -12, -11.999)] })]), twoDays, room);
-  assert.deepEqual(boxOf(layout, layout.rows[0], layout.rows[0].host.blocks[0]), { left: 250, right: 750, top: 0, bottom: 82 });
+  assert.deepEqual(boxOf(layout, layout.rows[0], layout.rows[0].node.blocks[0]), { left: 250, right: 750, top: 0, bottom: 82 });
   assert.deepEqual(
     [
       [251, 41],

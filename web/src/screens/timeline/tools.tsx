@@ -21,17 +21,21 @@ interface Props {
   range: Range;
   setRange: (range: Range) => void;
   now: number;
-  hosts: ChartNode[];
+  nodes: ChartNode[];
+  /** Whether the cluster is so large that nodes can be collapsed. If so, a node filter replaces the legend. */
   isFoldable: boolean;
   coloring: Coloring;
   /** The buttons at the right end of the toolbar. */
   children: ComponentChildren;
 }
 
-export function Tools({ range, setRange, now, hosts, isFoldable, coloring, children }: Props) {
+export function Tools({ range, setRange, now, nodes, isFoldable, coloring, children }: Props) {
   const isTable = query("view") === "table";
-  const isEmpty = hosts.every(({ blocks }) => blocks.every(({ kind }) => kind === "free"));
+  const isEmpty = nodes.every(({ blocks }) => blocks.every(({ kind }) => kind === "free"));
   const showsLegend = !isTable && !isFoldable && !isEmpty;
+
+  // The presets all move with the clock, so none is selected if the range has a fixed start.
+  const selectedPreset = range.from === undefined ? range.length : 0;
 
   const rangeButton = (label: string, iconPath: string, next: Range) => (
     <button type="button" aria-label={label} title={label} onClick={() => setRange(next)}>
@@ -46,7 +50,7 @@ export function Tools({ range, setRange, now, hosts, isFoldable, coloring, child
       <Segments<number>
         label="Time range"
         options={presets}
-        value={range.from === undefined ? range.length : 0}
+        value={selectedPreset}
         onChange={(length) => setRange({ length })}
       />
       <div class="time-steps" role="group" aria-label="Pan and zoom">
@@ -64,14 +68,14 @@ export function Tools({ range, setRange, now, hosts, isFoldable, coloring, child
         <Segments
           label="Filter nodes"
           options={[
-            ["", `All ${count(hosts.length, "node")}`],
+            ["", `All ${count(nodes.length, "node")}`],
             ["free", "With free GPUs"],
           ]}
           value={query("nodes")}
           onChange={(value) => setQuery({ nodes: value })}
         />
       )}
-      <OwnerFilter hosts={hosts} span={spanOf(range, now)} coloring={coloring} />
+      <OwnerFilter nodes={nodes} span={spanOf(range, now)} coloring={coloring} />
       <div class="end hide">
         {showsLegend && <Legend />}
         {children}
@@ -81,18 +85,19 @@ export function Tools({ range, setRange, now, hosts, isFoldable, coloring, child
 }
 
 interface OwnerFilterProps {
-  hosts: ChartNode[];
+  nodes: ChartNode[];
   span: Span;
   coloring: Coloring;
 }
 
 /** Shows a button for each person or project with runs in the span. Clicking one fades out all the other runs. */
-function OwnerFilter({ hosts, span, coloring: { isByProject, keyOf, colorOf } }: OwnerFilterProps) {
-  const only = query("only");
+function OwnerFilter({ nodes, span, coloring: { isByProject, keyOf, colorOf } }: OwnerFilterProps) {
+  const only = query("only"); // the selected person or project, if any
 
-  // The current selection always gets a button, and so does the user, even when colors are by project.
+  // Each key names a person or a project. The selected key always has a button. So does the current user if they have
+  // anything in the span, even when colors are by project.
   const keys = new Set([only]);
-  for (const block of hosts.flatMap(({ blocks }) => blocks)) {
+  for (const block of nodes.flatMap(({ blocks }) => blocks)) {
     if (!overlaps(block, span)) continue;
 
     keys.add(keyOf(block));

@@ -16,7 +16,10 @@ import { type Layout, xOf } from "./layout";
 import { clamp } from "./span";
 import { anotherWorkspace, entryHref, needsOf } from "./words";
 
-/** A queued run or gang. All the tasks of a job array share the first one's line, and runs says how many there are. */
+/**
+ * One line of the queue: a run, or a gang, which is a multi-node job whose members (ranks) start together. All the
+ * tasks of a job array share the first task's line, and runs says how many there are.
+ */
 type Line = WaitingJob & { runs: number };
 
 /** How many lines from the front of the queue are shown. The user's own lines can bring the total up to twice this. */
@@ -37,7 +40,7 @@ function linesOf(queue: QueueEntry[], isComplete: boolean) {
   }
 
   const shownRuns = sumOf(shown, ({ runs, ranks }) => runs * ranks);
-  return { shown, more: queue.length - shownRuns };
+  return { shown, omittedRuns: queue.length - shownRuns };
 }
 
 function nameOf(line: Line) {
@@ -85,7 +88,7 @@ function More({ runs, queue }: { runs: number; queue: QueueEntry[] }) {
 export function WaitingList({ queue, now, isComplete }: { queue: QueueEntry[]; now: number; isComplete: boolean }) {
   if (queue.length === 0) return null;
 
-  const { shown, more } = linesOf(queue, isComplete);
+  const { shown, omittedRuns } = linesOf(queue, isComplete);
   return (
     <Section title="Queue" end={<FairShareOrder />} class="beside waiting-list">
       <ol>
@@ -101,7 +104,7 @@ export function WaitingList({ queue, now, isComplete }: { queue: QueueEntry[]; n
           </li>
         ))}
       </ol>
-      <More runs={more} queue={queue} />
+      <More runs={omittedRuns} queue={queue} />
     </Section>
   );
 }
@@ -130,12 +133,15 @@ export function Waiting({ queue, layout, now, isByProject }: WaitingProps) {
   const isTooTight = nowX < labelWidth + 20 || nowX > maxEndX;
   if (isTooTight) return <WaitingList queue={queue} now={now} isComplete={false} />;
 
+  const isComplete = false;
+  const { shown, omittedRuns } = linesOf(queue, isComplete);
+
   // The labels line up just to the left of the longest wait.
-  const { shown, more } = linesOf(queue, false);
   const queuedX = (line: Line) => xOf(layout, Date.parse(line.since));
   const earliestX = Math.min(nowX, ...shown.map(queuedX));
   const labelEnd = Math.max(labelWidth, earliestX - labelGap);
 
+  // If the user highlighted one person, everyone else's lines are gray. Queued runs have no project to highlight by.
   const only = isByProject ? "" : query("only");
   const colorOf = ({ user }: Line) => {
     if (only && only !== user) return "var(--line-strong)";
@@ -147,9 +153,10 @@ export function Waiting({ queue, layout, now, isByProject }: WaitingProps) {
     <Section title="Queue" end={<FairShareOrder />} class="beside waiting-lines">
       <ol>
         {shown.map((line, at) => {
-          const since = clamp(queuedX(line), labelEnd + labelGap, nowX);
-          const start = line.starts_at ? Math.max(nowX, xOf(layout, Date.parse(line.starts_at))) : Infinity;
-          const end = start === Infinity ? nowX + stubWidth : Math.min(start, maxEndX);
+          // A line stops short of the expected start if that's unknown or would leave no space for the reason.
+          const lineLeft = clamp(queuedX(line), labelEnd + labelGap, nowX);
+          const startX = line.starts_at ? Math.max(nowX, xOf(layout, Date.parse(line.starts_at))) : Infinity;
+          const lineRight = startX === Infinity ? nowX + stubWidth : Math.min(startX, maxEndX);
 
           return (
             <li key={line.run || at} class={isMe(line.user) ? "own" : undefined} style={{ "--c": colorOf(line) }}>
@@ -160,9 +167,9 @@ export function Waiting({ queue, layout, now, isByProject }: WaitingProps) {
                 <span class="soft right">{needsOf(line)}</span>
               </span>
               <i
-                class={end === start ? "wait ends fades" : "wait fades"}
+                class={lineRight === startX ? "wait ends fades" : "wait fades"}
                 title={`Queued for ${span(now - Date.parse(line.since))}`}
-                style={{ marginLeft: `${since - labelEnd}px`, width: `${end - since}px` }}
+                style={{ marginLeft: `${lineLeft - labelEnd}px`, width: `${lineRight - lineLeft}px` }}
               />
               <p title={whyOf(line)}>
                 <b>{startOf(line, now)}</b> <span class="soft">{whyOf(line)}</span>
@@ -172,7 +179,7 @@ export function Waiting({ queue, layout, now, isByProject }: WaitingProps) {
         })}
       </ol>
       <div style={{ marginLeft: `${labelEnd - labelWidth}px` }}>
-        <More runs={more} queue={queue} />
+        <More runs={omittedRuns} queue={queue} />
       </div>
     </Section>
   );

@@ -1,4 +1,5 @@
-// The text that describes a timeline block in its label, its tooltip and the table view.
+// The text that describes a timeline block in its label, its tooltip and the table view. A block is a rectangle on the
+// timeline: a run, a queued run's expected placement, a reservation, an outage or free time. A lane is one GPU's row.
 import { count, gpuName, inLocalTime, listOf, money, span, when } from "../../format";
 import type { WaitingJob } from "../../gangs";
 import { sumOf } from "../../lists";
@@ -7,6 +8,7 @@ import { youOr } from "../../people";
 import { href, instanceHref } from "../../router";
 import type { Area, Block, ChartNode, RunBlock } from "./blocks";
 
+/** Stands in for the name of anything that's hidden because it belongs to another workspace. */
 export const anotherWorkspace = "another workspace";
 
 /** Formats GPU indexes, such as "GPU 3", "GPUs 0–3" or "GPUs 0, 1 and 5". */
@@ -28,7 +30,7 @@ export function hardwareOf({ lanes }: ChartNode): string {
   return hasOneKnownType ? `${lanes.length} × ${types[0]}` : count(lanes.length, "GPU");
 }
 
-/** Describes the GPUs that a queued run or a whole gang needs, such as "2 × H100". */
+/** Describes the GPUs that a queued run needs, such as "2 × H100". For a multi-node job, it adds up all the ranks. */
 export function needsOf({ ranks, resources: { gpu_count = 0, gpu_type: type } }: WaitingJob): string {
   const gpus = ranks * gpu_count;
   if (!gpus) return "no GPU";
@@ -71,10 +73,11 @@ export interface Description {
   notes: string[];
 }
 
+/** Describes a block for its tooltip or table row. Fields that don't apply are empty. */
 export function describe(block: Block, now: number): Description {
-  const { host, from, to } = block;
+  const { node, from, to } = block;
   const at = (time: number) => when(time, now);
-  const placeOf = (gpus: number[]) => `${gpuList(gpus)} on ${host.name}`;
+  const placeOf = (gpus: number[]) => `${gpuList(gpus)} on ${node.name}`;
   const defaults = { user: "", cost: "", notes: [] };
 
   switch (block.kind) {
@@ -123,7 +126,7 @@ export function describe(block: Block, now: number): Description {
       return {
         ...defaults,
         name: `${amount} free`,
-        place: placeOf(lanesIn(host, block).map(({ index }) => index)),
+        place: placeOf(lanesIn(node, block).map(({ index }) => index)),
         time: to < Infinity ? `until ${at(to)}` : "nothing scheduled",
       };
     }
