@@ -1,5 +1,6 @@
-// Package caches manages the disks that jobs see at ~/.cache. A cache is a volume that several runs can use at once.
-// The cluster doesn't track it, and it may be deleted whenever no run is using it. See ../DESIGN.md for the rules.
+// Package caches manages the disks that jobs see at ~/.cache. A cache is a volume that several runs (containers on this
+// node) can use at once. The cluster doesn't track individual caches, and one may be deleted whenever no run is using
+// it. See ../DESIGN.md for the rules.
 package caches
 
 import (
@@ -41,17 +42,19 @@ type Disk struct {
 	Volumes runtime.Volumes // holds nothing but caches
 	MaxMiB  int64           // limits the total size of all caches
 	FreeMiB func() (int64, error)
-	// OfferedMiB returns by how much the storage that the node offers to runs shrinks if caches take up takenMiB.
+	// OfferedMiB converts takenMiB of disk space used by caches to the resulting reduction in the storage that the node
+	// offers to the scheduler.
 	OfferedMiB func(takenMiB int64) int64
 }
 
 // Config configures a Store. All fields are required.
 type Config struct {
 	Disk
-	// Dir holds an empty file for each cache. Its modification time is when the cache was last used.
-	Dir   string
+	// Dir holds an empty file for each cache. The file's modification time is when the cache was last used.
+	Dir string
+	// Locks records which runs are using which caches.
 	Locks *locks.Table
-	// PromisedMiB returns how much of the free space the volumes of assigned runs will take.
+	// PromisedMiB returns how much of the free space will be taken by the volumes of runs assigned to this node.
 	PromisedMiB func(context.Context) (int64, error)
 	// IsReady reports whether existing containers have taken their locks. Until then, a cache in use may look unused.
 	IsReady func() bool
@@ -66,10 +69,10 @@ type Store struct {
 	// lock is held to mount, unmount or delete any cache. It's a keylock with a single key, rather than a mutex, so
 	// that waiting for it can be canceled.
 	lock          keylock.Locks
-	wake          chan struct{}
-	heldMiB       atomic.Int64
+	wake          chan struct{} // wakes Run
+	heldMiB       atomic.Int64  // see HeldMiB
 	orders        atomic.Pointer[model.CacheInstructions]
-	ordersChanged chan struct{}            // wakes claim when orders changes
+	ordersChanged chan struct{}            // wakes claim when the cluster sends new instructions
 	fullness      func(dir string) float64 // replaced in tests
 	diskFull      atomic.Bool              // set by EvictAll
 }
@@ -85,7 +88,7 @@ func New(cfg Config) *Store {
 // Acquire mounts a cache for a run and returns its directory, or "" if caches are disabled. The cache has at least as
 // much free space as an empty volume of needMiB, and stays in use until the run's locks are released.
 //
-// An error isn't fatal, since the run can do without a cache. If a damaged cache had to be replaced, Acquire returns
+// An error isn't fatal, since the run can start without a cache. If a damaged cache had to be replaced, Acquire returns
 // both a directory and an error.
 func (s *Store) Acquire(ctx context.Context, run, id string, needMiB int64) (dir string, err error) {
 	if s.cfg.MaxMiB == 0 {
@@ -154,6 +157,7 @@ func (s *Store) mount(ctx context.Context, id string, needMiB int64) (dir string
 		return "", err
 	}
 
+	// A marker in a cache that wasn't mounted until now was left by a crash or power cut.
 	marker := filepath.Join(dir, mountedMarker)
 	if _, err := os.Lstat(marker); err == nil && !old.Mounted {
 		return "", errUnclean
@@ -223,7 +227,7 @@ func (s *Store) isInUse(id string) bool { return s.cfg.Locks.IsLocked(locks.Cach
 
 func (s *Store) lastUsePath(id string) string { return filepath.Join(s.cfg.Dir, filepath.Base(id)) }
 
-// touch records that a cache was just used. It ignores errors, which only get the cache evicted sooner.
+// touch records that a cache was just used. It ignores errors, since at worst the cache is evicted sooner.
 func (s *Store) touch(id string) {
 	path := s.lastUsePath(id)
 	_ = os.MkdirAll(s.cfg.Dir, 0o700)

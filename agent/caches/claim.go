@@ -11,6 +11,11 @@ import (
 	"berth/runtime"
 )
 
+// Caches share the node's disk with the volumes that the scheduler places, so the node has to claim space before it
+// mounts a cache. The node reports the amount that it wants as HeldMiB. The scheduler confirms the claim by sending the
+// same amount back as CacheInstructions.CountedMiB.
+
+// claimTimeout limits how long claim waits for the scheduler's confirmation.
 const claimTimeout = 10 * time.Second
 
 var errNoAnswer = errors.New("timed out reserving its disk space")
@@ -50,8 +55,8 @@ func (s *Store) claim(ctx context.Context, totalMiB int64) (excessMiB int64, err
 	}
 }
 
-// tryHold reports whether the scheduler has set aside exactly mib for caches, and if not, asks it to. The caller must
-// hold s.lock.
+// tryHold reports whether the scheduler has set aside exactly mib for caches. If it hasn't, tryHold requests that
+// amount. The caller must hold s.lock.
 func (s *Store) tryHold(orders *model.CacheInstructions, mib int64) bool {
 	// Wait until the previous change has been confirmed. With several in flight, the confirmation of an earlier claim
 	// for the same size could be mistaken for this one's.
@@ -65,8 +70,8 @@ func (s *Store) tryHold(orders *model.CacheInstructions, mib int64) bool {
 	return true
 }
 
-// holdMounted holds the space of the caches that are already mounted, so that a restarted agent's first report doesn't
-// give it away.
+// holdMounted claims the space of the caches that are already mounted. Otherwise a restarted agent's first report would
+// tell the scheduler that this space is free.
 func (s *Store) holdMounted() {
 	if s.cfg.Volumes == nil {
 		return
@@ -82,6 +87,7 @@ func (s *Store) holdMounted() {
 	s.heldMiB.Store(s.offeredMiB(mib))
 }
 
+// offeredMiB returns how much of the node's offered storage is lost if caches take up takenMiB on disk.
 func (s *Store) offeredMiB(takenMiB int64) int64 {
 	if takenMiB == 0 {
 		return 0

@@ -51,8 +51,8 @@ func (s *Store) measure(ctx context.Context) (usage, error) {
 	return u, nil
 }
 
-// evictable returns the idle caches that should be deleted. The most recently used ones get first call on the budget,
-// since they're the most likely to be needed again.
+// evictable returns the idle caches that should be deleted. The budget goes to the most recently used ones first, since
+// they're the most likely to be needed again.
 func (s *Store) evictable(u usage) (ids []string) {
 	lastUse := map[string]time.Time{}
 	for _, v := range u.idle {
@@ -92,7 +92,7 @@ const noBudget = -1
 func (s *Store) trim(ctx context.Context, incomingMiB int64) {
 	diskFull := s.diskFull.Swap(false)
 
-	list, _ := s.cfg.Volumes.List(ctx) // a lasting error also fails measure
+	list, _ := s.cfg.Volumes.List(ctx) // an error leaves the list empty, so nothing is deleted
 	if len(list) == 0 || !s.cfg.IsReady() {
 		return
 	}
@@ -102,7 +102,7 @@ func (s *Store) trim(ctx context.Context, incomingMiB int64) {
 		return
 	}
 
-	// Caches get half of the spare space, so they give up half of what's coming.
+	// The budget is half of the spare space, so it shrinks by half of the incoming amount.
 	u.budgetMiB -= incomingMiB / 2
 	if diskFull {
 		u.budgetMiB = noBudget
@@ -165,7 +165,7 @@ func (s *Store) collect(ctx context.Context) {
 			return
 		}
 		neededMiB := s.offeredMiB(s.inUseMiB(list))
-		s.tryHold(s.orders.Load(), neededMiB)
+		s.tryHold(s.orders.Load(), neededMiB) // shrink the claim, without waiting for confirmation
 	})
 
 	s.trim(ctx, 0)
@@ -181,7 +181,8 @@ func (s *Store) unmount(ctx context.Context, v runtime.Volume) {
 			return
 		}
 
-		// If the sync failed, files may be truncated. Leave the marker, so that the next Acquire replaces the cache.
+		// If the sync failed, files may be truncated. In that case mountedMarker stays, so that the next Acquire
+		// replaces the cache.
 		var markerErr error
 		if syncErr == nil {
 			markerErr = os.RemoveAll(filepath.Join(v.Path, mountedMarker))
@@ -202,6 +203,7 @@ func (s *Store) YieldTo(volumes runtime.Volumes) runtime.Volumes {
 	return evictingVolumes{volumes, s}
 }
 
+// evictingVolumes is the wrapper that YieldTo returns.
 type evictingVolumes struct {
 	runtime.Volumes
 	store *Store
