@@ -135,9 +135,9 @@ func (s *Store) mount(ctx context.Context, id string, needMiB int64) (dir string
 		return "", err
 	}
 
-	var old runtime.Volume
+	var existing runtime.Volume // zero if the cache is new
 	if i := slices.IndexFunc(list, func(v runtime.Volume) bool { return v.ID == id }); i >= 0 {
-		old = list[i]
+		existing = list[i]
 	}
 
 	// Aim for twice the free space that's needed, and insist on a quarter more. With less than that, one job's first
@@ -146,7 +146,7 @@ func (s *Store) mount(ctx context.Context, id string, needMiB int64) (dir string
 	wantFreeMiB := 2 * needMiB
 
 	// A cache can only be resized while no run is using it.
-	sizeMiB := old.SizeMiB
+	sizeMiB := existing.SizeMiB
 	busy := s.isInUse(id)
 	if busy {
 		dir, err = s.cfg.Volumes.Mount(ctx, runtime.VolumeSpec{ID: id, SizeMiB: sizeMiB})
@@ -159,12 +159,12 @@ func (s *Store) mount(ctx context.Context, id string, needMiB int64) (dir string
 
 	// A marker in a cache that wasn't mounted until now was left by a crash or power cut.
 	marker := filepath.Join(dir, mountedMarker)
-	if _, err := os.Lstat(marker); err == nil && !old.Mounted {
+	if _, err := os.Lstat(marker); err == nil && !existing.Mounted {
 		return "", errUnclean
 	}
 
 	// Grow a cache that's too full. Deleting individual files would leave tools with half a package or model.
-	existed := old.ID != ""
+	existed := existing.ID != ""
 	usedMiB := int64(s.fullness(dir) * float64(sizeMiB))
 	if existed && sizeMiB-usedMiB < needMiB {
 		if busy {

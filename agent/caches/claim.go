@@ -24,9 +24,9 @@ var errNoAnswer = errors.New("timed out reserving its disk space")
 func (s *Store) HeldMiB() int64 { return s.heldMiB.Load() }
 
 // SetInstructions records the cluster's latest instructions for this node's caches. It doesn't block.
-func (s *Store) SetInstructions(orders model.CacheInstructions) {
-	previous := s.orders.Swap(&orders)
-	if !reflect.DeepEqual(previous, &orders) {
+func (s *Store) SetInstructions(instructions model.CacheInstructions) {
+	previous := s.orders.Swap(&instructions)
+	if !reflect.DeepEqual(previous, &instructions) {
 		retry.Notify(s.ordersChanged)
 		s.Wake()
 	}
@@ -44,10 +44,10 @@ func (s *Store) claim(ctx context.Context, totalMiB int64) (excessMiB int64, err
 	defer cancel()
 
 	for {
-		orders := s.orders.Load()
-		confirmed := s.tryHold(orders, mib)
+		instructions := s.orders.Load()
+		confirmed := s.tryHold(instructions, mib)
 		if confirmed {
-			return orders.ExcessMiB, nil
+			return instructions.ExcessMiB, nil
 		}
 		if !retry.Sleep(ctx, claimTimeout, s.ordersChanged) {
 			return 0, errNoAnswer
@@ -57,14 +57,14 @@ func (s *Store) claim(ctx context.Context, totalMiB int64) (excessMiB int64, err
 
 // tryHold reports whether the scheduler has set aside exactly mib for caches. If it hasn't, tryHold requests that
 // amount. The caller must hold s.lock.
-func (s *Store) tryHold(orders *model.CacheInstructions, mib int64) bool {
-	// Wait until the previous change has been confirmed. With several in flight, the confirmation of an earlier claim
-	// for the same size could be mistaken for this one's.
-	if !s.heldMiB.CompareAndSwap(orders.CountedMiB, mib) {
+func (s *Store) tryHold(instructions *model.CacheInstructions, mib int64) bool {
+	// Change heldMiB only once the scheduler has confirmed its current value. With several changes in flight, the
+	// confirmation of an earlier claim for the same size could be mistaken for this one's.
+	if !s.heldMiB.CompareAndSwap(instructions.CountedMiB, mib) {
 		return false
 	}
-	if orders.CountedMiB != mib {
-		s.cfg.Changed()
+	if instructions.CountedMiB != mib {
+		s.cfg.Changed() // report the new amount to the scheduler
 		return false
 	}
 	return true

@@ -21,8 +21,9 @@ const (
 
 // usage is a snapshot of a node's caches.
 type usage struct {
-	all, idle []runtime.Volume
-	budgetMiB int64 // the space that's left for idle and new caches
+	all       []runtime.Volume
+	idle      []runtime.Volume // the caches that no run is using
+	budgetMiB int64            // the space that's left for idle and new caches
 }
 
 // measure lists the caches and works out their budget. Together they get half of the space that would be spare without
