@@ -9,6 +9,10 @@ import (
 	"berth/model"
 )
 
+// This file keeps two runs from getting the same device. A placement is the cluster's decision to put a run on a
+// device, and is saved on disk so that outdated ones can be rejected. A holder is a run that has reserved a device on
+// this node and hasn't released it yet. Runs that use GPU fractions can hold the same device together.
+
 // placement records the latest run that the cluster placed on one of this node's devices. The epoch is the position of
 // that decision in the Raft log, so a later placement has a higher epoch.
 type placement struct {
@@ -17,8 +21,7 @@ type placement struct {
 	WholeDevice gpu.Epoch `json:"whole"` // epoch of the latest run that had the whole device
 }
 
-// DeviceBusyError reports that the container of an earlier run still holds a
-// device.
+// DeviceBusyError reports that the container of an earlier run still holds a device.
 type DeviceBusyError struct{ device, run string }
 
 func (e *DeviceBusyError) Error() string {
@@ -57,7 +60,7 @@ func (f *File) ReserveDevices(a *model.Assignment) error {
 
 	for _, d := range a.Devices {
 		last := next.Devices[d.UUID]
-		if !a.Epoch.Less(last.Epoch) {
+		if !a.Epoch.Less(last.Epoch) { // runs with GPU fractions can arrive out of order
 			last.Run = a.Run
 			last.Epoch = a.Epoch
 		}
@@ -79,14 +82,15 @@ func (f *File) ReserveDevices(a *model.Assignment) error {
 
 // checkDevice returns an error if a device isn't available to the run.
 func (f *File) checkDevice(a *model.Assignment, d model.DeviceAllocation) error {
-	// A run that takes the whole device must not be older than any placement on it. Runs with GPU fractions may arrive
-	// in any order, but must not be older than the last run that took the whole device.
+	// Every run is stale if a later one has taken the whole device. A run that needs the whole device is also stale if
+	// a later one has taken just a fraction. Runs with fractions don't make each other stale, since they can share.
 	last := f.data.Devices[d.UUID]
 	stale := a.Epoch.Less(last.WholeDevice) || (isWholeDevice(d) && a.Epoch.Less(last.Epoch))
 	if stale {
 		return &StalePlacementError{device: d.UUID, last: last}
 	}
 
+	// The shares of all holders, in thousandths, must fit in one device.
 	totalMilli := d.Milli
 	otherRun := ""
 	for run, milli := range f.holders[d.UUID] {

@@ -7,9 +7,12 @@ import (
 	"berth/gpu"
 )
 
-// An event is an error that the GPU driver reports only once. The driver never says that the error is over, so the
-// resulting fault or notice is stored with a driver load ID, which changes on every reboot and driver reload. Newer
-// drivers recommend a recovery action a few seconds after an event. Decide then drops the fault in favor of the action.
+// An event is an error that the GPU driver reports only once. It results in a fault, which blocks runs, or a notice,
+// which only informs operators. The driver never says that the error is over, so both are stored with a driver load ID,
+// and are discarded when a reboot or driver reload changes that ID.
+//
+// Newer drivers recommend a recovery action, such as a reset, a few seconds after an event. Until then, the event's
+// fault is undecided. Decide drops the fault in favor of the action, or confirms the fault if no action came.
 
 // eventSource is the key in DeviceHealth.Notices for notices that come from driver events.
 const eventSource = "event"
@@ -72,14 +75,14 @@ func (h *DeviceHealth) clearEventFault() {
 	h.Event = gpu.Fault{}
 	h.EventMS = 0
 	h.Undecided = ""
-	if h.FinalEvent == (gpu.Fault{}) && len(h.Notices[eventSource]) == 0 {
+	if h.FinalEvent == (gpu.Fault{}) && len(h.Notices[eventSource]) == 0 { // nothing else needs the ID
 		h.DriverLoadID = ""
 	}
 }
 
 // SetEvent stores the fault from an event that happened at atMS on the boot clock, unless an earlier event's fault is
-// at least as severe. Set hasAction if the driver recommends recovery actions for this GPU. The fault then counts as
-// gpu.Worn until Decide is called, so current runs continue but no new ones start.
+// at least as severe. Set hasAction if the driver recommends recovery actions for this GPU. The fault then has the
+// milder severity gpu.Worn until Decide is called, so current runs continue but no new ones start.
 func (h *DeviceHealth) SetEvent(fault gpu.Fault, driverLoadID string, atMS int64, hasAction bool) {
 	h.setDriverLoadID(driverLoadID)
 

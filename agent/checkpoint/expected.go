@@ -12,13 +12,14 @@ type Expectation struct {
 	IsLow bool `json:"is_low,omitempty"`
 	// Low is the value to show in the message while IsLow is set.
 	Low float64 `json:"low,omitempty"`
-	// IsRepaired means that IsLow is cleared right away if the next value is normal.
+	// IsRepaired means that the GPU was reset or cleared by an operator while IsLow was set. If the next value is
+	// normal, IsLow is then cleared without the usual delay.
 	IsRepaired bool `json:"repaired,omitempty"`
 	// IsAccepted means that an operator has said the low value is intended, so the next value becomes the new Normal.
 	IsAccepted bool `json:"accepted,omitempty"`
 }
 
-// SetExpectation stores the expectation for a property. It replaces the map, which copies of h share.
+// SetExpectation stores the expectation for a property. It clones h.Expected first, because copies of h share that map.
 func (h *DeviceHealth) SetExpectation(property string, e Expectation) {
 	all := map[string]Expectation{}
 	maps.Copy(all, h.Expected)

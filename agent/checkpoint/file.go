@@ -1,6 +1,8 @@
-// Package checkpoint persists the agent state that must survive a restart: each device's latest placement,
-// unacknowledged final reports, process start times and deadlines, host ports, and device problems. It also tracks each
-// device's current holders, in memory only.
+// Package checkpoint persists the node agent's state that must survive a restart: the latest run placed on each device,
+// the final reports of runs until the cluster acknowledges them, process start times and deadlines, host ports, and
+// device problems. It also tracks which runs currently hold each device, in memory only.
+//
+// A run is one execution of a workload's container. An epoch is a position in the cluster's Raft log.
 package checkpoint
 
 import (
@@ -86,13 +88,11 @@ func newData() data {
 	}
 }
 
-// AcceptView reports whether the assignments as of the given log position are at least as new as every placement that
-// the agent has acted on.
+// AcceptView reports whether the agent can act on a view, the list of runs that the cluster has assigned to this node
+// as of log position at. A view is rejected if it's older than a placement that the agent has already acted on.
 //
 // If the node has joined a different cluster, AcceptView first resets the checkpoint, because epochs from different
-// clusters can't be compared. It keeps the host ports, since the old cluster may be restored into the new one. It also
-// keeps the stopped services and device health, except for DeviceHealth.Cleared, which is an epoch. The reset is saved
-// with the next write.
+// clusters can't be compared. The reset is saved with the next write.
 func (f *File) AcceptView(cluster string, at gpu.Epoch) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()

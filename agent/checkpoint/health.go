@@ -11,8 +11,9 @@ import (
 	"berth/model"
 )
 
-// DeviceHealth holds a device's faults and notices. Each source has its own fault, so that one source can't clear
-// another's. The zero value is a healthy device.
+// DeviceHealth holds a device's faults, which keep runs off the device, and its notices, which only inform operators.
+// Each source of faults has its own field, so that one source can't clear another's. The zero value is a healthy
+// device.
 type DeviceHealth struct {
 	// Driver is the fault that the driver reported in its latest inventory.
 	Driver gpu.Fault `json:"driver,omitzero"`
@@ -21,8 +22,9 @@ type DeviceHealth struct {
 	// Sample is the fault found in the GPU's periodic measurements.
 	Sample gpu.Fault `json:"sample,omitzero"`
 	// Foreign is set if a process outside of berth is using the device, or an earlier process has leaked memory on it.
-	Foreign gpu.Fault  `json:"other,omitzero"`
-	Memory  IdleMemory `json:"memory,omitzero"`
+	Foreign gpu.Fault `json:"other,omitzero"`
+	// Memory is the device's normal memory usage when idle, which is used to detect leaks.
+	Memory IdleMemory `json:"memory,omitzero"`
 
 	// Tolerated names the host processes that are using the device but don't block runs.
 	Tolerated []string `json:"tolerated,omitempty"`
@@ -77,7 +79,7 @@ func (h *DeviceHealth) SetNotices(source string, notices ...gpu.Notice) {
 }
 
 // Clear applies an operator's `berth admin device clear`. It removes the faults from events and health checks, and
-// accepts the current memory usage and any drift from the expected state as normal. order is the command's log
+// accepts the current memory usage and any drift from the expected state as normal. epoch is the command's Raft log
 // position. If that command has already been applied, Clear does nothing and returns false.
 func (h *DeviceHealth) Clear(order gpu.Epoch) (isNew bool) {
 	if !h.Cleared.Less(order) {
@@ -108,8 +110,8 @@ func (h *DeviceHealth) Clear(order gpu.Epoch) (isNew bool) {
 }
 
 // SetDriver stores the fault from the latest inventory. After a reboot or driver reload, it clears everything that came
-// from events. A lost device that reappears must have been reset, so that clears Event too. A driver that was only hung
-// and responds again doesn't.
+// from events. It also clears Event when a lost device reappears, because that device must have been reset. Event stays
+// if the driver was merely hung and is responding again.
 func (h *DeviceHealth) SetDriver(fault gpu.Fault, driverLoadID string) {
 	if h.DriverLoadID != driverLoadID {
 		h.clearEvent()
@@ -201,8 +203,9 @@ func (f *File) UpdateHealth(device string, change func(*DeviceHealth)) (*model.D
 	return &report, nil
 }
 
-// RetainSlices forgets the MIG devices for which isListed returns false. They would otherwise pile up, since an
-// operator can create and destroy any number of them. The change is saved with the next write.
+// RetainSlices forgets the health of the MIG devices (slices of a GPU) for which isListed returns false. They would
+// otherwise pile up, since an operator can create and destroy any number of them. The change is saved with the next
+// write.
 func (f *File) RetainSlices(isListed func(device string) bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -7,12 +7,13 @@ import (
 	"berth/model"
 )
 
-// TestHistory holds what future tests need to know about a device's earlier ones.
+// TestHistory holds what future tests need to know about a device's earlier ones. A test, also called a health check,
+// is a container that berth runs to compute on GPUs and copy data between them.
 type TestHistory struct {
-	// DriverLoadID identifies the boot and driver load under which the device was last tested. It's empty if a test has
-	// been requested.
+	// DriverLoadID identifies the boot and driver load under which the device was last tested. A test is due whenever
+	// it differs from the current ID, so RequestTest works by clearing it.
 	DriverLoadID string `json:"load,omitempty"`
-	// Order is the epoch of the latest gpu.TestOrder that has taken effect.
+	// Order is the Raft log position of the latest test request from the cluster (gpu.TestOrder) that has taken effect.
 	Order gpu.Epoch `json:"order,omitzero"`
 	// FailedPeers lists the GPUs that this one failed to copy data to.
 	FailedPeers []string `json:"failed_peers,omitempty"`
@@ -64,6 +65,7 @@ func (h *DeviceHealth) clearTest() {
 // HasHardwareFault reports whether the device has a fault that blocks all runs, not counting faults from tests or from
 // processes outside of berth.
 func (h DeviceHealth) HasHardwareFault() bool {
+	// h is a copy, so this doesn't change the stored health.
 	h.Foreign = gpu.Fault{}
 	h.HealthCheck = gpu.Fault{}
 	h.AwaitedTest = gpu.Fault{}

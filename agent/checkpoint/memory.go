@@ -15,7 +15,7 @@ type IdleMemory struct {
 	MiB int64 `json:"mib,omitempty"`
 	// DriverLoadID identifies the boot and driver load during which MiB was measured.
 	DriverLoadID string `json:"load,omitempty"`
-	// LeftMiB is the latest measurement if it was too high, and zero otherwise.
+	// LeftMiB is the latest measurement if it was high enough to count as a leak, and zero otherwise.
 	LeftMiB int64 `json:"left_mib,omitempty"`
 }
 

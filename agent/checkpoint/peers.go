@@ -10,7 +10,7 @@ import (
 // PeerNotices is the key in DeviceHealth.Notices for the notice that the host blocks copies between GPUs.
 const PeerNotices = "peers"
 
-// Peer is the result of the latest test of copies between two GPUs.
+// Peer is the result of the latest test of copying data between a GPU and one other GPU on the node, its peer.
 type Peer struct {
 	Works bool `json:"works,omitempty"`
 	// IsStaged means that the driver offers no direct copies between the two, so data goes through host memory.
@@ -19,7 +19,7 @@ type Peer struct {
 	IsBlocked bool `json:"blocked,omitempty"`
 }
 
-// SetPeer stores the result for a peer. It replaces the map, which copies of t share.
+// SetPeer stores the result for a peer. It clones t.Peers first, because copies of t share that map.
 func (t *TestHistory) SetPeer(uuid string, peer Peer) {
 	peers := map[string]Peer{}
 	maps.Copy(peers, t.Peers)

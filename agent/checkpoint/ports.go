@@ -13,10 +13,11 @@ import (
 // ErrNoPorts means that every host port in the range is in use by other instances.
 var ErrNoPorts = errors.New("all ports are in use")
 
-// hostPorts holds an instance's host ports. An instance keeps its ports while it's stopped. When the range runs out,
-// the instance that started least recently loses them.
+// hostPorts holds the host ports of an instance, a workload that keeps its identity from one run to the next. An
+// instance keeps its ports while it's stopped. When the range runs out, the stopped instance that started least
+// recently loses its ports.
 type hostPorts struct {
-	// LastStart is the value of data.PortStarts when the instance last started.
+	// LastStart orders instances by their latest start. It's the value that the counter data.PortStarts had then.
 	LastStart uint64 `json:"used"`
 	// ByName maps port names to host ports.
 	ByName map[string]int `json:"by"`
@@ -46,7 +47,8 @@ type PortConflict struct {
 }
 
 // AllocatePorts returns a host port for each of a run's published ports, keyed by port name. It reuses the instance's
-// previous ports where possible, and saves any new ones. inUse reports whether an instance must keep its ports.
+// previous ports where possible, and saves any new ones. conflict is zero unless an earlier attempt ran into ports that
+// were taken. inUse reports whether an instance must keep its ports.
 //
 // AllocatePorts returns ErrNoPorts if the range is exhausted. Any other error is a disk error.
 func (f *File) AllocatePorts(

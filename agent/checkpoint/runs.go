@@ -25,13 +25,14 @@ type Lifecycle struct {
 	LivedMS int64 `json:"lived_ms,omitempty"`
 	// Unused is how much of LivedMS the run spent on idle or broken GPUs.
 	Unused model.UnusedTime `json:"unused,omitzero"`
-	// Lease is the end of the time that the run may continue without contacting the cluster.
+	// Lease is when the run must stop unless the node reaches the cluster again before then.
 	Lease Deadline `json:"lease,omitzero"`
 	// Max is when the run reaches its max_duration.
 	Max Deadline `json:"max,omitzero"`
 
-	// After a local restart, StartedMS is backdated by Restarts.EarlierMS, so that the time since then is the combined
-	// run time of all processes. FirstStartedMS is when the first one started.
+	// Restarts records how the node restarted the run's process on its own, because it couldn't reach the cluster.
+	// After such a restart, StartedMS is backdated by Restarts.EarlierMS, so that the time since StartedMS is the
+	// combined run time of all processes. FirstStartedMS is when the first process really started.
 	Restarts       model.LocalRestarts `json:"restarts,omitzero"`
 	FirstStartedMS int64               `json:"first_started_ms,omitempty"`
 }
@@ -75,7 +76,7 @@ func (f *File) End(run string) *model.RunReport {
 	return nil
 }
 
-// SaveGraceStart records when a run was asked to stop.
+// SaveGraceStart records when a run was asked to stop, which starts its grace period.
 func (f *File) SaveGraceStart(run string, at model.BootTimestamp) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
