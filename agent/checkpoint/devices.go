@@ -85,8 +85,9 @@ func (f *File) checkDevice(a *model.Assignment, d model.DeviceAllocation) error 
 	// Every run is stale if a later one has taken the whole device. A run that needs the whole device is also stale if
 	// a later one has taken just a fraction. Runs with fractions don't make each other stale, since they can share.
 	last := f.data.Devices[d.UUID]
-	stale := a.Epoch.Less(last.WholeDevice) || (isWholeDevice(d) && a.Epoch.Less(last.Epoch))
-	if stale {
+	laterRunTookWhole := a.Epoch.Less(last.WholeDevice)
+	laterRunTookAny := a.Epoch.Less(last.Epoch)
+	if laterRunTookWhole || (isWholeDevice(d) && laterRunTookAny) {
 		return &StalePlacementError{device: d.UUID, last: last}
 	}
 

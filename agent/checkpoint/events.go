@@ -86,8 +86,8 @@ func (h *DeviceHealth) clearEventFault() {
 func (h *DeviceHealth) SetEvent(fault gpu.Fault, driverLoadID string, atMS int64, hasAction bool) {
 	h.setDriverLoadID(driverLoadID)
 
-	current := cmp.Or(h.Undecided, h.Event.Severity)
-	if !fault.Severity.IsWorseThan(current) {
+	currentSeverity := cmp.Or(h.Undecided, h.Event.Severity) // Undecided holds the real severity while it's set
+	if !fault.Severity.IsWorseThan(currentSeverity) {
 		// Keep the earlier fault, but give the driver time to assess the new event too.
 		if hasAction && h.Undecided != "" && h.Event.Reason != fault.Reason {
 			h.EventMS = atMS

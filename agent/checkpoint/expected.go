@@ -21,10 +21,10 @@ type Expectation struct {
 
 // SetExpectation stores the expectation for a property. It clones h.Expected first, because copies of h share that map.
 func (h *DeviceHealth) SetExpectation(property string, e Expectation) {
-	all := map[string]Expectation{}
-	maps.Copy(all, h.Expected)
-	all[property] = e
-	h.Expected = all
+	updated := map[string]Expectation{}
+	maps.Copy(updated, h.Expected)
+	updated[property] = e
+	h.Expected = updated
 }
 
 // SetType records the GPU's type, and forgets all expectations if the type has changed. That happens when a virtual GPU

@@ -98,25 +98,32 @@ func (f *File) AcceptView(cluster string, at gpu.Epoch) bool {
 	defer f.mu.Unlock()
 
 	if f.data.Cluster != cluster {
-		health := map[string]DeviceHealth{}
-		for device, h := range f.data.Health {
-			h.Cleared = gpu.Epoch{}
-			health[device] = h
-		}
-
-		next := newData()
-		next.Cluster = cluster
-		next.Health = health
-		next.StoppedServices = f.data.StoppedServices
-		next.Ports = f.data.Ports
-		next.LastPort = f.data.LastPort
-		next.PortStarts = f.data.PortStarts
-		f.data = next
+		f.data = f.data.forNewCluster(cluster)
 	}
 	return !at.Less(f.data.HighestEpoch)
 }
 
-// save replaces the file atomically, and then the data in memory.
+// forNewCluster returns the data that a node keeps when it joins a different cluster. That includes the host ports,
+// since the old cluster may be restored into the new one. It also includes the stopped services and device health,
+// except for DeviceHealth.Cleared, which is an epoch.
+func (d *data) forNewCluster(cluster string) data {
+	health := map[string]DeviceHealth{}
+	for device, h := range d.Health {
+		h.Cleared = gpu.Epoch{}
+		health[device] = h
+	}
+
+	next := newData()
+	next.Cluster = cluster
+	next.Health = health
+	next.StoppedServices = d.StoppedServices
+	next.Ports = d.Ports
+	next.LastPort = d.LastPort
+	next.PortStarts = d.PortStarts
+	return next
+}
+
+// save writes next to disk atomically and, if that succeeds, makes it the current data. The caller must hold f.mu.
 func (f *File) save(next data) error {
 	text, err := json.Marshal(next)
 	if err != nil {

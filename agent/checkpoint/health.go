@@ -65,15 +65,15 @@ type DeviceHealth struct {
 
 // SetNotices replaces the notices from one source, such as "sample". Passing no notices removes them.
 func (h *DeviceHealth) SetNotices(source string, notices ...gpu.Notice) {
-	all := map[string][]gpu.Notice{}
-	maps.Copy(all, h.Notices)
-	all[source] = slices.Clone(notices)
+	updated := map[string][]gpu.Notice{}
+	maps.Copy(updated, h.Notices)
+	updated[source] = slices.Clone(notices)
 	if len(notices) == 0 {
-		delete(all, source)
+		delete(updated, source)
 	}
 
-	h.Notices = all
-	if len(all) == 0 {
+	h.Notices = updated
+	if len(updated) == 0 {
 		h.Notices = nil
 	}
 }
@@ -81,8 +81,8 @@ func (h *DeviceHealth) SetNotices(source string, notices ...gpu.Notice) {
 // Clear applies an operator's `berth admin device clear`. It removes the faults from events and health checks, and
 // accepts the current memory usage and any drift from the expected state as normal. epoch is the command's Raft log
 // position. If that command has already been applied, Clear does nothing and returns false.
-func (h *DeviceHealth) Clear(order gpu.Epoch) (isNew bool) {
-	if !h.Cleared.Less(order) {
+func (h *DeviceHealth) Clear(epoch gpu.Epoch) (isNew bool) {
+	if !h.Cleared.Less(epoch) {
 		return false
 	}
 
@@ -94,18 +94,19 @@ func (h *DeviceHealth) Clear(order gpu.Epoch) (isNew bool) {
 	//  3. Accept a low speed.
 	//  4. Accept lowered settings and NVLinks that are down.
 	hasFault := cmp.Or(h.Driver, h.FinalEvent, h.Event, h.Sample, h.Foreign, h.HealthCheck) != gpu.Fault{}
-	accepting := !hasFault && len(h.Notices[eventSource]) == 0 && len(h.Notices[PeerNotices]) == 0
-	if accepting && h.HasTestNotice(gpu.ReasonSlow) {
+	earlierStageApplies := hasFault || len(h.Notices[eventSource]) > 0 || len(h.Notices[PeerNotices]) > 0 // 1 or 2
+	acceptSpeed := !earlierStageApplies && h.HasTestNotice(gpu.ReasonSlow)
+	acceptLowValues := !earlierStageApplies && !acceptSpeed
+	if acceptSpeed {
 		h.Test.Best = Speeds{}
 		h.Test.IsSpeedAccepted = true
-		accepting = false
 	}
 
-	h.markLowValuesRepaired(accepting)
+	h.markLowValuesRepaired(acceptLowValues)
 	h.clearEvent()
 	h.Memory.accept()
 	h.clearTest()
-	h.Cleared = order
+	h.Cleared = epoch
 	return true
 }
 

@@ -36,8 +36,9 @@ type Speeds [3]int64
 // SetDriverVersion records the driver version, unless it's empty. If the version has changed, it forgets the best CUDA
 // kernel speed, because each driver compiles the kernel differently.
 func (t *TestHistory) SetDriverVersion(version string) {
+	const kernelSpeed = 0 // index into Speeds
 	if version != "" && version != t.DriverVersion {
-		t.Best[0] = 0
+		t.Best[kernelSpeed] = 0
 		t.DriverVersion = version
 	}
 }

@@ -29,12 +29,12 @@ func IsSameMemory(aMiB, bMiB int64) bool {
 // make every later one look like a leak.
 func (m *IdleMemory) Measure(usedMiB int64, driverLoadID string, steady bool) bool {
 	driverReloaded := m.DriverLoadID != driverLoadID
-	highest := m.MiB + idleMemoryTolerance
+	limitMiB := m.MiB + idleMemoryTolerance
 	if driverReloaded {
-		highest = max(highest, maxNewIdleMemory)
+		limitMiB = max(limitMiB, maxNewIdleMemory)
 	}
 
-	if usedMiB > highest {
+	if usedMiB > limitMiB {
 		m.LeftMiB = usedMiB
 		return false
 	}

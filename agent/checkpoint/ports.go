@@ -64,9 +64,9 @@ func (f *File) AllocatePorts(
 	next.PortStarts++
 
 	// Runs without GPUs can't take the last tenth of the range, so they can't keep GPU runs from starting.
-	forNew := within
+	pickRange := within
 	if a.Resources.GPUCount == 0 {
-		forNew.Last -= within.size() / 10
+		pickRange.Last -= within.size() / 10
 	}
 
 	ports := map[string]int{}
@@ -77,13 +77,14 @@ func (f *File) AllocatePorts(
 			delete(ports, port.Name)
 			continue
 		}
-		if within.contains(ports[port.Name]) && !slices.Contains(conflict.Taken, port.Name) {
+		canKeep := within.contains(ports[port.Name]) && !slices.Contains(conflict.Taken, port.Name)
+		if canKeep {
 			continue
 		}
 
 		// Record the ports picked so far, so that pickPort skips them.
 		next.Ports[owner] = hostPorts{LastStart: next.PortStarts, ByName: ports}
-		picked, err := next.pickPort(owner, forNew, inUse)
+		picked, err := next.pickPort(owner, pickRange, inUse)
 		if err != nil {
 			return nil, err
 		}

@@ -56,7 +56,7 @@ func (f *File) SaveEnd(end model.RunReport) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
-	if first, ok := f.data.Ends[end.Run]; ok && (first.Phase != end.Phase || first.Reason != end.Reason) {
+	if saved, ok := f.data.Ends[end.Run]; ok && (saved.Phase != end.Phase || saved.Reason != end.Reason) {
 		return nil
 	}
 
