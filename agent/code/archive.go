@@ -20,7 +20,7 @@ var seed = maphash.MakeSeed()
 // archive reads a gzipped tar archive that's made of separately compressed chunks. It can skip chunks without
 // decompressing them.
 type archive struct {
-	id     string // depends only on the content
+	id     string // identifies the content; derived from sums
 	chunks []*io.SectionReader
 	// sums holds a hash of each compressed chunk. The hashes in the chunks' own headers come from the user, so they
 	// can't be trusted.
@@ -42,6 +42,7 @@ func scan(file *os.File) (*archive, error) {
 		return nil, fmt.Errorf("%w: too large", ErrUnshareable)
 	}
 
+	// plain starts out empty, so the first Read opens the first chunk.
 	a := &archive{chunks: chunked.Split(file, info.Size()), plain: bufio.NewReader(io.MultiReader())}
 	var hash maphash.Hash
 	buffer := make([]byte, 64<<10)
@@ -57,7 +58,8 @@ func scan(file *os.File) (*archive, error) {
 	return a, nil
 }
 
-// isBetweenChunks reports whether the open chunk has been read completely, and its checksum matched.
+// isBetweenChunks reports whether the open chunk has been read completely and its checksum matched. The gzip reader
+// returns io.EOF only if both are true.
 func (a *archive) isBetweenChunks() bool {
 	_, err := a.plain.Peek(1)
 	return errors.Is(err, io.EOF)

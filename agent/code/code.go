@@ -1,5 +1,9 @@
 // Package code unpacks a job's upload once per node, and shares the files between jobs as the read-only lower layer of
-// their data directories. See DESIGN.md.
+// their data directories.
+//
+// An upload is a tar archive of the user's code, and a tree is an unpacked copy of it. The Store caches both, and calls
+// each cached archive or tree an item. A job's own volume, its Disk, keeps another copy of the archive, so that the
+// tree can be rebuilt on any node. See DESIGN.md.
 package code
 
 import (
@@ -31,10 +35,11 @@ func (d Disk) archivePath() string { return filepath.Join(d.Dir, runtime.DiskUpl
 
 // Upload is a job's code.
 type Upload struct {
-	ID       string
-	Size     int64     // size of the archive in bytes
-	Archive  io.Reader // only read if the node doesn't have the archive yet
-	Job      string    // the same for all tasks of an array
+	ID      string
+	Size    int64     // size of the archive in bytes
+	Archive io.Reader // only read if the node doesn't have the archive yet
+	Job     string    // the same for all tasks of an array
+	// Owner is the user who will own the unpacked files.
 	Owner    runtime.User
 	MaxBytes int64 // limit on the total size of the unpacked files
 }
@@ -70,7 +75,7 @@ func (s *Store) Add(ctx context.Context, disk Disk, u Upload) (dir string, err e
 		copied <- errors.Join(err, stored.Sync())
 	}()
 
-	uploader, _, _ := strings.Cut(u.ID, "-")
+	uploader, _, _ := strings.Cut(u.ID, "-") // an upload's ID starts with that of its uploader
 	t, checkOutErr := s.checkOut(ctx, source, request{
 		disk:     disk.ID,
 		uploader: uploader,
@@ -149,6 +154,7 @@ func (s *Store) fetch(ctx context.Context, disk Disk, u Upload) (*os.File, error
 		return os.Open(it.content())
 	}
 
+	// The node has no copy yet. A download is never required, so it can't exceed the store's limit.
 	if err := s.resize(it, u.Size, false /* required */); err != nil {
 		return nil, errors.Join(err, s.remove(it))
 	}
@@ -181,7 +187,7 @@ type request struct {
 	// have exactly the given stamp.
 	uploader string
 	job      string
-	stamp    stamp
+	stamp    stamp // the files' owner and modification time
 	maxBytes int64
 }
 
@@ -212,6 +218,7 @@ func (s *Store) checkOut(ctx context.Context, file *os.File, r request) (*tree, 
 		r.stamp.modTime = time.Now().UnixNano()
 	}
 
+	// unpack calls reserve as the tree grows. A disk that already depends on the files may exceed the store's limit.
 	reserve := func(bytes int64) error {
 		if bytes > r.maxBytes {
 			return fmt.Errorf("%w: too large", ErrUnshareable)
@@ -257,8 +264,8 @@ func (s *Store) rate(it *item, a *archive, r request) int {
 	return 0
 }
 
-// isLatest reports whether the uploader has no newer tree. Files that go back in time, as after a reverted edit, would
-// make tools like make and cargo reuse the other version's build.
+// isLatest reports whether an item is its uploader's newest tree. Sharing an older tree, for example after a reverted
+// edit, would move modification times backward, and tools like make and cargo would reuse the other version's build.
 func (s *Store) isLatest(it *item) bool {
 	for other := range s.items {
 		if other.tree != nil && other.uploader == it.uploader && other.tree.stamp.modTime > it.tree.stamp.modTime {

@@ -19,9 +19,9 @@ import (
 )
 
 const (
-	maxTreeBytes  = 2 << 30
-	maxStoreBytes = 8 << 30
-	maxIdleTime   = 2 * time.Hour
+	maxTreeBytes  = 2 << 30       // limits the unpacked size of one upload
+	maxStoreBytes = 8 << 30       // limits the total size of all items
+	maxIdleTime   = 2 * time.Hour // how long an unused item is kept
 
 	// minItemBytes is the least that an item counts toward maxStoreBytes, which limits the number of items.
 	minItemBytes = 32 << 20
@@ -38,14 +38,15 @@ type Config struct {
 	Log      *slog.Logger
 }
 
-// Store holds a node's archives and trees. All methods are safe for concurrent use.
+// Store is a node's cache of uploaded code. It holds archives, as they were uploaded, and trees, which are unpacked
+// archives. Their users are disks, the volumes of jobs. All methods are safe for concurrent use.
 type Store struct {
 	cfg      Config
 	maxBytes int64
 
 	mu    sync.Mutex
 	items map[*item]bool
-	locks map[string]chan struct{} // closed on unlock
+	locks map[string]chan struct{} // the locks currently held, by key; each channel is closed on unlock
 }
 
 // item is a directory in the store that holds either an archive or a tree. Store.mu guards its fields, but whoever has
@@ -100,7 +101,7 @@ func New(cfg Config) (*Store, error) {
 
 // Run deletes idle items until ctx is done. Every item is a cache of an upload, so nothing is lost.
 func (s *Store) Run(ctx context.Context) {
-	isDue := func(it *item) bool {
+	isDue := func(it *item) bool { // evict calls this only for idle items
 		return !it.ready || time.Since(it.lastUse) > maxIdleTime || !s.hasDiskSpace(0)
 	}
 	for retry.Sleep(ctx, time.Minute, nil) {
@@ -137,8 +138,11 @@ func (s *Store) lock(ctx context.Context, key string) (unlock func(), err error)
 // exactMatch is the rating of an item that can be used as is.
 const exactMatch = math.MaxInt
 
-// acquire adds disk as a user of the highest-rated item, or of a new item if all of them are rated 0. Unless the item
-// is an exactMatch, it's private to the caller, who must publish or remove it. rate is called with s.mu held.
+// acquire picks an item for a disk, and adds the disk to its users. It picks the item that rate scores highest, or a
+// new, empty one if all scores are 0. rate is called with s.mu held.
+//
+// Unless the score is exactMatch, the item is private: nobody else can acquire it, and the caller must fill it in and
+// then either publish or remove it.
 func (s *Store) acquire(disk string, rate func(*item) int) (best *item, private bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -155,6 +159,7 @@ func (s *Store) acquire(disk string, rate func(*item) int) (best *item, private 
 		}
 	}
 
+	// Record the disk as a user. isIdle comes first because it also drops the users that are done.
 	s.items[best] = true
 	if s.isIdle(best) || !slices.Contains(best.users, disk) {
 		mkdirErr := os.MkdirAll(best.usersDir(), 0o700)
@@ -191,7 +196,7 @@ func (s *Store) isIdle(it *item) bool {
 }
 
 // resize makes space for a private item to grow to the given size, evicting idle items if needed. Set required if an
-// existing volume depends on the item, which lets it exceed the store's limit.
+// existing volume depends on the item. The item may then exceed the store's limit.
 func (s *Store) resize(it *item, bytes int64, required bool) error {
 	if bytes <= it.bytes { // no lock needed, since only the caller changes it.bytes
 		return nil

@@ -20,6 +20,10 @@ import (
 	"berth/runtime"
 )
 
+// An upload is a tar archive made of separately compressed chunks, and successive uploads of a project have most of
+// their chunks in common. This file unpacks an archive over the directory of an earlier one, and skips the chunks whose
+// files are already there.
+
 // tree describes an unpacked archive. It's immutable.
 type tree struct {
 	dir      string
@@ -32,7 +36,7 @@ type tree struct {
 
 // segment is a sequence of chunks that holds only whole tar entries, so it can be skipped as a unit.
 type segment struct {
-	sums    []uint64
+	sums    []uint64 // the hash of each chunk
 	entries []entry
 }
 
@@ -77,10 +81,10 @@ func (t *tree) countShared(a *archive) (n int) {
 // directory, and admit requires every parent to be a directory that was already unpacked. So no path can lead through a
 // symlink.
 type unpacker struct {
-	*tree
-	old     *tree
-	from    *archive
-	top     int // file descriptor of tree.dir
+	*tree            // the tree being built
+	old     *tree    // what the directory held before
+	from    *archive // the archive being unpacked
+	top     int      // file descriptor of tree.dir
 	reserve func(bytes int64) error
 	buffer  []byte
 	// order lists the entries in archive order, which keeps a directory's files together.
@@ -156,8 +160,8 @@ func (u *unpacker) addSegment(ctx context.Context) (last bool, err error) {
 	return false, context.Cause(ctx)
 }
 
-// keep skips a segment whose files are already there. If one of them has been replaced, admit finds a duplicate or a
-// missing parent.
+// keep adds a segment of the old tree to the new one without unpacking it, since its files are already on disk. If an
+// earlier entry has overwritten one of those files, keep fails, because admit finds a duplicate or a missing parent.
 func (u *unpacker) keep(s *segment) error {
 	for _, e := range s.entries {
 		if err := u.admit(e); err != nil {
@@ -198,6 +202,7 @@ func (u *unpacker) addEntry(s *segment) error {
 		nameCost   = 16       // names stay in memory, so each of their bytes counts this many times
 	)
 
+	// Limit how much the tar reader can consume: first to maxHeaders, and then to the entry's size.
 	input := &io.LimitedReader{R: u.from, N: maxHeaders}
 	content := tar.NewReader(input)
 	h, err := content.Next()
@@ -272,6 +277,8 @@ func (u *unpacker) create(e entry, h *tar.Header, content io.Reader) error {
 
 // finish deletes the files that are no longer in the archive, and stamps the rest.
 func (u *unpacker) finish() error {
+	// An entry whose parent is no longer a directory is deleted along with that parent. Its path might now lead through
+	// a symlink, so leave it alone.
 	for name := range u.old.entries {
 		if _, kept := u.entries[name]; !kept && u.hasParent(name) {
 			if err := os.RemoveAll(filepath.Join(u.dir, name)); err != nil {
