@@ -191,6 +191,9 @@ type request struct {
 	maxBytes int64
 }
 
+// isNewJob reports whether the disk is getting these files for the first time.
+func (r request) isNewJob() bool { return r.uploader != "" }
+
 // checkOut returns a tree with an archive's files. It uses a tree that already has them if it can. Otherwise it updates
 // the uploader's most similar idle tree, or unpacks a new one.
 func (s *Store) checkOut(ctx context.Context, file *os.File, r request) (*tree, error) {
@@ -205,15 +208,15 @@ func (s *Store) checkOut(ctx context.Context, file *os.File, r request) (*tree, 
 	}
 	defer unlock()
 
-	it, private, err := s.acquire(r.disk, func(it *item) int { return s.rate(it, a, r) })
+	it, needsUnpacking, err := s.acquire(r.disk, func(it *item) int { return s.rate(it, a, r) })
 	if err != nil {
 		return nil, err
 	}
-	if !private {
+	if !needsUnpacking {
 		return it.tree, nil
 	}
 
-	newJob := r.uploader != ""
+	newJob := r.isNewJob()
 	if newJob {
 		r.stamp.modTime = time.Now().UnixNano()
 	}
@@ -244,7 +247,7 @@ func (s *Store) rate(it *item, a *archive, r request) int {
 	sameFiles := t.archive == a.id && t.stamp.owner == r.stamp.owner && t.bytes <= r.maxBytes
 
 	// A restarted job must see the same modification times as before, or tools like make would redo finished steps.
-	if r.uploader == "" {
+	if !r.isNewJob() {
 		if sameFiles && t.stamp == r.stamp {
 			return exactMatch
 		}

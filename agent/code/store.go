@@ -241,8 +241,9 @@ func (s *Store) hasDiskSpace(bytes int64) bool {
 
 	free := int64(disk.Bavail) * disk.Bsize  // #nosec G115 -- sizes of a filesystem
 	total := int64(disk.Blocks) * disk.Bsize // #nosec G115 -- sizes of a filesystem
-	headroom := min(total/20, maxHeadroom)
-	return free-bytes >= headroom && disk.Ffree >= disk.Files/20
+	const keepFreeDivisor = 20               // keep 5% of the space and of the inodes free
+	headroom := min(total/keepFreeDivisor, maxHeadroom)
+	return free-bytes >= headroom && disk.Ffree >= disk.Files/keepFreeDivisor
 }
 
 // supportsLayers reports whether dir is on a filesystem that's known to work as an ID-mapped lower layer.

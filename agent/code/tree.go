@@ -68,13 +68,13 @@ func (s stamp) touch(dir int, name string) error {
 }
 
 // countShared estimates how many of an archive's segments the tree already has.
-func (t *tree) countShared(a *archive) (n int) {
+func (t *tree) countShared(a *archive) (shared int) {
 	for _, sum := range a.sums {
 		if t.segments[sum] != nil {
-			n++
+			shared++
 		}
 	}
-	return n
+	return shared
 }
 
 // unpacker updates a directory from one tree to another. The archive is untrusted, but nothing else writes to the
@@ -132,11 +132,11 @@ func unpack(
 // addSegment adds the archive's next segment to the tree, and reports whether it was the last one.
 func (u *unpacker) addSegment(ctx context.Context) (last bool, err error) {
 	// Skip the segment if the old tree has the same chunks.
-	first := u.from.next
-	if rest := u.from.sums[first:]; len(rest) > 0 {
-		old := u.old.segments[rest[0]]
-		if old != nil && len(old.sums) <= len(rest) && slices.Equal(old.sums, rest[:len(old.sums)]) {
-			return false, u.keep(old)
+	firstChunk := u.from.next
+	if rest := u.from.sums[firstChunk:]; len(rest) > 0 {
+		match := u.old.segments[rest[0]]
+		if match != nil && len(match.sums) <= len(rest) && slices.Equal(match.sums, rest[:len(match.sums)]) {
+			return false, u.keep(match)
 		}
 	}
 
@@ -152,7 +152,7 @@ func (u *unpacker) addSegment(ctx context.Context) (last bool, err error) {
 		}
 
 		if u.from.isBetweenChunks() {
-			s.sums = slices.Clone(u.from.sums[first:u.from.next])
+			s.sums = slices.Clone(u.from.sums[firstChunk:u.from.next])
 			u.segments[s.sums[0]] = s
 			return false, nil
 		}
