@@ -11,7 +11,10 @@ import (
 	"berth/runtime"
 )
 
-// Files in NoticeDir that list the ranks of a gang.
+// A gang is a distributed job whose containers start together and share a private network. Each of those containers is
+// a rank, numbered from 0. This file sets up the files, environment and command that let the ranks find each other.
+
+// Names of the files that list a gang's ranks. The container sees them in NoticeDir.
 const (
 	hostFileName      = "hostfile"       // for Open MPI, DeepSpeed and Horovod
 	hydraHostFileName = "hostfile.hydra" // for MPICH and Intel MPI
@@ -106,7 +109,7 @@ func gangEnv(a *model.Assignment) map[string]string {
 // setGangCommand makes berth-helper set up SSH between the ranks before the command starts. In a gang with a launcher,
 // only rank 0 runs the command, such as mpirun. The other ranks run neither the command nor the image's entrypoint.
 func setGangCommand(spec *runtime.Spec, a *model.Assignment) {
-	prelude := []string{"gang", "--port", sshPortOf(a)}
+	prelude := []string{"gang", "--port", sshPortOf(a)} // arguments for berth-helper
 	switch {
 	case !a.Gang.HasLauncher:
 		// Every rank runs the command.

@@ -17,12 +17,12 @@ const (
 	LabelRun         = "dev.berth/run"
 	LabelInstance    = "dev.berth/instance"
 	LabelWorkspace   = "dev.berth/workspace"
-	LabelIncarnation = "dev.berth/incarnation"
-	LabelIndex       = "dev.berth/index"
-	LabelVolume      = "dev.berth/volume"  // the volume's ID, if the run has one
-	LabelCache       = "dev.berth/cache"   // the cache's ID, if the run has one
-	LabelDevices     = "dev.berth/devices" // comma-separated UUIDs, with "=thousandths" appended for a GPU fraction
-	LabelStopGrace   = "dev.berth/grace"   // in seconds
+	LabelIncarnation = "dev.berth/incarnation" // Placement.Epoch.Incarnation
+	LabelIndex       = "dev.berth/index"       // Placement.Epoch.Index
+	LabelVolume      = "dev.berth/volume"      // the volume's ID, if the run has one
+	LabelCache       = "dev.berth/cache"       // the cache's ID, if the run has one
+	LabelDevices     = "dev.berth/devices"     // comma-separated UUIDs, with "=thousandths" appended for a GPU fraction
+	LabelStopGrace   = "dev.berth/grace"       // in seconds
 )
 
 // Placement describes which cluster and devices a container was created for, according to its labels.
