@@ -86,17 +86,17 @@ func ParseLabels(c *runtime.Container) (Placement, error) {
 	p := Placement{Cluster: c.Labels[LabelCluster], Instance: c.Labels[LabelInstance], Volume: c.Labels[LabelVolume]}
 
 	// Keep parsing after an error, and return the last one.
-	var failed error
-	number := func(text string) uint64 {
+	var lastErr error
+	parseUint := func(text string) uint64 {
 		n, err := strconv.ParseUint(text, 10, 64)
 		if err != nil {
-			failed = fmt.Errorf("parse container %s label %q: %w", c.ID, text, err)
+			lastErr = fmt.Errorf("parse container %s label %q: %w", c.ID, text, err)
 		}
 		return n
 	}
 
-	p.Epoch.Incarnation = number(c.Labels[LabelIncarnation])
-	p.Epoch.Index = number(c.Labels[LabelIndex])
+	p.Epoch.Incarnation = parseUint(c.Labels[LabelIncarnation])
+	p.Epoch.Index = parseUint(c.Labels[LabelIndex])
 	for entry := range strings.SplitSeq(c.Labels[LabelDevices], ",") {
 		uuid, milli, shared := strings.Cut(entry, "=")
 		if uuid == "" {
@@ -104,15 +104,15 @@ func ParseLabels(c *runtime.Container) (Placement, error) {
 		}
 		d := model.DeviceAllocation{UUID: uuid, Milli: gpu.MilliPerDevice}
 		if shared {
-			d.Milli = int(number(milli))
+			d.Milli = int(parseUint(milli))
 		}
 		p.Devices = append(p.Devices, d)
 	}
 
 	if p.Cluster == "" || c.Labels[LabelRun] != c.ID {
-		failed = fmt.Errorf("container %s is missing berth's labels", c.ID)
+		lastErr = fmt.Errorf("container %s is missing berth's labels", c.ID)
 	}
-	return p, failed
+	return p, lastErr
 }
 
 // UUIDs returns the UUIDs of devices.
