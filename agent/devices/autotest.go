@@ -14,9 +14,13 @@ import (
 	"berth/model"
 )
 
-// A device is tested automatically before its next run after a reboot, a driver reload, a fault that has cleared, a run
-// that failed quickly, or a request from the cluster. These are called requested tests. In addition, a test that found
-// a problem is repeated with exponential backoff while the device is idle. teststate.go defines a device's states.
+// This file decides when to run berth's GPU test automatically. There are two kinds of automatic tests:
+//
+//   - A requested test happens before the device's next run. It follows a reboot, a driver reload, a fault that has
+//     cleared, a run that failed quickly, or a request from the cluster.
+//   - A retest repeats a test that found a problem, with exponential backoff, while the device is idle.
+//
+// teststate.go defines a device's states.
 
 const (
 	// planInterval is how often the tester checks whether a device has become free or a retest is due.
@@ -90,7 +94,7 @@ func (t *tester) chooseDevices() (requested []string) {
 			continue
 		}
 
-		// Only the first retest runs now, but every device needs its delay started.
+		// Only one retest runs now, but call planRetest for every device, because it also starts their delays.
 		devices := t.planRetest(d.UUID, &health)
 		if repeated == nil {
 			repeated = devices
@@ -199,7 +203,7 @@ func (t *tester) resume() {
 
 // refresh recomputes whether a device is waiting for a test.
 func (t *tester) refresh(device string) {
-	// updateHealth does the work, by way of withTests.
+	// Even an empty change is enough, because updateHealth wraps it in withTests.
 	t.m.updateHealth(device, func(*checkpoint.DeviceHealth) {})
 }
 
@@ -215,6 +219,7 @@ func (t *tester) withTests(device string, change func(*checkpoint.DeviceHealth))
 			h.RequestTest()
 		}
 
+		// A test order is the cluster's request for a test. Apply each one once, after its delay has passed.
 		if hasOrder && order.epoch != h.Test.Order && order.at <= t.m.host.Boottime() {
 			h.Test.Order = order.epoch
 			h.RequestTest()

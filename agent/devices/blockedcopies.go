@@ -9,8 +9,9 @@ import (
 )
 
 // On many hosts, PCIe ACS or an IOMMU breaks the direct GPU-to-GPU copies that the driver offers, even though the cards
-// are fine. Such a pair of GPUs is called blocked. That isn't a fault: their runs are told to copy through host memory,
-// which the single-GPU test covers. A pair stays blocked until it passes a test.
+// are fine. Such a pair of GPUs is called blocked. A blocked pair isn't faulty: runs that use it are told to copy
+// through host memory instead, a path that each GPU's own test has already checked. A pair stays blocked until it
+// passes a test.
 
 // gpuPair holds the UUIDs of two GPUs.
 type gpuPair struct{ a, b string }
@@ -44,6 +45,7 @@ func (m *Manager) historyOf(p gpuPair) checkpoint.Peer {
 	return m.host.Checkpoint.Health(p.a).Test.Peers[p.b]
 }
 
+// hasFailedWith reports whether an earlier test left a record that copies from device to peer fail.
 func (m *Manager) hasFailedWith(device, peer string) bool {
 	return slices.Contains(m.host.Checkpoint.Health(device).Test.FailedPeers, peer)
 }
@@ -52,7 +54,8 @@ func (m *Manager) hasBlockedPair() bool {
 	return slices.ContainsFunc(pairsOf(m.wholeGPUs()), func(p gpuPair) bool { return m.historyOf(p).IsBlocked })
 }
 
-// MustAvoidDirectCopies reports whether the host may block direct copies between a run's devices.
+// MustAvoidDirectCopies reports whether the host may block direct copies between a run's devices. Once any pair on the
+// node is blocked, every pair that hasn't passed a test is suspect.
 func (m *Manager) MustAvoidDirectCopies(devices []string) bool {
 	hasUnprovenPair := slices.ContainsFunc(pairsOf(devices), func(p gpuPair) bool { return !m.historyOf(p).Works })
 	return hasUnprovenPair && m.hasBlockedPair()
@@ -72,6 +75,7 @@ func (m *Manager) excuseBlockedCopies(results map[string]gpu.HealthCheck) {
 		m.setBlockedNotice("")
 	}
 
+	// A GPU whose only failures were with blocked peers has passed.
 	for uuid, result := range results {
 		remaining := slices.DeleteFunc(slices.Clone(result.FailedPeers), func(peer string) bool {
 			return m.historyOf(gpuPair{uuid, peer}).IsBlocked
@@ -106,7 +110,8 @@ func (m *Manager) storePairs(results map[string]gpu.HealthCheck) {
 }
 
 // findFailedPairs returns the pairs that failed a test and aren't already blocked. If there are any, it adds the pairs
-// that are still failing from earlier tests. Seen alone, a few of a broken card's pairs can look like a host problem.
+// that are still failing from earlier tests. Without those, a broken card could be mistaken for a problem with the
+// host.
 func (m *Manager) findFailedPairs(results map[string]gpu.HealthCheck) []gpuPair {
 	var failed, earlier []gpuPair
 	for _, p := range pairsOf(m.wholeGPUs()) {
@@ -142,7 +147,7 @@ func (m *Manager) pathOf(p gpuPair) pathKind {
 	}
 
 	for _, link := range m.inventory.Load().Links {
-		if link.A != min(p.a, p.b) || link.B != max(p.a, p.b) {
+		if link.A != min(p.a, p.b) || link.B != max(p.a, p.b) { // a link's UUIDs are sorted
 			continue
 		}
 		if link.NVLink > 0 {

@@ -1,5 +1,8 @@
-// Package devices manages a node's GPUs and MIG devices. It lists them, monitors and tests their health, and checks
-// for foreign use before and after each run.
+// Package devices manages a node's GPUs and MIG devices (slices of a GPU). It lists them, monitors and tests their
+// health, and checks before and after each run that no process outside of berth is using them.
+//
+// A run is one execution of a workload's container. A fault is a problem that keeps runs off a device, and a notice is
+// one that only informs operators.
 package devices
 
 import (
@@ -42,7 +45,7 @@ type Config struct {
 type Host struct {
 	Name       string // the node's name, for messages
 	BootID     string
-	OnFault    model.FaultPolicy
+	OnFault    model.FaultPolicy    // whether the node lets runs use faulty GPUs
 	Boottime   func() time.Duration // reads CLOCK_BOOTTIME
 	Log        *slog.Logger
 	Runtime    Runtime
@@ -72,9 +75,9 @@ type Runs interface {
 	// CountOveruse records a measurement of a run's GPU memory, and returns the total time that the run has spent over
 	// a limit. warning is nil if the run is within its limits.
 	CountOveruse(run string, warning *model.Warning) (totalMS int64)
-	// TakeProgramError returns a run's assignment if a GPU error caused by user code should be reported for it now. It
-	// returns nil if one was reported recently, or if the run is being stopped, since the driver reports a stopped
-	// process as an error too.
+	// TakeProgramError is called when user code has caused a GPU error, and returns the run's assignment if the error
+	// should be reported. It returns nil if another error was reported recently, or if the run is being stopped, since
+	// the driver reports a stopped process as an error too.
 	TakeProgramError(run string) *model.Assignment
 }
 
@@ -82,12 +85,12 @@ type Runs interface {
 type Manager struct {
 	cfg    Config
 	host   Host
-	tester tester
-	judge  judge
+	tester tester // runs berth's GPU test
+	judge  judge  // turns periodic samples into faults and notices
 
-	expected expectedState
-	events   eventState
-	repairer repairer
+	expected expectedState // detects lowered settings and NVLinks that are down
+	events   eventState    // remembers errors that the driver reports only once
+	repairer repairer      // resets GPUs and reboots the host
 
 	// inventory is the driver's latest list of devices, or nil if it hasn't answered yet.
 	inventory atomic.Pointer[gpu.Inventory]

@@ -24,14 +24,14 @@ type eventState struct {
 	setListed func()        // closes listed
 
 	// loadsAtStart holds the devices that had a fault from an event when the agent started. Each maps to the driver
-	// load ID under which the event happened.
+	// load ID, which identifies the boot and driver load during which the event happened.
 	loadsAtStart map[string]string
 	// undecidedAt records when each kind of event last caused an undecided fault, on the boot clock. Only watchEvents
 	// uses it.
 	undecidedAt map[deviceReason]time.Duration
 
 	mu sync.Mutex
-	// programErrors lists recent errors in user code, oldest first. The reason in the key is that of Event.IfRepeated.
+	// programErrors lists recent errors in user code, oldest first. It's keyed by device and Event.IfRepeated.Reason.
 	programErrors map[deviceReason][]failedProgram
 }
 
@@ -54,6 +54,7 @@ func (m *Manager) watchEvents(ctx context.Context) {
 	case <-ctx.Done():
 	}
 
+	// Events blocks until it fails. Each event that it delivers resets the backoff.
 	for failures := 1; ctx.Err() == nil; failures++ {
 		err := m.cfg.GPU.Events(ctx, func(event gpu.Event) {
 			failures = 0
@@ -67,6 +68,7 @@ func (m *Manager) watchEvents(ctx context.Context) {
 	}
 }
 
+// handleEvent acts on one event. An event is old (IsOld) if the driver is replaying it rather than reporting it live.
 func (m *Manager) handleEvent(event gpu.Event) {
 	if event.Kind == gpu.EventLost || event.Kind == gpu.EventRecovered {
 		m.host.CheckNow() // the next inventory will show the change
@@ -89,6 +91,7 @@ func (m *Manager) handleEvent(event gpu.Event) {
 // isRepairedSinceStart reports whether a device had a fault from an event when the agent started, and that fault has
 // since cleared. Replayed events belong to the cleared fault, so they must not bring it back.
 func (m *Manager) isRepairedSinceStart(device string) bool {
+	// The checkpoint drops a device's DriverLoadID once everything that came from events has cleared.
 	return m.events.loadsAtStart[device] == m.driverLoadID() && m.host.Checkpoint.Health(device).DriverLoadID == ""
 }
 
@@ -117,7 +120,7 @@ func (m *Manager) storeEventFault(event gpu.Event) {
 	load := m.driverLoadID()
 	now := m.host.Boottime()
 	hasAction := m.hasRecoveryAction(event.UUID)
-	if hasAction && !event.IsFinal {
+	if hasAction && !event.IsFinal { // the fault would be undecided, so ignore repeats
 		key := deviceReason{event.UUID, event.Fault.Reason}
 		if at, ok := m.events.undecidedAt[key]; ok && now-at < undecidedInterval {
 			return

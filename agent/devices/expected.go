@@ -21,6 +21,7 @@ type expectedState struct {
 
 type trendKey struct{ device, property string }
 
+// trendOf returns the recent values of a device's property, creating the trend if needed. The caller must hold s.mu.
 func (s *expectedState) trendOf(device string, p *property) *trend {
 	key := trendKey{device, p.name}
 	if s.trends == nil {
@@ -170,7 +171,7 @@ func (m *Manager) judgeSetting(
 			return firstSample
 		}
 
-		// Start from the median of comparable GPUs, which ignores a single one with a wrong or raised value.
+		// Start from the median of comparable GPUs, so that one GPU with an unusually low or high value doesn't skew it.
 		compareWithOthers := !s.variesByGPU && !d.IsWorkstationCard()
 		values := valuesOfModel(inventory, d.Model, func(uuid string) (float64, bool) {
 			v, ok := samples[uuid].Values[s.quantity]

@@ -17,8 +17,8 @@ import (
 // recoveryActionDelay, the time that the driver may need to say how severe an error is.
 const faultReportTimeout = 10 * time.Second
 
-// ReportFaults checks a failed run's GPUs and reports any faults. Call it before reporting that the run has finished,
-// because a failure on a broken GPU doesn't count toward the restart limit.
+// ReportFaults checks a failed run's GPUs and reports any faults. end is the run's final report. Call ReportFaults
+// before sending that report, because a failure on a broken GPU doesn't count toward the restart limit.
 func (m *Manager) ReportFaults(ctx context.Context, end *model.RunReport, devices []model.DeviceAllocation) {
 	if end.Phase == model.PhaseSucceeded {
 		m.events.forgetProgramErrors(end.Run, devices)
@@ -66,7 +66,7 @@ func (m *Manager) readFaults(ctx context.Context, devices []model.DeviceAllocati
 		m.updateHealth(d.UUID, func(h *checkpoint.DeviceHealth) { h.SetDriver(inventory.Faults[d.UUID], load) })
 	}
 
-	if missing {
+	if missing { // the new inventory tells the cluster that a device is gone
 		m.host.Reports.Add(model.Report{Devices: &inventory})
 	}
 	return m.CheckSamples(ctx, &inventory)
@@ -89,8 +89,8 @@ type failureKind struct {
 }
 
 // TestAfterEnd requests a test of a run's GPUs if the run failed soon after starting. No other run starts on them until
-// they pass. If the result decides whether the run is retried, TestAfterEnd waits until it's reported. The run's
-// processes must have exited.
+// they pass. If the run may be retried, TestAfterEnd waits until the test's result has been reported, since the result
+// affects that decision. The run's processes must have exited.
 func (m *Manager) TestAfterEnd(ctx context.Context, end *model.RunReport, a *model.Assignment) {
 	t := &m.tester
 	if !t.isAutomatic() || len(a.Devices) == 0 {
@@ -131,7 +131,7 @@ func (t *tester) isInCooldown(devices []model.DeviceAllocation) bool {
 
 	for _, d := range devices {
 		kind := failureKind{device: d.UUID, hasPeers: len(devices) > 1}
-		if t.cooldownUntil[kind] == 0 {
+		if t.cooldownUntil[kind] == 0 { // no entry, so no cooldown
 			return false
 		}
 	}
@@ -160,6 +160,7 @@ func (t *tester) testAfterFailure(ctx context.Context, a *model.Assignment) {
 		t.refresh(d.UUID)
 	}
 
+	// Start the cooldown.
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
@@ -181,5 +182,5 @@ func (t *tester) addEndedRun(a *model.Assignment) {
 	maps.DeleteFunc(t.endedRuns, func(run, device string) bool {
 		return !slices.Contains(t.m.host.Checkpoint.DeviceHolders(device), run)
 	})
-	t.endedRuns[a.Run] = a.Devices[0].UUID
+	t.endedRuns[a.Run] = a.Devices[0].UUID // a run releases all of its devices at once, so one is enough to check
 }

@@ -11,8 +11,8 @@ import (
 	"berth/internal/words"
 )
 
-// findings smooths one GPU's samples into a stable fault and stable notices. It's keyed by reason, and all times are on
-// the boot clock.
+// findings smooths one GPU's samples (its periodic measurements) into a stable fault and stable notices. It's keyed by
+// reason, the short code for a kind of problem. All times are on the boot clock.
 //
 // Two rules keep the result stable. Some findings are reported only after several samples have confirmed them. And a
 // finding that flaps is held, which means that it stays reported until it has been absent for a while.
@@ -29,7 +29,8 @@ type finding struct {
 	samples int
 	// since and lastSeen are the times of the first and last of those samples.
 	since, lastSeen time.Duration
-	history         flap.History
+	// history records how often the finding has come and gone.
+	history flap.History
 }
 
 // A finding that needs confirmation (gpu.NeedsConfirmation) must appear in confirmSamples samples in a row, spanning at
@@ -52,6 +53,7 @@ func bootMoment(now time.Duration) time.Time { return time.Unix(0, 0).Add(now) }
 // fabricStartTime is how long after a boot it's normal for the NVSwitch fabric not to be ready.
 const fabricStartTime = 5 * time.Minute
 
+// fabricStarting is reported instead of gpu.ReasonFabricDown while the fabric may simply not be ready yet.
 var fabricStarting = gpu.Fault{
 	Reason: gpu.ReasonFabricStarting,
 	Text: message.New("NVSwitches are still initializing").

@@ -62,5 +62,5 @@ func (m *Manager) IsBroken(device string, acceptsFaults bool) bool {
 			return d.Parent != "" && m.IsBroken(d.Parent, acceptsFaults)
 		}
 	}
-	return true
+	return true // the driver no longer lists the device
 }

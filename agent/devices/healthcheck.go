@@ -33,6 +33,7 @@ func (m *Manager) HealthCheck(
 	}
 	defer m.tester.unlock()
 
+	// Every device gets an entry in the response, with either a result or the reason that it was skipped.
 	list := make([]model.DeviceHealthCheck, len(inventory.Devices))
 	var free []string
 	for i := range inventory.Devices {

@@ -11,9 +11,9 @@ import (
 	"berth/model"
 )
 
-// Update lists the devices, passes them to the container runtime, and reports any changes. If the driver doesn't
-// answer, the previous inventory stays in effect and Update returns nil, nil. If there's no previous inventory, it
-// returns an error.
+// Update takes an inventory: it asks the driver for the list of devices, passes them to the container runtime, and
+// reports any changes to the cluster. If the driver doesn't answer, the previous inventory stays in effect and Update
+// returns nil, nil. If there's no previous inventory, it returns an error.
 func (m *Manager) Update(ctx context.Context) (*gpu.Inventory, error) {
 	inventory, err := m.cfg.GPU.Inventory(ctx)
 	if err != nil && m.reported == nil {
@@ -25,7 +25,7 @@ func (m *Manager) Update(ctx context.Context) (*gpu.Inventory, error) {
 	}
 
 	load := m.driverLoadID()
-	m.tester.setDriver(load + "/" + inventory.DriverVersion)
+	m.tester.setDriver(load + "/" + inventory.DriverVersion) // suspends tests until resume, below
 	m.inventory.Store(&inventory)
 	for _, d := range inventory.Devices {
 		m.updateHealth(d.UUID, func(h *checkpoint.DeviceHealth) {
@@ -34,7 +34,7 @@ func (m *Manager) Update(ctx context.Context) (*gpu.Inventory, error) {
 			h.SetType(d.Type)
 		})
 	}
-	m.events.setListed()
+	m.events.setListed() // lets watchEvents start
 	m.noteSlowDriver(&inventory)
 
 	if m.reported == nil || !reflect.DeepEqual(*m.reported, inventory) {
@@ -59,6 +59,7 @@ func (m *Manager) configure(ctx context.Context, inventory *gpu.Inventory) error
 	}
 	m.configured.Store(true)
 
+	// Forget the health of MIG devices that no longer exist.
 	m.host.Checkpoint.RetainSlices(func(device string) bool { return inventory.GPUIndex(device) >= 0 })
 
 	report := model.Report{Devices: inventory}

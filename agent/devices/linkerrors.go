@@ -19,12 +19,12 @@ var linkErrorRates = map[gpu.Quantity]float64{
 	gpu.NVLinkCRCErrors:  100,
 }
 
-// linkErrors holds the recent values of one GPU's NVLink error counters. An increase is measured from earlier to
-// previous, and the current sample only confirms it.
+// linkErrors holds the last two samples of one GPU's NVLink error counters; earlier is the older one. An increase is
+// measured between those two, and counts only if the current sample confirms it.
 type linkErrors struct {
 	earlier, previous counterSample
 	history           flap.History
-	cleared           gpu.Epoch // the last `berth admin device clear` before these samples
+	cleared           gpu.Epoch // log position of the last `berth admin device clear` before these samples
 }
 
 type counterSample struct {

@@ -14,8 +14,8 @@ import (
 // still has to train (initialize) them.
 const linkStartTime = 5 * time.Minute
 
-// linksProperty is the number of NVLinks that are up. A single low sample causes a fault, so that the next run doesn't
-// get the GPU.
+// linksProperty is the number of NVLinks that are up. A single low reading is enough to cause a fault, so that the next
+// run isn't given the GPU.
 var linksProperty = property{name: "nvlinks", confirmations: 1}
 
 // linkState tracks the node's NVLinks since the agent started. It's guarded by expectedState.mu.
@@ -121,7 +121,7 @@ func linkFault(device string, e checkpoint.Expectation, advice string) gpu.Fault
 func (m *Manager) areLinksStarting(inventory *gpu.Inventory, now time.Duration) bool {
 	s := &m.expected.links
 	if load := m.driverLoadID(); load != s.driverLoadID {
-		if s.driverLoadID != "" {
+		if s.driverLoadID != "" { // the driver was reloaded while the agent was running
 			s.loadedAt = now
 		}
 		s.driverLoadID = load
@@ -144,7 +144,8 @@ func (m *Manager) areLinksStarting(inventory *gpu.Inventory, now time.Duration) 
 		allBlocked = allBlocked && h.Sample.StopsAllPrograms()
 	}
 
-	// The service that trains the links may not be running yet, so restart the clock.
+	// If no GPU can run anything and no link is up, the service that trains the links may not be running yet. Restart
+	// the clock.
 	if len(inventory.NVLinks) > 0 && allBlocked && !anyUp {
 		s.loadedAt = now
 		s.haveBeenUp = false

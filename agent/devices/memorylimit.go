@@ -11,11 +11,11 @@ import (
 	"berth/model"
 )
 
-// This file measures the runs that have a GPU memory limit, because they use a GPU fraction or unified memory. The
-// rules are in model/gpu_memory_limit.go.
+// A run has a GPU memory limit if it uses only a fraction of a shared GPU, or if its GPU has unified memory, which is
+// shared with the host. This file measures those runs. The rules are in model/gpu_memory_limit.go.
 
-// CheckOveruse measures each limited run's GPU memory. It reports the runs that are over a limit, and those that the
-// cluster is still warning about.
+// CheckOveruse measures each limited run's GPU memory. It reports the runs that are over a limit. It also reports those
+// that still have a warning for overuse, so that the cluster can clear the warning.
 func (m *Manager) CheckOveruse(ctx context.Context) {
 	inventory := m.inventory.Load()
 	if inventory == nil || len(m.limitedRuns(inventory)) == 0 {
@@ -89,7 +89,7 @@ func (m *Manager) reportOveruse(
 }
 
 // sumMemoryByRun adds up the GPU memory that each run's processes use. A run's sum is incomplete if the driver doesn't
-// know the usage of one of them.
+// know the usage of one of its processes.
 func (m *Manager) sumMemoryByRun(
 	runs []*model.Assignment, processes []gpu.Process,
 ) (usedMiB map[*model.Assignment]int64, incomplete map[*model.Assignment]bool) {

@@ -13,7 +13,7 @@ import (
 // reportProgramError reports a GPU error caused by user code to the cluster, which shows it on the GPU's runs. Only the
 // first of a series of errors is reported, because it usually causes the rest.
 func (m *Manager) reportProgramError(event gpu.Event) {
-	var holders []string
+	var holders []string // the runs on the GPU or its MIG devices
 	for _, device := range m.withMIGDevices(event.UUID) {
 		holders = append(holders, m.host.Checkpoint.DeviceHolders(device)...)
 	}
@@ -87,6 +87,7 @@ func (s *eventState) addProgramError(key deviceReason, failed failedProgram) (ne
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
+	// list has one entry per user. Drop the entries that have expired.
 	list := slices.DeleteFunc(s.programErrors[key], func(p failedProgram) bool {
 		return failed.at-p.at > repetitionWindow
 	})
@@ -118,7 +119,8 @@ func (s *eventState) addProgramError(key deviceReason, failed failedProgram) (ne
 	return true, len(list)
 }
 
-// forgetProgramErrors forgets the errors on a successful run's devices, except for those that the run had itself.
+// forgetProgramErrors forgets the errors on a successful run's devices, since the hardware evidently works. It keeps
+// any kind of error that this run also had.
 func (s *eventState) forgetProgramErrors(run string, devices []model.DeviceAllocation) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -17,8 +17,9 @@ import (
 // useTimeout limits how long a check of the processes and memory on a device waits for the driver.
 const useTimeout = 5 * time.Second
 
-// CheckUnused returns an error if the driver still shows one of a run's processes on its devices, or doesn't answer. If
-// the run's process ever started (hasRun), the devices' memory must be free too.
+// CheckUnused checks that a finished run has left its devices, which releases lists. It returns an error if the driver
+// still shows one of the run's processes on them, or doesn't answer. If the run's process ever started (hasRun), the
+// devices' memory must be free too.
 func (m *Manager) CheckUnused(ctx context.Context, run string, releases []model.DeviceRelease, hasRun bool) error {
 	if len(releases) == 0 {
 		return nil
@@ -65,7 +66,7 @@ type FaultError struct{ message.Text }
 func (e FaultError) Error() string { return e.Message }
 
 // findLeakedMemory returns a fault if the last run on a device leaked memory. It skips the check while another run or a
-// process outside of berth is using the device. If the driver didn't answer, it goes by the previous measurement.
+// process outside of berth is using the device. If the driver didn't answer, it uses the previous measurement.
 func (m *Manager) findLeakedMemory(inventory *gpu.Inventory, device string, use deviceUse) (fault gpu.Fault) {
 	if use.memory == memoryUnknown || use.foreign != "" || len(m.host.Checkpoint.DeviceHolders(device)) > 1 {
 		return gpu.Fault{}

@@ -16,6 +16,10 @@ import (
 	"berth/model"
 )
 
+// The cluster repairs a faulty GPU in steps, such as resetting it, rebooting the host, and testing it. It sends the
+// node a repair order that names the current step, and the node reports that step's result. A result with an empty
+// Failure means success.
+
 const (
 	// repairRepeatInterval is how often the agent resends a step's result while the cluster keeps asking for that step.
 	// It's also how often the agent retries starting the services that it stopped for a GPU reset.
@@ -148,6 +152,7 @@ func (r *repairer) reset(ctx context.Context, device string, order *gpu.RepairOr
 		return gpu.RepairResult{Failure: "repair was canceled before the reset"}
 	}
 
+	// Whatever happens, restart the stopped services and then refresh the inventory.
 	defer m.host.CheckNow()
 	defer r.startServices(context.WithoutCancel(ctx))
 	if result := r.stopOpeners(ctx, gpus, order); result.Failure != "" {
@@ -243,7 +248,7 @@ func (r *repairer) tryTest(
 		return result, fault.Severity.IsBroken() || fault.Severity == gpu.Worn
 	}
 
-	// Collect all of the order's testable devices. own is the subset that belongs to the GPU under repair.
+	// Collect the order's testable devices in toTest. underRepair is the subset that belongs to the GPU being repaired.
 	var own, all []string
 	for _, d := range inventory.Devices {
 		parent := inventory.GPUOf(d.UUID)
@@ -270,8 +275,9 @@ func (r *repairer) tryTest(
 	return r.runTest(ctx, own, all)
 }
 
-// runTest tests all the devices, and returns the result for those in own. It recreates the conditions under which they
-// failed before, by adding load or the GPUs that copies failed to.
+// runTest tests the devices in toTest, and returns the result for those in underRepair. It recreates the conditions
+// under which they failed before, by adding a stress test or the GPUs that they failed to copy data to. final has the
+// same meaning as in tryTest.
 func (r *repairer) runTest(ctx context.Context, own, all []string) (result gpu.RepairResult, final bool) {
 	m := r.m
 	load := time.Duration(0)

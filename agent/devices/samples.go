@@ -15,7 +15,8 @@ import (
 
 // This file samples the GPUs, both periodically and before each run starts, and stores what it finds as device health.
 // A sample holds one GPU's measurements at one time, along with the problems that they show: a fault, which blocks
-// runs, and notices, which only inform operators. Some problems count only after several samples have confirmed them.
+// runs, and notices, which only inform operators. Each such problem is tracked as a finding, and some findings count
+// only after several samples have confirmed them.
 
 // sampleNotices is the key in DeviceHealth.Notices for notices that come from samples.
 const sampleNotices = "sample"
@@ -43,8 +44,8 @@ type judge struct {
 // judgedGPU holds a GPU's findings since the driver was last loaded or `berth admin device clear` was last run.
 type judgedGPU struct {
 	findings
-	driverLoadID string // the driver load ID
-	cleared      gpu.Epoch
+	driverLoadID string    // identifies the boot and driver load
+	cleared      gpu.Epoch // log position of the last `berth admin device clear`
 }
 
 // forget deletes a GPU's history, so that the next good sample clears even a flapping finding.
@@ -103,7 +104,7 @@ func (m *Manager) CheckSamples(ctx context.Context, inventory *gpu.Inventory) er
 			if sampled && d.Parent == "" {
 				h.SetNotices(sampleNotices, sample.Notices...)
 			}
-			h.Decide(hasAction, settledMS)
+			h.Decide(hasAction, settledMS) // settles any fault that was waiting for a recovery action
 		})
 	}
 

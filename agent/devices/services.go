@@ -124,8 +124,8 @@ func (r *repairer) findServices(
 				pid, process.Command)}
 		}
 
-		// Any user can start a process inside a service like cron or ssh, and that must not get the service stopped. So
-		// stop a service only if its main process has a GPU open, or if the order names it.
+		// Any user can start a process inside a service like cron or ssh, and shouldn't be able to make berth stop the
+		// service that way. So stop a service only if its main process has a GPU open, or if the repair order names it.
 		mainPID, err := r.m.cfg.Systemd.MainProcess(ctx, service)
 		if err != nil {
 			return nil, gpu.RepairResult{Failure: err.Error()}

@@ -22,7 +22,7 @@ func (m *Manager) noteSlowDriver(inventory *gpu.Inventory) {
 	}
 
 	for _, d := range inventory.Devices {
-		if d.Parent == "" {
+		if d.Parent == "" { // a whole GPU, not a MIG device
 			m.updateHealth(d.UUID, func(h *checkpoint.DeviceHealth) { h.SetNotices("driver", notices...) })
 		}
 	}

@@ -18,9 +18,9 @@ const slowRatio = 0.65
 // computeSpeed is the index of the compute speed in checkpoint.Speeds. The other two are copy speeds.
 const computeSpeed = 0
 
-// findSlowGPUs returns a message for each slow GPU. A GPU that seems slow is first measured again by itself, because
-// GPUs share PCIe switches, and only a single-GPU test runs on the GPU's own NUMA node. results is updated with the
-// better of the two measurements.
+// findSlowGPUs returns a message for each GPU whose test results show that it's slow. A GPU that seems slow is first
+// measured again by itself, because GPUs share PCIe switches, and only a single-GPU test runs on the GPU's own NUMA
+// node. results is updated with the better of the two measurements.
 func (t *tester) findSlowGPUs(ctx context.Context, results map[string]gpu.HealthCheck) map[string]message.Text {
 	messages := map[string]message.Text{}
 	for _, uuid := range slices.Sorted(maps.Keys(results)) {
@@ -65,8 +65,8 @@ func speedsOf(r gpu.HealthCheck) checkpoint.Speeds {
 	return checkpoint.Speeds{r.Compute, r.ToDevice, r.FromDevice}
 }
 
-// describeSlowness compares a GPU's result with its own best and with other GPUs of its type. It returns an empty text
-// unless the GPU is slow. MIG devices are never called slow, because they share their GPU's link and power.
+// describeSlowness compares a GPU's result with its own best and with other GPUs of its type. It returns the zero Text
+// unless the GPU is slow. MIG devices never count as slow, because they share their GPU's link and power.
 func (t *tester) describeSlowness(uuid string, results map[string]gpu.HealthCheck) message.Text {
 	d := t.m.findDevice(uuid)
 	if d == nil || d.Parent != "" {
@@ -75,7 +75,8 @@ func (t *tester) describeSlowness(uuid string, results map[string]gpu.HealthChec
 
 	history := t.m.host.Checkpoint.Health(uuid).Test
 	for kind, speed := range speedsOf(results[uuid]) {
-		// Expect the GPU to keep up with the others too, unless an operator has accepted that it doesn't.
+		// Expect the GPU to match its own best. Also expect it to keep up with comparable GPUs, unless an operator has
+		// accepted that it's slower.
 		expected := history.Best[kind]
 		baseline := "its previous speed"
 		usual := t.usualSpeed(d, kind, results)
@@ -118,7 +119,7 @@ func (t *tester) usualSpeed(d *gpu.Info, kind int, results map[string]gpu.Health
 
 	switch {
 	case kind == computeSpeed && len(speeds) > 0:
-		return speeds[len(speeds)/2]
+		return speeds[len(speeds)/2] // the median
 	case len(speeds) > 1:
 		// Even a healthy host's slots differ in width and generation, so compare copies with the slowest of several.
 		return speeds[0]

@@ -11,7 +11,7 @@ import (
 
 // CheckBeforeStart checks the GPUs of a run that's about to start. It reports and returns the first fault that it
 // finds: a missing driver or driver files, a process outside of berth, leaked memory, or a fault in fresh samples. On a
-// shared GPU, another run's memory counts only if it exceeds that run's fraction.
+// shared GPU, it's also a fault if another run is using more than its fraction of the memory.
 func (m *Manager) CheckBeforeStart(ctx context.Context, assignment *model.Assignment) (gpu.Fault, error) {
 	inventory, err := m.cfg.GPU.Inventory(ctx)
 	if err != nil {
@@ -22,7 +22,7 @@ func (m *Manager) CheckBeforeStart(ctx context.Context, assignment *model.Assign
 	hasDriverFault := slices.ContainsFunc(assignment.Devices, func(d model.DeviceAllocation) bool {
 		return inventory.Faults[d.UUID] != gpu.Fault{}
 	})
-	var uses map[string]deviceUse
+	var uses map[string]deviceUse // stays nil if there's a driver fault
 	if !hasDriverFault {
 		processes, err := m.processesUnlessSlow(ctx)
 		if err != nil {
@@ -35,6 +35,7 @@ func (m *Manager) CheckBeforeStart(ctx context.Context, assignment *model.Assign
 		m.checkFreshSamples(ctx, &inventory, assignment.HasDevice)
 	}
 
+	// Check each device for a driver fault, then for foreign processes or leaked memory, and then for any other fault.
 	load := m.driverLoadID()
 	for i := range inventory.Devices {
 		d := &inventory.Devices[i]
@@ -74,7 +75,7 @@ func (m *Manager) findHardwareFault(assignment *model.Assignment, device string)
 
 	// A run with one GPU can ignore faults that only affect multi-GPU work. Any run can ignore faults if both its own
 	// policy and the node's allow faulty GPUs.
-	singleGPU := len(assignment.Devices) == 1 && assignment.Gang == nil
+	singleGPU := len(assignment.Devices) == 1 && assignment.Gang == nil // a gang spans several containers
 	unaffected := fault.Severity == gpu.SingleGPUOnly && singleGPU
 	if fault.Severity == "" || unaffected || m.host.OnFault.AcceptsFaults(assignment.Spec.OnFault) {
 		return gpu.Fault{}

@@ -27,7 +27,7 @@ func (t *tester) watchTemperature(ctx context.Context, devices []string) map[str
 			all[uuid] = all[uuid].with(values)
 		}
 
-		// Check only now, so that even a short test gets one reading.
+		// Check ctx after the reading, so that even a short test has one.
 		if ctx.Err() != nil {
 			return all
 		}

@@ -41,7 +41,8 @@ type tester struct {
 	configured bool
 	// orders holds the cluster's requests for tests, keyed by device.
 	orders map[string]delayedOrder
-	// endedRuns holds the failed runs whose processes have exited. Each maps to one device that it may still hold.
+	// endedRuns holds the failed runs whose processes have exited, so a test can use their devices before they're
+	// released. Each run maps to one of its devices, which is used to tell when the release has happened.
 	endedRuns map[string]string
 	// retests holds each device's delay before its next retest. A successful run resets it.
 	retests map[string]backoff
@@ -52,7 +53,7 @@ type tester struct {
 }
 
 // testInProgress is the value of checkpoint.TestHistory.DriverLoadID during a test. Requesting a test clears that
-// field, so a request that arrives in the middle of one isn't lost.
+// field, so storeResult can tell that a new request arrived during the test, and keep it.
 const testInProgress = "running"
 
 // unusedTimeout limits how long to wait for a container's processes and memory to disappear from its devices.
@@ -70,7 +71,8 @@ func (t *tester) lock(ctx context.Context) error {
 
 func (t *tester) unlock() { <-t.busy }
 
-// RemoveLeftoverTest removes a test container left behind by an earlier berthd, and returns the rest of list.
+// RemoveLeftoverTest removes a test container left behind by an earlier berthd, and returns the other containers in
+// list.
 func (m *Manager) RemoveLeftoverTest(ctx context.Context, list []runtime.Container) ([]runtime.Container, error) {
 	if m.cfg.HealthChecker == nil {
 		return list, nil

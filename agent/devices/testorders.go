@@ -7,7 +7,7 @@ import (
 	"berth/internal/retry"
 )
 
-// delayedOrder is a request from the cluster to test a device at a later time.
+// delayedOrder is a test order, the cluster's request to test a device, along with the time at which it takes effect.
 type delayedOrder struct {
 	epoch gpu.Epoch     // the request's position in the Raft log, which tells a new one from a repeat
 	at    time.Duration // when it takes effect, on the boot clock
@@ -34,6 +34,7 @@ func (t *tester) setOrders(orders map[string]gpu.TestOrder) {
 	}
 	t.mu.Unlock()
 
+	// Mark the devices whose orders are already due as waiting for a test.
 	for device := range orders {
 		t.refresh(device)
 	}

@@ -26,11 +26,13 @@ func (t *tester) storeResult(device string, results map[string]gpu.HealthCheck, 
 	failedPeers := t.m.filterListed(t.m.host.Checkpoint.Health(device).Test.FailedPeers)
 	lacksPeer := len(failedPeers) > 0 && !slices.ContainsFunc(failedPeers, func(peer string) bool {
 		r, tested := results[peer]
+		// A peer that failed its own check never got as far as the copies.
 		return tested && (r.Failure == "" || len(r.FailedPeers) > 0)
 	})
 
 	t.m.updateHealth(device, func(h *checkpoint.DeviceHealth) {
-		// If another test was requested during this one, testInProgress is gone. Leave that request in place.
+		// Mark the device as tested. If another test was requested during this one, the request has overwritten
+		// testInProgress, and must stay in place.
 		if h.Test.DriverLoadID == testInProgress {
 			h.Test.DriverLoadID = t.driverLoadID
 			result.Order = h.Test.Order
@@ -120,8 +122,8 @@ func (t *tester) faultOf(device string, results map[string]gpu.HealthCheck) gpu.
 	return fault
 }
 
-// findFaultyPeer handles a test of exactly two GPUs in which the copies failed. That can't show which of them is at
-// fault, so it repeats the test with a third GPU, if one is available, and updates results.
+// findFaultyPeer handles a test of exactly two GPUs in which the copies failed. Such a test can't show which GPU is at
+// fault, so findFaultyPeer repeats it with a third GPU, if one is available, and updates results.
 func (t *tester) findFaultyPeer(ctx context.Context, devices []string, results map[string]gpu.HealthCheck) {
 	if len(devices) != 2 {
 		return
@@ -154,8 +156,8 @@ func (t *tester) findFaultyPeer(ctx context.Context, devices []string, results m
 	}
 }
 
-// excusePeers clears a GPU's failed copies if it had none in earlier tests, but every peer that it failed with did. In
-// that case, the peers are at fault.
+// excusePeers removes a GPU's failed copies from results if the other GPUs are to blame. That's the case if this GPU
+// had no failed copies in earlier tests, while every peer that it just failed with already had some.
 func (t *tester) excusePeers(results map[string]gpu.HealthCheck) {
 	hasCleanRecord := func(uuid string) bool { return len(t.m.host.Checkpoint.Health(uuid).Test.FailedPeers) == 0 }
 	for uuid, result := range results {

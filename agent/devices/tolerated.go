@@ -16,7 +16,8 @@ import (
 // SetTolerated replaces Config.Tolerate.
 func (m *Manager) SetTolerated(commands []string) { m.tolerated.Store(&commands) }
 
-// isTolerated reports whether a process may use a device alongside runs.
+// isTolerated reports whether a process may use a device alongside runs. p is the driver's view of the process, and
+// process is the host's.
 func (m *Manager) isTolerated(p gpu.Process, process Process) bool {
 	// Never tolerate a process in a container, since it can take any name and use graphics at will.
 	underCgroupParent := m.cfg.CgroupParent != "" && strings.Contains(process.Cgroup, ":"+m.cfg.CgroupParent+"/")
@@ -67,7 +68,8 @@ func (m *Manager) largeDesktopMiB(device string) int64 {
 // hasDesktop reports whether the last periodic check found a desktop on a device.
 func (m *Manager) hasDesktop(device string) bool { return m.host.Checkpoint.Health(device).HasDesktop }
 
-// isMemoryOfDesktop reports whether a desktop or an attached display explains a device's memory usage.
+// isMemoryOfDesktop reports whether a desktop or an attached display explains a device's memory usage. use describes
+// the device now, while m.hasDesktop gives the result of the last periodic check.
 func (m *Manager) isMemoryOfDesktop(device string, use deviceUse) bool {
 	// If the desktop seems to have just vanished, it's still exiting, or a slow driver didn't list its processes.
 	if m.hasDesktop(device) && !use.hasDesktop {

@@ -42,8 +42,8 @@ func (t *trend) add(value float64, now time.Duration) {
 	t.samples++
 }
 
-// judge compares the latest value with e.Normal, and returns the updated expectation. A confirmed low value sets IsLow,
-// which callers show as a fault or notice.
+// judge compares the latest value with e.Normal, the value that's normal for this GPU, and returns e updated with the
+// outcome. A confirmed low value sets e.IsLow, which callers show as a fault or notice.
 func (t *trend) judge(e checkpoint.Expectation, p *property, now time.Duration) checkpoint.Expectation {
 	steady := t.samples >= steadySamples && now-t.since >= steadyTime
 	low := t.value < e.Normal*(1-p.tolerance)
@@ -55,7 +55,7 @@ func (t *trend) judge(e checkpoint.Expectation, p *property, now time.Duration) 
 		return checkpoint.Expectation{Normal: t.value}
 	}
 
-	if e.IsRepaired {
+	if e.IsRepaired { // earlier low values no longer delay the recovery
 		t.lows = flap.History{}
 	}
 	confirmed := t.samples >= p.confirmations

@@ -34,9 +34,9 @@ const (
 	memoryUnknown    memoryState = iota // it wasn't measured, or may include a run's memory
 	memoryUnanswered                    // the driver call failed or took too long
 	memoryOfDesktop                     // a desktop makes it fluctuate, so it can't reveal a leak
-	memoryMeasured
+	memoryMeasured                      // it's a valid measurement
 
-	// The periodic check narrows each idle device down to one of these states.
+	// The periodic check, FindForeignUse, narrows each idle device down to one of these states.
 	memorySteady   // it was measured, and the previous check didn't find a different amount
 	memoryDoubtful // it wasn't measured or is changing, so the device keeps its current health
 )
@@ -115,7 +115,8 @@ func (m *Manager) readDeviceUse(
 	return uses
 }
 
-// withProcess returns use updated with one more process.
+// withProcess returns use updated with one more process. p is the driver's view of the process, and process is the
+// host's.
 func (m *Manager) withProcess(use deviceUse, p gpu.Process, process Process) deviceUse {
 	tolerated := m.isTolerated(p, process)
 	if tolerated {
@@ -133,7 +134,7 @@ func (m *Manager) withProcess(use deviceUse, p gpu.Process, process Process) dev
 		use.toleratedMiB += p.UsedMiB
 		use.memoryMiB = max(0, use.memoryMiB-p.UsedMiB) // processes can share memory
 	case use.foreign == "":
-		// Leave out numbers that change over time, because every new text is reported to the cluster.
+		// Leave out numbers that change over time, because every change to the message is reported to the cluster.
 		use.foreign = fmt.Sprintf("process %d (%s)", p.PID, process.Command)
 	}
 	return use
@@ -172,8 +173,8 @@ func (m *Manager) readUsedMemory(ctx context.Context, inventory *gpu.Inventory) 
 	return uses
 }
 
-// hasOwnMemory reports whether a device's memory usage reflects only its own processes. That isn't so for a GPU
-// with MIG devices, because it includes their memory.
+// hasOwnMemory reports whether a device's memory usage reflects only its own processes. It doesn't for a GPU with MIG
+// devices, whose usage includes theirs.
 func hasOwnMemory(inventory *gpu.Inventory, d *gpu.Info) bool {
 	hasSlices := slices.ContainsFunc(inventory.Devices, func(other gpu.Info) bool { return other.Parent == d.UUID })
 	return !hasSlices && d.Unusable == "" && !d.Simulated
@@ -199,7 +200,7 @@ func (m *Manager) updateForeignFault(d *gpu.Info, index int, use deviceUse) (fau
 		case !leaked:
 			fault = gpu.Fault{}
 		case h.Foreign.Reason == reasonMemoryInUse:
-			// Keep the first message, because every new text is reported to the cluster.
+			// Keep the first message, because every change to it is reported to the cluster.
 			fault = h.Foreign
 		default:
 			fault = newMemoryFault(index, d.UUID, use.memoryMiB, h.Memory.MiB)
@@ -217,7 +218,7 @@ func (u deviceUse) recordLeakedMemory(h *checkpoint.DeviceHealth, driverLoadID s
 		return !normal
 	case memoryOfDesktop:
 		h.Memory = checkpoint.IdleMemory{} // learn the normal amount again once the desktop is gone
-	case memoryDoubtful:
+	case memoryDoubtful: // keep the previous verdict
 		return h.Foreign.Reason == reasonMemoryInUse && h.Memory.LeftMiB != 0
 	}
 	return false
