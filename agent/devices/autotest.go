@@ -69,7 +69,7 @@ func (t *tester) testNext(ctx context.Context) bool {
 		devices = t.chooseDevices()
 	}
 
-	results, err := t.testDevices(ctx, devices, 0)
+	results, err := t.testDevices(ctx, devices, 0 /* no stress test */)
 	if err != nil && ctx.Err() == nil {
 		t.giveUp(devices, err)
 	}
@@ -86,7 +86,7 @@ func (t *tester) chooseDevices() (requested []string) {
 		return nil
 	}
 
-	var repeated []string
+	var retest []string
 	for _, d := range t.m.inventory.Load().Devices {
 		health := t.m.host.Checkpoint.Health(d.UUID)
 		if t.stateOf(d.UUID).delaysRuns() {
@@ -96,15 +96,15 @@ func (t *tester) chooseDevices() (requested []string) {
 
 		// Only one retest runs now, but call planRetest for every device, because it also starts their delays.
 		devices := t.planRetest(d.UUID, &health)
-		if repeated == nil {
-			repeated = devices
+		if retest == nil {
+			retest = devices
 		}
 	}
 
 	if len(requested) > 0 {
 		return requested
 	}
-	return repeated
+	return retest
 }
 
 // planRetest starts the retest delay for a device whose last test found a problem. Once the delay is over, it returns
@@ -117,7 +117,7 @@ func (t *tester) planRetest(device string, h *checkpoint.DeviceHealth) []string 
 
 	now := t.m.host.Boottime()
 	delay := t.retests[device]
-	if delay.until == 0 {
+	if !delay.hasStarted() {
 		delay.start(now)
 		t.retests[device] = delay
 	}
@@ -173,6 +173,8 @@ type backoff struct {
 	until time.Duration
 }
 
+func (b backoff) hasStarted() bool { return b.until != 0 }
+
 // start starts the next delay.
 func (b *backoff) start(now time.Duration) {
 	const maxDoublings = 10 // keeps the shift from overflowing
@@ -186,10 +188,10 @@ func (t *tester) isAutomatic() bool {
 }
 
 // setDriver records the ID of the current boot and driver load, and suspends tests until resume is called.
-func (t *tester) setDriver(load string) {
+func (t *tester) setDriver(driverLoadID string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.driverLoadID = load
+	t.driverLoadID = driverLoadID
 	t.configured = false
 }
 

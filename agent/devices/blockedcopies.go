@@ -72,7 +72,7 @@ func (m *Manager) excuseBlockedCopies(results map[string]gpu.HealthCheck) {
 		}
 		m.setBlockedNotice(failed[0].a)
 	} else if !m.hasBlockedPair() {
-		m.setBlockedNotice("")
+		m.removeBlockedNotice()
 	}
 
 	// A GPU whose only failures were with blocked peers has passed.
@@ -195,13 +195,16 @@ func (m *Manager) setBlockedNotice(device string) {
 	}
 }
 
+// removeBlockedNotice removes the notice about blocked copies from every GPU.
+func (m *Manager) removeBlockedNotice() { m.setBlockedNotice("") }
+
 // acceptFailedCopies does the part of `berth admin device clear` that involves other GPUs. before is the device's
 // health before the command.
 func (m *Manager) acceptFailedCopies(device string, before checkpoint.DeviceHealth) {
 	switch before.WorstFault().Reason {
 	case "", gpu.ReasonChecking:
 		// There was no fault to clear, so the operator is dismissing the notice.
-		m.setBlockedNotice("")
+		m.removeBlockedNotice()
 
 	case gpu.ReasonPeerCopiesFail:
 		// Accept only pairs that fail on both sides. If the test has blamed one of the cards, that card is broken.

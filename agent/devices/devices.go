@@ -153,19 +153,19 @@ func (m *Manager) Reset() {
 // ClearFaults applies operators' `berth admin device clear` commands. cleared holds the log position of the latest one
 // for each device. Commands that have already been applied are ignored.
 func (m *Manager) ClearFaults(cleared map[string]gpu.Epoch) {
-	hasNewOrder := false
+	hasNewCommand := false
 	for device, at := range cleared {
 		before := m.host.Checkpoint.Health(device)
 		isNew := false
 		m.updateHealth(device, func(h *checkpoint.DeviceHealth) { isNew = h.Clear(at) })
 		if isNew {
-			hasNewOrder = true
+			hasNewCommand = true
 			m.acceptFailedCopies(device, before)
 		}
 	}
 
 	// The operator may have repaired a GPU, so query the failed ones again.
-	if hasNewOrder {
+	if hasNewCommand {
 		m.cfg.GPU.RetryFailed()
 		m.host.CheckNow()
 	}

@@ -115,7 +115,7 @@ func (t *tester) noteWorkingRun(devices []model.DeviceAllocation) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, d := range devices {
-		if t.retests[d.UUID].until == 0 {
+		if !t.retests[d.UUID].hasStarted() {
 			delete(t.retests, d.UUID)
 		}
 	}

@@ -62,23 +62,24 @@ var fabricStarting = gpu.Fault{
 
 // newFindings turns a stored fault and notices back into findings that are already confirmed.
 func newFindings(fault gpu.Fault, notices []gpu.Notice) findings {
-	all := findings{}
+	fs := findings{}
 	if fault != (gpu.Fault{}) && fault.Reason != gpu.ReasonFabricStarting {
-		all[fault.Reason] = &finding{reported: fault}
+		fs[fault.Reason] = &finding{reported: fault}
 	}
 	for _, n := range notices {
-		all[n.Reason] = &finding{isNotice: true, reported: gpu.Fault{Reason: n.Reason, Text: n.Text}}
+		fs[n.Reason] = &finding{isNotice: true, reported: gpu.Fault{Reason: n.Reason, Text: n.Text}}
 	}
-	return all
+	return fs
 }
 
 // add updates the findings from a new sample. Set urgent if a run is waiting to start.
-func (all findings) add(sample *gpu.Sample, now time.Duration, urgent bool) {
+func (fs findings) add(sample *gpu.Sample, now time.Duration, urgent bool) {
+	// Update the findings that the sample shows. Notices are converted to Faults, so that one map can hold both.
 	seen := map[string]gpu.Fault{}
 	note := func(value gpu.Fault, isNotice bool) {
 		seen[value.Reason] = value
-		if all[value.Reason] == nil {
-			all[value.Reason] = &finding{isNotice: isNotice}
+		if fs[value.Reason] == nil {
+			fs[value.Reason] = &finding{isNotice: isNotice}
 		}
 	}
 	if sample.Fault != (gpu.Fault{}) {
@@ -89,13 +90,13 @@ func (all findings) add(sample *gpu.Sample, now time.Duration, urgent bool) {
 	}
 
 	for reason, value := range seen {
-		all[reason].markSeen(value, now, urgent)
+		fs[reason].markSeen(value, now, urgent)
 	}
 
 	// Update the findings that the sample doesn't show. A sample carries only one fault, so an unconfirmed fault may be
 	// hiding a milder one that's still there.
-	hasUnconfirmedFault := sample.Fault != gpu.Fault{} && all[sample.Fault.Reason].reported == gpu.Fault{}
-	for reason, f := range all {
+	hasUnconfirmedFault := sample.Fault != gpu.Fault{} && fs[sample.Fault.Reason].reported == gpu.Fault{}
+	for reason, f := range fs {
 		mayBeHidden := hasUnconfirmedFault && !f.isNotice && f.reported.Severity == gpu.Worn
 		if _, ok := seen[reason]; !ok && !mayBeHidden {
 			f.markAbsent(now)
@@ -175,9 +176,9 @@ func (f *finding) rule() flap.Rule {
 func (f *finding) isFlapping() bool { return f.history.Hold(f.rule()) > 0 }
 
 // result returns the fault that affects runs the most, and the notices sorted by reason.
-func (all findings) result() (worst gpu.Fault, notices []gpu.Notice) {
-	for _, reason := range slices.Sorted(maps.Keys(all)) {
-		f := all[reason]
+func (fs findings) result() (worst gpu.Fault, notices []gpu.Notice) {
+	for _, reason := range slices.Sorted(maps.Keys(fs)) {
+		f := fs[reason]
 		value := f.reported
 		if value == (gpu.Fault{}) {
 			continue
@@ -197,8 +198,8 @@ func (all findings) result() (worst gpu.Fault, notices []gpu.Notice) {
 }
 
 // hasUnconfirmed reports whether the latest sample shows a finding that matches isWanted and still needs confirmation.
-func (all findings) hasUnconfirmed(isWanted func(*finding) bool) bool {
-	for _, f := range all {
+func (fs findings) hasUnconfirmed(isWanted func(*finding) bool) bool {
+	for _, f := range fs {
 		unconfirmed := f.reported == gpu.Fault{} || f.reported == fabricStarting
 		if f.samples > 0 && unconfirmed && isWanted(f) {
 			return true

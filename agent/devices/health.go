@@ -47,8 +47,8 @@ func (m *Manager) UnansweredFor(device string) time.Duration { return m.cfg.GPU.
 // unresponsive device counts as broken. Otherwise the run could work for free on a GPU with an old fault.
 func (m *Manager) IsBroken(device string, acceptsFaults bool) bool {
 	health := m.host.Checkpoint.Health(device).Report(device)
-	absent := gpu.Fault{Reason: health.Reason}.IsUnreachable()
-	if health.Severity.IsBroken() && (!acceptsFaults || absent) {
+	unreachable := gpu.Fault{Reason: health.Reason}.IsUnreachable()
+	if health.Severity.IsBroken() && (!acceptsFaults || unreachable) {
 		return true
 	}
 

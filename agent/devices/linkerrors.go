@@ -50,9 +50,9 @@ func (s *linkState) errorNotices(
 	hasErrors := false
 	seconds := max(1, (e.previous.at - e.earlier.at).Seconds())
 	for counter, maxRate := range linkErrorRates {
-		base, hasBase := e.earlier.values[counter]
-		confirmed := min(e.previous.values[counter], values[counter])
-		if hasBase && confirmed-base > maxRate*seconds {
+		from, known := e.earlier.values[counter]
+		to := min(e.previous.values[counter], values[counter]) // ignore a spike in a single sample
+		if known && to-from > maxRate*seconds {
 			hasErrors = true
 		}
 	}

@@ -44,8 +44,8 @@ func (m *Manager) checkLinks(inventory *gpu.Inventory) {
 		// NVLinks has no entry for a GPU whose links don't matter, because it's the node's only GPU or is in MIG mode.
 		links, linksMatter := inventory.NVLinks[d.UUID]
 		m.updateHealth(d.UUID, func(h *checkpoint.DeviceHealth) {
-			e := expectedLinks(h, d, inventory)
-			if h.Links.Reason == gpu.ReasonLinksStarting {
+			expected := expectedLinks(h, d, inventory)
+			if h.Links.Reason == gpu.ReasonLinksStarting { // set again below if it still applies
 				h.Links = gpu.Fault{}
 			}
 
@@ -54,7 +54,7 @@ func (m *Manager) checkLinks(inventory *gpu.Inventory) {
 				// There's no reliable reading, so keep the last result.
 			case !linksMatter:
 				h.Links = gpu.Fault{}
-			case starting && float64(links.Up) < e.Normal:
+			case starting && float64(links.Up) < expected.Normal:
 				h.Links = gpu.Fault{
 					Reason:   gpu.ReasonLinksStarting,
 					Severity: gpu.SingleGPUOnly,
@@ -63,11 +63,12 @@ func (m *Manager) checkLinks(inventory *gpu.Inventory) {
 			default:
 				recent := m.expected.trendOf(d.UUID, &linksProperty)
 				recent.add(float64(links.Up), now)
-				e = recent.judge(e, &linksProperty, now)
-				if _, known := h.Expected[linksProperty.name]; known || e.Normal > 0 {
-					h.SetExpectation(linksProperty.name, e)
+				expected = recent.judge(expected, &linksProperty, now)
+				// Don't store a first expectation of zero links, so that the next check infers it again.
+				if _, known := h.Expected[linksProperty.name]; known || expected.Normal > 0 {
+					h.SetExpectation(linksProperty.name, expected)
 				}
-				h.Links = linkFault(d.UUID, e, links.Advice)
+				h.Links = linkFault(d.UUID, expected, links.Advice)
 			}
 		})
 	}

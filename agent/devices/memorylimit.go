@@ -55,7 +55,7 @@ func (m *Manager) reportOveruse(
 	runs := m.limitedRuns(inventory)
 	usedMiB, incomplete := m.sumMemoryByRun(runs, processes)
 
-	list := []model.RunGPUMemory{}
+	reports := []model.RunGPUMemory{}
 	for _, a := range runs {
 		d := firstGPUOf(inventory, a)
 		used := model.RunGPUMemory{Run: a.Run, Epoch: a.Epoch, UsedMiB: usedMiB[a]}
@@ -75,15 +75,15 @@ func (m *Manager) reportOveruse(
 
 		used.OveruseMS = m.host.Runs.CountOveruse(a.Run, warning)
 		if warning != nil || model.Warnings(a.Warnings).ForOveruse() != nil {
-			list = append(list, used)
+			reports = append(reports, used)
 		}
 		if warning != nil && warning.Reason == model.ReasonOverGPUFraction {
 			overFraction = append(overFraction, a)
 		}
 	}
 
-	if len(list) > 0 {
-		m.host.Reports.Add(model.Report{GPUMemory: &list})
+	if len(reports) > 0 {
+		m.host.Reports.Add(model.Report{GPUMemory: &reports})
 	}
 	return overFraction
 }

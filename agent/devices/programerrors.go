@@ -72,18 +72,18 @@ type failedProgram struct {
 // several users have had the error, operators also get a notice, unless a desktop may be the cause.
 func (m *Manager) checkRepeatedErrors(event gpu.Event, assignment *model.Assignment) {
 	failed := failedProgram{user: assignment.Owner, run: assignment.Run, at: m.host.Boottime()}
-	needsTest, people := m.events.addProgramError(deviceReason{event.UUID, event.IfRepeated.Reason}, failed)
+	needsTest, users := m.events.addProgramError(deviceReason{event.UUID, event.IfRepeated.Reason}, failed)
 	if needsTest {
 		m.updateHealth(event.UUID, (*checkpoint.DeviceHealth).RequestTest)
 	}
-	if people >= repeatedRuns && !m.hasDesktop(event.UUID) {
+	if users >= repeatedRuns && !m.hasDesktop(event.UUID) { // the same threshold, but counting users
 		m.storeEventNotice(event.UUID, event.IfRepeated)
 	}
 }
 
 // addProgramError records an error, and returns the number of users who have recently had the same one. needsTest is
 // true each time another repeatedRuns runs have had it.
-func (s *eventState) addProgramError(key deviceReason, failed failedProgram) (needsTest bool, people int) {
+func (s *eventState) addProgramError(key deviceReason, failed failedProgram) (needsTest bool, users int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 

@@ -16,11 +16,11 @@ const recoveryActionDelay = 5 * time.Second
 // driver may not have chosen one yet. Further events during the delay don't cause another read, unless they announce a
 // new action.
 func (m *Manager) readRecoveryAction(event gpu.Event) {
-	planned := m.recoveryReadPlanned.Swap(true)
-	if !planned || event.HasNewAction {
+	alreadyPlanned := m.recoveryReadPlanned.Swap(true)
+	if !alreadyPlanned || event.HasNewAction {
 		m.host.CheckNow()
 	}
-	if !planned {
+	if !alreadyPlanned {
 		time.AfterFunc(recoveryActionDelay, func() {
 			m.recoveryReadPlanned.Store(false)
 			m.host.CheckNow()

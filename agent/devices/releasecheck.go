@@ -33,17 +33,18 @@ func (m *Manager) CheckUnused(ctx context.Context, run string, releases []model.
 		return fmt.Errorf("list GPU processes: %w", err)
 	}
 
-	var users []string
+	var lingering []string
 	for _, p := range processes {
 		if !slices.ContainsFunc(releases, func(r model.DeviceRelease) bool { return r.Device == p.UUID }) {
 			continue
 		}
 		if process, ok := m.cfg.ProcessOf(p.PID); ok && strings.Contains(process.Cgroup, run) {
-			users = append(users, fmt.Sprintf("process %d (%s) on %s", p.PID, process.Command, m.nameOfGPU(p.UUID)))
+			lingering = append(lingering,
+				fmt.Sprintf("process %d (%s) on %s", p.PID, process.Command, m.nameOfGPU(p.UUID)))
 		}
 	}
-	if len(users) > 0 {
-		return errors.New("run finished, but the GPU driver still shows " + strings.Join(users, ", "))
+	if len(lingering) > 0 {
+		return errors.New("run finished, but the GPU driver still shows " + strings.Join(lingering, ", "))
 	}
 
 	inventory := m.inventory.Load()
@@ -75,7 +76,7 @@ func (m *Manager) findLeakedMemory(inventory *gpu.Inventory, device string, use 
 	load := m.driverLoadID()
 	m.updateHealth(device, func(h *checkpoint.DeviceHealth) {
 		use.recordLeakedMemory(h, load)
-		if h.Memory.LeftMiB > 0 {
+		if leaked := h.Memory.LeftMiB > 0; leaked {
 			fault = newMemoryFault(inventory.GPUIndex(device), device, h.Memory.LeftMiB, h.Memory.MiB)
 		}
 	})

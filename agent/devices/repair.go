@@ -164,8 +164,8 @@ func (r *repairer) reset(ctx context.Context, device string, order *gpu.RepairOr
 
 	for _, g := range gpus {
 		m.judge.forget(g.UUID)
-		for _, device := range m.withMIGDevices(g.UUID) {
-			m.updateHealth(device, (*checkpoint.DeviceHealth).NoteReset)
+		for _, uuid := range m.withMIGDevices(g.UUID) {
+			m.updateHealth(uuid, (*checkpoint.DeviceHealth).NoteReset)
 		}
 	}
 	return gpu.RepairResult{}
@@ -245,11 +245,12 @@ func (r *repairer) tryTest(
 	if fault := m.host.Checkpoint.Health(device).FaultWithoutTest(); fault != (gpu.Fault{}) {
 		result.Failure = "GPU is still faulty: " + fault.Brief()
 		result.MayNeedReboot = fault.Repair != "" || fault.Severity.IsBroken()
-		return result, fault.Severity.IsBroken() || fault.Severity == gpu.Worn
+		final = fault.Severity.IsBroken() || fault.Severity == gpu.Worn
+		return result, final
 	}
 
 	// Collect the order's testable devices in toTest. underRepair is the subset that belongs to the GPU being repaired.
-	var own, all []string
+	var underRepair, toTest []string
 	for _, d := range inventory.Devices {
 		parent := inventory.GPUOf(d.UUID)
 		if !slices.Contains(gpus, parent) {
@@ -262,40 +263,40 @@ func (r *repairer) tryTest(
 		case d.Unusable != "" || m.cfg.HealthChecker == nil:
 			result.Untested = cmp.Or(d.Unusable, "GPU health checks aren't available on this node")
 		case parent == device:
-			own = append(own, d.UUID)
-			all = append(all, d.UUID)
+			underRepair = append(underRepair, d.UUID)
+			toTest = append(toTest, d.UUID)
 		default:
-			all = append(all, d.UUID)
+			toTest = append(toTest, d.UUID)
 		}
 	}
 
-	if len(own) == 0 {
+	if len(underRepair) == 0 {
 		return result, true
 	}
-	return r.runTest(ctx, own, all)
+	return r.runTest(ctx, underRepair, toTest)
 }
 
 // runTest tests the devices in toTest, and returns the result for those in underRepair. It recreates the conditions
 // under which they failed before, by adding a stress test or the GPUs that they failed to copy data to. final has the
 // same meaning as in tryTest.
-func (r *repairer) runTest(ctx context.Context, own, all []string) (result gpu.RepairResult, final bool) {
+func (r *repairer) runTest(ctx context.Context, underRepair, toTest []string) (result gpu.RepairResult, final bool) {
 	m := r.m
 	load := time.Duration(0)
-	for _, uuid := range own {
+	for _, uuid := range underRepair {
 		history := m.host.Checkpoint.Health(uuid).Test
-		all = append(all, m.filterListed(history.FailedPeers)...)
+		toTest = append(toTest, m.filterListed(history.FailedPeers)...)
 		if history.HasFailedUnderLoad {
 			load = repairLoad
 		}
 	}
 
-	slices.Sort(all)
-	results, err := m.testNow(ctx, slices.Compact(all), load)
+	slices.Sort(toTest)
+	results, err := m.testNow(ctx, slices.Compact(toTest), load)
 	if err != nil {
 		return gpu.RepairResult{Failure: "can't start the health check: " + err.Error()}, false
 	}
 
-	for _, uuid := range own {
+	for _, uuid := range underRepair {
 		check, tested := results[uuid]
 		switch {
 		case !tested:

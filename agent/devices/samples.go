@@ -62,7 +62,7 @@ func (m *Manager) CheckSamples(ctx context.Context, inventory *gpu.Inventory) er
 	defer m.checkLinks(inventory)
 
 	j := &m.judge
-	stale := j.started.Load()
+	lastStaleRound := j.started.Load() // rounds up to this one started before this call
 	select {
 	case j.sampling <- struct{}{}:
 		defer func() { <-j.sampling }()
@@ -70,10 +70,10 @@ func (m *Manager) CheckSamples(ctx context.Context, inventory *gpu.Inventory) er
 		return fmt.Errorf("read GPU metrics: %w", ctx.Err())
 	}
 
-	if j.judged > stale { // another call took fresh samples while this one was waiting
+	if j.judged > lastStaleRound { // another call took fresh samples while this one was waiting
 		return nil
 	}
-	number := j.started.Add(1)
+	round := j.started.Add(1)
 
 	// The driver needs a few seconds after an event to recommend a recovery action, so these samples are conclusive
 	// only for events up to settledMS.
@@ -82,12 +82,12 @@ func (m *Manager) CheckSamples(ctx context.Context, inventory *gpu.Inventory) er
 	if err != nil {
 		return fmt.Errorf("read GPU metrics: %w", err)
 	}
-	j.judged = number
+	j.judged = round
 
 	// Replace each whole GPU's raw findings with stable ones.
 	samples := map[string]gpu.Sample{}
 	for _, sample := range list {
-		if inventory.GPUOf(sample.UUID) == sample.UUID {
+		if isWholeGPU := inventory.GPUOf(sample.UUID) == sample.UUID; isWholeGPU {
 			sample.Fault, sample.Notices = m.judgeSample(&sample)
 			samples[sample.UUID] = sample
 		}

@@ -29,7 +29,7 @@ func (t *tester) findSlowGPUs(ctx context.Context, results map[string]gpu.Health
 			continue
 		}
 
-		alone, err := t.runTest(ctx, []string{uuid}, 0)
+		alone, err := t.runTest(ctx, []string{uuid}, 0 /* no stress test */)
 		if err != nil {
 			continue // don't call a GPU slow without confirmation
 		}

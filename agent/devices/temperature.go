@@ -19,17 +19,17 @@ type thermals struct {
 
 // watchTemperature watches devices until ctx is done, and returns each one's thermals.
 func (t *tester) watchTemperature(ctx context.Context, devices []string) map[string]thermals {
-	all := map[string]thermals{}
+	byDevice := map[string]thermals{}
 	for {
 		retry.Sleep(ctx, samples.Interval, nil)
 		for _, uuid := range devices {
 			values, _ := t.m.host.Samples.Latest(uuid)
-			all[uuid] = all[uuid].with(values)
+			byDevice[uuid] = byDevice[uuid].with(values)
 		}
 
 		// Check ctx after the reading, so that even a short test has one.
 		if ctx.Err() != nil {
-			return all
+			return byDevice
 		}
 	}
 }

@@ -161,12 +161,10 @@ func (t *tester) runTest(
 
 // reserve keeps runs off a device until release is called. It returns false if a run is using the device.
 func (t *tester) reserve(device string) bool {
-	hasEnded := func(run string) bool { return t.endedRuns[run] != "" }
-
 	reserved := false
 	t.mu.Lock()
 	if d := t.m.findDevice(device); d != nil && t.isFree(d) {
-		reserved = t.m.host.Checkpoint.ReserveForTest(healthcheck.ContainerID, device, hasEnded)
+		reserved = t.m.host.Checkpoint.ReserveForTest(healthcheck.ContainerID, device, t.hasEnded)
 	}
 	t.mu.Unlock()
 
@@ -175,6 +173,9 @@ func (t *tester) reserve(device string) bool {
 	}
 	return reserved
 }
+
+// hasEnded reports whether a run is in t.endedRuns. The caller must hold t.mu.
+func (t *tester) hasEnded(run string) bool { return t.endedRuns[run] != "" }
 
 // release makes all of the test's devices available to runs again.
 func (t *tester) release() {

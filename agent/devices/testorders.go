@@ -20,11 +20,11 @@ func (t *tester) setOrders(orders map[string]gpu.TestOrder) {
 	}
 
 	t.mu.Lock()
-	known := t.orders
+	previous := t.orders
 	t.orders = map[string]delayedOrder{}
 	for device, order := range orders {
-		if known[device].epoch == order.Epoch {
-			t.orders[device] = known[device]
+		if previous[device].epoch == order.Epoch { // a repeat keeps its original time
+			t.orders[device] = previous[device]
 			continue
 		}
 

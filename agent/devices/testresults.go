@@ -24,11 +24,12 @@ func (t *tester) storeResult(device string, results map[string]gpu.HealthCheck, 
 	// If copies to some peers failed earlier, only a test that includes one of those peers can show that they work
 	// again. Passing without one doesn't clear the fault.
 	failedPeers := t.m.filterListed(t.m.host.Checkpoint.Health(device).Test.FailedPeers)
-	lacksPeer := len(failedPeers) > 0 && !slices.ContainsFunc(failedPeers, func(peer string) bool {
+	retestedFailedPeer := slices.ContainsFunc(failedPeers, func(peer string) bool {
 		r, tested := results[peer]
 		// A peer that failed its own check never got as far as the copies.
 		return tested && (r.Failure == "" || len(r.FailedPeers) > 0)
 	})
+	canClearFault := len(failedPeers) == 0 || retestedFailedPeer
 
 	t.m.updateHealth(device, func(h *checkpoint.DeviceHealth) {
 		// Mark the device as tested. If another test was requested during this one, the request has overwritten
@@ -46,7 +47,7 @@ func (t *tester) storeResult(device string, results map[string]gpu.HealthCheck, 
 			return
 		}
 
-		if fault != (gpu.Fault{}) || !lacksPeer {
+		if fault != (gpu.Fault{}) || canClearFault {
 			h.HealthCheck = fault
 			h.Test.FailedPeers = result.FailedPeers
 			h.Test.HasFailedUnderLoad = fault.Severity.IsBroken() && result.LoadSeconds > 0
@@ -147,7 +148,7 @@ func (t *tester) findFaultyPeer(ctx context.Context, devices []string, results m
 			continue
 		}
 
-		repeated, err := t.runTest(ctx, []string{pair.a, pair.b, d.UUID}, 0)
+		repeated, err := t.runTest(ctx, []string{pair.a, pair.b, d.UUID}, 0 /* no stress test */)
 		if err != nil {
 			return // the original results stand
 		}

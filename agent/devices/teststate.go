@@ -86,7 +86,7 @@ func (t *tester) isFree(d *gpu.Info) bool {
 	related := append(t.m.withMIGDevices(d.UUID), d.Parent)
 	for _, device := range related {
 		for _, run := range t.m.host.Checkpoint.DeviceHolders(device) {
-			if run != healthcheck.ContainerID && t.endedRuns[run] == "" {
+			if run != healthcheck.ContainerID && !t.hasEnded(run) {
 				return false
 			}
 		}

@@ -60,10 +60,10 @@ func (t *trend) judge(e checkpoint.Expectation, p *property, now time.Duration) 
 	}
 	confirmed := t.samples >= p.confirmations
 	reportable := low && (e.IsLow || confirmed)
-	held := t.lows.Observe(lowValueHold, bootMoment(now), reportable)
+	lowRecently := t.lows.Observe(lowValueHold, bootMoment(now), reportable)
 
 	switch {
-	case !low && e.IsLow && held: // back to normal, but not yet for lowValueHold
+	case !low && e.IsLow && lowRecently: // back to normal, but not yet for lowValueHold
 		return e
 	case !low:
 		return checkpoint.Expectation{Normal: e.Normal}

@@ -22,9 +22,12 @@ type deviceUse struct {
 	memoryMiB int64
 	memory    memoryState
 
-	tolerated              []string // process names
-	toleratedMiB           int64
-	hasDesktop, hasDisplay bool
+	// Tolerated processes are host processes that may use the device alongside runs, such as a desktop.
+	tolerated    []string // their names
+	toleratedMiB int64    // their total memory
+	hasDesktop   bool     // one of them uses the device for graphics
+
+	hasDisplay bool // a display is attached
 }
 
 // memoryState says how far deviceUse.memoryMiB can be trusted.
@@ -63,13 +66,13 @@ func (m *Manager) FindForeignUse(ctx context.Context) error {
 	defer m.idleMu.Unlock()
 
 	// Compare each idle device's memory with the previous check. Only an amount that holds steady counts as a leak.
-	earlier := m.idleMemory
+	previousMiB := m.idleMemory
 	m.idleMemory = map[string]int64{}
 	for i := range inventory.Devices {
 		d := &inventory.Devices[i]
 		use := uses[d.UUID]
-		before, wasMeasured := earlier[d.UUID]
-		if wasMeasured {
+		before, wasMeasured := previousMiB[d.UUID]
+		if wasMeasured { // keep the last measurement, unless a new one replaces it below
 			m.idleMemory[d.UUID] = before
 		}
 
@@ -160,14 +163,18 @@ func (m *Manager) readUsedMemory(ctx context.Context, inventory *gpu.Inventory) 
 		return uses
 	}
 
-	again, _ := m.cfg.GPU.UsedMemory(ctx) // if this fails, the first measurement will do
-	for _, use := range append(list, again...) {
-		if first, ok := uses[use.UUID]; ok && first.memoryMiB <= use.UsedMiB {
+	again, _ := m.cfg.GPU.UsedMemory(ctx) // if this fails, the first measurement is enough
+	for _, reading := range append(list, again...) {
+		if earlier, ok := uses[reading.UUID]; ok && earlier.memoryMiB <= reading.UsedMiB {
 			continue
 		}
-		i := slices.IndexFunc(inventory.Devices, func(d gpu.Info) bool { return d.UUID == use.UUID })
+		i := slices.IndexFunc(inventory.Devices, func(d gpu.Info) bool { return d.UUID == reading.UUID })
 		if i >= 0 && hasOwnMemory(inventory, &inventory.Devices[i]) {
-			uses[use.UUID] = deviceUse{memoryMiB: use.UsedMiB, memory: memoryMeasured, hasDisplay: use.HasDisplay}
+			uses[reading.UUID] = deviceUse{
+				memoryMiB:  reading.UsedMiB,
+				memory:     memoryMeasured,
+				hasDisplay: reading.HasDisplay,
+			}
 		}
 	}
 	return uses
