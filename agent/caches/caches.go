@@ -68,19 +68,24 @@ type Store struct {
 	cfg Config
 	// lock is held to mount, unmount or delete any cache. It's a keylock with a single key, rather than a mutex, so
 	// that waiting for it can be canceled.
-	lock          keylock.Locks
-	wake          chan struct{} // wakes Run
-	heldMiB       atomic.Int64  // see HeldMiB
-	orders        atomic.Pointer[model.CacheInstructions]
-	ordersChanged chan struct{}            // wakes claim when the cluster sends new instructions
-	fullness      func(dir string) float64 // replaced in tests
-	diskFull      atomic.Bool              // set by EvictAll
+	lock                keylock.Locks
+	wake                chan struct{} // wakes Run
+	heldMiB             atomic.Int64  // see HeldMiB
+	instructions        atomic.Pointer[model.CacheInstructions]
+	instructionsChanged chan struct{}            // wakes claim when the cluster sends new instructions
+	fullness            func(dir string) float64 // replaced in tests
+	diskFull            atomic.Bool              // set by EvictAll
 }
 
 // New returns a Store.
 func New(cfg Config) *Store {
-	s := &Store{cfg: cfg, wake: make(chan struct{}, 1), ordersChanged: make(chan struct{}, 1), fullness: fullness}
-	s.orders.Store(&model.CacheInstructions{})
+	s := &Store{
+		cfg:                 cfg,
+		wake:                make(chan struct{}, 1),
+		instructionsChanged: make(chan struct{}, 1),
+		fullness:            fullness,
+	}
+	s.instructions.Store(&model.CacheInstructions{})
 	s.holdMounted()
 	return s
 }

@@ -25,9 +25,9 @@ func (s *Store) HeldMiB() int64 { return s.heldMiB.Load() }
 
 // SetInstructions records the cluster's latest instructions for this node's caches. It doesn't block.
 func (s *Store) SetInstructions(instructions model.CacheInstructions) {
-	previous := s.orders.Swap(&instructions)
+	previous := s.instructions.Swap(&instructions)
 	if !reflect.DeepEqual(previous, &instructions) {
-		retry.Notify(s.ordersChanged)
+		retry.Notify(s.instructionsChanged)
 		s.Wake()
 	}
 }
@@ -44,12 +44,12 @@ func (s *Store) claim(ctx context.Context, totalMiB int64) (excessMiB int64, err
 	defer cancel()
 
 	for {
-		instructions := s.orders.Load()
+		instructions := s.instructions.Load()
 		confirmed := s.tryHold(instructions, mib)
 		if confirmed {
 			return instructions.ExcessMiB, nil
 		}
-		if !retry.Sleep(ctx, claimTimeout, s.ordersChanged) {
+		if !retry.Sleep(ctx, claimTimeout, s.instructionsChanged) {
 			return 0, errNoAnswer
 		}
 	}

@@ -64,7 +64,7 @@ func (s *Store) evictable(u usage) (ids []string) {
 	for i, v := range u.idle {
 		overBudget := v.DiskMiB > u.budgetMiB || i >= maxIdleCaches
 		expired := time.Since(lastUse[v.ID]) > maxIdleTime
-		clearedByOwner := s.orders.Load().IsCleared(v.ID)
+		clearedByOwner := s.instructions.Load().IsCleared(v.ID)
 		if overBudget || expired || clearedByOwner {
 			ids = append(ids, v.ID)
 			continue
@@ -166,7 +166,7 @@ func (s *Store) collect(ctx context.Context) {
 			return
 		}
 		neededMiB := s.offeredMiB(s.inUseMiB(list))
-		s.tryHold(s.orders.Load(), neededMiB) // shrink the claim, without waiting for confirmation
+		s.tryHold(s.instructions.Load(), neededMiB) // shrink the claim, without waiting for confirmation
 	})
 
 	s.trim(ctx, 0)
