@@ -11,7 +11,7 @@ import (
 	"berth/runtime"
 )
 
-// errStream wraps errors on the connection to the server. They're worth retrying.
+// errStream marks an error on the connection to the server that requested the transfer. Such errors are worth retrying.
 var errStream = errors.New("connection closed")
 
 // unavailable returns an API error that makes the server try again.
@@ -25,7 +25,7 @@ func (s *Service) toAPIError(ctx context.Context, err error) error {
 		return nil
 	}
 
-	// If the call was canceled, the reason for that says more than whatever failed as a result.
+	// If the call was canceled, report the cause, which is more useful than the error that the cancellation led to.
 	if cause := context.Cause(ctx); cause != nil {
 		err = cause
 	}
@@ -67,7 +67,8 @@ func readUntilDone(ctx context.Context, from io.Reader) io.Reader {
 	return out
 }
 
-// streamWriter refuses to write once ctx is done. That way, a backup whose pause was cut short never looks complete.
+// streamWriter writes to the server's connection, and refuses to write once ctx is done. A container that was paused
+// for a backup resumes at that point and may change the volume, so the backup must never look complete.
 type streamWriter struct {
 	ctx context.Context
 	to  io.Writer
@@ -81,6 +82,7 @@ func (w streamWriter) Write(p []byte) (int, error) {
 	return n, markStreamError(err)
 }
 
+// markStreamError wraps err in errStream, unless err is nil.
 func markStreamError(err error) error {
 	if err == nil {
 		return nil

@@ -17,7 +17,8 @@ func (s *Service) ListReceived(ctx context.Context, file string, list io.Writer)
 	})
 }
 
-// ReceiveDisk implements model.DiskService.
+// ReceiveDisk implements model.DiskService. It writes stream to the incoming volume, which is complete if the call
+// succeeds.
 func (s *Service) ReceiveDisk(ctx context.Context, file string, stream io.Reader) error {
 	return s.call(ctx, orderKey{id: file}, func(ctx context.Context, o *order) error {
 		o.receivers.Add(1)
@@ -33,12 +34,13 @@ func (s *Service) ReceiveDisk(ctx context.Context, file string, stream io.Reader
 			return err
 		}
 
-		s.cfg.Crash(CrashAfterReceive)
+		s.cfg.Crash(CrashAfterReceive) // test hook
 		return nil
 	})
 }
 
-// ReceiveStatus implements model.DiskService.
+// ReceiveStatus implements model.DiskService. It returns how much of the volume has arrived, and whether the volume is
+// complete.
 func (s *Service) ReceiveStatus(ctx context.Context, file string) (model.ReceiveStatus, error) {
 	s.mu.Lock()
 	o, err := s.findOrder(orderKey{id: file})

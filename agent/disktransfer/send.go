@@ -23,7 +23,9 @@ const (
 var ErrMoving = model.Errorf(model.CodeConflict, "volume is moving to another node").
 	Advise("Try again when `berth volume ls` shows it on the new node")
 
-// SendDisk implements model.DiskService.
+// SendDisk implements model.DiskService. It sends a volume for a move or a backup, where id identifies the cluster's
+// model.SendInstruction. It reads from base the list of chunks that the destination already has, and writes only the
+// differences to stream.
 func (s *Service) SendDisk(ctx context.Context, id string, base io.Reader, stream io.Writer) error {
 	return s.call(ctx, orderKey{id: id, isSend: true}, func(ctx context.Context, o *order) error {
 		volume, err := s.cfg.Volumes.Inspect(ctx, o.send.File)
@@ -56,13 +58,14 @@ func (s *Service) SendDisk(ctx context.Context, id string, base io.Reader, strea
 			return err
 		}
 
-		s.cfg.Crash(CrashAfterSend)
+		s.cfg.Crash(CrashAfterSend) // test hook
 		return nil
 	})
 }
 
-// resumeWhenDone wraps pause so that the container resumes when the call's context is done, even if the backup is stuck
-// in the kernel. It returns nil if pause is nil.
+// resumeWhenDone wraps pause, which Volumes.Send calls to freeze the container that's using the volume. The wrapper
+// also resumes the container as soon as callCtx is done, even if the backup is stuck in the kernel. resumeWhenDone
+// returns nil if pause is nil.
 func (s *Service) resumeWhenDone(call context.Context, pause runtime.Pause) runtime.Pause {
 	if pause == nil {
 		return nil
@@ -74,7 +77,9 @@ func (s *Service) resumeWhenDone(call context.Context, pause runtime.Pause) runt
 			return nil, err
 		}
 
-		s.cfg.Crash(CrashInPause)
+		s.cfg.Crash(CrashInPause) // test hook
+
+		// Both Volumes.Send and the goroutine below may call resume.
 		resume = sync.OnceFunc(resume)
 
 		s.mu.Lock()
@@ -92,7 +97,8 @@ func (s *Service) resumeWhenDone(call context.Context, pause runtime.Pause) runt
 	}
 }
 
-// EndBackup cancels any backup of a volume that's in progress. The server tries again later.
+// EndBackup cancels any backup of the volume that's in progress, which resumes the container if the backup has paused
+// it. The server retries the backup later.
 func (s *Service) EndBackup(volume string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -1,5 +1,8 @@
-// Package disktransfer lets servers read and write this node's volumes for moves, backups and restores. A call is only
-// allowed if the cluster has scheduled the transfer with an order, and is canceled if that order is withdrawn.
+// Package disktransfer lets servers read and write this node's volumes for moves, backups and restores.
+//
+// The cluster schedules each transfer by giving the node an instruction to send or receive a volume. A server then
+// makes the calls that copy the data. A call is allowed only while its instruction exists, and is canceled if the
+// instruction is withdrawn.
 package disktransfer
 
 import (
@@ -33,8 +36,9 @@ type Config struct {
 	Volumes runtime.Volumes
 	Locks   *locks.Table
 	Log     *slog.Logger
-	Crash   func(point string)
-	// WaitUntilSynced waits until the orders are known and all containers hold their locks.
+	// Crash is a test hook that's called with one of the Crash constants, so that tests can crash the agent there.
+	Crash func(point string)
+	// WaitUntilSynced waits until the instructions have arrived and all containers hold their locks.
 	WaitUntilSynced func(context.Context) error
 	// PauseFor returns a function that pauses the container using a volume, or nil if none can be paused right now.
 	PauseFor func(volume string) runtime.Pause
@@ -45,35 +49,36 @@ type Config struct {
 // Service implements model.DiskService. All methods are safe for concurrent use.
 type Service struct {
 	cfg    Config
-	wake   chan struct{}
-	pauses sync.WaitGroup
+	wake   chan struct{}  // tells Run to look for incomplete volumes now
+	pauses sync.WaitGroup // goroutines that resume paused containers
 
 	mu      sync.Mutex
 	orders  map[orderKey]*order // nil until the first call to SetInstructions
 	stopped bool
 }
 
-// orderKey identifies an order. id is SendInstruction.ID for a send, and ReceiveInstruction.File for a receive.
+// orderKey identifies a transfer. id is SendInstruction.ID for a send, and ReceiveInstruction.File for a receive.
 type orderKey struct {
 	id     string
 	isSend bool
 }
 
-// order holds either a SendInstruction or a ReceiveInstruction, and the state of its calls.
+// order is a transfer that the cluster has scheduled, along with the state of its calls. Only one of send and receive
+// is set.
 type order struct {
 	send    model.SendInstruction
 	receive model.ReceiveInstruction
-	// cancelCall cancels the latest call for this order. It's guarded by Service.mu.
+	// cancelCall cancels the latest call for this transfer. It's guarded by Service.mu.
 	cancelCall context.CancelCauseFunc
 
 	receivedMiB atomic.Int64
 	receivers   atomic.Int32 // number of ReceiveDisk calls in progress
 }
 
-// New returns a Service without orders.
+// New returns a Service that has no instructions yet.
 func New(cfg Config) *Service { return &Service{cfg: cfg, wake: make(chan struct{}, 1)} }
 
-// SetInstructions replaces all orders, and cancels the calls for those that have changed or are gone.
+// SetInstructions replaces all instructions, and cancels the calls for those that have changed or been withdrawn.
 func (s *Service) SetInstructions(sends []model.SendInstruction, receives []model.ReceiveInstruction) {
 	next := map[orderKey]*order{}
 	for _, o := range sends {
@@ -86,7 +91,7 @@ func (s *Service) SetInstructions(sends []model.SendInstruction, receives []mode
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	// The first orders show which incomplete volumes are no longer needed.
+	// Run can't tell which incomplete volumes are still needed until the first instructions arrive, so wake it now.
 	if s.orders == nil {
 		retry.Notify(s.wake)
 	}
@@ -107,8 +112,8 @@ func (s *Service) SetInstructions(sends []model.SendInstruction, receives []mode
 	s.orders = next
 }
 
-// Run deletes incomplete volumes that no longer have an order, until ctx is done. They're only partial copies, which
-// nothing will resume. Before it returns, Run cancels all calls and waits for paused containers to resume.
+// Run deletes incomplete volumes whose transfer is no longer scheduled, until ctx is done. Nothing will ever resume
+// those partial copies. Before it returns, Run cancels all calls and waits for paused containers to resume.
 func (s *Service) Run(ctx context.Context) {
 	s.setStopped(false)
 	for retry.Sleep(ctx, cleanUpInterval, s.wake) {
@@ -120,6 +125,7 @@ func (s *Service) Run(ctx context.Context) {
 	s.pauses.Wait()
 }
 
+// setStopped sets whether new calls are refused. Stopping also cancels the calls in progress.
 func (s *Service) setStopped(stopped bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -132,15 +138,16 @@ func (s *Service) setStopped(stopped bool) {
 	}
 }
 
-// mayHaveOrder reports whether an incomplete volume may still have an order, and so must be kept for its transfer to
-// resume. Until the orders are known, that's true of all of them.
+// mayHaveOrder reports whether an incomplete volume's transfer might still be scheduled, in which case the volume must
+// be kept so that the transfer can resume. It returns true for every volume until the first instructions arrive.
 func (s *Service) mayHaveOrder(file string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.orders == nil || s.orders[orderKey{id: file}] != nil
 }
 
-// findOrder returns an order, or an API error if there is none or the service has stopped. The caller must hold s.mu.
+// findOrder returns a scheduled transfer, or an API error if there is none or the service has stopped. The caller must
+// hold s.mu.
 func (s *Service) findOrder(key orderKey) (*order, error) {
 	if o := s.orders[key]; o != nil && !s.stopped {
 		return o, nil
@@ -148,7 +155,8 @@ func (s *Service) findOrder(key orderKey) (*order, error) {
 	return nil, s.unavailable("transfer isn't scheduled")
 }
 
-// call runs work for an order, after canceling any earlier call for the same one. It returns an API error.
+// call runs work for a scheduled transfer, after canceling any earlier call for the same transfer. It returns an API
+// error.
 func (s *Service) call(ctx context.Context, key orderKey, work func(context.Context, *order) error) error {
 	if err := s.cfg.WaitUntilSynced(ctx); err != nil {
 		return s.toAPIError(ctx, err)
