@@ -10,17 +10,22 @@ import (
 	"berth/runtime"
 )
 
-// ListReceived implements model.DiskService.
-func (s *Service) ListReceived(ctx context.Context, file string, list io.Writer) error {
-	return s.call(ctx, orderKey{id: file}, func(ctx context.Context, _ *order) error {
-		return s.cfg.Volumes.ListReceived(ctx, file, streamWriter{ctx, list})
+// This file is the receiving end of a move or restore. The cluster schedules one with a model.ReceiveInstruction,
+// whose File field is the ID that the incoming volume has on this node. The methods here take that ID, and use it to
+// find both the scheduled transfer and the volume.
+
+// ListReceived implements model.DiskService. It lists the chunks that have already arrived, so that an interrupted
+// transfer can resume.
+func (s *Service) ListReceived(ctx context.Context, volumeID string, list io.Writer) error {
+	return s.call(ctx, orderKey{id: volumeID}, func(ctx context.Context, _ *order) error {
+		return s.cfg.Volumes.ListReceived(ctx, volumeID, streamWriter{ctx, list})
 	})
 }
 
 // ReceiveDisk implements model.DiskService. It writes stream to the incoming volume, which is complete if the call
 // succeeds.
-func (s *Service) ReceiveDisk(ctx context.Context, file string, stream io.Reader) error {
-	return s.call(ctx, orderKey{id: file}, func(ctx context.Context, o *order) error {
+func (s *Service) ReceiveDisk(ctx context.Context, volumeID string, stream io.Reader) error {
+	return s.call(ctx, orderKey{id: volumeID}, func(ctx context.Context, o *order) error {
 		o.receivers.Add(1)
 		defer o.receivers.Add(-1)
 
@@ -28,8 +33,8 @@ func (s *Service) ReceiveDisk(ctx context.Context, file string, stream io.Reader
 			return fmt.Errorf("save volume owner: %w", err)
 		}
 
-		s.cfg.Crash(CrashBeforeReceive)
-		spec := runtime.VolumeSpec{ID: file, SizeMiB: o.receive.Label.SizeMiB}
+		s.cfg.Crash(CrashBeforeReceive) // test hook
+		spec := runtime.VolumeSpec{ID: volumeID, SizeMiB: o.receive.Label.SizeMiB}
 		if err := s.cfg.Volumes.Receive(ctx, spec, readUntilDone(ctx, stream), o.receivedMiB.Store); err != nil {
 			return err
 		}
@@ -41,16 +46,17 @@ func (s *Service) ReceiveDisk(ctx context.Context, file string, stream io.Reader
 
 // ReceiveStatus implements model.DiskService. It returns how much of the volume has arrived, and whether the volume is
 // complete.
-func (s *Service) ReceiveStatus(ctx context.Context, file string) (model.ReceiveStatus, error) {
+func (s *Service) ReceiveStatus(ctx context.Context, volumeID string) (model.ReceiveStatus, error) {
 	s.mu.Lock()
-	o, err := s.findOrder(orderKey{id: file})
+	o, err := s.findOrder(orderKey{id: volumeID})
 	s.mu.Unlock()
 	if err != nil {
 		return model.ReceiveStatus{}, err
 	}
 
-	// A volume shows up before it's durable, so it isn't complete while ReceiveDisk is still running.
-	volume, err := s.cfg.Volumes.Inspect(ctx, file)
+	// Inspect can find a volume before its data is durable, so don't report it as complete while a ReceiveDisk call is
+	// still running.
+	volume, err := s.cfg.Volumes.Inspect(ctx, volumeID)
 	if errors.Is(err, runtime.ErrNotFound) || o.receivers.Load() > 0 {
 		return model.ReceiveStatus{MiB: o.receivedMiB.Load()}, nil
 	}

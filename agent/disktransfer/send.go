@@ -33,7 +33,7 @@ func (s *Service) SendDisk(ctx context.Context, id string, base io.Reader, strea
 			return err
 		}
 
-		list, err := chunks.Decode(readUntilDone(ctx, base), volume.SizeMiB)
+		baseChunks, err := chunks.Decode(readUntilDone(ctx, base), volume.SizeMiB)
 		if err != nil {
 			return err
 		}
@@ -53,8 +53,8 @@ func (s *Service) SendDisk(ctx context.Context, id string, base io.Reader, strea
 			pause = s.resumeWhenDone(ctx, s.cfg.PauseFor(volume.ID))
 		}
 
-		s.cfg.Crash(CrashBeforeSend)
-		if err := s.cfg.Volumes.Send(ctx, volume.ID, list, streamWriter{ctx, stream}, pause); err != nil {
+		s.cfg.Crash(CrashBeforeSend) // test hook
+		if err := s.cfg.Volumes.Send(ctx, volume.ID, baseChunks, streamWriter{ctx, stream}, pause); err != nil {
 			return err
 		}
 
@@ -66,7 +66,7 @@ func (s *Service) SendDisk(ctx context.Context, id string, base io.Reader, strea
 // resumeWhenDone wraps pause, which Volumes.Send calls to freeze the container that's using the volume. The wrapper
 // also resumes the container as soon as callCtx is done, even if the backup is stuck in the kernel. resumeWhenDone
 // returns nil if pause is nil.
-func (s *Service) resumeWhenDone(call context.Context, pause runtime.Pause) runtime.Pause {
+func (s *Service) resumeWhenDone(callCtx context.Context, pause runtime.Pause) runtime.Pause {
 	if pause == nil {
 		return nil
 	}
@@ -85,11 +85,11 @@ func (s *Service) resumeWhenDone(call context.Context, pause runtime.Pause) runt
 		s.mu.Lock()
 		defer s.mu.Unlock()
 
-		// If the call is already over, Run may be waiting on s.pauses, so don't add to it. The backup will stop by
-		// itself.
-		if call.Err() == nil {
+		// Start the goroutine only while the call is active. After that, Run may already be waiting on s.pauses, and
+		// the backup will stop by itself.
+		if callCtx.Err() == nil {
 			s.pauses.Go(func() {
-				<-call.Done()
+				<-callCtx.Done()
 				resume()
 			})
 		}

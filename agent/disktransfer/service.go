@@ -81,11 +81,11 @@ func New(cfg Config) *Service { return &Service{cfg: cfg, wake: make(chan struct
 // SetInstructions replaces all instructions, and cancels the calls for those that have changed or been withdrawn.
 func (s *Service) SetInstructions(sends []model.SendInstruction, receives []model.ReceiveInstruction) {
 	next := map[orderKey]*order{}
-	for _, o := range sends {
-		next[orderKey{id: o.ID, isSend: true}] = &order{send: o, cancelCall: func(error) {}}
+	for _, send := range sends {
+		next[orderKey{id: send.ID, isSend: true}] = &order{send: send, cancelCall: func(error) {}}
 	}
-	for _, o := range receives {
-		next[orderKey{id: o.File}] = &order{receive: o, cancelCall: func(error) {}}
+	for _, receive := range receives {
+		next[orderKey{id: receive.File}] = &order{receive: receive, cancelCall: func(error) {}}
 	}
 
 	s.mu.Lock()
@@ -96,15 +96,15 @@ func (s *Service) SetInstructions(sends []model.SendInstruction, receives []mode
 		retry.Notify(s.wake)
 	}
 
-	for key, old := range s.orders {
-		o := next[key]
-		unchanged := o != nil && o.send == old.send && o.receive == old.receive
+	for key, current := range s.orders {
+		updated := next[key]
+		unchanged := updated != nil && updated.send == current.send && updated.receive == current.receive
 		if unchanged {
-			next[key] = old
+			next[key] = current // keep the state of its calls
 			continue
 		}
 
-		old.cancelCall(s.unavailable("transfer is no longer scheduled"))
+		current.cancelCall(s.unavailable("transfer is no longer scheduled"))
 		if !key.isSend { // a canceled receive may leave an incomplete volume to delete
 			retry.Notify(s.wake)
 		}
@@ -140,10 +140,10 @@ func (s *Service) setStopped(stopped bool) {
 
 // mayHaveOrder reports whether an incomplete volume's transfer might still be scheduled, in which case the volume must
 // be kept so that the transfer can resume. It returns true for every volume until the first instructions arrive.
-func (s *Service) mayHaveOrder(file string) bool {
+func (s *Service) mayHaveOrder(volumeID string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.orders == nil || s.orders[orderKey{id: file}] != nil
+	return s.orders == nil || s.orders[orderKey{id: volumeID}] != nil
 }
 
 // findOrder returns a scheduled transfer, or an API error if there is none or the service has stopped. The caller must
