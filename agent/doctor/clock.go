@@ -20,9 +20,9 @@ const (
 	// MaxClockGap is how far an unsynchronized clock may be ahead of ClockFile. A shorter gap counts as downtime.
 	MaxClockGap = 30 * 24 * time.Hour
 
-	// This code already existed in firstYear, so any earlier date is wrong. Without a ClockFile, an unsynchronized
-	// clock is trusted for plausibleYears after that.
-	firstYear      = 2026
+	// firstYear is the year that this code was written, so any earlier date is wrong.
+	firstYear = 2026
+	// plausibleYears is how many years after firstYear an unsynchronized clock is trusted if there is no ClockFile.
 	plausibleYears = 10
 )
 
@@ -33,13 +33,14 @@ type Clock struct {
 	MaxError     time.Duration // the kernel's estimate
 }
 
-// isTrusted reports whether a time service has set the clock. Without rtcsync, chrony doesn't mark the clock as
-// synchronized, so a small error estimate counts too.
+// isTrusted reports whether a time service has set the clock. Without its rtcsync setting, chrony doesn't mark the
+// clock as synchronized, so a small error estimate counts too.
 func (c Clock) isTrusted() bool {
 	return c.Synchronised || (c.MaxError > 0 && c.MaxError <= maxClockError)
 }
 
-// Problem says why the clock can't be trusted and how to fix it. It returns an empty text if the time is plausible.
+// Problem says why the clock can't be trusted and how to fix it, or returns the zero value if the time is plausible.
+// maxLag is how far an unsynchronized clock may be behind ClockFile.
 func (c Clock) Problem(dataDir string, maxLag time.Duration) message.Text {
 	const setTime = "Set the time with NTP or date -s"
 	reads := words.Time(c.Now)
@@ -50,6 +51,7 @@ func (c Clock) Problem(dataDir string, maxLag time.Duration) message.Text {
 		return message.Text{}
 	}
 
+	// No time service vouches for the clock, so compare it with the last time that berthd trusted it.
 	last := lastTrusted(dataDir)
 	gap := c.Now.Sub(last)
 	var why string
@@ -79,7 +81,7 @@ func (c Clock) LooksRestored(dataDir string, uptime time.Duration) bool {
 // recordInterval limits how often ClockFile is written, since it may be on an SD card.
 const recordInterval = time.Minute
 
-// Record notes in ClockFile that berthd trusts the clock.
+// Record notes in ClockFile that berthd trusts the clock. It does nothing if the file is already recent enough.
 func (c Clock) Record(dataDir string) error {
 	if c.Now.Sub(lastTrusted(dataDir)).Abs() < recordInterval {
 		return nil

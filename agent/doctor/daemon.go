@@ -68,12 +68,12 @@ func (e *checker) checkControlSocket(context.Context) {
 	switch {
 	case info.Mode().Type() != fs.ModeSocket || !ok:
 		e.fail("control-socket", "move or delete the file", "%s isn't a socket", e.Socket)
-	case mode&0o007 != 0:
+	case mode&0o007 != 0: // open to everyone
 		e.fail("control-socket", socketModeFix,
 			"%s has mode %04o, so any user on this node can get root access", e.Socket, mode)
-	case mode&0o070 == 0:
+	case mode&0o070 == 0: // open only to the owner
 		e.ok("control-socket", "%s is only accessible to its owner (mode %04o)", e.Socket, mode)
-	default:
+	default: // open to the socket's group
 		name, members := e.socketGroup(stat.Gid)
 		if name == "berth" || stat.Gid == 0 {
 			e.ok("control-socket", "%s gives root access to group %s (members: %s)", e.Socket, name, members)
@@ -96,7 +96,8 @@ func (e *checker) socketGroup(gid uint32) (name, members string) {
 	return fmt.Sprint(gid), "unknown"
 }
 
-// readStopReason returns why this server has stopped permanently and what to do about it, or "" if it hasn't.
+// readStopReason returns why berthd has permanently stopped acting as a server and what to do about that, or "" if it
+// hasn't. berthd saves the reason in cluster.json.
 func (e *checker) readStopReason() string {
 	var joinState struct {
 		Successor struct {
@@ -119,6 +120,7 @@ func (e *checker) checkDaemon(ctx context.Context) {
 		d, err = e.Daemon(ctx)
 	}
 
+	// The first five cases cover the ways in which berthd can be unreachable. The rest interpret its answer.
 	switch {
 	case !hasSocket && e.UID != 0:
 		e.warn("berthd", runAsRoot, "berthd isn't running, or you don't have access to %s", e.Socket)
@@ -132,7 +134,7 @@ func (e *checker) checkDaemon(ctx context.Context) {
 	case err != nil:
 		e.fail("berthd", "check systemctl status berthd and journalctl -u berthd -e",
 			"berthd isn't responding at %s: %v", e.Socket, err)
-	case d.IsWorker && d.Message != "":
+	case d.IsWorker && d.Message != "": // the worker can't reach a server
 		e.fail("berthd", "check the log: journalctl -u berthd -e", "berthd %s is running, but %s", d.Version, d.Message)
 	case d.AcceptCommand != "":
 		e.warn("berthd", "run '"+d.AcceptCommand+"' on a server",
@@ -152,6 +154,7 @@ func (e *checker) checkDaemon(ctx context.Context) {
 		e.ok("berthd", "berthd %s is running and node %s is ready", d.Version, d.Node)
 	}
 
+	// Report the other problems that berthd has found. d is empty if berthd didn't answer.
 	e.warnIfSet("dns", d.DNSProblem)
 	e.warnIfSet("gang-network", d.GangNetworkProblem)
 	for _, s := range d.Shares {
@@ -165,6 +168,7 @@ func (e *checker) checkDaemon(ctx context.Context) {
 	}
 }
 
+// warnIfSet records problem as a warning for the named check, unless problem is empty.
 func (e *checker) warnIfSet(name string, problem message.Text) {
 	if problem.Message != "" {
 		e.warn(name, problem.Advice, "%s", problem.Brief())

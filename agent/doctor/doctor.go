@@ -1,5 +1,5 @@
-// Package doctor checks that a host meets berth's requirements. Checks access the machine only through Host, so tests
-// can fake it.
+// Package doctor checks that a host meets berth's requirements. `berth admin doctor` runs every check through Check,
+// and berthd runs most of them through Warnings. Checks access the machine only through Host, so tests can fake it.
 package doctor
 
 import (
@@ -39,16 +39,17 @@ type Daemon struct {
 	Ready   bool
 	Reason  string // why the node isn't ready, as a code
 	Message string // why the node isn't ready, as a sentence
-	// IsWorker is set on a node that has no Raft log, and so doesn't know the cluster's state. Message then says why
-	// the worker can't reach a server, and is empty if it can.
+	// IsWorker is set on a worker, which is a node that has no Raft log and so doesn't know the cluster's state. On a
+	// worker, Message instead says why no server can be reached, and is empty if one can.
 	IsWorker bool
-	// AcceptCommand is what a cluster admin must run before runs can use a worker's new or changed hardware. It's empty
-	// if there's nothing to accept.
+	// AcceptCommand is the command that a cluster admin must run before workloads can use a worker's new or changed
+	// hardware. It's empty if there's nothing to accept.
 	AcceptCommand string
 	// DNSProblem is set if containers can't resolve names, and says why.
 	DNSProblem message.Text
 	Shares     []model.Share // directories that the node shares with containers
-	// GangNetworkProblem is set if the node has a faster network interface than the one that gangs use.
+	// GangNetworkProblem is set if the node has a faster network interface than the one that gangs (multi-node jobs)
+	// use.
 	GangNetworkProblem message.Text
 }
 
@@ -75,6 +76,7 @@ const (
 	notInDaemon
 )
 
+// A check inspects one aspect of the host. Its run function adds any number of results to checker.checks.
 type check struct {
 	run  func(context.Context)
 	cost Cost
@@ -208,6 +210,7 @@ func (e *checker) skipUnlessRoot(name string) bool {
 	return true
 }
 
+// runAsRoot is the suggested fix for a check that needs root.
 const runAsRoot = "sudo berth admin doctor"
 
 func (e *checker) checkUser(context.Context) {

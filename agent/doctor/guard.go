@@ -9,7 +9,7 @@ import (
 	"berth/internal/words"
 )
 
-// Guard is the status of the guard, the process that stops runs when their leases expire.
+// Guard is the status of berth-guard, the separate process that stops runs at their deadline even if berthd is down.
 type Guard struct {
 	Pid               int
 	MissingProtection []string // hardening measures that the process lacks, and why
@@ -17,7 +17,8 @@ type Guard struct {
 	Error             string   // why the guard can't stop a run on time
 }
 
-// AskGuard returns a function to use as Options.Guard. runDir is berthd's run_dir setting.
+// AskGuard returns a function that asks berth-guard for its status, for use as Options.Guard. runDir is berthd's
+// run_dir setting.
 func AskGuard(runDir string) func(context.Context) (Guard, error) {
 	client := guard.NewClient(filepath.Join(runDir, "guard", "guard.sock"))
 	return func(ctx context.Context) (Guard, error) {
@@ -27,6 +28,7 @@ func AskGuard(runDir string) func(context.Context) (Guard, error) {
 		}
 		g := Guard{Pid: status.Pid, MissingProtection: status.Missing, Damaged: status.Damaged}
 
+		// The guard has an entry for each run's deadline. If several entries have an error, the last one is reported.
 		entries, err := client.List(ctx)
 		if err != nil {
 			return g, err
@@ -40,8 +42,10 @@ func AskGuard(runDir string) func(context.Context) (Guard, error) {
 	}
 }
 
+// guardLog is the suggested fix for problems that berth-guard's log explains.
 const guardLog = "check journalctl -u berth-guard -e, or /run/berth/guard/guard.log without systemd"
 
+// checkGuard checks that berth-guard is running and able to stop runs on time.
 func (e *checker) checkGuard(ctx context.Context) {
 	if e.skipUnlessRoot("guard") {
 		return
@@ -52,7 +56,7 @@ func (e *checker) checkGuard(ctx context.Context) {
 
 	g, err := e.Guard(ctx)
 	switch {
-	case err != nil && e.daemonPid() == 0:
+	case err != nil && e.daemonPid() == 0: // berthd isn't running either
 		e.warn("guard", "systemctl start berth-guard, or start berthd",
 			"berth-guard isn't running, so run deadlines aren't enforced: %v", err)
 	case err != nil:

@@ -32,7 +32,7 @@ type Host struct {
 	Run func(ctx context.Context, path string, args ...string) (string, error)
 	// Statfs describes the filesystem that a path is on.
 	Statfs func(path string) (Filesystem, error)
-	// Sync writes and syncs 4 KiB several times, and returns how long each one took.
+	// Sync writes and syncs 4 KiB in dir several times, and returns how long each round took.
 	Sync func(dir string) ([]time.Duration, error)
 	// PingGRPC returns an error unless a gRPC server answers on a unix socket.
 	PingGRPC func(ctx context.Context, socket string) error
@@ -63,6 +63,7 @@ func ThisHost() Host {
 	}
 }
 
+// path returns the actual location of an absolute path on the host, which in tests is under h.Root.
 func (h Host) path(name string) string { return h.Root + name }
 
 // read returns a file's contents with surrounding whitespace trimmed, or "" if it can't be read.
@@ -112,7 +113,7 @@ var programDirs = []string{"/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/u
 // findProgram returns the path of a program, or "" if the host doesn't have the program.
 func (h Host) findProgram(name string) string {
 	dirs := programDirs
-	if h.Root == "" {
+	if h.Root == "" { // PATH applies only to a real machine
 		dirs = append(filepath.SplitList(os.Getenv("PATH")), dirs...)
 	}
 
@@ -143,9 +144,11 @@ func (h Host) nearestExisting(path string) string {
 	return path
 }
 
-// probeTimeout limits every request that a check makes. It also limits programs, unless their context has a deadline.
+// probeTimeout limits every request that a check makes. It also limits how long a program may run, unless the caller's
+// context already has a deadline.
 const probeTimeout = 10 * time.Second
 
+// runProgram implements Host.Run. If the program fails, the error includes its standard error, joined into one line.
 func runProgram(ctx context.Context, path string, args ...string) (string, error) {
 	if _, hasDeadline := ctx.Deadline(); !hasDeadline {
 		var cancel context.CancelFunc
@@ -216,9 +219,10 @@ func statfs(path string) (Filesystem, error) {
 	}, nil
 }
 
-// syncSamples is how many times syncTimes measures. The check reports the median.
+// syncSamples is how many writes syncTimes measures. checkFsync reports the median.
 const syncSamples = 10
 
+// syncTimes implements Host.Sync.
 func syncTimes(dir string) (took []time.Duration, err error) {
 	f, err := os.CreateTemp(dir, ".berth-doctor-*")
 	if err != nil {
@@ -284,6 +288,7 @@ func pingGRPC(ctx context.Context, socket string) error {
 	return nil
 }
 
+// clock implements Host.Clock. Now is set even if it returns an error.
 func clock() (Clock, error) {
 	var t unix.Timex
 	state, err := unix.Adjtimex(&t)

@@ -11,6 +11,7 @@ import (
 	"berth/runtime/advisory"
 )
 
+// Kernel versions, in the form that package semver compares.
 const (
 	minKernel        = "v5.4.0"  // the oldest that berth supports
 	testedKernel     = "v5.10.0" // the oldest in any supported distribution
@@ -73,6 +74,7 @@ var neededFeatures = []kernelFeature{
 	{module: "nf_tables", config: "CONFIG_NF_TABLES", why: "firewall rules"},
 }
 
+// checkFeatures checks that the kernel has all of neededFeatures, and that loop devices can be created.
 func (e *checker) checkFeatures(context.Context) {
 	modules := e.kernelModules()
 	config := e.kernelConfig()
@@ -122,6 +124,8 @@ func (e *checker) hasFeature(f kernelFeature, modules []string, config string) (
 		return true, true
 	}
 
+	// Fall back to the kernel config. Without one, the feature is known to be absent only if there was a list of
+	// modules to look in.
 	hasModules := len(modules) > 0
 	if config == "" {
 		return false, hasModules
@@ -136,7 +140,7 @@ func (e *checker) kernelModules() (names []string) {
 	dir := "/lib/modules/" + e.kernelRelease()
 	lists := e.read(dir+"/modules.builtin") + "\n" + e.read(dir+"/modules.dep")
 	for line := range strings.Lines(lists) {
-		file, _, _ := strings.Cut(line, ":") // the dependencies follow
+		file, _, _ := strings.Cut(line, ":") // in modules.dep, the module's dependencies follow the colon
 		if name, _, isModule := strings.Cut(path.Base(file), ".ko"); isModule {
 			names = append(names, strings.ReplaceAll(name, "-", "_"))
 		}
@@ -157,6 +161,7 @@ func hasOption(config, option string) bool {
 	return strings.HasPrefix(config, option) || strings.Contains(config, "\n"+option)
 }
 
+// checkCgroups checks that the cgroup controllers that enforce container limits are available.
 func (e *checker) checkCgroups(context.Context) {
 	if e.exists("/sys/fs/cgroup/cgroup.controllers") {
 		e.checkCgroupV2()

@@ -31,9 +31,11 @@ const nftProbe = `table inet berth-doctor {
 	}
 }`
 
-// countProbe tests whether the kernel can count connections (nft_connlimit). berth works without that feature.
+// countProbe is a ruleset that tests whether the kernel can count connections (nft_connlimit). berth works without
+// that feature.
 const countProbe = "table inet berth-doctor { chain count { ct count over 1 drop; }; }"
 
+// checkFirewall checks that nft and iptables work, and that the kernel accepts the kinds of rules that berth uses.
 func (e *checker) checkFirewall(ctx context.Context) {
 	if missing := e.missingPrograms("nft", "iptables", "iptables-restore"); missing != "" {
 		e.fail("firewall", "apt install nftables iptables", "can't set firewall rules: missing %s", missing)
@@ -63,6 +65,7 @@ func (e *checker) checkFirewall(ctx context.Context) {
 	e.ok("firewall", "nft and iptables are working")
 }
 
+// checkForwarding reports whether IP forwarding is on. It passes either way, because berthd turns forwarding on itself.
 func (e *checker) checkForwarding(context.Context) {
 	if e.read("/proc/sys/net/ipv4/ip_forward") == "1" {
 		e.ok("forwarding", "net.ipv4.ip_forward is on")
@@ -72,8 +75,8 @@ func (e *checker) checkForwarding(context.Context) {
 		"net.ipv4.ip_forward is off; berthd will enable it when needed (make sure nothing in sysctl.d turns it back off)")
 }
 
-// checkRoutes checks that the subnet given with --subnet doesn't overlap any of the host's routes. berthd does its own
-// check of the subnet that it uses.
+// checkRoutes checks that the subnet given with `berth admin doctor --subnet` doesn't overlap any of the host's routes.
+// berthd separately checks the subnet that it actually uses.
 func (e *checker) checkRoutes(context.Context) {
 	if !e.Subnet.IsValid() {
 		e.ok("subnet",
@@ -82,13 +85,13 @@ func (e *checker) checkRoutes(context.Context) {
 	}
 
 	for line := range strings.Lines(e.read("/proc/net/route")) {
-		fields := strings.Fields(line)
+		fields := strings.Fields(line) // Iface Destination Gateway Flags RefCnt Use Metric Mask ...
 		if len(fields) < 8 {
 			continue
 		}
 		iface := fields[0]
 		if iface == e.Bridge {
-			continue
+			continue // berth's own route to the container subnet
 		}
 
 		// Ignore routes wider than /8. They're the default route, or the two halves that some VPNs replace it with.

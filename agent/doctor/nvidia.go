@@ -22,6 +22,7 @@ import (
 // driverVersion matches NVIDIA's driver versions, such as 535.129.03.
 var driverVersion = regexp.MustCompile(`\b\d{3,}\.\d+(?:\.\d+)?\b`)
 
+// checkGPUs runs all the checks of the NVIDIA driver and its GPUs.
 func (e *checker) checkGPUs(ctx context.Context) {
 	if e.IsWSL() {
 		return // checkKernel explains why GPUs don't work there
@@ -41,7 +42,8 @@ func (e *checker) checkGPUs(ctx context.Context) {
 	e.ok("nvidia-driver", "NVIDIA driver %s is loaded", version)
 	e.checkDriverLibraries(version)
 
-	// These checks open every GPU. Inside berthd, they would make GPU resets fail, and pile up if the driver hangs.
+	// These checks open every GPU, so berthd skips them. There they would make GPU resets fail, and would pile up if
+	// the driver hung.
 	if !e.inDaemon {
 		e.checkGPUHealth(ctx) // also creates the device nodes, which many hosts lack after a boot
 		e.checkPersistence(ctx)
@@ -54,8 +56,8 @@ func (e *checker) checkGPUs(ctx context.Context) {
 // gpuHealthTimeout gives the driver enough time to initialize eight GPUs without persistence mode.
 const gpuHealthTimeout = 2 * time.Minute
 
-// checkGPUHealth records the faults and notices that the driver currently shows. Only the berthd binary can load NVML,
-// so it runs `berthd check-gpus`, which doesn't need a running daemon.
+// checkGPUHealth records the faults and notices that the driver currently reports. Only the berthd binary can load
+// NVML, NVIDIA's management library, so this check runs `berthd check-gpus`, which doesn't need a running daemon.
 func (e *checker) checkGPUHealth(ctx context.Context) {
 	const name = "nvidia-health"
 	if e.skipUnlessRoot(name) {
@@ -82,9 +84,10 @@ func (e *checker) checkGPUHealth(ctx context.Context) {
 	e.checks = append(e.checks, checks...)
 }
 
+// capabilitiesPattern matches a process's effective capabilities in /proc/<pid>/status.
 var capabilitiesPattern = regexp.MustCompile(`(?m)^CapEff:\s+([[:xdigit:]]+)`)
 
-// checkKernelLog checks that berthd can read /dev/kmsg.
+// checkKernelLog checks that berthd can read /dev/kmsg, where the driver logs GPU errors.
 func (e *checker) checkKernelLog() {
 	const (
 		name   = "nvidia-kernel-log"
@@ -116,6 +119,7 @@ func (e *checker) checkKernelLog() {
 // checkPersistence recommends persistence mode. Without it, the driver shuts down a GPU whenever no process is using
 // it, and has to initialize it again for the next one.
 func (e *checker) checkPersistence(ctx context.Context) {
+	// Assume that the mode is on if nvidia-persistenced is running. Otherwise, ask nvidia-smi.
 	if !e.exists("/run/nvidia-persistenced/socket") {
 		modes, err := e.Run(ctx, e.findProgram("nvidia-smi"), "--query-gpu=persistence_mode", "--format=csv,noheader")
 		if err != nil || strings.Contains(modes, "Disabled") {
@@ -173,6 +177,8 @@ func (e *checker) checkDriverLibraries(version string) {
 		{"libcuda", "install the CUDA driver library (Debian: libcuda1)"},
 	}
 	for _, library := range libraries {
+		// The version is in the file name, as in libcuda.so.535.129.03. Programs load the library by its soname, which
+		// ends in .so.1.
 		var versions []string
 		hasSoname := false
 		for _, dir := range libraryDirs {
@@ -224,8 +230,8 @@ func (e *checker) deviceMajor(path string) string {
 	return fmt.Sprint(unix.Major(stat.Rdev))
 }
 
-// checkDeviceNodes checks that the NVIDIA device nodes exist. Their owners and modes don't matter, because each
-// container gets its own nodes with the same device numbers.
+// checkDeviceNodes checks that the NVIDIA device files in /dev exist. Their owners and modes don't matter, because each
+// container has its own copies with the same device numbers.
 func (e *checker) checkDeviceNodes() {
 	want := []string{"/dev/nvidiactl"}
 	gpus := e.glob("/proc/driver/nvidia/gpus/*/information")
@@ -238,13 +244,15 @@ func (e *checker) checkDeviceNodes() {
 	missing := slices.DeleteFunc(want, func(path string) bool { return e.deviceMajor(path) != "" })
 	uvmMajor := e.deviceMajor("/dev/nvidia-uvm")
 
-	// Missing nodes mean nothing without root, since the earlier checks would have created them.
+	// The earlier checks create missing device files, but only when run as root. For any other user, a missing file
+	// doesn't indicate a problem.
 	if len(missing) > 0 || uvmMajor == "" {
 		if e.skipUnlessRoot("nvidia-devices") {
 			return
 		}
 	}
 
+	// /dev/nvidia-uvm must have the major number of the nvidia-uvm module that's loaded now.
 	loadedMajor := ""
 	if m := uvmMajorPattern.FindStringSubmatch(e.read("/proc/devices")); m != nil {
 		loadedMajor = m[1]

@@ -12,7 +12,9 @@ import (
 )
 
 const (
-	minContainerd   = "v2.0.0" // the oldest version that reports the version of its runc
+	// minContainerd is the oldest containerd that reports which version of runc it uses.
+	minContainerd = "v2.0.0"
+	// installPrograms is the suggested fix for a missing containerd or runc.
 	installPrograms = "reinstall the berth package, which includes containerd and runc (from source: make build)"
 )
 
@@ -29,7 +31,7 @@ func (e *checker) readContainerdChoice() (c containerdChoice) {
 	return c
 }
 
-// usesOwnContainerd reports whether berthd starts containerd itself.
+// usesOwnContainerd reports whether berthd starts containerd itself. That's assumed if berthd has never run.
 func (e *checker) usesOwnContainerd() bool {
 	c := e.readContainerdChoice()
 	return c.Own || c.Address == ""
@@ -44,6 +46,7 @@ func (e *checker) findRuntimeProgram(name string) string {
 	return e.findProgram(name)
 }
 
+// checkContainerd checks that containerd responds, is recent enough, and has no known vulnerabilities.
 func (e *checker) checkContainerd(ctx context.Context) {
 	program := e.findRuntimeProgram("containerd")
 	if !e.inDaemon {
@@ -75,7 +78,7 @@ func (e *checker) checkContainerdSocket(ctx context.Context, program string) {
 	}
 
 	chosen := e.readContainerdChoice()
-	if chosen.Address == "" {
+	if chosen.Address == "" { // berthd has never run
 		if program == "" {
 			e.fail("containerd", installPrograms, "containerd isn't installed")
 			return
@@ -111,8 +114,8 @@ func (e *checker) checkRunc(ctx context.Context) {
 	}
 }
 
-// checkToolkit checks the NVIDIA Container Toolkit for vulnerabilities. berth doesn't use it, but Docker and Kubernetes
-// on the same host do.
+// checkToolkit checks the NVIDIA Container Toolkit for vulnerabilities. berth doesn't use the toolkit, but Docker or
+// Kubernetes on the same host would.
 func (e *checker) checkToolkit(ctx context.Context) {
 	program := e.findProgram("nvidia-ctk")
 	if program == "" || e.IgnoresDriver {

@@ -22,8 +22,8 @@ const (
 
 // Thresholds for the checks.
 const (
-	// These two match berthd's defaults. A node with less than diskReserve free offers no storage, and above
-	// imageGCThreshold percent usage it deletes unused images.
+	// diskReserve and imageGCThreshold match berthd's defaults. A node with less than diskReserve free offers no
+	// storage, and a node whose disk is more than imageGCThreshold percent full deletes unused images.
 	diskReserve      = 10 * gib
 	imageGCThreshold = 85
 
@@ -31,7 +31,7 @@ const (
 	ampleDiskFree = 100 * gib // enough to avoid a warning, however large the disk is
 	maxInodeUse   = 95        // percent
 	minMemory     = 2 * gib
-	memoryReserve = 1 * gib // runs may use all other memory
+	memoryReserve = 1 * gib // kept for the node itself; runs may use all other memory
 	maxFsync      = 20 * time.Millisecond
 	minOpenFiles  = 65536
 	maxClockError = 500 * time.Millisecond
@@ -42,15 +42,15 @@ const (
 var (
 	networkTypes = []string{"nfs", "cifs", "smb2", "ceph", "9p", "afs", "lustre", "gpfs", "fuse"}
 	memoryTypes  = []string{"tmpfs", "ramfs"}
-	// These filesystems can't reserve space, or need more of it when a file is overwritten. ext2 and ext3 can't reserve
-	// space either, but statfs(2) reports both as ext4.
+	// unreservedTypes can't guarantee space for a volume: they either can't preallocate it, or need more when a file is
+	// overwritten. ext2 and ext3 can't preallocate either, but statfs(2) reports both as ext4.
 	unreservedTypes = []string{"zfs", "btrfs", "bcachefs"}
 )
 
 // checkDisks checks the free space and filesystem type of the data directory and of containerd's image store.
 func (e *checker) checkDisks(context.Context) {
 	data := e.checkDiskSpace("disk-data", e.DataDir)
-	dataResult := e.checks[len(e.checks)-1]
+	dataResult := e.checks[len(e.checks)-1] // the result that checkDiskSpace has just recorded
 	if data != nil {
 		e.checkDataFilesystem(data.Type)
 	}
@@ -61,7 +61,8 @@ func (e *checker) checkDisks(context.Context) {
 		return
 	}
 
-	// If both are on one disk, drop the second result, so that `berth status` doesn't warn about that disk twice.
+	// If both directories are on one disk and the first already has a problem, drop the "disk-images" result, so that
+	// `berth status` doesn't warn about that disk twice.
 	sameDisk := data != nil && images.Device == data.Device
 	if e.inDaemon && sameDisk && dataResult.Status != model.CheckOK {
 		e.checks = e.checks[:len(e.checks)-1]
@@ -151,6 +152,8 @@ func (e *checker) containerdRoot() string {
 	return "/var/lib/containerd"
 }
 
+// checkFsync checks that the data directory's disk syncs writes quickly, since every change to the cluster waits for
+// that.
 func (e *checker) checkFsync(context.Context) {
 	if e.skipUnlessRoot("fsync") {
 		return
@@ -204,7 +207,7 @@ func (e *checker) checkMemory(context.Context) {
 
 func (e *checker) checkClock(context.Context) {
 	c, err := e.Clock()
-	// Even after an error, c has the current time, so check that first.
+	// c has the current time even after an error, so an implausible time is reported ahead of the error.
 	problem := c.Problem(e.path(e.DataDir), MaxClockLag)
 	switch {
 	case problem.Message != "":
@@ -214,7 +217,7 @@ func (e *checker) checkClock(context.Context) {
 	case c.isTrusted():
 		e.ok("clock", "synchronized (max error %v)", words.Duration(c.MaxError))
 	case e.inDaemon && e.hasBootedWithin(clockSyncTime):
-		// It's too soon after the boot to warn.
+		// The time service may not have synchronized the clock yet, so don't warn.
 	default:
 		e.warn("clock", "apt install chrony (or systemd-timesyncd), then check chronyc tracking or timedatectl",
 			"clock isn't synchronized: log timestamps may be wrong, and a server whose clock is off by 1s can't remain the leader")

@@ -9,8 +9,9 @@ import (
 	"berth/runtime/advisory"
 )
 
-// checkVulnerabilities reports a program's known vulnerabilities. Distributions backport fixes without changing the
-// upstream version, so for their packages it also consults the changelog.
+// checkVulnerabilities reports which of the known advisories affect a version of a program, under the given check name.
+// Distributions backport fixes without changing the upstream version, so if the program comes from a Debian or Ubuntu
+// package, a CVE that's mentioned in the package's changelog counts as patched.
 func (e *checker) checkVulnerabilities(ctx context.Context, name, program, version string, known []advisory.Advisory) {
 	affecting := advisory.Affecting(known, version)
 	var pkg debianPackage
@@ -61,6 +62,7 @@ func (p debianPackage) backportsFixes() bool {
 	return strings.Contains(p.maintainer, "debian.org") || p.isUbuntu()
 }
 
+// hasFixed reports whether the package has a backported fix for a CVE, according to its changelog.
 func (p debianPackage) hasFixed(cve string) bool {
 	return p.backportsFixes() && strings.Contains(p.changelog, cve)
 }
