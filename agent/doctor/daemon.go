@@ -54,7 +54,8 @@ func (e *checker) checkMountNamespace(context.Context) {
 	}
 }
 
-const socketModeFix = "chown root:berth and chmod 0660 the socket, or restart berthd; under systemd, check berthd.socket"
+const socketModeFix = "chown root:berth and chmod 0660 the socket, or restart berthd; " +
+	"under systemd, check berthd.socket"
 
 // checkControlSocket checks who can use berthd's control socket, which is equivalent to root access.
 func (e *checker) checkControlSocket(context.Context) {

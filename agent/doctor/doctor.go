@@ -133,7 +133,8 @@ func Warnings(ctx context.Context, h Host, o Options, cost Cost) (warnings []mod
 	}
 
 	for _, c := range e.checks {
-		if c.Status == model.CheckOK || c.Fix == runAsRoot {
+		needsRoot := c.Fix == runAsRoot // the check was skipped, which says nothing about the host
+		if c.Status == model.CheckOK || needsRoot {
 			continue
 		}
 

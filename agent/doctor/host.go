@@ -201,8 +201,8 @@ func statfs(path string) (Filesystem, error) {
 	if err := unix.Statfs(path, &s); err != nil {
 		return Filesystem{}, fmt.Errorf("statfs %s: %w", path, err)
 	}
-	var file unix.Stat_t
-	if err := unix.Stat(path, &file); err != nil {
+	var stat unix.Stat_t
+	if err := unix.Stat(path, &stat); err != nil {
 		return Filesystem{}, fmt.Errorf("statfs %s: %w", path, err)
 	}
 
@@ -210,7 +210,7 @@ func statfs(path string) (Filesystem, error) {
 	name := cmp.Or(fsNames[magic], fmt.Sprintf("type %#x", magic))
 	block := uint64(s.Frsize) // #nosec G115 -- a size
 	return Filesystem{
-		Device:     file.Dev,
+		Device:     stat.Dev,
 		Type:       name,
 		Size:       s.Blocks * block,
 		Free:       s.Bavail * block,

@@ -184,20 +184,21 @@ func (e *checker) checkMemory(context.Context) {
 	for line := range strings.Lines(e.read("/proc/meminfo")) {
 		name, rest, _ := strings.Cut(line, ":")
 		if fields := strings.Fields(rest); len(fields) > 0 {
-			n, _ := strconv.ParseUint(fields[0], 10, 64) // a malformed value becomes 0, which means unknown
-			sizes[name] = n * kib
+			sizeKiB, _ := strconv.ParseUint(fields[0], 10, 64) // a malformed value becomes 0, which means unknown
+			sizes[name] = sizeKiB * kib
 		}
 	}
 
 	total := sizes["MemTotal"]
 	available := sizes["MemAvailable"]
+	lowMemory := min(total/20, memoryReserve) // 5% of the total, up to the reserve
 	switch {
 	case total == 0:
 		e.warn("memory", "", "can't determine memory size: MemTotal not found in /proc/meminfo")
 	case total < minMemory:
 		e.warn("memory", "lower reserve.memory_mib in /etc/berth/berthd.toml, or add memory",
 			"only %s of memory, and berthd reserves 1 GiB for the node", words.Bytes(total))
-	case available < min(total/20, memoryReserve):
+	case available < lowMemory:
 		e.warn("memory", "find the largest processes: ps aux --sort -rss",
 			"only %s of %s memory available", words.Bytes(available), words.Bytes(total))
 	default:
