@@ -15,6 +15,9 @@ import (
 	"berth/runtime"
 )
 
+// This file sets up and tears down a file container, which gives users access to the disk (the volume) of a finished
+// run. Server.serve calls mount, then start if a request needs a running container, and finally remove.
+
 // mount locks and mounts c's volume. The caller must call remove later, even if mount fails. It returns API errors.
 func (s *Server) mount(c *container) error {
 	if err := s.lock(c); err != nil {
@@ -46,6 +49,7 @@ func (s *Server) start(c *container) error {
 		return err
 	}
 
+	// If the job was submitted with uploaded files, the container needs those too. The nil keeps their original owner.
 	resources := &containerspec.Resources{Disk: c.dir, Results: resultsDir(c.dir)}
 	resources.Code, err = s.cfg.Code.Open(c.ctx, code.Disk{ID: c.disk.Volume, Dir: c.dir}, nil)
 	if errors.Is(err, code.ErrUnshareable) {
@@ -57,7 +61,7 @@ func (s *Server) start(c *container) error {
 	}
 
 	spec := containerspec.New(s.cfg.ClusterID(), image.Reference, "", c.assignment(image.Digest), resources)
-	spec.Root = runtime.RootInspect
+	spec.Root = runtime.RootInspect // never move or delete the run's changes to the root filesystem
 	if _, err := s.cfg.Runtime.Create(c.ctx, spec); err != nil {
 		return s.explain(c, err)
 	}
@@ -66,8 +70,8 @@ func (s *Server) start(c *container) error {
 	return s.explain(c, err)
 }
 
-// ReserveSpace reserves the unused space of a file container's volume. Call it before each write to the volume.
-// It does nothing if id isn't a file container.
+// ReserveSpace reserves space on the node's disk for a file container's volume to grow to its full size, which mount
+// doesn't do. Call it before each write to the volume. It does nothing if id isn't a file container.
 func (s *Server) ReserveSpace(id string) error {
 	s.mu.Lock()
 	c := s.containers[id]
@@ -85,6 +89,7 @@ func (s *Server) ReserveSpace(id string) error {
 		return errClosed
 	}
 
+	// The volume is already mounted. Mounting it again without IsUnreserved is what reserves the space.
 	_, err := s.cfg.Volumes.Mount(c.ctx, runtime.VolumeSpec{ID: c.disk.Volume, SizeMiB: c.disk.SizeMiB})
 	return s.explain(c, err)
 }
@@ -103,8 +108,8 @@ func (s *Server) lock(c *container) error {
 	return nil
 }
 
-// assignment returns a stand-in assignment to build the container's spec from. The container's main process just
-// sleeps.
+// assignment returns a stand-in for the assignment that normally describes a run to its node, because containerspec.New
+// builds a spec from one. The container's main process just sleeps.
 func (c *container) assignment(imageDigest string) *model.Assignment {
 	return &model.Assignment{
 		Run:       c.id,
@@ -122,8 +127,8 @@ func (c *container) assignment(imageDigest string) *model.Assignment {
 	}
 }
 
-// resultsDir returns a disk's $BERTH_RESULTS directory, or "" if there is none. A container can't swap the directory
-// for something else, because its parent is owned by the host's root user.
+// resultsDir returns the $BERTH_RESULTS directory of the disk mounted at diskDir, or "" if there is none. A container
+// can't swap the directory for something else, because its parent is owned by the host's root user.
 func resultsDir(disk string) string {
 	results := filepath.Join(disk, runtime.DiskResults)
 	if info, err := os.Lstat(results); err != nil || !info.IsDir() {
@@ -157,6 +162,7 @@ func (s *Server) remove(c *container) {
 	defer c.mounting.Unlock()
 
 	for {
+		// TryLock succeeds if c already holds the lock.
 		if other := s.cfg.Locks.TryLock(c.id, locks.Volume(c.disk.Volume)); other != "" {
 			return // c never got the lock, so it never mounted anything
 		}
@@ -171,18 +177,19 @@ func (s *Server) remove(c *container) {
 	}
 }
 
-// tryRemove makes one attempt for remove. It returns an error if it should be called again.
+// tryRemove makes a single attempt at the steps of remove. An error means that the caller should try again.
 func (s *Server) tryRemove(c *container) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.ctx), removeTimeout)
 	defer cancel()
 
 	var deleteErr error
-	if c.needed.Load() {
+	if c.needed.Load() { // otherwise the runtime's container was never created
 		deleteErr = s.deleteContainer(ctx, c.id)
 	}
 
-	// During shutdown, the report of the volume's changes would be lost. Leave the volume mounted, so that the next
-	// agent finds it and sends the report. That agent also removes the container if the deletion failed.
+	// Released reports the volume's changes to the cluster, and during shutdown that report would be lost. Leave the
+	// volume mounted, so that berthd finds it after the restart and sends the report then. If the deletion failed,
+	// berthd also removes the container at that point.
 	if s.isStopping() {
 		return nil
 	}

@@ -12,6 +12,10 @@ import (
 	"berth/runtime/resultfiles"
 )
 
+// This file reads a finished run's results (the files that it wrote to $BERTH_RESULTS) without starting a container.
+// Small results come from a pack, which is a copy that the node keeps outside the volume, so the volume doesn't even
+// have to be mounted. Other results are read directly from the mounted volume.
+
 const (
 	// packWait is how long Open waits for a run that has just finished to pack its results.
 	packWait     = 2 * time.Second
@@ -22,8 +26,8 @@ const (
 	maxReads = 32
 )
 
-// scanLimits keeps the index of a mounted disk to about 8 MB. Larger results are read through a container, because
-// starting one takes little time compared to copying that many files.
+// scanLimits keeps the index of a mounted disk's results to about 8 MB. Results with more files are read through a
+// container, because starting one takes little time compared to copying that many files.
 var scanLimits = resultfiles.Limits{Entries: 20_000}
 
 var errTooManyReads = model.Errorf(model.CodeTooManyRequests,
@@ -35,7 +39,8 @@ var errTooManyReads = model.Errorf(model.CodeTooManyRequests,
 func (s *Server) postpone(ctx context.Context, disk model.StoredDisk) bool {
 	id := ID(disk.Volume)
 
-	// If a run still holds the volume, it may be about to write the pack.
+	// If a run still holds the volume, it may be about to write the pack, so wait briefly. There's no point in waiting
+	// if the lock belongs to the volume's own file container.
 	retry.Poll(ctx, packInterval, packWait, func() bool {
 		return !s.cfg.Locks.IsLocked(locks.Volume(disk.Volume)) || s.IsOpen(id) || s.cfg.Packs.Has(disk.Volume)
 	})
@@ -55,9 +60,11 @@ func (s *Server) postponedDisk(id string) *model.StoredDisk {
 	return disk
 }
 
-// ReadResults calls read with the results of an open disk. They come from the pack if there is one, and otherwise from
-// the mounted disk. If it returns resultfiles.ErrNeedsContainer, the caller must fall back to Use. It always does so
-// if id is a run's ID or path is outside the results.
+// ReadResults calls read with the results of a disk that Open has opened. The results come from the pack if there is
+// one, and otherwise from the mounted disk.
+//
+// If ReadResults returns resultfiles.ErrNeedsContainer, the caller must fall back to Use. That's always the case if id
+// belongs to a run's container rather than a file container, or if path is outside the results.
 func (s *Server) ReadResults(
 	ctx context.Context, id, path string, read func(context.Context, *resultfiles.Tree) error,
 ) error {
@@ -78,6 +85,7 @@ func (s *Server) ReadResults(
 		}
 	}
 
+	// There's no pack, so read from the mounted disk.
 	c, err := s.find(ctx, id)
 	if err != nil {
 		return err
@@ -96,13 +104,14 @@ func (s *Server) ReadResults(
 
 		err = read(ctx, tree)
 		if !errors.Is(err, resultfiles.ErrNeedsContainer) {
-			c.unanswered.Add(-1)
+			c.unanswered.Add(-1) // the caller is done, and won't follow up with Use
 		}
 		return explainRead(ctx, err)
 	})
 }
 
-// scanOnce returns a function that waits for c's disk to be mounted and indexes its results, on the first call only.
+// scanOnce returns the function for c.results. Its first call waits for c's disk to be mounted and indexes the results.
+// Later calls return the same index or error.
 func (c *container) scanOnce() func() (*resultfiles.Tree, error) {
 	return sync.OnceValues(func() (*resultfiles.Tree, error) {
 		<-c.opened
@@ -125,7 +134,8 @@ func (s *Server) countReads(id string, delta int) int {
 	return s.reads[id]
 }
 
-// explainRead converts a read error to the API error that the user would have gotten from berth-helper.
+// explainRead converts a read error to the API error that the user would have seen if berth-helper had read the files
+// inside a container.
 func explainRead(ctx context.Context, err error) error {
 	switch {
 	case err == nil, errors.Is(err, resultfiles.ErrNeedsContainer):

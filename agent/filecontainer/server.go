@@ -1,7 +1,10 @@
 // Package filecontainer gives users access to the files of finished runs. Those files are untrusted and can include
-// links, devices and arbitrary names, so berth-helper accesses them from a file container, which has the run's disk and
-// isolation but no GPU, network or user process. The container starts with the first request that needs it. Reading
-// results usually doesn't (results.go).
+// links, devices and arbitrary names, so the berth-helper program accesses them from inside a file container. A file
+// container has the run's disk (its volume) and isolation, but no GPU, network or user process.
+//
+// A caller first opens a disk with Server.Open, and then sends requests with Server.Use or Server.ReadResults. The
+// container starts with the first request that needs it, and is removed after a few idle seconds. Reading a job's
+// results usually needs no container (see results.go).
 package filecontainer
 
 import (
@@ -30,7 +33,8 @@ const (
 	maxContainers = 24 // per node
 	// maxPerUser limits one user's file containers on a node, across all workspaces.
 	maxPerUser = 4
-	// maxPerWorkspace limits a workspace's file containers on a node. Workspaces created by the same user share it.
+	// maxPerWorkspace limits a workspace's file containers on a node. Workspaces created by the same user share one
+	// limit.
 	maxPerWorkspace = 15
 
 	cpuMilli  = 1000
@@ -51,7 +55,7 @@ const (
 
 const idPrefix = "files-"
 
-// Errors that requests get when their container is closed.
+// Errors for requests whose container has been closed.
 var (
 	errClosed = model.Errorf(model.CodeConflict, "volume became unavailable before the copy started").
 			Advise("Try again")
@@ -88,7 +92,8 @@ type Config struct {
 // Server starts and stops one node's file containers. It's safe for concurrent use.
 type Server struct {
 	cfg Config
-	// postponed maps IDs to the *model.StoredDisk values that Open accepted without mounting them.
+	// postponed maps container IDs to the *model.StoredDisk values that Open accepted without mounting them, because
+	// the node has a copy of their results.
 	postponed sync.Map
 
 	mu         sync.Mutex
@@ -104,19 +109,20 @@ type Server struct {
 type container struct {
 	id   string
 	disk model.StoredDisk
-	// ctx is canceled when the container stops accepting requests. Its cause is the error that requests get.
+	// ctx is canceled when the container stops accepting requests. Requests then fail with its cause.
 	ctx     context.Context
-	end     context.CancelCauseFunc
-	opened  chan struct{} // closed once the volume is mounted or ctx is done
-	dir     string        // the volume's mount point, valid once opened is closed
-	started chan struct{} // closed once the container is running or ctx is done
-	gone    chan struct{} // closed once the container is deleted and the volume is unlocked
+	end     context.CancelCauseFunc // closes the container by canceling ctx
+	opened  chan struct{}           // closed once the volume is mounted or ctx is done
+	dir     string                  // the volume's mount point, valid once opened is closed
+	started chan struct{}           // closed once the container is running or ctx is done
+	gone    chan struct{}           // closed once the container is deleted and the volume is unlocked
 
 	// needed is set when a request needs the running container and not just the mounted volume.
 	needed atomic.Bool
 	// wake tells serve that needed has been set.
 	wake chan struct{}
-	// unanswered is the number of calls to open, minus the requests that ReadResults has answered.
+	// unanswered counts the callers that have opened the disk and may still send a request. Each call to open adds one,
+	// and each request that ReadResults answers without a container subtracts one.
 	unanswered atomic.Int32
 	// results returns the index of the results on the mounted disk.
 	results func() (*resultfiles.Tree, error)
@@ -221,14 +227,15 @@ func (s *Server) await(ctx context.Context, c *container, ready <-chan struct{})
 	}
 }
 
-// findOrStart returns a disk's container, and the caller must then call await. If another container has to go away
-// first, it returns a nil container, and the caller should try again once retryAfter is closed.
+// findOrStart returns a disk's container, adding one if necessary. The caller must then call await. If another
+// container has to go away first, findOrStart returns a nil container, and the caller should try again once retryAfter
+// is closed.
 func (s *Server) findOrStart(disk model.StoredDisk) (c *container, retryAfter <-chan struct{}, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	if c := s.containers[ID(disk.Volume)]; c != nil {
-		if c.ctx.Err() != nil {
+		if c.ctx.Err() != nil { // the disk's previous container is still being removed
 			return nil, c.gone, nil
 		}
 		c.opening++
@@ -255,7 +262,7 @@ func (s *Server) startContainer(disk model.StoredDisk) *container {
 		started: make(chan struct{}),
 		gone:    make(chan struct{}),
 		wake:    make(chan struct{}, 1),
-		opening: 1,
+		opening: 1, // for the caller, who will call await
 	}
 	c.results = c.scanOnce()
 	c.ctx, c.end = context.WithCancelCause(s.ctx)
@@ -265,10 +272,12 @@ func (s *Server) startContainer(disk model.StoredDisk) *container {
 	return c
 }
 
-// ensureCapacity checks the limits before a container is started for disk. If one has been reached, it closes the least
-// recently used container of the same user or workspace. If retryAfter isn't nil, the caller should try again once
-// it's closed. The caller must hold s.mu.
+// ensureCapacity checks the limits before a container is started for disk, and returns nil, nil if the container fits.
+// If a limit has been reached, it closes the least recently used container of the same user or workspace, or returns
+// an error if they're all busy. If retryAfter isn't nil, the caller should wait for that channel to be closed and try
+// again. The caller must hold s.mu.
 func (s *Server) ensureCapacity(disk *model.StoredDisk) (retryAfter <-chan struct{}, err error) {
+	// Check the user's limit first. If the user is under it, check the workspace's limit instead.
 	count, unused := s.containersOf(disk, sameUser)
 	limit := maxPerUser
 	scope := "per user"
@@ -329,8 +338,8 @@ func sameWorkspace(a, b *model.StoredDisk) bool {
 	return a.Workspace == b.Workspace || sameCreator
 }
 
-// serve runs c from start to finish. It mounts the disk, starts the container if a request needs it, and removes both
-// once c is closed or idle.
+// serve is the goroutine that manages c for its whole life. It mounts the disk and starts the container if a request
+// needs it. Once c is closed or idle, serve removes the container and unmounts the disk.
 func (s *Server) serve(c *container) {
 	if err := s.mount(c); err != nil {
 		c.end(err)
@@ -392,6 +401,7 @@ func (s *Server) Use(ctx context.Context, id string, work func(context.Context) 
 	c.opening++
 	s.mu.Unlock()
 
+	// Ask serve to start the container, and wait until it's running.
 	c.needed.Store(true)
 	retry.Notify(c.wake)
 	if err := s.await(ctx, c, c.started); err != nil {
@@ -414,7 +424,8 @@ func (s *Server) find(ctx context.Context, id string) (*container, error) {
 	return nil, errClosed
 }
 
-// request calls work and keeps c from going idle until it returns. If c is closed anyway, work's context is canceled.
+// request calls work, and keeps c from going idle until work returns. If c is closed anyway, work's context is
+// canceled.
 func (s *Server) request(ctx context.Context, c *container, work func(context.Context) error) error {
 	s.mu.Lock()
 	c.requests++
@@ -447,8 +458,8 @@ func (s *Server) IsOpen(id string) bool {
 	return c != nil && c.ctx.Err() == nil
 }
 
-// Close closes a file container without waiting for it to be removed. Its requests fail with why. Close returns false
-// if there is no file container with this ID.
+// Close closes a file container without waiting for it to be removed. Its requests fail with the error why. Close
+// returns false if there is no file container with this ID.
 func (s *Server) Close(id string, why error) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

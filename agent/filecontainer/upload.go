@@ -16,11 +16,11 @@ import (
 // signalExitCode is added to a signal's number to form the exit code of a process killed by that signal.
 const signalExitCode = 128
 
-// Unpack extracts an archive into the data directory of a run that's about to start, under the run's resource limits.
-// The caller must have locked the disk.
+// Unpack extracts an archive of uploaded files into the data directory of the run that a describes, which is about to
+// start. The archive is untrusted, so it's extracted in a temporary container. The caller must have locked the disk.
 //
 // It returns runtime.ErrNoSpace if the files don't fit on the disk, and runtime.ErrInvalid if retrying won't help.
-// If CloseAll interrupts it, it returns the error that was passed to CloseAll.
+// If CloseAll interrupts it, Unpack returns the error that was passed to CloseAll.
 func (s *Server) Unpack(
 	ctx context.Context, a *model.Assignment, image string, disk *containerspec.Resources, archive io.Reader,
 ) error {
@@ -28,6 +28,7 @@ func (s *Server) Unpack(
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
 
+	// Register the call, so that CloseAll can interrupt it and RemoveLeftovers leaves its container alone.
 	s.mu.Lock()
 	s.unpacking[id] = end
 	s.mu.Unlock()
@@ -43,7 +44,8 @@ func (s *Server) Unpack(
 		return err
 	}
 
-	// The work is done in a temporary container with the run's image and limits, but without its GPUs or secrets.
+	// The temporary container has the run's image and resource limits, but not its GPUs or secrets. Its main process
+	// just sleeps.
 	unpacker := *a
 	unpacker.Run = id
 	unpacker.Devices = nil
@@ -61,12 +63,13 @@ func (s *Server) Unpack(
 		err = context.Cause(ctx)
 	}
 
+	// Delete the container even if ctx has been canceled.
 	cleanupCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), removeTimeout)
 	defer cancel()
 	return errors.Join(err, s.deleteContainer(cleanupCtx, id))
 }
 
-// runUnpacker starts a container and unpacks the archive there with berth-helper.
+// runUnpacker starts a container, and runs berth-helper in it to extract the archive into dir.
 func (s *Server) runUnpacker(ctx context.Context, spec runtime.Spec, dir string, archive io.Reader) error {
 	if _, err := s.cfg.Runtime.Create(ctx, spec); err != nil {
 		return err
