@@ -96,13 +96,13 @@ func (s *Server) ReserveSpace(id string) error {
 
 // lock locks c's volume, waiting up to lockTimeout for the last run to release it.
 func (s *Server) lock(c *container) error {
-	var owner string
+	var holder string // who else has the lock, or "" once c has it
 	locked := retry.Poll(c.ctx, lockInterval, lockTimeout, func() bool {
-		owner = s.cfg.Locks.TryLock(c.id, locks.Volume(c.disk.Volume))
-		return owner == ""
+		holder = s.cfg.Locks.TryLock(c.id, locks.Volume(c.disk.Volume))
+		return holder == ""
 	})
 	if !locked {
-		return model.Errorf(model.CodeConflict, "volume for instance %s is in use by %s", c.disk.Name, owner).
+		return model.Errorf(model.CodeConflict, "volume for instance %s is in use by %s", c.disk.Name, holder).
 			Advise("Try again later")
 	}
 	return nil
@@ -129,8 +129,8 @@ func (c *container) assignment(imageDigest string) *model.Assignment {
 
 // resultsDir returns the $BERTH_RESULTS directory of the disk mounted at diskDir, or "" if there is none. A container
 // can't swap the directory for something else, because its parent is owned by the host's root user.
-func resultsDir(disk string) string {
-	results := filepath.Join(disk, runtime.DiskResults)
+func resultsDir(diskDir string) string {
+	results := filepath.Join(diskDir, runtime.DiskResults)
 	if info, err := os.Lstat(results); err != nil || !info.IsDir() {
 		return ""
 	}

@@ -298,10 +298,10 @@ func (s *Server) ensureCapacity(disk *model.StoredDisk) (retryAfter <-chan struc
 
 	// Whoever opened the unused container may be about to send a request, so give them minOpenTime to do that.
 	expectsRequest := unused.opening != 0 || unused.unanswered.Load() > 0 || unused.needed.Load()
-	left := minOpenTime - unused.unusedFor()
-	if expectsRequest && left > 0 {
+	graceLeft := minOpenTime - unused.unusedFor()
+	if expectsRequest && graceLeft > 0 {
 		timeout := make(chan struct{})
-		time.AfterFunc(left, func() { close(timeout) })
+		time.AfterFunc(graceLeft, func() { close(timeout) })
 		return timeout, nil
 	}
 
