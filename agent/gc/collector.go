@@ -1,6 +1,9 @@
-// Package gc cleans up what runs no longer need. It removes networks, mounts, deadlines and stop notice files left by a
-// crash or reboot. It also deletes volumes and logs on the cluster's orders, logs over quota, and unused images when
-// the disk fills up.
+// Package gc cleans up what a node's runs no longer need. It has three jobs:
+//
+//   - It removes leftovers, which are the networks, mounts, deadlines and stop notice files that remain after a crash
+//     or reboot.
+//   - It deletes the volumes, logs and images that the cluster tells it to (see Instructions).
+//   - It enforces quotas, by deleting logs that exceed theirs and unused images when the disk fills up.
 package gc
 
 import (
@@ -16,13 +19,14 @@ import (
 	"berth/runtime"
 )
 
-// How often the periodic work runs. Deletions that the cluster orders are carried out as soon as they arrive.
+// How often the periodic work runs. Deletions that the cluster requests are carried out as soon as they arrive.
 const (
 	Interval          = 30 * time.Second // between sweeps, which remove leftovers and enforce quotas
-	ImageInterval     = 5 * time.Minute
-	InventoryInterval = 10 * time.Minute
+	ImageInterval     = 5 * time.Minute  // between checks for unused images
+	InventoryInterval = 10 * time.Minute // between full listings of the node's volumes and logs
 )
 
+// mountTimeout limits how long mounting, trimming and unmounting one volume may take.
 const mountTimeout = 10 * time.Minute
 
 // Names under which the collector takes locks. They appear in messages.
@@ -41,7 +45,7 @@ type Runs interface {
 	IsManaged(id string) bool
 	// HasContainer reports whether a run may still write output or results.
 	HasContainer(run string) bool
-	// UsesImage reports whether any assignment needs the image.
+	// UsesImage reports whether any run that's assigned to this node needs the image.
 	UsesImage(image runtime.Image) bool
 }
 
@@ -67,7 +71,7 @@ type Guard interface {
 // Config configures a Collector. All fields are required.
 type Config struct {
 	LogDir    string // holds each run's output, in <run>.log and rotated files
-	NoticeDir string // holds a directory of notices for each run
+	NoticeDir string // holds each run's directory of notices, which its container sees as /run/berth
 
 	Runtime  ImageStore
 	Volumes  runtime.Volumes
@@ -75,14 +79,14 @@ type Config struct {
 	Guard    Guard
 	Locks    *locks.Table
 	Runs     Runs
-	Boottime func() time.Duration
+	Boottime func() time.Duration // returns the time since boot, which is the collector's clock
 	Log      *slog.Logger
 
 	Images      ImagePolicy
 	MaxLogBytes int64 // limits the total size of finished runs' logs
 
-	// Instructions returns the latest orders. It returns false until the agent has loaded all runs and containers, because
-	// until then everything would look like a leftover.
+	// Instructions returns the cluster's latest instructions. It returns false until the agent has loaded all runs and
+	// containers, because until then everything would look like a leftover.
 	Instructions func() (Instructions, bool)
 	// Report queues a report to the cluster.
 	Report func(model.Report)
@@ -106,13 +110,13 @@ type Collector struct {
 	images         imageCollector
 	logs           logIndex
 	temporaryDisks map[string]bool // IDs of temporary disks that may still exist
-	nextInventory  time.Duration
-	sweepDue       atomic.Bool
-	wake           chan struct{}
-	imagesDue      atomic.Bool
-	layersDue      atomic.Bool
-	newLogBytes    atomic.Int64 // size of the logs added since the last sweep
-	logsNearlyFull atomic.Bool
+	nextInventory  time.Duration   // when takeInventory is next due, in Boottime
+	sweepDue       atomic.Bool     // set by Sweep
+	wake           chan struct{}   // signaled by Wake
+	imagesDue      atomic.Bool     // set by RemoveImages
+	layersDue      atomic.Bool     // set by DiscardLayers, and after each check for unused images
+	newLogBytes    atomic.Int64    // size of the logs added since the last sweep
+	logsNearlyFull atomic.Bool     // as of the last sweep
 	limits         atomic.Pointer[limits]
 }
 
@@ -140,7 +144,7 @@ func (c *Collector) SetLimits(images ImagePolicy, maxLogBytes int64) {
 	c.limits.Store(&limits{images, maxLogBytes})
 }
 
-// Wake makes the collector carry out its orders now. That's cheap enough to do for each job.
+// Wake makes the collector carry out the cluster's instructions now. It's cheap enough to call once per job.
 func (c *Collector) Wake() { retry.Notify(c.wake) }
 
 // Sweep wakes the collector, which then also removes leftovers and enforces quotas.
@@ -166,8 +170,8 @@ func (c *Collector) DiscardLayers() {
 func (c *Collector) Run(ctx context.Context) {
 	var lastImages, nextSweep time.Duration
 
-	// An order stays until the cluster has processed its report. These maps keep the work and the report from being
-	// repeated in the meantime.
+	// The cluster keeps sending an instruction until it has processed the node's report. These maps keep the work and
+	// the report from being repeated in the meantime.
 	reportedVolumes := map[string]string{}
 	reportedLogs := map[string]bool{}
 	reportedTrims := map[model.TrimInstruction]string{}
@@ -191,7 +195,7 @@ func (c *Collector) Run(ctx context.Context) {
 		withdrawn := c.findNames(ctx, orders.WithdrawnImages)
 		c.deleteImages(ctx, append(withdrawn, orders.Images...))
 
-		// Quotas are enforced after the orders, which may already have freed enough space.
+		// Enforce quotas after those deletions, which may already have freed enough space.
 		if sweep {
 			c.removeLogs()
 			c.RemoveUploads()

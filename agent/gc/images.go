@@ -30,9 +30,9 @@ type ImagePolicy struct {
 	Keep []string
 }
 
-// removeImages frees space on the image disk. Removing an image is normally safe, because a run that needs it pulls it
-// again. But the registry may no longer have a pinned image, so those are removed only if the lack of space is
-// blocking work (urgent) and nothing else can go.
+// removeImages removes unused images if the image disk is too full. That's normally safe, because a run that needs a
+// removed image pulls it again. But the registry may no longer have the images whose digests are in pinned, so those
+// are removed only if nothing else can be and urgent is set, which means that the lack of space is blocking work.
 func (c *Collector) removeImages(ctx context.Context, pinned []string, urgent bool) {
 	c.images.Policy = c.limits.Load().images
 	if c.images.Policy.High == 0 {
@@ -44,6 +44,7 @@ func (c *Collector) removeImages(ctx context.Context, pinned []string, urgent bo
 	}
 	removed, err := c.images.RunOnce(ctx, time.Now(), usedOrPinned)
 	if urgent && len(pinned) > 0 && len(removed) == 0 && err == nil {
+		// As a last resort, try again without protecting the pinned images.
 		removed, err = c.images.RunOnce(ctx, time.Now(), c.Runs.UsesImage)
 	}
 	if err != nil {
@@ -86,8 +87,8 @@ func (c *Collector) findNames(ctx context.Context, digests []string) (names []st
 	return names
 }
 
-// deleteImages deletes images on the cluster's orders. An image that a container is still using is left for a later
-// call.
+// deleteImages deletes the images that the cluster has told this node to delete. An image that a container is still
+// using is left for a later call.
 func (c *Collector) deleteImages(ctx context.Context, names []string) {
 	deleted := false
 	for _, name := range names {
@@ -126,15 +127,15 @@ func (u imageUse) lastNeeded() time.Time {
 
 // imagesToRemove returns the references of the images to remove, in order.
 //
-// If the disk is more than high percent full, the least recently used images go first, until it would be down to low
-// percent. Otherwise only the images beyond maxUnusedImages go, smallest first, so that one user's many tiny images
-// can't push out other users' large ones.
+// If the disk is more than high percent full, it picks the least recently used images, until the disk would be only
+// low percent full. Otherwise it picks just enough images to get down to maxUnusedImages, smallest first, so that one
+// user's many tiny images can't push out other users' large ones.
 //
 // It never returns images that are in use, awaited or matched by keep, or imported images, which can't be pulled
 // again. References with the same digest are removed together or not at all.
 //
-// The estimate is based on compressed sizes, and an image frees more than that, so the caller must check the disk
-// again after each removal.
+// The space freed is estimated from compressed sizes. Removing an image frees more than that, so the caller must check
+// the disk again after each removal.
 func imagesToRemove(images []imageUse, disk runtime.DiskUse, keep []string, high, low int) []string {
 	if high <= 0 {
 		return nil
@@ -143,7 +144,7 @@ func imagesToRemove(images []imageUse, disk runtime.DiskUse, keep []string, high
 	full := percent(disk) > float64(high)
 	low = min(low, high)
 	if !full {
-		low = 100 // only the number of images counts
+		low = 100 // any disk usage is acceptable, so only maxUnusedImages applies
 	}
 
 	protected := map[string]bool{} // keyed by digest
@@ -237,8 +238,9 @@ type imageCollector struct {
 	lastUsed map[string]time.Time // keyed by digest
 }
 
-// RunOnce records which images are in use, and removes unused ones if the disk is too full. inUse reports whether a
-// run assigned to this node needs an image. The runtime itself refuses to remove an image that a container is using.
+// RunOnce records which images are in use, and removes unused ones if the disk is too full. It returns the references
+// that it removed. inUse reports whether a run assigned to this node needs an image. The runtime itself refuses to
+// remove an image that a container is using.
 func (c *imageCollector) RunOnce(
 	ctx context.Context, now time.Time, inUse func(runtime.Image) bool,
 ) (removed []string, err error) {
@@ -250,7 +252,7 @@ func (c *imageCollector) RunOnce(
 
 	// Remove one image at a time, and measure the disk again after each.
 	high := c.Policy.High
-	full := false
+	full := false       // whether usage has exceeded Policy.High during this call
 	var layersErr error // reported at the end, so that images are still removed
 	for {
 		disk, err := c.Store.ImageDisk(ctx)
@@ -259,11 +261,12 @@ func (c *imageCollector) RunOnce(
 		}
 
 		if !full && high > 0 && percent(disk) > float64(high) {
-			// From here on, keep going until usage is down to Low. A threshold of 0 would turn removal off.
+			// From here on, keep going until usage is down to Policy.Low, by making that the threshold. It has to be
+			// at least 1, because 0 would turn removal off.
 			full = true
 			high = max(min(c.Policy.Low, high), 1)
 
-			// Layers go first, since they may free enough space without costing any image.
+			// Delete unneeded layers first, since that may free enough space without removing any image.
 			pullsErr := c.Store.RemoveUnfinishedPulls(ctx)
 			discardErr := c.Store.DiscardLayers(ctx)
 			layersErr = errors.Join(pullsErr, discardErr)
@@ -290,11 +293,11 @@ func (c *imageCollector) RunOnce(
 		case !errors.Is(err, runtime.ErrNotFound):
 			return removed, fmt.Errorf("remove image %s: %w", reference, err)
 		}
-		uses = slices.Delete(uses, at, at+1)
+		uses = slices.Delete(uses, at, at+1) // the image was removed, or was already gone
 	}
 }
 
-// recordUse updates c.lastUsed, forgetting the images that no longer exist, and returns each image with its use.
+// recordUse updates c.lastUsed, dropping the images that no longer exist. It returns an imageUse for each image.
 func (c *imageCollector) recordUse(images []runtime.Image, now time.Time, inUse func(runtime.Image) bool) []imageUse {
 	used := map[string]time.Time{}
 	uses := make([]imageUse, len(images))
@@ -308,6 +311,7 @@ func (c *imageCollector) recordUse(images []runtime.Image, now time.Time, inUse 
 		}
 	}
 
+	// Several references can share a digest, so the times of last use are final only after the loop above.
 	for i := range uses {
 		use := &uses[i]
 		use.LastUsed = used[use.Digest]

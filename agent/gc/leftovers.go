@@ -12,9 +12,14 @@ import (
 	"berth/agent/locks"
 )
 
+// This file removes leftovers, which are resources that outlived their run, usually because of a crash or reboot. The
+// collector looks for them in every sweep. It locks each network or volume before touching it, and skips the ones that
+// something else has locked.
+
 // removeLeftovers detaches networks, unmounts volumes and deletes temporary disks that no run or container is using.
 // It never deletes a persistent volume's data: only the cluster can decide that.
 func (c *Collector) removeLeftovers(ctx context.Context) {
+	// Each lock is released right after it's used. This call wakes any runs that had to wait for one.
 	defer c.unlock(leftoverTask)
 
 	attached, err := c.Networks.List(ctx)
@@ -56,7 +61,8 @@ func (c *Collector) removeLeftovers(ctx context.Context) {
 	}
 }
 
-// releaseIfUnused calls release to unmount or delete a volume, unless somebody has locked the volume.
+// releaseIfUnused calls release to unmount or delete a volume, unless something else has locked the volume. It reports
+// whether the volume was released.
 func (c *Collector) releaseIfUnused(
 	ctx context.Context, volume string, release func(context.Context, string) error,
 ) (released bool) {
@@ -74,7 +80,7 @@ func (c *Collector) releaseIfUnused(
 }
 
 // takeInventory finds the logs and temporary disks that the collector wasn't told about, such as those from before a
-// reboot. Nothing else in this package reads the files of all completed jobs.
+// reboot. It's the only function in this package that goes through the files of every completed job.
 func (c *Collector) takeInventory(ctx context.Context) error {
 	// The logs are reloaded even if the volumes can't be listed.
 	volumes, volumesErr := c.Volumes.List(ctx)
@@ -88,11 +94,12 @@ func (c *Collector) takeInventory(ctx context.Context) error {
 	return errors.Join(volumesErr, logsErr)
 }
 
-// clearStaleDeadlines removes the guard's deadlines for runs that the agent no longer knows about.
+// clearStaleDeadlines tells the guard, the process that kills runs at their deadlines, to forget the runs that the
+// agent no longer knows about.
 func (c *Collector) clearStaleDeadlines(ctx context.Context) {
 	entries, err := c.Guard.List(ctx)
 	if err != nil {
-		return // not logged, because starting a run or renewing a lease reports the same error
+		return // not logged here, because starting a run or renewing its deadline reports the same error
 	}
 
 	for _, e := range entries {

@@ -24,22 +24,22 @@ const (
 )
 
 // logIndex tracks the logs of finished runs, so that enforcing the quota or deleting a log doesn't have to read the
-// directory. Only the collector's goroutine may use it, except for the unmeasured field.
+// directory. Only the collector's goroutine may use a logIndex, but any goroutine may add to unmeasured.
 type logIndex struct {
 	dir        string
 	unmeasured sync.Map            // the set of runs whose files may have changed
 	ended      map[string]endedLog // keyed by run ID
 	bytes      int64               // total size of the logs in ended
-	// strays maps a run to the suffixes of its files that aren't in logSuffixes, such as temporary files left by a
-	// crash.
+	// strays is keyed by run ID. It holds the suffixes of any unexpected files (those not in logSuffixes), such as
+	// temporary files left by a crash, so that they're deleted along with the log.
 	strays map[string][]string
 }
 
 // endedLog summarizes a finished run's files.
 type endedLog struct {
 	run, workspace, owner string
-	size                  int64 // disk usage in bytes
-	ended                 time.Time
+	size                  int64     // disk usage in bytes
+	ended                 time.Time // latest modification time of the files
 }
 
 // reload resets the index and marks every run with files in the directory as unmeasured.
@@ -80,7 +80,8 @@ func (x *logIndex) pathsOf(run string) (paths []string) {
 	return paths
 }
 
-// update measures the unmeasured logs, except for those of runs that the agent is still managing.
+// update measures the logs of the runs in x.unmeasured and adds them to the index. A run that the agent is still
+// managing is left out of the index, and stays in x.unmeasured for a later call.
 func (x *logIndex) update(runs Runs) {
 	for key := range x.unmeasured.Range {
 		run := key.(string)
@@ -97,6 +98,7 @@ func (x *logIndex) update(runs Runs) {
 	}
 }
 
+// forget removes a run from the index, without touching its files.
 func (x *logIndex) forget(run string) {
 	x.bytes -= x.ended[run].size
 	delete(x.ended, run)
@@ -116,6 +118,7 @@ func (x *logIndex) measure(run string) endedLog {
 			log.ended = modified
 		}
 
+		// AddEndedLog stores the run's workspace and owner in an extended attribute.
 		scope := make([]byte, maxOwnerBytes)
 		if n, err := unix.Lgetxattr(path, ownerAttribute, scope); err == nil {
 			log.workspace, log.owner = oci.SplitScope(string(scope[:n]))

@@ -19,15 +19,18 @@ import (
 )
 
 const (
-	// minLogSize is the fewest bytes that a file counts for, because many small files would use up the disk's inodes.
+	// minLogSize is the minimum that each file counts toward the log quota, in bytes. Without it, many small files
+	// could use up the disk's inodes.
 	minLogSize = 16 << 10
 	// ownerAttribute is the extended attribute that holds the workspace and owner of a log's run, as an oci.Scope.
 	ownerAttribute = "user.berth.workspace"
 )
 
-// AddEndedLog stamps the log of a run that has just finished with the current time and the run's workspace and owner.
-// On a filesystem without extended attributes, all logs count as one person's. Once the logs added since the last
-// sweep exceed an eighth of the quota, it starts a sweep.
+// AddEndedLog tells the collector about the log of a run that has just finished. It stamps the log's files with the
+// current time and with the run's workspace and owner, which decide whose logs are deleted first when logs exceed
+// their quota. On a filesystem without extended attributes, all logs count as one person's.
+//
+// Once the logs added since the last sweep exceed an eighth of the quota, AddEndedLog starts a sweep to enforce it.
 func (c *Collector) AddEndedLog(run string, owner oci.Scope) {
 	c.logs.unmeasured.Store(run, true)
 
@@ -50,12 +53,13 @@ func (c *Collector) AddEndedLog(run string, owner oci.Scope) {
 	}
 }
 
-// deleteOrderedLogs deletes run logs on the cluster's orders, and reports each deletion once. A missing log counts as
-// deleted. reported holds the runs that have been reported, and is updated in place.
+// deleteOrderedLogs deletes the logs of runs as instructed by the cluster, and reports each deletion once. A missing
+// log counts as deleted. reported holds the runs that have been reported, and is updated in place.
 func (c *Collector) deleteOrderedLogs(runs []string, reported map[string]bool) {
+	// Forget the runs that the cluster no longer lists.
 	maps.DeleteFunc(reported, func(run string, _ bool) bool { return !slices.Contains(runs, run) })
 
-	// A run with a container may still be writing its log, so that one has to wait.
+	// Skip the runs that have been reported, and those that have a container, which may still be writing its log.
 	due := slices.DeleteFunc(slices.Clone(runs), func(run string) bool {
 		return reported[run] || c.Runs.HasContainer(run)
 	})
@@ -63,7 +67,7 @@ func (c *Collector) deleteOrderedLogs(runs []string, reported map[string]bool) {
 	if len(deleted) == 0 {
 		return
 	}
-	c.Crash(CrashAfterLogs)
+	c.Crash(CrashAfterLogs) // test hook
 
 	for _, run := range deleted {
 		reported[run] = true
@@ -94,8 +98,8 @@ func (c *Collector) deleteLogs(runs []string) (deleted []string) {
 	return deleted
 }
 
-// removeLogs enforces the log quota. If finished runs' logs are over it, some are deleted before they expire, so that
-// logs can't fill the disk.
+// removeLogs enforces the log quota. If the logs of finished runs exceed the quota, it deletes some of them before they
+// expire, so that logs can't fill the disk.
 func (c *Collector) removeLogs() {
 	c.newLogBytes.Store(0)
 	c.logs.update(c.Runs)

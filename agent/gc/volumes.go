@@ -15,10 +15,13 @@ import (
 	"berth/runtime/tenantfiles"
 )
 
-// deleteVolumes deletes volumes on the cluster's orders, and reports each outcome when it changes. reported holds the
-// last outcome reported for each volume, and is updated in place.
+// deleteVolumes deletes volumes as instructed by the cluster. It reports each volume's outcome, which is either
+// "deleted" or the reason why not, whenever that outcome changes. reported holds the last outcome reported for each
+// volume, and is updated in place.
 func (c *Collector) deleteVolumes(ctx context.Context, volumes []string, reported map[string]string) {
 	const deleted = "deleted"
+
+	// Forget the volumes that the cluster no longer lists.
 	maps.DeleteFunc(reported, func(id, _ string) bool { return !slices.Contains(volumes, id) })
 
 	for _, id := range volumes {
@@ -52,11 +55,11 @@ func (c *Collector) deleteVolumes(ctx context.Context, volumes []string, reporte
 // volume is released.
 var errVolumeInUse = errors.New("volume is in use")
 
-// trimVolumes trims the volumes of finished array tasks on the cluster's orders, and reports each one that's done.
-// Trimming deletes the task's changes to the image's files, and its data directory too if the order sets DeletesData.
-// The results are always kept.
+// trimVolumes trims the volumes of finished array tasks (the members of a job array) as instructed by the cluster, and
+// reports each one that's done. Trimming deletes the task's changes to the image's files, and also its data directory
+// if the instruction sets DeletesData. The task's results are always kept.
 //
-// reported holds each order's last error, or "" once it has succeeded. It's updated in place.
+// reported holds each instruction's last error, or "" once the instruction has succeeded. It's updated in place.
 func (c *Collector) trimVolumes(ctx context.Context, orders []model.TrimInstruction, reported map[model.TrimInstruction]string) {
 	maps.DeleteFunc(reported, func(o model.TrimInstruction, _ string) bool { return !slices.Contains(orders, o) })
 
@@ -116,11 +119,12 @@ func (c *Collector) trimVolume(ctx context.Context, order model.TrimInstruction)
 		return report, err
 	}
 
+	// Tell the cluster how much disk space the volume uses after the trim.
 	volume, err = c.Volumes.Inspect(ctx, id)
 	if err != nil {
 		return report, err
 	}
-	report.IdleMiB = max(1, volume.DiskMiB) // 0 would mean "unchanged"
+	report.IdleMiB = max(1, volume.DiskMiB) // at least 1, because 0 in a report means "unchanged"
 	return report, nil
 }
 
@@ -142,6 +146,7 @@ func (c *Collector) trimMounted(ctx context.Context, order model.TrimInstruction
 	}
 	defer top.Close()
 
+	// These three directories hold the task's changes to the image's files, both current and set aside.
 	names := []string{runtime.DiskRoot, runtime.DiskOldRoot, runtime.DiskPrevious}
 	if order.DeletesData {
 		// The upload has to go before the data directory, or files that the task deleted could reappear.
@@ -172,7 +177,7 @@ func isEmptyDir(root *os.Root, name string) bool {
 }
 
 // checkMounted verifies that root, which was opened at dir, is the mounted volume and not the empty mount point
-// underneath it. After that, keeping root open keeps the volume mounted.
+// underneath it. Once the check passes, the volume stays mounted for as long as root is open.
 func (c *Collector) checkMounted(ctx context.Context, id, dir string, root *os.Root) error {
 	volume, err := c.Volumes.Inspect(ctx, id)
 	if err != nil {
