@@ -168,7 +168,8 @@ func (c *Collector) DiscardLayers() {
 
 // Run collects garbage every Interval, and whenever it's woken, until ctx is done.
 func (c *Collector) Run(ctx context.Context) {
-	var lastImages, nextSweep time.Duration
+	// Both times are in Boottime. lastImageCheck is 0 until the first check for unused images.
+	var lastImageCheck, nextSweep time.Duration
 
 	// The cluster keeps sending an instruction until it has processed the node's report. These maps keep the work and
 	// the report from being repeated in the meantime.
@@ -177,7 +178,7 @@ func (c *Collector) Run(ctx context.Context) {
 	reportedTrims := map[model.TrimInstruction]string{}
 
 	for ctx.Err() == nil {
-		orders, ok := c.Instructions()
+		instructions, ok := c.Instructions()
 		if !ok {
 			retry.Sleep(ctx, Interval, c.wake)
 			continue
@@ -189,11 +190,11 @@ func (c *Collector) Run(ctx context.Context) {
 			c.sweepLeftovers(ctx)
 		}
 
-		c.deleteVolumes(ctx, orders.Volumes, reportedVolumes)
-		c.trimVolumes(ctx, orders.Trims, reportedTrims)
-		c.deleteOrderedLogs(orders.Logs, reportedLogs)
-		withdrawn := c.findNames(ctx, orders.WithdrawnImages)
-		c.deleteImages(ctx, append(withdrawn, orders.Images...))
+		c.deleteVolumes(ctx, instructions.Volumes, reportedVolumes)
+		c.trimVolumes(ctx, instructions.Trims, reportedTrims)
+		c.deleteOrderedLogs(instructions.Logs, reportedLogs)
+		withdrawn := c.findNames(ctx, instructions.WithdrawnImages)
+		c.deleteImages(ctx, append(withdrawn, instructions.Images...))
 
 		// Enforce quotas after those deletions, which may already have freed enough space.
 		if sweep {
@@ -204,9 +205,9 @@ func (c *Collector) Run(ctx context.Context) {
 
 		now := c.Boottime()
 		urgent := c.imagesDue.Swap(false)
-		if urgent || lastImages == 0 || now >= lastImages+ImageInterval {
-			lastImages = now
-			c.removeImages(ctx, orders.PinnedImages, urgent)
+		if urgent || lastImageCheck == 0 || now >= lastImageCheck+ImageInterval {
+			lastImageCheck = now
+			c.removeImages(ctx, instructions.PinnedImages, urgent)
 			c.layersDue.Store(true)
 		}
 

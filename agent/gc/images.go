@@ -96,7 +96,9 @@ func (c *Collector) deleteImages(ctx context.Context, names []string) {
 		switch {
 		case err == nil:
 			deleted = true
-		case !errors.Is(err, runtime.ErrNotFound) && !errors.Is(err, runtime.ErrInUse):
+		case errors.Is(err, runtime.ErrNotFound), errors.Is(err, runtime.ErrInUse):
+			// The image is already gone, or can't be deleted yet.
+		default:
 			c.warn("failed to delete unused image; will retry", err, "image", name)
 		}
 	}

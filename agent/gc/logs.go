@@ -150,7 +150,8 @@ func logsToRemove(logs []endedLog, space int64) (runs []string) {
 	personBytes := map[person]int64{}
 	workspaceBytes := map[string]int64{}
 	var total int64
-	count := func(p person, size int64) {
+	// addBytes adjusts all three totals. size is negative for a log that's picked for deletion.
+	addBytes := func(p person, size int64) {
 		personBytes[p] += size
 		workspaceBytes[p.workspace] += size
 		total += size
@@ -162,7 +163,7 @@ func logsToRemove(logs []endedLog, space int64) (runs []string) {
 			people = append(people, p)
 		}
 		queues[p] = append(queues[p], log)
-		count(p, log.size)
+		addBytes(p, log.size)
 	}
 
 	// Sort the people, so that ties are always broken the same way.
@@ -180,7 +181,7 @@ func logsToRemove(logs []endedLog, space int64) (runs []string) {
 
 		oldest := queues[largest][0]
 		queues[largest] = queues[largest][1:]
-		count(largest, -oldest.size)
+		addBytes(largest, -oldest.size)
 		runs = append(runs, oldest.run)
 	}
 	return runs

@@ -60,36 +60,41 @@ var errVolumeInUse = errors.New("volume is in use")
 // if the instruction sets DeletesData. The task's results are always kept.
 //
 // reported holds each instruction's last error, or "" once the instruction has succeeded. It's updated in place.
-func (c *Collector) trimVolumes(ctx context.Context, orders []model.TrimInstruction, reported map[model.TrimInstruction]string) {
-	maps.DeleteFunc(reported, func(o model.TrimInstruction, _ string) bool { return !slices.Contains(orders, o) })
+func (c *Collector) trimVolumes(
+	ctx context.Context, trims []model.TrimInstruction, reported map[model.TrimInstruction]string,
+) {
+	// Forget the instructions that the cluster no longer lists.
+	maps.DeleteFunc(reported, func(trim model.TrimInstruction, _ string) bool { return !slices.Contains(trims, trim) })
 
-	for _, order := range orders {
-		lastErr, tried := reported[order]
+	for _, trim := range trims {
+		lastErr, tried := reported[trim]
 		done := tried && lastErr == ""
 		if done || ctx.Err() != nil {
 			continue
 		}
 
-		report, err := c.trimVolume(ctx, order)
+		report, err := c.trimVolume(ctx, trim)
 		switch {
 		case err == nil:
-			reported[order] = ""
+			reported[trim] = ""
 			c.Report(model.Report{Volumes: []model.VolumeReport{report}})
 		case errors.Is(err, tenantfiles.ErrIncomplete):
 			// There's more to delete. Let the collector's other work run, and then come right back.
 			c.Wake()
 			return
-		case !errors.Is(err, errVolumeInUse) && lastErr != err.Error():
-			reported[order] = err.Error()
-			c.warn("failed to delete files from finished array task; will retry", err, "volume", order.Volume)
+		case errors.Is(err, errVolumeInUse):
+			// Try again once the volume is released.
+		case lastErr != err.Error(): // don't log the same error repeatedly
+			reported[trim] = err.Error()
+			c.warn("failed to delete files from finished array task; will retry", err, "volume", trim.Volume)
 		}
 	}
 }
 
 // trimVolume locks, mounts, trims and unmounts one volume, and returns the report for the cluster.
-func (c *Collector) trimVolume(ctx context.Context, order model.TrimInstruction) (model.VolumeReport, error) {
-	id := order.Volume
-	report := model.VolumeReport{ID: id, TrimIndex: order.Index}
+func (c *Collector) trimVolume(ctx context.Context, trim model.TrimInstruction) (model.VolumeReport, error) {
+	id := trim.Volume
+	report := model.VolumeReport{ID: id, TrimIndex: trim.Index}
 	if other := c.Locks.TryLock(trimTask, locks.Volume(id)); other != "" {
 		return report, errVolumeInUse
 	}
@@ -113,7 +118,7 @@ func (c *Collector) trimVolume(ctx context.Context, order model.TrimInstruction)
 		return report, err
 	}
 
-	report.IsEmpty, err = c.trimMounted(ctx, order, dir)
+	report.IsEmpty, err = c.trimMounted(ctx, trim, dir)
 	unmountErr := c.Volumes.Unmount(ctx, id)
 	if err := errors.Join(err, unmountErr); err != nil {
 		return report, err
@@ -129,14 +134,14 @@ func (c *Collector) trimVolume(ctx context.Context, order model.TrimInstruction)
 }
 
 // trimMounted trims the volume mounted at dir, and reports whether it's now empty.
-func (c *Collector) trimMounted(ctx context.Context, order model.TrimInstruction, dir string) (empty bool, err error) {
+func (c *Collector) trimMounted(ctx context.Context, trim model.TrimInstruction, dir string) (empty bool, err error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return false, err
 	}
 	defer func() { _ = root.Close() }() // nothing is written through the handle
 
-	if err := c.checkMounted(ctx, order.Volume, dir, root); err != nil {
+	if err := c.checkMounted(ctx, trim.Volume, dir, root); err != nil {
 		return false, err
 	}
 
@@ -148,8 +153,9 @@ func (c *Collector) trimMounted(ctx context.Context, order model.TrimInstruction
 
 	// These three directories hold the task's changes to the image's files, both current and set aside.
 	names := []string{runtime.DiskRoot, runtime.DiskOldRoot, runtime.DiskPrevious}
-	if order.DeletesData {
-		// The upload has to go before the data directory, or files that the task deleted could reappear.
+	if trim.DeletesData {
+		// The data directory is layered over the files that were uploaded with the job. Delete the upload first, or
+		// files that the task deleted could reappear.
 		names = append(names, runtime.DiskUpload, runtime.DiskData)
 	}
 
