@@ -17,7 +17,7 @@ import (
 // ListReceived implements model.DiskService. It lists the chunks that have already arrived, so that an interrupted
 // transfer can resume.
 func (s *Service) ListReceived(ctx context.Context, volumeID string, list io.Writer) error {
-	return s.call(ctx, orderKey{id: volumeID}, func(ctx context.Context, _ *order) error {
+	return s.call(ctx, transferKey{id: volumeID}, func(ctx context.Context, _ *transfer) error {
 		return s.cfg.Volumes.ListReceived(ctx, volumeID, streamWriter{ctx, list})
 	})
 }
@@ -25,17 +25,17 @@ func (s *Service) ListReceived(ctx context.Context, volumeID string, list io.Wri
 // ReceiveDisk implements model.DiskService. It writes stream to the incoming volume, which is complete if the call
 // succeeds.
 func (s *Service) ReceiveDisk(ctx context.Context, volumeID string, stream io.Reader) error {
-	return s.call(ctx, orderKey{id: volumeID}, func(ctx context.Context, o *order) error {
-		o.receivers.Add(1)
-		defer o.receivers.Add(-1)
+	return s.call(ctx, transferKey{id: volumeID}, func(ctx context.Context, t *transfer) error {
+		t.receivers.Add(1)
+		defer t.receivers.Add(-1)
 
-		if err := s.cfg.SaveLabel(o.receive); err != nil {
+		if err := s.cfg.SaveLabel(t.receive); err != nil {
 			return fmt.Errorf("save volume owner: %w", err)
 		}
 
 		s.cfg.Crash(CrashBeforeReceive) // test hook
-		spec := runtime.VolumeSpec{ID: volumeID, SizeMiB: o.receive.Label.SizeMiB}
-		if err := s.cfg.Volumes.Receive(ctx, spec, readUntilDone(ctx, stream), o.receivedMiB.Store); err != nil {
+		spec := runtime.VolumeSpec{ID: volumeID, SizeMiB: t.receive.Label.SizeMiB}
+		if err := s.cfg.Volumes.Receive(ctx, spec, readUntilDone(ctx, stream), t.receivedMiB.Store); err != nil {
 			return err
 		}
 
@@ -48,7 +48,7 @@ func (s *Service) ReceiveDisk(ctx context.Context, volumeID string, stream io.Re
 // complete.
 func (s *Service) ReceiveStatus(ctx context.Context, volumeID string) (model.ReceiveStatus, error) {
 	s.mu.Lock()
-	o, err := s.findOrder(orderKey{id: volumeID})
+	t, err := s.findTransfer(transferKey{id: volumeID})
 	s.mu.Unlock()
 	if err != nil {
 		return model.ReceiveStatus{}, err
@@ -57,8 +57,8 @@ func (s *Service) ReceiveStatus(ctx context.Context, volumeID string) (model.Rec
 	// Inspect can find a volume before its data is durable, so don't report it as complete while a ReceiveDisk call is
 	// still running.
 	volume, err := s.cfg.Volumes.Inspect(ctx, volumeID)
-	if errors.Is(err, runtime.ErrNotFound) || o.receivers.Load() > 0 {
-		return model.ReceiveStatus{MiB: o.receivedMiB.Load()}, nil
+	if errors.Is(err, runtime.ErrNotFound) || t.receivers.Load() > 0 {
+		return model.ReceiveStatus{MiB: t.receivedMiB.Load()}, nil
 	}
 	if err != nil {
 		return model.ReceiveStatus{MiB: volume.DiskMiB}, s.toAPIError(ctx, err)

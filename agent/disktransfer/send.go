@@ -27,8 +27,8 @@ var ErrMoving = model.Errorf(model.CodeConflict, "volume is moving to another no
 // model.SendInstruction. It reads from base the list of chunks that the destination already has, and writes only the
 // differences to stream.
 func (s *Service) SendDisk(ctx context.Context, id string, base io.Reader, stream io.Writer) error {
-	return s.call(ctx, orderKey{id: id, isSend: true}, func(ctx context.Context, o *order) error {
-		volume, err := s.cfg.Volumes.Inspect(ctx, o.send.File)
+	return s.call(ctx, transferKey{id: id, isSend: true}, func(ctx context.Context, t *transfer) error {
+		volume, err := s.cfg.Volumes.Inspect(ctx, t.send.File)
 		if err != nil {
 			return err
 		}
@@ -39,7 +39,7 @@ func (s *Service) SendDisk(ctx context.Context, id string, base io.Reader, strea
 		}
 
 		var pause runtime.Pause
-		if o.send.IsMove {
+		if t.send.IsMove {
 			// Wait until nothing can write to the volume. GuardedVolumes refuses new mounts during a move, and any
 			// earlier mount holds the lock.
 			unlocked := retry.Poll(ctx, lockInterval, lockTimeout, func() bool {
@@ -102,9 +102,9 @@ func (s *Service) resumeWhenDone(callCtx context.Context, pause runtime.Pause) r
 func (s *Service) EndBackup(volume string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for key, o := range s.orders {
-		if key.isSend && !o.send.IsMove && o.send.File == volume {
-			o.cancelCall(s.unavailable("the run is stopping"))
+	for key, t := range s.transfers {
+		if key.isSend && !t.send.IsMove && t.send.File == volume {
+			t.cancelCall(s.unavailable("the run is stopping"))
 		}
 	}
 }
@@ -113,8 +113,8 @@ func (s *Service) EndBackup(volume string) {
 func (s *Service) CheckNotMoving(volume string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, o := range s.orders {
-		if o.send.IsMove && o.send.File == volume {
+	for _, t := range s.transfers {
+		if t.send.IsMove && t.send.File == volume {
 			return ErrMoving
 		}
 	}

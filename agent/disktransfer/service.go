@@ -52,20 +52,20 @@ type Service struct {
 	wake   chan struct{}  // tells Run to look for incomplete volumes now
 	pauses sync.WaitGroup // goroutines that resume paused containers
 
-	mu      sync.Mutex
-	orders  map[orderKey]*order // nil until the first call to SetInstructions
-	stopped bool
+	mu        sync.Mutex
+	transfers map[transferKey]*transfer // nil until the first call to SetInstructions
+	stopped   bool
 }
 
-// orderKey identifies a transfer. id is SendInstruction.ID for a send, and ReceiveInstruction.File for a receive.
-type orderKey struct {
+// transferKey identifies a transfer. id is SendInstruction.ID for a send, and ReceiveInstruction.File for a receive.
+type transferKey struct {
 	id     string
 	isSend bool
 }
 
-// order is a transfer that the cluster has scheduled, along with the state of its calls. Only one of send and receive
+// A transfer holds one instruction from the cluster, along with the state of its calls. Only one of send and receive
 // is set.
-type order struct {
+type transfer struct {
 	send    model.SendInstruction
 	receive model.ReceiveInstruction
 	// cancelCall cancels the latest call for this transfer. It's guarded by Service.mu.
@@ -80,23 +80,23 @@ func New(cfg Config) *Service { return &Service{cfg: cfg, wake: make(chan struct
 
 // SetInstructions replaces all instructions, and cancels the calls for those that have changed or been withdrawn.
 func (s *Service) SetInstructions(sends []model.SendInstruction, receives []model.ReceiveInstruction) {
-	next := map[orderKey]*order{}
+	next := map[transferKey]*transfer{}
 	for _, send := range sends {
-		next[orderKey{id: send.ID, isSend: true}] = &order{send: send, cancelCall: func(error) {}}
+		next[transferKey{id: send.ID, isSend: true}] = &transfer{send: send, cancelCall: func(error) {}}
 	}
 	for _, receive := range receives {
-		next[orderKey{id: receive.File}] = &order{receive: receive, cancelCall: func(error) {}}
+		next[transferKey{id: receive.File}] = &transfer{receive: receive, cancelCall: func(error) {}}
 	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	// Run can't tell which incomplete volumes are still needed until the first instructions arrive, so wake it now.
-	if s.orders == nil {
+	if s.transfers == nil {
 		retry.Notify(s.wake)
 	}
 
-	for key, current := range s.orders {
+	for key, current := range s.transfers {
 		updated := next[key]
 		unchanged := updated != nil && updated.send == current.send && updated.receive == current.receive
 		if unchanged {
@@ -109,7 +109,7 @@ func (s *Service) SetInstructions(sends []model.SendInstruction, receives []mode
 			retry.Notify(s.wake)
 		}
 	}
-	s.orders = next
+	s.transfers = next
 }
 
 // Run deletes incomplete volumes whose transfer is no longer scheduled, until ctx is done. Nothing will ever resume
@@ -117,7 +117,7 @@ func (s *Service) SetInstructions(sends []model.SendInstruction, receives []mode
 func (s *Service) Run(ctx context.Context) {
 	s.setStopped(false)
 	for retry.Sleep(ctx, cleanUpInterval, s.wake) {
-		if err := s.cfg.Volumes.RemoveIncomplete(ctx, s.mayHaveOrder); err != nil {
+		if err := s.cfg.Volumes.RemoveIncomplete(ctx, s.mightBeScheduled); err != nil {
 			retry.Warn(s.cfg.Log, "failed to delete incomplete volume; will retry", err)
 		}
 	}
@@ -132,32 +132,32 @@ func (s *Service) setStopped(stopped bool) {
 
 	s.stopped = stopped
 	if stopped {
-		for _, o := range s.orders {
-			o.cancelCall(s.unavailable("berthd is shutting down"))
+		for _, t := range s.transfers {
+			t.cancelCall(s.unavailable("berthd is shutting down"))
 		}
 	}
 }
 
-// mayHaveOrder reports whether an incomplete volume's transfer might still be scheduled, in which case the volume must
-// be kept so that the transfer can resume. It returns true for every volume until the first instructions arrive.
-func (s *Service) mayHaveOrder(volumeID string) bool {
+// mightBeScheduled reports whether an incomplete volume's transfer might still be scheduled, in which case the volume
+// must be kept so that the transfer can resume. It returns true for every volume until the first instructions arrive.
+func (s *Service) mightBeScheduled(volumeID string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.orders == nil || s.orders[orderKey{id: volumeID}] != nil
+	return s.transfers == nil || s.transfers[transferKey{id: volumeID}] != nil
 }
 
-// findOrder returns a scheduled transfer, or an API error if there is none or the service has stopped. The caller must
-// hold s.mu.
-func (s *Service) findOrder(key orderKey) (*order, error) {
-	if o := s.orders[key]; o != nil && !s.stopped {
-		return o, nil
+// findTransfer returns a scheduled transfer, or an API error if there is none or the service has stopped. The caller
+// must hold s.mu.
+func (s *Service) findTransfer(key transferKey) (*transfer, error) {
+	if t := s.transfers[key]; t != nil && !s.stopped {
+		return t, nil
 	}
 	return nil, s.unavailable("transfer isn't scheduled")
 }
 
 // call runs work for a scheduled transfer, after canceling any earlier call for the same transfer. It returns an API
 // error.
-func (s *Service) call(ctx context.Context, key orderKey, work func(context.Context, *order) error) error {
+func (s *Service) call(ctx context.Context, key transferKey, work func(context.Context, *transfer) error) error {
 	if err := s.cfg.WaitUntilSynced(ctx); err != nil {
 		return s.toAPIError(ctx, err)
 	}
@@ -166,15 +166,15 @@ func (s *Service) call(ctx context.Context, key orderKey, work func(context.Cont
 	defer cancel(nil)
 
 	s.mu.Lock()
-	o, err := s.findOrder(key)
+	t, err := s.findTransfer(key)
 	if err != nil {
 		s.mu.Unlock()
 		return err
 	}
-	o.cancelCall(s.unavailable("superseded by a newer request"))
-	o.cancelCall = cancel
+	t.cancelCall(s.unavailable("superseded by a newer request"))
+	t.cancelCall = cancel
 	s.mu.Unlock()
 
-	err = work(ctx, o)
+	err = work(ctx, t)
 	return s.toAPIError(ctx, err)
 }

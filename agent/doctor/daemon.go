@@ -124,9 +124,9 @@ func (e *checker) checkDaemon(ctx context.Context) {
 	// The first five cases cover the ways in which berthd can be unreachable. The rest interpret its answer.
 	switch {
 	case !hasSocket && e.UID != 0:
-		e.warn("berthd", runAsRoot, "berthd isn't running, or you don't have access to %s", e.Socket)
+		e.warn("berthd", runAsRootFix, "berthd isn't running, or you don't have access to %s", e.Socket)
 	case err != nil && e.UID != 0:
-		e.warn("berthd", runAsRoot, "can't connect to berthd at %s: %v", e.Socket, err)
+		e.warn("berthd", runAsRootFix, "can't connect to berthd at %s: %v", e.Socket, err)
 	case err != nil && e.readStopReason() != "":
 		e.fail("berthd", "", "berthd can't start: %s", e.readStopReason())
 	case !hasSocket:

@@ -133,7 +133,7 @@ func Warnings(ctx context.Context, h Host, o Options, cost Cost) (warnings []mod
 	}
 
 	for _, c := range e.checks {
-		needsRoot := c.Fix == runAsRoot // the check was skipped, which says nothing about the host
+		needsRoot := c.Fix == runAsRootFix // the check was skipped, which says nothing about the host
 		if c.Status == model.CheckOK || needsRoot {
 			continue
 		}
@@ -207,17 +207,17 @@ func (e *checker) skipUnlessRoot(name string) bool {
 	if e.UID == 0 {
 		return false
 	}
-	e.warn(name, runAsRoot, "skipped (requires root)")
+	e.warn(name, runAsRootFix, "skipped (requires root)")
 	return true
 }
 
-// runAsRoot is the suggested fix for a check that needs root.
-const runAsRoot = "sudo berth admin doctor"
+// runAsRootFix is the suggested fix for a check that needs root.
+const runAsRootFix = "sudo berth admin doctor"
 
 func (e *checker) checkUser(context.Context) {
 	if e.UID == 0 {
 		e.ok("root", "running as root")
 		return
 	}
-	e.warn("root", runAsRoot, "running as UID %d; skipping checks that require root", e.UID)
+	e.warn("root", runAsRootFix, "running as UID %d; skipping checks that require root", e.UID)
 }

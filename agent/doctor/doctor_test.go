@@ -391,7 +391,7 @@ func TestWithoutRoot(t *testing.T) {
 	m.answers["nft -c"] = "!Operation not permitted"
 	checks := checksByName(t, Check(t.Context(), m.host(t), m.options))
 	for _, name := range []string{"root", "containerd", "firewall", "fsync", "guard", "nvidia-health"} {
-		if c := checks[name]; c.Status != model.CheckWarn || !strings.Contains(c.Message, "root") || c.Fix != runAsRoot {
+		if c := checks[name]; c.Status != model.CheckWarn || !strings.Contains(c.Message, "root") || c.Fix != runAsRootFix {
 			t.Errorf("%s: %+v", name, c)
 		}
 		delete(checks, name)
@@ -416,7 +416,7 @@ func TestDaemonOfAnotherUser(t *testing.T) {
 			m := healthy()
 			m.uid = 1000
 			change(m)
-			if c := checksByName(t, Check(t.Context(), m.host(t), m.options))["berthd"]; c.Status != model.CheckWarn || c.Fix != runAsRoot {
+			if c := checksByName(t, Check(t.Context(), m.host(t), m.options))["berthd"]; c.Status != model.CheckWarn || c.Fix != runAsRootFix {
 				t.Errorf("%+v", c)
 			}
 		})

@@ -42,8 +42,8 @@ func AskGuard(runDir string) func(context.Context) (Guard, error) {
 	}
 }
 
-// guardLog is the suggested fix for problems that berth-guard's log explains.
-const guardLog = "check journalctl -u berth-guard -e, or /run/berth/guard/guard.log without systemd"
+// guardLogFix is the suggested fix for problems that berth-guard's log explains.
+const guardLogFix = "check journalctl -u berth-guard -e, or /run/berth/guard/guard.log without systemd"
 
 // checkGuard checks that berth-guard is running and able to stop runs on time.
 func (e *checker) checkGuard(ctx context.Context) {
@@ -60,13 +60,13 @@ func (e *checker) checkGuard(ctx context.Context) {
 		e.warn("guard", "systemctl start berth-guard, or start berthd",
 			"berth-guard isn't running, so run deadlines aren't enforced: %v", err)
 	case err != nil:
-		e.fail("guard", guardLog, "berth-guard isn't responding, so runs with a deadline can't start: %v", err)
+		e.fail("guard", guardLogFix, "berth-guard isn't responding, so runs with a deadline can't start: %v", err)
 	case g.Damaged > 0:
 		e.warn("guard", "inspect and delete the files in the damaged/ directory next to berth-guard's socket",
 			"berth-guard (pid %d) can't read %s, so the affected runs won't be stopped while berthd is down",
 			g.Pid, words.Count(g.Damaged, "saved deadline"))
 	case g.Error != "":
-		e.warn("guard", guardLog, "berth-guard (pid %d) failed to stop a run on time: %s", g.Pid, g.Error)
+		e.warn("guard", guardLogFix, "berth-guard (pid %d) failed to stop a run on time: %s", g.Pid, g.Error)
 	case len(g.MissingProtection) > 0:
 		e.warn("guard", "run it with the packaged berth-guard.service unit",
 			"berth-guard (pid %d) isn't fully hardened: %s", g.Pid, strings.Join(g.MissingProtection, "; "))

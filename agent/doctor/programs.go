@@ -14,8 +14,8 @@ import (
 const (
 	// minContainerd is the oldest containerd that reports which version of runc it uses.
 	minContainerd = "v2.0.0"
-	// installPrograms is the suggested fix for a missing containerd or runc.
-	installPrograms = "reinstall the berth package, which includes containerd and runc (from source: make build)"
+	// reinstallFix is the suggested fix for a missing containerd or runc.
+	reinstallFix = "reinstall the berth package, which includes containerd and runc (from source: make build)"
 )
 
 // containerdChoice is the contents of containerd.json in the data directory, which records the containerd that berthd
@@ -80,7 +80,7 @@ func (e *checker) checkContainerdSocket(ctx context.Context, program string) {
 	chosen := e.readContainerdChoice()
 	if chosen.Address == "" { // berthd has never run
 		if program == "" {
-			e.fail("containerd", installPrograms, "containerd isn't installed")
+			e.fail("containerd", reinstallFix, "containerd isn't installed")
 			return
 		}
 		e.ok("containerd", "berthd will start %s", program)
@@ -105,7 +105,7 @@ func (e *checker) checkContainerdSocket(ctx context.Context, program string) {
 func (e *checker) checkRunc(ctx context.Context) {
 	program := e.findRuntimeProgram("runc")
 	if program == "" {
-		e.fail("runc", installPrograms, "runc isn't installed, so containers can't start")
+		e.fail("runc", reinstallFix, "runc isn't installed, so containers can't start")
 		return
 	}
 	if version := e.programVersion(ctx, "runc", program); version != "" {

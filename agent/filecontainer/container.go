@@ -30,7 +30,7 @@ func (s *Server) mount(c *container) error {
 			c.disk.Volume, c.disk.Name, s.cfg.Node)
 	}
 	if err != nil {
-		return s.explain(c, err)
+		return s.toAPIError(c, err)
 	}
 
 	// Don't reserve the volume's unused space, because the scheduler may have given it to other runs.
@@ -39,7 +39,7 @@ func (s *Server) mount(c *container) error {
 		SizeMiB:      c.disk.SizeMiB,
 		IsUnreserved: true,
 	})
-	return s.explain(c, err)
+	return s.toAPIError(c, err)
 }
 
 // start creates and starts the container on the mounted volume. It returns API errors.
@@ -57,17 +57,17 @@ func (s *Server) start(c *container) error {
 		s.cfg.Log.Warn("volume's uploaded files are corrupted; opening it without them",
 			"volume", c.disk.Volume, "error", err)
 	} else if err != nil {
-		return s.explain(c, err)
+		return s.toAPIError(c, err)
 	}
 
 	spec := containerspec.New(s.cfg.ClusterID(), image.Reference, "", c.assignment(image.Digest), resources)
 	spec.Root = runtime.RootInspect // never move or delete the run's changes to the root filesystem
 	if _, err := s.cfg.Runtime.Create(c.ctx, spec); err != nil {
-		return s.explain(c, err)
+		return s.toAPIError(c, err)
 	}
 
 	_, err = s.cfg.Runtime.Start(c.ctx, c.id)
-	return s.explain(c, err)
+	return s.toAPIError(c, err)
 }
 
 // ReserveSpace reserves space on the node's disk for a file container's volume to grow to its full size, which mount
@@ -81,9 +81,9 @@ func (s *Server) ReserveSpace(id string) error {
 		return nil
 	}
 
-	<-c.opened
-	c.mounting.Lock()
-	defer c.mounting.Unlock()
+	<-c.mounted
+	c.mountMu.Lock()
+	defer c.mountMu.Unlock()
 
 	if c.ctx.Err() != nil {
 		return errClosed
@@ -91,7 +91,7 @@ func (s *Server) ReserveSpace(id string) error {
 
 	// The volume is already mounted. Mounting it again without IsUnreserved is what reserves the space.
 	_, err := s.cfg.Volumes.Mount(c.ctx, runtime.VolumeSpec{ID: c.disk.Volume, SizeMiB: c.disk.SizeMiB})
-	return s.explain(c, err)
+	return s.toAPIError(c, err)
 }
 
 // lock locks c's volume, waiting up to lockTimeout for the last run to release it.
@@ -137,8 +137,8 @@ func resultsDir(diskDir string) string {
 	return results
 }
 
-// explain converts a runtime or volume error to an API error.
-func (s *Server) explain(c *container, err error) error {
+// toAPIError converts a runtime or volume error to an API error.
+func (s *Server) toAPIError(c *container, err error) error {
 	switch {
 	case err == nil, model.CodeOf(err) == model.CodeConflict:
 		return err
@@ -158,8 +158,8 @@ func (s *Server) explain(c *container, err error) error {
 // remove deletes the container, then unmounts and unlocks its volume. If a step fails, the volume stays locked and
 // remove retries until berthd stops. The next berthd removes any containers that are left.
 func (s *Server) remove(c *container) {
-	c.mounting.Lock()
-	defer c.mounting.Unlock()
+	c.mountMu.Lock()
+	defer c.mountMu.Unlock()
 
 	for {
 		// TryLock succeeds if c already holds the lock.
@@ -183,7 +183,7 @@ func (s *Server) tryRemove(c *container) error {
 	defer cancel()
 
 	var deleteErr error
-	if c.needed.Load() { // otherwise the runtime's container was never created
+	if c.needsStart.Load() { // otherwise the runtime's container was never created
 		deleteErr = s.deleteContainer(ctx, c.id)
 	}
 

@@ -92,7 +92,7 @@ func (s *Server) ReadResults(
 	}
 
 	return s.request(ctx, c, func(ctx context.Context) error {
-		if c.needed.Load() { // the container may be changing the files
+		if c.needsStart.Load() { // the container may be changing the files
 			return resultfiles.ErrNeedsContainer
 		}
 
@@ -114,7 +114,7 @@ func (s *Server) ReadResults(
 // Later calls return the same index or error.
 func (c *container) scanOnce() func() (*resultfiles.Tree, error) {
 	return sync.OnceValues(func() (*resultfiles.Tree, error) {
-		<-c.opened
+		<-c.mounted
 		if c.ctx.Err() != nil {
 			return nil, errClosed
 		}

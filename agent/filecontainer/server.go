@@ -112,14 +112,14 @@ type container struct {
 	// ctx is canceled when the container stops accepting requests. Requests then fail with its cause.
 	ctx     context.Context
 	end     context.CancelCauseFunc // closes the container by canceling ctx
-	opened  chan struct{}           // closed once the volume is mounted or ctx is done
-	dir     string                  // the volume's mount point, valid once opened is closed
+	mounted chan struct{}           // closed once the volume is mounted or ctx is done
+	dir     string                  // the volume's mount point, valid once mounted is closed
 	started chan struct{}           // closed once the container is running or ctx is done
 	gone    chan struct{}           // closed once the container is deleted and the volume is unlocked
 
-	// needed is set when a request needs the running container and not just the mounted volume.
-	needed atomic.Bool
-	// wake tells serve that needed has been set.
+	// needsStart is set when a request needs the running container and not just the mounted volume.
+	needsStart atomic.Bool
+	// wake tells serve that needsStart has been set.
 	wake chan struct{}
 	// unanswered counts the callers that have opened the disk and may still send a request. Each call to open adds one,
 	// and each request that ReadResults answers without a container subtracts one.
@@ -127,19 +127,19 @@ type container struct {
 	// results returns the index of the results on the mounted disk.
 	results func() (*resultfiles.Tree, error)
 
-	// mounting keeps ReserveSpace from mounting the volume while it's being released.
-	mounting sync.Mutex
+	// mountMu keeps ReserveSpace from mounting the volume while it's being released.
+	mountMu sync.Mutex
 
 	// Guarded by Server.mu.
 	requests int       // requests in progress
-	opening  int       // calls waiting for the mount or the start
+	waiters  int       // calls waiting for the mount or the start
 	lastUse  time.Time // when the last request or wait finished
 }
 
 // unusedFor returns the time since c was last used. Waiting for c counts as using it, because opening a disk can take
 // minutes, for example if its filesystem has to be checked. The caller must hold Server.mu.
 func (c *container) unusedFor() time.Duration {
-	if c.requests+c.opening > 0 {
+	if c.requests+c.waiters > 0 {
 		return 0
 	}
 	return time.Since(c.lastUse)
@@ -198,7 +198,7 @@ func (s *Server) open(ctx context.Context, disk model.StoredDisk) (*container, e
 		}
 		if c != nil {
 			c.unanswered.Add(1)
-			return c, s.await(ctx, c, c.opened)
+			return c, s.await(ctx, c, c.mounted)
 		}
 
 		select {
@@ -209,13 +209,13 @@ func (s *Server) open(ctx context.Context, disk model.StoredDisk) (*container, e
 	}
 }
 
-// await waits for ready, which is c.opened or c.started. The caller must have incremented c.opening, and await
+// await waits for ready, which is c.mounted or c.started. The caller must have incremented c.waiters, and await
 // decrements it.
 func (s *Server) await(ctx context.Context, c *container, ready <-chan struct{}) error {
 	defer func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		c.opening--
+		c.waiters--
 		c.lastUse = time.Now()
 	}()
 
@@ -238,7 +238,7 @@ func (s *Server) findOrStart(disk model.StoredDisk) (c *container, retryAfter <-
 		if c.ctx.Err() != nil { // the disk's previous container is still being removed
 			return nil, c.gone, nil
 		}
-		c.opening++
+		c.waiters++
 		return c, nil, nil
 	}
 
@@ -258,11 +258,11 @@ func (s *Server) startContainer(disk model.StoredDisk) *container {
 	c := &container{
 		id:      ID(disk.Volume),
 		disk:    disk,
-		opened:  make(chan struct{}),
+		mounted: make(chan struct{}),
 		started: make(chan struct{}),
 		gone:    make(chan struct{}),
 		wake:    make(chan struct{}, 1),
-		opening: 1, // for the caller, who will call await
+		waiters: 1, // for the caller, who will call await
 	}
 	c.results = c.scanOnce()
 	c.ctx, c.end = context.WithCancelCause(s.ctx)
@@ -297,7 +297,7 @@ func (s *Server) ensureCapacity(disk *model.StoredDisk) (retryAfter <-chan struc
 	}
 
 	// Whoever opened the unused container may be about to send a request, so give them minOpenTime to do that.
-	expectsRequest := unused.opening != 0 || unused.unanswered.Load() > 0 || unused.needed.Load()
+	expectsRequest := unused.waiters != 0 || unused.unanswered.Load() > 0 || unused.needsStart.Load()
 	graceLeft := minOpenTime - unused.unusedFor()
 	if expectsRequest && graceLeft > 0 {
 		timeout := make(chan struct{})
@@ -344,11 +344,11 @@ func (s *Server) serve(c *container) {
 	if err := s.mount(c); err != nil {
 		c.end(err)
 	}
-	close(c.opened)
+	close(c.mounted)
 
 	// Wait for a request that needs the container.
 	s.endIfIdle(c)
-	for c.ctx.Err() == nil && !c.needed.Load() {
+	for c.ctx.Err() == nil && !c.needsStart.Load() {
 		retry.Sleep(c.ctx, idleTime, c.wake)
 		s.endIfIdle(c)
 	}
@@ -398,11 +398,11 @@ func (s *Server) Use(ctx context.Context, id string, work func(context.Context) 
 	}
 
 	s.mu.Lock()
-	c.opening++
+	c.waiters++
 	s.mu.Unlock()
 
 	// Ask serve to start the container, and wait until it's running.
-	c.needed.Store(true)
+	c.needsStart.Store(true)
 	retry.Notify(c.wake)
 	if err := s.await(ctx, c, c.started); err != nil {
 		return err

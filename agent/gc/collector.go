@@ -192,13 +192,13 @@ func (c *Collector) Run(ctx context.Context) {
 
 		c.deleteVolumes(ctx, instructions.Volumes, reportedVolumes)
 		c.trimVolumes(ctx, instructions.Trims, reportedTrims)
-		c.deleteOrderedLogs(instructions.Logs, reportedLogs)
+		c.deleteRequestedLogs(instructions.Logs, reportedLogs)
 		withdrawn := c.findNames(ctx, instructions.WithdrawnImages)
 		c.deleteImages(ctx, append(withdrawn, instructions.Images...))
 
 		// Enforce quotas after those deletions, which may already have freed enough space.
 		if sweep {
-			c.removeLogs()
+			c.enforceLogQuota()
 			c.RemoveUploads()
 			nextSweep = c.Boottime() + Interval
 		}
@@ -207,7 +207,7 @@ func (c *Collector) Run(ctx context.Context) {
 		urgent := c.imagesDue.Swap(false)
 		if urgent || lastImageCheck == 0 || now >= lastImageCheck+ImageInterval {
 			lastImageCheck = now
-			c.removeImages(ctx, instructions.PinnedImages, urgent)
+			c.removeUnusedImages(ctx, instructions.PinnedImages, urgent)
 			c.layersDue.Store(true)
 		}
 

@@ -100,7 +100,7 @@ func TestIntervals(t *testing.T) {
 			time.Sleep(Interval / 50)
 		}
 		if synctest.Wait(); sweeps.Load() != 2 {
-			t.Errorf("%d sweeps in two intervals: orders must neither cause nor delay them", sweeps.Load())
+			t.Errorf("%d sweeps in two intervals: instructions must neither cause nor delay them", sweeps.Load())
 		}
 		cancel()
 		<-ended

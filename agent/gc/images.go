@@ -30,10 +30,10 @@ type ImagePolicy struct {
 	Keep []string
 }
 
-// removeImages removes unused images if the image disk is too full. That's normally safe, because a run that needs a
-// removed image pulls it again. But the registry may no longer have the images whose digests are in pinned, so those
-// are removed only if nothing else can be and urgent is set, which means that the lack of space is blocking work.
-func (c *Collector) removeImages(ctx context.Context, pinned []string, urgent bool) {
+// removeUnusedImages removes unused images if the image disk is too full. That's normally safe, because a run that
+// needs a removed image pulls it again. But the registry may no longer have the images whose digests are in pinned, so
+// those are removed only if there's nothing else to remove and the lack of space is blocking work (urgent).
+func (c *Collector) removeUnusedImages(ctx context.Context, pinned []string, urgent bool) {
 	c.images.Policy = c.limits.Load().images
 	if c.images.Policy.High == 0 {
 		return

@@ -53,9 +53,9 @@ func (c *Collector) AddEndedLog(run string, owner oci.Scope) {
 	}
 }
 
-// deleteOrderedLogs deletes the logs of runs as instructed by the cluster, and reports each deletion once. A missing
+// deleteRequestedLogs deletes the logs of runs as instructed by the cluster, and reports each deletion once. A missing
 // log counts as deleted. reported holds the runs that have been reported, and is updated in place.
-func (c *Collector) deleteOrderedLogs(runs []string, reported map[string]bool) {
+func (c *Collector) deleteRequestedLogs(runs []string, reported map[string]bool) {
 	// Forget the runs that the cluster no longer lists.
 	maps.DeleteFunc(reported, func(run string, _ bool) bool { return !slices.Contains(runs, run) })
 
@@ -98,13 +98,13 @@ func (c *Collector) deleteLogs(runs []string) (deleted []string) {
 	return deleted
 }
 
-// removeLogs enforces the log quota. If the logs of finished runs exceed the quota, it deletes some of them before they
-// expire, so that logs can't fill the disk.
-func (c *Collector) removeLogs() {
+// enforceLogQuota deletes some logs before they expire if the logs of finished runs exceed their quota, so that
+// logs can't fill the disk.
+func (c *Collector) enforceLogQuota() {
 	c.newLogBytes.Store(0)
 	c.logs.update(c.Runs)
 
-	space := c.logSpace()
+	space := c.logQuota()
 	c.logsNearlyFull.Store(model.IsNearlyFull(c.logs.bytes, space))
 	if c.logs.bytes <= space {
 		return
@@ -125,9 +125,9 @@ func (c *Collector) LogProblem() string {
 		"Raise logs.max_mib, free up disk space or delete old jobs: berth job prune --older-than 30d"
 }
 
-// logSpace returns the quota for finished runs' logs, in bytes. It's MaxLogBytes, capped at half the space that would
+// logQuota returns the quota for finished runs' logs, in bytes. It's MaxLogBytes, capped at half the space that would
 // be free without those logs.
-func (c *Collector) logSpace() int64 {
+func (c *Collector) logQuota() int64 {
 	var disk unix.Statfs_t
 	if err := unix.Statfs(c.LogDir, &disk); err != nil {
 		return c.limits.Load().maxLogBytes

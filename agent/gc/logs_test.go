@@ -64,7 +64,7 @@ func testRemoveLogs(t *testing.T, ownerOf func(name string) oci.Scope) {
 		}
 		c.AddEndedLog(log.run, ownerOf(log.owner))
 	}
-	c.removeLogs()
+	c.enforceLogQuota()
 	if c.LogProblem() == "" {
 		t.Error("logs are deleted early without a warning")
 	}

@@ -31,7 +31,7 @@ func TestPinnedImagesGoLast(t *testing.T) {
 		urgent bool
 		left   int
 	}{{true, 1}, {false, 1}, {true, 0}} {
-		c.removeImages(t.Context(), []string{pinned}, step.urgent)
+		c.removeUnusedImages(t.Context(), []string{pinned}, step.urgent)
 		if left, _ := fake.Images(t.Context()); len(left) != step.left || len(left) == 1 && left[0].Digest != pinned {
 			t.Errorf("step %d leaves %v", i, left)
 		}

@@ -13,7 +13,7 @@ import (
 	"berth/runtime"
 )
 
-// A trim follows no link of a member, keeps the results, deletes the data directory only as ordered, and can be repeated after a crash.
+// A trim follows no link of a member, keeps the results, deletes the data directory only as instructed, and can be repeated after a crash.
 func TestTrimKeepsOnlyResults(t *testing.T) {
 	host := t.TempDir()
 	link := func(target string) *fstest.MapFile {
@@ -30,9 +30,9 @@ func TestTrimKeepsOnlyResults(t *testing.T) {
 	if left, _ := os.ReadDir(dir); err != nil || len(left) != 2 || left[0].Name() != "data" {
 		t.Errorf("the volume has %v (%v)", left, err)
 	}
-	order := model.TrimInstruction{Volume: "v", DeletesData: true}
+	trim := model.TrimInstruction{Volume: "v", DeletesData: true}
 	for range 2 {
-		if empty, err := c.trimMounted(t.Context(), order, dir); empty || err != nil {
+		if empty, err := c.trimMounted(t.Context(), trim, dir); empty || err != nil {
 			t.Fatalf("a volume with results is empty: %v, %v", empty, err)
 		}
 	}
@@ -42,7 +42,7 @@ func TestTrimKeepsOnlyResults(t *testing.T) {
 	if err := errors.Join(os.Remove(filepath.Join(host, "other/file")), os.Remove(filepath.Join(dir, "results/model"))); err != nil {
 		t.Fatalf("the trim has deleted too much: %v", err)
 	}
-	if empty, err := c.trimMounted(t.Context(), order, dir); !empty || err != nil {
+	if empty, err := c.trimMounted(t.Context(), trim, dir); !empty || err != nil {
 		t.Errorf("a volume without results is empty: %v, %v", empty, err)
 	}
 }
