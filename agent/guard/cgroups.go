@@ -14,9 +14,10 @@ import (
 // hierarchy (v1 or v2) in which the container has its own cgroup. It fails if the process doesn't exist or has no
 // cgroup of its own.
 //
-// If the runtime doesn't support a controller, it leaves the container in the shim's cgroup for that controller. So
-// CgroupsOf skips root cgroups, cgroups shared with the parent process, and cgroups whose path differs from the one
-// that the container has under commonControllers.
+// The guard kills every process in these cgroups, so they must not be shared. If the container runtime doesn't support
+// a controller, it leaves the container in the cgroup of its parent process, the runtime's shim. CgroupsOf therefore
+// skips root cgroups, cgroups shared with the parent process, and cgroups outside the one that containerCgroupName
+// identifies as the container's.
 func CgroupsOf(pid int) ([]string, error) {
 	stat, err := ReadStat(pid)
 	if err != nil {
@@ -50,7 +51,7 @@ func CgroupsOf(pid int) ([]string, error) {
 // onlyCgroups selects the mounts of cgroup hierarchies.
 var onlyCgroups = mountinfo.FSTypeFilter("cgroup", "cgroup2")
 
-// cgroupDirs returns the directories of a container's own cgroups. own and parents are the contents of
+// cgroupDirs returns the directories of a container's own cgroups. own and parent are the contents of
 // /proc/PID/cgroup (see cgroups(7)) for the container's process and its parent, and mounts are the cgroup mounts.
 func cgroupDirs(own, parents string, mounts []*mountinfo.Info) []string {
 	shared := strings.Split(parents, "\n")
@@ -76,6 +77,7 @@ func cgroupDirs(own, parents string, mounts []*mountinfo.Info) []string {
 		}
 	}
 
+	// Keep only the container's cgroup and the ones nested under it.
 	name := containerCgroupName(found)
 	var dirs []string
 	for _, f := range found {
@@ -91,7 +93,7 @@ func cgroupDirs(own, parents string, mounts []*mountinfo.Info) []string {
 type foundCgroup struct {
 	controller string // one of the hierarchy's controllers, or empty for cgroup v2
 	name       string // path relative to the mount point
-	dir        string
+	dir        string // absolute path
 }
 
 // commonControllers lists the controllers that every runtime supports, most reliable first. "" stands for cgroup v2.
@@ -109,6 +111,7 @@ func containerCgroupName(found []foundCgroup) string {
 	return ""
 }
 
+// hasController reports whether m is the hierarchy for a controller. An empty controller stands for cgroup v2.
 func hasController(m *mountinfo.Info, controller string) bool {
 	if m.FSType == "cgroup2" {
 		return controller == ""
@@ -116,8 +119,8 @@ func hasController(m *mountinfo.Info, controller string) bool {
 	return slices.Contains(strings.Split(m.VFSOptions, ","), controller)
 }
 
-// pathBelow returns a cgroup's path relative to a mount. It returns "" for a cgroup outside the mount, and for the
-// mount's root, which never belongs to a single run.
+// pathBelow returns a cgroup's path relative to a mount. It returns "" if the cgroup has been deleted, is outside the
+// mount, or is the mount's root, which never belongs to a single container.
 func pathBelow(m *mountinfo.Info, path string) string {
 	below, ok := strings.CutPrefix(path, strings.TrimSuffix(m.Root, "/")+"/")
 	if !ok || strings.HasPrefix(path, "/..") || strings.HasSuffix(path, " (deleted)") {

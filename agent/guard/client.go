@@ -19,17 +19,17 @@ func NewClient(socket string) *Client { return &Client{socket: socket} }
 // callTimeout limits how long a call waits for a hung guard. Calls to a dead guard fail immediately.
 const callTimeout = 2 * time.Second
 
-// Set stores a run's deadline, which must not be earlier than the one already stored. If the run has already been sent
-// SIGTERM and d.Term is later than that, it gets SIGTERM again at d.Term.
+// Set stores a run's deadline, which must not be earlier than the one already stored. If the guard has already sent
+// the run SIGTERM, and d.Term is later than that signal, the guard sends SIGTERM again at d.Term.
 //
 // If Set returns nil, the deadline has been saved. After ErrUnavailable, either the old or the new deadline is in
-// force. After any other error, the old one is. The other errors are ErrEarlier, ErrEnded, ErrOtherBoot, ErrInvalid,
-// and the guard's own I/O errors.
+// force. After any other error, the old deadline is still in force. The other errors are ErrEarlier, ErrEnded,
+// ErrOtherBoot, ErrInvalid, and the guard's own I/O errors.
 func (c *Client) Set(ctx context.Context, d Deadline) error {
 	return c.do(ctx, request{Op: opSet, Deadline: d})
 }
 
-// Stop stores a deadline like Set, but accepts any time, even in the past.
+// Stop is like Set, but can also move the deadline earlier, even into the past, to stop the run sooner.
 func (c *Client) Stop(ctx context.Context, d Deadline) error {
 	return c.do(ctx, request{Op: opStop, Deadline: d})
 }
@@ -39,7 +39,8 @@ func (c *Client) Clear(ctx context.Context, run string) error {
 	return c.do(ctx, request{Op: opClear, Run: run})
 }
 
-// ThawLater tells the guard to thaw a run's cgroups after ThawDelay. It replaces any earlier request for that run.
+// ThawLater tells the guard to thaw a run's cgroups after ThawDelay, in case berthd dies while it has them frozen. It
+// replaces any earlier request for that run.
 func (c *Client) ThawLater(ctx context.Context, run string, cgroups []string) error {
 	return c.do(ctx, request{Op: opThaw, Run: run, Cgroups: cgroups})
 }
@@ -60,6 +61,7 @@ func (c *Client) Status(ctx context.Context) (Status, error) {
 // Quit tells the guard to exit. It returns ErrBusy if the guard still has entries.
 func (c *Client) Quit(ctx context.Context) error { return c.do(ctx, request{Op: opQuit}) }
 
+// do is like call, for requests that return nothing but an error.
 func (c *Client) do(ctx context.Context, r request) error {
 	_, _, err := c.call(ctx, r)
 	return err
@@ -94,6 +96,7 @@ func (c *Client) call(ctx context.Context, r request) (entries []Entry, last rep
 		return nil, last, c.unavailable(ctx, err)
 	}
 
+	// Every reply but the last carries one entry.
 	replies := json.NewDecoder(conn)
 	for {
 		var next reply
@@ -107,7 +110,8 @@ func (c *Client) call(ctx context.Context, r request) (entries []Entry, last rep
 	}
 }
 
-// unavailable wraps a connection error in ErrUnavailable. If ctx is done, that's the real cause, so it replaces err.
+// unavailable wraps a connection error in ErrUnavailable. If ctx is done, it wraps the context's cause instead,
+// because err is then only a side effect of the cancellation.
 func (c *Client) unavailable(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); cause != nil {
 		err = cause

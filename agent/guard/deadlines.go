@@ -27,7 +27,7 @@ type processKiller interface {
 	thawCgroup(dir string) error
 }
 
-// cgroupState says what's left of a run's cgroups.
+// cgroupState describes what's left of a run's cgroups.
 type cgroupState int
 
 const (
@@ -40,7 +40,7 @@ const (
 // signals were sent. Each entry has its own goroutine, so that a hung disk or process doesn't delay the others.
 type deadlineTable struct {
 	bootID    string
-	now       func() int64
+	now       func() int64 // returns milliseconds since boot
 	store     *store
 	processes processKiller
 	log       *slog.Logger
@@ -51,9 +51,9 @@ type deadlineTable struct {
 	closed  bool // set once new deadlines are refused; guarded by storeMu
 
 	mu        sync.Mutex
-	timers    map[string]*runTimer
-	unsaved   map[string]bool // runs with changes that aren't on disk yet
-	lastError string
+	timers    map[string]*runTimer // keyed by run ID
+	unsaved   map[string]bool      // runs with changes that aren't on disk yet
+	lastError string               // reported as Status.LastError
 
 	ctx        context.Context // the parent of every timer's context
 	goroutines sync.WaitGroup
@@ -62,8 +62,8 @@ type deadlineTable struct {
 
 // runTimer holds an entry and controls the goroutine that enforces it.
 type runTimer struct {
-	entry   Entry // guarded by deadlineTable.mu
-	changed chan struct{}
+	entry   Entry         // guarded by deadlineTable.mu
+	changed chan struct{} // wakes the goroutine when the deadline changes
 	cancel  context.CancelFunc
 }
 
@@ -105,7 +105,7 @@ func (t *deadlineTable) startTimer(e Entry) {
 }
 
 // setDeadline saves a run's deadline and puts it in force. The new deadline may be earlier than the current one only
-// if stop is true.
+// if allowEarlier is true.
 func (t *deadlineTable) setDeadline(d *Deadline, stop bool) error {
 	if d.BootID != t.bootID {
 		return fmt.Errorf("%w: run %s has boot ID %q, current is %s", ErrOtherBoot, d.Run, d.BootID, t.bootID)
@@ -124,6 +124,7 @@ func (t *deadlineTable) setDeadline(d *Deadline, stop bool) error {
 		return errors.New("berth-guard is shutting down")
 	}
 
+	// Save the entry before putting it in force, so that an acknowledged deadline survives a restart.
 	t.mu.Lock()
 	next, err := t.replaceEntry(d, stop)
 	t.mu.Unlock()
@@ -137,8 +138,8 @@ func (t *deadlineTable) setDeadline(d *Deadline, stop bool) error {
 	return t.commit(d, stop, &next)
 }
 
-// commit puts a saved deadline in force. The old deadline may have passed while the file was being written, so commit
-// computes the entry again, and schedules another write if the result differs from stored.
+// commit puts a saved deadline in force. stored is the entry that was just written to disk. The old deadline may have
+// passed during that write, so commit computes the entry again, and schedules another write if it has changed.
 func (t *deadlineTable) commit(d *Deadline, stop bool, stored *Entry) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -165,7 +166,7 @@ func (t *deadlineTable) commit(d *Deadline, stop bool, stored *Entry) error {
 	return err
 }
 
-// replaceEntry returns what the run's entry would be with the new deadline, without changing the table. The caller
+// entryWith returns what the run's entry would be with the new deadline, without changing the table. The caller
 // must hold t.mu.
 func (t *deadlineTable) replaceEntry(d *Deadline, stop bool) (Entry, error) {
 	if r := t.timers[d.Run]; r != nil {
@@ -200,7 +201,8 @@ func (t *deadlineTable) remove(run string) error {
 	return nil
 }
 
-// refuseDeadlines makes setDeadline fail from now on. If the table isn't empty, it changes nothing and returns ErrBusy.
+// refuseDeadlines prepares the guard to quit, by making setDeadline fail from now on. If the table isn't empty, it
+// changes nothing and returns ErrBusy.
 func (t *deadlineTable) refuseDeadlines() error {
 	t.storeMu.Lock()
 	defer t.storeMu.Unlock()

@@ -1,7 +1,7 @@
-// Package guard enforces run deadlines, even while berthd is paused, dead or restarting. The guard is a small separate
-// process (`berth-helper guard`) that knows only about cgroups and deadlines. It sends SIGTERM to a container's first
-// process, and later SIGKILL to its cgroups. Deadlines are persisted before they're acknowledged, so they survive a
-// restart.
+// Package guard enforces run deadlines, even while berthd is paused, dead or restarting. A run is one execution of a
+// workload's container. The guard is a small separate process (`berth-helper guard`) that knows only about cgroups and
+// deadlines. It sends SIGTERM to a container's first process, and later SIGKILL to its cgroups. Deadlines are persisted
+// before they're acknowledged, so they survive a restart.
 //
 // Server implements the process, and Client its protocol. CgroupsOf and ProcessStart return the values a Deadline
 // needs. All times are milliseconds on CLOCK_BOOTTIME, which includes suspended time and can't be set. Deadlines from
@@ -101,7 +101,7 @@ type Protection struct {
 // Limits that keep the guard's locked memory small.
 const (
 	maxEntries = 1024
-	maxRun     = 128
+	maxRun     = 128 // bytes in a run ID
 	maxCgroups = 32
 	maxSignal  = 64       // SIGRTMAX
 	maxPath    = 4096     // PATH_MAX on Linux

@@ -41,6 +41,7 @@ func checkCgroupDir(dir string) error {
 	return nil
 }
 
+// checkCgroup implements processKiller. It lists the processes only because pidsBelow validates the cgroup.
 func (hostProcesses) checkCgroup(dir string) error {
 	_, err := pidsBelow(dir)
 	return ignoreGone(err)
@@ -51,6 +52,7 @@ func isGone(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENODEV)
 }
 
+// killCgroups implements processKiller.
 func (hostProcesses) killCgroups(dirs []string) (cgroupState, error) {
 	var errs []error
 	var existing []string
@@ -104,7 +106,7 @@ func signalAll(dirs []string) error {
 		errs = append(errs, freeze(dir))
 	}
 
-	// There may be no freezer, so repeat until a pass finds no new processes.
+	// Without a freezer, processes can still fork, so repeat until a pass finds no new ones.
 	killed := map[int]bool{}
 	for range maxKillPasses {
 		before := len(killed)
@@ -168,7 +170,7 @@ func writeCgroupFile(dir, name, text string) error {
 // killRemaining kills the processes in a cgroup and its descendants that aren't in killed yet, and adds them to killed.
 func killRemaining(dir string, killed map[int]bool) error {
 	return walkCgroups(dir, func(sub string) error {
-		// Kill whatever could be read, even after an error.
+		// Even if the read fails partway, kill the processes that it found.
 		pids, err := readPids(sub)
 		pids = slices.DeleteFunc(pids, func(pid int) bool { return killed[pid] })
 		for batch := range slices.Chunk(pids, maxOpenProcesses) {
@@ -181,7 +183,8 @@ func killRemaining(dir string, killed map[int]bool) error {
 // maxOpenProcesses limits the number of open pidfds.
 const maxOpenProcesses = 256
 
-// killBatch opens the processes, and then kills the ones that are still in the cgroup and adds them to killed.
+// killBatch kills the given processes if they're still in the cgroup, and adds them to killed. It opens them before
+// rereading the cgroup's process list, so that it can't signal an unrelated process that has reused a PID.
 func killBatch(dir string, pids []int, killed map[int]bool) error {
 	opened := map[int]*os.Process{}
 	for _, pid := range pids {
@@ -189,7 +192,8 @@ func killBatch(dir string, pids []int, killed map[int]bool) error {
 		defer opened[pid].Release()          //nolint:errcheck // never fails on Linux
 	}
 
-	current, err := readPids(dir) // as much as could be read is killed, even after an error
+	// Even if the read fails partway, kill the processes that it found.
+	current, err := readPids(dir)
 	for _, pid := range current {
 		p := opened[pid]
 		if p == nil || pid == os.Getpid() || pid == 1 {
@@ -212,6 +216,7 @@ func sendSignal(p *os.Process, signal unix.Signal) error {
 	return nil
 }
 
+// sendTerm implements processKiller. It signals d.Pid only if that process is still in one of the run's cgroups.
 func (hostProcesses) sendTerm(d *Deadline) error {
 	p, _ := os.FindProcess(d.Pid) // never fails on Linux
 	defer p.Release()             //nolint:errcheck // never fails on Linux

@@ -43,12 +43,12 @@ func LockHolder(dir string) int {
 	}
 	defer file.Close()
 
-	// If a shared lock succeeds, no guard holds the exclusive one.
+	// Probe with a shared lock, which succeeds only if no guard holds the exclusive one. Closing the file releases it.
 	if err := unix.Flock(int(file.Fd()), unix.LOCK_SH|unix.LOCK_NB); err == nil {
 		return 0
 	}
 
-	// A failed read or parse gives 0.
+	// The errors are ignored, because either one leaves pid at 0.
 	const maxPidBytes = 20
 	text, _ := io.ReadAll(io.LimitReader(file, maxPidBytes))
 	pid, _ := strconv.Atoi(string(text))

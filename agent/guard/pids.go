@@ -61,8 +61,8 @@ func ignoreGone(err error) error {
 }
 
 // readPids returns the PIDs in a cgroup's cgroup.procs file. PID 0 stands for a process outside this PID namespace,
-// which can't be signaled but still keeps the cgroup from being empty. After an error, readPids also returns the PIDs
-// that it did get.
+// which can't be signaled but still keeps the cgroup from being empty. If an error occurs, readPids returns it along
+// with the PIDs read so far.
 func readPids(dir string) ([]int, error) {
 	text, readErr := os.ReadFile(filepath.Join(dir, "cgroup.procs"))
 	if errors.Is(readErr, unix.EOPNOTSUPP) {

@@ -40,7 +40,7 @@ func Protect() Protection {
 		p.Locked = true
 	}
 
-	// What counts is the value that's read back. The write can fail even though the process is already exempt.
+	// Trust the value that's read back rather than the write, which can fail even if the process is already exempt.
 	const file = "/proc/self/oom_score_adj"
 	writeErr := os.WriteFile(file, []byte(oomExempt), 0)
 	text, readErr := os.ReadFile(file)
@@ -51,6 +51,7 @@ func Protect() Protection {
 	return p
 }
 
+// addMissing records a protection that couldn't be applied. The format may use %w.
 func (p *Protection) addMissing(format string, args ...any) {
 	p.Missing = append(p.Missing, fmt.Errorf(format, args...).Error())
 }
@@ -115,8 +116,8 @@ func (p *Protection) RecordCgroup(enterErr error) {
 	p.addMissing("shares a cgroup with its parent process")
 }
 
-// eachHierarchy calls do with the mount point of each cgroup hierarchy. It keeps going after an error and returns
-// them all.
+// eachHierarchy calls do with the mount point of each cgroup hierarchy. It keeps going after a failure, and returns
+// all the errors joined.
 func eachHierarchy(do func(root string) error) error {
 	mounts, err := mountinfo.GetMounts(onlyCgroups)
 	for _, m := range mounts {

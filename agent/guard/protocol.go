@@ -2,12 +2,13 @@ package guard
 
 import "errors"
 
-// This file defines the protocol between berthd and the guard.
+// This file defines the protocol between berthd and the guard, the separate process that stops runs at their deadlines.
 //
 // The client sends one JSON request per line, and a connection can carry any number of them. The guard sends one reply
 // per request, except for opList, which gets one reply per entry followed by an empty one. Unknown fields are ignored,
 // so that the guard and berthd can run different versions.
 
+// operation is the kind of a request. Each one corresponds to a method of Client.
 type operation string
 
 const (
@@ -66,6 +67,7 @@ type remoteError struct {
 func (r *remoteError) Error() string { return "guard: " + r.message }
 func (r *remoteError) Unwrap() error { return r.cause }
 
+// err returns the error that the reply describes, or nil if the request succeeded.
 func (r *reply) err() error {
 	if r.Code == "" {
 		return nil

@@ -76,7 +76,7 @@ func (s *Server) Run(ctx context.Context) error {
 
 	s.deadlines = &deadlineTable{bootID: s.BootID, now: s.Now, store: store, processes: s.processes, log: s.Log}
 
-	// The timers must outlive the connections, so they don't stop as soon as ctx is done.
+	// Keep enforcing deadlines until the last connection has closed, rather than stopping as soon as ctx is done.
 	timersCtx, stopTimers := context.WithCancel(context.WithoutCancel(ctx))
 	defer s.deadlines.goroutines.Wait()
 	defer stopTimers()
@@ -184,8 +184,8 @@ func (s *Server) serve(ctx context.Context, l net.Listener) {
 		conn, err := l.Accept()
 		if err != nil {
 			if ctx.Err() == nil {
-				// The process may be out of file descriptors, for example. Keep running, so that deadlines stay in
-				// force.
+				// Accept can fail temporarily, such as when file descriptors run out. Pause briefly and keep running,
+				// so that deadlines stay in force.
 				_ = s.deadlines.recordFailure(fmt.Errorf("accept: %w", err))
 				retry.Sleep(ctx, maxKillRetry, nil)
 			}
@@ -246,7 +246,7 @@ func (s *Server) handleRequest(line []byte) (replies []reply, quit bool) {
 		return []reply{errorReply(err)}, false
 	}
 
-	var last reply
+	var last reply // the only reply, except for opList, where it marks the end of the entries
 	var err error
 	switch r.Op {
 	case opSet, opStop:

@@ -16,8 +16,8 @@ const (
 // read the outcome.
 const endedRetentionMS = 24 * 3600 * 1000
 
-// step returns the action that's due for an entry. If nothing is due, it returns actNone and how long to wait. All
-// times are in milliseconds on the boot clock.
+// step returns the action that's due for an entry. A run is sent SIGTERM at e.Term, if set, and SIGKILL from e.Kill
+// on. If nothing is due, step returns actNone and how long to wait. All times are in milliseconds on the boot clock.
 func step(e *Entry, now int64) (due action, wait int64) {
 	if isEnded(e, now) {
 		if e.Emptied != 0 && now >= e.Emptied+endedRetentionMS {
@@ -39,8 +39,11 @@ func step(e *Entry, now int64) (due action, wait int64) {
 // isEnded reports whether the entry's SIGKILL has been sent or is due.
 func isEnded(e *Entry, now int64) bool { return e.Killed != 0 || now >= e.Kill }
 
-// ReplaceDeadline returns a run's entry with its deadline changed to d. The new deadline may be earlier only if stop
-// is true. If the old deadline has already passed, or there's an error, the entry is returned unchanged.
+// ReplaceDeadline returns a run's entry with its deadline changed to d. If the old deadline has already passed, or
+// there's an error, the entry is returned unchanged.
+//
+// stop is true for Client.Stop, which accepts any time. Otherwise, it's an error to move the deadline earlier, or to
+// extend one that has already passed.
 func ReplaceDeadline(old *Entry, d *Deadline, stop bool, now int64) (Entry, error) {
 	if d.Kill < old.Kill && !stop {
 		return *old, fmt.Errorf("%w for run %s (current %d, requested %d)", ErrEarlier, d.Run, old.Kill, d.Kill)
@@ -52,7 +55,7 @@ func ReplaceDeadline(old *Entry, d *Deadline, stop bool, now int64) (Entry, erro
 		return *old, nil
 	}
 
-	// If the new SIGTERM time is later than the SIGTERM that was already sent, the run gets another one.
+	// If the new SIGTERM time is later than the SIGTERM that was already sent, clear Termed so that it's sent again.
 	next := Entry{Deadline: *d, Termed: old.Termed}
 	if d.Term > old.Termed {
 		next.Termed = 0

@@ -16,8 +16,8 @@ import (
 	"berth/internal/durablefile"
 )
 
-// store keeps each Entry in its own file, as a line of JSON followed by a line with the JSON's CRC-32. It isn't safe
-// for concurrent use.
+// store persists the guard's deadlines. It keeps each Entry in its own file, as a line of JSON followed by a line with
+// the JSON's CRC-32. It isn't safe for concurrent use.
 type store struct {
 	dir     string // the directory that holds the entries
 	damaged string // the directory that unreadable files are moved to
@@ -25,7 +25,7 @@ type store struct {
 
 const (
 	entrySuffix = ".json"
-	// maxEntryBytes limits how much of a file is read, since the guard's memory is locked.
+	// maxEntryBytes limits how much of a file is read, since the guard's memory is locked into RAM.
 	maxEntryBytes = 8 * maxLine
 )
 
@@ -41,8 +41,7 @@ func openStore(dir string) (*store, error) {
 }
 
 // load returns the entries for this boot. It deletes entries from other boots, and moves unreadable files to the
-// damaged directory. problems has an error for each unreadable file, and for each one that couldn't be deleted or
-// moved.
+// damaged directory. problems has an error for each unreadable file, and for each failed deletion or move.
 func (s *store) load(bootID string) (entries []Entry, problems []error, err error) {
 	files, err := os.ReadDir(s.dir)
 	if err != nil {

@@ -18,11 +18,13 @@ const (
 	// checkInterval is how often the guard is checked. It's short, because no deadlines are enforced between a guard's
 	// exit and its restart.
 	checkInterval = 2 * time.Second
-	startTimeout  = 30 * time.Second
-	pollInterval  = 20 * time.Millisecond
+	// startTimeout limits the wait for the guard to start, or to exit. It's polled every pollInterval meanwhile.
+	startTimeout = 30 * time.Second
+	pollInterval = 20 * time.Millisecond
 )
 
-// Supervisor keeps this host's guard running. The guard is a separate process, and outlives its supervisor.
+// Supervisor keeps this host's guard running. The guard is a separate process that stops runs at their deadlines, and
+// it outlives its supervisor.
 type Supervisor struct {
 	*Client
 	// Start starts the guard. Use StartUnit or StartProcess to get one.
@@ -40,7 +42,7 @@ func (s *Supervisor) Run(ctx context.Context) error {
 }
 
 // EnsureRunning starts the guard if it isn't responding. A failure is only logged, because the caller can carry on
-// without a guard: only runs with a deadline (a lease or max_duration) need one.
+// without a guard: only runs with a time or budget limit need one.
 func (s *Supervisor) EnsureRunning(ctx context.Context) {
 	status, err := s.Status(ctx)
 	if err != nil && ctx.Err() == nil {
@@ -105,7 +107,7 @@ func StartProcess(helper, dir, socket string) func(context.Context) error {
 }
 
 // Shutdown clears all deadlines and stops the guard. Call it only when the host has no berth containers left. If
-// systemd runs the guard, it starts a new one with no deadlines.
+// the guard runs under systemd, systemd then starts a new one with no deadlines.
 func Shutdown(ctx context.Context, client *Client) error {
 	entries, err := client.List(ctx)
 	if isNotListening(err) {

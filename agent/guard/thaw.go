@@ -12,14 +12,14 @@ import (
 // than any such pause, so it matters only if berthd dies before thawing the container itself.
 const ThawDelay = 10 * time.Second
 
-// thawLater thaws a run's cgroups after ThawDelay. The request isn't saved to disk, because a guard that quits thaws
-// them right away.
+// thawLater thaws a run's cgroups after ThawDelay, unless another call for the same run supersedes this one. The
+// request isn't saved to disk, because a guard that's quitting thaws the cgroups right away.
 func (s *Server) thawLater(run string, cgroups []string) {
-	// The address of cgroups identifies this call.
+	// Store a pointer, which is unique to this call, so that the goroutine can tell whether it has been superseded.
 	s.thaws.Store(run, &cgroups)
 
 	s.deadlines.goroutines.Go(func() {
-		retry.Sleep(s.deadlines.ctx, ThawDelay, nil)
+		retry.Sleep(s.deadlines.ctx, ThawDelay, nil) // returns early if the guard is quitting
 		if latest := s.thaws.CompareAndDelete(run, &cgroups); !latest {
 			return // a later call has replaced this one
 		}
@@ -32,6 +32,7 @@ func (s *Server) thawLater(run string, cgroups []string) {
 	})
 }
 
+// thawCgroup implements processKiller. A cgroup that no longer exists isn't an error.
 func (hostProcesses) thawCgroup(dir string) error {
 	if err := checkCgroupDir(dir); err != nil {
 		return ignoreGone(err)

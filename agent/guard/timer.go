@@ -23,7 +23,8 @@ const (
 	goneCheckInterval = time.Minute
 )
 
-// enforceDeadline enforces one entry's deadline until ctx is done or the entry is removed.
+// enforceDeadline is the goroutine that stops one run on time. It sends SIGTERM, and later repeats SIGKILL until the
+// run's processes are gone. It returns when ctx is done or the entry is removed.
 func (t *deadlineTable) enforceDeadline(ctx context.Context, r *runTimer) {
 	killDelay := minKillRetry
 	for ctx.Err() == nil {
@@ -39,14 +40,14 @@ func (t *deadlineTable) enforceDeadline(ctx context.Context, r *runTimer) {
 			pause, killDelay = t.kill(r, &e, killDelay)
 			retry.Sleep(ctx, pause, r.changed)
 		case actForget:
-			_ = t.remove(e.Run) // remove records its error
+			_ = t.remove(e.Run) // remove logs any error itself
 			return
 		}
 	}
 }
 
-// nextAction returns a copy of the entry and the result of step for it. It records the action in the entry before the
-// caller carries it out, so that a new deadline can no longer revoke it.
+// nextAction returns a copy of the entry, the action that's due, and how many milliseconds to wait if none is. It
+// marks a signal as sent before the caller sends it, so that a new deadline can't cancel the signal in between.
 func (t *deadlineTable) nextAction(r *runTimer) (e Entry, due action, wait int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -93,8 +94,8 @@ func (t *deadlineTable) writeNotice(e *Entry) error {
 	}
 }
 
-// kill makes one attempt to kill the run's processes. It returns how long to pause before the next attempt, which is
-// delay if processes remain, and the delay to pass to that attempt.
+// kill makes one attempt to kill the run's processes, and returns how long to pause before the next attempt. delay is
+// the current backoff, which applies while processes remain. The caller should pass nextDelay to the next attempt.
 func (t *deadlineTable) kill(r *runTimer, e *Entry, delay time.Duration) (pause, nextDelay time.Duration) {
 	state, err := t.processes.killCgroups(e.Cgroups)
 	t.recordEntryError(r, err)

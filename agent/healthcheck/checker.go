@@ -1,4 +1,5 @@
-// Package healthcheck runs health checks on free GPUs, in a container that gets its GPUs the same way a run does.
+// Package healthcheck tests free GPUs. The test program runs in a container that's set up like a user's, so it
+// accesses the GPUs the same way.
 package healthcheck
 
 import (
@@ -41,10 +42,10 @@ type Config struct {
 	LogPath string   // where the program's output is written
 }
 
-// Checker runs one test at a time.
+// Checker runs GPU health checks, one at a time.
 type Checker struct {
 	cfg  Config
-	busy atomic.Bool
+	busy atomic.Bool // set while a test is running
 	// stuck is set if the container couldn't be removed, for example because a process is hung in the driver. Removal
 	// isn't tried again until the next test.
 	stuck atomic.Bool
@@ -69,6 +70,7 @@ func (v *Checker) Run(
 	ctx, cancel := context.WithTimeout(ctx, testTimeout+load)
 	defer cancel()
 
+	// An earlier test may have left its container behind.
 	if err := v.remove(ctx); err != nil {
 		return nil, err
 	}
@@ -104,6 +106,8 @@ func (v *Checker) runContainer(ctx context.Context, devices []string, numaNodes 
 	if err != nil {
 		return fmt.Errorf("find health check files: %w", err)
 	}
+
+	// Delete the previous test's log, so that its results aren't mistaken for this test's.
 	if err := os.Remove(v.cfg.LogPath); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
@@ -147,7 +151,7 @@ func (v *Checker) awaitResults(ctx context.Context, devices []string) error {
 	}
 }
 
-// assignment describes the test as if it were a run, so that it gets the same kind of container.
+// assignment describes the test as if it were a user's job, so that its container is set up the same way.
 func assignment(devices []string, load time.Duration, program []string) *model.Assignment {
 	count := int64(len(devices))
 	a := &model.Assignment{
@@ -181,8 +185,8 @@ func (v *Checker) readResults(devices []string) (map[string]gpu.HealthCheck, err
 	return results, nil
 }
 
-// RemoveLeftover removes the health check container if an earlier berthd left it behind. It returns list without that
-// container.
+// RemoveLeftover removes the health check container if an earlier berthd left it behind. list holds the host's
+// containers. The result omits the health check container, even if a test is using it or it's stuck.
 func (v *Checker) RemoveLeftover(ctx context.Context, list []runtime.Container) ([]runtime.Container, error) {
 	at := slices.IndexFunc(list, func(found runtime.Container) bool { return found.ID == ContainerID })
 	if at < 0 {

@@ -69,8 +69,8 @@ var libraries = []string{"libc.so.6", "libm.so.6", "libdl.so.2", "libpthread.so.
 // included the version. If the library has been upgraded, the kernel marks the old file as deleted.
 var cLibraryPath = regexp.MustCompile(`(?m) (/\S*)/libc(\.so\.6|-[0-9.]+\.so)( \(deleted\))?$`)
 
-// programMounts returns the mounts for a program, its dynamic linker and the host's C library. Each file gets the same
-// path in the container as on the host, because that's where the dynamic linker looks for it.
+// programMounts returns the mounts for a program, its dynamic linker and the host's C library. Each file is mounted at
+// the same path as on the host, because that's where the dynamic linker looks for it.
 func programMounts(program string) ([]runtime.Mount, error) {
 	linker, err := linkerOf(program)
 	if err != nil {
@@ -87,6 +87,7 @@ func programMounts(program string) ([]runtime.Mount, error) {
 		paths = append(paths, linker)
 	}
 
+	// Find the libraries next to the C library that this process has loaded.
 	if match := cLibraryPath.FindSubmatch(maps); match != nil {
 		for _, name := range libraries {
 			path := filepath.Join(string(match[1]), name)

@@ -26,7 +26,7 @@ const (
 	diskInterval = 250 * time.Millisecond
 	// thawInterval is how often thawing is retried when free space isn't being checked.
 	thawInterval = 5 * time.Second
-	// maxDiskMark is the diskMark for disks of 20 GiB or more.
+	// maxDiskMark caps the unit of the free space thresholds (see diskMark), in bytes.
 	maxDiskMark = 1 << 30
 )
 
@@ -67,7 +67,8 @@ func diskMark(s DiskSpace) int64 { return min(maxDiskMark, s.Total/20) }
 
 // DiskConfig configures a Disk. All fields are required except Space.
 type DiskConfig struct {
-	// Space measures the disk. Leave it nil if containers can always write to their volumes, and nothing is checked.
+	// Space measures the disk. If it's nil, free space isn't monitored, which is safe only if containers can always
+	// write to their volumes.
 	Space func() (DiskSpace, error)
 	// Freeze freezes or thaws a container.
 	Freeze func(ctx context.Context, container string, freeze bool) error
@@ -84,8 +85,8 @@ type DiskConfig struct {
 // stops accepting runs, and then freezes its containers before their writes start to fail. They resume once there's
 // space again.
 //
-// Backups also freeze containers through Disk (see Pause), so that the end of a backup can't thaw a container on a full
-// disk, or the other way around. Disk is safe for concurrent use.
+// Backups also freeze containers through Disk (see Pause). That way, the end of a backup can't thaw a container while
+// the disk is full, and freed space can't thaw one during a backup. Disk is safe for concurrent use.
 type Disk struct {
 	cfg  DiskConfig
 	wake chan struct{}
@@ -93,7 +94,7 @@ type Disk struct {
 	mu     sync.Mutex
 	level  diskLevel
 	mark   int64                    // the latest result of diskMark
-	paused map[string]chan struct{} // keyed by container ID; closed when the pause ends
+	paused map[string]chan struct{} // containers frozen for a backup, by ID; closed when the pause ends
 
 	// freezeMu is held while freezing or thawing containers, and must be locked before mu.
 	freezeMu sync.Mutex
@@ -164,6 +165,8 @@ func (d *Disk) freezeContainers(ctx context.Context) {
 
 	running := d.cfg.Running()
 	level := d.current()
+
+	// Forget the containers that have stopped.
 	maps.DeleteFunc(d.thawed, func(id string, _ bool) bool {
 		_, isRunning := running[id]
 		return !isRunning
@@ -172,8 +175,8 @@ func (d *Disk) freezeContainers(ctx context.Context) {
 	for id, mustStop := range running {
 		freeze := level == diskExhausted || (level == diskFull && !mustStop)
 
-		// Thaw only once, and never during a backup's pause. Freezing is repeated every time, because the guard thaws
-		// containers after a pause.
+		// Don't thaw a container that's already thawed, or that a backup has paused. Freezing, in contrast, is repeated
+		// every time, because the berth-guard process thaws containers shortly after a backup's pause.
 		if !freeze && (d.thawed[id] || d.pauseOf(id) != nil) {
 			continue
 		}

@@ -7,8 +7,8 @@ import (
 	"berth/runtime"
 )
 
-// Pause freezes a container so that its disk can be backed up. The caller must call resume exactly once. If the disk is
-// full at that point, the container stays frozen.
+// Pause freezes a container so that its volume can be backed up. The caller must call resume exactly once. If the
+// node's disk is full at that point, the container stays frozen until there's space again.
 func (d *Disk) Pause(ctx context.Context, id string) (resume func(), err error) {
 	d.freezeMu.Lock()
 	defer d.freezeMu.Unlock()

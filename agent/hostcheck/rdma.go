@@ -10,9 +10,10 @@ import (
 	"berth/runtime"
 )
 
-// RDMA decides which runs get this node's InfiniBand or RoCE devices.
+// RDMA decides which runs can use this node's InfiniBand or RoCE devices. They're only for gangs. A gang is a
+// distributed job whose containers, called ranks, are scheduled together and communicate with each other.
 type RDMA struct {
-	// Workspaces lists the IDs or slugs of the workspaces whose gangs get the devices.
+	// Workspaces lists the IDs or slugs of the workspaces whose gangs can use the devices.
 	Workspaces []string
 	// Find looks up the devices. It may be nil if Workspaces is empty.
 	Find func() (runtime.RDMA, error)
@@ -33,7 +34,7 @@ func (r RDMA) Facts() model.RDMAFacts {
 
 // DevicesFor returns the RDMA devices for one rank of a gang, or none if gang is nil or doesn't use RDMA.
 //
-// NCCL fails if only some ranks have RDMA, so the cluster decides for the whole gang when it places it. If this node
+// NCCL fails if only some ranks have RDMA, so the cluster decides for the whole gang at scheduling time. If this node
 // can no longer provide the devices, DevicesFor returns an error that says what has changed.
 func (r RDMA) DevicesFor(gang *model.AssignedGang) (runtime.RDMA, error) {
 	if gang == nil || gang.RDMA == "" {
@@ -57,6 +58,7 @@ func (r RDMA) DevicesFor(gang *model.AssignedGang) (runtime.RDMA, error) {
 	return devices, nil
 }
 
+// linkOf returns the kind of network that the devices are on.
 func linkOf(devices runtime.RDMA) model.RDMALink {
 	if devices.IsRoCE {
 		return model.RDMARoCE

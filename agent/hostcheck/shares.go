@@ -27,8 +27,8 @@ const (
 	shareSteps = 64
 )
 
-// Shares checks the host directories that are shared with containers, and reports their state to the cluster. It's
-// safe for concurrent use.
+// Shares checks the node's shares, which are host directories that containers can mount, and reports their state to
+// the cluster. It's safe for concurrent use.
 type Shares struct {
 	runtime runtime.Sharer
 	reports *reports.Queue
@@ -54,7 +54,8 @@ func (s *Shares) Configure(shares []model.Share) {
 	retry.Notify(s.changed)
 }
 
-// copyConfigured returns a copy of the configured shares. It never returns nil, which in a report means "no change".
+// copyConfigured returns a copy of the configured shares. It never returns nil, because nil shares in a report mean
+// "no change".
 func (s *Shares) copyConfigured() []model.Share {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -86,7 +87,7 @@ func (s *Shares) Find(name string) model.Share {
 // A check can block indefinitely if a file server doesn't respond. So each one runs in its own goroutine, Run waits
 // only shareTimeout for it, and the share isn't checked again until that goroutine has finished.
 func (s *Shares) Run(ctx context.Context) {
-	pending := map[checkKey]chan model.Share{}
+	pending := map[checkKey]chan model.Share{} // the checks in progress, which can span several rounds
 	for ctx.Err() == nil {
 		// Start a check for each share that doesn't have one in progress.
 		current := s.copyConfigured()
@@ -103,8 +104,8 @@ func (s *Shares) Run(ctx context.Context) {
 		for i, share := range current {
 			result := pending[keyOf(share)]
 			timeout := deadline.Done()
-			if len(result) > 0 { // prefer a finished check, even if the timeout has expired
-				timeout = nil
+			if len(result) > 0 {
+				timeout = nil // make select take the finished check, even if the timeout has expired
 			}
 
 			select {

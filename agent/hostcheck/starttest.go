@@ -33,7 +33,7 @@ const (
 type StartTest struct {
 	networks runtime.Networks
 	volumes  runtime.Volumes
-	needed   atomic.Bool
+	needed   atomic.Bool                     // whether the next Run has to test the host
 	fault    atomic.Pointer[model.Readiness] // nil if containers can start
 }
 
@@ -44,14 +44,14 @@ func NewStartTest(networks runtime.Networks, volumes runtime.Volumes) *StartTest
 	return t
 }
 
-// Require makes the next Run test the host.
+// Require makes the next Run test the host, even if the last test passed.
 func (t *StartTest) Require() { t.needed.Store(true) }
 
 // Fault returns why containers can't start on this node, as reported to the cluster, or nil if they can.
 func (t *StartTest) Fault() *model.Readiness { return t.fault.Load() }
 
-// Run creates and removes a disk and a network, as starting a container would. It does so only on the first call, after
-// a failed test, and after Require, and otherwise reports the node as ready.
+// Run tests the host by creating and removing a disk and a network, as starting a container would. The test runs only
+// on the first call, after a failed test, and after Require. At other times, Run just reports the node as ready.
 //
 // Without this test, a node that can't start containers would always look idle, so the scheduler would place most runs
 // there.
@@ -86,7 +86,8 @@ func (t *StartTest) Run(ctx context.Context) model.Readiness {
 	return readiness
 }
 
-// SetFault makes r the result of Fault if it says that containers can't start. Any other readiness clears the fault.
+// SetFault updates the result of Fault from the node's overall readiness. It keeps r if its reason is a failed start
+// test, and clears the fault otherwise.
 func (t *StartTest) SetFault(r *model.Readiness) {
 	if r.Reason != ReasonNetworkFailed && r.Reason != ReasonVolumeFailed {
 		r = nil

@@ -10,7 +10,10 @@ import (
 	"berth/runtime"
 )
 
-// scrubInterval is the minimum time between scrubs of the same image. A scrub is a full check, run in the background.
+// Local images can become corrupted, so they're checked in two ways. A quick check (see Check) runs before an image is
+// used. A scrub is a full check, which runs in the background.
+
+// scrubInterval is the minimum time between scrubs of the same image.
 const scrubInterval = 24 * time.Hour
 
 // IsChecked reports whether an image can be used without calling Check.
@@ -60,6 +63,7 @@ func (s *Store) findIntact(ctx context.Context, owner oci.Scope, reference, dige
 	return found, s.Check(ctx, found, digest)
 }
 
+// requestScrub queues an image for Run to scrub. It never blocks.
 func (s *Store) requestScrub(digest string) {
 	select {
 	case s.scrubs <- digest:

@@ -9,13 +9,13 @@ import (
 	"berth/runtime"
 )
 
-// Failure tells a run's users why its image can't be pulled.
+// Failure explains to users why an image can't be pulled.
 type Failure struct {
 	Reason    string // the reason code to report for the run
 	Permanent bool   // whether retrying is pointless
 	Message   string
-	Err       error // the underlying cause, without the context that callers added
-	code      model.Code
+	Err       error      // the underlying cause, without the context that callers added
+	code      model.Code // the code to use in an API error
 }
 
 // kinds maps the runtime's errors to failures. The first match wins.
@@ -58,7 +58,8 @@ func (f *Failure) isRegistryFault() bool {
 	return f.code == model.CodeDenied || f.code == model.CodeNotFound
 }
 
-// Explain returns the Failure for an error from PullForRun.
+// Explain returns the Failure for an error from PullForRun. If the registry doesn't have the image or denied access,
+// the message says that the image isn't on this node, and points out any local image that has the same name.
 func (s *Store) Explain(image, digest string, err error) Failure {
 	f := explain(image, s.cfg.Node, err)
 	if !f.isRegistryFault() {
@@ -77,6 +78,7 @@ func (s *Store) Explain(image, digest string, err error) Failure {
 // explainError converts an error from pulling or resolving an image to an API error, with the registry password
 // redacted.
 func (s *Store) explainError(source model.ImageSource, err error) error {
+	// redact.Error takes secrets by name, and the password doesn't need one.
 	secrets := map[string]model.Secret{}
 	if source.Login != nil {
 		secrets[""] = source.Login.Password

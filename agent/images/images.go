@@ -48,7 +48,7 @@ type Store struct {
 
 	checked    sync.Map      // the set of digests that don't need a Check
 	checkLocks keylock.Locks // keyed by digest
-	scrubs     chan string   // digests of the images waiting for a scrub
+	scrubs     chan string   // digests of the images waiting for a scrub (a full check in the background)
 
 	// listMu is held while listing and reporting the images, so that the reports stay in order. It must be locked
 	// before mu.
@@ -64,7 +64,8 @@ func New(cfg Config) *Store {
 	return &Store{cfg: cfg, pulls: map[string]oci.PullProgress{}, scrubs: make(chan string, maxImages)}
 }
 
-// Reset forgets the images and the pulls, so that the next list is reported to the cluster.
+// Reset clears the cached list of images and the progress of all pulls. The next Refresh then reports the list to the
+// cluster, even if it hasn't changed.
 func (s *Store) Reset() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -101,7 +102,8 @@ func (s *Store) Find(ctx context.Context, owner oci.Scope, reference, digest str
 // matchImage returns the reference of an image with this digest. If none has exactly the given reference, it picks the
 // one that's least likely to be deleted.
 func matchImage(images []runtime.Image, owner oci.Scope, reference, digest string) (found string, ok bool) {
-	// Ranks, from least to most preferred.
+	// An image belongs to the whole cluster, to a workspace, or to one workspace member. These ranks go from least to
+	// most preferred.
 	const (
 		rankOtherMember = iota + 1
 		rankOwner

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// maxImages is the number of images on a node beyond which runs can't pull more. Unused images are removed long
+	// maxImages limits the images on a node. At the limit, runs can't pull any more. Unused images are removed long
 	// before it's reached.
 	maxImages = 1000
 	// maxMemberPulls limits the concurrent pulls for one workspace member.
@@ -41,8 +41,8 @@ func (s *Store) PullForRun(ctx context.Context, a *model.Assignment) (reference 
 		return "", doneBytes, err
 	}
 
-	s.checked.Store(image.Digest, nil)
-	_, _ = s.Refresh(ctx) // if this fails, the next periodic host check reports the image
+	s.checked.Store(image.Digest, nil) // an image that was just pulled needs no Check
+	_, _ = s.Refresh(ctx)              // if this fails, the next periodic host check reports the image
 	return image.Reference, doneBytes, nil
 }
 
@@ -64,13 +64,14 @@ func (s *Store) RunPulls() map[string]oci.PullProgress {
 	return maps.Clone(s.pulls)
 }
 
-// OwnerOf returns the image scope for a run: its instance's workspace and owner.
+// OwnerOf returns the workspace member that a run's image is pulled for, which is the owner of the run's instance.
 func OwnerOf(a *model.Assignment) oci.Scope {
 	return oci.Scope{Workspace: a.Workspace, Owner: a.Owner}
 }
 
-// FindForDisk returns the image for a disk's file container. That's the image of the disk's last run if this node has
-// it, and an empty image otherwise. It never pulls.
+// FindForDisk returns the image for a file container, a small container that gives access to the files on a finished
+// run's disk. It picks the image of the disk's last run if this node has it, and an empty image otherwise. It never
+// pulls.
 func (s *Store) FindForDisk(ctx context.Context, disk *model.StoredDisk) (image runtime.Image, err error) {
 	owner := oci.Scope{Workspace: disk.Workspace, Owner: disk.Owner}
 	image.Digest = disk.ImageDigest
@@ -113,8 +114,8 @@ func (s *Store) importEmptyImage(ctx context.Context) (runtime.Image, error) {
 	return stored[0], nil
 }
 
-// sourceWithPeers is like imageSource, but also allows copying the image from other nodes if source has an image pass,
-// which is a server's permission to do so.
+// sourceWithPeers is like imageSource, but also allows copying the image from other nodes if source.Pass is set. A
+// pass is a server's authorization for that copy.
 func (s *Store) sourceWithPeers(source model.ImageSource) runtime.ImageSource {
 	from := imageSource(source)
 	if source.Pass != nil {
@@ -170,8 +171,8 @@ func (s *Store) pull(
 	return image, nil
 }
 
-// imageSource converts s to the runtime's type. It includes the login only if it's for the image's own registry, so
-// that no other registry sees the password.
+// imageSource converts s to the runtime's type. It includes the credentials only if they're for the image's own
+// registry, so that no other registry sees the password.
 func imageSource(s model.ImageSource) runtime.ImageSource {
 	source := runtime.ImageSource{
 		Reference:      s.Reference,

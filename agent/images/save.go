@@ -67,7 +67,8 @@ func (s *Service) SaveContainer(ctx context.Context, order model.SaveInstruction
 // saveReportTimeout limits the wait for the cluster to record a saved image.
 const saveReportTimeout = time.Minute
 
-// PublishImage implements model.NodeService.
+// PublishImage shares a workspace member's image by giving it a second name, and returns once the cluster has recorded
+// it. needed lists the digests of images that must be kept even if they lose their name.
 func (s *Service) PublishImage(ctx context.Context, reference, name string, needed ...string) (model.NodeImage, error) {
 	image, err := s.store.cfg.Runtime.PublishImage(ctx, reference, name, needed...)
 	if err != nil {
@@ -78,7 +79,7 @@ func (s *Service) PublishImage(ctx context.Context, reference, name string, need
 
 // saveError converts an error from saving or publishing an image to an API error.
 func (s *Service) saveError(name string, err error) error {
-	_, name = oci.CutScope(name)
+	_, name = oci.CutScope(name) // the name as users see it
 	switch {
 	case errors.Is(err, runtime.ErrNotRunning):
 		return model.Errorf(model.CodeConflict, "image %s wasn't saved: the instance stopped during the save", name).

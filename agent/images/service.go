@@ -30,6 +30,7 @@ func (s *Service) PullImage(
 ) (model.NodeImage, error) {
 	from := s.store.sourceWithPeers(source)
 
+	// A pull for a workspace member counts toward that member's limits.
 	var image runtime.Image
 	var err error
 	if source.Workspace != "" {
@@ -69,7 +70,7 @@ func (s *Service) Pulling(run string) (oci.PullProgress, bool) {
 }
 
 // ImportImage stores the images in an archive. It returns once the cluster has recorded them, so runs can use them
-// right away.
+// right away. needed lists the digests of images that must be kept even if an imported image takes their name.
 func (s *Service) ImportImage(
 	ctx context.Context, archive io.Reader, name string, needed ...string,
 ) ([]model.NodeImage, error) {
@@ -86,7 +87,7 @@ func (s *Service) ImportImage(
 // maxBlobReads limits how many blob parts the node sends to other nodes at once, so that its own runs don't slow down.
 const maxBlobReads = 4
 
-// ReadBlob implements model.NodeService.
+// ReadBlob returns part of an image's blob, starting at offset, for another node that's copying the image.
 func (s *Service) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.BlobPart, error) {
 	reads := s.reads.Add(1)
 	defer s.reads.Add(-1)
@@ -96,6 +97,7 @@ func (s *Service) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oc
 			Advise("Pull the image from its registry instead")
 	}
 
+	// When a copy starts, queue a background check of the local image for corruption.
 	if offset == 0 {
 		s.store.requestScrub(blob.Image)
 	}
@@ -131,7 +133,8 @@ func (s *Service) importError(err error) error {
 	return model.Errorf(model.CodeInternal, "node %s can't store the archive: %v", s.store.cfg.Node, err)
 }
 
-// RemoveImage removes an image reference, and returns once the cluster has recorded the removal.
+// RemoveImage removes an image reference, and returns once the cluster has recorded the removal. If the image's digest
+// is listed in needed, the image is kept under another name.
 func (s *Service) RemoveImage(ctx context.Context, reference string, needed ...string) error {
 	_, shown := oci.CutScope(reference) // the name as users see it
 

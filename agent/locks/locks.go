@@ -1,5 +1,6 @@
 // Package locks tracks ownership of a node's exclusive resources: instance volumes, instance ports and network
-// attachments. An instance's next run waits until the previous one releases them.
+// attachments. A run is one execution of an instance's container, and the next run waits until the previous one
+// releases these resources.
 package locks
 
 import "sync"
@@ -16,8 +17,8 @@ func Instance(id string) string { return "instance " + id }
 // Network returns the resource name for a run's network attachment.
 func Network(run string) string { return "network " + run }
 
-// Table records who holds each resource. An owner is a run ID or, for other work, a name that's fit to show in
-// messages. It's safe for concurrent use.
+// Table records who holds each resource. An owner is a run ID or, for other work, a human-readable name that can appear
+// in messages. A Table is safe for concurrent use.
 type Table struct {
 	mu     sync.Mutex
 	owners map[string]map[string]bool // the set of owners for each resource
@@ -27,7 +28,7 @@ type Table struct {
 func New() *Table { return &Table{owners: map[string]map[string]bool{}} }
 
 // TryLock locks all the resources for owner and returns "". If another owner holds any of them, it locks nothing and
-// returns that owner. It's fine to lock a resource that owner already holds.
+// returns that owner. Locking is reentrant: a resource that owner already holds isn't a conflict.
 func (t *Table) TryLock(owner string, resources ...string) (other string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -91,9 +91,10 @@ func (c *counter) set(value int64, when string, now time.Duration) bool {
 // if it's too soon for another report.
 func (s *runState) update(a *model.Assignment, measured runtime.ResourcePressure, now time.Duration) *model.RunReport {
 	reason, message := s.describe(a, measured, now)
+	// a.ResourcePressure is the reason that the cluster has on record for the run.
 	if !s.measured && reason == a.ResourcePressure {
-		// An earlier berthd already reported this. Treat the message as sent, because only the earlier one has the
-		// right time in it.
+		// The previous berthd process already reported this pressure. Treat the message as sent, because only the
+		// original message says when the event happened.
 		s.message = message
 	}
 	s.measured = true
@@ -132,7 +133,8 @@ func (s *runState) describe(
 		parts = append(parts, text)
 	}
 
-	when := "earlier" // on the first measurement, the events may predate this berthd
+	// On the first measurement, the events may have happened before berthd started, so their time is unknown.
+	when := "earlier"
 	if s.measured {
 		when = "at " + words.ExactTime(time.Now())
 	}

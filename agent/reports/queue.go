@@ -14,10 +14,10 @@ import (
 // concatenated, and for snapshots of the node's state, such as its devices and images, only the latest is kept. It's
 // safe for concurrent use.
 type Queue struct {
-	wake chan struct{}
+	wake chan struct{} // tells Run that a report was added
 
 	mu           sync.Mutex
-	waiting      model.Report
+	waiting      model.Report  // all unsent reports, merged into one
 	lastAdded    uint64        // sequence number of the latest report
 	lastRecorded uint64        // the cluster has recorded all reports up to this number
 	recorded     chan struct{} // closed when lastRecorded changes
@@ -56,9 +56,9 @@ func (q *Queue) Flush(ctx context.Context) error {
 	return nil
 }
 
-// Run passes batches of reports to send until ctx is done. If send fails, the batch is retried immediately along with
-// any newer reports, so send must do its own backoff. A batch that the cluster rejects (see IsRefusal) is never sent
-// again as is.
+// Run calls send with batches of reports until ctx is done. If send fails, the batch is retried immediately along with
+// any newer reports, so send must do its own backoff. If the cluster rejects a batch as invalid (see IsRefusal), Run
+// sends its parts separately instead, so that the valid ones still arrive.
 func (q *Queue) Run(ctx context.Context, send func(context.Context, model.Report) error) {
 	var refused refusals
 	for ctx.Err() == nil {
@@ -80,7 +80,7 @@ func (q *Queue) Run(ctx context.Context, send func(context.Context, model.Report
 			err = sendParts(ctx, replaceRefused(batch), &refused, send)
 		}
 
-		// A rejection marks the node as not ready, so restore its readiness afterward.
+		// The cluster marks a node as not ready when it rejects a report, so resend the node's readiness afterward.
 		if err == nil {
 			if ready := refused.takeReadiness(); ready != nil {
 				err = sendParts(ctx, []model.Report{{Ready: ready}}, &refused, send)
@@ -97,8 +97,8 @@ func (q *Queue) Run(ctx context.Context, send func(context.Context, model.Report
 	}
 }
 
-// sendParts sends reports one at a time, retrying each until the cluster records or rejects it. It fails only if ctx is
-// done.
+// sendParts sends reports one at a time, retrying each until the cluster records or rejects it. A rejected report is
+// replaced by simpler ones, or dropped (see replaceRefused). sendParts fails only if ctx is done.
 func sendParts(
 	ctx context.Context, parts []model.Report, refused *refusals, send func(context.Context, model.Report) error,
 ) error {
@@ -190,6 +190,7 @@ func appendRun(runs []model.RunReport, next model.RunReport) []model.RunReport {
 			continue
 		}
 		if runs[i].Phase == next.Phase {
+			// Keep the earlier restart count if next doesn't have one.
 			next.LocalRestarts = cmp.Or(next.LocalRestarts, runs[i].LocalRestarts)
 			runs[i] = next
 			return runs

@@ -22,7 +22,7 @@ func IsRefusal(err error) bool {
 // refusals tracks which parts of the node's state the cluster has rejected.
 type refusals struct {
 	ready        *model.Readiness // the latest readiness that the cluster accepted
-	nodeNotReady bool             // a rejection has marked the node as not ready
+	nodeNotReady bool             // the cluster has marked the node as not ready because of a rejection
 	lacksFacts   bool             // the latest facts were rejected
 	lacksDevices bool             // the latest list of devices was rejected
 }
@@ -94,7 +94,8 @@ func replaceRefused(report model.Report) []model.Report {
 		}
 
 		if reflect.DeepEqual(short, h) {
-			// It was rejected even without details. An older server may not know its severity or repair.
+			// The change was rejected even without details. The server may be too old to recognize its Severity or
+			// Repair, so drop those too.
 			short.Severity = ""
 			short.Repair = ""
 		}

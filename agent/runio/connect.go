@@ -19,9 +19,10 @@ var errBacklogFull = model.Errorf(model.CodeTooManyRequests, "service is too bus
 
 // connect opens a connection to a port in a run's container.
 //
-// Connections for a service's requests are opened one at a time. When a service wakes up, all its held requests are
-// released at once, and concurrent handshakes can overrun the listen backlog: they succeed, but the kernel resets them
-// after the request is sent, when it's too late to retry. A single handshake succeeds only if the backlog has space.
+// When a sleeping service wakes up, all the requests that were waiting for it arrive at once. Concurrent handshakes can
+// then overrun the listen backlog: they appear to succeed, but the kernel resets the connections after the request is
+// sent, when it's too late to retry. So connections for a service's requests are opened one at a time, because a lone
+// handshake succeeds only if the backlog has space.
 func (s *Server) connect(ctx context.Context, run string, port int, use model.PortUse) (net.Conn, error) {
 	if !use.IsRequest() {
 		return s.cfg.Networks.Dial(ctx, run, port)

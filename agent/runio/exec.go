@@ -15,7 +15,8 @@ import (
 	"berth/runtime"
 )
 
-// maxHelperError is how many bytes of berth-helper's error output are kept.
+// maxHelperError is how many bytes of error output are kept from berth-helper, the program that berth provides inside
+// each container for tasks such as copying files.
 const maxHelperError = 4 << 10
 
 // Exec runs a command in a run's container until it exits or ctx is done, and returns its exit code.
@@ -25,10 +26,11 @@ func (s *Server) Exec(
 	return s.exec(ctx, run, run, spec, streams)
 }
 
-// exec is like Exec, but counts the command's limits and traffic under key instead of the run's ID.
+// exec is like Exec, but counts the command's limits and traffic under limitKey, which is usually the run's ID.
 func (s *Server) exec(
 	ctx context.Context, run, key string, spec process.ExecSpec, streams process.ExecStreams,
 ) (int, error) {
+	// An SSH session is an ordinary command that runs berth-helper's SSH server.
 	if spec.SSH {
 		if len(spec.Command) > 0 || spec.Terminal {
 			return 0, model.InvalidField("ssh",
@@ -45,6 +47,7 @@ func (s *Server) exec(
 		return 0, err
 	}
 
+	// A kept terminal is a web UI terminal that outlives its connection. These have a separate limit.
 	kind := execRequests
 	if spec.IsKeptTerminal() && streams.Stdin != nil {
 		kind = keptTerminals
@@ -80,9 +83,9 @@ func (s *Server) exec(
 	return 0, model.Errorf(model.CodeInternal, "command failed: %v", redacted)
 }
 
-// countTraffic wraps streams so that they count toward a run's traffic. Starting a command also counts as using the
-// run, except for a kept terminal, which is a web UI terminal that outlives its connection. A forgotten browser window
-// reconnects to those over and over.
+// countTraffic wraps streams so that they count toward a run's traffic, which keeps the run from being considered
+// idle. Starting a command also counts as using the run. Opening a kept terminal doesn't, because a forgotten browser
+// window reconnects to it over and over.
 func countTraffic(t *traffic, spec *process.ExecSpec, streams process.ExecStreams) process.ExecStreams {
 	if !spec.IsKeptTerminal() {
 		t.noteUse()
@@ -99,7 +102,7 @@ func countTraffic(t *traffic, spec *process.ExecSpec, streams process.ExecStream
 }
 
 // CopyFrom writes a file or directory in a run's container to w, as a tar archive. An empty path means $BERTH_RESULTS.
-// Other workspace members can read the results too, so those copies have separate limits and don't keep an idle run
+// Other workspace members can read that directory too, so copies of it have separate limits and don't keep an idle run
 // alive.
 func (s *Server) CopyFrom(ctx context.Context, run, path string, w io.Writer) error {
 	key := run
@@ -134,8 +137,8 @@ func (s *Server) ListFiles(ctx context.Context, run, path string) (*listing.List
 	return &files, nil
 }
 
-// runHelper runs berth-helper in a run's container. args are its subcommand and path. If the helper fails, the error
-// includes what it wrote to stderr.
+// runHelper runs berth-helper in a run's container. args are its subcommand and path, and limitKey is the same as in
+// exec. If the helper fails, the error includes what it wrote to stderr.
 func (s *Server) runHelper(ctx context.Context, run, key string, args []string, streams process.ExecStreams) error {
 	stderr := &limitedBuffer{limit: maxHelperError}
 	streams.Stderr = stderr

@@ -41,13 +41,13 @@ type limiter struct {
 
 // runRequests is the limiter's state for one run.
 type runRequests struct {
-	open    map[requestKind]int
-	starts  *rate.Limiter
+	open    map[requestKind]int // number of open requests
+	starts  *rate.Limiter       // limits how often commands start
 	traffic traffic
 }
 
-// open counts a request as open until end is called, which is safe to do more than once. It returns an API error if
-// the run already has too many requests of this kind.
+// open counts a request as open until end is called. It's safe to call end more than once. If the run already has too
+// many requests of this kind, open returns an API error.
 func (l *limiter) open(run string, kind requestKind) (end func(), err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -79,7 +79,7 @@ func (l *limiter) count(run string, kind requestKind) int {
 	return 0
 }
 
-// trafficOf returns a run's traffic record. The pointer stays valid as long as the run has an open request.
+// trafficOf returns the tracker for a run's traffic. The pointer stays valid as long as the run has an open request.
 func (l *limiter) trafficOf(run string) *traffic {
 	l.mu.Lock()
 	defer l.mu.Unlock()

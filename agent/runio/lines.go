@@ -19,9 +19,9 @@ type lineWriter struct {
 	since       time.Time // skip lines written before this time
 
 	number  int    // the current line's number, starting at 1
-	rest    []byte // the start of a record whose end hasn't been written yet
+	rest    []byte // buffered input: the start of a record whose end hasn't arrived yet
 	midLine bool   // the last record held only part of a line
-	skipped bool   // the current line is older than since
+	skipped bool   // the current line is left out, because it's older than since
 }
 
 func (l *lineWriter) Write(p []byte) (int, error) {
@@ -32,7 +32,7 @@ func (l *lineWriter) Write(p []byte) (int, error) {
 	for line := range bytes.Lines(l.rest[:end]) {
 		record := crilog.Parse(line)
 		if !l.midLine {
-			// This record starts a new line. Compare its time at the precision that users see.
+			// This record starts a new line. Truncate its time to the precision that users see before comparing it.
 			written := record.Time.Truncate(time.Millisecond)
 			l.skipped = written.Before(l.since)
 			l.number++

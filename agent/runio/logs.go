@@ -58,8 +58,8 @@ func (s *Server) Logs(ctx context.Context, run string, spec model.LogSpec, w io.
 
 // follow copies new output until the log is complete. The last lines may arrive after the process has exited.
 func (s *Server) follow(ctx context.Context, run string, log *logReader) error {
-	backoffStart := time.Now()
-	lastActive := backoffStart
+	backoffStart := time.Now() // pauses grow with the time since then
+	lastActive := backoffStart // when the run was last seen running or producing output
 	for {
 		// Check the run's state before reading, so that the read is sure to include its last output.
 		ended := s.cfg.Runs.HasEnded(run)
@@ -70,8 +70,8 @@ func (s *Server) follow(ctx context.Context, run string, log *logReader) error {
 			return s.logError(ctx, errors.Join(err, ctx.Err()))
 		}
 
-		// Stop once the run has ended and there's nothing new. If its log writer is still around, give that
-		// DrainTime to finish.
+		// Stop once the run has ended and there's nothing new to read. If the process that writes the log hasn't
+		// exited yet, allow it DrainTime to write more.
 		if n > 0 || !ended {
 			lastActive = time.Now()
 		} else if complete || time.Since(lastActive) > logwriter.DrainTime {

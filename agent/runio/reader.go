@@ -21,12 +21,16 @@ const countOnly = -1
 
 // logReader copies one run's output from its log. `berth-helper log` writes the log to a file of limited size, and
 // keeps one older, rotated file. The log doesn't have to exist yet.
+//
+// The files are in CRI log format. Each record ends with a newline, and has a timestamp and all or part of one line of
+// the run's output.
 type logReader struct {
 	path string
 	out  lineWriter
 	// file is the log file being read, or nil if it hasn't been created yet.
 	file *os.File
-	// readUntil is the time of the last record in the file that came before file, or zero if there is none.
+	// readUntil is the time of the last record in the previous log file, or zero if there is none. It tells openNext
+	// which records have already been read.
 	readUntil time.Time
 }
 
@@ -119,12 +123,13 @@ func (r *logReader) copyNew() (written int64, err error) {
 		}
 		r.file.Close()
 		r.file = nil
-		r.out.rest = nil
+		r.out.rest = nil // discard any incomplete record at the end of the old file
 	}
 }
 
-// openNext opens the current log file, if there is one. A slow client may have missed entire files since the previous
-// one, so it first writes what's left of them in the rotated file, including the note about dropped output.
+// openNext opens the current log file, if there is one. If the client is slow, the log may have been rotated again
+// since the previous file was read. In that case, openNext first writes the missed records that are still in the
+// rotated file, including the note about dropped output.
 func (r *logReader) openNext() error {
 	rotated, current, err := logwriter.Open(r.path)
 	if err != nil {
@@ -224,8 +229,8 @@ func (r *logReader) isRotated() (bool, error) {
 	return !os.SameFile(open, current), nil
 }
 
-// tailStart returns the offset at which the given number of lines at the end of file begin. If the file has fewer
-// lines, missing is how many it's short by. A negative number asks for all lines, and is returned as missing.
+// tailStart returns the offset of the last lines of file, where lines says how many. If the file is too short, missing
+// is the number of lines still needed. If lines is negative, which means all lines, missing is negative too.
 func tailStart(file *os.File, lines int) (start int64, missing int, err error) {
 	if file == nil || lines < 0 {
 		return 0, lines, nil
@@ -259,8 +264,6 @@ func tailStart(file *os.File, lines int) (start int64, missing int, err error) {
 
 // findLine scans the lines that start between the offsets begin and end, and returns the offset of the one with the
 // given zero-based index. If index is countOnly, it scans them all and returns how many there are.
-//
-// The file is in CRI log format: each record ends with a newline, and one line of output can span several records.
 func findLine(file *os.File, begin, end int64, index int) (lines int, offset int64, err error) {
 	records := bufio.NewReaderSize(io.NewSectionReader(file, begin, end-begin), tailWindow)
 	atLineStart := begin == 0

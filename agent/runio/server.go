@@ -1,4 +1,5 @@
-// Package runio gives users access to their runs: exec, file copy, port forwarding and logs.
+// Package runio gives users access to their runs: exec, file copy, port forwarding and logs. A run is one execution of
+// a workload's container.
 package runio
 
 import (
@@ -23,7 +24,7 @@ type Runs interface {
 	AdmitRequest(run string) error
 	// HasEnded reports whether the run's process has exited, or will never start.
 	HasEnded(run string) bool
-	// HasLogWriter reports whether the run's log may still get more output.
+	// HasLogWriter reports whether more output may still be written to the run's log.
 	HasLogWriter(run string) bool
 	// IsManaged reports whether the agent knows of a run or container with this ID.
 	IsManaged(id string) bool
@@ -47,13 +48,14 @@ type Server struct {
 	cfg    Config
 	limits limiter
 
-	connecting keylock.Locks // keyed by run ID
+	connecting keylock.Locks // serializes connection attempts to each run (see connect)
 }
 
 // New returns a Server.
 func New(cfg Config) *Server { return &Server{cfg: cfg} }
 
-// Dial connects to a port on the loopback address inside a run's container.
+// Dial connects to a port on the loopback address inside a run's container. use says what the connection is for, which
+// determines its limit and whether it keeps the run from being considered idle.
 func (s *Server) Dial(ctx context.Context, run string, port int, use model.PortUse) (model.Stream, error) {
 	if err := s.cfg.Runs.CheckRunning(ctx, run); err != nil {
 		return nil, err
@@ -94,7 +96,8 @@ func (s *Server) openConnection(run string, use model.PortUse) (end func(), err 
 		return endStream, nil
 	}
 
-	// An event stream can stay open indefinitely, so it counts as a request only at first.
+	// An event stream also counts as a request to the service. It can stay open indefinitely, so it stops counting as
+	// one after eventsRequestTime.
 	endRequest, err := s.openRequest(run)
 	if err != nil {
 		endStream()
@@ -131,7 +134,7 @@ func (s *Server) openRequest(run string) (end func(), err error) {
 // OpenRequests returns the number of requests that a service is working on.
 func (s *Server) OpenRequests(run string) int { return s.limits.count(run, serviceRequests) }
 
-// LastUse returns the time of the latest activity that counts for HasTraffic. It may be zero if HasTraffic is false.
+// LastUse returns when a user last used a run, in the sense of HasTraffic. It may be zero if HasTraffic is false.
 func (s *Server) LastUse(run string) time.Time { return s.limits.trafficOf(run).lastUse() }
 
 // HasTraffic reports whether a user has started a command, typed in a terminal, or transferred data to or from a run's

@@ -8,20 +8,20 @@ import (
 	"berth/model"
 )
 
-// countedStream is a connection to a container's port that records its activity in traffic. What counts as activity
-// depends on use. Closing it calls end.
+// countedStream is a connection to a container's port that records user activity, which keeps the run from being
+// stopped as idle. Automatic polling, such as by a forgotten browser tab, doesn't count as activity.
 type countedStream struct {
 	net.Conn
-	use     model.PortUse
-	traffic *traffic
-	end     func()
-	inPoll  atomic.Bool // the last write was a poll, so its response doesn't count either
+	use     model.PortUse // what the connection is for, which determines what counts as activity
+	traffic *traffic      // where activity is recorded
+	end     func()        // called on Close, to stop counting the connection toward the run's limits
+	inPoll  atomic.Bool   // the last write was a polling request, so its response doesn't count either
 }
 
 func (s *countedStream) Read(p []byte) (int, error) {
 	n, err := s.Conn.Read(p)
 	switch {
-	case s.use == model.PortEvents && polling.HasEvent(p[:n]):
+	case s.use == model.PortEvents && polling.HasEvent(p[:n]): // any event counts, however small
 		s.traffic.noteUse()
 	case s.countsBytes():
 		s.traffic.add(0, n)
@@ -32,7 +32,7 @@ func (s *countedStream) Read(p []byte) (int, error) {
 func (s *countedStream) Write(p []byte) (int, error) {
 	s.inPoll.Store(s.use == model.PortStream && polling.IsRawPoll(p))
 	switch {
-	case s.use == model.PortWebSocket && polling.IsWebSocketMessage(p):
+	case s.use == model.PortWebSocket && polling.IsWebSocketMessage(p): // any message counts, however small
 		s.traffic.noteUse()
 	case s.countsBytes():
 		s.traffic.add(len(p), 0)

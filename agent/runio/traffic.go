@@ -7,12 +7,13 @@ import (
 )
 
 // An open connection doesn't mean that a run is in use, because people forget about shells and forwarded ports. A run
-// counts as used once it gets inputThreshold bytes or sends outputThreshold bytes within trafficWindow.
+// counts as used once it receives inputThreshold bytes or sends outputThreshold bytes within trafficWindow.
 const (
 	trafficWindow = time.Minute
-	// SSH keepalives add up to less than 300 bytes a minute, while each keystroke takes at least 36.
+	// inputThreshold is above the level of SSH keepalives, which add up to less than 300 bytes a minute. Each keystroke
+	// takes at least 36 bytes.
 	inputThreshold = 512
-	// A forgotten top or watch produces a few KiB a minute.
+	// outputThreshold is far above the few KiB a minute that a forgotten top or watch command produces.
 	outputThreshold = 1 << 20
 )
 
@@ -46,7 +47,8 @@ func (t *traffic) add(input, output int) {
 	}
 }
 
-// noteUse records activity that counts however small it is, such as a keystroke in a terminal.
+// noteUse records activity that counts however small it is, such as a keystroke in a terminal. It adds just enough
+// input to reach the threshold.
 func (t *traffic) noteUse() { t.add(inputThreshold, 0) }
 
 // isRecent reports whether the last use was within trafficWindow. That's longer than the interval between checks for

@@ -23,7 +23,7 @@ type Meter struct {
 	cfg    Config
 	store  *Store
 	latest atomic.Pointer[deviceSamples] // nil until the first measurement
-	writes sync.Map                      // maps run IDs to writes values
+	writes sync.Map                      // maps each run ID to its writeState
 }
 
 // Config configures a Meter. All fields are required.
@@ -31,7 +31,7 @@ type Config struct {
 	GPU gpu.Driver
 	// Usage returns the resource usage of a run's container.
 	Usage func(ctx context.Context, run string) (runtime.Usage, error)
-	// Holders returns the IDs of the runs that hold a device.
+	// Holders returns the IDs of the runs that a device is allocated to.
 	Holders func(device string) []string
 	// Running returns the runs whose containers are running.
 	Running func() []Running
@@ -77,8 +77,8 @@ type cpuTime struct {
 // NewMeter returns a Meter.
 func NewMeter(store *Store, cfg Config) *Meter { return &Meter{cfg: cfg, store: store} }
 
-// Run takes measurements every Interval until ctx is done, and calls measured with each set of GPU samples. GPUs and
-// containers are measured in separate goroutines, so that a hung GPU driver doesn't delay container metrics.
+// Run takes measurements every Interval until ctx is done, and passes each set of GPU samples to the measured callback.
+// GPUs and containers are measured in separate goroutines, so that a hung GPU driver doesn't delay container metrics.
 func (m *Meter) Run(ctx context.Context, measured func([]gpu.Sample)) {
 	var loops sync.WaitGroup
 	loops.Go(func() { m.measureDevices(ctx, measured) })
@@ -90,7 +90,7 @@ func (m *Meter) Run(ctx context.Context, measured func([]gpu.Sample)) {
 func (m *Meter) measureDevices(ctx context.Context, measured func([]gpu.Sample)) {
 	idle := map[string]idlePeriod{}
 	for ctx.Err() == nil {
-		// An error is stored with whatever samples came back, for Samples to return.
+		// Carry on after an error. It's stored below with any samples that came back, for Samples to return.
 		list, err := m.readDevices(ctx)
 
 		idle = m.findIdleDevices(ctx, list, idle)
@@ -105,8 +105,8 @@ func (m *Meter) measureDevices(ctx context.Context, measured func([]gpu.Sample))
 	}
 }
 
-// readDevices gets samples from the driver. It returns a copy that the caller can modify, because the driver's list
-// is shared with the metrics.
+// readDevices gets samples from the driver. It returns a copy that the caller can modify, because the driver shares
+// its own slice with other callers.
 func (m *Meter) readDevices(ctx context.Context) ([]gpu.Sample, error) {
 	ctx, cancel := context.WithTimeout(ctx, Interval)
 	defer cancel()
@@ -174,7 +174,7 @@ func (m *Meter) IsIdle(device string) bool {
 
 // measureRuns measures all running containers every Interval until ctx is done.
 func (m *Meter) measureRuns(ctx context.Context) {
-	earlier := map[string]cpuTime{}
+	earlier := map[string]cpuTime{} // each run's CPU time in the previous round
 	for ctx.Err() == nil {
 		current := map[string]cpuTime{}
 		for _, running := range m.cfg.Running() {
@@ -189,6 +189,7 @@ func (m *Meter) measureRuns(ctx context.Context) {
 				m.cfg.Log.Debug("failed to collect container metrics", "run", run, "error", err)
 			}
 
+			// Add an entry even if the CPU time is unknown, since the keys also track which runs are running.
 			current[run] = cpuTime{}
 			if usage.CPU > 0 {
 				current[run] = cpuTime{used: usage.CPU, at: time.Now()}
@@ -214,8 +215,8 @@ func (m *Meter) measureRuns(ctx context.Context) {
 }
 
 // firstCPUTime returns the baseline for a run's first measurement, which is zero CPU time at the moment its process
-// started. For a process older than Interval it returns unknown, because an average over its whole life says little
-// about its current load.
+// started. If the process is older than Interval, the baseline is unknown (the zero cpuTime), because an average over
+// the process's whole life says little about its current load.
 func firstCPUTime(started time.Time) cpuTime {
 	if started.IsZero() || time.Since(started) > Interval {
 		return cpuTime{}
@@ -289,6 +290,7 @@ func (m *Meter) gpuValues(devices []model.DeviceAllocation) map[gpu.Quantity]flo
 		}
 	}
 
+	// Turn the sum of the utilizations into their mean.
 	if sum, known := out[model.RunGPUUtilization]; known {
 		out[model.RunGPUUtilization] = roundToMilli(sum / float64(len(devices)))
 	}

@@ -1,4 +1,5 @@
-// Package samples keeps the last hour of metrics in memory, using a fixed amount per run and GPU.
+// Package samples measures a node's GPUs and runs (running containers). It keeps the last hour of measurements, using
+// a fixed amount of memory for each run and GPU.
 package samples
 
 import (
@@ -22,15 +23,16 @@ const historyLength = int64(time.Hour / Interval)
 // maxAge is how old a measurement can be and still count as current.
 const maxAge = 3 * Interval
 
-// storedQuantities lists the quantities that the Store keeps a history of.
+// storedQuantities lists the quantities that the Store keeps a history of. model.RunMemoryUsed is covered too, because
+// it has the same value as gpu.MemoryUsed.
 var storedQuantities = []gpu.Quantity{
-	gpu.Utilization, gpu.MemoryUsed, gpu.MemoryTotal, gpu.Power, gpu.Temperature, // MemoryUsed is also RunMemoryUsed
+	gpu.Utilization, gpu.MemoryUsed, gpu.MemoryTotal, gpu.Power, gpu.Temperature,
 	model.RunCPU, model.RunMemoryLimit,
 }
 
 // Store holds the measurements of runs and GPUs, keyed by run ID or GPU UUID. It's safe for concurrent use.
 type Store struct {
-	start time.Time // when interval 0 began
+	start time.Time // when interval 0 began; intervals are numbered consecutively from there
 
 	mu     sync.Mutex
 	series map[string]*series
@@ -162,7 +164,7 @@ func (s *Store) History(id string, devices ...string) model.MetricsHistory {
 	from := max(x.first, current-historyLength+1)
 	to := x.last
 
-	// Work out s.start on the current wall clock, which may have been adjusted since then.
+	// Recompute the start time from the monotonic clock, because the wall clock may have been adjusted since s.start.
 	start := now.Add(-now.Sub(s.start))
 	for i := from; i <= to; i++ {
 		at := start.Add(time.Duration(i) * Interval)
@@ -178,7 +180,7 @@ func (s *Store) History(id string, devices ...string) model.MetricsHistory {
 	return h
 }
 
-// values returns the measurements for the intervals from through to, with nil for unknown values. A quantity with no
+// values returns the measurements for the intervals in [from, to], with nil for unknown values. A quantity with no
 // known values in that range is left out.
 func (x *series) values(from, to int64) model.MetricSeries {
 	// Only this part of the range is in the ring buffers.

@@ -29,12 +29,13 @@ func (Systemctl) MainProcess(ctx context.Context, service string) (pid int, err 
 }
 
 // WithDependents returns units, followed by every active unit that systemd would stop along with them. The caller needs
-// the full list, because starting units again doesn't bring those dependents back. It fails if any of them couldn't be
-// restarted.
+// the full list, because starting units again doesn't bring those dependents back. WithDependents fails if any unit in
+// the list couldn't be started again after a stop.
 func (Systemctl) WithDependents(ctx context.Context, units []string) ([]string, error) {
 	// The list grows during the loop, so that dependents of dependents are found too.
 	all := slices.Clone(units)
 	for i := 0; i < len(all); i++ {
+		// A unit can't be started again if either of these properties is "yes".
 		flags, err := run(ctx, "show", "--value", "--property=Transient,RefuseManualStart", "--", all[i])
 		if err != nil {
 			return nil, err

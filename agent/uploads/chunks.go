@@ -12,8 +12,11 @@ import (
 	"berth/internal/chunked"
 )
 
-// offeredArchives is how many of a directory's latest uploads a new upload can reuse. Add looks at twice as many,
-// because other uploads may finish in between.
+// A client uploads a directory as an archive that's split into chunks, and can skip the chunks that the server already
+// has from earlier uploads. A series is the set of archives that were uploaded under the same directory name.
+
+// offeredArchives is how many of a directory's latest uploads a new upload can reuse. Store.Add searches twice as many,
+// because other uploads may finish between the calls to Chunks and Add.
 const offeredArchives = 4
 
 // Chunks returns the IDs of the chunks that the uploader can skip when uploading the directory with this name. Only the
@@ -38,7 +41,8 @@ type archiveSearch struct {
 	index  chunked.Index
 }
 
-// latestArchives starts a search of the uploader's archives, including spares. The caller must close it.
+// latestArchives starts a search of the uploader's archives, including spares (archives that no instance needs
+// anymore). The caller must close the search.
 func (s *Store) latestArchives(uploader string, limit int) *archiveSearch {
 	var own []fs.FileInfo
 	entries, _ := os.ReadDir(s.dir) // after an error, the client just sends more data
@@ -103,7 +107,7 @@ func (a *archiveSearch) close() {
 }
 
 // lastUse estimates when an archive was last uploaded or used. A spare's modification time is when it became a spare,
-// which was at least minAge after that.
+// which happened at least minAge after its last use.
 func lastUse(archive fs.FileInfo) time.Time {
 	if strings.HasPrefix(archive.Name(), sparePrefix) {
 		return archive.ModTime().Add(-minAge)

@@ -18,7 +18,7 @@ import (
 // A spare is an uploaded archive that no instance needs anymore. The store keeps spares so that a job can be
 // resubmitted with the same code. They have their own limits, so they never get in the way of an upload.
 const (
-	sparePrefix        = ".spare-"
+	sparePrefix        = ".spare-" // starts the file name of a spare
 	maxSpareAge        = 14 * 24 * time.Hour
 	maxUserSpareBytes  = model.MaxUploadBytes
 	maxGroupSpareBytes = 16 * maxUserSpareBytes // for all the users in one model.UploadGroup

@@ -30,9 +30,10 @@ import (
 const (
 	// unfinishedPrefix starts the names of archives that are still being uploaded.
 	unfinishedPrefix = ".new-"
-	// minSize is the fewest bytes that an archive counts for against the quotas.
+	// minSize is the minimum size that an archive counts as toward the quotas, in bytes.
 	minSize = 4 << 20
-	// minAge is how long a user has to create an instance after an upload.
+	// minAge is how long an unused archive is kept before it becomes a spare. That gives its user time to create an
+	// instance with it.
 	minAge = time.Hour
 	// checkBytes is how many bytes are written between checks of the quotas and the disk's free space.
 	checkBytes = 16 << 20
@@ -70,12 +71,12 @@ func Open(dir string) (*Store, error) {
 	return s, errors.Join(errs...)
 }
 
-// Add stores an archive, and returns its ID and size. uploader comes from model.UploaderID. The ID is uploader followed
-// by the archive's checksum, so uploading the same files again takes no extra space. Each user's uploads are stored one
-// at a time.
+// Add stores an archive, and returns its ID and size. uploader identifies the user (see model.UploaderID). The ID is
+// uploader followed by the archive's checksum, so uploading the same files again takes no extra space. Each user's
+// uploads are stored one at a time.
 //
-// The archive can refer to chunks that Chunks returned, and Add fills those in. If one has been deleted in the
-// meantime, the error has CodeNotFound.
+// The archive can omit chunks that Chunks listed, and Add copies those from earlier archives. If one has been deleted
+// in the meantime, the error has CodeNotFound.
 func (s *Store) Add(ctx context.Context, uploader string, archive io.Reader) (id string, size int64, err error) {
 	stored, _ := s.users.LoadOrStore(uploader, semaphore.NewWeighted(1))
 	slot := stored.(*semaphore.Weighted)
@@ -89,6 +90,7 @@ func (s *Store) Add(ctx context.Context, uploader string, archive io.Reader) (id
 		return "", 0, storeError(err)
 	}
 
+	// Fill in the chunks that the client skipped.
 	earlier := s.latestArchives(uploader, 2*offeredArchives)
 	defer earlier.close()
 
@@ -174,7 +176,7 @@ func (s *Store) copyArchive(w io.Writer, archive io.Reader, group string, quota 
 		n, err := io.CopyN(w, archive, checkBytes)
 		size += n
 
-		// The limits come first, because they also apply to the last piece, which ends in io.EOF.
+		// Check the size limits before io.EOF, so that they also apply to the last piece of the archive.
 		switch {
 		case size > model.MaxUploadBytes:
 			return size, model.Errorf(model.CodeInvalid,
@@ -244,7 +246,7 @@ func (s *Store) Read(id string, offset int64) ([]byte, error) {
 }
 
 // RemoveUnused turns the archives that aren't listed in needed into spares, and deletes the spares that are over their
-// limits. It keeps going after errors and returns them all.
+// limits. It keeps going after a failure, and returns all the errors joined.
 func (s *Store) RemoveUnused(needed []string) error {
 	s.moving.Lock()
 	defer s.moving.Unlock()

@@ -1,4 +1,4 @@
-// Package guardtest provides a fake guard for simulated containers.
+// Package guardtest provides a fake guard, which stops simulated containers at their deadlines.
 package guardtest
 
 import (
@@ -35,13 +35,13 @@ type Fake struct {
 	boottime   func() time.Duration
 
 	mu      sync.Mutex
-	entries map[string]*guard.Entry
-	timers  map[string]*time.Timer
+	entries map[string]*guard.Entry // keyed by run ID
+	timers  map[string]*time.Timer  // keyed by run ID, or by "thaw " and the ID for ThawLater
 	state   State
-	terms   int
+	terms   int // number of SIGTERMs sent
 }
 
-// New returns a Fake with no deadlines, for one boot of a host.
+// New returns a Fake with no deadlines, for one boot of a host. boottime returns the time since that boot.
 func New(containers *runtimetest.Fake, bootID string, boottime func() time.Duration) *Fake {
 	return &Fake{
 		containers: containers,
@@ -65,6 +65,7 @@ func (g *Fake) Set(_ context.Context, d guard.Deadline) error { return g.store(d
 // Stop implements agent.Guard.
 func (g *Fake) Stop(_ context.Context, d guard.Deadline) error { return g.store(d, true) }
 
+// store saves a deadline and schedules its next signal. If stop is true, the deadline may move earlier.
 func (g *Fake) store(d guard.Deadline, stop bool) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -121,13 +122,13 @@ func (g *Fake) act(run string) {
 	}
 
 	switch {
-	case now >= e.Kill:
+	case now >= e.Kill: // SIGKILL is due
 		if e.Killed == 0 {
 			e.Killed = now
 		}
 
 		id, stuck := g.containerOf(e)
-		if stuck {
+		if stuck { // try again until the container can be killed
 			g.timers[run] = time.AfterFunc(time.Second, func() { g.act(run) })
 			return
 		}
@@ -136,7 +137,7 @@ func (g *Fake) act(run string) {
 			g.containers.KillProcess(e.Pid)
 		}
 		e.Emptied = now
-	case e.Term != 0 && e.Termed == 0 && now >= e.Term:
+	case e.Term != 0 && e.Termed == 0 && now >= e.Term: // SIGTERM is due
 		e.Termed = now
 		if e.Notice != "" {
 			// As in the real guard, the signal is sent even if the notice can't be written.
