@@ -53,24 +53,25 @@ var onlyCgroups = mountinfo.FSTypeFilter("cgroup", "cgroup2")
 
 // cgroupDirs returns the directories of a container's own cgroups. own and parent are the contents of
 // /proc/PID/cgroup (see cgroups(7)) for the container's process and its parent, and mounts are the cgroup mounts.
-func cgroupDirs(own, parents string, mounts []*mountinfo.Info) []string {
-	shared := strings.Split(parents, "\n")
+func cgroupDirs(own, parent string, mounts []*mountinfo.Info) []string {
+	// Locate each cgroup that the process doesn't share with its parent.
+	parentLines := strings.Split(parent, "\n")
 	var found []foundCgroup
 	for line := range strings.SplitSeq(own, "\n") {
 		// A line is ID:CONTROLLERS:PATH, such as 4:cpu,cpuacct:/berth/run1.
 		parts := strings.SplitN(line, ":", 3)
-		if len(parts) != 3 || slices.Contains(shared, line) {
+		if len(parts) != 3 || slices.Contains(parentLines, line) {
 			continue
 		}
 
 		controller, _, _ := strings.Cut(parts[1], ",") // empty for cgroup v2
 		for _, m := range mounts {
-			below := pathBelow(m, parts[2])
-			if below != "" && hasController(m, controller) {
+			relPath := pathBelow(m, parts[2])
+			if relPath != "" && hasController(m, controller) {
 				found = append(found, foundCgroup{
 					controller: controller,
-					name:       below,
-					dir:        filepath.Join(m.Mountpoint, below),
+					name:       relPath,
+					dir:        filepath.Join(m.Mountpoint, relPath),
 				})
 				break
 			}
@@ -122,9 +123,9 @@ func hasController(m *mountinfo.Info, controller string) bool {
 // pathBelow returns a cgroup's path relative to a mount. It returns "" if the cgroup has been deleted, is outside the
 // mount, or is the mount's root, which never belongs to a single container.
 func pathBelow(m *mountinfo.Info, path string) string {
-	below, ok := strings.CutPrefix(path, strings.TrimSuffix(m.Root, "/")+"/")
+	relPath, ok := strings.CutPrefix(path, strings.TrimSuffix(m.Root, "/")+"/")
 	if !ok || strings.HasPrefix(path, "/..") || strings.HasSuffix(path, " (deleted)") {
 		return ""
 	}
-	return below
+	return relPath
 }

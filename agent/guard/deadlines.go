@@ -106,7 +106,7 @@ func (t *deadlineTable) startTimer(e Entry) {
 
 // setDeadline saves a run's deadline and puts it in force. The new deadline may be earlier than the current one only
 // if allowEarlier is true.
-func (t *deadlineTable) setDeadline(d *Deadline, stop bool) error {
+func (t *deadlineTable) setDeadline(d *Deadline, allowEarlier bool) error {
 	if d.BootID != t.bootID {
 		return fmt.Errorf("%w: run %s has boot ID %q, current is %s", ErrOtherBoot, d.Run, d.BootID, t.bootID)
 	}
@@ -126,7 +126,7 @@ func (t *deadlineTable) setDeadline(d *Deadline, stop bool) error {
 
 	// Save the entry before putting it in force, so that an acknowledged deadline survives a restart.
 	t.mu.Lock()
-	next, err := t.replaceEntry(d, stop)
+	next, err := t.entryWith(d, allowEarlier)
 	t.mu.Unlock()
 	if err != nil {
 		return err
@@ -135,18 +135,18 @@ func (t *deadlineTable) setDeadline(d *Deadline, stop bool) error {
 	if err := t.store.write(&next); err != nil {
 		return t.recordFailure(fmt.Errorf("save deadline for run %s: %w", d.Run, err))
 	}
-	return t.commit(d, stop, &next)
+	return t.commit(d, allowEarlier, &next)
 }
 
 // commit puts a saved deadline in force. stored is the entry that was just written to disk. The old deadline may have
 // passed during that write, so commit computes the entry again, and schedules another write if it has changed.
-func (t *deadlineTable) commit(d *Deadline, stop bool, stored *Entry) error {
+func (t *deadlineTable) commit(d *Deadline, allowEarlier bool, stored *Entry) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	// replaceEntry returns the old entry along with an error. The timer is updated even then, so that the file, which
-	// now holds the rejected deadline, gets rewritten.
-	next, err := t.replaceEntry(d, stop)
+	// If the deadline is rejected now, next is the old entry. Carry on despite the error, because the file holds the
+	// rejected deadline and has to be rewritten.
+	next, err := t.entryWith(d, allowEarlier)
 	r := t.timers[d.Run]
 	if r == nil {
 		t.startTimer(next)
@@ -168,9 +168,9 @@ func (t *deadlineTable) commit(d *Deadline, stop bool, stored *Entry) error {
 
 // entryWith returns what the run's entry would be with the new deadline, without changing the table. The caller
 // must hold t.mu.
-func (t *deadlineTable) replaceEntry(d *Deadline, stop bool) (Entry, error) {
+func (t *deadlineTable) entryWith(d *Deadline, allowEarlier bool) (Entry, error) {
 	if r := t.timers[d.Run]; r != nil {
-		return ReplaceDeadline(&r.entry, d, stop, t.now())
+		return ReplaceDeadline(&r.entry, d, allowEarlier, t.now())
 	}
 	if len(t.timers) >= maxEntries {
 		return Entry{}, fmt.Errorf("run %s: deadline limit reached (%d)", d.Run, maxEntries)
@@ -221,11 +221,11 @@ func (t *deadlineTable) list() []Entry {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	var all []Entry
+	var entries []Entry
 	for _, run := range slices.Sorted(maps.Keys(t.timers)) {
-		all = append(all, t.timers[run].entry)
+		entries = append(entries, t.timers[run].entry)
 	}
-	return all
+	return entries
 }
 
 // fillStatus sets the fields of s that describe the table.

@@ -88,13 +88,14 @@ func (hostProcesses) killCgroups(dirs []string) (cgroupState, error) {
 // signalAll sends SIGKILL to all processes in the cgroups, including ones that are forked meanwhile. It keeps going
 // after errors.
 func signalAll(dirs []string) error {
-	// Cgroup v2 has cgroup.kill (since Linux 5.14), which also catches processes in the middle of a fork.
-	var rest, freezers []string
+	// Try cgroup.kill first (cgroup v2, since Linux 5.14), which also catches processes in the middle of a fork. The
+	// processes in the remaining cgroups have to be killed one by one.
+	var remaining, freezers []string
 	for _, dir := range dirs {
 		if err := writeCgroupFile(dir, "cgroup.kill", "1"); err == nil {
 			continue
 		}
-		rest = append(rest, dir)
+		remaining = append(remaining, dir)
 		if _, err := os.Lstat(filepath.Join(dir, freezerState)); err == nil {
 			freezers = append(freezers, dir)
 		}
@@ -109,11 +110,11 @@ func signalAll(dirs []string) error {
 	// Without a freezer, processes can still fork, so repeat until a pass finds no new ones.
 	killed := map[int]bool{}
 	for range maxKillPasses {
-		before := len(killed)
-		for _, dir := range rest {
+		killedBefore := len(killed)
+		for _, dir := range remaining {
 			errs = append(errs, killRemaining(dir, killed))
 		}
-		if len(killed) == before {
+		if len(killed) == killedBefore {
 			break
 		}
 	}

@@ -19,23 +19,23 @@ func pidsBelow(dir string) (map[int]bool, error) {
 		return nil, err
 	}
 
-	all := map[int]bool{}
+	found := map[int]bool{}
 	err := walkCgroups(dir, func(sub string) error {
 		pids, err := readPids(sub)
 		for _, pid := range pids {
-			all[pid] = true
+			found[pid] = true
 		}
 		return err
 	})
 	if err != nil {
-		return all, err
+		return found, err
 	}
 
-	if all[os.Getpid()] || all[1] {
-		return all, fmt.Errorf("%w: %s can't be a run's cgroup because it contains berth-guard or PID 1",
+	if found[os.Getpid()] || found[1] {
+		return found, fmt.Errorf("%w: %s can't be a run's cgroup because it contains berth-guard or PID 1",
 			ErrInvalid, dir)
 	}
-	return all, nil
+	return found, nil
 }
 
 // walkCgroups calls do for a cgroup and each of its descendants, parents first. It keeps going after an error and

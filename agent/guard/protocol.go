@@ -50,8 +50,8 @@ var errorCodes = map[string]error{
 const codeFailed = "failed"
 
 func errorReply(err error) reply {
-	for code, class := range errorCodes {
-		if errors.Is(err, class) {
+	for code, sentinel := range errorCodes {
+		if errors.Is(err, sentinel) {
 			return reply{Code: code, Message: err.Error()}
 		}
 	}

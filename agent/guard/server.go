@@ -252,7 +252,8 @@ func (s *Server) handleRequest(line []byte) (replies []reply, quit bool) {
 	case opSet, opStop:
 		err = r.Deadline.Check()
 		if err == nil {
-			err = s.deadlines.setDeadline(&r.Deadline, r.Op == opStop)
+			allowEarlier := r.Op == opStop
+			err = s.deadlines.setDeadline(&r.Deadline, allowEarlier)
 		}
 	case opClear:
 		err = s.deadlines.remove(r.Run)

@@ -120,7 +120,7 @@ func Shutdown(ctx context.Context, client *Client) error {
 		errs = append(errs, client.Clear(ctx, entries[i].Run))
 	}
 
-	old, statusErr := client.Status(ctx)
+	stopping, statusErr := client.Status(ctx)
 	quitErr := client.Quit(ctx)
 	errs = append(errs, statusErr, quitErr)
 	if err := errors.Join(errs...); err != nil {
@@ -133,10 +133,10 @@ func Shutdown(ctx context.Context, client *Client) error {
 		if err != nil {
 			return isNotListening(err)
 		}
-		return status.Pid != old.Pid
+		return status.Pid != stopping.Pid
 	})
 	if !exited {
-		return fmt.Errorf("berth-guard (PID %d) didn't exit within %s", old.Pid, startTimeout)
+		return fmt.Errorf("berth-guard (PID %d) didn't exit within %s", stopping.Pid, startTimeout)
 	}
 	return nil
 }

@@ -134,19 +134,22 @@ func (v *Checker) runContainer(ctx context.Context, devices []string, numaNodes 
 func (v *Checker) awaitResults(ctx context.Context, devices []string) error {
 	for {
 		waitCtx, cancel := context.WithTimeout(ctx, resultInterval)
-		_, err := v.cfg.Runtime.Wait(waitCtx, ContainerID)
-		mayBeRunning := runtime.IsUnavailable(err)
+		_, waitErr := v.cfg.Runtime.Wait(waitCtx, ContainerID)
+
+		// If Wait timed out or the runtime is down, the container's state is unknown. Wait out the rest of the
+		// interval, so that the loop doesn't spin.
+		mayBeRunning := runtime.IsUnavailable(waitErr)
 		if mayBeRunning {
 			<-waitCtx.Done()
 		}
 		cancel()
 
 		_, readErr := v.readResults(devices)
-		if err == nil || readErr == nil {
+		if waitErr == nil || readErr == nil {
 			return nil
 		}
 		if !mayBeRunning || ctx.Err() != nil {
-			return fmt.Errorf("wait for health check: %w", err)
+			return fmt.Errorf("wait for health check: %w", waitErr)
 		}
 	}
 }

@@ -112,9 +112,9 @@ func linkerOf(program string) (string, error) {
 	}
 	defer func() { _ = file.Close() }() // the file is only read
 
-	for _, part := range file.Progs {
-		if part.Type == elf.PT_INTERP {
-			name, err := io.ReadAll(part.Open())
+	for _, segment := range file.Progs {
+		if segment.Type == elf.PT_INTERP {
+			name, err := io.ReadAll(segment.Open())
 			return strings.TrimRight(string(name), "\x00"), err
 		}
 	}

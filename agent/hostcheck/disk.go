@@ -138,16 +138,16 @@ func (d *Disk) checkSpace() {
 		return
 	}
 
-	before, now := d.update(space)
-	if before != now {
+	before, after := d.update(space)
+	if before != after {
 		d.cfg.Log.Warn("free space on volume disk crossed a threshold",
-			"free_mib", space.Free>>20, "accepts_runs", now == diskOK, "containers_frozen", now >= diskFull)
+			"free_mib", space.Free>>20, "accepts_runs", after == diskOK, "containers_frozen", after >= diskFull)
 		d.cfg.Changed()
 	}
 }
 
 // update sets the level from a measurement, and returns the old and new levels.
-func (d *Disk) update(space DiskSpace) (before, now diskLevel) {
+func (d *Disk) update(space DiskSpace) (before, after diskLevel) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	before = d.level
@@ -204,19 +204,20 @@ func (d *Disk) Readiness() model.Readiness {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	mib := d.mark >> 20
+	markMiB := d.mark >> 20 // the multiples below are the thresholds in diskLevel.next
 	switch d.level {
 	case diskLow:
 		return model.Readiness{
 			Reason: model.ReasonDiskFull,
-			Text: message.New("volume disk has less than %s free", words.Size(3*mib)).
-				Advise("Free up disk space. Containers will be frozen if free space drops below %s", words.Size(mib)),
+			Text: message.New("volume disk has less than %s free", words.Size(3*markMiB)).
+				Advise("Free up disk space. Containers will be frozen if free space drops below %s",
+					words.Size(markMiB)),
 		}
 	case diskFull, diskExhausted:
 		return model.Readiness{
 			Reason: model.ReasonDiskFull,
 			Text: message.New("volume disk is full; containers are frozen").
-				Advise("Free up disk space. Containers will resume once %s is available", words.Size(2*mib)),
+				Advise("Free up disk space. Containers will resume once %s is available", words.Size(2*markMiB)),
 		}
 	}
 	return model.Readiness{Ready: true}

@@ -21,7 +21,7 @@ func (d *Disk) Pause(ctx context.Context, id string) (resume func(), err error) 
 	d.paused[id] = make(chan struct{})
 	d.mu.Unlock()
 
-	if err := d.cfg.Freeze(ctx, id, true); err != nil {
+	if err := d.cfg.Freeze(ctx, id, true /* freeze */); err != nil {
 		d.endPause(ctx, id)
 		return nil, err
 	}
@@ -38,8 +38,8 @@ func (d *Disk) Pause(ctx context.Context, id string) (resume func(), err error) 
 func (d *Disk) endPause(ctx context.Context, id string) {
 	thawed := false
 	if !d.IsFull() {
-		err := d.cfg.Freeze(context.WithoutCancel(ctx), id, false)
-		thawed = err == nil // if not, Run tries again
+		err := d.cfg.Freeze(context.WithoutCancel(ctx), id, false /* freeze */)
+		thawed = err == nil // if thawing failed, Run retries it
 	}
 	d.thawed[id] = thawed
 

@@ -110,7 +110,7 @@ func matchImage(images []runtime.Image, owner oci.Scope, reference, digest strin
 		rankCluster
 	)
 
-	best := 0
+	bestRank := 0
 	for _, image := range images {
 		workspace := oci.WorkspaceOf(image.Reference)
 		visible := workspace == "" || workspace == owner.Workspace
@@ -129,10 +129,10 @@ func matchImage(images []runtime.Image, owner oci.Scope, reference, digest strin
 			rank = rankOwner
 		}
 
-		if rank >= best {
+		if rank >= bestRank {
 			found = image.Reference
 			ok = true
-			best = rank
+			bestRank = rank
 		}
 	}
 	return found, ok

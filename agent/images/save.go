@@ -13,42 +13,43 @@ import (
 )
 
 // SaveContainer saves a running container as an image, and returns once the cluster has recorded it.
-func (s *Service) SaveContainer(ctx context.Context, order model.SaveInstruction) (model.SavedImage, error) {
-	unlock, err := s.saves.Lock(ctx, order.Name)
+func (s *Service) SaveContainer(ctx context.Context, instruction model.SaveInstruction) (model.SavedImage, error) {
+	unlock, err := s.saves.Lock(ctx, instruction.Name)
 	if err != nil {
 		return model.SavedImage{}, err
 	}
 	defer unlock()
 
-	// Several clients may have been waiting for the same setup. If another has already saved its image, return that.
-	_, name := oci.CutScope(order.Name)
+	// A setup cache image stores the result of a setup step, and several clients may have been waiting to save the same
+	// one. If another client has already saved it, return the existing image.
+	_, name := oci.CutScope(instruction.Name)
 	if setupcache.IsImage(name) {
 		images, err := s.store.cfg.Runtime.Images(ctx)
 		if err != nil {
-			return model.SavedImage{}, s.saveError(order.Name, err)
+			return model.SavedImage{}, s.saveError(instruction.Name, err)
 		}
-		at := slices.IndexFunc(images, func(i runtime.Image) bool { return i.Reference == order.Name })
+		at := slices.IndexFunc(images, func(i runtime.Image) bool { return i.Reference == instruction.Name })
 		if at >= 0 {
 			return model.SavedImage{Image: nodeImage(images[at])}, s.report(ctx)
 		}
 	}
 
-	base, err := s.store.findOrPull(ctx, order.Owner, order.Base)
+	base, err := s.store.findOrPull(ctx, instruction.Owner, instruction.Base)
 	if err != nil {
 		return model.SavedImage{}, err
 	}
 
 	saved, err := s.store.cfg.Runtime.Save(ctx, runtime.SaveSpec{
-		Container: order.Container,
+		Container: instruction.Container,
 		Base:      base,
-		Source:    s.store.sourceWithPeers(order.Base),
-		Name:      order.Name,
-		Needed:    order.Needed,
-		Search:    order.Search,
-		Env:       order.Env,
+		Source:    s.store.sourceWithPeers(instruction.Base),
+		Name:      instruction.Name,
+		Needed:    instruction.Needed,
+		Search:    instruction.Search,
+		Env:       instruction.Env,
 	})
 	if err != nil {
-		return model.SavedImage{}, s.saveError(order.Name, err)
+		return model.SavedImage{}, s.saveError(instruction.Name, err)
 	}
 
 	result := model.SavedImage{

@@ -64,15 +64,15 @@ func replaceRefused(report model.Report) []model.Report {
 		return parts
 	}
 
-	const refused = "details unavailable because the cluster rejected the node's report. See the node's berthd log"
-	var plain model.Report
+	const placeholder = "details unavailable because the cluster rejected the node's report. See the node's berthd log"
+	var stripped model.Report
 	for _, r := range report.Runs {
-		plain.Runs = append(plain.Runs, model.RunReport{
+		stripped.Runs = append(stripped.Runs, model.RunReport{
 			Run:         r.Run,
 			Epoch:       r.Epoch,
 			Phase:       r.Phase,
 			Reason:      r.Reason,
-			Message:     refused,
+			Message:     placeholder,
 			ExitCode:    r.ExitCode,
 			OOM:         r.OOM,
 			LivedMS:     r.LivedMS,
@@ -90,7 +90,7 @@ func replaceRefused(report model.Report) []model.Report {
 			Repair:   h.Repair,
 		}
 		if h.Message != "" {
-			short.Text = message.New(refused)
+			short.Text = message.New(placeholder)
 		}
 
 		if reflect.DeepEqual(short, h) {
@@ -99,14 +99,14 @@ func replaceRefused(report model.Report) []model.Report {
 			short.Severity = ""
 			short.Repair = ""
 		}
-		plain.Health = append(plain.Health, short)
+		stripped.Health = append(stripped.Health, short)
 	}
 
 	// If there was nothing left to strip, give up on the report.
-	if reflect.DeepEqual(plain, report) {
+	if reflect.DeepEqual(stripped, report) {
 		return nil
 	}
-	return divide(plain)
+	return divide(stripped)
 }
 
 // divide splits a report into one report per part, with each entry in a list of changes counting as a part. They're

@@ -39,10 +39,10 @@ func (s *Server) connect(ctx context.Context, run string, port int, use model.Po
 
 	// Retry with short timeouts, because the kernel would wait a full second before resending a dropped SYN.
 	for timeout := firstConnectTimeout; ctx.Err() == nil; timeout *= 2 {
-		attempt, cancel := context.WithTimeout(ctx, timeout)
-		conn, err := s.cfg.Networks.Dial(attempt, run, port)
-		timedOut := err != nil && attempt.Err() != nil
-		cancel()
+		attemptCtx, cancelAttempt := context.WithTimeout(ctx, timeout)
+		conn, err := s.cfg.Networks.Dial(attemptCtx, run, port)
+		timedOut := err != nil && attemptCtx.Err() != nil
+		cancelAttempt()
 		if !timedOut {
 			return conn, err
 		}

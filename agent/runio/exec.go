@@ -28,7 +28,7 @@ func (s *Server) Exec(
 
 // exec is like Exec, but counts the command's limits and traffic under limitKey, which is usually the run's ID.
 func (s *Server) exec(
-	ctx context.Context, run, key string, spec process.ExecSpec, streams process.ExecStreams,
+	ctx context.Context, run, limitKey string, spec process.ExecSpec, streams process.ExecStreams,
 ) (int, error) {
 	// An SSH session is an ordinary command that runs berth-helper's SSH server.
 	if spec.SSH {
@@ -53,14 +53,14 @@ func (s *Server) exec(
 		kind = keptTerminals
 	}
 
-	end, err := s.limits.open(key, kind)
+	end, err := s.limits.open(limitKey, kind)
 	if err != nil {
 		return 0, err
 	}
 	defer end()
 
-	streams = countTraffic(s.limits.trafficOf(key), &spec, streams)
-	if err := s.limits.waitForStart(ctx, key); err != nil {
+	streams = countTraffic(s.limits.trafficOf(limitKey), &spec, streams)
+	if err := s.limits.waitForStart(ctx, limitKey); err != nil {
 		return 0, err
 	}
 
@@ -93,10 +93,10 @@ func countTraffic(t *traffic, spec *process.ExecSpec, streams process.ExecStream
 
 	if streams.Stdin != nil {
 		terminal := spec.Terminal || spec.IsKeptTerminal()
-		streams.Stdin = countedInput{streams.Stdin, t, terminal}
+		streams.Stdin = countedInput{Reader: streams.Stdin, traffic: t, terminal: terminal}
 	}
 	if streams.Stdout != nil {
-		streams.Stdout = countedOutput{streams.Stdout, t}
+		streams.Stdout = countedOutput{Writer: streams.Stdout, traffic: t}
 	}
 	return streams
 }
@@ -105,12 +105,12 @@ func countTraffic(t *traffic, spec *process.ExecSpec, streams process.ExecStream
 // Other workspace members can read that directory too, so copies of it have separate limits and don't keep an idle run
 // alive.
 func (s *Server) CopyFrom(ctx context.Context, run, path string, w io.Writer) error {
-	key := run
+	limitKey := run
 	if path == "" {
-		key = "results of " + run
+		limitKey = "results of " + run
 		path = runtime.ResultsPath
 	}
-	return s.runHelper(ctx, run, key, []string{"tar-out", path}, process.ExecStreams{Stdout: w})
+	return s.runHelper(ctx, run, limitKey, []string{"tar-out", path}, process.ExecStreams{Stdout: w})
 }
 
 // CopyTo unpacks a tar archive into a directory in a run's container.
@@ -139,11 +139,13 @@ func (s *Server) ListFiles(ctx context.Context, run, path string) (*listing.List
 
 // runHelper runs berth-helper in a run's container. args are its subcommand and path, and limitKey is the same as in
 // exec. If the helper fails, the error includes what it wrote to stderr.
-func (s *Server) runHelper(ctx context.Context, run, key string, args []string, streams process.ExecStreams) error {
+func (s *Server) runHelper(
+	ctx context.Context, run, limitKey string, args []string, streams process.ExecStreams,
+) error {
 	stderr := &limitedBuffer{limit: maxHelperError}
 	streams.Stderr = stderr
 	spec := process.ExecSpec{Command: slices.Concat([]string{runtime.HelperPath}, args)}
-	code, err := s.exec(ctx, run, key, spec, streams)
+	code, err := s.exec(ctx, run, limitKey, spec, streams)
 	if err != nil {
 		return err
 	}

@@ -202,31 +202,31 @@ func lastRecordTime(file *os.File) (time.Time, error) {
 // isRotated reports whether the open file has been rotated. If it has been truncated instead, isRotated seeks back to
 // its start.
 func (r *logReader) isRotated() (bool, error) {
-	open, err := r.file.Stat()
+	openInfo, err := r.file.Stat()
 	if err != nil {
 		return false, err
 	}
 
-	at, err := r.file.Seek(0, io.SeekCurrent)
+	offset, err := r.file.Seek(0, io.SeekCurrent)
 	if err != nil {
 		return false, err
 	}
 
-	if open.Size() < at {
-		r.out.rest = nil
+	if truncated := openInfo.Size() < offset; truncated {
+		r.out.rest = nil // discard any incomplete record
 		if _, err := r.file.Seek(0, io.SeekStart); err != nil {
 			return false, err
 		}
 	}
 
-	current, err := os.Stat(r.path)
+	currentInfo, err := os.Stat(r.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil // the new file hasn't been created yet, or the log was deleted
 	}
 	if err != nil {
 		return false, err
 	}
-	return !os.SameFile(open, current), nil
+	return !os.SameFile(openInfo, currentInfo), nil
 }
 
 // tailStart returns the offset of the last lines of file, where lines says how many. If the file is too short, missing

@@ -274,19 +274,19 @@ var runQuantities = map[gpu.Quantity]gpu.Quantity{
 // any of them.
 func (m *Meter) gpuValues(devices []model.DeviceAllocation) map[gpu.Quantity]float64 {
 	sums := map[gpu.Quantity]float64{}
-	known := map[gpu.Quantity]int{} // how many of the GPUs have each quantity
+	counts := map[gpu.Quantity]int{} // how many of the GPUs have each quantity
 	for _, d := range devices {
 		values, _ := m.store.Latest(d.UUID)
 		for q, value := range values {
 			sums[q] += value
-			known[q]++
+			counts[q]++
 		}
 	}
 
 	out := map[gpu.Quantity]float64{}
-	for from, to := range runQuantities {
-		if len(devices) > 0 && known[from] == len(devices) {
-			out[to] = sums[from]
+	for gpuQuantity, runQuantity := range runQuantities {
+		if len(devices) > 0 && counts[gpuQuantity] == len(devices) {
+			out[runQuantity] = sums[gpuQuantity]
 		}
 	}
 

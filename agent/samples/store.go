@@ -64,19 +64,20 @@ func (s *Store) Add(id string, values map[gpu.Quantity]float64) {
 	defer s.mu.Unlock()
 
 	now := time.Now()
-	at := s.interval(now)
+	current := s.interval(now)
 	x := s.series[id]
 	if x == nil {
 		// Take the opportunity to drop the series that haven't been measured for an hour.
-		maps.DeleteFunc(s.series, func(_ string, old *series) bool { return old.last <= at-historyLength })
+		maps.DeleteFunc(s.series, func(_ string, other *series) bool { return other.last <= current-historyLength })
 
-		x = &series{first: at, last: at - 1, history: map[gpu.Quantity]*[historyLength]float32{}}
+		// Start last one interval back, because advance moves it forward below.
+		x = &series{first: current, last: current - 1, history: map[gpu.Quantity]*[historyLength]float32{}}
 		s.series[id] = x
 	}
 
 	x.latest = values
 	x.latestAt = now
-	x.advance(at)
+	x.advance(current)
 	for _, q := range storedQuantities {
 		if value, known := values[q]; known {
 			x.store(q, value)

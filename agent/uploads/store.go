@@ -109,7 +109,8 @@ func (s *Store) Add(ctx context.Context, uploader string, archive io.Reader) (id
 
 	sum := sha256.New()
 	out := bufio.NewWriterSize(io.MultiWriter(eagerFile{file}, sum), writeBufferBytes)
-	size, err = s.copyArchive(out, archive, model.UploadGroup(uploader), model.MaxUserUploadBytes-used)
+	quotaLeft := model.MaxUserUploadBytes - used
+	size, err = s.copyArchive(out, archive, model.UploadGroup(uploader), quotaLeft)
 	if err == nil {
 		err = out.Flush()
 	}
@@ -168,7 +169,7 @@ func (s *Store) copyArchive(w io.Writer, archive io.Reader, group string, quota 
 			return size, err
 		}
 
-		together, err := s.usedBy(group) // includes unfinished uploads
+		groupUsed, err := s.usedBy(group) // includes unfinished uploads
 		if err != nil {
 			return size, err
 		}
@@ -186,7 +187,7 @@ func (s *Store) copyArchive(w io.Writer, archive io.Reader, group string, quota 
 			return size, model.Errorf(model.CodeConflict,
 				"upload storage limit reached (%s per user)", words.Bytes(model.MaxUserUploadBytes)).
 				Advise("To free up space, delete some of your unfinished jobs or any instances you never started")
-		case together > model.MaxGroupUploadBytes:
+		case groupUsed > model.MaxGroupUploadBytes:
 			return size, model.Errorf(model.CodeConflict,
 				"upload storage limit reached (%s across all workspaces created by the same user)",
 				words.Bytes(model.MaxGroupUploadBytes)).

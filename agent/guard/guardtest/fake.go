@@ -60,10 +60,10 @@ func (g *Fake) checkUp() error {
 }
 
 // Set implements agent.Guard.
-func (g *Fake) Set(_ context.Context, d guard.Deadline) error { return g.store(d, false) }
+func (g *Fake) Set(_ context.Context, d guard.Deadline) error { return g.store(d, false /* stop */) }
 
 // Stop implements agent.Guard.
-func (g *Fake) Stop(_ context.Context, d guard.Deadline) error { return g.store(d, true) }
+func (g *Fake) Stop(_ context.Context, d guard.Deadline) error { return g.store(d, true /* stop */) }
 
 // store saves a deadline and schedules its next signal. If stop is true, the deadline may move earlier.
 func (g *Fake) store(d guard.Deadline, stop bool) error {
@@ -179,7 +179,8 @@ func (g *Fake) ThawLater(_ context.Context, run string, cgroups []string) error 
 		key := "thaw " + run // distinct from the key of the run's deadline timer
 		g.forget(key)
 		g.timers[key] = time.AfterFunc(guard.ThawDelay, func() {
-			_ = g.containers.Freeze(context.Background(), run, false) // the container may be gone by now
+			// The container may be gone by now.
+			_ = g.containers.Freeze(context.Background(), run, false /* freeze */)
 		})
 	}
 	return g.checkUp()
@@ -196,23 +197,24 @@ func (g *Fake) Clear(_ context.Context, run string) error {
 	return nil
 }
 
-func (g *Fake) forget(run string) {
-	if t := g.timers[run]; t != nil {
+// forget drops the timer and entry stored under key. The caller must hold g.mu.
+func (g *Fake) forget(key string) {
+	if t := g.timers[key]; t != nil {
 		t.Stop()
 	}
-	delete(g.entries, run)
-	delete(g.timers, run)
+	delete(g.entries, key)
+	delete(g.timers, key)
 }
 
 // List implements agent.Guard.
 func (g *Fake) List(context.Context) ([]guard.Entry, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	var all []guard.Entry
+	var entries []guard.Entry
 	for _, e := range g.entries {
-		all = append(all, *e)
+		entries = append(entries, *e)
 	}
-	return all, g.checkUp()
+	return entries, g.checkUp()
 }
 
 // SetState makes the guard fail or recover.
