@@ -10,21 +10,22 @@ import (
 )
 
 // A reservation (model.Reservation) sets aside specific GPUs, along with CPUs and memory, for a period of time. Its
-// holder is a user or a workspace. Each node has a calendar that lists its reservations and its runs (the occupants).
-// [fit.Calendar] implements the rules. This file keeps the calendars up to date while a round places runs.
+// holder is a user or a workspace. Each node has a calendar that lists the reservations on that node (the bookings) and
+// its runs (the occupants). [fit.Calendar] implements the rules. This file keeps the calendars up to date during a
+// round, which is one pass over the queue.
 
 // calendarInput holds the properties of a run that matter to reservations. The zero value means that the cluster has
 // no reservations.
 type calendarInput struct {
 	hasReservations bool
 
-	// workspace and user are set only if they hold a reservation. That way, identical runs of all other users make
-	// equal requests and can share cached results.
+	// workspace and user are set only if one of them holds a reservation. That way, identical runs of all other users
+	// make equal requests and can share cached results.
 	workspace, user string
 
 	term fit.Term // how long the run may last
 
-	// unbrokenUntil rules out places where a reservation would stop the run before this time.
+	// unbrokenUntil rules out the nodes and GPUs where a reservation would stop the run before this time.
 	unbrokenUntil time.Time
 
 	// confined is true if a concurrency limit restricts the run to the GPUs of its own active reservations, where such
@@ -60,7 +61,7 @@ type nodeCalendar struct {
 	start time.Time
 }
 
-// occupant returns the calendar entry that a new run would get.
+// occupant returns the calendar entry for a new run with demand d.
 func (c *nodeCalendar) occupant(d *demand) *fit.Occupant {
 	input := &d.request.calendarInput
 	granted := d.grant(c.gpuPart)
@@ -80,7 +81,7 @@ func (c *nodeCalendar) startOf(d *demand) time.Time {
 	return laterTime(c.now, c.start).Add(d.request.delay)
 }
 
-// neededUntil returns the time until which a new run must be left alone for it to be worth starting.
+// neededUntil returns the time until which a new run must go uninterrupted to be worth starting.
 func (c *nodeCalendar) neededUntil(d *demand) time.Time {
 	input := &d.request.calendarInput
 	needsUntil := input.term.NeedsUntil(c.startOf(d))
@@ -107,7 +108,7 @@ func (c *nodeCalendar) allowsGPU(d *demand, uuid string) bool {
 	return c.isClearFor(d) || c.CheckGPU(c.occupant(d), uuid, c.now) == nil
 }
 
-// check returns fit.CapacityReserved if the run would take reserved CPUs or memory.
+// check returns fit.CapacityReserved if the run would take reserved CPUs or memory, and 0 otherwise.
 func (c *nodeCalendar) check(d *demand) fit.Problems {
 	if !c.isClearFor(d) && c.CheckCapacity(c.occupant(d), c.now) != nil {
 		return fit.CapacityReserved
@@ -115,6 +116,7 @@ func (c *nodeCalendar) check(d *demand) fit.Problems {
 	return 0
 }
 
+// add records a newly placed run. It does nothing on a node without reservations.
 func (c *nodeCalendar) add(d *demand) {
 	if c.Calendar != nil {
 		c.setRuns(append(slices.Clip(c.Runs), *c.occupant(d)))
@@ -143,8 +145,8 @@ func (c *nodeCalendar) remove(isGone func(fit.Occupant) bool) {
 	}
 }
 
-// findStop returns when someone else's reservation will need one of the GPUs of a run placed at the given time. It
-// returns the zero time if none will.
+// findStop returns when someone else's reservation will stop run by taking one of its GPUs, or the zero time if none
+// will. placed is when the run is placed. Reservations that have ended by then don't count.
 func (c *nodeCalendar) findStop(run *model.Run, placed time.Time) time.Time {
 	if c.Calendar == nil {
 		return time.Time{}
@@ -200,7 +202,7 @@ func (r *round) initCalendar() {
 			}
 
 			r.nodes[i].calendar.now = r.now
-			r.nodes[i].forecast = nil
+			r.nodes[i].forecast = nil // the cached starts depend on the calendar's time
 			r.calendar.nodes = append(r.calendar.nodes, i)
 		}
 	}

@@ -12,8 +12,9 @@ import (
 	"berth/state/fit"
 )
 
-// A job with a max duration waits if an upcoming reservation would cut it short. The messages in this file name that
-// reservation and suggest a max duration that would fit before it.
+// A reservation sets GPUs aside for a user or workspace for a period of time. Anyone else's job with a max duration
+// waits if an upcoming reservation would cut the job short. The messages in this file name that reservation and suggest
+// a max duration that would fit before it starts.
 
 // explainReservation returns a reason that names the reservation the run is waiting for, or nil if the run is waiting
 // for something else.
@@ -37,8 +38,8 @@ func (r *round) explainReservation(d *demand) *Reason {
 	return describeObstacle(n, res, r.now.Add(d.request.delay), false)
 }
 
-// explainOwnReservation returns a reason that names the next reservation that the run's user or workspace holds and
-// that the run fits in. It returns nil if there is none, or if such a reservation has already started.
+// explainOwnReservation looks for reservations that are held by the run's user or workspace and are large enough for
+// the run. It returns a reason that names the next one to start, or nil if there is none or one has already started.
 func (r *round) explainOwnReservation(request *Request) *Reason {
 	d := newDemand(request)
 	var first *model.Reservation
@@ -71,7 +72,7 @@ func (r *round) explainOwnReservation(request *Request) *Reason {
 	}
 }
 
-// withConfinement extends a waiting run's reason if a limit confines the run to the GPUs of its reservation.
+// withConfinement extends a waiting run's reason if a concurrency limit restricts the run to its own reserved GPUs.
 func withConfinement(request *Request, d Decision) Decision {
 	if !request.calendarInput.confined || d.Reason == nil || !slices.Contains(resourceWaits, d.Reason.Code) {
 		return d
@@ -99,7 +100,8 @@ func (r *round) findObstacle(
 		trial := copyOf(&r.nodes[i])
 		all := *trial.calendar.Calendar
 
-		// Find how many reservations it takes, in order of their start, to keep the run from fitting.
+		// Find how many of the node's reservations (its bookings), in order of their start, it takes to keep the run
+		// from fitting.
 		count := sort.Search(len(all.Bookings)+1, func(count int) bool {
 			trial.calendar.Calendar = &fit.Calendar{Total: all.Total, Bookings: all.Bookings[:count], Runs: all.Runs}
 			return !d.fitsOn(&trial)
@@ -118,7 +120,8 @@ func (r *round) findObstacle(
 }
 
 // describeObstacle returns the reason for a run that res keeps off node n. It doesn't name the reservation's holder,
-// who may be in another workspace. free is true if the run would start now without the reservation.
+// who may be in another workspace. start is the earliest that the run could start, and startsWithoutIt is true if res
+// is the only obstacle.
 func describeObstacle(n *nodeState, res *model.Reservation, now time.Time, free bool) *Reason {
 	blocked := fmt.Sprintf("blocked by reservation %s on %s", res.Name, n.info.Name)
 	longest, _ := adviseDuration(res.From.Sub(now))
@@ -168,8 +171,9 @@ func adviseDuration(left time.Duration) (text string, validFor time.Duration) {
 	return "", 0
 }
 
-// considerAdvice calls consider, for each reservation, with the time until the advised max duration has to shrink. It
-// skips the start and end of a reservation, because those change the state and so wake the scheduler anyway.
+// considerAdvice tells the scheduler when to wake up and update its messages. For each reservation, it calls consider
+// with the time until the advised max duration has to shrink. The start and end of a reservation need no call, because
+// they change the state and so wake the scheduler anyway.
 func considerAdvice(view state.View, now time.Time, consider func(time.Duration)) {
 	for res := range state.Reservations(view) {
 		if text, validFor := adviseDuration(res.From.Sub(now)); text != "" {

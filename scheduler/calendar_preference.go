@@ -10,10 +10,12 @@ import (
 	"berth/state/fit"
 )
 
-// A run that is allowed to use reserved GPUs gets those first, so that the unreserved GPUs stay free for everyone else.
+// A reservation sets specific GPUs aside for its holder, a user or a workspace, for a period of time. A run that is
+// allowed to use reserved GPUs takes those first, so that the unreserved GPUs stay free for everyone else.
 
-// findUnbroken is like findCheapest, but prefers places where no reservation will stop the run. Failing that, it picks
-// the place where the run can stay the longest.
+// findUnbroken returns the best node for a run and the indexes of its devices there. It's like findCheapest, but
+// prefers places where no reservation will stop the run. Failing that, it picks the place where the run can stay the
+// longest.
 func findUnbroken(nodes []nodeState, scores *score.Scorer, d *demand) (best *nodeState, chosen []int) {
 	best, chosen = findCheapest(nodes, scores, d)
 	if best == nil || !d.request.calendarInput.hasReservations {
@@ -52,10 +54,11 @@ type preference int
 
 const (
 	preferNone preference = iota
-	// preferGap means that the run ends before the GPU's reservation starts. Using that gap leaves the other GPUs to
-	// runs with no time limit.
+	// preferGap means that the run ends before the GPU's reservation starts. Filling the gap until then leaves the
+	// other GPUs to runs with no time limit.
 	preferGap
-	// preferOwnLater means that the run belongs to the reservation's holder and lasts into the reservation.
+	// preferOwnLater means that the run belongs to the reservation's holder and will still be running when the
+	// reservation starts.
 	preferOwnLater
 	// preferOwnActive means that the run belongs to the reservation's holder and the reservation has started.
 	preferOwnActive
@@ -128,9 +131,9 @@ func choosePreferred(c candidate) (chosen []int, sum preference) {
 	return chosen, sum
 }
 
-// placeReservationHolders places runs on the GPUs of their own active reservations. It runs ahead of the queue, because
-// earlier runs could otherwise use up a workspace or cluster limit. Once a run doesn't fit on those GPUs, it and the
-// holder's later runs wait for their normal position in the queue.
+// placeReservationHolders places runs on the GPUs of their own active reservations. Call it before going through the
+// queue, because earlier runs could otherwise use up a workspace or cluster limit. Once a run doesn't fit on those
+// GPUs, that run and the holder's later runs wait for their normal position in the queue.
 func (r *round) placeReservationHolders(waiting []*model.Run) {
 	for res := range state.Reservations(r.view) {
 		if !res.Covers(r.now) {
@@ -154,7 +157,8 @@ func (r *round) placeReservationHolders(waiting []*model.Run) {
 	}
 }
 
-// fitsOnOwnGPUs reports whether run, or its whole gang, fits on the GPUs of its active reservations right now.
+// fitsOnOwnGPUs reports whether run fits on the GPUs of its active reservations right now. If the run is part of a gang
+// (a group of runs, or ranks, that start together), the whole gang must fit.
 func (r *round) fitsOnOwnGPUs(run *model.Run) bool {
 	ranks := r.view.StartsWith(run)
 	var nodes []nodeState

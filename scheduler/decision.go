@@ -16,12 +16,13 @@ type Decision struct {
 
 	// HasReservedPlace is true if the run wasn't placed, but the scheduler is keeping resources free for it.
 	HasReservedPlace bool
-	// IsBackfill is true if the run may use resources reserved for a waiting run because it will finish in time.
+	// IsBackfill is true if the run borrows resources that are reserved for a waiting run, which is allowed because it
+	// will finish in time.
 	IsBackfill bool
-	// Expected is the place that a waiting run will probably get, or nil if that's unknown.
+	// Expected is the node and devices that a waiting run will probably get, or nil if that's unknown.
 	Expected *model.ExpectedPlace
-	// Preparation names the runs that must be stopped before this run fits. It's the zero value if there is nothing
-	// to do.
+	// Preparation asks the state to preempt the runs that must stop before this run fits. It's the zero value if there
+	// is nothing to do.
 	Preparation state.Suggestion
 	// Delay is how long it's expected to take to transfer the volumes of the run and its gang to their nodes.
 	Delay time.Duration
@@ -29,7 +30,7 @@ type Decision struct {
 	PreemptReason model.PreemptReason
 }
 
-// newSuggestion converts a decision to the form that goes into the log entry.
+// newSuggestion converts a decision to the form that goes into the Raft log, where the state checks it again.
 func newSuggestion(d Decision) state.Suggestion {
 	if d.Reason == nil {
 		return state.Suggestion{Node: d.Node, Devices: d.Devices, IsBackfill: d.IsBackfill}
@@ -40,7 +41,7 @@ func newSuggestion(d Decision) state.Suggestion {
 	s.Message = d.Reason.shortText()
 	switch {
 	case s.Node != "":
-		// The preparation has already set the kind.
+		// The run is preempting others, and d.Preparation already has the right kind.
 	case d.Reason.Final() && d.Reason.Code != CodeNoMatchingNode: // relabeling nodes must not fail a waiting run
 		s.Kind = state.SuggestFail
 	default:
@@ -54,9 +55,12 @@ func newSuggestion(d Decision) state.Suggestion {
 // newDecision returns the decision to place a run on the chosen devices of a node.
 func newDecision(d *demand, on *nodeState, chosen []int) Decision {
 	out := Decision{Run: d.request.Run, Node: on.info.ID}
+
+	// A single run that stays on the node with its volume has no transfer to wait for.
 	if on.info.ID != d.request.Node || d.request.IsGangRank {
 		out.Delay = d.request.delay
 	}
+
 	for _, i := range chosen {
 		out.Devices = append(out.Devices, model.DeviceAllocation{UUID: on.info.Devices[i].UUID, Milli: d.milli})
 	}

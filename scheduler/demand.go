@@ -6,7 +6,8 @@ import (
 	"berth/state/fit"
 )
 
-// demand is a request that has been prepared for checking against many nodes.
+// demand is a run's request for resources, along with the caches that make it fast to check against many nodes. A
+// device is a GPU or a MIG slice, which is a hardware partition of a GPU.
 type demand struct {
 	request *Request
 	count   int // number of devices
@@ -18,7 +19,7 @@ type demand struct {
 	lastKind    fit.Hardware
 	lastMatches bool
 
-	// lastPart and lastGrant hold the latest argument and result of grant.
+	// lastPart and lastGrant cache the latest argument and result of the grant method.
 	lastPart  fit.GPUPart
 	lastGrant *model.Resources
 
@@ -26,13 +27,13 @@ type demand struct {
 	sizeFixed   bool      // the run gets the same CPUs and memory on every node
 	isMultiGPU  bool      // the run uses several GPUs or is part of a gang
 	avoids      avoidance // what the current search skips because runs have failed there
-	ignoresRule bool      // Request.Nodes is ignored, which is only done to explain why a run waits
+	ignoresRule bool      // ignore Request.Nodes; only set while explaining why a run waits
 }
 
 func newDemand(request *Request) *demand {
 	r := &request.Resources
 	d := &demand{request: request, count: r.GPUCount, milli: r.MilliPerGPU(), matchCache: map[fit.Hardware]bool{}}
-	if r.IsShared() {
+	if r.IsShared() { // a fraction of a GPU still needs a device
 		d.count = max(1, d.count)
 	}
 	d.sizeFixed = r.CPUMilli != 0 && r.MemoryMiB != 0
@@ -73,7 +74,7 @@ type candidate struct {
 	missing int
 	// multiGPUFaults counts the matching devices for which hasMultiGPUFault is true.
 	multiGPUFaults int
-	// freeDevices holds the indexes of the devices that the run can have now. It's only valid until the next call to
+	// freeDevices holds the indexes of the devices that the run can use now. It's only valid until the next call to
 	// candidateOn.
 	freeDevices []int
 	// unusableReason says why a device of the requested kind is present but unusable. It's empty if there is no such
@@ -88,6 +89,7 @@ func (d *demand) candidateOn(n *nodeState) candidate {
 		return c
 	}
 
+	// A GPU that has a matching MIG slice is skipped, because the slice is counted in its place.
 	d.freeDevices = d.freeDevices[:0]
 	for i := range n.devices {
 		info := &n.info.Devices[i]

@@ -10,7 +10,7 @@ import (
 )
 
 // DryRun returns where up to count identical runs would be placed now, behind all waiting runs. It stops after the
-// first run that gets no place, since the rest would wait for the same reason. It doesn't reserve anything.
+// first run that fits nowhere, since the rest would wait for the same reason. It doesn't reserve anything.
 func (p *Planner) DryRun(view state.View, request Request, count int) (decisions []Decision) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -20,6 +20,7 @@ func (p *Planner) DryRun(view state.View, request Request, count int) (decisions
 	r := newRound(view, view.At(), p.cache.nodes, &p.scores)
 	defer p.resetNodes(r)
 
+	// This stand-in only serves to find the request's position in the queue.
 	run := &model.Run{
 		ID:        request.Run,
 		Workspace: request.Workspace,
@@ -28,7 +29,7 @@ func (p *Planner) DryRun(view state.View, request Request, count int) (decisions
 		Resources: request.Resources,
 	}
 
-	r.holdKeptPlaces() // resources kept for restarts aren't free
+	r.holdKeptPlaces() // resources that are kept for restarting runs aren't free
 	eligible := queue.Whole(view).Eligible(view, view.At(), nil)
 	r.placeRunsAhead(eligible, run)
 
@@ -64,7 +65,7 @@ func Explain(view state.View, run *model.Run) Decision {
 		return Decision{Run: run.ID, Reason: &Reason{Code: model.ReasonRestartBackoff, Message: run.Message}}
 	}
 
-	// A limit or a volume may keep the run out of the queue altogether.
+	// A limit or a volume may keep the run out of the queue altogether. Eligible calls back for each such run.
 	var reason *Reason
 	eligible := queue.Whole(view).Eligible(view, view.At(), func(r *model.Run, s state.Suggestion) {
 		if r.ID == run.ID {
@@ -90,6 +91,7 @@ func Explain(view state.View, run *model.Run) Decision {
 		return d
 	}
 
+	// The run fits, but a limit or budget may still deny it on this node and these devices.
 	suggestion := &state.Suggestion{Node: d.Node, Devices: d.Devices}
 	if denial := view.CheckAdmission(run, suggestion, view.At()); denial != nil {
 		return Decision{Run: run.ID, Reason: &Reason{Code: Code(denial.Code), Message: denial.Message}}

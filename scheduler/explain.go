@@ -9,6 +9,9 @@ import (
 	"berth/internal/words"
 )
 
+// This file builds the message for a run that doesn't fit anywhere. It's based on the filters in node_filter.go, each
+// of which is one condition that a node must meet, such as having enough free memory.
+
 // explain returns the reason why a run doesn't fit on any node.
 func explain(nodes []nodeState, d *demand) *Reason {
 	if len(nodes) == 0 {
@@ -68,6 +71,7 @@ func explainBusy(nodes []nodeState, d *demand) *Reason {
 		}
 	}
 
+	// Write one sentence for each group of nodes.
 	var parts []string
 	for at, f := range filters {
 		for _, label := range slices.Sorted(maps.Keys(failing[at])) {
@@ -114,6 +118,7 @@ func summaryOf(f *filter, d *demand) string {
 		if amount > 0 {
 			return "waiting for " + f.format(amount) + " on one node"
 		}
+		// The run didn't ask for an amount, so it needs the default that comes with its GPUs.
 		return "waiting for " + f.noun + ": other runs are using more than the per-GPU default"
 	case CodeWaitingForImage:
 		return "waiting for image " + d.request.Image.name + ": no free node has it or can fetch it"
@@ -161,7 +166,7 @@ func sentenceAbout(names []string, description string) string {
 }
 
 // describeLack says that one or several nodes have too little of a resource. It's used for filters that have no
-// describe function. free is the most that any of the nodes has free.
+// describe function. Of those nodes, c has the most free, and free is that amount.
 func describeLack(f *filter, c candidate, free int64, several bool) string {
 	d := c.demand
 	only := "only"

@@ -11,21 +11,23 @@ import (
 	"berth/model"
 )
 
+// This file advises the owner of a waiting run on how to start sooner, for example by asking for fewer GPUs.
+
 // change is a change that the owner of a waiting run could make to its request.
 type change struct {
 	flags string // the command-line flags that make the change
 	apply func(*model.Run)
 }
 
-// advise returns changes that would let the run at the given queue index start before expected, which is zero if the
-// start is unknown. It tests each change in a simulation. For each kind of change, it returns the smallest one that
-// starts the run now, or else the smallest one that helps at all.
+// advise returns changes that would make o.queue[at] start earlier. expected is the run's start without any change, or
+// zero if that's unknown. Each change is tested by simulating the queue. For each kind of change, advise returns the
+// smallest one that starts the run now, or else the smallest one that helps at all.
 func (o *outlook) advise(at int, expected time.Time) (all []model.Advice) {
 	now := o.present.now
-	work := 0 // maxWork limits the total across all simulations
+	work := 0 // effort spent on all simulations so far, which maxWork limits
 
-	// startWith applies a change and simulates the queue no further than before. It returns the run's new start, or the
-	// zero time if the change doesn't help.
+	// startWith applies a change and simulates the queue up to the time before, or without a deadline if before is
+	// zero. It returns the run's new start, or the zero time if the change doesn't help.
 	startWith := func(c change, before time.Time) time.Time {
 		run := o.queue[at]
 		queue := slices.Clone(o.simulatedQueue())
@@ -49,7 +51,8 @@ func (o *outlook) advise(at int, expected time.Time) (all []model.Advice) {
 		if start := s.starts[run.ID]; expected.IsZero() || start.Before(expected) {
 			return start
 		}
-		// For example, a smaller run still has to wait just as long for another workspace to give GPUs back.
+		// The change doesn't help. For example, a smaller run may wait just as long for another workspace to give GPUs
+		// back.
 		return time.Time{}
 	}
 
@@ -89,8 +92,10 @@ func (o *outlook) advise(at int, expected time.Time) (all []model.Advice) {
 const (
 	// adviceLifetime is added to an advised max duration in the simulation, so that the advice still holds by the time
 	// the user follows it.
-	adviceLifetime  = 5 * time.Minute
-	maxAdvisedGPUs  = 15
+	adviceLifetime = 5 * time.Minute
+	// maxAdvisedGPUs is the largest GPU count that is suggested.
+	maxAdvisedGPUs = 15
+	// maxAdvisedTypes limits how many other GPU types are suggested.
 	maxAdvisedTypes = 4
 )
 
@@ -156,7 +161,7 @@ func possibleChanges(run *model.Run, nodes []nodeState) (kinds [][]change) {
 	return slices.DeleteFunc(kinds, func(kind []change) bool { return len(kind) == 0 })
 }
 
-// otherTypes returns up to maxAdvisedTypes GPU types that the cluster has but needs doesn't accept. It skips MIG
+// otherTypes returns up to maxAdvisedTypes GPU types that the cluster has, other than the requested ones. It skips MIG
 // slices.
 func otherTypes(needs *model.Resources, nodes []nodeState) (types []string) {
 	if needs.GPUType == "" || needs.GPUCount == 0 {

@@ -11,8 +11,8 @@ import (
 // owners are told who is waiting. Nothing here stops a run. hold_gap.go decides which runs are expected to finish soon.
 
 // findBlockers returns the runs that must finish before request fits, on the node that is likely to free up first.
-// Reserved places count as free. The result is empty if no run is in the way, or if it wouldn't help for runs to
-// finish.
+// Resources that are reserved for waiting runs count as free. The result is empty if no run is in the way, or if the
+// request wouldn't fit even after other runs have finished.
 func (r *round) findBlockers(request *Request) []*allocation {
 	lifted := r.lift(func(*reservedPlace) bool { return true })
 	defer r.impose(lifted...)
@@ -41,8 +41,8 @@ func (r *round) findBlockers(request *Request) []*allocation {
 	return best.blockers
 }
 
-// findGangBlockers returns the runs that must finish before the whole gang fits. It prefers nodes on which they're all
-// expected to finish soon.
+// findGangBlockers returns the runs that must finish before all of a gang's runs (its ranks) fit at once. It prefers
+// nodes whose blockers are all expected to finish soon.
 func (r *round) findGangBlockers(ranks []*model.Run) (all []*allocation) {
 	slots := r.connectedSlots(ranks, r.onlySoon(r.earliestStartOn))
 	if slots == nil {
@@ -54,8 +54,8 @@ func (r *round) findGangBlockers(ranks []*model.Run) (all []*allocation) {
 	return all
 }
 
-// isLikelySooner reports whether e is likely to come before other, because fewer of its blockers are long-running. Ties
-// are broken by isBetterThan.
+// isLikelySooner reports whether start e is likely to come before other, because fewer of e's blockers are
+// long-running. Ties are broken by isBetterThan.
 func (r *round) isLikelySooner(e, other *earliestStart, request *Request) bool {
 	lasting := r.countLasting(e.blockers, request)
 	otherLasting := r.countLasting(other.blockers, request)
@@ -94,6 +94,7 @@ func (r *round) blockersToTell(run *model.Run, request *Request, d *Decision) (i
 	r.blockedRequests[key] = true
 
 	for _, a := range r.findBlockers(request) {
+		// Don't bother the owner of a run that rightly goes first, or that is already stopping.
 		meantToGoFirst := a.run.Priority > run.Priority && (a.run.Kind == model.KindJob || run.Preemptible)
 		if meantToGoFirst || isEnding(a.run) {
 			continue

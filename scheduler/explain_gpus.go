@@ -14,6 +14,8 @@ import (
 func (c candidate) describeGPUs() string {
 	d := c.demand
 	n := c.node
+
+	// Count the devices that are unavailable, by cause.
 	var broken, tested, overused int
 	for i := range n.devices {
 		if !c.competesForGPUs(i) {
@@ -28,7 +30,7 @@ func (c candidate) describeGPUs() string {
 			overused++
 		case info.Unusable != "" || info.Missing || info.Unaccepted || info.IsDrained():
 			// The device is out of service, but doesn't count as broken.
-		case n.devices[i].status&^fit.DeviceReleasing != 0:
+		case n.devices[i].status&^fit.DeviceReleasing != 0: // any problem other than being released by a finished run
 			broken++
 		}
 	}
@@ -70,8 +72,8 @@ func (c candidate) competesForGPUs(device int) bool {
 	return c.node.hasSlices || c.demand.matches(&c.node.info.Devices[device].Info)
 }
 
-// describeDrainsInTheWay describes the drained GPUs on the first node where the run would fit if the node were idle and
-// nothing were drained. It returns "" if there is no such node.
+// describeDrainsInTheWay describes the drained GPUs, which are those that have been taken out of service, on the first
+// node where the run would fit if the node were idle and nothing were drained. It returns "" if there is no such node.
 func describeDrainsInTheWay(nodes []nodeState, d *demand) string {
 	isDrained := func(dev device) bool { return dev.status&fit.DeviceDrained != 0 }
 	for i := range nodes {

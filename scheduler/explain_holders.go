@@ -10,7 +10,7 @@ import (
 	"berth/state"
 )
 
-// holders lists the runs that are using a resource.
+// holders lists the runs that are using a resource, so that a message can tell a waiting user who is in the way.
 type holders []holder
 
 // holder is a run together with how much of a resource it's using.
@@ -32,8 +32,8 @@ func (all *holders) add(run string, amount int64) {
 	*all = append(*all, holder{run: run, amount: amount})
 }
 
-// findHolders returns the runs on the node that use the resource f checks: GPUs, CPUs or memory. It returns none for
-// storage, because most storage belongs to volumes, which may not have a run.
+// findHolders returns the runs on the node that use the resource that f checks: GPUs, CPUs or memory. It returns none
+// for storage, because most storage belongs to volumes, which may not have a run.
 func (c candidate) findHolders(view state.View, f *filter) (all holders) {
 	if f == gpuFilter {
 		for i := range c.node.info.Devices {

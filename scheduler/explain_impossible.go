@@ -14,6 +14,8 @@ import (
 	"berth/state"
 )
 
+// This file detects requests that the cluster could never meet, however long they waited, and explains why.
+
 // CheckPossible returns an error if the cluster's nodes could never hold the given number of identical runs at once.
 // A node that hasn't reported its resources yet is assumed to be large enough.
 func (p *Planner) CheckPossible(view state.View, request Request, runs int) *model.Error {
@@ -22,7 +24,8 @@ func (p *Planner) CheckPossible(view state.View, request Request, runs int) *mod
 
 	p.cache.update(view, &p.scores)
 
-	// Don't reject a run for lack of a worker. It can wait, with a message that says what an admin can do.
+	// Don't reject a run just because its volume must go on a worker node and there is none. The run can wait, with a
+	// message that says what an admin can do.
 	request.volume.needsWorker = false
 	if reason := explainImpossibleRuns(p.cache.nodes, newDemand(&request), runs); reason != nil {
 		return model.Errorf(model.Code(reason.Code), "%s", reason.Message)
@@ -43,7 +46,7 @@ func explainImpossibleRuns(nodes []nodeState, d *demand, runs int) *Reason {
 	}
 
 	if len(nodes) == 0 {
-		return nil
+		return nil // the run waits for a node to join
 	}
 	if reason := explainOnAllowedNodes(nodes, d, explainImpossible); reason != nil || runs == 1 {
 		return reason
@@ -83,7 +86,8 @@ func explainImpossible(nodes []nodeState, d *demand, name string) *Reason {
 	return nil
 }
 
-// explainCapacity returns the reason for a run that needs more of f's resource than any candidate has.
+// explainCapacity returns the reason for a run that needs more of f's resource than any candidate has. name is how the
+// message refers to the nodes.
 func explainCapacity(nodes []nodeState, d *demand, name string, f *filter, candidates []candidate) *Reason {
 	c := slices.MaxFunc(candidates, func(a, b candidate) int {
 		return cmp.Compare(f.capacityOf(a), f.capacityOf(b))
@@ -112,7 +116,7 @@ func explainCapacity(nodes []nodeState, d *demand, name string, f *filter, candi
 
 	needs, most := formatPair(f, f.requested(c), largest)
 	text := fmt.Sprintf("no node%s has %s%s (max %s)", among, needs, c.restText(), most)
-	if c.node.withholdsFrom(d) {
+	if c.node.withholdsFrom(d) { // a CPU-only run on a node with GPUs
 		text += fmt.Sprintf(
 			"; the rest is set aside for GPU runs. Request less (%s), request a GPU, or ask an admin to lower [gpu] node_percent",
 			f.flag)
@@ -139,7 +143,7 @@ func needsMissingSlice(nodes []nodeState, d *demand) bool {
 	return true
 }
 
-// inventory returns a sentence about subject that lists the nodes' devices by type.
+// inventory lists the nodes' devices by type, in a sentence that starts with subject, such as "the cluster".
 func inventory(nodes []nodeState, subject string) string {
 	devices := map[string]int{}    // usable devices, keyed by type
 	nodeCounts := map[string]int{} // nodes that have such a device, keyed by type
@@ -179,7 +183,8 @@ func inventory(nodes []nodeState, subject string) string {
 	return subject + " has " + strings.Join(parts, ", ")
 }
 
-// gangTooLarge returns the reason why a gang of the given size wouldn't fit even on idle nodes, or nil if it would.
+// gangTooLarge returns the reason why a gang wouldn't fit even on idle nodes, or nil if it would. A gang is a group of
+// runs, called ranks, that must start together, and size is their number.
 func gangTooLarge(nodes []nodeState, d *demand, size int) *Reason {
 	return explainOnAllowedNodes(nodes, d, func(nodes []nodeState, d *demand, name string) *Reason {
 		possible := 0

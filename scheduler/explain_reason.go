@@ -13,9 +13,9 @@ type Reason struct {
 	// Message gives all the details. It's shown by dry runs and in the placement section of `berth get`.
 	Message string
 
-	// Summary is the line of at most about 100 characters that the state stores and lists show. It's empty if Message
-	// is short enough. It must not contain numbers that change as other runs start or finish, because every change to
-	// the stored text costs a log entry and an event.
+	// Summary is a single line of up to about 100 characters, which is stored with the run and shown in lists. It's
+	// empty if Message is short enough. It must not contain numbers that change as other runs start or finish, because
+	// every change to the stored text costs a Raft log entry and an event.
 	Summary string
 
 	// AdviceFormat is a format string for the end of the message, and takes the instance's name. Runs with equal
@@ -37,7 +37,7 @@ const (
 	CodeNoMatchingNode = Code(model.CodeNoMatchingNode)
 )
 
-// With these codes, the run waits.
+// These codes mean that the run stays in the queue.
 const (
 	CodeWaitingForNode    Code = "waiting_for_node"
 	CodeWaitingForVolume  Code = "waiting_for_volume"
@@ -52,11 +52,12 @@ const (
 	CodeWaitingForTurn Code = "waiting_for_turn"
 	// CodeWaitingForReservation means that the run would overlap a reservation that an admin made for someone else.
 	CodeWaitingForReservation = Code(model.ReasonWaitingForReservation)
-	// CodeWaitingForOtherPlace means that the instance's previous run has just failed on the node or GPU that is free.
+	// CodeWaitingForOtherPlace means that the run avoids a free node or GPU because its instance has just failed there.
 	CodeWaitingForOtherPlace = Code(model.ReasonWaitingForOtherPlace)
-	// CodeWaitingForBorrowedGPUs means that runs on borrowed GPUs are being warned or stopped to make way for the run.
+	// CodeWaitingForBorrowedGPUs means that other runs are being warned or stopped to make way for this one.
 	CodeWaitingForBorrowedGPUs = Code(model.ReasonWaitingForBorrowedGPUs)
-	// CodeGangUnreachable means that the gang only fits on nodes that can't exchange gang traffic.
+	// CodeGangUnreachable means that a group of runs that start together (a gang) only fits on nodes that can't reach
+	// each other.
 	CodeGangUnreachable = Code(model.ReasonGangUnreachable)
 	// CodeWaitingForAcceptance means that the run needs worker hardware that no cluster admin has accepted yet.
 	CodeWaitingForAcceptance = Code(model.ReasonWaitingForAcceptance)

@@ -9,7 +9,8 @@ import (
 	"berth/state/fit"
 )
 
-// shareFilter rejects nodes on which one of the run's shared directories (model.Share) is missing or unavailable.
+// shareFilter rejects nodes on which one of the run's shares is missing or unavailable. A share (model.Share) is a
+// shared directory that a node offers for runs to mount.
 var shareFilter = &filter{
 	code:       CodeWaitingForShare,
 	problems:   fit.ShareMissing | fit.ShareUnavailable,
@@ -43,8 +44,9 @@ func explainMissingShares(nodes []nodeState, d *demand) *Reason {
 		message := fmt.Sprintf("share %s isn't available to this workspace on any node; %s",
 			name, sharesText(available, nodesByDir))
 
-		// A share can be granted to a workspace's slug, but that only takes effect once a cluster admin has confirmed
-		// the slug. Show the hint even if no share names this slug, so that it reveals nothing about other grants.
+		// A share can be granted to a workspace's slug (its short name), but that only takes effect once a cluster
+		// admin has confirmed the slug. Show the hint even if no share names this slug, so that the message reveals
+		// nothing about which grants exist.
 		if slug := d.request.Shares.UnconfirmedSlug(); slug != "" {
 			message += fmt.Sprintf(
 				". To use shares granted to the slug %s, a cluster admin must verify the workspace's owners and run: "+

@@ -8,9 +8,9 @@ import (
 	"berth/state/fit"
 )
 
-// A worker's new or changed hardware gets no runs until a cluster admin accepts it. Until then, the new values are in
-// Node.Offers. A run that could use such hardware must wait instead of failing as impossible, and its message gives the
-// command that the admin needs to run.
+// When a worker node reports new or changed hardware, no run may use that hardware until a cluster admin accepts it.
+// Until then, the reported values are kept in Node.Offers. A run that could use such hardware must wait instead of
+// failing as impossible, and the run's message shows the command for accepting the hardware.
 
 // infoIfAccepted returns node n as it would be if its new hardware were accepted, or nil if it has none.
 func infoIfAccepted(n *model.Node, devices []gpu.Device, used fit.Capacity) *NodeInfo {
@@ -65,8 +65,8 @@ func unacceptedText(n *NodeInfo) string {
 	return "new hardware on " + n.Name + " needs admin approval. To accept it: berth admin node accept " + n.Name
 }
 
-// explainUnacceptedGang returns the reason for a gang that would fit once new hardware is accepted, or nil if it still
-// wouldn't fit. Call it only for a gang that is too large for the accepted hardware.
+// explainUnacceptedGang returns the reason for a gang (size runs that start together) that would fit once new hardware
+// is accepted, or nil if it still wouldn't fit. Call it only for a gang that is too large for the accepted hardware.
 func explainUnacceptedGang(nodes []nodeState, d *demand, size int) *Reason {
 	possible := 0
 	text := ""

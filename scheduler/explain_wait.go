@@ -9,13 +9,13 @@ import (
 	"berth/state"
 )
 
-// maxReasonLength is the longest that DescribeWait lets a line grow by adding optional details.
+// maxReasonLength is the line length beyond which DescribeWait leaves out optional details.
 const maxReasonLength = 110
 
-// DescribeWait returns one line about a run that is waiting for resources: what it's missing and, if the line isn't too
-// long, which runs are using that. The state stores only a summary, because these details change whenever a run starts
-// or finishes. DescribeWait returns "" if it has nothing to add to the summary. nameOf must return "" for runs that the
-// caller isn't allowed to see.
+// DescribeWait returns one line about a run that is waiting for resources. The line says which resource the run lacks
+// and, if there is space, which runs are using it. The state stores only a summary, because these details change
+// whenever a run starts or finishes. DescribeWait returns "" if it has nothing to add to the summary. nameOf must
+// return "" for runs that the caller isn't allowed to see.
 func (p *Planner) DescribeWait(view state.View, run *model.Run, nameOf RunNamer) string {
 	if run.Phase != model.PhasePending || !slices.Contains(resourceWaits, Code(run.Reason)) {
 		return ""
@@ -42,6 +42,7 @@ func (p *Planner) DescribeWait(view state.View, run *model.Run, nameOf RunNamer)
 		return ""
 	}
 
+	// Keep the stored message if the run has resources reserved, is part of a gang, or is just waiting in line.
 	text := run.Message
 	if !run.PlaceReserved && run.Group == "" && Code(run.Reason) != CodeWaitingForTurn {
 		text = c.describeShortfall(short[0])
@@ -98,8 +99,9 @@ func (c *waitCache) closestNode(nodes []nodeState, d *demand) *nodeState {
 	return &nodes[at]
 }
 
-// findClosest returns the index of the node that is short of the fewest kinds of resources. Ties go to the node with
-// the most free. It returns -1 if no node could meet the demand even after other runs have finished.
+// findClosest returns the index of the node that comes closest to fitting, meaning that it's short of the fewest kinds
+// of resources. Ties go to the node with the most free resources. It returns -1 if no node could meet the demand even
+// after other runs have finished.
 func findClosest(nodes []nodeState, d *demand) int {
 	closest := -1
 	fewestMissing := math.MaxInt

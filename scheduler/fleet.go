@@ -22,12 +22,13 @@ func NewFleet(nodes []*NodeInfo) *Fleet {
 }
 
 // Place returns the node and the device indexes for a request, or a nil node if the request fits nowhere. The caller
-// must add the run to the node's NodeInfo. Every request also goes into the statistics that predict later requests.
+// must add the run to the node's NodeInfo. Place also counts every request in the statistics that it uses to predict
+// later requests.
 func (f *Fleet) Place(request *Request) (on *NodeInfo, devices []int) {
 	f.mix.Add(request.Resources)
 
 	d := newDemand(request)
-	d.sizeFixed = true // in recorded requests, 0 CPUs really means none, not the default
+	d.sizeFixed = true // simulations replay recorded requests, in which 0 CPUs means none, not the default
 	n, chosen := findBest(f.nodes, &f.scores, d)
 	if n == nil {
 		return nil, nil

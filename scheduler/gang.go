@@ -9,9 +9,9 @@ import (
 	"berth/state"
 )
 
-// A gang is a group of runs, called ranks, that start together or not at all. A round places the ranks one at a time on
-// its copies of the nodes, and rolls the nodes back if a rank doesn't fit. A gang that has to wait can get reserved
-// places (gang_reserve.go).
+// A gang is a group of runs, called ranks, that start together or not at all. A round (one pass over the queue) places
+// the ranks one at a time on its copies of the nodes, and rolls the nodes back if a rank doesn't fit. A gang that has
+// to wait can get reserved places, which are resources that the round keeps free for it (gang_reserve.go).
 
 // placeRank returns the decision for one rank of a gang. The first call for a gang decides for all of its ranks.
 func (r *round) placeRank(request *Request) Decision {
@@ -38,6 +38,8 @@ func (r *round) placeRank(request *Request) Decision {
 func (r *round) placeOrReserveGang(request *Request) []Decision {
 	ranks := r.view.Gang(request.Gang)
 	decisions := make([]Decision, len(ranks))
+
+	// Check the limits, unless the gang only uses the GPUs of its own reservation, and then try to place the ranks.
 	failure := gangFailure{fitting: len(ranks)}
 	if !request.calendarInput.confined {
 		failure.reason = cmp.Or(r.checkGangLimits(ranks[0]), r.headroom.checkKept(request))
@@ -48,11 +50,11 @@ func (r *round) placeOrReserveGang(request *Request) []Decision {
 
 	preempting := r.preemptForGang(ranks, failure)
 	switch {
-	case preempting != nil && !preempting[0].HasReservedPlace: // a limit or a crash loop prevents the start
+	case preempting != nil && !preempting[0].HasReservedPlace: // a limit or a crash loop rules out preempting
 		return preempting
-	case preempting != nil:
+	case preempting != nil: // the gang waits for the preempted runs to stop
 		decisions = preempting
-	case failure.reason != nil:
+	case failure.reason != nil: // the gang waits for other runs to finish
 		for i, rank := range ranks {
 			decisions[i] = Decision{Run: rank.ID, Reason: failure.reason}
 		}
@@ -67,6 +69,7 @@ func (r *round) placeOrReserveGang(request *Request) []Decision {
 		}
 	}
 
+	// The gang has places, now or reserved, so it counts toward the limits for the rest of the round.
 	r.countPlaced(ranks[0].Workspace, ranks[0].User, &ranks[0].Resources, len(ranks))
 	return decisions
 }
@@ -86,8 +89,8 @@ type gangFailure struct {
 	fitting int
 }
 
-// checkGangLimits returns a reason if the runs placed earlier in this round push rank's gang over a limit. It returns
-// nil if the gang exceeds a limit even without those runs, which leaves checkGangAdmission to name that limit.
+// checkGangLimits returns a reason if the runs placed earlier in this round push rank's gang over a limit. If the gang
+// exceeds a limit even without those runs, it returns nil, so that checkGangAdmission can name the limit later.
 func (r *round) checkGangLimits(rank *model.Run) *Reason {
 	otherRanks := rank.Size - 1
 	others := map[state.RunScope]state.RunTotals{}
@@ -118,7 +121,7 @@ func (r *round) placeGang(ranks []*model.Run, decisions []Decision) gangFailure 
 
 	failure := r.placeConnected(ranks, decisions)
 	if failure.fitting < len(ranks) && shape.rank.TimeLimit > 0 {
-		// A gang with a time limit may use places that are reserved for other runs. Try again with these places.
+		// A gang with a time limit may borrow places that are reserved for other runs (backfill), so try again.
 		requests := r.rankRequests(ranks)
 		if lifted := r.liftForBackfill(&requests[0]); lifted != nil {
 			failure = r.placeConnected(ranks, decisions)
@@ -134,9 +137,9 @@ func (r *round) placeGang(ranks []*model.Run, decisions []Decision) gangFailure 
 	}
 
 	switch {
-	case failure.fitting == len(ranks):
+	case failure.fitting == len(ranks): // the obstacle is something like a limit, which depends on the owner
 		r.gangFailures[withOwner] = failure
-	case !slices.ContainsFunc(ranks, r.hasFiles): // without volumes, the first rank's request stands for all
+	case !slices.ContainsFunc(ranks, r.hasFiles): // without volumes, all ranks make the same request
 		r.gangFailures[shape] = failure
 	}
 	return failure
@@ -165,8 +168,8 @@ func (r *round) placeRanks(ranks []*model.Run, decisions []Decision) (failure ga
 		d := newDemand(&requests[i])
 		n, chosen := findBest(r.nodes, r.scores, d)
 
-		// The rank doesn't fit on the node with its volume. On a restart, it may leave the volume behind if another
-		// rank does.
+		// A restarting rank that doesn't fit on the node with its volume may leave the volume behind, provided that
+		// another rank does too.
 		stuckWithVolume := n == nil && requests[i].Node != "" && !requests[i].volume.hasFreeNode
 		if stuckWithVolume && state.CanFollowGang(r.view, ranks[i]) {
 			requests[i] = requests[i].withFailover()

@@ -5,13 +5,14 @@ import (
 	"berth/state/fit"
 )
 
-// The ranks of a gang talk to each other over the network. Two nodes conflict if they can't exchange that traffic, for
-// example because one has no address. The node searches know nothing about the network, so each one is wrapped in
-// searchConnected.
+// A gang is a group of runs, called ranks, that start together and talk to each other over the network. Two nodes
+// conflict if they can't exchange that traffic, for example because one has no address. The functions that search for
+// nodes know nothing about the network, so this file wraps each of them in searchConnected.
 
 // searchConnected repeats search until it finds nodes that can all reach each other. When two nodes conflict, it
 // retries without the first, and then without the second. If every attempt fails, it returns the first conflict,
-// preferring one between nodes that have addresses. The caller must then ignore the result of the last attempt.
+// preferring one between nodes that have addresses, and the caller must ignore what the last attempt found. It returns
+// nil on success, and also if the search failed without any conflict.
 func (r *round) searchConnected(search gangSearch) (unsolved *fit.GangConflict) {
 	attempts := 0
 	var try func() bool
@@ -87,6 +88,8 @@ func (r *round) withoutNode(avoided *fit.GangNode, try func() bool) bool {
 func (r *round) placeConnected(ranks []*model.Run, decisions []Decision) (failure gangFailure) {
 	conflict := r.searchConnected(func() (nodes []string, found bool) {
 		failure = r.placeRanks(ranks, decisions)
+
+		// Only report the nodes if the state has refused them as unreachable. Otherwise, there is no conflict to find.
 		if failure.reason != nil && failure.reason.Code == CodeGangUnreachable {
 			for i := range decisions {
 				nodes = append(nodes, decisions[i].Node)
@@ -96,7 +99,8 @@ func (r *round) placeConnected(ranks []*model.Run, decisions []Decision) (failur
 	})
 
 	if conflict != nil {
-		// Other nodes may free up. Report one rank too few, so that the gang can still get reserved places.
+		// Other nodes may free up later. Claim that one rank doesn't fit, so that the caller still tries to reserve
+		// resources for the gang.
 		reason := &Reason{Code: CodeGangUnreachable, Message: conflict.Message}
 		return gangFailure{reason: reason, fitting: len(ranks) - 1}
 	}

@@ -11,9 +11,9 @@ import (
 	"berth/model"
 )
 
-// The ranks of a gang start together. If only some of them fit now, the round keeps resources free on several nodes
-// until they all do. gang_slots.go finds a slot (a node and an earliest start) for each rank, and the slots on each
-// node become one reserved place.
+// A gang is a group of runs, called ranks, that start together. If only some ranks fit now, the scheduler keeps
+// resources free on several nodes until they all do. gang_slots.go finds a slot (a node and an earliest start) for each
+// rank. The slots on each node then become one reserved place, which is the part of that node that is kept free.
 
 // reserveGang tries to reserve places for all ranks of a gang, and reports whether it did. Only one gang at a time can
 // have reserved places. fitting is the number of ranks that fit now. reserveGang updates the reasons in decisions to
@@ -30,6 +30,7 @@ func (r *round) reserveGang(ranks []*model.Run, decisions []Decision, fitting in
 		return false
 	}
 
+	// Check that limits and budgets would allow the gang on the nodes and devices that it's expected to get.
 	reservedPlaces := r.placesForSlots(slots)
 	expected := make([]Decision, len(slots))
 	for i := range slots {
@@ -90,8 +91,8 @@ func (r *round) explainGangPlaces(code Code, reservedPlaces []*reservedPlace, si
 	return &Reason{Code: code, Message: fmt.Sprintf("%s%s; room for %d now", text, end, fitting), Summary: text + end}
 }
 
-// placesForSlots returns one reserved place for each node that has slots. The ranks start together, so every place gets
-// the latest start of any slot, or an unknown start if any slot's is unknown.
+// placesForSlots returns one reserved place for each node that has slots. The ranks start together, so every place's
+// start is the latest start of any slot. If the start of any slot is unknown, so is that of every place.
 func (r *round) placesForSlots(slots []gangSlot) (reservedPlaces []*reservedPlace) {
 	var start time.Time
 	known := true

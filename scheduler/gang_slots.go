@@ -5,8 +5,9 @@ import (
 	"slices"
 )
 
-// This file finds where and when all ranks of a waiting gang could start. For each node, it computes the earliest start
-// of one rank, of two ranks, and so on. Each result is a slot, and the gang takes the earliest slots.
+// A gang is a group of runs, called ranks, that start together. This file finds where and when all ranks of a waiting
+// gang could start. For each node, it computes the earliest start of one rank, of two ranks, and so on. Each result is
+// a slot, and the gang takes the earliest slots.
 
 // gangSlot is space for one more rank on a node, on top of the ranks in that node's earlier slots.
 type gangSlot struct {
@@ -20,7 +21,7 @@ type gangSlot struct {
 // startFinder returns the earliest start of a demand on a node, or nil if there is none.
 type startFinder func(*nodeState, *demand) *earliestStart
 
-// missing returns how much of what the slot's ranks need isn't free on the node yet.
+// missing returns the resources that the slot's ranks need beyond what the node has free so far.
 func (s *gangSlot) missing() freeResources {
 	needs := s.earliest.needs
 	free := s.earliest.attained
@@ -31,15 +32,16 @@ func (s *gangSlot) missing() freeResources {
 	}
 }
 
-// expectedDecision returns the expected place of the slot's rank, which gets its share of the devices in res.
+// expectedDecision returns the node and devices that the slot's rank will probably get. res holds the devices for all
+// ranks on the node, which divide them evenly.
 func (s *gangSlot) expectedDecision(res *reservedPlace) Decision {
 	perRank := s.demand.count / s.ranksOnNode
 	end := s.ranksOnNode * perRank
 	return newDecision(s.demand, &res.unreserved, res.earliest.expected[end-perRank:end])
 }
 
-// onlySoon wraps startOn so that it only finds starts whose blockers are all expected to finish soon. Resources sit
-// idle while they're reserved for a gang, so nothing is reserved behind a long run.
+// onlySoon wraps startOn so that it only finds a start if all the runs in the way are expected to finish soon.
+// Resources sit idle while they're reserved for a gang, so nothing is reserved behind a long run.
 func (r *round) onlySoon(startOn startFinder) startFinder {
 	return func(n *nodeState, d *demand) *earliestStart {
 		if e := startOn(n, d); e != nil && allEndSoon(e.blockers, d.request, r.now) {
@@ -100,8 +102,8 @@ func sumRequests(a, b *Request) Request {
 	return sum
 }
 
-// slotsByNode returns each node's slots for one rank, two ranks, and so on. It omits nodes that have none. sums[i] is
-// the combined demand of i+1 ranks.
+// slotsByNode returns each node's slots for one rank, two ranks, and so on. It omits nodes that have no slots. sums[i]
+// is the combined demand of i+1 ranks.
 func (r *round) slotsByNode(sums []*demand, startOn startFinder) (all [][]gangSlot) {
 	for i := range r.nodes {
 		n := &r.nodes[i]
@@ -129,7 +131,7 @@ func (r *round) slotsByNode(sums []*demand, startOn startFinder) (all [][]gangSl
 	return all
 }
 
-// earliestSlots returns the n slots that start first, or nil if there aren't n slots.
+// earliestSlots returns the n slots that start first, or nil if there aren't n slots. nodes holds each node's slots.
 func earliestSlots(nodes [][]gangSlot, n int) (slots []gangSlot) {
 	for _, onNode := range nodes {
 		for _, s := range onNode {

@@ -9,8 +9,11 @@ import (
 	"berth/state"
 )
 
-// rankRequests returns a request for each rank, having decided which volumes move. The ranks start together, so they
-// all get the delay of the longest transfer.
+// A gang is a group of runs, called ranks, that start together. Each rank may have a volume, which is stored on one
+// node (the rank's home). This file decides which ranks stay at home and which move their volumes.
+
+// rankRequests decides which volumes move, and returns a request for each rank. The ranks start together, so they are
+// all delayed by the longest transfer.
 func (r *round) rankRequests(ranks []*model.Run) []Request {
 	requests := make([]Request, len(ranks))
 	decided := make([]*Request, len(ranks))
@@ -38,7 +41,8 @@ func placementOrder(requests []Request) []int {
 	return order
 }
 
-// compareChoices sorts ranks whose volumes allow fewer nodes first, so that other ranks don't take those nodes.
+// compareChoices orders two ranks so that the one whose volume allows fewer nodes comes first. That keeps the other
+// rank from taking those nodes.
 func compareChoices(a, b *Request) int {
 	return cmp.Or(
 		trueFirst(a.isBound(), b.isBound()),
@@ -56,6 +60,7 @@ func (r *round) hasFiles(run *model.Run) bool {
 // slotsForRanks returns the earliest slots for all ranks. It compares moving the ranks' volumes with leaving them where
 // they are, and picks the better option.
 func (r *round) slotsForRanks(ranks []*model.Run, startOn startFinder) []gangSlot {
+	// Build two sets of requests: one that lets volumes move wherever possible, and one that keeps them at home.
 	moving := r.rankRequests(ranks)
 	staying := slices.Clone(moving)
 	var slowest Request // the rank whose volume takes longest to move
@@ -73,7 +78,7 @@ func (r *round) slotsForRanks(ranks []*model.Run, startOn startFinder) []gangSlo
 	}
 
 	slots := r.slotsForRequests(moving, startOn)
-	if !slowest.volume.mayMove {
+	if !slowest.volume.mayMove { // no volume can move, so there is nothing to compare
 		return slots
 	}
 

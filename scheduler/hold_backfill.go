@@ -3,8 +3,8 @@ package scheduler
 import "slices"
 
 // A reserved place keeps part of a node free for a waiting run. Backfill lets another run use those resources in the
-// meantime, provided that it has a time limit. The round lifts the reserved place so that the resources look free,
-// places the run as usual, and then imposes the place again so that they look taken.
+// meantime, provided that the other run has a time limit. The scheduler lifts the reserved place so that the resources
+// look free, places the run as usual, and then imposes the place again so that they look taken.
 
 // lift takes the reserved places for which isLifted returns true off their nodes, and returns them.
 func (r *round) lift(isLifted func(*reservedPlace) bool) (lifted []*reservedPlace) {
@@ -36,8 +36,10 @@ func (r *round) impose(all ...*reservedPlace) {
 }
 
 // liftForBackfill lifts the reserved places that a run with a time limit may use: those whose waiting run starts after
-// the limit expires, or at an unknown time. A preemptible run gets none while a reserved place is holding back a run
-// with a higher priority, because that run would preempt it as soon as the place moved.
+// the limit expires, or at an unknown time.
+//
+// It lifts nothing for a preemptible run while a reserved place is blocking a run with a higher priority. The blocked
+// run would preempt the backfill as soon as the place moved to another node.
 func (r *round) liftForBackfill(request *Request) (lifted []*reservedPlace) {
 	if run := r.runOf(request); run != nil && run.Preemptible && run.Priority < r.keptOffPriority {
 		return nil

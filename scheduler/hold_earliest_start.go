@@ -9,8 +9,8 @@ import (
 )
 
 // This file finds when a waiting run could start on a busy node. It removes the node's runs one at a time from a copy
-// of the node until the waiting run fits. The scheduler uses the result to reserve a place for the run, and to list the
-// runs that it's waiting for.
+// of the node until the waiting run fits. The scheduler uses the result to keep resources free for the waiting run, and
+// to list the runs in its way (its blockers).
 
 // earliestStart describes the earliest start of a run on a node.
 type earliestStart struct {
@@ -23,15 +23,16 @@ type earliestStart struct {
 
 	// needs is what the run needs on this node.
 	needs fit.Capacity
-	// needsOfRest is the part of needs that doesn't come with the run's GPUs.
+	// needsOfRest is the part of needs that exceeds the CPUs, memory and storage that come with the run's GPUs.
 	needsOfRest fit.Capacity
 	// free is the part of the run's needs that is free now.
 	free freeResources
-	// attained is free plus the GPUs that were freed for the run and then lent out for backfill.
+	// attained is free plus the GPUs that were freed for the run and then lent to runs with a time limit (backfill).
 	attained freeResources
 	// remaining is the capacity that will still be free once the run has started.
 	remaining fit.Capacity
-	// usesRestOnly is true if the run has no GPUs, in which case remaining only covers nodeState.freeRest.
+	// usesRestOnly is true for a CPU-only run on a node with GPUs. remaining then excludes the capacity that the node
+	// sets aside for GPU runs.
 	usesRestOnly bool
 
 	// blockers are the runs that must finish on their own first.
@@ -45,9 +46,11 @@ func (f freeResources) compare(o freeResources) int {
 	return cmp.Or(cmp.Compare(f.devices, o.devices), cmp.Compare(f.cpu, o.cpu), cmp.Compare(f.memory, o.memory))
 }
 
-// isBetterThan prefers the earlier known start, and then the node that already has more free. Only backfill can take a
-// reserved node's free GPUs, and those still count as free here. A later round therefore picks the same node or a
-// better one, and the run eventually starts.
+// isBetterThan reports whether e is a better choice than other. It prefers the earlier known start, and then the node
+// that already has more free.
+//
+// The choice is stable: only backfill can take the GPUs that are kept free for the run, and those GPUs still count as
+// free here. A later round therefore picks the same node or a better one, and the run eventually starts.
 func (e *earliestStart) isBetterThan(other *earliestStart) bool {
 	known := !e.start.IsZero()
 	otherKnown := !other.start.IsZero()
@@ -117,7 +120,7 @@ func (n *nodeState) isBlockedByRunsOnly(d *demand) bool {
 // earliestStartOn returns the run's earliest start on node n if other runs are left to finish on their own. It returns
 // nil if the run will never fit. Results are cached.
 func (r *round) earliestStartOn(n *nodeState, d *demand) *earliestStart {
-	r.forecastOf(n)
+	r.forecastOf(n) // sets n.forecast
 	key := d.request.fitKey()
 	e, known := n.forecast.starts[key]
 	if !known {
@@ -131,7 +134,7 @@ func (r *round) earliestStartOn(n *nodeState, d *demand) *earliestStart {
 // never fits. n.forecast must be set.
 func (n *nodeState) findEarliestStart(d *demand) *earliestStart {
 	later := n.afterHealthChecks()
-	if d.fitsOn(&later) { // the run is only waiting for a GPU health check or for the rest of its gang
+	if d.fitsOn(&later) { // the run is only waiting for a GPU health check or for runs that must start with it
 		e := n.newEarliestStart(&later, d)
 		e.start = time.Unix(0, 0) // a known start that sorts before all others
 		return e
@@ -142,7 +145,7 @@ func (n *nodeState) findEarliestStart(d *demand) *earliestStart {
 		a := &n.forecast.allocations[i]
 		later.release(a)
 		ended = append(ended, a)
-		later.calendar.start = a.endsBy
+		later.calendar.start = a.endsBy // check GPU reservations against the time when the run would start
 		if !d.fitsOn(&later) {
 			continue
 		}
@@ -150,7 +153,7 @@ func (n *nodeState) findEarliestStart(d *demand) *earliestStart {
 		start := lastEnd(ended)
 		blockers := neededEnds(later.clone(), d, ended)
 		e := n.newEarliestStart(&later, d)
-		if start.IsZero() {
+		if start.IsZero() { // one of the runs has no known end
 			e = n.startAtUnknownTime(d, e.expected)
 		}
 
@@ -161,8 +164,8 @@ func (n *nodeState) findEarliestStart(d *demand) *earliestStart {
 	return nil
 }
 
-// neededEnds returns those ended runs whose resources the waiting run really needs. later is the node with all of the
-// ended runs removed.
+// neededEnds returns the runs in ended that really must finish for the waiting run to fit. later is the node with all
+// of them removed. Each run is put back in turn, and is needed if the waiting run then no longer fits.
 func neededEnds(later nodeState, d *demand, ended []*allocation) (needed []*allocation) {
 	for _, a := range slices.Backward(ended) {
 		later.occupy(a)
@@ -175,8 +178,9 @@ func neededEnds(later nodeState, d *demand, ended []*allocation) (needed []*allo
 	return needed
 }
 
-// startAtUnknownTime is for when nobody knows which devices will free up first, so it reserves those that are free now.
-// It also reserves expected devices that are partly free. Otherwise, runs with GPU fractions would keep refilling them.
+// startAtUnknownTime returns the earliest start for a run when it's unknown which devices will free up first. It
+// reserves the devices that are free now. It also reserves any of the expected devices that are partly free, because
+// runs with GPU fractions would otherwise keep refilling them.
 func (n *nodeState) startAtUnknownTime(d *demand, expected []int) *earliestStart {
 	current := n.clone()
 	e := n.newEarliestStart(&current, d)

@@ -8,19 +8,19 @@ import (
 	"berth/model"
 )
 
-// A reserved place keeps part of a node idle until the runs that block the waiting run have finished. A place is
-// therefore only reserved while every blocker is expected to finish soon. "Soon" is measured by the waiting run's gap,
-// which is half the time it has waited. A blocker is expected to finish soon if
+// A reserved place keeps part of a node idle for a waiting run until the runs in its way (its blockers) have finished.
+// A place is therefore only reserved while every blocker is expected to finish soon. "Soon" depends on the waiting
+// run's gap, which is half the time that it has waited. A blocker is expected to finish soon if
 //
 //   - its end is known and at most maxKnownWait away,
 //   - its total running time is known and fits in the gap, or
 //   - its end is unknown and it has run for less than the gap so far.
 //
-// For example, after a 4-hour wait, a place is reserved behind jobs that have run for less than 2 hours. A run that
-// started before the wait began is always older than the gap (except during minGap), so if it never finishes, nothing
-// sits idle next to it. If jobs keep finishing and others replace them, the gap grows until it's longer than any of
-// them. The place is then reserved and the node empties. The gap doesn't depend on any stored state, so resubmitting a
-// run gains nothing.
+// For example, after a 4-hour wait, a place is reserved behind jobs that have run for less than 2 hours. A blocker that
+// started before the wait began is always older than the gap (except during minGap), so nothing sits idle next to such
+// a blocker if it never finishes. If jobs keep finishing and others replace them, the gap grows until it's longer than
+// any of those jobs. The place is then reserved and the node empties. The gap doesn't depend on any stored state, so
+// resubmitting a run gains nothing.
 const (
 	// maxKnownWait is long enough for a max duration of one day plus startup time.
 	maxKnownWait = 25 * time.Hour
@@ -33,8 +33,8 @@ const (
 	waitPerGap = 2
 )
 
-// neededWait returns how long a run must have waited before a place is reserved for it behind this allocation. It
-// returns math.MaxInt64 if no wait is long enough.
+// neededWait returns how long a run must have waited before a place is reserved for it behind blocker a. It returns
+// math.MaxInt64 if no wait is long enough.
 func (a *allocation) neededWait(now time.Time) time.Duration {
 	began := a.run.Times.Assigned
 	age := now.Sub(began)
@@ -57,8 +57,8 @@ func (a *allocation) endsSoon(request *Request, now time.Time) bool {
 	return a.neededWait(now) <= request.waited(now)
 }
 
-// outgrowsGapAt returns when an allocation with no known end becomes older than the gap of a run that has been waiting
-// since waitsSince.
+// outgrowsGapAt returns when blocker a, which has no known end, stops counting as finishing soon. That's when its age
+// exceeds the gap of a run that has been waiting since waitsSince.
 func (a *allocation) outgrowsGapAt(waitsSince time.Time) time.Time {
 	began := a.run.Times.Assigned
 	gap := minGap

@@ -10,18 +10,19 @@ import (
 )
 
 // Under a workspace or cluster GPU limit, small runs would take each GPU as it frees up, and a larger run would wait
-// forever. To prevent that, a round keeps the headroom (the unused part of the limit) for the larger run, but only
-// while its blockers are expected to finish soon. Other runs can still use the headroom if their time limit expires
-// before the waiting run can start.
+// forever. To prevent that, a round (one pass over the queue) keeps the headroom, which is the unused part of the
+// limit, for the larger run. It only does so while the runs in the way are expected to finish soon. Other runs can
+// still use the headroom if their time limit expires before the waiting run can start.
 
 // limitHeadroom tracks the headroom under GPU limits during a round.
 type limitHeadroom struct {
 	*round
-	shortfalls map[shortfallKey]*state.GPUShortfall
-	kept       []keptHeadroom
-	tries      int
+	shortfalls map[shortfallKey]*state.GPUShortfall // cached results of state.FindGPUShortfall, including nil ones
+	kept       []keptHeadroom                       // at most one per limit
+	tries      int                                  // attempts to keep headroom so far
 }
 
+// shortfallKey identifies the runs that are the same number of GPUs short under the same limit.
 type shortfallKey struct {
 	limitKey
 	gangSize int
@@ -39,11 +40,11 @@ type keptHeadroom struct {
 	start time.Time
 }
 
-// waitForHeadroom handles a run for which a GPU limit has some headroom, but not enough. It tries to keep that
-// headroom for the run, and returns the limit as the reason to wait.
+// waitForHeadroom handles a run that needs more GPUs than a limit has left. It tries to keep the remaining headroom for
+// the run, and returns the limit as the reason to wait.
 //
-// It returns nil if the limit allows the run by itself, even if its gang as a whole exceeds the limit. In that case,
-// placeRank finds the reason.
+// It returns nil if the limit allows the run by itself, even if the run is part of a gang (a group of runs that start
+// together) that exceeds the limit as a whole. In that case, placeRank finds the reason.
 func (r *limitHeadroom) waitForHeadroom(request *Request) *Reason {
 	if request.Resources.GPUCount == 0 || request.calendarInput.confined {
 		return nil
@@ -156,8 +157,9 @@ func (r *limitHeadroom) checkKept(request *Request) *Reason {
 	return nil
 }
 
-// isBackfill reports whether it's only the run's time limit that lets it use headroom kept for another run.
+// isBackfill reports whether the run is using headroom that is kept for another run, which it may only do because it
+// has a time limit.
 func (r *limitHeadroom) isBackfill(request Request) bool {
-	request.TimeLimit = 0
+	request.TimeLimit = 0 // would the run be refused without a time limit?
 	return r.checkKept(&request) != nil
 }

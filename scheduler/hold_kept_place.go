@@ -7,8 +7,8 @@ import (
 	"berth/state/fit"
 )
 
-// keptPlace is the node and GPUs of a finished run, which its instance keeps during a restart (state.KeptPlaces).
-// Otherwise, a waiting run would take the GPUs between the stop and the start. To all other runs, the finished run
+// keptPlace is the node and GPUs that an instance keeps while it restarts, from the end of one run to the start of the
+// next (state.KeptPlaces). Otherwise, a waiting run would take the GPUs in between. To all other runs, the finished run
 // appears to still be active.
 type keptPlace struct {
 	allocation
@@ -52,9 +52,9 @@ func (r *round) keptPlaceOf(run *model.Run) *keptPlace {
 	return nil
 }
 
-// placeRestart decides for a restarting run and the rest of its gang. ok is false unless they all have kept places. If
-// the decision is to wait for any reason other than ReasonWaitingForKeptPlace, the state gives up the places, and the
-// next round treats the runs like any others.
+// placeRestart puts a restarting run back on its kept place, along with any runs that start together with it (the ranks
+// of its gang). ok is false unless they all have kept places. If the decision is to wait for any reason other than
+// ReasonWaitingForKeptPlace, the state gives up the places, and the next round treats the runs like any others.
 func (r *round) placeRestart(request *Request) (decision Decision, ok bool) {
 	if len(r.keptPlaces) == 0 || r.runOf(request) == nil {
 		return decision, false
@@ -85,8 +85,9 @@ func (r *round) placeRestart(request *Request) (decision Decision, ok bool) {
 	return r.restartDecisions[request.Run], true
 }
 
-// fillKeptPlace gives a kept place to a run. If the run needs more CPUs, memory or storage than before, the extra
-// must be free. Resources reserved for a waiting run count as free only if the kept place blocks that run anyway.
+// fillKeptPlace gives a kept place to a run. If the run needs more CPUs, memory or storage than before, the extra must
+// be free. Resources that are reserved for a waiting run count as free only if that run is waiting for the kept place
+// to free up anyway.
 func (r *round) fillKeptPlace(k *keptPlace, d *demand) Decision {
 	n := &r.nodes[k.nodeIndex]
 
@@ -126,6 +127,7 @@ func (r *round) fillKeptPlace(k *keptPlace, d *demand) Decision {
 		}}
 	}
 
+	// The kept place already counts as used, so only take what the new run needs on top of it.
 	added := d.addsTo(n).Minus(k.usage).AtLeastZero()
 	r.changeNode(k.nodeIndex, func(n *nodeState) { n.take(added, fit.Capacity{}) })
 	return newDecision(d, n, chosen)

@@ -2,19 +2,21 @@ package scheduler
 
 import "slices"
 
-// A reserved place normally blocks all later runs in the round. An "own place" is a reserved place that only blocks the
-// other runs of the same user. The round imposes it just before placing one of those runs, and lifts it afterward.
+// A reserved place keeps part of a node free for a waiting run until the runs in its way (its blockers) have finished.
+// It normally keeps out all runs that are further back in the queue. An "own place" is a reserved place that only keeps
+// out the other runs of the same user. The scheduler imposes it (puts it into effect) just before placing one of those
+// runs, and lifts it afterward.
 
 // markOwnPlace marks new reserved places as own places if one of their blockers belongs to the waiting user. Otherwise,
 // a user could start one small run, queue a large run behind it, and keep the rest of the node idle. Once the user's
 // runs have finished, the place blocks everyone.
 //
-// goesFirst reports whether the waiting run moves ahead of runs that have no reserved place. Among users with own
-// places, only the first in the queue does. A run that just replaces one of the same size never does, because a series
-// of identical jobs would then hand its GPUs from one job to the next.
-//
-// However, a run that already goes first keeps doing so. Going first earns it a better place. If that place then cost
-// it its position, runs would swap places every round, and every swap is a log entry.
+// goesFirst reports whether the waiting run moves ahead of runs that have no reserved place:
+//   - With an ordinary reserved place, it always does.
+//   - Among users with own places, only the first in the queue does. The exception is a run that just replaces one of
+//     the same size, because a series of identical jobs would then hand its GPUs from one job to the next.
+//   - A run that already goes first keeps doing so. Going first can earn a run a better place. If the better place then
+//     cost the run its position, runs would swap places every round, and every swap is a Raft log entry.
 func (r *round) markOwnPlace(user string, reservedPlaces ...*reservedPlace) (goesFirst bool) {
 	isOwnRun := func(a *allocation) bool { return a.run.User == user && !isEnding(a.run) }
 	waitsForOwnRun := func(res *reservedPlace) bool { return slices.ContainsFunc(res.earliest.blockers, isOwnRun) }
@@ -36,11 +38,12 @@ func (r *round) markOwnPlace(user string, reservedPlaces ...*reservedPlace) (goe
 	return len(r.ownPlaces) == 1 && !reservedPlaces[0].replacesEqualRun()
 }
 
-// ignorePreemptibleOnOwnPlace recomputes e, a run's earliest start on node n, ignoring the runs that have started on
-// its own place and that it can preempt. It returns e itself if there are none.
+// ignorePreemptibleOnOwnPlace recomputes e, a waiting run's earliest start on node n, without the runs that have
+// started on its own place and that it can preempt. It returns e itself if there are no such runs.
 //
-// An own place lets other users' runs in. If a preemptible one made the place move to another node, the user's next
-// small run would preempt it and the place would move back. That would repeat for every GPU that frees up.
+// An own place lets other users' runs in. If one of those runs is preemptible and made the place move to another node,
+// the user's next small run would preempt that run, and the place would move back. This would repeat for every GPU that
+// frees up.
 func (r *round) ignorePreemptibleOnOwnPlace(n *nodeState, d *demand, e *earliestStart) *earliestStart {
 	request := d.request
 	isOwn := func(a *allocation) bool { return a.run.User == request.User && !isEnding(a.run) }
@@ -63,7 +66,8 @@ func (r *round) ignorePreemptibleOnOwnPlace(n *nodeState, d *demand, e *earliest
 	}
 	rest.forecast = &releaseForecast{allocations: remaining}
 
-	// If nothing else is in the way, something must have kept the run from preempting those runs, so it waits for them.
+	// If only the preemptible runs are in the way, something must have prevented their preemption. The waiting run then
+	// has to wait for them, so e stands.
 	without := rest.findEarliestStart(d)
 	if without == nil || len(without.blockers) == 0 {
 		return e
@@ -76,8 +80,8 @@ func (r *round) ignorePreemptibleOnOwnPlace(n *nodeState, d *demand, e *earliest
 // maxOwnPlaces limits the number of users for whom a round keeps own places. Each user costs a search of every node.
 const maxOwnPlaces = 32
 
-// replacesEqualRun reports whether the waiting run's only blocker is a run with the same number of GPUs. It then gets
-// all of its GPUs at once, so smaller runs can't pick them off one by one.
+// replacesEqualRun reports whether the waiting run's only blocker has the same number of GPUs. If so, all the GPUs free
+// up at once, and smaller runs can't pick them off one by one.
 func (res *reservedPlace) replacesEqualRun() bool {
 	blockers := res.earliest.blockers
 	if res.isGang || len(blockers) != 1 {
@@ -98,7 +102,8 @@ func (r *round) imposeOwnPlaces(user string) (lift func()) {
 	}
 }
 
-// refusalKey returns the key under which a request's refusal is cached. Requests with equal keys fit on the same nodes.
+// refusalKey returns the key for caching the fact that a request fits nowhere. Requests with equal keys fit on the same
+// nodes. A user with own places sees different nodes than everyone else, and so has separate keys.
 func (r *round) refusalKey(request *Request) Request {
 	key := request.fitKey()
 	if _, hasOwnPlace := r.ownPlaces[request.User]; hasOwnPlace {

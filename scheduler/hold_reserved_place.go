@@ -12,17 +12,17 @@ import (
 )
 
 // reservedPlace keeps part of a node free for a run that doesn't fit anywhere yet. Without it, smaller runs would take
-// everything that frees up, and the run would wait forever. While the place is in effect ("imposed"), later runs in the
-// round see the node without those resources. A place is only reserved if its blockers are expected to finish soon.
-// hold_backfill.go decides which other runs may use it in the meantime.
+// everything that frees up, and the run would wait forever. While the place is in effect ("imposed"), runs further back
+// in the queue see the node without those resources. A place is only reserved if the runs in the way (its blockers) are
+// expected to finish soon. hold_backfill.go decides which other runs may use the place in the meantime.
 //
 // Don't confuse it with model.Reservation, which an admin creates (calendar.go).
 type reservedPlace struct {
-	request    *Request  // the waiting run's request
-	nodeIndex  int       // index into round.nodes
-	unreserved nodeState // the node as it is without the reserved place
-	earliest   *earliestStart
-	milli      int // thousandths of each reserved device
+	request    *Request       // the waiting run's request
+	nodeIndex  int            // index into round.nodes
+	unreserved nodeState      // the node as it is without the reserved place
+	earliest   *earliestStart // when the run can start, and on which devices
+	milli      int            // thousandths of each reserved device
 
 	// spare is what will still be free on the node once the waiting run has started. Runs with no known end may use it.
 	spare fit.Capacity
@@ -32,9 +32,11 @@ type reservedPlace struct {
 	isGang bool
 }
 
-// reserve tries to reserve a place for a run that doesn't fit anywhere yet. If it can't, ok is false and the decision
-// holds only the expected place, if one is known. If the run would exceed a limit at that place, nothing is reserved,
-// but ok is true and the decision gives the limit as its reason.
+// reserve tries to reserve a place for a run that doesn't fit anywhere yet. reason is why the run doesn't fit. There
+// are three outcomes:
+//   - A place is reserved: ok is true, and the decision tells the run to wait for it.
+//   - The run would exceed a limit at that place: nothing is reserved, ok is true, and the decision names the limit.
+//   - No place can be reserved: ok is false, and only decision.Expected may be set.
 func (r *round) reserve(d *demand, reason *Reason) (decision Decision, ok bool) {
 	res := r.findPlaceToReserve(d)
 	if res == nil {
@@ -56,7 +58,7 @@ func (r *round) reserve(d *demand, reason *Reason) (decision Decision, ok bool) 
 	if start := res.earliest.start; start.After(r.now) {
 		expected.StartsBy = start
 	}
-	if res.holdsNoGPU(d) {
+	if res.holdsNoGPU(d) { // nothing sits idle for the run, so it keeps its reason and its position in the queue
 		return Decision{Run: decision.Run, Reason: reason, Expected: expected}, true
 	}
 

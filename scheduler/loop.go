@@ -15,8 +15,11 @@ import (
 	"berth/state"
 )
 
-// Loop places pending runs. It runs on the leader and works in rounds, each of which is one pass over the queue. A
-// round starts when runs, instances, nodes, devices, volumes, limits or prices change, when a delayed restart is due,
+// Loop places pending runs. It runs on the Raft leader and works in rounds. A round is one pass over the queue, and
+// proposes its results as Raft log entries. Each result is a state.Placement, which either assigns a run to a node or
+// gives a reason why the run waits.
+//
+// A round starts when runs, instances, nodes, devices, volumes, limits or prices change, when a delayed restart is due,
 // and when daily budgets reset at midnight UTC.
 type Loop struct {
 	Cluster Cluster
@@ -31,8 +34,8 @@ type Loop struct {
 // Cluster is the part of the cluster that the loop needs.
 type Cluster interface {
 	View() state.View
-	// RenewLeases sets aside money for each active run's next lease period. The loop calls it before placing a run that
-	// has a budget, so that active runs get first claim on the budget.
+	// RenewLeases sets aside the money that each active run will cost in its next period (its lease). The loop calls it
+	// before placing a run that has a budget, so that active runs get first claim on the budget.
 	RenewLeases(ctx context.Context) error
 	// ProposePlacements proposes one log entry, and returns once the entry's position in the log is fixed. The returned
 	// function waits until the entry has been applied.
@@ -40,10 +43,10 @@ type Cluster interface {
 }
 
 const (
-	// maxEntryPlacements limits the number of runs in one log entry. Only a gang may exceed it, since all of its ranks
-	// go into the same entry.
+	// maxEntryPlacements limits the number of runs in one log entry. Only a gang (a group of runs that start together)
+	// may exceed the limit, since all of its runs go into the same entry.
 	maxEntryPlacements = 512
-	// maxRoundPlacements limits the number of runs that one round places, leaving the rest to the next. It spans
+	// maxRoundPlacements limits the number of runs that one round places, leaving the rest to the next. A round fills
 	// several entries, because reading a long queue takes longer than writing an entry.
 	maxRoundPlacements = 8192
 	// maxRoundReasons limits how many runs get a new reason for waiting in one round.
@@ -98,8 +101,8 @@ func isSamePlacement(a, b state.Placement) bool {
 const maxPause = 100 * time.Millisecond
 
 // RunOnce runs one round and returns what it proposed. It writes the first log entries while it's still placing later
-// runs. New reasons for waiting runs come last. If any run was placed, it only proposes as many of those as fit in the
-// last entry.
+// runs. Updated reasons for the runs that keep waiting come last. If the round proposes anything else, it only includes
+// as many reasons as fit in the last entry.
 func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (proposed []state.Placement, err error) {
 	var reasons []state.Placement
 	addReason := func(run *model.Run, s state.Suggestion) {
@@ -124,6 +127,7 @@ func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (pro
 		err = proposing.Wait()
 	}()
 
+	// Report the overdue runs first, and then the planner's suggestions.
 	builder := entryBuilder{entries: entries}
 	for _, run := range pending.Overdue(view, now) {
 		builder.add(state.Placement{
@@ -147,10 +151,11 @@ func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (pro
 		}
 
 		if s.Node != "" && pending.StandsForUnread(run) {
-			break // runs that we haven't read may be next in line
+			break // only the front of the queue was read, and similar runs behind this one may be next in line
 		}
 	}
 
+	// Add the reasons, and send off the last entry.
 	if len(builder.all) > 0 {
 		spaceInEntry := max(0, maxEntryPlacements-len(builder.entry))
 		reasons = reasons[:min(len(reasons), spaceInEntry)]
@@ -188,10 +193,11 @@ type entryBuilder struct {
 	entries chan<- []state.Placement
 	entry   []state.Placement // the entry being filled
 	gang    string            // the gang of the last run in entry, if any
-	all     []state.Placement
+	all     []state.Placement // everything added so far
 }
 
-// add adds p to the current entry. If that is full, add sends it off first, unless doing so would split a gang.
+// add adds p to the current entry. If the entry is full, add sends it off first, unless that would split a gang. gang
+// is the ID of p's gang, or empty if p isn't in one.
 func (b *entryBuilder) add(p state.Placement, gang string) {
 	sameGang := gang != "" && gang == b.gang
 	if len(b.entry) >= maxEntryPlacements && !sameGang {
@@ -247,7 +253,7 @@ func (l *Loop) proposeEntries(ctx context.Context, costs state.Costs, entries <-
 	return nil
 }
 
-// isKnownReason reports whether s would change nothing about a waiting run.
+// isKnownReason reports whether a waiting run already has the reason in s, so that proposing s would change nothing.
 func isKnownReason(run *model.Run, s *state.Suggestion) bool {
 	return !s.FailsRun(run) &&
 		run.Reason == s.Reason &&

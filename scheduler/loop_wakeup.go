@@ -17,10 +17,10 @@ var wakeTopics = []state.Topic{
 	state.TopicWorkspaces, state.TopicCluster, state.TopicMembers, state.TopicPrices, state.TopicReservations,
 }
 
-// waitForChange blocks until another round might be able to place a waiting run. view is the state that the last round
-// saw. It only returns an error if ctx is canceled.
+// waitForChange blocks until another round (a pass over the queue) might be able to place a waiting run. view is the
+// state that the last round saw. waitForChange only returns an error if ctx is canceled.
 func (l *Loop) waitForChange(ctx context.Context, view state.View, now time.Time) error {
-	if view.Changed(wakeTopics...) { // saves calling timeUntilDue, which reads the queue
+	if view.Changed(wakeTopics...) { // avoid calling timeUntilDue, which reads the queue
 		return ctx.Err()
 	}
 
@@ -45,14 +45,16 @@ func (l *Loop) waitForChange(ctx context.Context, view state.View, now time.Time
 // according to the time in the log.
 const overdueRetryDelay = time.Second
 
-// recheckInterval is the longest time between rounds while runs are waiting for resources. Reserved places come and go
-// as time passes (hold_gap.go), and the owners of blocking runs get reminders.
+// recheckInterval is the longest time between rounds while runs are waiting for resources. Rounds are needed even if
+// nothing changes: whether resources are reserved for a run depends on how long it has waited (hold_gap.go), and the
+// owners of the runs in its way get reminders.
 const recheckInterval = 20 * time.Second
 
 // timeUntilDue returns how long it will be until a waiting run might get a place without any change to the state. That
 // can happen when a reserved place lapses, a delayed restart is due, borrowed GPUs must be given back, a failed volume
 // move may be retried, or budgets reset at the end of the UTC day. ok is false if nothing is due.
 func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
+	// consider lowers d to left, if that's sooner.
 	consider := func(left time.Duration) {
 		if left <= 0 {
 			left = overdueRetryDelay

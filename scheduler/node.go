@@ -10,13 +10,16 @@ import (
 	"berth/state/fit"
 )
 
-// nodeState is a round's working copy of a node. info never changes. The other fields reflect the runs that the round
-// has placed so far.
+// nodeState is a working copy of a node for one pass over the queue (a round). info never changes. The other fields
+// reflect the runs that the round has placed so far.
+//
+// A device is a GPU or a MIG slice, which is a hardware partition of a GPU. Runs can share a device, so its use is
+// counted in thousandths ("milli").
 type nodeState struct {
 	info        *NodeInfo
 	index       int // position in the slice of nodes
 	free        fit.Capacity
-	freeRest    fit.Capacity // free capacity outside of NodeInfo.GPUPart
+	freeRest    fit.Capacity // free capacity, excluding what is set aside for GPU runs (NodeInfo.GPUPart)
 	runs        int          // number of active runs
 	devices     []device
 	excluded    bool // the current search for a gang's nodes skips this one
@@ -25,7 +28,7 @@ type nodeState struct {
 	idleDevices int  // number of usable devices that no run holds
 	calendar    nodeCalendar
 
-	// holdBack sets these two fields when the node has a reserved place.
+	// holdBack sets these two fields when part of the node is reserved for a waiting run.
 	heldBack     fit.Capacity // subtracted from free for a waiting run that needs GPUs
 	restReserved bool         // a CPU-only run is waiting for freeRest
 
@@ -35,12 +38,12 @@ type nodeState struct {
 
 // device is the part of a device's state that changes during a round.
 type device struct {
-	// status comes from fit.DeviceStatus. If the node lets runs start on faulty devices, faulty is set in place of
-	// fit.DeviceFaulty, and only runs that accept faults may use the device.
+	// status holds the device's problems (fit.DeviceStatus). If the node lets runs start on faulty devices, status
+	// omits fit.DeviceFaulty and faulty is true instead. Only runs that accept faults may then use the device.
 	status fit.Problems
 	faulty bool
 
-	heldMilli  int
+	heldMilli  int    // thousandths of the device that runs hold
 	exclusive  bool   // runs can't share the device
 	firstRun   string // ID of the first run that holds the device, if any
 	parent     int    // index of the GPU that this MIG slice belongs to, or -1 if it isn't a slice
@@ -124,7 +127,7 @@ func (n *nodeState) loadParents() {
 	}
 }
 
-// hasRoom reports whether a run can have milli thousandths of device i now.
+// hasRoom reports whether device i can take a run that needs milli thousandths of it now.
 func (n *nodeState) hasRoom(i, milli int) bool {
 	d := &n.devices[i]
 	parentHeld := d.parent >= 0 && n.devices[d.parent].heldMilli > 0
@@ -140,8 +143,8 @@ func (n *nodeState) hasRoom(i, milli int) bool {
 // check returns the problems that prevent the run from starting on the node. It doesn't check the devices.
 func (n *nodeState) check(d *demand) fit.Problems {
 	node := fit.Node{Status: n.info.Status, SharesGPUs: n.info.AllowsSharing, Free: n.freeFor(d), Runs: n.runs}
-	node.Runs += n.info.GPUPart.KeptRuns(&d.request.Resources)
-	if n.excluded {
+	node.Runs += n.info.GPUPart.KeptRuns(&d.request.Resources) // part of the run limit is set aside for GPU runs
+	if n.excluded {                                            // make the search skip the node
 		node.Status |= fit.NodeCordoned
 	}
 
@@ -157,7 +160,7 @@ func (n *nodeState) check(d *demand) fit.Problems {
 	return problems | d.request.Nodes.Check(n.info.settings())
 }
 
-// allocate gives devices, CPU, memory and storage to a run.
+// allocate gives CPU, memory, storage and the chosen devices to a run. chosen holds indexes into n.devices.
 func (n *nodeState) allocate(d *demand, chosen []int) {
 	n.take(d.addsTo(n), d.ofGPUPart(n))
 	n.runs++
@@ -208,7 +211,7 @@ func (n *nodeState) afterHealthChecks() nodeState {
 	return later
 }
 
-// endDrains removes the GPU drains that have expired by the given time.
+// endDrains puts drained GPUs back into service if their drains have expired by the given time.
 func (n *nodeState) endDrains(at time.Time) {
 	for i := range n.devices {
 		if n.devices[i].status&fit.DeviceDrained == 0 {
@@ -268,7 +271,8 @@ func (n *nodeState) withoutRuns(demand *demand) nodeState {
 	return idle
 }
 
-// without returns a copy of the node as it will be once the given runs and all health checks have finished.
+// without returns a copy of the node as it will be once all health checks have finished and two sets of runs are gone:
+// those that are already ending, and the victims of a preemption.
 func (n *nodeState) without(ending, victims []*allocation) *nodeState {
 	later := n.afterHealthChecks()
 	for _, a := range slices.Concat(ending, victims) {

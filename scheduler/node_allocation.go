@@ -14,7 +14,7 @@ import (
 type allocation struct {
 	run       *model.Run
 	usage     fit.Capacity // what is freed when the run finishes
-	ofGPUPart fit.Capacity // how much of NodeInfo.GPUPart the run uses
+	ofGPUPart fit.Capacity // how much of usage comes from the capacity set aside for GPU runs (NodeInfo.GPUPart)
 	endsBy    time.Time    // the latest time the run can end, or zero if that's unknown
 	devices   []heldDevice
 }
@@ -41,6 +41,7 @@ func latestEnd(view state.View, r *model.Run) time.Time {
 		return displaced
 	}
 
+	// Otherwise, take the earliest of the run's time limit, the end of its budget, and the deletion of its instance.
 	end := r.LatestEnd()
 	if limit := timeLimit(&r.Spec); end.IsZero() && limit > 0 {
 		end = r.Times.Assigned.Add(timeToMove(view, r) + limit)
@@ -55,8 +56,8 @@ func latestEnd(view state.View, r *model.Run) time.Time {
 	return earlierTime(end, displaced)
 }
 
-// LatestEnd returns the latest time that an active run can end, or the zero time if that's unknown. Unlike the
-// scheduler's predictions for waiting runs, it trusts an end that the owner has already postponed once.
+// LatestEnd returns the latest time that an active run can end, or the zero time if that's unknown. Unlike latestEnd,
+// it relies on the run's current end even if the owner has postponed it before.
 func (*Planner) LatestEnd(view state.View, run *model.Run) time.Time {
 	trusted := *run
 	trusted.IsEndPostponed = false
@@ -66,8 +67,8 @@ func (*Planner) LatestEnd(view state.View, run *model.Run) time.Time {
 // isEnding reports whether r has finished or has been told to stop.
 func isEnding(r *model.Run) bool { return r.Phase.IsTerminal() || r.Desired == model.RunDesiredStopped }
 
-// timeLimit returns the longest that a run can take from placement to finish, or 0 if there is no limit. The instance's
-// lifetime doesn't count, since its owner can extend it.
+// timeLimit returns the longest that a run can take from placement to finish, or 0 if there is no limit. A limit on the
+// lifetime of the run's instance doesn't count, since the owner can extend it.
 func timeLimit(s *model.RunSpec) time.Duration {
 	if s.MaxDuration == 0 {
 		return 0
@@ -90,8 +91,8 @@ func laterTime(a, b time.Time) time.Time {
 	return a
 }
 
-// maxStopTime is how long a run can keep stopping, or keep holding its GPUs afterward, before it counts as stuck. It
-// exceeds the longest grace period.
+// maxStopTime is how long a run can take to stop, or to release its GPUs afterward, before it counts as stuck. It's
+// longer than the longest grace period.
 const maxStopTime = 15 * time.Minute
 
 // allocationsOn returns an allocation for each run that the state has on node n.

@@ -7,16 +7,16 @@ import (
 	"berth/state"
 )
 
-// nodeCache keeps the nodes between rounds, and only rereads those that have changed. With a thousand nodes, reading
-// them all took more than half of the time to start a run.
+// nodeCache keeps the scheduler's copies of the nodes between passes over the queue, and only rereads those that have
+// changed. With a thousand nodes, reading them all took more than half of the time needed to start a run.
 type nodeCache struct {
 	mark  state.ChangeCursor // the version of the state that nodes reflects, apart from stale ones
 	nodes []nodeState
 	stale map[string]bool // IDs of the nodes that the next update must reread
 }
 
-// update rereads the changed nodes from view. It's fine if view is older than in the previous call, because the next
-// call corrects that.
+// update rereads the changed nodes from view, and invalidates their cached scores. It's fine if view is older than in
+// the previous call, because the next call catches up.
 func (c *nodeCache) update(view state.View, scores *score.Scorer) {
 	changed, mark, ok := view.ChangedNodes(c.mark)
 	c.mark = mark

@@ -11,9 +11,9 @@ import (
 // This file picks one of the nodes on which a run fits. Package score does that using statistics about earlier
 // requests, with bestFit as a simple fallback. Package topology then picks the GPUs within the node.
 
-// findCheapest returns the node where the run takes the least usable capacity from future runs, and the devices that it
-// gets there. best is nil if the run fits nowhere. If the run can use reserved GPUs, those win regardless of cost. If
-// there are no statistics yet, or the run is bound to its volume's node, bestFit picks the node.
+// findCheapest returns the node where the run leaves the most usable capacity for future runs, and the indexes of its
+// devices there. best is nil if the run fits nowhere. If the run can use GPUs that belong to a reservation, those win
+// regardless of cost. bestFit picks the node if there are no statistics yet, or if the run must stay with its volume.
 func findCheapest(nodes []nodeState, scores *score.Scorer, d *demand) (best *nodeState, chosen []int) {
 	best, chosen, _ = findPreferred(nodes, d)
 	if best != nil {
@@ -99,9 +99,9 @@ func bestFit(nodes []nodeState, d *demand) (best *nodeState) {
 	return best
 }
 
-// rank orders nodes for bestFit. It prefers nodes where a GPU fraction needs no idle device, then those with the least
-// GPU left, then those with the least CPU left, and then those that have the image. As a result, CPU-only runs stay off
-// nodes with free GPUs.
+// rank is the sort key by which bestFit orders nodes. It prefers nodes where a GPU fraction needs no idle device, then
+// those with the least GPU capacity left, then those with the least CPU left, and then those that have the run's image.
+// As a result, CPU-only runs stay off nodes with free GPUs.
 type rank struct {
 	idleDevicesNeeded int
 	freeMilli         int

@@ -11,6 +11,9 @@ import (
 	"berth/state/fit"
 )
 
+// This file steers runs away from nodes and GPUs where runs have failed. It looks at two kinds of failures: those of
+// the earlier runs of the same instance (a notebook, job or service), and several failures in a row by any runs.
+
 // avoidance says which nodes and GPUs a search skips because runs have failed there. A GPU or node on which every run
 // fails immediately is always free, so it would otherwise attract most runs and all of their restarts.
 type avoidance int
@@ -25,9 +28,10 @@ const (
 	avoidNodes
 )
 
-// findBest returns the best node for a run and the devices that it gets there. best is nil if the run fits nowhere.
+// findBest returns the best node for a run and the indexes of its devices there. best is nil if the run fits nowhere.
 // Nodes and GPUs where runs have failed are a last resort, but still beat a node where a job would lose its volume.
 func findBest(nodes []nodeState, scores *score.Scorer, d *demand) (best *nodeState, chosen []int) {
+	// If the run can only keep its volume on a worker node, try the workers first.
 	if d.request.volume.prefersWorker {
 		onWorker := *d.request
 		onWorker.volume = volumeInput{needsWorker: true}
@@ -99,8 +103,9 @@ func (d *demand) checkFailures(n *nodeState) fit.Problems {
 	return 0
 }
 
-// waitForOtherPlace returns a reason if a restart should wait even though it fits on the chosen devices of node n. It
-// should if the instance has just failed there, and would fit on another node or GPU once other runs have finished.
+// waitForOtherPlace returns a reason if a restarting run should wait even though it fits on the chosen devices of node
+// n. The run waits if its instance has just failed there, and if it would fit on another node or GPU once other runs
+// have finished.
 func (r *round) waitForOtherPlace(d *demand, n *nodeState, chosen []int) *Reason {
 	// A run that is preempting others takes its place regardless, so that they weren't stopped for nothing.
 	failed := d.request.Failed
@@ -108,6 +113,7 @@ func (r *round) waitForOtherPlace(d *demand, n *nodeState, chosen []int) *Reason
 		return nil
 	}
 
+	// Find how long to avoid the node, for a CPU-only run, or else the chosen devices.
 	where := "node " + n.info.Name
 	var until time.Time
 	if len(chosen) == 0 {

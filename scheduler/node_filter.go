@@ -11,12 +11,12 @@ import (
 	"berth/state/fit"
 )
 
-// filter is one condition that a node must meet to take a run. Resource filters compare amounts, so that messages can
-// say how much is missing.
+// filter is one condition that a node must meet to take a run. It's checked against a candidate, which pairs a node
+// with the run's demand. Resource filters compare amounts, so that messages can say how much is missing.
 type filter struct {
 	// code is the reason code for runs that wait because of this filter.
 	code Code
-	// problems lists the problems that make a node fail. If it's 0, the amounts or isPossible decide.
+	// problems lists the problems that make a node fail. If it's 0, passes compares the amounts or calls isPossible.
 	problems fit.Problems
 	// describe says why a node fails, in a phrase that starts with "has" or "is", such as "is cordoned". If it's nil,
 	// describeLack is used.
@@ -24,7 +24,7 @@ type filter struct {
 	// isPossible reports whether the node could ever meet a condition that isn't an amount. If it's nil, any node can.
 	isPossible func(c candidate) bool
 
-	// The remaining fields are only set for amounts. The last three aren't set for GPUs.
+	// The remaining fields are only set for filters that compare amounts. GPU filters don't set format, noun or flag.
 	requested func(c candidate) int64 // how much the run needs on the node
 	available func(c candidate) int64 // how much the node has free now
 	capacity  func(c candidate) int64 // how much the node has when it's idle and accepting runs
@@ -68,6 +68,7 @@ var filters = []*filter{
 	gpuFilter, cpuFilter, memoryFilter, storageFilter, fullFilter, imageFilter, calendarFilter,
 }
 
+// volumeFilter rejects nodes that don't have the run's volume and can't receive it.
 var volumeFilter = &filter{
 	code:       CodeWaitingForVolume,
 	isPossible: func(c candidate) bool { return c.demand.acceptsNode(c.node) },
@@ -79,6 +80,7 @@ var volumeFilter = &filter{
 	},
 }
 
+// schedulableFilter rejects nodes that aren't accepting new runs.
 var schedulableFilter = &filter{
 	code:     CodeWaitingForNode,
 	problems: fit.NodeFenced | fit.NodeDraining | fit.NodeCordoned | fit.NodeUnreachable | fit.NodeNotReady,
@@ -135,6 +137,7 @@ var multiGPUFilter = &filter{
 	},
 }
 
+// gpuFilter rejects nodes that have too few free devices of the requested kind.
 var gpuFilter = &filter{
 	code:      CodeWaitingForGPU,
 	requested: kindFilter.requested,
@@ -179,14 +182,15 @@ var storageFilter = &filter{
 	flag:   "--storage",
 }
 
+// fullFilter rejects nodes that already have the maximum number of runs.
 var fullFilter = &filter{
 	code:     CodeWaitingForNode,
 	problems: fit.NodeFull,
 	describe: func(candidate) string { return fmt.Sprintf("is at the per-node run limit (%d)", fit.MaxRuns) },
 }
 
-// reservedFilter describes nodes where the run would fit if nothing were reserved for other runs. It isn't in filters,
-// because only explainBusy sees the nodes without their reserved places.
+// reservedFilter describes nodes where the run would fit if nothing were reserved for other waiting runs. It isn't in
+// filters, because only explainBusy looks at nodes on which the reserved resources count as free.
 var reservedFilter = &filter{
 	code:     CodeWaitingForTurn,
 	describe: func(candidate) string { return "has free resources that are reserved for another run" },

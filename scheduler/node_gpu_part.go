@@ -7,11 +7,12 @@ import (
 	"berth/state/fit"
 )
 
-// Part of each node's CPUs, memory and storage is set aside for its GPUs (fit.GPUPart). The size of a run can therefore
-// depend on the node, and CPU-only runs can use only "the rest", meaning the capacity outside of that part.
+// Part of each node's CPUs, memory and storage is set aside for runs that use its GPUs. That's the "GPU part"
+// (fit.GPUPart), and the remaining capacity is "the rest". A run's default size depends on the node's GPU part, and
+// CPU-only runs can only use the rest.
 
-// grant returns the resources that the run gets on a node with the given GPU part. Unless the request specifies CPUs
-// and memory, it gets the node's defaults.
+// grant returns the resources that the run receives on a node with the given GPU part. If the request doesn't specify
+// CPUs or memory, grant fills in the node's defaults.
 func (d *demand) grant(part fit.GPUPart) *model.Resources {
 	r := &d.request.Resources
 	if d.sizeFixed {
@@ -21,7 +22,7 @@ func (d *demand) grant(part fit.GPUPart) *model.Resources {
 		return d.lastGrant
 	}
 
-	// A request may stand for several ranks of a gang, each of which gets the defaults.
+	// A request may combine several runs (ranks) of a group that starts together. The defaults apply to each rank.
 	ranks := 1 + d.request.addedRanks
 	perRank := part.Grant(model.Resources{
 		GPUCount:    r.GPUCount / ranks,
@@ -54,7 +55,7 @@ func (n *nodeState) freeFor(d *demand) fit.Capacity {
 	switch {
 	case n.withholdsFrom(d):
 		return n.free.Plus(n.heldBack).Min(n.freeRest)
-	case n.restReserved:
+	case n.restReserved: // a CPU-only run is waiting, so this run only gets its GPUs' share plus what's left of the rest
 		return n.free.Min(n.freeRest.AtLeastZero().Plus(d.ofGPUPart(n)))
 	}
 	return n.free
@@ -74,7 +75,7 @@ func (n *nodeState) take(amount, ofGPUPart fit.Capacity) {
 	n.freeRest = n.freeRest.Minus(amount).Plus(ofGPUPart)
 }
 
-// holdBack keeps capacity free for a waiting run. spare is what other runs may still use.
+// holdBack keeps capacity free for the waiting run whose future start is e. spare is what other runs may still use.
 func (n *nodeState) holdBack(e *earliestStart, spare fit.Capacity) {
 	if e.usesRestOnly {
 		// A CPU-only run never takes anything from the GPU part, not even while it's waiting.

@@ -10,8 +10,8 @@ import (
 	"berth/state/fit"
 )
 
-// importedImage is an imported image that only some nodes have or can get. The zero value stands for an image that
-// every node can get, from a registry or from another node.
+// importedImage is a container image that was imported from an archive, and that only some nodes have or can get. The
+// zero value stands for an image that every node can get, from a registry or from another node.
 type importedImage struct {
 	name      string // as the user wrote it
 	digest    string
@@ -22,8 +22,8 @@ type importedImage struct {
 	copyable bool
 }
 
-// importedImageOf returns a run's image if it was imported from an archive and the instance's owner may use it. It
-// returns the zero value if every node can get the image. owner is empty if it isn't known yet.
+// importedImageOf returns a run's image if it was imported from an archive and owner may use it. It returns the zero
+// value if every node can get the image. owner is the owner of the run's instance, or empty if that isn't known yet.
 func importedImageOf(view state.View, workspace, owner string, spec *model.RunSpec) importedImage {
 	if spec.ImageDigest == "" || !view.IsImportedImage(spec.ImageDigest, workspace, owner) {
 		return importedImage{}
@@ -64,8 +64,8 @@ func (r *Request) hasImage(node *NodeInfo) bool {
 // maxImageNodes limits how many nodes preferImage looks at, so that placements don't get slower as the cluster grows.
 const maxImageNodes = 64
 
-// preferImage returns a node that scores the same as best and already has the run's image. If there is none, it returns
-// best.
+// preferImage returns the index of a node that scores the same as node best and already has the run's image. If there
+// is no such node, it returns best.
 func (s scoredNodes) preferImage(best int, scores *score.Scorer) int {
 	if s.demand.request.ImageDigest == "" || s.demand.request.hasImage(s.nodes[best].info) {
 		return best

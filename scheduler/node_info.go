@@ -30,17 +30,19 @@ type NodeInfo struct {
 	DetachedVolumesMiB int64
 	Total              fit.Capacity
 	Used               fit.Capacity // what active runs and volumes use
-	GPUPart            fit.GPUPart
+	GPUPart            fit.GPUPart  // the part of Total that is set aside for GPU runs
 	UsedOfGPUPart      fit.Capacity // the part of Used that comes out of GPUPart
 	Runs               int          // number of active runs
 	Devices            []gpu.Device
-	Links              []gpu.Link
+	Links              []gpu.Link    // connections between the devices
 	Shares             []model.Share // the node's shared directories
 	Images             []model.NodeImage
 	// RefusesMemberImages is true if images imported by workspace members can't be copied to the node.
 	RefusesMemberImages bool
-	Gang                fit.GangNode
-	calendar            nodeCalendar
+	// Gang is what decides whether runs on this node can talk to runs on other nodes.
+	Gang fit.GangNode
+	// calendar lists the node's GPU reservations.
+	calendar nodeCalendar
 	// IfAccepted is the node as it would be if a cluster admin accepted its new hardware, or nil if it has none.
 	IfAccepted *NodeInfo
 }
@@ -52,7 +54,7 @@ func nodeInfoFromState(view state.View, n *model.Node) NodeInfo {
 	}
 	node := newNodeInfo(n, devices, state.UsedCapacity(view, n))
 
-	// Any of the GPU part that isn't still kept free counts as used.
+	// Kept is how much of the GPU part is still set aside, given the active runs. The remainder counts as used.
 	active := state.ActiveResources(view, n.ID)
 	kept := node.GPUPart.Kept(active, node.Total.StorageMiB-node.Used.StorageMiB)
 	node.UsedOfGPUPart = node.GPUPart.Total.Minus(kept)

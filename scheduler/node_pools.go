@@ -26,12 +26,12 @@ func (n *NodeInfo) settings() fit.NodeSettings {
 // allowsNode reports whether the run's node rule allows node n.
 func (d *demand) allowsNode(n *nodeState) bool { return d.request.Nodes.Check(n.info.settings()) == 0 }
 
-// explainOnAllowedNodes calls check with the nodes that the run may use, and adds to its result how those nodes are
-// restricted. check returns the reason why the run could never start on the given nodes, or nil if it could. Its
-// message refers to them by name.
+// explainOnAllowedNodes returns the reason why a run could never start on the nodes that it may use, or nil if it
+// could. The reason comes from check, and explainOnAllowedNodes adds how the nodes are restricted. check receives the
+// nodes to test and a name for them, such as "the cluster", to use in its message.
 //
-// If other nodes would be large enough, the code is CodeNoMatchingNode. That code rejects a new run but leaves a
-// waiting one in the queue, because relabeling nodes must not fail waiting runs.
+// If the run would fit on a node that it may not use, the code is CodeNoMatchingNode. That code rejects a new run but
+// leaves a waiting one in the queue, because relabeling nodes must not fail waiting runs.
 func explainOnAllowedNodes(
 	nodes []nodeState, d *demand, check func(nodes []nodeState, d *demand, name string) *Reason,
 ) *Reason {

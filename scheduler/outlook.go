@@ -15,7 +15,8 @@ import (
 )
 
 // berth queue and berth get show when and where each waiting run will probably start. The answers come from simulating
-// future rounds (outlook_simulation.go). The user who asks may not be allowed to see the runs of every workspace.
+// the scheduler's future rounds, or passes over the queue (outlook_simulation.go). The user who asks may not be allowed
+// to see every workspace. Runs in such workspaces are "hidden", and appear without names.
 
 // outlook predicts the starts of the waiting runs.
 type outlook struct {
@@ -25,15 +26,15 @@ type outlook struct {
 	future  *simulation         // advanced on demand, only as far as an entry needs
 	mu      *sync.Mutex         // guards future, which copies of the outlook share
 	final   *round              // a round on the nodes of future, created on first use
-	nameOf  RunNamer
-	causes  map[Request]string // cached results of explainUnknownStart
+	nameOf  RunNamer            // specific to the user who asks
+	causes  map[Request]string  // cached results of explainUnknownStart
 }
 
 // RunNamer returns the name and owner of a run's instance. Both are empty if the user who asks isn't allowed to see the
 // run's workspace.
 type RunNamer = func(*model.Run) (name, owner string)
 
-// maxSimulatedRuns is how many runs at the front of the queue get an expected start.
+// maxSimulatedRuns is the number of runs at the front of the queue whose starts are predicted.
 const maxSimulatedRuns = 400
 
 func (p *Planner) newOutlook(view state.View, now time.Time, nameOf RunNamer) *outlook {
@@ -58,7 +59,7 @@ func (p *Planner) newOutlook(view state.View, now time.Time, nameOf RunNamer) *o
 	return o
 }
 
-// without removes some from all, in place, and returns the shortened slice.
+// without removes the unwanted runs from runs, in place, and returns the shortened slice.
 func without(all, some []*model.Run) []*model.Run {
 	removed := make(map[*model.Run]bool, len(some))
 	for _, run := range some {
@@ -146,7 +147,7 @@ func (p *Planner) Queue(view state.View, now time.Time, nameOf RunNamer) iter.Se
 	}
 }
 
-// QueueEntry returns the full entry for a pending run, including its blockers and advice on how to start sooner.
+// QueueEntry returns the full entry for a pending run, including the runs in its way and advice on how to start sooner.
 func (p *Planner) QueueEntry(view state.View, now time.Time, run *model.Run, nameOf RunNamer) *model.QueueEntry {
 	o := p.newOutlook(view, now, nameOf)
 	position := 0
@@ -167,7 +168,7 @@ func (p *Planner) QueueEntry(view state.View, now time.Time, run *model.Run, nam
 	at := position - 1
 	entry.InTheWay = o.listBlockers(at)
 	startsLater := entry.StartsAt.IsZero() || entry.StartsAt.After(now)
-	if run.Group == "" && startsLater {
+	if run.Group == "" && startsLater { // there is no advice for gangs, whose runs start together
 		entry.Advice = o.advise(at, entry.StartsAt)
 	}
 	return entry
@@ -218,7 +219,7 @@ func (o *outlook) hiddenEntryOf(run *model.Run, position int) *model.QueueEntry 
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
-	o.simulateUntilStart(run, position)
+	o.simulateUntilStart(run, position) // fills in o.future.starts and o.future.places
 	view := o.present.view
 	place := o.future.places[run.ID]
 	needs := &run.Resources
@@ -273,7 +274,8 @@ func (o *outlook) explainUnknownStart(run *model.Run) string {
 	return cmp.Or(o.causes[key], w.reason.shortText())
 }
 
-// describeEndlessDrain returns a message if the run is waiting for a GPU that is drained indefinitely, or "" otherwise.
+// describeEndlessDrain returns a message if the run is waiting for a GPU that is out of service (drained) indefinitely.
+// Otherwise, it returns "".
 func (o *outlook) describeEndlessDrain(w *waitingRun) string {
 	drains := describeDrainsInTheWay(o.future.nodes, newDemand(&w.request))
 	if drains == "" || w.reason.Code != CodeWaitingForGPU {
@@ -316,8 +318,8 @@ func (o *outlook) describeEndless(blockers []*allocation) string {
 	return who + " has no time limit"
 }
 
-// listBlockers returns the active runs that must finish before the run at the given queue index fits. If the run would
-// fit now, but the resources are reserved for a run ahead of it, the result is that run instead.
+// listBlockers returns the active runs that must finish before o.queue[at] fits. If that run would fit now, but the
+// resources are reserved for a run ahead of it in the queue, listBlockers returns the earlier run instead.
 func (o *outlook) listBlockers(at int) (list []model.Blocker) {
 	view := o.present.view
 	r := o.present.newRound()

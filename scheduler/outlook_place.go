@@ -9,15 +9,15 @@ import (
 	"berth/state"
 )
 
-// For each start that it predicts, a simulation (outlook_simulation.go) records the place and the cause. This file
-// turns those into text for queue entries, such as "when train finishes on gpu-1".
+// For each start that it predicts, a simulation (outlook_simulation.go) records the node, the devices and the cause.
+// This file turns those into text for queue entries, such as "when train finishes on gpu-1".
 
 // expectedPlace records where a simulation started a run, and what the run had been waiting for.
 type expectedPlace struct {
 	model.Place
 	endsBy   time.Time     // zero if the end is unknown
 	delay    time.Duration // time needed to transfer the run's volume
-	borrowed bool          // other runs are preempted for this one
+	borrowed bool          // the run preempts other runs
 	after    *endedRun     // the run that made way for this one, or nil if none ended at that time
 }
 
@@ -29,7 +29,7 @@ type endedRun struct {
 
 // findPredecessor returns the run that made way for a new run on the given node and devices. Among the runs that have
 // just ended, it prefers one on the same devices, and then one on the same node. A run on another node can be the cause
-// too, by freeing up headroom under a limit or a place for another rank of a gang.
+// too, by bringing usage back under a limit, or by making way for a run that must start together with the new one.
 func (s *simulation) findPredecessor(node string, devices []heldDevice) (best *endedRun) {
 	const (
 		otherNode = iota
@@ -95,6 +95,7 @@ func (o *outlook) explainStart(run *model.Run) string {
 	return "resources are free now"
 }
 
+// describeEnd describes the end of the run that makes way, as in "when train finishes on gpu-1".
 func (o *outlook) describeEnd(ended *endedRun) string {
 	view := o.present.view
 	name, _ := o.nameOf(ended.run)

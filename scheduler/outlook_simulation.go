@@ -11,9 +11,10 @@ import (
 	"berth/state/fit"
 )
 
-// simulation predicts when waiting runs will start by playing out the scheduler's future rounds. It assumes that every
-// run uses its full time limit and that no new runs arrive. It uses the real code for each round, so all the rules
-// apply, including backfill, preemption and reserved places.
+// simulation predicts when waiting runs will start by playing out the scheduler's future. Each step runs one round (a
+// pass over the queue), and the clock then jumps to the next time that something changes. The simulation assumes that
+// every run uses its full time limit and that no new runs arrive. It uses the real code for each round, so all the
+// rules apply, including backfill, preemption and reserved places.
 type simulation struct {
 	view  state.View
 	now   time.Time
@@ -34,7 +35,7 @@ type simulation struct {
 	last      *round                   // the round from the latest step
 	next      time.Time                // time of the next step, or zero if nothing else will change
 	work      int                      // effort spent so far, which maxWork limits
-	version   int                      // incremented on every step, placement and reserved place
+	version   int                      // incremented on every step, placement and reserved place; see equalRuns
 }
 
 // waitingRun is a run in a simulation's queue.
@@ -46,10 +47,10 @@ type waitingRun struct {
 	group   *equalRuns
 }
 
-// equalRuns stands for the waiting runs in a queue group (state.QueueGroupOf) that fit on the same nodes. Once one of
-// them is refused, so are the younger ones, until the round places or reserves something.
+// equalRuns is shared by the waiting runs in a queue group (state.QueueGroupOf) that fit on the same nodes. Once one of
+// them is refused, those that have waited no longer are refused too, until the round places or reserves something.
 type equalRuns struct {
-	refused *waitingRun
+	refused *waitingRun // the run that was refused most recently
 	reason  *Reason
 	version int // simulation.version at the time of the refusal
 }
@@ -120,7 +121,7 @@ func (s *simulation) newRound() *round {
 	r.simulated = true
 	r.allocationsOn = func(n *nodeState) []allocation { return slices.Clone(s.runs[n.index]) }
 	maps.Copy(r.placed, s.totals)
-	if s.last != nil {
+	if s.last != nil { // carry over how much of each workspace's guaranteed GPUs is unused
 		maps.Copy(r.preemptions.left, s.last.preemptions.left)
 	}
 	return r
@@ -170,7 +171,7 @@ func (s *simulation) drainEnds(yield func(n *nodeState, device int) bool) {
 	}
 }
 
-// isOnReservedGPU reports whether run holds a GPU that is now reserved for someone else, which means that it's stopped.
+// isOnReservedGPU reports whether run holds a GPU that is now reserved for someone else. Such a run is stopped.
 func (s *simulation) isOnReservedGPU(run *model.Run) bool {
 	index, _ := findNode(s.nodes, run.Node)
 	stop := s.nodes[index].calendar.findStop(run, s.now)
@@ -205,6 +206,7 @@ func (s *simulation) step() (next time.Time) {
 		decisions[i] = s.decide(r, w)
 	}
 
+	// Each distinct request or gang that didn't fit has cost one more scan of the nodes.
 	s.last = r
 	nodeScans := 1 + len(r.unplaceable) + len(r.gangFailures)
 	s.work += len(s.waiting) + nodeWork*len(s.nodes)*nodeScans
@@ -222,7 +224,7 @@ func (s *simulation) step() (next time.Time) {
 		switch {
 		case d.Node != "":
 			s.start(w, model.Place{Node: d.Node, Devices: d.Devices}, s.now, d)
-		case d.Reason.Code == CodeWaitingForBorrowedGPUs && d.Expected != nil:
+		case d.Reason.Code == CodeWaitingForBorrowedGPUs && d.Expected != nil: // starts once the preempted runs stop
 			s.start(w, d.Expected.Place, laterTime(s.now, d.Expected.StartsBy), d)
 		default:
 			w.reason = d.Reason
@@ -246,12 +248,13 @@ func (s *simulation) decide(r *round, w *waitingRun) Decision {
 		return d
 	}
 
-	r.cachedRun = w.stored
+	r.cachedRun = w.stored // saves the round a lookup
 	d := r.placeNext(&w.request)
 	switch {
 	case d.Node != "" || d.HasReservedPlace || d.Expected != nil || d.Preparation.Node != "":
-		s.version++
+		s.version++ // the nodes may have changed, so earlier refusals no longer apply
 	case slices.Contains(resourceWaits, d.Reason.Code) && !w.request.volume.mayMove && len(r.calendar.nodes) == 0:
+		// Without volume moves or reservations, the same refusal applies to the rest of the group.
 		*w.group = equalRuns{refused: w, reason: d.Reason, version: s.version}
 	}
 	return d
@@ -267,7 +270,7 @@ func (s *simulation) nextChange() (next time.Time) {
 		}
 	}
 
-	// A reserved place lapses when one of its blockers has run for too long to be expected to finish soon.
+	// A reserved place lapses when one of the runs in its way has run too long to be expected to finish soon.
 	places := slices.Collect(maps.Values(s.last.ownPlaces))
 	places = append(places, s.last.reservedPlaces)
 	for _, res := range slices.Concat(places...) {

@@ -11,13 +11,14 @@ import (
 	"berth/state"
 )
 
-// Planner suggests a node and GPUs for each pending run. The state checks each suggestion again.
+// Planner suggests a node and GPUs for each pending run. The cluster's replicated state checks each suggestion again
+// before applying it. A Planner caches the nodes between calls, and is safe for concurrent use.
 type Planner struct {
 	mu       sync.Mutex
 	cache    nodeCache
 	scores   score.Scorer
-	mixIndex uint64 // log index at which scores.Mix was computed
-	waits    waitCache
+	mixIndex uint64    // log index at which scores.Mix was computed
+	waits    waitCache // for DescribeWait
 
 	// latestOutlook caches the simulation behind Queue. All users share it, so each call works on a copy.
 	latestOutlook atomic.Pointer[outlook]
@@ -27,8 +28,9 @@ type Planner struct {
 func NewPlanner() *Planner { return &Planner{} }
 
 // Suggest yields a suggestion for each waiting run, in queue order. It stops after placing maxRoundPlacements runs.
-// The view passed to the next call must include the log entries for these suggestions, or that call will suggest the
-// same nodes and GPUs again. The planner is locked during the iteration, so the loop body must not wait for the log.
+// The view passed to the next call must include the Raft log entries for these suggestions, or that call will suggest
+// the same nodes and GPUs again. The planner is locked during the iteration, so the loop body must not wait for the
+// log.
 func (p *Planner) Suggest(
 	view state.View, now time.Time, waiting []*model.Run,
 ) iter.Seq2[*model.Run, state.Suggestion] {
@@ -54,7 +56,7 @@ func (p *Planner) Suggest(
 		placedRanks := map[string]int{} // keyed by array
 		lowestPriority := model.MinPriority
 		for i, run := range waiting {
-			// Never stop in the middle of a gang.
+			// Never stop in the middle of a gang, which is a group of runs that start together.
 			done := placed >= maxRoundPlacements || run.Priority < lowestPriority
 			if done && (run.Group == "" || run.Group != waiting[i-1].Group) {
 				return
@@ -90,8 +92,8 @@ func (p *Planner) resetNodes(r *round) {
 	}
 }
 
-// updateMix recomputes the request statistics that scoring uses, once the log has grown by about as many entries as
-// there are requests.
+// updateMix recomputes the mix, which is the statistics about requests that are used to score nodes. To save time, it
+// only does so once the log has grown by about as many entries as there are requests.
 func (p *Planner) updateMix(view state.View) {
 	// The statistics only help to choose between nodes.
 	if len(p.cache.nodes) < 2 {
@@ -132,8 +134,9 @@ func countRequests(view state.View) *score.Mix {
 // nodes that aren't accepting runs don't count. Neither do nodes that can't get a run's volume, unless the run may fail
 // over without it.
 func (p *Planner) CanMove(view state.View, run *model.Run) bool {
-	// Count the ranks that each request has to hold. Ranks only differ in their volumes. Every rank counts toward the
-	// unrestricted request, and a rank whose volume limits its nodes also counts toward a restricted one.
+	// Count how many of the gang's runs (ranks) make each request. Ranks only differ in their volumes. Every rank
+	// counts toward the unrestricted request, and a rank whose volume limits its nodes also counts toward a restricted
+	// one.
 	byRequest := map[Request]int{}
 	for _, rank := range view.StartsWith(run) {
 		request := RequestForRun(view, rank)
@@ -159,6 +162,7 @@ func (p *Planner) CanMove(view state.View, run *model.Run) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
+	// Each request must fit that many times on the idle nodes.
 	p.cache.update(view, &p.scores)
 	for request, count := range byRequest {
 		d := newDemand(&request)

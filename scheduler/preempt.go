@@ -10,8 +10,11 @@ import (
 )
 
 // A run that doesn't fit anywhere, or that a limit holds back, may have a reason (model.PreemptReason) to preempt the
-// runs in its way. Those runs, the victims, are warned and then stopped. Each round chooses the victims afresh, but
-// prefers runs that have already been warned.
+// runs in its way. Those runs, the victims, are warned and then stopped. Each round (a pass over the queue) chooses the
+// victims afresh, but prefers runs that have already been warned.
+//
+// The functions here take a slice of ranks, which is either a single run or all the runs of a gang that start together.
+// One reason to preempt is a guarantee: a number of GPUs that a workspace can take back from other workspaces.
 
 // claim is a waiting run's right to preempt other runs.
 type claim struct {
@@ -30,13 +33,13 @@ func (c claim) canStop(run *model.Run) bool {
 	if reason == 0 {
 		return false
 	}
-	if reason == model.PreemptOwnArray && !c.limited {
+	if reason == model.PreemptOwnArray && !c.limited { // this reason only serves to get under a limit
 		return false
 	}
 	return c.among == nil || c.among[run.ID]
 }
 
-// claimantOf is like runOf, but for a dry run it returns a stand-in that has no ID.
+// claimantOf returns the run that made the request. Unlike runOf, it returns a stand-in with no ID for a dry run.
 func (r *round) claimantOf(request *Request) *model.Run {
 	if run := r.runOf(request); run != nil {
 		return run
@@ -59,10 +62,10 @@ type preemptions struct {
 	victims        map[string]bool             // IDs of the victims chosen so far, including the rest of their gangs
 	failed         map[claimShape]bool         // claims for which no victims were found
 	count          int                         // number of runs and gangs that are preempting others
-	spared         map[claimShape][]*model.Run // victims that a crash-looping run has to leave alone for now
-	sparedUntil    time.Time                   // the earliest time that such victims can be preempted
+	spared         map[claimShape][]*model.Run // victims that a crash-looping run may not preempt yet
+	sparedUntil    time.Time                   // the earliest time that a spared victim can be preempted
 	awaitingBudget []*model.Run                // runs that are waiting for their victims to free up budget
-	needless       int                         // number of searches that found that no run has to be stopped
+	needless       int                         // number of searches that turned out to need no victims
 }
 
 func newPreemptions() preemptions {
@@ -77,6 +80,7 @@ func newPreemptions() preemptions {
 // preempt finds victims for a run, or for all ranks of a gang, and holds the places that they will free. It returns nil
 // if the run has no reason to preempt, or if preempting wouldn't help. limited is true if a limit holds the run back.
 func (r *round) preempt(ranks []Request, limited bool) []Decision {
+	// Try each reason in order. PreemptForGuarantee is the first.
 	for reason := model.PreemptForGuarantee; reason.IsValid(); reason++ {
 		c := claim{preemptReason: reason, waiting: r.claimantOf(&ranks[0]), limited: limited}
 		if !r.isWorthSearching(&ranks[0], len(ranks), c) {
@@ -93,11 +97,11 @@ func (r *round) preempt(ranks []Request, limited bool) []Decision {
 	return nil
 }
 
-// minTurnTime is how long a run must be able to stay, before a reservation stops it, to justify preempting the runs
-// that overtook it. A shorter run only needs enough time to finish.
+// minTurnTime applies when a run preempts the runs that overtook it in the queue. To justify that, the run must be able
+// to stay this long before a reservation stops it. A shorter run only needs enough time to finish.
 const minTurnTime = 4 * time.Hour
 
-// maxWaitWithoutPreemption is how long a run with a reserved place waits for a known start instead of preempting.
+// maxWaitWithoutPreemption is how soon a run's reserved place must free up for the run to wait instead of preempting.
 const maxWaitWithoutPreemption = time.Hour
 
 // startsSoon reports whether the run has a reserved place that will soon free up on its own.
@@ -133,8 +137,8 @@ func (r *round) findPlans(ranks []Request, c claim) []*preemptionPlan {
 	return plans
 }
 
-// spare returns decisions to wait if the run's job has crashed too recently to preempt victims. Otherwise, it returns
-// nil.
+// spare protects victims from a job that keeps crashing. If the job has crashed too recently to preempt them, spare
+// returns a decision to wait for each rank. Otherwise, it returns nil.
 func (r *round) spare(ranks []Request, c claim, victims []*model.Run) (decisions []Decision) {
 	until := state.SparedUntil(r.view, c.waiting, victims, r.now)
 	if until.IsZero() {
@@ -187,7 +191,7 @@ func (r *round) preemptFor(ranks []Request, c claim) []Decision {
 	switch {
 	case freesBudget:
 		r.preemptions.awaitingBudget = append(r.preemptions.awaitingBudget, c.waiting)
-	case c.overBudget:
+	case c.overBudget: // the whole point was to free up budget, and that didn't work
 		return nil
 	case limit != nil && model.Code(limit.Code) != model.CodeConcurrency:
 		// The run couldn't start even without the victims, so leave them alone.
@@ -240,8 +244,8 @@ func (r *round) guaranteeLeft(workspace string) int64 {
 	return left
 }
 
-// useGuarantee counts a run's GPUs against its workspace's guarantee if the run starts or preempts for the guarantee.
-// It skips a run that already preempted for the guarantee in an earlier round.
+// useGuarantee counts a run's GPUs against its workspace's guarantee if the run is starting, or is preempting others to
+// claim the guarantee. It skips a run that already claimed the guarantee in an earlier round.
 func (r *round) useGuarantee(request *Request, d *Decision) {
 	if request.IsGuaranteed {
 		return
@@ -275,7 +279,8 @@ func (r *round) isWorthSearching(request *Request, size int, c claim) bool {
 		return false
 	}
 
-	// A claim that follows the queue can't take headroom that is kept for a run ahead of it.
+	// If the claim's reason respects the queue order, it can't take the part of a GPU limit that is kept for an earlier
+	// run.
 	return !c.preemptReason.Rule().FollowsQueue || r.headroom.checkKept(request) == nil
 }
 
@@ -288,6 +293,7 @@ func (r *round) hasPreemptReason(request *Request, size int, c claim) bool {
 		return false
 	}
 
+	// The run must fit in what is left of the guarantee, unless it has already claimed its part.
 	needs := request.Resources.GPUMilli() * int64(size)
 	return needs > 0 && (request.IsGuaranteed || needs <= r.guaranteeLeft(request.Workspace))
 }
@@ -329,7 +335,7 @@ func (r *round) checkPreemptionAdmission(places []Decision) *Reason {
 }
 
 // awaitVictims returns a decision for each preempting run to wait until its victims are gone. The decisions only name
-// the victims if the state has to change, which is to warn them, to stop them, or to update the waiting run.
+// the victims if the state has work to do: warning them, stopping them, or updating the waiting run.
 func (r *round) awaitVictims(places []Decision, plans []*preemptionPlan, c claim) []Decision {
 	victims := victimsOf(plans)
 	end, warned := state.PreemptionEnd(c.preemptReason, victims, r.now)

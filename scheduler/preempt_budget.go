@@ -7,13 +7,14 @@ import (
 	"berth/state"
 )
 
-// A run that a budget holds back can preempt the runs for which the money is set aside. The money only changes hands
-// once they've finished, so their commitments and leases hold until then.
+// Part of a budget is set aside for each active run. A waiting run that the budget holds back can preempt those runs,
+// its victims, to free up their money. The money stays set aside for the victims until they have finished.
 
 // isBudgetDenial reports whether a budget is the reason. r may be nil.
 func (r *Reason) isBudgetDenial() bool { return r != nil && model.Code(r.Code).IsAboutBudget() }
 
-// preemptForBudget is like preempt for a run or gang that fits but is denied by a budget.
+// preemptForBudget is like preempt for a run that fits but is denied by a budget. ranks holds the run's request, or
+// one request for each run of a gang that starts together.
 func (r *round) preemptForBudget(ranks []Request) []Decision {
 	c := claim{preemptReason: model.PreemptForPriority, waiting: r.claimantOf(&ranks[0]), overBudget: true}
 	if !r.isWorthSearching(&ranks[0], len(ranks), c) {
@@ -34,11 +35,14 @@ func (r *round) addBudgetVictims(plans []*preemptionPlan, places []Decision, c c
 	if !r.addVictims(plans, c, isEnough) {
 		return false
 	}
+
+	// Needing no victims only counts as success if the run is already preempting.
 	return len(victimsOf(plans)) > 0 || c.waiting.IsPreempting()
 }
 
-// checkClaimedBudget returns a reason if the run must wait for a higher-priority run to get its budget. Otherwise,
-// preemptible runs would take back the money freed by the first victims while the others are still stopping.
+// checkClaimedBudget returns a reason if the run must wait while a higher-priority run is preempting others to free up
+// budget. Otherwise, preemptible runs would take the money freed by the first victims while the rest are still
+// stopping.
 func (r *round) checkClaimedBudget(request *Request) *Reason {
 	isOutranked := func(waiting *model.Run) bool {
 		run := r.claimantOf(request)

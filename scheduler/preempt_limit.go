@@ -9,13 +9,14 @@ import (
 )
 
 // A run that is held back by a limit on concurrent runs or GPUs can preempt other runs under that limit, for any of the
-// preemption reasons. Such victims can be on any node.
+// preemption reasons. Those runs, the victims, can be on any node. If the run is part of a gang, all of the gang's runs
+// (its ranks) must get under the limit together.
 
-// preemptUnderLimit decides for a run or gang that a limit holds back and that may preempt other runs. ok is false for
-// all other runs.
+// preemptUnderLimit returns the decision for a run that a limit holds back and that may preempt other runs. ok is false
+// for all other runs.
 func (r *round) preemptUnderLimit(request *Request) (decision Decision, ok bool) {
 	decision, ok = r.gangDecisions[request.Run]
-	if ok {
+	if ok { // already decided, along with another rank
 		return decision, decision.PreemptReason.IsValid()
 	}
 
@@ -29,11 +30,12 @@ func (r *round) preemptUnderLimit(request *Request) (decision Decision, ok bool)
 		return decision, false
 	}
 
-	// The active runs alone must hold the run back, unless it's already preempting. And it must still be held back once
-	// this round's placements are counted.
+	// Only preempt if the active runs alone put the run over a limit, or if it has already started preempting.
 	if !run.IsPreempting() && !r.exceedsLimits(ranks, nil, nil) {
 		return decision, false
 	}
+
+	// The run must also be over the limit once this round's placements are counted.
 	if !r.exceedsLimits(ranks, r.placed, nil) {
 		return decision, false
 	}
@@ -54,14 +56,15 @@ func (r *round) preemptUnderLimit(request *Request) (decision Decision, ok bool)
 	return r.gangDecisions[run.ID], true
 }
 
-// waitUnderLimit decides for a run that can't find enough victims to get under a limit. ok is false if no limit denies
-// the run by itself, without its gang.
+// waitUnderLimit returns the decision for a run that can't find enough victims to get under a limit. ok is false if no
+// limit denies the run by itself, without its gang.
 func (r *round) waitUnderLimit(request *Request, run *model.Run) (decision Decision, ok bool) {
 	denial := r.view.CheckAdmission(run, nil, r.now)
 	if denial == nil {
 		return decision, false
 	}
 
+	// Try to keep the unused part of the limit (the headroom) for this run. The reason is already known.
 	r.headroom.waitForHeadroom(request)
 
 	// Count an interactive run toward its user's own limits, so that the user's jobs leave that headroom free.
@@ -83,7 +86,7 @@ func (r *round) exceedsLimits(
 ) bool {
 	totals := map[state.RunScope]state.RunTotals{}
 	maps.Copy(totals, placed)
-	for _, rank := range ranks[1:] {
+	for _, rank := range ranks[1:] { // WouldExceedLimits adds the first rank itself
 		addTotals(totals, rank.Workspace, rank.User, &rank.Resources, 1)
 	}
 	for _, a := range leaving {
@@ -100,7 +103,7 @@ func (r *round) withLimitVictims(ranks []Request, plans []*preemptionPlan, c cla
 		return nil
 	}
 
-	// The added victims may free up a place too. If so, the victims on the nodes that were chosen first can stay.
+	// Stopping the added victims may also free up a node for the run. If so, the original victims can keep running.
 	added := plans[0].victims[planned:]
 	if len(added) > 0 && len(victimsOf(plans)) > len(added) {
 		c = c.only(state.WithGangs(r.view, runsOf(added)))
@@ -126,7 +129,7 @@ func (r *round) addLimitVictims(plans []*preemptionPlan, c claim) bool {
 }
 
 // addVictims adds victims from any node to the first plan until canStart returns true, and reports whether that worked.
-// It never picks a run that is in its own reservation, because that would restart immediately.
+// It never picks a run that is on the GPUs of its own reservation, because such a run would restart immediately.
 func (r *round) addVictims(plans []*preemptionPlan, c claim, canStart func(leaving []*allocation) bool) bool {
 	planned := victimsOf(plans)
 	var leaving, candidates []*allocation

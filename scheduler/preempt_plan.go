@@ -10,9 +10,10 @@ import (
 )
 
 // To preempt, the cluster warns some runs, the victims, and then stops them. A plan picks the node and the victims that
-// cause the least harm. A single run is planned like a gang with one rank.
+// cause the least harm. A gang is a group of runs, called ranks, that start together, and each rank has its own plan. A
+// single run is planned like a gang with one rank.
 
-// preemptionPlan is the place that a run gets once its victims have stopped.
+// preemptionPlan is the node and devices that a run will use once its victims have stopped.
 type preemptionPlan struct {
 	demand  *demand
 	node    int // index into round.nodes
@@ -45,11 +46,11 @@ func (p *preemptionPlan) reason(node string, c claim) *Reason {
 	return &Reason{Code: CodeWaitingForBorrowedGPUs, Message: text}
 }
 
-// planPreemption returns a plan for each rank, or nil if any rank has none.
+// planPreemption returns a plan for each rank, or nil if any rank has none. c says which runs may be preempted.
 func (r *round) planPreemption(ranks []Request, c claim) []*preemptionPlan {
 	plans := r.planRanks(ranks, c)
 
-	// A later rank's victims may free enough for an earlier rank too, so try to do without each rank's victims.
+	// A later rank's victims may free enough for an earlier rank too, so try dropping each rank's victims in turn.
 	for i := 0; i < len(plans)-1; i++ {
 		if plans[i].cost.unwarnedWork == 0 {
 			continue // this plan doesn't warn any new runs, so leave it alone
@@ -65,12 +66,13 @@ func (r *round) planPreemption(ranks []Request, c claim) []*preemptionPlan {
 
 // planRanks greedily picks the cheapest plan for each rank in order. It returns nil if any rank has none.
 func (r *round) planRanks(ranks []Request, c claim) (plans []*preemptionPlan) {
-	leaving := map[string]bool{}
+	leaving := map[string]bool{} // IDs of the earlier ranks' victims
 	for i := range ranks {
 		request := ranks[i]
 		run := r.view.Run(request.Run)
 		firstSearch := run == nil || !run.IsPreempting()
 		if firstSearch && c.preemptReason == model.PreemptOvertakers {
+			// Only use nodes where no reservation will stop the run again soon.
 			request.calendarInput.unbrokenUntil = r.now.Add(minTurnTime)
 		}
 
@@ -121,7 +123,8 @@ func (r *round) isLeaving(a *allocation) bool {
 // planOnNode returns the cheapest plan on node n, or nil if there is none. leaving holds the IDs of the victims of
 // earlier ranks.
 func (r *round) planOnNode(n *nodeState, d *demand, c claim, leaving map[string]bool) *preemptionPlan {
-	// Stop nothing if the run could move to a free node, or if it must yield to an earlier run's reserved place.
+	// The node's runs are off limits if the waiting run could move to a free node instead, or if the node is reserved
+	// for a run ahead in the queue that it must yield to.
 	yieldsToPlace := c.preemptReason.Rule().FollowsQueue && r.reservedPlaceOn(n) != nil
 	offLimits := d.request.volume.hasFreeNode || yieldsToPlace
 	forGuarantee := c.preemptReason == model.PreemptForGuarantee
@@ -132,7 +135,7 @@ func (r *round) planOnNode(n *nodeState, d *demand, c claim, leaving map[string]
 		case r.isLeaving(&a) || leaving[a.run.ID]:
 			ending = append(ending, &a)
 		case forGuarantee && a.run.Resources.GPUCount <= 0:
-			// A guarantee only preempts runs that use GPUs.
+			// A run that claims its workspace's guaranteed GPUs only preempts runs that use GPUs.
 		case !offLimits && c.canStop(a.run):
 			candidates = append(candidates, &a)
 		}

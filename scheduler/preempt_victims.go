@@ -12,10 +12,11 @@ import (
 // A victim is an active run that is stopped to make way for a waiting run. Victims are chosen so that as little work as
 // possible is lost.
 
-// victimCost is the harm done by stopping a set of runs. Earlier fields matter more. A rank counts as its whole gang.
+// victimCost is the harm done by stopping a set of runs. Earlier fields matter more. A run that is part of a gang
+// counts as the whole gang, because a gang's runs stop together.
 type victimCost struct {
-	// topPriority is the victims' highest priority, shifted so that it starts at 1. It's 0 unless the preemption reason
-	// follows the queue.
+	// topPriority is the victims' highest priority, shifted so that it starts at 1. It's only set if the reason for
+	// preempting respects the queue order.
 	topPriority int
 
 	// unwarnedWork is the part of work that comes from runs that haven't been warned yet. Minimizing it first keeps the
@@ -32,7 +33,7 @@ type victimCost struct {
 	assigned       time.Time // when the oldest victim was placed, since younger runs lose less work
 }
 
-// harmOf returns the parts of the victims' cost that don't depend on the claim.
+// harmOf returns the parts of the victims' cost that don't depend on the reason for preempting them.
 func harmOf(now time.Time, victims []*allocation) (c victimCost) {
 	for _, a := range victims {
 		run := a.run
@@ -58,7 +59,7 @@ func harmOf(now time.Time, victims []*allocation) (c victimCost) {
 	return c
 }
 
-// costOf returns the cost of stopping victims for this claim.
+// costOf returns the cost of stopping victims. It's harmOf plus topPriority, which depends on the claim's reason.
 func (c claim) costOf(now time.Time, victims ...*allocation) victimCost {
 	cost := harmOf(now, victims)
 	if !c.preemptReason.Rule().FollowsQueue {
@@ -95,7 +96,7 @@ const maxComparedVictims = 32
 // chooseVictims returns a cheap subset of candidates that satisfies isEnough. The full set must satisfy it.
 //
 // It makes two attempts. One spares the most expensive runs first. The other spares the smallest runs first, because
-// stopping one large run can be cheaper than stopping the many small ones that it would take otherwise.
+// stopping one large run can be cheaper than stopping many small ones.
 func (c claim) chooseVictims(
 	now time.Time, candidates []*allocation, isEnough func(victims []*allocation) bool,
 ) []*allocation {
@@ -103,7 +104,7 @@ func (c claim) chooseVictims(
 		return c.costOf(now, b).compare(c.costOf(now, a)) // most expensive first
 	})
 	if len(byCost) > maxComparedVictims {
-		// Only keep as many of the cheapest runs as it takes.
+		// Only consider the cheapest runs, and only as many as are needed.
 		needed := sort.Search(len(byCost), func(n int) bool { return isEnough(byCost[len(byCost)-n:]) })
 		byCost = byCost[len(byCost)-needed:]
 	}

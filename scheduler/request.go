@@ -8,7 +8,8 @@ import (
 	"berth/state/fit"
 )
 
-// Request asks for a node and devices for one run.
+// Request asks for a node and devices for one run. A run is one execution of an instance (a notebook, job or service).
+// Requests are comparable, so that they can serve as cache keys (see fitKey).
 type Request struct {
 	Run       string
 	Workspace string
@@ -25,12 +26,12 @@ type Request struct {
 	TimeLimit time.Duration
 	// WaitsSince is when the run started waiting, or zero for a new run.
 	WaitsSince time.Time
-	// HasReservedPlace is true if an earlier round has reserved resources for the run.
+	// HasReservedPlace is true if an earlier round (a pass over the queue) has reserved resources for the run.
 	HasReservedPlace bool
 	// IsGuaranteed is true if an earlier round has preempted other workspaces' runs to give this run guaranteed GPUs.
 	IsGuaranteed bool
 
-	// Gang is the group ID of the run's gang, or empty if it isn't in one.
+	// Gang is the ID of the run's gang, or empty if it isn't in one. A gang's runs, called ranks, start together.
 	Gang string
 	// IsGangRank is true if the run is in a gang. Unlike Gang, it's part of fitKey.
 	IsGangRank bool
@@ -92,7 +93,7 @@ func requestAt(view state.View, run *model.Run, now time.Time) Request {
 	}
 
 	r = r.withVolume(view, inst, now)
-	if r.Node != "" && state.VolumeOf(view, run) == nil {
+	if r.Node != "" && state.VolumeOf(view, run) == nil { // a restarting job is leaving its volume behind
 		return r.withFailover()
 	}
 	return r
@@ -132,8 +133,8 @@ func (r *Request) fitKey() Request {
 	return key
 }
 
-// endsBefore reports whether the run, if placed now, has a time limit that expires by start. Any time limit will do if
-// start is zero (unknown).
+// endsBefore reports whether the run, if placed now, has a time limit that expires by start. If start is zero
+// (unknown), it's enough for the run to have a time limit at all.
 func (r *Request) endsBefore(start, now time.Time) bool {
 	if r.TimeLimit <= 0 {
 		return false

@@ -12,8 +12,8 @@ import (
 )
 
 // round is one pass over the queue. It places requests one at a time, where a place is a node and the devices that the
-// run gets there. For the first few requests that don't fit, it reserves a place. A round reads a single snapshot of
-// the state, and only modifies its own working copies of the nodes.
+// run gets there. For the first few requests that don't fit, it reserves a place, which means keeping resources free
+// until the run fits. A round reads a single snapshot of the state, and only modifies its own copies of the nodes.
 //
 // A request goes through placeNext, placeWithinLimits, place and findPlace. Dry runs and explanations enter at place.
 type round struct {
@@ -38,7 +38,7 @@ type round struct {
 	ownPlaces       map[string][]*reservedPlace        // places that only block one user's runs, keyed by that user
 	placed          map[state.RunScope]state.RunTotals // totals of the runs that got a place or a reserved place
 	started         map[string][]Decision              // the runs that got a place, keyed by node ID
-	runsAhead       []*Request                         // the first runs that are waiting for resources
+	runsAhead       []*Request                         // the first runs in the queue that are waiting for resources
 	changedNodes    []string                           // IDs of the nodes that the round has modified
 	gangDecisions   map[string]Decision                // decisions for gangs already handled, keyed by run ID
 	gangsChecked    int                                // number of gangs for which the round tried to reserve places
@@ -102,7 +102,8 @@ func newRound(view state.View, now time.Time, nodes []nodeState, scores *score.S
 	return r
 }
 
-// runOf returns the run for a request, or nil for a dry run. It caches the result, because several rules ask in a row.
+// runOf returns the run for a request, or nil for a dry run. It caches the result, because several rules look up the
+// same run in a row.
 func (r *round) runOf(request *Request) *model.Run {
 	if r.cachedRun == nil || r.cachedRun.ID != request.Run {
 		r.cachedRun = r.view.Run(request.Run)
@@ -110,8 +111,8 @@ func (r *round) runOf(request *Request) *model.Run {
 	return r.cachedRun
 }
 
-// placeNext decides for the next run in the queue. A run that will exceed a limit once the earlier runs have started
-// gets neither a place nor a reserved place.
+// placeNext returns the decision for the next run in the queue. A run that will exceed a limit once the earlier runs
+// have started gets neither a place nor a reserved place.
 func (r *round) placeNext(request *Request) Decision {
 	// Runs that fit on the GPUs of their own reservation were placed before all other runs.
 	if decision, ok := r.calendar.holders[request.Run]; ok {
@@ -127,6 +128,7 @@ func (r *round) placeNext(request *Request) Decision {
 		r.started[decision.Node] = append(r.started[decision.Node], decision)
 	}
 
+	// If the run has to wait, add what else its owner should know to the reason.
 	decision = withConfinement(request, decision)
 	return r.withMoveObstacle(request, decision)
 }
@@ -173,7 +175,8 @@ func (r *round) placeWithinLimits(request *Request) Decision {
 	return decision
 }
 
-// place decides for a run. If the run has to wait because of a reservation, the reason names that reservation.
+// place returns the decision for a run. If the run has to wait because of a reservation, the reason names that
+// reservation. place repeats the first checks of placeNext, because dry runs and explanations call it directly.
 func (r *round) place(request *Request) Decision {
 	if decision, ok := r.calendar.holders[request.Run]; ok {
 		return decision
@@ -211,8 +214,8 @@ func (r *round) place(request *Request) Decision {
 	return decision
 }
 
-// findPlace tries, in order, free resources, reserved resources (backfill), preempting other runs, and reserving a new
-// place.
+// findPlace looks for a place for a single run. In order, it tries using free resources, borrowing reserved resources
+// (backfill), preempting other runs, and reserving a new place.
 func (r *round) findPlace(request *Request) Decision {
 	if reason := r.headroom.checkKept(request); reason != nil {
 		return Decision{Run: request.Run, Reason: reason}
@@ -225,6 +228,7 @@ func (r *round) findPlace(request *Request) Decision {
 		return r.refuse(request, known.reason)
 	}
 
+	// Apply the reserved places that only block this user's runs.
 	liftOwnPlaces := r.imposeOwnPlaces(request.User)
 	defer liftOwnPlaces()
 
@@ -246,6 +250,7 @@ func (r *round) findPlace(request *Request) Decision {
 		return decisions[0]
 	}
 
+	// The run can't start now. Unless it could never start, try to reserve a place for it.
 	reason := r.explain(d)
 	var expected *model.ExpectedPlace
 	if !reason.Final() {
@@ -284,7 +289,8 @@ func (r *round) placeOnFree(d *demand) (decision Decision, ok bool) {
 	return decision, true
 }
 
-// countPlaced counts identical runs that got places or reserved places toward the limits. runs may be negative.
+// countPlaced counts a user's runs toward the limits once they have places or reserved places. runs is their number,
+// which may be negative, and each is what every one of them uses.
 func (r *round) countPlaced(workspace, user string, each *model.Resources, runs int) {
 	addTotals(r.placed, workspace, user, each, runs)
 	clear(r.limitReasons)
@@ -347,6 +353,7 @@ func (r *round) refuse(request *Request, reason *Reason) Decision {
 // explain returns the reason why a run doesn't fit on any node. It counts reserved places as free. Otherwise, a run
 // that is waiting for CPUs would be told that it's waiting for the GPUs reserved for other runs.
 func (r *round) explain(d *demand) *Reason {
+	// Swap in each node as it is without its reserved place, and swap back afterward.
 	swap := func() {
 		for _, res := range r.reservedPlaces {
 			r.nodes[res.nodeIndex], res.unreserved = res.unreserved, r.nodes[res.nodeIndex]
@@ -367,6 +374,7 @@ func (r *round) allocate(n *nodeState, d *demand, chosen []int) {
 		return
 	}
 
+	// Repeat the allocation on the copy without the reserved place, and then rebuild the node from that copy.
 	res.unreserved.allocate(d, chosen)
 	res.spare = res.spare.Minus(d.addsTo(n))
 	if res.earliest.usesRestOnly {
@@ -375,7 +383,7 @@ func (r *round) allocate(n *nodeState, d *demand, chosen []int) {
 	r.applyReservedPlace(res)
 }
 
-// changeNode applies change to a node in such a way that it survives lifting the node's reserved place.
+// changeNode applies change to a node. If the node has a reserved place, the change remains after the place is lifted.
 func (r *round) changeNode(index int, change func(*nodeState)) {
 	n := &r.nodes[index]
 	res := placeAt(r.reservedPlaces, index)

@@ -9,15 +9,19 @@ import (
 	"berth/state"
 )
 
+// A volume holds a run's files and is stored on one node (Request.Node). To start anywhere else, the run has to move
+// the volume. Nodes are either servers or workers, and some volumes and backups aren't allowed on servers.
+
 // volumeInput says where the state allows a run's volume to go. With the zero value, a run that has a Request.Node is
 // bound to that node. volume_move.go decides whether a move is worth the time it takes.
 type volumeInput struct {
+	// mayMove is true if the volume can move to another node now.
 	mayMove bool
 	// transferTime is how long it takes to move or restore the volume if the run starts anywhere but on Request.Node.
 	transferTime time.Duration
 	// needsWorker is true if servers refuse the volume or backup.
 	needsWorker bool
-	// prefersWorker is true if the run would get an empty volume on a server.
+	// prefersWorker is true if the run can start on a server, but only with a new, empty volume.
 	prefersWorker bool
 	// retryAt is when a failed move may be tried again, or zero if no failure is holding up a move.
 	retryAt time.Time
@@ -68,7 +72,7 @@ func (r Request) withVolume(view state.View, inst *model.Instance, now time.Time
 			transferTime: TransferTime(v.PromisedMiB()),
 			needsWorker:  !state.CanGoToServers(view, inst),
 		}
-	case failure != nil && state.CanMove(view, v, failure.RetryAt()):
+	case failure != nil && state.CanMove(view, v, failure.RetryAt()): // only a recent failure prevents the move
 		r.volume = volumeInput{
 			retryAt: failure.RetryAt(),
 			whyBound: fmt.Sprintf(
@@ -100,7 +104,8 @@ func (r Request) withoutNode() Request {
 	return r
 }
 
-// withFailover returns a copy of r for a job that takes its volume along where it can, and gets a new one elsewhere.
+// withFailover returns a copy of r for a job that can start on any node. The job takes its volume along if it can, and
+// otherwise starts with a new one.
 func (r Request) withFailover() Request {
 	r.volume = volumeInput{
 		transferTime:  r.volume.transferTime,

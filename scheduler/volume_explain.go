@@ -9,6 +9,9 @@ import (
 	"berth/state/fit"
 )
 
+// A run's volume is stored on one node, its home. This file explains waits that are caused by the volume: the home
+// can't take the run, or the volume can't move to a node that could.
+
 // explainVolume returns the reason for a run that is waiting for the node that stores its volume. It returns nil if the
 // run is only waiting for resources, or can use other nodes.
 func explainVolume(nodes []nodeState, d *demand) *Reason {
@@ -22,6 +25,7 @@ func explainVolume(nodes []nodeState, d *demand) *Reason {
 		return nil
 	}
 
+	// These defaults apply if the home has been removed.
 	name := request.Node
 	problem := "is no longer in the cluster"
 	if i, found := findNode(nodes, request.Node); found {
@@ -43,6 +47,7 @@ func explainVolume(nodes []nodeState, d *demand) *Reason {
 // describeHome says why a run can't start on the node that stores its volume. It returns "" if the node is just busy
 // and no other node is free.
 func (c candidate) describeHome() string {
+	// First look for a condition that the node could never meet, even if it were idle.
 	for _, f := range filters {
 		if f.canEverPass(c) {
 			continue
@@ -79,7 +84,7 @@ func describeMoveObstacle(nodes []nodeState, request *Request) string {
 		return ""
 	}
 
-	// Look for a server that could take the run if it weren't for the volume.
+	// The volume can only go to worker nodes. Look for a server node that could otherwise take the run.
 	for i := range nodes {
 		n := &nodes[i]
 		if n.info.IsWorker {
@@ -99,7 +104,7 @@ var nodeWaits = append([]Code{
 	CodeWaitingForNode, CodeWaitingForVolume, CodeWaitingForReservation, CodeWaitingForShare, CodeWaitingForImage,
 }, resourceWaits...)
 
-// withMoveObstacle appends the result of describeMoveObstacle to the reason in d.
+// withMoveObstacle returns d with a note on why the run's volume can't move, if that is keeping the run waiting.
 func (r *round) withMoveObstacle(request *Request, d Decision) Decision {
 	if d.Reason == nil || !slices.Contains(nodeWaits, d.Reason.Code) {
 		return d
@@ -114,7 +119,7 @@ func (r *round) withMoveObstacle(request *Request, d Decision) Decision {
 	}
 
 	summary := d.Reason.shortText()
-	if d.Reason.Code == CodeWaitingForNode { // waiting may never help, so the owner needs to see what would
+	if d.Reason.Code == CodeWaitingForNode { // waiting may never help, so show the obstacle in lists too
 		summary += ". " + text
 	}
 	d.Reason = &Reason{Code: d.Reason.Code, Message: d.Reason.Message + ". " + text, Summary: summary}

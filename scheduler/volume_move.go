@@ -11,7 +11,7 @@ import (
 
 // A run's home is the node that stores its volume. A run stays at home if it's expected to start there within twice the
 // time that a move would take. Otherwise, it competes for all nodes like a new run, and placing it moves the volume.
-// Each round decides this afresh.
+// The scheduler decides this afresh on each pass over the queue.
 const (
 	// waitPerMove is how long a run will wait at home, as a multiple of the time that a move would take.
 	waitPerMove = 2
@@ -21,10 +21,11 @@ const (
 	maxRunsAhead = 256
 )
 
-// maxHomeWait returns how much longer the run will wait to start at home instead of elsewhere.
+// maxHomeWait returns the longest extra wait that the run accepts in order to start at home.
 func (r *Request) maxHomeWait() time.Duration { return waitPerMove * r.volume.transferTime }
 
-// decideOwnMove calls decideMove for a single run, taking into account the reserved places that only block its user.
+// decideOwnMove is like decideMove for a single run. It also takes into account the resources that are reserved only
+// against that user's runs (hold_own_place.go).
 func (r *round) decideOwnMove(request *Request) *Request {
 	if request.volume.mayMove {
 		liftOwnPlaces := r.imposeOwnPlaces(request.User)
@@ -34,7 +35,8 @@ func (r *round) decideOwnMove(request *Request) *Request {
 }
 
 // decideMove decides whether a run stays at home. It returns a request that is either bound to the home or delayed by
-// the transfer. ranks holds the results for the earlier ranks of the run's gang.
+// the transfer. If the run is part of a gang, whose runs (ranks) start together, ranks holds the results for the
+// earlier ranks.
 func (r *round) decideMove(request *Request, ranks ...*Request) *Request {
 	if request.volume.transferTime == 0 {
 		return request
@@ -89,7 +91,8 @@ func (r *round) isRestarting(n *nodeState) bool {
 	return n.info.Status == fit.NodeNotReady && r.now.Sub(r.view.Node(n.info.ID).Since) < restartTime
 }
 
-// fitsAtHome reports whether a bound run fits at home now, possibly as backfill.
+// fitsAtHome reports whether a run that is bound to its home fits there now. Resources reserved for a waiting run count
+// as free if this run will finish before they're needed.
 func (r *round) fitsAtHome(home *nodeState, d *demand, ranks []*Request) bool {
 	if res := r.reservedPlaceOn(home); res != nil && d.request.endsBefore(res.earliest.start, r.now) {
 		home = &res.unreserved
@@ -97,7 +100,8 @@ func (r *round) fitsAtHome(home *nodeState, d *demand, ranks []*Request) bool {
 	return d.fitsBehind(ranks, home)
 }
 
-// fitsAtHomeBy reports whether a bound run is sure to fit at home by end, even though the runs ahead of it go first.
+// fitsAtHomeBy reports whether a run that is bound to its home is sure to fit there by end, even if the runs ahead of
+// it in the queue go first.
 func (r *round) fitsAtHomeBy(end time.Time, home *nodeState, d *demand, ranks []*Request) bool {
 	allocations := r.forecastOf(home).allocations
 	if res := r.reservedPlaceOn(home); res != nil && !res.earliest.start.IsZero() && !res.earliest.start.After(end) {
@@ -116,7 +120,8 @@ func (r *round) fitsAtHomeBy(end time.Time, home *nodeState, d *demand, ranks []
 	return d.fitsOn(&later) && d.fitsBehind(slices.Concat(r.runsAhead, ranks), &later)
 }
 
-// fitsBehind reports whether the run still fits on node n after those of the others that fit there have been placed.
+// fitsBehind reports whether the run still fits on node n after the other requests have gone first. Requests that don't
+// fit on n are skipped.
 func (d *demand) fitsBehind(others []*Request, n *nodeState) bool {
 	if len(others) > 0 {
 		n = new(n.clone())
@@ -141,7 +146,8 @@ func (r *round) addRunAhead(request *Request, d *Decision) {
 	}
 }
 
-// isWorthStaying reports whether a future start at home is better than moving the volume for the other start.
+// isWorthStaying reports whether the run should wait for the start at home, instead of moving its volume in order to
+// start on the other node.
 func (r *round) isWorthStaying(home, other *earliestStart, request *Request) bool {
 	if home.start.IsZero() || other.start.IsZero() || !allEndSoon(home.blockers, request, r.now) {
 		return !r.isLikelySooner(other, home, request)
