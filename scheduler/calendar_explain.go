@@ -21,7 +21,8 @@ import (
 func (r *round) explainReservation(d *demand) *Reason {
 	// Would the run start now if there were no reservations?
 	if n, res := r.findObstacle(d, (*nodeState).clone); res != nil {
-		return describeObstacle(n, res, r.now.Add(d.request.delay), d.request.Gang == "")
+		startsWithoutIt := d.request.Gang == "" // a run in a gang also depends on the gang's other runs
+		return describeObstacle(n, res, r.now.Add(d.request.delay), startsWithoutIt)
 	}
 
 	// Otherwise, blame a reservation only if reservations would keep the run off every node, even idle ones.
@@ -35,7 +36,8 @@ func (r *round) explainReservation(d *demand) *Reason {
 	if slices.ContainsFunc(r.nodes, fitsWhenIdle) {
 		return nil
 	}
-	return describeObstacle(n, res, r.now.Add(d.request.delay), false)
+	const startsWithoutIt = false // other runs are in the way too
+	return describeObstacle(n, res, r.now.Add(d.request.delay), startsWithoutIt)
 }
 
 // explainOwnReservation looks for reservations that are held by the run's user or workspace and are large enough for
@@ -98,19 +100,19 @@ func (r *round) findObstacle(
 		}
 
 		trial := copyOf(&r.nodes[i])
-		all := *trial.calendar.Calendar
+		full := *trial.calendar.Calendar
 
 		// Find how many of the node's reservations (its bookings), in order of their start, it takes to keep the run
 		// from fitting.
-		count := sort.Search(len(all.Bookings)+1, func(count int) bool {
-			trial.calendar.Calendar = &fit.Calendar{Total: all.Total, Bookings: all.Bookings[:count], Runs: all.Runs}
+		count := sort.Search(len(full.Bookings)+1, func(n int) bool {
+			trial.calendar.Calendar = &fit.Calendar{Total: full.Total, Bookings: full.Bookings[:n], Runs: full.Runs}
 			return !d.fitsOn(&trial)
 		})
-		if count == 0 || count > len(all.Bookings) {
+		if count == 0 || count > len(full.Bookings) {
 			continue // reservations make no difference on this node
 		}
 
-		booking := all.Bookings[count-1]
+		booking := full.Bookings[count-1]
 		if obstacle == nil || booking.From.After(obstacle.From) {
 			on = &r.nodes[i]
 			obstacle = booking.Reservation
@@ -122,15 +124,15 @@ func (r *round) findObstacle(
 // describeObstacle returns the reason for a run that res keeps off node n. It doesn't name the reservation's holder,
 // who may be in another workspace. start is the earliest that the run could start, and startsWithoutIt is true if res
 // is the only obstacle.
-func describeObstacle(n *nodeState, res *model.Reservation, now time.Time, free bool) *Reason {
+func describeObstacle(n *nodeState, res *model.Reservation, start time.Time, startsWithoutIt bool) *Reason {
 	blocked := fmt.Sprintf("blocked by reservation %s on %s", res.Name, n.info.Name)
-	longest, _ := adviseDuration(res.From.Sub(now))
+	longest, _ := adviseDuration(res.From.Sub(start))
 	if longest == "" {
 		return &Reason{Code: CodeWaitingForReservation, Message: blocked + " until " + words.Time(res.Until)}
 	}
 
 	advice := ". It might start sooner with --max-duration " + longest
-	if free {
+	if startsWithoutIt {
 		advice = ". It would start now with --max-duration " + longest
 	}
 

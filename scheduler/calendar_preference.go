@@ -117,13 +117,14 @@ func choosePreferred(c candidate) (chosen []int, sum preference) {
 		byPreference[p] = append(byPreference[p], i)
 	}
 
-	rest := *c.demand
+	// Take as many GPUs as possible from each level, starting with the highest.
+	levelDemand := *c.demand
 	for p, free := range slices.Backward(byPreference[:]) {
-		rest.count = min(len(free), c.demand.count-len(chosen))
-		if rest.count > 0 {
-			devices := chooseDevices(candidate{node: c.node, demand: &rest, freeDevices: free})
+		levelDemand.count = min(len(free), c.demand.count-len(chosen))
+		if levelDemand.count > 0 {
+			devices := chooseDevices(candidate{node: c.node, demand: &levelDemand, freeDevices: free})
 			chosen = append(chosen, devices...)
-			sum += preference(p * rest.count)
+			sum += preference(p * levelDemand.count)
 		}
 	}
 

@@ -99,7 +99,8 @@ func (d *demand) candidateOn(n *nodeState) candidate {
 		}
 
 		if info.Missing {
-			if info.Parent == "" && (!n.hasSlices || !c.hasMatchingSlice(i, false)) {
+			isSlice := info.Parent != ""
+			if !isSlice && !c.hasMatchingSlice(i, anySlice) {
 				c.missing++
 			}
 			continue
@@ -109,14 +110,14 @@ func (d *demand) candidateOn(n *nodeState) candidate {
 			continue
 		}
 
-		if !n.hasSlices || !c.hasMatchingSlice(i, false) {
+		if !c.hasMatchingSlice(i, anySlice) {
 			c.matching++
 			if d.hasMultiGPUFault(n, i) {
 				c.multiGPUFaults++
 			}
 		}
 
-		if d.hasRoomOn(n, i) && (!n.hasSlices || !c.hasMatchingSlice(i, true)) {
+		if d.hasRoomOn(n, i) && !c.hasMatchingSlice(i, freeSlice) {
 			d.freeDevices = append(d.freeDevices, i)
 		}
 	}
@@ -150,10 +151,21 @@ func (d *demand) hasMultiGPUFault(n *nodeState, i int) bool {
 	return d.isMultiGPU && n.info.Devices[i].IsSingleGPUOnly() && !n.info.OnFault.AcceptsFaults(d.request.OnFault)
 }
 
-// hasMatchingSlice reports whether GPU i has a MIG slice that the run accepts. If mustHaveRoom is true, the slice must
-// also have enough free capacity now. The caller counts such slices instead of their GPU: a run can't use both a GPU
-// and its slice, and counting the slices never gives a smaller number.
-func (c *candidate) hasMatchingSlice(i int, mustHaveRoom bool) bool {
+// sliceFilter says which MIG slices hasMatchingSlice considers.
+type sliceFilter int
+
+const (
+	anySlice  sliceFilter = iota // busy or free
+	freeSlice                    // only slices that the run can use now
+)
+
+// hasMatchingSlice reports whether GPU i has a MIG slice that the run accepts. The caller counts such slices instead of
+// their GPU: a run can't use both a GPU and its slice, and counting the slices never gives a smaller number.
+func (c *candidate) hasMatchingSlice(i int, which sliceFilter) bool {
+	if !c.node.hasSlices {
+		return false
+	}
+
 	for j := range c.node.devices {
 		if c.node.devices[j].parent != i {
 			continue
@@ -164,7 +176,7 @@ func (c *candidate) hasMatchingSlice(i int, mustHaveRoom bool) bool {
 		if !usable || !c.demand.matches(&info.Info) {
 			continue
 		}
-		if !mustHaveRoom || c.demand.hasRoomOn(c.node, j) {
+		if which == anySlice || c.demand.hasRoomOn(c.node, j) {
 			return true
 		}
 	}

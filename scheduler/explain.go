@@ -33,14 +33,14 @@ func explain(nodes []nodeState, d *demand) *Reason {
 // explainBusy groups the nodes by the first filter that they fail, and describes each group. The reason's code comes
 // from the node that is closest to fitting, which is the one that gets furthest through the list of filters.
 func explainBusy(nodes []nodeState, d *demand) *Reason {
-	filters := append(slices.Clone(filters), reservedFilter)
-	closest := schedulableFilter
-	reached := -1 // index of closest in filters
+	allFilters := append(slices.Clone(filters), reservedFilter)
+	closest := schedulableFilter // the filter that stops the node that is closest to fitting
+	closestAt := -1              // index of closest in allFilters
 
 	// These slices have one element per filter.
-	failing := make([]map[string][]string, len(filters)) // names of the failing nodes, keyed by description
-	largest := make([]int64, len(filters))               // the most that any failing node has free
-	roomiest := make([]candidate, len(filters))          // the node that has that amount
+	failing := make([]map[string][]string, len(allFilters)) // names of the failing nodes, keyed by description
+	mostFree := make([]int64, len(allFilters))              // the most that any failing node has free
+	mostFreeNode := make([]candidate, len(allFilters))      // the node that has that amount
 
 	for i := range nodes {
 		c := d.candidateOn(&nodes[i])
@@ -49,15 +49,15 @@ func explainBusy(nodes []nodeState, d *demand) *Reason {
 			// The node passes every filter, so its free resources must be reserved for other waiting runs.
 			f = reservedFilter
 		}
-		at := slices.Index(filters, f)
+		at := slices.Index(allFilters, f)
 
 		// Filters that compare amounts get a single description later, once the largest amount is known.
 		label := ""
 		if f.describe != nil {
 			label = f.describe(c)
-		} else if free := max(0, f.available(c)); free >= largest[at] {
-			largest[at] = free
-			roomiest[at] = c
+		} else if free := max(0, f.available(c)); free >= mostFree[at] {
+			mostFree[at] = free
+			mostFreeNode[at] = c
 		}
 
 		if failing[at] == nil {
@@ -65,19 +65,19 @@ func explainBusy(nodes []nodeState, d *demand) *Reason {
 		}
 		failing[at][label] = append(failing[at][label], c.node.info.Name)
 
-		if at > reached && canEverFit(c) {
+		if at > closestAt && canEverFit(c) {
 			closest = f
-			reached = at
+			closestAt = at
 		}
 	}
 
 	// Write one sentence for each group of nodes.
 	var parts []string
-	for at, f := range filters {
+	for at, f := range allFilters {
 		for _, label := range slices.Sorted(maps.Keys(failing[at])) {
 			names := failing[at][label]
-			if label == "" {
-				label = describeLack(f, roomiest[at], largest[at], len(names) > 1)
+			if label == "" { // the filter compares amounts
+				label = describeLack(f, mostFreeNode[at], mostFree[at], len(names) > 1)
 			}
 			parts = append(parts, sentenceAbout(names, label))
 		}
@@ -218,9 +218,9 @@ func formatAmounts(f *filter, a, b int64) (string, string) {
 
 // formatPair is like formatAmounts, but names the resource once, as in "1 GiB of memory" and "2 GiB".
 func formatPair(f *filter, a, b int64) (string, string) {
-	first, second := formatAmounts(f, a, b)
-	if f != cpuFilter {
-		first += " of " + f.noun
+	textA, textB := formatAmounts(f, a, b)
+	if f != cpuFilter { // a number of CPUs already includes the noun
+		textA += " of " + f.noun
 	}
-	return first, second
+	return textA, textB
 }

@@ -56,9 +56,9 @@ func (o *outlook) advise(at int, expected time.Time) (all []model.Advice) {
 		return time.Time{}
 	}
 
-	for _, kind := range possibleChanges(o.queue[at], o.present.nodes) {
-		smaller := kind[:len(kind)-1]
-		largest := kind[len(kind)-1]
+	for _, changes := range possibleChanges(o.queue[at], o.present.nodes) {
+		smaller := changes[:len(changes)-1]
+		largest := changes[len(changes)-1]
 
 		// Try the largest change first. If it doesn't help, the smaller ones aren't tried.
 		best := startWith(largest, expected)

@@ -81,8 +81,8 @@ const maxBlockedRequests = 16
 // blockersToTell returns the IDs of the blockers whose owners should be told that run is waiting: interactive runs, and
 // other users' jobs that won't finish soon. Among identical waiting runs, only the first in the queue gets a list.
 func (r *round) blockersToTell(run *model.Run, request *Request, d *Decision) (ids []string) {
-	waitsForEnds := d.Reason != nil && slices.Contains(shortfallWaits, d.Reason.Code)
-	if !waitsForEnds || len(r.blockedRequests) >= maxBlockedRequests {
+	waitsForRuns := d.Reason != nil && slices.Contains(shortfallWaits, d.Reason.Code)
+	if !waitsForRuns || len(r.blockedRequests) >= maxBlockedRequests {
 		return nil
 	}
 

@@ -97,7 +97,8 @@ func describeDrainsInTheWay(nodes []nodeState, d *demand) string {
 func (c candidate) drainedGPUs() (drained []*gpu.Device) {
 	for i := range c.node.devices {
 		info := &c.node.info.Devices[i]
-		drainedGPU := c.node.devices[i].status&fit.DeviceDrained != 0 && info.Parent == "" && !info.Missing
+		isSlice := info.Parent != ""
+		drainedGPU := c.node.devices[i].status&fit.DeviceDrained != 0 && !isSlice && !info.Missing
 		if drainedGPU && c.competesForGPUs(i) {
 			drained = append(drained, info)
 		}
@@ -115,7 +116,7 @@ func (c candidate) describeDrains() string {
 		return fmt.Sprintf(" (%s/%d has been %s)", c.node.info.Name, drained[0].Index, drained[0].DescribeDrains())
 	}
 
-	more := words.Count(len(drained)-1, "more drained GPU")
+	others := words.Count(len(drained)-1, "more drained GPU")
 	return fmt.Sprintf(" (%s/%d has been %s, plus %s)",
-		c.node.info.Name, drained[0].Index, drained[0].DescribeDrains(), more)
+		c.node.info.Name, drained[0].Index, drained[0].DescribeDrains(), others)
 }

@@ -83,7 +83,8 @@ func describeHolders(view state.View, all holders, f *filter, nameOf RunNamer) s
 	})
 
 	var parts []string
-	var more, hidden int
+	var omitted int // visible runs beyond maxNamedHolders
+	var hidden int  // runs that the caller isn't allowed to see
 	var hiddenAmount int64
 	for _, h := range all {
 		switch {
@@ -91,14 +92,14 @@ func describeHolders(view state.View, all holders, f *filter, nameOf RunNamer) s
 			hidden++
 			hiddenAmount += h.amount
 		case len(parts) == maxNamedHolders:
-			more++
+			omitted++
 		default:
 			parts = append(parts, fmt.Sprintf("%s (%s, %s)", h.name, h.owner, format(h.amount)))
 		}
 	}
 
-	if more > 0 {
-		parts = append(parts, fmt.Sprintf("%d more", more))
+	if omitted > 0 {
+		parts = append(parts, fmt.Sprintf("%d more", omitted))
 	}
 
 	if hidden == 1 {

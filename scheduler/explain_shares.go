@@ -72,17 +72,17 @@ func sharesText(names []string, nodesByDir map[string][]string) string {
 
 	var parts []string
 	for _, name := range names[:min(len(names), maxListedNames)] {
-		on := nodesByDir[name]
-		slices.Sort(on)
-		text := strings.Join(on[:min(len(on), maxListedNames)], ", ")
-		if more := len(on) - maxListedNames; more > 0 {
-			text += fmt.Sprintf(" and %d more", more)
+		nodes := nodesByDir[name]
+		slices.Sort(nodes)
+		text := strings.Join(nodes[:min(len(nodes), maxListedNames)], ", ")
+		if omitted := len(nodes) - maxListedNames; omitted > 0 {
+			text += fmt.Sprintf(" and %d more", omitted)
 		}
 		parts = append(parts, name+" is on "+text)
 	}
 
-	if more := len(names) - maxListedNames; more > 0 {
-		parts = append(parts, fmt.Sprintf("%d more (see berth share ls)", more))
+	if omitted := len(names) - maxListedNames; omitted > 0 {
+		parts = append(parts, fmt.Sprintf("%d more (see berth share ls)", omitted))
 	}
 	return strings.Join(parts, "; ")
 }

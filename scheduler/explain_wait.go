@@ -59,8 +59,8 @@ func (p *Planner) DescribeWait(view state.View, run *model.Run, nameOf RunNamer)
 		addIfShortEnough("; ", "new hardware needs admin approval")
 	}
 
-	users := c.findHolders(view, short[0])
-	addIfShortEnough("; blocked by ", describeHolders(view, users, short[0], nameOf))
+	inTheWay := c.findHolders(view, short[0])
+	addIfShortEnough("; blocked by ", describeHolders(view, inTheWay, short[0], nameOf))
 	return text
 }
 

@@ -161,10 +161,10 @@ func (r *round) gangShapes(ranks []*model.Run) (withOwner, shape gangShape) {
 func (r *round) placeRanks(ranks []*model.Run, decisions []Decision) (failure gangFailure) {
 	var saved []savedNode
 	requests := r.rankRequests(ranks)
-	order := placementOrder(requests)
-	for len(order) > 0 {
-		i := order[0]
-		order = order[1:]
+	unplaced := placementOrder(requests)
+	for len(unplaced) > 0 {
+		i := unplaced[0]
+		unplaced = unplaced[1:]
 		d := newDemand(&requests[i])
 		n, chosen := findBest(r.nodes, r.scores, d)
 
@@ -173,7 +173,7 @@ func (r *round) placeRanks(ranks []*model.Run, decisions []Decision) (failure ga
 		stuckWithVolume := n == nil && requests[i].Node != "" && !requests[i].volume.hasFreeNode
 		if stuckWithVolume && state.CanFollowGang(r.view, ranks[i]) {
 			requests[i] = requests[i].withFailover()
-			order = append(order, i) // try the rank again, on all nodes
+			unplaced = append(unplaced, i) // try the rank again, on all nodes
 			continue
 		}
 		if n == nil {

@@ -39,7 +39,8 @@ func (r *round) reserveGang(ranks []*model.Run, decisions []Decision, fitting in
 		expected[i].Run = ranks[s.rank].ID
 	}
 
-	if reason := r.checkGangAdmission(expected, true); reason != nil {
+	const later = true // the gang doesn't start now
+	if reason := r.checkGangAdmission(expected, later); reason != nil {
 		// Remember the refusal for the same user's identical gangs later in the queue.
 		withOwner, _ := r.gangShapes(ranks)
 		r.gangFailures[withOwner] = gangFailure{reason, len(ranks)}
@@ -79,16 +80,20 @@ func (r *round) explainGangPlaces(code Code, reservedPlaces []*reservedPlace, si
 	}
 
 	const maxNames = 4
-	if more := len(names) - maxNames; more > 0 {
-		names = append(names[:maxNames], fmt.Sprintf("%d more", more))
+	if omitted := len(names) - maxNames; omitted > 0 {
+		names = append(names[:maxNames], fmt.Sprintf("%d more", omitted))
 	}
 
 	text := fmt.Sprintf("waiting for resources for %d ranks: capacity reserved on %s", size, strings.Join(names, ", "))
-	end := ""
+	startsBy := ""
 	if e := reservedPlaces[0].earliest; e.start.After(r.now) {
-		end = " (starts by " + words.Time(e.start) + ")"
+		startsBy = " (starts by " + words.Time(e.start) + ")"
 	}
-	return &Reason{Code: code, Message: fmt.Sprintf("%s%s; room for %d now", text, end, fitting), Summary: text + end}
+	return &Reason{
+		Code:    code,
+		Message: fmt.Sprintf("%s%s; room for %d now", text, startsBy, fitting),
+		Summary: text + startsBy,
+	}
 }
 
 // placesForSlots returns one reserved place for each node that has slots. The ranks start together, so every place's

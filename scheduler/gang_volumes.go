@@ -94,10 +94,10 @@ func (r *round) slotsForRanks(ranks []*model.Run, startOn startFinder) []gangSlo
 
 // startOfAll summarizes slots as a single start: when all ranks can start, and how many of their GPUs are free now.
 func (r *round) startOfAll(slots []gangSlot) *earliestStart {
-	all := &earliestStart{}
+	combined := &earliestStart{}
 	for _, res := range r.placesForSlots(slices.Clone(slots)) {
-		all.start = res.earliest.start
-		all.free.devices += res.earliest.free.devices
+		combined.start = res.earliest.start // the same for every place
+		combined.free.devices += res.earliest.free.devices
 	}
-	return all
+	return combined
 }

@@ -186,7 +186,7 @@ func (n *nodeState) startAtUnknownTime(d *demand, expected []int) *earliestStart
 	e := n.newEarliestStart(&current, d)
 	e.expected = expected
 	for _, i := range expected {
-		if len(e.reserved) < d.count && n.hasRoom(i, 1) && !slices.Contains(e.reserved, i) {
+		if len(e.reserved) < d.count && n.isPartlyFree(i) && !slices.Contains(e.reserved, i) {
 			e.reserved = append(e.reserved, i)
 		}
 	}

@@ -92,26 +92,27 @@ func (r *limitHeadroom) keepHeadroom(run *model.Run, request *Request, shortfall
 // soon. The user's own runs don't count. Otherwise, a user could keep the whole limit idle for the price of one small
 // run.
 func (r *limitHeadroom) findLimitBlockers(request *Request, shortfall *state.GPUShortfall) []*allocation {
-	var all []*allocation
+	var candidates []*allocation
 	for i := range r.nodes {
 		for _, a := range r.allocationsOn(&r.nodes[i]) {
 			inScope := shortfall.Workspace == "" || a.run.Workspace == shortfall.Workspace
 			underLimit := inScope && a.run.Phase.IsActive() && a.run.Resources.GPUCount > 0
 			if underLimit && a.run.User != request.User && a.endsSoon(request, r.now) {
-				all = append(all, &a)
+				candidates = append(candidates, &a)
 			}
 		}
 	}
 
-	slices.SortStableFunc(all, func(a, b *allocation) int {
+	// Take the runs that end first, until they free enough GPUs.
+	slices.SortStableFunc(candidates, func(a, b *allocation) int {
 		return cmp.Or(trueFirst(a.hasEnd(), b.hasEnd()), a.endsBy.Compare(b.endsBy))
 	})
 
 	missing := shortfall.MissingMilli
-	for i, a := range all {
+	for i, a := range candidates {
 		missing -= a.run.Resources.GPUMilli()
 		if missing <= 0 {
-			return all[:i+1]
+			return candidates[:i+1]
 		}
 	}
 	return nil

@@ -55,26 +55,26 @@ func (r *round) ignorePreemptibleOnOwnPlace(n *nodeState, d *demand, e *earliest
 		return e
 	}
 
-	rest := n.clone()
+	trial := n.clone()
 	var remaining []allocation
 	for _, a := range r.forecastOf(n).allocations {
 		if canPreempt(&a) {
-			rest.release(&a)
+			trial.release(&a)
 		} else {
 			remaining = append(remaining, a)
 		}
 	}
-	rest.forecast = &releaseForecast{allocations: remaining}
+	trial.forecast = &releaseForecast{allocations: remaining}
 
 	// If only the preemptible runs are in the way, something must have prevented their preemption. The waiting run then
 	// has to wait for them, so e stands.
-	without := rest.findEarliestStart(d)
-	if without == nil || len(without.blockers) == 0 {
+	recomputed := trial.findEarliestStart(d)
+	if recomputed == nil || len(recomputed.blockers) == 0 {
 		return e
 	}
 
-	without.free = e.free
-	return without
+	recomputed.free = e.free
+	return recomputed
 }
 
 // maxOwnPlaces limits the number of users for whom a round keeps own places. Each user costs a search of every node.

@@ -180,7 +180,7 @@ func (r *round) findBlockingPlace(d *demand) (blocking *reservedPlace) {
 // get is fully in use.
 func (res *reservedPlace) holdsNoGPU(d *demand) bool {
 	e := res.earliest
-	return d.count == 1 && e.free.devices == 0 && !res.unreserved.hasRoom(e.expected[0], 1)
+	return d.count == 1 && e.free.devices == 0 && !res.unreserved.isPartlyFree(e.expected[0])
 }
 
 // reasonForOthers returns the reason for another run that has to wait because of this place. It doesn't name the run
@@ -204,9 +204,9 @@ func (res *reservedPlace) reasonForOthers(now time.Time, delay time.Duration) *R
 // start.
 func (res *reservedPlace) reason(d *demand, now time.Time) *Reason {
 	code, needed, free := d.missing(res.earliest.needs, &res.earliest.free)
-	is := "is"
+	verb := "is"
 	if d.request.Run == "" { // a dry run
-		is = "would be"
+		verb = "would be"
 	}
 
 	var notes []string
@@ -218,7 +218,7 @@ func (res *reservedPlace) reason(d *demand, now time.Time) *Reason {
 		notes = append(notes, "starts by "+words.Time(start))
 	}
 
-	text := fmt.Sprintf("waiting for %s on %s, which %s reserved for this run", needed, res.unreserved.info.Name, is)
+	text := fmt.Sprintf("waiting for %s on %s, which %s reserved for this run", needed, res.unreserved.info.Name, verb)
 	if len(notes) == 0 {
 		return &Reason{Code: code, Message: text + free, Summary: text}
 	}
@@ -232,7 +232,7 @@ func (res *reservedPlace) reason(d *demand, now time.Time) *Reason {
 
 // missing describes the first resource that the node is short of. It returns the code, the amount needed, such as
 // "2 GPUs", and the amount free, such as "; 1 free now".
-func (d *demand) missing(wanted fit.Capacity, free *freeResources) (code Code, needed, now string) {
+func (d *demand) missing(wanted fit.Capacity, free *freeResources) (code Code, neededText, freeText string) {
 	switch {
 	case free.devices < int64(d.count):
 		return CodeWaitingForGPU, describeGPURequest(d), fmt.Sprintf("; %d free now", free.devices)

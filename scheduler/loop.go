@@ -60,7 +60,7 @@ const (
 func (l *Loop) Run(ctx context.Context) error {
 	const maxRepeats = 10 // keeps the backoff's shift from overflowing
 
-	var last []state.Placement
+	var lastProposed []state.Placement
 	repeats := 0
 	for {
 		view := l.Cluster.View()
@@ -78,7 +78,7 @@ func (l *Loop) Run(ctx context.Context) error {
 		case len(proposed) == 0:
 			// Without a pause, frequent changes and a long queue would keep one CPU busy.
 			retry.Sleep(ctx, min(time.Since(started), maxPause), nil)
-		case slices.EqualFunc(proposed, last, isSamePlacement):
+		case slices.EqualFunc(proposed, lastProposed, isSamePlacement):
 			// The state has refused these placements and may do so again, so back off.
 			retry.Sleep(ctx, min(time.Millisecond<<repeats, maxPause), nil)
 			repeats = min(repeats+1, maxRepeats)
@@ -86,7 +86,7 @@ func (l *Loop) Run(ctx context.Context) error {
 			repeats = 0
 		}
 
-		last = proposed
+		lastProposed = proposed
 		if l.waitForChange(ctx, view, now) != nil {
 			return nil // it only fails if ctx is canceled
 		}

@@ -24,14 +24,15 @@ func (l *Loop) waitForChange(ctx context.Context, view state.View, now time.Time
 		return ctx.Err()
 	}
 
-	timeout, ok := timeUntilDue(view, now)
-	if queue.HasRunsBehindFront(view) && (!ok || timeout > wholeInterval) {
+	// Most rounds only read the front of a long queue, so also wake up in time to read the rest.
+	timeout, hasTimeout := timeUntilDue(view, now)
+	if queue.HasRunsBehindFront(view) && (!hasTimeout || timeout > wholeInterval) {
 		timeout = wholeInterval
-		ok = true
+		hasTimeout = true
 	}
 
 	waitCtx := ctx
-	if ok {
+	if hasTimeout {
 		var cancel context.CancelFunc
 		waitCtx, cancel = context.WithTimeout(ctx, timeout)
 		defer cancel()

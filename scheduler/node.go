@@ -140,6 +140,9 @@ func (n *nodeState) hasRoom(i, milli int) bool {
 	return state.Check(milli) == 0
 }
 
+// isPartlyFree reports whether any fraction of device i is free, however small.
+func (n *nodeState) isPartlyFree(i int) bool { return n.hasRoom(i, 1) }
+
 // check returns the problems that prevent the run from starting on the node. It doesn't check the devices.
 func (n *nodeState) check(d *demand) fit.Problems {
 	node := fit.Node{Status: n.info.Status, SharesGPUs: n.info.AllowsSharing, Free: n.freeFor(d), Runs: n.runs}

@@ -100,7 +100,8 @@ func allocationsOn(view state.View, n *nodeState, now time.Time) []allocation {
 	var allocations []allocation
 	for r := range view.NodeRuns(n.info.ID) {
 		a := allocation{run: r, endsBy: latestEnd(view, r)}
-		stuck := !r.Phase.CanBecome(model.PhaseStopping) && now.Sub(r.Since) > maxStopTime
+		alreadyStopping := !r.Phase.CanBecome(model.PhaseStopping) // or finished
+		stuck := alreadyStopping && now.Sub(r.Since) > maxStopTime
 		if stuck {
 			a.endsBy = time.Time{}
 		}

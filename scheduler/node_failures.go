@@ -149,7 +149,8 @@ func (r *round) fitsElsewhere(d *demand) bool {
 	defer func() { d.avoids = avoidNothing }()
 
 	return slices.ContainsFunc(r.nodes, func(n nodeState) bool {
-		if n.info.Status != 0 || !canEverFit(d.candidateOn(&n)) {
+		acceptsRuns := n.info.Status == 0
+		if !acceptsRuns || !canEverFit(d.candidateOn(&n)) {
 			return false
 		}
 		idle := n.withoutRuns(d)

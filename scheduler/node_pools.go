@@ -54,9 +54,9 @@ func explainOnAllowedNodes(
 		return nil
 	}
 
-	unlimited := *d
-	unlimited.ignoresRule = true
-	if check(nodes, &unlimited, "the cluster") == nil {
+	unrestricted := *d
+	unrestricted.ignoresRule = true
+	if check(nodes, &unrestricted, "the cluster") == nil {
 		reason.Code = CodeNoMatchingNode
 		reason.Summary = "waiting for a node: doesn't fit on any eligible node"
 	}

@@ -38,7 +38,7 @@ type RunNamer = func(*model.Run) (name, owner string)
 const maxSimulatedRuns = 400
 
 func (p *Planner) newOutlook(view state.View, now time.Time, nameOf RunNamer) *outlook {
-	beginning, whole := queue.Beginning(view, now, maxSimulatedRuns)
+	beginning, isWholeQueue := queue.Beginning(view, now, maxSimulatedRuns)
 	o := &outlook{
 		present: p.newSimulation(view, now),
 		queue:   beginning,
@@ -48,7 +48,7 @@ func (p *Planner) newOutlook(view state.View, now time.Time, nameOf RunNamer) *o
 	}
 
 	o.rest = sync.OnceValue(func() []*model.Run {
-		if whole {
+		if isWholeQueue {
 			return nil
 		}
 		eligible := queue.Whole(view).Eligible(view, now, nil)
@@ -60,12 +60,12 @@ func (p *Planner) newOutlook(view state.View, now time.Time, nameOf RunNamer) *o
 }
 
 // without removes the unwanted runs from runs, in place, and returns the shortened slice.
-func without(all, some []*model.Run) []*model.Run {
-	removed := make(map[*model.Run]bool, len(some))
-	for _, run := range some {
+func without(runs, unwanted []*model.Run) []*model.Run {
+	removed := make(map[*model.Run]bool, len(unwanted))
+	for _, run := range unwanted {
 		removed[run] = true
 	}
-	return slices.DeleteFunc(all, func(run *model.Run) bool { return removed[run] })
+	return slices.DeleteFunc(runs, func(run *model.Run) bool { return removed[run] })
 }
 
 // positions yields the queued runs with their positions, starting at 1. It then yields the pending runs that aren't in

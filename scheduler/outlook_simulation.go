@@ -218,7 +218,7 @@ func (s *simulation) step() (next time.Time) {
 	}
 
 	// Start the runs that got a place, and keep the rest in the queue.
-	rest := s.waiting[:0]
+	stillWaiting := s.waiting[:0]
 	for i, w := range s.waiting {
 		d := &decisions[i]
 		switch {
@@ -229,11 +229,11 @@ func (s *simulation) step() (next time.Time) {
 		default:
 			w.reason = d.Reason
 			w.request.HasReservedPlace = d.HasReservedPlace
-			rest = append(rest, w)
+			stillWaiting = append(stillWaiting, w)
 		}
 	}
 
-	s.waiting = rest
+	s.waiting = stillWaiting
 	return earlierTime(next, s.nextChange())
 }
 
@@ -328,14 +328,15 @@ func (s *simulation) start(w *waitingRun, place model.Place, at time.Time, d *De
 // end ends the active runs for which isOver returns true, and reports whether there were any.
 func (s *simulation) end(isOver func(*allocation) bool) (endedAny bool) {
 	for i, onNode := range s.runs {
-		// onNode is shared. Keep the runs before the first one that ends, clipped so that appending makes a copy.
-		first := 0
-		for first < len(onNode) && !isOver(&onNode[first]) {
-			first++
+		// Other simulations share onNode. Keep the runs before the first one that ends, and clip the slice so that
+		// appending makes a copy.
+		firstOver := 0
+		for firstOver < len(onNode) && !isOver(&onNode[firstOver]) {
+			firstOver++
 		}
-		s.runs[i] = slices.Clip(onNode[:first])
+		s.runs[i] = slices.Clip(onNode[:firstOver])
 
-		for j := first; j < len(onNode); j++ {
+		for j := firstOver; j < len(onNode); j++ {
 			a := &onNode[j]
 			if !isOver(a) {
 				s.runs[i] = append(s.runs[i], *a)

@@ -53,7 +53,7 @@ func (p *Planner) Suggest(
 		r.placeReservationHolders(waiting)
 
 		placed := 0
-		placedRanks := map[string]int{} // keyed by array
+		placedByArray := map[string]int{} // runs placed so far, keyed by job array
 		lowestPriority := model.MinPriority
 		for i, run := range waiting {
 			// Never stop in the middle of a gang, which is a group of runs that start together.
@@ -66,11 +66,12 @@ func (p *Planner) Suggest(
 			d := r.placeNext(&request)
 			if d.Node != "" {
 				placed++
-				placedRanks[run.Array]++
+				placedByArray[run.Array]++
 
-				// An array's next tasks only join the queue once this log entry is applied. Don't go on to lower
-				// priorities until then, because they'd take those tasks' GPUs and be preempted right away.
-				if run.Array != "" && placedRanks[run.Array] == state.ArrayWindow*max(1, run.Size) {
+				// Only ArrayWindow tasks of an array are queued at a time, and the next ones join once this log entry
+				// is applied. Don't go on to lower priorities until then, because those runs would take the next
+				// tasks' GPUs and be preempted right away.
+				if run.Array != "" && placedByArray[run.Array] == state.ArrayWindow*max(1, run.Size) {
 					lowestPriority = max(lowestPriority, run.Priority)
 				}
 			}

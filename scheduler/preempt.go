@@ -120,7 +120,8 @@ const maxNeedlessSearches = 8
 func (r *round) findPlans(ranks []Request, c claim) []*preemptionPlan {
 	plans := r.planConnectedPreemption(ranks, c)
 	shape := r.shapeOf(&ranks[0], len(ranks), c)
-	if plans != nil && c.waiting.ID != "" && !ranks[0].calendarInput.confined {
+	dryRun := c.waiting.ID == ""
+	if plans != nil && !dryRun && !ranks[0].calendarInput.confined { // limits don't apply to a confined run
 		plans = r.withLimitVictims(ranks, plans, c)
 	}
 
@@ -177,9 +178,9 @@ func (r *round) preemptFor(ranks []Request, c claim) []Decision {
 	}
 
 	// A budget may deny the run at these places. A higher priority can preempt more runs to free up the money.
-	limit := r.checkPreemptionAdmission(decisions)
+	denial := r.checkPreemptionAdmission(decisions)
 	freesBudget := false
-	if limit.isBudgetDenial() && c.preemptReason == model.PreemptForPriority {
+	if denial.isBudgetDenial() && c.preemptReason == model.PreemptForPriority {
 		freesBudget = r.addBudgetVictims(plans, decisions, c)
 	}
 
@@ -193,10 +194,10 @@ func (r *round) preemptFor(ranks []Request, c claim) []Decision {
 		r.preemptions.awaitingBudget = append(r.preemptions.awaitingBudget, c.waiting)
 	case c.overBudget: // the whole point was to free up budget, and that didn't work
 		return nil
-	case limit != nil && model.Code(limit.Code) != model.CodeConcurrency:
+	case denial != nil && model.Code(denial.Code) != model.CodeConcurrency:
 		// The run couldn't start even without the victims, so leave them alone.
 		for i := range decisions {
-			decisions[i] = Decision{Run: decisions[i].Run, Reason: limit}
+			decisions[i] = Decision{Run: decisions[i].Run, Reason: denial}
 		}
 		return decisions
 	}
@@ -227,7 +228,8 @@ func (r *round) preemptForGang(ranks []*model.Run, failure gangFailure) []Decisi
 	if failure.fitting == len(ranks) || failure.reason.Final() || !r.canPreempt(&first, len(ranks)) {
 		return nil
 	}
-	return r.preempt(r.rankRequests(ranks), false)
+	const limited = false // the gang lacks capacity, not headroom under a limit
+	return r.preempt(r.rankRequests(ranks), limited)
 }
 
 // maxPreemptions limits how many runs or gangs can preempt others at a time. Each one costs a search of every node in

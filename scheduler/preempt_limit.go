@@ -40,7 +40,8 @@ func (r *round) preemptUnderLimit(request *Request) (decision Decision, ok bool)
 		return decision, false
 	}
 
-	decisions := r.preempt(r.rankRequests(ranks), true)
+	const limited = true
+	decisions := r.preempt(r.rankRequests(ranks), limited)
 	if decisions == nil {
 		return r.waitUnderLimit(request, run)
 	}

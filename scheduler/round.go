@@ -246,7 +246,8 @@ func (r *round) findPlace(request *Request) Decision {
 	if ok {
 		return decision
 	}
-	if decisions := r.preempt([]Request{*request}, false); decisions != nil {
+	const limited = false // the run lacks capacity, not headroom under a limit
+	if decisions := r.preempt([]Request{*request}, limited); decisions != nil {
 		return decisions[0]
 	}
 
