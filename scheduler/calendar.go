@@ -169,7 +169,7 @@ func (c *nodeCalendar) findStop(run *model.Run, placed time.Time) time.Time {
 func (c candidate) countReservedGPUs() (count int) {
 	for i := range c.node.devices {
 		info := &c.node.info.Devices[i].Info
-		free := c.demand.matches(info) && c.node.hasRoom(i, c.demand.milli)
+		free := c.demand.matches(info) && c.node.canHold(i, c.demand.milli)
 		if free && !c.node.calendar.allowsGPU(c.demand, info.UUID) {
 			count++
 		}
@@ -186,14 +186,14 @@ var calendarFilter = &filter{
 
 // roundCalendar is the reservation state of a round.
 type roundCalendar struct {
-	nodes   []int               // indexes of the nodes that have reservations
-	holders map[string]Decision // decisions made by placeReservationHolders, keyed by run ID
-	reasons map[Request]*Reason // cached results of explainReservation, keyed by Request.fitKey
+	nodes           []int               // indexes of the nodes that have reservations
+	holderDecisions map[string]Decision // decisions made by placeReservationHolders, keyed by run ID
+	reasons         map[Request]*Reason // cached results of explainReservation, keyed by Request.fitKey
 }
 
 // initCalendar finds the nodes that have reservations and sets their calendars to the round's time.
 func (r *round) initCalendar() {
-	r.calendar = roundCalendar{holders: map[string]Decision{}, reasons: map[Request]*Reason{}}
+	r.calendar = roundCalendar{holderDecisions: map[string]Decision{}, reasons: map[Request]*Reason{}}
 	for res := range state.Reservations(r.view) {
 		for _, reserved := range res.Nodes {
 			i, ok := findNode(r.nodes, reserved.Node)

@@ -142,7 +142,7 @@ func (r *round) placeReservationHolders(waiting []*model.Run) {
 		}
 
 		for _, run := range waiting {
-			_, decided := r.calendar.holders[run.ID]
+			_, decided := r.calendar.holderDecisions[run.ID]
 			if decided || !res.IsHeldBy(run.Workspace, run.User) || !couldUse(run, res) {
 				continue
 			}
@@ -153,7 +153,7 @@ func (r *round) placeReservationHolders(waiting []*model.Run) {
 			}
 
 			request := requestAt(r.view, run, r.now)
-			r.calendar.holders[run.ID] = r.placeNext(&request)
+			r.calendar.holderDecisions[run.ID] = r.placeNext(&request)
 		}
 	}
 }

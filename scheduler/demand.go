@@ -117,7 +117,7 @@ func (d *demand) candidateOn(n *nodeState) candidate {
 			}
 		}
 
-		if d.hasRoomOn(n, i) && !c.hasMatchingSlice(i, freeSlice) {
+		if d.canUseDevice(n, i) && !c.hasMatchingSlice(i, freeSlice) {
 			d.freeDevices = append(d.freeDevices, i)
 		}
 	}
@@ -129,9 +129,9 @@ func (d *demand) candidateOn(n *nodeState) candidate {
 // fitsOn reports whether the run fits on a node now.
 func (d *demand) fitsOn(n *nodeState) bool { return firstFailedFilter(d.candidateOn(n)) == nil }
 
-// hasRoomOn reports whether the run can use device i of node n now.
-func (d *demand) hasRoomOn(n *nodeState, i int) bool {
-	if !n.hasRoom(i, d.milli) {
+// canUseDevice reports whether the run can use device i of node n now.
+func (d *demand) canUseDevice(n *nodeState, i int) bool {
+	if !n.canHold(i, d.milli) {
 		return false
 	}
 	if d.avoids != avoidNothing && d.haveRunsFailedOnGPU(n, i) {
@@ -176,7 +176,7 @@ func (c *candidate) hasMatchingSlice(i int, which sliceFilter) bool {
 		if !usable || !c.demand.matches(&info.Info) {
 			continue
 		}
-		if which == anySlice || c.demand.hasRoomOn(c.node, j) {
+		if which == anySlice || c.demand.canUseDevice(c.node, j) {
 			return true
 		}
 	}

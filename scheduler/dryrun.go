@@ -18,7 +18,7 @@ func (p *Planner) DryRun(view state.View, request Request, count int) (decisions
 	p.cache.update(view, &p.scores)
 	p.updateMix(view)
 	r := newRound(view, view.At(), p.cache.nodes, &p.scores)
-	defer p.resetNodes(r)
+	defer p.markNodesStale(r)
 
 	// This stand-in only serves to find the request's position in the queue.
 	run := &model.Run{

@@ -180,7 +180,7 @@ func describeLack(f *filter, c candidate, free int64, several bool) string {
 			has = f.noun
 			only = "no"
 		}
-		return fmt.Sprintf("has %s %s free%s (needs %s)", only, has, c.restText(), needs)
+		return fmt.Sprintf("has %s %s free%s (needs %s)", only, has, c.cpuOnlyText(), needs)
 	}
 
 	kind := kindText(d, max(1, int(free)))
@@ -199,9 +199,9 @@ func describeLack(f *filter, c candidate, free int64, several bool) string {
 	return "has no " + kind
 }
 
-// restText returns a qualifier for an amount that excludes what the node sets aside for GPU runs, or "" if the amount
-// excludes nothing.
-func (c candidate) restText() string {
+// cpuOnlyText returns a qualifier for an amount that excludes what the node sets aside for GPU runs, or "" if the
+// amount excludes nothing.
+func (c candidate) cpuOnlyText() string {
 	if c.node.withholdsFrom(c.demand) {
 		return " for CPU-only runs"
 	}

@@ -57,16 +57,16 @@ func (r *round) findGangBlockers(ranks []*model.Run) (all []*allocation) {
 // isLikelySooner reports whether start e is likely to come before other, because fewer of e's blockers are
 // long-running. Ties are broken by isBetterThan.
 func (r *round) isLikelySooner(e, other *earliestStart, request *Request) bool {
-	lasting := r.countLasting(e.blockers, request)
-	otherLasting := r.countLasting(other.blockers, request)
-	if lasting != otherLasting {
-		return lasting < otherLasting
+	longRunning := r.countLongRunning(e.blockers, request)
+	otherLongRunning := r.countLongRunning(other.blockers, request)
+	if longRunning != otherLongRunning {
+		return longRunning < otherLongRunning
 	}
 	return e.isBetterThan(other)
 }
 
-// countLasting returns how many of a request's blockers aren't expected to finish soon.
-func (r *round) countLasting(blockers []*allocation, request *Request) (n int) {
+// countLongRunning returns how many of a request's blockers aren't expected to finish soon.
+func (r *round) countLongRunning(blockers []*allocation, request *Request) (n int) {
 	for _, a := range blockers {
 		if !a.endsSoon(request, r.now) {
 			n++

@@ -78,7 +78,7 @@ func describeDrainsInTheWay(nodes []nodeState, d *demand) string {
 	isDrained := func(dev device) bool { return dev.status&fit.DeviceDrained != 0 }
 	for i := range nodes {
 		n := &nodes[i]
-		if !d.acceptsNode(n) || !slices.ContainsFunc(n.devices, isDrained) {
+		if !d.volumeAllows(n) || !slices.ContainsFunc(n.devices, isDrained) {
 			continue
 		}
 

@@ -115,7 +115,7 @@ func explainCapacity(nodes []nodeState, d *demand, name string, f *filter, candi
 	}
 
 	needs, most := formatPair(f, f.requested(c), largest)
-	text := fmt.Sprintf("no node%s has %s%s (max %s)", among, needs, c.restText(), most)
+	text := fmt.Sprintf("no node%s has %s%s (max %s)", among, needs, c.cpuOnlyText(), most)
 	if c.node.withholdsFrom(d) { // a CPU-only run on a node with GPUs
 		text += fmt.Sprintf(
 			"; the rest is set aside for GPU runs. Request less (%s), request a GPU, or ask an admin to lower [gpu] node_percent",

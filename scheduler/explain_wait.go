@@ -146,5 +146,5 @@ func (c candidate) describeShortfall(f *filter) string {
 		has = "none"
 	}
 	return fmt.Sprintf("waiting for %s: needs %s, but %s has %s free%s",
-		f.noun, needs, c.node.info.Name, has, c.restText())
+		f.noun, needs, c.node.info.Name, has, c.cpuOnlyText())
 }

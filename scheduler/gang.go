@@ -170,7 +170,7 @@ func (r *round) placeRanks(ranks []*model.Run, decisions []Decision) (failure ga
 
 		// A restarting rank that doesn't fit on the node with its volume may leave the volume behind, provided that
 		// another rank does too.
-		stuckWithVolume := n == nil && requests[i].Node != "" && !requests[i].volume.hasFreeNode
+		stuckWithVolume := n == nil && requests[i].Node != "" && !requests[i].volume.fitsOnOtherNode
 		if stuckWithVolume && state.CanFollowGang(r.view, ranks[i]) {
 			requests[i] = requests[i].withFailover()
 			unplaced = append(unplaced, i) // try the rank again, on all nodes

@@ -24,7 +24,7 @@ type startFinder func(*nodeState, *demand) *earliestStart
 // missing returns the resources that the slot's ranks need beyond what the node has free so far.
 func (s *gangSlot) missing() freeResources {
 	needs := s.earliest.needs
-	free := s.earliest.attained
+	free := s.earliest.freeOrLent
 	return freeResources{
 		devices: int64(s.demand.count) - free.devices,
 		cpu:     needs.CPUMilli - free.cpu,
@@ -97,7 +97,7 @@ func sumRequests(a, b *Request) Request {
 	sum.Resources.MemoryMiB += b.Resources.MemoryMiB
 	sum.Resources.StorageMiB += b.Resources.StorageMiB
 	sum.addedRanks++
-	sum.volume.hasFreeNode = a.volume.hasFreeNode || b.volume.hasFreeNode
+	sum.volume.fitsOnOtherNode = a.volume.fitsOnOtherNode || b.volume.fitsOnOtherNode
 	sum.ExistingVolumeMiB += b.ExistingVolumeMiB
 	return sum
 }

@@ -66,19 +66,19 @@ func (r *round) slotsForRanks(ranks []*model.Run, startOn startFinder) []gangSlo
 	var slowest Request // the rank whose volume takes longest to move
 	for i, request := range moving {
 		staying[i] = request.boundToNode()
-		if request.volume.mayMove && request.maxHomeWait() > slowest.maxHomeWait() {
+		if request.volume.canMove && request.maxHomeWait() > slowest.maxHomeWait() {
 			slowest = request
 		}
 
-		if !request.volume.hasFreeNode && state.CanFollowGang(r.view, ranks[i]) {
+		if !request.volume.fitsOnOtherNode && state.CanFollowGang(r.view, ranks[i]) {
 			moving[i] = request.withFailover()
-		} else if request.volume.mayMove {
+		} else if request.volume.canMove {
 			moving[i] = request.withoutNode()
 		}
 	}
 
 	slots := r.slotsForRequests(moving, startOn)
-	if !slowest.volume.mayMove { // no volume can move, so there is nothing to compare
+	if !slowest.volume.canMove { // no volume can move, so there is nothing to compare
 		return slots
 	}
 

@@ -41,7 +41,7 @@ func (r *round) impose(all ...*reservedPlace) {
 // It lifts nothing for a preemptible run while a reserved place is blocking a run with a higher priority. The blocked
 // run would preempt the backfill as soon as the place moved to another node.
 func (r *round) liftForBackfill(request *Request) (lifted []*reservedPlace) {
-	if run := r.runOf(request); run != nil && run.Preemptible && run.Priority < r.keptOffPriority {
+	if run := r.runOf(request); run != nil && run.Preemptible && run.Priority < r.blockedPriority {
 		return nil
 	}
 	return r.lift(func(res *reservedPlace) bool { return request.endsBefore(res.earliest.start, r.now) })

@@ -27,8 +27,8 @@ type earliestStart struct {
 	needsOfRest fit.Capacity
 	// free is the part of the run's needs that is free now.
 	free freeResources
-	// attained is free plus the GPUs that were freed for the run and then lent to runs with a time limit (backfill).
-	attained freeResources
+	// freeOrLent is free plus the GPUs that were freed for the run and then lent to runs with a time limit (backfill).
+	freeOrLent freeResources
 	// remaining is the capacity that will still be free once the run has started.
 	remaining fit.Capacity
 	// usesRestOnly is true for a CPU-only run on a node with GPUs. remaining then excludes the capacity that the node
@@ -57,7 +57,7 @@ func (e *earliestStart) isBetterThan(other *earliestStart) bool {
 	if known != otherKnown {
 		return known
 	}
-	return cmp.Or(e.start.Compare(other.start), other.attained.compare(e.attained)) < 0
+	return cmp.Or(e.start.Compare(other.start), other.freeOrLent.compare(e.freeOrLent)) < 0
 }
 
 // releaseForecast lists a node's runs in the order in which they're expected to finish. It's valid until the node
@@ -151,7 +151,7 @@ func (n *nodeState) findEarliestStart(d *demand) *earliestStart {
 		}
 
 		start := lastEnd(ended)
-		blockers := neededEnds(later.clone(), d, ended)
+		blockers := findNeededBlockers(later.clone(), d, ended)
 		e := n.newEarliestStart(&later, d)
 		if start.IsZero() { // one of the runs has no known end
 			e = n.startAtUnknownTime(d, e.expected)
@@ -164,9 +164,9 @@ func (n *nodeState) findEarliestStart(d *demand) *earliestStart {
 	return nil
 }
 
-// neededEnds returns the runs in ended that really must finish for the waiting run to fit. later is the node with all
-// of them removed. Each run is put back in turn, and is needed if the waiting run then no longer fits.
-func neededEnds(later nodeState, d *demand, ended []*allocation) (needed []*allocation) {
+// findNeededBlockers returns the runs in ended that really must finish for the waiting run to fit. later is the node
+// with all of them removed. Each run is put back in turn, and is needed if the waiting run then no longer fits.
+func findNeededBlockers(later nodeState, d *demand, ended []*allocation) (needed []*allocation) {
 	for _, a := range slices.Backward(ended) {
 		later.occupy(a)
 		if !d.fitsOn(&later) {
@@ -198,14 +198,14 @@ func (n *nodeState) startAtUnknownTime(d *demand, expected []int) *earliestStart
 func (n *nodeState) newEarliestStart(later *nodeState, d *demand) *earliestStart {
 	e := &earliestStart{
 		needs:       d.needsOn(n),
-		needsOfRest: d.needsOn(n).Minus(d.ofGPUPart(n)),
+		needsOfRest: d.needsOn(n).Minus(d.fromGPUPart(n)),
 		free:        d.freeResourcesOn(n),
 	}
 
-	e.attained = e.free
+	e.freeOrLent = e.free
 	for _, a := range n.forecast.allocations {
 		if a.run.IsBackfill {
-			e.attained.devices = min(int64(d.count), e.attained.devices+int64(len(a.devices)))
+			e.freeOrLent.devices = min(int64(d.count), e.freeOrLent.devices+int64(len(a.devices)))
 		}
 	}
 

@@ -70,7 +70,7 @@ func (r *round) reserve(d *demand, reason *Reason) (decision Decision, ok bool) 
 		Expected:         expected,
 	}
 
-	if d.request.volume.hasFreeNode { // keep the reason that offers to move the volume
+	if d.request.volume.fitsOnOtherNode { // keep the reason that offers to move the volume
 		waiting.Reason = reason
 	}
 	return waiting, true

@@ -27,8 +27,8 @@ type Loop struct {
 	Log     *slog.Logger
 	Now     func() time.Time
 
-	// wholeAt is when a round next has to read the whole queue. Until then, rounds only read its front.
-	wholeAt time.Time
+	// nextFullRead is when a round next has to read the whole queue. Until then, rounds only read its front.
+	nextFullRead time.Time
 }
 
 // Cluster is the part of the cluster that the loop needs.
@@ -51,9 +51,9 @@ const (
 	maxRoundPlacements = 8192
 	// maxRoundReasons limits how many runs get a new reason for waiting in one round.
 	maxRoundReasons = 4096
-	// wholeInterval is how often a round reads all of a long queue even if nothing at its front has changed. That's
+	// fullReadInterval is how often a round reads all of a long queue even if nothing at its front has changed. That's
 	// needed because runs that queue.Front treats as equal can still differ, for example in their volumes.
-	wholeInterval = time.Minute
+	fullReadInterval = time.Minute
 )
 
 // Run places runs until ctx is canceled, and then returns nil. It returns an error if a round fails.
@@ -167,24 +167,24 @@ func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (pro
 		entries <- builder.entry
 	}
 
-	l.noteProposals(view, pending, builder.all)
+	l.scheduleFullRead(view, pending, builder.all)
 	return builder.all, nil
 }
 
 // readQueue returns the pending runs for a round: usually the front of the queue, and now and then all of it.
 func (l *Loop) readQueue(view state.View, now time.Time) queue.Pending {
-	if now.Before(l.wholeAt) && l.wholeAt.Sub(now) <= wholeInterval {
+	if now.Before(l.nextFullRead) && l.nextFullRead.Sub(now) <= fullReadInterval {
 		return queue.Front(view)
 	}
-	l.wholeAt = now.Add(wholeInterval)
+	l.nextFullRead = now.Add(fullReadInterval)
 	return queue.Whole(view)
 }
 
-// noteProposals makes the next round read the whole queue if the proposals may also affect runs behind its front.
-func (l *Loop) noteProposals(view state.View, read queue.Pending, proposed []state.Placement) {
+// scheduleFullRead makes the next round read the whole queue if the proposals may also affect runs behind its front.
+func (l *Loop) scheduleFullRead(view state.View, read queue.Pending, proposed []state.Placement) {
 	standsForUnread := func(p state.Placement) bool { return read.StandsForUnread(view.Run(p.Run)) }
 	if len(proposed) >= maxEntryPlacements || slices.ContainsFunc(proposed, standsForUnread) {
-		l.wholeAt = time.Time{}
+		l.nextFullRead = time.Time{}
 	}
 }
 

@@ -26,8 +26,8 @@ func (l *Loop) waitForChange(ctx context.Context, view state.View, now time.Time
 
 	// Most rounds only read the front of a long queue, so also wake up in time to read the rest.
 	timeout, hasTimeout := timeUntilDue(view, now)
-	if queue.HasRunsBehindFront(view) && (!hasTimeout || timeout > wholeInterval) {
-		timeout = wholeInterval
+	if queue.HasRunsBehindFront(view) && (!hasTimeout || timeout > fullReadInterval) {
+		timeout = fullReadInterval
 		hasTimeout = true
 	}
 

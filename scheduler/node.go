@@ -127,8 +127,8 @@ func (n *nodeState) loadParents() {
 	}
 }
 
-// hasRoom reports whether device i can take a run that needs milli thousandths of it now.
-func (n *nodeState) hasRoom(i, milli int) bool {
+// canHold reports whether device i can take a run that needs milli thousandths of it now.
+func (n *nodeState) canHold(i, milli int) bool {
 	d := &n.devices[i]
 	parentHeld := d.parent >= 0 && n.devices[d.parent].heldMilli > 0
 	state := fit.Device{
@@ -141,7 +141,7 @@ func (n *nodeState) hasRoom(i, milli int) bool {
 }
 
 // isPartlyFree reports whether any fraction of device i is free, however small.
-func (n *nodeState) isPartlyFree(i int) bool { return n.hasRoom(i, 1) }
+func (n *nodeState) isPartlyFree(i int) bool { return n.canHold(i, 1) }
 
 // check returns the problems that prevent the run from starting on the node. It doesn't check the devices.
 func (n *nodeState) check(d *demand) fit.Problems {
@@ -165,7 +165,7 @@ func (n *nodeState) check(d *demand) fit.Problems {
 
 // allocate gives CPU, memory, storage and the chosen devices to a run. chosen holds indexes into n.devices.
 func (n *nodeState) allocate(d *demand, chosen []int) {
-	n.take(d.addsTo(n), d.ofGPUPart(n))
+	n.take(d.addsTo(n), d.fromGPUPart(n))
 	n.runs++
 	n.calendar.add(d)
 

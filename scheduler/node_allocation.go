@@ -12,11 +12,11 @@ import (
 
 // allocation describes the resources that a run holds on a node, and how long it will hold them at most.
 type allocation struct {
-	run       *model.Run
-	usage     fit.Capacity // what is freed when the run finishes
-	ofGPUPart fit.Capacity // how much of usage comes from the capacity set aside for GPU runs (NodeInfo.GPUPart)
-	endsBy    time.Time    // the latest time the run can end, or zero if that's unknown
-	devices   []heldDevice
+	run         *model.Run
+	usage       fit.Capacity // what is freed when the run finishes
+	fromGPUPart fit.Capacity // how much of usage comes from the capacity set aside for GPU runs (NodeInfo.GPUPart)
+	endsBy      time.Time    // the latest time the run can end, or zero if that's unknown
+	devices     []heldDevice
 }
 
 func (a *allocation) hasEnd() bool { return !a.endsBy.IsZero() }
@@ -108,7 +108,7 @@ func allocationsOn(view state.View, n *nodeState, now time.Time) []allocation {
 
 		if r.Phase.IsActive() {
 			a.usage = fit.Capacity{CPUMilli: r.Resources.CPUMilli, MemoryMiB: r.Resources.MemoryMiB}
-			a.ofGPUPart = n.info.GPUPart.UsedBy(&r.Resources)
+			a.fromGPUPart = n.info.GPUPart.UsedBy(&r.Resources)
 			if r.Volume == "" { // a volume outlives the run, so its storage isn't freed
 				a.usage.StorageMiB = r.Resources.StorageMiB
 			}
@@ -143,10 +143,10 @@ func newAllocation(
 	run.Times.Running = at.Add(delay)
 
 	a := allocation{
-		run:       &run,
-		usage:     fit.Capacity{CPUMilli: needs.CPUMilli, MemoryMiB: needs.MemoryMiB},
-		ofGPUPart: n.info.GPUPart.UsedBy(&needs),
-		endsBy:    earlierTime(latestEnd(view, &run), n.calendar.findStop(&run, at)),
+		run:         &run,
+		usage:       fit.Capacity{CPUMilli: needs.CPUMilli, MemoryMiB: needs.MemoryMiB},
+		fromGPUPart: n.info.GPUPart.UsedBy(&needs),
+		endsBy:      earlierTime(latestEnd(view, &run), n.calendar.findStop(&run, at)),
 	}
 	if run.Spec.VolumePath == "" { // a volume outlives the run, so its storage isn't freed
 		a.usage.StorageMiB = needs.StorageMiB
@@ -162,7 +162,7 @@ func newAllocation(
 // release frees the resources of a run.
 func (n *nodeState) release(a *allocation) {
 	n.free = n.free.Plus(a.usage)
-	n.freeRest = n.freeRest.Plus(a.usage).Minus(a.ofGPUPart)
+	n.freeRest = n.freeRest.Plus(a.usage).Minus(a.fromGPUPart)
 	if a.run.Phase.IsActive() {
 		n.runs--
 	}
@@ -181,7 +181,7 @@ func (n *nodeState) release(a *allocation) {
 // occupy undoes release for an active run.
 func (n *nodeState) occupy(a *allocation) {
 	n.calendar.restore(n.info.calendar.Calendar, a.run.ID)
-	n.take(a.usage, a.ofGPUPart)
+	n.take(a.usage, a.fromGPUPart)
 	if a.run.Phase.IsActive() {
 		n.runs++
 	}

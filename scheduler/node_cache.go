@@ -10,18 +10,18 @@ import (
 // nodeCache keeps the scheduler's copies of the nodes between passes over the queue, and only rereads those that have
 // changed. With a thousand nodes, reading them all took more than half of the time needed to start a run.
 type nodeCache struct {
-	mark  state.ChangeCursor // the version of the state that nodes reflects, apart from stale ones
-	nodes []nodeState
-	stale map[string]bool // IDs of the nodes that the next update must reread
+	cursor state.ChangeCursor // the version of the state that nodes reflects, apart from stale ones
+	nodes  []nodeState
+	stale  map[string]bool // IDs of the nodes that the next update must reread
 }
 
 // update rereads the changed nodes from view, and invalidates their cached scores. It's fine if view is older than in
 // the previous call, because the next call catches up.
 func (c *nodeCache) update(view state.View, scores *score.Scorer) {
-	changed, mark, ok := view.ChangedNodes(c.mark)
-	c.mark = mark
+	changed, cursor, ok := view.ChangedNodes(c.cursor)
+	c.cursor = cursor
 	if !ok {
-		// We don't know what has changed since the mark, so reread every node.
+		// We don't know what has changed since the cursor, so reread every node.
 		c.nodes = nil
 		c.stale = map[string]bool{}
 		for n := range view.Nodes() {

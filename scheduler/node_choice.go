@@ -66,7 +66,7 @@ func (s scoredNodes) Describe(i int) (score.Node, bool) {
 		out.Devices[i] = score.Device{
 			Info:      &n.info.Devices[i],
 			IsUsable:  d.isUsable(),
-			HasRoom:   n.hasRoom(i, 0),
+			HasRoom:   n.canHold(i, 0),
 			HeldMilli: d.heldMilli,
 		}
 	}
@@ -75,7 +75,7 @@ func (s scoredNodes) Describe(i int) (score.Node, bool) {
 
 // bestFit returns the best-ranked node on which the run fits, or nil if there is none.
 func bestFit(nodes []nodeState, d *demand) (best *nodeState) {
-	var bestRank rank
+	var bestRank nodeRank
 	for i := range nodes {
 		// Checking the fit is the slow part, so first skip the nodes that can't win.
 		n := &nodes[i]
@@ -99,10 +99,10 @@ func bestFit(nodes []nodeState, d *demand) (best *nodeState) {
 	return best
 }
 
-// rank is the sort key by which bestFit orders nodes. It prefers nodes where a GPU fraction needs no idle device, then
-// those with the least GPU capacity left, then those with the least CPU left, and then those that have the run's image.
-// As a result, CPU-only runs stay off nodes with free GPUs.
-type rank struct {
+// nodeRank is the sort key by which bestFit orders nodes. It prefers nodes where a GPU fraction needs no idle device,
+// then those with the least GPU capacity left, then those with the least CPU left, and then those that have the run's
+// image. As a result, CPU-only runs stay off nodes with free GPUs.
+type nodeRank struct {
 	idleDevicesNeeded int
 	freeMilli         int
 	freeCPU           int64
@@ -110,7 +110,7 @@ type rank struct {
 	id                string
 }
 
-func (r rank) before(o rank) bool {
+func (r nodeRank) before(o nodeRank) bool {
 	return cmp.Or(
 		cmp.Compare(r.idleDevicesNeeded, o.idleDevicesNeeded),
 		cmp.Compare(r.freeMilli, o.freeMilli),
@@ -122,11 +122,11 @@ func (r rank) before(o rank) bool {
 
 // bestPossibleRank returns the rank that node n would have if it had the image and the run needed no idle device for a
 // GPU fraction.
-func bestPossibleRank(n *nodeState) rank {
-	return rank{freeMilli: n.freeMilli, freeCPU: n.free.CPUMilli, id: n.info.ID}
+func bestPossibleRank(n *nodeState) nodeRank {
+	return nodeRank{freeMilli: n.freeMilli, freeCPU: n.free.CPUMilli, id: n.info.ID}
 }
 
-func rankOf(c candidate) rank {
+func rankOf(c candidate) nodeRank {
 	r := bestPossibleRank(c.node)
 	if !c.demand.wantsWholeDevices() {
 		r.idleDevicesNeeded = c.idleDevicesNeeded()

@@ -71,7 +71,7 @@ var filters = []*filter{
 // volumeFilter rejects nodes that don't have the run's volume and can't receive it.
 var volumeFilter = &filter{
 	code:       CodeWaitingForVolume,
-	isPossible: func(c candidate) bool { return c.demand.acceptsNode(c.node) },
+	isPossible: func(c candidate) bool { return c.demand.volumeAllows(c.node) },
 	describe: func(c candidate) string {
 		if c.demand.request.isBound() {
 			return "has no access to the volume"

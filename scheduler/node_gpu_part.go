@@ -42,8 +42,8 @@ func (d *demand) grant(part fit.GPUPart) *model.Resources {
 // needsOn returns the CPUs, memory and storage that the run gets on node n.
 func (d *demand) needsOn(n *nodeState) fit.Capacity { return fit.CapacityOf(d.grant(n.info.GPUPart)) }
 
-// ofGPUPart returns how much of the run's needs comes out of node n's GPU part.
-func (d *demand) ofGPUPart(n *nodeState) fit.Capacity {
+// fromGPUPart returns how much of the run's needs comes out of node n's GPU part.
+func (d *demand) fromGPUPart(n *nodeState) fit.Capacity {
 	return n.info.GPUPart.UsedBy(d.grant(n.info.GPUPart))
 }
 
@@ -55,8 +55,9 @@ func (n *nodeState) freeFor(d *demand) fit.Capacity {
 	switch {
 	case n.withholdsFrom(d):
 		return n.free.Plus(n.heldBack).Min(n.freeRest)
-	case n.restReserved: // a CPU-only run is waiting, so this run only gets its GPUs' share plus what's left of the rest
-		return n.free.Min(n.freeRest.AtLeastZero().Plus(d.ofGPUPart(n)))
+	case n.restReserved:
+		// A CPU-only run is waiting, so this run may only use its share of the GPU part and what remains of the rest.
+		return n.free.Min(n.freeRest.AtLeastZero().Plus(d.fromGPUPart(n)))
 	}
 	return n.free
 }
@@ -69,10 +70,10 @@ func (n *nodeState) totalFor(d *demand) fit.Capacity {
 	return n.info.Total
 }
 
-// take subtracts amount from the free capacity. ofGPUPart is how much of it comes out of the GPU part.
-func (n *nodeState) take(amount, ofGPUPart fit.Capacity) {
+// take subtracts amount from the free capacity. fromGPUPart is how much of it comes out of the GPU part.
+func (n *nodeState) take(amount, fromGPUPart fit.Capacity) {
 	n.free = n.free.Minus(amount)
-	n.freeRest = n.freeRest.Minus(amount).Plus(ofGPUPart)
+	n.freeRest = n.freeRest.Minus(amount).Plus(fromGPUPart)
 }
 
 // holdBack keeps capacity free for the waiting run whose future start is e. spare is what other runs may still use.

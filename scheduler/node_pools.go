@@ -23,8 +23,8 @@ func (n *NodeInfo) settings() fit.NodeSettings {
 	return fit.NodeSettings{Name: n.Name, Labels: n.Labels, NoRuns: n.Status&fit.NodeWithoutRuns != 0}
 }
 
-// allowsNode reports whether the run's node rule allows node n.
-func (d *demand) allowsNode(n *nodeState) bool { return d.request.Nodes.Check(n.info.settings()) == 0 }
+// ruleAllows reports whether the run's node rule allows node n.
+func (d *demand) ruleAllows(n *nodeState) bool { return d.request.Nodes.Check(n.info.settings()) == 0 }
 
 // explainOnAllowedNodes returns the reason why a run could never start on the nodes that it may use, or nil if it
 // could. The reason comes from check, and explainOnAllowedNodes adds how the nodes are restricted. check receives the
@@ -35,7 +35,7 @@ func (d *demand) allowsNode(n *nodeState) bool { return d.request.Nodes.Check(n.
 func explainOnAllowedNodes(
 	nodes []nodeState, d *demand, check func(nodes []nodeState, d *demand, name string) *Reason,
 ) *Reason {
-	isExcluded := func(n nodeState) bool { return !d.allowsNode(&n) }
+	isExcluded := func(n nodeState) bool { return !d.ruleAllows(&n) }
 	if !slices.ContainsFunc(nodes, isExcluded) {
 		return check(nodes, d, "the cluster")
 	}

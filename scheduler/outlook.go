@@ -20,14 +20,14 @@ import (
 
 // outlook predicts the starts of the waiting runs.
 type outlook struct {
-	present *simulation         // the starting point, with no queue and no steps taken
-	queue   []*model.Run        // the sorted queue, or only its beginning if it's long
-	rest    func() []*model.Run // returns the runs that follow queue
-	future  *simulation         // advanced on demand, only as far as an entry needs
-	mu      *sync.Mutex         // guards future, which copies of the outlook share
-	final   *round              // a round on the nodes of future, created on first use
-	nameOf  RunNamer            // specific to the user who asks
-	causes  map[Request]string  // cached results of explainUnknownStart
+	present    *simulation         // the starting point, with no queue and no steps taken
+	queue      []*model.Run        // the sorted queue, or only its beginning if it's long
+	rest       func() []*model.Run // returns the runs that follow queue
+	future     *simulation         // advanced on demand, only as far as an entry needs
+	mu         *sync.Mutex         // guards future, which copies of the outlook share
+	finalRound *round              // a round on the nodes of future, created on first use
+	nameOf     RunNamer            // specific to the user who asks
+	causes     map[Request]string  // cached results of explainUnknownStart
 }
 
 // RunNamer returns the name and owner of a run's instance. Both are empty if the user who asks isn't allowed to see the
@@ -261,14 +261,14 @@ func (o *outlook) explainUnknownStart(run *model.Run) string {
 		return w.reason.shortText()
 	}
 
-	if o.final == nil {
-		o.final = o.future.newRound()
+	if o.finalRound == nil {
+		o.finalRound = o.future.newRound()
 	}
 
 	key := w.request.fitKey()
 	key.Gang = w.request.Gang
 	if _, known := o.causes[key]; !known {
-		blockers := o.final.findBlockers(&w.request)
+		blockers := o.finalRound.findBlockers(&w.request)
 		o.causes[key] = cmp.Or(o.describeEndless(blockers), o.describeEndlessDrain(w))
 	}
 	return cmp.Or(o.causes[key], w.reason.shortText())

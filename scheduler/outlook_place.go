@@ -15,10 +15,10 @@ import (
 // expectedPlace records where a simulation started a run, and what the run had been waiting for.
 type expectedPlace struct {
 	model.Place
-	endsBy   time.Time     // zero if the end is unknown
-	delay    time.Duration // time needed to transfer the run's volume
-	borrowed bool          // the run preempts other runs
-	after    *endedRun     // the run that made way for this one, or nil if none ended at that time
+	endsBy      time.Time     // zero if the end is unknown
+	delay       time.Duration // time needed to transfer the run's volume
+	preempts    bool          // the run preempts other runs
+	predecessor *endedRun     // the run that made way for this one, or nil if none ended at that time
 }
 
 // endedRun is a run that has ended in a simulation.
@@ -64,7 +64,7 @@ func (o *outlook) explainStart(run *model.Run) string {
 	view := o.present.view
 	place := o.future.places[run.ID]
 	at := o.future.starts[run.ID]
-	if place.borrowed {
+	if place.preempts {
 		return "after runs on " + view.Node(place.Node).Name + " are preempted"
 	}
 
@@ -87,8 +87,8 @@ func (o *outlook) explainStart(run *model.Run) string {
 	switch {
 	case v != nil && v.MoveFailure.RetryAt().Equal(at):
 		return "when the volume move is retried"
-	case place.after != nil:
-		return o.describeEnd(place.after)
+	case place.predecessor != nil:
+		return o.describeEnd(place.predecessor)
 	case at.After(o.present.now):
 		return "when a run ahead in the queue releases its resources"
 	}

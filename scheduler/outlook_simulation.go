@@ -32,7 +32,7 @@ type simulation struct {
 	starts    map[string]time.Time     // predicted starts, keyed by run ID
 	places    map[string]expectedPlace // where the runs in starts were placed
 	ended     []endedRun               // the runs that ended at the current time
-	last      *round                   // the round from the latest step
+	lastRound *round                   // the round from the latest step
 	next      time.Time                // time of the next step, or zero if nothing else will change
 	work      int                      // effort spent so far, which maxWork limits
 	version   int                      // incremented on every step, placement and reserved place; see equalRuns
@@ -121,8 +121,8 @@ func (s *simulation) newRound() *round {
 	r.simulated = true
 	r.allocationsOn = func(n *nodeState) []allocation { return slices.Clone(s.runs[n.index]) }
 	maps.Copy(r.placed, s.totals)
-	if s.last != nil { // carry over how much of each workspace's guaranteed GPUs is unused
-		maps.Copy(r.preemptions.left, s.last.preemptions.left)
+	if s.lastRound != nil { // carry over how much of each workspace's guaranteed GPUs is unused
+		maps.Copy(r.preemptions.guaranteeLeft, s.lastRound.preemptions.guaranteeLeft)
 	}
 	return r
 }
@@ -130,7 +130,7 @@ func (s *simulation) newRound() *round {
 // run takes steps until isDone returns true for the time of the next step, or nothing else changes. complete is false
 // if it had to stop early because of maxWork. Calling it again continues where it left off.
 func (s *simulation) run(isDone func(next time.Time) bool) (complete bool) {
-	if s.last == nil {
+	if s.lastRound == nil {
 		s.next = s.step()
 	}
 
@@ -207,7 +207,7 @@ func (s *simulation) step() (next time.Time) {
 	}
 
 	// Each distinct request or gang that didn't fit has cost one more scan of the nodes.
-	s.last = r
+	s.lastRound = r
 	nodeScans := 1 + len(r.unplaceable) + len(r.gangFailures)
 	s.work += len(s.waiting) + nodeWork*len(s.nodes)*nodeScans
 
@@ -253,7 +253,7 @@ func (s *simulation) decide(r *round, w *waitingRun) Decision {
 	switch {
 	case d.Node != "" || d.HasReservedPlace || d.Expected != nil || d.Preparation.Node != "":
 		s.version++ // the nodes may have changed, so earlier refusals no longer apply
-	case slices.Contains(resourceWaits, d.Reason.Code) && !w.request.volume.mayMove && len(r.calendar.nodes) == 0:
+	case slices.Contains(resourceWaits, d.Reason.Code) && !w.request.volume.canMove && len(r.calendar.nodes) == 0:
 		// Without volume moves or reservations, the same refusal applies to the rest of the group.
 		*w.group = equalRuns{refused: w, reason: d.Reason, version: s.version}
 	}
@@ -263,7 +263,7 @@ func (s *simulation) decide(r *round, w *waitingRun) Decision {
 // nextChange returns the next time that a run ends, a reserved place lapses, a reservation starts or ends, or a GPU
 // drain expires. It returns the zero time if none of those will happen.
 func (s *simulation) nextChange() (next time.Time) {
-	next = s.last.preemptions.sparedUntil
+	next = s.lastRound.preemptions.sparedUntil
 	for _, onNode := range s.runs {
 		for i := range onNode {
 			next = earlierTime(next, onNode[i].endsBy)
@@ -271,8 +271,8 @@ func (s *simulation) nextChange() (next time.Time) {
 	}
 
 	// A reserved place lapses when one of the runs in its way has run too long to be expected to finish soon.
-	places := slices.Collect(maps.Values(s.last.ownPlaces))
-	places = append(places, s.last.reservedPlaces)
+	places := slices.Collect(maps.Values(s.lastRound.ownPlaces))
+	places = append(places, s.lastRound.reservedPlaces)
 	for _, res := range slices.Concat(places...) {
 		for _, a := range res.earliest.blockers {
 			if !a.hasEnd() {
@@ -317,11 +317,11 @@ func (s *simulation) start(w *waitingRun, place model.Place, at time.Time, d *De
 	addTotals(s.totals, w.run.Workspace, w.run.User, &w.run.Resources, 1)
 	s.starts[w.run.ID] = at
 	s.places[w.run.ID] = expectedPlace{
-		Place:    place,
-		endsBy:   a.endsBy,
-		delay:    d.Delay,
-		borrowed: d.PreemptReason != 0,
-		after:    s.findPredecessor(place.Node, a.devices),
+		Place:       place,
+		endsBy:      a.endsBy,
+		delay:       d.Delay,
+		preempts:    d.PreemptReason != 0,
+		predecessor: s.findPredecessor(place.Node, a.devices),
 	}
 }
 

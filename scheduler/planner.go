@@ -45,7 +45,7 @@ func (p *Planner) Suggest(
 		p.cache.update(view, &p.scores)
 		p.updateMix(view)
 		r := newRound(view, now, p.cache.nodes, &p.scores)
-		defer p.resetNodes(r)
+		defer p.markNodesStale(r)
 
 		// Two kinds of runs go ahead of the queue: a restarting instance keeps its node and GPUs, and the holder of a
 		// reservation gets the reserved GPUs.
@@ -85,9 +85,9 @@ func (p *Planner) Suggest(
 	}
 }
 
-// resetNodes marks the nodes that round r has changed as stale, so that the next cache update discards the round's
+// markNodesStale marks the nodes that round r has changed as stale, so that the next cache update discards the round's
 // placements and reserved places.
-func (p *Planner) resetNodes(r *round) {
+func (p *Planner) markNodesStale(r *round) {
 	for _, id := range r.changedNodes {
 		p.cache.stale[id] = true
 	}
@@ -169,7 +169,7 @@ func (p *Planner) CanMove(view state.View, run *model.Run) bool {
 		d := newDemand(&request)
 		for i := 0; i < len(p.cache.nodes) && count > 0; i++ {
 			n := &p.cache.nodes[i]
-			if n.info.Status == 0 && d.acceptsNode(n) {
+			if n.info.Status == 0 && d.volumeAllows(n) {
 				idle := n.withoutRuns(d)
 				count -= d.maxRunsOn(&idle)
 			}

@@ -20,11 +20,11 @@ import (
 type claim struct {
 	preemptReason model.PreemptReason
 	waiting       *model.Run
-	limited       bool // a concurrency limit holds the run back
+	overLimit     bool // a concurrency limit holds the run back
 	overBudget    bool // the run fits, but a budget holds it back
 
-	// among restricts the victims to the runs with these IDs. If it's nil, any run is considered.
-	among map[string]bool
+	// allowedVictims restricts the victims to the runs with these IDs. If it's nil, any run is considered.
+	allowedVictims map[string]bool
 }
 
 // canStop reports whether the claim allows run to be preempted.
@@ -33,10 +33,10 @@ func (c claim) canStop(run *model.Run) bool {
 	if reason == 0 {
 		return false
 	}
-	if reason == model.PreemptOwnArray && !c.limited { // this reason only serves to get under a limit
+	if reason == model.PreemptOwnArray && !c.overLimit { // this reason only serves to get under a limit
 		return false
 	}
-	return c.among == nil || c.among[run.ID]
+	return c.allowedVictims == nil || c.allowedVictims[run.ID]
 }
 
 // claimantOf returns the run that made the request. Unlike runOf, it returns a stand-in with no ID for a dry run.
@@ -49,16 +49,16 @@ func (r *round) claimantOf(request *Request) *model.Run {
 
 // only returns a copy of the claim that is restricted to the given victims.
 func (c claim) only(victims []*model.Run) claim {
-	c.among = map[string]bool{}
+	c.allowedVictims = map[string]bool{}
 	for _, v := range victims {
-		c.among[v.ID] = true
+		c.allowedVictims[v.ID] = true
 	}
 	return c
 }
 
 // preemptions is the preemption state of a round.
 type preemptions struct {
-	left           map[string]int64            // unused guarantee in thousandths of a GPU, keyed by workspace
+	guaranteeLeft  map[string]int64            // unused guarantee in thousandths of a GPU, keyed by workspace
 	victims        map[string]bool             // IDs of the victims chosen so far, including the rest of their gangs
 	failed         map[claimShape]bool         // claims for which no victims were found
 	count          int                         // number of runs and gangs that are preempting others
@@ -70,23 +70,23 @@ type preemptions struct {
 
 func newPreemptions() preemptions {
 	return preemptions{
-		left:    map[string]int64{},
-		victims: map[string]bool{},
-		failed:  map[claimShape]bool{},
-		spared:  map[claimShape][]*model.Run{},
+		guaranteeLeft: map[string]int64{},
+		victims:       map[string]bool{},
+		failed:        map[claimShape]bool{},
+		spared:        map[claimShape][]*model.Run{},
 	}
 }
 
 // preempt finds victims for a run, or for all ranks of a gang, and holds the places that they will free. It returns nil
-// if the run has no reason to preempt, or if preempting wouldn't help. limited is true if a limit holds the run back.
-func (r *round) preempt(ranks []Request, limited bool) []Decision {
+// if the run has no reason to preempt, or if preempting wouldn't help. overLimit is true if a limit holds the run back.
+func (r *round) preempt(ranks []Request, overLimit bool) []Decision {
 	// Try each reason in order. PreemptForGuarantee is the first.
 	for reason := model.PreemptForGuarantee; reason.IsValid(); reason++ {
-		c := claim{preemptReason: reason, waiting: r.claimantOf(&ranks[0]), limited: limited}
+		c := claim{preemptReason: reason, waiting: r.claimantOf(&ranks[0]), overLimit: overLimit}
 		if !r.isWorthSearching(&ranks[0], len(ranks), c) {
 			continue
 		}
-		if reason == model.PreemptOvertakers && !limited && r.startsSoon(&ranks[0]) {
+		if reason == model.PreemptOvertakers && !overLimit && r.startsSoon(&ranks[0]) {
 			continue
 		}
 
@@ -97,9 +97,9 @@ func (r *round) preempt(ranks []Request, limited bool) []Decision {
 	return nil
 }
 
-// minTurnTime applies when a run preempts the runs that overtook it in the queue. To justify that, the run must be able
-// to stay this long before a reservation stops it. A shorter run only needs enough time to finish.
-const minTurnTime = 4 * time.Hour
+// minStayAfterPreempting applies when a run preempts the runs that overtook it in the queue. To justify that, the run
+// must be able to stay this long before a reservation stops it. A shorter run only needs enough time to finish.
+const minStayAfterPreempting = 4 * time.Hour
 
 // maxWaitWithoutPreemption is how soon a run's reserved place must free up for the run to wait instead of preempting.
 const maxWaitWithoutPreemption = time.Hour
@@ -126,7 +126,7 @@ func (r *round) findPlans(ranks []Request, c claim) []*preemptionPlan {
 	}
 
 	hasVictims := slices.ContainsFunc(plans, func(p *preemptionPlan) bool { return len(p.victims) > 0 })
-	needless := plans != nil && !hasVictims && !shape.claimed && !c.overBudget
+	needless := plans != nil && !hasVictims && !shape.alreadyPreempting && !c.overBudget
 	if needless && c.preemptReason.Rule().FollowsQueue {
 		// No run has to be stopped, so this one waits in line like any other.
 		r.preemptions.needless++
@@ -138,9 +138,9 @@ func (r *round) findPlans(ranks []Request, c claim) []*preemptionPlan {
 	return plans
 }
 
-// spare protects victims from a job that keeps crashing. If the job has crashed too recently to preempt them, spare
-// returns a decision to wait for each rank. Otherwise, it returns nil.
-func (r *round) spare(ranks []Request, c claim, victims []*model.Run) (decisions []Decision) {
+// spareFromCrashLoop protects victims from a job that keeps crashing. If the job has crashed too recently to preempt
+// them, it returns a decision to wait for each rank. Otherwise, it returns nil.
+func (r *round) spareFromCrashLoop(ranks []Request, c claim, victims []*model.Run) (decisions []Decision) {
 	until := state.SparedUntil(r.view, c.waiting, victims, r.now)
 	if until.IsZero() {
 		return nil
@@ -163,7 +163,7 @@ func (r *round) spare(ranks []Request, c claim, victims []*model.Run) (decisions
 func (r *round) preemptFor(ranks []Request, c claim) []Decision {
 	// If an identical run has just had to spare its victims, skip the search.
 	shape := r.shapeOf(&ranks[0], len(ranks), c)
-	if waits := r.spare(ranks, c, r.preemptions.spared[shape]); waits != nil {
+	if waits := r.spareFromCrashLoop(ranks, c, r.preemptions.spared[shape]); waits != nil {
 		return waits
 	}
 
@@ -184,7 +184,7 @@ func (r *round) preemptFor(ranks []Request, c claim) []Decision {
 		freesBudget = r.addBudgetVictims(plans, decisions, c)
 	}
 
-	if waits := r.spare(ranks, c, victimsOf(plans)); waits != nil {
+	if waits := r.spareFromCrashLoop(ranks, c, victimsOf(plans)); waits != nil {
 		r.preemptions.spared[shape] = victimsOf(plans)
 		return waits
 	}
@@ -228,8 +228,8 @@ func (r *round) preemptForGang(ranks []*model.Run, failure gangFailure) []Decisi
 	if failure.fitting == len(ranks) || failure.reason.Final() || !r.canPreempt(&first, len(ranks)) {
 		return nil
 	}
-	const limited = false // the gang lacks capacity, not headroom under a limit
-	return r.preempt(r.rankRequests(ranks), limited)
+	const overLimit = false // the gang lacks capacity, not headroom under a limit
+	return r.preempt(r.rankRequests(ranks), overLimit)
 }
 
 // maxPreemptions limits how many runs or gangs can preempt others at a time. Each one costs a search of every node in
@@ -238,10 +238,10 @@ const maxPreemptions = 64
 
 // guaranteeLeft returns how much of a workspace's guarantee is still unused in this round, in thousandths of a GPU.
 func (r *round) guaranteeLeft(workspace string) int64 {
-	left, known := r.preemptions.left[workspace]
+	left, known := r.preemptions.guaranteeLeft[workspace]
 	if !known {
 		left = state.GuaranteeLeft(r.view, workspace)
-		r.preemptions.left[workspace] = left
+		r.preemptions.guaranteeLeft[workspace] = left
 	}
 	return left
 }
@@ -256,7 +256,8 @@ func (r *round) useGuarantee(request *Request, d *Decision) {
 	starts := d.Reason == nil
 	preempts := d.HasReservedPlace && d.PreemptReason == model.PreemptForGuarantee
 	if starts || preempts {
-		r.preemptions.left[request.Workspace] = r.guaranteeLeft(request.Workspace) - request.Resources.GPUMilli()
+		left := r.guaranteeLeft(request.Workspace) - request.Resources.GPUMilli()
+		r.preemptions.guaranteeLeft[request.Workspace] = left
 	}
 }
 
@@ -289,9 +290,9 @@ func (r *round) isWorthSearching(request *Request, size int, c claim) bool {
 // hasPreemptReason reports whether the claim's reason applies to the run.
 func (r *round) hasPreemptReason(request *Request, size int, c claim) bool {
 	if c.preemptReason != model.PreemptForGuarantee {
-		return state.HasPreemptReason(r.view, c.waiting, c.preemptReason, c.limited)
+		return state.HasPreemptReason(r.view, c.waiting, c.preemptReason, c.overLimit)
 	}
-	if c.limited && !state.HasPreemptReason(r.view, c.waiting, c.preemptReason, true) {
+	if c.overLimit && !state.HasPreemptReason(r.view, c.waiting, c.preemptReason, true) {
 		return false
 	}
 
@@ -304,24 +305,24 @@ func (r *round) hasPreemptReason(request *Request, size int, c claim) bool {
 // in the queue has been overtaken for longer, so the later ones can't have any additional victims.
 type claimShape struct {
 	gangShape
-	preemptReason model.PreemptReason
-	claimed       bool // the run already preempted for this reason in an earlier round
-	overBudget    bool
-	budget        string // the job's ID, if it has its own budget
+	preemptReason     model.PreemptReason
+	alreadyPreempting bool // the run already preempted for this reason in an earlier round
+	overBudget        bool
+	budget            string // the job's ID, if it has its own budget
 }
 
 func (r *round) shapeOf(request *Request, size int, c claim) claimShape {
 	shape := claimShape{
-		gangShape:     gangShape{r.refusalKey(request), size},
-		preemptReason: c.preemptReason,
-		claimed:       c.waiting.ActivePreemptReason() == c.preemptReason,
-		overBudget:    c.overBudget,
-		budget:        c.waiting.BudgetID(),
+		gangShape:         gangShape{r.refusalKey(request), size},
+		preemptReason:     c.preemptReason,
+		alreadyPreempting: c.waiting.ActivePreemptReason() == c.preemptReason,
+		overBudget:        c.overBudget,
+		budget:            c.waiting.BudgetID(),
 	}
 	shape.rank.Workspace = request.Workspace
 	shape.rank.Priority = request.Priority
 
-	dependsOnUser := c.limited || c.overBudget || size > 1 || c.preemptReason == model.PreemptOvertakers
+	dependsOnUser := c.overLimit || c.overBudget || size > 1 || c.preemptReason == model.PreemptOvertakers
 	if dependsOnUser {
 		shape.rank.User = request.User
 	}

@@ -40,8 +40,8 @@ func (r *round) preemptUnderLimit(request *Request) (decision Decision, ok bool)
 		return decision, false
 	}
 
-	const limited = true
-	decisions := r.preempt(r.rankRequests(ranks), limited)
+	const overLimit = true
+	decisions := r.preempt(r.rankRequests(ranks), overLimit)
 	if decisions == nil {
 		return r.waitUnderLimit(request, run)
 	}

@@ -73,7 +73,7 @@ func (r *round) planRanks(ranks []Request, c claim) (plans []*preemptionPlan) {
 		firstSearch := run == nil || !run.IsPreempting()
 		if firstSearch && c.preemptReason == model.PreemptOvertakers {
 			// Only use nodes where no reservation will stop the run again soon.
-			request.calendarInput.unbrokenUntil = r.now.Add(minTurnTime)
+			request.calendarInput.unbrokenUntil = r.now.Add(minStayAfterPreempting)
 		}
 
 		d := newDemand(&request)
@@ -126,7 +126,7 @@ func (r *round) planOnNode(n *nodeState, d *demand, c claim, leaving map[string]
 	// The node's runs are off limits if the waiting run could move to a free node instead, or if the node is reserved
 	// for a run ahead in the queue that it must yield to.
 	yieldsToPlace := c.preemptReason.Rule().FollowsQueue && r.reservedPlaceOn(n) != nil
-	offLimits := d.request.volume.hasFreeNode || yieldsToPlace
+	offLimits := d.request.volume.fitsOnOtherNode || yieldsToPlace
 	forGuarantee := c.preemptReason == model.PreemptForGuarantee
 
 	var ending, candidates []*allocation

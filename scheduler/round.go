@@ -42,7 +42,7 @@ type round struct {
 	changedNodes    []string                           // IDs of the nodes that the round has modified
 	gangDecisions   map[string]Decision                // decisions for gangs already handled, keyed by run ID
 	gangsChecked    int                                // number of gangs for which the round tried to reserve places
-	keptOffPriority int                                // highest priority among runs blocked only by a reserved place
+	blockedPriority int                                // highest priority among runs blocked only by a reserved place
 	failedSearches  int                                // number of searches of every node that reserved nothing
 	preemptions     preemptions
 	headroom        limitHeadroom // headroom under GPU limits that is kept for large runs
@@ -84,7 +84,7 @@ func newRound(view state.View, now time.Time, nodes []nodeState, scores *score.S
 		scores:           scores,
 		preemptions:      newPreemptions(),
 		restartDecisions: map[string]Decision{},
-		keptOffPriority:  model.MinPriority,
+		blockedPriority:  model.MinPriority,
 		allocationsOn:    func(n *nodeState) []allocation { return allocationsOn(view, n, now) },
 		started:          map[string][]Decision{},
 		ownPlaces:        map[string][]*reservedPlace{},
@@ -115,7 +115,7 @@ func (r *round) runOf(request *Request) *model.Run {
 // have started gets neither a place nor a reserved place.
 func (r *round) placeNext(request *Request) Decision {
 	// Runs that fit on the GPUs of their own reservation were placed before all other runs.
-	if decision, ok := r.calendar.holders[request.Run]; ok {
+	if decision, ok := r.calendar.holderDecisions[request.Run]; ok {
 		return decision
 	}
 	if decision, ok := r.placeRestart(request); ok {
@@ -178,7 +178,7 @@ func (r *round) placeWithinLimits(request *Request) Decision {
 // place returns the decision for a run. If the run has to wait because of a reservation, the reason names that
 // reservation. place repeats the first checks of placeNext, because dry runs and explanations call it directly.
 func (r *round) place(request *Request) Decision {
-	if decision, ok := r.calendar.holders[request.Run]; ok {
+	if decision, ok := r.calendar.holderDecisions[request.Run]; ok {
 		return decision
 	}
 	if decision, ok := r.placeRestart(request); ok {
@@ -246,8 +246,8 @@ func (r *round) findPlace(request *Request) Decision {
 	if ok {
 		return decision
 	}
-	const limited = false // the run lacks capacity, not headroom under a limit
-	if decisions := r.preempt([]Request{*request}, limited); decisions != nil {
+	const overLimit = false // the run lacks capacity, not headroom under a limit
+	if decisions := r.preempt([]Request{*request}, overLimit); decisions != nil {
 		return decisions[0]
 	}
 
@@ -263,7 +263,7 @@ func (r *round) findPlace(request *Request) Decision {
 		expected = decision.Expected
 		if blocking := r.findBlockingPlace(d); blocking != nil {
 			reason = blocking.reasonForOthers(r.now, request.delay)
-			r.keptOffPriority = max(r.keptOffPriority, request.Priority)
+			r.blockedPriority = max(r.blockedPriority, request.Priority)
 		}
 	}
 
@@ -379,7 +379,7 @@ func (r *round) allocate(n *nodeState, d *demand, chosen []int) {
 	res.unreserved.allocate(d, chosen)
 	res.spare = res.spare.Minus(d.addsTo(n))
 	if res.earliest.usesRestOnly {
-		res.spare = res.spare.Plus(d.ofGPUPart(n))
+		res.spare = res.spare.Plus(d.fromGPUPart(n))
 	}
 	r.applyReservedPlace(res)
 }

@@ -15,8 +15,8 @@ import (
 // volumeInput says where the state allows a run's volume to go. With the zero value, a run that has a Request.Node is
 // bound to that node. volume_move.go decides whether a move is worth the time it takes.
 type volumeInput struct {
-	// mayMove is true if the volume can move to another node now.
-	mayMove bool
+	// canMove is true if the volume can move to another node now.
+	canMove bool
 	// transferTime is how long it takes to move or restore the volume if the run starts anywhere but on Request.Node.
 	transferTime time.Duration
 	// needsWorker is true if servers refuse the volume or backup.
@@ -29,9 +29,9 @@ type volumeInput struct {
 	whyBound string
 	// whyNoServer explains needsWorker. If it's empty, state.ServerRefusesDisk is used.
 	whyNoServer string
-	// hasFreeNode is true if the run is waiting for Request.Node although it would fit elsewhere. Nothing is preempted
-	// for such a run.
-	hasFreeNode bool
+	// fitsOnOtherNode is true if the run is waiting for Request.Node although it would fit elsewhere. Nothing is
+	// preempted for such a run.
+	fitsOnOtherNode bool
 }
 
 // Transfer times assume a 1 Gbit/s link, plus time to check the file system.
@@ -68,7 +68,7 @@ func (r Request) withVolume(view state.View, inst *model.Instance, now time.Time
 	switch {
 	case state.CanMove(view, v, now):
 		r.volume = volumeInput{
-			mayMove:      true,
+			canMove:      true,
 			transferTime: TransferTime(v.PromisedMiB()),
 			needsWorker:  !state.CanGoToServers(view, inst),
 		}
@@ -86,11 +86,11 @@ func (r Request) withVolume(view state.View, inst *model.Instance, now time.Time
 }
 
 // isBound reports whether the run can only start on the node that stores its volume.
-func (r *Request) isBound() bool { return r.Node != "" && !r.volume.mayMove }
+func (r *Request) isBound() bool { return r.Node != "" && !r.volume.canMove }
 
 // boundToNode returns a copy of r that must stay on its volume's node, if it has a volume.
 func (r Request) boundToNode() Request {
-	if r.volume.mayMove {
+	if r.volume.canMove {
 		r.volume = volumeInput{}
 	}
 	return r
@@ -100,7 +100,7 @@ func (r Request) boundToNode() Request {
 func (r Request) withoutNode() Request {
 	r.Node = ""
 	r.ExistingVolumeMiB = 0
-	r.volume.mayMove = false
+	r.volume.canMove = false
 	return r
 }
 
@@ -114,8 +114,8 @@ func (r Request) withFailover() Request {
 	return r.withoutNode()
 }
 
-// acceptsNode reports whether the run's volume is on node n or may go there.
-func (d *demand) acceptsNode(n *nodeState) bool {
+// volumeAllows reports whether the run's volume is on node n or may go there.
+func (d *demand) volumeAllows(n *nodeState) bool {
 	if d.request.Node == n.info.ID {
 		return true
 	}

@@ -21,7 +21,7 @@ func explainVolume(nodes []nodeState, d *demand) *Reason {
 	}
 
 	isOtherChoice := func(n nodeState) bool { return n.info.ID != request.Node && canEverFit(d.candidateOn(&n)) }
-	if request.volume.mayMove && slices.ContainsFunc(nodes, isOtherChoice) {
+	if request.volume.canMove && slices.ContainsFunc(nodes, isOtherChoice) {
 		return nil
 	}
 
@@ -56,7 +56,7 @@ func (c candidate) describeHome() string {
 			return f.describe(c)
 		}
 		has, needs := formatPair(f, f.capacity(c), f.requested(c))
-		return "has only " + has + c.restText() + " (needs " + needs + ")"
+		return "has only " + has + c.cpuOnlyText() + " (needs " + needs + ")"
 	}
 
 	// If the node is unreachable, say so in preference to any other problem.
@@ -68,7 +68,7 @@ func (c candidate) describeHome() string {
 		return "is " + text
 	}
 
-	if c.demand.request.volume.hasFreeNode {
+	if c.demand.request.volume.fitsOnOtherNode {
 		return "is busy"
 	}
 	return ""

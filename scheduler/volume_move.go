@@ -27,7 +27,7 @@ func (r *Request) maxHomeWait() time.Duration { return waitPerMove * r.volume.tr
 // decideOwnMove is like decideMove for a single run. It also takes into account the resources that are reserved only
 // against that user's runs (hold_own_place.go).
 func (r *round) decideOwnMove(request *Request) *Request {
-	if request.volume.mayMove {
+	if request.volume.canMove {
 		liftOwnPlaces := r.imposeOwnPlaces(request.User)
 		defer liftOwnPlaces()
 	}
@@ -68,7 +68,7 @@ func (r *round) decideMove(request *Request, ranks ...*Request) *Request {
 
 	// The run waits at home. If another node is free, tell the owner how to move there anyway.
 	if free := bestFit(r.nodes, newDemand(&moving)); free != nil && free != home {
-		bound.volume = volumeInput{hasFreeNode: true, whyBound: r.adviseMove(request, free)}
+		bound.volume = volumeInput{fitsOnOtherNode: true, whyBound: r.adviseMove(request, free)}
 	}
 	return &bound
 }
