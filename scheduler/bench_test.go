@@ -55,7 +55,7 @@ type turnoverRun struct {
 }
 
 // newTurnover fills the nodes with random runs, to about nine tenths.
-func newTurnover(hosts, sizes int) *turnover {
+func newTurnover(nodeCount, sizes int) *turnover {
 	c := &turnover{random: rand.New(rand.NewPCG(1, 1))}
 	for i := range sizes {
 		r := model.Resources{GPUCount: []int{1, 1, 2, 1, 4, 1, 8, 1}[i%8], GPUFraction: []int{0, 0, 0, 500, 0, 0, 0, 250}[i%8]}
@@ -63,7 +63,7 @@ func newTurnover(hosts, sizes int) *turnover {
 		r.MemoryMiB = (32768 + int64(i/8)*1111) * int64(r.GPUCount)
 		c.asks = append(c.asks, r)
 	}
-	nodes := make([]*NodeInfo, hosts)
+	nodes := make([]*NodeInfo, nodeCount)
 	for i := range nodes {
 		n := withChange(newTestNode(fmt.Sprint(i), []string{a100, t4}[i%2], 8), func(n *NodeInfo) {
 			n.Total = fit.Capacity{CPUMilli: 96_000, MemoryMiB: 786_432, StorageMiB: 1 << 20}
