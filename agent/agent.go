@@ -51,8 +51,8 @@ import (
 // speaks the node protocol. Calls may block until their context is done. The agent retries after an error.
 type ClusterClient interface {
 	// Assignments blocks until the cluster has assignments newer than after, and returns either the changes since then
-	// or a snapshot. If after is zero, it returns a snapshot immediately. An epoch is a position in the Raft log,
-	// together with the number of times the cluster has been restored.
+	// or a snapshot. If after is zero, it returns a snapshot immediately. The type of after, an epoch, is a position in
+	// the Raft log together with the number of times the cluster has been restored.
 	Assignments(ctx context.Context, after gpu.Epoch) (model.AssignmentView, error)
 
 	// Report sends a batch of reports, and returns nil once the cluster has recorded it. The cluster silently skips
@@ -63,16 +63,17 @@ type ClusterClient interface {
 	// answer is valid for model.GoAheadWindow, and sent is the time at which the agent sent the request.
 	GoAhead(ctx context.Context, run string, sent model.BootTimestamp) (model.GoAheadAnswer, error)
 
-	// Heartbeat reports that the node is alive, and how long each of its runs has been running. A failed heartbeat
+	// Heartbeat tells the cluster that the node is alive, and how long each run has been running. A failed heartbeat
 	// isn't retried, because the next one supersedes it.
 	Heartbeat(ctx context.Context, heartbeat model.Heartbeat) error
 
-	// ReadUpload returns up to model.MaxUploadChunk bytes of the run's upload, starting at offset. It returns no bytes
-	// at the end of the upload.
+	// ReadUpload returns up to model.MaxUploadChunk bytes of the archive that the user uploaded for the run, starting
+	// at offset. It returns no bytes at the end of the archive.
 	ReadUpload(ctx context.Context, run string, offset int64) ([]byte, error)
 
-	// ReadInputs writes a run's inputs to w as a tar archive. After an error, the archive is incomplete even if it
-	// looks properly terminated. Errors with CodeDenied or CodeInvalid are permanent.
+	// ReadInputs writes a run's inputs, the results of the jobs it depends on, to w as a tar archive. After an error,
+	// the archive is incomplete even if it looks properly terminated. Errors with CodeDenied or CodeInvalid are
+	// permanent.
 	ReadInputs(ctx context.Context, run string, w io.Writer) error
 
 	// ReadBlob fetches part of an image blob from another node. The part is empty if the next bytes aren't available
@@ -89,9 +90,9 @@ const (
 	hardwareInterval = 30 * time.Second
 	// killTimeout is how long processes may survive SIGKILL before they're reported as stuck.
 	killTimeout = 10 * time.Second
-	// actionTimeout limits runtime calls other than Import, Wait, Inspect, Signal and Kill.
+	// actionTimeout is the timeout for container runtime calls other than Import, Wait, Inspect, Signal and Kill.
 	actionTimeout = 30 * time.Second
-	// inspectTimeout limits Inspect and Signal. It's short because SIGKILL may have to follow.
+	// inspectTimeout is the timeout for Inspect and Signal. It's short so that a hung call can't hold up SIGKILL.
 	inspectTimeout = 5 * time.Second
 	// startTimeout is how long a start is retried while the registry, disk or network keeps failing.
 	startTimeout = 5 * time.Minute
@@ -149,13 +150,13 @@ type Agent struct {
 	// reportedFacts holds the facts last sent to the cluster, or nil before the first report.
 	reportedFacts atomic.Pointer[model.NodeFacts]
 
-	// These fields hold the current values of the Settings with the same names.
+	// These fields hold the current values of Settings.HubCaches and Settings.RefusesMemberImages.
 	hubCaches           atomic.Pointer[[]string]
 	refusesMemberImages atomic.Bool
 
 	// mu guards the fields below, and the runner fields that are marked as guarded by it.
 	mu   sync.Mutex
-	view clusterView
+	view clusterView // the assignments and other instructions received from the cluster
 	// containersListed is true once the runtime has listed its containers. It's cleared when the agent restarts.
 	containersListed bool
 	// containers is the runtime's latest listing, keyed by container ID.
@@ -181,6 +182,7 @@ func New(cfg Config) (*Agent, error) {
 		return nil, err
 	}
 
+	// The node's address may have changed since the published ports were saved.
 	if cfg.Publish.Replace != nil {
 		file.MovePorts(cfg.Publish.Replace)
 	}
@@ -224,8 +226,9 @@ func New(cfg Config) (*Agent, error) {
 func (a *Agent) initComponents() {
 	cfg := &a.cfg
 
-	// Wrap the volumes in layers, so that using a volume also deletes its stale packed results, evicts caches to free
-	// space for it, and respects any move or backup in progress.
+	// Wrap cfg.Volumes in three layers, so that every use of a volume also deletes any stale packed copy of its results
+	// (packs), evicts job caches to free space for it (caches), and respects any move or backup in progress
+	// (transfers).
 	a.caches = a.newCaches()
 	a.packs = results.NewPacks(filepath.Join(cfg.Dir, "volumes", "results"), cfg.Volumes)
 	cfg.Volumes = a.caches.YieldTo(a.packs)
@@ -315,8 +318,11 @@ func (a *Agent) Run(ctx context.Context) error {
 func (a *Agent) run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	a.group = group
-	a.reportEarlierBoots() // queue the runs that ended before a reboot, so that they're in the first report
-	a.shares.Announce()    // likewise for the node's shared directories
+
+	// Queue what the cluster must learn from the very first report: the runs that ended before a reboot, and the node's
+	// shared directories.
+	a.reportEarlierBoots()
+	a.shares.Announce()
 
 	group.Go(func() error { return a.watchAssignments(ctx) })
 

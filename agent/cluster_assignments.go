@@ -11,8 +11,9 @@ import (
 	"berth/model"
 )
 
-// clusterView is the state that the cluster wants this node to be in. It's built up from model.AssignmentViews, each
-// of which is either a full snapshot or the changes since the previous one.
+// clusterView is the state that the cluster wants this node to be in. It mostly consists of assignments, each of which
+// describes one run (one execution of a container) on this node. It's built up from the model.AssignmentViews that the
+// cluster sends, each of which is either a full snapshot or the changes since the previous one.
 type clusterView struct {
 	// received is true once the cluster has sent a view. It's cleared when the agent restarts.
 	received    bool
@@ -25,11 +26,11 @@ type clusterView struct {
 	volumesToTrim   []model.TrimInstruction
 	logsToDelete    []string
 	imagesToDelete  []string
-	withdrawnImages []string // image digests
-	pinnedImages    []string // image digests
+	withdrawnImages []string // digests of images to delete
+	pinnedImages    []string // digests of images to keep
 
 	orphansToKill []string // containers without an assignment that an operator wants killed
-	neededUploads []string // uploads that an instance still needs
+	neededUploads []string // IDs of uploaded archives that an instance still needs
 	unsettledRuns []string // runs that ended without a final report of how long they ran
 	acceptCommand string   // returned by Agent.AcceptCommand
 
@@ -65,7 +66,7 @@ func (a *Agent) watchAssignments(ctx context.Context) error {
 			return err
 		}
 
-		// A restored or recovered cluster may have forgotten some of this node's volumes, so remind it once.
+		// A restored or recovered cluster may have forgotten some of this node's volumes, so report them once.
 		firstView := !a.view.received
 		everRestored := view.At.Incarnation > 1
 		if firstView && everRestored {
@@ -115,7 +116,7 @@ func (a *Agent) acceptView(view model.AssignmentView) bool {
 		next[view.Upsert[i].Run] = &view.Upsert[i]
 	}
 
-	// Wake the runners that the view affects.
+	// Each run has a runner goroutine. Wake the ones that the view affects.
 	for run, r := range a.runners {
 		newKillRequest := slices.Contains(view.KillOrphans, run) && !slices.Contains(a.view.orphansToKill, run)
 		if newKillRequest {
@@ -171,7 +172,7 @@ func (a *Agent) acceptView(view model.AssignmentView) bool {
 
 	a.view.unsettledRuns = view.UnsettledRuns
 
-	// Forget the runs that the cluster won't ask about again.
+	// Drop the finished runs that the cluster won't ask about again from the agent's on-disk state.
 	a.checkpoint.RetainRuns(func(run string) bool {
 		return next[run] != nil || slices.Contains(view.UnsettledRuns, run)
 	})

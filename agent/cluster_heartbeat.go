@@ -47,17 +47,21 @@ func (a *Agent) sendHeartbeats(ctx context.Context) {
 		offline := now-lastAnswered >= offlineAfter
 		a.offline.Store(offline)
 		if offline {
+			// A gang is a group of runs that must stop together. The cluster normally stops the rest when one exits.
 			a.stopEndedGangs()
 		}
 
 		retry.Sleep(ctx, model.HeartbeatInterval, a.heartbeatNow)
 	}
+
+	// The agent is stopping, so save the latest values.
 	a.saveLifetimes(a.newHeartbeat().Runs)
 }
 
-// needsHeartbeat reports whether a view calls for an immediate heartbeat, which it does in two cases. A snapshot means
-// that the agent has just connected, so earlier heartbeats may have failed. A lease that expires on another boot's
-// clock is unusable until the leader has converted it, and the leader needs a heartbeat's timestamp for that.
+// needsHeartbeat reports whether an update from the cluster calls for an immediate heartbeat. There are two cases:
+//   - The update is a snapshot. That means that the agent has just connected, so earlier heartbeats may have failed.
+//   - A lease's expiry is measured on the clock of a different boot of this node. The lease is unusable until the
+//     leader converts the expiry to the current boot's clock, for which the leader needs a heartbeat's timestamp.
 func (a *Agent) needsHeartbeat(view *model.AssignmentView) bool {
 	if view.Snapshot {
 		return true

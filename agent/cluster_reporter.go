@@ -19,7 +19,7 @@ func (a *Agent) sendReports(ctx context.Context) {
 
 		err := a.cfg.Cluster.Report(ctx, a.downgradeReport(batch))
 		if reports.IsRefusal(err) {
-			// The cluster is reachable, so there's no need to back off.
+			// The cluster answered, but rejected the batch. It's reachable, so retry without backing off.
 			a.count(&a.stats.ReportFailures)
 			a.warn("cluster rejected a report; resending only the valid parts", err)
 			return err

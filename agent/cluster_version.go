@@ -5,8 +5,9 @@ import (
 	"berth/model"
 )
 
-// The cluster version determines which fields every server understands. It goes up after the cluster is upgraded.
-// gate.Version is the highest version that this berthd supports.
+// The cluster version is the newest data format that every server understands. It goes up after the cluster is
+// upgraded. Package gate tracks which fields need which version, and gate.Version is the highest version that this
+// berthd supports.
 
 // followClusterVersion records the cluster version that a server sent with the assignments. If the version went up, it
 // returns errUpgraded. That makes the agent restart and report everything again, this time including the fields that
@@ -36,6 +37,7 @@ func (a *Agent) followClusterVersion(version uint64) error {
 
 // downgradeReport returns report without the values that the cluster's older servers don't understand.
 func (a *Agent) downgradeReport(report model.Report) model.Report {
+	// The version is 0 until a server has sent it.
 	if version := a.clusterVersion.Load(); version > 0 {
 		report, _ = gate.Remove(report, version)
 	}

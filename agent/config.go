@@ -28,14 +28,15 @@ type Config struct {
 	BootID string // identifies the host's current boot
 	Dir    string // holds agent.json, logs/ and notices/
 
-	// CacheDir is a directory on a tmpfs where assignments are cached. If it's empty, they aren't cached.
+	// CacheDir is a directory on a tmpfs where the agent caches the cluster's assignments, in case berthd restarts
+	// while offline. If it's empty, they aren't cached.
 	CacheDir string
 
 	Cluster  ClusterClient
 	Runtime  runtime.Runtime
 	Volumes  runtime.Volumes
 	Networks runtime.Networks
-	Guard    Guard
+	Guard    Guard // the separate process that stops runs at their deadlines
 	Devices  devices.Config
 
 	// Facts holds the node's static properties. The agent adds the runtime, the GPU driver and the publish address.
@@ -47,13 +48,13 @@ type Config struct {
 	// Backups stores the backups that this node keeps for other nodes. It defaults to a store in BackupsDir.
 	Backups *backupstore.Dir
 
-	// DiskSpace measures the disk that holds the volumes. Leave it nil if mounted volumes have their space reserved,
-	// so that containers can still write when the disk fills up.
+	// DiskSpace measures the disk that holds the volumes, so that the agent can freeze containers while it's full.
+	// Leave it nil if mounted volumes have their space reserved, because containers can then write to a full disk.
 	DiskSpace func() (hostcheck.DiskSpace, error)
 
 	Shares    []model.Share        // the configured shared directories, without their status
 	HubCaches []string             // names of the Shares that are Hugging Face caches
-	GangPort  int                  // UDP port for traffic within gangs; only used in error messages
+	GangPort  int                  // UDP port for gang traffic (see GangAddress); only used in error messages
 	RDMA      hostcheck.RDMA       // the zero value disables RDMA for all runs
 	Publish   PublishRange         // where to publish the runs' ports
 	Boottime  func() time.Duration // reads CLOCK_BOOTTIME
@@ -101,8 +102,8 @@ type Config struct {
 type PublishRange struct {
 	// Address returns the current address. A run keeps the address that it started with.
 	Address func() string
-	// Replace returns the new address of ports that were published at an address that the node no longer uses. New
-	// applies it to the ports in the checkpoint. It may be nil.
+	// Replace maps an address that the node no longer uses to the one that replaces it. When the agent is created, it
+	// uses Replace to update the published ports that it has saved on disk. It may be nil.
 	Replace func(address string) string
 	// First and Last are the bounds of the port range, inclusive.
 	First, Last int
@@ -125,7 +126,7 @@ func (c *Config) setDefaults() {
 type Settings struct {
 	Shares      []model.Share
 	HubCaches   []string
-	Tolerate    []string // names of processes, besides desktops, that may share GPUs with runs
+	Tolerate    []string // names of processes outside berth that may share GPUs with runs, in addition to desktops
 	Images      gc.ImagePolicy
 	MaxLogBytes int64
 
@@ -139,7 +140,7 @@ func (a *Agent) Reconfigure(s Settings) {
 	a.hubCaches.Store(&s.HubCaches)
 	a.devices.SetTolerated(s.Tolerate)
 	a.collector.SetLimits(s.Images, cmp.Or(s.MaxLogBytes, defaultMaxLogBytes))
-	a.collector.Sweep()
+	a.collector.Sweep() // enforce the new limits now
 	a.refusesMemberImages.Store(s.RefusesMemberImages)
 	a.checkHardwareNow()
 }

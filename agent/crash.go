@@ -1,6 +1,7 @@
 package agent
 
-// Points at which a test may crash the daemon. The go-ahead is the leader's permission to start a container.
+// These are the points at which a test may crash the daemon, through Config.Crash, to check that the next daemon
+// recovers. The go-ahead is the leader's permission to start a container.
 const (
 	crashAfterMount        = "after-mount" // the volume is created and mounted
 	crashAfterAttach       = "after-attach"
@@ -25,8 +26,9 @@ const (
 	crashBeforeUnmount     = "before-unmount"
 	crashAfterUnmount      = "after-unmount"
 	crashBeforeRelease     = "before-release"
-	crashAfterRelease      = "after-release" // the cluster has recorded the release
+	crashAfterRelease      = "after-release" // the cluster has recorded that the run's GPUs are free
 
+	// The guard is the separate process that stops runs at their deadlines.
 	crashAfterDeadlineSet   = "after-guard"      // the guard has stored the deadline
 	crashAfterDeadlineSaved = "after-guard-kept" // the deadline is in agent.json too
 	crashBeforeExpiry       = "before-expiry"    // the deadline is reached

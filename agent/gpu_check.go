@@ -9,7 +9,7 @@ import (
 	"berth/model"
 )
 
-// A run's GPUs are checked just before it starts.
+// Just before a run starts, the agent checks that its GPUs are usable. These constants limit that check.
 const (
 	deviceCheckTimeout  = 15 * time.Second
 	deviceCheckValidity = 30 * time.Second // how long a check's result can be relied on
@@ -27,7 +27,8 @@ func (in *input) needsDeviceCheck() bool {
 	return len(in.assignment.Devices) > 0 && due
 }
 
-// checkDevices starts a task that checks whether the run's GPUs are usable. If they aren't, the run is requeued.
+// checkDevices starts a background task that checks whether the run's GPUs are usable. If they aren't, the run goes
+// back to the cluster's queue.
 func (r *runner) checkDevices(ctx context.Context, in input) {
 	a := r.agent
 	assignment := in.assignment
@@ -53,6 +54,7 @@ func (r *runner) finishDeviceCheck(in input, fault gpu.Fault, err error) {
 		return
 	}
 
+	// If the check has failed too many times, the run starts unchecked.
 	if err != nil {
 		r.logFailure("check GPUs (starting anyway)", err)
 	}
@@ -61,7 +63,7 @@ func (r *runner) finishDeviceCheck(in input, fault gpu.Fault, err error) {
 	r.progress.devicesCheckedAt = r.agent.cfg.Boottime()
 	foundFault := fault != (gpu.Fault{})
 	if foundFault {
-		// Setting end stops the run, and this reason makes the cluster requeue it.
+		// Setting the final report stops the run, and ReasonGPUNotReady makes the cluster requeue it.
 		r.progress.end = newEndReport(in.assignment, model.PhaseStopped, model.ReasonGPUNotReady, fault.Message)
 	}
 }

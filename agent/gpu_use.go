@@ -6,17 +6,17 @@ import "time"
 // is how long it has been running, and for how much of that time its GPUs were broken or idle.
 type gpuUse struct {
 	broken          bool          // true if any GPU is broken, since the run needs all of them
-	idle, total     int           // numbers of GPUs
+	idle, total     int           // how many of the run's GPUs are idle, and how many it has
 	unresponsiveFor time.Duration // how long the driver has been unresponsive
 }
 
-// maxWithheldTime limits how much run time goes unreported while the driver is unresponsive. If the driver hangs, the
-// agent marks its GPUs as broken within this time.
+// maxWithheldTime limits how much run time reportableMS holds back while the GPU driver is unresponsive. It's long
+// enough for the agent to mark the GPUs of a hung driver as broken.
 const maxWithheldTime = 5 * time.Minute
 
-// reportableMS returns how much of a running process's age can be reported now. While the driver is unresponsive, the
-// agent can't tell whether the GPUs work, and the cluster never refunds a charge. So that time is withheld and reported
-// later: as broken time if a GPU turns out to be faulty, and as used time otherwise.
+// reportableMS returns how much of a process's run time so far (ageMS) can be reported to the cluster now. While the
+// driver is unresponsive, the agent can't tell whether the GPUs work, and the cluster never refunds a charge. So that
+// time is withheld and reported later: as broken time if a GPU turns out to be faulty, and as used time otherwise.
 func (use gpuUse) reportableMS(ageMS int64) int64 {
 	if use.broken {
 		return ageMS
@@ -30,12 +30,13 @@ func (use gpuUse) reportableMS(ageMS int64) int64 {
 	return max(ageMS-withheldMS, floorMS)
 }
 
-// addLifetime advances the process's lifetime to livedMS. Depending on use, the added time counts as broken or idle.
+// addLifetime advances the process's lifetime to livedMS. Depending on the state of the GPUs, it also counts some or
+// all of the added time as broken or idle.
 func (s *processInfo) addLifetime(livedMS int64, use gpuUse) {
 	added := livedMS - s.livedMS
 
-	// The first measurement always counts as used, because the agent may have adopted a container that had been
-	// running for a while.
+	// The first measurement always counts as used time. The agent may have taken over a container that had been running
+	// for a while, and the GPUs' current state says nothing about that period.
 	firstMeasurement := s.livedMS == 0
 	if added > 0 && !firstMeasurement {
 		if use.broken {

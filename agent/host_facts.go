@@ -57,7 +57,8 @@ func (a *Agent) reportFacts(info runtime.Info, inventory *gpu.Inventory, last *n
 	return nil
 }
 
-// addInterfaces fills in the network interfaces for facts.GangAddress.
+// addInterfaces fills in the network interface that has facts.GangAddress, and a faster interface if there is one. The
+// gang address carries the traffic of jobs that span several nodes.
 func (a *Agent) addInterfaces(facts *model.NodeFacts) {
 	if a.cfg.Interfaces == nil {
 		return

@@ -41,8 +41,8 @@ func (a *Agent) newCollector() *gc.Collector {
 	})
 }
 
-// deletionInstructions returns what the cluster wants deleted. The second result is false until both the assignments and the
-// containers have been loaded, since until then anything might still be in use.
+// deletionInstructions returns what the cluster wants deleted. The second result is false until the agent has both
+// received its assignments and listed its containers, since until then anything might still be in use.
 func (a *Agent) deletionInstructions() (gc.Instructions, bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

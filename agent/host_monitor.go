@@ -12,7 +12,8 @@ import (
 	"berth/runtime"
 )
 
-// nodeReport is what the agent last told the cluster about this node. A field is nil until it has been reported.
+// nodeReport is what monitorHost last told the cluster about this node, so that it only reports changes. A pointer
+// field is nil until it has been reported.
 type nodeReport struct {
 	facts     *model.NodeFacts
 	readiness *model.Readiness
@@ -27,7 +28,7 @@ func (a *Agent) monitorHost(ctx context.Context) {
 	failures := 0
 	for ctx.Err() == nil {
 		// The node is ready if it passes three checks, in order: the runtime and devices, the free disk space, and the
-		// start test, which checks that containers can get a network and a volume.
+		// start test, which verifies that a container could get a network and a volume.
 		readiness := a.checkHost(ctx, &reported)
 		if readiness.Ready {
 			readiness = a.disk.Readiness()
@@ -36,7 +37,9 @@ func (a *Agent) monitorHost(ctx context.Context) {
 			return
 		}
 
-		a.reconcile(ctx) // checkHost may have found containers that have no runner yet
+		// checkHost may have found containers that the agent isn't managing yet.
+		a.reconcile(ctx)
+
 		if readiness.Ready {
 			readiness = a.startTest.Run(ctx)
 		}
@@ -61,8 +64,8 @@ func (a *Agent) monitorHost(ctx context.Context) {
 				"ready", readiness.Ready, "reason", readiness.Reason, "message", readiness.Message)
 		}
 
-		// If the start test failed, let the runners know, so that they requeue their runs. Do this after reporting
-		// that the node isn't ready, or those runs could be placed here again.
+		// Publish the start test's failure, if any, so that runs that can't start here go back to the queue. Do this
+		// after reporting that the node isn't ready, or the scheduler could place those runs here again.
 		a.startTest.SetFault(&readiness)
 
 		wait := reconcileInterval
@@ -92,8 +95,8 @@ func (a *Agent) checkHost(ctx context.Context, last *nodeReport) model.Readiness
 		return notReadyForRuntime(err)
 	}
 
-	// Refresh the devices and images, if that's due. A GPU problem doesn't end the check, because the containers
-	// must still be listed.
+	// Refresh the devices and images, if that's due. A GPU problem makes the node not ready, but doesn't return early,
+	// because the containers must still be listed.
 	readiness := model.Readiness{Ready: true}
 	now := a.cfg.Boottime()
 	changed := a.hardwareChanged.Swap(false)
@@ -127,7 +130,7 @@ func (a *Agent) checkHost(ctx context.Context, last *nodeReport) model.Readiness
 	a.updateContainers(list)
 
 	// Look for processes outside berth that are using the GPUs. This must follow updateContainers, or the runs' own
-	// processes would be mistaken for those.
+	// processes would look like outsiders.
 	if hardwareDue {
 		if err := a.devices.FindForeignUse(ctx); err != nil {
 			a.warn("failed to check for other processes on GPUs", err)
@@ -144,6 +147,7 @@ func notReadyForGPU(err error) model.Readiness {
 	return model.Readiness{Reason: reasonGPUDown, Text: message.Plain(err.Error())}
 }
 
+// notReadyForRuntime returns the readiness of a node whose container runtime is insecure or isn't responding.
 func notReadyForRuntime(err error) model.Readiness {
 	if errors.Is(err, runtime.ErrInsecure) {
 		return model.Readiness{

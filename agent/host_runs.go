@@ -14,8 +14,9 @@ import (
 // nodeRuns gives the gc, devices and runio packages access to this node's runs, by implementing their Runs interfaces.
 // It's a separate type to keep these methods out of Agent's API.
 //
-// A container has the same ID as its run. Throughout this file, an empty runtime.State means that the run has no
-// container.
+// A run is one execution of a container, and shares the container's ID. Its assignment is the cluster's description of
+// it, and its runner is the goroutine that manages it. Throughout this file, an empty runtime.State means that the run
+// has no container.
 type nodeRuns struct{ agent *Agent }
 
 // IsManaged reports whether the agent has a runner, an assignment or a container with this ID.
@@ -32,12 +33,15 @@ func (n nodeRuns) HasContainer(run string) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
+	// Either the runtime's latest listing or the runner may know about the container first.
 	if a.containers[run] != "" {
 		return true
 	}
 	if r := a.runners[run]; r != nil && r.containerState != "" {
 		return true
 	}
+
+	// There's no container now, but an unfinished run may still get one.
 	assignment := a.view.assignments[run]
 	return assignment != nil && !assignment.Phase.IsTerminal()
 }
@@ -154,7 +158,7 @@ func (n nodeRuns) HasEnded(run string) bool {
 	return assignment == nil || assignment.Phase.IsTerminal() || r == nil || r.hasRun
 }
 
-// HasLogWriter reports whether the run's log may still get more output.
+// HasLogWriter reports whether more output may still be written to the run's log.
 func (n nodeRuns) HasLogWriter(run string) bool {
 	a := n.agent
 	a.mu.Lock()
@@ -224,9 +228,9 @@ func (n nodeRuns) WithGPUs() (list []*model.Assignment) {
 	return list
 }
 
-// TakeProgramError decides whether to report a GPU error that a run's own process caused. If so, it returns the run's
-// assignment, and otherwise nil. Each run gets one report per model.ProgramErrorInterval, and a non-nil result uses up
-// that report.
+// TakeProgramError rate-limits reports of GPU errors that a run's own process caused. It returns the run's assignment
+// if an error should be reported now, and nil otherwise. After returning an assignment, it returns nil for that run
+// until model.ProgramErrorInterval has passed.
 func (n nodeRuns) TakeProgramError(run string) *model.Assignment {
 	a := n.agent
 	a.mu.Lock()

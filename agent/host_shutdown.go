@@ -13,9 +13,9 @@ import (
 	"berth/runtime/logwriter"
 )
 
-// StopForShutdown stops all containers because the host is shutting down, and waits until they've exited. Each one gets
-// its run's grace period, but no more than limit. Otherwise systemd would send SIGTERM to all processes at once,
-// including those that a program needs to save its work.
+// StopForShutdown stops all containers because the host is shutting down, and waits until they've exited. Each
+// container has its run's grace period to exit, capped at limit. Without this orderly stop, systemd would send SIGTERM
+// to all processes at once, including those that a program needs to save its work.
 //
 // Call it after Run has returned. Nothing is reported: the cluster learns after the reboot that the runs were lost.
 func (a *Agent) StopForShutdown(ctx context.Context, limit time.Duration) error {
@@ -26,7 +26,8 @@ func (a *Agent) StopForShutdown(ctx context.Context, limit time.Duration) error 
 		return fmt.Errorf("list containers: %w", err)
 	}
 
-	// A berthd that has only just started may not have heard from the cluster.
+	// The runs' grace periods are in their assignments. A berthd that has only just started may not have received those
+	// from the cluster, so fall back to the cache.
 	a.useCachedAssignments()
 
 	errs := make([]error, len(containers))
@@ -45,8 +46,8 @@ func (a *Agent) StopForShutdown(ctx context.Context, limit time.Duration) error 
 	return errors.Join(errs...)
 }
 
-// shutdownRunner returns a runner that's only used to stop c. It inherits the progress of any stop that was already
-// under way. Unlike other runners, it has no goroutine running runLoop.
+// shutdownRunner returns a temporary runner whose only job is to stop c. It inherits the progress of any stop that was
+// already under way. Unlike the runners that normally manage containers, it has no goroutine of its own.
 func (a *Agent) shutdownRunner(c *runtime.Container) *runner {
 	r := &runner{agent: a, run: c.ID, container: c}
 	r.progress.lifecycle = a.checkpoint.Lifecycle(c.ID, a.cfg.BootID)
@@ -70,13 +71,17 @@ func (a *Agent) shutdownRunner(c *runtime.Container) *runner {
 // limit, whichever is shorter.
 func (r *runner) stopForShutdown(ctx context.Context, limit time.Duration) error {
 	a := r.agent
+
+	// Work out when to kill the container. If it has no assignment, setting killOrphan makes killAt take the grace
+	// period from the container's labels.
 	in := r.input()
-	in.killOrphan = true // makes killAt use the grace period in the container's labels if there's no assignment
+	in.killOrphan = true
 	killAt := min(in.killAt(), in.now+limit)
 	grace := max(0, killAt-in.now)
 
-	// Give the kill time to the guard, the separate process that enforces deadlines. This replaces the run's lease
-	// deadline, at which the guard would send a SIGTERM of its own. A second SIGTERM makes some programs abort.
+	// Register the kill time with the guard, the separate process that enforces deadlines. That replaces the run's
+	// existing deadline, at which the guard would send a SIGTERM of its own. A second SIGTERM makes some programs
+	// abort.
 	termSentByGuard := r.setGraceDeadline(ctx, in)
 
 	waitCtx, cancel := context.WithTimeout(ctx, grace)

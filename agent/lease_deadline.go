@@ -16,11 +16,12 @@ import (
 //
 // A deadline consists of a time for SIGTERM (Term) and a time for SIGKILL (Kill), in milliseconds on the boot clock.
 // If Kill is 0, there is no deadline. Both the agent and the guard, a separate process that outlives berthd, enforce
-// deadlines. This file only computes them, and lease_guard.go registers them with the guard. The deadlines that are in
-// force are stored in progress.lifecycle, whose Deadline method returns the earlier one and the reason for it.
+// deadlines. This file only computes them, from an input, which is a snapshot of one run's state. lease_guard.go
+// registers them with the guard. The deadlines that are in force are stored in progress.lifecycle, whose Deadline
+// method returns the earlier one and the reason for it.
 
-// startSlack is added to max_duration while the process has yet to start, so that the time spent starting it doesn't
-// count against the run. It's twice as long as a start may take.
+// startSlack is added to max_duration until the run's process has started, so that the time spent starting it doesn't
+// count against the run. It's twice the timeout for a start.
 const startSlack = 2 * actionTimeout
 
 func (in *input) nowMS() int64 { return in.now.Milliseconds() }
@@ -37,7 +38,7 @@ func (in *input) leaseDeadline() checkpoint.Deadline {
 		return checkpoint.Deadline{}
 	}
 
-	// An expiry that was measured on another boot's clock means nothing on this one.
+	// An expiry that was measured during another boot is meaningless on this boot's clock, so keep the stored one.
 	stored := in.progress.lifecycle.Lease
 	if lease.End.BootID != in.bootID {
 		return stored
@@ -62,13 +63,13 @@ func (in *input) maxDurationDeadline() checkpoint.Deadline {
 		return checkpoint.Deadline{}
 	}
 
-	// The limit counts from the run's first process, even if the node has since restarted the run locally.
+	// The limit counts from the start of the run's first process, even if the node has since replaced that process.
 	stored := &in.progress.lifecycle
 	startedMS := cmp.Or(stored.FirstStartedMS, stored.StartedMS)
 	kill := startedMS + limitMS
 	if startedMS == 0 {
-		// The process hasn't started, so estimate. Each new estimate has to be sent to the guard, so keep the previous
-		// one for as long as it leaves the run its full time, even after the slowest possible start.
+		// The process hasn't started, so the kill time is only an estimate. Each new estimate has to be sent to the
+		// guard, so keep the previous one unless a slow start would now leave the run less than its full time.
 		kill = stored.Max.Kill
 		killAfterSlowestStart := in.nowMS() + actionTimeout.Milliseconds() + limitMS
 		if kill < killAfterSlowestStart {
@@ -135,7 +136,7 @@ func (in *input) isOverdue() bool {
 	return next != 0 && in.now >= next
 }
 
-// nextDeadline returns when the agent must next signal the run to enforce its deadline, or 0 if it doesn't have to.
+// nextDeadline returns when the agent must next signal the run to enforce its deadline, or 0 if no signal is scheduled.
 func (in *input) nextDeadline() time.Duration {
 	p := &in.progress
 	deadline, _ := p.lifecycle.Deadline()
@@ -145,6 +146,7 @@ func (in *input) nextDeadline() time.Duration {
 	if !hasDeadline || !active || alreadyKilled {
 		return 0
 	}
+	// SIGTERM comes first. If the run is already stopping, only SIGKILL is left.
 	if !in.mustStop() {
 		return milliseconds(deadline.Term)
 	}
@@ -173,6 +175,7 @@ func (in *input) wasEndedByGuard() bool {
 		return deadline.Kill != 0 && p.exitedMS != 0 && p.exitedMS+toleranceMS >= deadline.Term
 	}
 
+	// Termed and Killed are when the guard sent SIGTERM and SIGKILL, or 0 if it didn't.
 	firstSignalMS := cmp.Or(p.guard.entry.Termed, p.guard.entry.Killed)
 	if firstSignalMS == 0 {
 		return false

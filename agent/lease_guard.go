@@ -12,10 +12,13 @@ import (
 	"berth/runtime"
 )
 
-// A deadline is a pair of times at which a run gets SIGTERM (Term) and SIGKILL (Kill). A Kill of 0 means that there is
-// no deadline. A runner stores its run's deadline twice: first with the guard, and then in the run's lifecycle, which
-// is its record in the agent's checkpoint file. The guard's record of a run is called an entry. lease_deadline.go
-// computes the deadlines.
+// This file keeps the guard process up to date with each run's deadline. A deadline is a pair of times at which the run
+// is sent SIGTERM (Term) and SIGKILL (Kill). A Kill of 0 means that there is no deadline. A deadline comes from the
+// run's max_duration or from its lease, the running time that the cluster has granted so far and keeps renewing.
+// lease_deadline.go computes it.
+//
+// The deadline is stored twice: first with the guard, whose record of a run is called an entry, and then in the agent's
+// checkpoint file, whose record of a run is called a lifecycle.
 
 // Guard is a separate process that stops runs at their deadlines, even while berthd is paused or dead. guard.Client
 // implements it. When Set or Stop returns nil, the deadline has been stored.
@@ -26,7 +29,7 @@ type Guard interface {
 	Stop(ctx context.Context, d guard.Deadline) error
 	// Clear removes a run's deadline, if it has one.
 	Clear(ctx context.Context, run string) error
-	// ThawLater thaws a run's cgroups after guard.ThawDelay.
+	// ThawLater resumes a paused run, by thawing its cgroups after guard.ThawDelay.
 	ThawLater(ctx context.Context, run string, cgroups []string) error
 	// List returns the stored deadlines, and what the guard has done about each.
 	List(ctx context.Context) ([]guard.Entry, error)
@@ -55,7 +58,7 @@ func (r *runner) setDeadline(ctx context.Context, in input) error {
 	p := &r.progress
 	next := p.lifecycle
 	if next.StartedMS == 0 {
-		// The process hasn't started, so recordStart hasn't yet noted which boot's clock these times are on.
+		// Record which boot's clock the deadlines are on. Once the process has started, recordStart has done that.
 		next.BootID = a.cfg.BootID
 	}
 
@@ -122,7 +125,7 @@ func (r *runner) newGuardDeadline(deadline checkpoint.Deadline) (guard.Deadline,
 		Run:    r.run,
 		BootID: r.agent.cfg.BootID,
 		Term:   max(0, deadline.Term),
-		Kill:   max(1, deadline.Kill),
+		Kill:   max(1, deadline.Kill), // 0 would mean no deadline
 		Pid:    r.container.Pid,
 		Signal: r.container.StopSignal,
 	}
@@ -133,14 +136,14 @@ func (r *runner) newGuardDeadline(deadline checkpoint.Deadline) (guard.Deadline,
 		d.Cgroups, err = r.agent.cfg.CgroupsOf(d.Pid)
 	}
 	if err != nil {
-		r.containerStale = true // the process has exited
+		r.containerStale = true // the process has exited, so inspect the container again
 		return d, fmt.Errorf("read container cgroups: %w", err)
 	}
 	return d, nil
 }
 
-// handleGuardError schedules a retry after the guard failed to store a deadline. A run that hasn't started fails after
-// startTimeout. For one that has, the agent retries forever, and the old deadline stays in force.
+// handleGuardError schedules a retry after the guard failed to store a deadline. If the run hasn't started, it fails
+// after startTimeout. If it has, the agent retries forever, and the old deadline stays in force.
 func (r *runner) handleGuardError(in input, err error) {
 	a := r.agent
 	p := &r.progress
@@ -208,7 +211,8 @@ func (r *runner) queryGuard(ctx context.Context, in input) {
 		return
 	}
 
-	// If the guard has a later deadline, the agent crashed after it sent a renewal and before it saved it.
+	// If the guard has a later deadline, the agent crashed between sending a lease renewal and saving it. Use the
+	// guard's deadline.
 	hasLease := p.lifecycle.Lease.Kill != 0
 	if entry.Kill > stored.Kill && hasLease {
 		p.lifecycle.Lease = checkpoint.Deadline{Term: entry.Term, Kill: entry.Kill}
@@ -230,7 +234,8 @@ func (a *Agent) guardEntry(ctx context.Context, run string) (*guard.Entry, error
 }
 
 // setGraceDeadline tells the guard to kill the run when its grace period is over, in case the agent dies before then.
-// It reports whether the guard has already sent SIGTERM, since a second one makes some programs abort.
+// It reports whether the guard has already sent SIGTERM. If so, the caller must not send another, because a second
+// SIGTERM makes some programs abort.
 func (r *runner) setGraceDeadline(ctx context.Context, in input) (termSent bool) {
 	termSent, err := r.sendGraceDeadline(ctx, in)
 	if err != nil {
@@ -240,7 +245,7 @@ func (r *runner) setGraceDeadline(ctx context.Context, in input) (termSent bool)
 	return termSent
 }
 
-// sendGraceDeadline does the work of setGraceDeadline.
+// sendGraceDeadline is like setGraceDeadline, but returns errors instead of logging them.
 func (r *runner) sendGraceDeadline(ctx context.Context, in input) (termSent bool, err error) {
 	a := r.agent
 	ctx, cancel := context.WithTimeout(ctx, time.Second)

@@ -8,8 +8,8 @@ import (
 )
 
 // A run's lifetime is a duration: how long its process has been running. That's what the cluster charges for. It's kept
-// in two places, because two goroutines need it. The runner uses progress.lifecycle, the run's record in the checkpoint
-// file, and the heartbeat loop uses processInfo. publishProcess keeps the two in sync.
+// in two places, because two goroutines need it. The runner, which manages the run, uses progress.lifecycle, the run's
+// record in the checkpoint file. The heartbeat loop uses processInfo. publishProcess keeps the two in sync.
 //
 // A local restart is when an offline node replaces a run's exited process by itself. The lifetime then covers all of
 // the run's processes.
@@ -61,6 +61,7 @@ func (r *runner) publishProcess() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
+	// Start from the longer of the two lifetimes, and fill in the rest of next below.
 	lifecycle.LivedMS = max(lifecycle.LivedMS, r.process.livedMS)
 	next := processInfo{livedMS: lifecycle.LivedMS, unused: r.process.unused}
 
@@ -84,7 +85,7 @@ func (r *runner) publishProcess() {
 				next.livedMS = lived                       // may be lower than the last measurement
 			}
 		case r.container.Pid != r.process.pid:
-			// This process hasn't been seen before.
+			// This is a new process, so note its start time to recognize it later.
 			ticks, err := a.cfg.ProcessStart(r.container.Pid)
 			next.pid = r.container.Pid
 			next.startTicks = ticks
@@ -106,15 +107,15 @@ func (a *Agent) saveLifetimes(runs []model.RunLifetime) {
 	}
 }
 
-// saveLifecycle updates the lifecycle in memory and on disk.
+// saveLifecycle updates the run's lifecycle in memory and on disk.
 func (r *runner) saveLifecycle(l checkpoint.Lifecycle) error {
 	r.progress.lifecycle = l
 	r.publishProcess()
 	return r.agent.checkpoint.SaveLifecycle(r.run, r.progress.lifecycle)
 }
 
-// recordStart records when the run's process started, unless that's already known. A zero time means now. It returns
-// an error only if the checkpoint can't be written.
+// recordStart records at as the start time of the run's process, unless one is already recorded. If at is zero, it uses
+// the current time. It returns an error only if the checkpoint can't be written.
 func (r *runner) recordStart(at time.Time) error {
 	a := r.agent
 	lifecycle := r.progress.lifecycle

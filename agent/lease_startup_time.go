@@ -11,9 +11,10 @@ import (
 	"berth/model/oci"
 )
 
-// startup measures how long a run takes to get its process started, which includes pulling its image and copying its
-// inputs. The cluster limits that time and charges for the part beyond model.FreeStartupTime, by the rules in
-// model/billing_startup.go. The fields are guarded by Agent.mu, except for inputBytes.
+// startup measures how long it takes to start a run's process. That includes pulling the run's image and copying its
+// inputs, the results of the jobs it depends on. The cluster limits that time and charges for the part beyond
+// model.FreeStartupTime, by the rules in model/billing_startup.go. The fields are guarded by Agent.mu, except for
+// inputBytes.
 type startup struct {
 	counting   bool // whether time currently counts toward elapsed
 	elapsed    time.Duration
@@ -42,6 +43,8 @@ func (in *input) isStartingUp() bool {
 	if in.assignment == nil || in.getsNoNewContainer() || in.isRestarting() {
 		return false
 	}
+	// Waiting for a volume to arrive from another node doesn't count, whether it's this run's volume or that of another
+	// run in its gang, the group that it starts with.
 	if in.awaitsVolume() || in.assignment.GangWait == model.GangAwaitsVolumes {
 		return false
 	}
@@ -56,7 +59,8 @@ func (a *Agent) addStartupTime(elapsed time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
-	// One owner's image pulls wait for each other, so credit each run with the progress of its owner's furthest pull.
+	// Image pulls for the same owner wait for each other. So a run counts as making progress if any of its owner's
+	// pulls does: find the most that each owner has pulled.
 	pulledMiB := map[oci.Scope]int64{}
 	for run, pull := range pulls {
 		if assignment := a.view.assignments[run]; assignment != nil {
@@ -77,7 +81,7 @@ func (a *Agent) addStartupTime(elapsed time.Duration) {
 		s.pulledMiB = max(s.pulledMiB, imageMiB+inputsMiB)
 		s.elapsed += elapsed
 
-		// Heartbeats report the billable part along with the run's idle and broken time.
+		// Store the billable part of the startup time where heartbeats pick it up, next to the idle and broken time.
 		r.process.unused.StartupMS = max(0, s.elapsed-model.FreeStartupTime).Milliseconds()
 	}
 }

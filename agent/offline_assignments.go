@@ -10,9 +10,9 @@ import (
 	"berth/model"
 )
 
-// A berthd that restarts while it can't reach the cluster still has to look after its runs, so the agent caches their
-// assignments in Config.CacheDir, one file per run. The cache holds secrets and is valid for one boot only, so it
-// belongs on a tmpfs.
+// An assignment is the cluster's description of one run on this node. A berthd that restarts while it can't reach the
+// cluster still has to manage its runs, so the agent caches their assignments in Config.CacheDir, one file per run. The
+// cache holds secrets and is valid for one boot only, so it belongs on a tmpfs.
 
 // cachedAssignment is the format of a file in the cache.
 type cachedAssignment struct {
@@ -23,8 +23,8 @@ type cachedAssignment struct {
 	Secrets    map[string][]byte `json:"secrets,omitempty"` // the assignment's secrets, in plain text
 }
 
-// cacheView updates the cache with the assignments that view adds, changes or removes. If that fails, it clears the
-// cache, because a stale assignment could restart a run that has been stopped.
+// cacheView updates the cache with the assignments that view, an update from the cluster, adds, changes or removes. If
+// that fails, it clears the cache, because a stale assignment could restart a run that has been stopped.
 func (a *Agent) cacheView(view *model.AssignmentView) {
 	dir := a.cfg.CacheDir
 	if dir == "" {
@@ -58,7 +58,7 @@ func (a *Agent) cachePath(run string) string {
 func (a *Agent) cacheAssignment(view *model.AssignmentView, assignment *model.Assignment) error {
 	notStarted := assignment.Phase.CanBecome(model.PhaseStarting)
 	if notStarted {
-		return nil // it can't start without the leader, so there's no use in caching it
+		return nil // a run can't start without the leader, so there's no point in caching it
 	}
 
 	c := cachedAssignment{

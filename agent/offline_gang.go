@@ -8,8 +8,8 @@ import (
 	"berth/model"
 )
 
-// A gang is a group of runs, called ranks, that start and stop together. In a gang with a launcher, only rank 0 runs
-// the user's command, and it reaches the other ranks over SSH.
+// A gang is a group of runs, called ranks, that start and stop together. In a gang with a launcher, rank 0 is the
+// launcher: only it runs the user's command, which reaches the other ranks over SSH.
 
 // offlineAfter is how long heartbeats must fail before the agent starts acting on its own. It's longer than a leader
 // election takes.
@@ -44,7 +44,8 @@ func gangStopReason(rank *model.Assignment, end *model.RunReport) (reason, messa
 		return "", ""
 	}
 
-	// The other ranks must keep running for as long as the launcher does, so even a clean exit of one stops the gang.
+	// In a gang with a launcher, the other ranks must outlive the launcher. So if one of them exits, even successfully,
+	// the gang stops.
 	gang := rank.Gang
 	exitedBeforeLauncher := gang.HasLauncher && gang.Rank > 0
 	if end.Phase != model.PhaseSucceeded || exitedBeforeLauncher {
@@ -56,8 +57,8 @@ func gangStopReason(rank *model.Assignment, end *model.RunReport) (reason, messa
 	return "", ""
 }
 
-// isSameGang reports whether other, which may be nil, is in rank's gang: the two were placed by the same log entry and
-// have the same rank 0.
+// isSameGang reports whether other, which may be nil, is in rank's gang. That's the case if the same Raft log entry
+// (Epoch) assigned both to their nodes, and they have the same rank 0.
 func isSameGang(rank, other *model.Assignment) bool {
 	if other == nil || other.Gang == nil {
 		return false

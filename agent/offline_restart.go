@@ -9,16 +9,18 @@ import (
 	"berth/model"
 )
 
-// Restarts are normally up to the cluster, which may pick other GPUs or another node. If the leader stays unreachable
-// for the whole restart delay, the agent replaces the container itself, which is called a local restart. That's still
-// the same run, with the same time limits, GPUs, volume and ports, so it needs nothing that the cluster hasn't already
-// granted.
+// When a run's process exits, restarting it is normally up to the cluster, which may pick other GPUs or another node.
+// But if the leader stays unreachable for the whole restart delay, the agent replaces the container itself. This is
+// called a local restart. The new container belongs to the same run, with the same time limits, GPUs, volume and ports,
+// so it needs nothing that the cluster hasn't already granted.
+//
+// The run's lifecycle is its record in the agent's checkpoint file, and keeps count of its local restarts.
 
 // leaderPollInterval is how often a run that's waiting for a local restart tries to reach the leader.
 const leaderPollInterval = 2 * time.Second
 
-// stepRestart returns the next action toward a local restart of a run whose process has exited, as described by end.
-// If ok is false, the run should simply finish.
+// stepRestart returns the next action toward a local restart. The run's process has exited, and end is the final report
+// that describes the exit. If ok is false, there will be no local restart, and the run should finish.
 func stepRestart(in input, end *model.RunReport) (_ action, ok bool) {
 	p := &in.progress
 	if !in.canRestart(end) {
@@ -72,18 +74,20 @@ func (in *input) nextRestart() (count int, due time.Duration) {
 	return count, exitedAt + delay
 }
 
-// processAgeMS returns how long the run's latest process has been running, not counting any before a local restart.
+// processAgeMS returns how long the run's latest process has run. Unlike livedMS, it leaves out the processes that
+// local restarts have replaced.
 func (in *input) processAgeMS() int64 {
 	return in.livedMS() - in.progress.lifecycle.Restarts.EarlierMS
 }
 
-// isRestarting reports whether a local restart has been decided, and its process has yet to start.
+// isRestarting reports whether the agent has decided on a local restart, and the new process hasn't started yet.
 func (in *input) isRestarting() bool {
 	l := &in.progress.lifecycle
 	return l.Restarts.Total > 0 && l.StartedMS == 0 && l.BootID == in.bootID
 }
 
-// findLeader checks whether the leader is reachable. It uses a GoAhead request as a ping, and ignores the answer.
+// findLeader checks whether the leader is reachable. As a ping, it asks for permission to start (GoAhead), and ignores
+// the answer.
 func (r *runner) findLeader(ctx context.Context) {
 	a := r.agent
 	ctx, cancel := context.WithTimeout(ctx, model.GoAheadWindow)
@@ -96,8 +100,8 @@ func (r *runner) findLeader(ctx context.Context) {
 	r.progress.leaderFound = true
 }
 
-// restart records a local restart. The next steps delete the old container and start a new one. It returns an error
-// only if the checkpoint can't be written.
+// restart records the decision to restart the run locally. The runner's next actions then delete the old container and
+// start a new one. It returns an error only if the checkpoint can't be written.
 func (r *runner) restart(end *model.RunReport, in input) error {
 	p := &r.progress
 	count, _ := in.nextRestart()

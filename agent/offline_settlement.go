@@ -5,7 +5,8 @@ import (
 )
 
 // The cluster bills each run for its lifetime, which is how long its process ran. This file reports the lifetimes that
-// the cluster missed because the node rebooted or was offline when the run ended.
+// the cluster missed because the node rebooted or was offline when the run ended. They come from the checkpoint, the
+// agent's state on disk.
 
 // reportEarlierBoots reports how the runs from before a reboot ended, and how long they ran. This must be part of the
 // agent's first report, because once the cluster learns of the reboot, it declares any remaining runs lost.
@@ -17,6 +18,7 @@ func (a *Agent) reportEarlierBoots() {
 
 	report := model.Report{Lifetimes: a.finalLifetimes(runs)}
 	for _, run := range runs {
+		// If the run exited before the reboot, send its saved final report too.
 		if end := a.checkpoint.End(run); end != nil && end.ExitCode != nil {
 			end.IsFromEarlierBoot = true
 			report.Runs = append(report.Runs, *end)
@@ -25,8 +27,8 @@ func (a *Agent) reportEarlierBoots() {
 	a.reports.Add(report)
 }
 
-// reportUnsettled reports the run time of unsettled runs, which are those that ended without a final report. It skips
-// the ones that still have a container. The caller must hold a.mu.
+// reportUnsettled reports the lifetimes of unsettled runs, which the cluster has marked as finished without receiving
+// a final report. It skips the ones that still have a container. The caller must hold a.mu.
 func (a *Agent) reportUnsettled() {
 	var runs []string
 	for _, run := range a.view.unsettledRuns {
@@ -39,7 +41,8 @@ func (a *Agent) reportUnsettled() {
 		return
 	}
 
-	// This list replaces any that's still queued, so it must repeat the runs from reportEarlierBoots.
+	// The new list of lifetimes replaces any list that's still waiting to be sent, so it must include the runs from
+	// reportEarlierBoots again.
 	runs = append(runs, a.checkpoint.RunsOfEarlierBoots(a.cfg.BootID)...)
 	a.reports.Add(model.Report{Lifetimes: a.finalLifetimes(runs)})
 }

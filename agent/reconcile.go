@@ -10,9 +10,10 @@ import (
 	"berth/runtime"
 )
 
-// reconcile starts a runner, the goroutine that manages one run, for every assignment and every container that doesn't
-// have one. It does nothing until both lists have been loaded. Without the containers, every run would look unstarted,
-// and without the assignments, every container would look abandoned.
+// reconcile starts a runner, the goroutine that manages one run, for every run that doesn't have one. It finds runs in
+// two lists: the assignments that the cluster has sent, and the containers that exist on the node. It does nothing
+// until both lists have been loaded. Without the containers, every run would look unstarted, and without the
+// assignments, every container would look abandoned.
 func (a *Agent) reconcile(ctx context.Context) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -33,7 +34,7 @@ func (a *Agent) reconcile(ctx context.Context) {
 		a.group.Go(func() error { return r.runLoop(ctx) })
 	}
 
-	// The rest needs assignments that came from the cluster, not from the cache.
+	// The remaining steps need assignments that came from the cluster, not from the node's local cache.
 	if !a.view.received {
 		return
 	}
@@ -49,7 +50,8 @@ func (a *Agent) reconcile(ctx context.Context) {
 	}
 }
 
-// newRunner returns a runner that resumes from the run's progress in the checkpoint. The caller must hold a.mu.
+// newRunner returns a runner that picks up where any earlier agent left off, using the state that was saved to disk.
+// The caller must hold a.mu.
 func (a *Agent) newRunner(run string) *runner {
 	state := a.containers[run]
 	r := &runner{
@@ -80,7 +82,7 @@ func (a *Agent) newRunner(run string) *runner {
 // retireRunner removes a runner that has neither an assignment nor a container. If a new assignment has arrived in the
 // meantime, it keeps the runner and returns false.
 func (a *Agent) retireRunner(r *runner) bool {
-	a.setOrphan(r.run, nil) // take it off the list of orphans, if it's there
+	a.setOrphan(r.run, nil) // stop reporting the run as a container without an assignment
 
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -105,7 +107,7 @@ func (a *Agent) updateContainers(list []runtime.Container) {
 			a.adoptResources(&list[i])
 		}
 
-		// The garbage collector has been waiting for the first list. Wake it once that has been stored.
+		// The garbage collector has been waiting for the first list of containers. Wake it after the list is stored.
 		defer a.collector.Wake()
 	}
 

@@ -22,8 +22,8 @@ func (r *runner) updateAPI(ctx context.Context, in *input) {
 	}
 }
 
-// startAPI serves the API in the background, and reopens the port after any failure. The returned function stops it
-// and waits for it to finish.
+// startAPI serves the API in the background, and reopens the port after any failure. The returned function stops the
+// server and waits for it to exit.
 func (r *runner) startAPI(ctx context.Context, owner string) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	cfg := &r.agent.cfg
@@ -43,8 +43,8 @@ func (r *runner) startAPI(ctx context.Context, owner string) (stop func()) {
 				return nil // ctx is done
 			}
 
-			// Warn only once, because the failure can last: a process in the container may have taken the port while
-			// berthd was down.
+			// Warn only once, because the failure may be permanent: a process in the container may have taken the port
+			// while berthd was down.
 			if failures == 1 {
 				log.Warn("failed to serve the API in the container; will retry", "error", err)
 			}

@@ -29,7 +29,8 @@ func (a *Agent) newCaches() *caches.Store {
 	})
 }
 
-// promisedMiB returns how much more disk space the volumes of active runs can still grow into.
+// promisedMiB returns the disk space that active runs have been promised but aren't using yet: the difference between
+// the sizes of their volumes and the space that those take on the host.
 func (a *Agent) promisedMiB(ctx context.Context) (mib int64, err error) {
 	sizes := map[string]int64{}
 	a.mu.Lock()

@@ -14,11 +14,13 @@ import (
 	"berth/runtime"
 )
 
-// This file builds a run's final report, which tells the cluster how the run ended, why, and how long it ran. Two terms
-// come up. The guard is a separate process that stops runs at their deadlines. A local restart is when an offline node
-// replaces a run's exited container by itself.
+// This file builds a run's final report, which tells the cluster how the run ended, why, and how long it ran. The
+// report is derived from an input, a snapshot of the run's assignment, its container and the agent's progress.
+//
+// The guard is a separate process that stops runs at their deadlines. A local restart is when an offline node replaces
+// a run's exited container by itself.
 
-// A process that's killed by a signal gets the exit code signalExitBase plus the signal's number.
+// A process that's killed by a signal exits with the code signalExitBase plus the signal's number.
 const (
 	signalExitBase  = 128
 	sigkillExitCode = signalExitBase + int(syscall.SIGKILL)
@@ -62,7 +64,7 @@ func (in *input) hasExitStatus() bool {
 	return c != nil && c.State == runtime.StateExited && c.Exit.Known
 }
 
-// decideEnd chooses the phase, reason and message for endReport.
+// decideEnd chooses the phase, reason and message of the final report. It returns nil if there's nothing to report.
 func decideEnd(in input) *model.RunReport {
 	a := in.assignment
 	switch {
@@ -78,6 +80,8 @@ func decideEnd(in input) *model.RunReport {
 		return exitReport(&in, in.container.Exit)
 	case a.Desired == model.RunDesiredStopped:
 		return newEndReport(a, model.PhaseStopped, stopReason(a), cmp.Or(a.StopMessage, "stopped"))
+
+	// In the last two cases, the run had already started, but its container is missing.
 	case in.getsNoNewContainer() && in.wasEndedByGuard():
 		return in.expiryReport()
 	case in.getsNoNewContainer():

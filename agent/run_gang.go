@@ -11,17 +11,19 @@ import (
 	"berth/runtime"
 )
 
-// A gang is a group of runs, called ranks, that start together, such as a training job that spans several nodes. Each
-// rank creates its container and reports that it's waiting. Once all of them are, the cluster tells them to ping each
-// other. Once they've all gotten replies, the cluster clears Assignment.GangWait, and the processes start.
+// A gang is a group of runs, called ranks, that start together, such as a training job that spans several nodes. It
+// starts in three steps:
+//  1. Each rank creates its container, and reports that it's waiting.
+//  2. When all ranks are waiting, the cluster tells them to ping each other.
+//  3. When all ranks have received replies, the cluster clears Assignment.GangWait, and the processes start.
 
 // pingTimeout is how long a rank keeps pinging ranks that don't reply. It's longer than the leader takes to notice a
 // dead node, so that the cluster can tell a dead node from a blocked port.
 const pingTimeout = 15 * time.Second
 
-// stepAwaitGang handles a rank that has its container but must wait for the others. Waiting is harmless: the rank's
-// deadline isn't set yet, so the wait doesn't count toward its max duration, and the rank holds no slot in
-// startLimiter, so it delays no other run.
+// stepAwaitGang returns the next action for a rank that has its container but must wait for the others. Waiting is
+// harmless. The rank's deadline isn't set yet, so the wait doesn't count toward its max duration. And the rank doesn't
+// count against the node's limit on concurrent starts, so it delays no other run.
 func stepAwaitGang(in input) action {
 	p := &in.progress
 	reason, _ := in.gangReason()
@@ -81,6 +83,7 @@ func (r *runner) finishPing(in input, unreachable []runtime.UnreachableRank, err
 			message: "node " + r.agent.cfg.Facts.Name + " can't ping the other ranks",
 		})
 	case len(unreachable) > 0:
+		// Setting the final report stops this rank.
 		ranks, droppedMTU := firstCause(unreachable)
 		end := newEndReport(in.assignment, model.PhaseStopped, model.ReasonGangUnreachable,
 			explainUnreachable(in.assignment.Gang, ranks, droppedMTU, r.agent.cfg.GangPort))
@@ -93,9 +96,9 @@ func (r *runner) finishPing(in input, unreachable []runtime.UnreachableRank, err
 	}
 }
 
-// firstCause returns the ranks that failed in the same way as the first, because a report can give only one cause. The
-// gang's next attempt finds any others. droppedMTU is the size of the packets that were lost if small ones got through,
-// or 0 if there was no reply at all.
+// firstCause returns the ranks that are unreachable for the same reason as the first one, because a report can give
+// only one cause. The gang's next attempt finds any other causes. If small packets got through but large ones didn't,
+// droppedMTU is the size of the large ones. If there was no reply at all, it's 0.
 func firstCause(unreachable []runtime.UnreachableRank) (ranks []int, droppedMTU int) {
 	droppedMTU = unreachable[0].DroppedMTU
 	for _, failure := range unreachable {

@@ -8,12 +8,14 @@ import (
 	"berth/model"
 )
 
-// This file detects idle runs, so that the cluster can warn about them and stop them. A run is described by a
-// model.IdleSample only while all of its GPUs are idle, so a nil sample means that it's active. The sample's Use field
-// names any other activity, and is empty if there is none.
+// This file detects idle runs, so that the cluster can warn about them and stop them. Each measurement puts a run in
+// one of three states:
+//   - It's using a GPU. Its model.IdleSample is nil.
+//   - Its GPUs are idle, but it's doing something else, such as using its CPUs. The sample's Use field says what.
+//   - It's doing nothing. Use is empty, and UnusedSince says since when. If that goes on long enough, the run is idle.
 
-// A run's CPUs count as busy if it has averaged busyCores over busySpan, or half of its cores if that's less. For
-// comparison, an idle Jupyter or VS Code server uses a few percent of a core, with short spikes.
+// A run's CPUs count as busy if their average use over busySpan reaches busyCores, or half of the run's cores if that's
+// less. For comparison, an idle Jupyter or VS Code server uses a few percent of a core, with short spikes.
 const (
 	busyCores = 0.25
 	busySpan  = time.Minute
@@ -66,7 +68,8 @@ func (a *Agent) measureIdleRun(assignment *model.Assignment, byGPU map[string]gp
 		sample := byGPU[d.UUID]
 		gpuIdleSince := sample.IdleSince // zero if the GPU is busy
 		if gpuIdleSince.IsZero() && a.isNeighborLoad(assignment.Run, sample) {
-			// Another run is keeping the GPU busy, so for this run it counts as idle.
+			// Another run is keeping the GPU busy, so for this run it counts as idle. The driver can't say since when,
+			// so carry over the time from the previous measurement, if there is one.
 			gpuIdleSince = sample.At
 			if earlier != nil {
 				gpuIdleSince = earlier.GPUsIdleSince
@@ -100,7 +103,7 @@ func (a *Agent) measureIdleRun(assignment *model.Assignment, byGPU map[string]gp
 
 // isNeighborLoad reports whether a shared GPU's load comes from a run other than this one. The driver reports
 // utilization only for the whole GPU. But a program needs CPU time to feed a GPU, so the load is attributed to the run
-// that uses the most CPU. Otherwise a colleague's training would keep a forgotten notebook running, and being billed.
+// that uses the most CPU. Otherwise a colleague's training job would keep a forgotten notebook running and billed.
 func (a *Agent) isNeighborLoad(run string, sample gpu.Sample) bool {
 	if _, known := sample.Values[gpu.Utilization]; !known {
 		return false
@@ -123,7 +126,7 @@ func (a *Agent) isWriting(assignment *model.Assignment) bool {
 	return assignment.Kind == model.KindJob && time.Since(a.meter.LastWrite(assignment.Run)) < busySpan
 }
 
-// idleSampleOf returns the latest result of measureIdleRun.
+// idleSampleOf returns the run's sample from the latest measurement, or nil if there is none.
 func (a *Agent) idleSampleOf(run string) *model.IdleSample {
 	if idleRuns := a.idleRuns.Load(); idleRuns != nil {
 		return (*idleRuns)[run]

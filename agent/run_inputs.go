@@ -24,11 +24,12 @@ import (
 // A run's inputs are the results of the jobs that it depends on. Each run gets a fresh copy, in a directory on its disk
 // that's deleted when the run finishes.
 
-// fetchInputs unpacks the inputs onto the run's mounted disk. It counts the archive's bytes in received.
+// fetchInputs downloads the inputs as an archive, and unpacks them onto the run's mounted disk. It keeps a running
+// count of the downloaded bytes in received.
 func (p *preparer) fetchInputs(
 	ctx context.Context, image string, resources *containerspec.Resources, received *atomic.Int64,
 ) *failure {
-	// If the node is restarting the run locally, the inputs of its first process are still there, if it had any.
+	// If an offline node is restarting the run by itself, any inputs are still on the disk from the first start.
 	if p.restarting {
 		dir := filepath.Join(resources.Disk, runtime.DiskInputs)
 		if info, err := os.Lstat(dir); err == nil && info.IsDir() {
@@ -110,7 +111,7 @@ func (p *preparer) makeInputsDir(ctx context.Context, image, disk string) (dir s
 		return "", user, err
 	}
 
-	// Inputs are only copies, so anything that an earlier run or attempt left behind can go.
+	// Inputs are only copies, so it's safe to delete anything that an earlier run or attempt left behind.
 	if err := removeInputs(ctx, disk); err != nil {
 		return "", user, err
 	}
@@ -128,8 +129,8 @@ func (p *preparer) unpackInputs(ctx context.Context, dir string, owner runtime.U
 	reader, writer := io.Pipe()
 	received.Store(0)
 
-	// Limit the archive to twice the volume's size. Filling the volume isn't enough to end the transfer: zeros take no
-	// space on disk, so a hostile node could send them forever.
+	// Limit the archive to twice the volume's size. Waiting for the volume to fill up isn't enough, because zeros take
+	// no space on disk, so a hostile node could send them forever.
 	limited := &limitedWriter{
 		to:       writer,
 		written:  received,
@@ -146,14 +147,14 @@ func (p *preparer) unpackInputs(ctx context.Context, dir string, owner runtime.U
 	unpackErr := unpackAs(owner, dir, reader)
 	stillFetching := len(fetchDone) == 0
 	if unpackErr != nil && stillFetching {
-		// A fetch that hasn't finished can't have caused the error. Abort it.
+		// The fetch is still going, so it can't have caused the error. Abort it.
 		cancel()
 		_ = reader.Close() // never fails
 		<-fetchDone        //nolint:errcheck // it only reports the cancellation
 		return unpackErr
 	}
 	if unpackErr == nil {
-		// Drain the pipe, so that the fetch can finish. Any error shows up in its result.
+		// Drain the pipe, so that the fetch can finish. Any error shows up in fetchErr below.
 		_, _ = io.Copy(io.Discard, reader)
 	}
 
@@ -172,7 +173,7 @@ func (p *preparer) unpackInputs(ctx context.Context, dir string, owner runtime.U
 
 // unpackAs unpacks an untrusted archive into a directory that no container is using.
 func unpackAs(owner runtime.User, dir string, from io.Reader) error {
-	// The server has already left out the entries that can't be unpacked, so having to skip one is an error.
+	// The server has already left out the entries that can't be unpacked, so any entry skipped here is an error.
 	var skipErr error
 	_, err := archive.Unpack(from, dir, archive.Options{
 		IsCaseSensitive: true, // volumes are ext4 without casefold

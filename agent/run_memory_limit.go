@@ -9,7 +9,7 @@ import (
 
 // overuse tracks how long a run has been over its GPU memory limit. A run may exceed the limit for a while before it's
 // stopped. The cluster normally enforces that, but the node keeps its own count, so that it can warn and stop the run
-// while it's offline.
+// even when the cluster is unreachable.
 type overuse struct {
 	model.Overuse
 	warning *model.Warning // nil while the run is within its limit
@@ -30,6 +30,7 @@ func (n nodeRuns) CountOveruse(run string, warning *model.Warning) (totalMS int6
 		return 0
 	}
 
+	// If the run was over the limit at the previous check, Advance adds the time since then to its total.
 	now := time.Now()
 	r.overuse = overuse{Overuse: r.overuse.Advance(wasOver, now), warning: warning}
 	if warning != nil {
@@ -49,14 +50,15 @@ func (r *runner) enforceOveruse(in *input) {
 		return
 	}
 
-	// Add the node's own warning until the cluster's arrives. The assignment is shared, so change a copy.
+	// Add the node's own warning until the cluster sends one. Other goroutines share the assignment, so change a copy.
 	warnings := model.Warnings(in.assignment.Warnings)
 	if warnings.ForOveruse() == nil {
 		in.assignment = new(*in.assignment)
 		in.assignment.Warnings = warnings.With(*warning)
 	}
 
-	// Setting end stops the run. The input holds a copy of the runner's progress, so set it in both.
+	// If the time is up, stop the run by setting its final report. The input holds a copy of the runner's progress, so
+	// set the report in both.
 	if r.overuse.Left() == 0 && !in.mustStop() {
 		r.progress.end = newEndReport(in.assignment, model.PhaseStopped, warning.Reason, warning.Message)
 		in.progress.end = r.progress.end

@@ -69,15 +69,16 @@ func (p *preparer) tryAttach(ctx context.Context, hostPorts map[string]int) (run
 	})
 }
 
-// reportMovedAddress tells the cluster if a running run's ports were moved to a new address of this node, which can
-// happen while berthd restarts. Every report of the running phase includes the ports' current address.
+// reportMovedAddress tells the cluster if a running run's published ports have moved because the node's address
+// changed, which can happen while berthd restarts. It does that by reporting the run as running again, since every such
+// report includes the ports' current address.
 func (r *runner) reportMovedAddress(in *input) {
 	if in.assignment == nil || in.phase() != model.PhaseRunning || !in.isRunning() || in.mustStop() {
 		return
 	}
 	alreadyReported := r.progress.phase != ""
 	if alreadyReported {
-		return // that report had the new address
+		return // this agent has reported the run's status since it started, so the cluster has the new address
 	}
 
 	if address := r.agent.checkpoint.MovedAddress(in.assignment); address != "" {
@@ -136,8 +137,8 @@ func (p *preparer) attachWithOtherPorts(
 	return runtime.Attachment{}, nil, takenErr
 }
 
-// hostPorts allocates a host port for each of the run's published ports, and returns them keyed by port name. The
-// conflict names any ports that must be replaced, and is the zero value on the first attempt.
+// hostPorts allocates a host port for each of the run's published ports, and returns them keyed by port name. On the
+// first attempt, conflict is the zero value. On a retry, it names the ports that must be replaced.
 func (p *preparer) hostPorts(conflict checkpoint.PortConflict) (map[string]int, error) {
 	if len(p.assignment.Spec.Ports) == 0 {
 		return nil, nil
@@ -145,7 +146,7 @@ func (p *preparer) hostPorts(conflict checkpoint.PortConflict) (map[string]int, 
 
 	publish := p.agent.cfg.Publish
 	portRange := checkpoint.PortRange{Address: p.address, First: publish.First, Last: publish.Last}
-	// The owner of a port is an instance or a run, so check the lock for either.
+	// A host port is allocated to either an instance or a run. It's in use while that owner's lock is held.
 	inUse := func(owner string) bool {
 		return p.agent.locks.IsLocked(locks.Instance(owner), locks.Network(owner))
 	}

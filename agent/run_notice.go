@@ -16,7 +16,8 @@ import (
 )
 
 // Each run has a notice directory on the host, which its container sees at /run/berth. The agent uses it to pass files
-// to a running container: the notice itself, the authorized SSH keys, and the hostfiles of a multi-run gang.
+// to a running container: the notice itself, the authorized SSH keys, and the hostfiles that list the other containers
+// of a distributed job.
 
 // notice is the JSON file that tells a container when and why it will be stopped.
 type notice struct {
@@ -45,8 +46,9 @@ func (n notice) encode() string {
 // warningNotice returns the notice for a run that isn't stopping, which holds only its warnings.
 func warningNotice(a *model.Assignment) string { return notice{Warnings: a.Warnings}.encode() }
 
-// expiryNotice returns the notice to show when the run reaches its deadline. The text is prepared in advance for the
-// guard, the separate process that enforces deadlines, which writes the file when it sends SIGTERM.
+// expiryNotice returns the notice to show when the run reaches its deadline. Deadlines are enforced by the guard, a
+// separate process. The agent gives the guard this text in advance, and the guard writes the file when it sends
+// SIGTERM.
 func (r *runner) expiryNotice(in *input, deadline checkpoint.Deadline) string {
 	report := in.expiryReport()
 	n := notice{
@@ -96,7 +98,8 @@ func (r *runner) writeFiles(a *model.Assignment) {
 	}
 }
 
-// writeGangFiles writes the hostfiles that tell a rank where the rest of its gang is.
+// writeGangFiles writes the hostfiles that tell a run where to find the rest of its gang, the group of runs that make
+// up a distributed job.
 func (r *runner) writeGangFiles(a *model.Assignment) error {
 	for name, text := range containerspec.GangFiles(a) {
 		path := filepath.Join(r.agent.noticeDir(r.run), name)

@@ -9,12 +9,14 @@ import (
 	"berth/runtime"
 )
 
-// stepOrphan handles an orphan, which is a container without an assignment. It may hold somebody's work, so when in
-// doubt the agent quarantines it: it reports the container to the cluster and leaves it running. A running container
-// is only killed if an operator asks for that, or if the leader confirms that its run is over.
+// An orphan is a container that the cluster hasn't assigned to this node. It may hold somebody's work, so when in doubt
+// the agent quarantines it, which means reporting it to the cluster and leaving it running. A running orphan is only
+// killed if an operator asks for that, or if the leader confirms that its run is over.
 //
-// The container's labels record its placement: the cluster and the Raft log entry that put the run on this node. An
-// entry's position includes the cluster's incarnation, which goes up with every restore.
+// A container's labels record its placement: the cluster and the Raft log position (Epoch) at which the run was put on
+// this node. A position includes the cluster's incarnation, a counter that goes up with every restore from a backup.
+
+// stepOrphan returns the next action for an orphan.
 func stepOrphan(in input) action {
 	// An operator's request can only refer to a container that's already in quarantine.
 	quarantined := in.progress.orphanReason != ""
@@ -30,8 +32,9 @@ func stepOrphan(in input) action {
 		return in.quarantineOrphan("other_cluster")
 	}
 
-	// Ask the leader whether the run is over, using the same request as for permission to start. A leader whose log
-	// hasn't reached the placement can't know the run yet, so such an answer doesn't count.
+	// Ask the leader whether the run is over. The go-ahead request, which normally asks for permission to start, also
+	// answers that. Ignore an answer from a log position before the placement, since that leader can't know the run
+	// yet.
 	answer := in.progress.goAhead
 	if answer == nil || answer.Cluster != in.clusterID || answer.At.Less(placement.Epoch) {
 		return action{do: doAskGoAhead}
@@ -40,7 +43,7 @@ func stepOrphan(in input) action {
 	restoredSincePlacement := placement.Epoch.Incarnation < answer.At.Incarnation
 	switch {
 	case restoredSincePlacement && in.container.State == runtime.StateExited:
-		// There's nothing left to adopt, and keeping the container would tie up its GPUs and its volume.
+		// An exited container has no work to preserve, and keeping it would tie up its GPUs and its volume.
 		return stepStop(in)
 	case restoredSincePlacement:
 		return in.quarantineOrphan("earlier_incarnation")
@@ -109,7 +112,7 @@ func (r *runner) reportOrphan(reason string) error {
 		orphan.Milli = placement.Devices[0].Milli // its share of each GPU, in thousandths
 	}
 
-	// Record the start time, so that the run is billed correctly if the container gets an assignment later.
+	// Record the start time, so that the run is billed correctly if the cluster assigns it to this node later.
 	if r.container.State == runtime.StateRunning {
 		if err := r.recordStart(r.container.StartedAt); err != nil {
 			return err
@@ -121,9 +124,9 @@ func (r *runner) reportOrphan(reason string) error {
 	return nil
 }
 
-// reportFirstOrphans sends the first list of orphans as soon as every container is either assigned or quarantined. It
-// does so even if the list is empty, because a restored cluster may remember orphans that are gone, and keep runs off
-// their GPUs. The caller must hold a.mu.
+// reportFirstOrphans sends the agent's first list of orphans, as soon as every container is either assigned or
+// quarantined. It sends even an empty list. Otherwise a restored cluster might remember orphans that are gone, and
+// never schedule anything on their GPUs. The caller must hold a.mu.
 func (a *Agent) reportFirstOrphans() {
 	if a.view.orphansReported {
 		return

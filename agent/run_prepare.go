@@ -19,8 +19,9 @@ import (
 	"berth/runtime"
 )
 
-// preparer mounts a run's volume and attaches its network. Its methods run concurrently with the runner's loop, so they
-// must not touch the runner's state.
+// preparer sets up what a run's container needs from the host before it can be created: its disk, files, network and
+// shared directories. Its methods run in the background, concurrently with the runner, the goroutine that manages the
+// run. So they must not touch the runner's state.
 type preparer struct {
 	agent      *Agent
 	run        string
@@ -43,11 +44,11 @@ func (r *runner) prepareResources(ctx context.Context, in input) error {
 	// TryLock returns the ID of whoever holds one of the locks, or "" if it got them all.
 	holder := a.locks.TryLock(r.run, locksOf(assignment)...)
 
-	// If the holder is a file container, a helper that serves copies from a stopped instance's volume, stop it to make
-	// way for the run. Close does nothing for any other holder.
+	// The holder may be a file container, a helper that lets users copy files from a stopped instance's volume. If so,
+	// stop it, because the run takes priority. Close does nothing for any other holder.
 	wasFileContainer := a.files.Close(holder, errInstanceStarting)
 	if wasFileContainer {
-		r.progress.retryAt = a.cfg.Boottime() + retry.MinBackoff // or earlier, when the volume is unlocked
+		r.progress.retryAt = a.cfg.Boottime() + retry.MinBackoff // unlocking the volume triggers an earlier retry
 		return nil
 	}
 
@@ -69,7 +70,7 @@ func (r *runner) prepareResources(ctx context.Context, in input) error {
 		address:    a.cfg.Publish.Address(),
 	}
 
-	ports, err := p.hostPorts(checkpoint.PortConflict{})
+	ports, err := p.hostPorts(checkpoint.PortConflict{}) // no port is known to be taken yet
 	if errors.Is(err, checkpoint.ErrNoPorts) {
 		r.failOrRetry(in, "prepare", &failure{
 			reason:  reasonNoPort,
@@ -86,14 +87,15 @@ func (r *runner) prepareResources(ctx context.Context, in input) error {
 	r.progress.networkAttached = true
 	r.progress.mountedDisk = containerspec.DiskID(r.run, containerspec.VolumeID(assignment))
 
-	// Tell the user what has to be copied, and allow extra time for it.
+	// Tell the user what has to be copied to the disk, and allow extra time for it. That may be files that the user
+	// uploaded, and inputs, which are the results of the jobs that this run depends on.
 	copyMiB := assignment.InputsMiB
 	if upload := assignment.Spec.Upload; upload != nil {
 		copyMiB += upload.Size >> 20
 		message := fmt.Sprintf("copying uploaded files to the volume (%s compressed)", words.Bytes(upload.Size))
 		r.reportDelay(in, reasonUpload, message)
 	}
-	// During a retry, leave the reason for the previous failure on display.
+	// If an earlier attempt to copy the inputs failed, keep showing that error instead.
 	if assignment.InputsMiB > 0 && r.progress.reason != model.ReasonInputsFailed {
 		r.reportDelay(in, reasonInputs, "copying results from upstream jobs to the volume")
 	}
@@ -185,14 +187,14 @@ func (r *runner) handlePrepareError(in input, f *failure) {
 		r.agent.checkHardwareNow()
 		r.progress.end = newEndReport(in.assignment, model.PhaseStopped, f.reason, f.message+": "+f.err.Error())
 	case f.couldBeHostFault():
-		// The start test checks whether any container can start on this node.
+		// The node's start test checks whether any container at all could start here.
 		if fault := r.agent.startTest.Fault(); fault != nil {
-			// None can. Requeue the run, which doesn't use up one of its restarts.
+			// The test has failed, so the node is at fault. Requeue the run, which doesn't use up one of its restarts.
 			r.progress.end = newEndReport(in.assignment, model.PhaseStopped, model.ReasonNodeNotReady, fault.Message)
 			return
 		}
 
-		// Have monitorHost run the test now. If it fails, the run's next attempt takes the branch above.
+		// Ask monitorHost to run the test now. If the test fails, the run's next attempt takes the branch above.
 		r.agent.startTest.Require()
 		retry.Notify(r.agent.hostCheckNow)
 		r.failOrRetry(in, "prepare", f)
@@ -220,6 +222,7 @@ func (p *preparer) findShares(resources *containerspec.Resources) *failure {
 			Share:    true,
 		})
 
+		// Note which of the shares are Hugging Face caches.
 		if slices.Contains(*p.agent.hubCaches.Load(), mount.Name) {
 			resources.HubCaches = append(resources.HubCaches, mount.Target)
 		}

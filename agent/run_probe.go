@@ -54,8 +54,8 @@ func (r *runner) startProbe(ctx context.Context, in input) {
 	r.reportReason(in, model.PhaseStarting, reasonAwaitingProbe, fmt.Sprintf(
 		"container started; waiting for %s (timeout %s)", describeProbe(spec), words.Duration(timeout)))
 
-	// The timeout counts from when the current process started. If the node has restarted the run, StartedMS is
-	// backdated by the run time of the earlier processes, so add that back.
+	// The timeout counts from when the current process started. If the node has restarted the run, StartedMS has been
+	// moved back by the time that the earlier processes ran (EarlierMS), so undo that.
 	lifecycle := &in.progress.lifecycle
 	startedAt := milliseconds(lifecycle.StartedMS + lifecycle.Restarts.EarlierMS)
 	elapsed := max(0, a.cfg.Boottime()-startedAt)
@@ -63,10 +63,12 @@ func (r *runner) startProbe(ctx context.Context, in input) {
 
 	probe := prober{networks: a.cfg.Networks, boottime: a.cfg.Boottime, assignment: in.assignment, secrets: r.secrets}
 
-	// The outer function runs in the background. The one that it returns runs afterward, on the runner's goroutine.
+	// The outer function runs in the background. It returns one of two functions, for failure or success, which then
+	// runs on the runner's goroutine.
 	r.startTask(ctx, &r.probeTask, left+probeSlack, func(ctx context.Context) func(input) {
 		if err := probe.untilReady(ctx, a.cfg.Boottime()+left); err != nil {
 			return func(in input) {
+				// Fail the run by setting its final report.
 				message := fmt.Sprintf("timed out after %s waiting for %s (last error: %v)",
 					words.Duration(timeout), describeProbe(spec), err)
 				message = redact.Text(message, r.secrets)
@@ -156,7 +158,8 @@ func (p *prober) once(ctx context.Context) error {
 		return errors.Unwrap(err) // strip the url.Error, because the URL may contain a secret
 	}
 
-	_, _ = io.CopyN(io.Discard, response.Body, maxProbeHeader) // so that the server can finish a short page
+	// Read some of the body before closing it, so that the server can finish sending a short page.
+	_, _ = io.CopyN(io.Discard, response.Body, maxProbeHeader)
 	response.Body.Close()
 	if response.StatusCode >= http.StatusInternalServerError {
 		return fmt.Errorf("HTTP status %d", response.StatusCode)

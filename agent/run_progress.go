@@ -9,8 +9,9 @@ import (
 	"berth/model"
 )
 
-// progress records what this agent has done for a run. After a restart, the agent loads end, stop.graceStart and
-// lifecycle from the checkpoint, and everything else starts out empty. Times are on the boot clock, and are 0 until
+// progress records what this agent has done so far for a run, which is one execution of a container. The agent uses it
+// to choose the run's next action. When the agent restarts, it loads end, stop.graceStart and lifecycle from its
+// checkpoint file, and everything else starts out empty. Times are on the boot clock (CLOCK_BOOTTIME), and are 0 until
 // the event has happened.
 type progress struct {
 	// phase and reason are the status that was last reported to the cluster.
@@ -19,7 +20,7 @@ type progress struct {
 
 	// image is the local reference to the run's image, or empty until it has been found or pulled.
 	image string
-	// devicesReserved is true once the checkpoint has reserved the run's devices.
+	// devicesReserved is true once the run's devices have been reserved in the checkpoint.
 	devicesReserved bool
 	// devicesCheckedAt is when the GPUs were last checked before the start.
 	devicesCheckedAt time.Duration
@@ -31,18 +32,19 @@ type progress struct {
 	networkAttached bool
 	// mountedDisk is the ID of the disk that may be mounted for the run, or empty if there is none.
 	mountedDisk string
-	// gangReached is true once the other runs in the run's gang, the group that it starts with, have answered its pings.
+	// gangReached is true once the rest of the run's gang has answered its pings. A gang is a group of runs that start
+	// together.
 	gangReached bool
 
 	// goAheadAskedAt is when the agent last asked the leader for permission to start, and goAhead is the answer.
 	goAheadAskedAt time.Duration
 	goAhead        *model.GoAheadAnswer
 
-	// leaderMissedAt is when the agent last failed to reach the leader after the process exited.
+	// If the process exits while the node is offline, the agent may restart it without the cluster. These two fields
+	// track the attempts to reach the leader first. leaderMissedAt is when the last attempt failed. leaderFound is true
+	// if the leader has answered, in which case any restart is up to the cluster.
 	leaderMissedAt time.Duration
-	// leaderFound is true if the leader has answered since the process exited. Any restart is then up to the
-	// cluster.
-	leaderFound bool
+	leaderFound    bool
 
 	// lifecycle holds the run's start time, total run time, deadlines and restarts.
 	lifecycle checkpoint.Lifecycle
@@ -61,7 +63,7 @@ type progress struct {
 	stuckReported bool
 	// end is the run's final report, once its outcome has been decided. Setting it makes the runner stop the run.
 	end     *model.RunReport
-	endSent bool
+	endSent bool // whether end has been queued for the cluster
 	release releaseProgress
 
 	// orphanReason is why a container without an assignment was left running for an operator to decide on. It's empty

@@ -11,8 +11,10 @@ import (
 )
 
 // This file gets a run's image ready: it finds the image on the node, checks it for corruption, and pulls it if
-// necessary. Checks and pulls are slow, so they run as tasks. The function passed to startTask runs in the background.
-// It returns a second function, which the runner then calls on its own goroutine, with up-to-date input, to apply the
+// necessary. The methods belong to the runner, the goroutine that manages the run.
+//
+// Checks and pulls are slow, so they run as background tasks. The function passed to startTask does the slow work, and
+// returns a second function. The runner calls that one on its own goroutine, with the run's current state, to apply the
 // result.
 
 // pullTimeout limits a single attempt to pull an image. The next attempt reuses the layers that were completed.
@@ -23,8 +25,8 @@ const checkTimeout = time.Hour
 
 // ensureImage looks for the run's image on this node, and starts pulling it if it's missing.
 //
-// The lookup uses actionCtx, which is canceled as soon as this action returns. A check or pull outlives the action, so
-// it uses ctx, which lasts as long as the runner.
+// The lookup uses actionCtx, which is canceled as soon as ensureImage returns. A check or pull continues in the
+// background, so it uses ctx, which is only canceled when the runner exits.
 func (r *runner) ensureImage(ctx, actionCtx context.Context, in input) {
 	spec := in.assignment.Spec
 	r.reportPhase(in, model.PhasePulling, reasonPulling, "checking for image "+spec.Image)
@@ -42,7 +44,8 @@ func (r *runner) ensureImage(ctx, actionCtx context.Context, in input) {
 	}
 }
 
-// checkImage starts a task that checks a local image, and pulls it again if it can't be repaired otherwise.
+// checkImage starts a task that checks a local image for corruption. If the image can't be repaired locally, it's
+// pulled again.
 func (r *runner) checkImage(ctx context.Context, reference, digest string) {
 	r.startTask(ctx, &r.prepareTask, checkTimeout, func(taskCtx context.Context) func(input) {
 		err := r.agent.images.Check(taskCtx, reference, digest)
@@ -77,7 +80,7 @@ func (r *runner) pullImage(ctx context.Context, in input) {
 		reference, doneBytes, err := r.agent.images.PullForRun(taskCtx, assignment)
 		if err != nil {
 			return func(current input) {
-				// An attempt that got further than any before it restarts the backoff and the retry timeout.
+				// If this attempt downloaded more than any earlier one, reset the backoff and the retry timeout.
 				if doneBytes > r.pulledBytes {
 					r.pulledBytes = doneBytes
 					r.resetFailures()
@@ -110,9 +113,9 @@ func (r *runner) handlePullError(in input, err error) {
 // handleMissingImage handles a container that couldn't be created because its image has disappeared since ensureImage
 // found it. The runner looks for the image again on its next attempt.
 func (r *runner) handleMissingImage(in input, err error) {
-	r.progress.image = ""                                  // makes step choose ensureImage again
+	r.progress.image = ""                                  // makes the runner call ensureImage again
 	r.agent.images.Forget()                                // drops the cached list of images, which is out of date
-	r.agent.images.Suspect(in.assignment.Spec.ImageDigest) // has the image checked for corruption before its next use
+	r.agent.images.Suspect(in.assignment.Spec.ImageDigest) // forces a corruption check before the image's next use
 
 	r.createFailures++
 	if r.createFailures == maxCreateAttempts {

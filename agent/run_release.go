@@ -17,7 +17,8 @@ import (
 )
 
 // Once its container is gone, a run releases its network, then its disk, and finally its GPUs. Each step is retried
-// until it succeeds, and until then no other run gets the GPUs. Calls to cfg.Crash only have an effect in tests.
+// until it succeeds, and no other run can use the GPUs before the last step is done. The methods belong to the runner,
+// the goroutine that manages the run. Calls to cfg.Crash only have an effect in tests.
 
 // detachNetwork detaches the network of a run that no longer has a container.
 func (r *runner) detachNetwork(ctx context.Context, in input) {
@@ -101,7 +102,7 @@ func (a *Agent) reportIdleVolume(ctx context.Context, id string) {
 		return
 	}
 
-	// Report at least 1 MiB, because 0 means that a run may be using the volume.
+	// Report at least 1 MiB, because an IdleMiB of 0 would leave the cluster assuming that the volume is in use.
 	report := model.VolumeReport{ID: id, OnDisk: true, IdleMiB: max(1, v.DiskMiB)}
 	a.reports.Add(model.Report{Volumes: []model.VolumeReport{report}})
 }
@@ -120,8 +121,8 @@ func (r *runner) releaseDevices(ctx context.Context, in input) {
 	a.cfg.Crash(crashBeforeRelease)
 	releases := r.heldDevices(in)
 
-	// If a process has run, CheckUnused also requires the GPUs' memory to be free. Without an assignment there's no
-	// telling, so assume that one has.
+	// If the run ever started a process, CheckUnused also requires the GPUs' memory to be free. If the run has no
+	// assignment from the cluster, the agent can't tell, so it assumes that a process did start.
 	hasRun := in.assignment == nil || r.progress.lifecycle.StartedMS != 0 || in.isRestarting()
 	err := a.devices.CheckUnused(ctx, r.run, releases, hasRun)
 	if errors.Is(err, gpu.ErrResetting) {
@@ -141,7 +142,8 @@ func (r *runner) releaseDevices(ctx context.Context, in input) {
 	}
 }
 
-// heldDevices returns the devices that the run has to release.
+// heldDevices returns the devices that the run has to release. They come from the run's assignment or, if there is
+// none, from the labels that its container had.
 func (r *runner) heldDevices(in input) []model.DeviceRelease {
 	if in.assignment != nil {
 		return releasesOf(r.run, in.assignment.Epoch, in.assignment.Devices)

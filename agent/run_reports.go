@@ -11,6 +11,7 @@ import (
 
 // A run's status consists of a phase, a reason and a message. The phase, such as pulling, starting or running, only
 // moves forward. The reason is a short code for what's happening within the phase, and the message is for the user.
+// When the run ends, the agent sends a final report instead, called end in this file.
 
 // reportPhase reports that the run has reached phase, unless it's already there or further along.
 func (r *runner) reportPhase(in input, phase model.Phase, reason, message string) {
@@ -70,21 +71,21 @@ func (r *runner) queueReport(a *model.Assignment, phase model.Phase, reason, mes
 	r.agent.reports.Add(model.Report{Runs: []model.RunReport{report}})
 }
 
-// reportEndAndFaults sends the run's final report. Any faults on its GPUs are reported first, because they may have
-// caused it to fail.
+// reportEndAndFaults sends the run's final report. Any faults on the run's GPUs are reported first, because they may be
+// why the run failed.
 func (r *runner) reportEndAndFaults(ctx context.Context, end *model.RunReport, in input) {
 	a := r.agent
 	if end.Phase == model.PhaseFailed {
-		// A corrupted image could be the cause, so have it checked before its next use.
+		// A corrupted image could be the cause, so force a check before the image's next use.
 		a.images.Suspect(in.assignment.Spec.ImageDigest)
 	}
 	a.devices.ReportFaults(ctx, end, in.assignment.Devices)
-	a.devices.TestAfterEnd(ctx, end, in.assignment)
+	a.devices.TestAfterEnd(ctx, end, in.assignment) // tests the GPUs if the run failed soon after starting
 
 	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
 
-	// If the run never created its volume, say so, so that the cluster frees the storage that it set aside.
+	// If the run never created its volume, tell the cluster, so that it frees the storage that it had reserved.
 	report := *end
 	volume := containerspec.VolumeID(in.assignment)
 	if volume != "" && !in.assignment.Volume.OnDisk {

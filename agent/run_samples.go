@@ -14,11 +14,12 @@ import (
 	"berth/runtime"
 )
 
-// measure samples GPUs and runs until ctx is done, and reports idle runs, resource pressure and GPU memory overuse.
+// measure monitors the node's GPUs and runs until ctx is done. It runs three loops concurrently.
 func (a *Agent) measure(ctx context.Context) {
 	var watching sync.WaitGroup
 	defer watching.Wait()
 
+	// Report the runs that are short of a resource, such as memory or disk space.
 	watching.Go(func() {
 		pressure.Watch(ctx, pressure.Config{
 			Runs:     a.runsNotStopping,
@@ -28,6 +29,7 @@ func (a *Agent) measure(ctx context.Context) {
 		})
 	})
 
+	// Check for runs that are over their GPU memory limits.
 	watching.Go(func() {
 		for ctx.Err() == nil {
 			a.devices.CheckOveruse(ctx)
@@ -39,7 +41,7 @@ func (a *Agent) measure(ctx context.Context) {
 	a.meter.Run(ctx, a.reportIdleRuns)
 }
 
-// Samples returns the latest samples of this node's devices.
+// Samples returns the latest measurements of this node's GPUs.
 func (a *Agent) Samples(ctx context.Context) ([]gpu.Sample, error) { return a.meter.Samples(ctx) }
 
 // LatestSamples is like Samples, but never waits for the driver. It returns nil if there are no recent samples.
@@ -88,8 +90,8 @@ func (a *Agent) running() []samples.Running {
 	return list
 }
 
-// runsNotStopping returns the runs that are running, according to both the cluster and this node, and aren't being
-// stopped.
+// runsNotStopping is a stricter version of running. It returns only the runs that the cluster also considers running,
+// and that aren't being stopped.
 func (a *Agent) runsNotStopping() (list []*model.Assignment) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

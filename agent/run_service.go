@@ -13,8 +13,8 @@ import (
 // stopping its run. Before the agent sends SIGTERM, it drains the service: it refuses new requests, and waits for the
 // open ones to finish.
 
-// drainTimeouts limits how long a service may drain, by stop reason. Stops for other reasons don't drain at all,
-// because someone is relying on them to finish on time.
+// drainTimeouts limits how long a service may drain, keyed by the reason for the stop. A stop for any other reason
+// doesn't drain at all, because someone is relying on that stop to finish on time.
 var drainTimeouts = map[string]time.Duration{
 	model.ReasonIdle:             10 * time.Minute, // OpenAI's client libraries time out after this long
 	model.ReasonRestartRequested: time.Minute,
@@ -22,8 +22,8 @@ var drainTimeouts = map[string]time.Duration{
 
 const drainPollInterval = 50 * time.Millisecond
 
-// noteStopRequest records when the runner first saw that the cluster wants the run stopped. Draining is timed from
-// then.
+// noteStopRequest records when the agent first saw that the cluster wants the run stopped. The drain timeout counts
+// from that time.
 func (r *runner) noteStopRequest(in *input) {
 	stopRequested := in.assignment != nil && in.assignment.Desired == model.RunDesiredStopped
 	if stopRequested && r.progress.stop.requestedAt == 0 {
@@ -49,8 +49,9 @@ func (in *input) isDraining() bool {
 	return in.now < p.stop.requestedAt+drainTimeouts[in.assignment.StopReason]
 }
 
-// AdmitRequest implements runio.Runs. It refuses requests to a service that's stopping. A runner reads the number of
-// open requests under the same lock as its assignment, so every request is either refused here or waited for.
+// AdmitRequest implements runio.Runs. It refuses requests to a service that's stopping. No request can slip past a
+// drain, because the run's goroutine reads the stop request and the number of open requests under the same lock. So
+// every request is either refused here or waited for.
 func (n nodeRuns) AdmitRequest(run string) error {
 	a := n.agent
 	a.mu.Lock()
@@ -64,7 +65,8 @@ func (n nodeRuns) AdmitRequest(run string) error {
 	}
 
 	// Tell the cluster right away that an idle service is back in use. The next periodic idle check could come too
-	// late to keep it from being put to sleep. The count of open requests includes this one, so 1 means it's the first.
+	// late to keep the service from being put to sleep. OpenRequests includes this request, so 1 means it's the only
+	// one.
 	if assignment.IsIdle && a.OpenRequests(run) == 1 {
 		active := model.RunIdle{Run: run, Epoch: assignment.Epoch, IsIdle: false}
 		a.reports.Add(model.Report{Idle: &[]model.RunIdle{active}})
@@ -79,10 +81,12 @@ func (a *Agent) AwaitsRequests(device string) bool {
 	})
 }
 
-// measureIdleService returns how long a service has been idle, or nil if it's active. It's active while it has open
-// requests or keeps an unshared GPU busy. Unlike in measureIdleRun, busy CPUs don't count, because some model servers
-// spin while they wait. Neither does a GPU whose load is unknown or may come from another run, since requests are a
-// reliable enough sign that a service is needed.
+// measureIdleService returns how long a service has been idle, or nil if it's active. A service is active while it has
+// open requests or keeps an unshared GPU busy.
+//
+// Unlike for other runs, busy CPUs don't count, because some model servers spin while they wait. A GPU doesn't count
+// either if its load is unknown or may come from another run. Requests alone show reliably enough whether a service is
+// needed.
 func (a *Agent) measureIdleService(assignment *model.Assignment, gpuSamples []gpu.Sample) *model.IdleSample {
 	for _, sample := range gpuSamples {
 		_, known := sample.Values[gpu.Utilization]
@@ -96,6 +100,7 @@ func (a *Agent) measureIdleService(assignment *model.Assignment, gpuSamples []gp
 		return nil
 	}
 
+	// The service has been idle since it was first found idle or since its last request, whichever is later.
 	idle := model.IdleSample{GPUsIdleSince: time.Now(), UnusedSince: time.Now()}
 	if earlier := a.idleSampleOf(assignment.Run); earlier != nil {
 		idle = *earlier

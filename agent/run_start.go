@@ -16,9 +16,10 @@ import (
 	"berth/runtime/tenantfiles"
 )
 
-// This file holds the actions that start a run, which step chooses one at a time. An action that fails doesn't return
-// an error. Instead, it schedules a retry, or fails the run by setting progress.end. Calls to cfg.Crash only have an
-// effect in tests.
+// This file holds the actions that start a run. The runner, the goroutine that manages the run, executes one action at
+// a time, as chosen by the step function. An action that fails doesn't return an error. Instead, it schedules a retry,
+// or fails the run by setting its final report, progress.end. The checkpoint is the agent's state on disk. Calls to
+// cfg.Crash only have an effect in tests.
 //
 // A local restart is when an offline node replaces a run's exited container by itself. It uses the same actions.
 
@@ -83,7 +84,8 @@ func (r *runner) askGoAhead(ctx context.Context, in input) {
 	a.count(&a.stats.GoAheads)
 	r.progress.goAhead = &answer
 
-	// Unless the answer lets the runner move on, back off and ask again.
+	// The runner can move on if the run may start, or if it has no assignment and is over. Otherwise, back off and ask
+	// again.
 	orphanEnded := in.assignment == nil && answer.Ended
 	if answer.Start || orphanEnded {
 		r.failures = 0
@@ -115,9 +117,9 @@ func (r *runner) createContainer(ctx context.Context, in input) {
 	spec.NUMANodes = a.devices.NUMANodes(spec.Devices)
 	a.checkpoint.SetIdentity(r.run, identityOf(in.assignment)) // lets LocalRuns list the run without the cluster
 
-	// RootSetAside moves the instance's previous root filesystem out of the way, to give it a clean start. The
-	// run's first container has already done that. Whatever is there now was written by this run, so a local restart
-	// keeps it.
+	// RootSetAside moves the instance's previous root filesystem out of the way, to give the instance a clean start. By
+	// the time of a local restart, the run's first container has already done that. The current root filesystem was
+	// written by this run, so keep it.
 	if in.isRestarting() && spec.Root == runtime.RootSetAside {
 		spec.Root = runtime.RootKeep
 	}
@@ -171,8 +173,8 @@ func (r *runner) handleCreateError(in input, err error) {
 		r.reportDelay(in, reasonRuntimeDown, "waiting for the node's container runtime to respond")
 		r.retryLater("create", err)
 	default:
-		// ErrExists may mean that there's a container that the agent hasn't seen yet, so inspect it. It may also mean
-		// leftovers that Inspect doesn't show, so it still counts as a failed attempt.
+		// ErrExists may mean that there's a container that the agent hasn't seen yet, so inspect the container again.
+		// It may also be caused by leftovers that Inspect doesn't show, so it still counts as a failed attempt.
 		r.containerStale = errors.Is(err, runtime.ErrExists)
 		r.createFailures++
 		if r.createFailures == maxCreateAttempts || errors.Is(err, runtime.ErrInvalid) {
@@ -187,7 +189,7 @@ func (r *runner) handleCreateError(in input, err error) {
 // startContainer starts the container's process. It returns an error only if the checkpoint can't be written.
 //
 // The call to the runtime uses actionCtx, which is canceled as soon as this action returns. The goroutine that waits
-// for the process to exit outlives the action, so it uses ctx, which lasts as long as the runner.
+// for the process to exit outlives the action, so it uses ctx, which is only canceled when the runner exits.
 func (r *runner) startContainer(ctx, actionCtx context.Context, in input) error {
 	a := r.agent
 	a.cfg.Crash(crashBeforeStart)
@@ -241,8 +243,9 @@ func (r *runner) reportRunning(in input) {
 	r.reportPhase(in, model.PhaseRunning, reasonRunning, model.MessageRunning+r.progress.runningNotes)
 }
 
-// adoptContainer takes over a container that's already running. If no start time was saved, it uses the runtime's, or
-// failing that the current time. It returns an error only if the checkpoint can't be written.
+// adoptContainer takes over a container that's already running, such as one that an earlier berthd started. If no start
+// time was saved, it uses the one that the runtime reports, or else the current time. It returns an error only if the
+// checkpoint can't be written.
 func (r *runner) adoptContainer(ctx context.Context, in input) error {
 	r.watchExit(ctx)
 	if in.assignment == nil {

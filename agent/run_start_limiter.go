@@ -12,7 +12,7 @@ import (
 const maxSlotTime = 5 * time.Second
 
 // startLimiter limits how many runs start at the same time, by handing out a fixed number of slots. If a hundred runs
-// started together, the first would be ready no sooner than the last.
+// started together, they'd compete for the host, and the first would be ready no sooner than the last.
 //
 // A free slot goes to the user who currently holds the fewest, so that one user's many runs can't delay everyone
 // else's. Each user's runs start in the order in which they arrived.
@@ -25,7 +25,7 @@ type startLimiter struct {
 
 // startEntry is the queue entry for a run that holds a slot or is waiting for one.
 type startEntry struct {
-	runner *runner
+	runner *runner // the goroutine that manages the run
 	user   string
 	// acquiredAt is when the run got its slot, on the boot clock, or 0 while it's waiting.
 	acquiredAt time.Duration
@@ -122,8 +122,8 @@ func (l *startLimiter) release(r *runner) {
 	}
 }
 
-// updateStartSlot acquires or releases the runner's start slot, as its next action requires, and reports whether the
-// action can go ahead. If it can't, the runner should try again by retryAt.
+// updateStartSlot acquires or releases the runner's start slot, depending on the kind of action that comes next, and
+// reports whether that action can go ahead. If it can't, the runner should try again by retryAt.
 func (r *runner) updateStartSlot(next verb, in *input) (ok bool, retryAt time.Duration) {
 	limiter := &r.agent.startLimiter
 	switch next {

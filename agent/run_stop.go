@@ -16,8 +16,11 @@ import (
 	"berth/runtime/logwriter"
 )
 
-// This file holds the actions that stop a run, which stepStop chooses one at a time: send SIGTERM, send SIGKILL once
-// the grace period is over, and delete the container. Calls to cfg.Crash only have an effect in tests.
+// This file holds the actions that stop a run: send SIGTERM, send SIGKILL once the grace period is over, and delete the
+// container. The runner, the goroutine that manages the run, executes one action at a time, as chosen by stepStop.
+//
+// Values named end are the run's final report, which tells the cluster how the run ended. The checkpoint is the agent's
+// state on disk. Calls to cfg.Crash only have an effect in tests.
 
 // terminate sends the container its stop signal: SIGTERM, or the image's STOPSIGNAL if the image's own init runs as
 // PID 1. It returns an error only if the checkpoint can't be written.
@@ -46,9 +49,9 @@ func (r *runner) terminate(ctx context.Context, in input) error {
 	a.cfg.Crash(crashBeforeTerm)
 	r.writeStopNotice(in)
 
-	// The guard, a separate process, kills the run after the grace period even if the agent dies. If the guard has
-	// already sent SIGTERM, don't send another, because that makes some programs abort. Use fresh input, since in
-	// predates the start of the grace period.
+	// Tell the guard, a separate process, to kill the run after the grace period even if the agent dies. If the guard
+	// has already sent SIGTERM, don't send another, because that makes some programs abort. Pass a fresh r.input(),
+	// because the in parameter was captured before the grace period started.
 	termSentByGuard := r.setGraceDeadline(ctx, r.input())
 	if termSentByGuard {
 		r.recordTermSent(in)
@@ -95,7 +98,8 @@ func (r *runner) explainStop(in input) (reason, message string) {
 		reason = stopReason(assignment)
 		cause = assignment.StopMessage
 	} else {
-		// This is a quarantined container, such as one left over from before a cluster restore.
+		// The cluster doesn't know this container, which may be left over from before a restore, and an admin has
+		// asked to stop it.
 		reason = "restored"
 		cause = "quarantined container stopped by an admin"
 		assignment = &model.Assignment{} // only supplies the default signal name below
@@ -172,8 +176,8 @@ func (r *runner) deleteContainer(ctx context.Context, next action, in input) err
 		return err
 	}
 
-	// Send the final report now if the process has exited. A container that looks unstarted may actually be starting,
-	// if a call to Start timed out. Only an attempt to delete it can tell, so its report has to wait for that attempt.
+	// Send the final report now if the process has exited. If the container looks unstarted, first try to delete it: it
+	// may actually be starting, after a call to Start that timed out, and only the attempt to delete it can tell.
 	canReport := r.container.State == runtime.StateExited || r.progress.stop.deleteFailed
 	if canReport && next.end != nil && in.owesEndReport() {
 		r.reportEndAndFaults(ctx, next.end, in)
@@ -198,7 +202,7 @@ func (r *runner) deleteContainer(ctx context.Context, next action, in input) err
 	r.clearDeadline(ctx)
 	a.removeNotice(r.run)
 
-	// An orphan's labels are the only record of its devices, so remember them for releaseDevices.
+	// A container without an assignment has its devices recorded only in its labels. Remember them for releaseDevices.
 	if in.assignment == nil {
 		placement, _ := containerspec.ParseLabels(r.container) // even after an error, the valid labels are filled in
 		r.progress.release.orphanDevices = releasesOf(r.run, placement.Epoch, placement.Devices)
@@ -275,8 +279,8 @@ func (r *runner) syncOutput(ctx context.Context) {
 	}
 }
 
-// deleteTimeout is how long deleting a container may keep failing before its GPUs count as stuck. Jobs stop waiting for
-// a volume once the run that holds it is stuck, so this is longer than the time for which a volume move retries.
+// deleteTimeout is how long deleting a container may keep failing before its GPUs count as stuck. It's longer than the
+// retry period of a volume move, because once a run is stuck, jobs give up waiting for the volume that it holds.
 const deleteTimeout = 10 * time.Minute
 
 // handleDeleteError reports why the container can't be deleted, and schedules a retry. The run keeps its devices until
@@ -286,7 +290,8 @@ func (r *runner) handleDeleteError(in input, err error) {
 	r.progress.stop.deleteFailed = true
 	err = fmt.Errorf("can't remove the container: %w", err)
 
-	// The status of a finished run can't change anymore, so the error can only be reported on its devices.
+	// The status of a finished run can't change anymore, so the only way to report the error is as a problem with the
+	// run's devices.
 	endedByCluster := in.assignment != nil && in.assignment.Phase.IsTerminal()
 	if r.progress.endSent || endedByCluster {
 		r.retryRelease(in, "delete", err, deleteTimeout)

@@ -19,8 +19,9 @@ import (
 )
 
 // An upload is an archive of a user's files, usually their code, that must be in the data directory when a run starts.
-// It's either unpacked onto the run's disk as a private copy, or unpacked once on the node as shared code, which the
-// disks of several jobs can then depend on.
+// There are two ways to provide it:
+//   - A private copy is unpacked onto the run's disk.
+//   - Shared code is unpacked once on the node, and the disks of several jobs refer to that one copy.
 
 // StoreUpload implements model.NodeService.
 func (a *Agent) StoreUpload(ctx context.Context, uploader string, archive io.Reader) (model.Upload, error) {
@@ -86,8 +87,8 @@ func (p *preparer) provideUpload(ctx context.Context, image string, resources *c
 	}
 }
 
-// addUploadOnce adds the upload to the disk, unless an earlier run already has. Adding it again could overwrite changes
-// made by that run, which may have started even if the cluster never heard about it.
+// addUploadOnce adds the upload to the disk, unless an earlier run already has. Adding it again could overwrite that
+// run's changes. The check uses a marker on the disk, because a run may have started without the cluster hearing of it.
 func (p *preparer) addUploadOnce(
 	ctx context.Context, image string, resources *containerspec.Resources, archive *uploadReader,
 ) error {
@@ -100,8 +101,8 @@ func (p *preparer) addUploadOnce(
 	markerPath := filepath.Join(resources.Disk, runtime.DiskUploadMark)
 	marker := p.assignment.Instance + " " + p.assignment.Spec.Upload.ID
 	if _, _, isTask := model.SplitTaskRef(p.assignment.Instance); isTask {
-		// For a task in a job array, leave the instance ID out, because it changes when the array changes owners.
-		// That's safe, because a task's disk never moves to another instance.
+		// For a task in a job array, leave the instance ID out, because that ID changes when the array changes owners.
+		// Leaving it out is safe, because a task's disk never moves to another instance.
 		marker = p.assignment.Spec.Upload.ID
 	}
 
@@ -117,15 +118,15 @@ func (p *preparer) addUploadOnce(
 		return err
 	}
 
-	// Without the marker, the run must not start, because the next one would overwrite its changes.
+	// If the marker can't be written, the run must not start, because the next run would overwrite its changes.
 	if err := durablefile.Write(markerPath, []byte(marker)); err != nil {
 		return fmt.Errorf("mark upload as unpacked: %w", err)
 	}
 	return nil
 }
 
-// addUpload adds the upload to the disk. A job on a new disk shares one unpacked copy with other jobs if it can. Any
-// other run gets a private copy.
+// addUpload adds the upload to the disk. A job on a new disk uses shared code if it can. Any other run gets a private
+// copy.
 func (p *preparer) addUpload(
 	ctx context.Context, image string, resources *containerspec.Resources, archive *uploadReader,
 ) error {
@@ -183,7 +184,7 @@ func (p *preparer) shareCode(
 	return err
 }
 
-// openCode sets resources.Code to the shared code that the disk already depends on, if there is any.
+// openCode sets resources.Code to the shared code that the disk already refers to, if there is any.
 func (p *preparer) openCode(ctx context.Context, image string, resources *containerspec.Resources) error {
 	if _, err := os.Lstat(filepath.Join(resources.Disk, runtime.DiskUpload)); errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -219,7 +220,7 @@ func (r *uploadReader) Read(p []byte) (int, error) {
 			return 0, io.EOF
 		}
 
-		r.progress.Note() // record that data arrived, which AwaitRetry takes into account
+		r.progress.Note() // fetch only retries if data has arrived recently
 		r.data = data
 		r.offset += int64(len(data))
 	}

@@ -14,12 +14,15 @@ import (
 	"berth/runtime"
 )
 
-// runner manages one run, or one container without an assignment. Each runner has its own goroutine, so that a slow
-// runtime call doesn't delay other runs. Its loop has three parts: observe gathers the current state, step chooses the
-// next action, and execute carries it out.
+// runner manages one run, which is one execution of a container. The cluster describes the run in an assignment. A
+// container that has no assignment, called an orphan, gets a runner too.
+//
+// Each runner has its own goroutine, so that a slow call to the container runtime doesn't delay other runs. Its loop
+// has three parts: observe gathers the current state into an input, step chooses the next action from that input, and
+// execute carries the action out.
 type runner struct {
 	agent       *Agent
-	run         string
+	run         string          // the ID of the run, and of its container
 	wake        chan struct{}   // makes the loop look at the current state again
 	exitResults chan exitResult // receives the result of watchExit
 	doneTasks   chan *task      // receives background tasks as they finish
@@ -45,7 +48,8 @@ type runner struct {
 	secrets map[string]model.Secret
 	// reportedEnd is the run's final report, once it has been queued.
 	reportedEnd *model.RunReport
-	// gangStop is set by stopEndedGangs to stop the run while the node is offline.
+	// gangStop is the final report with which to stop the run because another run in its gang, the group that it
+	// started with, has ended while the node is offline. It's set by stopEndedGangs.
 	gangStop *model.RunReport
 
 	process processInfo // how long the process has run, for heartbeats
@@ -61,12 +65,12 @@ type runner struct {
 	lastAssignment  *model.Assignment // kept after the assignment is gone; nil if there never was one
 	containerStale  bool              // whether the container must be inspected again
 	progress        progress
-	failures        int // consecutive failed actions
-	createFailures  int
+	failures        int           // consecutive failed actions
+	createFailures  int           // failed attempts to create the container
 	inspectFailures int           // consecutive failed calls to Inspect
 	wasAdopted      bool          // whether this agent has started the container or found it running
 	inspectAt       time.Duration // when to retry a failed Inspect
-	pulledBytes     int64         // the furthest that a failed pull has gotten
+	pulledBytes     int64         // the most that any failed pull has downloaded
 	failingSince    time.Duration // when the start began failing, or 0 if it isn't failing
 	prepareTask     *task         // pulls the image or prepares the resources
 	probeTask       *task
@@ -140,7 +144,7 @@ func (r *runner) observe(ctx context.Context) input {
 		r.inspect(ctx)
 	}
 
-	// A container that was reported as an orphan, for lack of an assignment, is no longer one once it gets one.
+	// If the container was reported as an orphan and now has an assignment, withdraw that report.
 	wasOrphan := r.progress.orphanReason != ""
 	if assignment != nil && wasOrphan {
 		r.progress.orphanReason = ""
@@ -162,7 +166,8 @@ func (r *runner) observe(ctx context.Context) input {
 	r.startup.counting = in.isStartingUp()
 	a.mu.Unlock()
 
-	// A backup may have paused the container, which would keep it from handling SIGTERM. End the backup first.
+	// A backup may have paused the container, which would keep it from handling SIGTERM. So if the container is about
+	// to be stopped, end the backup first.
 	if in.isRunning() && (in.assignment == nil || in.mustStop()) {
 		a.transfers.EndBackup(r.progress.mountedDisk)
 	}
@@ -209,7 +214,7 @@ func (r *runner) rememberSecrets(a *model.Assignment) {
 // runtime error must be redacted before it's reported or logged.
 func (r *runner) redact(err error) error { return redact.Error(err, r.secrets) }
 
-// inspect fetches the container's state from the runtime. After a failure, the state stays stale until the next try.
+// inspect fetches the container's state from the runtime. If that fails, containerStale stays set until a retry works.
 func (r *runner) inspect(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
@@ -236,7 +241,8 @@ func (r *runner) inspect(ctx context.Context) {
 func (r *runner) setContainer(c *runtime.Container) {
 	p := &r.progress
 
-	// If the process is gone, the guard, which enforces deadlines, may have stopped it. Query the guard again.
+	// If the process is gone, the guard, the separate process that enforces deadlines, may have stopped it. Query the
+	// guard again to find out.
 	wasExited := r.container != nil && r.container.State == runtime.StateExited
 	justExited := c != nil && c.State == runtime.StateExited && !wasExited
 	if c == nil || justExited {
@@ -256,6 +262,7 @@ func (r *runner) setContainer(c *runtime.Container) {
 		if state == runtime.StateExited && c.Exit.Known {
 			p.exitedMS = r.toBootClock(c.Exit.At).Milliseconds()
 		}
+		// A container that exists holds its network and its disk.
 		p.networkAttached = true
 		p.mountedDisk = r.agent.adoptResources(c)
 	}
@@ -269,8 +276,8 @@ func (r *runner) setContainer(c *runtime.Container) {
 	r.agent.disk.Wake() // the disk monitor freezes running containers while the disk is full
 }
 
-// wait blocks until something changes, it's time to inspect the container again, or the boot clock reaches until. An
-// until of 0 is ignored.
+// wait blocks until something changes, it's time to inspect the container again, or the boot clock reaches until. If
+// until is 0, the caller has no time limit.
 func (r *runner) wait(ctx context.Context, until time.Duration) {
 	var due <-chan time.Time
 	until = earliest(until, r.inspectAt)
@@ -289,6 +296,7 @@ func (r *runner) wait(ctx context.Context, until time.Duration) {
 	}
 }
 
+// handleExit records the exit that watchExit observed. If the wait failed, it arranges to inspect the container.
 func (r *runner) handleExit(result exitResult) {
 	r.progress.exitWatched = false
 	if result.err != nil {

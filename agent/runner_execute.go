@@ -6,15 +6,19 @@ import (
 	"berth/model"
 )
 
-// execute carries out the action that step has chosen. The next call to step sees the outcome. It returns an error only
-// if the checkpoint can't be written, which is fatal to the agent.
+// execute carries out one action for the run, such as pulling its image or stopping its container. The step function
+// has chosen the action based on in, a snapshot of the run's state. See step.go for what each action means.
+//
+// A failed action isn't an error: the failure is recorded in the runner, where the next call to step sees it. execute
+// returns an error only if the agent's state can't be written to disk, which is fatal to the agent.
 func (r *runner) execute(ctx context.Context, next action, in input) error {
-	// actionCtx is for quick calls, and is canceled when execute returns. Actions get ctx instead if they set their own
-	// timeout, or start work that continues in the background. Those that do both kinds of work get both contexts.
+	// actionCtx is for quick calls, and is canceled when execute returns. An action that sets its own timeout, or
+	// starts work in the background, is passed ctx instead. One that does both kinds of work is passed both.
 	actionCtx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
 
 	switch next.do {
+	// Prepare and start the container.
 	case doPull:
 		r.ensureImage(ctx, actionCtx, in)
 	case doAwaitVolume:
@@ -41,6 +45,8 @@ func (r *runner) execute(ctx context.Context, next action, in input) error {
 		return r.setDeadline(actionCtx, in)
 	case doStart:
 		return r.startContainer(ctx, actionCtx, in)
+
+	// Look after the running container.
 	case doAdopt:
 		return r.adoptContainer(ctx, in)
 	case doQueryGuard:
@@ -49,13 +55,17 @@ func (r *runner) execute(ctx context.Context, next action, in input) error {
 		r.writeFiles(in.assignment)
 	case doExpire:
 		r.agent.cfg.Crash(crashBeforeExpiry)
-		r.progress.end = in.expiryReport() // makes the next steps stop the run
+		r.progress.end = in.expiryReport() // setting the final report makes the next actions stop the run
 	case doProbe:
 		r.startProbe(ctx, in)
+
+	// Restart an exited container while the node is offline.
 	case doFindLeader:
 		r.findLeader(ctx)
 	case doRestart:
 		return r.restart(next.end, in)
+
+	// Stop the container, and release what it held.
 	case doTerm:
 		return r.terminate(actionCtx, in)
 	case doKill:

@@ -14,7 +14,7 @@ import (
 
 // failure describes why one of the steps of starting a run failed.
 type failure struct {
-	reason    string
+	reason    string // a short code for the run's status, such as reasonNoPort
 	message   string // shown to the user, followed by err
 	advice    string // an optional sentence on what to do, shown last
 	err       error
@@ -26,11 +26,12 @@ func (f *failure) withAdvice(text string) string {
 	return message.Plain(text).Advise("%s", f.advice).Message
 }
 
-// failOrRetry schedules a retry, or fails the run if the failure is permanent or has lasted for startTimeout.
+// failOrRetry schedules a retry of action. If the failure is permanent, or has gone on for startTimeout, it instead
+// fails the run by setting its final report, progress.end.
 func (r *runner) failOrRetry(in input, action string, f *failure) {
 	now := r.agent.cfg.Boottime()
 
-	// Start the clock at the first failure. Time spent offline doesn't count, so keep restarting the clock then.
+	// Start the clock at the first failure. Time spent offline doesn't count, so restart it while the node is offline.
 	firstFailure := r.failingSince == 0
 	if firstFailure || r.agent.offline.Load() {
 		r.failingSince = now

@@ -8,8 +8,9 @@ import (
 	"berth/runtime"
 )
 
-// A run holds named locks on its network, its disk and its instance, which stands for the instance's host ports. The
-// locks keep other runs and the garbage collector away from those resources until the run has released them.
+// A run holds three named locks: one on its network, one on its disk, and one on the instance that it belongs to. The
+// instance lock protects the instance's host ports. The locks keep other runs and the garbage collector away from those
+// resources until the run has released them.
 
 // locksOf returns the names of the locks that an assignment's container needs.
 func locksOf(a *model.Assignment) []string {
@@ -29,7 +30,8 @@ func (a *Agent) adoptResources(c *runtime.Container) (disk string) {
 	return disk
 }
 
-// mayUseDisk reports whether a container may be using a disk. Until the containers have been listed, any disk may be.
+// mayUseDisk reports whether a container might be using a disk. Until the containers have been listed, it assumes that
+// every disk is in use.
 func (a *Agent) mayUseDisk(id string) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// task is slow work, such as a pull, that runs in its own goroutine so that the runner stays free to handle a stop.
+// task is slow work, such as an image pull, that runs in its own goroutine. That leaves the runner, the goroutine that
+// manages the run, free to handle a request to stop.
 type task struct {
 	slot     **task // the runner's field that points to this task until it finishes
 	cancel   context.CancelFunc
@@ -13,11 +14,11 @@ type task struct {
 	finish   func(in input) // applies the result
 }
 
-// startTask runs work in a goroutine. Until the task has finished, slot, which is &r.prepareTask or &r.probeTask,
-// points to it.
+// startTask runs work in a goroutine. It stores the task in *slot until the task has finished, where slot is
+// &r.prepareTask or &r.probeTask.
 //
 // Since work runs concurrently with the runner, it must not change the runner's state. Instead it returns a finish
-// function, which the runner calls later on its own goroutine, with up-to-date input.
+// function, which the runner calls later on its own goroutine, with an up-to-date snapshot of the run's state.
 func (r *runner) startTask(
 	ctx context.Context, slot **task, timeout time.Duration, work func(context.Context) (finish func(in input)),
 ) {

@@ -16,7 +16,7 @@ import (
 
 // This file lets users copy and list an instance's files, and save them as an image. For a running instance, that goes
 // through the run's container. For a stopped one, the agent starts a file container, a short-lived helper that mounts
-// the instance's disk. Operations are wrapped in a.files.Use, so that they're canceled if that container is stopped.
+// the instance's disk. Each operation is wrapped in a.files.Use, which cancels it if the file container is stopped.
 
 // These errors tell users why a file container was stopped or couldn't be opened.
 var (
@@ -62,6 +62,7 @@ func (a *Agent) OpenDisk(ctx context.Context, disk model.StoredDisk) (id string,
 	return a.files.Open(ctx, disk)
 }
 
+// checkVolumeCanOpen returns an error if a file container must not mount the volume right now.
 func (a *Agent) checkVolumeCanOpen(volume string) error {
 	if a.disk.IsFull() {
 		return errHostDiskFull
@@ -70,8 +71,8 @@ func (a *Agent) checkVolumeCanOpen(volume string) error {
 		return err
 	}
 
-	// Refuse a volume that's about to be deleted. It may be the old copy of one that has moved without the caller
-	// knowing yet, and any changes to that copy would be lost.
+	// Refuse a volume that's about to be deleted. The volume may have just moved to another node without the caller
+	// knowing, and any changes to the old copy here would be lost.
 	orders, _ := a.deletionInstructions()
 	if slices.Contains(orders.Volumes, volume) {
 		return errDiskGone

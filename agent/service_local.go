@@ -14,8 +14,9 @@ import (
 	"berth/runtime"
 )
 
-// This file serves users who are logged in to the node itself. It relies only on the checkpoint file and the container
-// runtime, so it works while the cluster is unreachable, and before Agent.Run is called.
+// This file lists runs and their logs for users who are logged in to the node itself. It relies only on the container
+// runtime and the checkpoint, the agent's state on disk. So it works while the cluster is unreachable, and before
+// Agent.Run is called.
 
 // identityOf returns the details of a run that the checkpoint keeps for LocalRuns.
 func identityOf(a *model.Assignment) model.RunIdentity {
@@ -52,7 +53,7 @@ func (a *Agent) LocalRuns(ctx context.Context) (list []model.LocalRun) {
 }
 
 // localPhase works out a run's phase without the cluster. It returns an empty phase if the runtime isn't responding and
-// the checkpoint alone doesn't tell.
+// the checkpoint alone isn't enough to tell.
 func (a *Agent) localPhase(ctx context.Context, run string) (phase model.Phase, message string) {
 	c, err := a.cfg.Runtime.Inspect(ctx, run) // err is checked below, after the cases that don't need the runtime
 	end := a.checkpoint.End(run)              // the run's final report, or nil if its outcome isn't decided
@@ -63,7 +64,7 @@ func (a *Agent) localPhase(ctx context.Context, run string) (phase model.Phase, 
 		return model.PhaseRunning, ""
 	case end != nil:
 		return end.Phase, end.Message
-	case a.checkpoint.Lifecycle(run, a.cfg.BootID).BootID != a.cfg.BootID:
+	case a.checkpoint.Lifecycle(run, a.cfg.BootID).BootID != a.cfg.BootID: // the run dates from an earlier boot
 		return model.PhaseLost, "the node rebooted"
 	case err != nil && !errors.Is(err, runtime.ErrNotFound):
 		return "", "the container runtime isn't responding"
@@ -92,7 +93,7 @@ func (a *Agent) LocalLogs(ctx context.Context, run string, spec model.LogSpec, w
 	return server.Logs(ctx, run, spec, w)
 }
 
-// localRuns overrides the methods of nodeRuns that need assignments.
+// localRuns is a nodeRuns that works offline. It overrides the methods that need assignments from the cluster.
 type localRuns struct {
 	nodeRuns
 	hasEnded func(run string) bool

@@ -10,8 +10,8 @@ import (
 
 var errSearchTooLong = errors.New("search timed out after 1h")
 
-// FindSecrets implements model.NodeService. It searches for secrets on the disk that order names. If order names no
-// disk, it searches order's image instead.
+// FindSecrets implements model.NodeService. It searches the requested disk for secrets, or the requested image if the
+// request names no disk.
 func (a *Agent) FindSecrets(ctx context.Context, order model.SecretSearch) (found []secretscan.Finding, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, secretscan.MaxTime, errSearchTooLong)
 	defer cancel()

@@ -8,12 +8,12 @@ type Stats struct {
 	Adoptions      uint64 // running containers found and taken over
 	Ends           uint64 // runs reported as finished
 	Kills          uint64 // SIGKILLs sent to cgroups
-	Reaped         uint64 // containers removed that had no assignment
-	GoAheads       uint64 // answers received from ClusterClient.GoAhead
+	Reaped         uint64 // containers removed that the cluster hadn't assigned to this node
+	GoAheads       uint64 // answers from the leader to requests for permission to start
 	Reports        uint64 // report batches recorded by the cluster
 	ReportFailures uint64 // report batches that failed and were resent
 	Runs           int    // current number of runs, including containers whose runs aren't known yet
-	Orphans        int    // current number of containers left running without an assignment
+	Orphans        int    // current number of containers left running that the cluster hasn't assigned to this node
 
 	Pulls    uint64        // completed pulls of images that runs were waiting for
 	PullTime time.Duration // total duration of those pulls
@@ -36,8 +36,8 @@ func (a *Agent) count(counter *uint64) {
 	*counter++
 }
 
-// countPull records a completed pull. Pulls can't be counted from phases, because every run passes through the pulling
-// phase while it's being prepared, even if the node already has its image.
+// countPull records a completed image pull. Counting the runs that reach the pulling phase wouldn't work, because every
+// run passes through that phase while it's being prepared, even if the node already has its image.
 func (a *Agent) countPull(took time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

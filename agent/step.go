@@ -13,9 +13,12 @@ import (
 // exists (the container) and what the agent has done so far (the progress), and returns the next action. In each
 // switch, the first matching case wins, so the order of the cases matters.
 //
-// The guard is a separate process that stops runs at their deadlines, even while berthd is down. A lease is the time
-// for which a run may keep going without contacting the cluster. An orphan is a container without an assignment. A
-// local restart is when an offline node replaces a run's exited container by itself.
+// Some terms:
+//   - The guard is a separate process that stops runs at their deadlines, even while berthd is down.
+//   - A lease is the time for which a run may keep going without contacting the cluster.
+//   - A gang is a group of runs that start together, such as a training job that spans several nodes.
+//   - An orphan is a container without an assignment.
+//   - A local restart is when an offline node replaces a run's exited container by itself.
 
 // input is everything that step depends on.
 type input struct {
@@ -39,36 +42,36 @@ type verb string
 const (
 	doNothing          verb = "nothing" // wait until something changes or action.until is reached
 	doPull             verb = "pull"
-	doAwaitVolume      verb = "await-volume"
+	doAwaitVolume      verb = "await-volume" // report that the volume is still moving to this node
 	doReserveDevices   verb = "reserve-devices"
-	doPrepare          verb = "prepare"
+	doPrepare          verb = "prepare" // mount the disk and attach the network
 	doCheckDevices     verb = "check-devices"
 	doAskGoAhead       verb = "ask-go-ahead" // ask the leader whether the run may start
 	doCreate           verb = "create"
 	doAwaitLease       verb = "await-lease"
 	doAwaitGang        verb = "await-gang"
 	doPingGang         verb = "ping-gang"
-	doAnnounceStart    verb = "announce-start"
-	doSetDeadline      verb = "set-deadline" // send the deadline to the guard
+	doAnnounceStart    verb = "announce-start" // report the run as starting
+	doSetDeadline      verb = "set-deadline"   // send the deadline to the guard
 	doStart            verb = "start"
 	doAdopt            verb = "adopt" // start watching a container that's already running
 	doQueryGuard       verb = "query-guard"
 	doWriteNotice      verb = "write-notice" // update the container's warnings and SSH keys
-	doExpire           verb = "expire"
+	doExpire           verb = "expire"       // decide to stop the run because it has reached its deadline
 	doProbe            verb = "probe"
-	doFindLeader       verb = "find-leader"
+	doFindLeader       verb = "find-leader" // check that the leader is unreachable, before a local restart
 	doRestart          verb = "restart"
 	doTerm             verb = "term"
 	doKill             verb = "kill"
-	doReportStuck      verb = "report-stuck"
+	doReportStuck      verb = "report-stuck" // report processes that have survived SIGKILL
 	doDelete           verb = "delete"
 	doReportEnd        verb = "report-end"
 	doDetach           verb = "detach"
 	doUnmount          verb = "unmount"
-	doRelease          verb = "release"
-	doReleaseUnstarted verb = "release-unstarted"
-	doQuarantine       verb = "quarantine" // report a container without an assignment, and leave it running
-	doForget           verb = "forget"
+	doRelease          verb = "release"           // release the GPUs
+	doReleaseUnstarted verb = "release-unstarted" // release GPUs that no container ever used
+	doQuarantine       verb = "quarantine"        // report a container without an assignment, and leave it running
+	doForget           verb = "forget"            // discard the run's state, since nothing is left of it
 )
 
 // action is the next thing to do for a run.
@@ -158,8 +161,8 @@ func stepCreated(in input) action {
 	case in.phase().CanBecome(model.PhaseStarting): // the agent hasn't reported the run as starting yet
 		return action{do: doAnnounceStart}
 	case in.assignment.Phase.CanBecome(model.PhaseStarting):
-		// The agent has reported it, but the cluster hasn't recorded it. Wait, because until then the cluster may still
-		// move the run.
+		// The agent has reported the run as starting, but the cluster hasn't recorded that yet. Wait, because until
+		// then the cluster may still move the run to another node.
 		return action{do: doNothing}
 	case !in.canStart():
 		return action{do: doAskGoAhead}
@@ -202,7 +205,7 @@ func stepAwaitLease(in input) action {
 	return action{do: doNothing}
 }
 
-// stepEnded handles a run whose process has exited. It first asks the guard whether the guard caused the exit.
+// stepEnded handles a run whose process has exited. It first finds out whether the guard caused the exit.
 func stepEnded(in input) action {
 	if in.needsGuardQuery() {
 		return stepQueryGuard(in)
@@ -233,8 +236,8 @@ func earliest(a, b time.Duration) time.Duration {
 	return min(a, b)
 }
 
-// gracefulReasons are the reasons for which the agent, when it decides to stop a run itself, still gives it SIGTERM and
-// a grace period.
+// gracefulReasons applies when the agent, rather than the cluster, decides to stop a run. If the reason is listed here,
+// the run is sent SIGTERM and given a grace period. Otherwise it's killed immediately.
 var gracefulReasons = map[string]bool{
 	reasonNotReady:              true,
 	model.ReasonLeaseExpired:    true,
@@ -245,14 +248,14 @@ var gracefulReasons = map[string]bool{
 	model.ReasonOverMemoryLimit: true,
 }
 
-// stepStop handles a container that must be removed. If the run gets a grace period, it's sent SIGTERM first, and
-// otherwise it's killed immediately. An unavailable runtime neither extends the grace period nor delays SIGKILL.
+// stepStop handles a container that must be removed. If the run is entitled to a grace period, it's sent SIGTERM first.
+// Otherwise it's killed immediately. An unavailable runtime neither extends the grace period nor delays SIGKILL.
 func stepStop(in input) action {
 	p := &in.progress
 	graceful := in.getsGracePeriod()
 	graceEnd := in.killAt()
 	inGracePeriod := in.now < graceEnd
-	// SIGTERM is always tried once, and is retried during the grace period until it has been sent.
+	// SIGTERM is always tried once. If that fails, it's retried until it succeeds or the grace period is over.
 	termAttempted := p.stop.graceStart != 0
 	needsTerm := !termAttempted || (inGracePeriod && !p.stop.termSent)
 	survivedKill := p.stop.killedAt != 0 && in.now >= p.stop.killedAt+killTimeout
@@ -278,8 +281,9 @@ func stepStop(in input) action {
 	return action{do: doNothing, until: p.stop.nextKillAt}
 }
 
-// getsGracePeriod reports whether a container that must stop gets a chance to exit on its own after SIGTERM. A run
-// doesn't if the cluster already considers it finished, or if it failed for a reason outside of gracefulReasons.
+// getsGracePeriod reports whether a container that must stop is given time to exit on its own after SIGTERM. There's no
+// grace period if the cluster already considers the run finished, or if the agent is stopping the run for a reason that
+// isn't in gracefulReasons.
 func (in *input) getsGracePeriod() bool {
 	p := &in.progress
 	alreadyKilled := p.stop.killedAt != 0
@@ -347,7 +351,8 @@ func (in *input) getsNoNewContainer() bool {
 		return true
 	}
 	if in.isRestarting() {
-		// A restart needs the command to run, which a started run's assignment only includes if it has a restart policy.
+		// A restart needs the container's command. Once a run has started, the cluster only includes the command in the
+		// assignment if the run has a restart policy.
 		return in.assignment.RestartPolicy == nil
 	}
 	phase := in.phase()
@@ -388,8 +393,8 @@ func (in *input) canStart() bool {
 	return granted && in.now-p.goAheadAskedAt <= model.GoAheadWindow
 }
 
-// stopGrace returns the time between SIGTERM and SIGKILL. A quarantined container gets the grace period that it was
-// created with.
+// stopGrace returns the time between SIGTERM and SIGKILL. For an orphan that an operator wants killed, that's the grace
+// period recorded in the container's labels.
 func (in *input) stopGrace() time.Duration {
 	var seconds int64
 	if in.assignment != nil {

@@ -14,16 +14,17 @@ import (
 	"berth/runtime"
 )
 
-// Every run writes to a disk of its own. That's either its instance's volume, which outlives the run, or a temporary
-// disk, which is deleted afterward.
+// Every run writes to a disk of its own. That's either the volume of the instance that the run belongs to, which
+// outlives the run, or a temporary disk, which is deleted afterward. This file mounts that disk before the run starts.
 
-// errNoImageUser reports that the image's user couldn't be determined. That user must own the volume's results
-// directory.
+// errNoImageUser reports that the user that the image runs as couldn't be determined. It's needed because that user
+// must own the volume's results directory.
 var errNoImageUser = errors.New("can't determine the image's user")
 
 // errVolumeLost reports that a volume is missing, even though the cluster has recorded it as being on this node.
 var errVolumeLost = errors.New("disk file is missing")
 
+// reportVolumeIncoming reports that the run is waiting for its volume to arrive from another node.
 func (r *runner) reportVolumeIncoming(in input) {
 	r.reportDelay(in, model.ReasonVolumeIncoming, "moving the volume to node "+r.agent.cfg.Facts.Name)
 }
@@ -57,8 +58,8 @@ func (p *preparer) mountDisk(ctx context.Context, image string, resources *conta
 		f.reason = reasonImageInvalid
 		f.message = "can't use image " + p.assignment.Spec.Image
 	case errors.Is(err, errVolumeLost):
-		// Tell the cluster that the volume is gone. Also delete the packed copy of its results, which must not outlive
-		// the volume.
+		// Tell the cluster that the volume is gone. Also delete the packed copy of the job results that were on it,
+		// which is stored separately and must not outlive the volume.
 		f.err = errors.Join(err, p.agent.packs.Delete(id))
 		p.agent.reports.Add(model.Report{Volumes: []model.VolumeReport{{ID: id, Deleted: true}}})
 		f.permanent = true
@@ -98,8 +99,8 @@ func (p *preparer) tryMount(ctx context.Context, image string, resources *contai
 		return err
 	}
 
-	// Mount creates a missing volume. If the volume should already exist, that would hide the loss of the user's data.
-	// OnDisk means that the cluster has recorded the volume as created.
+	// If the cluster has recorded the volume as created (OnDisk), check that it still exists. Otherwise Mount would
+	// create an empty one, and hide the loss of the user's data.
 	if a.Volume.OnDisk {
 		_, err := volumes.Inspect(ctx, a.Volume.ID)
 		if errors.Is(err, runtime.ErrNotFound) {

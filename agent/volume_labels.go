@@ -52,7 +52,7 @@ func readVolumeLabel(dir, volume string) (model.VolumeLabel, error) {
 	return label, err
 }
 
-// removeVolumeLabels removes the labels of the volumes that r reports as deleted.
+// removeVolumeLabels removes the labels of the volumes that report lists as deleted.
 func removeVolumeLabels(dir string, r model.Report) {
 	for _, v := range r.Volumes {
 		if v.Deleted {

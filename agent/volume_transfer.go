@@ -49,9 +49,11 @@ func (a *Agent) setTransferInstructions(orders *model.NodeInstructions) {
 	}
 }
 
-// pauseFor returns a function that pauses the run that's using a volume, or nil if no run is using it or the run is
-// being stopped. The transfer service calls that function when it needs the volume to stop changing, and gets back a
-// second function that resumes the run.
+// pauseFor returns a function that pauses the run that's using a volume. It returns nil if no run is using the volume,
+// or if that run is being stopped.
+//
+// The transfer service calls the returned function when it needs the volume to stop changing. That call in turn returns
+// a function that resumes the run.
 func (a *Agent) pauseFor(volume string) runtime.Pause {
 	a.mu.Lock()
 	defer a.mu.Unlock()
