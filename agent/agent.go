@@ -177,14 +177,14 @@ func New(cfg Config) (*Agent, error) {
 		return nil, fmt.Errorf("agent: create log directory: %w", err)
 	}
 
-	file, err := checkpoint.Open(filepath.Join(cfg.Dir, "agent.json"))
+	checkpointFile, err := checkpoint.Open(filepath.Join(cfg.Dir, "agent.json"))
 	if err != nil {
 		return nil, err
 	}
 
 	// The node's address may have changed since the published ports were saved.
 	if cfg.Publish.Replace != nil {
-		file.MovePorts(cfg.Publish.Replace)
+		checkpointFile.MovePorts(cfg.Publish.Replace)
 	}
 
 	uploadStore, err := uploads.Open(filepath.Join(cfg.Dir, "uploads"))
@@ -196,7 +196,7 @@ func New(cfg Config) (*Agent, error) {
 		uploads:      uploadStore,
 		backups:      cmp.Or(cfg.Backups, backupstore.NewDir(BackupsDir(cfg.Dir))),
 		cfg:          cfg,
-		checkpoint:   file,
+		checkpoint:   checkpointFile,
 		locks:        locks.New(),
 		reports:      reports.New(),
 		startTest:    hostcheck.NewStartTest(cfg.Networks, cfg.Volumes),

@@ -24,7 +24,7 @@ const (
 // while the agent is down.
 func (a *Agent) sendHeartbeats(ctx context.Context) {
 	// These are times on the boot clock. Each is 0 until the event has happened.
-	var lastWarning, lastSaved, lastAnswered time.Duration
+	var lastWarning, lastSaved, lastSuccess time.Duration
 	for ctx.Err() == nil {
 		heartbeat := a.newHeartbeat()
 		now := a.cfg.Boottime()
@@ -35,16 +35,17 @@ func (a *Agent) sendHeartbeats(ctx context.Context) {
 
 		err := a.sendHeartbeat(ctx, heartbeat)
 		if err == nil {
-			// Add to the startup time of runs that are starting. The cap leaves out time spent offline.
-			a.addStartupTime(min(now-lastAnswered, model.HeartbeatInterval))
+			// Runs whose processes haven't started yet accrue startup time. Count at most one heartbeat interval, to
+			// leave out any time that the node was offline.
+			a.addStartupTime(min(now-lastSuccess, model.HeartbeatInterval))
 			lastWarning = 0 // warn right away about the next failure
-			lastAnswered = now
+			lastSuccess = now
 		} else if lastWarning == 0 || now >= lastWarning+heartbeatWarnInterval {
 			lastWarning = now
 			a.warn("heartbeat failed, so leases aren't being renewed; will retry", err)
 		}
 
-		offline := now-lastAnswered >= offlineAfter
+		offline := now-lastSuccess >= offlineAfter
 		a.offline.Store(offline)
 		if offline {
 			// A gang is a group of runs that must stop together. The cluster normally stops the rest when one exits.

@@ -47,7 +47,7 @@ func (a *Agent) deletionInstructions() (gc.Instructions, bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
-	orders := gc.Instructions{
+	instructions := gc.Instructions{
 		Volumes:         a.view.volumesToDelete,
 		Trims:           a.view.volumesToTrim,
 		Logs:            a.view.logsToDelete,
@@ -55,5 +55,5 @@ func (a *Agent) deletionInstructions() (gc.Instructions, bool) {
 		WithdrawnImages: a.view.withdrawnImages,
 		PinnedImages:    a.view.pinnedImages,
 	}
-	return orders, a.view.received && a.containersListed
+	return instructions, a.view.received && a.containersListed
 }

@@ -164,9 +164,9 @@ func notReadyForRuntime(err error) model.Readiness {
 	}
 }
 
-// samplesTimeout limits the GPU health check. It leaves time for the runtime calls that follow in checkHost, so that a
-// hung GPU driver isn't mistaken for a hung runtime.
-const samplesTimeout = actionTimeout / 3
+// healthCheckTimeout is the timeout for the GPU health check. It leaves time for the runtime calls that follow in
+// checkHost, so that a hung GPU driver isn't mistaken for a hung runtime.
+const healthCheckTimeout = actionTimeout / 3
 
 // checkHardware refreshes the devices and their health, and reports any changes to the node's properties.
 func (a *Agent) checkHardware(ctx context.Context, info runtime.Info, last *nodeReport) error {
@@ -178,7 +178,7 @@ func (a *Agent) checkHardware(ctx context.Context, info runtime.Info, last *node
 		return err
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, samplesTimeout)
+	ctx, cancel := context.WithTimeout(ctx, healthCheckTimeout)
 	defer cancel()
 
 	if err := a.devices.CheckSamples(ctx, inventory); err != nil && !errors.Is(err, gpu.ErrSlow) {

@@ -258,11 +258,11 @@ func (a *Agent) runningContainers() map[string]bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
-	mustStop := map[string]bool{}
+	stoppingByID := map[string]bool{}
 	for id, r := range a.runners {
 		if r.containerState == runtime.StateRunning {
-			mustStop[id] = r.stopping
+			stoppingByID[id] = r.stopping
 		}
 	}
-	return mustStop
+	return stoppingByID
 }

@@ -61,8 +61,8 @@ func (a *Agent) shutdownRunner(c *runtime.Container) *runner {
 
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if earlier := a.runners[c.ID]; earlier != nil {
-		r.progress.stop.termSent = earlier.progress.stop.termSent
+	if previousRunner := a.runners[c.ID]; previousRunner != nil {
+		r.progress.stop.termSent = previousRunner.progress.stop.termSent
 	}
 	return r
 }

@@ -32,21 +32,23 @@ func (a *Agent) newCaches() *caches.Store {
 // promisedMiB returns the disk space that active runs have been promised but aren't using yet: the difference between
 // the sizes of their volumes and the space that those take on the host.
 func (a *Agent) promisedMiB(ctx context.Context) (mib int64, err error) {
-	sizes := map[string]int64{}
+	sizeByDisk := map[string]int64{}
 	a.mu.Lock()
-	for _, run := range a.view.assignments {
-		if !run.Phase.IsTerminal() {
-			sizes[containerspec.DiskID(run.Run, containerspec.VolumeID(run))] = containerspec.DiskMiB(run)
+	for _, assignment := range a.view.assignments {
+		if !assignment.Phase.IsTerminal() {
+			id := containerspec.DiskID(assignment.Run, containerspec.VolumeID(assignment))
+			sizeByDisk[id] = containerspec.DiskMiB(assignment)
 		}
 	}
 	a.mu.Unlock()
 
-	for id, sizeMiB := range sizes {
-		v, err := a.cfg.Volumes.Inspect(ctx, id)
+	for id, sizeMiB := range sizeByDisk {
+		// A volume that hasn't been created yet takes no space.
+		volume, err := a.cfg.Volumes.Inspect(ctx, id)
 		if err != nil && !errors.Is(err, runtime.ErrNotFound) {
 			return 0, err
 		}
-		mib += max(0, sizeMiB-v.DiskMiB)
+		mib += max(0, sizeMiB-volume.DiskMiB)
 	}
 	return mib, nil
 }

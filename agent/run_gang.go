@@ -101,9 +101,9 @@ func (r *runner) finishPing(in input, unreachable []runtime.UnreachableRank, err
 // droppedMTU is the size of the large ones. If there was no reply at all, it's 0.
 func firstCause(unreachable []runtime.UnreachableRank) (ranks []int, droppedMTU int) {
 	droppedMTU = unreachable[0].DroppedMTU
-	for _, failure := range unreachable {
-		if failure.DroppedMTU == droppedMTU {
-			ranks = append(ranks, failure.Rank)
+	for _, peer := range unreachable {
+		if peer.DroppedMTU == droppedMTU {
+			ranks = append(ranks, peer.Rank)
 		}
 	}
 	return ranks, droppedMTU

@@ -62,7 +62,7 @@ func (a *Agent) measureIdleRun(assignment *model.Assignment, byGPU map[string]gp
 	}
 
 	// Find when the last of the run's GPUs went idle.
-	earlier := a.idleSampleOf(assignment.Run)
+	previous := a.idleSampleOf(assignment.Run)
 	idle := &model.IdleSample{}
 	for _, d := range assignment.Devices {
 		sample := byGPU[d.UUID]
@@ -71,8 +71,8 @@ func (a *Agent) measureIdleRun(assignment *model.Assignment, byGPU map[string]gp
 			// Another run is keeping the GPU busy, so for this run it counts as idle. The driver can't say since when,
 			// so carry over the time from the previous measurement, if there is one.
 			gpuIdleSince = sample.At
-			if earlier != nil {
-				gpuIdleSince = earlier.GPUsIdleSince
+			if previous != nil {
+				gpuIdleSince = previous.GPUsIdleSince
 			}
 		}
 		if gpuIdleSince.IsZero() {
@@ -93,8 +93,8 @@ func (a *Agent) measureIdleRun(assignment *model.Assignment, byGPU map[string]gp
 		idle.Use = model.UseOfConnections
 	case a.isWriting(assignment):
 		idle.Use = model.UseOfWrites
-	case earlier != nil && earlier.Use == "": // the run was already unused last time
-		idle.UnusedSince = earlier.UnusedSince
+	case previous != nil && previous.Use == "": // the run was already doing nothing last time
+		idle.UnusedSince = previous.UnusedSince
 	default:
 		idle.UnusedSince = time.Now()
 	}
@@ -109,9 +109,9 @@ func (a *Agent) isNeighborLoad(run string, sample gpu.Sample) bool {
 		return false
 	}
 
-	own := a.coresInUse(run)
+	ownCores := a.coresInUse(run)
 	return slices.ContainsFunc(a.checkpoint.DeviceHolders(sample.UUID), func(holder string) bool {
-		return holder != run && a.coresInUse(holder) > own
+		return holder != run && a.coresInUse(holder) > ownCores
 	})
 }
 

@@ -93,8 +93,9 @@ func (r *runner) noteSkippedInputs(dir string) {
 
 	const maxRead = 4 << 10
 	list, _ := io.ReadAll(io.LimitReader(file, maxRead)) // a partial list is enough for the warning
-	missing, others, _ := strings.Cut(string(list), "\n")
-	if others != "" {
+	firstSkipped, otherSkipped, _ := strings.Cut(string(list), "\n")
+	missing := firstSkipped
+	if otherSkipped != "" {
 		missing += " (and more; see $BERTH_INPUTS/" + archive.SkippedListName + ")"
 	}
 	logwriter.Note(r.agent.LogPath(r.run), "warning: $BERTH_INPUTS is missing "+words.Sanitize(missing))
@@ -225,9 +226,9 @@ func removeInputs(ctx context.Context, disk string) error {
 // freeInputs deletes the inputs from a volume after its run has finished, since the next run gets a fresh copy. A
 // failure is only logged, so that it doesn't hold up the run's cleanup.
 func (a *Agent) freeInputs(ctx context.Context, volume string) {
-	v, err := a.cfg.Volumes.Inspect(ctx, volume)
-	if v.Mounted {
-		err = removeInputs(ctx, v.Path)
+	info, err := a.cfg.Volumes.Inspect(ctx, volume)
+	if info.Mounted {
+		err = removeInputs(ctx, info.Path)
 	}
 	if err != nil && !errors.Is(err, runtime.ErrNotFound) {
 		a.warn("failed to delete inputs from finished run; will retry the next time a run uses the volume",

@@ -89,7 +89,7 @@ func (a *Agent) reportIdleVolume(ctx context.Context, id string) {
 		return
 	}
 
-	v, err := a.cfg.Volumes.Inspect(ctx, id)
+	volume, err := a.cfg.Volumes.Inspect(ctx, id)
 	if errors.Is(err, runtime.ErrNotFound) {
 		return
 	}
@@ -98,12 +98,12 @@ func (a *Agent) reportIdleVolume(ctx context.Context, id string) {
 			err, "volume", id)
 		return
 	}
-	if v.Mounted {
+	if volume.Mounted {
 		return
 	}
 
 	// Report at least 1 MiB, because an IdleMiB of 0 would leave the cluster assuming that the volume is in use.
-	report := model.VolumeReport{ID: id, OnDisk: true, IdleMiB: max(1, v.DiskMiB)}
+	report := model.VolumeReport{ID: id, OnDisk: true, IdleMiB: max(1, volume.DiskMiB)}
 	a.reports.Add(model.Report{Volumes: []model.VolumeReport{report}})
 }
 

@@ -102,11 +102,11 @@ func (a *Agent) measureIdleService(assignment *model.Assignment, gpuSamples []gp
 
 	// The service has been idle since it was first found idle or since its last request, whichever is later.
 	idle := model.IdleSample{GPUsIdleSince: time.Now(), UnusedSince: time.Now()}
-	if earlier := a.idleSampleOf(assignment.Run); earlier != nil {
-		idle = *earlier
+	if previous := a.idleSampleOf(assignment.Run); previous != nil {
+		idle = *previous
 	}
-	if used := a.LastUse(assignment.Run); used.After(idle.UnusedSince) {
-		idle.UnusedSince = used
+	if lastUse := a.LastUse(assignment.Run); lastUse.After(idle.UnusedSince) {
+		idle.UnusedSince = lastUse
 	}
 	return &idle
 }

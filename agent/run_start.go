@@ -206,7 +206,7 @@ func (r *runner) startContainer(ctx, actionCtx context.Context, in input) error 
 	}
 
 	a.count(&a.stats.Starts)
-	r.wasAdopted = true // so that adoptContainer doesn't count it as taken over from an earlier agent
+	r.countedInStats = true // so that adoptContainer doesn't also count it as taken over from an earlier agent
 	r.failures = 0
 	a.cfg.Crash(crashAfterStart)
 
@@ -258,8 +258,8 @@ func (r *runner) adoptContainer(ctx context.Context, in input) error {
 		return nil
 	}
 
-	if !r.wasAdopted {
-		r.wasAdopted = true
+	if !r.countedInStats {
+		r.countedInStats = true
 		r.agent.count(&r.agent.stats.Adoptions)
 	}
 	r.reportRunning(in)

@@ -68,7 +68,7 @@ type runner struct {
 	failures        int           // consecutive failed actions
 	createFailures  int           // failed attempts to create the container
 	inspectFailures int           // consecutive failed calls to Inspect
-	wasAdopted      bool          // whether this agent has started the container or found it running
+	countedInStats  bool          // whether Stats already counts the container as started or adopted
 	inspectAt       time.Duration // when to retry a failed Inspect
 	pulledBytes     int64         // the most that any failed pull has downloaded
 	failingSince    time.Duration // when the start began failing, or 0 if it isn't failing

@@ -73,8 +73,8 @@ func (a *Agent) checkVolumeCanOpen(volume string) error {
 
 	// Refuse a volume that's about to be deleted. The volume may have just moved to another node without the caller
 	// knowing, and any changes to the old copy here would be lost.
-	orders, _ := a.deletionInstructions()
-	if slices.Contains(orders.Volumes, volume) {
+	deletions, _ := a.deletionInstructions()
+	if slices.Contains(deletions.Volumes, volume) {
 		return errDiskGone
 	}
 	return nil
@@ -125,12 +125,12 @@ func (a *Agent) CopyTo(ctx context.Context, run, dir string, r io.Reader) error 
 
 // SaveImage implements model.NodeService. Saving from a file container fails if the instance starts, or if its volume
 // is moved or deleted, because each of those stops the container.
-func (a *Agent) SaveImage(ctx context.Context, order model.SaveInstruction) (saved model.SavedImage, err error) {
-	err = a.files.Use(ctx, order.Container, func(ctx context.Context) error {
-		if err := (nodeRuns{a}).CheckRunning(ctx, order.Container); err != nil {
+func (a *Agent) SaveImage(ctx context.Context, instruction model.SaveInstruction) (saved model.SavedImage, err error) {
+	err = a.files.Use(ctx, instruction.Container, func(ctx context.Context) error {
+		if err := (nodeRuns{a}).CheckRunning(ctx, instruction.Container); err != nil {
 			return err
 		}
-		saved, err = a.SaveContainer(ctx, order)
+		saved, err = a.SaveContainer(ctx, instruction)
 		return err
 	})
 	if errors.Is(err, errInstanceStarting) || errors.Is(err, errDiskDeleted) {

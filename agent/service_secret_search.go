@@ -12,15 +12,16 @@ var errSearchTooLong = errors.New("search timed out after 1h")
 
 // FindSecrets implements model.NodeService. It searches the requested disk for secrets, or the requested image if the
 // request names no disk.
-func (a *Agent) FindSecrets(ctx context.Context, order model.SecretSearch) (found []secretscan.Finding, err error) {
+func (a *Agent) FindSecrets(ctx context.Context, request model.SecretSearch) (found []secretscan.Finding, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, secretscan.MaxTime, errSearchTooLong)
 	defer cancel()
 
-	if order.Disk == "" {
-		found, err = a.cfg.Runtime.FindSecretsInImage(ctx, order.Image, order.Digest, order.Search)
+	if request.Disk == "" {
+		found, err = a.cfg.Runtime.FindSecretsInImage(ctx, request.Image, request.Digest, request.Search)
 	} else {
-		err = a.files.Use(ctx, order.Disk, func(ctx context.Context) error {
-			found, err = a.cfg.Runtime.FindSecretsOnDisk(ctx, order.Disk, order.Search)
+		// Use cancels the search if the helper container that has the disk mounted is stopped.
+		err = a.files.Use(ctx, request.Disk, func(ctx context.Context) error {
+			found, err = a.cfg.Runtime.FindSecretsOnDisk(ctx, request.Disk, request.Search)
 			return err
 		})
 	}

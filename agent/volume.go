@@ -138,8 +138,8 @@ func (p *preparer) tryMount(ctx context.Context, image string, resources *contai
 }
 
 // reportNewVolume tells the cluster that a run's volume now exists, unless it already knows.
-func (a *Agent) reportNewVolume(run *model.Assignment) {
-	if id := containerspec.VolumeID(run); id != "" && !run.Volume.OnDisk {
+func (a *Agent) reportNewVolume(assignment *model.Assignment) {
+	if id := containerspec.VolumeID(assignment); id != "" && !assignment.Volume.OnDisk {
 		a.reports.Add(model.Report{Volumes: []model.VolumeReport{{ID: id, OnDisk: true}}})
 	}
 }

@@ -53,36 +53,36 @@ func readVolumeLabel(dir, volume string) (model.VolumeLabel, error) {
 }
 
 // removeVolumeLabels removes the labels of the volumes that report lists as deleted.
-func removeVolumeLabels(dir string, r model.Report) {
-	for _, v := range r.Volumes {
-		if v.Deleted {
-			_ = os.Remove(volumeLabelPath(dir, v.ID)) // a label without a volume is never read
+func removeVolumeLabels(dir string, report model.Report) {
+	for _, volume := range report.Volumes {
+		if volume.Deleted {
+			_ = os.Remove(volumeLabelPath(dir, volume.ID)) // a label without a volume is never read
 		}
 	}
 }
 
 // reportOldVolumes reports the labels of the volumes that no run has mounted since the latest restore.
 func (a *Agent) reportOldVolumes(ctx context.Context, view *model.AssignmentView) {
-	list, err := a.cfg.Volumes.List(ctx)
+	volumes, err := a.cfg.Volumes.List(ctx)
 	if err != nil {
 		a.warn("failed to list volumes; the restored cluster won't see them until berthd restarts", err)
 	}
 
-	for _, v := range list {
-		label, err := readVolumeLabel(a.cfg.Dir, v.ID)
+	for _, volume := range volumes {
+		label, err := readVolumeLabel(a.cfg.Dir, volume.ID)
 		if err != nil {
 			continue // without a label, there's no owner to report
 		}
 		mountedSinceRestore := label.Incarnation >= view.At.Incarnation
-		if mountedSinceRestore || slices.Contains(view.PurgeVolumes, v.ID) {
-			continue
+		if mountedSinceRestore || slices.Contains(view.PurgeVolumes, volume.ID) {
+			continue // the cluster already knows about this volume
 		}
 
-		report := model.VolumeReport{ID: v.ID, Found: &label}
-		if !v.Mounted {
-			// IdleMiB is the space that an unmounted volume takes. Report at least 1, because 0 means that a run may
-			// be using the volume.
-			report.IdleMiB = max(1, v.DiskMiB)
+		report := model.VolumeReport{ID: volume.ID, Found: &label}
+		if !volume.Mounted {
+			// IdleMiB is the space that an unmounted volume takes. Report at least 1, because 0 would leave the
+			// cluster assuming that the volume is in use.
+			report.IdleMiB = max(1, volume.DiskMiB)
 		}
 		a.reports.Add(model.Report{Volumes: []model.VolumeReport{report}})
 	}

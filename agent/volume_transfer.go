@@ -32,19 +32,19 @@ func (a *Agent) newTransfers() *disktransfer.Service {
 		Crash:           a.cfg.Crash,
 		WaitUntilSynced: nodeRuns{a}.WaitUntilSynced,
 		PauseFor:        a.pauseFor,
-		SaveLabel: func(order model.ReceiveInstruction) error {
-			return writeVolumeLabel(a.cfg.Dir, order.File, order.Label)
+		SaveLabel: func(receive model.ReceiveInstruction) error {
+			return writeVolumeLabel(a.cfg.Dir, receive.File, receive.Label)
 		},
 	})
 }
 
 // setTransferInstructions tells the transfer service which volumes to send and receive. A volume that's moving can't be
 // written to, so this also stops its file container, the helper through which users copy files to and from it.
-func (a *Agent) setTransferInstructions(orders *model.NodeInstructions) {
-	a.transfers.SetInstructions(orders.SendVolumes, orders.ReceiveVolumes)
-	for _, order := range orders.SendVolumes {
-		if order.IsMove {
-			a.files.Close(filecontainer.ID(order.File), disktransfer.ErrMoving)
+func (a *Agent) setTransferInstructions(instructions *model.NodeInstructions) {
+	a.transfers.SetInstructions(instructions.SendVolumes, instructions.ReceiveVolumes)
+	for _, send := range instructions.SendVolumes {
+		if send.IsMove {
+			a.files.Close(filecontainer.ID(send.File), disktransfer.ErrMoving)
 		}
 	}
 }
