@@ -211,7 +211,7 @@ func New(cfg Config) (*Agent, error) {
 		orphans:      map[string]model.Orphan{},
 	}
 
-	a.code, err = code.New(code.Config{Dir: filepath.Join(cfg.Dir, "code"), IsLocked: a.mayUseDisk, Log: cfg.Log})
+	a.code, err = code.New(code.Config{Dir: filepath.Join(cfg.Dir, "code"), IsLocked: a.mightBeUsingDisk, Log: cfg.Log})
 	if err != nil {
 		return nil, err
 	}
@@ -277,7 +277,7 @@ func (a *Agent) initComponents() {
 		GPU:                 cfg.Devices.GPU,
 		Usage:               cfg.Runtime.Usage,
 		Holders:             a.checkpoint.DeviceHolders,
-		Running:             a.running,
+		Running:             a.runningRuns,
 		Log:                 cfg.Log,
 		IsUsedByDesktopOnly: a.devices.IsUsedByDesktopOnly,
 		LogPath:             a.LogPath,

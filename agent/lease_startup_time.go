@@ -40,7 +40,7 @@ var nodeDelayReasons = []string{
 // isStartingUp reports whether the run is accruing startup time: its first process has yet to start, and the node isn't
 // to blame for the delay.
 func (in *input) isStartingUp() bool {
-	if in.assignment == nil || in.getsNoNewContainer() || in.isRestarting() {
+	if in.assignment == nil || in.isTooLateToCreate() || in.isRestarting() {
 		return false
 	}
 	// Waiting for a volume to arrive from another node doesn't count, whether it's this run's volume or that of another

@@ -74,7 +74,7 @@ func decideEnd(in input) *model.RunReport {
 		return nil // the cluster already considers the run finished
 	case in.wasEndedBeforeStart():
 		return nil // the container will be created again
-	case in.isRestarting() && !in.getsNoNewContainer():
+	case in.isRestarting() && !in.isTooLateToCreate():
 		return nil // the run continues in a new container
 	case in.container != nil && in.container.State == runtime.StateExited:
 		return exitReport(&in, in.container.Exit)
@@ -82,9 +82,9 @@ func decideEnd(in input) *model.RunReport {
 		return newEndReport(a, model.PhaseStopped, stopReason(a), cmp.Or(a.StopMessage, "stopped"))
 
 	// In the last two cases, the run had already started, but its container is missing.
-	case in.getsNoNewContainer() && in.wasEndedByGuard():
+	case in.isTooLateToCreate() && in.wasEndedByGuard():
 		return in.expiryReport()
-	case in.getsNoNewContainer():
+	case in.isTooLateToCreate():
 		return newEndReport(a, model.PhaseFailed, model.ReasonExitUnknown,
 			"container disappeared; exit status unknown")
 	}

@@ -49,8 +49,8 @@ func (in *input) gangReason() (reason, message string) {
 	return model.ReasonWaitingForGang, "ready; waiting for the other ranks"
 }
 
-// awaitGang reports that the rank is waiting for the others.
-func (r *runner) awaitGang(in input) {
+// reportGangWait reports that the rank is waiting for the others.
+func (r *runner) reportGangWait(in input) {
 	reason, message := in.gangReason()
 	r.reportDelay(in, reason, message)
 }

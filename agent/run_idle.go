@@ -32,7 +32,7 @@ func (a *Agent) reportIdleRuns(gpuSamples []gpu.Sample) {
 
 	idleRuns := map[string]*model.IdleSample{}
 	var changes []model.RunIdle
-	for _, assignment := range a.running() {
+	for _, assignment := range a.runningRuns() {
 		run := assignment.Run
 		sample := a.measureIdleRun(assignment.Assignment, byGPU)
 		if assignment.Spec.IsService() {

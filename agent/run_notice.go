@@ -87,8 +87,8 @@ func (a *Agent) noticePath(run string) string {
 // keysText returns the contents of a run's authorized_keys file. It always ends with a newline, even without keys.
 func keysText(a *model.Assignment) string { return strings.Join(a.AuthorizedKeys, "\n") + "\n" }
 
-// writeFiles writes the files that a running container can read: its notice and the SSH keys.
-func (r *runner) writeFiles(a *model.Assignment) {
+// writeNoticeAndKeys writes the files that a running container can read: its notice and the SSH keys.
+func (r *runner) writeNoticeAndKeys(a *model.Assignment) {
 	r.writeNotice(warningNotice(a))
 
 	r.progress.keysText = keysText(a)

@@ -91,9 +91,9 @@ func (a *Agent) reportOrphans() {
 	a.reports.Add(model.Report{Orphans: &list})
 }
 
-// reportOrphan quarantines the runner's container: it's reported to the cluster, and keeps running until an operator
+// quarantine reports the runner's container to the cluster as an orphan, and leaves it running until an operator
 // decides what to do. It returns an error only if the checkpoint can't be written.
-func (r *runner) reportOrphan(reason string) error {
+func (r *runner) quarantine(reason string) error {
 	r.progress.orphanReason = reason
 	placement, _ := containerspec.ParseLabels(r.container) // even after an error, the valid labels are filled in
 	r.agent.cfg.Log.Warn("found orphaned container; it will keep running until an admin stops it",

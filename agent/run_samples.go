@@ -68,8 +68,8 @@ func (a *Agent) MetricsHistory(_ context.Context, id string) (model.MetricsHisto
 	return a.samples.History(id, devices...), nil
 }
 
-// running returns the runs with a running container.
-func (a *Agent) running() []samples.Running {
+// runningRuns returns the runs with a running container.
+func (a *Agent) runningRuns() []samples.Running {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
@@ -90,8 +90,8 @@ func (a *Agent) running() []samples.Running {
 	return list
 }
 
-// runsNotStopping is a stricter version of running. It returns only the runs that the cluster also considers running,
-// and that aren't being stopped.
+// runsNotStopping is a stricter version of runningRuns. It returns only the runs that the cluster also considers
+// running, and that aren't being stopped.
 func (a *Agent) runsNotStopping() (list []*model.Assignment) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

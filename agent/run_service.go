@@ -76,7 +76,7 @@ func (n nodeRuns) AdmitRequest(run string) error {
 
 // AwaitsRequests reports whether a device is held by a service that has no open request.
 func (a *Agent) AwaitsRequests(device string) bool {
-	return slices.ContainsFunc(a.running(), func(r samples.Running) bool {
+	return slices.ContainsFunc(a.runningRuns(), func(r samples.Running) bool {
 		return r.Spec.IsService() && r.HasDevice(device) && a.OpenRequests(r.Run) == 0
 	})
 }

@@ -102,7 +102,7 @@ func (r *runner) askGoAhead(ctx context.Context, in input) {
 func (r *runner) createContainer(ctx context.Context, in input) {
 	a := r.agent
 	a.cfg.Crash(crashBeforeCreate)
-	r.writeFiles(in.assignment)
+	r.writeNoticeAndKeys(in.assignment)
 	if err := r.writeGangFiles(in.assignment); err != nil {
 		r.handleCreateError(in, err)
 		return

@@ -36,7 +36,7 @@ func (r *runner) execute(ctx context.Context, next action, in input) error {
 	case doAwaitLease:
 		r.reportDelay(in, reasonAwaitingLease, "ready; waiting for the cluster to approve the start")
 	case doAwaitGang:
-		r.awaitGang(in)
+		r.reportGangWait(in)
 	case doPingGang:
 		r.pingGang(ctx, in.assignment.Gang)
 	case doAnnounceStart:
@@ -52,7 +52,7 @@ func (r *runner) execute(ctx context.Context, next action, in input) error {
 	case doQueryGuard:
 		r.queryGuard(actionCtx, in)
 	case doWriteNotice:
-		r.writeFiles(in.assignment)
+		r.writeNoticeAndKeys(in.assignment)
 	case doExpire:
 		r.agent.cfg.Crash(crashBeforeExpiry)
 		r.progress.end = in.expiryReport() // setting the final report makes the next actions stop the run
@@ -85,7 +85,7 @@ func (r *runner) execute(ctx context.Context, next action, in input) error {
 	case doReleaseUnstarted:
 		r.releaseUnstarted(in)
 	case doQuarantine:
-		return r.reportOrphan(next.reason)
+		return r.quarantine(next.reason)
 	}
 	return nil
 }

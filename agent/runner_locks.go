@@ -30,9 +30,9 @@ func (a *Agent) adoptResources(c *runtime.Container) (disk string) {
 	return disk
 }
 
-// mayUseDisk reports whether a container might be using a disk. Until the containers have been listed, it assumes that
-// every disk is in use.
-func (a *Agent) mayUseDisk(id string) bool {
+// mightBeUsingDisk reports whether a container might be using a disk. Until the containers have been listed, it
+// assumes that every disk is in use.
+func (a *Agent) mightBeUsingDisk(id string) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return !a.containersListed || a.locks.IsLocked(locks.Volume(id))

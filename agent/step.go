@@ -103,7 +103,7 @@ func step(in input) action {
 		return stepOrphan(in)
 	case in.hasDisplacedContainer(): // the container predates a cluster restore, and the run was placed again since
 		return stepDisplaced(in)
-	case in.container == nil && in.getsNoNewContainer():
+	case in.container == nil && in.isTooLateToCreate():
 		return stepGone(in)
 	case in.container == nil:
 		return stepStart(in)
@@ -252,7 +252,7 @@ var gracefulReasons = map[string]bool{
 // Otherwise it's killed immediately. An unavailable runtime neither extends the grace period nor delays SIGKILL.
 func stepStop(in input) action {
 	p := &in.progress
-	graceful := in.getsGracePeriod()
+	graceful := in.hasGracePeriod()
 	graceEnd := in.killAt()
 	inGracePeriod := in.now < graceEnd
 	// SIGTERM is always tried once. If that fails, it's retried until it succeeds or the grace period is over.
@@ -281,10 +281,10 @@ func stepStop(in input) action {
 	return action{do: doNothing, until: p.stop.nextKillAt}
 }
 
-// getsGracePeriod reports whether a container that must stop is given time to exit on its own after SIGTERM. There's no
+// hasGracePeriod reports whether a container that must stop is given time to exit on its own after SIGTERM. There's no
 // grace period if the cluster already considers the run finished, or if the agent is stopping the run for a reason that
 // isn't in gracefulReasons.
-func (in *input) getsGracePeriod() bool {
+func (in *input) hasGracePeriod() bool {
 	p := &in.progress
 	alreadyKilled := p.stop.killedAt != 0
 	if alreadyKilled || in.isOverdue() {
@@ -344,9 +344,9 @@ func (in *input) mustStop() bool {
 	return a.Desired == model.RunDesiredStopped || a.Phase.IsTerminal() || in.progress.end != nil
 }
 
-// getsNoNewContainer reports whether it's too late to create a container for the run. Apart from local restarts, a run
+// isTooLateToCreate reports whether it's too late to create a container for the run. Apart from local restarts, a run
 // starts only once. If its container is missing after that, the run has ended without the agent noticing.
-func (in *input) getsNoNewContainer() bool {
+func (in *input) isTooLateToCreate() bool {
 	if in.mustStop() {
 		return true
 	}

@@ -521,7 +521,7 @@ func TestStepDisplaced(t *testing.T) {
 }
 
 func TestStoppingRunGetsNoSecondContainer(t *testing.T) {
-	if in := (input{assignment: wanted(model.PhaseStopping)}); !in.getsNoNewContainer() {
+	if in := (input{assignment: wanted(model.PhaseStopping)}); !in.isTooLateToCreate() {
 		t.Error("a run in phase stopping can get a container")
 	}
 }
