@@ -20,15 +20,15 @@ import (
 // A task may itself be a gang, which runs on several nodes with one instance (a "rank") on each. A task's "position" is
 // its index in Array.States, which can differ from its number.
 //
-// Commands write only the array's desired state (see array_commands.go). After each command, updateAll removes the
-// rows of finished tasks, stops tasks, and creates the next ones.
+// Commands write only the array's desired state (see array_commands.go). After each command, and as part of the same
+// Raft log entry, updateAll removes the rows of finished tasks, stops tasks, and creates the next ones.
 
 const (
-	// ArrayWindow is how many new tasks an array can have in the queue at a time. The entry that places a task also
-	// creates the next one, so a small window is enough to fill a large cluster.
+	// ArrayWindow is how many new tasks an array can have in the queue at a time. The log entry that places a task on a
+	// node also creates the next task, so a small window is enough to fill a large cluster.
 	ArrayWindow = 8
-	// maxPendingTasks limits all of an array's queued tasks. That includes restarts, which are waiting for their delay
-	// or their node and don't count toward the window.
+	// maxPendingTasks limits how many of an array's tasks can be queued in total. Unlike ArrayWindow, it also counts
+	// tasks that are waiting to restart, either after a delay or on a particular node.
 	maxPendingTasks = 64
 )
 
@@ -44,10 +44,11 @@ func (t arrayRules) noteInstance(inst *model.Instance) {
 	}
 }
 
-// updateAll updates the arrays that this entry has touched.
+// updateAll updates the arrays that the current log entry has touched.
 func (t arrayRules) updateAll() {
-	// t.grown lists the rows that count against the quota on state size once the command is done. The tasks added below
-	// must not make the command fail, so they're removed from the list at the end. addTask checks the quota itself.
+	// t.grown lists the new rows that are checked against the quota on state size when the command finishes. The tasks
+	// added below must not make the command fail, so they're removed from that list at the end of this function.
+	// addTask checks the quota itself.
 	grownByCommand := len(t.grown)
 
 	for len(t.staleArrays) > 0 {
@@ -70,13 +71,13 @@ func (t arrayRules) updateAll() {
 	t.grown = t.grown[:grownByCommand]
 }
 
-// arrayUpdate is a mutable copy of an array, for use within one entry.
+// arrayUpdate is a mutable copy of an array, for use within one log entry.
 type arrayUpdate struct {
 	*entryTx
 	*model.Array
 	inst   *model.Instance
 	layout *model.ArrayLayout
-	// outOfMoney is set once this entry has seen a task that was stopped by the array's budget.
+	// outOfMoney is set if a task removed by this update was stopped because the array's budget ran out.
 	outOfMoney bool
 }
 
@@ -93,9 +94,9 @@ func (t arrayRules) update(old *model.Instance) {
 	u.withdrawSurplusTasks()
 	u.removeEndedTasks()
 
-	// checkBudget reads ShortestMS (the shortest successful task) from the array's row, not from u. If the value has
-	// just changed, the row is out of date, so the check waits for the next update, which comes when a task is next
-	// denied.
+	// checkBudget reads ShortestMS (the duration of the shortest successful task) from the array's stored row, not from
+	// u. If the value has just changed, that row is out of date, so skip the check. The array is updated again the next
+	// time the budget denies a task.
 	rowIsCurrent := u.ShortestMS == old.JobArray.ShortestMS
 	if rowIsCurrent {
 		u.checkBudget()
@@ -107,7 +108,7 @@ func (t arrayRules) update(old *model.Instance) {
 		u.removeEndedTasks()
 	}
 
-	// Refresh u.Counts. If that shows that the last task has ended, and one ran out of money, blame the budget.
+	// Refresh u.Counts. If the array has now finished and a task ran out of money, report the budget as the reason.
 	u.Count(u.countTasks().active)
 	if u.HasEnded() && u.outOfMoney && u.StopReason == "" {
 		u.stopForBudget()
@@ -151,8 +152,8 @@ func taskKey(i *model.Instance) []byte {
 
 // taskCounts counts an array's stored tasks.
 type taskCounts struct {
-	active  int
-	pending int
+	active  int // placed on a node
+	pending int // in the queue
 	fresh   int // pending tasks that count toward ArrayWindow
 }
 
@@ -165,6 +166,7 @@ func (u *arrayUpdate) countTasks() (n taskCounts) {
 		}
 
 		n.pending++
+		// A task that already has a volume, or has to wait out a delay, is restarting rather than new.
 		restarting := FirstRank(u, task).Volume != "" || !run.NotBefore.IsZero()
 		if !restarting {
 			n.fresh++
@@ -176,8 +178,8 @@ func (u *arrayUpdate) countTasks() (n taskCounts) {
 // reasonMaxParallel is the stop reason for a pending run whose task leaves the queue and goes back to waiting.
 const reasonMaxParallel = "max_parallel"
 
-// withdrawSurplusTasks takes the last tasks out of the queue if more are stored than can run at once, which happens
-// when that limit is lowered. Active tasks keep running.
+// withdrawSurplusTasks takes the highest-numbered tasks out of the queue if more tasks are stored than the array can
+// run at once. That happens when a user lowers the limit. Active tasks keep running.
 func (u *arrayUpdate) withdrawSurplusTasks() {
 	live := slices.Collect(storedTasks(u, u.inst.ID))
 	live = slices.DeleteFunc(live, func(task *model.Instance) bool { return u.latestRun(task).Phase.IsTerminal() })
@@ -192,9 +194,9 @@ func (u *arrayUpdate) withdrawSurplusTasks() {
 	}
 }
 
-// removeEndedTasks records the outcome of each finished task in States and deletes the task's row. A restart is created
-// by the same entry that ends the previous run, so a finished run is its task's final result. The run is kept for its
-// logs, results and ledger entries.
+// removeEndedTasks records the outcome of each finished task in States and deletes the task's row. A task is finished
+// if its latest run is, because a restart would have been created by the same log entry that ended the run. The run's
+// row is kept for its logs, results and ledger entries.
 func (u *arrayUpdate) removeEndedTasks() {
 	for task := range storedTasks(u, u.inst.ID) {
 		run := u.latestRun(task)
@@ -217,7 +219,7 @@ func (u *arrayUpdate) removeEndedTasks() {
 			u.States[position] = model.TaskSucceeded
 		case run.Reason == reasonMaxParallel:
 			u.States[position] = model.TaskWaiting
-		case run.Phase == model.PhaseStopped && task.Desired == model.DesiredStopped:
+		case run.Phase == model.PhaseStopped && task.Desired == model.DesiredStopped: // the stop was requested
 			u.cancelTask(position, run.Reason, task.StoppedBy)
 		case run.Phase == model.PhaseStopped: // e.g. by a drain or a budget
 			u.cancelTask(position, run.Reason, "")
@@ -234,7 +236,7 @@ func (u *arrayUpdate) removeEndedTasks() {
 			u.outOfMoney = true
 		}
 
-		// Detach the volumes and delete the rows. A task that isn't a gang is its own only rank.
+		// Detach the volumes and delete the rows. For a task that isn't a gang, gangRanks returns the task itself.
 		for _, rank := range gangRanks(u, task) {
 			u.volumes.keepForTask(u.inst, rank, succeeded)
 			instances.Delete(u, rank)
@@ -255,14 +257,14 @@ func (u *arrayUpdate) checkBudget() {
 		return
 	}
 
-	// While a task is active, or its place on a node is kept for a restart, reserved money may still be returned to the
-	// budget.
+	// Don't give up while a task is active or a node is holding a place for its restart, because money that's reserved
+	// for the task may still return to the budget.
 	isTask := func(r *model.Run) bool { return r.Array == u.inst.ID }
 	if u.countTasks().active > 0 || slices.ContainsFunc(u.view().KeptPlaces(u.at), isTask) {
 		return
 	}
 
-	// The first queued task that the budget has denied decides for all of them.
+	// Check only the first queued task that the budget has denied. The result applies to the whole array.
 	for task := range storedTasks(u, u.inst.ID) {
 		if run := u.latestRun(task); run.Reason == string(model.CodeJobBudget) {
 			if u.runs.isOutOfBudget(run) {
@@ -301,11 +303,12 @@ func (u *arrayUpdate) addTasks() {
 }
 
 // idOrderAt is the offset of the three hex digits that order UUIDs within one millisecond (RFC 9562 §6.2). addTask
-// writes the task's position there, so that the tasks created by one entry are queued in order.
+// writes the task's position there, so that the tasks created by one log entry are queued in order.
 const idOrderAt = len("01234567-89ab-8")
 
-// addTask creates a task's rows and its next runs, which are billed to the user who started the array. runID is
-// normally empty, and IDs are generated. It's only set to recreate a known run after a cluster restore.
+// addTask creates the rows for the task at a position, and a pending run for each of its ranks. The runs are billed to
+// the user who started the array. runID is normally empty, which generates new IDs. It's only set to recreate a known
+// run after a cluster restore.
 func (u *arrayUpdate) addTask(position int, runID string) error {
 	task := u.inst.Task(u.layout, position)
 	task.Spec = u.inst.TaskSpec(u.layout.Values(position))
@@ -327,8 +330,11 @@ func (u *arrayUpdate) addTask(position int, runID string) error {
 
 	for _, m := range ranks {
 		m.Attempts = task.Attempts // the ranks' old runs may have expired at different times
+
+		// Embed the task's position in the run's ID (see idOrderAt).
 		id := u.derivedID()
 		id = fmt.Sprintf("%s%03x%s", id[:idOrderAt], position%0x1000, id[idOrderAt+3:])
+
 		run := u.runs.next(m, cmp.Or(runID, id))
 		run.User = u.User
 		u.volumes.returnToTask(m, run)
@@ -378,7 +384,7 @@ func (t arrayRules) deleteTasks(inst *model.Instance) {
 	t.instances.afterRunEnded(inst.ID) // removes the array's row if no task is left
 }
 
-// deleteResults deletes the volumes, and so the results, that the tasks of a deleted array have left behind.
+// deleteResults deletes the volumes left behind by the tasks of a deleted array, including the results on them.
 func (t arrayRules) deleteResults(array string) {
 	for v := range volumes.Scan(t, "job", array) {
 		if v.Detached && !v.Purging {

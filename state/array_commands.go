@@ -12,8 +12,8 @@ import (
 // is neither queued nor on a node is "unstored": it has no row, only a byte in Array.States. The functions here write
 // the desired state, and arrayRules.updateAll carries it out after the command.
 
-// start starts a new array, or reruns an array's failed and canceled tasks. If the array succeeded but its inputs are
-// stale, all of its tasks run again.
+// start starts a new array, or reruns an array's failed and canceled tasks. If every task succeeded but the array's
+// inputs (the results of the jobs that it depends on) are stale, all of its tasks run again.
 func (t arrayRules) start(inst *model.Instance) error {
 	a := inst.JobArray
 	allSucceeded := a.Counts.Succeeded == a.Counts.Total
@@ -44,7 +44,8 @@ func (u *arrayUpdate) resume() error {
 			Advise("Run `berth wait %s` and try again", u.inst.Name)
 	}
 
-	// Point the array at the newest jobs that it depends on, and make it wait for them if necessary.
+	// Point the array at the newest jobs that it depends on, and make it wait for them if necessary. keepsTasks is true
+	// if only part of the array is going to run again.
 	keepsTasks := slices.Contains(u.States, model.TaskSucceeded) || slices.Contains(u.States, model.TaskStored)
 	u.inst = u.dependencies.renew(u.inst, keepsTasks)
 	if err := u.dependencies.holdArray(u.inst); err != nil {
@@ -85,7 +86,8 @@ func findUnstored(in memdb.Reader, id string) (array *model.Instance, position i
 	return array, position
 }
 
-// changeUnstored starts or cancels an unstored task. handled is false if id refers to anything else.
+// changeUnstored starts or cancels an unstored task, depending on desired. handled is false if id doesn't refer to an
+// unstored task.
 func (t arrayRules) changeUnstored(id string, desired model.Desired, imageDigest string) (handled bool, err error) {
 	array, position := findUnstored(t, id)
 	if array == nil || InstanceOrTask(t, id) == nil {
@@ -141,7 +143,8 @@ func (t arrayRules) restart(inst *model.Instance, c *RestartInstance) error {
 	return nil
 }
 
-// stopAllOf keeps the arrays that a removed user owns or started from starting more tasks. Active tasks keep running.
+// stopAllOf prevents new tasks from starting in the arrays that a removed user owns or started. Active tasks keep
+// running.
 func (t arrayRules) stopAllOf(workspace, user string) {
 	for inst := range memdb.ScanMentioning(instances, t, []string{user}, "workspace", workspace) {
 		a := inst.JobArray

@@ -40,7 +40,7 @@ func describeUnstored(in memdb.Reader, array, task *model.Instance, state model.
 	addEarlierRuns(in, task) // sets task.Run to the latest run, if there is one
 
 	run := runs.Get(in, "id", task.Run)
-	outcome := &deletedRun
+	outcome := &deletedRun // the source of the reason and message for a task that succeeded or failed
 	if run != nil {
 		outcome = run
 		task.Resources = run.Resources
@@ -72,7 +72,8 @@ func describeUnstored(in memdb.Reader, array, task *model.Instance, state model.
 		task.Status = model.StatusStopped
 		task.Reason = run.Reason
 		task.Message = run.Message
-	case task.Group != "" && run != nil: // a rank has its own outcome
+	case task.Group != "" && run != nil:
+		// This is one rank of a gang, so its status comes from its own run.
 		task.Status, task.Reason, task.Message = deriveStatus(task, run)
 	case state == model.TaskSucceeded:
 		task.Status = model.StatusStopped
@@ -86,7 +87,8 @@ func describeUnstored(in memdb.Reader, array, task *model.Instance, state model.
 	return task
 }
 
-// deletedRun stands in for a task's run that's gone, because it expired or the array was transferred to another user.
+// deletedRun is a placeholder for a task's run that no longer exists, because the run expired or the array was
+// transferred to another user.
 var deletedRun = model.Run{
 	Reason:  "run_deleted",
 	Message: "run details are no longer available (they expired or the array changed owners)",
@@ -119,7 +121,8 @@ func PartsOf(in memdb.Reader, job *model.Instance) iter.Seq[*model.Instance] {
 	}
 }
 
-// ContainersOf returns every rank of every task of a job, in order. If the job has neither, it returns the job itself.
+// ContainersOf returns every rank of every task of a job, in order. For a job without tasks or ranks, it returns the
+// job itself.
 func ContainersOf(in memdb.Reader, job *model.Instance) (all []*model.Instance) {
 	if !job.HasParts() {
 		return append(all, job)
@@ -140,8 +143,8 @@ func (v View) StoredTasks(array string) iter.Seq[*model.Instance] {
 	return storedTasks(v.txn, array)
 }
 
-// ArrayPrice returns what an array's tasks would cost at their most expensive possible placement, or nil if they're
-// free.
+// ArrayPrice returns the most that an array's tasks could cost, assuming that each one is placed at the highest rate.
+// It returns nil if the tasks are free.
 func ArrayPrice(in memdb.Reader, array *model.Instance) *model.ArrayPrice {
 	rate := MaxRate(in, array.Workspace, &array.Resources) * int64(max(1, array.Size))
 	if rate == 0 {

@@ -27,13 +27,13 @@ func (t volumeRules) keepForTask(array, task *model.Instance, succeeded bool) {
 
 	n := *v
 	n.Detached = true
-	n.AwaitsMember = true // the task gets the volume back if it starts again
+	n.AwaitsMember = true // the volume is reattached if the task starts again
 	n.Policy = model.PolicyWithJob
 	if !v.IsLost() {
 		n.TrimIndex = t.index // a nonzero index asks the node to trim
 	}
 
-	// The "delete" storage policy asks for a successful task to keep only its results.
+	// With the "delete" storage policy, only the results of a successful task are kept.
 	if succeeded && array.StoragePolicy == "delete" {
 		n.AwaitsMember = false
 		n.Policy = "delete"
@@ -41,7 +41,7 @@ func (t volumeRules) keepForTask(array, task *model.Instance, succeeded bool) {
 	t.put(&n)
 }
 
-// awaitingVolume returns the volume that a task will get when it next starts, or nil if it will get a new one.
+// awaitingVolume returns the detached volume that a task will reuse when it next starts, or nil if there is none.
 func awaitingVolume(in memdb.Reader, task *model.Instance) *model.Volume {
 	for v := range volumes.Scan(in, "job", task.Array, task.ID) {
 		if v.AwaitsMember && !v.Purging {
@@ -66,8 +66,9 @@ func (t volumeRules) returnToTask(task *model.Instance, run *model.Run) {
 	t.put(&n)
 	task.Volume = v.ID
 
-	// If an earlier attempt unpacked the user's upload, unpacking it again would overwrite the task's changes. So the
-	// upload is removed from both specs. task.Code remembers it, in case the task needs a new volume later.
+	// If an earlier attempt unpacked the user's upload, unpacking it again would overwrite the task's changes. So
+	// remove the upload from the specs of the task and the run. Save it in task.Code, in case the task needs a new
+	// volume later.
 	hasUnpacked := func(r *model.Run) bool {
 		return r.Volume == v.ID && (!r.Times.Running.IsZero() || r.ExitCode != nil)
 	}

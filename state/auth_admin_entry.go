@@ -47,8 +47,9 @@ func (c *EnterInstance) apply(t *entryTx) error {
 	return nil
 }
 
-// EnteredObject returns the object that the audit log records an access under. For a volume, that's its instance if
-// both have the same owner. For an array task, it's the array. id is empty if the object doesn't exist.
+// EnteredObject returns the ID and ownership of the object that the audit log names when objectID is accessed. An array
+// task is logged as its array. A volume is logged as its instance, if both have the same owner. id is empty if the
+// object doesn't exist.
 func (v View) EnteredObject(objectID string) (id string, o model.Ownership) {
 	instanceID := objectID
 	if volume := v.Volume(objectID); volume != nil {

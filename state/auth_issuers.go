@@ -12,7 +12,8 @@ import (
 // them. The list is a copy, so rotating or revoking another key later doesn't change it.
 
 // peopleBehindCaller returns the people who may have sent the command, without duplicates: those who issued the
-// caller's API key, and then the caller. A service key's user isn't a person, and is left out.
+// caller's API key, and then the caller. If the caller is a service key (a key for automation), it isn't a person and
+// is left out.
 func (t keyRules) peopleBehindCaller() (people []string) {
 	if k := keys.Get(t, "id", t.env.Key); k != nil {
 		people = slices.Clone(k.IssuedBy)
@@ -25,11 +26,13 @@ func (t keyRules) peopleBehindCaller() (people []string) {
 	return append(people, t.env.Principal)
 }
 
-// hasIssued reports whether removing u revokes a credential in workspace whose IssuedBy list is people.
+// hasIssued reports whether the removed user u counts as an issuer of a credential, which should therefore be revoked.
+// workspace is the credential's workspace, and people is its IssuedBy list.
 //
 // If u was removed from the cluster, any position in the list counts. If u was removed from one workspace, only the
 // last position counts, which is the direct issuer. To appear earlier in the list, u must have issued a key for a
-// colleague. Only cluster admins can do that, and since they keep their rights, revoking would protect nothing.
+// colleague, which only cluster admins can do. A cluster admin keeps their rights after leaving a workspace, so
+// revoking the credential would protect nothing.
 func (u *removedUser) hasIssued(workspace string, people []string) bool {
 	if u.Scope == scopeCluster {
 		return slices.Contains(people, u.User)
@@ -47,13 +50,13 @@ func (r *removal) revokeIssuedBy(u *removedUser) {
 		w := r.workspace(k.Workspace)
 		switch {
 		case u.Scope != scopeCluster && !isServiceUser(r, k.User):
-			// A colleague's key stays valid when the user only leaves the workspace.
+			// If the user is only leaving the workspace, a key that they issued for a colleague stays valid.
 		case k.ID == r.env.Key:
 			// Don't lock out the caller who is removing the user.
 			r.notes = append(r.notes,
 				u.User+" may know your API key, which is still valid. To rotate it: berth key rotate "+k.ID)
 		case k.Service && w != nil:
-			// The user could have submitted work with the key, so the key's own user is removed too.
+			// The removed user could have submitted work with this service key, so remove the key's own user too.
 			r.record(k.User, w.ID)
 			r.leaveWorkspace(w, k.User)
 			r.revokeKey(k.ID)

@@ -43,6 +43,7 @@ type CreateKey struct {
 	Service bool `cbor:"10,keyasint,omitempty"`
 	// ReadContents creates a read-only key that can also read contents, such as logs and files.
 	ReadContents bool `cbor:"11,keyasint,omitempty"`
+	// ServicesOnly creates a key that can only call the services that run on the cluster. It's unrelated to Service.
 	ServicesOnly bool `cbor:"1000,keyasint,omitempty"`
 }
 
@@ -67,13 +68,14 @@ func (c *CreateKey) apply(t *entryTx) error {
 		ServicesOnly: c.ServicesOnly,
 	}
 
-	// A drain key is for a tool that drains GPUs. Each drain belongs to the user who requested it, and the tool must
-	// not own the drains of the person who set it up, so by default it gets its own user too.
+	// A drain key is for a tool that takes GPUs out of service. Each drain belongs to the user who requested it. To
+	// keep the tool's drains separate from those of the person who set it up, a drain key has its own user by default.
 	if c.Service || (c.Kind == model.KeyDrain && c.User == "") {
 		n.User = serviceUser(c.ID)
 	}
 
-	// A cluster admin may not be a member of the workspace, so their key for calling services carries the role itself.
+	// A cluster admin may not be a member of the workspace, so a services-only key that they create for their own use
+	// has the member role built in.
 	adminsOwnKey := n.User == t.env.Principal && t.env.isClusterAdmin()
 	n.ActsAsMember = c.ServicesOnly && c.Kind == model.KeyWorkspace && adminsOwnKey
 	if c.Service && !t.env.isClusterAdmin() {
@@ -92,6 +94,7 @@ func (c *CreateKey) apply(t *entryTx) error {
 	if err := t.keys.checkGrant(n); err != nil {
 		return err
 	}
+	// The new key can't outlive the caller's credential, or work from more addresses.
 	if err := t.keys.confine("the API key", &n.Restrictions); err != nil {
 		return err
 	}
@@ -158,8 +161,8 @@ func keyOfServiceUser(in memdb.Reader, user string) *model.Key {
 	return nil
 }
 
-// checkGrant returns an error unless the caller is allowed to know the secret of a key with n's kind, user and
-// workspace.
+// checkGrant returns an error unless the caller is allowed to issue key, and therefore to know its secret. The answer
+// depends on the key's kind, user and workspace.
 func (t keyRules) checkGrant(n *model.Key) error {
 	switch n.Kind {
 	case model.KeyAdmin, model.KeyMetrics, model.KeyDrain:
@@ -267,7 +270,7 @@ func (t keyRules) addKeyEvent(k *model.Key, what string) {
 }
 
 // require returns a key that the caller can change: their own key, a key in a workspace that they administer, or any
-// key if they're a cluster admin. Other keys get the same error as an unknown ID.
+// key if they're a cluster admin. For any other key, it returns the same error as for an unknown ID.
 func (t keyRules) require(id string) (*model.Key, error) {
 	notFound := model.Errorf(model.CodeNotFound, "API key %.40q not found", id).Advise("To list keys: `berth key ls`")
 	k := keys.Get(t, "id", id)
@@ -330,8 +333,9 @@ func (c *NoteKeyUse) apply(t *entryTx) error {
 	return nil
 }
 
-// checkCaller checks that the caller's API key is still valid when the entry is applied, and that it has the rights
-// that the authenticating server recorded in the entry.
+// checkCaller checks that the caller's API key is still valid when the command is applied. The server that
+// authenticated the request recorded the caller's identity and role in the log entry (t.env), and the key must match
+// them.
 func (t keyRules) checkCaller(cmd Command) error {
 	if t.env.Key == "" {
 		return nil

@@ -36,6 +36,7 @@ func (t keyRules) confine(what string, r *model.Restrictions) error {
 			", matching the restrictions on " + t.callerCredential()
 	}
 
+	// Record which key and which people issued the credential, so that it can be revoked along with them.
 	r.IssuedWith = own.IssuedWith
 	r.IssuedBy = t.peopleBehindCaller()
 	return t.checkRestrictions(what, r)
@@ -60,7 +61,8 @@ func (t keyRules) callerRestrictions() *model.Restrictions {
 	if k := keys.Get(t, "id", t.env.Key); k != nil {
 		return &model.Restrictions{ExpiresAt: k.ExpiresAt, AllowedIPs: k.AllowedIPs, IssuedWith: []string{k.ID}}
 	}
-	// The caller has no API key. An SSO session limits only how long new credentials can last.
+	// The caller uses an SSO session instead of an API key. A session limits the expiry of new credentials, but not
+	// their addresses.
 	return &model.Restrictions{ExpiresAt: t.env.GrantsUntil.UTC()}
 }
 

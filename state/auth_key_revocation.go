@@ -11,8 +11,8 @@ import (
 )
 
 // Each credential lists the API keys that were used to create or rotate it (IssuedWith). A key's "family" is the key
-// itself and all keys that descend from it. If the key was stolen, the thief may have created those, so they're revoked
-// together.
+// itself and all keys that descend from it. If a key was stolen, the thief may have created its descendants, so the
+// whole family is revoked together.
 
 // RevokeKey revokes an API key and the credentials that were issued with it, directly or through other keys. See
 // findRevocable for the exceptions. Revoking a key twice isn't an error.
@@ -76,8 +76,8 @@ func (t keyRules) findRevocable(root *model.Key) []*model.Key {
 	}))
 }
 
-// describeRevocation tells the caller what was revoked along with a key, and how many keys are still valid because the
-// caller isn't allowed to revoke them.
+// describeRevocation returns a notice that says how many credentials were revoked along with root, and how many keys in
+// its family are still valid because the caller isn't allowed to revoke them.
 func (t keyRules) describeRevocation(root *model.Key, apiKeys, sshKeys, joinTokens, endedTargets int) string {
 	var sentences []string
 	if apiKeys+sshKeys+joinTokens > 0 {
@@ -157,8 +157,8 @@ func (t keyRules) revoke(old *model.Key) {
 	t.removeServiceUser(&n)
 }
 
-// removeServiceUser removes a service key's own user from its workspace. The user's runs continue, as they do when any
-// other key is revoked or expires.
+// removeServiceUser removes the user that was created for a service key from its workspace. It does nothing for other
+// keys. The user's runs continue, as they do when any other key is revoked or expires.
 func (t keyRules) removeServiceUser(k *model.Key) {
 	m := members.Get(t, "id", k.Workspace, k.User)
 	if k.Service && m != nil && m.Role != "" {

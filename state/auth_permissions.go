@@ -42,8 +42,8 @@ func roleOf(in memdb.Reader, by Caller, workspaceID string) model.Role {
 	case !by.Role.IsMember() || limitedToOtherWorkspace:
 		return ""
 	case by.Run != "":
-		// A run token acts as a plain member, even if its owner is an admin. RunCaller has already checked that the
-		// owner wasn't removed.
+		// The caller is a container using its run token. It acts as a plain member, even if the run's owner is an
+		// admin. RunCaller has already checked that the owner wasn't removed.
 		return model.RoleMember
 	}
 
@@ -78,7 +78,7 @@ func checkOwner(in memdb.Reader, by Caller, x model.Owned) error {
 }
 
 // isOfFormerUser reports whether x is a run whose user has since been removed. A run keeps its user's name for cost
-// records, and someone else may have that name now.
+// records, but that name may now belong to a different person, who must not inherit the run.
 func isOfFormerUser(in memdb.Reader, x model.Owned) bool {
 	run, ok := x.(*model.Run)
 	if !ok {
@@ -103,7 +103,7 @@ func (v View) CheckOwner(by Caller, x model.Owned) error { return checkOwner(v.t
 
 // requireMember returns a workspace if the caller can create objects in it.
 func (t *entryTx) requireMember(id string) (*model.Workspace, error) {
-	if !t.isMemberOf(id) { // only members may learn that the workspace exists
+	if !t.isMemberOf(id) { // don't reveal to non-members that the workspace exists
 		return nil, model.Errorf(model.CodeNotFound, "workspace %q not found", id)
 	}
 	return t.workspace(id), nil

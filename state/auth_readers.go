@@ -10,8 +10,8 @@ import (
 // An instance can share its results with the workspace (Instance.ResultsAccess). A "reader" is a member who can then
 // read the log, sweep values, metrics and results of a colleague's instance.
 
-// CheckReader returns an error unless the caller can read an instance's sweep values, metrics and results, or the
-// results on a volume.
+// CheckReader returns an error unless the caller can read an instance's results, metrics and sweep values (the
+// parameters of an array's tasks), or the results on a volume.
 func (v View) CheckReader(by Caller, x model.Owned) error {
 	denial := checkOwner(v, by, x)
 	if denial == nil {
@@ -35,7 +35,8 @@ func (v View) CheckReader(by Caller, x model.Owned) error {
 	return nil
 }
 
-// CheckLogReader returns an error unless the caller can read an instance's log.
+// CheckLogReader returns an error unless the caller can read an instance's log. It's stricter than CheckReader, because
+// a log that may contain login tokens is never shared.
 func (v View) CheckLogReader(by Caller, inst *model.Instance) error {
 	// A log may contain the login token of an app on a public port. A port that was removed from the instance stays
 	// open until the run restarts, so check the active run too.
@@ -70,7 +71,7 @@ func instanceOfResults(in memdb.Reader, x model.Owned) (inst *model.Instance) {
 }
 
 // IsOpenTo reports whether the results of an instance or volume belong to user, or are shared with the workspace.
-// Admin rights don't count, because an admin's access has to be audited.
+// Unlike CheckReader, it ignores admin rights, because an admin's access has to be audited.
 func IsOpenTo(in memdb.Reader, user string, x model.Owned) bool {
 	inst := instanceOfResults(in, x)
 	return inst != nil && (inst.Owner == user || inst.ResultsAccess == model.ResultsMembers)

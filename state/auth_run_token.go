@@ -13,12 +13,14 @@ import (
 	"berth/state/memdb"
 )
 
-// A run token lets a container act on its owner's behalf (see Caller.Run). The jobs that it submits are children of its
-// instance. The container's code may be hostile, so it must not be able to read anything that its instance can't, or
-// plant anything that the owner's other work would pick up. See "Run tokens" in api/DESIGN.md.
+// A run token lets a container call the API on its owner's behalf (see Caller.Run). The jobs that the container submits
+// are "children" of its instance, which is their "parent". The container's code may be hostile, so the token must not
+// let it read anything that its instance can't, or plant anything that the owner's other work would pick up. See "Run
+// tokens" in api/DESIGN.md.
 
 // RunCaller returns the caller that a run's token acts as, and its access level: model.APIServices, model.APIJobs, or
-// "" if the token is invalid. Lowering an instance's level takes effect immediately, and raising it at the next start.
+// "" if the token is invalid. Lowering an instance's level takes effect immediately, but raising it only takes effect
+// when the instance next starts.
 func (v View) RunCaller(id string) (by Caller, level string) {
 	run := v.Run(id)
 	if run == nil || !run.Phase.IsActive() {
@@ -30,8 +32,9 @@ func (v View) RunCaller(id string) (by Caller, level string) {
 		return by, ""
 	}
 
-	// The token is void if the owner was removed after the run was created. An owner who isn't a member may be a
-	// cluster admin, who needs no membership. For such an owner, any removal since the instance was created counts.
+	// The token is invalid if the owner was removed after the run was created. If the owner isn't a member of the
+	// workspace, they may be a cluster admin, who needs no membership. In that case, look further back, for any removal
+	// since the instance was created.
 	by = Caller{Principal: inst.Owner, Role: model.RoleMember, Workspace: inst.Workspace}
 	since := run.Times.Created
 	if roleOf(v, by, inst.Workspace) == "" {
@@ -52,8 +55,8 @@ func (v View) RunCaller(id string) (by Caller, level string) {
 }
 
 // NameScope returns the namespace in which a caller's job names must be unique. run is Caller.Run, which is empty
-// unless the caller uses a run token. Most callers get the scope that they requested. A run token gets its own, so that
-// it can't replace the owner's other jobs or take over their dependents.
+// unless the caller uses a run token. Most callers use the scope that they requested. A run token is confined to a
+// separate scope, so that it can't replace the owner's other jobs or take over their dependents.
 func (v View) NameScope(run, requested string) string {
 	if run == "" {
 		return requested
@@ -64,7 +67,8 @@ func (v View) NameScope(run, requested string) string {
 			return inst.ChildScope()
 		}
 	}
-	return run // the token is no longer valid, and no job has this scope
+	// The token is no longer valid. Return the run's ID, which is a scope that no job has.
+	return run
 }
 
 // checkRunCaller rejects any command from a run token that isn't explicitly allowed here.
@@ -166,8 +170,8 @@ func (t *entryTx) checkChild(child *model.Instance) error {
 	return checkSiblings(t, child)
 }
 
-// checkChangedChild checks an update of an instance from old to n. A parent can read its children, so anything that the
-// owner gives to a child, such as a secret, would be exposed to the parent by accident.
+// checkChangedChild checks an update of an instance, if it's a child. A parent can read its children, so anything that
+// the owner gives to a child, such as a secret, would be exposed to the parent by accident.
 func checkChangedChild(in memdb.Reader, old, n *model.Instance) error {
 	if n.Parent == "" {
 		return nil
@@ -186,8 +190,8 @@ func checkChangedChild(in memdb.Reader, old, n *model.Instance) error {
 	return checkSiblings(in, n)
 }
 
-// checkWithinParent rejects a child with secrets, shares or published ports that its parent doesn't have, or with its
-// own way for other people to get in.
+// checkWithinParent rejects a child that has secrets, shares or published ports that its parent doesn't have. It also
+// rejects a child that lets other people in, with an SSH key, a shared web app or a public port.
 func checkWithinParent(child *model.Instance, parent *model.RunSpec) error {
 	for _, s := range child.Spec.Secrets {
 		if !slices.ContainsFunc(parent.Secrets, func(ref model.SecretRef) bool { return ref.Name == s.Name }) {
@@ -264,8 +268,8 @@ func (v View) CheckImageReplacement(by Caller, stored string) error {
 			Advise("Choose another name")
 	}
 
-	// All tasks of a sweep run the same code, and each would end up using the image that was saved last. Setup images
-	// are exempt: they're named after their job, and any task can evict them.
+	// All tasks of an array run the same code, so if they could replace each other's images, each would end up using
+	// the one that was saved last. Setup images are exempt: they're named after their job, and any task can evict them.
 	if old.Setup == nil && old.SavedInScope != v.NameScope(by.Run, "") {
 		return model.Errorf(model.CodeDenied,
 			"can't replace image %s: another task or rank of this job saved it", name).
@@ -290,7 +294,8 @@ func (v View) hasBusyChildren(run *model.Run) bool {
 	return false
 }
 
-// waitsForParent reports whether a queued job can't run alongside its parent, even if nothing else is running.
+// waitsForParent reports whether a queued job has to wait for its parent to finish, because the limits or the cluster's
+// GPUs wouldn't allow both to run even if nothing else were running.
 func (v View) waitsForParent(job *model.Instance, parent *model.Run) bool {
 	if job.Status != model.StatusPending {
 		return false
@@ -300,6 +305,7 @@ func (v View) waitsForParent(job *model.Instance, parent *model.Run) bool {
 	held.Add(&parent.Resources, int64(max(1, parent.Size)))
 	needs.Add(&job.Resources, int64(max(1, job.Size)))
 
+	// Check the limits as if the parent were the only active run.
 	heldByParent := func(RunScope) RunTotals { return held }
 	if checkActiveLimits(v, v.Workspace(job.Workspace), job.Owner, needs, heldByParent) != nil {
 		return true
@@ -311,8 +317,8 @@ func (v View) waitsForParent(job *model.Instance, parent *model.Run) bool {
 	return needs.Resources.GPUMilli > 0 && held.plus(needs).Resources.GPUMilli > gpus*gpu.MilliPerDevice
 }
 
-// resetIdleParent clears the idle state of a job's parent after the job is submitted or finishes. If the parent is
-// still idle, its node reports that again.
+// resetIdleParent is called when a child job is submitted or finishes. That counts as activity, so it clears the
+// parent's idle state. If the parent is still idle, its node reports that again.
 func (t runRules) resetIdleParent(child *model.Instance) {
 	if child.Parent == "" {
 		return
@@ -335,7 +341,7 @@ func (t runRules) resetIdleParent(child *model.Instance) {
 			n.UnusedSince = time.Time{}
 			t.put(&n)
 		case run.IsIdle() && t.view().hasBusyChildren(run):
-			// The run is about to be stopped for being idle, so call that off.
+			// The run is about to be stopped for being idle, so cancel the stop.
 			t.withdrawWarning(&n, model.ReasonIdle, childrenAreActive)
 		}
 	}

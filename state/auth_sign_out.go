@@ -9,13 +9,15 @@ import (
 // TopicSignOuts changes when a browser signs out.
 const TopicSignOuts Topic = "sign_outs"
 
-// maxSignOuts limits the sessions in a signOutList. It's far more than anyone signs out of in the 12 hours that a
-// session lasts.
+// maxSignOuts limits the sessions in a signOutList. A session expires after 12 hours, and nobody signs out anywhere
+// near this often in that time.
 const maxSignOuts = 64
 
-// signOutList holds a user's most recently ended browser sessions, oldest first. Sessions that are restricted to a
-// workspace have their own list. Otherwise that workspace's admins, who can sign in as the user there, could sign out
-// repeatedly until the user's other sessions fell off the list and became valid again.
+// signOutList holds a user's most recently ended browser sessions, oldest first.
+//
+// Sessions that are restricted to a workspace have a separate list, because that workspace's admins can sign in as the
+// user there. With a single list, an admin could sign out repeatedly until the user's other sessions fell off the list
+// and became valid again.
 type signOutList struct {
 	User      string   `cbor:"1,keyasint"`
 	Workspace string   `cbor:"2,keyasint,omitempty"`

@@ -98,7 +98,7 @@ func (c *RemoveAuthorizedKey) apply(t *entryTx) error {
 	return nil
 }
 
-// removeSSHKeysOf deletes those of a user's SSH keys that match isRemoved, and returns how many it deleted.
+// removeSSHKeysOf deletes the SSH keys in one user's row that match isRemoved, and returns how many it deleted.
 func (t keyRules) removeSSHKeysOf(old *model.AuthorizedKeys, isRemoved func(model.SSHKey) bool) int {
 	if !slices.ContainsFunc(old.Keys, isRemoved) {
 		return 0
@@ -114,7 +114,8 @@ func (t keyRules) removeSSHKeysOf(old *model.AuthorizedKeys, isRemoved func(mode
 	return len(old.Keys) - len(n.Keys)
 }
 
-// removeSSHKeys deletes every SSH key whose IssuedWith list matches isIssued, and returns how many it deleted.
+// removeSSHKeys deletes SSH keys of all users, and returns how many it deleted. isIssued selects them by their
+// IssuedWith list, which holds the IDs of the API keys that added them.
 func (t keyRules) removeSSHKeys(isIssued func(with []string) bool) (count int) {
 	for a := range authorizedKeys.Scan(t, "id") {
 		count += t.removeSSHKeysOf(a, func(k model.SSHKey) bool { return isIssued(k.IssuedWith) })
@@ -122,7 +123,8 @@ func (t keyRules) removeSSHKeys(isIssued func(with []string) bool) (count int) {
 	return count
 }
 
-// confineSSHKeys applies the caller's restrictions to the public keys in a new instance's environment.
+// confineSSHKeys gives the public keys in a new instance's environment the same expiry and allowed addresses as the
+// caller's credential.
 func (t instanceRules) confineSSHKeys(inst *model.Instance) error {
 	if publicKeys, _ := inst.Spec.SplitSSHKeys(); len(publicKeys) == 0 {
 		return nil
@@ -168,8 +170,9 @@ func (t restorer) restoreSSHKeys(present View) {
 		}
 	}
 
-	// An instance can have public keys of its own. They keep the restrictions from before the restore. If the instance
-	// was gone by then, they expire unless the API key that created it still exists and wasn't revoked.
+	// An instance can have public keys of its own. If the instance existed just before the restore, its keys keep the
+	// restrictions that they had then. Otherwise they expire, unless the API key that created the instance
+	// (IssuedWith[0]) still exists and wasn't revoked.
 	for inst := range instances.Scan(t, "issuer") {
 		n := *inst
 		if current := present.Instance(inst.ID); current != nil {

@@ -9,8 +9,9 @@ import (
 // With Cluster.RequiresLogin, an operator closes the two ways into an instance that bypass berth's login: public web
 // apps, and ports that are published on the node.
 
-// checkLogin rejects a newly public web app or a newly published port if the cluster requires a login. An instance that
-// already had such a setting can keep it, but it has no effect (see HasPublicWebApps and model.Run.RequiresLogin).
+// checkLogin rejects a change to a spec that makes a web app public or publishes a port, if the cluster requires a
+// login. An instance that already had such a setting can keep it, but the setting has no effect (see HasPublicWebApps
+// and model.Run.RequiresLogin).
 func (t instanceRules) checkLogin(old, n *model.RunSpec) error {
 	if !t.cluster().RequiresLogin {
 		return nil

@@ -17,8 +17,11 @@ import (
 // and finally "deleting" while a server removes the data (see cluster/transfer). The state only tracks these phases.
 //
 // A volume (Subject.IsDisk) has a history of backups that share chunks. Other subjects keep only their newest backup.
+//
+// A backup is read either from the "original" (the live data on its node) or, if Backup.From is set, from an existing
+// backup in another target. Backup.Base is the earlier backup that an open one shares chunks with.
 
-// backups holds the backups of all subjects. A row is deleted after its data is, or when its target is gone.
+// backups holds the backups of all subjects. A row is deleted once its data has been deleted or its target is gone.
 var backups = &memdb.Table[model.Backup]{
 	Name: TopicBackups,
 	Indexes: []memdb.Index[model.Backup]{
@@ -71,7 +74,7 @@ var backupFailures = &memdb.Table[backupFailure]{
 	Name: "backup_failures",
 	Indexes: []memdb.Index[backupFailure]{
 		{Name: "id", Key: func(f *backupFailure) []byte { return memdb.Key(f.Subject.ID, string(f.Subject.Kind)) }},
-		// The failures that are making a full node evict other backups, by node.
+		// The failures that currently cause a full node to evict other backups, by node.
 		{Name: "no room", Key: func(f *backupFailure) []byte {
 			return memdb.KeyIf(f.FullNode != "" && f.Latest.Count <= maxEvictingFailures, f.FullNode, f.Subject.ID)
 		}},
@@ -130,8 +133,8 @@ func newestBackup(in memdb.Reader, s model.Subject, matches func(*model.Backup) 
 	return newest
 }
 
-// BackupToRead returns the best backup to read a subject's data from, or nil. It isn't meant for whole volumes. The
-// backup may be outdated. It may also be damaged or unreachable, if there's no better one.
+// BackupToRead returns the best backup to read a subject's data from, or nil. For whole volumes, use LastBackup
+// instead. The backup may be outdated. It may also be damaged or unreachable, if there's no better one.
 func BackupToRead(in memdb.Reader, s model.Subject) *model.Backup {
 	isReadable := func(b *model.Backup) bool { return isIntact(b) && isStoreReachable(in, b.Target) }
 	if b := newestBackup(in, s, isReadable); b != nil {
@@ -147,7 +150,7 @@ func openBackupOf(in memdb.Reader, s model.Subject) *model.Backup {
 	return memdb.First(backups.Scan(in, "unfinished", string(model.BackupOpen), s.ID, string(s.Kind)))
 }
 
-// startBackup gives a planned backup its ID and number, and stores it.
+// startBackup assigns an ID and a number to a planned backup, and stores it.
 func (t *entryTx) startBackup(b *model.Backup) {
 	b.ID = t.derivedID()
 	b.Number = t.index
@@ -194,8 +197,8 @@ func (c *EndBackup) apply(t *entryTx) error {
 		return nil
 	}
 
-	// A volume's first backup calls for a snapshot of the cluster's state, because the last snapshot may not include
-	// the volume's instance.
+	// After a volume's first backup, request an immediate snapshot of the cluster's state, because the last snapshot
+	// may not include the volume's instance.
 	if source.IsDisk() && newestBackup(t, open.Subject, isComplete) == nil {
 		t.position.UrgentIndex = t.index
 	}
@@ -225,7 +228,7 @@ func (c *EndBackup) apply(t *entryTx) error {
 
 // deleteReplacedBackups deletes the backups that newest replaces, for a subject that keeps no history.
 func (t *entryTx) deleteReplacedBackups(newest *model.Backup, s *Source) {
-	// If the original is gone, keep a copy in another target, so that the data is still in two places.
+	// If the original is gone, keep one copy of the same data in another target, so that it's still in two places.
 	var second *model.Backup
 	if needsSecondBackup(t, s, t.at) {
 		second = newestBackup(t, s.Subject, func(b *model.Backup) bool {
@@ -242,7 +245,7 @@ func (t *entryTx) deleteReplacedBackups(newest *model.Backup, s *Source) {
 }
 
 // noteBackupFailure records that a subject's backup failed, and adds an event if the subject is a volume. It does
-// nothing if s is nil.
+// nothing if s is nil. fullNode is the value for backupFailure.FullNode, and is usually empty.
 func (t *entryTx) noteBackupFailure(s *Source, why, fullNode string) {
 	if s == nil {
 		return
@@ -257,7 +260,8 @@ func (t *entryTx) noteBackupFailure(s *Source, why, fullNode string) {
 	}
 }
 
-// MarkBackupDamaged records that part of a complete backup is missing or corrupt. The subject gets a new full backup.
+// MarkBackupDamaged records that part of a complete backup is missing or corrupt, so that the subject is backed up
+// again in full.
 type MarkBackupDamaged struct {
 	ID      string `cbor:"1,keyasint"`
 	Problem string `cbor:"2,keyasint"`
@@ -272,7 +276,7 @@ func (c *MarkBackupDamaged) apply(t *entryTx) error {
 	n := *old
 	n.Problem = cmp.Or(c.Problem, "integrity check failed")
 	backups.Put(t, &n)
-	t.cancelOpenBackup(n.Subject) // it may share the damaged part
+	t.cancelOpenBackup(n.Subject) // a backup in progress may share the damaged chunks
 
 	why := "the backup from " + words.Time(n.CreatedAt) + " is corrupt (" + n.Problem + ")"
 	t.noteBackupFailure(FindSource(t, n.Subject, t.at), why, "")
@@ -293,7 +297,8 @@ func isBackupNeeded(in memdb.Reader, b *model.Backup) bool {
 	return memdb.Count(volumes.Scan(in, "incoming"), readsBackup) > 0
 }
 
-// deleteBackup marks a backup so that a server deletes its data. An empty backup has none, so its row is deleted now.
+// deleteBackup marks a backup so that a server deletes its data. If the backup is complete but has no data, its row is
+// deleted right away.
 func (t *entryTx) deleteBackup(b *model.Backup) {
 	if isComplete(b) && !b.HasData() {
 		backups.Delete(t, b)
@@ -327,8 +332,8 @@ func (c *ForgetBackup) apply(t *entryTx) error {
 
 	backups.Delete(t, old)
 
-	// The chunks that a volume's newer backups share weren't freed, so they now count toward the next backup that has
-	// data in the same target.
+	// Chunks that are shared with the volume's newer backups weren't freed. Add their size to the next backup that has
+	// data (a Head) in the same target.
 	isNext := func(b *model.Backup) bool { return b.Target == old.Target && b.Number > old.Number && b.Head != "" }
 	next := memdb.First(memdb.Filter(backupRowsOf(t, old.Subject), isNext))
 	if next != nil && old.Subject.IsDisk() {

@@ -10,7 +10,8 @@ import (
 
 // A cluster that's restored from a snapshot loses the log entries since then, but its backup stores (the bucket or
 // other nodes) are up to date. So it reads each store, "adopts" the backups that were made after the snapshot by adding
-// rows for them, and drops the rows of those that were deleted (see cluster/recovery).
+// rows for them, and drops the rows of those that were deleted (see cluster/recovery). A backup's "subject" is the
+// thing that was backed up, such as a volume or a job's results, and its "target" is the store that holds it.
 
 // BackupRecord holds the rows that a restored cluster needs to adopt a backup. It's stored with the backup's data.
 type BackupRecord struct {
@@ -66,16 +67,17 @@ func (c *AdoptBackup) apply(t *entryTx) error {
 		return nil
 	}
 
-	// A backup that's older than the snapshot but has no row is a leftover: its row was dropped on purpose, for example
-	// along with its node.
+	// Backups that the snapshot may be missing were all created after Recovery.Since. An older one without a row is a
+	// leftover: its row was dropped on purpose, for example when its node was removed.
 	leftover := b.CreatedAt.Before(t.cluster().Recovery.Since)
 
-	// A backup that has been replaced is only wanted as part of a volume's history.
+	// If a newer backup has replaced this one, keep it only as part of a volume's history.
 	partOfHistory := b.Subject.IsDisk() && !leftover
 	if isReplaced(t, &b) && !partOfHistory {
 		return nil
 	}
 
+	// Restore what the record says about the subject: an image's name, or the end of the run that wrote the results.
 	if c.Image != nil {
 		t.adoptImage(c.Image)
 	}
@@ -164,8 +166,9 @@ func (t *entryTx) adoptImage(name *model.ImageName) {
 	imageNames.Put(t, &row)
 }
 
-// adoptRunOfTask queues the first run of a task that was still waiting in the snapshot, so that adoptEndOfRun can end
-// it. An array only has runs for its next few tasks.
+// adoptRunOfTask queues the first run of an array task that was still waiting in the snapshot, so that adoptEndOfRun
+// can end that run. The run has to be created here because an array only has runs for its next few tasks. ended is the
+// run as it was stored with the backup, and v is its volume.
 func (t arrayRules) adoptRunOfTask(ended *model.Run, v *model.Volume) {
 	firstRunOfTask := ended.Array != "" && ended.Group == "" && ended.Attempt == 1 // and the task isn't a gang
 	known := runs.Get(t, "id", ended.ID) != nil || volumes.Get(t, "id", v.ID) != nil
@@ -212,7 +215,8 @@ func (t restorer) adoptEndOfRun(ended *model.Run, v *model.Volume) {
 	if run == nil || run.Phase.IsTerminal() || nodes.Get(t, "id", ended.Node) == nil {
 		return
 	}
-	if run.Group != "" { // the other ranks may have no record, and a gang ends as a whole
+	// Skip the runs of a multi-node job. They can only end together, and the others may have no backup record.
+	if run.Group != "" {
 		return
 	}
 	// A different epoch means that the run was placed again after the restore. It has a new container, or soon will.
@@ -231,6 +235,7 @@ func (t restorer) adoptEndOfRun(ended *model.Run, v *model.Volume) {
 		return
 	}
 
+	// Read the run again, and end it with the node and times that it really had.
 	placed := *runs.Get(t, "id", run.ID)
 	placed.Node = ended.Node
 	placed.Times = ended.Times
@@ -242,8 +247,8 @@ func isSamePerson(a, b string) bool {
 	return strings.TrimPrefix(a, model.FormerUserPrefix) == strings.TrimPrefix(b, model.FormerUserPrefix)
 }
 
-// adopt adds a volume that was created after the snapshot. saved is the subject of the backup that v was found in: the
-// whole volume or its results. If the snapshot contains the volume's instance, the instance switches to this volume.
+// adopt adds a volume that was created after the snapshot. saved says what was backed up: the whole volume, or only its
+// results. If the snapshot contains the volume's instance, the instance switches to this volume.
 func (t volumeRules) adopt(v *model.Volume, saved model.Subject) {
 	found := model.Volume{
 		ID:        v.ID,
@@ -283,8 +288,8 @@ func (t volumeRules) adopt(v *model.Volume, saved model.Subject) {
 	_ = t.runs.abandonActive(switched) // can't fail, because canSwitchToVolume has checked the run
 }
 
-// canSwitchToVolume reports whether an instance moved on to the volume v after the snapshot, and can repeat that switch
-// now. inst may be nil.
+// canSwitchToVolume reports whether an instance switched to the volume v after the snapshot, and whether the restored
+// cluster can repeat that switch now. inst may be nil.
 func canSwitchToVolume(in memdb.Reader, inst *model.Instance, v *model.Volume) bool {
 	if inst == nil || inst.Desired == model.DesiredDeleted || inst.Owner != v.Owner {
 		return false
@@ -327,7 +332,8 @@ func (c *EndStoreRead) apply(t *entryTx) error {
 	n.Recovery.UnreadStores = withoutTarget(n.Recovery.UnreadStores, c.Target)
 	clusters.Put(t, &n)
 
-	// The bucket works, and may not be the same one as before, so earlier failures are no reason to delay backups.
+	// The bucket has just been read, so it works, and it may be a different bucket than before. Clear the earlier
+	// failures, so that they don't delay new backups.
 	if c.Target == bucketBackupTarget {
 		for failure := range backupFailures.Scan(t, "id") {
 			backupFailures.Delete(t, failure)
@@ -349,8 +355,8 @@ func withoutTarget(targets []string, target string) []string {
 	return rest
 }
 
-// startReadingStores marks the backup stores as unread after the latest state was lost. It also drops the claim on the
-// bucket, because this state may be a copy of a cluster that's still running.
+// startReadingStores marks the backup stores as unread after the latest state was lost. It also gives up ownership of
+// the bucket, because this state may be a copy of a cluster that's still running and using the bucket.
 func (t *entryTx) startReadingStores() {
 	t.dropBucketClaim()
 
@@ -358,8 +364,8 @@ func (t *entryTx) startReadingStores() {
 	earlierRecovery := n.Recovery
 	n.Recovery = model.Recovery{Since: t.view().At()}
 
-	// An open backup may have finished in the lost entries. Without its row, it can be adopted like any other, and
-	// nothing deletes its data for being unfinished.
+	// A backup that's in progress in this state may have finished in the lost log entries. Delete its row, so that it
+	// can be adopted like any other backup, and so that its data isn't deleted as unfinished.
 	for b := range t.view().OpenBackups() {
 		n.Recovery.Since = earliest(n.Recovery.Since, b.CreatedAt)
 		backups.Delete(t, b)

@@ -41,8 +41,8 @@ func (*RereadBucket) apply(t *entryTx) error {
 		return nil
 	}
 
-	// Unless a recovery is under way, the state hasn't lost anything, so any unknown backup was deleted on purpose.
-	// Setting Since to now tells AdoptBackup to treat them that way.
+	// Unless a recovery is under way, the state hasn't lost anything, so any backup that's in the bucket but has no row
+	// was deleted on purpose. Setting Since to now makes AdoptBackup treat such backups as leftovers.
 	if len(n.Recovery.UnreadStores) == 0 {
 		n.Recovery.Since = t.at
 	}

@@ -8,15 +8,20 @@ import (
 	"berth/state/memdb"
 )
 
-// This file decides which old backups of an instance's volume are deleted. The last backup of each day is kept for a
-// week. The others are "extras", and only the newest few are kept. "Periodic" extras, which were triggered by the
-// backup interval and not by a request or a stop, are the first to go when space is short. So a short interval doesn't
-// cost any history. The newest backup and one from a day ago are "last resorts" (see isLastResort), and never go to
-// save space.
+// This file decides which old backups of an instance's volume are deleted. There are three classes:
+//
+//   - The last backup of each day is kept for a week.
+//   - The day's other backups are "extras", and only the newest few are kept. An extra is "periodic" if it was
+//     triggered by the backup interval, and not by a request or a stop. Periodic extras are deleted first when space is
+//     short, so that a short interval doesn't push out older backups.
+//   - The newest backup and one from a day ago are "last resorts" (see isLastResort). They're never deleted to save
+//     space.
+//
+// A backup's "target" is where it's stored: the cluster's bucket or a node.
 
 const (
-	// recentBackups is how many backups to keep that were made on request or after a stop. Periodic backups don't push
-	// them out.
+	// recentBackups is how many backups to keep that were made on request or after a stop. Periodic backups don't count
+	// toward this number.
 	recentBackups = 12
 	// recentPeriodicBackups is how many periodic backups to keep. It leaves two hours to notice a mistake.
 	recentPeriodicBackups = 3
@@ -24,7 +29,8 @@ const (
 	backupDay = 24 * time.Hour
 )
 
-// newerBackups returns the usable backups of v that are newer than b and can stand in for it, oldest first.
+// newerBackups returns the usable backups of v that are newer than b and can replace it, oldest first. A backup in a
+// different target only counts if that target is safe and reachable.
 func newerBackups(in memdb.Reader, b *model.Backup, v *model.Volume) []*model.Backup {
 	return slices.Collect(memdb.Filter(backupsOf(in, v.Subject()), func(x *model.Backup) bool {
 		if x.Number <= b.Number || !x.IsUsable() {
@@ -45,8 +51,8 @@ func isSuperseded(in memdb.Reader, b *model.Backup, v *model.Volume, now time.Ti
 		return false
 	}
 
-	// Retention counts from the next backup, so the files from before a mistake are kept for a week, even after a long
-	// vacation.
+	// The retention period starts when the next backup is made, not when b was. That way, the files from before a
+	// mistake are kept for a week, even if the volume was unused for a long time before it.
 	if now.Sub(newer[0].CreatedAt) >= model.BackupRetention {
 		return true
 	}
@@ -57,17 +63,17 @@ func isSuperseded(in memdb.Reader, b *model.Backup, v *model.Volume, now time.Ti
 	lastOfDay := !isSameDay(b, newer[0])
 	switch {
 	case lastOfDay && now.Sub(b.CreatedAt) < backupDay:
-		// b becomes the day-old last resort soon. If it were deleted, the current one would never be replaced.
+		// b will soon be the day-old last resort. If b were deleted, the current last resort would never be replaced.
 		return false
 	case !lastOfDay && b.IsPeriodic:
-		// A periodic extra goes once there are enough newer backups, or as soon as its space is needed.
+		// A periodic extra is deleted once there are enough newer backups, or as soon as its space is needed.
 		return len(newer) >= recentPeriodicBackups || isSpaceShort(in, b, newer[len(newer)-1])
 	case !lastOfDay && memdb.Count(slices.Values(newer), isNotPeriodic) >= recentBackups:
-		// Any other extra only goes once there are enough newer backups that aren't periodic.
+		// Any other extra is deleted only once there are enough newer backups that aren't periodic.
 		return true
 	}
 
-	// Everything else is kept unless the owner's quota is nearly full. Then the oldest backup goes first.
+	// Everything else is kept unless the owner's quota is nearly full. Then the oldest backup is deleted first.
 	if !isQuotaNearlyFull(in, b) {
 		return false
 	}
@@ -79,8 +85,8 @@ func isSuperseded(in memdb.Reader, b *model.Backup, v *model.Volume, now time.Ti
 
 func isNotPeriodic(b *model.Backup) bool { return !b.IsPeriodic }
 
-// isSpaceShort reports whether b could keep another backup out of its target. That's either the volume's next backup,
-// which is probably as large as newest, or anyone's backup that has already been rejected for lack of space.
+// isSpaceShort reports whether keeping b could leave its target without space for another backup. That could be the
+// volume's next backup, which is probably as large as newest, or anyone's backup that the target has already rejected.
 func isSpaceShort(in memdb.Reader, b, newest *model.Backup) bool {
 	return isQuotaNearlyFull(in, b) ||
 		SpaceForBackup(in, b, b.Target) < newest.StoredMiB ||
@@ -108,9 +114,10 @@ func isFirstBackupToEvict(in memdb.Reader, b *model.Backup, now time.Time) bool 
 			newer := newerBackups(in, other, v)
 			extra := len(newer) > 0 && isSameDay(other, newer[0])
 			if extra && other.IsPeriodic && !IsOutOfReach(in, v) && !isBackupNeeded(in, other) {
-				return false // this periodic extra goes first
+				return false // this periodic extra is deleted first
 			}
 
+			// Any backup can be spared, except for a daily one that's about to become the day-old last resort.
 			nextLastResort := !extra && now.Sub(other.CreatedAt) < backupDay
 			if !nextLastResort {
 				hasSpare[id] = true

@@ -11,9 +11,9 @@ import (
 )
 
 // A running job's volume is backed up so that a restart can resume from it. These backups keep no history, and are
-// evicted to make space for the backups of instances. A job on several nodes is a gang, with one rank and one volume on
-// each node. All ranks start their backups in the same log entry. Those backups form a "set", and a gang only resumes
-// from a complete set. A job on one node has sets of one.
+// evicted to make space for the backups of instances. A job that runs on several nodes is a "gang". On each node it has
+// one instance, called a "rank", with its own volume. All ranks start their backups in the same log entry. Those
+// backups form a "set", and a gang only resumes from a complete set. For a single-node job, a set is one backup.
 
 const (
 	// jobBackupInterval is the longest time between two backups of a running job.
@@ -43,7 +43,7 @@ func volumesOfGang(in memdb.Reader, inst *model.Instance) (all []*model.Volume) 
 	return all
 }
 
-// rankOfVolume returns the rank whose current volume is s, or nil if s is anything else.
+// rankOfVolume returns the gang rank whose current volume is s, or nil if s isn't the volume of a rank.
 func rankOfVolume(in memdb.Reader, s model.Subject) *model.Instance {
 	if !s.IsDisk() {
 		return nil
@@ -58,7 +58,7 @@ func rankOfVolume(in memdb.Reader, s model.Subject) *model.Instance {
 }
 
 // findResumeSet returns the newest consistent set of backups, with one for each of the volumes, or nil if there is no
-// such set. Until a restored volume has a backup of its own, the backup that it was restored from counts.
+// such set. The backup that a volume was restored from also counts as one of its backups.
 func findResumeSet(in memdb.Reader, gangVolumes []*model.Volume) []*model.Backup {
 	if len(gangVolumes) == 0 {
 		return nil
@@ -113,7 +113,8 @@ func (p *backupPlanner) planGang(rank *model.Instance) gangPlan {
 	for _, v := range gangVolumes {
 		s := FindSource(p.in, v.Subject(), p.now)
 		last := LastBackup(p.in, v.ID)
-		if s == nil || (volumeKind{}).dueAt(p.in, s, nil).IsZero() { // the gang isn't running
+		// Only the volume of a running job is ever due, so a zero time means that the gang isn't running.
+		if s == nil || (volumeKind{}).dueAt(p.in, s, nil).IsZero() {
 			plan = gangPlan{}
 			break
 		}
@@ -133,9 +134,9 @@ func (p *backupPlanner) planGang(rank *model.Instance) gangPlan {
 	return plan
 }
 
-// isJobBackupExpired is isBackupExpired for a job's volume on a reachable node.
+// isJobBackupExpired reports whether a backup of a job's volume should be deleted. The volume's node must be reachable.
 func isJobBackupExpired(in memdb.Reader, b *model.Backup, v *model.Volume) bool {
-	// A job can be run again, so its backups give way when an instance's volume needs the space.
+	// A job can be run again, so its backups are evicted when an instance's volume needs the space.
 	if isTargetOutOfSpace(in, b.Target) {
 		return true
 	}
@@ -151,8 +152,9 @@ func isJobBackupExpired(in memdb.Reader, b *model.Backup, v *model.Volume) bool 
 		return false
 	}
 
-	// From here on, b is an older backup. If the job has left this volume behind, it may have resumed from b, so b is
-	// kept. A volume that's only waiting for its array task to start again wasn't left behind, so b can go.
+	// From here on, b is an older backup. A volume is detached for one of two reasons. If it's waiting for its array
+	// task to start again (AwaitsMember), b can be deleted. Otherwise the job has left the volume behind and may have
+	// resumed from b, so b is kept.
 	if v.Detached {
 		return v.AwaitsMember
 	}
@@ -183,8 +185,9 @@ func isTargetOutOfSpace(in memdb.Reader, target string) bool {
 	return memdb.First(backupFailures.Scan(in, "no room", target)) != nil
 }
 
-// resumeSetOf returns the backups that a pending restart and the rest of its gang must resume from, because the run
-// can't take its volume along. It returns nil if the run keeps its volume, or if there is no set and it starts over.
+// resumeSetOf returns the backups that a restarting run and the rest of its gang must resume from, because the run has
+// to change nodes and its volume can't be moved. It returns nil if the run keeps its volume, or if there is no set, in
+// which case the job starts over.
 func resumeSetOf(in memdb.Reader, run *model.Run) []*model.Backup {
 	canLeaveNode := failoverReason(in, run) != "" || (run.Group != "" && awaitsLostNode(in, run))
 	if !canLeaveNode {
@@ -215,8 +218,9 @@ func findSetOfIdleGang(in memdb.Reader, inst *model.Instance) []*model.Backup {
 	return findResumeSet(in, gangVolumes)
 }
 
-// nextResume returns a pending run that has to resume from a backup, or nil if there is none, and when that's due. The
-// time is always in the past, so that the next Tick handles the run. The scheduler doesn't place the run until then.
+// nextResume returns a pending run that has to resume from a backup, or nil if there is none. It also returns when the
+// resume is due. That time is always in the past, so that the next Tick handles the run. The scheduler doesn't place
+// the run until then.
 func nextResume(in memdb.Reader) (*model.Run, time.Time) {
 	for run := range runs.Scan(in, "restarting") {
 		if resumeSetOf(in, run) != nil {

@@ -27,8 +27,8 @@ type subjectKind interface {
 	// or nil.
 	dueAt(in memdb.Reader, s *Source, last *model.Backup) time.Time
 
-	// all returns the IDs of the subjects. isWanted is only a hint that saves decoding rows: a kind can skip the IDs
-	// that it rejects, but doesn't have to.
+	// all returns the IDs of all subjects of this kind. isWanted is only a hint that saves decoding rows: the method
+	// can skip IDs for which it returns false, but doesn't have to.
 	all(in memdb.Reader, isWanted func(id string) bool) iter.Seq[string]
 
 	// changed returns the IDs of the subjects that may have become due since an earlier view.
@@ -39,7 +39,7 @@ type subjectKind interface {
 	overdue(in memdb.Reader) iter.Seq[string]
 }
 
-// SubjectKinds returns the kinds of things that get backups.
+// SubjectKinds returns the kinds of things that are backed up.
 func SubjectKinds() (names []model.SubjectKind) {
 	for _, kind := range subjectKinds {
 		names = append(names, kind.name())
@@ -116,21 +116,22 @@ func dueOnce(in memdb.Reader, s *Source, last *model.Backup) time.Time {
 		return time.Time{}
 	}
 
-	// A drain triggers a backup even if automatic backups are off. Unlike a volume, such an original has no other way
-	// to leave its node.
+	// If automatic backups are off, only draining the node triggers a backup. Unlike a volume, which can be moved, such
+	// an original has no other way to leave its node.
 	if backupSettings(in).Interval() == 0 && !isDrained(in, s.Node) {
 		return time.Time{}
 	}
 	return s.changedAt
 }
 
+// isDrained reports whether a node is being drained of its data.
 func isDrained(in memdb.Reader, nodeID string) bool {
 	node := nodes.Get(in, "id", nodeID)
 	return node != nil && node.DrainsVolumes
 }
 
-// listSubjects returns, without duplicates, the subjects that list returns for each kind, the subjects of the given
-// backups, and the subjects whose latest backup failed.
+// listSubjects combines three sources of subjects, without duplicates: the IDs that list returns for each kind, the
+// subjects of the given backups, and the subjects whose latest backup failed.
 func listSubjects(
 	in memdb.Reader, given iter.Seq[*model.Backup], list func(subjectKind) iter.Seq[string],
 ) iter.Seq[model.Subject] {

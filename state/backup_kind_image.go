@@ -13,9 +13,11 @@ import (
 )
 
 // A saved or imported image isn't in any registry, so its blobs are backed up for as long as an image name lists them.
+// Each blob is a separate "subject", which is the term for anything that is backed up.
 
-// BlobOf returns the subject for one of an image's blobs. A user's images in one workspace share their blobs, so ten
-// saves store their common base once. Nothing is shared between users, because that would reveal who has the same data.
+// BlobOf returns the subject for one of an image's blobs. A user's images in one workspace share their blobs, so layers
+// that several saved images have in common are stored once. Nothing is shared between users, because that would reveal
+// who has the same data.
 func BlobOf(name *model.ImageName, digest string) model.Subject {
 	user := strings.TrimPrefix(ownerOfImage(name), model.FormerUserPrefix) // removing the user must not change the ID
 	return model.Subject{Kind: model.SubjectBlob, ID: model.UploaderID("", name.Workspace, user) + digest}
@@ -25,8 +27,8 @@ func ownerOfImage(name *model.ImageName) string { return cmp.Or(name.Owner, name
 
 // blobLink maps a blob to an image that contains it.
 type blobLink struct {
-	Subject   string
-	Reference string
+	Subject   string // the blob's subject ID, from BlobOf
+	Reference string // the image's key in imageNames
 	model.ImageBlob
 }
 
@@ -145,6 +147,7 @@ func (blobKind) changed(v, since View) iter.Seq[string] {
 	return mapToIDs(memdb.WrittenSince(blobLinks, v, since), linkedBlob)
 }
 
+// overdue returns the blobs that have no intact, reachable backup.
 func (k blobKind) overdue(in memdb.Reader) iter.Seq[string] {
 	return k.all(in, func(id string) bool {
 		return !hasReadableBlobBackup(in, model.Subject{Kind: model.SubjectBlob, ID: id})

@@ -18,10 +18,10 @@ const (
 	maxLogMiB = 64
 )
 
-// LogOf returns the subject for the log and metrics of a job's run.
+// LogOf returns the backup subject that identifies the log and metrics of a job's run.
 func LogOf(run string) model.Subject { return model.Subject{Kind: model.SubjectLog, ID: run} }
 
-// logKind is the subjectKind for the logs of jobs.
+// logKind is the subjectKind for the logs of jobs. A run's log is backed up once, after the run has finished.
 type logKind struct{}
 
 func (logKind) name() model.SubjectKind { return model.SubjectLog }
@@ -49,7 +49,7 @@ func (logKind) source(in memdb.Reader, id string, now time.Time) *Source {
 		SizeMiB:   maxLogMiB,
 		changedAt: run.Times.Ended,
 	}
-	if run.Array != "" {
+	if run.Array != "" { // append the part of the instance's ID that identifies the array task
 		s.Name = job.Name + strings.TrimPrefix(run.Instance, run.Array)
 	}
 
@@ -71,9 +71,12 @@ func mayStillWrite(run *model.Run, node *model.Node, now time.Time) bool {
 	if run.Reason == model.ReasonNodeRebooted {
 		return false
 	}
-	if run.Phase == model.PhaseLost { // the container may live until its node is back and has stopped it
+	if run.Phase == model.PhaseLost {
+		// The container may keep running until its node reconnects and stops it.
 		return now.Sub(latestOf(run.Times.Ended, node.Since)) < stopGrace(run)+lastLinesDelay
 	}
+
+	// Unreleased means that the node hasn't confirmed yet that the run has released its devices.
 	return run.Unreleased && now.Sub(run.Times.Ended) < lastLinesDelay
 }
 
@@ -81,6 +84,7 @@ func (logKind) dueAt(in memdb.Reader, s *Source, last *model.Backup) time.Time {
 	return dueOnce(in, s, last)
 }
 
+// all returns the finished runs whose logs are kept until their job is deleted, which is what the "held" index lists.
 func (logKind) all(in memdb.Reader, isWanted func(string) bool) iter.Seq[string] {
 	return mapToIDs(memdb.ScanByID(runs, in, "held", isWanted), runID)
 }

@@ -9,12 +9,13 @@ import (
 	"berth/state/memdb"
 )
 
-// ResultsOf returns the subject for the results on a volume.
+// ResultsOf returns the backup subject that identifies the results on a volume.
 func ResultsOf(volume string) model.Subject {
 	return model.Subject{Kind: model.SubjectResults, ID: volume}
 }
 
-// resultsKind is the subjectKind for the results directory on a job's volume.
+// resultsKind is the subjectKind for the results directory on a job's volume. Results are backed up separately from the
+// volume, once the job has stopped using it. The subject's ID is the volume's.
 type resultsKind struct{}
 
 func (resultsKind) name() model.SubjectKind { return model.SubjectResults }
@@ -25,8 +26,8 @@ func (resultsKind) source(in memdb.Reader, id string, _ time.Time) *Source {
 		return nil
 	}
 
-	// A volume that an instance has taken over is backed up as a whole. The backup of its results is only kept until
-	// there's a newer backup of the whole volume.
+	// If an interactive instance has taken over the job's volume, the volume is backed up as a whole. The backup of the
+	// results is then only kept until there's a newer backup of the whole volume.
 	if isInteractive(in, v) && !hasOnlyBackupOfResults(in, v) {
 		return nil
 	}
@@ -115,7 +116,8 @@ func (v View) SavedResults(volume *model.Volume) *model.Backup {
 		return nil
 	}
 
-	// A backup from before a transfer is only offered to the new owner if the volume itself was lost.
+	// A withdrawn backup is from before the volume was transferred to its current owner. That owner can only read it if
+	// the volume itself was lost.
 	if b.IsWithdrawn && (!isLostOrFenced(v, volume) || volume.Purging) {
 		return nil
 	}
@@ -153,8 +155,9 @@ func (t *entryTx) outdateResults(volume string) {
 	}
 }
 
-// withdrawResults hides the outdated result backups of a transferred volume from its new owner, because they may
-// contain files that the previous owner deleted. Up-to-date backups go to the new owner.
+// withdrawResults is called when a volume is transferred. It hides the outdated backups of the volume's results from
+// the new owner, because they may contain files that the previous owner deleted. Up-to-date backups go to the new
+// owner.
 func (t *entryTx) withdrawResults(v *model.Volume) {
 	for b := range backupsOf(t, ResultsOf(v.ID)) {
 		n := *b
@@ -166,7 +169,8 @@ func (t *entryTx) withdrawResults(v *model.Volume) {
 	}
 }
 
-// unsavedResults lists the idle job volumes whose results have no backup, not even an open one, oldest first.
+// unsavedResults lists the idle job volumes whose results have no up-to-date backup, not even one in progress, oldest
+// first.
 var unsavedResults = memdb.NewTable("unsaved", func(u *unsaved) []byte {
 	return memdb.Key(uint64(max(0, u.since)), u.volume) // #nosec G115 -- not negative
 })

@@ -31,7 +31,7 @@ func (t instanceRules) forgetUpload(id string) {
 
 // jobUploadOf returns the upload to unpack into a job's new volume, or nil if there is none.
 func jobUploadOf(inst *model.Instance) *model.Upload {
-	if inst.Code == nil || inst.Code.ID == "" {
+	if inst.Code == nil || inst.Code.ID == "" { // the ID is cleared when the job is transferred to another user
 		return nil
 	}
 	return inst.Code
@@ -46,7 +46,8 @@ func neededUpload(inst *model.Instance) *model.Upload {
 		return nil
 	}
 
-	// A job may lose its volume, so it needs its archive until it finishes, and afterward if it failed for that reason.
+	// A job that loses its volume has to unpack the archive again. So the archive is needed until the job finishes, and
+	// also afterward if the job failed because its node was lost.
 	unfinished := inst.Status == model.StatusPending || inst.Status == model.StatusRunning
 	lostWithNode := inst.Status == model.StatusFailed && slices.Contains(lossReasons, inst.Reason)
 	if unfinished || lostWithNode {
@@ -63,7 +64,7 @@ func NeededUploads(in memdb.Reader) (all []*model.Upload) {
 	return slices.CompactFunc(all, func(a, b *model.Upload) bool { return a.ID == b.ID })
 }
 
-// UploadOf returns the subject for an upload.
+// UploadOf returns the backup subject that identifies an upload.
 func UploadOf(id string) model.Subject { return model.Subject{Kind: model.SubjectUpload, ID: id} }
 
 // uploadKind is the subjectKind for uploads.
@@ -71,7 +72,8 @@ type uploadKind struct{}
 
 func (uploadKind) name() model.SubjectKind { return model.SubjectUpload }
 
-// source prefers a copy on a reachable server, since a user may have sent the same archive to several servers.
+// source describes where an upload is stored. It prefers a copy on a reachable server, since a user may have sent the
+// same archive to several servers.
 func (uploadKind) source(in memdb.Reader, id string, _ time.Time) (s *Source) {
 	for inst := range instances.Scan(in, "upload", id) {
 		upload := neededUpload(inst)
@@ -106,7 +108,7 @@ func (uploadKind) dueAt(_ memdb.Reader, s *Source, last *model.Backup) time.Time
 	return s.changedAt
 }
 
-// all ignores the optional filter.
+// all returns the IDs of all needed uploads. It ignores the optional filter.
 func (uploadKind) all(in memdb.Reader, _ func(string) bool) iter.Seq[string] {
 	return mapToIDs(instances.Scan(in, "upload"), neededUploadID)
 }

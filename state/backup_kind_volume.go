@@ -20,8 +20,8 @@ const (
 	backupDelayAfterStop = 5 * time.Minute
 	// firstBackupAfter is the longest that a new volume can be in use before its first backup.
 	firstBackupAfter = time.Hour
-	// rebootTime is how long a periodic backup waits for an unreachable backup node. Waiting is worthwhile, because
-	// that node only needs the changes.
+	// rebootTime is how long a periodic backup waits if the node with the previous backup is unreachable. Waiting is
+	// worthwhile, because only the changes have to be sent to that node.
 	rebootTime = time.Hour
 )
 
@@ -65,7 +65,8 @@ func (volumeKind) dueAt(in memdb.Reader, s *Source, last *model.Backup) time.Tim
 	if interval == 0 || !getsBackups(v) {
 		return time.Time{}
 	}
-	// getsBackups only sees the volume's row, which lags behind the end of a job. So also look for the job's run.
+	// getsBackups only sees the volume's row, which is updated some time after a job ends. So check that the job still
+	// has a run.
 	if v.Job != "" && runUsingVolume(in, v) == nil {
 		return time.Time{}
 	}
@@ -85,7 +86,8 @@ func (volumeKind) dueAt(in memdb.Reader, s *Source, last *model.Backup) time.Tim
 		return endOfBackup(last).Add(min(jobBackupInterval, interval))
 	}
 
-	// The volume belongs to a running instance, so it's due for a periodic backup.
+	// The volume belongs to a running instance, so it needs periodic backups. If the node with the last backup is
+	// unreachable, give it time to come back.
 	due := endOfBackup(last).Add(interval)
 	if node := nodes.Get(in, "id", last.Target); node != nil && !node.Reachable {
 		backAt := node.Since.Add(min(rebootTime, interval))
@@ -94,15 +96,18 @@ func (volumeKind) dueAt(in memdb.Reader, s *Source, last *model.Backup) time.Tim
 	return due
 }
 
-// endOfBackup returns when a complete backup finished. The interval counts from then, so that a slow link gets a break.
+// endOfBackup returns when a complete backup finished. The backup interval is measured from that time, so that backups
+// don't keep a slow link busy all the time.
 func endOfBackup(b *model.Backup) time.Time { return latestOf(b.CreatedAt, b.CompletedAt) }
 
-// all ignores the optional filter, because the index already leaves out the volumes of finished jobs.
+// all returns the IDs of the volumes that are backed up regularly. It ignores the optional filter, because the index
+// already leaves out the volumes of finished jobs.
 func (volumeKind) all(in memdb.Reader, _ func(string) bool) iter.Seq[string] {
 	return mapToIDs(volumes.Scan(in, "backed-up"), volumeID)
 }
 
-// changed includes every volume that gets regular backups, because those become due just by time passing.
+// changed returns the volumes with backups that were written since an earlier view. It also returns every volume that's
+// backed up regularly, because those become due as time passes.
 func (k volumeKind) changed(v, since View) iter.Seq[string] {
 	written := memdb.Filter(memdb.WrittenSince(volumes, v, since), func(x *model.Volume) bool {
 		return memdb.First(backupsOf(v, model.VolumeSubject(x.ID))) != nil
@@ -123,8 +128,8 @@ func canBeBackedUp(v *model.Volume) bool {
 	return v.OnDisk && !v.Purging && !isBackupForBrowsing(v)
 }
 
-// getsBackups reports whether a volume gets regular backups. A job's volume only does while it's in use. This defines
-// the "backed-up" index, so it can only look at the volume's own row.
+// getsBackups reports whether a volume is backed up regularly. A job's volume is only backed up while it's in use. This
+// function defines the "backed-up" index, so it can only look at the volume's own row.
 func getsBackups(v *model.Volume) bool {
 	return canBeBackedUp(v) && (v.Job == "" || mayBeInUse(v))
 }
@@ -137,7 +142,7 @@ func (v View) CountBackup(counts *model.BackupCounts, volume *model.Volume) {
 	if !canBeBackedUp(volume) {
 		return
 	}
-	// A job's volume only counts while it's due regular backups. An instance's counts even if backups are turned off.
+	// Count a job's volume only while the job runs and automatic backups are on. An instance's volume always counts.
 	if volume.Job != "" && (backupSettings(v).Interval() == 0 || runUsingVolume(v, volume) == nil) {
 		return
 	}
@@ -208,7 +213,7 @@ func (c *BackUpVolume) apply(t *entryTx) error {
 		return err
 	}
 
-	// If an open backup is already reading the volume itself (it has no From), return that one. It now counts as
+	// If a backup in progress is already reading the volume itself (it has no From), return that one. It now counts as
 	// requested, so it's kept longer than a periodic backup.
 	if open := openBackupOf(t, v.Subject()); open != nil && open.From == "" {
 		if open.IsPeriodic {
@@ -220,7 +225,7 @@ func (c *BackUpVolume) apply(t *entryTx) error {
 		return nil
 	}
 
-	// Any other open backup only copies older data between targets.
+	// Any other backup in progress only copies older data from one store to another, so cancel it.
 	t.cancelOpenBackup(v.Subject())
 
 	source := sourceOfVolume(t, v)
@@ -260,8 +265,8 @@ func (c *RemoveBackup) apply(t *entryTx) error {
 	t.result.Object = old.ID
 	t.deleteBackup(old)
 
-	// The row of a deleted volume only exists for the sake of its backups. Writing it back unchanged runs
-	// updateBackupProtection, which lets the row go if that was the last backup.
+	// The row of a deleted volume is only kept for its backups. Writing it back unchanged runs updateBackupProtection,
+	// which allows the row to be deleted if this was the last backup.
 	if v.KeepsBackups() {
 		stored := *volumes.Get(t, "id", v.ID)
 		t.volumes.put(&stored)
@@ -304,7 +309,8 @@ func (t volumeRules) requireBackup(id string) (*model.Backup, *model.Volume, err
 	return b, v, err
 }
 
-// isLostOrFenced reports whether a volume is lost, or is on an unreachable node that an admin has fenced.
+// isLostOrFenced reports whether a volume is lost, or is on an unreachable node that an admin has fenced, meaning
+// confirmed that nothing is still running there.
 func isLostOrFenced(in memdb.Reader, v *model.Volume) bool {
 	node := nodes.Get(in, "id", v.Node)
 	fenced := node != nil && !node.Reachable && !node.FencedAt.IsZero()
@@ -320,7 +326,7 @@ func isBackupExpired(in memdb.Reader, b *model.Backup, now time.Time) bool {
 	case IsOutOfReach(in, v) && !v.Purging:
 		// The backups may be all that's left of the volume, so keep every one.
 		return false
-	case b.IsWithdrawn:
+	case b.IsWithdrawn: // it stayed with the previous owner when the volume was transferred
 		return isWithdrawnBackupExpired(in, b, now)
 	case b.Problem != "" && SpaceForBackup(in, b, b.Target) < b.DataMiB:
 		// The backup is damaged, and its replacement needs the space.

@@ -8,7 +8,7 @@ import (
 )
 
 // Without a bucket, backups are stored on other nodes. This file limits how much of such a node all backups can use,
-// and how much of that each user gets. A "target" is the ID of the node, or "" for the bucket.
+// and each user's share of that space. A "target" is where a backup is stored: a node's ID, or "" for the bucket.
 
 // backupPercent is the largest share of a node's storage that backups can use.
 const backupPercent = 20
@@ -83,18 +83,18 @@ func quotaOf(in memdb.Reader, b *model.Backup, node *model.Node) (quota, used in
 		}
 	}
 
-	// Only volumes keep a history. For other subjects, don't count the backups that b replaces.
+	// Only volumes keep a history of backups. Any other backup replaces the earlier ones, so don't count those.
 	for old := range backupsOf(in, b.Subject) {
 		if !b.Subject.IsDisk() && old.Target == node.ID && old.Owner == b.Owner {
 			own.add(old, -1)
 		}
 	}
 
-	// A user gets three quarters of what the others have left over, so there's always space for a colleague.
+	// A user can fill three quarters of what the other users have left, so there's always space for a colleague.
 	quota = (backupCapacity(node) - others.MiB) * 3 / 4
 
-	// Secondary backups also have to share half of the capacity, so that they can't crowd out the volumes of instances.
-	// Whichever quota has less left applies.
+	// Secondary backups have a second quota, computed in the same way from half of the capacity, so that they can't
+	// crowd out the volumes of instances. The quota with less space left applies.
 	secondaryQuota := (backupCapacity(node)/2 - others.SecondaryMiB) * 3 / 4
 	if isSecondary(b) && secondaryQuota-own.SecondaryMiB < quota-own.MiB {
 		return secondaryQuota, own.SecondaryMiB

@@ -9,8 +9,8 @@ import (
 	"berth/state/memdb"
 )
 
-// A restore never overwrites a volume. The instance only records the backup in Instance.FromBackup, and its next run
-// gets a new volume from that backup on whichever node it's placed.
+// A restore never overwrites a volume. The instance only records the backup in Instance.FromBackup. When its next run
+// is placed on a node, a new volume is created there from that backup.
 
 // RestoreVolume makes an instance continue from a backup. Its current volume is detached and kept. The instance must
 // not have an active run, except on an unreachable node. Such a run is abandoned and starts again elsewhere.
@@ -53,7 +53,8 @@ func (c *RestoreVolume) apply(t *entryTx) error {
 		t.result.Notice += fmt.Sprintf("%s. The old volume %s %s", loss, v.ID, fate)
 	}
 
-	// The backup's files belong with the image that it was made with. Starting another image would set them aside.
+	// Go back to the image that the backup was made with, if possible. The backup's files belong with that image, and
+	// would be set aside if the instance started with a different one.
 	if t.view().canReturnTo(&n, from.Origin) {
 		n.Spec.ImageDigest = from.Origin.ImageDigest
 		t.result.Notice += ". Image " + n.Spec.Image + " was rolled back to match the backup"
@@ -101,8 +102,8 @@ func (t volumeRules) requireCompleteBackup(id string) (*model.Backup, *model.Vol
 	return b, v, nil
 }
 
-// whyBackupIsUnusable returns why an instance's next run can't get its volume from Instance.FromBackup right now. Both
-// results are empty if it can, or if the instance doesn't start from a backup.
+// whyBackupIsUnusable returns why the volume for an instance's next run can't be restored from Instance.FromBackup
+// right now. Both results are empty if it can be, or if the instance doesn't start from a backup.
 func whyBackupIsUnusable(in memdb.Reader, inst *model.Instance) (reason, message string) {
 	if inst == nil || inst.FromBackup == "" {
 		return "", ""
@@ -120,7 +121,8 @@ func whyBackupIsUnusable(in memdb.Reader, inst *model.Instance) (reason, message
 	return "", ""
 }
 
-// AdviseRestore returns advice on how a volume's instance can continue without it, worded as the end of a sentence.
+// AdviseRestore returns advice on how an instance can continue if its volume v is unavailable. The advice is worded as
+// the end of a sentence.
 func AdviseRestore(in memdb.Reader, v *model.Volume) string {
 	// A backup on the volume's own node doesn't help if that node is the problem.
 	b := newestBackup(in, v.Subject(), func(b *model.Backup) bool {
@@ -170,7 +172,7 @@ func (c *ShowBackup) apply(t *entryTx) error {
 		IdleMiB:        max(1, from.DataMiB), // 0 would mean that the volume is in use
 		CreatedAt:      t.at,
 		Detached:       true,
-		Policy:         "retain:1",
+		Policy:         "retain:1", // one day, like shownBackupLifetime
 		PurgeAt:        t.at.Add(shownBackupLifetime),
 		PurgeAnnounced: true,
 	}
@@ -184,7 +186,7 @@ func (c *ShowBackup) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "can't open the backup of %s on any node: %s", v.Name, why)
 	}
 
-	// The data gets to the node in the same way as a moved volume's, but comes from the backup.
+	// Transfer the data as if the volume were being moved to the node, with the backup as the source.
 	n.Node = node.ID
 	n.Incoming = &model.Move{Node: node.ID, Backup: from.ID, DataMiB: from.DataMiB}
 	t.volumes.startMove(n)

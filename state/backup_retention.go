@@ -10,8 +10,9 @@ import (
 )
 
 // A mistake or a stolen key must not be able to erase everything. So any request that leads to a volume's deletion
-// first sets Volume.BackupsKeptUntil. The node deletes the disk as usual. If that time is still in the future, the row
-// stays behind as a lost volume with its backups, until Tick or a cluster admin clears the field.
+// first sets Volume.BackupsKeptUntil, which "protects" the backups. The volume is then marked as Purging, and its node
+// deletes the disk as usual. If BackupsKeptUntil is still in the future, the row stays behind as a lost volume with its
+// backups, until Tick or a cluster admin clears the field.
 
 // protectBackups keeps a volume's backups for a week from now, but not beyond the retention period of its workspace or
 // job. The caller must store v.
@@ -29,7 +30,7 @@ func (t volumeRules) protectBackups(v *model.Volume) {
 		// Deleting a finished job must not make its data last longer than it would have anyway.
 		v.BackupsKeptUntil = earliest(v.BackupsKeptUntil, job.EndedAt.Add(retention))
 	case job == nil && v.Job != "" && !v.PurgeAt.IsZero():
-		// The job is gone, and its deletion already applied its retention period to PurgeAt.
+		// The job was already deleted, which set PurgeAt to the end of the job's retention period.
 		v.BackupsKeptUntil = earliest(v.BackupsKeptUntil, v.PurgeAt)
 	}
 }
@@ -50,7 +51,7 @@ func (t volumeRules) updateBackupProtection(v *model.Volume) {
 		return
 	}
 
-	// If the protection has run out, or there's nothing to protect, the volume is erased completely.
+	// If the protection has expired, or there's nothing to protect, the volume is erased completely.
 	hasBackups := LastBackup(t, v.ID) != nil || t.view().SavedResults(v) != nil || hasWithdrawnBackup(t, v)
 	if !v.BackupsKeptUntil.After(t.at) || !hasBackups {
 		v.BackupsKeptUntil = time.Time{}
@@ -114,8 +115,8 @@ func (t volumeRules) dropBackups(v *model.Volume, why string) {
 	}
 }
 
-// shortenProtection applies a workspace's new retention period to the backups of its deleted volumes. It leaves them at
-// least model.PurgeWarning, so that a mistake can be corrected.
+// shortenProtection applies a workspace's new retention period to the backups of its deleted volumes. They're still
+// kept for at least model.PurgeWarning, so that a mistake can be corrected.
 func (t volumeRules) shortenProtection(w *model.Workspace) {
 	end := t.at.Add(max(w.Retention.Duration(), model.PurgeWarning))
 	for v := range volumes.Scan(t, "detached", w.ID) {

@@ -11,7 +11,8 @@ import (
 )
 
 // This file answers two questions: what would be lost with a given node, and whose backups are late? A "subject" is
-// something that gets backed up, such as a volume or a log. A "target" stores backups, and is a node or the bucket.
+// something that gets backed up, such as a volume or a log, and its "original" is the live data on its node. A "target"
+// stores backups, and is a node or the bucket.
 
 // Risk is a subject that depends on one node, because it has no up-to-date backup anywhere else.
 type Risk struct {
@@ -82,7 +83,8 @@ func (v View) WhyBackupIsLate(volume *model.Volume, now time.Time) string {
 	return ""
 }
 
-// findRisks returns a Risk for each of the subjects that depends on the node that nodeOf returns for it.
+// findRisks returns a Risk for each subject that depends on a particular node. nodeOf says which node to check for each
+// subject.
 func findRisks(
 	in memdb.Reader, now time.Time, subjects iter.Seq[model.Subject], nodeOf func(*Source) string,
 ) iter.Seq[*Risk] {
@@ -112,8 +114,8 @@ func (p *backupPlanner) assess(s *Source, node string) *Risk {
 	needsRetry := failing && !dueAt.IsZero()
 	missing := next != nil || problem != "" || needsRetry
 
-	// The subject doesn't depend on the node if it has no data there, or is up to date elsewhere. The exception is a
-	// backup on the node that an instance is about to start from.
+	// The subject doesn't depend on the node if it has no data there, or is up to date elsewhere. But it always does if
+	// an instance is about to start from a backup on the node.
 	hasDataHere := s.Node == node || backup.isHere
 	safeElsewhere := backup.elsewhere && !missing
 	if !backup.awaited && (!hasDataHere || safeElsewhere) {
@@ -126,7 +128,7 @@ func (p *backupPlanner) assess(s *Source, node string) *Risk {
 
 	// Find out whether the missing backup is on its way, or late.
 	due := p.isDue(s)
-	readableSoon := due && !s.IsReadable() && !s.away // the original is only busy
+	readableSoon := due && !s.IsReadable() && !s.away // the original is busy, but its node is reachable
 	pastDeadline := !dueAt.IsZero() && !p.now.Before(dueAt.Add(backupPatience))
 	overdue := due && !s.lost && pastDeadline
 	blocked := due && next == nil && p.lacksSpace(s)
@@ -140,7 +142,7 @@ func (p *backupPlanner) assess(s *Source, node string) *Risk {
 	}
 }
 
-// hasOnlyCopy reports whether losing a node would lose a subject.
+// hasOnlyCopy reports whether losing a node would lose a subject. An empty node stands for the bucket.
 func hasOnlyCopy(node string, s *Source, backup backupLocation) bool {
 	switch {
 	case backup.awaited:
@@ -160,7 +162,8 @@ type backupLocation struct {
 	awaited   bool // an instance is going to start from a backup on this node, even if it isn't the newest
 }
 
-// locate finds a subject's newest intact data, ignoring backups on other targets that are unreachable.
+// locate reports where a subject's newest undamaged data is backed up, relative to node. It ignores backups on other
+// targets that are unreachable.
 func (p *backupPlanner) locate(subject model.Subject, node string) backupLocation {
 	var found backupLocation
 	var newest *model.Backup
@@ -206,8 +209,9 @@ func describeOnlyCopies(in memdb.Reader, node string, now time.Time) (names []st
 // maxDrainRisks limits how many risks DescribeDrain reads.
 const maxDrainRisks = 1000
 
-// DescribeDrain returns how many backups are still needed to drain a node, and what can't leave the node and why.
-// Backups that have failed or are impossible don't count as pending, so the number eventually reaches 0.
+// DescribeDrain reports on moving all data off a node. pending is how many backups are still needed, and stuck lists
+// what can't leave the node and why. Backups that have failed or are impossible don't count as pending, so the number
+// eventually reaches 0.
 func (v View) DescribeDrain(node string, now time.Time) (pending int, stuck []string) {
 	for risk := range AtRisk(v, node, now) {
 		if pending+len(stuck) >= maxDrainRisks {

@@ -13,7 +13,8 @@ import (
 
 // The leader regularly scans for subjects (the things that get backed up) whose backups have to be started or deleted.
 // A full scan is expensive, so most scans only look at subjects that have changed or are "unsettled". A subject is
-// settled if it has the backups that it needs, and none of them will expire.
+// settled if it has the backups that it needs, and none of them will expire. A "target" is a place that stores backups:
+// the bucket or a node.
 
 // maxUpdatedSubjects limits the subjects in one UpdateBackups command.
 const maxUpdatedSubjects = 500
@@ -50,8 +51,8 @@ func (s *BackupScan) Changed(v View, now time.Time) []Command {
 	return s.scan(v, now, subjects)
 }
 
-// HaveTargetsChanged reports whether Changed may miss subjects, such as those on a node that was drained since the
-// latest call to All.
+// HaveTargetsChanged reports whether the nodes or the bucket have changed since the latest call to All, for example
+// because a node was drained. If so, Changed may miss subjects, and the caller should use All.
 func (s *BackupScan) HaveTargetsChanged(v View, now time.Time) bool {
 	return s.targets != fingerprintTargets(v, now)
 }
@@ -60,7 +61,7 @@ func (s *BackupScan) HaveTargetsChanged(v View, now time.Time) bool {
 // settled subjects need new backups.
 func fingerprintTargets(v View, now time.Time) string {
 	// Ignore the order of the targets, which changes with their free space. As long as there are several, every subject
-	// has one besides its own node, and it doesn't matter which.
+	// can be backed up somewhere other than its own node, and it doesn't matter where.
 	targets := targetsByFreeSpace(v)
 	if len(targets) > 1 {
 		targets = []string{"several"}
@@ -72,7 +73,7 @@ func fingerprintTargets(v View, now time.Time) string {
 		bucketURL = settings.Bucket.URL
 	}
 
-	// Reading a store drops the rows of backups that are no longer in it.
+	// After a store is read, the rows of backups that it no longer has are dropped, so those may need replacing.
 	var unreadStores []string
 	if cluster := v.Cluster(); cluster != nil {
 		unreadStores = cluster.Recovery.UnreadStores
@@ -116,7 +117,7 @@ func (s *BackupScan) scan(v View, now time.Time, subjects iter.Seq[model.Subject
 	}
 	slices.SortStableFunc(s.unsettled, func(a, b model.Subject) int { return dueAt[a].Compare(dueAt[b]) })
 
-	// Pick the ones that UpdateBackups can do something about right now.
+	// Pick the subjects that UpdateBackups can do something about right now.
 	due := &UpdateBackups{}
 	for _, subject := range s.unsettled {
 		source := FindSource(v, subject, now)
@@ -158,7 +159,8 @@ func (p *backupPlanner) isSettled(subject model.Subject, source *Source) bool {
 		return count == 1 && last != nil && !isBackupExpired(p.in, last, p.now)
 	}
 
-	// An original that has no backup and is only busy may need one as soon as it's readable, so keep watching it.
+	// If a subject has no backup and its data is temporarily busy, it may need a backup as soon as the data is
+	// readable, so keep watching it.
 	busy := !source.IsReadable() && !source.away
 	return count > 0 || !busy
 }

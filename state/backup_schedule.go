@@ -20,7 +20,7 @@ import (
 const (
 	// maxOpenSlots limits the open backups in one backupQueue, so that other queues don't have to wait long.
 	maxOpenSlots = 32
-	// mibPerSlot is how much data takes up one slot. A volume always takes all of them.
+	// mibPerSlot is how much data takes up one slot. A volume's backup always takes all of its queue's slots.
 	mibPerSlot = 256
 	// maxBackups limits a subject's backups in one target, not counting those that a previous owner has kept.
 	maxBackups = 32
@@ -94,7 +94,8 @@ func newBackupPlanner(in memdb.Reader, now time.Time) *backupPlanner {
 	}
 
 	for b := range backups.Scan(in, "unfinished", string(model.BackupOpen)) {
-		// An extra backup that a user requested takes no slots, so that it doesn't delay anyone.
+		// Only copies and backups that are due take slots. An extra backup that a user requested takes none, so that it
+		// doesn't delay anyone.
 		s := FindSource(in, b.Subject, now)
 		isCopy := b.From != ""
 		if s != nil && (isCopy || p.isDue(s)) {
@@ -107,7 +108,8 @@ func newBackupPlanner(in memdb.Reader, now time.Time) *backupPlanner {
 // plan returns the backup to start now, which has no ID yet, and the backups to delete. source is nil if the subject
 // is gone.
 func (p *backupPlanner) plan(subject model.Subject, source *Source) (next *model.Backup, obsolete []*model.Backup) {
-	// Backups go when their subject does, and a volume's backups also expire. Keep any that are about to be read.
+	// Backups are deleted along with their subject, and a volume's backups also expire. Keep any that are about to be
+	// read.
 	for b := range backupsOf(p.in, subject) {
 		expired := source == nil || (subject.IsDisk() && isBackupExpired(p.in, b, p.now))
 		if expired && !isBackupNeeded(p.in, b) {
@@ -137,8 +139,8 @@ func (p *backupPlanner) plan(subject model.Subject, source *Source) (next *model
 	return next, obsolete
 }
 
-// canStart reports whether a missing backup can start now. The ranks of a gang start together, even if their queues are
-// full.
+// canStart reports whether a missing backup can start now. The volumes of a multi-node job (a gang) start their backups
+// together, even if their queues are full.
 func (p *backupPlanner) canStart(next *model.Backup, s *Source) bool {
 	if rank := rankOfVolume(p.in, s.Subject); rank != nil && next.From == "" {
 		return p.planGang(rank).canStart
@@ -154,7 +156,7 @@ func (p *backupPlanner) isBackingOff(s model.Subject) bool {
 // isObsolete reports whether an open backup should be canceled because it's no longer the one that the subject needs.
 // next is the one that it needs now, or nil.
 func (p *backupPlanner) isObsolete(open, next *model.Backup, s *Source) bool {
-	// A backup that reads a volume always continues. A user may have requested it, and it resumes after an outage.
+	// A backup that reads a volume is never canceled. A user may have requested it, and it can resume after an outage.
 	if s.IsDisk() && open.From == "" {
 		return false
 	}
@@ -179,13 +181,13 @@ func (p *backupPlanner) isInterrupted(open *model.Backup, s *Source) bool {
 	return IsBrieflyAway(nodes.Get(p.in, "id", from), p.now) || IsBrieflyAway(nodes.Get(p.in, "id", open.Target), p.now)
 }
 
-// findMissing returns the backup that a subject needs now, or why it can't get that backup. Both results are empty if
-// it doesn't need one.
+// findMissing returns the backup that a subject needs now, or why that backup can't be made. Both results are empty if
+// the subject doesn't need one.
 func (p *backupPlanner) findMissing(s *Source) (next *model.Backup, why string) {
 	from := p.findBackupToCopy(s)
 	due := p.isDue(s)
 
-	// Prefer copying an existing backup, unless the original is readable and has newer data that's due.
+	// Copy an existing backup if reading the original isn't due, isn't possible, or would yield the same data.
 	if from != nil && (!due || !s.IsReadable() || p.isUpToDate(from, s)) {
 		return p.planBackup(s, from)
 	}
@@ -200,7 +202,7 @@ func (p *backupPlanner) isUpToDate(b *model.Backup, s *Source) bool {
 	return b == newestBackup(p.in, s.Subject, isComplete) && kindOf(s.Subject).dueAt(p.in, s, b).IsZero()
 }
 
-// isDue reports whether a subject's original needs a backup now. The ranks of a gang are all due together.
+// isDue reports whether a subject's original needs a backup now. The volumes of a gang are all due together.
 func (p *backupPlanner) isDue(s *Source) bool {
 	if rank := rankOfVolume(p.in, s.Subject); rank != nil {
 		return p.planGang(rank).due
@@ -215,7 +217,7 @@ func backupDueAt(in memdb.Reader, s *Source) time.Time {
 	kind := kindOf(s.Subject)
 	last := newestBackup(in, s.Subject, isComplete)
 	dueWithoutBackup := kind.dueAt(in, s, nil)
-	if last == nil || dueWithoutBackup.IsZero() { // zero means that the subject gets no automatic backups at all
+	if last == nil || dueWithoutBackup.IsZero() { // zero means that the subject is never backed up automatically
 		return dueWithoutBackup
 	}
 
@@ -232,7 +234,8 @@ func backupDueAt(in memdb.Reader, s *Source) time.Time {
 	return at
 }
 
-// givenUpAt returns when the backups on an unreachable target stop counting, or the zero time if it's reachable.
+// givenUpAt returns when the cluster stops relying on the backups in an unreachable target. It returns the zero time if
+// the target is reachable.
 func givenUpAt(in memdb.Reader, target string, s *Source) time.Time {
 	node := nodes.Get(in, "id", target)
 	switch {
@@ -299,8 +302,8 @@ func (p *backupPlanner) findBackupToCopy(s *Source) (from *model.Backup) {
 	return nil
 }
 
-// planBackup returns a new backup that's a copy of the backup from, or that reads the original if from is nil. If no
-// backup can start, it returns the reason instead.
+// planBackup returns a new backup for a subject, without storing it. If from is nil, the backup reads the original.
+// Otherwise it's a copy of from. If no backup can start, planBackup returns the reason instead.
 func (p *backupPlanner) planBackup(s *Source, from *model.Backup) (next *model.Backup, why string) {
 	next = &model.Backup{Subject: s.Subject, CreatedAt: p.now}
 	switch {
@@ -316,7 +319,8 @@ func (p *backupPlanner) planBackup(s *Source, from *model.Backup) (next *model.B
 	}
 
 	next.Phase = model.BackupOpen
-	if !next.IsWithdrawn { // the copy of a withdrawn backup stays with the previous owner too
+	// A withdrawn backup stayed with the previous owner when its volume was transferred, and so does a copy of it.
+	if !next.IsWithdrawn {
 		next.Owner = s.Owner
 	}
 
@@ -400,7 +404,7 @@ func (p *backupPlanner) chooseTarget(next *model.Backup, s *Source) (target, why
 		return "", p.whyNoTarget(s)
 	}
 
-	// Move the target of a volume's last backup to the front, because it only needs the changes.
+	// For a volume, prefer the target of the last backup, because only the changes have to be sent there.
 	if last := newestBackup(p.in, s.Subject, isComplete); last != nil && s.IsDisk() {
 		if i := slices.Index(targets, last.Target); i > 0 {
 			targets = slices.Concat(targets[i:i+1], targets[:i], targets[i+1:])

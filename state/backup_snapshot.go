@@ -12,9 +12,9 @@ import (
 // maxSnapshotNodes limits how many workers store snapshots.
 const maxSnapshotNodes = 2
 
-// SnapshotTargets returns where the cluster's snapshots are stored, as Backup.Target values. Without a bucket, they go
-// to workers, because servers already have the state. An outage doesn't change the choice, since that would leave old
-// snapshots scattered around.
+// SnapshotTargets returns where the cluster's snapshots are stored, as Backup.Target values: node IDs, or "" for the
+// bucket. Without a bucket, snapshots go to workers, because servers already have the state. A worker stays in the list
+// while it's unreachable, because switching to another would leave old snapshots scattered around.
 func (v View) SnapshotTargets() (targets []string) {
 	if bucket := backupSettings(v).Bucket; bucket != nil {
 		if bucket.IsReadOnly {
@@ -48,14 +48,15 @@ func (c *RecordSnapshot) apply(t *entryTx) error {
 // SnapshotInBucket returns the directory of the latest snapshot in the bucket, or "" if none is known.
 func (v View) SnapshotInBucket() string { return positionOf(v.txn).SnapshotInBucket }
 
-// IsRestorable reports whether both a backup and its job would survive the kind of loss that the cluster is protected
-// against. A job's results are of little use without the job itself, which only exists in the cluster's state.
+// IsRestorable reports whether the job that a backup belongs to could be restored along with the backup. A job's
+// results are of little use without the job itself, which only exists in the cluster's state.
 func (v View) IsRestorable(b *model.Backup) bool {
 	// Without a bucket, berth protects against the loss of one node, and another server would still have the state.
 	if backupSettings(v).Bucket == nil && memdb.Count(v.Nodes(), isServer) > 1 {
 		return true
 	}
-	if len(v.SnapshotTargets()) == 0 { // no snapshot will come, for example right after a restore
+	// Don't wait for a snapshot if there's nowhere to store one, for example right after a restore.
+	if len(v.SnapshotTargets()) == 0 {
 		return true
 	}
 

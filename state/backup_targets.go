@@ -57,7 +57,8 @@ func isStoreReachable(in memdb.Reader, target string) bool {
 	return node == nil || node.Reachable
 }
 
-// isStoreSafe reports whether a target would survive the loss of the original's node, and is going to stay in use.
+// isStoreSafe reports whether a target is a good place for a backup of data on the node nodeOfOriginal. The target must
+// survive the loss of that node, and must not be on its way out of use.
 func isStoreSafe(in memdb.Reader, target, nodeOfOriginal string) bool {
 	node := nodes.Get(in, "id", target)
 	if node == nil { // the target is the bucket
@@ -102,7 +103,7 @@ func (c *UpdateCluster) changeBackupSettings(t *entryTx, s *model.BackupSettings
 		return nil
 	}
 
-	// Deal with the backups in the old bucket.
+	// If the bucket or its disk is being replaced, check what would be lost with the old one.
 	if s.Bucket != nil && s.Bucket.URL != c.Bucket.URL && !isRemounted(s.Bucket, c.Bucket) {
 		if err := t.volumes.leaveBucket(s.Bucket.URL, c.Bucket.URL); err != nil {
 			return err
@@ -130,21 +131,21 @@ func (c *UpdateCluster) changeBackupSettings(t *entryTx, s *model.BackupSettings
 	return err
 }
 
-// isRemounted reports whether next is the same backup directory at another path. The claim, which records the cluster
-// that owns a directory, is stored inside it, so the same claim means the same directory.
+// isRemounted reports whether next is the same backup directory as old, mounted at another path. A directory contains a
+// "claim" that records which cluster owns it, so the same claim means the same directory.
 func isRemounted(old, next *model.Bucket) bool {
 	return old.IsDirectory() && next.IsDirectory() && old.Claim.ID != "" && old.Claim.ID == next.Claim.ID
 }
 
-// isOnNewDisk reports whether the backup directory has kept its path but is on a different disk. That shows as a new
-// claim that didn't replace an earlier one.
+// isOnNewDisk reports whether the backup directory has kept its path but is on a different disk. In that case the
+// directory has a new claim, but had no earlier claim for the new one to replace.
 func isOnNewDisk(old, next *model.Bucket) bool {
 	return next.IsDirectory() && next.URL == old.URL && next.Claim.Replaces == "" && next.Claim.ID != old.Claim.ID
 }
 
 // leaveBucket forgets the backups in the old bucket, but leaves their data there. It fails if any of them is the only
-// copy of something. The exception is a URL with the same bucket name and prefix on another server: then the backups
-// are expected to be there, and keep their rows.
+// copy of something, unless newURL has the same bucket name and prefix on another server. In that case the backups are
+// expected to exist on the new server too, and their rows are kept.
 func (t volumeRules) leaveBucket(oldURL, newURL string) error {
 	onlyCopies := describeOnlyCopies(t, bucketBackupTarget, t.at)
 	if len(onlyCopies) == 0 {

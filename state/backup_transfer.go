@@ -9,9 +9,9 @@ import (
 	"berth/state/memdb"
 )
 
-// The older backups of a transferred volume may contain files that the previous owner deleted, such as tokens. So
-// they're "withdrawn": hidden from the new owner. They stay with Backup.Owner, and count toward that user's quota until
-// they expire.
+// When a volume is transferred to another user, its older backups may contain files that the previous owner deleted,
+// such as tokens. So those backups are "withdrawn": hidden from the new owner. They stay with the previous owner
+// (Backup.Owner), and count toward that user's quota until they expire.
 
 // transferBackups divides a volume's backups between its previous owner and its new one. old is the volume before the
 // transfer, and v is the volume after it.
@@ -23,7 +23,7 @@ func (t volumeRules) transferBackups(old, v *model.Volume) {
 		n := *b
 		switch {
 		case b.IsWithdrawn && b.Owner != v.Owner:
-			// It stays with the owner from before an earlier transfer.
+			// The backup was withdrawn in an earlier transfer, and stays with its owner from that time.
 			continue
 		case b.IsWithdrawn:
 			// The volume is going back to the backup's owner.
@@ -31,10 +31,11 @@ func (t volumeRules) transferBackups(old, v *model.Volume) {
 			n.VolumeName = ""
 			n.ExpiresAt = time.Time{}
 		case !HasChangedSince(v, b):
-			// It contains the same files as the volume, so there's nothing to hide.
+			// The backup contains the same files as the volume, so there's nothing to hide.
 			n.Owner = v.Owner
 		default:
-			// It may contain deleted files, so it stays with the previous owner.
+			// The backup may contain deleted files, so it stays with the previous owner. Its retention period starts
+			// with the next backup, if there is one.
 			n.IsWithdrawn = true
 			n.Owner = old.Owner
 			n.VolumeName = old.Name
@@ -50,7 +51,8 @@ func (t volumeRules) transferBackups(old, v *model.Volume) {
 }
 
 // offerWithdrawnBackup gives a volume's new owner the last backup from before the transfer, if nothing else is left of
-// the volume. An outage of the volume's node isn't enough: an admin must have fenced the node.
+// the volume. An outage of the volume's node isn't enough: an admin must have fenced the node, confirming that nothing
+// is still running there.
 func (t volumeRules) offerWithdrawnBackup(v *model.Volume) {
 	b := newestBackup(t, v.Subject(), isComplete)
 	if b == nil || !b.IsWithdrawn || !isLostOrFenced(t, v) {
@@ -67,7 +69,8 @@ func (t volumeRules) offerWithdrawnBackup(v *model.Volume) {
 	backups.Put(t, &n)
 }
 
-// isWithdrawnBackupExpired is isBackupExpired for a withdrawn backup. As usual, retention counts from the next backup.
+// isWithdrawnBackupExpired reports whether a withdrawn backup should be deleted. As with other backups, its retention
+// period starts when the volume's next backup is made.
 func isWithdrawnBackupExpired(in memdb.Reader, b *model.Backup, now time.Time) bool {
 	end := b.ExpiresAt
 	if end.IsZero() {
@@ -83,7 +86,7 @@ func isWithdrawnBackupExpired(in memdb.Reader, b *model.Backup, now time.Time) b
 	}
 
 	// When the quota is nearly full, the volumes that the user still owns matter more than one that they gave away. The
-	// oldest backup goes first.
+	// oldest backup is deleted first.
 	isOlder := func(x *model.Backup) bool { return x.Owner == b.Owner && x.Target == b.Target && x.Number < b.Number }
 	return isQuotaNearlyFull(in, b) && newestBackup(in, b.Subject, isOlder) == nil
 }
@@ -92,8 +95,9 @@ func hasWithdrawnBackup(in memdb.Reader, v *model.Volume) bool {
 	return newestBackup(in, v.Subject(), func(b *model.Backup) bool { return isComplete(b) && b.IsWithdrawn }) != nil
 }
 
-// VolumeOfBackup returns a backup's volume as the backup's owner knows it, or nil if it's gone. For a withdrawn backup,
-// that's a detached copy with the owner and name from before the transfer, which must not be stored.
+// VolumeOfBackup returns a backup's volume as the backup's owner knows it, or nil if the volume is gone. For a
+// withdrawn backup, it returns a detached copy with the owner and name from before the transfer. The caller must not
+// store that copy.
 func VolumeOfBackup(in memdb.Reader, b *model.Backup) *model.Volume {
 	v := volumes.Get(in, "id", b.Subject.ID)
 	if v == nil || !b.IsWithdrawn {

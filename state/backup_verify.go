@@ -8,9 +8,9 @@ import (
 	"berth/state/memdb"
 )
 
-// Each backup's integrity is checked at a fixed interval, counted from its creation. Its checks therefore always fall
-// at the same offset into an interval, which this file calls its "phase" (as in a wave, and unrelated to Backup.Phase).
-// An index by phase finds the backups that are due without reading the others.
+// Each backup's integrity is checked at a fixed interval, counted from its creation. If time is divided into intervals
+// of that length, a backup's checks therefore always fall at the same offset into an interval. The "checked" index
+// orders backups by that offset, so the ones that are due can be found without reading the others.
 
 // checkInterval returns the time between two integrity checks of a backup. It isn't a whole number of days, so that a
 // node that's off at night doesn't miss every check. There are few volumes, so they're checked more often.
@@ -32,8 +32,8 @@ func checkKey(b *model.Backup) []byte {
 	return memdb.KeyIf(isIntact(b), string(b.Subject.Kind), phaseOf(b.CreatedAt, checkInterval(b.Subject)), b.ID)
 }
 
-// BackupsToCheck returns the intact backups whose age will reach a multiple of their check interval within the window.
-// The schedule only depends on creation times, so a restart doesn't skip any checks.
+// BackupsToCheck returns the intact backups that are due for a check between now and now+window. The schedule only
+// depends on creation times, so a restart doesn't skip any checks.
 //
 // The window is in the future, because a window in the past would include every backup that was just created.
 func (v View) BackupsToCheck(now time.Time, window time.Duration) (due []*model.Backup) {
@@ -45,7 +45,7 @@ func (v View) BackupsToCheck(now time.Time, window time.Duration) (due []*model.
 				if b.Subject.Kind != kind || phaseOf(b.CreatedAt, interval) > last {
 					break
 				}
-				// If this clock is behind, a brand-new backup falls in the window, but it doesn't need a check.
+				// Skip young backups. If this server's clock is behind, a brand-new backup can fall in the window.
 				if now.Sub(b.CreatedAt) > interval/2 {
 					due = append(due, b)
 				}

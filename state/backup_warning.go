@@ -32,7 +32,8 @@ func (w *backupWarning) isRecent(now time.Time) bool {
 	return w != nil && now.Sub(w.At) < backupWarningInterval
 }
 
-// isInstanceVolume reports whether a risk is about an instance's volume, rather than one of possibly thousands of jobs.
+// isInstanceVolume reports whether a late backup is for an instance's volume. Those are tracked individually, unlike
+// the backups of jobs, which can number in the thousands.
 func isInstanceVolume(in memdb.Reader, risk *Risk) bool {
 	return risk.IsDisk() && volumes.Get(in, "id", risk.ID).Job == ""
 }
@@ -69,8 +70,9 @@ func (v View) lateBackupsToWarnOf(now time.Time) (groups [][]*Risk) {
 	return groups
 }
 
-// warnOfLateBackups adds an event for each user who is due a warning, and records the warnings.
+// warnOfLateBackups adds an event for each user who should be warned now, and records the warnings.
 func (t *entryTx) warnOfLateBackups() {
+	// Forget the warnings that are more than a day old.
 	for old := range backupWarnings.Scan(t, "id") {
 		if !old.isRecent(t.at) {
 			backupWarnings.Delete(t, old)
@@ -78,9 +80,11 @@ func (t *entryTx) warnOfLateBackups() {
 	}
 
 	for _, late := range t.view().lateBackupsToWarnOf(t.at) {
-		first := late[0]
+		first := late[0] // all risks in a group have the same workspace and owner
 		warning := backupWarning{Workspace: first.Workspace, Owner: first.Owner, At: t.at}
 		noun := "overdue backup"
+
+		// If the user was already warned today, extend that warning.
 		if recent := backupWarnings.Get(t, "id", first.Workspace, first.Owner); recent != nil {
 			warning.At = recent.At
 			warning.Volumes = slices.Clone(recent.Volumes)

@@ -21,7 +21,7 @@ func (v View) Costs(now time.Time) Costs {
 	return Costs{v, billing.Read(v, at), at}
 }
 
-// effectiveTime returns the time that the next entry would have.
+// effectiveTime returns the time that the next log entry would have: now, but never earlier than the last entry.
 func (v View) effectiveTime(now time.Time) time.Time {
 	if at := v.At(); at.After(now) {
 		return at
@@ -29,8 +29,8 @@ func (v View) effectiveTime(now time.Time) time.Time {
 	return now.UTC()
 }
 
-// books returns the budgets and money totals that this entry reads and changes, opening them on first use. flushBooks
-// writes the changes.
+// books returns the budgets and money totals that the current log entry reads and changes, loading them on first use.
+// flushBooks writes the changes.
 func (t *entryTx) books() *billing.Books {
 	if t.openBooks == nil {
 		t.openBooks = billing.Open(t.view(), t, t.at, t.index)
@@ -39,7 +39,8 @@ func (t *entryTx) books() *billing.Books {
 }
 
 // claimBooks is like books, but for an external run: work outside the cluster that reports its own costs. berth can't
-// verify those costs, so a caller can use only half of what's left in a shared budget, unless they manage that budget.
+// verify those costs, so claimBooks also restricts the books: the caller can use only half of what's left in a shared
+// budget, unless they manage that budget.
 func (t *entryTx) claimBooks(run *model.Run) *billing.Books {
 	b := t.books()
 	b.SetClaim(t.claimOf(run))

@@ -9,15 +9,17 @@ import (
 	"berth/state/billing"
 )
 
-// Each active run has a meter (billing.Meter) that tracks how much time has been charged, and how much has been
-// granted, meaning reserved in the budgets by a lease. Charges are based on node heartbeats, so the views in this file
-// add an estimate for the time since the latest charge.
+// Each active run has a meter (billing.Meter). It tracks how much of the run's time has been charged, and how much has
+// been "granted", meaning that its cost is reserved in the budgets. The granted time is the run's "lease", which is
+// renewed as the run continues. Charges are based on node heartbeats, so the View methods in this file add an estimate
+// for the time since the latest charge.
 //
 // In this file, a run's "lifetime" is its billable time so far, in milliseconds. That's the time since its process
 // started (LivedMS), plus the billable part of its startup, minus any time on a broken GPU.
 
 // ChargeRuns charges active runs for the times in their nodes' latest heartbeats, without renewing any leases.
-// Heartbeats aren't in the log, so without this command a run on a lost node would only pay up to its last renewal.
+// Heartbeats aren't in the Raft log, so without this command a run on a lost node would only be charged up to its last
+// renewal.
 type ChargeRuns struct {
 	Runs []model.RunLifetime `cbor:"1,keyasint"`
 }
@@ -55,6 +57,7 @@ func (t runRules) limitStartup(r *model.RunLifetime) {
 		return
 	}
 
+	// StartupMS only counts billable time, so add the free part of startup.
 	elapsed := model.FreeStartupTime + time.Duration(m.Unused.StartupMS)*time.Millisecond
 	if run.Spec.MaxDuration > 0 && elapsed > run.Spec.StartupLimit(r.PulledMiB) {
 		t.stop(run, model.ReasonStartTooSlow, fmt.Sprintf("startup timed out after %s (max duration is %s). "+
@@ -157,7 +160,8 @@ func (v View) estimateLifetime(m *billing.Meter, now time.Time) (lifetime, rate 
 		return m.EstimateLifetime(from, d.FaultySince), 0
 	}
 
-	// A GPU that works now may have been broken until its last state change.
+	// If the run has had a broken GPU, a GPU that works now may have been broken until its last state change. Only
+	// count the time since then.
 	for _, a := range run.Devices {
 		d := v.Device(a.UUID)
 		if d != nil && m.BrokenReason != "" && d.Since.After(from) {
@@ -166,7 +170,7 @@ func (v View) estimateLifetime(m *billing.Meter, now time.Time) (lifetime, rate 
 	}
 
 	lifetime = m.EstimateLifetime(from, v.effectiveTime(now))
-	if lifetime == m.GrantedMS { // the cost can't grow beyond the grant
+	if lifetime == m.GrantedMS { // the run has used all of its granted time, so its cost has stopped growing
 		return lifetime, 0
 	}
 	return lifetime, m.Rate

@@ -9,7 +9,8 @@ import (
 )
 
 // An external run is work that a client runs outside the cluster, with no node, devices or agent. It counts toward the
-// limits, and ends at Run.ExpiresAt unless the client renews its lease. Only its steps, such as LLM calls, cost money.
+// limits on the number of runs, and ends at Run.ExpiresAt unless the client renews it. The run itself is free. Only its
+// steps, such as LLM calls, cost money.
 
 // StartExternal requests an external run. If it's admitted, it's running immediately. If it's denied, it stays visible
 // for a day as a failed run, with the denial's code as the reason.
@@ -35,6 +36,7 @@ func (c *StartExternal) apply(t *entryTx) error {
 		return err
 	}
 
+	// Only admins can start a run on behalf of another user.
 	if c.User != "" && c.User != t.env.Principal {
 		if _, err := t.requireWorkspaceAdmin(c.Workspace); err != nil {
 			return err
@@ -57,7 +59,7 @@ func (c *StartExternal) apply(t *entryTx) error {
 	t.result.Object = run.ID
 	t.result.Run = run.ID
 
-	t.claimBooks(run) // makes admit apply the limits for external runs to the budgets
+	t.claimBooks(run) // called for its side effect: admit then applies the restrictions in claimOf to the budgets
 	denial := t.admit(admissionRequest{
 		workspace:     w,
 		user:          run.User,
@@ -70,7 +72,7 @@ func (c *StartExternal) apply(t *entryTx) error {
 	}
 	if denial != nil {
 		t.countDenial(w.ID, denial.Code)
-		t.skipOutcome = true // so that a retry of the request gets a fresh decision
+		t.skipOutcome = true // don't remember this result, so that a retry of the request is decided again
 		t.runs.setPhase(run, model.PhaseFailed, string(denial.Code), denial.Message)
 		return nil
 	}
@@ -82,7 +84,7 @@ func (c *StartExternal) apply(t *entryTx) error {
 	return nil
 }
 
-// RenewExternal renews the lease of an external run.
+// RenewExternal keeps an external run alive for another model.ExternalLease.
 type RenewExternal struct {
 	Run string `cbor:"1,keyasint"`
 }
@@ -131,7 +133,7 @@ func (c *EndExternal) apply(t *entryTx) error {
 	return nil
 }
 
-// requireExternalRun returns an unfinished external run that the caller can change.
+// requireExternalRun is like findExternalRun, but also rejects a run that has finished.
 func (t *entryTx) requireExternalRun(id string) (*model.Run, error) {
 	run, err := t.findExternalRun(id)
 	if err != nil {
@@ -143,8 +145,8 @@ func (t *entryTx) requireExternalRun(id string) (*model.Run, error) {
 	return run, nil
 }
 
-// findExternalRun returns an external run that the caller can change. A run in another workspace gets the same error
-// as an unknown run.
+// findExternalRun returns an external run that the caller can change. For a run in another workspace, it returns the
+// same error as for an unknown run.
 func (t *entryTx) findExternalRun(id string) (*model.Run, error) {
 	// Unlike requireMember, roleOf accepts a deleted workspace, whose runs must still be able to finish.
 	run := runs.Get(t, "id", id)
@@ -162,12 +164,12 @@ func alreadyFinishedError(run *model.Run) error {
 		"external run %s already finished (%s: %s)", run.ID, run.Phase, words.Reason(run.Reason))
 }
 
-// claimOf returns whether the caller's external runs are restricted to half of the workspace's and the cluster's
-// limits.
+// claimOf returns the restrictions on how much of the workspace's and the cluster's limits the caller's external runs
+// can claim.
 //
-// berth can't verify that an external run exists. So an ordinary member's external runs get at most half of what other
-// runs leave of a workspace's limit, and all external runs together get at most half of what other runs leave of the
-// cluster's limit. billing.Claim applies the same rule to money. Workspace owners and admins are exempt for their
+// berth can't verify that an external run exists, so such runs can only take half of the capacity that other runs
+// aren't using. In a workspace, that half applies to each ordinary member. In the cluster, it applies to all external
+// runs together. billing.Claim applies the same rule to money. Workspace owners and admins are exempt for their
 // workspace's limits, and cluster admins for all limits.
 func (t *entryTx) claimOf(run *model.Run) billing.Claim {
 	role := roleOf(t, t.env.Caller, run.Workspace)
@@ -184,8 +186,8 @@ func (t *entryTx) checkExternalRuns(run *model.Run, w *model.Workspace) *model.E
 	claim := t.claimOf(run)
 	month := model.Month(t.at)
 
-	// Each check compares the external runs with the unused part of a limit. Once there are as many as there are slots
-	// left, they hold half of what the other runs leave.
+	// Each check compares the number of external runs with the number of free slots under a limit. When the two are
+	// equal, the external runs hold exactly half of the slots that other runs aren't using.
 	if limit := w.Limits.MaxConcurrentRuns; claim.HalfOfWorkspace && limit != nil {
 		own := CountRuns(t, RunScope{w.ID, run.User}, RunsActive).External
 		left := *limit - runCountOf(t, w.ID, RunsActive) - runCountOf(t, w.ID, RunsWaiting)
@@ -214,6 +216,8 @@ func (t *entryTx) checkExternalRuns(run *model.Run, w *model.Workspace) *model.E
 	return nil
 }
 
+// halfError returns the error for exceeding the half that claimOf allows. who already has own external runs, and left
+// is the number of free slots.
 func halfError(code model.Code, who string, own, left int64, remedy string) *model.Error {
 	return model.Errorf(code, "external run limit reached: %s already has %d, with only %s left",
 		who, own, words.Count(left, "run slot")).

@@ -44,8 +44,8 @@ func (c *StartStep) apply(t *entryTx) error {
 		return err
 	}
 
-	// Clients don't report the calls that they cancel. A new step replaces an abandoned one, so that those can't block
-	// a long run for good.
+	// Clients don't report the calls that they cancel, so such steps stay open. If the run is at its limit, end an
+	// abandoned step to make space. Otherwise a long run would eventually be blocked permanently.
 	if len(m.Steps) >= model.MaxOpenSteps {
 		abandoned := m.AbandonedStep(t.at)
 		if abandoned == nil {
@@ -56,8 +56,8 @@ func (c *StartStep) apply(t *entryTx) error {
 		t.books().EndStep(run.ID, abandoned, model.StepUsage{})
 	}
 
-	// Reporting the step's cost may add a row, and that report must not be rejected by the quota on how much state a
-	// user can have. So the quota is checked now instead, by listing the future row in t.grown.
+	// Reporting the step's cost may add a row to the state. That report must not be rejected for exceeding the user's
+	// quota on state size, so check the quota now instead. Entries in t.grown are checked when this command finishes.
 	t.grown = append(t.grown, spaceUse{workspace: run.Workspace, user: run.User, kind: spaceRuns})
 
 	t.result.Object = c.ID
@@ -78,8 +78,8 @@ func (t runRules) setStepsExpiry(run *model.Run, at time.Time) {
 	t.put(&n)
 }
 
-// closeMeter closes the meter of a run that ended at endedAt after lifetime milliseconds. It updates the cost in n,
-// which the caller must store.
+// closeMeter closes the meter (the record of charges) of a run that ended at endedAt, with lifetime milliseconds of
+// billable time. It updates the cost in run, which the caller must store.
 //
 // The steps of an external run can still be in progress when the run ends. So a meter with open steps stays until
 // they're all reported, but at most for model.StepReservation. EndStep and Tick call closeMeter again.
@@ -99,7 +99,8 @@ func (t runRules) closeMeter(n *model.Run, lifetime int64, endedAt time.Time) {
 	t.books().Close(n, lifetime)
 }
 
-// settleSteps updates an ended external run that still has a meter, and closes the meter if it's time to.
+// settleSteps updates the cost of a finished external run that still has a meter. It closes the meter once all steps
+// have been reported or have expired.
 func (t runRules) settleSteps(run *model.Run) {
 	n := *run
 	t.closeMeter(&n, 0, n.Times.Ended)
@@ -158,7 +159,7 @@ func (c *EndStep) apply(t *entryTx) error {
 }
 
 // checkReportedCost rejects a cost that's far above the estimate, or that takes more than half of what's left in a
-// shared budget. The step's cost can then be reported again.
+// shared budget. After a rejection, the step stays open, so that its cost can be reported again.
 //
 // berth can't verify reported costs, so both limits apply to ordinary members. Workspace owners and admins are only
 // limited by the cluster's budgets, and cluster admins aren't limited at all.

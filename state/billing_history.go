@@ -60,7 +60,7 @@ func (t *entryTx) foldDenials(before model.Day) {
 	}
 }
 
-// foldAll deletes those of the given runs that finished before a time in Unix microseconds.
+// foldAll deletes the runs in ids that finished before the cutoff, which is in Unix microseconds.
 func (t runRules) foldAll(ids []string, before int64) {
 	for _, id := range ids {
 		r := runs.Get(t, "id", id)

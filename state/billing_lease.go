@@ -7,8 +7,9 @@ import (
 	"berth/state/billing"
 )
 
-// A lease is the prepaid time that a run can continue without contacting the cluster. It's a "deadline" if the node
-// stops the run when it expires. Otherwise the run keeps going, and is charged once its node is back.
+// A lease is a period of time that a run has paid for in advance, so that it can continue without contacting the
+// cluster. If the lease is a "deadline" (Lease.IsDeadline), the node stops the run when the lease expires. Otherwise
+// the run keeps going, and is charged for the extra time once its node reconnects.
 
 // RenewLeases responds to a node's heartbeat. It charges the node's runs for the time that they've used, and renews
 // their leases as far as the budgets allow. Runs is ordered by lease end and then by ID, and earlier runs are funded
@@ -81,9 +82,9 @@ func (c *ExpireLeases) apply(t *entryTx) error {
 
 // ExpirableLease returns a run's lease if the leader can declare the run lost when it expires, and nil otherwise.
 //
-// The node must have confirmed the deadline, or the run could still be alive. A job may also have finished in time,
-// which only its node knows. So the cluster waits for a job's node, unless the job is being stopped or is set to
-// restart on another node after a delay (FailoverMS).
+// The node must have confirmed that it will enforce the deadline. Otherwise the run could still be alive. A job may
+// also have finished before the deadline, which only its node knows. So the cluster waits for a job's node, unless the
+// job is being stopped or is set to restart on another node after a delay (FailoverMS).
 func (v View) ExpirableLease(run string) *model.Lease {
 	m := billing.Meters.Get(v, run)
 	if m == nil || m.Node == "" || !m.DeadlineConfirmed {
@@ -142,7 +143,7 @@ func (m Costs) LeaseGauges() (g LeaseGauges) {
 			g.Warnings[w.Reason]++
 		}
 
-		if meter.Node == "" { // an external run, whose lease isn't in its meter
+		if meter.Node == "" { // skip external runs, which run outside the cluster and have no lease in their meter
 			continue
 		}
 		if !meter.Lease.IsDeadline {
