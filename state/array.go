@@ -114,13 +114,14 @@ func (t arrayRules) update(old *model.Instance) {
 		u.stopForBudget()
 	}
 
-	was := old.JobArray
-	if u.Counts == was.Counts && u.StopReason == was.StopReason && bytes.Equal(u.States, was.States) {
+	// Write the array only if it has changed.
+	before := old.JobArray
+	if u.Counts == before.Counts && u.StopReason == before.StopReason && bytes.Equal(u.States, before.States) {
 		return
 	}
 
 	t.instances.put(u.inst)
-	if u.HasEnded() && !was.HasEnded() {
+	if u.HasEnded() && !before.HasEnded() {
 		t.addEndEvent(instances.Get(t, "id", old.ID))
 	}
 }
@@ -143,7 +144,9 @@ func storedTasks(in memdb.Reader, array string) iter.Seq[*model.Instance] {
 
 // taskKey returns an instance's key in the "array" index, or nil if the instance isn't a task or is only a rank of one.
 func taskKey(i *model.Instance) []byte {
-	if i.Array == "" || i.Group != "" {
+	isTask := i.Array != ""
+	isRank := i.Group != ""
+	if !isTask || isRank {
 		return nil
 	}
 	_, number, _ := model.SplitTaskRef(i.ID)
@@ -284,8 +287,12 @@ func (u *arrayUpdate) stopForBudget() {
 // as for any other job.
 func (u *arrayUpdate) addTasks() {
 	counts := u.countTasks()
-	free := min(ArrayWindow-counts.fresh, maxPendingTasks-counts.pending, u.layout.MaxActive-counts.pending-counts.active)
-	for range free {
+	freeSlots := min(
+		ArrayWindow-counts.fresh,
+		maxPendingTasks-counts.pending,
+		u.layout.MaxActive-counts.pending-counts.active,
+	)
+	for range freeSlots {
 		if u.StopReason != "" || u.WaitReason != "" {
 			return
 		}

@@ -151,8 +151,8 @@ func ArrayPrice(in memdb.Reader, array *model.Instance) *model.ArrayPrice {
 		return nil
 	}
 
-	costOfAll := func(each time.Duration) int64 {
-		return min(model.MaxMoney, model.Cost(rate, int64(array.JobArray.Counts.Total)*each.Milliseconds()))
+	costOfAll := func(timePerTask time.Duration) int64 {
+		return min(model.MaxMoney, model.Cost(rate, int64(array.JobArray.Counts.Total)*timePerTask.Milliseconds()))
 	}
 
 	limits := &workspaces.Get(in, "id", array.Workspace).Limits

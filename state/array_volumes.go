@@ -88,7 +88,8 @@ func (t volumeRules) giveFreshVolumes(array *model.Instance, id string) {
 		task := instances.Get(t, "id", v.Instance)
 		waiting := array.JobArray.States[position] == model.TaskWaiting ||
 			(task != nil && t.latestRun(task).Phase == model.PhasePending)
-		selected := id == array.ID || id == v.Instance || strings.HasPrefix(v.Instance, id+"-") // the prefix matches ranks
+		isRankOfTask := strings.HasPrefix(v.Instance, id+"-") // a rank's ID extends the ID of its multi-node task
+		selected := id == array.ID || id == v.Instance || isRankOfTask
 		wouldBeReused := v.AwaitsMember || !v.Detached
 
 		if waiting && selected && wouldBeReused {

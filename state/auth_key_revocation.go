@@ -161,7 +161,8 @@ func (t keyRules) revoke(old *model.Key) {
 // keys. The user's runs continue, as they do when any other key is revoked or expires.
 func (t keyRules) removeServiceUser(k *model.Key) {
 	m := members.Get(t, "id", k.Workspace, k.User)
-	if k.Service && m != nil && m.Role != "" {
+	isMember := m != nil && m.Role != ""
+	if k.Service && isMember {
 		newRemoval(t.entryTx).endMembership(t.workspace(k.Workspace), k.User)
 	}
 }

@@ -238,7 +238,8 @@ func (t *entryTx) deleteReplacedBackups(newest *model.Backup, s *Source) {
 
 	for old := range memdb.Filter(backupsOf(t, s.Subject), isComplete) {
 		// An empty backup never replaces one with data, which may be the only copy left.
-		if old != second && (newest.HasData() || !old.HasData()) {
+		replaced := newest.HasData() || !old.HasData()
+		if old != second && replaced {
 			t.deleteBackup(old)
 		}
 	}

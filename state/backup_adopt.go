@@ -170,7 +170,8 @@ func (t *entryTx) adoptImage(name *model.ImageName) {
 // can end that run. The run has to be created here because an array only has runs for its next few tasks. ended is the
 // run as it was stored with the backup, and v is its volume.
 func (t arrayRules) adoptRunOfTask(ended *model.Run, v *model.Volume) {
-	firstRunOfTask := ended.Array != "" && ended.Group == "" && ended.Attempt == 1 // and the task isn't a gang
+	isRank := ended.Group != "" // one node's part of a multi-node task
+	firstRunOfTask := ended.Array != "" && !isRank && ended.Attempt == 1
 	known := runs.Get(t, "id", ended.ID) != nil || volumes.Get(t, "id", v.ID) != nil
 	if !firstRunOfTask || known || nodes.Get(t, "id", ended.Node) == nil {
 		return

@@ -197,7 +197,8 @@ func resumeSetOf(in memdb.Reader, run *model.Run) []*model.Backup {
 	// Moving the volume is better than going back to a backup, as long as that's possible.
 	v := instanceVolume(in, run)
 	failedToMove := v.MoveFailure != nil && v.MoveFailure.Count >= movesBeforeFailover
-	if !IsOutOfReach(in, v) && !failedToMove && !isHeldByStuckRun(in, v) {
+	canMove := !IsOutOfReach(in, v) && !failedToMove && !isHeldByStuckRun(in, v)
+	if canMove {
 		return nil
 	}
 	return findSetOfIdleGang(in, instances.Get(in, "id", run.Instance))

@@ -38,7 +38,8 @@ func (resultsKind) source(in memdb.Reader, id string, _ time.Time) *Source {
 	if s.IsReadable() {
 		s.whyUnreadable = whyVolumeIsBusy(in, v)
 	}
-	if s.IsReadable() && v.TrimIndex != 0 {
+	trimPending := v.TrimIndex != 0
+	if s.IsReadable() && trimPending {
 		s.whyUnreadable = "the node is freeing up space on the volume"
 	}
 	return s

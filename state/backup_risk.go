@@ -118,7 +118,8 @@ func (p *backupPlanner) assess(s *Source, node string) *Risk {
 	// an instance is about to start from a backup on the node.
 	hasDataHere := s.Node == node || backup.isHere
 	safeElsewhere := backup.elsewhere && !missing
-	if !backup.awaited && (!hasDataHere || safeElsewhere) {
+	independent := !hasDataHere || safeElsewhere
+	if independent && !backup.awaited {
 		return nil
 	}
 

@@ -21,15 +21,16 @@ func checkInterval(s model.Subject) time.Duration {
 	return 7 * 23 * time.Hour
 }
 
-// phaseOf returns how many seconds into an interval a time falls, with intervals counted from the Unix epoch.
-func phaseOf(at time.Time, interval time.Duration) uint64 {
+// offsetInInterval returns how many seconds into an interval a time falls, with intervals counted from the Unix epoch.
+func offsetInInterval(at time.Time, interval time.Duration) uint64 {
 	return uint64(max(0, at.Unix()) % int64(interval/time.Second)) // #nosec G115 -- not negative
 }
 
 // checkKey returns a backup's key in the "checked" index. It orders each kind's intact backups by when in the interval
 // they're due for a check.
 func checkKey(b *model.Backup) []byte {
-	return memdb.KeyIf(isIntact(b), string(b.Subject.Kind), phaseOf(b.CreatedAt, checkInterval(b.Subject)), b.ID)
+	offset := offsetInInterval(b.CreatedAt, checkInterval(b.Subject))
+	return memdb.KeyIf(isIntact(b), string(b.Subject.Kind), offset, b.ID)
 }
 
 // BackupsToCheck returns the intact backups that are due for a check between now and now+window. The schedule only
@@ -39,10 +40,11 @@ func checkKey(b *model.Backup) []byte {
 func (v View) BackupsToCheck(now time.Time, window time.Duration) (due []*model.Backup) {
 	for _, kind := range SubjectKinds() {
 		interval := checkInterval(model.Subject{Kind: kind})
-		// addPhases adds this kind's backups with phases from first to last, inclusive.
-		addPhases := func(first, last uint64) {
+
+		// addRange adds this kind's backups with offsets from first to last, inclusive.
+		addRange := func(first, last uint64) {
 			for b := range backups.ScanFrom(v, "checked", string(kind), first) {
-				if b.Subject.Kind != kind || phaseOf(b.CreatedAt, interval) > last {
+				if b.Subject.Kind != kind || offsetInInterval(b.CreatedAt, interval) > last {
 					break
 				}
 				// Skip young backups. If this server's clock is behind, a brand-new backup can fall in the window.
@@ -52,13 +54,13 @@ func (v View) BackupsToCheck(now time.Time, window time.Duration) (due []*model.
 			}
 		}
 
-		first := phaseOf(now, interval) + 1
-		last := phaseOf(now.Add(window), interval)
-		if first <= last {
-			addPhases(first, last)
+		start := offsetInInterval(now, interval) + 1
+		end := offsetInInterval(now.Add(window), interval)
+		if start <= end {
+			addRange(start, end)
 		} else { // the window wraps around the end of the interval
-			addPhases(first, math.MaxUint64)
-			addPhases(0, last)
+			addRange(start, math.MaxUint64)
+			addRange(0, end)
 		}
 	}
 	return due

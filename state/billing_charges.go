@@ -52,8 +52,9 @@ func (t runRules) limitStartup(r *model.RunLifetime) {
 		return
 	}
 
-	// A rank of a multi-node job that's ready is only waiting for a slower rank, so it doesn't time out.
-	if run.Group != "" && readinessOf(t, run) != rankUnprepared {
+	// In a multi-node job, a run that's ready is only waiting for the runs on slower nodes, so it doesn't time out.
+	multiNode := run.Group != ""
+	if multiNode && readinessOf(t, run) != rankUnprepared {
 		return
 	}
 

@@ -165,7 +165,7 @@ func (c *EndStep) apply(t *entryTx) error {
 // limited by the cluster's budgets, and cluster admins aren't limited at all.
 func (t *entryTx) checkReportedCost(run *model.Run, s *billing.Step, cost int64) error {
 	limit := t.claimBooks(run).MaxCost(s)
-	if t.claimOf(run).HalfOfWorkspace {
+	if ordinaryMember := t.claimOf(run).HalfOfWorkspace; ordinaryMember {
 		limit = min(limit, model.MaxReportedCost(s.Estimate()))
 	}
 	if cost <= limit {
