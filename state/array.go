@@ -83,9 +83,9 @@ type arrayUpdate struct {
 
 // edit returns a mutable copy of an array.
 func (t arrayRules) edit(old *model.Instance) *arrayUpdate {
-	n := *old
-	n.JobArray = old.JobArray.Clone()
-	return &arrayUpdate{entryTx: t.entryTx, Array: n.JobArray, inst: &n, layout: n.JobArray.Layout()}
+	inst := *old
+	inst.JobArray = old.JobArray.Clone()
+	return &arrayUpdate{entryTx: t.entryTx, Array: inst.JobArray, inst: &inst, layout: inst.JobArray.Layout()}
 }
 
 // update brings an array's tasks in line with its desired state, and writes the array if it has changed.
@@ -160,22 +160,22 @@ type taskCounts struct {
 	fresh   int // pending tasks that count toward ArrayWindow
 }
 
-func (u *arrayUpdate) countTasks() (n taskCounts) {
+func (u *arrayUpdate) countTasks() (counts taskCounts) {
 	for task := range storedTasks(u, u.inst.ID) {
 		run := u.latestRun(task)
 		if run.Phase != model.PhasePending {
-			n.active++
+			counts.active++
 			continue
 		}
 
-		n.pending++
+		counts.pending++
 		// A task that already has a volume, or has to wait out a delay, is restarting rather than new.
 		restarting := FirstRank(u, task).Volume != "" || !run.NotBefore.IsZero()
 		if !restarting {
-			n.fresh++
+			counts.fresh++
 		}
 	}
-	return n
+	return counts
 }
 
 // reasonMaxParallel is the stop reason for a pending run whose task leaves the queue and goes back to waiting.

@@ -147,17 +147,17 @@ func (t arrayRules) restart(inst *model.Instance, c *RestartInstance) error {
 // running.
 func (t arrayRules) stopAllOf(workspace, user string) {
 	for inst := range memdb.ScanMentioning(instances, t, []string{user}, "workspace", workspace) {
-		a := inst.JobArray
-		if a == nil || a.HasEnded() || a.StopReason != "" {
+		array := inst.JobArray
+		if array == nil || array.HasEnded() || array.StopReason != "" {
 			continue
 		}
-		if inst.Owner != user && a.User != user {
+		if inst.Owner != user && array.User != user {
 			continue
 		}
 
 		why := user + " was removed from the workspace, so no more tasks will start"
-		n := *inst
-		n.JobArray = a.WithStop(reasonUserRemoved, why, "")
-		t.instances.put(&n)
+		stopped := *inst
+		stopped.JobArray = array.WithStop(reasonUserRemoved, why, "")
+		t.instances.put(&stopped)
 	}
 }

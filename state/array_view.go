@@ -123,14 +123,14 @@ func PartsOf(in memdb.Reader, job *model.Instance) iter.Seq[*model.Instance] {
 
 // ContainersOf returns every rank of every task of a job, in order. For a job without tasks or ranks, it returns the
 // job itself.
-func ContainersOf(in memdb.Reader, job *model.Instance) (all []*model.Instance) {
+func ContainersOf(in memdb.Reader, job *model.Instance) (containers []*model.Instance) {
 	if !job.HasParts() {
-		return append(all, job)
+		return append(containers, job)
 	}
 	for part := range PartsOf(in, job) {
-		all = append(all, ContainersOf(in, part)...)
+		containers = append(containers, ContainersOf(in, part)...)
 	}
-	return all
+	return containers
 }
 
 // StoredContainers is like ContainersOf, but skips tasks that are neither queued nor on a node.

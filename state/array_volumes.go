@@ -25,20 +25,20 @@ func (t volumeRules) keepForTask(array, task *model.Instance, succeeded bool) {
 		return
 	}
 
-	n := *v
-	n.Detached = true
-	n.AwaitsMember = true // the volume is reattached if the task starts again
-	n.Policy = model.PolicyWithJob
+	detached := *v
+	detached.Detached = true
+	detached.AwaitsMember = true // the volume is reattached if the task starts again
+	detached.Policy = model.PolicyWithJob
 	if !v.IsLost() {
-		n.TrimIndex = t.index // a nonzero index asks the node to trim
+		detached.TrimIndex = t.index // a nonzero index asks the node to trim
 	}
 
 	// With the "delete" storage policy, only the results of a successful task are kept.
 	if succeeded && array.StoragePolicy == "delete" {
-		n.AwaitsMember = false
-		n.Policy = "delete"
+		detached.AwaitsMember = false
+		detached.Policy = "delete"
 	}
-	t.put(&n)
+	t.put(&detached)
 }
 
 // awaitingVolume returns the detached volume that a task will reuse when it next starts, or nil if there is none.
@@ -58,12 +58,12 @@ func (t volumeRules) returnToTask(task *model.Instance, run *model.Run) {
 		return
 	}
 
-	n := *v
-	n.Name = task.Name
-	n.Detached = false
-	n.TrimIndex = 0
-	n.AwaitsMember = false
-	t.put(&n)
+	attached := *v
+	attached.Name = task.Name
+	attached.Detached = false
+	attached.TrimIndex = 0
+	attached.AwaitsMember = false
+	t.put(&attached)
 	task.Volume = v.ID
 
 	// If an earlier attempt unpacked the user's upload, unpacking it again would overwrite the task's changes. So
@@ -101,17 +101,17 @@ func (t volumeRules) giveFreshVolumes(array *model.Instance, id string) {
 
 // applyTrim handles a node's report that it has trimmed a volume, and deletes the volume if no files are left. A report
 // for an earlier request is ignored, because the task may have saved files since then.
-func (t volumeRules) applyTrim(v *model.Volume, r *model.VolumeReport) {
-	if v.TrimIndex != r.TrimIndex || v.Purging {
+func (t volumeRules) applyTrim(v *model.Volume, report *model.VolumeReport) {
+	if v.TrimIndex != report.TrimIndex || v.Purging {
 		return
 	}
 
-	n := *v
-	n.TrimIndex = 0
-	n.IdleMiB = cmp.Or(r.IdleMiB, n.IdleMiB)
-	t.put(&n)
+	trimmed := *v
+	trimmed.TrimIndex = 0
+	trimmed.IdleMiB = cmp.Or(report.IdleMiB, trimmed.IdleMiB)
+	t.put(&trimmed)
 
-	if r.IsEmpty {
-		t.purge(&n, "the task left no files")
+	if report.IsEmpty {
+		t.purge(&trimmed, "the task left no files")
 	}
 }

@@ -50,19 +50,19 @@ func (c *EnterInstance) apply(t *entryTx) error {
 // EnteredObject returns the ID and ownership of the object that the audit log names when objectID is accessed. An array
 // task is logged as its array. A volume is logged as its instance, if both have the same owner. id is empty if the
 // object doesn't exist.
-func (v View) EnteredObject(objectID string) (id string, o model.Ownership) {
+func (v View) EnteredObject(objectID string) (id string, ownership model.Ownership) {
 	instanceID := objectID
 	if volume := v.Volume(objectID); volume != nil {
 		id = volume.ID
-		o = volume.Ownership()
+		ownership = volume.Ownership()
 		instanceID = volume.Instance
 	}
 
 	inst := InstanceOrTask(v, instanceID)
 	isVolume := id != ""
-	if inst != nil && (!isVolume || inst.Owner == o.Owner) {
+	if inst != nil && (!isVolume || inst.Owner == ownership.Owner) {
 		job := JobOf(v, inst)
 		return job.ID, job.Ownership()
 	}
-	return id, o
+	return id, ownership
 }

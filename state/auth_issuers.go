@@ -88,9 +88,9 @@ func (r *removal) closeInstances(u *removedUser) {
 		if !u.hasIssued(old.Workspace, old.SSHKeyRestrictions.IssuedBy) || old.SSHKeyRestrictions.HasExpired(r.at) {
 			continue
 		}
-		n := *old
-		n.SSHKeyRestrictions.ExpiresAt = r.at
-		r.instances.put(&n)
+		expired := *old
+		expired.SSHKeyRestrictions.ExpiresAt = r.at
+		r.instances.put(&expired)
 		r.count("SSH key", 1)
 	}
 
@@ -114,14 +114,14 @@ func (r *removal) closeWebApp(inst *model.Instance, u *removedUser) {
 		return
 	}
 
-	n := *inst
-	n.Spec.WebAccess = model.WebOwner
-	r.instances.put(&n)
+	private := *inst
+	private.Spec.WebAccess = model.WebOwner
+	r.instances.put(&private)
 
-	if old := r.latestRun(&n); old != nil && !old.Phase.IsTerminal() {
+	if old := r.latestRun(&private); old != nil && !old.Phase.IsTerminal() {
 		run := *old
-		run.Spec.WebAccess = n.Spec.WebAccess
+		run.Spec.WebAccess = private.Spec.WebAccess
 		r.runs.put(&run)
 	}
-	r.add("public web app", n.Name)
+	r.add("public web app", private.Name)
 }

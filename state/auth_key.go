@@ -52,7 +52,7 @@ func (c *CreateKey) apply(t *entryTx) error {
 		return err
 	}
 
-	n := &model.Key{
+	key := &model.Key{
 		ID:           c.ID,
 		Kind:         c.Kind,
 		Name:         c.Name,
@@ -71,31 +71,31 @@ func (c *CreateKey) apply(t *entryTx) error {
 	// A drain key is for a tool that takes GPUs out of service. Each drain belongs to the user who requested it. To
 	// keep the tool's drains separate from those of the person who set it up, a drain key has its own user by default.
 	if c.Service || (c.Kind == model.KeyDrain && c.User == "") {
-		n.User = serviceUser(c.ID)
+		key.User = serviceUser(c.ID)
 	}
 
 	// A cluster admin may not be a member of the workspace, so a services-only key that they create for their own use
 	// has the member role built in.
-	adminsOwnKey := n.User == t.env.Principal && t.env.isClusterAdmin()
-	n.ActsAsMember = c.ServicesOnly && c.Kind == model.KeyWorkspace && adminsOwnKey
+	adminsOwnKey := key.User == t.env.Principal && t.env.isClusterAdmin()
+	key.ActsAsMember = c.ServicesOnly && c.Kind == model.KeyWorkspace && adminsOwnKey
 	if c.Service && !t.env.isClusterAdmin() {
-		n.Sponsor = t.env.Principal
+		key.Sponsor = t.env.Principal
 	}
 
 	allowedIPs, err := model.NormalizeNetworks("allowed_ips", c.AllowedIPs)
 	if err != nil {
 		return err
 	}
-	n.AllowedIPs = allowedIPs
+	key.AllowedIPs = allowedIPs
 	if c.TTLSeconds > 0 {
-		n.ExpiresAt = t.at.Add(time.Duration(c.TTLSeconds) * time.Second)
+		key.ExpiresAt = t.at.Add(time.Duration(c.TTLSeconds) * time.Second)
 	}
 
-	if err := t.keys.checkGrant(n); err != nil {
+	if err := t.keys.checkGrant(key); err != nil {
 		return err
 	}
 	// The new key can't outlive the caller's credential, or work from more addresses.
-	if err := t.keys.confine("the API key", &n.Restrictions); err != nil {
+	if err := t.keys.confine("the API key", &key.Restrictions); err != nil {
 		return err
 	}
 	if err := checkNewID("API key", c.ID, keys.Get(t, "id", c.ID)); err != nil {
@@ -103,17 +103,17 @@ func (c *CreateKey) apply(t *entryTx) error {
 	}
 
 	t.keys.prune()
-	keys.Put(t, n)
-	t.registerUser(n.User)
-	if n.Service {
-		join := &SetMember{Workspace: n.Workspace, User: n.User, Role: model.RoleMember, New: true}
+	keys.Put(t, key)
+	t.registerUser(key.User)
+	if key.Service {
+		join := &SetMember{Workspace: key.Workspace, User: key.User, Role: model.RoleMember, New: true}
 		if err := join.apply(t); err != nil {
 			return err
 		}
 	}
 
-	t.result.Object = n.ID
-	t.keys.addKeyEvent(n, "created")
+	t.result.Object = key.ID
+	t.keys.addKeyEvent(key, "created")
 	return nil
 }
 
@@ -163,27 +163,27 @@ func keyOfServiceUser(in memdb.Reader, user string) *model.Key {
 
 // checkGrant returns an error unless the caller is allowed to issue key, and therefore to know its secret. The answer
 // depends on the key's kind, user and workspace.
-func (t keyRules) checkGrant(n *model.Key) error {
-	switch n.Kind {
+func (t keyRules) checkGrant(key *model.Key) error {
+	switch key.Kind {
 	case model.KeyAdmin, model.KeyMetrics, model.KeyDrain:
 		return t.requireAdmin()
 	case model.KeyUser:
 		limitedToWorkspace := t.env.Workspace != ""
-		if n.User == t.env.Principal && !limitedToWorkspace && t.env.Role.IsMember() {
+		if key.User == t.env.Principal && !limitedToWorkspace && t.env.Role.IsMember() {
 			return nil
 		}
 		return t.requireAdmin()
 	}
 
 	// It's a workspace key.
-	w, err := t.requireMember(n.Workspace)
+	w, err := t.requireMember(key.Workspace)
 	if err != nil {
 		return err
 	}
 	if w.IsArchived() {
 		return model.Errorf(model.CodeConflict, "can't create API key: workspace %s is archived", w.Slug)
 	}
-	if n.User == t.env.Principal {
+	if key.User == t.env.Principal {
 		return nil
 	}
 
@@ -191,11 +191,11 @@ func (t keyRules) checkGrant(n *model.Key) error {
 	if _, err := t.requireWorkspaceAdmin(w.ID); err != nil {
 		return err
 	}
-	if n.Service || t.env.isClusterAdmin() {
+	if key.Service || t.env.isClusterAdmin() {
 		return nil
 	}
 	return t.deniedError(
-		"only " + n.User + " or a cluster admin can issue keys for that user; use a service key for automation")
+		"only " + key.User + " or a cluster admin can issue keys for that user; use a service key for automation")
 }
 
 // checkOwnersKey keeps a workspace admin from changing a key that belongs to a workspace owner.
@@ -237,29 +237,29 @@ func (c *RotateKey) apply(t *entryTx) error {
 		return model.InvalidField("hash", "is required")
 	}
 
-	n := *old
-	n.Hash = c.Hash
-	n.IssuedBy = t.keys.peopleBehindCaller()
-	n.RotatedAt = t.at
-	n.ModifyIndex = t.index
+	rotated := *old
+	rotated.Hash = c.Hash
+	rotated.IssuedBy = t.keys.peopleBehindCaller()
+	rotated.RotatedAt = t.at
+	rotated.ModifyIndex = t.index
 
 	// Record the caller's key as an issuer, so that revoking it also revokes this one.
 	callerKey := t.env.Key
-	if callerKey != "" && callerKey != n.ID && !slices.Contains(n.IssuedWith, callerKey) {
-		if len(n.IssuedWith) >= maxIssuers {
+	if callerKey != "" && callerKey != rotated.ID && !slices.Contains(rotated.IssuedWith, callerKey) {
+		if len(rotated.IssuedWith) >= maxIssuers {
 			return model.Errorf(model.CodeConflict,
 				"can't rotate API key %s: it has been rotated using too many different API keys (max %d)",
-				n.ID, maxIssuers).
+				rotated.ID, maxIssuers).
 				Advise("Revoke it and create a new one")
 		}
-		n.IssuedWith = append(slices.Clone(n.IssuedWith), callerKey)
+		rotated.IssuedWith = append(slices.Clone(rotated.IssuedWith), callerKey)
 	}
 
-	keys.Put(t, &n)
-	t.result.Object = n.ID
-	t.keys.addKeyEvent(&n, "rotated")
-	if t.keys.findIssuers()[n.ID] {
-		t.result.Notice = "credentials issued with the old secret are still valid. If the secret was leaked, revoke the key and those credentials: berth key revoke " + n.ID
+	keys.Put(t, &rotated)
+	t.result.Object = rotated.ID
+	t.keys.addKeyEvent(&rotated, "rotated")
+	if t.keys.findIssuers()[rotated.ID] {
+		t.result.Notice = "credentials issued with the old secret are still valid. If the secret was leaked, revoke the key and those credentials: berth key revoke " + rotated.ID
 	}
 	return nil
 }
@@ -325,9 +325,9 @@ func (c *NoteKeyUse) apply(t *entryTx) error {
 			continue
 		}
 		if at := time.UnixMicro(micros).UTC(); at.After(k.LastUsedAt) {
-			n := *k
-			n.LastUsedAt = at
-			keys.Put(t, &n)
+			updated := *k
+			updated.LastUsedAt = at
+			keys.Put(t, &updated)
 		}
 	}
 	return nil

@@ -17,19 +17,19 @@ import (
 // If the credential would expire after the caller's, its expiry is moved up. If it has no AllowedIPs, it inherits the
 // caller's. Both changes are reported in Result.Notice. Addresses outside the caller's AllowedIPs are an error.
 func (t keyRules) confine(what string, r *model.Restrictions) error {
-	own := t.callerRestrictions()
-	if own.HasExpired(t.at) {
+	caller := t.callerRestrictions()
+	if caller.HasExpired(t.at) {
 		return model.Errorf(model.CodeUnauthorized, "your session has expired").Advise("To log in again: `berth login`")
 	}
 
 	var limits []string
-	if r.Outlasts(own) {
-		r.ExpiresAt = own.ExpiresAt
-		limits = append(limits, "until "+words.ExactTime(own.ExpiresAt))
+	if r.Outlasts(caller) {
+		r.ExpiresAt = caller.ExpiresAt
+		limits = append(limits, "until "+words.ExactTime(caller.ExpiresAt))
 	}
-	if len(r.AllowedIPs) == 0 && len(own.AllowedIPs) > 0 {
-		r.AllowedIPs = own.AllowedIPs
-		limits = append(limits, "from "+shortList(own.AllowedIPs))
+	if len(r.AllowedIPs) == 0 && len(caller.AllowedIPs) > 0 {
+		r.AllowedIPs = caller.AllowedIPs
+		limits = append(limits, "from "+shortList(caller.AllowedIPs))
 	}
 	if len(limits) > 0 {
 		t.result.Notice = what + " is only valid " + strings.Join(limits, " and ") +
@@ -37,21 +37,21 @@ func (t keyRules) confine(what string, r *model.Restrictions) error {
 	}
 
 	// Record which key and which people issued the credential, so that it can be revoked along with them.
-	r.IssuedWith = own.IssuedWith
+	r.IssuedWith = caller.IssuedWith
 	r.IssuedBy = t.peopleBehindCaller()
 	return t.checkRestrictions(what, r)
 }
 
 // checkRestrictions rejects a credential that's valid for longer, or from more addresses, than the caller's own.
 func (t keyRules) checkRestrictions(what string, r *model.Restrictions) error {
-	own := t.callerRestrictions()
-	if r.Outlasts(own) {
+	caller := t.callerRestrictions()
+	if r.Outlasts(caller) {
 		return t.deniedError(what + " can't outlive " + t.callerCredential() +
-			", which expires on " + words.Time(own.ExpiresAt))
+			", which expires on " + words.Time(caller.ExpiresAt))
 	}
-	if !own.Covers(r.AllowedIPs) {
+	if !caller.Covers(r.AllowedIPs) {
 		return t.deniedError(what + " can't allow more IP addresses than your API key, which is restricted to " +
-			shortList(own.AllowedIPs))
+			shortList(caller.AllowedIPs))
 	}
 	return nil
 }

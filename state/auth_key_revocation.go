@@ -148,13 +148,13 @@ func (t keyRules) revoke(old *model.Key) {
 		return
 	}
 
-	n := *old
-	n.RevokedAt = t.at
-	n.ModifyIndex = t.index
-	keys.Put(t, &n)
+	revoked := *old
+	revoked.RevokedAt = t.at
+	revoked.ModifyIndex = t.index
+	keys.Put(t, &revoked)
 
-	t.addKeyEvent(&n, "revoked")
-	t.removeServiceUser(&n)
+	t.addKeyEvent(&revoked, "revoked")
+	t.removeServiceUser(&revoked)
 }
 
 // removeServiceUser removes the user that was created for a service key from its workspace. It does nothing for other

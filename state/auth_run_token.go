@@ -172,11 +172,11 @@ func (t *entryTx) checkChild(child *model.Instance) error {
 
 // checkChangedChild checks an update of an instance, if it's a child. A parent can read its children, so anything that
 // the owner gives to a child, such as a secret, would be exposed to the parent by accident.
-func checkChangedChild(in memdb.Reader, old, n *model.Instance) error {
-	if n.Parent == "" {
+func checkChangedChild(in memdb.Reader, old, updated *model.Instance) error {
+	if updated.Parent == "" {
 		return nil
 	}
-	parent := instances.Get(in, "id", n.Parent)
+	parent := instances.Get(in, "id", updated.Parent)
 	if parent == nil {
 		return nil
 	}
@@ -184,10 +184,10 @@ func checkChangedChild(in memdb.Reader, old, n *model.Instance) error {
 	// The child can keep the secrets that it already has.
 	allowed := parent.Spec
 	allowed.Secrets = slices.Concat(allowed.Secrets, old.Spec.Secrets)
-	if err := checkWithinParent(n, &allowed); err != nil {
+	if err := checkWithinParent(updated, &allowed); err != nil {
 		return err
 	}
-	return checkSiblings(in, n)
+	return checkSiblings(in, updated)
 }
 
 // checkWithinParent rejects a child that has secrets, shares or published ports that its parent doesn't have. It also
@@ -333,16 +333,16 @@ func (t runRules) resetIdleParent(child *model.Instance) {
 			continue
 		}
 
-		n := *run
+		updated := *run
 		switch {
 		case run.IsIdleInBusyGang || run.IsIdleService():
 			// The run is only marked as idle, so clear the mark.
-			n.IsIdleInBusyGang = false
-			n.UnusedSince = time.Time{}
-			t.put(&n)
+			updated.IsIdleInBusyGang = false
+			updated.UnusedSince = time.Time{}
+			t.put(&updated)
 		case run.IsIdle() && t.view().hasBusyChildren(run):
 			// The run is about to be stopped for being idle, so cancel the stop.
-			t.withdrawWarning(&n, model.ReasonIdle, childrenAreActive)
+			t.withdrawWarning(&updated, model.ReasonIdle, childrenAreActive)
 		}
 	}
 }

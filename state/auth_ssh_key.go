@@ -33,11 +33,11 @@ func (c *AddAuthorizedKey) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "can't add SSH key: workspace %s is archived", w.Slug)
 	}
 
-	n := model.SSHKey{ID: c.ID, Name: c.Name, PublicKey: c.PublicKey, CreatedAt: t.at}
-	if err := n.Validate(); err != nil {
+	key := model.SSHKey{ID: c.ID, Name: c.Name, PublicKey: c.PublicKey, CreatedAt: t.at}
+	if err := key.Validate(); err != nil {
 		return err
 	}
-	if err := t.keys.confine("the SSH key", &n.Restrictions); err != nil {
+	if err := t.keys.confine("the SSH key", &key.Restrictions); err != nil {
 		return err
 	}
 
@@ -45,17 +45,17 @@ func (c *AddAuthorizedKey) apply(t *entryTx) error {
 	own := model.AuthorizedKeys{Workspace: w.ID, User: t.env.Principal}
 	if old := authorizedKeys.Get(t, "id", w.ID, t.env.Principal); old != nil {
 		own.Keys = slices.DeleteFunc(slices.Clone(old.Keys), func(k model.SSHKey) bool {
-			replaced := k.PublicKey == n.PublicKey && n.Outlasts(&k.Restrictions)
+			replaced := k.PublicKey == key.PublicKey && key.Outlasts(&k.Restrictions)
 			return k.HasExpired(t.at) || replaced
 		})
 	}
 
 	for _, existing := range own.Keys {
 		switch {
-		case existing.Name == n.Name:
-			return model.Errorf(model.CodeExists, "SSH key %q already exists in workspace %s", n.Name, w.Slug).
+		case existing.Name == key.Name:
+			return model.Errorf(model.CodeExists, "SSH key %q already exists in workspace %s", key.Name, w.Slug).
 				Advise("Choose a different name, or delete the existing key first")
-		case existing.PublicKey == n.PublicKey:
+		case existing.PublicKey == key.PublicKey:
 			return model.Errorf(model.CodeExists,
 				"this SSH key was already added to workspace %s as %q", w.Slug, existing.Name)
 		}
@@ -69,9 +69,9 @@ func (c *AddAuthorizedKey) apply(t *entryTx) error {
 		return err
 	}
 
-	own.Keys = append(own.Keys, n)
+	own.Keys = append(own.Keys, key)
 	authorizedKeys.Put(t, &own)
-	t.result.Object = n.ID
+	t.result.Object = key.ID
 	return nil
 }
 
@@ -104,14 +104,14 @@ func (t keyRules) removeSSHKeysOf(old *model.AuthorizedKeys, isRemoved func(mode
 		return 0
 	}
 
-	n := *old
-	n.Keys = slices.DeleteFunc(slices.Clone(old.Keys), isRemoved)
-	if len(n.Keys) == 0 {
+	remaining := *old
+	remaining.Keys = slices.DeleteFunc(slices.Clone(old.Keys), isRemoved)
+	if len(remaining.Keys) == 0 {
 		authorizedKeys.Delete(t, old)
 	} else {
-		authorizedKeys.Put(t, &n)
+		authorizedKeys.Put(t, &remaining)
 	}
-	return len(old.Keys) - len(n.Keys)
+	return len(old.Keys) - len(remaining.Keys)
 }
 
 // removeSSHKeys deletes SSH keys of all users, and returns how many it deleted. isIssued selects them by their
@@ -138,9 +138,9 @@ func (t instanceRules) expireSSHKeys(issuers []*model.Key) (count int) {
 	for _, k := range issuers {
 		for inst := range instances.Scan(t, "issuer", k.ID) {
 			if !inst.SSHKeyRestrictions.HasExpired(t.at) {
-				n := *inst
-				n.SSHKeyRestrictions.ExpiresAt = t.at
-				t.put(&n)
+				expired := *inst
+				expired.SSHKeyRestrictions.ExpiresAt = t.at
+				t.put(&expired)
 				count++
 			}
 		}
@@ -148,9 +148,9 @@ func (t instanceRules) expireSSHKeys(issuers []*model.Key) (count int) {
 	return count
 }
 
-func findSSHKey(in *model.AuthorizedKeys, id string) *model.SSHKey {
-	if i := slices.IndexFunc(in.Keys, func(k model.SSHKey) bool { return k.ID == id }); i >= 0 {
-		return &in.Keys[i]
+func findSSHKey(row *model.AuthorizedKeys, id string) *model.SSHKey {
+	if i := slices.IndexFunc(row.Keys, func(k model.SSHKey) bool { return k.ID == id }); i >= 0 {
+		return &row.Keys[i]
 	}
 	return nil
 }
@@ -174,14 +174,14 @@ func (t restorer) restoreSSHKeys(present View) {
 	// restrictions that they had then. Otherwise they expire, unless the API key that created the instance
 	// (IssuedWith[0]) still exists and wasn't revoked.
 	for inst := range instances.Scan(t, "issuer") {
-		n := *inst
+		updated := *inst
 		if current := present.Instance(inst.ID); current != nil {
-			n.SSHKeyRestrictions = current.SSHKeyRestrictions
+			updated.SSHKeyRestrictions = current.SSHKeyRestrictions
 		} else if k := present.Key(inst.SSHKeyRestrictions.IssuedWith[0]); k == nil || !k.RevokedAt.IsZero() {
-			n.SSHKeyRestrictions.ExpiresAt = t.at
+			updated.SSHKeyRestrictions.ExpiresAt = t.at
 		}
-		if !n.SSHKeyRestrictions.ExpiresAt.Equal(inst.SSHKeyRestrictions.ExpiresAt) {
-			t.instances.put(&n)
+		if !updated.SSHKeyRestrictions.ExpiresAt.Equal(inst.SSHKeyRestrictions.ExpiresAt) {
+			t.instances.put(&updated)
 		}
 	}
 }

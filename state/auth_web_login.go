@@ -12,18 +12,18 @@ import (
 // checkLogin rejects a change to a spec that makes a web app public or publishes a port, if the cluster requires a
 // login. An instance that already had such a setting can keep it, but the setting has no effect (see HasPublicWebApps
 // and model.Run.RequiresLogin).
-func (t instanceRules) checkLogin(old, n *model.RunSpec) error {
+func (t instanceRules) checkLogin(old, updated *model.RunSpec) error {
 	if !t.cluster().RequiresLogin {
 		return nil
 	}
 
-	if n.WebAccess == model.WebPublic && old.WebAccess != model.WebPublic {
+	if updated.WebAccess == model.WebPublic && old.WebAccess != model.WebPublic {
 		return model.Errorf(model.CodeDenied, "public web apps are disabled on this cluster").
 			Advise("Use --access web=members instead")
 	}
 
 	isPublished := func(p model.Port) bool { return p.Publish }
-	if slices.ContainsFunc(n.Ports, isPublished) && !slices.ContainsFunc(old.Ports, isPublished) {
+	if slices.ContainsFunc(updated.Ports, isPublished) && !slices.ContainsFunc(old.Ports, isPublished) {
 		return model.Errorf(model.CodeDenied, "public ports are disabled on this cluster").
 			Advise("Forward the port instead: `berth port-forward INSTANCE PORT`")
 	}

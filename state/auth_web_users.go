@@ -10,13 +10,13 @@ import (
 // An instance's web users are the workspace members who were invited to open its web apps, such as Jupyter.
 
 // checkWebUsers rejects new web users who aren't members of the workspace. Arrays can't have web users at all.
-func (t instanceRules) checkWebUsers(w *model.Workspace, old, n *model.Instance) error {
-	if n.JobArray != nil && len(n.WebUsers) > 0 {
+func (t instanceRules) checkWebUsers(w *model.Workspace, old, updated *model.Instance) error {
+	if updated.JobArray != nil && len(updated.WebUsers) > 0 {
 		return model.InvalidField("web_users",
-			"%s is an array, so its web apps can't be shared with individual users", n.Name)
+			"%s is an array, so its web apps can't be shared with individual users", updated.Name)
 	}
 
-	for _, user := range n.WebUsers {
+	for _, user := range updated.WebUsers {
 		m := members.Get(t, "id", w.ID, user)
 		member := m != nil && m.Role != ""
 		if !member && !slices.Contains(old.WebUsers, user) {
@@ -35,14 +35,14 @@ func (t instanceRules) removeWebUser(workspace, user string) int {
 	shared := slices.Collect(memdb.Filter(candidates, isShared))
 
 	for _, old := range shared {
-		n := *old
-		n.WebUsers = nil
+		updated := *old
+		updated.WebUsers = nil
 		for _, name := range old.WebUsers {
 			if name != user {
-				n.WebUsers = append(n.WebUsers, name)
+				updated.WebUsers = append(updated.WebUsers, name)
 			}
 		}
-		t.put(&n)
+		t.put(&updated)
 	}
 	return len(shared)
 }

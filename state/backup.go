@@ -203,35 +203,35 @@ func (c *EndBackup) apply(t *entryTx) error {
 		t.position.UrgentIndex = t.index
 	}
 
-	n := *open
-	n.Phase = model.BackupComplete
-	n.Base = ""
-	n.From = ""
-	n.CompletedAt = cmp.Or(n.CompletedAt, t.at)
-	n.Head = c.Head
-	n.DataMiB = c.DataMiB
-	n.StoredMiB = c.StoredMiB
-	n.HasMetrics = c.HasMetrics
+	completed := *open
+	completed.Phase = model.BackupComplete
+	completed.Base = ""
+	completed.From = ""
+	completed.CompletedAt = cmp.Or(completed.CompletedAt, t.at)
+	completed.Head = c.Head
+	completed.DataMiB = c.DataMiB
+	completed.StoredMiB = c.StoredMiB
+	completed.HasMetrics = c.HasMetrics
 
 	readFromOriginal := open.From == "" // as opposed to copied from another target
 	if !source.IsDisk() {
-		t.deleteReplacedBackups(&n, source)
+		t.deleteReplacedBackups(&completed, source)
 	} else if readFromOriginal {
-		n.SizeMiB = volumes.Get(t, "id", source.ID).SizeMiB // the volume may have grown
-		n.CapturedAt = t.at.Add(-time.Duration(c.AgeMS) * time.Millisecond)
+		completed.SizeMiB = volumes.Get(t, "id", source.ID).SizeMiB // the volume may have grown
+		completed.CapturedAt = t.at.Add(-time.Duration(c.AgeMS) * time.Millisecond)
 	}
 
-	backups.Put(t, &n)
-	backupFailures.Delete(t, &backupFailure{Subject: n.Subject})
+	backups.Put(t, &completed)
+	backupFailures.Delete(t, &backupFailure{Subject: completed.Subject})
 	return nil
 }
 
 // deleteReplacedBackups deletes the backups that newest replaces, for a subject that keeps no history.
 func (t *entryTx) deleteReplacedBackups(newest *model.Backup, s *Source) {
 	// If the original is gone, keep one copy of the same data in another target, so that it's still in two places.
-	var second *model.Backup
+	var secondCopy *model.Backup
 	if needsSecondBackup(t, s, t.at) {
-		second = newestBackup(t, s.Subject, func(b *model.Backup) bool {
+		secondCopy = newestBackup(t, s.Subject, func(b *model.Backup) bool {
 			return isSafe(t, b, s, t.at) && b.CreatedAt.Equal(newest.CreatedAt) && b.Target != newest.Target
 		})
 	}
@@ -239,7 +239,7 @@ func (t *entryTx) deleteReplacedBackups(newest *model.Backup, s *Source) {
 	for old := range memdb.Filter(backupsOf(t, s.Subject), isComplete) {
 		// An empty backup never replaces one with data, which may be the only copy left.
 		replaced := newest.HasData() || !old.HasData()
-		if old != second && replaced {
+		if old != secondCopy && replaced {
 			t.deleteBackup(old)
 		}
 	}
@@ -274,13 +274,13 @@ func (c *MarkBackupDamaged) apply(t *entryTx) error {
 		return nil
 	}
 
-	n := *old
-	n.Problem = cmp.Or(c.Problem, "integrity check failed")
-	backups.Put(t, &n)
-	t.cancelOpenBackup(n.Subject) // a backup in progress may share the damaged chunks
+	damaged := *old
+	damaged.Problem = cmp.Or(c.Problem, "integrity check failed")
+	backups.Put(t, &damaged)
+	t.cancelOpenBackup(damaged.Subject) // a backup in progress may share the damaged chunks
 
-	why := "the backup from " + words.Time(n.CreatedAt) + " is corrupt (" + n.Problem + ")"
-	t.noteBackupFailure(FindSource(t, n.Subject, t.at), why, "")
+	why := "the backup from " + words.Time(damaged.CreatedAt) + " is corrupt (" + damaged.Problem + ")"
+	t.noteBackupFailure(FindSource(t, damaged.Subject, t.at), why, "")
 	return nil
 }
 
@@ -306,11 +306,11 @@ func (t *entryTx) deleteBackup(b *model.Backup) {
 		return
 	}
 
-	n := *b
-	n.Phase = model.BackupDeleting
-	n.Base = ""
-	n.From = ""
-	backups.Put(t, &n)
+	deleting := *b
+	deleting.Phase = model.BackupDeleting
+	deleting.Base = ""
+	deleting.From = ""
+	backups.Put(t, &deleting)
 }
 
 func (t *entryTx) cancelOpenBackup(s model.Subject) {
@@ -339,9 +339,9 @@ func (c *ForgetBackup) apply(t *entryTx) error {
 	next := memdb.First(memdb.Filter(backupRowsOf(t, old.Subject), isNext))
 	if next != nil && old.Subject.IsDisk() {
 		sharedMiB := min(old.StoredMiB-c.FreedMiB, next.DataMiB-next.StoredMiB)
-		n := *next
-		n.StoredMiB += max(0, sharedMiB)
-		backups.Put(t, &n)
+		updated := *next
+		updated.StoredMiB += max(0, sharedMiB)
+		backups.Put(t, &updated)
 	}
 	return nil
 }

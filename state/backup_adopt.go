@@ -329,9 +329,9 @@ type EndStoreRead struct {
 }
 
 func (c *EndStoreRead) apply(t *entryTx) error {
-	n := *t.cluster()
-	n.Recovery.UnreadStores = withoutTarget(n.Recovery.UnreadStores, c.Target)
-	clusters.Put(t, &n)
+	cluster := *t.cluster()
+	cluster.Recovery.UnreadStores = withoutTarget(cluster.Recovery.UnreadStores, c.Target)
+	clusters.Put(t, &cluster)
 
 	// The bucket has just been read, so it works, and it may be a different bucket than before. Clear the earlier
 	// failures, so that they don't delay new backups.
@@ -361,32 +361,32 @@ func withoutTarget(targets []string, target string) []string {
 func (t *entryTx) startReadingStores() {
 	t.dropBucketClaim()
 
-	n := *t.cluster()
-	earlierRecovery := n.Recovery
-	n.Recovery = model.Recovery{Since: t.view().At()}
+	cluster := *t.cluster()
+	earlierRecovery := cluster.Recovery
+	cluster.Recovery = model.Recovery{Since: t.view().At()}
 
 	// A backup that's in progress in this state may have finished in the lost log entries. Delete its row, so that it
 	// can be adopted like any other backup, and so that its data isn't deleted as unfinished.
 	for b := range t.view().OpenBackups() {
-		n.Recovery.Since = earliest(n.Recovery.Since, b.CreatedAt)
+		cluster.Recovery.Since = earliest(cluster.Recovery.Since, b.CreatedAt)
 		backups.Delete(t, b)
 	}
 
-	if n.Bucket != nil {
-		n.Recovery.UnreadStores = []string{bucketBackupTarget}
+	if cluster.Bucket != nil {
+		cluster.Recovery.UnreadStores = []string{bucketBackupTarget}
 	} else if t.view().HasSeveralNodes() {
 		for node := range nodes.Scan(t, "id") {
-			n.Recovery.UnreadStores = append(n.Recovery.UnreadStores, node.ID)
+			cluster.Recovery.UnreadStores = append(cluster.Recovery.UnreadStores, node.ID)
 		}
 	}
 
 	// The state may come from an earlier restore, and still be missing the backups on a node that hasn't reconnected.
 	for _, target := range earlierRecovery.UnreadStores {
-		n.Recovery.Since = earliest(n.Recovery.Since, earlierRecovery.Since)
-		if !slices.Contains(n.Recovery.UnreadStores, target) {
-			n.Recovery.UnreadStores = append(n.Recovery.UnreadStores, target)
+		cluster.Recovery.Since = earliest(cluster.Recovery.Since, earlierRecovery.Since)
+		if !slices.Contains(cluster.Recovery.UnreadStores, target) {
+			cluster.Recovery.UnreadStores = append(cluster.Recovery.UnreadStores, target)
 		}
 	}
 
-	clusters.Put(t, &n)
+	clusters.Put(t, &cluster)
 }

@@ -36,18 +36,19 @@ func (c *LoseBucket) apply(t *entryTx) error {
 type RereadBucket struct{}
 
 func (*RereadBucket) apply(t *entryTx) error {
-	n := *t.cluster()
-	if n.Bucket == nil || n.Bucket.IsReadOnly {
+	cluster := *t.cluster()
+	if cluster.Bucket == nil || cluster.Bucket.IsReadOnly {
 		return nil
 	}
 
 	// Unless a recovery is under way, the state hasn't lost anything, so any backup that's in the bucket but has no row
 	// was deleted on purpose. Setting Since to now makes AdoptBackup treat such backups as leftovers.
-	if len(n.Recovery.UnreadStores) == 0 {
-		n.Recovery.Since = t.at
+	if len(cluster.Recovery.UnreadStores) == 0 {
+		cluster.Recovery.Since = t.at
 	}
-	n.Recovery.UnreadStores = append(withoutTarget(n.Recovery.UnreadStores, bucketBackupTarget), bucketBackupTarget)
-	clusters.Put(t, &n)
+	otherStores := withoutTarget(cluster.Recovery.UnreadStores, bucketBackupTarget)
+	cluster.Recovery.UnreadStores = append(otherStores, bucketBackupTarget)
+	clusters.Put(t, &cluster)
 
 	// The last snapshot may be gone from the bucket too, so ask for a new one.
 	t.position.SnapshotAt = 0
@@ -63,13 +64,13 @@ func (v View) HasFailedBackups() bool {
 
 // dropBucketClaim makes the bucket read-only.
 func (t *entryTx) dropBucketClaim() {
-	n := *t.cluster()
-	n.LastClaim = ""
-	n.ModifyIndex = t.index
-	if n.Bucket != nil {
-		n.Bucket = new(*n.Bucket)
-		n.Bucket.Claim = model.BucketClaim{}
-		n.Bucket.IsReadOnly = true
+	cluster := *t.cluster()
+	cluster.LastClaim = ""
+	cluster.ModifyIndex = t.index
+	if cluster.Bucket != nil {
+		cluster.Bucket = new(*cluster.Bucket)
+		cluster.Bucket.Claim = model.BucketClaim{}
+		cluster.Bucket.IsReadOnly = true
 	}
-	clusters.Put(t, &n)
+	clusters.Put(t, &cluster)
 }

@@ -28,7 +28,7 @@ const (
 
 // volumesOfGang returns the volume of each rank in an instance's gang, or the one volume of a single-node job. It
 // returns nil if inst is nil or any rank has no volume.
-func volumesOfGang(in memdb.Reader, inst *model.Instance) (all []*model.Volume) {
+func volumesOfGang(in memdb.Reader, inst *model.Instance) (gangVolumes []*model.Volume) {
 	if inst == nil {
 		return nil
 	}
@@ -38,9 +38,9 @@ func volumesOfGang(in memdb.Reader, inst *model.Instance) (all []*model.Volume) 
 		if v == nil {
 			return nil
 		}
-		all = append(all, v)
+		gangVolumes = append(gangVolumes, v)
 	}
-	return all
+	return gangVolumes
 }
 
 // rankOfVolume returns the gang rank whose current volume is s, or nil if s isn't the volume of a rank.

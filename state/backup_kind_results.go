@@ -134,9 +134,9 @@ type OutdateBackups struct {
 func (c *OutdateBackups) apply(t *entryTx) error {
 	// A volume counts as changed if it became idle after its last backup, so restart its idle time.
 	if v := volumes.Get(t, "id", c.Volume); v != nil && !mayBeInUse(v) {
-		n := *v
-		n.IdleSince = t.at
-		t.volumes.put(&n)
+		updated := *v
+		updated.IdleSince = t.at
+		t.volumes.put(&updated)
 	}
 	t.outdateResults(c.Volume)
 	return nil
@@ -150,9 +150,9 @@ func (t *entryTx) outdateResults(volume string) {
 			t.deleteBackup(b)
 			continue
 		}
-		n := *b
-		n.IsOutdated = true
-		backups.Put(t, &n)
+		outdated := *b
+		outdated.IsOutdated = true
+		backups.Put(t, &outdated)
 	}
 }
 
@@ -161,12 +161,12 @@ func (t *entryTx) outdateResults(volume string) {
 // owner.
 func (t *entryTx) withdrawResults(v *model.Volume) {
 	for b := range backupsOf(t, ResultsOf(v.ID)) {
-		n := *b
-		n.IsWithdrawn = b.IsOutdated
-		if !n.IsWithdrawn {
-			n.Owner = v.Owner
+		updated := *b
+		updated.IsWithdrawn = b.IsOutdated
+		if !updated.IsWithdrawn {
+			updated.Owner = v.Owner
 		}
-		backups.Put(t, &n)
+		backups.Put(t, &updated)
 	}
 }
 

@@ -21,12 +21,12 @@ func (t instanceRules) forgetUpload(id string) {
 		return
 	}
 
-	n := *inst
-	if n.Kind == model.KindJob {
-		n.Code = n.Spec.Upload
+	updated := *inst
+	if updated.Kind == model.KindJob {
+		updated.Code = updated.Spec.Upload
 	}
-	n.Spec.Upload = nil
-	t.put(&n)
+	updated.Spec.Upload = nil
+	t.put(&updated)
 }
 
 // jobUploadOf returns the upload to unpack into a job's new volume, or nil if there is none.
@@ -57,11 +57,11 @@ func neededUpload(inst *model.Instance) *model.Upload {
 }
 
 // NeededUploads returns the archives that the servers must keep, ordered by ID.
-func NeededUploads(in memdb.Reader) (all []*model.Upload) {
+func NeededUploads(in memdb.Reader) (uploads []*model.Upload) {
 	for inst := range instances.Scan(in, "upload") {
-		all = append(all, neededUpload(inst))
+		uploads = append(uploads, neededUpload(inst))
 	}
-	return slices.CompactFunc(all, func(a, b *model.Upload) bool { return a.ID == b.ID })
+	return slices.CompactFunc(uploads, func(a, b *model.Upload) bool { return a.ID == b.ID })
 }
 
 // UploadOf returns the backup subject that identifies an upload.

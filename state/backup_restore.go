@@ -34,35 +34,35 @@ func (c *RestoreVolume) apply(t *entryTx) error {
 		return old.NoVolumeError()
 	}
 
-	n := *old
-	if err := t.volumes.startFromBackup(&n, c.Backup); err != nil {
+	inst := *old
+	if err := t.volumes.startFromBackup(&inst, c.Backup); err != nil {
 		return err
 	}
 
 	from := backups.Get(t, "id", c.Backup)
-	t.result.Object = n.ID
-	t.result.Notice = "instance " + n.Name + " restored from the backup taken at " + words.Time(from.CreatedAt)
+	t.result.Object = inst.ID
+	t.result.Notice = "instance " + inst.Name + " restored from the backup taken at " + words.Time(from.CreatedAt)
 
 	// Keep the old volume, because it may contain changes that aren't in the backup.
-	if v := volumes.Get(t, "id", n.Volume); v != nil {
+	if v := volumes.Get(t, "id", inst.Volume); v != nil {
 		loss := " (later changes aren't included)"
 		if v.ID == from.Subject.ID && !HasChangedSince(v, from) {
 			loss = " (no changes since then)"
 		}
-		fate := t.volumes.setAside(&n)
+		fate := t.volumes.setAside(&inst)
 		t.result.Notice += fmt.Sprintf("%s. The old volume %s %s", loss, v.ID, fate)
 	}
 
 	// Go back to the image that the backup was made with, if possible. The backup's files belong with that image, and
 	// would be set aside if the instance started with a different one.
-	if t.view().canReturnTo(&n, from.Origin) {
-		n.Spec.ImageDigest = from.Origin.ImageDigest
-		t.result.Notice += ". Image " + n.Spec.Image + " was rolled back to match the backup"
+	if t.view().canReturnTo(&inst, from.Origin) {
+		inst.Spec.ImageDigest = from.Origin.ImageDigest
+		t.result.Notice += ". Image " + inst.Spec.Image + " was rolled back to match the backup"
 	}
 
-	t.instances.put(&n)
-	t.addEventOf("instance.restored", &n, "", t.result.Notice)
-	return t.runs.abandonActive(&n)
+	t.instances.put(&inst)
+	t.addEventOf("instance.restored", &inst, "", t.result.Notice)
+	return t.runs.abandonActive(&inst)
 }
 
 // startFromBackup checks that an instance can use a backup, and sets inst.FromBackup. The caller must store inst.
@@ -161,7 +161,7 @@ func (c *ShowBackup) apply(t *entryTx) error {
 		}
 	}
 
-	n := &model.Volume{
+	temp := &model.Volume{
 		ID:             t.derivedID(),
 		Workspace:      v.Workspace,
 		Instance:       v.Instance,
@@ -178,18 +178,18 @@ func (c *ShowBackup) apply(t *entryTx) error {
 	}
 
 	// Prefer the original volume's node, which already has the instance's image.
-	node, why := chooseTarget(t, n, from.IsFromWorker, v.Node)
+	node, why := chooseTarget(t, temp, from.IsFromWorker, v.Node)
 	if node == nil {
-		node, why = chooseTarget(t, n, from.IsFromWorker, "")
+		node, why = chooseTarget(t, temp, from.IsFromWorker, "")
 	}
 	if node == nil {
 		return model.Errorf(model.CodeConflict, "can't open the backup of %s on any node: %s", v.Name, why)
 	}
 
 	// Transfer the data as if the volume were being moved to the node, with the backup as the source.
-	n.Node = node.ID
-	n.Incoming = &model.Move{Node: node.ID, Backup: from.ID, DataMiB: from.DataMiB}
-	t.volumes.startMove(n)
-	t.result.Object = n.ID
+	temp.Node = node.ID
+	temp.Incoming = &model.Move{Node: node.ID, Backup: from.ID, DataMiB: from.DataMiB}
+	t.volumes.startMove(temp)
+	t.result.Object = temp.ID
 	return nil
 }

@@ -94,24 +94,24 @@ func withKeptBackup(in memdb.Reader, v *model.Volume, text string) string {
 
 // keepOnlyBackups records that a deleted volume's disk is gone. Its row stays, so that its backups can be restored.
 func (t volumeRules) keepOnlyBackups(v *model.Volume) {
-	n := *v
-	n.OnDisk = false
-	n.TrimIndex = 0
-	n.Reason = model.ReasonVolumeLost
-	n.Message = "deleted"
-	t.put(&n)
+	deleted := *v
+	deleted.OnDisk = false
+	deleted.TrimIndex = 0
+	deleted.Reason = model.ReasonVolumeLost
+	deleted.Message = "deleted"
+	t.put(&deleted)
 }
 
 // dropBackups stops protecting a volume's backups, so that they're deleted. It also deletes the volume itself, if that
 // hasn't happened yet.
 func (t volumeRules) dropBackups(v *model.Volume, why string) {
-	n := *v
-	n.BackupsKeptUntil = time.Time{}
+	unprotected := *v
+	unprotected.BackupsKeptUntil = time.Time{}
 	if v.KeepsBackups() {
-		t.put(&n)
-		t.addEventOf("volume.purging", &n, "", "deleting backups of "+n.Name+": "+why)
+		t.put(&unprotected)
+		t.addEventOf("volume.purging", &unprotected, "", "deleting backups of "+unprotected.Name+": "+why)
 	} else if !v.Purging {
-		t.purge(&n, why)
+		t.purge(&unprotected, why)
 	}
 }
 
@@ -121,9 +121,9 @@ func (t volumeRules) shortenProtection(w *model.Workspace) {
 	end := t.at.Add(max(w.Retention.Duration(), model.PurgeWarning))
 	for v := range volumes.Scan(t, "detached", w.ID) {
 		if v.BackupsKeptUntil.After(end) {
-			n := *v
-			n.BackupsKeptUntil = end
-			t.put(&n)
+			updated := *v
+			updated.BackupsKeptUntil = end
+			t.put(&updated)
 		}
 	}
 }

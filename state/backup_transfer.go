@@ -18,32 +18,32 @@ import (
 func (t volumeRules) transferBackups(old, v *model.Volume) {
 	t.cancelOpenBackup(v.Subject())
 
-	all := slices.Collect(backupsOf(t, v.Subject()))
-	for i, b := range all {
-		n := *b
+	history := slices.Collect(backupsOf(t, v.Subject()))
+	for i, b := range history {
+		updated := *b
 		switch {
 		case b.IsWithdrawn && b.Owner != v.Owner:
 			// The backup was withdrawn in an earlier transfer, and stays with its owner from that time.
 			continue
 		case b.IsWithdrawn:
 			// The volume is going back to the backup's owner.
-			n.IsWithdrawn = false
-			n.VolumeName = ""
-			n.ExpiresAt = time.Time{}
+			updated.IsWithdrawn = false
+			updated.VolumeName = ""
+			updated.ExpiresAt = time.Time{}
 		case !HasChangedSince(v, b):
 			// The backup contains the same files as the volume, so there's nothing to hide.
-			n.Owner = v.Owner
+			updated.Owner = v.Owner
 		default:
 			// The backup may contain deleted files, so it stays with the previous owner. Its retention period starts
 			// with the next backup, if there is one.
-			n.IsWithdrawn = true
-			n.Owner = old.Owner
-			n.VolumeName = old.Name
-			if i+1 < len(all) {
-				n.ExpiresAt = all[i+1].CreatedAt.Add(model.BackupRetention)
+			updated.IsWithdrawn = true
+			updated.Owner = old.Owner
+			updated.VolumeName = old.Name
+			if i+1 < len(history) {
+				updated.ExpiresAt = history[i+1].CreatedAt.Add(model.BackupRetention)
 			}
 		}
-		backups.Put(t, &n)
+		backups.Put(t, &updated)
 	}
 
 	t.offerWithdrawnBackup(v)
@@ -62,11 +62,11 @@ func (t volumeRules) offerWithdrawnBackup(v *model.Volume) {
 		return
 	}
 
-	n := *b
-	n.IsWithdrawn = false
-	n.Owner = v.Owner
-	n.VolumeName = ""
-	backups.Put(t, &n)
+	offered := *b
+	offered.IsWithdrawn = false
+	offered.Owner = v.Owner
+	offered.VolumeName = ""
+	backups.Put(t, &offered)
 }
 
 // isWithdrawnBackupExpired reports whether a withdrawn backup should be deleted. As with other backups, its retention

@@ -68,7 +68,7 @@ func (t runRules) limitStartup(r *model.RunLifetime) {
 }
 
 // UnchargedRuns returns the runs in a heartbeat that are placed on its node and have time that hasn't been charged yet.
-func (v View) UnchargedRuns(beat model.Heartbeat) (all []model.RunLifetime) {
+func (v View) UnchargedRuns(beat model.Heartbeat) (uncharged []model.RunLifetime) {
 	for _, r := range beat.Runs {
 		m := billing.Meters.Get(v, r.Run)
 		if m == nil || m.Node != beat.Node {
@@ -80,10 +80,10 @@ func (v View) UnchargedRuns(beat model.Heartbeat) (all []model.RunLifetime) {
 		startupMS := max(r.Unused.StartupMS, m.Unused.StartupMS)
 		billableMS := startupMS + r.LivedMS - r.Unused.BrokenMS - m.AgeAtAdoptionMS
 		if startingUp || billableMS > m.ChargedMS {
-			all = append(all, r)
+			uncharged = append(uncharged, r)
 		}
 	}
-	return all
+	return uncharged
 }
 
 // UnchargedCost returns what a run has cost since its latest charge, and its current hourly rate, in micro-USD. Both
@@ -137,15 +137,15 @@ func (v View) WithMeter(run *model.Run, now time.Time) *model.Run {
 		return run
 	}
 
-	n := *run
-	n.ChargedMS, _ = v.estimateLifetime(m, now)
-	n.Cost = m.Spent() + m.Cost(m.ChargedMS, n.ChargedMS)
-	n.Unused = m.UnusedTime()
-	n.BrokenReason = m.ExplainBrokenTime()
+	shown := *run
+	shown.ChargedMS, _ = v.estimateLifetime(m, now)
+	shown.Cost = m.Spent() + m.Cost(m.ChargedMS, shown.ChargedMS)
+	shown.Unused = m.UnusedTime()
+	shown.BrokenReason = m.ExplainBrokenTime()
 	if m.Lease.IsDeadline {
-		n.PaidUntil = m.Lease.PaidUntil
+		shown.PaidUntil = m.Lease.PaidUntil
 	}
-	return &n
+	return &shown
 }
 
 // estimateLifetime returns how many milliseconds a run would be charged for if its node reported now, and how fast its

@@ -106,9 +106,9 @@ func (c *RenewExternal) apply(t *entryTx) error {
 		return denial
 	}
 
-	n := *run
-	n.ExpiresAt = t.at.Add(model.ExternalLease)
-	t.runs.put(&n)
+	renewed := *run
+	renewed.ExpiresAt = t.at.Add(model.ExternalLease)
+	t.runs.put(&renewed)
 	return nil
 }
 

@@ -73,9 +73,9 @@ func (c *StartStep) apply(t *entryTx) error {
 }
 
 func (t runRules) setStepsExpiry(run *model.Run, at time.Time) {
-	n := *run
-	n.StepsExpireAt = at
-	t.put(&n)
+	updated := *run
+	updated.StepsExpireAt = at
+	t.put(&updated)
 }
 
 // closeMeter closes the meter (the record of charges) of a run that ended at endedAt, with lifetime milliseconds of
@@ -83,28 +83,28 @@ func (t runRules) setStepsExpiry(run *model.Run, at time.Time) {
 //
 // The steps of an external run can still be in progress when the run ends. So a meter with open steps stays until
 // they're all reported, but at most for model.StepReservation. EndStep and Tick call closeMeter again.
-func (t runRules) closeMeter(n *model.Run, lifetime int64, endedAt time.Time) {
-	m := billing.Meters.Get(t, n.ID)
+func (t runRules) closeMeter(run *model.Run, lifetime int64, endedAt time.Time) {
+	m := billing.Meters.Get(t, run.ID)
 	deadline := endedAt.Add(model.StepReservation)
 	clockSetBack := endedAt.After(t.at)
 
 	if m != nil && len(m.Steps) > 0 && t.at.Before(deadline) && !clockSetBack {
-		nextRelease := t.books().ExpireSteps(n.ID)
-		n.StepsExpireAt = earliestKnown(nextRelease, deadline)
-		n.Cost = m.Spent()
+		nextRelease := t.books().ExpireSteps(run.ID)
+		run.StepsExpireAt = earliestKnown(nextRelease, deadline)
+		run.Cost = m.Spent()
 		return
 	}
 
-	n.StepsExpireAt = time.Time{}
-	t.books().Close(n, lifetime)
+	run.StepsExpireAt = time.Time{}
+	t.books().Close(run, lifetime)
 }
 
 // settleSteps updates the cost of a finished external run that still has a meter. It closes the meter once all steps
 // have been reported or have expired.
 func (t runRules) settleSteps(run *model.Run) {
-	n := *run
-	t.closeMeter(&n, 0, n.Times.Ended)
-	t.put(&n)
+	updated := *run
+	t.closeMeter(&updated, 0, updated.Times.Ended)
+	t.put(&updated)
 }
 
 // EndStep reports what a step has used. The cost is charged even if a budget is exhausted, a kill switch is on or the
