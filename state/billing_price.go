@@ -7,7 +7,7 @@ import (
 	"berth/state/billing"
 )
 
-// SetPrice sets the hourly price of a resource. Runs that are already placed keep their rate.
+// SetPrice is the command that sets the hourly price of a resource. Runs that are already on a node keep their rate.
 type SetPrice model.Price
 
 func (c *SetPrice) apply(t *entryTx) error {
@@ -29,7 +29,7 @@ func (c *SetPrice) apply(t *entryTx) error {
 	return nil
 }
 
-// priceLabel is Price.Label with the node's name instead of its ID.
+// priceLabel returns p.Label() for use in messages, with the node's name in place of its ID.
 func (t *entryTx) priceLabel(p model.Price) string {
 	p.Node = nodeName(t, p.Node)
 	return p.Label()
@@ -66,8 +66,8 @@ func (v View) Prices() []model.Price { return valuesOf(billing.Prices.Scan(v, "i
 // ModelPrices returns the prices of language models, ordered by name.
 func (v View) ModelPrices() []model.ModelPrice { return valuesOf(billing.ModelPrices.Scan(v, "id")) }
 
-// SetModelPrice sets a language model's price for the calls (steps) that finish from now on. Clients outside the
-// cluster report these calls, so that they count toward their workspace's budgets.
+// SetModelPrice sets the price of a language model. The price applies to calls to the model that finish from now on.
+// Programs outside the cluster make these calls and report them, so that the cost counts toward a workspace's budgets.
 type SetModelPrice struct {
 	Model  string `cbor:"1,keyasint"`
 	Input  int64  `cbor:"2,keyasint,omitempty"` // micro-USD per million prompt tokens

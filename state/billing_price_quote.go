@@ -10,14 +10,17 @@ import (
 	"berth/state/memdb"
 )
 
-// PriceOf returns what an active run costs, and how long the budgets will pay for it. It adds a note if a price or a
-// budget has no effect on the run, for example because the run started before the price was set. It returns nil if the
-// run isn't active, or if it's free and needs no note.
+// This file works out the prices that users see for runs and nodes. It only reads the state, and charges nothing. A
+// rate is a price in micro-USD per hour. A shortfall is a forecast that a budget will run out before the run ends.
+
+// PriceOf returns what an active run costs, and how long the budgets will pay for it. The result has a note if a price
+// or a budget has no effect on the run, for example because the run started before the price was set. PriceOf returns
+// nil if the run isn't active, or if the run is free and needs no note.
 func (m Costs) PriceOf(run *model.Run, by Caller) *model.RunPrice {
 	if !run.Phase.IsActive() {
 		return nil
 	}
-	note := m.limitGap(run)
+	note := m.limitGap(run) // explains why a price or a budget doesn't apply to this run
 	if run.Rate == 0 && note == "" {
 		return nil
 	}
@@ -27,15 +30,15 @@ func (m Costs) PriceOf(run *model.Run, by Caller) *model.RunPrice {
 	return p
 }
 
-// PriceAt returns what a run would cost at a suggested placement, and how long the budgets would pay for it. It returns
-// nil if the run would be free. A run without a workspace has no budgets.
+// PriceAt returns what a run would cost on the node and GPUs that the scheduler suggests, and how long the budgets
+// would pay for it. It returns nil if the run would be free.
 func (m Costs) PriceAt(run *model.Run, s *Suggestion, by Caller) *model.RunPrice {
 	rate := quoteFor(m, &run.Resources, s).Rate
 	if rate == 0 {
 		return nil
 	}
 	if run.Workspace == "" {
-		return &model.RunPrice{Rate: rate}
+		return &model.RunPrice{Rate: rate} // a run without a workspace has no budgets
 	}
 
 	demand := billing.NewDemand(rate, run.Spec.MaxDuration)
@@ -43,7 +46,7 @@ func (m Costs) PriceAt(run *model.Run, s *Suggestion, by Caller) *model.RunPrice
 	return m.priceOf(run.Workspace, rate, shortfalls, by)
 }
 
-// priceOf builds a RunPrice. shortfalls lists the budgets that will run out, earliest first.
+// priceOf builds the result of PriceOf and PriceAt. shortfalls lists the budgets that will run out, earliest first.
 func (m Costs) priceOf(workspace string, rate int64, shortfalls []billing.Shortfall, by Caller) *model.RunPrice {
 	p := &model.RunPrice{Rate: rate}
 	if len(shortfalls) > 0 {
@@ -54,7 +57,7 @@ func (m Costs) priceOf(workspace string, rate int64, shortfalls []billing.Shortf
 	return p
 }
 
-// quoteFor returns the price of a run at the placement that the scheduler suggests.
+// quoteFor returns the price of a run at the placement that the scheduler suggests. Without one, the quote is zero.
 func quoteFor(in memdb.Reader, r *model.Resources, s *Suggestion) (q billing.Quote) {
 	if s == nil || s.Node == "" {
 		return q
@@ -65,7 +68,9 @@ func quoteFor(in memdb.Reader, r *model.Resources, s *Suggestion) (q billing.Quo
 			q.AddGPU(in, d, int64(a.Milli))
 		}
 	}
-	q.AddHost(in, s.Node, new(GrantOn(in, s.Node, *r))) // the CPUs and memory that the run would get there
+
+	// Add the CPUs and memory that the run would be granted on that node.
+	q.AddHost(in, s.Node, new(GrantOn(in, s.Node, *r)))
 	return q
 }
 
@@ -102,8 +107,8 @@ func (m Costs) NodePrice(n *model.Node, devices []*gpu.Device) int64 {
 	return quote.Rate
 }
 
-// brokenNote explains why an active run isn't being charged. It returns "" if all of its GPUs work, or if the run
-// accepts the fault.
+// brokenNote returns a note that a run isn't being charged because one of its GPUs is broken. It returns "" if all of
+// the run's GPUs work, or if the run is charged despite the fault (see paysForBrokenGPU).
 func (m Costs) brokenNote(run *model.Run) string {
 	if d := m.UnchargedGPU(run); d != nil {
 		return "not charged: " + describeFault(m, d)
@@ -119,8 +124,8 @@ func (v View) UnchargedGPU(run *model.Run) *gpu.Device {
 	return brokenGPUOf(v, run)
 }
 
-// paysForBrokenGPU reports whether a run is charged despite a broken GPU. That's the case if its fault policy is
-// "observe", which lets runs keep using faulty GPUs.
+// paysForBrokenGPU reports whether a run is charged despite a broken GPU. That's the case if the GPU is still present
+// and the run's fault policy is "observe", which lets runs keep using faulty GPUs.
 func paysForBrokenGPU(in memdb.Reader, run *model.Run) bool {
 	d := brokenGPUOf(in, run)
 	node := nodes.Get(in, "id", run.Node)

@@ -8,10 +8,13 @@ import (
 	"berth/state/billing"
 )
 
-// When the cluster ends a run on an unreachable node, it doesn't know how long the run really lasted. The run stays
-// "unsettled" until the node reports that, in response to NodeInstructions.UnsettledRuns.
+// This file corrects a run's charges once its node reports the run's lifetime, which is how long it actually ran.
+//
+// When the cluster ends a run on an unreachable node, the lifetime isn't known yet, so the run is "unsettled". The
+// cluster asks the node about such runs (NodeInstructions.UnsettledRuns). When the node answers, the run is settled: it
+// is charged for the time that hasn't been billed yet.
 
-// applyLifetime charges a run for the final run time that its node reported.
+// applyLifetime charges a run for the final lifetime that its node reported.
 func (t runRules) applyLifetime(node string, r model.RunLifetime) {
 	// A run that's still active is charged through its meter. One that the cluster has ended is settled instead.
 	if m := billing.Meters.Get(t, r.Run); m != nil && m.Node == node {
@@ -48,7 +51,7 @@ func (t runRules) carryRestarts(lost *model.Run, count int) {
 	}
 }
 
-// settle adds the rest of an unsettled run's time to the ledger. It does nothing for other runs.
+// settle charges an unsettled run for the time that hasn't been billed yet. It does nothing for other runs.
 func (t runRules) settle(node string, r model.RunLifetime) {
 	m := billing.Unsettled.Get(t, "id", node, r.Run)
 	if m == nil {
@@ -66,7 +69,8 @@ func (t runRules) settle(node string, r model.RunLifetime) {
 	}
 }
 
-// settleAll closes a node's unsettled runs at the time charged so far, because no report will come.
+// settleAll settles all of a node's unsettled runs without charging for more time. Call it when the node will never
+// report their lifetimes.
 func (t runRules) settleAll(node string) {
 	for m := range billing.Unsettled.Scan(t, "id", node) {
 		t.settle(node, model.RunLifetime{Run: m.Run})

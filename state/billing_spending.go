@@ -7,8 +7,8 @@ import (
 	"berth/state/billing"
 )
 
-// WithSpending returns a workspace as the API shows it, including its progress toward the spending limit and its use of
-// guaranteed GPUs.
+// WithSpending returns a copy of a workspace for the API, with two computed fields filled in: how much of the spending
+// limit is used, and how many of the guaranteed GPUs are in use.
 func (m Costs) WithSpending(w *model.Workspace) *model.Workspace {
 	n := *w
 	n.GuaranteeUsage = GuaranteeUsageOf(m, w)
@@ -27,7 +27,7 @@ func (m Costs) WithSpending(w *model.Workspace) *model.Workspace {
 // Spending returns the costs and the forecast for the given workspaces, as user sees them. queue must list the queued
 // runs of all workspaces.
 func (m Costs) Spending(workspaces []*model.Workspace, user string, queue []*model.QueueEntry) *model.Spending {
-	// Active runs cost money from now on.
+	// Active runs cost money from now on. Each has a meter, which tracks the time that it has been charged for.
 	var expenses []billing.Expense
 	for meter := range billing.Meters.All(m) {
 		run := m.Run(meter.Run)

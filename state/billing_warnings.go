@@ -13,8 +13,11 @@ import (
 	"berth/state/billing"
 )
 
-// A run needs a lease, which is run time whose cost is reserved in the budgets. If a budget can't pay for a renewal,
-// the run stops when its lease expires. A shortfall (billing.Shortfall) predicts such a stop. Amounts are in micro-USD.
+// This file warns users before a budget stops their run.
+//
+// A run needs a lease, which is run time whose cost is reserved in the budgets. If a budget can't pay to renew the
+// lease, the renewal is denied, and the run stops when the lease expires. A shortfall (billing.Shortfall) is a forecast
+// of such a stop. Amounts are in micro-USD.
 
 // BudgetWarning returns when a budget will stop an active run and what the caller can do about it, or nil if the
 // budgets are sufficient. The time is only a forecast until a lease renewal has been denied.
@@ -49,6 +52,7 @@ func (m Costs) BudgetWarning(run *model.Run, by Caller) *model.Warning {
 // run it. shortfalls lists those budgets, earliest first, and rate is the run's hourly price.
 func (m Costs) adviseRaise(w *model.Workspace, rate int64, shortfalls []billing.Shortfall, by Caller) model.Fix {
 	const usd = 1_000_000
+	// A budget belongs to a job, a workspace or the cluster, and each of those has its own command.
 	var jobCommand, workspaceCommand, clusterCommand string
 	needsClusterAdmin := false
 
@@ -61,7 +65,7 @@ func (m Costs) adviseRaise(w *model.Workspace, rate int64, shortfalls []billing.
 			jobCommand = "berth set " + s.Job.Name + " --budget " + words.FlagMoney(amount)
 			continue
 		}
-		// Leave a spending limit alone if it lasts more than a day longer than the first budget.
+		// Don't suggest raising a spending limit that runs out more than a day after the earliest budget does.
 		if s.Kind == billing.SpendingLimit && s.EndsAt.Sub(shortfalls[0].EndsAt) > 24*time.Hour {
 			continue
 		}
@@ -99,7 +103,7 @@ func (m Costs) adviseRaise(w *model.Workspace, rate int64, shortfalls []billing.
 	switch {
 	case needsClusterAdmin:
 		return model.Fix{Command: command, Ask: "a cluster admin"}
-	case command == jobCommand || roleOf(m, by, w.ID).IsManager():
+	case command == jobCommand || roleOf(m, by, w.ID).IsManager(): // the caller can run the command
 		return model.Fix{Command: command}
 	}
 	return model.Fix{Command: command, Ask: cmp.Or(m.nameManagers(w.ID), "a cluster admin")}
@@ -117,9 +121,11 @@ func (m Costs) nameManagers(workspace string) string {
 	return strings.Join(names, " or ")
 }
 
-// warnOfBudgets warns a run's owner that a budget will stop the run. before and after are the run's meter around a
-// lease renewal. The first warning comes model.BudgetWarningTime before the predicted stop. The second comes when a
-// renewal is denied, and gives the exact time.
+// warnOfBudgets updates a run's budget warning after an attempt to renew its lease. before and after are the run's
+// billing meter before and after the attempt.
+//
+// The owner is warned twice: model.BudgetWarningTime ahead of the predicted stop, and again with the exact time when a
+// renewal is denied.
 func (t runRules) warnOfBudgets(costs Costs, before, after *billing.Meter) {
 	run := runs.Get(t, "id", after.Run)
 	switch after.DenialCode { // empty if the budgets paid for the renewal
@@ -160,7 +166,7 @@ func (t runRules) warnOfBudgets(costs Costs, before, after *billing.Meter) {
 	}
 }
 
-// callerOf returns a run's user as a Caller, who has the rights of their workspace membership.
+// callerOf returns a run's user as a Caller with no rights beyond those of their role in the workspace.
 func callerOf(run *model.Run) Caller { return Caller{Principal: run.User, Role: model.RoleMember} }
 
 // moveWarning postpones the stop time in a run's budget warning to end. It does nothing if there is no such warning.

@@ -14,8 +14,8 @@ var clusters = memdb.NewTable("cluster", func(*model.Cluster) []byte { return me
 
 func (t *entryTx) cluster() *model.Cluster { return clusters.Get(t, "id", "cluster") }
 
-// epoch returns this entry's index together with the cluster's incarnation, a counter that increases with each restore
-// or recovery.
+// epoch returns a value that identifies the current log entry, even across restores. It combines the entry's index with
+// the cluster's incarnation, a counter that increases with each restore or recovery.
 func (t *entryTx) epoch() gpu.Epoch {
 	return gpu.Epoch{Incarnation: t.cluster().Incarnation, Index: t.index}
 }
@@ -107,8 +107,9 @@ func (c *UpdateCluster) apply(t *entryTx) error {
 		// A new store has no snapshot of the state yet, so ask for one right away.
 		t.position.UrgentIndex = t.index
 
-		// Have the store's list of backups read if it may differ from the state's. A cluster that owned the store
-		// before may have made and deleted backups, and a directory may be on a new disk or contain older backups.
+		// Schedule a read of the store's backup list if that list may differ from the one in the state. If another
+		// cluster owned the store, it may have created and deleted backups there. If the store is a directory, it may
+		// be on a new disk or contain older backups.
 		takesOver := c.Bucket.Claim.Replaces != ""
 		if takesOver || c.Bucket.IsDirectory() {
 			const bucketTarget = "" // the Backup.Target that stands for the bucket
@@ -125,11 +126,11 @@ func (c *UpdateCluster) apply(t *entryTx) error {
 	// With AutoAcceptAlways, new hardware on workers no longer has to wait for a cluster admin to accept it.
 	for node := range nodes.Scan(t, "id") {
 		if updated.AutoAccept == model.AutoAcceptAlways && node.HasWaitingHardware() {
-			t.nodes.acceptOffers(node, "when "+t.env.Principal+" turned on auto-accept")
+			t.nodes.acceptOffers(node, "when "+t.env.Principal+" turned on auto-accept") // accepts the waiting hardware
 		}
 	}
 
-	// Published ports are reachable without a berth login, so tell the admin about any that exist.
+	// A run's published ports stay reachable without a berth login, so list them for an admin who now requires one.
 	if c.RequiresLogin != nil && updated.RequiresLogin {
 		t.result.Notice = t.runs.describePublishedPorts()
 	}
@@ -144,7 +145,7 @@ func (c *UpdateCluster) apply(t *entryTx) error {
 	return nil
 }
 
-// merge validates the command's general settings and limits, and applies them to n.
+// merge validates the command's general settings and limits, and applies them to cluster.
 func (c *UpdateCluster) merge(cluster *model.Cluster) error {
 	if c.Name != nil {
 		if err := model.ValidateLabel("name", *c.Name, model.MaxSlug); err != nil {
@@ -193,6 +194,7 @@ func (c *UpdateCluster) merge(cluster *model.Cluster) error {
 		cluster.Defaults.Plan = *plan
 	}
 
+	// Apply the cluster-wide limits, and then the default limits and ceilings for new workspaces.
 	if err := model.ChangeLimits(&cluster.Limits, &c.Limits, "", checkClusterLimit); err != nil {
 		return err
 	}
@@ -205,6 +207,7 @@ func (c *UpdateCluster) merge(cluster *model.Cluster) error {
 		"new_workspace_defaults.ceilings.", checkCeiling)
 }
 
+// changeOfflineLimit applies the command's offline limit to cluster, and returns an error if it's out of range.
 func (c *UpdateCluster) changeOfflineLimit(cluster *model.Cluster) error {
 	if c.OfflineLimitSeconds == nil {
 		return nil
@@ -220,7 +223,7 @@ func checkClusterLimit(l *model.Limit, value *int64) error {
 		return nil
 	}
 
-	// Don't suggest a default for a limit that can't have one either.
+	// The error below suggests setting a default instead, so first rule out limits that can't have a default.
 	if err := checkDefaultLimit(l, value); err != nil {
 		return err
 	}

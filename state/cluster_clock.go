@@ -14,9 +14,10 @@ import (
 // entry, so it never goes backward on its own. If an earlier leader's clock was ahead, the state's time stands still
 // until real time catches up, unless an admin sends this command.
 //
-// After the reset, timeouts and restart delays end no later than if they had started now. Only scheduled deletions may
-// happen late. Money that was charged to future days stays there, and reserved money moves to the days when the runs
-// will use it. Leases (the prepaid time that a run may continue) are measured by the nodes' clocks, and don't change.
+// After the reset, timeouts and restart delays end no later than if they had just started. Scheduled deletions aren't
+// adjusted, so they may happen late. Charges that were recorded under future dates keep those dates, while money that's
+// only reserved moves to the days when the runs will spend it. Leases (the prepaid time that a run may continue) don't
+// change, because they are measured by the nodes' clocks.
 type ResetClock struct{}
 
 func (c *ResetClock) apply(t *entryTx) error {
@@ -31,6 +32,7 @@ func (c *ResetClock) apply(t *entryTx) error {
 	t.position.At = t.env.At
 	t.position.ClockResets++
 
+	// Adjust ("redate") the timestamps of runs, devices, billing meters and stored request results.
 	for r := range runs.Scan(t, "id") {
 		mayHaveTimers := !r.Phase.IsTerminal() || !r.ExpiresAt.IsZero() || !r.StepsExpireAt.IsZero()
 		if mayHaveTimers {
@@ -95,7 +97,7 @@ func (t runRules) redate(old *model.Run, ahead time.Duration) {
 	run.GPUMemoryTakenAt = earliest(run.GPUMemoryTakenAt, t.at)
 	run.Overuse.ReportedAt = earliest(run.Overuse.ReportedAt, t.at)
 
-	// Warnings are dropped if they'll be raised again, and shortened otherwise.
+	// Drop the warnings that will be raised again anyway, and shorten the deadline of an overuse warning.
 	run.Warnings = run.Warnings.Without(model.ReasonIdle)          // the node reports the idle run again
 	run.Warnings = run.Warnings.Without(model.ReasonGPUsReclaimed) // the scheduler asks for the borrowed GPUs again
 	if w := run.Warnings.ForOveruse(); w != nil {
@@ -111,8 +113,8 @@ func (t runRules) redate(old *model.Run, ahead time.Duration) {
 	}
 }
 
-// redateOutcomes deletes the outcomes (stored request results) that had already expired before the clock was reset. It
-// shortens the others to the usual retention period.
+// redateOutcomes deletes the outcomes (stored request results) that had already expired before the clock was reset. The
+// others are made to expire no later than one retention period from now.
 func (t *entryTx) redateOutcomes(timeBeforeReset time.Time) {
 	longest := t.at.Add(idempotencyRetention).UnixMicro()
 	for old := range outcomes.Scan(t, "id") {

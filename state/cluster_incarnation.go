@@ -16,8 +16,8 @@ import (
 // incarnation that's lower than one they've seen, so the new one has to be safely above any that was lost.
 const incarnationGap = 1000
 
-// nextIncarnation returns the incarnation to use after a restore. If the snapshot is from another cluster, that cluster
-// may have had later incarnations.
+// nextIncarnation returns the incarnation to use after the saved cluster, from a snapshot, replaces the current one. If
+// they are different clusters, the saved one may have reached higher incarnations after the snapshot, so it adds a gap.
 func nextIncarnation(current, saved *model.Cluster) uint64 {
 	if current.ID != saved.ID {
 		return max(current.Incarnation, saved.Incarnation) + incarnationGap
@@ -28,9 +28,9 @@ func nextIncarnation(current, saved *model.Cluster) uint64 {
 // startIncarnation starts a new incarnation. The nodes may have seen entries that are missing from this state, so
 // nothing is placed on a node until it reports again.
 //
-// All leases (the prepaid time that a run may continue) are granted again, as after a node reboot. A lost entry may
-// have extended a lease, so the deadline in this state could stop the run too early. A lease can't expire until the
-// node has confirmed the new deadline.
+// Every run's lease (the prepaid time that it may continue) is issued again, as after a node reboot. A lost entry may
+// have extended a lease, so the deadline in this state could stop the run too early. A reissued lease can't expire
+// until the node has confirmed the new deadline.
 func (t restorer) startIncarnation(number uint64) {
 	c := *t.cluster()
 	c.Incarnation = number
@@ -44,12 +44,13 @@ func (t restorer) startIncarnation(number uint64) {
 		nodes.Put(t, &n)
 	}
 
-	t.books().ResetDeadlines()   // grants the leases again
+	t.books().ResetDeadlines()   // reissues the leases
 	t.retention.repeatWarnings() // a user may have answered a deletion warning in a lost entry
 	t.forgetMoves()              // a volume move may have finished in a lost entry
 
-	// The ranks of a gang have a deadline for becoming ready. Clear it, because the gang may have started in a lost
-	// entry. If it hasn't, the next report sets a new deadline. The "connected" index holds the ranks of placed gangs.
+	// A gang is a job that spans several runs, which must all become ready by a deadline. Clear the deadline, because
+	// the gang may have started in a lost entry. If it hasn't, the next node report sets a new one. The "connected"
+	// index holds the runs of the gangs that have been placed on nodes.
 	for old := range runs.Scan(t, "connected") {
 		n := *old
 		n.GangDeadline = time.Time{}
@@ -70,7 +71,7 @@ func (t restorer) markUnreported(n *model.Node) {
 	n.Text = message.New("no heartbeat since the cluster was restored")
 }
 
-// RaiseIncarnation is the first entry after a recovery from a single server's data (see Store.Recover).
+// RaiseIncarnation is the first command applied after a recovery from a single server's data (see Store.Recover).
 type RaiseIncarnation struct {
 	RaftGroup model.RaftGroup `cbor:"1,keyasint,omitzero"` // the new group that the recovery starts
 }
@@ -89,7 +90,8 @@ func (c *RaiseIncarnation) apply(t *entryTx) error {
 	return nil
 }
 
-// Recover applies an entry that isn't in any log. The resulting state is the starting point for a new log.
+// Recover applies an entry directly, without going through Raft. The resulting state is the starting point for a new
+// Raft log.
 func (s *Store) Recover(entry []byte) (Result, error) {
 	p := meta.Get(s.db.Load().Read(), "id", metaKey)
 	if p == nil {

@@ -8,14 +8,15 @@ import (
 )
 
 // The commands in this file rebuild a cluster after all of its servers have been lost (see cluster/recovery). One node
-// restores a snapshot and becomes the only server (BeginRecovery). The other nodes get some time to connect, and those
-// that don't are declared lost (EndRecovery).
+// restores a snapshot and becomes the only server (BeginRecovery). The cluster then waits a while for the other nodes
+// to connect, and declares those that don't lost (EndRecovery).
 
 // BeginRecovery is applied after RestoreSnapshot, and makes Node the only server.
 type BeginRecovery struct {
 	Node     string         `cbor:"1,keyasint"`
 	Recovery model.Recovery `cbor:"2,keyasint"`
-	// Bucket holds the address and credentials that were used to read the snapshot, or nil if it was in a directory.
+	// Bucket holds the address and credentials that were used to read the snapshot. It's nil if the snapshot was read
+	// from a directory.
 	Bucket *model.Bucket `cbor:"3,keyasint,omitempty"`
 	// MovedStore names a backup store (by its Backup.Target) whose directory has been moved to Node. It's nil if no
 	// store was moved.
@@ -45,8 +46,8 @@ func (c *BeginRecovery) apply(t *entryTx) error {
 	return nil
 }
 
-// makeOnlyServer makes a node the only server, and turns the other servers into workers. That way nobody tries to dial
-// the lost servers, and "berthd rejoin" can still bring one back with its volumes.
+// makeOnlyServer makes a node the only server, and turns the other servers into workers. As workers, the lost servers
+// are no longer dialed, but "berthd rejoin" can still bring one back with its volumes.
 func (t nodeRules) makeOnlyServer(id string) {
 	for old := range nodes.Scan(t, "id") {
 		node := *old
@@ -88,11 +89,11 @@ func (t *entryTx) moveStore(from, to string) {
 	}
 }
 
-// ReplaceNamesake is applied after BeginRecovery. If the new server has the same name as an old node, it removes that
-// node, since the server has taken its place.
+// ReplaceNamesake is applied after BeginRecovery. It removes an old node that has the same name as the new server,
+// since the server has taken that node's place.
 type ReplaceNamesake struct {
-	Node string `cbor:"1,keyasint"`
-	Name string `cbor:"2,keyasint"`
+	Node string `cbor:"1,keyasint"` // the new server's ID
+	Name string `cbor:"2,keyasint"` // the new server's name
 }
 
 func (c *ReplaceNamesake) apply(t *entryTx) error {
@@ -124,7 +125,7 @@ func (*EndRecovery) apply(t *entryTx) error {
 	return nil
 }
 
-// AwaitedNodes returns the IDs of the nodes that EndRecovery would mark as lost.
+// AwaitedNodes returns the IDs of the nodes that haven't connected since the recovery. EndRecovery marks them as lost.
 func (v View) AwaitedNodes() (ids []string) {
 	for n := range v.Nodes() {
 		if !n.Reachable && n.Reason == reasonRestored {

@@ -20,7 +20,7 @@ import (
 // a single RestoreSnapshot entry replaces the state, so either all servers switch at the same index or none does.
 //
 // Raft's own restore isn't used, because there the leader installs the snapshot without a log entry. If that leader
-// failed before another server had the snapshot, the leader's state would differ from the others' for good.
+// failed before another server had the snapshot, the leader's state would permanently differ from the others'.
 //
 // In the restore code, "present" is the state that's being replaced, and "saved" is the snapshot. The transaction t
 // starts out on the present state. After replaceState, it reads and writes the restored state instead.
@@ -28,8 +28,11 @@ import (
 // parts holds the parts of a snapshot that's about to be restored.
 var parts = memdb.NewTable("parts", func(p *LoadSnapshot) []byte { return memdb.Key(p.Number) })
 
-// LoadSnapshot stores one part of a snapshot. It's safe to send the same part twice. Part 0 deletes the parts of any
-// other restore. A command without data deletes the parts of its own restore, or all parts if Restore is empty.
+// LoadSnapshot stores one part of a snapshot. It's safe to send the same part twice. Part 0 starts a restore, and
+// deletes all parts stored so far.
+//
+// A command with empty Data cancels instead: it deletes the stored parts if they belong to Restore, or if Restore is
+// empty.
 type LoadSnapshot struct {
 	Restore string `cbor:"1,keyasint"` // identifies the restore that the part belongs to
 	Number  uint64 `cbor:"2,keyasint"` // starts at 0
@@ -40,7 +43,7 @@ func (c *LoadSnapshot) apply(t *entryTx) error {
 	stored := memdb.First(parts.Scan(t, "id"))
 	sameRestore := stored != nil && stored.Restore == c.Restore
 	switch {
-	case len(c.Data) == 0: // a request to clean up
+	case len(c.Data) == 0: // a request to cancel
 		if sameRestore || c.Restore == "" {
 			parts.DeleteAll(t, "id")
 		}
@@ -64,8 +67,8 @@ func (v View) HasSnapshotParts() bool { return memdb.First(parts.Scan(v.txn, "id
 // recognize data from before a restore. Writes since the snapshot are lost. Containers that aren't in the snapshot are
 // quarantined: they keep running until an operator decides what to do with them.
 type RestoreSnapshot struct {
-	Restore string `cbor:"1,keyasint"`
-	Parts   uint64 `cbor:"2,keyasint"`
+	Restore string `cbor:"1,keyasint"` // matches LoadSnapshot.Restore
+	Parts   uint64 `cbor:"2,keyasint"` // how many parts were loaded
 	SHA256  []byte `cbor:"3,keyasint"` // checksum of the whole snapshot
 }
 
@@ -108,6 +111,7 @@ func (c *RestoreSnapshot) apply(t *entryTx) error {
 		return err
 	}
 
+	// Switch to the snapshot, and then carry over what must survive from the present state.
 	t.replaced = present
 	t.restorer.replaceState(db, txn)
 	t.restorer.reconcile(present)
@@ -157,7 +161,8 @@ func (t restorer) replaceState(db *database, txn *memdb.Txn) {
 	// Drop the billing totals that were cached from the replaced state.
 	t.openBooks = nil
 
-	// Move the entry's index and time past those of both states, so that events, epochs and versions stay in order.
+	// Advance the entry's index and time past both the present and the saved state, so that nothing that's ordered by
+	// them (events, epochs and row versions) goes backward.
 	if saved.Index >= t.index {
 		t.position.LogOffset += saved.Index + 1 - t.index
 		t.index = saved.Index + 1
@@ -165,7 +170,7 @@ func (t restorer) replaceState(db *database, txn *memdb.Txn) {
 	t.position.Index = t.index
 	t.result.Index = t.index
 	t.position.At = max(t.position.At, saved.At)
-	t.position.OutcomeCursor = "" // it pointed into a table of the replaced state
+	t.position.OutcomeCursor = "" // the cursor pointed into the replaced state's table of request results
 	t.at = time.UnixMicro(t.position.At).UTC()
 
 	// The servers stay the same, so the cluster keeps its version and Raft group.
@@ -173,13 +178,13 @@ func (t restorer) replaceState(db *database, txn *memdb.Txn) {
 	incarnation := nextIncarnation(replaced, &restored)
 	restored.Version = max(restored.Version, replaced.Version)
 	restored.RaftGroup = replaced.RaftGroup
-	restored.HoldsVersion = replaced.HoldsVersion // it must stay possible to downgrade berthd
+	restored.HoldsVersion = replaced.HoldsVersion // an admin who holds the version must still be able to downgrade
 
-	// Gangs that were placed after the snapshot may still be using their VXLAN IDs, so the counter must not go back.
+	// Multi-node jobs placed after the snapshot may still be using their VXLAN IDs, so the counter must not go back.
 	restored.VNICounter = max(restored.VNICounter, replaced.VNICounter)
 
-	// Keep the current server addresses, or every node would switch to the snapshot's old ones. The snapshot's are
-	// used only if it's from another cluster and this one has none.
+	// Keep the current server addresses, or every node would switch to the outdated ones in the snapshot. Use the
+	// snapshot's addresses only if it comes from another cluster and the present cluster has no addresses.
 	sameCluster := restored.ID == replaced.ID
 	if sameCluster || len(replaced.ServerAddresses) > 0 {
 		restored.ServerAddresses = replaced.ServerAddresses
@@ -221,7 +226,7 @@ func (t restorer) reconcile(present View) {
 	t.restoreSSHKeys(present)
 	t.restoreTargets(present)
 
-	// The volumes and images on the nodes' disks aren't rolled back, so their rows have to match.
+	// A restore doesn't roll back the volumes and images on the nodes' disks, so update their rows to match the disks.
 	t.restoreVolumeOwners(present)
 	t.restoreNewVolumes(present)
 	for name := range imageNames.Scan(present.txn, "id") {
@@ -247,8 +252,8 @@ func (t restorer) reconcile(present View) {
 	}
 }
 
-// restoreVolumeOwners detaches and keeps the volumes that have changed owners since the snapshot, because their disks
-// now contain the new owner's data. Their instances get new volumes.
+// restoreVolumeOwners handles the volumes that have changed owners since the snapshot. Such a volume now contains the
+// new owner's data, so it's detached and kept, and the instance that had it in the snapshot starts with a new volume.
 func (t restorer) restoreVolumeOwners(present View) {
 	for old := range volumes.Scan(t, "id") {
 		current := present.Volume(old.ID)
@@ -265,7 +270,8 @@ func (t restorer) restoreVolumeOwners(present View) {
 		volume.Policy = "retain"
 		volume.Incoming = nil
 
-		// The volume may belong to a job array that isn't in the snapshot. Unlink it, since lists hide such volumes.
+		// The volume may belong to a job array that isn't in the snapshot. Unlink it from the array, because volume
+		// listings hide the volumes of arrays.
 		volume.Array = ""
 		volume.AwaitsMember = false
 		t.volumes.put(&volume)
@@ -305,7 +311,7 @@ func (t restorer) endRunsEndedIn(present View) {
 	}
 }
 
-// repeatEnd ends a restored run with the outcome that it really had after the snapshot.
+// repeatEnd ends a restored run the way it really ended after the snapshot. ended is the same run in the present state.
 func (t restorer) repeatEnd(run, ended *model.Run) {
 	updated := *run
 	updated.ExitCode = ended.ExitCode
@@ -319,7 +325,8 @@ func (t restorer) repeatEnd(run, ended *model.Run) {
 }
 
 // announceLostWork notifies the owners of instances that were queued, running or asleep before the restore, and no
-// longer are. The restore's other events notify nobody, because most are about runs that had already ended once.
+// longer are. The other events that a restore adds don't send notifications, because most of them repeat the end of a
+// run that had already ended.
 func (t restorer) announceLostWork(present View) {
 	continues := func(i *model.Instance) bool {
 		return i != nil && i.Desired == model.DesiredRunning && i.Reason != model.ReasonDependencyFailed &&

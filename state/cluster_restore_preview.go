@@ -2,7 +2,7 @@ package state
 
 import "berth/model"
 
-// PreviewRestore reports what would change if the saved state replaced the present one.
+// PreviewRestore reports what would change if a snapshot (saved) replaced the current state (present).
 func PreviewRestore(present, saved View) *model.RestoreResult {
 	r := &model.RestoreResult{
 		Incarnation:       nextIncarnation(present.Cluster(), saved.Cluster()),
@@ -34,6 +34,7 @@ func PreviewRestore(present, saved View) *model.RestoreResult {
 		}
 	}
 
+	// Containers that the snapshot doesn't know are quarantined: they keep running until an operator deals with them.
 	for n := range present.Nodes() {
 		for _, o := range OrphansAfterRestore(present, saved, n.ID) {
 			r.Quarantined = append(r.Quarantined, present.orphanedRun(n, o.Container))

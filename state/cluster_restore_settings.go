@@ -46,8 +46,8 @@ func (t restorer) keepSafeSettings(present View) {
 	}
 }
 
-// mergeVolume keeps a detached volume for longer if a user has kept or attached it since the snapshot. Otherwise the
-// snapshot's policy would delete data that the user has decided to keep. current may be nil.
+// mergeVolume postpones the deletion of a volume that's detached in the snapshot, if a user has since attached it or
+// chosen to keep it. Otherwise the snapshot's policy would delete data that the user still wants. current may be nil.
 func (t restorer) mergeVolume(old, current *model.Volume) {
 	if current == nil || current.Purging || current.Job != "" {
 		return
@@ -56,7 +56,7 @@ func (t restorer) mergeVolume(old, current *model.Volume) {
 		return
 	}
 
-	// In the snapshot, the volume is deleted along with its job, or earlier than it would be now.
+	// The snapshot would delete the volume along with its job, or earlier than the present state would.
 	snapshotDeletesSooner := old.Policy == model.PolicyWithJob || isLaterEnd(current.PurgeAt, old.PurgeAt)
 	if !snapshotDeletesSooner {
 		return
@@ -87,8 +87,9 @@ func (t restorer) mergeWorkspace(present View, w model.Workspace, current *model
 		t.retention.followWorkspace(w.ID)
 	}
 
-	// Each member gets the role with fewer rights, and stays blocked if either state blocks them. The roles below are
-	// in order of increasing rights, starting with none. Removed users are left to repeatRemovals.
+	// Give each member the lesser of their two roles, and keep them blocked if either state blocks them. The roles
+	// passed to firstAmong are in order of increasing rights, where "" is no role. Users who have been removed since
+	// the snapshot are handled by repeatRemovals.
 	for currentMember := range present.Members(w.ID) {
 		restored := t.workspaces.copyMember(&w, currentMember.User)
 		currentRole := cmp.Or(currentMember.Role, restored.Role)
@@ -101,8 +102,8 @@ func (t restorer) mergeWorkspace(present View, w model.Workspace, current *model
 		}
 	}
 
-	// If ownership has changed hands since the snapshot, the loop above may have demoted every owner. In that case the
-	// current owners stay.
+	// If ownership has changed hands since the snapshot, the loop above may have demoted every owner. In that case,
+	// bring back the owners from the present state.
 	isOwner := func(restored *model.Member) bool { return restored.Role == model.RoleOwner }
 	if memdb.Count(t.view().Members(w.ID), isOwner) == 0 {
 		for owner := range memdb.Filter(present.Members(w.ID), isOwner) {
@@ -111,8 +112,8 @@ func (t restorer) mergeWorkspace(present View, w model.Workspace, current *model
 	}
 }
 
-// keepNewerSecrets keeps the secrets and registry logins that were updated after the snapshot. Deleted ones come back,
-// because the snapshot may have the only copy.
+// keepNewerSecrets keeps the secrets and registry logins that were updated after the snapshot. Those that were deleted
+// after the snapshot are restored, because the snapshot may have the only copy.
 func (t restorer) keepNewerSecrets(present View) {
 	for old := range secrets.Scan(t, "id") {
 		current := secrets.Get(present, "id", old.Workspace, old.Owner, old.Name)
@@ -149,8 +150,8 @@ func (t restorer) mergeInstance(present View, old *model.Instance) {
 		return !slices.Contains(current.WebUsers, user)
 	})
 
-	// Time limits: the longer one wins. But a priority above 0 was granted on the basis of the snapshot's limits, so
-	// it's capped at the current priority.
+	// Time limits: the longer one wins. A priority above 0 was approved for the snapshot's limits, which may be
+	// shorter, so lower it to the current priority (but not below 0).
 	merged.Priority = min(merged.Priority, max(0, current.Priority))
 	merged.Spec.MaxDuration = longerLimit(merged.Spec.MaxDuration, current.Spec.MaxDuration)
 	merged.Spec.StopGrace = max(merged.Spec.StopGrace, current.Spec.StopGrace)
@@ -163,7 +164,8 @@ func (t restorer) mergeInstance(present View, old *model.Instance) {
 		merged.StoragePolicy = current.StoragePolicy
 	}
 
-	if !merged.IsPart() { // not an array's task or a gang's rank
+	// Keep the instance if either state does. This doesn't apply to the parts of a larger job, such as array tasks.
+	if !merged.IsPart() {
 		merged.Keep = merged.Keep || current.Keep
 		merged.KeptUntil = latestOf(merged.KeptUntil, current.KeptUntil)
 	}

@@ -35,9 +35,9 @@ func (c *RaiseVersion) apply(t *entryTx) error {
 			Advise("First, %s", obstacles)
 	}
 
-	// requireSupport shuts this server down if it's too old, so it must come after the check for obstacles. A server
-	// that was just downgraded is itself an obstacle. It therefore rejects the entry above, as all the other servers
-	// do, and keeps running.
+	// requireSupport shuts this server down if its binary is too old, so it must come after the check for obstacles.
+	// That way a server that was just downgraded keeps running: it counts as an obstacle itself, so it rejects the
+	// entry above, like all the other servers.
 	if err := t.requireSupport(c.To, c.Release); err != nil {
 		return err
 	}
@@ -51,7 +51,8 @@ func (c *RaiseVersion) apply(t *entryTx) error {
 	return nil
 }
 
-// requireSupport sets t.fatal, which shuts down this server, if this binary doesn't support the cluster version.
+// requireSupport checks that this binary supports a cluster version. If it doesn't, requireSupport sets and returns
+// t.fatal, which shuts down this server.
 func (t *entryTx) requireSupport(version uint64, release string) error {
 	if version > Version {
 		t.fatal = &gate.NewerDataError{Data: "the Raft log", Release: release, Version: version}
@@ -85,9 +86,10 @@ func (v View) VersionObstacles(version uint64) string {
 	return strings.Join(steps, "; ")
 }
 
-// maxListedNodes is the most nodes that a message about the cluster version names.
+// maxListedNodes limits how many node names listNodes includes.
 const maxListedNodes = 10
 
+// listNodes sorts names in place, and joins them for use in a message.
 func listNodes(names []string) string {
 	slices.Sort(names)
 	if omitted := len(names) - maxListedNodes; omitted > 0 {
@@ -118,6 +120,7 @@ func (v View) DescribeUpgrade() string {
 		newest.Facts.Version, v.Cluster().Version, to, v.nextUpgradeStep(to))
 }
 
+// nextUpgradeStep returns advice on what to do next so that the cluster reaches a version.
 func (v View) nextUpgradeStep(version uint64) string {
 	return cmp.Or(v.VersionObstacles(version), "wait a moment")
 }
@@ -135,6 +138,7 @@ func (v View) FitToVersion(cmd Command, by Caller) (Command, Caller, error) {
 		cluster = &model.Cluster{Version: 1} // until the cluster is initialized, allow only the oldest version
 	}
 
+	// gate.Remove strips the fields that are too new and lists them. It returns nil if the whole value is too new.
 	cmd, removed := gate.Remove(cmd, cluster.Version)
 	by, removedFromCaller := gate.Remove(by, cluster.Version)
 	fromUser := by.Role != model.RoleNode && by.Role != model.RoleSystem
@@ -159,14 +163,14 @@ func errNotInitialized() error {
 	return model.Errorf(model.CodeUnavailable, "the cluster is still initializing").Advise("Try again in a moment")
 }
 
-// fitRow strips the features of newer cluster versions from a row, and returns nil if the whole table is newer. This
-// way servers with different binaries write the same rows, and can read each other's snapshots.
+// fitRow returns a row without the fields that belong to newer cluster versions, or nil if the row's whole table does.
+// This way servers with different binaries write the same rows, and can read each other's snapshots.
 func (t *entryTx) fitRow(row any) any {
 	if !gate.HasFeatures(row) {
 		return row
 	}
 
-	// The cluster's own row may be raising the version, so it's judged by the version that it contains.
+	// When the row is the cluster itself, this write may be raising the version, so use the version in the row.
 	version := uint64(1)
 	if cluster, ok := row.(*model.Cluster); ok {
 		version = cluster.Version

@@ -40,9 +40,9 @@ func (t *entryTx) addEvent(e model.Event) {
 	t.events = append(t.events, e)
 }
 
-// addEventOf adds an event about a row.
+// addEventOf adds an event about a row. kind is the event's type, such as "run.settled".
 func (t *entryTx) addEventOf(kind string, row any, reason, message string) {
-	// Users don't manage the volumes of an array's tasks, so they only hear about those that are lost.
+	// Users don't manage the volumes of a job array's tasks, so skip events about those unless the volume is lost.
 	if v, ok := row.(*model.Volume); ok && v.Array != "" && !v.IsLost() {
 		return
 	}
@@ -110,7 +110,7 @@ func (t *entryTx) storeEvents() *eventRow {
 		row.Seq = last.nextSeq()
 	}
 
-	// Find the oldest rows that no longer fit. The difference is the number of events from that row to the newest.
+	// Find the oldest rows that no longer fit.
 	var evicted []*eventRow
 	for oldest := range events.ScanFrom(t, "id") {
 		if row.nextSeq()-oldest.Seq <= capacityOf(t).Events {
@@ -156,7 +156,7 @@ type EventRecord struct {
 	OOM           bool
 }
 
-// records returns the row's events, with the names that their objects have in s.
+// records returns the row's events as EventRecords, looking up the names of their objects in s.
 func (e *eventRow) records(s announceState) []EventRecord {
 	records := make([]EventRecord, 0, len(e.Events))
 	for _, event := range e.Events {
@@ -185,7 +185,7 @@ func (e *eventRow) records(s announceState) []EventRecord {
 	return records
 }
 
-// nextSeq returns the number of the first event after this row.
+// nextSeq returns the Seq of the row that follows this one.
 func (e *eventRow) nextSeq() uint64 { return e.Seq + uint64(len(e.Events)) }
 
 // parseEventID returns the position that follows the event with the given ID: the log index of its row, and the next

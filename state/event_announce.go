@@ -9,11 +9,11 @@ import (
 )
 
 // announceState implements announce.State, the lookups that package announce needs to turn events into notifications.
-// They also find the rows that the current log entry has deleted, so that a notification about a deletion can name the
-// object.
+// Unlike View, it also finds the rows that the current log entry has deleted, so that a notification about a deletion
+// can name the object.
 type announceState struct {
 	View
-	deleted []any
+	deleted []any // rows that the current entry has deleted
 }
 
 func (s announceState) Instance(id string) *model.Instance {
@@ -33,7 +33,7 @@ func (s announceState) FormerReservation(id string) *model.Reservation {
 	return orDeleted(nil, s.deleted, func(r *model.Reservation) bool { return r.ID == id })
 }
 
-// orDeleted returns row unless it's nil, and otherwise the first deleted row of the same type that matches.
+// orDeleted returns row if it's not nil. Otherwise it returns the first matching row of type T in deleted, or nil.
 func orDeleted[T any](row *T, deleted []any, matches func(*T) bool) *T {
 	if row != nil {
 		return row
@@ -46,6 +46,7 @@ func orDeleted[T any](row *T, deleted []any, matches func(*T) bool) *T {
 	return nil
 }
 
+// GangRanks returns the instances that make up a multi-node job (a gang), which are called its ranks.
 func (s announceState) GangRanks(inst *model.Instance) []*model.Instance {
 	return gangRanks(s.txn, inst)
 }
@@ -79,6 +80,7 @@ func (s announceState) WorkspaceFlag(id string) string {
 	return ""
 }
 
+// WithUniqueName rewrites text to refer to the instance with the given ID by an unambiguous name.
 func (s announceState) WithUniqueName(instance, text string) string {
 	return withUniqueName(s.View, s.Instance(instance), text)
 }

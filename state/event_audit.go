@@ -17,7 +17,7 @@ import (
 // makes on its own appear only as events.
 var audits = &memdb.Table[model.AuditRecord]{
 	Name:   "audits",
-	IsCold: func(*model.AuditRecord) bool { return true },
+	IsCold: func(*model.AuditRecord) bool { return true }, // records are rarely read
 	Indexes: []memdb.Index[model.AuditRecord]{{
 		Name: "id",
 		Key:  func(r *model.AuditRecord) []byte { return memdb.Key(r.Number) },
@@ -26,7 +26,8 @@ var audits = &memdb.Table[model.AuditRecord]{
 
 // addAuditRecord records who sent this entry's command, and how it turned out.
 func (t *entryTx) addAuditRecord(cmd Command, res Result) {
-	// Three things aren't audited: repeated requests, the cluster's own commands, and accepted steps (see isStep).
+	// Three things aren't audited: retries of a request that was already applied, the cluster's own commands, and
+	// accepted steps (paid calls by outside programs; see isStep).
 	fromCluster := t.env.Role == model.RoleSystem || t.env.Role == model.RoleNode
 	allowedStep := res.Err == nil && isStep(cmd)
 	if res.Replay || fromCluster || allowedStep {
@@ -54,7 +55,8 @@ func (t *entryTx) addAuditRecord(cmd Command, res Result) {
 		record.Action = "enter_" + string(c.Entrance)
 	}
 
-	// Everyone but cluster admins has a daily limit on records. Beyond it, one record stands for many commands.
+	// Everyone but cluster admins has a daily limit on audit records. Past the limit, only some commands are recorded,
+	// and Count says how many commands the record represents.
 	if !t.env.isClusterAdmin() {
 		var recorded bool
 		record.Count, recorded = t.countForAudit(res)
@@ -81,7 +83,7 @@ func (t *entryTx) addAuditRecord(cmd Command, res Result) {
 }
 
 // isStep reports whether a command starts or ends a step, which is one paid call by a program that runs outside berth.
-// Such programs take thousands of steps an hour, so only rejected steps are audited. The others are in the ledger.
+// Such programs take thousands of steps an hour, so only rejected steps are audited. The billing ledger has the rest.
 func isStep(cmd Command) bool {
 	switch cmd.(type) {
 	case *StartStep, *EndStep:

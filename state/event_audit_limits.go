@@ -9,7 +9,8 @@ import (
 )
 
 // The audit log has a fixed size, so every user except cluster admins can add only so many records a day. Otherwise one
-// member could push out everyone else's records.
+// member could push out everyone else's records. Past the limit, routine commands are still accepted but only a few of
+// them are recorded, while all other commands are rejected.
 
 // auditClass is a group of commands whose audit records share a limit.
 type auditClass string
@@ -21,18 +22,18 @@ const (
 	auditOwnWork auditClass = "work"
 	// auditCleanup covers stopping or deleting other users' instances and volumes.
 	auditCleanup auditClass = "cleanup"
-	// auditOther covers the rest. These commands must never go unrecorded, so they're rejected beyond the limit.
+	// auditOther covers all other commands. Each must be recorded, so once the limit is reached they're rejected.
 	auditOther auditClass = "other"
 )
 
-// Up to these limits, every rejected command (singleRefusals) and every accepted one (singleChanges) gets its own audit
-// record. The limits apply per caller, class and UTC day.
+// These are the daily limits: how many rejected commands (singleRefusals) and accepted commands (singleChanges) get an
+// audit record of their own. They apply per caller, class and UTC day.
 const (
 	singleRefusals = 100
 	singleChanges  = 1000
 )
 
-// auditCount counts a caller's commands of one class, on the latest day that had any.
+// auditCount counts a caller's commands of one class on one day. Only the most recent day is stored.
 type auditCount struct {
 	Owner string     `cbor:"1,keyasint"` // the caller, as identified by auditCountOf
 	Day   model.Day  `cbor:"2,keyasint"`
@@ -47,7 +48,7 @@ var auditCounts = memdb.NewTable("audit_counts", func(c *auditCount) []byte {
 // classifyForAudit returns the class that a command will have if it succeeds. Call it before applying the command,
 // because the command may delete its target or change the target's owner.
 func (t *entryTx) classifyForAudit(cmd Command) auditClass {
-	owner := ""
+	owner := "" // the owner of the instance or volume that the command acts on, if any
 	if inst := InstanceOrTask(t.view(), commandTarget(cmd)); inst != nil {
 		owner = inst.Owner
 	} else if v := volumes.Get(t, "id", commandTarget(cmd)); v != nil {
@@ -74,8 +75,8 @@ func (t *entryTx) classifyForAudit(cmd Command) auditClass {
 	return auditOther
 }
 
-// auditCountOf returns the caller's count for today. A workspace's service keys are counted together, even though each
-// has its own user, because an admin can create any number of them.
+// auditCountOf returns the caller's count for today. A workspace's service keys (API keys for automation) share one
+// count, even though each acts as its own user, because an admin can create any number of them.
 func (t *entryTx) auditCountOf(class auditClass) auditCount {
 	// Callers are identified the same way as the owners of metadata quotas (see fsm_quota.go).
 	caller := spaceUse{user: t.env.Principal}
@@ -124,8 +125,7 @@ func (t *entryTx) countForAudit(res Result) (count uint64, recorded bool) {
 	today.Count++
 	auditCounts.Put(t, &today)
 
-	// Beyond the limit, checkAuditLimit lets through only those auditOther commands that revoke access. Record them
-	// all.
+	// Always record auditOther commands. Past the limit, checkAuditLimit accepts only those that revoke access.
 	if today.Count <= limit || class == auditOther {
 		return 0, true
 	}

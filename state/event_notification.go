@@ -20,7 +20,7 @@ import (
 type QueuedNotification struct {
 	Target string      `cbor:"1,keyasint"`
 	Place  QueuePlace  `cbor:"2,keyasint"`
-	Event  model.Event `cbor:"3,keyasint"` // with an empty Message
+	Event  model.Event `cbor:"3,keyasint"` // stored without its Message
 }
 
 // QueuePlace is a position in a target's queue. The zero value comes before all notifications.
@@ -105,7 +105,7 @@ func (v View) MayReceive(target *model.NotificationTarget, e *model.Event, at ti
 		return false
 	}
 
-	// These events can remove a user from a workspace, and MayRead would then hide them from the very user they affect.
+	// These events can remove a user from a workspace. MayRead would then hide the event from the user it's about.
 	removesAccess := e.Type == eventRolledBack || e.Type == "member.removed"
 	inScope := target.Workspace == "" || target.Workspace == e.Workspace
 	if removesAccess && inScope && e.Notification.User == target.User {
@@ -118,14 +118,15 @@ func (v View) MayReceive(target *model.NotificationTarget, e *model.Event, at ti
 	return v.MayRead(by, e)
 }
 
-// RecordDelivery stores the result of an attempt to reach a target. If Error is empty, the notifications up to Through
-// leave the queue. They stay until then, so a new leader repeats any delivery whose result wasn't stored.
+// RecordDelivery stores the result of an attempt to send a message to a target. If Error is empty, the notifications up
+// to and including Through are removed from the queue. Nothing is removed earlier, so a new leader repeats any delivery
+// whose result wasn't stored.
 type RecordDelivery struct {
 	Target  string     `cbor:"1,keyasint"`
 	Through QueuePlace `cbor:"2,keyasint,omitzero"`
 	// Dropped is the number of dropped notifications that the message told the user about.
 	Dropped int `cbor:"3,keyasint,omitempty"`
-	// Test is the value of NotificationTarget.PendingTest that the message answered, if it was a test message.
+	// Test is set if the message was a test. It's the NotificationTarget.PendingTest value that requested the test.
 	Test  uint64 `cbor:"4,keyasint,omitempty"`
 	Error string `cbor:"5,keyasint,omitempty"`
 	// IsDiscarded means that nothing was sent, because the user is no longer allowed to read the notifications.
@@ -140,7 +141,7 @@ func (c *RecordDelivery) apply(t *entryTx) error {
 
 	target := *old
 	if target.PendingTest == c.Test {
-		target.PendingTest = 0
+		target.PendingTest = 0 // the requested test has been sent
 	}
 
 	if c.Error != "" {

@@ -25,7 +25,8 @@ var targets = &memdb.Table[model.NotificationTarget]{
 	},
 }
 
-// targetSpace is how many bytes a target counts toward the metadata quota: 1 KiB for each item in a full queue.
+// targetSpace is how many bytes a target counts toward its owner's metadata quota (see fsm_quota.go). It allows 1 KiB
+// for each item in a full queue.
 const targetSpace = model.MaxQueuedNotifications * 1024
 
 // AddTarget adds a notification target for the caller. The target receives only what the caller's credential can read,
@@ -73,9 +74,9 @@ func (c *AddTarget) apply(t *entryTx) error {
 	}
 	target.On = kinds
 
-	// confine copies the restrictions of the caller's credential to the target, and tells the caller about any that it
-	// had to tighten. Only the expiry matters here, since nobody connects to a target. To avoid a pointless notice
-	// about IP addresses, start with the caller's AllowedIPs, and clear them afterward.
+	// confine, called below, copies the restrictions of the caller's credential to the target, and adds a notice for
+	// the caller about each one that it tightened. Only the expiry matters here, since nobody connects to a target. To
+	// avoid a pointless notice about IP addresses, start with the caller's AllowedIPs, and clear them afterward.
 	target.Restrictions = model.Restrictions{AllowedIPs: t.keys.callerRestrictions().AllowedIPs}
 	if err := target.Validate(); err != nil {
 		return err
@@ -129,7 +130,8 @@ func MaySeeTarget(by Caller, target *model.NotificationTarget) bool {
 	return by.Role.IsMember() && target.User == by.Principal && inScope
 }
 
-// requireTarget returns the target that a command names, and makes it the object of the result.
+// requireTarget returns the target with the given ID, or an error if the caller can't see it. It also sets the target
+// as the Object in the command's result.
 func (t *entryTx) requireTarget(id string) (*model.NotificationTarget, error) {
 	target := targets.Get(t, "id", id)
 	if target == nil || !MaySeeTarget(t.env.Caller, target) {
@@ -186,7 +188,7 @@ func (c *TestTarget) apply(t *entryTx) error {
 	}
 
 	target := *old
-	target.PendingTest = t.index
+	target.PendingTest = t.index // nonzero while a test is pending; the index identifies this request
 	t.putTarget(&target)
 	return nil
 }

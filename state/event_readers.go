@@ -13,12 +13,14 @@ const (
 	readByAdmins   eventReaders = iota // cluster admins
 	readByManagers                     // owners and admins of the event's workspace
 	readByMembers                      // members of the event's workspace
-	readByAll                          // everyone, but only the members if the event belongs to a workspace
+	readByAll                          // everyone, or only a workspace's members if the event belongs to a workspace
 )
 
-// readersOf maps each event type, such as "run.failed", to its audience. To avoid leaks, choose an audience that may
-// already list the changed object and every other object that the message names. Types that aren't listed here are for
-// cluster admins only.
+// readersOf maps each event type, such as "run.failed", to its audience. Types that aren't listed here are for cluster
+// admins only.
+//
+// When you add a type, make sure that it leaks nothing: its audience must already be allowed to list every object that
+// the event's message names.
 var readersOf = func() map[string]eventReaders {
 	all := map[string]eventReaders{}
 	for _, row := range []struct {

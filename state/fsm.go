@@ -2,10 +2,10 @@
 // uses no clock, randomness or I/O, so the same log produces identical bytes on every server. All hard invariants are
 // enforced here, where writes are serialized. See DESIGN.md for how an entry is applied.
 //
-// Start with fsm_commands.go, fsm_apply.go, fsm_transaction.go and fsm_followup.go. Two conventions apply throughout.
-// Stored rows are immutable, so code modifies a copy and writes that. And most tables have a set of methods, called
-// their rules, under the same name in the transaction: runs.Put only writes a row, whereas t.runs.put also updates
-// what depends on it, such as the run's instance.
+// Start with fsm_commands.go, fsm_apply.go, fsm_transaction.go and fsm_followup.go. Two conventions apply throughout:
+//   - Stored rows are immutable, so code modifies a copy and writes that.
+//   - Most tables have a set of higher-level methods, called their rules, in a transaction field of the same name. For
+//     example, runs.Put only writes a row, whereas t.runs.put also updates what depends on the run, like its instance.
 package state
 
 import (
@@ -27,7 +27,7 @@ type Store struct {
 type hooks struct {
 	onEvents func(logIndex uint64, events []EventRecord)
 	onPanic  PanicHandler
-	// plantedBug lets tests cause a panic after a command.
+	// plantedBug is a test hook that runs after each accepted command and may panic (see Store.PlantBug).
 	plantedBug func(View, Command)
 }
 
@@ -62,14 +62,15 @@ type position struct {
 	LogOffset uint64 `cbor:"4,keyasint,omitempty"`
 	// ClockResets counts the ResetClock commands that have changed At.
 	ClockResets uint64 `cbor:"5,keyasint,omitempty"`
-	// UrgentIndex is the index of the latest command that calls for a snapshot right away (see View.UrgentIndex).
+	// UrgentIndex is the index of the latest command after which a snapshot should be backed up right away.
 	UrgentIndex uint64 `cbor:"710,keyasint,omitempty"`
-	// SnapshotAt is the At of the latest snapshot that was stored with the backups, or 0 if there is none.
+	// SnapshotAt is the value of At in the latest snapshot that was backed up, or 0 if none has been.
 	SnapshotAt int64 `cbor:"711,keyasint,omitempty"`
-	// SnapshotInBucket is that snapshot's directory, if it's in the bucket.
+	// SnapshotInBucket is that snapshot's directory in the backup bucket, or empty if it was stored elsewhere.
 	SnapshotInBucket string `cbor:"712,keyasint,omitempty"`
 }
 
+// logIndex returns the Raft log's index of the last applied entry.
 func (p position) logIndex() uint64 { return p.Index - p.LogOffset }
 
 const metaKey = "position"
@@ -104,11 +105,12 @@ var savedTables = slices.Concat([]memdb.AnyTable{
 	signOuts,
 })
 
+// unsavedTables lists the tables that snapshots leave out.
 var unsavedTables = append([]memdb.AnyTable{testCapacity}, derivedTables...)
 
 var schema = memdb.NewSchema(savedTables, unsavedTables)
 
-// reportEvents passes the events in row, which may be nil, to onEvents.
+// reportEvents passes the events in row to the onEvents callback. row is nil if the entry had no events.
 func (h *hooks) reportEvents(logIndex uint64, row *eventRow, s announceState) {
 	if row == nil || h.onEvents == nil {
 		return

@@ -27,8 +27,8 @@ func (s *Store) ApplyInTerm(index, term uint64, entry []byte) (Result, error) {
 	return s.applyOne(Entry{index, term, entry}, 0)
 }
 
-// applyOne applies and commits one entry. offset is 0 for entries from the Raft log. Store.Recover applies an entry
-// that isn't in the log, by passing the index of the last log entry and an offset of 1.
+// applyOne applies and commits one entry. offset is added to the entry's index, and is 0 for entries from the Raft log.
+// Store.Recover applies an entry that isn't in the log by passing the index of the last log entry and an offset of 1.
 func (s *Store) applyOne(e Entry, offset uint64) (Result, error) {
 	b := batch{db: s.db.Load(), hooks: s.hooks}
 	b.txn = b.db.Begin()
@@ -42,7 +42,8 @@ func (s *Store) applyOne(e Entry, offset uint64) (Result, error) {
 // contains only that index.
 //
 // The batch stops early after an entry that restores a snapshot, or once stopAfter returns true for an entry's time.
-// stopAfter may be nil. There's one result for each entry up to that point, and the caller must pass the rest again.
+// stopAfter may be nil. There's one result for each entry up to that point, and the caller must pass the remaining
+// entries to another call.
 //
 // An error means that this server can't apply the next entry, because it's corrupt or its command is unknown. The
 // daemon must then exit.
@@ -78,6 +79,7 @@ type batch struct {
 	hooks
 }
 
+// commit makes the batch's changes visible. After a restore, it also switches s to the new database.
 func (b *batch) commit(s *Store) {
 	if b.replacement != nil {
 		b.replacement.Commit(b.txn)
@@ -110,7 +112,8 @@ func (b *batch) apply(e Entry, offset uint64) (Result, error) {
 	// Forget the undo log of earlier entries, so that rolling back to 0 undoes only this one.
 	b.txn.DiscardUndo()
 
-	// applyOrRefuse calls begin before it applies the command, and again to start over after a panic.
+	// begin discards this entry's writes so far, and returns a fresh transaction for it. applyOrRefuse calls begin
+	// before it applies the command, and again to start over after a panic.
 	begin := func() *entryTx {
 		b.txn.RollbackTo(0)
 		return withRules(&entryTx{
@@ -131,7 +134,7 @@ func (b *batch) apply(e Entry, offset uint64) (Result, error) {
 	b.reportEvents(e.Index, tx.storedEvents, announceState{tx.view(), tx.deletedRows})
 	meta.Put(tx, tx.position)
 
-	// If the entry was a restore, tx has switched to a new database, and the batch has to follow.
+	// If the entry was a restore, tx has switched to a new database, so the batch must switch too.
 	b.txn = tx.Txn
 	b.replacement = tx.replacement
 	b.at = time.UnixMicro(tx.position.At).UTC()
@@ -195,8 +198,8 @@ func (t *entryTx) applyOnce(cmd Command) Result {
 		return old
 	}
 
-	// If the command is rejected, finish rolls back its rows. But a restore or clock reset also changes these fields,
-	// so save them in order to put them back.
+	// If the command is rejected, finish rolls back its rows. But a restore or clock reset also changes the fields
+	// below, which a rollback doesn't cover, so save their values here.
 	txn := t.Txn
 	at := t.at
 	position := *t.position
@@ -233,6 +236,7 @@ func (t *entryTx) applyCommand(cmd Command) error {
 		return err
 	}
 
+	// Users other than cluster admins have daily limits on audit records, by class of command (see checkAuditLimit).
 	if !t.env.isClusterAdmin() && t.env.Role != model.RoleNode {
 		t.auditClass = t.classifyForAudit(cmd)
 	}

@@ -7,7 +7,7 @@ import "berth/state/memdb"
 type Capacity struct {
 	// Events is the number of events that are stored.
 	Events uint64
-	// HeldLogs is the most attempts of one job whose logs are kept. There's a limit because a job can restart forever.
+	// HeldLogs is how many attempts of one job keep their logs. There's a limit because a job can restart forever.
 	HeldLogs int
 
 	// These limit how much memory one workspace's or user's rows may take, for each spaceKind (see fsm_quota.go).
@@ -17,6 +17,7 @@ type Capacity struct {
 // testCapacity has a row only after SetTestCapacity. It's a table so that every view and transaction can read it.
 var testCapacity = memdb.NewTable("test_capacity", func(*Capacity) []byte { return memdb.Key(metaKey) })
 
+// capacityOf returns the limits that a test has set, or else the production values.
 func capacityOf(in memdb.Reader) Capacity {
 	if c := testCapacity.Get(in, "id", metaKey); c != nil {
 		return *c

@@ -34,17 +34,17 @@ type commandKind struct {
 	access func(*entryTx) error
 }
 
-// forSystem is for a command that only berthd itself may propose, such as from a background loop of the leader.
+// forSystem describes a command that only berthd itself may propose, for example from one of the leader's loops.
 func forSystem(c Command) commandKind {
 	return commandKind{reflect.TypeOf(c), (*entryTx).requireSystem}
 }
 
-// forAdmins is for a command that requires cluster admin rights.
+// forAdmins describes a command that requires cluster admin rights.
 func forAdmins(c Command) commandKind {
 	return commandKind{reflect.TypeOf(c), (*entryTx).requireAdmin}
 }
 
-// forAll is for a command that does its own permission check in apply.
+// forAll describes a command that any caller may send, because its apply method checks permissions itself.
 func forAll(c Command) commandKind {
 	return commandKind{reflect.TypeOf(c), func(*entryTx) error { return nil }}
 }

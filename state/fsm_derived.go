@@ -9,13 +9,14 @@ import (
 	"berth/state/memdb"
 )
 
-// derivedTables are computed from savedTables. Snapshots don't contain them, and commands never write them directly.
+// derivedTables hold totals and reverse lookups that are computed from savedTables. Snapshots don't contain them, and
+// commands never write them directly.
 var derivedTables = []memdb.AnyTable{
 	runCounts, usedSpaces, storageSums, dependencyLinks, statusCounts, unsavedResults, backupUses, blobLinks,
 }
 
-// updateDerived updates derivedTables after a write has replaced the row was with row. was is nil for a new row, and
-// row is nil for a deleted one. If the row now takes more of a metadata quota, updateDerived returns its new usage for
+// updateDerived updates derivedTables after a write has replaced oldRow with newRow. oldRow is nil for an insert, and
+// newRow is nil for a delete. If the row now takes more of a metadata quota, updateDerived returns its new usage for
 // the caller to check (see updateSpace).
 func updateDerived(txn *memdb.Txn, was, row any) (grown spaceUse) {
 	updateStorageSums(txn, was, row)
@@ -38,7 +39,7 @@ func updateDerived(txn *memdb.Txn, was, row any) (grown spaceUse) {
 		addBackupUse(txn, rowAs[model.Backup](was), -1)
 		addBackupUse(txn, rowAs[model.Backup](row), 1)
 		if written.Subject.Kind == model.SubjectResults {
-			// The volume itself is unchanged, but whether its results are backed up may not be.
+			// The volume's row hasn't changed, but this backup affects whether its results count as saved.
 			v := volumes.Get(txn, "id", written.Subject.ID)
 			updateUnsavedResults(txn, v, v)
 		}
@@ -63,7 +64,7 @@ func (t snapshotTx) PutRow(to memdb.AnyTable, row any) (was any) {
 	return was
 }
 
-// restoreAssignedTimes sets AssignedAt on each run's billing meter. Snapshots leave it out, as the run has it too.
+// restoreAssignedTimes copies each run's assignment time to its billing meter. Snapshots store it only in the run.
 func restoreAssignedTimes(txn *memdb.Txn) {
 	billing.SetAssignedTimes(txn, func(run string) time.Time {
 		if r := runs.Get(txn, "id", run); r != nil {

@@ -32,10 +32,11 @@ type Caller struct {
 	// Workspace is the ID of the only workspace that the caller may use, or empty if there's no such restriction.
 	Workspace    string        `cbor:"9,keyasint,omitempty"`
 	Precondition *Precondition `cbor:"20,keyasint,omitempty"`
-	// GrantsUntil is the latest expiry allowed for credentials that an identity provider's user creates, or zero if
-	// there's no limit. For a caller with an API key, that key's expiry applies instead.
+	// GrantsUntil applies to a user who logged in through an identity provider. Credentials that the user creates must
+	// expire by then. Zero means no limit. For a caller with an API key, that key's expiry applies instead.
 	GrantsUntil time.Time `cbor:"10,keyasint,omitzero"`
-	// Run and Instance are set if the caller used a run token. For a task or rank, Instance is the whole job.
+	// Run and Instance are set if the caller is a program that used its run's token. If the run is one part of a
+	// larger job, such as an array's task, Instance is the whole job.
 	Run      string `cbor:"1014,keyasint,omitempty"`
 	Instance string `cbor:"1015,keyasint,omitempty"`
 }
@@ -50,6 +51,7 @@ func Encode(cmd Command, by Caller, at time.Time) ([]byte, error) {
 	return encodeEntry(typeOf(cmd), cmd, by, at)
 }
 
+// encodeEntry implements Encode for an explicit command type.
 func encodeEntry(t Type, cmd any, by Caller, at time.Time) ([]byte, error) {
 	body, err := memdb.Marshal(cmd)
 	if err != nil {
@@ -63,7 +65,8 @@ func encodeEntry(t Type, cmd any, by Caller, at time.Time) ([]byte, error) {
 
 	entry := encodeFrame(payload)
 	if _, _, err := decodeEntry(entry); err != nil {
-		// This binary just wrote the entry, so don't blame a newer version.
+		// decodeEntry blames a newer berthd for what it can't decode. This binary just wrote the entry, so report only
+		// the underlying cause.
 		if newer, ok := errors.AsType[*gate.NewerDataError](err); ok {
 			err = newer.Cause
 		}
@@ -125,6 +128,7 @@ const frameVersion = 1
 // frameHeaderSize is the size of the version byte and the checksum.
 const frameHeaderSize = 1 + crc32.Size
 
+// encodeFrame prefixes payload with the version byte and the checksum.
 func encodeFrame(payload []byte) []byte {
 	out := make([]byte, frameHeaderSize, frameHeaderSize+len(payload))
 	out[0] = frameVersion
@@ -132,6 +136,7 @@ func encodeFrame(payload []byte) []byte {
 	return append(out, payload...)
 }
 
+// decodeFrame verifies an entry's version byte and checksum, and returns its payload.
 func decodeFrame(entry []byte) ([]byte, error) {
 	if len(entry) < frameHeaderSize {
 		return nil, fmt.Errorf("log entry is truncated (%d bytes)", len(entry))

@@ -9,8 +9,9 @@ import (
 	"berth/state/memdb"
 )
 
-// A command writes only the rows that it's about. Its consequences for other rows, such as stopping the rest of a gang
-// or releasing a job's dependents, are handled afterward in the same log entry. That way no command can forget them.
+// A command writes only the rows that it's about. Its consequences for other rows are handled afterward in the same log
+// entry, so that no command can forget them. Examples are starting the jobs that waited for a finished one, and
+// stopping the remaining ranks of a gang (a job that runs as several instances, its ranks, which start and end as one).
 //
 // This happens in two steps. While the command runs, noteWrite sees every write and adds the affected objects to the
 // work lists. Once the command has succeeded, followUp runs a series of passes that work through those lists.
@@ -24,8 +25,8 @@ import (
 // An ID on a list only means "look at this again": each pass rereads the rows and decides for itself. An extra ID is
 // therefore harmless, which is why withSavepoint can leave most lists alone when it rolls back.
 type workLists struct {
-	// changedNodes holds the nodes whose own row, or whose devices, runs, volumes, backups or reservations, were
-	// written. advanceRepairs reads it, and View.ChangedNodes reports it after the entry.
+	// changedNodes holds each node for which a row was written: its own, or that of one of its devices, runs, volumes,
+	// backups or reservations. advanceRepairs reads the list, and View.ChangedNodes reports it after the entry.
 	changedNodes []string
 
 	// withdrawnStarts holds the instances that may be about to start with a withdrawn image. runRules.add and
@@ -39,7 +40,7 @@ type workLists struct {
 	gangEndingRuns []string
 	// staleGangs holds the gangs that were just deleted, or that had a rank written.
 	staleGangs idQueue
-	// unfundedJobs holds the pending jobs that were denied by their own budget.
+	// unfundedJobs holds the pending jobs that can't start because their own budget is too low.
 	unfundedJobs idQueue
 	// staleArrays holds the arrays that were written, or that had a task written.
 	staleArrays []string
@@ -52,12 +53,12 @@ type workLists struct {
 	// staleImages holds the digests of the images that an instance or backup no longer needs, for dropReplacedImages.
 	staleImages idQueue
 
-	// grown describes the rows that were added or became larger, for checkSpace. A few commands also append a row that
-	// they'll cause later, at a point where it can't be rejected.
+	// grown describes the rows that were added or became larger, for checkSpace. A few commands also list a row that
+	// doesn't exist yet, because the row will be created later, when it's too late to reject it.
 	grown []spaceUse
 
-	// staleGuarantees holds the workspaces in which a different set of runs may now fit into the GPUs that the
-	// workspace is guaranteed, for applyGuarantees.
+	// staleGuarantees holds the workspaces whose guaranteed GPUs may now cover a different set of runs, for
+	// applyGuarantees.
 	staleGuarantees []string
 
 	// staleWarnings holds the nodes whose runs may need different stop warnings, for updatePlaceWarnings.
@@ -69,9 +70,10 @@ type workLists struct {
 }
 
 // noteWrite is called after every write. It updates the derived tables right away, and fills the work lists for
-// followUp. was is nil for a new row, and row is nil for a deleted one.
+// followUp. oldRow is nil for an insert, and newRow is nil for a delete.
 //
-// Each note method lives next to the pass that it feeds.
+// Each note method that it calls is defined next to the pass that it feeds. The trailing comments below name the lists
+// that each one fills.
 func (t *entryTx) noteWrite(table memdb.AnyTable, was, row any) {
 	grown := updateDerived(t.Txn, was, row)
 
@@ -103,7 +105,7 @@ func (t *entryTx) noteWrite(table memdb.AnyTable, was, row any) {
 		t.deletedRows = append(t.deletedRows, was)
 	}
 
-	// A row can move from one node to another, which changes both.
+	// A row can move from one node to another, which changes both nodes.
 	t.noteNodeChange(was)
 	t.noteNodeChange(row)
 }
@@ -113,25 +115,26 @@ func (t *entryTx) noteWrite(table memdb.AnyTable, was, row any) {
 //
 // The passes' own writes go through noteWrite too, but each pass runs only once, and whatever is added to its list
 // later is dropped with the transaction. So the passes that stop or start runs (1 to 4) come first, and those that
-// only derive something from the outcome (5 to 9) come last. The comments give every order that matters.
+// only derive something from the outcome (5 to 9) come last. The comments explain each ordering constraint.
 func (t *entryTx) followUp() error {
 	// 1. Cancel the volume moves and restores that can no longer succeed, for example because the target node was
 	// removed. This pass has no list: it checks every move in progress.
 	//
-	// It ends the run that was waiting for the volume. That can clear the way for a repair (2), restart the instance
-	// with a withdrawn image (3), or end a gang or job (4), so it comes before those.
+	// This pass ends the run that was waiting for the volume. That can clear the way for a repair (2), restart the
+	// instance with a withdrawn image (3), or end a gang or job (4), so it comes before those passes.
 	t.volumes.cancelObsoleteMoves()
 
 	// 2. Move each GPU repair to its next step if nothing is in the way anymore, and update the drains that repairs
 	// put on GPUs and nodes.
 	//
-	// It stops runs once a repair's deadline has passed, so it comes before 4, which stops the rest of their gangs.
+	// This pass stops runs once a repair's deadline has passed, so it comes before pass 4, which stops the rest of
+	// their gangs.
 	t.devices.advanceRepairs()
 
 	// 3. Stop the instances that are about to start with a withdrawn image.
 	//
-	// It comes before 4, which would otherwise create more tasks for an array that uses the image, and which has to
-	// pass these stops on to gangs and dependents.
+	// This must precede pass 4. Otherwise that pass would create more tasks for an array that uses the image, and
+	// wouldn't propagate these stops to gangs and dependent jobs.
 	t.instances.cancelWithdrawnStarts()
 
 	// 4. Bring gangs, arrays and dependent jobs up to date, and stop the jobs that have used up their budget. Each of
@@ -140,31 +143,31 @@ func (t *entryTx) followUp() error {
 
 	// 5. Start the retention timer of each job that has finished, and clear it for each job that has started again.
 	//
-	// It comes after 4, which decides whether a gang, array or dependent job has finished.
+	// This follows pass 4, which decides whether a gang, array or dependent job has finished.
 	t.retention.updateAll()
 
 	// 6. Drop the old versions of replaced images that nothing needs anymore, and record the last use of setup images.
 	//
-	// It comes after 5, because a job needs its image until that pass sets its EndedAt.
+	// This follows pass 5, because a job needs its image until that pass sets the job's EndedAt.
 	t.dropReplacedImages()
 
 	// 7. Reject a user's command if it exceeds a metadata quota. This is the only pass that can fail.
 	//
-	// It comes after 4 to 6 so that it sees the final totals: 4 adds and removes rows, 5 moves jobs into or out of the
-	// history quota, and 6 frees space. Passes 8 and 9 add no rows, so they can't exceed a quota.
+	// This follows passes 4 to 6 so that it sees the final totals: 4 adds and removes rows, 5 moves jobs into or out of
+	// the history quota, and 6 frees space. Passes 8 and 9 add no rows, so they can't exceed a quota.
 	if err := t.checkSpace(); err != nil {
 		return err
 	}
 
 	// 8. Decide which runs fall within their workspace's GPU guarantee.
 	//
-	// It comes after 1 to 4, because a run that they stop or end can free part of the guarantee for another.
+	// This follows passes 1 to 4, because a run that they stop or end can free part of the guarantee for another run.
 	t.runs.applyGuarantees()
 
 	// 9. Add, change or withdraw the warnings that a run will be stopped by a drain or because its node is unreachable.
 	//
-	// It comes after 2, which changes drains, and after 1 to 4 in general, so that a run that's already stopping gets
-	// no warning. It doesn't depend on 8.
+	// This follows pass 2, which changes drains. It also follows the other passes that stop runs (1 to 4), so that a
+	// run that's already stopping isn't warned. It doesn't depend on pass 8.
 	t.runs.updatePlaceWarnings()
 
 	return nil

@@ -23,11 +23,13 @@ type IdempotencyKey struct {
 }
 
 const (
-	// Outcomes are kept this long by request ID and by idempotency key (docs/internals/rules/reports.md).
+	// requestRetention is how long an outcome is kept under its request ID, and idempotencyRetention how long under
+	// its idempotency key (docs/internals/rules/reports.md).
 	requestRetention     = 10 * time.Minute
 	idempotencyRetention = 24 * time.Hour
 
-	// outcomesScannedPerEntry is how many outcomes each entry checks for expiry. An entry adds at most two.
+	// outcomesScannedPerEntry is how many outcomes each log entry checks for expiry. It must exceed the two outcomes
+	// that an entry can add.
 	outcomesScannedPerEntry = 8
 )
 
@@ -36,13 +38,15 @@ type outcome struct {
 	// ID is the request ID, or "key:" followed by an idempotency key's scope.
 	ID string `cbor:"1,keyasint"`
 	// Until is when the outcome expires, in Unix microseconds.
-	Until  int64  `cbor:"2,keyasint"`
+	Until int64 `cbor:"2,keyasint"`
+	// Body is the request's IdempotencyKey.Body, which detects a key that's reused for a different request.
 	Body   string `cbor:"3,keyasint,omitempty"`
 	Result Result `cbor:"4,keyasint"`
 	// User is the user whose metadata quota the outcome counts toward, or empty if it isn't counted.
 	User string `cbor:"5,keyasint,omitempty"`
 	// Workspace is set if the caller's API key is limited to a workspace, and the outcome then counts toward that
-	// workspace's quota. Each service key has its own user, so otherwise an admin could get more quota by adding keys.
+	// workspace's quota. Each service key acts as its own user, so with only per-user quotas, an admin could gain more
+	// quota by adding keys.
 	Workspace string `cbor:"6,keyasint,omitempty"`
 }
 
@@ -59,8 +63,7 @@ func (t *entryTx) previousResult() (Result, bool) {
 	return idempotentResult(t, *t.env.IdempotencyKey, t.index, t.at)
 }
 
-// Outcome returns the stored result for an idempotency key. The next entry with this key would
-// get the same result.
+// Outcome returns the stored result for an idempotency key, which is what a new request with that key would receive.
 func (v View) Outcome(idem IdempotencyKey) (Result, bool) {
 	return idempotentResult(v.txn, idem, v.Index(), v.At())
 }
@@ -82,6 +85,7 @@ func idempotentResult(in memdb.Reader, idem IdempotencyKey, index uint64, at tim
 	return o.replay(), true
 }
 
+// replay returns the stored result, marked as the answer to a duplicate request.
 func (o *outcome) replay() Result {
 	r := o.Result
 	r.Replay = true
@@ -116,7 +120,7 @@ func (t *entryTx) storeOutcome(r Result) {
 	if r.Err == nil {
 		o.Result.Answer = idem.Answer
 	}
-	if t.env.Role.IsMember() {
+	if t.env.Role.IsMember() { // only ordinary users have a quota
 		o.User = t.env.Principal
 		o.Workspace = t.env.Workspace
 	}

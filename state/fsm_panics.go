@@ -30,10 +30,10 @@ func (s *Store) OnPanic(h PanicHandler) { s.onPanic = h }
 // that may panic. Call it before the first Apply.
 func (s *Store) PlantBug(bug func(View, Command)) { s.plantedBug = bug }
 
-// applyOrRefuse applies a command, and rejects it if it panics. The rules are deterministic, so all servers reject the
-// same commands. Each call to begin rolls back the previous attempt and returns a fresh transaction.
+// applyOrRefuse applies a command, and rejects it if it panics. Commands are deterministic, so all servers reject the
+// same ones. Each call to begin rolls back the previous attempt and returns a fresh transaction.
 func (b *batch) applyOrRefuse(cmd Command, begin func() *entryTx) (tx *entryTx, res Result) {
-	what := auditActions[typeOf(cmd)]
+	what := auditActions[typeOf(cmd)] // the command's name, such as "stop_instance"
 	err := b.onPanic.Guard(what, func() error {
 		tx = begin()
 		res = tx.applyOnce(cmd)
@@ -57,7 +57,7 @@ func (b *batch) applyOrRefuse(cmd Command, begin func() *entryTx) (tx *entryTx, 
 		return nil
 	})
 	if err != nil {
-		// That panicked too, so give up on storing the result and the audit record.
+		// Recording the rejection panicked too, so discard its writes. The entry leaves no result or audit record.
 		tx = begin()
 	}
 	return tx, res

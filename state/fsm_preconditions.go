@@ -7,7 +7,8 @@ import (
 	"berth/model"
 )
 
-// Precondition makes a command conditional on its object's modify index, like If-Match and If-None-Match in HTTP.
+// Precondition makes a command conditional on the version of the object it acts on, like If-Match and If-None-Match in
+// HTTP. An object's version is its modify index: the index of the log entry that last changed it.
 type Precondition struct {
 	Match     *IndexSet `cbor:"1,keyasint,omitempty"` // the object must be in the set
 	NoneMatch *IndexSet `cbor:"2,keyasint,omitempty"` // the object must not be in the set
@@ -66,7 +67,7 @@ func (t *entryTx) checkPrecondition(cmd Command) error {
 // rowOf returns the row that a command's precondition applies to. It returns a typed nil pointer if that row doesn't
 // exist, and an untyped nil if the command doesn't support preconditions.
 func (t *entryTx) rowOf(cmd Command) any {
-	id := commandTarget(cmd)
+	id := commandTarget(cmd) // the ID or name in the command's first field
 	secret := func(workspace string, shared bool) *model.NamedSecret {
 		if shared {
 			return secrets.Get(t, "id", workspace, "", id) // a shared secret has no owner

@@ -88,8 +88,8 @@ const (
 	workspaceSpace = 256 << 10
 )
 
-// spaceUse is the size of one row and the quota that it counts toward. The zero value, with an empty kind, stands for a
-// row that counts toward no quota, because the number of such rows is limited in some other way.
+// spaceUse is the size of one row and the quota that it counts toward. An empty kind means that the row counts toward
+// no quota, because the number of such rows is limited in some other way.
 type spaceUse struct {
 	workspace string // empty if the row belongs to the user alone
 	user      string // empty if the row belongs to the whole workspace
@@ -97,7 +97,7 @@ type spaceUse struct {
 	bytes     int
 }
 
-// checkSpace rejects a user's command if any row that it added or enlarged is over a quota. Rows that the cluster adds
+// checkSpace rejects a user's command if a row that it added or enlarged exceeds a quota. Rows that the cluster adds
 // on its own, such as restarted runs, are never rejected.
 func (t *entryTx) checkSpace() error {
 	if !t.env.Role.IsMember() {
@@ -117,7 +117,7 @@ func checkSpaceOf(in memdb.Reader, s spaceUse) error {
 	case spaceHistory:
 		return checkHistory(in, s)
 	case spaceRuns:
-		// Every run ends up in the history, so that must have space too.
+		// Every run ends up in the history, so check that quota too.
 		if err := checkHistory(in, s); err != nil {
 			return err
 		}
@@ -224,11 +224,12 @@ func spaceOwnerOf(in memdb.Reader, s spaceUse) string {
 }
 
 // LimitOwner names the owner of a workspace's quotas, such as "workspace vision" or "workspaces created by anna". All
-// workspaces that an ordinary user creates share their quotas, so that the user can't get more space by creating more.
+// workspaces that an ordinary user creates share their quotas, so that creating workspaces doesn't gain the user space.
 func (v View) LimitOwner(workspaceID string) string {
 	return ownerName(v.txn, spaceOwnerOf(v.txn, spaceUse{workspace: workspaceID}))
 }
 
+// ownerName turns a usedSpace.Owner into a name for messages. Only a workspace ID needs translating.
 func ownerName(in memdb.Reader, owner string) string {
 	if w := workspaces.Get(in, "id", owner); w != nil {
 		return "workspace " + w.Slug
@@ -263,11 +264,14 @@ func addSpace(txn *memdb.Txn, s spaceUse, sign int64) {
 
 	owner := spaceOwnerOf(txn, s)
 	addToSum(txn, usedSpace{Owner: owner, Kind: s.kind}, s, sign)
+
+	// Within a workspace, each user also has a total. Outside one, the user is the owner.
 	if s.workspace != "" && s.user != "" {
 		addToSum(txn, usedSpace{Owner: owner, User: s.user, Kind: s.kind}, s, sign)
 	}
 }
 
+// addToSum adds a row to one total, or subtracts it if sign is -1. The Owner, User and Kind of sum select the total.
 func addToSum(txn *memdb.Txn, sum usedSpace, s spaceUse, sign int64) {
 	if old := usedSpaces.Get(txn, "id", sum.Owner, sum.User, string(sum.Kind)); old != nil {
 		sum = *old
@@ -309,8 +313,8 @@ func limitedMember(in memdb.Reader, s spaceUse) string {
 }
 
 // historySpaceOf returns the history total and quota for the row's user. Each user has their own quota, so nobody is
-// rejected because of someone else's history. But enough users could then fill the servers' memory. So once their
-// combined history exceeds the workspace's quota, each of them gets only an equal share of that quota.
+// rejected because of someone else's history. But enough users together could still fill the servers' memory, so once
+// their combined history exceeds the workspace's quota, each user is limited to an equal share of that quota.
 func historySpaceOf(in memdb.Reader, s spaceUse) (sum usedSpace, limit spaceLimit) {
 	s.kind = spaceHistory
 	sum, limit = spaceOf(in, s, s.user)
@@ -320,12 +324,13 @@ func historySpaceOf(in memdb.Reader, s spaceUse) (sum usedSpace, limit spaceLimi
 		users := memdb.Count(usedSpaces.Scan(in, "id", total.Owner), func(u *usedSpace) bool {
 			return u.Kind == spaceHistory && u.User != ""
 		})
-		// With only a few users, an equal share would be more than the usual quota of one member.
+		// Divide by at least memberDivisor, so that an equal share is never more than a member's usual quota.
 		limit.bytes = totalLimit.bytes / int64(max(users, memberDivisor))
 	}
 	return sum, limit
 }
 
+// checkHistory returns an error if the row's user has exceeded their history quota.
 func checkHistory(in memdb.Reader, s spaceUse) error {
 	if sum, limit := historySpaceOf(in, s); sum.Bytes > limit.bytes {
 		return spaceError("user "+s.user, sum, limit)
@@ -338,7 +343,7 @@ func isNearlyFull(sum usedSpace, limit spaceLimit) bool {
 }
 
 // NearlyFullSpaces yields a user and a message for each of a workspace's metadata quotas that's nearly used up. The
-// user is empty if it's the quota of the whole workspace.
+// user is empty for a quota that covers the whole workspace.
 func (v View) NearlyFullSpaces(workspace string) iter.Seq2[string, string] {
 	return func(yield func(user, message string) bool) {
 		owner := spaceOwnerOf(v, spaceUse{workspace: workspace})
@@ -351,7 +356,7 @@ func (v View) NearlyFullSpaces(workspace string) iter.Seq2[string, string] {
 			if isUserTotal && row.Kind == spaceHistory {
 				sum, limit = historySpaceOf(v, s)
 			} else if row.User != limitedMember(v, s) {
-				continue // an owner's or admin's total
+				continue // the user is an owner or admin, and has no personal quota of this kind
 			}
 			if !isNearlyFull(sum, limit) {
 				continue

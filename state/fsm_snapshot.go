@@ -11,7 +11,7 @@ import (
 	"berth/state/memdb"
 )
 
-// Snapshot is the state at one index. Taking one is free, and Apply can continue while it's being written.
+// Snapshot is the state at one log index. Taking one copies nothing, and Apply can continue while it's being written.
 type Snapshot struct{ txn *memdb.Txn }
 
 // Snapshot returns a snapshot of the current state.
@@ -44,8 +44,9 @@ func (s *Store) Restore(r io.Reader) error {
 	return nil
 }
 
-// ReadRaftGroup reads from a snapshot which Raft group (set of servers that share a log) the latest `berthd recover`
-// started. It returns the zero value if the cluster was never recovered. It reads only the beginning of the snapshot.
+// ReadRaftGroup returns the Raft group (the set of servers that share a log) recorded in a snapshot. Each run of
+// `berthd recover` starts a new group, so the result is the zero value if the cluster was never recovered.
+// ReadRaftGroup reads only the beginning of the snapshot.
 func ReadRaftGroup(r io.Reader) (model.RaftGroup, error) {
 	txn := newDatabase().Begin()
 	if err := schema.ReadSnapshotUntil(clusters, r, txn); err != nil {
@@ -80,7 +81,7 @@ func (v View) undeletedInstances() iter.Seq[*model.Instance] {
 	})
 }
 
-// SealingKeys returns the sorted IDs of all keys that secrets in the state are encrypted with.
+// SealingKeys returns the sorted IDs of all the keys that were used to encrypt (seal) secrets in the state.
 func (v View) SealingKeys() []string {
 	ids := map[string]bool{}
 	for inst := range instances.Scan(v.txn, "id") {

@@ -12,9 +12,9 @@ import (
 // The state never reads a clock, so nothing expires by itself. Everything that happens at a set time needs a Tick in
 // the log. Each kind of scheduled work, such as deleting volumes or stopping idle runs, is a timer.
 
-// Tick does the work that has come due, such as deletions and warnings. The leader proposes it at View.NextTickAt, and
-// an earlier one changes nothing. A late Tick doesn't cut a warning short: even if there was no leader for a while, a
-// volume is deleted only once its owner has had PurgeWarning to react.
+// Tick is the command that does the work that has come due, such as deletions and warnings. The leader proposes it at
+// View.NextTickAt. A Tick that comes too early changes nothing, and one that comes late doesn't cut a warning short:
+// even if there was no leader for a while, a volume is deleted only once its owner has had PurgeWarning to react.
 type Tick struct {
 	// Part selects a single timer, from 1 to TickParts. If it's 0, all timers run.
 	Part int `cbor:"1,keyasint,omitempty"`
@@ -38,7 +38,7 @@ func (c *Tick) apply(t *entryTx) error {
 	return nil
 }
 
-// stepFirstDue does one piece of work for the first timer that has any, and reports whether there was one.
+// stepFirstDue does one piece of work for the first timer that has work due. It returns false if no timer does.
 func stepFirstDue(timers []timer) bool {
 	for _, each := range timers {
 		if each.step() {
@@ -78,8 +78,8 @@ func (t *entryTx) timers() []timer {
 		newTimer(t, firstDue(runs, "ending", runWarningDueAt), t.runs.warnOfMaxDuration),
 		newTimer(t, firstDue(instances, "due", instanceDueAt), t.instances.tick),
 		newTimer(t, firstDue(nodes, "due", nodeDueAt), t.nodes.enforceDrainDeadline),
-		// This fires once a run that failed on one node or GPU has worked long enough elsewhere to prove that the
-		// hardware was at fault.
+		// A run can fail on one node or GPU and then be restarted on another. This timer fires once the run has worked
+		// there long enough to prove that the original hardware was at fault.
 		newTimer(t, nextProof, t.runs.tickFailures),
 		{View.calendarDueAt, t.calendar.tick},
 		newTimer(t, firstDue(runs, "reclaimed", preemptionExpiresAt), t.runs.tickPreemption),
@@ -96,7 +96,7 @@ func (t *entryTx) timers() []timer {
 // nextDue is a function that returns the object that's due first, and when. The time is zero if nothing is scheduled.
 type nextDue[T any] = func(memdb.Reader) (T, time.Time)
 
-// newTimer returns a timer that calls tick for each object whose time has come.
+// newTimer returns a timer for the objects that next finds. Each step calls tick for one object whose time has come.
 func newTimer[T any](t *entryTx, next nextDue[T], tick func(T)) timer {
 	return timer{
 		dueAt: func(v View) time.Time {
@@ -134,13 +134,14 @@ func dueKey(at time.Time, id string) []byte {
 // runDueAt returns when a Tick next has something to do for a run. That can be:
 //   - deleting its log;
 //   - stopping it because it's idle;
-//   - giving up on the other ranks of its gang;
+//   - giving up on the other runs of its multi-node job (its gang), if they aren't ready in time;
 //   - failing it because it has been queued too long.
 //
-// An external run works outside berth, and makes paid calls known as steps (see StartStep). A Tick can also:
+// An external run is a program that runs outside berth and reports its paid calls, known as steps (see StartStep). For
+// such a run, a Tick can also:
 //   - end it because its client didn't renew it;
 //   - expire a step whose cost wasn't reported in time (see closeMeter);
-//   - remove it if it was denied.
+//   - delete it if its start was denied.
 func runDueAt(r *model.Run) time.Time {
 	if r.Log == model.LogKept && r.Phase.IsTerminal() {
 		return r.LogExpiresAt
@@ -175,7 +176,7 @@ func (t runRules) tick(r *model.Run) {
 		// The run has finished, but the cost of some steps was never reported.
 		t.settleSteps(r)
 	case r.Kind == model.KindExternal:
-		// The run was denied. No count or total includes it, so it can simply be deleted.
+		// This external run was never allowed to start. No count or total includes it, so it can simply be deleted.
 		runs.Delete(t, r)
 	default:
 		t.expireLog(r)

@@ -13,7 +13,8 @@ import (
 	"berth/state/memdb"
 )
 
-// entryTx is the transaction that applies one log entry.
+// entryTx is the transaction that applies one Raft log entry, which holds one command. It combines the database
+// transaction with everything that the command's code needs to know or collects along the way.
 type entryTx struct {
 	*memdb.Txn
 	rules
@@ -23,7 +24,7 @@ type entryTx struct {
 	index    uint64    // the entry's index in the state, which can be ahead of its Raft index
 	term     uint64    // the entry's Raft term, or 0 if unknown
 	at       time.Time // the entry's time, which rules use in place of a clock
-	position *position // the position after this entry
+	position *position // the state's index and time after this entry
 
 	// auditClass selects the limit on the caller's audit records. It's empty if there's no limit.
 	auditClass auditClass
@@ -46,7 +47,7 @@ type entryTx struct {
 	// replacement is the new database if the command was a restore, and replaced is the state before it.
 	replacement *database
 	replaced    View
-	// fatal is set if this server can't follow the log any further.
+	// fatal is set if this server can't apply the entry, for example because its binary is too old, and must shut down.
 	fatal error
 	// storedEvents is the row that finish wrote for the entry's events, or nil if there were none.
 	storedEvents *eventRow
@@ -55,7 +56,7 @@ type entryTx struct {
 // view returns the state including this entry's writes so far.
 func (t *entryTx) view() View { return View{txn: t.Txn} }
 
-// addNotice adds text, which may be empty, to what the command tells its caller, unless it's there already.
+// addNotice appends text to the notice that the command returns to its caller. It ignores empty or repeated text.
 func (t *entryTx) addNotice(text string) {
 	if strings.Contains(t.result.Notice, text) {
 		return
@@ -71,7 +72,7 @@ func (t *entryTx) PutRow(to memdb.AnyTable, row any) (was any) {
 	// During an upgrade, strip the fields that older servers don't know.
 	row = t.fitRow(row)
 	if row == nil {
-		return nil // they don't know the table at all
+		return nil // older servers don't know this table at all, so skip the write
 	}
 
 	if t.openBooks != nil && (to == workspaces || to == clusters) {
@@ -141,8 +142,8 @@ func withRules(t *entryTx) *entryTx {
 	return t
 }
 
-// withSavepoint calls do, which returns an empty reason if it succeeds. Otherwise its writes and events are rolled
-// back.
+// withSavepoint calls do and returns its results. do returns an empty reason if it succeeds. If the reason isn't empty,
+// the writes and events that do made are rolled back.
 func (t *entryTx) withSavepoint(do func() (string, message.Text)) (reason string, why message.Text) {
 	t.flushBooks() // write the cached billing totals, so that earlier changes survive a rollback
 	savepoint := t.Savepoint()

@@ -45,8 +45,8 @@ func (v View) WithTime(now time.Time) View {
 	return View{txn: txn, db: v.db}
 }
 
-// Epoch returns the index of the last entry together with the cluster's incarnation, which increases with each restore
-// or recovery.
+// Epoch returns a value that identifies the last entry, even across restores. It combines the entry's index with the
+// cluster's incarnation, a counter that increases with each restore or recovery.
 func (v View) Epoch() gpu.Epoch {
 	e := gpu.Epoch{Index: v.Index()}
 	if c := v.Cluster(); c != nil {
@@ -55,8 +55,8 @@ func (v View) Epoch() gpu.Epoch {
 	return e
 }
 
-// LogIndex returns the Raft log index of the last entry. View.Index is higher than that if a snapshot of a longer log
-// was restored.
+// LogIndex returns the Raft log index of the last entry. It's lower than View.Index if the cluster was restored from a
+// snapshot with a higher index than the log had reached.
 func (v View) LogIndex() uint64 { return positionOf(v.txn).logIndex() }
 
 // TryCommands does a dry run of commands as if they were the next log entries, and returns the first rejection, if any.

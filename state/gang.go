@@ -44,8 +44,8 @@ func newRanks(inst *model.Instance) (ranks []*model.Instance) {
 	return ranks
 }
 
-// followRanks updates the fields of a gang that summarize its ranks, but doesn't store the gang. gang.Run becomes the
-// run chosen by decidingRun, so it's a finished run only if all ranks have finished.
+// followRanks updates the fields of a gang that summarize its ranks, but doesn't store the gang. gang.Run is set to the
+// run that decidingRun chooses, so it names a finished run only if all ranks have finished.
 func followRanks(in memdb.Reader, gang *model.Instance, ranks []*model.Instance) {
 	var latest []*model.Run
 	desired := model.DesiredRunning
@@ -90,6 +90,7 @@ func (t instanceRules) updateGang(id string) {
 		return
 	}
 
+	// Deleting a gang deletes its ranks.
 	deleted := gang.Desired == model.DesiredDeleted
 	for _, rank := range gangRanks(t, gang) {
 		if deleted && rank.Desired != model.DesiredDeleted {
@@ -150,12 +151,12 @@ func FirstRank(in memdb.Reader, inst *model.Instance) *model.Instance {
 // eachRank applies a command to a whole gang. named is the instance that the command names: the gang, one of its ranks,
 // or an ordinary instance, which counts as a single rank. do is called for each rank, with an ID for its next run.
 //
-// A command carries only one run ID. That goes to the named rank, or to rank 0 if named is the gang, and that rank's
-// run is the one reported in t.result.Run. The other ranks get derived IDs.
+// A command carries only one run ID, runID. It goes to the named rank, or to rank 0 if named is the gang, and that
+// rank's run is the one reported in t.result.Run. The IDs for the other ranks come from derivedID.
 func (t instanceRules) eachRank(
 	named *model.Instance, run string, do func(rank *model.Instance, run string) error,
 ) error {
-	resultRun := t.result.Run
+	resultRun := t.result.Run // each call to do may overwrite t.result.Run
 	for _, rank := range gangRanks(t, named) {
 		id := run
 		if rank.Rank != named.Rank {
@@ -174,7 +175,7 @@ func (t instanceRules) eachRank(
 	return nil
 }
 
-// Gang returns the latest run of each of a gang's ranks, in rank order.
+// Gang returns the latest run of each of a gang's ranks, in rank order. group is the gang's ID.
 func (v View) Gang(group string) (ranks []*model.Run) {
 	for inst := range instances.Scan(v.txn, "gang", group) {
 		if run := v.Run(inst.Run); run != nil {

@@ -8,12 +8,13 @@ import (
 	"berth/state/memdb"
 )
 
-// A gang is a job whose containers, called ranks, work together (see gang.go). If one rank fails or is stopped, all
-// ranks stop. In a gang with a launcher, only rank 0 runs the command, as with mpirun, so the other ranks also stop
-// when rank 0 succeeds.
+// A gang is a job whose containers, called ranks, work together (see gang.go). This file makes them stop together,
+// which happens in two cases:
+//   - One rank fails or is stopped, so the others can't continue.
+//   - The gang has a launcher, meaning that only rank 0 runs the user's program (as with mpirun), and rank 0 succeeds.
 
-// stopGangs stops the remaining ranks of each gang in which this entry has stopped or ended a rank. It runs after the
-// command, so that any run the command itself stops keeps the command's reason.
+// stopGangs stops the remaining ranks of each gang in which the current log entry has stopped or ended a rank. It's
+// called after the entry's own changes, so that a run that the entry stopped directly keeps the reason it was given.
 func (t instanceRules) stopGangs() {
 	for len(t.gangEndingRuns) > 0 {
 		cause := runs.Get(t, "id", t.gangEndingRuns[0])
@@ -45,10 +46,10 @@ func (t instanceRules) stopGangs() {
 	}
 }
 
-// stopsOtherRanks reports whether the other ranks of a run's gang must stop.
+// stopsOtherRanks reports whether the other ranks of a run's gang must stop, in either of the two cases above.
 func stopsOtherRanks(run *model.Run) bool { return endsGang(run) || hasLauncherSucceeded(run) }
 
-// endsGang reports whether a run is stopping or has ended without success, so that the other ranks can't continue.
+// endsGang reports whether a run is stopping, or has ended without success.
 func endsGang(run *model.Run) bool {
 	if run.Phase.IsTerminal() {
 		return run.Phase != model.PhaseSucceeded
@@ -61,12 +62,13 @@ func hasLauncherSucceeded(run *model.Run) bool {
 	return run.HasLauncher && run.Rank == 0 && run.Phase == model.PhaseSucceeded
 }
 
-// gangEndCause returns the run whose outcome decides whether the gang restarts. It returns nil until all ranks have
-// finished, and also if any rank is deleted or stopped for good. An instance that isn't a rank depends only on its own
-// last run, so that run is returned.
+// gangEndCause returns the run whose outcome decides whether an instance restarts. last is the instance's last run.
+//
+// If the instance isn't part of a gang, the result is last. For a rank, it's the run that caused the gang to end. The
+// result is nil until all ranks have finished, and also if any rank was deleted or is meant to stay stopped.
 func (t instanceRules) gangEndCause(inst *model.Instance, last *model.Run) *model.Run {
 	if inst.Group == "" {
-		return last
+		return last // not part of a gang
 	}
 
 	isStopped := func(rank *model.Instance) bool { return rank.Desired != model.DesiredRunning }

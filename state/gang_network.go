@@ -10,11 +10,12 @@ import (
 	"berth/state/memdb"
 )
 
-// The containers (ranks) of a gang share a VXLAN network, and ping each other before they start. If a ping fails, a
-// "failed path" is recorded on both nodes, and gangs avoid that pair of nodes for a while.
+// A gang is a job whose containers, called ranks, work together across nodes. The ranks share a VXLAN network, and ping
+// each other before they start. If a ping fails, a "failed path" is recorded on both nodes, and gangs avoid that pair
+// of nodes for a while.
 
-// connectGang assigns each rank of a newly placed gang a VXLAN network identifier (VNI), and tells it where all the
-// other ranks are.
+// connectGang assigns each rank of a newly placed gang a VXLAN network identifier (VNI), and stores the addresses of
+// all ranks on each rank's run.
 func (t placer) connectGang(placements []Placement) {
 	ranks := make([]model.PlacedRank, len(placements))
 	vnis := t.takeVNIs(len(placements))
@@ -58,8 +59,8 @@ func (t placer) commonRDMA(ranks []model.PlacedRank) model.RDMALink {
 }
 
 // takeVNIs allocates count VNIs from the cluster's counter. A VNI isn't reused until the counter wraps around, because
-// a container that the cluster has given up on may still be sending to it. After wrapping, the counter skips the VNIs
-// that live ranks can send to.
+// a container that the cluster considers lost may still be sending to that VNI. After wrapping, the counter skips the
+// VNIs of the ranks that are still active.
 func (t placer) takeVNIs(count int) (vnis []uint32) {
 	// The "connected" index holds the ranks of placed gangs.
 	inUse := map[uint32]bool{}
@@ -83,9 +84,9 @@ func (t placer) takeVNIs(count int) (vnis []uint32) {
 	return vnis
 }
 
-// vnisPerIncarnation is how many VNIs are skipped for each increment of Cluster.Incarnation. If a restore or recovery
-// loses log entries, the gangs that they placed may still be running and using their VNIs. In that case the incarnation
-// jumps by 1000 (incarnationGap), which skips about a million VNIs.
+// vnisPerIncarnation is how many VNIs are skipped for each increment of Cluster.Incarnation, the counter that a restore
+// or recovery raises. If log entries are lost, the gangs that they placed may still be running and using their VNIs. In
+// that case the incarnation jumps by 1000 (incarnationGap), which skips about a million VNIs.
 const vnisPerIncarnation = 1024
 
 // checkGangPaths returns why the suggested nodes can't carry a gang's traffic between them. The reason is empty if no
@@ -104,8 +105,8 @@ func (t placer) checkGangPaths(ranks []Placement) (reason string, why message.Te
 	return "", message.Text{}
 }
 
-// noteFailedPaths keeps gangs off the pairs of nodes whose ranks couldn't reach each other. A report only affects
-// pairs that include the reporting node, so one node can't mark the paths between others as failed.
+// noteFailedPaths records a failed path to each rank that, according to the report, run couldn't ping. A report only
+// affects pairs that include the reporting node, so one node can't mark the paths between others as failed.
 func (t runRules) noteFailedPaths(run *model.Run, report *model.RunReport) {
 	if report.Reason != model.ReasonGangUnreachable || run.GangWait != model.GangAwaitsPings {
 		return
@@ -126,8 +127,8 @@ func (t runRules) noteFailedPaths(run *model.Run, report *model.RunReport) {
 	}
 }
 
-// hasStayedUp reports whether a node has been reachable, with no change in readiness, since the given time. Pings also
-// fail while a node is down, and that's no reason to avoid it later.
+// hasStayedUp reports whether a node has been reachable, with no change in readiness, since the given time. A ping that
+// failed because a node was down says nothing about the network, so callers use this to ignore such failures.
 func hasStayedUp(in memdb.Reader, id string, since time.Time) bool {
 	node := nodes.Get(in, "id", id)
 	return node != nil && node.Reachable && !node.Since.After(since)

@@ -9,8 +9,9 @@ import (
 	"berth/state/billing"
 )
 
-// The scheduler suggests a node for each rank (container) of a gang, as one Placement per rank. This file carries out
-// those suggestions. A gang is useless without all of its ranks, so it's placed as a whole or not at all.
+// A gang is a job whose containers, called ranks, work together. The scheduler suggests a node for each rank, as one
+// Placement per rank, and this file carries out those suggestions. A gang needs all of its ranks, so it's placed as a
+// whole or not at all.
 
 // placeGang places all ranks of a gang or none. If one can't be placed, they all stay queued and show that rank's
 // reason.
@@ -66,6 +67,7 @@ func (t placer) tryPlaceGang(ranks []Placement, place placeFunc) (reason string,
 		onOtherNode := func(p Placement) bool { return p.Suggestion.Node != s.Node }
 		request.quote.IsGangOnOneNode = !slices.ContainsFunc(ranks, onOtherNode)
 
+		// Check the workspace's limits and budgets, and then place the rank.
 		if denial := t.admit(request); denial != nil {
 			reason = string(denial.Code)
 			why = denial.Text
@@ -76,7 +78,7 @@ func (t placer) tryPlaceGang(ranks []Placement, place placeFunc) (reason string,
 			continue
 		}
 
-		// Rank i was refused. If earlier ranks did fit, say so.
+		// This rank was refused. If earlier ranks did fit, add their number to the message.
 		if i > 0 {
 			why = why.Prefix("only %d of %d ranks fit: ", i, run.Size)
 		}
@@ -111,9 +113,9 @@ func (t placer) leadingGangSize(placements []Placement) (size int) {
 	return size
 }
 
-// GangRefusal does a dry run of placing a gang on these nodes and devices, and returns why the next log entry would
-// refuse. The reason is empty if the placement would succeed. If ignoresDevices is true, the devices don't have to be
-// free yet, and only limits count.
+// GangRefusal does a dry run of placing a gang on the suggested nodes and devices, and returns why the placement would
+// be refused. The reason is empty if it would succeed. If ignoresDevices is true, only limits are checked, and the
+// devices don't have to be free yet.
 func (v View) GangRefusal(ranks []Placement, now time.Time, ignoresDevices bool) (reason, message string) {
 	t := v.forkAt(now)
 	place := t.placer.place
@@ -128,7 +130,7 @@ func (v View) GangRefusal(ranks []Placement, now time.Time, ignoresDevices bool)
 	return reason, why.Message
 }
 
-// assignWithoutDevices is a placeFunc that counts and charges a run, but reserves no devices.
+// assignWithoutDevices is a placeFunc for dry runs. It counts a run toward limits and budgets, but reserves no devices.
 func (t placer) assignWithoutDevices(run *model.Run, s *Suggestion, q billing.Quote) (reason, message string) {
 	t.assign(run, nodes.Get(t, "id", s.Node), s, q, t.epoch(), nil)
 	return "", ""

@@ -9,9 +9,9 @@ import (
 	"berth/state/memdb"
 )
 
-// The processes in a gang's containers (its ranks) start together. The ranks first wait until all containers exist, and
-// then until they can all ping each other. Run.GangWait holds the current stage, and is the same on every rank. The
-// nodes report their progress, and the last report clears GangWait, which lets the ranks start.
+// A gang is a job whose containers, called ranks, must start their processes together. The ranks first wait until all
+// containers exist, and then until they can all ping each other. Run.GangWait holds the current stage, and is the same
+// on every rank. The nodes report their progress, and the last report clears GangWait, which lets the ranks start.
 //
 // The wait never starts over, so a rank that's delayed by a crash or leader change doesn't wait for ranks that are
 // already running.
@@ -28,7 +28,7 @@ const (
 
 // readinessOf returns the readiness of a rank's run. run is nil if the run was deleted from the history.
 func readinessOf(in memdb.Reader, run *model.Run) readiness {
-	if run == nil || !run.Phase.CanBecome(model.PhaseStarting) {
+	if run == nil || !run.Phase.CanBecome(model.PhaseStarting) { // the run is already past waiting
 		return rankStarted
 	}
 
@@ -94,7 +94,7 @@ func (t runRules) advanceGang(run *model.Run) {
 	for i := range run.Ranks {
 		rank := runs.Get(t, "id", run.Ranks[i].Run)
 		if rank != nil && endsGang(rank) {
-			return
+			return // the gang is ending, so it will never start
 		}
 
 		r := readinessOf(t, rank)
@@ -118,7 +118,8 @@ func (t runRules) advanceGang(run *model.Run) {
 
 	switch {
 	case slowest >= rankConnected || fastest == rankStarted:
-		// The wait is over. One started rank is enough, because a restore may have lost the entry that ended the wait.
+		// The wait is over once all ranks are connected. It's also over if any rank has started, which can happen if a
+		// restore lost the log entry that ended the wait.
 		wait = ""
 		deadline = time.Time{}
 	case slowest == rankCreated:

@@ -27,7 +27,7 @@ var devices = &memdb.Table[gpu.Device]{
 		{Name: "node", Key: func(d *gpu.Device) []byte { return memdb.Key(d.Node, d.UUID) }},
 		// Devices that are missing or unhealthy.
 		{Name: "faulty", Key: func(d *gpu.Device) []byte { return memdb.KeyIf(!d.FaultySince.IsZero(), d.UUID) }},
-		// Devices that still get new runs, although several in a row have failed on them.
+		// Devices that still accept new runs, although several runs in a row have failed on them.
 		{Name: "suspicious", Key: func(d *gpu.Device) []byte {
 			return memdb.KeyIf(d.RunFailures.AreSuspicious() && d.RunsFailSince.IsZero(), d.UUID)
 		}},
@@ -40,8 +40,8 @@ var devices = &memdb.Table[gpu.Device]{
 	},
 }
 
-// reserve gives a run all the devices it wants, or gives it none and returns the reason. No other function adds
-// holders, so this is what ensures that no more than 1000 milli of a device are held.
+// reserve makes a run a holder of all the devices in want, or of none, in which case it returns the reason. No other
+// function adds holders, so the checks here ensure that no more than 1000 milli of a device are ever held.
 func (t deviceRules) reserve(
 	run *model.Run, node *model.Node, want []model.DeviceAllocation, epoch gpu.Epoch,
 ) (reason, message string) {
@@ -149,7 +149,7 @@ func (t deviceRules) isParentOrSliceHeld(d *gpu.Device) bool {
 	return memdb.Count(devices.Scan(t, "parent", d.UUID), isHeld) > 0
 }
 
-// markReleasing marks a finished run's devices as waiting for the node to confirm that nothing of the run is left.
+// markReleasing marks a finished run's devices as waiting for the node to confirm that the run's processes are gone.
 func (t deviceRules) markReleasing(run *model.Run) {
 	for _, a := range run.Devices {
 		d := devices.Get(t, "id", a.UUID)
@@ -254,7 +254,8 @@ func (t deviceRules) put(d *gpu.Device) {
 		d.FaultySince = t.at
 	}
 
-	// Nobody needs to hear about a missing MIG slice, a GPU that was replaced, or hardware that no admin ever approved.
+	// A missing device is normally kept so that admins can see it. That's pointless for a MIG slice, a GPU that was
+	// replaced, or hardware that no admin ever approved.
 	forgettable := d.Parent != "" || d.ReplacedBy != "" || d.Unaccepted
 	unused := len(d.Holders) == 0 && d.Blocked == "" // Blocked names a quarantined container that's using the device
 	if d.Missing && forgettable && unused {
@@ -267,7 +268,8 @@ func (t deviceRules) put(d *gpu.Device) {
 // name returns the name of a device for messages.
 func (t deviceRules) name(d *gpu.Device) string { return deviceName(t, d) }
 
-// require returns the device that a command names, and makes it the object of the result.
+// require returns the device with the given UUID, or an error if there is none. It also sets the device as the Object
+// in the command's result.
 func (t deviceRules) require(uuid string) (*gpu.Device, error) {
 	d := devices.Get(t, "id", uuid)
 	if d == nil {

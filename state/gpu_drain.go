@@ -17,7 +17,7 @@ import (
 // stopped, and at Until, the drain itself ends.
 //
 // A GPU can have several drains at once. Each is owned by a user and a "source", which is a name that the user chooses,
-// such as that of a monitoring tool. The GPU gets runs again once its last drain has ended.
+// such as that of a monitoring tool. The GPU accepts runs again once its last drain has ended.
 
 // DrainDevice takes a GPU and its MIG slices out of service. No new runs start there, and any that remain are stopped
 // at a deadline. Repeating the command with the same user and source updates the existing drain.
@@ -28,7 +28,7 @@ type DrainDevice struct {
 	Reason string `cbor:"3,keyasint,omitempty"`
 	// DeadlineSeconds is how long the GPU's runs may continue. If it's 0, they're stopped now.
 	DeadlineSeconds int64 `cbor:"4,keyasint,omitempty"`
-	// The drain ends after DurationSeconds, or else at Until. If both are zero, it lasts until it's removed.
+	// The drain ends after DurationSeconds if that's set, and otherwise at Until. If both are zero, it never expires.
 	DurationSeconds int64     `cbor:"5,keyasint,omitempty"`
 	Until           time.Time `cbor:"6,keyasint,omitzero"`
 }
@@ -184,7 +184,7 @@ func (v View) GPUDrainMessage(inst *model.Instance) string {
 		return describeDrain(v.txn, drained)
 	}
 
-	// The fault matters more if the drain won't stop the run, or if the run is about to be evicted anyway.
+	// Let the fault's message take precedence if the drain won't stop the run, or if the fault is about to.
 	if drained.DrainDeadline().IsZero() || wantsEviction(v.txn, run) {
 		return ""
 	}
@@ -205,11 +205,11 @@ func drainedGPUOf(in memdb.Reader, run *model.Run) (soonest *gpu.Device) {
 	return soonest
 }
 
-// enforceDeadlines stops a GPU's runs if the deadline of one of its drains has arrived. Their instances still want to
-// be running, so they start again on other GPUs.
+// enforceDeadlines stops a GPU's runs if the deadline of one of its drains has arrived. Their instances aren't stopped,
+// so they start again on other GPUs.
 //
-// A tool that drains every GPU by mistake must not empty the cluster. So drains from tools are subject to the
-// evictionLimit, and their deadlines are postponed until it allows them.
+// A tool that drains every GPU by mistake must not empty the cluster. So drains from tools are subject to a rate limit
+// (evictionLimit), and their deadlines are postponed until the limit allows them.
 func (t deviceRules) enforceDeadlines(d *gpu.Device) {
 	active := runsOnGPU(t, d)
 
@@ -230,7 +230,8 @@ func (t deviceRules) enforceDeadlines(d *gpu.Device) {
 				continue
 			}
 			t.markEmptied(emptied)
-			updated.EvictedAt = t.at // markEmptied stored this too, but this earlier copy will overwrite that row
+			// markEmptied set this on the stored row. Set it here too, because updated overwrites that row below.
+			updated.EvictedAt = t.at
 		}
 
 		drain.DeadlinePassed = true
@@ -295,7 +296,7 @@ func (t deviceRules) endDrains(d *gpu.Device, matches func(gpu.Drain) bool, how 
 		return
 	}
 
-	// That was the last drain. Have the node test the GPU and its slices before their next run.
+	// That was the last drain. Ask the node to test the GPU and its slices before their next run.
 	enabled := slices.AppendSeq([]*gpu.Device{&updated}, devices.Scan(t, "parent", d.UUID))
 	for _, device := range enabled {
 		tested := *device
@@ -330,8 +331,8 @@ func (t deviceRules) tickDrains(d *gpu.Device) {
 	}
 }
 
-// restoreDrains carries the current drains, and the repairs behind them, over into a restored state. Restoring a
-// snapshot doesn't fix any hardware.
+// restoreDrains carries the drains and repairs over from the state that a restore is replacing (present), because
+// restoring a snapshot doesn't fix any hardware.
 func (t deviceRules) restoreDrains(present View) {
 	for current := range present.Devices() {
 		if current.Parent != "" {

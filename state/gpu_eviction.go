@@ -39,7 +39,7 @@ func (c *EvictRuns) apply(t *entryTx) error {
 		limit.count(gpus, t.at)
 		t.devices.markEmptied(gpus)
 
-		worst := faultyGPUsOfGang(t, run)[0]
+		worst := faultyGPUsOfGang(t, run)[0] // sorted with the most serious fault first
 		t.runs.stop(run, model.ReasonGPUFailed, describeFault(t, worst)+"; restarting on another GPU")
 	}
 	return nil
@@ -48,7 +48,7 @@ func (c *EvictRuns) apply(t *entryTx) error {
 // wantsEviction reports whether the fault policy calls for moving a run off its faulty GPUs. The run's OnFault takes
 // precedence over its node's. If neither is set, a started run moves only if it's a job and its GPU is lost.
 func wantsEviction(in memdb.Reader, run *model.Run) bool {
-	// There's no point if the run wouldn't be followed by another, or is being replaced already.
+	// Eviction is pointless if no new run would follow this one, or if a replacement is already on its way.
 	inst := instanceOfLatest(in, run)
 	if inst == nil || inst.Desired != model.DesiredRunning || inst.NextRun != "" {
 		return false
@@ -104,7 +104,8 @@ func RestartsAfterGPUFailure(inst *model.Instance, run *model.Run) bool {
 	return inst.RestartPolicy.WithDefault(inst.Kind).ShouldRestart(model.PhaseLost)
 }
 
-// faultyGPUsOfGang is like faultyDevicesOf, but covers the whole gang if the run is part of one.
+// faultyGPUsOfGang is like faultyDevicesOf, but if the run is one rank of a multi-node job (a gang), it covers the runs
+// of all ranks.
 func faultyGPUsOfGang(in memdb.Reader, run *model.Run) (gpus []*gpu.Device) {
 	inst := instances.Get(in, "id", run.Instance)
 	if inst == nil || inst.Group == "" {
@@ -149,8 +150,8 @@ func faultyDevicesOf(in memdb.Reader, run *model.Run) (faulty []*gpu.Device) {
 	return faulty
 }
 
-// hasGPUFault reports whether a device has a hardware or driver fault that affects every run. A problem that isn't such
-// a fault, like another process using the GPU, has no severity.
+// hasGPUFault reports whether a device has a hardware or driver fault that affects every run. Only such faults have a
+// severity. Other problems, like another process using the GPU, don't.
 func hasGPUFault(d *gpu.Device) bool { return d.Problem().Severity != "" }
 
 // compareFaults puts the most serious fault first.

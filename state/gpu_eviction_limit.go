@@ -24,6 +24,7 @@ const (
 	EvictionLimitMessage = "evictions are limited to 25% of GPUs every 5m"
 )
 
+// newEvictionLimit returns the limit as of the given time, based on the evictions that are recorded on the devices.
 func newEvictionLimit(in memdb.Reader, at time.Time) *evictionLimit {
 	l := &evictionLimit{}
 	total := 0
@@ -63,8 +64,8 @@ func (l *evictionLimit) allowedAt(gpus []*gpu.Device) time.Time {
 	return l.recent[mustExpire-1].EvictedAt.Add(evictionWindow)
 }
 
-// emptiedGPUs returns every GPU that would lose a run if these runs were stopped, including the GPUs of the rest of
-// their gangs. A MIG slice counts as its GPU.
+// emptiedGPUs returns every GPU that would lose a run if these runs were stopped. Stopping one run of a multi-node job
+// (a gang) stops them all, so all of that job's GPUs are included. A MIG slice counts as its GPU.
 func emptiedGPUs(in memdb.Reader, stopped ...*model.Run) (gpus []*gpu.Device) {
 	for _, run := range stopped {
 		inst := instances.Get(in, "id", run.Instance)
@@ -97,12 +98,13 @@ func (t deviceRules) markEmptied(gpus []*gpu.Device) {
 	}
 }
 
+// isSameDevice returns a predicate that matches any copy of d.
 func isSameDevice(d *gpu.Device) func(*gpu.Device) bool {
 	return func(o *gpu.Device) bool { return o.UUID == d.UUID }
 }
 
-// count adds an eviction on each GPU to this in-memory limit, so that later calls to allowedAt take it into account. It
-// doesn't change the state, as markEmptied does.
+// count adds an eviction on each GPU to this in-memory limit, so that later calls to allowedAt take it into account.
+// Unlike markEmptied, it doesn't change the state.
 func (l *evictionLimit) count(gpus []*gpu.Device, at time.Time) {
 	for _, d := range gpus {
 		n := *d

@@ -104,7 +104,7 @@ func describeMultiGPUFault(in memdb.Reader, run *model.Run) string {
 		}
 
 		// IsKeptOff is true if the run uses several GPUs, d is fit only for single-GPU runs, and the run's own fault
-		// policy doesn't accept that. Passing FaultExclude leaves the node's policy out of it.
+		// policy doesn't accept faulty GPUs. FaultExclude is passed so that the node's policy is ignored.
 		unfitForRun := fit.IsKeptOff(d, run, model.FaultExclude)
 
 		// A routine reason, such as waiting for a health check, isn't a fault.
@@ -116,8 +116,8 @@ func describeMultiGPUFault(in memdb.Reader, run *model.Run) string {
 	return ""
 }
 
-// setBrokenReasons records on the billing meter of each run on a broken device what went wrong. Users aren't charged
-// for the time that a GPU is broken, and this text explains why. The node measures and reports the time itself.
+// setBrokenReasons records what's wrong with a broken device on the billing meter of each run that uses it. Users
+// aren't charged while a GPU is broken, and this text tells them why. The node measures and reports the uncharged time.
 func (t deviceRules) setBrokenReasons(d *gpu.Device) {
 	if !d.Problem().Severity.IsBroken() {
 		return
@@ -140,7 +140,7 @@ func (t deviceRules) setBrokenReasons(d *gpu.Device) {
 func (t deviceRules) addRunFaultEvents(faulty ...*gpu.Device) {
 	notified := map[string]bool{}
 	for _, d := range faulty {
-		fault := d.MultiGPUProblem()
+		fault := d.MultiGPUProblem() // a fault of either kind
 		hasFault := fault.Severity != ""
 		if !hasFault {
 			continue
