@@ -11,20 +11,20 @@ import (
 type SetPrice model.Price
 
 func (c *SetPrice) apply(t *entryTx) error {
-	p := (*model.Price)(c)
-	if err := p.Validate(); err != nil {
+	price := (*model.Price)(c)
+	if err := price.Validate(); err != nil {
 		return err
 	}
 	if c.Node != "" && nodes.Get(t, "id", c.Node) == nil {
 		return model.InvalidField("node", "%.40q not found", c.Node)
 	}
 
-	billing.Prices.Put(t, p)
+	billing.Prices.Put(t, price)
 	t.addEvent(model.Event{
 		Type:    "price.set",
-		Object:  p.Label(),
-		Node:    p.Node,
-		Message: "price for " + t.priceLabel(*p) + " set to " + words.ExactMoney(p.Amount) + " per hour",
+		Object:  price.Label(),
+		Node:    price.Node,
+		Message: "price for " + t.priceLabel(*price) + " set to " + words.ExactMoney(price.Amount) + " per hour",
 	})
 	return nil
 }

@@ -63,9 +63,10 @@ func quoteFor(in memdb.Reader, r *model.Resources, s *Suggestion) (q billing.Quo
 		return q
 	}
 
-	for _, a := range s.Devices {
-		if d := devices.Get(in, "id", a.UUID); d != nil { // if the device is gone, the placement fails anyway
-			q.AddGPU(in, d, int64(a.Milli))
+	for _, assigned := range s.Devices {
+		// Skip a device that no longer exists, since the placement will fail anyway.
+		if d := devices.Get(in, "id", assigned.UUID); d != nil {
+			q.AddGPU(in, d, int64(assigned.Milli))
 		}
 	}
 
@@ -77,10 +78,10 @@ func quoteFor(in memdb.Reader, r *model.Resources, s *Suggestion) (q billing.Quo
 // MaxRate returns the price of a run at its most expensive possible placement, in micro-USD per hour.
 func MaxRate(in memdb.Reader, workspace string, r *model.Resources) (rate int64) {
 	for node := range memdb.Filter(nodes.Scan(in, "id"), NodeRuleOf(in, workspace, r).Allows) {
-		host := billing.Quote{}
-		host.AddHost(in, node.ID, new(GrantOn(in, node.ID, *r)))
+		cpuAndMemory := billing.Quote{}
+		cpuAndMemory.AddHost(in, node.ID, new(GrantOn(in, node.ID, *r)))
 		if r.GPUCount == 0 {
-			rate = max(rate, host.Rate)
+			rate = max(rate, cpuAndMemory.Rate)
 			continue
 		}
 
@@ -91,7 +92,7 @@ func MaxRate(in memdb.Reader, workspace string, r *model.Resources) (rate int64)
 			}
 			perGPU := billing.Quote{}
 			perGPU.AddGPU(in, d, int64(r.MilliPerGPU()))
-			rate = max(rate, host.Rate+int64(r.GPUCount)*perGPU.Rate)
+			rate = max(rate, cpuAndMemory.Rate+int64(r.GPUCount)*perGPU.Rate)
 		}
 	}
 	return rate

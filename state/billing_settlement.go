@@ -15,18 +15,19 @@ import (
 // is charged for the time that hasn't been billed yet.
 
 // applyLifetime charges a run for the final lifetime that its node reported.
-func (t runRules) applyLifetime(node string, r model.RunLifetime) {
-	// A run that's still active is charged through its meter. One that the cluster has ended is settled instead.
-	if m := billing.Meters.Get(t, r.Run); m != nil && m.Node == node {
-		lifetime, unused := m.ClampTimes(r.LivedMS, r.Unused, t.at)
-		t.books().Charge(r.Run, lifetime, unused)
+func (t runRules) applyLifetime(node string, report model.RunLifetime) {
+	// An active run has a meter, which tracks the time charged so far. Charge it for the rest.
+	if meter := billing.Meters.Get(t, report.Run); meter != nil && meter.Node == node {
+		lifetime, unused := meter.ClampTimes(report.LivedMS, report.Unused, t.at)
+		t.books().Charge(report.Run, lifetime, unused)
 	}
 
-	t.settle(node, r)
+	// A run that the cluster has already ended is settled instead.
+	t.settle(node, report)
 
-	run := runs.Get(t, "id", r.Run)
+	run := runs.Get(t, "id", report.Run)
 	if run != nil && run.Node == node && run.Kind == model.KindJob {
-		t.carryRestarts(run, r.Restarts)
+		t.carryRestarts(run, report.Restarts)
 	}
 }
 
@@ -45,34 +46,35 @@ func (t runRules) carryRestarts(lost *model.Run, count int) {
 
 	sameOrReplacement := latest.ID == lost.ID || latest.Replaces == lost.ID
 	if sameOrReplacement && latest.Restarts < count {
-		n := *latest
-		n.Restarts = count
-		t.put(&n)
+		updated := *latest
+		updated.Restarts = count
+		t.put(&updated)
 	}
 }
 
 // settle charges an unsettled run for the time that hasn't been billed yet. It does nothing for other runs.
-func (t runRules) settle(node string, r model.RunLifetime) {
-	m := billing.Unsettled.Get(t, "id", node, r.Run)
-	if m == nil {
+func (t runRules) settle(node string, report model.RunLifetime) {
+	meter := billing.Unsettled.Get(t, "id", node, report.Run)
+	if meter == nil {
 		return
 	}
 
-	old := runs.Get(t, "id", r.Run)
-	n := *old
-	t.books().Settle(m, &n, r)
-	t.put(&n)
-	t.instances.addPastCost(n.Instance, n.Cost-old.Cost)
-	if n.Cost > old.Cost {
-		t.addEventOf("run.settled", &n, "", fmt.Sprintf("charged %s for running %s while node %s was unreachable",
-			words.Money(n.Cost-old.Cost), words.Millis(n.ChargedMS-old.ChargedMS), nodeName(t, node)))
+	before := runs.Get(t, "id", report.Run)
+	settled := *before
+	t.books().Settle(meter, &settled, report) // updates the run's cost and charged time
+	t.put(&settled)
+
+	t.instances.addPastCost(settled.Instance, settled.Cost-before.Cost)
+	if settled.Cost > before.Cost {
+		t.addEventOf("run.settled", &settled, "", fmt.Sprintf("charged %s for running %s while node %s was unreachable",
+			words.Money(settled.Cost-before.Cost), words.Millis(settled.ChargedMS-before.ChargedMS), nodeName(t, node)))
 	}
 }
 
 // settleAll settles all of a node's unsettled runs without charging for more time. Call it when the node will never
 // report their lifetimes.
 func (t runRules) settleAll(node string) {
-	for m := range billing.Unsettled.Scan(t, "id", node) {
-		t.settle(node, model.RunLifetime{Run: m.Run})
+	for meter := range billing.Unsettled.Scan(t, "id", node) {
+		t.settle(node, model.RunLifetime{Run: meter.Run})
 	}
 }

@@ -10,18 +10,18 @@ import (
 // WithSpending returns a copy of a workspace for the API, with two computed fields filled in: how much of the spending
 // limit is used, and how many of the guaranteed GPUs are in use.
 func (m Costs) WithSpending(w *model.Workspace) *model.Workspace {
-	n := *w
-	n.GuaranteeUsage = GuaranteeUsageOf(m, w)
+	shown := *w
+	shown.GuaranteeUsage = GuaranteeUsageOf(m, w)
 	if limit := w.Limits.SpendingLimit; limit != nil {
-		a := m.Account(w.ID)
-		n.Limits.Spending = &model.SpendingLimit{
+		account := m.Account(w.ID)
+		shown.Limits.Spending = &model.SpendingLimit{
 			Amount:     *limit,
 			Generation: w.Generation,
-			Accrued:    a.GenerationSpent,
-			Reserved:   a.GenerationReserved,
+			Accrued:    account.GenerationSpent,
+			Reserved:   account.GenerationReserved,
 		}
 	}
-	return &n
+	return &shown
 }
 
 // Spending returns the costs and the forecast for the given workspaces, as user sees them. queue must list the queued
@@ -32,10 +32,10 @@ func (m Costs) Spending(workspaces []*model.Workspace, user string, queue []*mod
 	for meter := range billing.Meters.All(m) {
 		run := m.Run(meter.Run)
 		if run.Rate > 0 && m.UnchargedGPU(run) == nil {
-			_, rate := m.estimateLifetime(meter, m.at)
-			e := m.expenseOf(run, run.Rate, m.at)
-			e.IsCharging = rate > 0
-			expenses = append(expenses, e)
+			_, chargedRate := m.estimateLifetime(meter, m.at)
+			expense := m.expenseOf(run, run.Rate, m.at)
+			expense.IsCharging = chargedRate > 0
+			expenses = append(expenses, expense)
 		}
 	}
 
@@ -52,16 +52,19 @@ func (m Costs) Spending(workspaces []*model.Workspace, user string, queue []*mod
 // expenseOf returns what a run will cost between from and its earliest known end. A run that hasn't started yet is
 // assumed to start at from.
 func (m Costs) expenseOf(run *model.Run, rate int64, from time.Time) billing.Expense {
-	n := *run
-	if n.Times.Running.IsZero() {
-		n.Times = model.RunTimes{Running: from}
-		n.ExpiresAt = time.Time{}
+	projected := *run
+	if projected.Times.Running.IsZero() {
+		projected.Times = model.RunTimes{Running: from}
+		projected.ExpiresAt = time.Time{}
 	}
-	n.Warnings = n.Warnings.Without(model.ReasonAnyBudget) // the forecast works out for itself when a budget runs out
 
+	// Ignore the stop time in a budget warning, because the forecast computes when the budgets run out.
+	projected.Warnings = projected.Warnings.Without(model.ReasonAnyBudget)
+
+	// For a run that's being stopped, Until stays at from, so no further cost is forecast.
 	e := billing.Expense{Workspace: run.Workspace, User: run.User, Rate: rate, From: from, Until: from}
 	if inst := m.Instance(run.Instance); inst != nil && run.Desired == model.RunDesiredRunning {
-		e.Until, _ = inst.EarliestEnd(&n)
+		e.Until, _ = inst.EarliestEnd(&projected)
 	}
 	return e
 }

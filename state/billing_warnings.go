@@ -32,16 +32,16 @@ func (m Costs) BudgetWarning(run *model.Run, by Caller) *model.Warning {
 	}
 
 	// The first budget to run out stops the run. After a denied renewal, the stop time is exact instead of projected.
-	first := shortfalls[0]
+	earliest := shortfalls[0]
 	w := &model.Warning{
-		Reason: string(first.Code),
-		EndsAt: first.EndsAt,
-		Text:   message.Plain(first.Title + " is projected to run out"),
+		Reason: string(earliest.Code),
+		EndsAt: earliest.EndsAt,
+		Text:   message.Plain(earliest.Title + " is projected to run out"),
 		Fix:    m.adviseRaise(m.Workspace(run.Workspace), run.Rate, shortfalls, by),
 	}
 	if denial != nil {
 		w.EndsAt = denial.EndsAt
-		w.Message = first.Title + " is running out"
+		w.Message = earliest.Title + " is running out"
 	}
 
 	w.Message += describeGrace(run, stopGrace(run))
@@ -134,14 +134,14 @@ func (t runRules) warnOfBudgets(costs Costs, before, after *billing.Meter) {
 	case "": // no longer denied
 		t.withdrawWarning(run, model.ReasonAnyBudget, "stop canceled: budget is available again")
 	default: // newly denied
-		n := *run
-		n.Warnings = n.Warnings.With(model.Warning{
+		warned := *run
+		warned.Warnings = warned.Warnings.With(model.Warning{
 			Reason: string(after.DenialCode),
 			EndsAt: after.Lease.PaidUntil,
 			Text:   message.Plain(after.DenialMessage),
 		})
-		n.IsBudgetEndAnnounced = true
-		t.putWarned(&n, costs.BudgetWarning(&n, callerOf(&n)))
+		warned.IsBudgetEndAnnounced = true
+		t.putWarned(&warned, costs.BudgetWarning(&warned, callerOf(&warned)))
 	}
 
 	if after.DenialCode != "" {
@@ -154,15 +154,16 @@ func (t runRules) warnOfBudgets(costs Costs, before, after *billing.Meter) {
 		left = shortfalls[0].EndsAt.Sub(t.at)
 	}
 
-	n := *runs.Get(t, "id", after.Run) // the run may have been updated above
+	updated := *runs.Get(t, "id", after.Run) // read the run again, since the switch above may have changed it
 	switch {
-	case !n.IsBudgetEndAnnounced && left <= model.BudgetWarningTime:
-		n.IsBudgetEndAnnounced = true
-		t.putWarned(&n, costs.BudgetWarning(&n, callerOf(&n)))
-	case n.IsBudgetEndAnnounced && left > 2*model.BudgetWarningTime:
-		// The wide margin keeps a forecast that moves a little from causing a second event.
-		n.IsBudgetEndAnnounced = false
-		t.put(&n)
+	case !updated.IsBudgetEndAnnounced && left <= model.BudgetWarningTime:
+		updated.IsBudgetEndAnnounced = true
+		t.putWarned(&updated, costs.BudgetWarning(&updated, callerOf(&updated)))
+	case updated.IsBudgetEndAnnounced && left > 2*model.BudgetWarningTime:
+		// The stop is far off again, so allow a new warning. Requiring twice the warning time keeps small changes in
+		// the forecast from causing repeated warnings.
+		updated.IsBudgetEndAnnounced = false
+		t.put(&updated)
 	}
 }
 
@@ -172,8 +173,8 @@ func callerOf(run *model.Run) Caller { return Caller{Principal: run.User, Role: 
 // moveWarning postpones the stop time in a run's budget warning to end. It does nothing if there is no such warning.
 func (t runRules) moveWarning(run *model.Run, end time.Time) {
 	if w := run.Warnings.Of(model.ReasonAnyBudget); w != nil && end.After(w.EndsAt) {
-		n := *run
-		n.Warnings = n.Warnings.With(model.Warning{Reason: w.Reason, Text: w.Text, EndsAt: end})
-		t.put(&n)
+		updated := *run
+		updated.Warnings = updated.Warnings.With(model.Warning{Reason: w.Reason, Text: w.Text, EndsAt: end})
+		t.put(&updated)
 	}
 }

@@ -33,8 +33,8 @@ type InitCluster struct {
 }
 
 func (c *InitCluster) apply(t *entryTx) error {
-	if old := t.cluster(); old != nil {
-		t.result.Object = old.ID
+	if existing := t.cluster(); existing != nil {
+		t.result.Object = existing.ID
 		return nil
 	}
 	if err := t.requireSupport(c.Version, ""); err != nil {

@@ -71,16 +71,16 @@ func (t runRules) redate(old *model.Run, ahead time.Duration) {
 		}
 	}
 	if e := old.ProgramError; e != nil && e.At.After(t.at) {
-		dated := *e
-		dated.At = e.At.Add(-ahead)
-		run.ProgramError = &dated
+		corrected := *e
+		corrected.At = e.At.Add(-ahead)
+		run.ProgramError = &corrected
 	}
 
 	// The run's billing meter has its own copy of the assignment time.
 	if m := billing.Meters.Get(t, run.ID); m != nil && !m.AssignedAt.Equal(times.Assigned) {
-		dated := *m
-		dated.AssignedAt = times.Assigned
-		billing.Meters.Put(t, &dated)
+		corrected := *m
+		corrected.AssignedAt = times.Assigned
+		billing.Meters.Put(t, &corrected)
 	}
 
 	// Timers are shortened to what they would be if they started now.
@@ -116,15 +116,15 @@ func (t runRules) redate(old *model.Run, ahead time.Duration) {
 // redateOutcomes deletes the outcomes (stored request results) that had already expired before the clock was reset. The
 // others are made to expire no later than one retention period from now.
 func (t *entryTx) redateOutcomes(timeBeforeReset time.Time) {
-	longest := t.at.Add(idempotencyRetention).UnixMicro()
+	latestExpiry := t.at.Add(idempotencyRetention).UnixMicro()
 	for old := range outcomes.Scan(t, "id") {
 		switch {
 		case old.Until < timeBeforeReset.UnixMicro():
 			outcomes.Delete(t, old)
-		case old.Until > longest:
-			o := *old
-			o.Until = longest
-			outcomes.Put(t, &o)
+		case old.Until > latestExpiry:
+			shortened := *old
+			shortened.Until = latestExpiry
+			outcomes.Put(t, &shortened)
 		}
 	}
 }

@@ -93,11 +93,11 @@ func (c *RaiseIncarnation) apply(t *entryTx) error {
 // Recover applies an entry directly, without going through Raft. The resulting state is the starting point for a new
 // Raft log.
 func (s *Store) Recover(entry []byte) (Result, error) {
-	p := meta.Get(s.db.Load().Read(), "id", metaKey)
-	if p == nil {
+	last := meta.Get(s.db.Load().Read(), "id", metaKey) // the position of the last applied entry
+	if last == nil {
 		return Result{}, errors.New("cluster state is empty")
 	}
 
 	// An offset of 1 places the entry right after the last one in the log.
-	return s.applyOne(Entry{Index: p.logIndex(), Data: entry}, 1)
+	return s.applyOne(Entry{Index: last.logIndex(), Data: entry}, 1)
 }

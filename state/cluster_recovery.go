@@ -82,9 +82,9 @@ func (t nodeRules) makeOnlyServer(id string) {
 func (t *entryTx) moveStore(from, to string) {
 	for b := range backups.Scan(t, "id") {
 		if b.Target == from {
-			n := *b
-			n.Target = to
-			backups.Put(t, &n)
+			moved := *b
+			moved.Target = to
+			backups.Put(t, &moved)
 		}
 	}
 }

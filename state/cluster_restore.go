@@ -328,7 +328,7 @@ func (t restorer) repeatEnd(run, ended *model.Run) {
 // longer are. The other events that a restore adds don't send notifications, because most of them repeat the end of a
 // run that had already ended.
 func (t restorer) announceLostWork(present View) {
-	continues := func(i *model.Instance) bool {
+	isLive := func(i *model.Instance) bool {
 		return i != nil && i.Desired == model.DesiredRunning && i.Reason != model.ReasonDependencyFailed &&
 			(i.Status == model.StatusPending || i.Status == model.StatusRunning || i.IsSleeping())
 	}
@@ -336,7 +336,8 @@ func (t restorer) announceLostWork(present View) {
 	firstNewEvent := len(t.events)
 	for before := range present.undeletedInstances() {
 		restored := instances.Get(t, "id", before.ID)
-		if before.IsPart() || !continues(before) || continues(restored) {
+		// Skip the parts of a larger job, such as an array's tasks, and the instances that lost nothing.
+		if before.IsPart() || !isLive(before) || isLive(restored) {
 			continue
 		}
 

@@ -104,7 +104,7 @@ func (t restorer) mergeWorkspace(present View, w model.Workspace, current *model
 
 	// If ownership has changed hands since the snapshot, the loop above may have demoted every owner. In that case,
 	// bring back the owners from the present state.
-	isOwner := func(restored *model.Member) bool { return restored.Role == model.RoleOwner }
+	isOwner := func(member *model.Member) bool { return member.Role == model.RoleOwner }
 	if memdb.Count(t.view().Members(w.ID), isOwner) == 0 {
 		for owner := range memdb.Filter(present.Members(w.ID), isOwner) {
 			t.workspaces.putMember(new(*owner))

@@ -113,7 +113,8 @@ func (t *entryTx) storeEvents() *eventRow {
 	// Find the oldest rows that no longer fit.
 	var evicted []*eventRow
 	for oldest := range events.ScanFrom(t, "id") {
-		if row.nextSeq()-oldest.Seq <= capacityOf(t).Events {
+		countIfKept := row.nextSeq() - oldest.Seq // all events from this row through the new one
+		if countIfKept <= capacityOf(t).Events {
 			break
 		}
 		evicted = append(evicted, oldest)

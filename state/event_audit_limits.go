@@ -85,8 +85,8 @@ func (t *entryTx) auditCountOf(class auditClass) auditCount {
 	}
 
 	today := auditCount{Owner: spaceOwnerOf(t, caller), Day: model.DayOf(t.at), Class: class}
-	if old := auditCounts.Get(t, "id", today.Owner, string(class)); old != nil && old.Day == today.Day {
-		return *old
+	if stored := auditCounts.Get(t, "id", today.Owner, string(class)); stored != nil && stored.Day == today.Day {
+		return *stored
 	}
 	return today
 }

@@ -59,11 +59,14 @@ func (t *entryTx) queueNotifications() {
 
 		// A notification is for the cluster admins, for one user, or for a workspace's members. In the last case all
 		// targets are candidates, and MayReceive checks the membership.
-		candidates := targets.Scan(t, "admin")
-		if user := e.Notification.User; user != "" {
-			candidates = targets.Scan(t, "user", user)
-		} else if e.Notification.IsForMembers {
+		var candidates iter.Seq[*model.NotificationTarget]
+		switch {
+		case e.Notification.User != "":
+			candidates = targets.Scan(t, "user", e.Notification.User)
+		case e.Notification.IsForMembers:
 			candidates = targets.Scan(t, "id")
+		default:
+			candidates = targets.Scan(t, "admin")
 		}
 
 		place := QueuePlace{t.index, uint64(i)}

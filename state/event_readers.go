@@ -22,7 +22,7 @@ const (
 // When you add a type, make sure that it leaks nothing: its audience must already be allowed to list every object that
 // the event's message names.
 var readersOf = func() map[string]eventReaders {
-	all := map[string]eventReaders{}
+	byType := map[string]eventReaders{}
 	for _, row := range []struct {
 		readers        eventReaders
 		object, events string // events is a space-separated list, and each type is named object.event
@@ -63,10 +63,10 @@ var readersOf = func() map[string]eventReaders {
 		{readByAdmins, "user", "removed"},
 	} {
 		for event := range strings.FieldsSeq(row.events) {
-			all[row.object+"."+event] = row.readers
+			byType[row.object+"."+event] = row.readers
 		}
 	}
-	return all
+	return byType
 }()
 
 // MayRead reports whether a caller may read an event.

@@ -194,8 +194,8 @@ func (r *Result) textSize() int {
 
 // applyOnce applies a command, unless its request was already applied. In that case it returns the stored result.
 func (t *entryTx) applyOnce(cmd Command) Result {
-	if old, ok := t.previousResult(); ok {
-		return old
+	if previous, ok := t.previousResult(); ok {
+		return previous
 	}
 
 	// If the command is rejected, finish rolls back its rows. But a restore or clock reset also changes the fields

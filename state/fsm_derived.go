@@ -18,34 +18,35 @@ var derivedTables = []memdb.AnyTable{
 // updateDerived updates derivedTables after a write has replaced oldRow with newRow. oldRow is nil for an insert, and
 // newRow is nil for a delete. If the row now takes more of a metadata quota, updateDerived returns its new usage for
 // the caller to check (see updateSpace).
-func updateDerived(txn *memdb.Txn, was, row any) (grown spaceUse) {
-	updateStorageSums(txn, was, row)
-	updateStatusCounts(txn, was, row)
+func updateDerived(txn *memdb.Txn, oldRow, newRow any) (grown spaceUse) {
+	updateStorageSums(txn, oldRow, newRow)
+	updateStatusCounts(txn, oldRow, newRow)
 
-	written := cmp.Or(row, was)
-	switch written := written.(type) {
+	// The other tables depend on the row's type, which either version of the row can tell.
+	switch written := cmp.Or(newRow, oldRow).(type) {
 	case *model.Run:
-		updateRunCounts(txn, rowAs[model.Run](was), rowAs[model.Run](row))
+		updateRunCounts(txn, rowAs[model.Run](oldRow), rowAs[model.Run](newRow))
 	case *model.Instance:
-		before := cmp.Or(rowAs[model.Instance](was), &noInstance)
-		after := cmp.Or(rowAs[model.Instance](row), &noInstance)
+		// Instance.After lists the instance's dependencies. An empty instance stands in for a missing row.
+		before := cmp.Or(rowAs[model.Instance](oldRow), &noInstance)
+		after := cmp.Or(rowAs[model.Instance](newRow), &noInstance)
 		updateLinks(txn, written.ID, before.After, after.After)
 	case *model.Volume:
-		updateUnsavedResults(txn, rowAs[model.Volume](was), rowAs[model.Volume](row))
+		updateUnsavedResults(txn, rowAs[model.Volume](oldRow), rowAs[model.Volume](newRow))
 	case *model.ImageName:
-		updateBlobLinks(txn, rowAs[model.ImageName](was), rowAs[model.ImageName](row))
+		updateBlobLinks(txn, rowAs[model.ImageName](oldRow), rowAs[model.ImageName](newRow))
 	case *model.Backup:
 		// Subtract the old row from the totals, and add the new one.
-		addBackupUse(txn, rowAs[model.Backup](was), -1)
-		addBackupUse(txn, rowAs[model.Backup](row), 1)
+		addBackupUse(txn, rowAs[model.Backup](oldRow), -1)
+		addBackupUse(txn, rowAs[model.Backup](newRow), 1)
 		if written.Subject.Kind == model.SubjectResults {
 			// The volume's row hasn't changed, but this backup affects whether its results count as saved.
-			v := volumes.Get(txn, "id", written.Subject.ID)
-			updateUnsavedResults(txn, v, v)
+			volume := volumes.Get(txn, "id", written.Subject.ID)
+			updateUnsavedResults(txn, volume, volume)
 		}
 	}
 
-	return updateSpace(txn, was, row)
+	return updateSpace(txn, oldRow, newRow)
 }
 
 // rowAs converts a row to *T. It returns nil if row is nil.
@@ -58,10 +59,10 @@ func rowAs[T any](row any) *T {
 type snapshotTx struct{ *memdb.Txn }
 
 // PutRow implements memdb.Writer.
-func (t snapshotTx) PutRow(to memdb.AnyTable, row any) (was any) {
-	was = t.Txn.PutRow(to, row)
-	updateDerived(t.Txn, was, row)
-	return was
+func (t snapshotTx) PutRow(table memdb.AnyTable, row any) (oldRow any) {
+	oldRow = t.Txn.PutRow(table, row)
+	updateDerived(t.Txn, oldRow, row)
+	return oldRow
 }
 
 // restoreAssignedTimes copies each run's assignment time to its billing meter. Snapshots store it only in the run.

@@ -74,8 +74,8 @@ type workLists struct {
 //
 // Each note method that it calls is defined next to the pass that it feeds. The trailing comments below name the lists
 // that each one fills.
-func (t *entryTx) noteWrite(table memdb.AnyTable, was, row any) {
-	grown := updateDerived(t.Txn, was, row)
+func (t *entryTx) noteWrite(table memdb.AnyTable, oldRow, newRow any) {
+	grown := updateDerived(t.Txn, oldRow, newRow) // has an empty kind unless the row takes more of a quota
 
 	// Usage and ledger rows are exempt from checkSpace. They record the cost when a run or a paid call ends, and a
 	// quota must never prevent that.
@@ -86,28 +86,28 @@ func (t *entryTx) noteWrite(table memdb.AnyTable, was, row any) {
 
 	switch table {
 	case instances:
-		before := rowAs[model.Instance](was)
-		after := rowAs[model.Instance](row)
+		before := rowAs[model.Instance](oldRow)
+		after := rowAs[model.Instance](newRow)
 		t.dependencies.noteInstance(before, after)                // staleDependents
 		t.instances.noteInstance(before, after)                   // staleGangs, unfundedJobs and staleArrays
 		t.noteImageUse(neededDigest(before), neededDigest(after)) // staleImages
 		t.retention.noteInstance(cmp.Or(after, before))           // staleJobs
 	case backups:
-		before := rowAs[model.Backup](was)
-		after := rowAs[model.Backup](row)
+		before := rowAs[model.Backup](oldRow)
+		after := rowAs[model.Backup](newRow)
 		t.noteImageUse(imageOfBackup(before), imageOfBackup(after)) // staleImages
 	}
 
-	t.noteGuaranteeChange(was, row) // staleGuarantees
-	t.noteWarningChange(was, row)   // staleWarnings
+	t.noteGuaranteeChange(oldRow, newRow) // staleGuarantees
+	t.noteWarningChange(oldRow, newRow)   // staleWarnings
 
-	if row == nil && (table == instances || table == volumes || table == reservations) {
-		t.deletedRows = append(t.deletedRows, was)
+	if newRow == nil && (table == instances || table == volumes || table == reservations) {
+		t.deletedRows = append(t.deletedRows, oldRow)
 	}
 
 	// A row can move from one node to another, which changes both nodes.
-	t.noteNodeChange(was)
-	t.noteNodeChange(row)
+	t.noteNodeChange(oldRow)
+	t.noteNodeChange(newRow)
 }
 
 // followUp runs the passes that follow every successful command. If it returns an error, the command is rejected and

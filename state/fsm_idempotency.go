@@ -132,10 +132,10 @@ func (t *entryTx) storeOutcome(r Result) {
 func (t *entryTx) pruneOutcomes() {
 	var expired []*outcome
 	checked := 0
-	next := ""
+	nextCursor := "" // stays empty at the end of the table, so that the next scan starts over
 	for o := range outcomes.ScanFrom(t, "id", t.position.OutcomeCursor) {
 		if checked == outcomesScannedPerEntry {
-			next = o.ID
+			nextCursor = o.ID
 			break
 		}
 		checked++
@@ -144,7 +144,7 @@ func (t *entryTx) pruneOutcomes() {
 		}
 	}
 
-	t.position.OutcomeCursor = next
+	t.position.OutcomeCursor = nextCursor
 	for _, o := range expired {
 		outcomes.Delete(t, o)
 	}

@@ -273,8 +273,8 @@ func addSpace(txn *memdb.Txn, s spaceUse, sign int64) {
 
 // addToSum adds a row to one total, or subtracts it if sign is -1. The Owner, User and Kind of sum select the total.
 func addToSum(txn *memdb.Txn, sum usedSpace, s spaceUse, sign int64) {
-	if old := usedSpaces.Get(txn, "id", sum.Owner, sum.User, string(sum.Kind)); old != nil {
-		sum = *old
+	if stored := usedSpaces.Get(txn, "id", sum.Owner, sum.User, string(sum.Kind)); stored != nil {
+		sum = *stored
 	}
 
 	sum.Rows += sign

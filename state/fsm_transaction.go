@@ -68,29 +68,30 @@ func (t *entryTx) addNotice(text string) {
 }
 
 // PutRow implements memdb.Writer. It writes a row, and keeps the derived tables and work lists up to date.
-func (t *entryTx) PutRow(to memdb.AnyTable, row any) (was any) {
+func (t *entryTx) PutRow(table memdb.AnyTable, row any) (oldRow any) {
 	// During an upgrade, strip the fields that older servers don't know.
 	row = t.fitRow(row)
 	if row == nil {
 		return nil // older servers don't know this table at all, so skip the write
 	}
 
-	if t.openBooks != nil && (to == workspaces || to == clusters) {
+	// Budgets are set in these two tables, so the cached limits may now be out of date.
+	if t.openBooks != nil && (table == workspaces || table == clusters) {
 		t.openBooks.LimitsChanged()
 	}
 
-	was = t.Txn.PutRow(to, row)
-	t.noteWrite(to, was, row)
-	return was
+	oldRow = t.Txn.PutRow(table, row)
+	t.noteWrite(table, oldRow, row)
+	return oldRow
 }
 
 // DeleteRow deletes a row if it exists, and keeps the derived tables and work lists up to date.
-func (t *entryTx) DeleteRow(in memdb.AnyTable, row any) (was any) {
-	was = t.Txn.DeleteRow(in, row)
-	if was != nil {
-		t.noteWrite(in, was, nil)
+func (t *entryTx) DeleteRow(table memdb.AnyTable, row any) (oldRow any) {
+	oldRow = t.Txn.DeleteRow(table, row)
+	if oldRow != nil {
+		t.noteWrite(table, oldRow, nil)
 	}
-	return was
+	return oldRow
 }
 
 // The state's rules are methods on these types, one for each kind of object. Each can reach the whole transaction,

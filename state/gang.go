@@ -47,12 +47,13 @@ func newRanks(inst *model.Instance) (ranks []*model.Instance) {
 // followRanks updates the fields of a gang that summarize its ranks, but doesn't store the gang. gang.Run is set to the
 // run that decidingRun chooses, so it names a finished run only if all ranks have finished.
 func followRanks(in memdb.Reader, gang *model.Instance, ranks []*model.Instance) {
-	var latest []*model.Run
+	// The gang counts as stopped if any rank is. Its cost is the sum of the ranks' costs.
+	var latestRuns []*model.Run
 	desired := model.DesiredRunning
 	gang.PastCost = 0
 	for _, rank := range ranks {
 		if run := runs.Get(in, "id", rank.Run); run != nil {
-			latest = append(latest, run)
+			latestRuns = append(latestRuns, run)
 		}
 		if rank.Desired != model.DesiredRunning {
 			desired = model.DesiredStopped
@@ -62,7 +63,7 @@ func followRanks(in memdb.Reader, gang *model.Instance, ranks []*model.Instance)
 		gang.Attempts = max(gang.Attempts, rank.Attempts)
 	}
 
-	if len(latest) == 0 {
+	if len(latestRuns) == 0 {
 		return
 	}
 
@@ -71,7 +72,7 @@ func followRanks(in memdb.Reader, gang *model.Instance, ranks []*model.Instance)
 	}
 
 	rank0 := ranks[0]
-	gang.Run = decidingRun(gang, latest).ID
+	gang.Run = decidingRun(gang, latestRuns).ID
 	gang.NextRun = ""
 	if gang.Desired == model.DesiredRunning {
 		gang.NextRun = rank0.NextRun
@@ -144,8 +145,8 @@ func FirstRank(in memdb.Reader, inst *model.Instance) *model.Instance {
 	if inst == nil || !inst.IsGang() {
 		return inst
 	}
-	first := InstanceOrTask(in, model.RankRef(inst.ID, 0))
-	return cmp.Or(first, inst)
+	rank0 := InstanceOrTask(in, model.RankRef(inst.ID, 0))
+	return cmp.Or(rank0, inst)
 }
 
 // eachRank applies a command to a whole gang. named is the instance that the command names: the gang, one of its ranks,
@@ -154,11 +155,11 @@ func FirstRank(in memdb.Reader, inst *model.Instance) *model.Instance {
 // A command carries only one run ID, runID. It goes to the named rank, or to rank 0 if named is the gang, and that
 // rank's run is the one reported in t.result.Run. The IDs for the other ranks come from derivedID.
 func (t instanceRules) eachRank(
-	named *model.Instance, run string, do func(rank *model.Instance, run string) error,
+	named *model.Instance, runID string, do func(rank *model.Instance, runID string) error,
 ) error {
 	resultRun := t.result.Run // each call to do may overwrite t.result.Run
 	for _, rank := range gangRanks(t, named) {
-		id := run
+		id := runID
 		if rank.Rank != named.Rank {
 			id = t.derivedID()
 		}

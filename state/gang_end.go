@@ -20,9 +20,9 @@ func (t instanceRules) stopGangs() {
 		cause := runs.Get(t, "id", t.gangEndingRuns[0])
 		t.gangEndingRuns = t.gangEndingRuns[1:]
 
-		how := "is stopping"
+		causeStatus := "is stopping"
 		if cause.Phase.IsTerminal() {
-			how = "ended (" + string(cause.Phase) + ")"
+			causeStatus = "ended (" + string(cause.Phase) + ")"
 		}
 
 		for other := range instances.Scan(t, "gang", cause.Group) {
@@ -40,7 +40,7 @@ func (t instanceRules) stopGangs() {
 				t.runs.stop(otherRun, model.ReasonLauncherEnded, "rank 0 finished successfully")
 			default:
 				t.runs.stop(otherRun, model.ReasonGangRankEnded,
-					fmt.Sprintf("rank %d %s: %s", cause.Rank, how, cause.Message))
+					fmt.Sprintf("rank %d %s: %s", cause.Rank, causeStatus, cause.Message))
 			}
 		}
 	}

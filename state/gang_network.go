@@ -46,8 +46,8 @@ func (t placer) connectGang(placements []Placement) {
 // commonRDMA returns the kind of RDMA link that every rank's node offers to the gang's workspace, or "" if the nodes
 // differ.
 func (t placer) commonRDMA(ranks []model.PlacedRank) model.RDMALink {
-	first := runs.Get(t, "id", ranks[0].Run)
-	w := workspaces.Get(t, "id", first.Workspace)
+	rank0 := runs.Get(t, "id", ranks[0].Run)
+	w := workspaces.Get(t, "id", rank0.Workspace)
 
 	link := nodes.Get(t, "id", ranks[0].Node).RDMAFor(w)
 	for _, rank := range ranks[1:] {

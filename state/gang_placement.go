@@ -41,28 +41,28 @@ type placeFunc func(run *model.Run, s *Suggestion, q billing.Quote) (reason, mes
 // tryPlaceGang places the ranks one at a time. If one can't be placed, it returns the reason, and the caller must roll
 // back the earlier ones.
 func (t placer) tryPlaceGang(ranks []Placement, place placeFunc) (reason string, why message.Text) {
-	first := runs.Get(t, "id", ranks[0].Run)
-	if len(ranks) != first.Size {
+	firstRun := runs.Get(t, "id", ranks[0].Run)
+	if len(ranks) != firstRun.Size {
 		return model.ReasonWaitingForGang,
-			message.New("waiting for resources: only %d of %d ranks fit", len(ranks), first.Size)
+			message.New("waiting for resources: only %d of %d ranks fit", len(ranks), firstRun.Size)
 	}
 
-	laterRate := int64(0) // the hourly price of the ranks that aren't placed yet
+	unplacedRate := int64(0) // the hourly price of the ranks that aren't placed yet
 	for i := range ranks {
-		laterRate += quoteFor(t, &first.Resources, &ranks[i].Suggestion).Rate
+		unplacedRate += quoteFor(t, &firstRun.Resources, &ranks[i].Suggestion).Rate
 	}
 
 	for i := range ranks {
 		s := &ranks[i].Suggestion
 		run := t.pendingRun(&ranks[i]) // nil if the run is listed twice, since it's no longer pending
 		if run == nil || s.Kind != SuggestPlace {
-			return model.ReasonWaitingForGang, message.New("waiting for resources for %d ranks", first.Size)
+			return model.ReasonWaitingForGang, message.New("waiting for resources for %d ranks", firstRun.Size)
 		}
 
 		// The budgets must be able to pay for this rank and all later ones together.
 		request := newAdmissionRequest(t, run, s, t.at)
-		laterRate -= request.quote.Rate
-		request.quote.OtherRanksRate = laterRate
+		unplacedRate -= request.quote.Rate
+		request.quote.OtherRanksRate = unplacedRate
 
 		onOtherNode := func(p Placement) bool { return p.Suggestion.Node != s.Node }
 		request.quote.IsGangOnOneNode = !slices.ContainsFunc(ranks, onOtherNode)

@@ -97,9 +97,9 @@ func (t runRules) advanceGang(run *model.Run) {
 			return // the gang is ending, so it will never start
 		}
 
-		r := readinessOf(t, rank)
-		slowest = min(slowest, r)
-		fastest = max(fastest, r)
+		progress := readinessOf(t, rank)
+		slowest = min(slowest, progress)
+		fastest = max(fastest, progress)
 		if !lacksVolume && rank != nil {
 			lacksVolume = awaitsVolume(t, rank)
 		}
@@ -139,10 +139,10 @@ func (t runRules) advanceGang(run *model.Run) {
 func (t runRules) setGangWait(run *model.Run, wait model.GangWait, deadline time.Time) {
 	for i := range run.Ranks {
 		if rank := runs.Get(t, "id", run.Ranks[i].Run); rank != nil {
-			n := *rank
-			n.GangWait = wait
-			n.GangDeadline = deadline
-			t.put(&n)
+			updated := *rank
+			updated.GangWait = wait
+			updated.GangDeadline = deadline
+			t.put(&updated)
 		}
 	}
 }

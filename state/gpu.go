@@ -67,9 +67,9 @@ func (t deviceRules) reserve(
 	}
 
 	for _, a := range want {
-		n := *devices.Get(t, "id", a.UUID)
-		n.Holders = append(slices.Clone(n.Holders), gpu.Holder{Run: run.ID, Milli: a.Milli, Epoch: epoch})
-		t.put(&n)
+		updated := *devices.Get(t, "id", a.UUID)
+		updated.Holders = append(slices.Clone(updated.Holders), gpu.Holder{Run: run.ID, Milli: a.Milli, Epoch: epoch})
+		t.put(&updated)
 	}
 	return "", ""
 }
@@ -229,9 +229,9 @@ func (t deviceRules) updateUnreleased(run *model.Run) {
 		}
 	}
 
-	n := *run
-	n.Unreleased = false
-	t.runs.put(&n)
+	updated := *run
+	updated.Unreleased = false
+	t.runs.put(&updated)
 }
 
 // put stores a device, after updating its derived fields State, Since and FaultySince. If the device is missing, unused

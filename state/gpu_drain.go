@@ -102,19 +102,20 @@ func (t deviceRules) drain(d *gpu.Device, drain gpu.Drain) {
 	if i < 0 {
 		updated.Drains = append(updated.Drains, drain)
 	} else {
-		old := updated.Drains[i]
-		drain.Since = old.Since
-		drain.Reason = cmp.Or(drain.Reason, old.Reason)
+		previous := updated.Drains[i]
+		drain.Since = previous.Since
+		drain.Reason = cmp.Or(drain.Reason, previous.Reason)
 
 		// If the request allows the runs as much time as before, keep the original deadline.
-		if drain.DeadlineSeconds == old.DeadlineSeconds && drain.Deadline.IsZero() == old.Deadline.IsZero() {
-			drain.Deadline = old.Deadline
-			drain.DeadlinePassed = old.DeadlinePassed
+		if drain.DeadlineSeconds == previous.DeadlineSeconds && drain.Deadline.IsZero() == previous.Deadline.IsZero() {
+			drain.Deadline = previous.Deadline
+			drain.DeadlinePassed = previous.DeadlinePassed
 		}
 		updated.Drains[i] = drain
 
-		sameOrExtended := drain.Until.IsZero() == old.Until.IsZero() && !drain.Until.Before(old.Until)
-		announce = drain.Reason != old.Reason || !drain.Deadline.Equal(old.Deadline) || !sameOrExtended
+		// Add an event only if something changed other than the drain being extended.
+		sameOrExtended := drain.Until.IsZero() == previous.Until.IsZero() && !drain.Until.Before(previous.Until)
+		announce = drain.Reason != previous.Reason || !drain.Deadline.Equal(previous.Deadline) || !sameOrExtended
 	}
 
 	t.putDrained(&updated)

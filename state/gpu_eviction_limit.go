@@ -92,9 +92,9 @@ func emptiedGPUs(in memdb.Reader, stopped ...*model.Run) (gpus []*gpu.Device) {
 // markEmptied records an eviction on each GPU, so that it counts toward the evictionLimit.
 func (t deviceRules) markEmptied(gpus []*gpu.Device) {
 	for _, d := range gpus {
-		n := *d
-		n.EvictedAt = t.at
-		t.put(&n)
+		updated := *d
+		updated.EvictedAt = t.at
+		t.put(&updated)
 	}
 }
 
@@ -107,9 +107,9 @@ func isSameDevice(d *gpu.Device) func(*gpu.Device) bool {
 // Unlike markEmptied, it doesn't change the state.
 func (l *evictionLimit) count(gpus []*gpu.Device, at time.Time) {
 	for _, d := range gpus {
-		n := *d
-		n.EvictedAt = at
+		evicted := *d
+		evicted.EvictedAt = at
 		l.recent = slices.DeleteFunc(l.recent, isSameDevice(d))
-		l.recent = append(l.recent, &n)
+		l.recent = append(l.recent, &evicted)
 	}
 }
