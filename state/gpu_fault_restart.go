@@ -10,16 +10,16 @@ import (
 	"berth/state/memdb"
 )
 
-// A run whose GPU has failed is restarted, and that restart doesn't count toward max_restarts, since the user isn't to
-// blame. Such restarts have their own counter, Run.GPUFailures.
+// When a GPU failure ends a run (one execution of an instance), the instance is restarted. That restart doesn't count
+// toward max_restarts, since the user isn't to blame. Such restarts have their own counter, Run.GPUFailures.
 
 // maxGPUFailures is how many runs of an instance in a row can be lost to a GPU failure without using up a restart.
 // Beyond that, the workload may be what's causing the faults.
 const maxGPUFailures = 3
 
 // restartAfterGPUFailure restarts an instance whose run was ended by a GPU failure, and reports whether it did. If not,
-// the caller applies the normal restart policy. That can happen even after a GPU failure, if the workload may be the
-// cause or the next run could land on the same GPU.
+// the caller applies the normal restart policy. That policy also applies after a GPU failure if the workload may be the
+// cause, or if the next run could land on the same GPU.
 func (t restarter) restartAfterGPUFailure(inst *model.Instance, ended *model.Run) bool {
 	if !hasGPUFailed(t, inst, ended) || !canRunAgain(inst, ended) {
 		return false
@@ -30,8 +30,8 @@ func (t restarter) restartAfterGPUFailure(inst *model.Instance, ended *model.Run
 		counts.gpuFailures++
 	}
 
-	// A run that berth evicted (stopped in order to move it off the GPU) always restarts. One that failed on its own
-	// restarts here only while it's within the limit, and only if the fault policy keeps it off the faulty GPU.
+	// A run that berth evicted (stopped in order to move it off the GPU) always restarts. A run that failed on its own
+	// is left to the normal policy if it's past maxGPUFailures, or if its fault policy lets it use a faulty GPU again.
 	evicted := ended.StopReason == model.ReasonGPUFailed
 	node := nodes.Get(t, "id", ended.Node)
 	avoidsFaultyGPU := node != nil && !node.Facts.OnFault.AcceptsFaults(ended.Spec.OnFault)
@@ -59,7 +59,7 @@ func gpuFailuresUntil(run *model.Run, at time.Time) int {
 // such failure causes no delay. Without the backoff, a node that accepts runs and fails them at once could cause a
 // fast, endless loop of placements.
 func (t restarter) delayAfterUnusableGPUs(ended *model.Run) (notBefore time.Time, text string) {
-	// Count the runs in a row that ended that way, going back from this one.
+	// Walk back from this run, counting how many in a row ended before they started.
 	streak := 0
 	run := ended
 	for run != nil && streak < maxUnusableGPUs && hasEndedBeforeStart(run) {
@@ -95,8 +95,8 @@ func isRefusedByNode(run *model.Run) bool {
 	return wasRequeuedForInputs(run)
 }
 
-// hasGPUFailed reports whether a GPU failure ended the run or any rank of its gang. All ranks are checked because one
-// GPU's failure often crashes another rank's process first.
+// hasGPUFailed reports whether a GPU failure ended the run or, in a gang (a job with several ranks that run together),
+// the run of any rank. All ranks are checked because one GPU's failure often crashes another rank's process first.
 func hasGPUFailed(in memdb.Reader, inst *model.Instance, ended *model.Run) bool {
 	processFailed := ended.Phase == model.PhaseFailed && model.IsProcessFailure(ended.Reason)
 	for _, rank := range gangRanks(in, inst) {

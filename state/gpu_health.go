@@ -22,7 +22,9 @@ func (c *ClearDevice) apply(t *entryTx) error {
 	d := *old
 	d.Cleared = t.epoch() // the node clears its faults when it sees this value change
 	t.devices.put(&d)
-	t.devices.resume(&d) // if the device was excluded because runs kept failing on it, give it another chance
+
+	// If the device was suspended because runs kept failing on it, give it another chance.
+	t.devices.resume(&d)
 	t.addEventOf("device.cleared", &d, "", t.devices.name(&d)+": faults cleared by "+t.env.Principal)
 	return nil
 }
@@ -52,13 +54,16 @@ func (t deviceRules) setHealth(node string, report *model.DeviceHealth) {
 	updated.CanClear = report.CanClear
 
 	// A node reports a device as unhealthy while it's being tested. That alone isn't a fault, so the device is stored
-	// as healthy, unless it had a fault before: then it stays unhealthy until the test is over. A "routine" reason is
-	// a normal wait, such as for a test. If the old row is unhealthy during a test, an earlier fault kept it that way.
+	// as healthy. A device that already had a fault stays unhealthy until the test is over.
+	//
+	// The stored device therefore had a fault if it's unhealthy during a test, or for a reason that isn't routine. (A
+	// routine reason is a normal wait, such as for a test.)
 	hadFault := old.Health != gpu.Healthy && (old.IsBeingTested() || !gpu.IsRoutine(old.Reason))
 	if updated.IsBeingTested() && !hadFault {
 		updated.Health = gpu.Healthy
 	}
 
+	// If only the details have changed, store them without an event.
 	sameHealth := old.Health == updated.Health && old.Reason == report.Reason && old.Severity == report.Severity
 	if sameHealth {
 		detailsChanged := old.Message != report.Message || old.Repair != report.Repair ||
@@ -71,7 +76,7 @@ func (t deviceRules) setHealth(node string, report *model.DeviceHealth) {
 
 	updated.Since = t.at
 	t.put(&updated)
-	t.setBrokenReasons(&updated)
+	t.setBrokenReasons(&updated) // tells billing why the device's runs aren't being charged, if it's broken
 
 	// Announce a new fault or the recovery from one, but not the start or end of a routine wait.
 	healthy := report.Health == gpu.Healthy
@@ -85,8 +90,8 @@ func (t deviceRules) setHealth(node string, report *model.DeviceHealth) {
 	t.addRunFaultEvents(&updated)
 }
 
-// setNotices stores a device's notices and returns its current row. A notice is a finding that doesn't keep runs off
-// the device. Each notice with a new reason gets an event.
+// setNotices stores a device's notices and returns the updated device. A notice is a minor problem that doesn't keep
+// runs off the device. It adds an event for each notice whose reason is new.
 func (t deviceRules) setNotices(d *gpu.Device, notices []gpu.Notice) *gpu.Device {
 	if slices.Equal(d.Notices, notices) {
 		return d

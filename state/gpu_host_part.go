@@ -15,6 +15,7 @@ import (
 // A run's request may leave CPU and memory at 0, to be chosen automatically. Its "grant" is what it really gets on a
 // given node.
 
+// gpuPartOf returns the CPU, memory and storage that a node sets aside for runs with GPUs.
 func gpuPartOf(in memdb.Reader, node *model.Node) fit.GPUPart {
 	nodeDevices := slices.Collect(devices.Scan(in, "node", node.ID))
 	return fit.GPUPartOf(&node.Facts, nodeDevices)
@@ -64,8 +65,9 @@ func spareStorage(in memdb.Reader, node *model.Node) int64 {
 	return freeStorage(in, node) - gpuPartOf(in, node).MinFreeStorage(ActiveResources(in, node.ID))
 }
 
-// keptFrom returns the node's free capacity that a run can't use because it's set aside for the GPUs. Runs with GPUs
-// can use everything. previous is nil, unless the run is a restart that takes over the resources of an earlier run.
+// keptFrom returns how much of keptForGPUs is off limits to a run with the granted resources. Nothing is off limits to
+// a run with GPUs. If the run is a restart that takes over an earlier run's resources, previous is that earlier run.
+// Otherwise it's nil.
 func keptFrom(in memdb.Reader, node *model.Node, granted *model.Resources, previous *model.Run) fit.Capacity {
 	if granted.GPUCount > 0 {
 		return fit.Capacity{}
@@ -76,7 +78,7 @@ func keptFrom(in memdb.Reader, node *model.Node, granted *model.Resources, previ
 		return kept
 	}
 
-	// A restart can have whatever the previous run had, so only the resources that it wants more of are restricted.
+	// A restart may keep whatever the previous run had. Only the resources that it needs more of are restricted.
 	growth := fit.CapacityOf(granted).Minus(fit.CapacityOf(&previous.Resources))
 	var restricted fit.Capacity
 	if growth.CPUMilli > 0 {

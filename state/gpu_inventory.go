@@ -9,13 +9,13 @@ import (
 	"berth/model"
 )
 
-// Each node reports the GPUs and MIG slices that its driver lists, which is its inventory. A device that drops out of
-// the list is Missing: it may be broken, or gone. It has LeftHost as well once it's known to have been taken out of the
-// machine.
+// A node's inventory is the list of GPUs and MIG slices (hardware partitions of a GPU) that its driver reports. A
+// device that drops out of the list is marked Missing, because it's either broken or gone. Once it's known to have been
+// taken out of the machine, it's also marked LeftHost.
 
 // setInventory stores the devices that a node's driver lists. A device that's no longer listed is kept and marked as
-// missing, since a run may still hold it. A device that's registered on another node stays there, unless it's known to
-// have been removed from that node.
+// missing, since a run may still hold it. A device that's registered on another node stays registered there, unless
+// it's known to have been removed from that node.
 func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
 	listed := map[string]bool{}
 	added := map[string]string{} // the UUIDs of new devices, keyed by PCI address
@@ -25,8 +25,8 @@ func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
 	for _, info := range inv.Devices {
 		listed[info.UUID] = true
 
-		// A new device on a worker gets no runs until it's accepted, normally by a cluster admin. revokeGPU withdraws
-		// that acceptance when a GPU leaves its node.
+		// A new device on a worker node is unschedulable until someone, normally a cluster admin, accepts it. revokeGPU
+		// withdraws that acceptance when a GPU leaves its node.
 		device := gpu.Device{
 			Info:       info,
 			Node:       node.ID,
@@ -123,6 +123,8 @@ func (t deviceRules) markMissing(node *model.Node, listed map[string]bool, added
 		updated := *d
 		updated.Missing = true
 		updated.LeftHost = removed
+
+		// A new GPU at the same PCI address is this GPU's replacement. MIG slices, which have a Parent, have none.
 		if removed && d.Parent == "" && d.PCIBusID != "" {
 			updated.ReplacedBy = added[d.PCIBusID]
 		}

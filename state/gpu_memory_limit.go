@@ -11,11 +11,11 @@ import (
 )
 
 // Runs can share a GPU, each with a fraction of its memory. The other runs on the same GPU are a run's neighbors.
-// Exceeding a GPU memory limit is called overuse (see model/gpu_memory_limit.go). The run gets a warning, and is
-// stopped once its overuse adds up to model.MaxOveruseTime.
+// Exceeding a GPU memory limit is called overuse (see model/gpu_memory_limit.go). A run that does so is warned, and is
+// stopped once its total time over the limit reaches model.MaxOveruseTime.
 //
-// During overuse, the node reports every measurement. Only such a report can stop the run, never a timer, so a run is
-// never stopped while its usage is unknown.
+// During overuse, the node reports every measurement. The stop is always triggered by such a report rather than by a
+// timer, so a run is never stopped while its usage is unknown.
 
 // neighborFailureTime is how long after a report of overuse a neighbor's failure is still blamed on that overuse. A
 // process takes some time to exit, and its node takes some time to report that.
@@ -23,6 +23,7 @@ const neighborFailureTime = 2 * time.Minute
 
 // applyGPUMemory applies a node's measurement of a run's GPU memory usage.
 func (t runRules) applyGPUMemory(node string, report *model.RunGPUMemory) {
+	// Ignore a report about another placement of the run, or about a GPU that the run doesn't hold.
 	run := runs.Get(t, "id", report.Run)
 	if run == nil || run.Node != node || run.Epoch != report.Epoch || len(run.Devices) == 0 {
 		return
@@ -48,8 +49,8 @@ func (t runRules) applyGPUMemory(node string, report *model.RunGPUMemory) {
 }
 
 // countOveruse adds up the time that a run has spent over its limit, and updates the run's warning. warning is nil if
-// the run is now within its limits. When the allowed time is used up, the instance is stopped. There's no restart,
-// because the next run would use just as much memory.
+// the run is now within its limits. countedByNodeMS is the node's own total of that time. When the allowed time is used
+// up, the instance is stopped without a restart, because the next run would use just as much memory.
 func (t runRules) countOveruse(run *model.Run, warning *model.Warning, countedByNodeMS int64) {
 	oldWarning := run.Warnings.ForOveruse()
 
@@ -70,7 +71,7 @@ func (t runRules) countOveruse(run *model.Run, warning *model.Warning, countedBy
 		// The warning still applies, so only store the time.
 		t.put(&updated)
 	default:
-		// The overuse is new, or is now of a different limit.
+		// The run has just gone over a limit, or is now over a different one.
 		replaced := cmp.Or(oldWarning, warning)
 		updated.Warnings = updated.Warnings.Without(replaced.Reason)
 		warning.EndsAt = t.at.Add(updated.Overuse.Left())
@@ -92,8 +93,8 @@ func (t runRules) followOveruseStop(run *model.Run, r *model.RunReport) *model.R
 	return runs.Get(t, "id", run.ID)
 }
 
-// setOverFraction records whether a run, which must hold the device, is using more than its fraction. While it is, the
-// device gets no new runs.
+// setOverFraction records whether a run is using more than its fraction of a device. The run must hold the device. No
+// new runs are placed on a device while one of its runs is over its fraction.
 func (t deviceRules) setOverFraction(d *gpu.Device, run string, over bool) {
 	i := slices.IndexFunc(d.Holders, func(h gpu.Holder) bool { return h.Run == run })
 	if d.Holders[i].IsOverFraction == over {
@@ -106,7 +107,8 @@ func (t deviceRules) setOverFraction(d *gpu.Device, run string, over bool) {
 	t.put(&n)
 }
 
-// markNeighbors records on the device's other runs that the run overuser is taking some of their GPU memory right now.
+// markNeighbors records in each of the device's other runs that overuser, a run ID, is taking some of their GPU memory.
+// blameNeighbor uses that record to explain a failure that follows.
 func (t runRules) markNeighbors(d *gpu.Device, overuser string) {
 	for _, h := range d.Holders {
 		run := runs.Get(t, "id", h.Run)

@@ -37,7 +37,8 @@ func (t deviceRules) serials(list ...*gpu.Device) []string {
 	return serials
 }
 
-// hardwareCommand matches a suggested command and the ID that it acts on.
+// hardwareCommand matches a berth command that a message suggests. Group 1 is the command, and group 2 is the GPU UUID
+// or node ID that it acts on.
 var hardwareCommand = regexp.MustCompile(`(berth admin (?:device (?:clear|enable|get|repair)|node accept) )([\w-]+)`)
 
 // WithHardwareNames replaces GPU UUIDs and node IDs with names in the commands that a message suggests. Agents and

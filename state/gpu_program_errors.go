@@ -31,15 +31,16 @@ func (t runRules) applyProgramError(node string, report *model.RunProgramError) 
 	updated := *run
 	updated.ProgramError = &model.ProgramError{Reason: report.Reason, Message: report.Message, At: t.at}
 	if run.ProgramError != nil {
-		updated.ProgramError.Events = run.ProgramError.Events // how many events the run's earlier errors have caused
+		updated.ProgramError.Events = run.ProgramError.Events // keep counting the events added for this run
 	}
 
+	// If the report arrived after the failure, add the error to the run's failure message now.
 	if ended {
 		updated.ProgramError.At = run.Times.Ended
 		updated.Message = explainFailure(&updated, run.Message, run.Times.Ended)
 	}
 
-	// Each run gets only a limited number of these events.
+	// Add an event for the error, unless the run has already reached its limit of such events.
 	announce := updated.ProgramError.Events < model.MaxProgramErrorEvents
 	if announce {
 		updated.ProgramError.Events++

@@ -13,10 +13,11 @@ import (
 	"berth/state/memdb"
 )
 
-// A repair resets a faulty GPU, or reboots its node, and then tests the GPU. Its progress is kept in a gpu.RepairOrder,
-// which goes through the steps waiting → resetting → testing, or draining → rebooting → testing if the node has to
-// reboot. The state machine handles the first step: it drains the GPU to keep new runs away, and moves on once no run
-// is in the way (advanceRepairs). The node carries out the other steps and reports back (applyRepairResult).
+// A repair resets a faulty GPU, or reboots its node, and then tests the GPU. A gpu.RepairOrder tracks the progress. Its
+// steps are waiting → resetting → testing, or draining → rebooting → testing if the node has to reboot.
+//
+// The state machine handles waiting and draining: it keeps new runs off the GPU, and moves on once no run is in the way
+// (advanceRepairs). The node carries out the other steps and reports back (applyRepairResult).
 
 // RepairDevice requests the repair of a GPU. Its node resets and tests it once no run is using it. If a repair is
 // already in progress, the command can only allow a reboot, add services to stop, or bring the deadline forward.
@@ -37,6 +38,7 @@ func (c *RepairDevice) apply(t *entryTx) error {
 		return err
 	}
 
+	// Start a new order, or continue with the one in progress.
 	node := nodes.Get(t, "id", d.Node)
 	name := t.devices.name(d)
 	order := gpu.RepairOrder{
@@ -52,6 +54,7 @@ func (c *RepairDevice) apply(t *entryTx) error {
 		order = *d.RepairOrder
 	}
 
+	// Merge the command's options into the order.
 	order.MayReboot = order.MayReboot || c.Reboot
 	services := slices.Concat(order.StopServices, c.StopServices)
 	slices.Sort(services)
@@ -113,7 +116,7 @@ func (c *CancelRepair) apply(t *entryTx) error {
 	return nil
 }
 
-// putRepair stores a GPU's repair order if it has changed.
+// putRepair stores a GPU's repair order if it has changed. A change of step also updates the order's Since.
 func (t deviceRules) putRepair(d *gpu.Device, o gpu.RepairOrder) {
 	if d.RepairOrder != nil && d.RepairOrder.Step != o.Step {
 		o.Since = t.at
@@ -125,7 +128,7 @@ func (t deviceRules) putRepair(d *gpu.Device, o gpu.RepairOrder) {
 	}
 }
 
-// endRepair stores the final step of a repair, and adds the event.
+// endRepair ends a repair with the given step (succeeded, failed or canceled), and adds the matching event.
 func (t deviceRules) endRepair(d *gpu.Device, o gpu.RepairOrder, step gpu.RepairStep, message string) {
 	o.Step = step
 	o.Message = message
@@ -133,7 +136,7 @@ func (t deviceRules) endRepair(d *gpu.Device, o gpu.RepairOrder, step gpu.Repair
 
 	switch step {
 	case gpu.RepairSucceeded:
-		t.resume(devices.Get(t, "id", d.UUID))
+		t.resume(devices.Get(t, "id", d.UUID)) // lifts the GPU's suspension, if it has one
 		t.addEventOf("device.repaired", d, string(o.Method()), t.name(d)+" repaired: "+message)
 	case gpu.RepairFailed:
 		t.addEventOf("device.repair_failed", d, string(o.Method()), "failed to repair "+t.name(d)+": "+message)
@@ -172,8 +175,8 @@ func (t deviceRules) advanceRepairs() {
 		}
 	}
 
-	// Update the drains on the nodes that this entry has changed.
-	// Iterate over a copy, because the writes below can add to changedNodes.
+	// Update the drains on the nodes that this log entry has changed. Iterate over a copy, because the writes below can
+	// add to changedNodes.
 	for _, id := range slices.Clone(t.changedNodes) {
 		node := nodes.Get(t, "id", id)
 		if node == nil {
@@ -197,7 +200,7 @@ func (t deviceRules) advanceRepair(d *gpu.Device) {
 	// First react to what has happened since the last call.
 	switch {
 	case order.Epoch.Incarnation != t.epoch().Incarnation:
-		// The repair comes from a restored snapshot, and may have been canceled after that was taken.
+		// The order predates a cluster restore, so the repair may have been canceled after the snapshot was taken.
 		t.endRepair(d, order, gpu.RepairCanceled, "canceled by a cluster restore")
 		return
 	case order.BootID != node.Stamp.BootID:
@@ -210,7 +213,7 @@ func (t deviceRules) advanceRepair(d *gpu.Device) {
 		order.DrainsHost = true
 	}
 
-	// Then move on from a waiting step if nothing is in the way.
+	// Then, if the repair is waiting or draining, move on unless something is still in the way.
 	obstacle := ""
 	switch order.Step {
 	case gpu.RepairWaiting:
@@ -240,7 +243,7 @@ func (t deviceRules) whyNoReset(node *model.Node, o *gpu.RepairOrder) string {
 		if !slices.Contains(o.GPUs, wholeGPU) {
 			continue
 		}
-		if d.Blocked != "" {
+		if d.Blocked != "" { // the ID of a quarantined container that's using the device
 			return "a quarantined container to be removed (see berth admin node orphans " + node.Name + ")"
 		}
 
@@ -302,8 +305,8 @@ func (t deviceRules) whyNoReboot(node *model.Node, o *gpu.RepairOrder) string {
 		}
 	}
 
-	// This node is about to go down too, so the unreachable servers must number fewer than the failures that Raft
-	// tolerates. Assume the worst, which is that all of them are voters.
+	// This node is about to go down too, so it must wait if the unreachable servers already use up all the failures
+	// that Raft tolerates. Assume the worst case, in which all of them are voters.
 	voters := min(servers, maxVoters)
 	tolerated := (voters - 1) / 2
 	if servers > 1 && len(unreachable) >= tolerated {
@@ -327,8 +330,8 @@ func describeWait(node *model.Node, o *gpu.RepairOrder, runs int) string {
 	return words.Count(runs, "run") + " to finish (deadline " + words.Time(o.Deadline) + ")"
 }
 
-// updateRepairDrains gives each of a node's GPUs the drains that the node's repairs need. nodeDevices is all of the
-// node's devices.
+// updateRepairDrains adds and removes drains on a node's GPUs to match the node's repairs. nodeDevices must hold all of
+// the node's devices.
 func (t deviceRules) updateRepairDrains(nodeDevices []*gpu.Device) {
 	for _, d := range nodeDevices {
 		updated := *d
@@ -340,8 +343,8 @@ func (t deviceRules) updateRepairDrains(nodeDevices []*gpu.Device) {
 	}
 }
 
-// updateRepairDrain keeps a node drained for as long as a repair needs to reboot it. It leaves an operator's drain
-// alone. nodeDevices is all of the node's devices.
+// updateRepairDrain is the counterpart of updateRepairDrains for the node itself. It keeps the node drained for as long
+// as a repair needs to reboot it, and leaves an operator's drain alone. nodeDevices must hold all of its devices.
 func (t nodeRules) updateRepairDrain(old *model.Node, nodeDevices []*gpu.Device) {
 	needed := false
 	deadline := time.Time{}

@@ -9,9 +9,9 @@ import (
 	"berth/state/memdb"
 )
 
-// A "place" is a device or a node. It's suspended, and gets no new runs, when runs fail there that work elsewhere. A
-// suspended device has RunsFailSince set. A suspended node is cordoned, and has a CordonReason to tell that apart from
-// an operator's cordon.
+// In this file, a "place" is a device or a node. A place is suspended, so that no new runs start there, when runs fail
+// on it but work elsewhere. A suspended device has RunsFailSince set. A suspended node is cordoned (closed to new
+// runs), and has a CordonReason, which an operator's cordon lacks.
 //
 // The suspension ends when a GPU passes the health check that its node runs after suspensionTime, when the node
 // reboots, or when an operator lifts it. gpu_suspension_evidence.go collects the failures that this file acts on.
@@ -20,9 +20,9 @@ const (
 	// provenRetries is how many failures in a row prove a fault if each failed run then worked on a retry elsewhere.
 	provenRetries = 3
 	// manyFailures is how many failures in a row prove a fault if other runs by the same users work elsewhere. It's
-	// higher because some runs in a hyperparameter sweep may fail on account of their parameters.
+	// higher than provenRetries because some runs in a hyperparameter sweep may fail due to their own parameters.
 	manyFailures = 10
-	// neededPeople is how many different people's runs must have failed, unless the cluster has fewer people than that.
+	// neededPeople is how many different people must have had a run fail, unless the cluster has fewer people.
 	neededPeople = 2
 	// suspensionDivisor limits suspensions to a quarter of all devices and a quarter of all nodes, but at least one.
 	suspensionDivisor = 4
@@ -54,8 +54,8 @@ func (t runRules) suspendIfAtFault(p runPlace) {
 	t.addEventOf("node.cordoned", &n, gpu.ReasonRunsFail, "node "+n.Name+" cordoned automatically: "+n.CordonReason)
 }
 
-// suspensionTime returns how long the node waits before it tests a suspended place. The time doubles with each earlier
-// suspension, because the test may pass even though runs keep failing.
+// suspensionTime returns how long the node waits before it tests a suspended place. earlier is the number of earlier
+// suspensions. The time doubles with each one, because the test may pass even though runs keep failing.
 func suspensionTime(earlier int) time.Duration {
 	const (
 		shortest     = 10 * time.Minute
@@ -65,6 +65,7 @@ func suspensionTime(earlier int) time.Duration {
 	return min(shortest<<min(earlier, maxDoublings), longest)
 }
 
+// isSuspended reports whether the place is already suspended. For a node, an operator's cordon counts too.
 func (p runPlace) isSuspended() bool {
 	if p.device != nil {
 		return !p.device.RunsFailSince.IsZero()
@@ -78,18 +79,20 @@ func isAtFault(in memdb.Reader, p runPlace, at time.Time) bool {
 		return false
 	}
 
+	// A few failures are enough if the failed runs then worked when they were retried elsewhere.
 	retried := failedRuns(in, p, func(f *gpu.RunFailure) bool { return f.RetryWorked })
 	if len(retried) >= provenRetries && areIndependent(in, p, retried) {
 		return true
 	}
 
+	// It takes many more if the only evidence is that similar runs worked elsewhere.
 	othersWorked := failedRuns(in, p, func(f *gpu.RunFailure) bool { return f.OtherWorked })
 	return len(p.failures()) >= manyFailures && len(othersWorked) > 0 && areIndependent(in, p, othersWorked)
 }
 
-// hasWorkingRun reports whether a run that was placed after the first failure is working there. On a device, any
-// running run counts, because its outcome will show whether the device works. On a node, young runs don't count,
-// because a broken node may always have one that's about to fail.
+// hasWorkingRun reports whether the place has a working run that was placed there after its first failure. On a device,
+// any running run counts, because its outcome will show whether the device works. On a node, runs that have only just
+// started don't count, because a broken node may always have one that's about to fail.
 func hasWorkingRun(in memdb.Reader, p runPlace, at time.Time) bool {
 	firstFailed := runs.Get(in, "id", p.failures()[0].Run)
 	for run := range runs.Scan(in, "node", p.node.ID) {
@@ -165,7 +168,7 @@ func countPeople(in memdb.Reader) int {
 	return max(1, len(people))
 }
 
-// canSuspend reports whether one more place of this kind can be suspended without exceeding the limit.
+// canSuspend reports whether one more device or node, whichever p is, can be suspended (see suspensionDivisor).
 func canSuspend(in memdb.Reader, p runPlace) bool {
 	var total, suspended int
 	if p.device != nil {
@@ -181,8 +184,8 @@ func canSuspend(in memdb.Reader, p runPlace) bool {
 	return suspended < max(1, total/suspensionDivisor)
 }
 
-// requireTest asks the node to test a device after a delay, and to start no runs on it until it has passed. It modifies
-// d, which the caller must store.
+// requireTest asks the node to test a device after a delay, and to start no runs on the device until it passes. It
+// modifies d, which the caller must store.
 func (t deviceRules) requireTest(d *gpu.Device, delay time.Duration) {
 	d.TestOrder = gpu.TestOrder{Epoch: t.epoch(), DelaySeconds: int64(delay / time.Second)}
 }
@@ -203,7 +206,7 @@ func (t deviceRules) applyHealthCheck(node string, h *model.DeviceHealth) {
 		return
 	}
 
-	// The result must answer this request for a test, and not an earlier one.
+	// The result must answer the device's current test order, not an earlier one.
 	result := h.HealthCheck
 	passed := result != nil && result.Failure == "" && result.Order == d.TestOrder.Epoch
 	if !passed {

@@ -14,8 +14,9 @@ import (
 // where everything fails at once is always free, so it would attract most of the work. But a failure counts against the
 // place only if the workload works elsewhere, since a broken image or a bug fails everywhere.
 //
-// So a quick failure is added to its place's list, and is marked as proven when a comparable run works somewhere else.
-// A run that works on the place itself clears the list. gpu_suspension.go decides when the marks justify a suspension.
+// Each quick failure is therefore added to its place's list, and is marked as proven when a comparable run works
+// somewhere else. A run that works on the place itself clears the list. gpu_suspension.go decides when there are enough
+// proven failures to suspend the place, which keeps new runs off it.
 
 // runPlace is a device or node that runs can fail on.
 type runPlace struct {
@@ -23,7 +24,8 @@ type runPlace struct {
 	node   *model.Node
 }
 
-// noteEndOnPlaces records what a finished run says about its node and devices. lived is how long its process ran.
+// noteEndOnPlaces updates the evidence for or against the node and devices of a run that has just finished. lived is
+// how long its process ran.
 func (t runRules) noteEndOnPlaces(run *model.Run, lived time.Duration) {
 	places := placesOf(t, run)
 	if len(places) == 0 {
@@ -41,7 +43,8 @@ func (t runRules) noteEndOnPlaces(run *model.Run, lived time.Duration) {
 			t.suspendIfAtFault(p)
 		}
 	case run.StopReason == "" && couldBePlaceFault(run):
-		// The run failed quickly, and nobody had asked it to stop.
+		// The run failed quickly, and nobody had asked it to stop. Record the failure, and check whether comparable
+		// runs have already worked elsewhere.
 		for _, p := range places {
 			failures := addFailure(t, p.failures(), run)
 			p = t.setFailures(p, failures)
@@ -185,8 +188,8 @@ func addFailure(in memdb.Reader, failures gpu.RunFailures, run *model.Run) gpu.R
 	return kept
 }
 
-// personBehind returns who is responsible for a run. A suspension takes failures from several people, so one person
-// must not be able to pose as several by adding service keys, each of which has its own user.
+// personBehind returns who is responsible for a run. A suspension requires failures from several people, so one person
+// must not be able to pose as several by creating service keys (API keys that each have their own user).
 func personBehind(in memdb.Reader, run *model.Run) string {
 	// In a workspace that an ordinary user created, every run counts as that user's.
 	if w := workspaces.Get(in, "id", run.Workspace); w != nil && w.CreatedBy != "" {
@@ -201,7 +204,7 @@ func personBehind(in memdb.Reader, run *model.Run) string {
 	return person
 }
 
-// noteWorkingRun marks the failures on a place that workingRun proves, stores them, and returns the updated place.
+// noteWorkingRun applies markFailures to a place, stores the result if it has changed, and returns the updated place.
 func (t runRules) noteWorkingRun(p runPlace, workingRun *model.Run) runPlace {
 	marked := markFailures(t, p, workingRun)
 	if slices.Equal(marked, p.failures()) {
@@ -210,8 +213,8 @@ func (t runRules) noteWorkingRun(p runPlace, workingRun *model.Run) runPlace {
 	return t.setFailures(p, marked)
 }
 
-// markFailures returns a copy of a place's failures. If workingRun, which ran elsewhere, proves that a failure was the
-// place's fault, that failure is marked in the copy.
+// markFailures returns a copy of a place's failures, with a mark on each one that workingRun proves to be the place's
+// fault (see provesFaultOf).
 func markFailures(in memdb.Reader, p runPlace, workingRun *model.Run) gpu.RunFailures {
 	failures := slices.Clone(p.failures())
 	for i := range failures {
@@ -311,8 +314,8 @@ func provesFaultOf(in memdb.Reader, p runPlace, working, failed *model.Run) bool
 	return firstFailed == nil || !started.Before(firstFailed.Times.Assigned)
 }
 
-// nextProof returns the next suspicious place that will get new evidence against it, and when. That happens once a
-// comparable run elsewhere has run for gpu.QuickFailureTime. The time is zero if there's no such run.
+// nextProof returns the next suspicious place that will have a failure proven, and when. That happens once a comparable
+// run elsewhere has run for gpu.QuickFailureTime. The time is zero if there's no such run.
 func nextProof(in memdb.Reader) (place runPlace, at time.Time) {
 	for _, p := range suspiciousPlaces(in) {
 		for _, run := range comparisonRuns(in, p) {

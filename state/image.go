@@ -13,9 +13,13 @@ import (
 // maxImageNames limits the number of cluster-wide image names.
 const maxImageNames = 10_000
 
-// imageNames maps the names of imported images to digests. Each name has a scope, which says who it applies to: the
-// cluster (Workspace is empty), a workspace (Owner is empty), or one member, whose image is then "private". The key is
-// the "stored name", which is the image reference with its scope added.
+// imageNames maps the names of imported images to digests. Each name has a scope, which determines who can use it:
+//
+//   - the whole cluster, if Workspace is empty
+//   - a workspace, if only Owner is empty
+//   - otherwise one member, whose image is then "private"
+//
+// The key is the "stored name", which is the image reference with its scope added.
 var imageNames = &memdb.Table[model.ImageName]{
 	Name: TopicImageNames,
 	Indexes: []memdb.Index[model.ImageName]{
@@ -50,7 +54,7 @@ func (c *SetImageNames) apply(t *entryTx) error {
 
 // SetWorkspaceImageNames maps image names to digests within a workspace. If Owner is set, the names apply only to that
 // member's instances, so that a member can't choose the images that others run. The only workspace-wide names that an
-// ordinary member can set are those of the images they publish (see IsPublisherOf).
+// ordinary member can set are those of the images they publish, or share with the workspace (see IsPublisherOf).
 type SetWorkspaceImageNames struct {
 	Workspace string       `cbor:"1,keyasint"`
 	Owner     string       `cbor:"2,keyasint,omitempty"` // empty for the whole workspace
@@ -63,7 +67,7 @@ func (c *SetWorkspaceImageNames) apply(t *entryTx) error {
 		return err
 	}
 
-	// Publishing is open to every member, but not to code inside a container. Anything else takes ownership rights.
+	// Any member can publish an image, but code inside a container can't. All other changes must pass checkOwner.
 	fromContainer := t.env.Run != ""
 	publishing := c.Owner == "" && !fromContainer && len(c.Images) == 1 &&
 		t.view().IsPublisherOf(t.env.Principal, c.Workspace, c.Images[0].Reference)
@@ -109,7 +113,7 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 	old := imageNames.Get(t, "id", stored)
 	t.result.Object = name
 
-	// Other members can read the event, and must not learn the digest of a private image.
+	// Events show this name. Other members can read them, and must not learn the digest of a private image.
 	shown := name
 	if scope.Owner != "" {
 		shown, _, _ = strings.Cut(name, "@")
@@ -151,7 +155,7 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 			Advise("To remove an image: `berth image rm IMAGE`")
 	}
 
-	// Instances and backups may still need the image that the name pointed to so far.
+	// Instances and backups may still need the image that the name used to point to.
 	if old != nil && old.Digest != image.Digest {
 		t.keepReplacedImage(old)
 	}
@@ -183,8 +187,8 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 // ImageName looks up an image by the name that nodes store it under. It returns nil if no image has that name.
 func (v View) ImageName(stored string) *model.ImageName { return imageNames.Get(v.txn, "id", stored) }
 
-// IsPublisherOf reports whether a workspace-wide name is one that the user publishes images under (see
-// oci.Reference.IsPublishedBy), and nobody else has set it.
+// IsPublisherOf reports whether user may publish an image to the workspace under name. It must be one of the names set
+// aside for that user (see oci.Reference.IsPublishedBy), and nobody else may have set it.
 func (v View) IsPublisherOf(user, workspace, name string) bool {
 	reference, err := oci.ParseReference(name)
 	if err != nil || !reference.IsPublishedBy(user) {
@@ -197,7 +201,7 @@ func (v View) IsPublisherOf(user, workspace, name string) bool {
 }
 
 // IsImportedImage reports whether the image with this digest was imported for owner's instances in a workspace, or for
-// any member's if owner is empty. Registries may not have such an image, so its runs need a node that does.
+// any member's if owner is empty. Registries may not have such an image, so its runs depend on a node that has it.
 //
 // Imports for other users don't count. Otherwise one user could import a common image, and make everyone else's runs of
 // it wait for that node.
@@ -225,6 +229,7 @@ func (v View) ImportScope(digest string, user oci.Scope) (found oci.Scope) {
 			continue
 		}
 
+		// The user's own name always wins. A workspace-wide name is used only if no private one has been found.
 		own := n.Owner == user.Owner
 		sharedFallback := n.Owner == "" && found.Owner == ""
 		if own || sharedFallback {
@@ -265,7 +270,7 @@ func (v View) canReturnTo(inst *model.Instance, origin model.BackupOrigin) bool 
 		return true
 	}
 
-	// A version from a registry can be pulled again.
+	// Otherwise both versions must come from a registry, so that the earlier one can be pulled again.
 	fromRegistry := !v.IsImportedImage(current, inst.Workspace, inst.Owner)
 	return fromRegistry && memdb.First(imageNames.Scan(v, "digest", earlier)) == nil
 }

@@ -9,12 +9,14 @@ import (
 	"berth/state/memdb"
 )
 
-// When an import takes over the name of an existing image, the old image is kept under its oci.ReplacedName, both on
-// its node and in imageNames, for as long as an instance or backup needs it. That's how all tasks of an array get the
-// same image.
+// When an import takes over the name of an existing image, the old image is "replaced". It's kept under a substitute
+// name (oci.ReplacedName), both on its node and in imageNames, for as long as an instance or backup needs it. That's
+// how all tasks of a job array end up with the same image.
 //
-// The same happens when a member removes a "published" image that colleagues still use. That's an image that the member
-// has shared with the whole workspace, and that counts toward the member's own quota.
+// The same happens when a member removes a "published" image that colleagues still use. A published image is one that
+// the member has shared with the whole workspace. It counts toward that member's own quota.
+//
+// A name's scope is who can use it: the whole cluster, one workspace, or one member of a workspace.
 
 // neededDigest returns the digest of the image that an instance needs for its runs, or "" if it needs none or inst is
 // nil. A finished job stays pinned to its image but doesn't keep it around. Once the image is deleted, the job can be
@@ -27,7 +29,7 @@ func neededDigest(inst *model.Instance) string {
 }
 
 // ImageUsers returns the instances that need the image that a name points to. Only instances within the name's scope
-// count, and a gang counts once.
+// count, and a gang (a job with several ranks) counts once.
 func ImageUsers(in memdb.Reader, name *model.ImageName) iter.Seq[*model.Instance] {
 	return memdb.Filter(instances.Scan(in, "image", name.Digest), func(i *model.Instance) bool {
 		isRank := i.Group != ""
@@ -105,7 +107,7 @@ func (t *entryTx) removeImageName(name *model.ImageName) error {
 		return nil
 	}
 
-	// No instance needs the image. What's left is whether a volume backup needs it in order to be restored.
+	// No instance needs the image, but a volume backup may need it in order to be restored.
 	if !isLastNameForBackup(t, name) {
 		return nil
 	}
@@ -127,8 +129,8 @@ func (t *entryTx) removeImageName(name *model.ImageName) error {
 		Advise("To check for overdue backups: `berth status`")
 }
 
-// isLastNameForBackup reports whether a volume backup in the scope of a deleted name needs its image, and the backup's
-// owner has no other name for that image.
+// isLastNameForBackup reports whether deleting name leaves a volume backup without its image: the backup is within the
+// name's scope, and its owner has no other name for the image. Call it after name has been deleted.
 func isLastNameForBackup(t *entryTx, name *model.ImageName) bool {
 	for b := range backups.Scan(t, "image", name.Digest) {
 		v := VolumeOfBackup(t, b)
@@ -142,7 +144,7 @@ func isLastNameForBackup(t *entryTx, name *model.ImageName) bool {
 	return false
 }
 
-// keepForColleagues keeps a published image that has lost its name, and tells the caller.
+// keepForColleagues keeps a published image whose name was removed, and sets a notice for the user who removed it.
 func (t *entryTx) keepForColleagues(name *model.ImageName) {
 	t.keepReplacedImage(name)
 
@@ -156,12 +158,13 @@ func isImageNeededIn(in memdb.Reader, scope oci.Scope, digest string) bool {
 	return isImageNeeded(in, &model.ImageName{Digest: digest, Workspace: scope.Workspace, Owner: scope.Owner})
 }
 
-// NeededImages returns the digests of the workspace's images on a node that instances or backups in the scope still
-// need. These images are kept even if an import takes over their names.
+// NeededImages returns the digests of the images on a node that belong to scope's workspace, and that instances or
+// backups in scope still need. These images are kept even if an import takes over their names.
 //
-// The result also decides who is charged: an old version of a published image counts toward its publisher's quota only
-// if it's returned for the publisher's scope. So for a member's scope, the result includes old versions that nobody
-// needs but that the node hasn't deleted yet. Otherwise a member who delayed their deletion would get free space.
+// The result also decides who is charged. An old version of a published image counts toward its publisher's quota only
+// if it's in the result for the publisher's scope. For a member's scope, the result therefore also includes old
+// versions that nobody needs but that the node hasn't deleted yet. Otherwise a member could get free space by delaying
+// their deletion.
 func NeededImages(in memdb.Reader, node *model.Node, scope oci.Scope) (digests []string) {
 	if scope.Workspace == "" {
 		return nil
@@ -183,7 +186,8 @@ func NeededImages(in memdb.Reader, node *model.Node, scope oci.Scope) (digests [
 }
 
 // ImagesToKeep returns the digests of the images that a node must keep, under their oci.ReplacedName, when it removes
-// the name stored from a workspace's image. An image that only volume backups need isn't kept if it's backed up itself.
+// one of a workspace's image names. stored is that name, including its scope. An image that only volume backups need
+// isn't kept if the image itself is backed up.
 func ImagesToKeep(in memdb.Reader, node *model.Node, stored string) (digests []string) {
 	for _, image := range node.Images {
 		if image.Reference != stored || oci.IsReplaced(stored, image.Digest) {
@@ -215,7 +219,8 @@ func (t *entryTx) keepReplacedImage(old *model.ImageName) {
 	imageNames.Put(t, &n)
 }
 
-// noteImageUse queues an image for dropReplacedImages if an instance or backup needed it before a write but not after.
+// noteImageUse queues an image for dropReplacedImages when an instance or backup stops needing it. before and after are
+// the digests that the row needed before and after a write, or "" for none.
 func (t *entryTx) noteImageUse(before, after string) {
 	if before != "" && before != after {
 		t.staleImages.add(before)
@@ -223,7 +228,7 @@ func (t *entryTx) noteImageUse(before, after string) {
 }
 
 // dropReplacedImages deletes the names of replaced images that nothing needs anymore, which lets nodes delete the
-// images. It also records the last use of setup images. It runs after every command.
+// images. It also renews any setup image (a cached build) that was in use until now. It runs after every command.
 func (t *entryTx) dropReplacedImages() {
 	for len(t.staleImages.ids) > 0 {
 		digest := t.staleImages.next()

@@ -25,6 +25,7 @@ func (v View) SetupImages(owner oci.Scope) []*model.ImageName {
 	return slices.SortedFunc(own, func(a, b *model.ImageName) int { return cmp.Compare(b.ModifyIndex, a.ModifyIndex) })
 }
 
+// setupImageDueAt returns when expireSetupImage must be called for a name.
 func setupImageDueAt(n *model.ImageName) time.Time { return n.ExpiresAt }
 
 // renewSetupImage postpones the expiry of a setup image, at most once a minute. It ignores other images.
@@ -54,8 +55,8 @@ func (t *entryTx) expireSetupImage(name *model.ImageName) {
 	}
 }
 
-// isExpiredSetupImage reports whether a node's image is a setup image that has lost its name. A new one has no name yet
-// either, but it's kept because the job that's building it still exists.
+// isExpiredSetupImage reports whether a node's image is a setup image whose name has been deleted. A new setup image
+// has no name yet either, but doesn't count as expired, because the job that's building it still exists.
 func (v View) isExpiredSetupImage(image model.NodeImage) bool {
 	_, name := oci.CutScope(image.Reference)
 	if !setupcache.IsImage(name) {

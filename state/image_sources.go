@@ -24,8 +24,8 @@ func (v View) CanCopyImage(owner oci.Scope, spec *model.RunSpec) bool {
 }
 
 // NodesGettingImage returns the reachable nodes that are fetching the same image as run, for runs that haven't started
-// yet. They're sorted by when the first such run was placed, so all servers return the same order. A run whose image is
-// private to a user or workspace counts only if the given run's image has the same scope.
+// yet. The nodes are sorted by when their first such run was placed, so that all servers return the same order. If
+// another run's image is private to a user or workspace, that run counts only if run's image has the same scope.
 func (v View) NodesGettingImage(run *model.Run) []*model.Node {
 	var others []*model.Run
 	for other := range runs.Scan(v.txn, "node") {
@@ -41,6 +41,7 @@ func (v View) NodesGettingImage(run *model.Run) []*model.Node {
 		}
 	}
 
+	// A run's Epoch identifies the log entry that placed it.
 	slices.SortFunc(others, func(a, b *model.Run) int {
 		return cmp.Or(
 			cmp.Compare(a.Epoch.Incarnation, b.Epoch.Incarnation),

@@ -7,8 +7,8 @@ import (
 	"berth/model/oci"
 )
 
-// ImageTransfer says how the new owner of an instance or a volume gets the image that belongs to it. The zero value
-// means that the image isn't private, so nothing changes.
+// ImageTransfer describes how the new owner of an instance or a volume gains access to its image. The zero value means
+// that the image isn't private to the previous owner, so nothing changes.
 type ImageTransfer struct {
 	// From is the previous owner's name for the image, or nil if the new owner can already use it.
 	From *model.ImageName
@@ -16,10 +16,10 @@ type ImageTransfer struct {
 	Name string
 }
 
-// PlanImageTransfer works out how a new owner, to, gets access to an image that the current owner uses.
+// PlanImageTransfer works out how the user named by to can gain access to owner's image with the given digest.
 func (v View) PlanImageTransfer(owner oci.Scope, digest, to string) ImageTransfer {
-	// Look for the current owner's private name, and for a name that the new owner can already use. A name that was set
-	// from inside an instance (SavedBy) doesn't qualify for the latter.
+	// Look for the current owner's private name for the image, and for a name that the new owner can already use. Names
+	// that were set from inside an instance (SavedBy) don't count as usable.
 	var private, usable *model.ImageName
 	for name := range imageNames.Scan(v, "digest", digest) {
 		switch {
@@ -37,7 +37,8 @@ func (v View) PlanImageTransfer(owner oci.Scope, digest, to string) ImageTransfe
 		return ImageTransfer{Name: name}
 	}
 
-	// A setup image's name contains its job's ID, so it can't collide with another image and can stay the same.
+	// A setup image (the cached result of a project's setup commands) has its job's ID in its name. That name can't
+	// collide with another image's, so it can stay the same.
 	_, name := oci.CutScope(private.Reference)
 	if private.Setup != nil {
 		return ImageTransfer{From: private, Name: name}
@@ -48,7 +49,7 @@ func (v View) PlanImageTransfer(owner oci.Scope, digest, to string) ImageTransfe
 	return ImageTransfer{From: private, Name: reference.TransferredFrom(user, digest).String()}
 }
 
-// transferImage gives a new owner, to, their own private name for one of owner's images. The previous owner keeps their
+// transferImage gives the user named by to a private name for one of owner's images. The previous owner keeps their
 // name too, because their other work and their backups may need it. It returns the name that the new owner should use,
 // or "" if the image isn't private.
 //
@@ -65,7 +66,7 @@ func (t *entryTx) transferImage(owner oci.Scope, digest, stored, to string) (str
 
 	image := NamedImage{Reference: plan.Name, Digest: digest, Blobs: plan.From.Blobs}
 	if plan.From.Setup != nil {
-		// The image expires like any setup image. It has no key, so the new owner's own setups never reuse it.
+		// The copy expires like any setup image. It has no cache key, so the new owner's own setups never reuse it.
 		image.Setup = &model.SetupImage{}
 	}
 

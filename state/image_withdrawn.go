@@ -11,7 +11,7 @@ import (
 )
 
 // A cluster admin withdraws an image that has a vulnerability or contains a secret. No new run can use it, and nodes
-// delete it (see NodeInstructions). Running containers continue, because stopping them could lose work for good.
+// delete it (see NodeInstructions). Running containers continue, because stopping them could permanently lose work.
 
 var withdrawnImages = memdb.NewTable("withdrawn_images", func(w *model.WithdrawnImage) []byte {
 	return memdb.Key(w.Digest)
@@ -40,6 +40,7 @@ func (c *WithdrawImage) apply(t *entryTx) error {
 		Message: fmt.Sprintf("image %s withdrawn by %s: %s", c.Digest, t.env.Principal, c.Message),
 	})
 
+	// If the image is already withdrawn, only the message changes.
 	w := &model.WithdrawnImage{Digest: c.Digest, Message: c.Message, User: t.env.Principal, CreatedAt: t.at}
 	if old := t.view().WithdrawnImage(c.Digest); old != nil {
 		w.User = old.User
@@ -65,7 +66,7 @@ func (t instanceRules) withdrawImage(w *model.WithdrawnImage) {
 
 	for _, inst := range slices.Collect(instances.Scan(t, "image", w.Digest)) {
 		t.withdrawnStarts.add(inst.ID) // for cancelWithdrawnStarts
-		if !inst.IsPart() {
+		if !inst.IsPart() {            // one event per job, not one per task or rank
 			t.addEventOf("instance.image_withdrawn", inst, model.ReasonImageWithdrawn, fmt.Sprintf(
 				"%s. %s keeps its files but needs a different image to start again. To update it: %s",
 				describeWithdrawal(inst.Spec.Image, w), inst.Name, inst.UpdateCommand()))
@@ -74,8 +75,8 @@ func (t instanceRules) withdrawImage(w *model.WithdrawnImage) {
 }
 
 // cancelWithdrawnStarts stops the instances that are about to start with a withdrawn image. A user's command to start
-// such an instance is simply rejected. But restarts and promised runs (see promiseNextRun) are created by node reports,
-// and a report must not be rejected.
+// such an instance is simply rejected. But automatic restarts, and starts that were waiting for a run to stop (see
+// promiseNextRun), are triggered by node reports. A report must not be rejected, so those runs are stopped afterward.
 func (t instanceRules) cancelWithdrawnStarts() {
 	for len(t.withdrawnStarts.ids) > 0 {
 		id := t.withdrawnStarts.next()
@@ -90,7 +91,7 @@ func (t instanceRules) cancelWithdrawnStarts() {
 		}
 		why := describeWithdrawal(inst.Spec.Image, w)
 
-		// An array starts no more tasks, but its running tasks continue.
+		// A job array starts no more tasks, but its running tasks continue.
 		if inst.JobArray != nil {
 			n := *inst
 			n.JobArray = n.JobArray.WithStop(model.ReasonImageWithdrawn, why, "")

@@ -11,9 +11,11 @@ import (
 // An instance is what a user creates: a job or an interactive container, with its settings and volume. Each time it
 // starts, it gets a new run (run.go). Commands set Instance.Desired, and the status is derived from the latest run.
 //
-// A job can be an array of tasks or a gang of ranks, which are instances too (job_parts.go). gangRanks returns any
-// other instance as its own only rank. A run is "live" while it's pending or active. A "promised" run has only an ID so
-// far (Instance.NextRun), and is created once the current run has stopped.
+// A job can be an array of independent tasks, or a gang of ranks that run together. Tasks and ranks are instances too
+// (job_parts.go). To let the same code handle both cases, gangRanks treats an ordinary instance as a gang of one.
+//
+// A run is "live" while it's pending or active. A "promised" run has only an ID so far (Instance.NextRun), and is
+// created once the current run has stopped.
 
 var instances = &memdb.Table[model.Instance]{
 	Name:   "instances",
@@ -21,14 +23,14 @@ var instances = &memdb.Table[model.Instance]{
 	Indexes: []memdb.Index[model.Instance]{
 		{Name: "id", Key: func(i *model.Instance) []byte { return memdb.Key(i.ID) }},
 		{Name: "workspace", Key: func(i *model.Instance) []byte { return memdb.Key(i.Workspace, i.ID) }},
-		// Instances other than finished jobs, with pending jobs listed apart, for UnqueuedInstances and PendingJobs.
+		// Instances other than finished jobs, for UnqueuedInstances and PendingJobs. Pending jobs have their own prefix.
 		{Name: "unended", Key: func(i *model.Instance) []byte {
 			if i.IsPendingJob() {
 				return memdb.Key(i.Workspace, string(model.StatusPending), i.ID)
 			}
 			return memdb.KeyIf(!i.IsEndedJob() || i.Array != "", i.Workspace, "", i.ID)
 		}},
-		// A deleted instance's name is free at once, even though its row stays until the container is gone.
+		// A deleted instance's name is free immediately, even though its row stays until the container is gone.
 		{Name: "name", Key: func(i *model.Instance) []byte {
 			return memdb.KeyIf(i.Desired != model.DesiredDeleted && i.Array == "", i.Workspace, i.Name, i.Owner, i.ID)
 		}},
@@ -69,7 +71,7 @@ var instances = &memdb.Table[model.Instance]{
 		{Name: "awaiting", Key: func(i *model.Instance) []byte {
 			return memdb.KeyIf(i.AwaitsDependencies() && !i.IsGang(), i.Workspace, i.Owner, i.ID)
 		}},
-		// Instances by when a Tick next has something to do for them.
+		// Instances by when their expiry warning or scheduled deletion is due.
 		{Name: "due", Key: func(i *model.Instance) []byte { return dueKey(instanceDueAt(i), i.ID) }},
 		// Instances that still need their image, by digest.
 		{Name: "image", Key: func(i *model.Instance) []byte {
@@ -91,7 +93,7 @@ var instances = &memdb.Table[model.Instance]{
 // starts again once it has stopped.
 type StartInstance struct {
 	ID  string `cbor:"1,keyasint"`
-	Run string `cbor:"2,keyasint"`
+	Run string `cbor:"2,keyasint"` // ID for the new run
 	// ImageDigest, if set, pins the instance to a different image.
 	ImageDigest string `cbor:"3,keyasint,omitempty"`
 	// FreshVolume detaches the current volume and starts with a new one.
@@ -108,7 +110,7 @@ func (c *StartInstance) apply(t *entryTx) error {
 		return nil
 	}
 
-	// start has detached all volumes except those of an array's waiting tasks, so handle those now.
+	// c.start has detached all volumes except those of an array's waiting tasks, so handle those now.
 	inst := InstanceOrTask(t, c.ID)
 	array := instances.Get(t, "id", cmp.Or(inst.Array, inst.ID))
 	if array != nil && array.JobArray != nil {
@@ -117,6 +119,7 @@ func (c *StartInstance) apply(t *entryTx) error {
 	return nil
 }
 
+// start does all of the command's work, except giving fresh volumes to an array's waiting tasks.
 func (c *StartInstance) start(t *entryTx) error {
 	// Not every task of an array has a row. changeUnstored handles those that don't.
 	if handled, err := t.arrays.changeUnstored(c.ID, model.DesiredRunning, c.ImageDigest); handled {
@@ -131,6 +134,7 @@ func (c *StartInstance) start(t *entryTx) error {
 		return err
 	}
 
+	// Detach the old volumes if asked to. For an array task without an active run, apply does that afterward.
 	if c.FreshVolume && (inst.Array == "" || t.latestRun(inst).Phase.IsActive()) {
 		for _, rank := range gangRanks(t, inst) {
 			// If the user named a single rank, the other ranks keep their volumes.
@@ -145,6 +149,7 @@ func (c *StartInstance) start(t *entryTx) error {
 	}
 
 	t.result.Object = c.ID
+
 	// There are three cases: no rank has a live run, the runs are stopping, or the instance has already been started.
 	live := slices.DeleteFunc(gangRanks(t, inst), func(rank *model.Instance) bool { return !t.isLive(rank) })
 	stopping := slices.ContainsFunc(live, func(rank *model.Instance) bool {
@@ -207,7 +212,8 @@ func withDigest(inst *model.Instance, digest string) *model.Instance {
 // already reserved it stays, because an earlier caller is waiting for that run. Budgets and concurrency limits aren't
 // checked until the run is placed, because the end of the current run may change them.
 func (t instanceRules) promiseNextRun(inst *model.Instance, run, digest string) error {
-	// If the user or workspace is blocked, a job can wait in the queue, unless the workspace is archived.
+	// If the user or workspace is blocked from starting runs, reject the request. Jobs are the exception, because they
+	// can wait in the queue until the block is lifted. In an archived workspace, even jobs are rejected.
 	denial := checkBlocked(t, t.workspace(inst.Workspace), t.env.Principal)
 	if denial != nil && (inst.Kind != model.KindJob || denial.Code == model.CodeWorkspaceArchived) {
 		t.deniedWorkspace = inst.Workspace
@@ -241,8 +247,9 @@ func (t instanceRules) promiseNextRun(inst *model.Instance, run, digest string) 
 	t.result.Run = run
 	t.put(n)
 
-	// Count the next run toward the user's quota in the cluster state now, by adding it to the rows that checkSpace
-	// checks. It can't be checked later: the log entry that ends the current run creates it, and must not be rejected.
+	// Each user has a quota on the size of their rows in the cluster state. Count the next run toward it now, by adding
+	// the run to the rows that checkSpace checks. Later is too late: the run is created by the log entry that ends the
+	// current run, and that entry must not be rejected.
 	next := t.runs.next(n, run)
 	t.grown = append(t.grown, spaceUseOf(next))
 	return nil
@@ -286,7 +293,7 @@ func (c *StopInstance) apply(t *entryTx) error {
 // RestartInstance stops the current run, or all runs of a gang or array, and starts again once they have stopped.
 type RestartInstance struct {
 	ID  string `cbor:"1,keyasint"`
-	Run string `cbor:"2,keyasint"`
+	Run string `cbor:"2,keyasint"` // ID for the new run
 	// ImageDigest, if set, pins the instance to a different image.
 	ImageDigest string `cbor:"3,keyasint,omitempty"`
 }
@@ -308,7 +315,7 @@ func (c *RestartInstance) apply(t *entryTx) error {
 	case !t.isLive(inst):
 		start := &StartInstance{ID: c.ID, Run: c.Run, ImageDigest: c.ImageDigest}
 		return start.start(t)
-	case inst.Group != "":
+	case inst.Group != "": // a rank
 		return model.Errorf(model.CodeConflict, "can't restart %s on its own: it's part of a gang", inst.Name).
 			Advise("To restart the whole gang: `berth restart %s`", inst.TaskName())
 	case !inst.Spec.Stoppable:
@@ -365,7 +372,7 @@ func instanceOfLatest(in memdb.Reader, run *model.Run) *model.Instance {
 // rank.
 func (t instanceRules) stop(inst *model.Instance, reason, message string) {
 	if inst.IsGang() {
-		t.put(inst)
+		t.put(inst) // the caller may have passed a modified copy
 		for _, rank := range gangRanks(t, inst) {
 			if rank.Desired != model.DesiredDeleted {
 				t.stop(instances.Get(t, "id", rank.ID), reason, message)
@@ -405,6 +412,7 @@ func (t instanceRules) afterRunEnded(id string) {
 		return // a deleted array stays until its tasks are gone
 	}
 
+	// If this job was submitted from inside another instance, its end counts as activity in that instance.
 	t.runs.resetIdleParent(inst)
 
 	run := t.latestRun(inst)
@@ -446,7 +454,7 @@ func (t instanceRules) addPastCost(id string, cost int64) {
 	}
 }
 
-// put stores an instance, after deriving its status from its latest run.
+// put stores an instance, after deriving its status from its latest run or, for a gang, from its ranks.
 func (t instanceRules) put(inst *model.Instance) {
 	n := *inst
 	oldStatus := n.Status
@@ -454,6 +462,7 @@ func (t instanceRules) put(inst *model.Instance) {
 		followRanks(t, &n, gangRanks(t, &n))
 	}
 
+	// Stop keeping the instance's node and GPUs free for a restart once it no longer qualifies.
 	run := t.latestRun(&n)
 	if n.KeptPlace != "" && !t.stillKeepsPlace(&n, run) {
 		n.KeptPlace = ""

@@ -7,7 +7,7 @@ import (
 )
 
 // CreateInstance creates an instance. If Start is set, the same log entry checks limits and budgets and queues the
-// first run. If the start is rejected, or no node could ever run it, the instance isn't created.
+// first run. If the start is rejected, or no node could ever run the instance, it isn't created.
 type CreateInstance struct {
 	ID             string                        `cbor:"1,keyasint"`
 	Workspace      string                        `cbor:"2,keyasint"`
@@ -31,17 +31,17 @@ type CreateInstance struct {
 	Impossible *model.Error `cbor:"23,keyasint,omitempty"`
 	// After lists the jobs to wait for, by name or ID.
 	After []model.Dependency `cbor:"200,keyasint,omitempty"`
-	// JobArray makes the instance an array. It requires Start.
+	// JobArray makes the instance an array of independent tasks. It requires Start.
 	JobArray *model.ArraySpec `cbor:"180,keyasint,omitempty"`
 	Budget   *int64           `cbor:"181,keyasint,omitempty"`
 	WebUsers []string         `cbor:"310,keyasint,omitempty"`
 
 	// HasDefaultFailover is set if the failover time in Policies is a default, and wasn't chosen by the user.
 	HasDefaultFailover bool `cbor:"850,keyasint,omitempty"`
-	// Ranks makes the job, or each of its tasks, a gang. It holds the ID for each rank's first run. The tasks of an
-	// array derive their own run IDs.
+	// Ranks makes the job, or each of its tasks, a gang: several containers, called ranks, that start and stop together.
+	// It holds the ID for each rank's first run. The tasks of an array derive their own run IDs.
 	Ranks []string `cbor:"931,keyasint,omitempty"`
-	// HasLauncher makes rank 0 the only rank that runs the command.
+	// HasLauncher makes rank 0 the only rank that runs the job's command line.
 	HasLauncher bool `cbor:"340,keyasint,omitempty"`
 }
 
@@ -50,12 +50,15 @@ func (c *CreateInstance) apply(t *entryTx) error {
 		return err
 	}
 
+	// The new job may take over the dependents of an older job with its name. If it was submitted from inside another
+	// instance, it also counts as activity there.
 	inst := instances.Get(t, "id", c.ID)
 	t.dependencies.followNewJob(inst)
 	t.runs.resetIdleParent(inst)
 	return nil
 }
 
+// create validates the request, stores the new instance, and starts it if c.Start is set.
 func (c *CreateInstance) create(t *entryTx) error {
 	w, err := t.requireMember(c.Workspace)
 	if err != nil {
@@ -107,8 +110,8 @@ func (c *CreateInstance) create(t *entryTx) error {
 	inst.LocalFolder.Scope = t.view().NameScope(t.env.Run, c.LocalFolder.Scope)
 	inst.RestartPolicy = inst.RestartPolicy.WithDefault(inst.Kind)
 
-	// checkNewChild limits what a caller inside a container may create. It needs the dependencies to be bound first.
-	// But its error must win over the other two, or such a caller could probe which secrets exist.
+	// checkNewChild limits what a caller inside a container may create. It has to run after the dependencies are bound.
+	// But its error must be returned before settingsErr and bindErr, or such a caller could probe which secrets exist.
 	settingsErr := t.instances.prepareNewSettings(inst)
 	bindErr := t.dependencies.bind(inst, c.After)
 	if err := t.checkNewChild(inst, c.Volume); err != nil {
@@ -144,7 +147,7 @@ func (c *CreateInstance) create(t *entryTx) error {
 	}
 
 	if c.Volume != "" {
-		if inst.Size > 0 {
+		if inst.Size > 0 { // the number of ranks
 			return model.InvalidField("volume", "can't be set for a gang; each rank gets its own volume")
 		}
 		if err := t.volumes.attachDetached(inst, c.Volume); err != nil {
@@ -154,7 +157,7 @@ func (c *CreateInstance) create(t *entryTx) error {
 
 	t.result.Object = inst.ID
 	t.instances.put(inst)
-	t.workspaces.acceptMembership(w)
+	t.workspaces.acceptMembership(w) // using a workspace counts as agreeing to be a member
 	t.addEventOf("instance.created", inst, "", "instance "+inst.Name+" created from template "+inst.Template.Name)
 	return c.start(t, inst)
 }
@@ -197,7 +200,7 @@ func (c *CreateInstance) start(t *entryTx, inst *model.Instance) error {
 		if err := checkNewID("instance", rank.ID, instances.Get(t, "id", rank.ID)); err != nil {
 			return err
 		}
-		rank.IsNamesake = t.instances.isNamesake(rank)
+		rank.IsNamesake = t.instances.isNamesake(rank) // whether it's denied the URL based on its name
 		t.instances.put(rank)
 		if err := t.runs.start(rank, c.Ranks[rank.Rank]); err != nil {
 			return err

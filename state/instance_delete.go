@@ -14,7 +14,7 @@ type DeleteInstance struct {
 	ID string `cbor:"1,keyasint"`
 	// IsFinal also deletes the backups if the storage policy is "delete", as the exalsius API promises. The backups are
 	// kept if the volume had a different policy within the last week. Otherwise, anyone who can change the policy could
-	// erase a volume for good with two requests.
+	// permanently erase a volume with two requests.
 	IsFinal bool `cbor:"720,keyasint,omitempty"`
 }
 
@@ -40,8 +40,8 @@ func (c *DeleteInstance) apply(t *entryTx) error {
 	return nil
 }
 
-// purgeDeletableVolumes detaches and purges the volumes of inst and its ranks whose storage policy is "delete". Any
-// other policy means that the owner wants the files to outlive the instance.
+// purgeDeletableVolumes detaches and permanently deletes the volumes of inst, or of each rank if it's a gang, whose
+// storage policy is "delete". Any other policy means that the owner wants the files to outlive the instance.
 func (t instanceRules) purgeDeletableVolumes(inst *model.Instance, why string) {
 	for _, rank := range gangRanks(t, inst) {
 		v := volumes.Get(t, "id", rank.Volume)
@@ -69,7 +69,7 @@ func (t instanceRules) delete(inst *model.Instance, why string) {
 
 // deleteFor is like delete, but also records a reason code in the event.
 func (t instanceRules) deleteFor(inst *model.Instance, reason, why string) {
-	t.dependencies.loseResults(inst)
+	t.dependencies.loseResults(inst) // tell the jobs that depend on inst that its results are gone
 
 	n := *inst
 	n.Desired = model.DesiredDeleted
@@ -79,7 +79,7 @@ func (t instanceRules) deleteFor(inst *model.Instance, reason, why string) {
 	n.Warning = nil
 
 	message := "instance " + n.Name + " " + why
-	t.retention.releaseFiles(&n)
+	t.retention.releaseFiles(&n) // schedule the deletion of the logs and volumes that would have expired with the job
 	if fate := t.volumes.detach(&n); fate != "" {
 		message += "; its volume " + fate
 	}
@@ -93,7 +93,7 @@ func (t instanceRules) deleteFor(inst *model.Instance, reason, why string) {
 	case t.isLive(&n):
 		t.runs.stop(t.latestRun(&n), reasonDeleted, "instance deleted")
 	default:
-		t.afterRunEnded(n.ID)
+		t.afterRunEnded(n.ID) // there's no run to wait for, so finish the deletion now
 	}
 }
 
@@ -106,8 +106,8 @@ func (t instanceRules) checkLifetime(inst *model.Instance) error {
 	return nil
 }
 
-// instanceDueAt returns when a Tick must next warn that the instance is about to expire, or delete it. It returns the
-// zero time if neither is needed.
+// instanceDueAt returns when tick must next be called for an instance, to warn that it's about to expire or to delete
+// it. It returns the zero time if neither is needed.
 func instanceDueAt(i *model.Instance) time.Time {
 	switch {
 	case i.ToBeDeletedAt.IsZero() || i.Desired == model.DesiredDeleted || i.IsPart():

@@ -9,8 +9,13 @@ import (
 	"berth/model"
 )
 
-// KeepInstance postpones whichever of these apply to an instance: its scheduled deletion, its expiry as a finished job,
-// and the idle stop of its current run. It covers all ranks of a gang. Only Undo can make any of them happen sooner.
+// KeepInstance implements "berth keep". It postpones whichever of these apply to an instance:
+//
+//   - its scheduled deletion
+//   - its expiry as a finished job
+//   - its idle stop, which is when the current run is stopped for being idle too long
+//
+// For a gang, it covers all ranks. Only Undo can make any of these happen sooner.
 type KeepInstance struct {
 	ID string `cbor:"1,keyasint"`
 	// Until is how long to keep the instance. If it is zero, the instance is never deleted automatically, and its idle
@@ -23,7 +28,7 @@ type KeepInstance struct {
 func (c *KeepInstance) apply(t *entryTx) error {
 	inst, err := t.instances.require(c.ID)
 	if err != nil {
-		// A task may have no row. Say that it's part of a job, rather than that it doesn't exist.
+		// An array task may have no row. Report that it's part of a job, rather than that it doesn't exist.
 		if partErr := t.instances.refusePart(c.ID); partErr != nil {
 			return partErr
 		}
@@ -76,7 +81,7 @@ func (t *entryTx) checkKeepTime(until time.Time, undo bool) error {
 	return nil
 }
 
-// runsWithIdleTimeout returns those latest runs of the given instances that an idle timeout could still stop.
+// runsWithIdleTimeout returns the latest run of each instance, if an idle timeout could still stop that run.
 func (t *entryTx) runsWithIdleTimeout(all []*model.Instance) (found []*model.Run) {
 	for _, inst := range all {
 		run := t.latestRun(inst)
@@ -91,7 +96,7 @@ func (t *entryTx) runsWithIdleTimeout(all []*model.Instance) (found []*model.Run
 }
 
 // keepRuns postpones the idle stop of the given runs as far as the limits allow. Asking for more is an error, unless
-// hasDeletion is set: then the requested time may be meant for the instance's deletion instead.
+// the instance also has a deletion to postpone (hasDeletion), since the requested time may be meant for that.
 func (c *KeepInstance) keepRuns(t *entryTx, inst *model.Instance, idle []*model.Run, hasDeletion bool) error {
 	until := cmp.Or(c.Until, t.at.Add(model.DefaultIdleKeep)).UTC()
 
@@ -126,7 +131,7 @@ func (c *KeepInstance) keepRuns(t *entryTx, inst *model.Instance, idle []*model.
 		case !c.Undo && until.After(latestOf(run.KeptUntil, t.at)):
 			n.KeptUntil = until
 		default:
-			continue
+			continue // nothing changes for this run
 		}
 
 		// If the run has been warned about its idle stop, warnIdle stores it with an updated warning.
@@ -158,7 +163,7 @@ func (c *KeepInstance) postponeDeletion(t *entryTx, old *model.Instance) {
 		n.Keep = isJob
 		n.ToBeDeletedAt = time.Time{}
 		what = "will be kept until someone deletes it"
-	case !old.ToBeDeletedAt.IsZero():
+	case !old.ToBeDeletedAt.IsZero(): // a scheduled deletion takes the place of a job's retention period
 		n.ToBeDeletedAt = latestOf(old.ToBeDeletedAt, until)
 	case isJob && !old.Keep:
 		n.KeptUntil = latestOf(old.KeptUntil, until)
@@ -169,7 +174,7 @@ func (c *KeepInstance) postponeDeletion(t *entryTx, old *model.Instance) {
 		return
 	}
 	if !sameDeletionTime {
-		n.Warning = nil
+		n.Warning = nil // any warning was about the old time
 	}
 
 	t.instances.putWithParts(old, &n)
@@ -177,7 +182,7 @@ func (c *KeepInstance) postponeDeletion(t *entryTx, old *model.Instance) {
 		fmt.Sprintf("instance %s %s (requested by %s)", n.Name, what, t.env.Principal))
 }
 
-// KeepVolume postpones the deletion of a detached volume. Only Undo can make it happen sooner.
+// KeepVolume postpones the deletion of a detached volume. Only Undo can make the deletion happen sooner.
 type KeepVolume struct {
 	ID string `cbor:"1,keyasint"`
 	// Until is how long to keep the volume. If it is zero, the volume is kept until a user deletes it.

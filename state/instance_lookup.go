@@ -28,7 +28,8 @@ type Lookup struct {
 //   - Outside a repository, it's the newest instance with the name, if that's the only one or belongs to no repository.
 //     Otherwise the name is ambiguous.
 //
-// A colleague may be working in a fork. So if their job isn't found in the user's repository, the second rule applies.
+// For a colleague's job that isn't in the user's repository, the second rule applies, because the colleague may be
+// working in a fork.
 func (l Lookup) Find(in memdb.Reader, ref string) (*model.Instance, *model.Error) {
 	owner, name := model.SplitOwnedRef(ref)
 	owner = cmp.Or(owner, l.User)
@@ -46,6 +47,7 @@ func (l Lookup) Find(in memdb.Reader, ref string) (*model.Instance, *model.Error
 		all = slices.DeleteFunc(all, func(i *model.Instance) bool { return i.Parent != "" })
 	}
 
+	// The user is in a repository that has no such job, so only an instance that belongs to no repository can match.
 	if l.Scope != "" && owner == l.User {
 		for _, inst := range all {
 			if inst.JobScope() == "" {
@@ -56,6 +58,7 @@ func (l Lookup) Find(in memdb.Reader, ref string) (*model.Instance, *model.Error
 			Advise("For another repository's job, change to its directory or use its ID: %s", l.describe(in, all))
 	}
 
+	// The user is outside a repository, or is asking for a colleague's job.
 	if newest := all[len(all)-1]; len(all) == 1 || newest.JobScope() == "" {
 		return newest, nil
 	}
@@ -78,7 +81,8 @@ func (l Lookup) describe(in memdb.Reader, all []*model.Instance) string {
 	return shortList(choices)
 }
 
-// instancesOrTasksOf is like instancesOf, but also finds a task such as train_3.
+// instancesOrTasksOf returns an owner's instances with the given name, oldest first. Unlike instancesOf, it also finds
+// an array task such as train_3.
 func instancesOrTasksOf(in memdb.Reader, workspace, owner, name string) (all []*model.Instance) {
 	arrayName, _, isTask := model.SplitTaskRef(name)
 	if !isTask {
@@ -86,6 +90,7 @@ func instancesOrTasksOf(in memdb.Reader, workspace, owner, name string) (all []*
 	}
 
 	for _, array := range instancesOf(in, workspace, owner, arrayName) {
+		// A task's ID is its array's ID plus the same suffix as in its name.
 		if task := InstanceOrTask(in, array.ID+name[len(arrayName):]); task != nil {
 			all = append(all, task)
 		}

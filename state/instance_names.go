@@ -13,8 +13,8 @@ import (
 // renamed: train becomes train-v1, and the next train becomes train-v2. Each repository has its own job names (see
 // model.Instance.CanShareName), and Lookup decides which job a name refers to.
 //
-// A URL that's based on a name can lead to only one instance in the workspace. The others with that name are called
-// "namesakes".
+// Several instances in a workspace can thus have the same name, but a URL that's based on the name can lead to only one
+// of them. The others are called "namesakes".
 
 // instancesNamed returns every owner's instances with the given name, except deleted ones.
 func instancesNamed(in memdb.Reader, workspace, name string) []*model.Instance {
@@ -69,8 +69,8 @@ func ColleagueNameError(name string, named []*model.Instance) *model.Error {
 		Advise("If you meant another user's instance or job, use %s", shortList(slices.Compact(refs)))
 }
 
-// claimName frees up inst.Name for an instance that is getting a new name or owner. It modifies inst, which the caller
-// must then write.
+// claimName frees up inst.Name for an instance that is new, renamed or changing owners. It modifies inst, which the
+// caller must then store.
 func (t instanceRules) claimName(inst *model.Instance) (err error) {
 	inst.EarlierJobs, err = t.freeName(inst, inst.Name)
 	if err != nil {
@@ -88,8 +88,8 @@ func (t instanceRules) claimName(inst *model.Instance) (err error) {
 	return nil
 }
 
-// namesUsedBy returns name, followed by the names that inst's ranks would have if inst had that name. Task names are
-// left out because they can't collide with anything.
+// namesUsedBy returns name, followed by the names that inst's ranks would have if inst is a gang (a multi-node job)
+// with that name. The names of array tasks are left out because they can't collide with anything.
 func namesUsedBy(inst *model.Instance, name string) []string {
 	names := []string{name}
 	if !inst.IsGang() {
@@ -111,8 +111,8 @@ func findNameConflict(in memdb.Reader, inst *model.Instance, name string) *model
 	return nil
 }
 
-// isNamesake reports whether inst is denied the URL that's based on its name, because another instance has that URL or
-// it's reserved for someone else. An instance that was submitted from inside a container is always denied. Otherwise
+// isNamesake reports whether inst can't have the URL that's based on its name, because another instance has that URL or
+// it's reserved for someone else. An instance that was submitted from inside a container never has the URL. Otherwise
 // code in the container could serve its own content at a URL that the owner trusts.
 func (t instanceRules) isNamesake(inst *model.Instance) bool {
 	fromContainer := inst.Parent != ""
@@ -160,7 +160,7 @@ func (t instanceRules) retireName(old *model.Instance) (number int) {
 // leave space for the version and for a rank suffix.
 func versionedName(name string, number int) string {
 	suffix := fmt.Sprintf("-v%d", number)
-	maxLen := model.MaxInstanceName - len(suffix) - len("-63")
+	maxLen := model.MaxInstanceName - len(suffix) - len("-63") // the longest rank suffix
 	if len(name) > maxLen {
 		name = name[:maxLen]
 	}

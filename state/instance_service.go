@@ -13,7 +13,7 @@ import (
 // desired state stays "running", and the next request wakes it.
 
 // WakeService starts a sleeping service on behalf of someone who is allowed to call it. The run belongs to the
-// service's owner and counts toward the owner's limits and budgets. It does nothing if the service isn't sleeping.
+// service's owner and counts toward the owner's limits and budgets. An awake service is left alone.
 type WakeService struct {
 	ID string `cbor:"1,keyasint"`
 }
@@ -56,7 +56,7 @@ func (v View) CanCall(by Caller, inst *model.Instance) bool {
 		return true
 	}
 
-	// A services-only key doesn't carry an admin's right to access other people's instances.
+	// Workspace owners and admins can call anyone's service, except with an API key that's restricted to services.
 	key := v.Key(by.Key)
 	return role.IsManager() && (key == nil || !key.ServicesOnly)
 }
@@ -77,14 +77,14 @@ func (t runRules) applyServiceIdle(run *model.Run, idle bool) {
 }
 
 // setUnusedSince records when a service was last used. The zero time means that it's in use now. Unlike other idle
-// runs, a service gets no warning, because nothing is lost when it sleeps.
+// runs, a service isn't warned before it's stopped, because nothing is lost when it sleeps.
 func (t runRules) setUnusedSince(run *model.Run, since time.Time) {
 	n := *run
 	n.UnusedSince = since
-	n.IdleWarningTerm = t.term // lets putToSleep notice a change of leader
+	n.IdleWarningTerm = t.term // the Raft term, which lets putToSleep notice a change of leader
 
-	// A service counts as in use while jobs that it submitted are busy. Despite its name, IsIdleInBusyGang also records
-	// that case.
+	// A service counts as in use while jobs that it submitted are busy. IsIdleInBusyGang is reused to record that case,
+	// even though no gang is involved.
 	n.IsIdleInBusyGang = !since.IsZero() && t.view().hasBusyChildren(run)
 	if n.IsIdleInBusyGang {
 		n.UnusedSince = time.Time{}
@@ -121,8 +121,8 @@ func describeSleep(run *model.Run) string {
 	return text
 }
 
-// MightStartSoon reports whether a queued service might start within minutes, even though no forecast says so. That's
-// the case if a run on its node is stopping, or is a service that can be preempted as soon as it's idle.
+// MightStartSoon reports whether a queued service might start within minutes, even without an estimated start time.
+// That's the case if another run on its node is stopping, or is a service that can be preempted as soon as it's idle.
 func (v View) MightStartSoon(waiting *model.Run) bool {
 	// Look at the node where the service last ran, or at all nodes if it has never been placed.
 	last := v.Run(waiting.Replaces)

@@ -44,6 +44,7 @@ func (t instanceRules) reserveReleasedNames(old, updated *model.Instance) {
 		return
 	}
 
+	// Reserve all of the old names. Those that the service still uses are dropped again below.
 	w := *t.workspace(updated.Workspace)
 	var reserved []model.ReservedName // newest first
 	for _, name := range had {
@@ -66,10 +67,10 @@ func (t instanceRules) reserveReleasedNames(old, updated *model.Instance) {
 	}
 }
 
-// reservationOf returns the reservation that prevents the caller from giving inst the name with this key, or nil.
-// Workspace admins can assign any name.
+// reservationOf returns the reservation that prevents the caller from giving inst a name, or nil if there is none. key
+// is the name's addressKey or modelKey. Workspace admins can assign any name.
 func (t instanceRules) reservationOf(inst *model.Instance, key string) *model.ReservedName {
-	if inst.Kind == model.KindJob && len(inst.Spec.Ports) == 0 { // it can't receive requests
+	if inst.Kind == model.KindJob && len(inst.Spec.Ports) == 0 { // a job without ports can't receive requests
 		return nil
 	}
 

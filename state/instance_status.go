@@ -5,7 +5,8 @@ import (
 	"berth/model"
 )
 
-// deriveStatus computes an instance's status from its desired state and its latest run, which may be nil.
+// deriveStatus computes an instance's status from its desired state and its latest run, which may be nil. It also
+// returns a reason code and a message for the user.
 func deriveStatus(inst *model.Instance, run *model.Run) (s model.Status, reason, message string) {
 	switch {
 	case inst.Desired == model.DesiredDeleted:
@@ -19,7 +20,8 @@ func deriveStatus(inst *model.Instance, run *model.Run) (s model.Status, reason,
 	reason = run.Reason
 	message = run.Message
 
-	// NextRun is set while a restart requested by a user waits for the old runs to finish.
+	// First handle runs in transition. NextRun is set while a restart that a user requested is waiting for the old run
+	// to finish or, in a multi-node job, for the runs of the other ranks.
 	stopping := run.Desired == model.RunDesiredStopped && !run.Phase.IsTerminal()
 	switch {
 	case stopping && inst.NextRun != "":
@@ -32,6 +34,7 @@ func deriveStatus(inst *model.Instance, run *model.Run) (s model.Status, reason,
 		message += "; " + run.ProgramError.Message + " (at " + words.ExactTime(run.ProgramError.At) + ")"
 	}
 
+	// Then map the run's phase to a status. A sleeping service was stopped for being idle, and wakes on a request.
 	switch {
 	case hasProcess(run):
 		return model.StatusRunning, reason, message
@@ -47,6 +50,7 @@ func deriveStatus(inst *model.Instance, run *model.Run) (s model.Status, reason,
 	return model.StatusStopped, reason, message
 }
 
+// hasProcess reports whether a run's process has started and hasn't exited yet.
 func hasProcess(run *model.Run) bool {
 	return run.Phase == model.PhaseRunning || run.Phase == model.PhaseStopping
 }

@@ -7,14 +7,15 @@ import (
 	"berth/state/memdb"
 )
 
-// statusCounts counts runs and instances by status, so that readers don't have to scan every finished job. Tasks and
-// ranks count as runs, but not as instances.
+// statusCounts counts runs and instances by status, so that readers don't have to scan every finished job. The parts of
+// a job (array tasks and gang ranks) aren't counted as instances, but their runs are counted.
 var statusCounts = memdb.NewTable("statuses", func(c *statusCount) []byte {
 	return memdb.Key(c.table, c.Workspace, c.Owner, string(c.Kind), c.Status)
 })
 
+// statusCount is one counter in statusCounts.
 type statusCount struct {
-	// table names the table whose rows are counted. It is empty for a row that isn't counted.
+	// table is the name of the table whose rows are counted. It is empty if statusCountOf found no counter for a row.
 	table string
 	model.StatusCount
 }

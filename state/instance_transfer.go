@@ -23,7 +23,7 @@ type TransferInstance struct {
 	ID    string `cbor:"1,keyasint"`
 	To    string `cbor:"2,keyasint"`
 	NewID string `cbor:"3,keyasint"`
-	// Variables, Env and Secrets come from rendering the template again without the old owner's values (see
+	// Variables, Env and Secrets come from rendering the instance's template again without the old owner's values (see
 	// model.Template.RenderForNewOwner).
 	Variables map[string]string             `cbor:"4,keyasint,omitempty"`
 	Env       []process.EnvVar              `cbor:"5,keyasint,omitempty"`
@@ -53,7 +53,7 @@ func (c *TransferInstance) apply(t *entryTx) error {
 		return err
 	}
 
-	// A transfer must not rename one of the new owner's jobs, or make its name ambiguous.
+	// Reject a name that the new owner already uses, rather than renaming their job or making its name ambiguous.
 	for _, name := range namesUsedBy(n, n.Name) {
 		if len(instancesOf(t, n.Workspace, n.Owner, name)) > 0 {
 			return model.Errorf(model.CodeExists, "%s already has an instance named %s", c.To, name).
@@ -86,7 +86,7 @@ func (c *TransferInstance) apply(t *entryTx) error {
 	return t.checkSpaceOfNewOwner(n)
 }
 
-// replace deletes old and writes n, the new owner's instance, which takes over the volumes.
+// replace deletes old and stores n, the new owner's instance, which takes over the volumes.
 func (c *TransferInstance) replace(t *entryTx, old, n *model.Instance) {
 	n.Desired = model.DesiredStopped
 	n.Volume = old.Volume
@@ -98,7 +98,7 @@ func (c *TransferInstance) replace(t *entryTx, old, n *model.Instance) {
 		n.Spec.Upload = nil
 	}
 
-	t.dependencies.loseResults(old)
+	t.dependencies.loseResults(old) // jobs that depend on old can no longer read its results
 	t.volumes.transferLeftBehind(old, n)
 
 	// Delete the old instance without its volume, so that the storage policy isn't applied to the files.
@@ -120,8 +120,8 @@ func (c *TransferInstance) replace(t *entryTx, old, n *model.Instance) {
 }
 
 // followOwnershipTransfer makes the instances that depend on a transferred job depend on its replacement, newID. The
-// replacement has never run, so the old job's outcome is kept where it's enough: for all dependents if the job
-// succeeded, and otherwise for each waiting dependent whose condition it already meets.
+// replacement has never run, so switching would undo a dependency that's already met. Nothing is switched if the job
+// succeeded. Otherwise, a waiting dependent stays with the old job if that job's outcome meets its condition.
 func (t dependencyRules) followOwnershipTransfer(job *model.Instance, newID string) {
 	id := job.ID
 	if judgeDependency(t, model.Dependency{ID: id, Condition: model.AfterOK}).State == model.DependencyMet {
@@ -195,7 +195,7 @@ func (c *TransferInstance) newInstance(t *entryTx, old *model.Instance) *model.I
 		n.JobArray.StopMessage = ""
 	}
 
-	// The new job's spending starts at zero, so it gets only what is left of the budget.
+	// The new job's spending starts at zero, so its budget is what was left of the old one, but at least 1 micro-USD.
 	if old.Budget != nil {
 		left := *old.Budget - t.books().JobAccount(old.ID).Spent
 		n.Budget = new(max(1, left))
@@ -339,8 +339,8 @@ func (c *TransferVolumeOwnership) apply(t *entryTx) error {
 	return t.checkSpaceOfNewOwner(&n)
 }
 
-// checkNewOwner checks that the caller can make user the owner of x. The new owner isn't asked, yet pays for the
-// object, has it count toward their quotas, and may reach it by name. Ordinary members therefore can't transfer.
+// checkNewOwner checks that the caller can make user the owner of x. Ordinary members can't transfer anything, because
+// the new owner isn't asked, yet pays for the object, has it count toward their quotas, and may end up using it by name.
 func (t *entryTx) checkNewOwner(x model.Owned, user string) error {
 	o := x.Ownership()
 	w := t.workspace(o.Workspace)
@@ -367,8 +367,8 @@ func (t *entryTx) checkNewOwner(x model.Owned, user string) error {
 }
 
 // isMemberWithoutConsent reports whether m was added to a user-created workspace without being asked, and has no
-// instances there. If anyone can create a workspace, a user could otherwise become a colleague's admin just by adding
-// them to one.
+// instances there. Without this check, if anyone can create a workspace, a user could become a colleague's admin just
+// by adding the colleague to one.
 func isMemberWithoutConsent(in memdb.Reader, w *model.Workspace, m *model.Member) bool {
 	if w.CreatedBy == "" || !m.IsUnsolicited {
 		return false
@@ -383,7 +383,7 @@ func isMemberWithoutConsent(in memdb.Reader, w *model.Workspace, m *model.Member
 }
 
 // checkSpaceOfNewOwner rejects a transfer that leaves the new owner using more than half of their quota in the cluster
-// state. The new owner isn't asked, so transfers must leave space for their own work.
+// state. The new owner isn't asked, so transfers must leave space for their own work. row is the transferred object.
 func (t *entryTx) checkSpaceOfNewOwner(row any) error {
 	s := spaceUseOf(row)
 	used, limit := spaceOf(t, s, s.user)

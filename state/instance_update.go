@@ -55,6 +55,8 @@ func (c *UpdateInstance) apply(t *entryTx) error {
 		return err
 	}
 
+	// Pass the new settings on to the current runs, one gang (a group of ranks that run together) at a time. An ordinary
+	// instance counts as a gang of one.
 	for _, gang := range storedGangs(t, instances.Get(t, "id", c.ID)) {
 		if err := c.changeRuns(t, gang); err != nil {
 			return err
@@ -63,14 +65,14 @@ func (c *UpdateInstance) apply(t *entryTx) error {
 	return nil
 }
 
-// change validates the update and writes the instance.
+// change validates the update and stores the instance. It doesn't touch the runs (see changeRuns).
 func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 	w := t.workspace(old.Workspace)
 	n := c.merge(old, w)
 	changed := old.ChangedFields(n)
 
-	// Setting the failover time to its current value still turns a default into an explicit choice. Store that here if
-	// nothing else changes, because the function then returns before the write at the end.
+	// Setting the failover time to its current value still turns a default into an explicit choice. If that's the only
+	// change, store it now, because the function returns early when changed is empty.
 	n.HasDefaultFailover = old.HasDefaultFailover && c.Policies.FailoverAfter == nil
 	if n.HasDefaultFailover != old.HasDefaultFailover && len(changed) == 0 {
 		t.instances.putWithParts(old, n)
@@ -110,7 +112,7 @@ func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 	}
 
 	if !n.ToBeDeletedAt.Equal(old.ToBeDeletedAt) {
-		n.Warning = nil
+		n.Warning = nil // any warning was about the old time
 	}
 	if n.Spec.WebAccess != old.Spec.WebAccess {
 		n.WebAccessChangedBy = t.keys.peopleBehindCaller()
@@ -151,7 +153,7 @@ func (t instanceRules) chargeOwnerForNextRuns(inst *model.Instance) {
 
 // checkNextGPUs checks the limits when an instance with an active run asks for more GPUs. Checking at the restart would
 // be too late, because the working run has been stopped by then. A request that the limits can never allow is rejected.
-// One that only exceeds them right now gets a notice.
+// If it only exceeds them right now, the update succeeds with a notice.
 func (t instanceRules) checkNextGPUs(old, n *model.Instance) error {
 	run := t.latestRun(old)
 	if run == nil || !run.Phase.IsActive() || n.Resources.GPUMilli() <= old.Resources.GPUMilli() {
@@ -195,8 +197,8 @@ func (c *UpdateInstance) NextRequest(v View) *model.Run {
 	}
 }
 
-// merge returns a copy of old with the update applied. An instance that gets its first GPU also gets the workspace's
-// default idle timeout, as a new instance would. One that loses its GPUs loses its idle timeout.
+// merge returns a copy of old with the update applied. Adding an instance's first GPU also gives it the workspace's
+// default idle timeout, as for a new instance. Removing all of its GPUs removes its idle timeout.
 func (c *UpdateInstance) merge(old *model.Instance, w *model.Workspace) *model.Instance {
 	n := *old
 	if c.Name != nil {
@@ -282,8 +284,8 @@ func idleTimeoutAfterChange(w *model.Workspace, old, n *model.Instance) int64 {
 	}
 }
 
-// checkIdleTimeout validates the idle timeout, but only if it or the GPU count changes. An instance can inherit a
-// timeout that has no effect from its template, and a client may send that value back.
+// checkIdleTimeout validates the idle timeout, but only if the timeout or the GPU count changes. An instance's template
+// may set a timeout that has no effect, and a client that sends that value back unchanged must not get an error.
 func (c *UpdateInstance) checkIdleTimeout(old, n *model.Instance) error {
 	if n.Spec.IdleTimeout == old.Spec.IdleTimeout && n.Resources.GPUCount == old.Resources.GPUCount {
 		return nil
@@ -294,7 +296,8 @@ func (c *UpdateInstance) checkIdleTimeout(old, n *model.Instance) error {
 // checkChangeable rejects changes that don't apply to the instance, or that the caller isn't allowed to make. n is the
 // updated instance.
 func (t instanceRules) checkChangeable(old, n *model.Instance, changed []model.InstanceField) error {
-	// Admins can change other people's instances, but only the owner can expose one further or change its secrets.
+	// Admins can change other people's instances, but only the owner can widen an instance's access or change its
+	// secrets.
 	for _, field := range changed {
 		switch {
 		case !field.CanChange:
@@ -372,12 +375,13 @@ func (t instanceRules) checkUpdate(old, n *model.Instance) error {
 // checkChangeAtPriority rejects a priority above 0 that no cluster admin has granted. An admin grants a priority for
 // specific resources and time limits, so from then on only cluster admins can change those.
 func (t instanceRules) checkChangeAtPriority(old, n *model.Instance) error {
-	// That settles it, unless the caller couldn't have granted this priority and is leaving it as it is.
 	denial := t.checkPriority(n.Priority)
 	if denial == nil || n.Priority != old.Priority {
 		return denial
 	}
 
+	// The instance already has a priority that the caller couldn't have set. It can keep that priority as long as the
+	// update stays within what was granted.
 	withinGrant := n.Resources == old.Resources &&
 		n.Preemptible == old.Preemptible &&
 		n.JobArray.MaxParallel() == old.JobArray.MaxParallel() &&
@@ -478,8 +482,9 @@ func (c *UpdateInstance) changeRuns(t *entryTx, gang []*model.Instance) error {
 	return nil
 }
 
-// changePending writes a pending run with new settings. The run keeps its ID, and with it its age in the queue. But it
-// loses the advantages that it earned with the old settings, such as a place (resources kept free for it).
+// changePending stores n, which is the pending run old with new settings. The run keeps its ID, and therefore its age in
+// the queue. But it loses the advantages that it earned with the old settings, such as a reserved place (resources that
+// are kept free for it).
 func (t runRules) changePending(inst *model.Instance, old, n *model.Run) error {
 	// The owner pays from now on, because another user who started the run only agreed to the old settings.
 	if t.env.Principal == inst.Owner {
@@ -492,8 +497,8 @@ func (t runRules) changePending(inst *model.Instance, old, n *model.Run) error {
 		n.PlaceReserved = false
 	}
 
-	// A run that has been queued for model.OverdueAfter is overdue, and gets precedence. Restart that clock. Otherwise
-	// the owner could preempt the same runs again and again without ever starting.
+	// A run that has been queued for model.OverdueAfter is overdue, and takes precedence over others. Restart that
+	// clock, or the owner could keep changing the run to preempt the same runs again and again without ever starting.
 	restartsWait := asksForMore || (needsOtherPlace && old.IsPreempting())
 	if restartsWait && !n.OverdueSince.IsZero() {
 		n.OverdueSince = t.at.Add(model.OverdueAfter)
@@ -506,7 +511,7 @@ func (t runRules) changePending(inst *model.Instance, old, n *model.Run) error {
 		}
 	}
 
-	// As when starting, only jobs can wait for a limit. An interactive instance is rejected instead.
+	// Only jobs can wait in the queue until the limits allow them. An interactive instance is rejected, as at its start.
 	moreGPUs := ResourceTotalsOf(&n.Resources).GPUMilli > ResourceTotalsOf(&old.Resources).GPUMilli
 	if n.Kind == model.KindInteractive && moreGPUs {
 		if denial := t.view().checkLimitsWithout(n, old); denial != nil {
@@ -518,8 +523,8 @@ func (t runRules) changePending(inst *model.Instance, old, n *model.Run) error {
 	return nil
 }
 
-// changeActive writes an active run with new settings, and clears the warnings that the old settings caused. They come
-// back later if the run is still about to be stopped.
+// changeActive stores n, which is the active run old with new settings. It clears the warnings that the old settings
+// caused. They come back later if the run is still about to be stopped.
 func (t runRules) changeActive(old, n *model.Run) {
 	t.books().RaiseGrace(n.ID, n.Spec.StopGrace) // the budget must also cover a longer grace period
 	if n.Spec.MaxDuration != old.Spec.MaxDuration {

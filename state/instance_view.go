@@ -42,7 +42,7 @@ func (v View) NewestInstances(workspaceID, text string) iter.Seq[*model.Instance
 		}
 		for inst := range memdb.Search(instances, v.txn, "name", text, workspaceID) {
 			if inst.Name == text {
-				continue
+				continue // already yielded above
 			}
 			if !yield(inst) {
 				return
@@ -51,8 +51,9 @@ func (v View) NewestInstances(workspaceID, text string) iter.Seq[*model.Instance
 	}
 }
 
-// WarnedInstances returns the instances whose owners have been warned that they are about to expire.
+// WarnedInstances returns the instances that are about to expire and whose owners have been warned.
 func (v View) WarnedInstances() iter.Seq[*model.Instance] {
+	// A warning comes at most endWarning before the deletion, so there's no need to scan further ahead.
 	due := takeWhile(instances.Scan(v.txn, "due"), func(i *model.Instance) bool {
 		return !instanceDueAt(i).After(v.At().Add(endWarning))
 	})

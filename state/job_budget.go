@@ -7,17 +7,19 @@ import (
 	"berth/model"
 )
 
-// A job's own budget never refills, so a job that has used it up ends instead of waiting in the queue.
+// A job can have its own budget, which caps the total cost of all its runs. Unlike a daily or monthly budget, it never
+// refills, so a job that has used it up ends instead of waiting in the queue.
 
-// isOutOfBudget reports whether a pending run is blocked by its job's budget for good.
+// isOutOfBudget reports whether a pending run is permanently blocked by its job's budget.
 func (t runRules) isOutOfBudget(run *model.Run) bool {
 	// Check the budget again, because money may have been released since the reason was set.
 	return run.Phase == model.PhasePending && run.Reason == string(model.CodeJobBudget) && t.exceedsBudget(run)
 }
 
-// exceedsBudget reports whether the job's budget can't pay for the run, now or later. Money that's reserved for the
-// job's other runs may still come back, so the answer is false while there is any.
+// exceedsBudget reports whether the job's budget can't pay for the run, now or later. It returns false while any money
+// is reserved for the job's other runs, because they may not spend all of it.
 func (t runRules) exceedsBudget(run *model.Run) bool {
+	// Price the run. In a gang, Size ranks start together, so the budget must cover the other ranks too.
 	req := newAdmissionRequest(t, run, t.findAffordablePlace(run), t.at)
 	otherRanks := max(0, run.Size-1)
 	req.quote.OtherRanksRate = req.quote.Rate * int64(otherRanks)
@@ -29,6 +31,7 @@ func (t runRules) exceedsBudget(run *model.Run) bool {
 	return t.books().JobAccount(run.JobID()).Reserved == 0
 }
 
+// describeExhaustedBudget returns the stop message for a job that has used up its budget.
 func (t instanceRules) describeExhaustedBudget(job *model.Instance) string {
 	return fmt.Sprintf("budget exhausted (%s spent). To continue: berth start %s --budget AMOUNT",
 		words.Money(t.books().JobAccount(job.ID).Spent), job.Name)

@@ -13,7 +13,7 @@ import (
 // caches exist. It only assigns their IDs, and clears a cache by changing its ID so that the old one is never used
 // again. That way, clearing also works for nodes that are down.
 
-// cacheClear records a user's latest ClearCaches.
+// cacheClear records a user's latest ClearCaches command. Index is that command's position in the Raft log.
 type cacheClear struct {
 	Workspace string `cbor:"1,keyasint"`
 	User      string `cbor:"2,keyasint"`
@@ -38,9 +38,11 @@ func (c *ClearCaches) apply(t *entryTx) error {
 	return nil
 }
 
-// CacheID returns the ID of the cache for a run of inst, or "" if it gets none. Besides ClearCaches, two things change
-// the ID: removing the owner, because someone else may get the same user name, and restoring the cluster, because that
-// may lose a ClearCaches.
+// CacheID returns the ID of the cache for a run of inst, or "" if the run has no cache. The ID changes when:
+//
+//   - the owner runs ClearCaches
+//   - the owner is removed, because someone else may later get the same user name
+//   - the cluster is restored from a snapshot, because a restore may lose a ClearCaches
 func (v View) CacheID(inst *model.Instance, run *model.Run) string {
 	scope := inst.CacheScope()
 	if scope == "" {
@@ -48,7 +50,7 @@ func (v View) CacheID(inst *model.Instance, run *model.Run) string {
 	}
 
 	// Jobs submitted from inside a container get separate caches, so that the container can't read or poison the
-	// owner's other ones.
+	// owner's other caches.
 	if inst.Parent != "" {
 		scope = "inside " + inst.Parent + " " + scope
 	}
@@ -58,7 +60,8 @@ func (v View) CacheID(inst *model.Instance, run *model.Run) string {
 		cleared = &cacheClear{Workspace: inst.Workspace, User: inst.Owner}
 	}
 
-	// Mix in the incarnation, which a restore increases, and when the owner was last removed.
+	// Mix in the cluster's incarnation, which every restore increases, and the log indexes at which the owner was last
+	// removed from the cluster and from the workspace.
 	changes := []uint64{run.Epoch.Incarnation}
 	for _, from := range []string{scopeCluster, inst.Workspace} {
 		var removedAt uint64
@@ -81,7 +84,7 @@ func (c *cacheClear) owner() string {
 func (c *cacheClear) generation() string { return strconv.FormatUint(c.Index, 36) }
 
 // CacheGenerations returns the current cache generation of every user who has cleared their caches, for
-// model.CacheInstructions.Generations. The result only changes along with TopicCacheClears.
+// model.CacheInstructions.Generations. The result changes only when the table TopicCacheClears does.
 func (v View) CacheGenerations() map[string]string {
 	var generations map[string]string
 	for c := range cacheClears.Scan(v, "id") {
@@ -93,7 +96,8 @@ func (v View) CacheGenerations() map[string]string {
 	return generations
 }
 
-// cacheSpace tells a node how much storage is counted for its caches, and how much of that it must free for volumes.
+// cacheSpace returns the instructions that tell a node how much storage the cluster counts for its caches, and how much
+// of that the node must free for volumes.
 func (v View) cacheSpace(n *model.Node) model.CacheInstructions {
 	orders := model.CacheInstructions{CountedMiB: n.Facts.CacheMiB}
 	if orders.CountedMiB > 0 {

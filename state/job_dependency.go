@@ -13,9 +13,9 @@ import (
 // A dependent is an instance that waits for other jobs (Instance.After). Its pending run stays out of the queue until
 // all dependencies are met (Run.AwaitsDependencies). An array creates no tasks until then (Array.WaitReason).
 //
-// A failed dependency doesn't end the wait. The dependent gets the reason dependency_failed, and can still start if the
-// failed job is rerun. A queued run leaves the queue again whenever its inputs, which are the results of the jobs that
-// it waits for, become unavailable.
+// A failed dependency doesn't end the wait. The dependent's reason becomes dependency_failed, but it can still start if
+// the failed job is rerun. The results of the jobs that it waits for are its inputs. A queued run leaves the queue
+// again whenever those become unavailable.
 
 // dependencyLink points from a job to one of its dependents. Every write of an instance updates the links. They aren't
 // stored in snapshots, so a restore rebuilds them.
@@ -28,8 +28,8 @@ var dependencyLinks = memdb.NewTable("dependency_links", func(l *dependencyLink)
 // linkKey returns the dependencyLink.Job for d. That's the job's ID, unless d tracks a deleted job by its name.
 func linkKey(d model.Dependency) string { return cmp.Or(d.FreedName, d.ID) }
 
-// freedName returns the Dependency.FreedName for a job. It includes the repository, because job names are only unique
-// within one.
+// freedName returns the key under which dependents track a deleted job, so that a new job with the same name can take
+// its place (Dependency.FreedName). It includes the repository, because job names are only unique within one.
 func freedName(job *model.Instance) string {
 	return strings.Join([]string{job.Workspace, job.Owner, job.LocalFolder.Scope, job.Name}, "/")
 }
@@ -76,7 +76,7 @@ func resolveDependencies(
 		}
 
 		d.Condition = condition
-		carryOverUse(in, dependent, &d)
+		carryOverUse(in, dependent, &d) // keep track of which results the dependent has already read
 
 		job := instances.Get(in, "id", d.ID)
 		if condition == model.AfterOK && job != nil && job.Kind != model.KindJob {
@@ -107,13 +107,14 @@ func keepOrFindDependency(in memdb.Reader, dependent *model.Instance, r model.De
 	return findDependency(in, dependent, cmp.Or(r.Job, r.ID))
 }
 
+// indexOfDependency returns the index of the dependency on the job with the given ID, or -1.
 func indexOfDependency(all []model.Dependency, id string) int {
 	return slices.IndexFunc(all, func(d model.Dependency) bool { return d.ID == id })
 }
 
 // findDependency returns a dependency, with no condition set, on the instance or gang that ref names. ref is a name or
-// an ID. An unqualified name refers to a job of the dependent's owner. Jobs in other workspaces get the same error as
-// unknown jobs.
+// an ID. An unqualified name refers to a job that belongs to the dependent's owner. A job in another workspace causes
+// the same error as an unknown job.
 func findDependency(in memdb.Reader, dependent *model.Instance, ref string) (model.Dependency, error) {
 	workspace := dependent.Workspace
 	_, name := model.SplitOwnedRef(ref)
@@ -165,9 +166,9 @@ func BindDependencies(in memdb.Reader, inst *model.Instance, requested []model.D
 		return why.Message, nil
 	}
 
+	// A dependency has already failed. The advice depends on whether the failure can be fixed.
 	refusal := model.Errorf(model.CodeConflict, "can't create %s: dependency %s %s",
 		inst.JobName(), failed.Job, cmp.Or(failed.problem, "can never start"))
-	// The advice depends on whether the failure can be fixed.
 	switch {
 	case failed.problem == "": // the job is itself blocked by a failed dependency
 		return "", refusal.Advise("To see why: `berth get %s`", failed.job.Name)
@@ -225,8 +226,8 @@ func (t dependencyRules) holdArray(inst *model.Instance) error {
 // hold keeps a new run out of the queue if its instance has unmet dependencies. The caller must write the run.
 func (t dependencyRules) hold(inst *model.Instance, run *model.Run) {
 	if reason, why := explainDependencies(t, inst); reason != "" {
-		// Use the waiting reason even if a dependency has failed. dependencyRules.update corrects it after the
-		// command, and adds an event when it does.
+		// Use the waiting reason even if a dependency has failed. dependencyRules.update sets the failed reason after
+		// the command, and that change is what triggers the event.
 		run.AwaitsDependencies = true
 		run.Reason = model.ReasonWaitingForDependency
 		run.Message = why.Message
@@ -282,7 +283,8 @@ func (t dependencyRules) leaveQueue(inst *model.Instance) error {
 		return err
 	}
 
-	t.setWait(run, model.ReasonWaitingForDependency, why) // as in hold, update reports a failed dependency
+	// As in hold, use the waiting reason even if a dependency has failed, and leave it to update to report that.
+	t.setWait(run, model.ReasonWaitingForDependency, why)
 	return nil
 }
 
@@ -364,8 +366,8 @@ func dependencyFactsOf(i *model.Instance) dependencyFacts {
 	return f
 }
 
-// noteInstance queues the dependents that a write affects for updateAll. before is nil for a new row, and after is nil
-// for a deleted one.
+// noteInstance is called for every write of an instance. It queues the affected dependents for updateAll. before is nil
+// for a new row, and after is nil for a deleted one.
 func (t dependencyRules) noteInstance(before, after *model.Instance) {
 	inst := cmp.Or(after, before)
 	before = cmp.Or(before, &noInstance)
@@ -380,6 +382,7 @@ func (t dependencyRules) noteInstance(before, after *model.Instance) {
 		return
 	}
 
+	// A change in a task affects its array, and a change in any job affects the job's dependents.
 	if inst.Array != "" {
 		t.staleDependents.add(inst.Array)
 	}
@@ -416,7 +419,7 @@ func latestRunsOf(in memdb.Reader, inst *model.Instance) (all []*model.Run) {
 // update makes the unplaced runs or tasks of a dependent match its dependencies. It holds them back, releases them, or
 // refreshes the reason they're waiting.
 func (t dependencyRules) update(inst *model.Instance) {
-	// Find out whether anything is still to be placed, and why it was held back so far, if it was.
+	// Find out whether a run or task is still waiting to be placed, and the reason it has been held back, if any.
 	array := inst.JobArray
 	latest := t.latestRun(inst)
 	pending := latest != nil && latest.Phase == model.PhasePending

@@ -13,10 +13,11 @@ import (
 // A dependent is an instance that waits for other jobs (--after) to succeed (AfterOK) or just to finish (AfterAny).
 // This file decides whether each dependency is met, waiting or failed, and explains the result to the user.
 
-// verdict is a dependency with its current state and its job's current name filled in.
+// verdict is the result of evaluating a dependency. The embedded Dependency has its current state and its job's current
+// name filled in.
 type verdict struct {
 	model.Dependency
-	// job is the instance responsible for the state. It is nil if the dependency is met or the job has been deleted.
+	// job is the instance that keeps the dependency from being met. It is nil if it's met or the job has been deleted.
 	job *model.Instance
 	// problem completes a sentence about the job, as in "was canceled". It is empty if nothing is wrong, or if the job
 	// is itself blocked by a failed dependency.
@@ -25,8 +26,8 @@ type verdict struct {
 	command string
 }
 
-// judgeDependency returns the current state of a dependency. If a job restarts, its next run is created by the same log
-// entry that ends the previous one. So once its latest run has finished, its outcome is final.
+// judgeDependency returns the current state of a dependency. A job's outcome is final once its latest run has finished,
+// because an automatic restart creates the next run in the same log entry that ends the previous one.
 func judgeDependency(in memdb.Reader, d model.Dependency) verdict {
 	job := instances.Get(in, "id", d.ID)
 	d.IsDeleted = job == nil
@@ -44,6 +45,7 @@ func judgeDependency(in memdb.Reader, d model.Dependency) verdict {
 		return result(model.DependencyFailed, nil, "was deleted before it succeeded", "")
 	}
 	if job == nil {
+		// The job has been deleted, but it had succeeded first or only needed to finish.
 		return result(model.DependencyMet, nil, "", "")
 	}
 
@@ -53,7 +55,7 @@ func judgeDependency(in memdb.Reader, d model.Dependency) verdict {
 	switch {
 	case job.Attempts == 0 && job.JobArray == nil:
 		return result(model.DependencyWaiting, job, "was never started", "berth start "+job.Name)
-	case job.AwaitsDependencies() && job.Reason == model.ReasonDependencyFailed: // blocked by a failure of its own
+	case job.AwaitsDependencies() && job.Reason == model.ReasonDependencyFailed: // one of its own dependencies failed
 		return result(model.DependencyFailed, job, "", "")
 	case needsSuccess && hasUnsuccessfulTasks(job): // no need to wait for the rest of the array
 		return result(model.DependencyFailed, job, "has failed or canceled tasks", "berth start "+job.Name)
@@ -102,7 +104,7 @@ func describeEnd(run *model.Run) string {
 	return "failed (" + words.Reason(run.Reason) + ")"
 }
 
-// remedy tells owner, who owns the dependent, how to get the problem fixed.
+// remedy returns advice on fixing the problem, addressed to owner, who owns the dependent.
 func (v *verdict) remedy(owner string) string {
 	if v.job.Owner != owner {
 		return "ask " + v.job.Owner + " to run " + v.command
@@ -114,6 +116,7 @@ func (v *verdict) remedy(owner string) string {
 // or nil if none has.
 func judgeDependencies(in memdb.Reader, dependent *model.Instance) (all []verdict, failed *verdict) {
 	for _, d := range gangOf(in, dependent).After {
+		// Judge the job's outcome first, and then whether the dependent can read the job's results.
 		v := judgeInput(in, judgeDependency(in, d), d.Job, dependent.Owner, all)
 		all = append(all, v)
 		if failed == nil && v.State == model.DependencyFailed {

@@ -14,8 +14,9 @@ import (
 // If the node is out of service, a job's automatic restart leaves the volume behind and starts elsewhere with a new
 // one. The volume isn't replaced until the run is placed on another node, so a job that finds no other node keeps it.
 //
-// Below, a "restart" is a run that the restart policy created. A "rerun" is either that or a run that a user started.
-// A node is "fenced" once an operator has confirmed that it's off, and "lost" if its disk isn't expected back either.
+// In this file, a "restart" is a run that the restart policy created. A "rerun" is either a restart or a run that a user
+// started again. A node is "fenced" once an operator has confirmed that it's off, and "lost" if its disk isn't expected
+// back either. A gang is a job with several ranks that run together, each with its own volume.
 
 // failoverReason returns why a pending run may leave its volume behind, as a phrase about the volume's node, such as
 // "is fenced". It returns "" if the run must wait for that node.
@@ -40,7 +41,7 @@ func failoverReason(in memdb.Reader, run *model.Run) string {
 	case !node.FencedAt.IsZero(): // an operator has confirmed that the node is off
 		return "is fenced"
 	case !FailsOver(in, run):
-		// The remaining problems may be temporary, so only a job with failover gives up its files for them.
+		// The problems below may be temporary, so a job gives up its files for them only if it has failover enabled.
 		return ""
 	case awaitsNextMove(in, run, v): // the files may still be saved
 		return ""
@@ -75,9 +76,9 @@ func awaitsNextMove(in memdb.Reader, run *model.Run, v *model.Volume) bool {
 	return whySourceIsUnusable(in, v) == "" && hasMoveTarget(in, v)
 }
 
-// isPendingJobRestart reports whether run is a pending job run that the restart policy created. CountedForMonth
-// identifies such runs: they are created with it set, which exempts them from the monthly run limit, while no other
-// pending run has it.
+// isPendingJobRestart reports whether run is a pending job run that the restart policy created. CountedForMonth serves
+// as the marker. Restarts are created with it set, to exempt them from the monthly run limit, and no other pending run
+// has it set.
 func isPendingJobRestart(run *model.Run) bool {
 	return run.Kind == model.KindJob && run.Phase == model.PhasePending && run.CountedForMonth
 }
@@ -120,8 +121,8 @@ func failoverDueAt(in memdb.Reader, run *model.Run) time.Time {
 	return node.Since.Add(time.Duration(inst.FailoverAfter) * time.Second)
 }
 
-// isFailoverAhead reports whether the failover time, due, is still in the future as far as the run knows. It compares
-// with the times stored in the run, which tickFailover advances, and not with a clock.
+// isFailoverAhead reports whether the failover time, due, has yet to be reached. Instead of reading a clock, it compares
+// due with the run's creation time and with FailoverCheckedAt, which tickFailover advances.
 func isFailoverAhead(run *model.Run, due time.Time) bool {
 	return due.After(run.Times.Created) && due.After(run.FailoverCheckedAt)
 }
@@ -168,6 +169,7 @@ func lacksWorkingGPUs(in memdb.Reader, run *model.Run, node *model.Node) bool {
 		}
 	}
 
+	// Compare the node's usable GPUs with what those ranks need, in thousandths of a GPU.
 	working := memdb.Count(devices.Scan(in, "node", node.ID), func(d *gpu.Device) bool {
 		healthy := d.Problem().Severity == ""
 		return healthy && !d.IsDrained() && fit.CheckHardware(&d.Info, &run.Resources) == 0 // 0 means no mismatches
@@ -179,7 +181,7 @@ func lacksWorkingGPUs(in memdb.Reader, run *model.Run, node *model.Node) bool {
 // Otherwise the gang would wait for the nodes of the surviving ranks, which other runs may have taken.
 func CanFollowGang(in memdb.Reader, run *model.Run) bool {
 	v := replaceableVolume(in, run)
-	if run.Group == "" || !isPendingJobRestart(run) || v == nil {
+	if run.Group == "" || !isPendingJobRestart(run) || v == nil { // Group is set only for a rank of a gang
 		return false
 	}
 

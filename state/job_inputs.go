@@ -26,15 +26,16 @@ func hasResultsFor(in memdb.Reader, id, user string) bool {
 	return job != nil && job.CanHaveResults() && IsOpenTo(in, user, job)
 }
 
-// judgeInput extends v with whether the dependent's owner gets the job's results, and in which directory. earlier holds
-// the verdicts for the preceding dependencies. name is the job's name when the dependency was requested. The directory
-// keeps that name, because the dependent's command refers to it.
+// judgeInput adds to a dependency's verdict whether owner, who owns the dependent, can read the job's results, and the
+// directory that they appear in. The directory is called name, which is the job's name when the dependency was
+// requested, because the dependent's command line refers to it. earlier holds the verdicts for the preceding
+// dependencies.
 func judgeInput(in memdb.Reader, v verdict, name, owner string, earlier []verdict) verdict {
 	job := instances.Get(in, "id", v.ID)
 	v.IsClosed = job != nil && job.CanHaveResults() && job.Owner != owner && job.ResultsAccess != model.ResultsMembers
 
 	if !v.AreResultsLost && hasResultsFor(in, v.ID, owner) {
-		// Add a number if the directory name is taken. That can't match a job's name, which has no underscores.
+		// If the directory name is taken, add _2, _3 and so on. That can't match a job's name, which has no underscores.
 		v.Input = name
 		taken := func(other verdict) bool { return other.Input == v.Input }
 		for n := 2; slices.ContainsFunc(earlier, taken); n++ {
@@ -145,8 +146,8 @@ func (t runRules) whyInputsHaveChanged(run *model.Run) string {
 	return ""
 }
 
-// requeueForInputs ends a run that's about to start with outdated inputs, or can't fetch them during an outage, and
-// reports whether it did. The next run waits for them without holding GPUs.
+// requeueForInputs ends a run that's about to start with outdated inputs, or that can't fetch its inputs because a node
+// is unreachable. It reports whether it ended the run. The next run waits for the inputs without holding GPUs.
 func (t runRules) requeueForInputs(run *model.Run, r *model.RunReport) bool {
 	fetchFailed := r.Reason == model.ReasonInputsFailed
 	if !fetchFailed && r.Phase != model.PhaseStarting {
@@ -168,6 +169,7 @@ func (t runRules) requeueForInputs(run *model.Run, r *model.RunReport) bool {
 	return true
 }
 
+// wasRequeuedForInputs reports whether requeueForInputs ended the run, which may be nil.
 func wasRequeuedForInputs(run *model.Run) bool {
 	return run != nil && run.Phase == model.PhaseStopped && run.Reason == model.ReasonInputsFailed
 }
@@ -187,8 +189,8 @@ func (t dependencyRules) notePrivateResults(dependent *model.Instance) {
 	}
 }
 
-// loseResults records in a job's dependents that its results are gone, because it is being deleted or transferred. It
-// does nothing if none of the job's volumes could hold data.
+// loseResults records in a job's dependents that the job's results are gone, because the job is being deleted or
+// transferred. It does nothing if none of the job's volumes could hold data.
 func (t dependencyRules) loseResults(job *model.Instance) {
 	id := job.ID
 	if memdb.First(dependencyLinks.Scan(t, "id", id)) == nil {

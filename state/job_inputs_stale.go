@@ -12,8 +12,12 @@ import (
 // or replaced by a new job with its name, dependents that haven't started wait for the new results. Those that have
 // started are never stopped. Their inputs are marked stale until a user starts them again.
 //
-// Each model.Dependency tracks this. IsUsed means that the dependent has started with the job's results, and IsStale
-// that those are now out of date. ReplacedBy names the newer job. FreedName is set if the old job was deleted.
+// These fields of model.Dependency keep track:
+//
+//   - IsUsed: the dependent has started with the job's results.
+//   - IsStale: those results are now out of date.
+//   - ReplacedBy: the newer job that has taken the job's name.
+//   - FreedName: set if the old job was deleted, so that a newer job can still be matched by name.
 
 // trackInputs updates Dependency.IsUsed and IsStale, and returns the updated dependent.
 func (t dependencyRules) trackInputs(inst *model.Instance) *model.Instance {
@@ -60,7 +64,8 @@ func hasReadInputs(in memdb.Reader, inst *model.Instance) bool {
 	})
 }
 
-// carryOverUse sets IsUsed and IsStale in a requested dependency. Changing --after doesn't change what a job has read.
+// carryOverUse sets IsUsed and IsStale in a requested dependency, based on what the dependent has already read. Changing
+// --after doesn't change that.
 func carryOverUse(in memdb.Reader, dependent *model.Instance, d *model.Dependency) {
 	if at := indexOfDependency(dependent.After, d.ID); at >= 0 {
 		// If the job has been replaced, the user is choosing the older one on purpose, so it isn't stale.
@@ -82,7 +87,8 @@ func carryOverUse(in memdb.Reader, dependent *model.Instance, d *model.Dependenc
 	}
 }
 
-// whyResultsAreStale explains why the results that a dependent gets from d are out of date, or returns "".
+// whyResultsAreStale explains why the results that a dependent reads from d are out of date. It returns "" if they
+// aren't.
 func whyResultsAreStale(in memdb.Reader, dependent *model.Instance, d model.Dependency) string {
 	if d.FreedName != "" && d.ReplacedBy != "" {
 		return fmt.Sprintf("%s uses the results of a deleted job, which was replaced by %s",
@@ -145,8 +151,8 @@ func (t dependencyRules) renew(inst *model.Instance, keepsTasks bool) *model.Ins
 	return &n
 }
 
-// followReplacement points d at the job that took its job's name, and reports whether it did. A colleague's new job
-// isn't followed, because it may not share its results.
+// followReplacement switches d to the new job that has taken the old job's name, and reports whether it did. It doesn't
+// switch to a colleague's job, because that job may not share its results.
 func (t dependencyRules) followReplacement(dependent *model.Instance, d *model.Dependency) bool {
 	if d.ReplacedBy == "" {
 		return false
@@ -196,7 +202,7 @@ func (t dependencyRules) followNewJob(job *model.Instance) {
 		return
 	}
 
-	// The previous job may have been deleted.
+	// If the previous job was deleted, its dependents are linked to its name. Tell them about the new job.
 	for link := range dependencyLinks.Scan(t, "id", freedName(job)) {
 		n := *instances.Get(t, "id", link.Dependent)
 		n.After = slices.Clone(n.After)
@@ -205,7 +211,7 @@ func (t dependencyRules) followNewJob(job *model.Instance) {
 		t.instances.put(&n)
 	}
 
-	// Or it may have been renamed.
+	// If the previous job still exists, it has been renamed to make way for the new one.
 	if job.EarlierJobs == 0 {
 		return
 	}
@@ -217,7 +223,7 @@ func (t dependencyRules) followNewJob(job *model.Instance) {
 
 	for link := range dependencyLinks.Scan(t, "id", old.ID) {
 		n := *instances.Get(t, "id", link.Dependent)
-		if n.ID == job.ID { // the new job continues from the old one
+		if n.ID == job.ID { // the new job itself depends on the old one, and must not depend on itself
 			continue
 		}
 

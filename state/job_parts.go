@@ -64,7 +64,7 @@ func (t instanceRules) refusePart(id string) error {
 	return nil
 }
 
-// putWithParts replaces old with n, and passes its name and settings on to its parts and their volumes.
+// putWithParts stores n, the new version of old, and passes its name and settings on to its parts and their volumes.
 func (t instanceRules) putWithParts(old, n *model.Instance) {
 	if old.Name != n.Name {
 		n.IsNamesake = t.isNamesake(n)
@@ -83,7 +83,8 @@ func (t instanceRules) putWithParts(old, n *model.Instance) {
 	}
 }
 
-// noteInstance queues the gangs, jobs and arrays that a write affects for updateJobs. after is nil for a deleted row.
+// noteInstance is called for every write of an instance. It queues the affected gangs, jobs and arrays for updateJobs.
+// before is nil for a new row, and after is nil for a deleted one.
 func (t instanceRules) noteInstance(before, after *model.Instance) {
 	inst := cmp.Or(after, before)
 	newlyDeleted := before != nil && before.Desired != inst.Desired && inst.Desired == model.DesiredDeleted
@@ -92,6 +93,7 @@ func (t instanceRules) noteInstance(before, after *model.Instance) {
 		t.staleGangs.add(cmp.Or(inst.Group, inst.ID))
 	}
 
+	// A job that's waiting for its own budget may have to be stopped, because that budget never refills.
 	blockedByBudget := inst.IsPendingJob() && inst.Reason == string(model.CodeJobBudget)
 	if blockedByBudget && !inst.IsPart() && inst.JobArray == nil {
 		t.unfundedJobs.add(inst.ID)
@@ -100,8 +102,8 @@ func (t instanceRules) noteInstance(before, after *model.Instance) {
 	t.arrays.noteInstance(inst)
 }
 
-// updateJobs brings gangs, arrays and dependents up to date after a command. Each can change the others, so it loops
-// until no work is left.
+// updateJobs brings gangs, arrays and dependents (instances that wait for other jobs) up to date after a command. Each
+// can change the others, so it loops until no work is left.
 func (t instanceRules) updateJobs() {
 	for {
 		t.stopGangs()

@@ -15,8 +15,8 @@ import (
 
 // A finished job is deleted, along with its volumes, logs and results, after its workspace's retention period. The
 // job's model.Expiry records when it finished, when to warn its owner, and when to delete it. Commands don't have to
-// maintain the expiry: updateAll derives it from the job's status after each one. Tick then sends the warning and
-// deletes the job. The warning clears WarnAt, and from then on the job's ExpiresSoon method returns true.
+// maintain the expiry, because updateAll derives it from the job's status after every command. The Tick command then
+// sends the warning and, later, deletes the job. Sending the warning clears WarnAt, after which ExpiresSoon is true.
 
 // noteInstance queues a written or deleted job for updateAll if its expiry may need to change.
 func (t retentionRules) noteInstance(inst *model.Instance) {
@@ -33,7 +33,7 @@ func hasRunAndEnded(job *model.Instance) bool {
 	return job.IsEndedJob() && (job.Run != "" || job.JobArray != nil)
 }
 
-// updateAll sets or clears the expiry of each job that this entry has touched.
+// updateAll sets or clears the expiry of each job that the current log entry has changed.
 func (t retentionRules) updateAll() {
 	for len(t.staleJobs.ids) > 0 {
 		id := t.staleJobs.next()
@@ -85,7 +85,8 @@ func (t retentionRules) put(job *model.Instance, e model.Expiry) {
 }
 
 // followWorkspace applies a workspace's new retention period to its finished jobs, and returns a notice for the caller.
-// Shortening the period deletes nothing new within model.PurgeWarning, so that there is time to correct a mistake.
+// If the period is shortened, no deletion moves closer than model.PurgeWarning from now, which leaves time to correct a
+// mistake.
 func (t retentionRules) followWorkspace(id string) (notice string) {
 	t.volumes.shortenProtection(t.workspace(id))
 
@@ -158,7 +159,8 @@ func (t retentionRules) tick(job *model.Instance) {
 }
 
 // warn tells a job's owner that it is about to expire. The same message covers the owner's other jobs that would get a
-// warning within one warning period, so someone with thousands of jobs gets one message a week.
+// warning within one warning period, so even someone with thousands of jobs gets only one message per period. first is
+// the job whose warning is due now.
 func (t retentionRules) warn(first *model.Instance) {
 	horizon := t.at.Add(t.workspace(first.Workspace).Retention.WarningTime())
 	dueSoon := takeWhile(instances.Scan(t, "expiring"), func(job *model.Instance) bool {
@@ -238,7 +240,8 @@ func (t retentionRules) filesExpireAt(job *model.Instance) time.Time {
 	return cmp.Or(gangOf(t, job).ExpiresAt, t.at.Add(t.workspace(job.Workspace).Retention.Duration()))
 }
 
-// releaseFiles gives a deleted job's logs, and the volumes it left on other nodes, deletion times of their own.
+// releaseFiles schedules the deletion of a deleted job's logs, and of the volumes that it left on other nodes. Until
+// now, they would have expired along with the job.
 func (t retentionRules) releaseFiles(job *model.Instance) {
 	for run := range runs.Scan(t, "held", job.ID) {
 		t.runs.releaseLog(run, t.filesExpireAt(job))
