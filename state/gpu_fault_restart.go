@@ -25,7 +25,7 @@ func (t restarter) restartAfterGPUFailure(inst *model.Instance, ended *model.Run
 		return false
 	}
 
-	counts := failureCounts{ended.Restarts, gpuFailuresUntil(ended, ended.Times.Ended)}
+	counts := failureCounts{restarts: ended.Restarts, gpuFailures: gpuFailuresUntil(ended, ended.Times.Ended)}
 	if hasStarted(ended) {
 		counts.gpuFailures++
 	}

@@ -43,13 +43,13 @@ func withGrantOn(in memdb.Reader, node string, run *model.Run) *model.Run {
 }
 
 // ActiveResources returns the resources granted to each active run on a node.
-func ActiveResources(in memdb.Reader, node string) (all []*model.Resources) {
-	for r := range runs.Scan(in, "node", node) {
-		if r.Phase.IsActive() {
-			all = append(all, &r.Resources)
+func ActiveResources(in memdb.Reader, node string) (granted []*model.Resources) {
+	for run := range runs.Scan(in, "node", node) {
+		if run.Phase.IsActive() {
+			granted = append(granted, &run.Resources)
 		}
 	}
-	return all
+	return granted
 }
 
 // keptForGPUs returns the node's unused capacity that's set aside for its GPUs.

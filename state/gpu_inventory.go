@@ -81,8 +81,8 @@ func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
 
 // addConflictEvent tells the operator that a node lists devices that are registered on another node.
 func (t deviceRules) addConflictEvent(node *model.Node, uuids []string) {
-	first := devices.Get(t, "id", uuids[0])
-	owner := nodeName(t, first.Node)
+	registered := devices.Get(t, "id", uuids[0])
+	owner := nodeName(t, registered.Node)
 	t.addEvent(model.Event{
 		Type:   "device.conflict",
 		Object: uuids[0],
@@ -160,10 +160,10 @@ func (t deviceRules) markMissing(node *model.Node, listed map[string]bool, added
 // deleteMissing deletes missing, unused devices until a node has at most model.MaxNodeDevices. They can pile up because
 // every new MIG slice has a new UUID, and because a hostile node can make up any number of devices.
 func (t deviceRules) deleteMissing(node *model.Node) {
-	all := slices.Collect(devices.Scan(t, "node", node.ID))
-	excess := len(all) - model.MaxNodeDevices
-	for _, d := range all {
-		unused := len(d.Holders) == 0 && d.Blocked == ""
+	nodeDevices := slices.Collect(devices.Scan(t, "node", node.ID))
+	excess := len(nodeDevices) - model.MaxNodeDevices
+	for _, d := range nodeDevices {
+		unused := len(d.Holders) == 0 && d.Blocked == "" // neither a run nor a quarantined container has it
 		if excess > 0 && d.Missing && unused {
 			devices.Delete(t, d)
 			excess--

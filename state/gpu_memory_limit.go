@@ -144,7 +144,7 @@ func (t restarter) restartNeighbor(inst *model.Instance, ended *model.Run) bool 
 		return false
 	}
 
-	counts := failureCounts{ended.Restarts, gpuFailuresUntil(ended, ended.Times.Ended)}
+	counts := failureCounts{restarts: ended.Restarts, gpuFailures: gpuFailuresUntil(ended, ended.Times.Ended)}
 	message := fmt.Sprintf("restarting (doesn't count toward the restart limit) after run %d failed: %s",
 		ended.Attempt, ended.Message)
 	t.addNextRuns(inst, ended, counts, time.Time{}, message)

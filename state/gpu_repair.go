@@ -336,7 +336,8 @@ func (t deviceRules) updateRepairDrains(nodeDevices []*gpu.Device) {
 	for _, d := range nodeDevices {
 		updated := *d
 		updated.Drains = gpu.WithRepairDrains(d, nodeDevices, t.at)
-		if d.Parent == "" && !slices.Equal(updated.Drains, d.Drains) {
+		isWholeGPU := d.Parent == "" // as opposed to a MIG slice
+		if isWholeGPU && !slices.Equal(updated.Drains, d.Drains) {
 			t.putDrained(&updated)
 			t.enforceDeadlines(&updated)
 		}

@@ -74,21 +74,21 @@ func placesOf(in memdb.Reader, run *model.Run) (places []runPlace) {
 
 	for _, a := range run.Devices {
 		if d := devices.Get(in, "id", a.UUID); d != nil && d.Node == run.Node {
-			places = append(places, runPlace{d, node})
+			places = append(places, runPlace{device: d, node: node})
 		}
 	}
-	return append(places, runPlace{nil, node})
+	return append(places, runPlace{node: node})
 }
 
 // suspiciousPlaces returns the places on which several runs in a row have failed, devices first.
 func suspiciousPlaces(in memdb.Reader) (places []runPlace) {
 	for d := range devices.ScanFrom(in, "suspicious") {
 		if node := nodes.Get(in, "id", d.Node); node != nil {
-			places = append(places, runPlace{d, node})
+			places = append(places, runPlace{device: d, node: node})
 		}
 	}
 	for n := range nodes.ScanFrom(in, "suspicious") {
-		places = append(places, runPlace{nil, n})
+		places = append(places, runPlace{node: n})
 	}
 	return places
 }
@@ -125,13 +125,13 @@ func (t runRules) setFailures(p runPlace, failures gpu.RunFailures) runPlace {
 		d := *devices.Get(t, "id", p.device.UUID)
 		d.RunFailures = failures
 		t.devices.put(&d)
-		return runPlace{&d, p.node}
+		return runPlace{device: &d, node: p.node}
 	}
 
 	n := *nodes.Get(t, "id", p.node.ID)
 	n.RunFailures = failures
 	nodes.Put(t, &n)
-	return runPlace{nil, &n}
+	return runPlace{node: &n}
 }
 
 // forgetFailures clears a place's failures and its count of suspensions, after a run has worked there.

@@ -53,13 +53,14 @@ func (v View) PlanImageTransfer(owner oci.Scope, digest, to string) ImageTransfe
 // name too, because their other work and their backups may need it. It returns the name that the new owner should use,
 // or "" if the image isn't private.
 //
-// stored is the digest of the image that the server scanned for secrets and stored on a node under the new name.
-func (t *entryTx) transferImage(owner oci.Scope, digest, stored, to string) (string, error) {
+// Before proposing the transfer, the server scans the image for secrets and stores it on a node under the new name.
+// storedDigest is the digest of that copy.
+func (t *entryTx) transferImage(owner oci.Scope, digest, storedDigest, to string) (string, error) {
 	plan := t.view().PlanImageTransfer(owner, digest, to)
 	if plan.From == nil {
 		return plan.Name, nil
 	}
-	if stored != digest {
+	if storedDigest != digest {
 		return "", model.Errorf(model.CodeConflict, "can't transfer: the image changed during the transfer").
 			Advise("Try again")
 	}

@@ -82,8 +82,8 @@ func (t *entryTx) checkKeepTime(until time.Time, undo bool) error {
 }
 
 // runsWithIdleTimeout returns the latest run of each instance, if an idle timeout could still stop that run.
-func (t *entryTx) runsWithIdleTimeout(all []*model.Instance) (found []*model.Run) {
-	for _, inst := range all {
+func (t *entryTx) runsWithIdleTimeout(containers []*model.Instance) (found []*model.Run) {
+	for _, inst := range containers {
 		run := t.latestRun(inst)
 		if run == nil || run.Phase.IsTerminal() || run.Desired == model.RunDesiredStopped {
 			continue

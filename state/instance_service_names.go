@@ -38,16 +38,16 @@ func routedNames(inst *model.Instance) (names []string) {
 // reserveReleasedNames reserves the names that a service has just given up, and drops reservations that are no longer
 // needed. It runs after every write of an instance. old is nil for a new instance.
 func (t instanceRules) reserveReleasedNames(old, updated *model.Instance) {
-	had := routedNames(old)
-	has := routedNames(updated)
-	if slices.Equal(had, has) {
+	oldNames := routedNames(old)
+	newNames := routedNames(updated)
+	if slices.Equal(oldNames, newNames) {
 		return
 	}
 
 	// Reserve all of the old names. Those that the service still uses are dropped again below.
 	w := *t.workspace(updated.Workspace)
 	var reserved []model.ReservedName // newest first
-	for _, name := range had {
+	for _, name := range oldNames {
 		r := model.ReservedName{Key: name, Owner: old.Owner, Until: t.at.Add(nameReservationTime)}
 		reserved = append(reserved, r)
 	}
@@ -57,7 +57,7 @@ func (t instanceRules) reserveReleasedNames(old, updated *model.Instance) {
 	counts := map[string]int{}
 	reserved = slices.DeleteFunc(reserved, func(r model.ReservedName) bool {
 		counts[r.Owner]++
-		return slices.Contains(has, r.Key) || r.Until.Before(t.at) || counts[r.Owner] > maxReservedNames
+		return slices.Contains(newNames, r.Key) || r.Until.Before(t.at) || counts[r.Owner] > maxReservedNames
 	})
 
 	if !slices.Equal(reserved, w.ReservedNames) {

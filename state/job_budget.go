@@ -58,17 +58,17 @@ func (t instanceRules) checkBudgetLeft(job *model.Instance) error {
 }
 
 // checkBudgetChange rejects a budget below what the job has already spent and reserved.
-func (t instanceRules) checkBudgetChange(n *model.Instance) error {
-	if n.Budget == nil {
+func (t instanceRules) checkBudgetChange(job *model.Instance) error {
+	if job.Budget == nil {
 		return nil
 	}
 
-	account := t.books().JobAccount(n.ID)
-	if *n.Budget < account.Spent+account.Reserved {
+	account := t.books().JobAccount(job.ID)
+	if *job.Budget < account.Spent+account.Reserved {
 		return model.InvalidField("budget_micro_usd",
 			"must cover the %s already spent and the %s reserved for active runs (got %s)",
-			words.ExactMoney(account.Spent), words.ExactMoney(account.Reserved), words.ExactMoney(*n.Budget)).
-			Advise("To stop the job: `berth stop %s`", n.Name)
+			words.ExactMoney(account.Spent), words.ExactMoney(account.Reserved), words.ExactMoney(*job.Budget)).
+			Advise("To stop the job: `berth stop %s`", job.Name)
 	}
 	return nil
 }

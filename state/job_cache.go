@@ -99,10 +99,10 @@ func (v View) CacheGenerations() map[string]string {
 // cacheSpace returns the instructions that tell a node how much storage the cluster counts for its caches, and how much
 // of that the node must free for volumes.
 func (v View) cacheSpace(n *model.Node) model.CacheInstructions {
-	orders := model.CacheInstructions{CountedMiB: n.Facts.CacheMiB}
-	if orders.CountedMiB > 0 {
+	instructions := model.CacheInstructions{CountedMiB: n.Facts.CacheMiB}
+	if instructions.CountedMiB > 0 {
 		overcommitted := max(0, UsedCapacity(v, n).StorageMiB-n.Facts.StorageMiB)
-		orders.ExcessMiB = min(orders.CountedMiB, overcommitted)
+		instructions.ExcessMiB = min(instructions.CountedMiB, overcommitted)
 	}
-	return orders
+	return instructions
 }

@@ -118,7 +118,8 @@ func (t dependencyRules) renew(inst *model.Instance, keepsTasks bool) *model.Ins
 	// A gang's dependencies are stored in its own row. Renew them once, along with rank 0.
 	gang := gangOf(t, inst)
 	if gang != inst && inst.Rank == 0 && len(gang.After) > 0 {
-		renewed := t.renew(gang, false)
+		const keepsGangTasks = false // all ranks run again
+		renewed := t.renew(gang, keepsGangTasks)
 		t.instances.put(renewed)
 	}
 
