@@ -35,11 +35,11 @@ func GrantOn(in memdb.Reader, node string, r model.Resources) model.Resources {
 
 // withGrantOn returns a copy of a pending run with the resources that the run would get on a node.
 func withGrantOn(in memdb.Reader, node string, run *model.Run) *model.Run {
-	n := *run
-	n.IsCPUAuto = run.Resources.CPUMilli == 0
-	n.IsMemoryAuto = run.Resources.MemoryMiB == 0
-	n.Resources = GrantOn(in, node, run.Resources)
-	return &n
+	granted := *run
+	granted.IsCPUAuto = run.Resources.CPUMilli == 0
+	granted.IsMemoryAuto = run.Resources.MemoryMiB == 0
+	granted.Resources = GrantOn(in, node, run.Resources)
+	return &granted
 }
 
 // ActiveResources returns the resources granted to each active run on a node.

@@ -101,10 +101,10 @@ func (t deviceRules) setOverFraction(d *gpu.Device, run string, over bool) {
 		return
 	}
 
-	n := *d
-	n.Holders = slices.Clone(d.Holders)
-	n.Holders[i].IsOverFraction = over
-	t.put(&n)
+	updated := *d
+	updated.Holders = slices.Clone(d.Holders)
+	updated.Holders[i].IsOverFraction = over
+	t.put(&updated)
 }
 
 // markNeighbors records in each of the device's other runs that overuser, a run ID, is taking some of their GPU memory.
@@ -113,9 +113,9 @@ func (t runRules) markNeighbors(d *gpu.Device, overuser string) {
 	for _, h := range d.Holders {
 		run := runs.Get(t, "id", h.Run)
 		if run != nil && run.ID != overuser && run.Phase.IsActive() {
-			n := *run
-			n.GPUMemoryTakenAt = t.at
-			t.put(&n)
+			neighbor := *run
+			neighbor.GPUMemoryTakenAt = t.at
+			t.put(&neighbor)
 		}
 	}
 }

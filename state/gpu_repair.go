@@ -117,31 +117,31 @@ func (c *CancelRepair) apply(t *entryTx) error {
 }
 
 // putRepair stores a GPU's repair order if it has changed. A change of step also updates the order's Since.
-func (t deviceRules) putRepair(d *gpu.Device, o gpu.RepairOrder) {
-	if d.RepairOrder != nil && d.RepairOrder.Step != o.Step {
-		o.Since = t.at
+func (t deviceRules) putRepair(d *gpu.Device, order gpu.RepairOrder) {
+	if d.RepairOrder != nil && d.RepairOrder.Step != order.Step {
+		order.Since = t.at
 	}
-	if !reflect.DeepEqual(d.RepairOrder, &o) {
-		n := *devices.Get(t, "id", d.UUID)
-		n.RepairOrder = &o
-		t.put(&n)
+	if !reflect.DeepEqual(d.RepairOrder, &order) {
+		updated := *devices.Get(t, "id", d.UUID)
+		updated.RepairOrder = &order
+		t.put(&updated)
 	}
 }
 
 // endRepair ends a repair with the given step (succeeded, failed or canceled), and adds the matching event.
-func (t deviceRules) endRepair(d *gpu.Device, o gpu.RepairOrder, step gpu.RepairStep, message string) {
-	o.Step = step
-	o.Message = message
-	t.putRepair(d, o)
+func (t deviceRules) endRepair(d *gpu.Device, order gpu.RepairOrder, step gpu.RepairStep, message string) {
+	order.Step = step
+	order.Message = message
+	t.putRepair(d, order)
 
 	switch step {
 	case gpu.RepairSucceeded:
 		t.resume(devices.Get(t, "id", d.UUID)) // lifts the GPU's suspension, if it has one
-		t.addEventOf("device.repaired", d, string(o.Method()), t.name(d)+" repaired: "+message)
+		t.addEventOf("device.repaired", d, string(order.Method()), t.name(d)+" repaired: "+message)
 	case gpu.RepairFailed:
-		t.addEventOf("device.repair_failed", d, string(o.Method()), "failed to repair "+t.name(d)+": "+message)
+		t.addEventOf("device.repair_failed", d, string(order.Method()), "failed to repair "+t.name(d)+": "+message)
 	default:
-		t.addEventOf("device.repair_canceled", d, string(o.Method()), "repair of "+t.name(d)+" "+message)
+		t.addEventOf("device.repair_canceled", d, string(order.Method()), "repair of "+t.name(d)+" "+message)
 	}
 }
 
@@ -236,11 +236,11 @@ func (t deviceRules) advanceRepair(d *gpu.Device) {
 
 // whyNoReset returns what a reset is waiting for, or "" if it can go ahead. A stuck run, whose GPU the node can't
 // release, isn't an obstacle, because the reset may be what frees the GPU.
-func (t deviceRules) whyNoReset(node *model.Node, o *gpu.RepairOrder) string {
+func (t deviceRules) whyNoReset(node *model.Node, order *gpu.RepairOrder) string {
 	var holders []string
 	for d := range devices.Scan(t, "node", node.ID) {
 		wholeGPU := cmp.Or(d.Parent, d.UUID) // a MIG slice is reset along with its GPU
-		if !slices.Contains(o.GPUs, wholeGPU) {
+		if !slices.Contains(order.GPUs, wholeGPU) {
 			continue
 		}
 		if d.Blocked != "" { // the ID of a quarantined container that's using the device
@@ -253,12 +253,12 @@ func (t deviceRules) whyNoReset(node *model.Node, o *gpu.RepairOrder) string {
 			}
 		}
 	}
-	return describeWait(node, o, len(holders))
+	return describeWait(node, order, len(holders))
 }
 
 // stopRunsForReboot stops all of a node's runs if the repair's deadline has passed.
-func (t deviceRules) stopRunsForReboot(node *model.Node, o *gpu.RepairOrder) {
-	if o.Deadline.IsZero() || o.Deadline.After(t.at) {
+func (t deviceRules) stopRunsForReboot(node *model.Node, order *gpu.RepairOrder) {
+	if order.Deadline.IsZero() || order.Deadline.After(t.at) {
 		return
 	}
 
@@ -274,13 +274,13 @@ func (t deviceRules) stopRunsForReboot(node *model.Node, o *gpu.RepairOrder) {
 const maxVoters = 5
 
 // whyNoReboot returns what a reboot is waiting for, or "" if it can go ahead.
-func (t deviceRules) whyNoReboot(node *model.Node, o *gpu.RepairOrder) string {
+func (t deviceRules) whyNoReboot(node *model.Node, order *gpu.RepairOrder) string {
 	if len(node.Orphans) > 0 {
 		return "a quarantined container to be removed (see berth admin node orphans " + node.Name + ")"
 	}
 
 	activeRuns, _ := countActiveAndReleasing(t, node.ID)
-	if wait := describeWait(node, o, activeRuns); wait != "" {
+	if wait := describeWait(node, order, activeRuns); wait != "" {
 		return wait
 	}
 	if !isServer(node) {
@@ -318,16 +318,16 @@ func (t deviceRules) whyNoReboot(node *model.Node, o *gpu.RepairOrder) string {
 
 // describeWait describes the unreachable node or the runs that a repair is waiting for. It returns "" if there are
 // none.
-func describeWait(node *model.Node, o *gpu.RepairOrder, runs int) string {
+func describeWait(node *model.Node, order *gpu.RepairOrder, runs int) string {
 	switch {
 	case !node.Reachable:
 		return "node " + node.Name + " to come back online"
 	case runs == 0:
 		return ""
-	case o.Deadline.IsZero():
+	case order.Deadline.IsZero():
 		return words.Count(runs, "run") + " to finish"
 	}
-	return words.Count(runs, "run") + " to finish (deadline " + words.Time(o.Deadline) + ")"
+	return words.Count(runs, "run") + " to finish (deadline " + words.Time(order.Deadline) + ")"
 }
 
 // updateRepairDrains adds and removes drains on a node's GPUs to match the node's repairs. nodeDevices must hold all of
@@ -350,9 +350,9 @@ func (t nodeRules) updateRepairDrain(old *model.Node, nodeDevices []*gpu.Device)
 	needed := false
 	deadline := time.Time{}
 	for _, d := range nodeDevices {
-		if o := d.RepairOrder; o.IsActive() && o.DrainsHost {
+		if order := d.RepairOrder; order.IsActive() && order.DrainsHost {
 			needed = true
-			deadline = earliestKnown(deadline, o.Deadline)
+			deadline = earliestKnown(deadline, order.Deadline)
 		}
 	}
 

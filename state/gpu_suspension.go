@@ -45,13 +45,14 @@ func (t runRules) suspendIfAtFault(p runPlace) {
 		return
 	}
 
-	n := *p.node
-	n.Cordoned = true
-	n.CordonReason = gpu.RunsFailText("repair the node", "berth admin node uncordon "+n.Name).Message
-	t.devices.requireTests(n.ID, suspensionTime(n.Suspensions))
-	n.Suspensions++
-	t.nodes.put(&n)
-	t.addEventOf("node.cordoned", &n, gpu.ReasonRunsFail, "node "+n.Name+" cordoned automatically: "+n.CordonReason)
+	node := *p.node
+	node.Cordoned = true
+	node.CordonReason = gpu.RunsFailText("repair the node", "berth admin node uncordon "+node.Name).Message
+	t.devices.requireTests(node.ID, suspensionTime(node.Suspensions))
+	node.Suspensions++
+	t.nodes.put(&node)
+	t.addEventOf("node.cordoned", &node, gpu.ReasonRunsFail,
+		"node "+node.Name+" cordoned automatically: "+node.CordonReason)
 }
 
 // suspensionTime returns how long the node waits before it tests a suspended place. earlier is the number of earlier
@@ -193,9 +194,9 @@ func (t deviceRules) requireTest(d *gpu.Device, delay time.Duration) {
 // requireTests calls requireTest for all devices of a node.
 func (t deviceRules) requireTests(node string, delay time.Duration) {
 	for d := range devices.Scan(t, "node", node) {
-		n := *d
-		t.requireTest(&n, delay)
-		t.put(&n)
+		updated := *d
+		t.requireTest(&updated, delay)
+		t.put(&updated)
 	}
 }
 
@@ -233,22 +234,22 @@ func (t deviceRules) applyHealthCheck(node string, h *model.DeviceHealth) {
 // resume lifts a device's suspension and forgets its failures.
 func (t deviceRules) resume(d *gpu.Device) {
 	if len(d.RunFailures) > 0 || !d.RunsFailSince.IsZero() {
-		n := *d
-		n.RunFailures = nil
-		n.RunsFailSince = time.Time{}
-		t.put(&n)
+		updated := *d
+		updated.RunFailures = nil
+		updated.RunsFailSince = time.Time{}
+		t.put(&updated)
 	}
 }
 
 // resumeNode lifts an automatic cordon (see suspendIfAtFault) and forgets the node's failures. An operator's cordon
-// stays. It modifies n, which the caller must store.
-func resumeNode(n *model.Node) {
-	if n.CordonReason != "" {
-		n.Cordoned = false
+// stays. It modifies node, which the caller must store.
+func resumeNode(node *model.Node) {
+	if node.CordonReason != "" {
+		node.Cordoned = false
 	}
-	n.CordonReason = ""
-	n.RunFailures = nil
-	n.FailedPaths = nil
+	node.CordonReason = ""
+	node.RunFailures = nil
+	node.FailedPaths = nil
 }
 
 // resumeAll resumes all of a node's devices. Call it when the node has rebooted or its driver was restarted.

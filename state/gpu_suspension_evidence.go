@@ -240,7 +240,7 @@ func (t runRules) noteWorkingRuns(p runPlace) runPlace {
 
 // comparisonRuns returns the runs that could prove a suspicious place to be at fault. These are the retries of its
 // failed runs and, once there are manyFailures, all active runs in the same workspaces.
-func comparisonRuns(in memdb.Reader, p runPlace) (all []*model.Run) {
+func comparisonRuns(in memdb.Reader, p runPlace) (candidates []*model.Run) {
 	if !p.failures().AreSuspicious() {
 		return nil
 	}
@@ -253,15 +253,15 @@ func comparisonRuns(in memdb.Reader, p runPlace) (all []*model.Run) {
 		}
 
 		if retry := nextRun(in, failed); retry != nil {
-			all = append(all, retry)
+			candidates = append(candidates, retry)
 		}
 
 		if len(p.failures()) >= manyFailures && !seenWorkspaces[failed.Workspace] {
 			seenWorkspaces[failed.Workspace] = true
-			all = slices.AppendSeq(all, runs.Scan(in, "live", failed.Workspace, RunsActive))
+			candidates = slices.AppendSeq(candidates, runs.Scan(in, "live", failed.Workspace, RunsActive))
 		}
 	}
-	return all
+	return candidates
 }
 
 // nextRun returns the run that replaced this one, or nil if there is none. It searches back from the instance's latest

@@ -25,7 +25,7 @@ func (c *SetRegistry) apply(t *entryTx) error {
 		return model.InvalidField("host", "%v", err)
 	}
 
-	n := &model.Registry{
+	registry := &model.Registry{
 		Host:        host,
 		Username:    c.Username,
 		Password:    c.Password,
@@ -33,23 +33,23 @@ func (c *SetRegistry) apply(t *entryTx) error {
 		UpdatedAt:   t.at,
 		ModifyIndex: t.index,
 	}
-	if err := n.Validate(); err != nil {
+	if err := registry.Validate(); err != nil {
 		return err
 	}
 	if len(c.Password.Ciphertext) == 0 {
 		return model.InvalidField("password", "is required")
 	}
 
-	if old := registries.Get(t, "id", n.Host); old != nil {
-		n.CreatedAt = old.CreatedAt
+	if old := registries.Get(t, "id", registry.Host); old != nil {
+		registry.CreatedAt = old.CreatedAt
 	}
 
-	registries.Put(t, n)
-	t.result.Object = n.Host
+	registries.Put(t, registry)
+	t.result.Object = registry.Host
 	t.addEvent(model.Event{
 		Type:    "registry.set",
-		Object:  n.Host,
-		Message: "credentials for registry " + n.Host + " set (user " + n.Username + ")",
+		Object:  registry.Host,
+		Message: "credentials for registry " + registry.Host + " set (user " + registry.Username + ")",
 	})
 	return nil
 }

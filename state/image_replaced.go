@@ -211,12 +211,12 @@ func (t *entryTx) keepReplacedImage(old *model.ImageName) {
 		return
 	}
 
-	n := *old
-	n.Reference = oci.ReplacedName(old.Reference, old.Digest)
-	n.ModifyIndex = t.index
-	n.Setup = nil
-	n.ExpiresAt = time.Time{}
-	imageNames.Put(t, &n)
+	replaced := *old
+	replaced.Reference = oci.ReplacedName(old.Reference, old.Digest)
+	replaced.ModifyIndex = t.index
+	replaced.Setup = nil
+	replaced.ExpiresAt = time.Time{}
+	imageNames.Put(t, &replaced)
 }
 
 // noteImageUse queues an image for dropReplacedImages when an instance or backup stops needing it. before and after are

@@ -30,10 +30,10 @@ func setupImageDueAt(n *model.ImageName) time.Time { return n.ExpiresAt }
 
 // renewSetupImage postpones the expiry of a setup image, at most once a minute. It ignores other images.
 func (t *entryTx) renewSetupImage(name *model.ImageName) {
-	n := *name
-	n.ExpiresAt = t.at.Add(setupImageLifetime)
-	if n.Setup != nil && n.ExpiresAt.Sub(name.ExpiresAt) > time.Minute {
-		imageNames.Put(t, &n)
+	renewed := *name
+	renewed.ExpiresAt = t.at.Add(setupImageLifetime)
+	if renewed.Setup != nil && renewed.ExpiresAt.Sub(name.ExpiresAt) > time.Minute {
+		imageNames.Put(t, &renewed)
 	}
 }
 

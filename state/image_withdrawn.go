@@ -93,9 +93,9 @@ func (t instanceRules) cancelWithdrawnStarts() {
 
 		// A job array starts no more tasks, but its running tasks continue.
 		if inst.JobArray != nil {
-			n := *inst
-			n.JobArray = n.JobArray.WithStop(model.ReasonImageWithdrawn, why, "")
-			t.put(&n)
+			updated := *inst
+			updated.JobArray = updated.JobArray.WithStop(model.ReasonImageWithdrawn, why, "")
+			t.put(&updated)
 			continue
 		}
 

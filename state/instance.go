@@ -23,7 +23,8 @@ var instances = &memdb.Table[model.Instance]{
 	Indexes: []memdb.Index[model.Instance]{
 		{Name: "id", Key: func(i *model.Instance) []byte { return memdb.Key(i.ID) }},
 		{Name: "workspace", Key: func(i *model.Instance) []byte { return memdb.Key(i.Workspace, i.ID) }},
-		// Instances other than finished jobs, for UnqueuedInstances and PendingJobs. Pending jobs have their own prefix.
+		// Instances other than finished jobs, for UnqueuedInstances and PendingJobs. Pending jobs have their own
+		// prefix.
 		{Name: "unended", Key: func(i *model.Instance) []byte {
 			if i.IsPendingJob() {
 				return memdb.Key(i.Workspace, string(model.StatusPending), i.ID)
@@ -162,15 +163,15 @@ func (c *StartInstance) start(t *entryTx) error {
 	}
 
 	return t.instances.eachRank(inst, c.Run, func(rank *model.Instance, runID string) error {
-		n := *rank
-		n.Spec.FreshRoot = n.Spec.FreshRoot || c.FreshRoot
+		updated := *rank
+		updated.Spec.FreshRoot = updated.Spec.FreshRoot || c.FreshRoot
 		t.result.Run = rank.Run
 
 		if len(live) == 0 {
-			return t.runs.start(withDigest(&n, c.ImageDigest), runID)
+			return t.runs.start(withDigest(&updated, c.ImageDigest), runID)
 		}
 		if stopping {
-			return t.instances.promiseNextRun(&n, runID, c.ImageDigest)
+			return t.instances.promiseNextRun(&updated, runID, c.ImageDigest)
 		}
 
 		// The instance already has a run. If that run is waiting out a restart delay, cut the delay short.
@@ -193,9 +194,9 @@ func (c *StartInstance) replaceWaitingRun(t *entryTx, inst *model.Instance) erro
 
 	if c.FreshRoot {
 		for _, rank := range gangRanks(t, inst) {
-			n := *rank
-			n.Spec.FreshRoot = true
-			t.instances.put(&n)
+			updated := *rank
+			updated.Spec.FreshRoot = true
+			t.instances.put(&updated)
 		}
 	}
 	return t.instances.restartInPlace(instances.Get(t, "id", inst.ID), c.Run, c.ImageDigest)
@@ -203,9 +204,9 @@ func (c *StartInstance) replaceWaitingRun(t *entryTx, inst *model.Instance) erro
 
 // withDigest returns a copy of inst that's pinned to digest, or to its current image if digest is empty.
 func withDigest(inst *model.Instance, digest string) *model.Instance {
-	n := *inst
-	n.Spec.ImageDigest = cmp.Or(digest, n.Spec.ImageDigest)
-	return &n
+	updated := *inst
+	updated.Spec.ImageDigest = cmp.Or(digest, updated.Spec.ImageDigest)
+	return &updated
 }
 
 // promiseNextRun reserves the ID of a run that will start once the current run has finished stopping. If an ID is
@@ -220,37 +221,37 @@ func (t instanceRules) promiseNextRun(inst *model.Instance, run, digest string) 
 		return denial
 	}
 
-	n := withDigest(inst, digest)
+	updated := withDigest(inst, digest)
 	if inst.NextRun != "" {
 		t.result.Run = inst.NextRun
-		if n.Spec.ImageDigest != inst.Spec.ImageDigest {
-			t.put(n)
+		if updated.Spec.ImageDigest != inst.Spec.ImageDigest {
+			t.put(updated)
 		}
-		return t.view().checkImage(n)
+		return t.view().checkImage(updated)
 	}
 
 	const keepsTasks = false // the whole instance runs again
-	n = t.dependencies.renew(n, keepsTasks)
-	if err := t.instances.checkStartable(n); err != nil {
+	updated = t.dependencies.renew(updated, keepsTasks)
+	if err := t.instances.checkStartable(updated); err != nil {
 		return err
 	}
 	if err := t.runs.checkNewID(run); err != nil {
 		return err
 	}
-	if err := t.dependencies.checkStart(n); err != nil {
+	if err := t.dependencies.checkStart(updated); err != nil {
 		return err
 	}
 
-	n.Desired = model.DesiredRunning
-	n.NextRun = run
-	n.NextUser = t.env.Principal
+	updated.Desired = model.DesiredRunning
+	updated.NextRun = run
+	updated.NextUser = t.env.Principal
 	t.result.Run = run
-	t.put(n)
+	t.put(updated)
 
 	// Each user has a quota on the size of their rows in the cluster state. Count the next run toward it now, by adding
 	// the run to the rows that checkSpace checks. Later is too late: the run is created by the log entry that ends the
 	// current run, and that entry must not be rejected.
-	next := t.runs.next(n, run)
+	next := t.runs.next(updated, run)
 	t.grown = append(t.grown, spaceUseOf(next))
 	return nil
 }
@@ -382,22 +383,23 @@ func (t instanceRules) stop(inst *model.Instance, reason, message string) {
 		return
 	}
 
-	n := *inst
-	n.Desired = model.DesiredStopped
-	n.NextRun = ""
-	n.NextUser = ""
+	updated := *inst
+	updated.Desired = model.DesiredStopped
+	updated.NextRun = ""
+	updated.NextUser = ""
 	if inst.Desired == model.DesiredRunning {
-		n.StoppedBy = t.requesterOfStop(reason)
+		updated.StoppedBy = t.requesterOfStop(reason)
 	}
 
-	n.JobArray = n.JobArray.WithStop(reason, message, t.requesterOfStop(reason)) // stays nil if it isn't an array
-	t.put(&n)
+	// JobArray stays nil if the instance isn't an array.
+	updated.JobArray = updated.JobArray.WithStop(reason, message, t.requesterOfStop(reason))
+	t.put(&updated)
 
-	run := t.latestRun(&n)
+	run := t.latestRun(&updated)
 	if run != nil && !run.Phase.IsTerminal() {
 		t.runs.stop(run, reason, message)
 	} else if inst.IsSleeping() {
-		t.addEventOf("instance.updated", &n, reason, "service "+n.Name+" stopped ("+message+")")
+		t.addEventOf("instance.updated", &updated, reason, "service "+updated.Name+" stopped ("+message+")")
 	}
 }
 
@@ -448,9 +450,9 @@ func (t instanceRules) remove(inst *model.Instance) {
 // addPastCost adds a finished run's cost, in micro-USD, to its instance. That total outlives the run's own row.
 func (t instanceRules) addPastCost(id string, cost int64) {
 	if inst := instances.Get(t, "id", id); inst != nil && cost > 0 {
-		n := *inst
-		n.PastCost += cost
-		t.put(&n)
+		updated := *inst
+		updated.PastCost += cost
+		t.put(&updated)
 	}
 }
 

@@ -38,8 +38,8 @@ type CreateInstance struct {
 
 	// HasDefaultFailover is set if the failover time in Policies is a default, and wasn't chosen by the user.
 	HasDefaultFailover bool `cbor:"850,keyasint,omitempty"`
-	// Ranks makes the job, or each of its tasks, a gang: several containers, called ranks, that start and stop together.
-	// It holds the ID for each rank's first run. The tasks of an array derive their own run IDs.
+	// Ranks makes the job, or each of its tasks, a gang: several containers, called ranks, that start and stop
+	// together. It holds the ID for each rank's first run. The tasks of an array derive their own run IDs.
 	Ranks []string `cbor:"931,keyasint,omitempty"`
 	// HasLauncher makes rank 0 the only rank that runs the job's command line.
 	HasLauncher bool `cbor:"340,keyasint,omitempty"`
@@ -157,7 +157,7 @@ func (c *CreateInstance) create(t *entryTx) error {
 
 	t.result.Object = inst.ID
 	t.instances.put(inst)
-	t.workspaces.acceptMembership(w) // using a workspace counts as agreeing to be a member
+	t.workspaces.acceptMembership(w) // creating work here can count as agreeing to be a member
 	t.addEventOf("instance.created", inst, "", "instance "+inst.Name+" created from template "+inst.Template.Name)
 	return c.start(t, inst)
 }

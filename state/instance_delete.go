@@ -71,29 +71,29 @@ func (t instanceRules) delete(inst *model.Instance, why string) {
 func (t instanceRules) deleteFor(inst *model.Instance, reason, why string) {
 	t.dependencies.loseResults(inst) // tell the jobs that depend on inst that its results are gone
 
-	n := *inst
-	n.Desired = model.DesiredDeleted
-	n.NextRun = ""
-	n.NextUser = ""
-	n.DeletedAt = t.at
-	n.Warning = nil
+	deleted := *inst
+	deleted.Desired = model.DesiredDeleted
+	deleted.NextRun = ""
+	deleted.NextUser = ""
+	deleted.DeletedAt = t.at
+	deleted.Warning = nil
 
-	message := "instance " + n.Name + " " + why
-	t.retention.releaseFiles(&n) // schedule the deletion of the logs and volumes that would have expired with the job
-	if fate := t.volumes.detach(&n); fate != "" {
+	message := "instance " + deleted.Name + " " + why
+	t.retention.releaseFiles(&deleted) // schedules the deletion of a job's logs and leftover volumes
+	if fate := t.volumes.detach(&deleted); fate != "" {
 		message += "; its volume " + fate
 	}
 
-	t.put(&n)
-	t.addEventOf("instance.deleted", &n, reason, message)
+	t.put(&deleted)
+	t.addEventOf("instance.deleted", &deleted, reason, message)
 
 	switch {
-	case n.IsGang():
+	case deleted.IsGang():
 		// updateGang deletes the ranks.
-	case t.isLive(&n):
-		t.runs.stop(t.latestRun(&n), reasonDeleted, "instance deleted")
+	case t.isLive(&deleted):
+		t.runs.stop(t.latestRun(&deleted), reasonDeleted, "instance deleted")
 	default:
-		t.afterRunEnded(n.ID) // there's no run to wait for, so finish the deletion now
+		t.afterRunEnded(deleted.ID) // there's no run to wait for, so finish the deletion now
 	}
 }
 
@@ -108,42 +108,42 @@ func (t instanceRules) checkLifetime(inst *model.Instance) error {
 
 // instanceDueAt returns when tick must next be called for an instance, to warn that it's about to expire or to delete
 // it. It returns the zero time if neither is needed.
-func instanceDueAt(i *model.Instance) time.Time {
+func instanceDueAt(inst *model.Instance) time.Time {
 	switch {
-	case i.ToBeDeletedAt.IsZero() || i.Desired == model.DesiredDeleted || i.IsPart():
+	case inst.ToBeDeletedAt.IsZero() || inst.Desired == model.DesiredDeleted || inst.IsPart():
 		return time.Time{}
-	case i.Warning == nil:
-		return i.ToBeDeletedAt.Add(-endWarning)
+	case inst.Warning == nil:
+		return inst.ToBeDeletedAt.Add(-endWarning)
 	}
-	return i.ToBeDeletedAt
+	return inst.ToBeDeletedAt
 }
 
 // tick warns that an instance is about to expire, or deletes it. An instance is never deleted without notice: if its
 // deletion time has passed with no warning, it gets one now and the deletion is postponed by endWarning.
-func (t instanceRules) tick(i *model.Instance) {
-	expired := !i.ToBeDeletedAt.After(t.at)
-	warned := i.Warning != nil
+func (t instanceRules) tick(inst *model.Instance) {
+	expired := !inst.ToBeDeletedAt.After(t.at)
+	warned := inst.Warning != nil
 	if expired && warned {
-		t.delete(i, "deleted (expired at "+words.Time(i.ToBeDeletedAt)+")")
+		t.delete(inst, "deleted (expired at "+words.Time(inst.ToBeDeletedAt)+")")
 		return
 	}
 
-	n := *i
+	updated := *inst
 	why := ""
 	if expired {
-		n.ToBeDeletedAt = t.at.Add(endWarning)
-		why = " (postponed from " + words.Time(i.ToBeDeletedAt) + " to give advance notice)"
+		updated.ToBeDeletedAt = t.at.Add(endWarning)
+		why = " (postponed from " + words.Time(inst.ToBeDeletedAt) + " to give advance notice)"
 	}
 
-	n.Warning = &model.Warning{
+	updated.Warning = &model.Warning{
 		Reason: model.ReasonLifetime,
-		EndsAt: n.ToBeDeletedAt,
+		EndsAt: updated.ToBeDeletedAt,
 		Text: message.New("it will be deleted when it expires%s", why).
-			Advise("To keep it longer: `berth keep %s --for 1d`", i.Name),
+			Advise("To keep it longer: `berth keep %s --for 1d`", inst.Name),
 	}
 
-	t.putWithParts(i, &n)
+	t.putWithParts(inst, &updated)
 	text := fmt.Sprintf("instance %s will be deleted at %s%s. %s",
-		n.Name, words.Time(n.ToBeDeletedAt), why, n.Warning.Advice)
-	t.addEventOf("instance.ends_soon", &n, n.Warning.Reason, text)
+		updated.Name, words.Time(updated.ToBeDeletedAt), why, updated.Warning.Advice)
+	t.addEventOf("instance.ends_soon", &updated, updated.Warning.Reason, text)
 }

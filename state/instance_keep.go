@@ -97,13 +97,13 @@ func (t *entryTx) runsWithIdleTimeout(containers []*model.Instance) (found []*mo
 
 // keepRuns postpones the idle stop of the given runs as far as the limits allow. Asking for more is an error, unless
 // the instance also has a deletion to postpone (hasDeletion), since the requested time may be meant for that.
-func (c *KeepInstance) keepRuns(t *entryTx, inst *model.Instance, idle []*model.Run, hasDeletion bool) error {
+func (c *KeepInstance) keepRuns(t *entryTx, inst *model.Instance, timedRuns []*model.Run, hasDeletion bool) error {
 	until := cmp.Or(c.Until, t.at.Add(model.DefaultIdleKeep)).UTC()
 
 	// Find the latest time allowed, and which limit sets it.
 	latest := t.at.Add(model.MaxIdleTimeout * time.Second)
 	limit := "the max idle timeout is " + words.Seconds(model.MaxIdleTimeout)
-	for _, run := range idle {
+	for _, run := range timedRuns {
 		if deadline := t.view().keepDeadline(run, t.at); !deadline.IsZero() && deadline.Before(latest) {
 			w := t.workspace(run.Workspace)
 			latest = deadline
@@ -123,22 +123,22 @@ func (c *KeepInstance) keepRuns(t *entryTx, inst *model.Instance, idle []*model.
 		t.result.Notice = text
 	}
 
-	for _, run := range idle {
-		n := *run
+	for _, run := range timedRuns {
+		updated := *run
 		switch {
 		case c.Undo && run.KeptUntil.After(t.at):
-			n.KeptUntil = time.Time{}
+			updated.KeptUntil = time.Time{}
 		case !c.Undo && until.After(latestOf(run.KeptUntil, t.at)):
-			n.KeptUntil = until
+			updated.KeptUntil = until
 		default:
 			continue // nothing changes for this run
 		}
 
 		// If the run has been warned about its idle stop, warnIdle stores it with an updated warning.
-		if n.Warnings.Of(model.ReasonIdle) != nil {
-			t.runs.warnIdle(&n)
+		if updated.Warnings.Of(model.ReasonIdle) != nil {
+			t.runs.warnIdle(&updated)
 		} else {
-			t.runs.put(&n)
+			t.runs.put(&updated)
 		}
 	}
 	return nil
@@ -147,39 +147,39 @@ func (c *KeepInstance) keepRuns(t *entryTx, inst *model.Instance, idle []*model.
 // postponeDeletion updates an instance's scheduled deletion (ToBeDeletedAt), or how long it's kept as a finished job
 // (Keep and KeptUntil). retentionRules.updateAll later computes the new expiry, always leaving time for a warning.
 func (c *KeepInstance) postponeDeletion(t *entryTx, old *model.Instance) {
-	n := *old
+	updated := *old
 	until := c.Until.UTC()
 	what := "will be kept until " + words.Time(c.Until)
 	isJob := old.Kind == model.KindJob
 	switch {
 	case c.Undo && old.IsKeptAt(t.at):
-		n.Keep = false
-		n.KeptUntil = time.Time{}
-		n.Expiry = model.Expiry{EndedAt: old.EndedAt}
+		updated.Keep = false
+		updated.KeptUntil = time.Time{}
+		updated.Expiry = model.Expiry{EndedAt: old.EndedAt}
 		what = "reverted to the default retention"
 	case c.Undo:
 		// There is nothing to undo.
 	case until.IsZero():
-		n.Keep = isJob
-		n.ToBeDeletedAt = time.Time{}
+		updated.Keep = isJob
+		updated.ToBeDeletedAt = time.Time{}
 		what = "will be kept until someone deletes it"
 	case !old.ToBeDeletedAt.IsZero(): // a scheduled deletion takes the place of a job's retention period
-		n.ToBeDeletedAt = latestOf(old.ToBeDeletedAt, until)
+		updated.ToBeDeletedAt = latestOf(old.ToBeDeletedAt, until)
 	case isJob && !old.Keep:
-		n.KeptUntil = latestOf(old.KeptUntil, until)
+		updated.KeptUntil = latestOf(old.KeptUntil, until)
 	}
 
-	sameDeletionTime := n.ToBeDeletedAt.Equal(old.ToBeDeletedAt)
-	if sameDeletionTime && n.Keep == old.Keep && n.KeptUntil.Equal(old.KeptUntil) {
+	sameDeletionTime := updated.ToBeDeletedAt.Equal(old.ToBeDeletedAt)
+	if sameDeletionTime && updated.Keep == old.Keep && updated.KeptUntil.Equal(old.KeptUntil) {
 		return
 	}
 	if !sameDeletionTime {
-		n.Warning = nil // any warning was about the old time
+		updated.Warning = nil // any warning was about the old time
 	}
 
-	t.instances.putWithParts(old, &n)
-	t.addEventOf("instance.extended", &n, "",
-		fmt.Sprintf("instance %s %s (requested by %s)", n.Name, what, t.env.Principal))
+	t.instances.putWithParts(old, &updated)
+	t.addEventOf("instance.extended", &updated, "",
+		fmt.Sprintf("instance %s %s (requested by %s)", updated.Name, what, t.env.Principal))
 }
 
 // KeepVolume postpones the deletion of a detached volume. Only Undo can make the deletion happen sooner.
@@ -214,23 +214,23 @@ func (c *KeepVolume) apply(t *entryTx) error {
 	}
 
 	t.result.Object = v.ID
-	n := *v
-	n.Policy, n.PurgeAt = c.retention(v, t.at)
-	if n.Policy == v.Policy && n.PurgeAt.Equal(v.PurgeAt) {
+	updated := *v
+	updated.Policy, updated.PurgeAt = c.retention(v, t.at)
+	if updated.Policy == v.Policy && updated.PurgeAt.Equal(v.PurgeAt) {
 		return nil
 	}
 
 	// The volume now stands on its own. It no longer expires with a job, and isn't a temporary view of a backup.
-	n.Job = ""
-	n.ShowsBackup = ""
-	n.PurgeAnnounced = v.PurgeAnnounced && n.PurgeAt.Equal(v.PurgeAt)
-	t.volumes.protectBackups(&n)
-	t.volumes.put(&n)
+	updated.Job = ""
+	updated.ShowsBackup = ""
+	updated.PurgeAnnounced = v.PurgeAnnounced && updated.PurgeAt.Equal(v.PurgeAt)
+	t.volumes.protectBackups(&updated)
+	t.volumes.put(&updated)
 
-	keptUntil := cmp.Or(n.PurgeAt, c.Until)
+	keptUntil := cmp.Or(updated.PurgeAt, c.Until)
 	end := cmp.Or(words.Time(keptUntil), "someone deletes it")
-	t.addEventOf("volume.retained", &n, "",
-		fmt.Sprintf("volume for %s will be kept until %s (requested by %s)", n.Name, end, t.env.Principal))
+	t.addEventOf("volume.retained", &updated, "",
+		fmt.Sprintf("volume for %s will be kept until %s (requested by %s)", updated.Name, end, t.env.Principal))
 	return nil
 }
 

@@ -33,43 +33,45 @@ type Lookup struct {
 func (l Lookup) Find(in memdb.Reader, ref string) (*model.Instance, *model.Error) {
 	owner, name := model.SplitOwnedRef(ref)
 	owner = cmp.Or(owner, l.User)
-	all := instancesOrTasksOf(in, l.Workspace, owner, name)
-	if len(all) == 0 {
+	candidates := instancesOrTasksOf(in, l.Workspace, owner, name)
+	if len(candidates) == 0 {
 		return nil, nil
 	}
-	if own := inScope(all, l.Scope); own != nil && l.Scope != "" {
+	if own := inScope(candidates, l.Scope); own != nil && l.Scope != "" {
 		return own, nil
 	}
 
 	// Prefer instances that weren't submitted from inside a container, so that a container can't make its owner's
 	// names ambiguous.
-	if slices.ContainsFunc(all, func(i *model.Instance) bool { return i.Parent == "" }) {
-		all = slices.DeleteFunc(all, func(i *model.Instance) bool { return i.Parent != "" })
+	if slices.ContainsFunc(candidates, func(i *model.Instance) bool { return i.Parent == "" }) {
+		candidates = slices.DeleteFunc(candidates, func(i *model.Instance) bool { return i.Parent != "" })
 	}
 
 	// The user is in a repository that has no such job, so only an instance that belongs to no repository can match.
 	if l.Scope != "" && owner == l.User {
-		for _, inst := range all {
+		for _, inst := range candidates {
 			if inst.JobScope() == "" {
 				return inst, nil
 			}
 		}
 		return nil, model.Errorf(model.CodeNotFound, "this repository has no job named %q", name).
-			Advise("For another repository's job, change to its directory or use its ID: %s", l.describe(in, all))
+			Advise("For another repository's job, change to its directory or use its ID: %s",
+				l.describe(in, candidates))
 	}
 
 	// The user is outside a repository, or is asking for a colleague's job.
-	if newest := all[len(all)-1]; len(all) == 1 || newest.JobScope() == "" {
+	if newest := candidates[len(candidates)-1]; len(candidates) == 1 || newest.JobScope() == "" {
 		return newest, nil
 	}
-	return nil, model.Errorf(model.CodeConflict, "%s is ambiguous: the name is used in %d places", ref, len(all)).
-		Advise("Change to the job's directory, or use its ID: %s", l.describe(in, all))
+	return nil, model.Errorf(model.CodeConflict, "%s is ambiguous: the name is used in %d places",
+		ref, len(candidates)).
+		Advise("Change to the job's directory, or use its ID: %s", l.describe(in, candidates))
 }
 
 // describe lists the candidates for an error message, newest first.
-func (l Lookup) describe(in memdb.Reader, all []*model.Instance) string {
+func (l Lookup) describe(in memdb.Reader, candidates []*model.Instance) string {
 	var choices []string
-	for _, inst := range slices.Backward(all) {
+	for _, inst := range slices.Backward(candidates) {
 		facts := strings.ToLower(inst.JobStatus())
 		if inst.Parent != "" {
 			facts += ", submitted from inside an instance"
@@ -83,7 +85,7 @@ func (l Lookup) describe(in memdb.Reader, all []*model.Instance) string {
 
 // instancesOrTasksOf returns an owner's instances with the given name, oldest first. Unlike instancesOf, it also finds
 // an array task such as train_3.
-func instancesOrTasksOf(in memdb.Reader, workspace, owner, name string) (all []*model.Instance) {
+func instancesOrTasksOf(in memdb.Reader, workspace, owner, name string) (tasks []*model.Instance) {
 	arrayName, _, isTask := model.SplitTaskRef(name)
 	if !isTask {
 		return instancesOf(in, workspace, owner, name)
@@ -92,15 +94,15 @@ func instancesOrTasksOf(in memdb.Reader, workspace, owner, name string) (all []*
 	for _, array := range instancesOf(in, workspace, owner, arrayName) {
 		// A task's ID is its array's ID plus the same suffix as in its name.
 		if task := InstanceOrTask(in, array.ID+name[len(arrayName):]); task != nil {
-			all = append(all, task)
+			tasks = append(tasks, task)
 		}
 	}
-	return all
+	return tasks
 }
 
 // inScope returns the first of the instances that belongs to the given repository, or nil.
-func inScope(all []*model.Instance, scope string) *model.Instance {
-	for _, inst := range all {
+func inScope(candidates []*model.Instance, scope string) *model.Instance {
+	for _, inst := range candidates {
 		if inst.LocalFolder.Scope == scope {
 			return inst
 		}

@@ -33,7 +33,7 @@ func nameHolders(in memdb.Reader, inst *model.Instance, name string) []*model.In
 
 // InstancesNamed returns every owner's instances with the given name. It finds an array task, such as train_3, even if
 // the task has no row of its own.
-func (v View) InstancesNamed(workspaceID, name string) (all []*model.Instance) {
+func (v View) InstancesNamed(workspaceID, name string) (tasks []*model.Instance) {
 	arrayName, _, isTask := model.SplitTaskRef(name)
 	if !isTask {
 		return instancesNamed(v, workspaceID, name)
@@ -41,10 +41,10 @@ func (v View) InstancesNamed(workspaceID, name string) (all []*model.Instance) {
 
 	for array := range instances.Scan(v, "name", workspaceID, arrayName) {
 		if job := InstanceOrTask(v, array.ID+name[len(arrayName):]); job != nil {
-			all = append(all, job)
+			tasks = append(tasks, job)
 		}
 	}
-	return all
+	return tasks
 }
 
 // InstanceByName returns the instance that took the name first, or nil. Unlike Lookup.Find, it gives every caller the
@@ -146,13 +146,15 @@ func (t instanceRules) retireName(old *model.Instance) (number int) {
 		number++
 	}
 
-	n := *old
-	n.Name = versionedName(name, number)
-	n.EarlierJobs = 0
-	t.putWithParts(old, &n)
+	renamed := *old
+	renamed.Name = versionedName(name, number)
+	renamed.EarlierJobs = 0
+	t.putWithParts(old, &renamed)
 
-	t.addEventOf("instance.updated", &n, "", "job "+name+" renamed to "+n.Name+" because its name was reused")
-	t.result.Notice = fmt.Sprintf("renamed the previous job %s to %s (its files and results are kept)", name, n.Name)
+	t.addEventOf("instance.updated", &renamed, "",
+		"job "+name+" renamed to "+renamed.Name+" because its name was reused")
+	t.result.Notice = fmt.Sprintf("renamed the previous job %s to %s (its files and results are kept)",
+		name, renamed.Name)
 	return number
 }
 
@@ -168,13 +170,13 @@ func versionedName(name string, number int) string {
 }
 
 // followName renames the volumes that were created for a renamed job.
-func (t volumeRules) followName(old, n *model.Instance) {
-	for v := range volumes.Scan(t, "job", n.ID) {
+func (t volumeRules) followName(old, job *model.Instance) {
+	for v := range volumes.Scan(t, "job", job.ID) {
 		// A volume is named after the job, or after one of its tasks, as in train_3.
 		taskSuffix, ok := strings.CutPrefix(v.Name, old.Name)
 		if ok && (taskSuffix == "" || taskSuffix[0] == '_') {
 			renamed := *v
-			renamed.Name = n.Name + taskSuffix
+			renamed.Name = job.Name + taskSuffix
 			t.put(&renamed)
 		}
 	}

@@ -79,17 +79,17 @@ func (t runRules) applyServiceIdle(run *model.Run, idle bool) {
 // setUnusedSince records when a service was last used. The zero time means that it's in use now. Unlike other idle
 // runs, a service isn't warned before it's stopped, because nothing is lost when it sleeps.
 func (t runRules) setUnusedSince(run *model.Run, since time.Time) {
-	n := *run
-	n.UnusedSince = since
-	n.IdleWarningTerm = t.term // the Raft term, which lets putToSleep notice a change of leader
+	updated := *run
+	updated.UnusedSince = since
+	updated.IdleWarningTerm = t.term // the Raft term, which lets putToSleep notice a change of leader
 
 	// A service counts as in use while jobs that it submitted are busy. IsIdleInBusyGang is reused to record that case,
 	// even though no gang is involved.
-	n.IsIdleInBusyGang = !since.IsZero() && t.view().hasBusyChildren(run)
-	if n.IsIdleInBusyGang {
-		n.UnusedSince = time.Time{}
+	updated.IsIdleInBusyGang = !since.IsZero() && t.view().hasBusyChildren(run)
+	if updated.IsIdleInBusyGang {
+		updated.UnusedSince = time.Time{}
 	}
-	t.put(&n)
+	t.put(&updated)
 }
 
 // putToSleep stops a service that has reached its idle timeout. It holds off if jobs that the service submitted are

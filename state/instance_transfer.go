@@ -45,22 +45,22 @@ func (c *TransferInstance) apply(t *entryTx) error {
 		return err
 	}
 
-	n := c.newInstance(t, old)
+	successor := c.newInstance(t, old)
 	if err := t.instances.checkTransferable(old); err != nil {
 		return err
 	}
-	if err := n.Validate(); err != nil {
+	if err := successor.Validate(); err != nil {
 		return err
 	}
 
 	// Reject a name that the new owner already uses, rather than renaming their job or making its name ambiguous.
-	for _, name := range namesUsedBy(n, n.Name) {
-		if len(instancesOf(t, n.Workspace, n.Owner, name)) > 0 {
+	for _, name := range namesUsedBy(successor, successor.Name) {
+		if len(instancesOf(t, successor.Workspace, successor.Owner, name)) > 0 {
 			return model.Errorf(model.CodeExists, "%s already has an instance named %s", c.To, name).
 				Advise("Rename one of them first, e.g. `berth set %s --name NAME`", old.Name)
 		}
 	}
-	leftBehind := describeLeftBehind(old, n)
+	leftBehind := describeLeftBehind(old, successor)
 
 	oldScope := oci.Scope{Workspace: old.Workspace, Owner: old.Owner}
 	image, err := t.transferImage(oldScope, old.Spec.ImageDigest, c.ImageDigest, c.To)
@@ -68,55 +68,55 @@ func (c *TransferInstance) apply(t *entryTx) error {
 		return err
 	}
 	if image != "" {
-		renameImage(n, image)
+		renameImage(successor, image)
 	}
 
 	// Replace the instance, and each rank if it's a gang. An array has finished by now, so its tasks have no rows.
 	t.dependencies.followOwnershipTransfer(old, c.NewID)
-	c.replace(t, old, n)
+	c.replace(t, old, successor)
 	for _, rank := range storedParts(t, old) {
-		c.replace(t, rank, n.NewRank(rank.Rank))
+		c.replace(t, rank, successor.NewRank(rank.Rank))
 	}
 
-	t.result.Object = n.ID
+	t.result.Object = successor.ID
 	t.result.Notice = leftBehind
-	t.addEventOf("instance.transferred", n, "", fmt.Sprintf(
+	t.addEventOf("instance.transferred", successor, "", fmt.Sprintf(
 		"%s transferred instance %s from %s to %s. It's stopped and still has %s's software and files. To start it: berth start %s",
-		t.env.Principal, n.Name, old.Owner, c.To, old.Owner, n.Name))
-	return t.checkSpaceOfNewOwner(n)
+		t.env.Principal, successor.Name, old.Owner, c.To, old.Owner, successor.Name))
+	return t.checkSpaceOfNewOwner(successor)
 }
 
-// replace deletes old and stores n, the new owner's instance, which takes over the volumes.
-func (c *TransferInstance) replace(t *entryTx, old, n *model.Instance) {
-	n.Desired = model.DesiredStopped
-	n.Volume = old.Volume
-	n.FromBackup = old.FromBackup
-	n.Spec.Upload = old.Spec.Upload
+// replace deletes old and stores successor, the new owner's instance, which takes over the volumes.
+func (c *TransferInstance) replace(t *entryTx, old, successor *model.Instance) {
+	successor.Desired = model.DesiredStopped
+	successor.Volume = old.Volume
+	successor.FromBackup = old.FromBackup
+	successor.Spec.Upload = old.Spec.Upload
 	if old.Code != nil {
 		// Drop the uploaded archive. It may contain files that the old owner has since deleted from the volume.
-		n.Code = &model.Upload{}
-		n.Spec.Upload = nil
+		successor.Code = &model.Upload{}
+		successor.Spec.Upload = nil
 	}
 
 	t.dependencies.loseResults(old) // jobs that depend on old can no longer read its results
-	t.volumes.transferLeftBehind(old, n)
+	t.volumes.transferLeftBehind(old, successor)
 
 	// Delete the old instance without its volume, so that the storage policy isn't applied to the files.
 	withoutVolume := *old
 	withoutVolume.Volume = ""
 	t.instances.delete(&withoutVolume, "transferred to "+c.To+" by "+t.env.Principal)
 
-	n.IsNamesake = t.instances.isNamesake(n)
-	if v := volumes.Get(t, "id", n.Volume); v != nil {
+	successor.IsNamesake = t.instances.isNamesake(successor)
+	if v := volumes.Get(t, "id", successor.Volume); v != nil {
 		given := *v
-		given.Instance = n.ID
+		given.Instance = successor.ID
 		given.Owner = c.To
 		given.Job = ""
 		given.Scope = ""
 		t.volumes.put(&given)
 		t.volumes.transferBackups(v, &given)
 	}
-	t.instances.put(n)
+	t.instances.put(successor)
 }
 
 // followOwnershipTransfer makes the instances that depend on a transferred job depend on its replacement, newID. The
@@ -129,34 +129,34 @@ func (t dependencyRules) followOwnershipTransfer(job *model.Instance, newID stri
 	}
 
 	for link := range dependencyLinks.Scan(t, "id", id) {
-		n := *instances.Get(t, "id", link.Dependent)
-		n.After = slices.Clone(n.After)
-		d := &n.After[indexOfDependency(n.After, id)]
-		if n.AwaitsDependencies() && judgeDependency(t, *d).State == model.DependencyMet {
+		dependent := *instances.Get(t, "id", link.Dependent)
+		dependent.After = slices.Clone(dependent.After)
+		d := &dependent.After[indexOfDependency(dependent.After, id)]
+		if dependent.AwaitsDependencies() && judgeDependency(t, *d).State == model.DependencyMet {
 			continue
 		}
 
 		d.ID = newID
-		t.instances.put(&n)
+		t.instances.put(&dependent)
 	}
 }
 
 // transferLeftBehind transfers a job's detached volumes: those it left on other nodes, and those of an array's tasks.
-func (t volumeRules) transferLeftBehind(old, n *model.Instance) {
+func (t volumeRules) transferLeftBehind(old, successor *model.Instance) {
 	for v := range volumes.Scan(t, "job", old.ID) {
 		if !v.Detached || v.Purging {
 			continue
 		}
 
 		given := *v
-		given.Instance = n.ID
-		given.Job = n.ID
-		given.Owner = n.Owner
+		given.Instance = successor.ID
+		given.Job = successor.ID
+		given.Owner = successor.Owner
 		given.Scope = ""
 		if v.Array != "" {
 			// A task's ID is its array's ID plus a suffix.
-			given.Instance = n.ID + strings.TrimPrefix(v.Instance, old.ID)
-			given.Array = n.ID
+			given.Instance = successor.ID + strings.TrimPrefix(v.Instance, old.ID)
+			given.Array = successor.ID
 		}
 
 		t.put(&given)
@@ -166,7 +166,7 @@ func (t volumeRules) transferLeftBehind(old, n *model.Instance) {
 
 // newInstance builds the new owner's instance. Fields that aren't listed here aren't transferred.
 func (c *TransferInstance) newInstance(t *entryTx, old *model.Instance) *model.Instance {
-	n := &model.Instance{
+	successor := &model.Instance{
 		ID:                 c.NewID,
 		Workspace:          old.Workspace,
 		Project:            old.Project,
@@ -189,70 +189,70 @@ func (c *TransferInstance) newInstance(t *entryTx, old *model.Instance) *model.I
 	}
 
 	if a := old.JobArray; a != nil {
-		n.JobArray = a.Clone()
-		n.JobArray.User = c.To
-		n.JobArray.StopReason = model.ReasonStopRequested
-		n.JobArray.StopMessage = ""
+		successor.JobArray = a.Clone()
+		successor.JobArray.User = c.To
+		successor.JobArray.StopReason = model.ReasonStopRequested
+		successor.JobArray.StopMessage = ""
 	}
 
 	// The new job's spending starts at zero, so its budget is what was left of the old one, but at least 1 micro-USD.
 	if old.Budget != nil {
 		left := *old.Budget - t.books().JobAccount(old.ID).Spent
-		n.Budget = new(max(1, left))
+		successor.Budget = new(max(1, left))
 	}
 
-	n.Template.Variables = c.Variables
-	n.Priority = min(old.Priority, 0) // only a cluster admin can grant more
-	n.Spec.Env = c.Env
-	n.Spec.Secrets = nil
-	n.Spec.WebAccess = model.WebOwner
-	n.ResultsAccess = model.ResultsOwner
+	successor.Template.Variables = c.Variables
+	successor.Priority = min(old.Priority, 0) // only a cluster admin can grant more
+	successor.Spec.Env = c.Env
+	successor.Spec.Secrets = nil
+	successor.Spec.WebAccess = model.WebOwner
+	successor.ResultsAccess = model.ResultsOwner
 
 	// The old owner's code must not act as the new owner or reach the new owner's caches.
-	n.Spec.API = ""
-	if n.Spec.Cache != model.NoCache {
-		n.Spec.Cache = "" // back to the default
+	successor.Spec.API = ""
+	if successor.Spec.Cache != model.NoCache {
+		successor.Spec.Cache = "" // back to the default
 	}
 
-	n.Spec.Ports = slices.Clone(old.Spec.Ports)
-	for i := range n.Spec.Ports {
-		n.Spec.Ports[i].Publish = false
+	successor.Spec.Ports = slices.Clone(old.Spec.Ports)
+	for i := range successor.Spec.Ports {
+		successor.Spec.Ports[i].Publish = false
 	}
 
 	// The template may have put the old owner's SSH key into the command line. Remove it.
-	n.Spec.Command = slices.Clone(old.Spec.Command)
-	n.Spec.Entrypoint = slices.Clone(old.Spec.Entrypoint)
+	successor.Spec.Command = slices.Clone(old.Spec.Command)
+	successor.Spec.Entrypoint = slices.Clone(old.Spec.Entrypoint)
 	for _, name := range slices.Sorted(maps.Keys(old.Template.Variables)) {
 		value := old.Template.Variables[name]
 		if !model.IsPublicKey(value) || c.Variables[name] != "" {
 			continue
 		}
-		for _, args := range [][]string{n.Spec.Command, n.Spec.Entrypoint} {
+		for _, args := range [][]string{successor.Spec.Command, successor.Spec.Entrypoint} {
 			for i := range args {
 				args[i] = strings.ReplaceAll(args[i], value, "")
 			}
 		}
 	}
-	return n
+	return successor
 }
 
 // renameImage changes a new instance's image name, both in its spec and in the template variable that selected it.
-func renameImage(n *model.Instance, image string) {
-	variables := maps.Clone(n.Template.Variables)
+func renameImage(inst *model.Instance, image string) {
+	variables := maps.Clone(inst.Template.Variables)
 	for _, name := range slices.Sorted(maps.Keys(variables)) {
-		if variables[name] == n.Spec.Image {
+		if variables[name] == inst.Spec.Image {
 			variables[name] = image
 		}
 	}
 
-	n.Template.Variables = variables
-	n.Spec.Image = image
+	inst.Template.Variables = variables
+	inst.Spec.Image = image
 }
 
 // describeLeftBehind returns a notice listing the settings that weren't transferred, or "" if all of them were.
-func describeLeftBehind(old, n *model.Instance) string {
+func describeLeftBehind(old, successor *model.Instance) string {
 	var names []string
-	for _, c := range old.ChangesTo(n) {
+	for _, c := range old.ChangesTo(successor) {
 		names = append(names, strings.TrimSpace(c.Flag+" "+c.Item))
 	}
 	for _, name := range slices.Sorted(maps.Keys(old.Secrets)) {
@@ -262,7 +262,7 @@ func describeLeftBehind(old, n *model.Instance) string {
 	if len(names) == 0 {
 		return ""
 	}
-	return "these settings weren't transferred from " + old.Owner + " to " + n.Owner + ": " + shortList(names)
+	return "these settings weren't transferred from " + old.Owner + " to " + successor.Owner + ": " + shortList(names)
 }
 
 // checkTransferable rejects the transfer of an instance that is in use.
@@ -316,31 +316,32 @@ func (c *TransferVolumeOwnership) apply(t *entryTx) error {
 	}
 
 	// Cut the volume's ties to the old owner's job, backup and repository.
-	n := *v
-	n.Owner = c.To
-	n.Job = ""
-	n.ShowsBackup = ""
-	n.Scope = ""
-	if n.Policy == model.PolicyWithJob { // the volume no longer has a job to expire with
-		n.Policy = model.DefaultStoragePolicy
+	given := *v
+	given.Owner = c.To
+	given.Job = ""
+	given.ShowsBackup = ""
+	given.Scope = ""
+	if given.Policy == model.PolicyWithJob { // the volume no longer has a job to expire with
+		given.Policy = model.DefaultStoragePolicy
 	}
-	fate := t.volumes.setPurgeTime(&n) // also stores the volume
-	t.volumes.transferBackups(v, &n)
+	fate := t.volumes.setPurgeTime(&given) // also stores the volume
+	t.volumes.transferBackups(v, &given)
 
-	command := "berth up NAME --volume " + n.ID
+	command := "berth up NAME --volume " + given.ID
 	if image != "" {
 		command += " --image " + image
 		t.result.Notice = c.To + " also got the volume's image, as " + image
 	}
-	t.result.Object = n.ID
-	t.addEventOf("volume.transferred", &n, "",
+	t.result.Object = given.ID
+	t.addEventOf("volume.transferred", &given, "",
 		fmt.Sprintf("%s transferred volume %s from %s to %s; it %s. To use it: %s",
-			t.env.Principal, n.Name, v.Owner, c.To, fate, command))
-	return t.checkSpaceOfNewOwner(&n)
+			t.env.Principal, given.Name, v.Owner, c.To, fate, command))
+	return t.checkSpaceOfNewOwner(&given)
 }
 
 // checkNewOwner checks that the caller can make user the owner of x. Ordinary members can't transfer anything, because
-// the new owner isn't asked, yet pays for the object, has it count toward their quotas, and may end up using it by name.
+// the new owner isn't asked, yet pays for the object, has it count toward their quotas, and may end up using it by
+// name.
 func (t *entryTx) checkNewOwner(x model.Owned, user string) error {
 	o := x.Ownership()
 	w := t.workspace(o.Workspace)

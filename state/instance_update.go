@@ -55,8 +55,8 @@ func (c *UpdateInstance) apply(t *entryTx) error {
 		return err
 	}
 
-	// Pass the new settings on to the current runs, one gang (a group of ranks that run together) at a time. An ordinary
-	// instance counts as a gang of one.
+	// Pass the new settings on to the current runs, one gang (a group of ranks that run together) at a time. An
+	// ordinary instance counts as a gang of one.
 	for _, gang := range storedGangs(t, instances.Get(t, "id", c.ID)) {
 		if err := c.changeRuns(t, gang); err != nil {
 			return err
@@ -68,29 +68,29 @@ func (c *UpdateInstance) apply(t *entryTx) error {
 // change validates the update and stores the instance. It doesn't touch the runs (see changeRuns).
 func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 	w := t.workspace(old.Workspace)
-	n := c.merge(old, w)
-	changed := old.ChangedFields(n)
+	updated := c.merge(old, w)
+	changed := old.ChangedFields(updated)
 
 	// Setting the failover time to its current value still turns a default into an explicit choice. If that's the only
 	// change, store it now, because the function returns early when changed is empty.
-	n.HasDefaultFailover = old.HasDefaultFailover && c.Policies.FailoverAfter == nil
-	if n.HasDefaultFailover != old.HasDefaultFailover && len(changed) == 0 {
-		t.instances.putWithParts(old, n)
+	updated.HasDefaultFailover = old.HasDefaultFailover && c.Policies.FailoverAfter == nil
+	if updated.HasDefaultFailover != old.HasDefaultFailover && len(changed) == 0 {
+		t.instances.putWithParts(old, updated)
 	}
 
-	if err := t.instances.checkChangeable(old, n, changed); err != nil {
+	if err := t.instances.checkChangeable(old, updated, changed); err != nil {
 		return err
 	}
-	if err := n.Validate(); err != nil {
+	if err := updated.Validate(); err != nil {
 		return err
 	}
-	if err := w.CheckTimeLimits(&c.Spec, n.Resources.GPUCount); err != nil {
+	if err := w.CheckTimeLimits(&c.Spec, updated.Resources.GPUCount); err != nil {
 		return err
 	}
-	if err := c.checkIdleTimeout(old, n); err != nil {
+	if err := c.checkIdleTimeout(old, updated); err != nil {
 		return err
 	}
-	if err := t.instances.checkUpdate(old, n); err != nil {
+	if err := t.instances.checkUpdate(old, updated); err != nil {
 		return err
 	}
 	if len(changed) == 0 {
@@ -98,44 +98,44 @@ func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 	}
 
 	// With resources that no node can provide, a pending run would fail, and a restart would kill a working run.
-	if n.Resources != old.Resources && c.Impossible != nil {
+	if updated.Resources != old.Resources && c.Impossible != nil {
 		return c.Impossible
 	}
-	if err := t.instances.checkNextGPUs(old, n); err != nil {
+	if err := t.instances.checkNextGPUs(old, updated); err != nil {
 		return err
 	}
 
-	if n.Name != old.Name {
-		if err := t.instances.claimName(n); err != nil {
+	if updated.Name != old.Name {
+		if err := t.instances.claimName(updated); err != nil {
 			return err
 		}
 	}
 
-	if !n.ToBeDeletedAt.Equal(old.ToBeDeletedAt) {
-		n.Warning = nil // any warning was about the old time
+	if !updated.ToBeDeletedAt.Equal(old.ToBeDeletedAt) {
+		updated.Warning = nil // any warning was about the old time
 	}
-	if n.Spec.WebAccess != old.Spec.WebAccess {
-		n.WebAccessChangedBy = t.keys.peopleBehindCaller()
+	if updated.Spec.WebAccess != old.Spec.WebAccess {
+		updated.WebAccessChangedBy = t.keys.peopleBehindCaller()
 	}
 
-	if t.env.Principal == n.Owner {
-		n.IsChangedByOwner = true
-		if n.JobArray != nil {
+	if t.env.Principal == updated.Owner {
+		updated.IsChangedByOwner = true
+		if updated.JobArray != nil {
 			// The owner pays for the remaining tasks. If another user started the array, they agreed only to the old
 			// settings.
-			n.JobArray = n.JobArray.Clone()
-			n.JobArray.User = n.Owner
+			updated.JobArray = updated.JobArray.Clone()
+			updated.JobArray.User = updated.Owner
 		}
 	}
 
-	if n.HasFailover() && !old.HasFailover() && n.RestartPolicy.Mode == model.RestartNever {
+	if updated.HasFailover() && !old.HasFailover() && updated.RestartPolicy.Mode == model.RestartNever {
 		t.addNotice("the job won't fail over because its restart policy is \"never\". To allow failover: berth set " +
-			n.Name + " --restart on-loss")
+			updated.Name + " --restart on-loss")
 	}
 
-	t.instances.putWithParts(old, n)
-	t.instances.chargeOwnerForNextRuns(instances.Get(t, "id", n.ID))
-	t.instances.addUpdateEvents(old, n, changed)
+	t.instances.putWithParts(old, updated)
+	t.instances.chargeOwnerForNextRuns(instances.Get(t, "id", updated.ID))
+	t.instances.addUpdateEvents(old, updated, changed)
 	return nil
 }
 
@@ -144,9 +144,9 @@ func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 func (t instanceRules) chargeOwnerForNextRuns(inst *model.Instance) {
 	for _, container := range StoredContainers(t, inst) {
 		if container.NextRun != "" && t.env.Principal == container.Owner {
-			n := *container
-			n.NextUser = n.Owner
-			t.put(&n)
+			updated := *container
+			updated.NextUser = updated.Owner
+			t.put(&updated)
 		}
 	}
 }
@@ -154,14 +154,14 @@ func (t instanceRules) chargeOwnerForNextRuns(inst *model.Instance) {
 // checkNextGPUs checks the limits when an instance with an active run asks for more GPUs. Checking at the restart would
 // be too late, because the working run has been stopped by then. A request that the limits can never allow is rejected.
 // If it only exceeds them right now, the update succeeds with a notice.
-func (t instanceRules) checkNextGPUs(old, n *model.Instance) error {
+func (t instanceRules) checkNextGPUs(old, updated *model.Instance) error {
 	run := t.latestRun(old)
-	if run == nil || !run.Phase.IsActive() || n.Resources.GPUMilli() <= old.Resources.GPUMilli() {
+	if run == nil || !run.Phase.IsActive() || updated.Resources.GPUMilli() <= old.Resources.GPUMilli() {
 		return nil
 	}
 
 	next := *run
-	next.Resources = n.Resources
+	next.Resources = updated.Resources
 	next.Devices = nil
 	if denial := checkSizeLimits(t, newAdmissionRequest(t, &next, nil, t.at)); denial != nil {
 		return denial
@@ -181,68 +181,68 @@ func (c *UpdateInstance) NextRequest(v View) *model.Run {
 		return nil
 	}
 
-	n := c.merge(old, v.Workspace(old.Workspace))
-	if n.Resources == old.Resources || n.Resources.Validate() != nil {
+	updated := c.merge(old, v.Workspace(old.Workspace))
+	if updated.Resources == old.Resources || updated.Resources.Validate() != nil {
 		return nil
 	}
 
 	return &model.Run{
-		Instance:  n.ID,
-		Workspace: n.Workspace,
-		User:      n.Owner,
-		Kind:      n.Kind,
+		Instance:  updated.ID,
+		Workspace: updated.Workspace,
+		User:      updated.Owner,
+		Kind:      updated.Kind,
 		Phase:     model.PhasePending,
-		Resources: n.Resources,
-		Spec:      n.Spec,
+		Resources: updated.Resources,
+		Spec:      updated.Spec,
 	}
 }
 
 // merge returns a copy of old with the update applied. Adding an instance's first GPU also gives it the workspace's
 // default idle timeout, as for a new instance. Removing all of its GPUs removes its idle timeout.
 func (c *UpdateInstance) merge(old *model.Instance, w *model.Workspace) *model.Instance {
-	n := *old
+	updated := *old
 	if c.Name != nil {
-		n.Name = *c.Name
+		updated.Name = *c.Name
 	}
 	if c.Description != nil {
-		n.Description = *c.Description
+		updated.Description = *c.Description
 	}
 	if c.Project != nil {
-		n.Project = *c.Project
+		updated.Project = *c.Project
 	}
 	if c.ToBeDeletedAt.Set {
-		n.ToBeDeletedAt = time.Time{}
+		updated.ToBeDeletedAt = time.Time{}
 		if at := c.ToBeDeletedAt.Value; at != nil {
-			n.ToBeDeletedAt = at.UTC()
+			updated.ToBeDeletedAt = at.UTC()
 		}
 	}
 	if c.Keep != nil {
-		n.Keep = *c.Keep
+		updated.Keep = *c.Keep
 	}
 	if c.Budget.Set {
-		n.Budget = c.Budget.Value
+		updated.Budget = c.Budget.Value
 	}
 	if c.MaxParallel != nil && old.JobArray != nil {
-		n.JobArray = old.JobArray.WithMaxParallel(*c.MaxParallel)
+		updated.JobArray = old.JobArray.WithMaxParallel(*c.MaxParallel)
 	}
 	if c.WebUsers != nil {
-		n.WebUsers = model.SortedUsers(*c.WebUsers)
+		updated.WebUsers = model.SortedUsers(*c.WebUsers)
 	}
 
 	if count := c.Resources.GPUCount; count != nil && *count != 1 && old.Resources.IsShared() {
-		n.Resources.GPUFraction = 0 // only a single GPU can be shared
+		updated.Resources.GPUFraction = 0 // only a single GPU can be shared
 	}
 
-	model.Overlay(&n.Resources, &c.Resources)
-	model.Overlay(&n.Spec, &c.Spec)
-	model.Overlay(&n.Policies, &c.Policies)
+	model.Overlay(&updated.Resources, &c.Resources)
+	model.Overlay(&updated.Spec, &c.Spec)
+	model.Overlay(&updated.Policies, &c.Policies)
 	if old.Overrides != nil {
-		n.Overrides = old.Overrides.With(c.overrides())
+		updated.Overrides = old.Overrides.With(c.overrides())
 	}
 	if c.Spec.IdleTimeout == nil {
-		n.Spec.IdleTimeout = idleTimeoutAfterChange(w, old, &n)
+		updated.Spec.IdleTimeout = idleTimeoutAfterChange(w, old, &updated)
 	}
-	return &n
+	return &updated
 }
 
 // overrides returns the changes to carry over if the instance is recreated. Without them, recreating it would undo the
@@ -265,15 +265,15 @@ func (c *UpdateInstance) overrides() *model.Overrides {
 
 // idleTimeoutAfterChange returns the idle timeout to use after an update that doesn't set one. Whether the workspace's
 // default applies depends on the instance's GPUs and, for a job, on its published ports.
-func idleTimeoutAfterChange(w *model.Workspace, old, n *model.Instance) int64 {
+func idleTimeoutAfterChange(w *model.Workspace, old, updated *model.Instance) int64 {
 	hadDefault := old.Spec.GetsDefaultIdleTimeout(old.Kind, old.Resources.GPUCount)
-	getsDefault := n.Spec.GetsDefaultIdleTimeout(n.Kind, n.Resources.GPUCount)
-	losesGPUs := old.Resources.GPUCount > 0 && n.Resources.GPUCount == 0
-	timeout := n.Spec.IdleTimeout
+	getsDefault := updated.Spec.GetsDefaultIdleTimeout(updated.Kind, updated.Resources.GPUCount)
+	losesGPUs := old.Resources.GPUCount > 0 && updated.Resources.GPUCount == 0
+	timeout := updated.Spec.IdleTimeout
 	losesDefault := hadDefault && !getsDefault && timeout == w.DefaultIdleTimeout
 
 	switch {
-	case n.Spec.IsService():
+	case updated.Spec.IsService():
 		return timeout
 	case losesGPUs || losesDefault:
 		return 0
@@ -286,16 +286,15 @@ func idleTimeoutAfterChange(w *model.Workspace, old, n *model.Instance) int64 {
 
 // checkIdleTimeout validates the idle timeout, but only if the timeout or the GPU count changes. An instance's template
 // may set a timeout that has no effect, and a client that sends that value back unchanged must not get an error.
-func (c *UpdateInstance) checkIdleTimeout(old, n *model.Instance) error {
-	if n.Spec.IdleTimeout == old.Spec.IdleTimeout && n.Resources.GPUCount == old.Resources.GPUCount {
+func (c *UpdateInstance) checkIdleTimeout(old, updated *model.Instance) error {
+	if updated.Spec.IdleTimeout == old.Spec.IdleTimeout && updated.Resources.GPUCount == old.Resources.GPUCount {
 		return nil
 	}
-	return c.Spec.CheckIdleTimeout(&n.Spec, n.Resources.GPUCount)
+	return c.Spec.CheckIdleTimeout(&updated.Spec, updated.Resources.GPUCount)
 }
 
-// checkChangeable rejects changes that don't apply to the instance, or that the caller isn't allowed to make. n is the
-// updated instance.
-func (t instanceRules) checkChangeable(old, n *model.Instance, changed []model.InstanceField) error {
+// checkChangeable rejects changes that don't apply to the instance, or that the caller isn't allowed to make.
+func (t instanceRules) checkChangeable(old, updated *model.Instance, changed []model.InstanceField) error {
 	// Admins can change other people's instances, but only the owner can widen an instance's access or change its
 	// secrets.
 	for _, field := range changed {
@@ -305,16 +304,16 @@ func (t instanceRules) checkChangeable(old, n *model.Instance, changed []model.I
 				Advise("To recreate the instance and keep its volume: `berth up --recreate`")
 		case field.Name == "keep" && old.Kind != model.KindJob:
 			return model.InvalidField(field.Name, "only applies to jobs, and %s is an interactive instance", old.Name)
-		case field.Name == "port_access" && t.env.Principal != old.Owner && opensPort(old, n):
+		case field.Name == "port_access" && t.env.Principal != old.Owner && opensPort(old, updated):
 			return t.deniedError("only " + old.Owner + " can make a port of instance " + old.Name + " public")
-		case field.Name == "api" && model.LesserAPI(old.Spec.API, n.Spec.API) == n.Spec.API:
+		case field.Name == "api" && model.LesserAPI(old.Spec.API, updated.Spec.API) == updated.Spec.API:
 			t.addNotice("the reduced API access applies immediately")
 		case field.Name == "api" && t.env.Principal != old.Owner:
 			return t.deniedError("only " + old.Owner + " can give instance " + old.Name + " API access")
 		case field.Name == "secrets" && t.env.Principal != old.Owner:
 			return t.deniedError("only " + old.Owner + " can change the secrets for instance " + old.Name)
 		case field.Name == "secrets":
-			if err := t.checkSecrets(n); err != nil {
+			if err := t.checkSecrets(updated); err != nil {
 				return err
 			}
 		}
@@ -322,9 +321,9 @@ func (t instanceRules) checkChangeable(old, n *model.Instance, changed []model.I
 	return nil
 }
 
-// opensPort reports whether n has a public port that wasn't public in old.
-func opensPort(old, n *model.Instance) bool {
-	for _, name := range n.Spec.PublicPorts() {
+// opensPort reports whether updated has a public port that wasn't public in old.
+func opensPort(old, updated *model.Instance) bool {
+	for _, name := range updated.Spec.PublicPorts() {
 		if !slices.Contains(old.Spec.PublicPorts(), name) {
 			return true
 		}
@@ -333,9 +332,9 @@ func opensPort(old, n *model.Instance) bool {
 }
 
 // checkUpdate applies the rules for a new instance to the fields that have changed.
-func (t instanceRules) checkUpdate(old, n *model.Instance) error {
-	w := t.workspace(n.Workspace)
-	if size := n.Resources.StorageMiB; size != old.Resources.StorageMiB {
+func (t instanceRules) checkUpdate(old, updated *model.Instance) error {
+	w := t.workspace(updated.Workspace)
+	if size := updated.Resources.StorageMiB; size != old.Resources.StorageMiB {
 		for _, rank := range gangRanks(t, old) {
 			if v := volumes.Get(t, "id", rank.Volume); v != nil && size < v.SizeMiB {
 				return shrinkError(v.SizeMiB, size)
@@ -343,51 +342,51 @@ func (t instanceRules) checkUpdate(old, n *model.Instance) error {
 		}
 	}
 
-	if err := t.checkBudgetChange(n); err != nil {
+	if err := t.checkBudgetChange(updated); err != nil {
 		return err
 	}
-	if err := t.checkWebUsers(w, old, n); err != nil {
+	if err := t.checkWebUsers(w, old, updated); err != nil {
 		return err
 	}
-	if err := t.checkLogin(&old.Spec, &n.Spec); err != nil {
+	if err := t.checkLogin(&old.Spec, &updated.Spec); err != nil {
 		return err
 	}
-	if err := t.checkModels(n); err != nil {
+	if err := t.checkModels(updated); err != nil {
 		return err
 	}
-	if err := checkChangedChild(t, old, n); err != nil {
+	if err := checkChangedChild(t, old, updated); err != nil {
 		return err
 	}
 
-	if n.Project != old.Project {
-		if err := t.checkProject(w, n.Project); err != nil {
+	if updated.Project != old.Project {
+		if err := t.checkProject(w, updated.Project); err != nil {
 			return err
 		}
 	}
-	if !n.ToBeDeletedAt.Equal(old.ToBeDeletedAt) {
-		if err := t.checkLifetime(n); err != nil {
+	if !updated.ToBeDeletedAt.Equal(old.ToBeDeletedAt) {
+		if err := t.checkLifetime(updated); err != nil {
 			return err
 		}
 	}
-	return t.checkChangeAtPriority(old, n)
+	return t.checkChangeAtPriority(old, updated)
 }
 
 // checkChangeAtPriority rejects a priority above 0 that no cluster admin has granted. An admin grants a priority for
 // specific resources and time limits, so from then on only cluster admins can change those.
-func (t instanceRules) checkChangeAtPriority(old, n *model.Instance) error {
-	denial := t.checkPriority(n.Priority)
-	if denial == nil || n.Priority != old.Priority {
+func (t instanceRules) checkChangeAtPriority(old, updated *model.Instance) error {
+	denial := t.checkPriority(updated.Priority)
+	if denial == nil || updated.Priority != old.Priority {
 		return denial
 	}
 
 	// The instance already has a priority that the caller couldn't have set. It can keep that priority as long as the
 	// update stays within what was granted.
-	withinGrant := n.Resources == old.Resources &&
-		n.Preemptible == old.Preemptible &&
-		n.JobArray.MaxParallel() == old.JobArray.MaxParallel() &&
-		n.Spec.MaxDuration == old.Spec.MaxDuration &&
-		n.Spec.IdleTimeout == old.Spec.IdleTimeout &&
-		n.TimeoutRestarts <= old.TimeoutRestarts
+	withinGrant := updated.Resources == old.Resources &&
+		updated.Preemptible == old.Preemptible &&
+		updated.JobArray.MaxParallel() == old.JobArray.MaxParallel() &&
+		updated.Spec.MaxDuration == old.Spec.MaxDuration &&
+		updated.Spec.IdleTimeout == old.Spec.IdleTimeout &&
+		updated.TimeoutRestarts <= old.TimeoutRestarts
 	if withinGrant {
 		return nil
 	}
@@ -410,7 +409,7 @@ func (t instanceRules) checkProject(w *model.Workspace, id string) error {
 }
 
 // addUpdateEvents adds one event for a new deletion time, and one that lists all other changed fields.
-func (t instanceRules) addUpdateEvents(old, n *model.Instance, changed []model.InstanceField) {
+func (t instanceRules) addUpdateEvents(old, updated *model.Instance, changed []model.InstanceField) {
 	var names []string
 	for _, field := range changed {
 		switch field.Name {
@@ -418,18 +417,18 @@ func (t instanceRules) addUpdateEvents(old, n *model.Instance, changed []model.I
 			names = append(names, "name (was "+old.Name+")")
 		case "to_be_deleted_at":
 			expiry := " no longer expires (changed by "
-			if !n.ToBeDeletedAt.IsZero() {
-				expiry = " now expires at " + words.Time(n.ToBeDeletedAt) + " (changed by "
+			if !updated.ToBeDeletedAt.IsZero() {
+				expiry = " now expires at " + words.Time(updated.ToBeDeletedAt) + " (changed by "
 			}
-			t.addEventOf("instance.extended", n, "", "instance "+n.Name+expiry+t.env.Principal+")")
+			t.addEventOf("instance.extended", updated, "", "instance "+updated.Name+expiry+t.env.Principal+")")
 		default:
 			names = append(names, words.Field(field.Name))
 		}
 	}
 
 	if len(names) > 0 {
-		t.addEventOf("instance.updated", n, "",
-			"instance "+n.Name+": "+strings.Join(names, ", ")+" changed by "+t.env.Principal)
+		t.addEventOf("instance.updated", updated, "",
+			"instance "+updated.Name+": "+strings.Join(names, ", ")+" changed by "+t.env.Principal)
 	}
 }
 
@@ -454,95 +453,95 @@ func (c *UpdateInstance) changeRuns(t *entryTx, gang []*model.Instance) error {
 			continue
 		}
 
-		n := old.WithSettingsOf(inst)
-		n.HasBudget = inst.Budget != nil
+		updated := old.WithSettingsOf(inst)
+		updated.HasBudget = inst.Budget != nil
 		if blocker != "" || c.Spec.MaxDuration == nil {
 			// An unrelated update must not apply a max duration that was blocked earlier.
-			n.Spec.MaxDuration = old.Spec.MaxDuration
+			updated.Spec.MaxDuration = old.Spec.MaxDuration
 		}
-		if n.Resources.GPUCount > 0 && inst.Resources.GPUCount == 0 && c.Spec.IdleTimeout == nil {
+		if updated.Resources.GPUCount > 0 && inst.Resources.GPUCount == 0 && c.Spec.IdleTimeout == nil {
 			// Only the next run loses its GPUs, so this one keeps its idle timeout.
-			n.Spec.IdleTimeout = old.Spec.IdleTimeout
+			updated.Spec.IdleTimeout = old.Spec.IdleTimeout
 		}
 
-		n.FollowWorkspace(t.workspace(inst.Workspace))
-		if reflect.DeepEqual(n, old) {
+		updated.FollowWorkspace(t.workspace(inst.Workspace))
+		if reflect.DeepEqual(updated, old) {
 			continue
 		}
 
-		n.Revision++
+		updated.Revision++
 		if old.Phase != model.PhasePending {
-			t.runs.changeActive(old, n)
+			t.runs.changeActive(old, updated)
 			continue
 		}
-		if err := t.runs.changePending(inst, old, n); err != nil {
+		if err := t.runs.changePending(inst, old, updated); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// changePending stores n, which is the pending run old with new settings. The run keeps its ID, and therefore its age in
-// the queue. But it loses the advantages that it earned with the old settings, such as a reserved place (resources that
-// are kept free for it).
-func (t runRules) changePending(inst *model.Instance, old, n *model.Run) error {
+// changePending stores updated, which is the pending run old with new settings. The run keeps its ID, and therefore its
+// age in the queue. But it loses the advantages that it earned with the old settings, such as a reserved place
+// (resources that are kept free for it).
+func (t runRules) changePending(inst *model.Instance, old, updated *model.Run) error {
 	// The owner pays from now on, because another user who started the run only agreed to the old settings.
 	if t.env.Principal == inst.Owner {
-		n.User = inst.Owner
+		updated.User = inst.Owner
 	}
 
-	asksForMore := !n.Resources.IsWithin(&old.Resources) || n.Priority < old.Priority
-	needsOtherPlace := n.Resources != old.Resources || n.Spec.MaxDuration != old.Spec.MaxDuration
+	asksForMore := !updated.Resources.IsWithin(&old.Resources) || updated.Priority < old.Priority
+	needsOtherPlace := updated.Resources != old.Resources || updated.Spec.MaxDuration != old.Spec.MaxDuration
 	if asksForMore { // the place was reserved for the old settings
-		n.PlaceReserved = false
+		updated.PlaceReserved = false
 	}
 
 	// A run that has been queued for model.OverdueAfter is overdue, and takes precedence over others. Restart that
 	// clock, or the owner could keep changing the run to preempt the same runs again and again without ever starting.
 	restartsWait := asksForMore || (needsOtherPlace && old.IsPreempting())
-	if restartsWait && !n.OverdueSince.IsZero() {
-		n.OverdueSince = t.at.Add(model.OverdueAfter)
+	if restartsWait && !updated.OverdueSince.IsZero() {
+		updated.OverdueSince = t.at.Add(model.OverdueAfter)
 	}
 
 	if needsOtherPlace { // the run must qualify again to preempt others
-		n.Guaranteed = false
-		if n.IsPreempting() {
-			n.Reason = model.ReasonWaitingForPlacement
+		updated.Guaranteed = false
+		if updated.IsPreempting() {
+			updated.Reason = model.ReasonWaitingForPlacement
 		}
 	}
 
-	// Only jobs can wait in the queue until the limits allow them. An interactive instance is rejected, as at its start.
-	moreGPUs := ResourceTotalsOf(&n.Resources).GPUMilli > ResourceTotalsOf(&old.Resources).GPUMilli
-	if n.Kind == model.KindInteractive && moreGPUs {
-		if denial := t.view().checkLimitsWithout(n, old); denial != nil {
+	// Only jobs can wait in the queue until the limits allow them. An interactive instance is rejected instead.
+	moreGPUs := ResourceTotalsOf(&updated.Resources).GPUMilli > ResourceTotalsOf(&old.Resources).GPUMilli
+	if updated.Kind == model.KindInteractive && moreGPUs {
+		if denial := t.view().checkLimitsWithout(updated, old); denial != nil {
 			return denial
 		}
 	}
 
-	t.put(n)
+	t.put(updated)
 	return nil
 }
 
-// changeActive stores n, which is the active run old with new settings. It clears the warnings that the old settings
-// caused. They come back later if the run is still about to be stopped.
-func (t runRules) changeActive(old, n *model.Run) {
-	t.books().RaiseGrace(n.ID, n.Spec.StopGrace) // the budget must also cover a longer grace period
-	if n.Spec.MaxDuration != old.Spec.MaxDuration {
-		t.books().SetMaxDuration(n.ID, n.Spec.MaxDuration)
-		if !nodes.Get(t, "id", n.Node).Reachable { // the node still enforces the old limit
-			n.IsEndPostponed = true
+// changeActive stores updated, which is the active run old with new settings. It clears the warnings that the old
+// settings caused. They come back later if the run is still about to be stopped.
+func (t runRules) changeActive(old, updated *model.Run) {
+	t.books().RaiseGrace(updated.ID, updated.Spec.StopGrace) // the budget must also cover a longer grace period
+	if updated.Spec.MaxDuration != old.Spec.MaxDuration {
+		t.books().SetMaxDuration(updated.ID, updated.Spec.MaxDuration)
+		if !nodes.Get(t, "id", updated.Node).Reachable { // the node still enforces the old limit
+			updated.IsEndPostponed = true
 		}
-		n.Warnings = n.Warnings.Without(model.ReasonAnyBudget).Without(model.ReasonMaxDuration)
+		updated.Warnings = updated.Warnings.Without(model.ReasonAnyBudget).Without(model.ReasonMaxDuration)
 	}
 
 	// If the workspace limits the idle timeout, only the node can withdraw the warning. Otherwise a user could postpone
 	// the stop forever by changing the timeout.
-	if n.Spec.IdleTimeout != old.Spec.IdleTimeout && t.workspace(n.Workspace).Limits.IdleTimeout == nil {
-		n.Warnings = n.Warnings.Without(model.ReasonIdle)
+	if updated.Spec.IdleTimeout != old.Spec.IdleTimeout && t.workspace(updated.Workspace).Limits.IdleTimeout == nil {
+		updated.Warnings = updated.Warnings.Without(model.ReasonIdle)
 	}
 
-	t.put(n)
-	if node := nodes.Get(t, "id", n.Node); !node.Reachable && !reflect.DeepEqual(n.Spec, old.Spec) {
+	t.put(updated)
+	if node := nodes.Get(t, "id", updated.Node); !node.Reachable && !reflect.DeepEqual(updated.Spec, old.Spec) {
 		t.addNotice("the new time limits won't take effect until node " + node.Name + " is reachable again")
 	}
 }

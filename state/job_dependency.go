@@ -57,7 +57,7 @@ func resolveDependencies(
 			Advise("Use a single array as the dependency, or chain the dependencies through intermediate jobs")
 	}
 
-	var all []model.Dependency
+	var resolved []model.Dependency
 	for _, r := range requested {
 		condition := cmp.Or(r.Condition, model.AfterOK)
 		if condition != model.AfterOK && condition != model.AfterAny {
@@ -86,13 +86,13 @@ func resolveDependencies(
 		}
 
 		// If a job is listed twice, the stricter condition wins.
-		if at := indexOfDependency(all, d.ID); at < 0 {
-			all = append(all, d)
+		if at := indexOfDependency(resolved, d.ID); at < 0 {
+			resolved = append(resolved, d)
 		} else if condition == model.AfterOK {
-			all[at].Condition = condition
+			resolved[at].Condition = condition
 		}
 	}
-	return all, nil
+	return resolved, nil
 }
 
 // keepOrFindDependency resolves one requested dependency. If the dependent already has it, it is returned as is. That
@@ -108,8 +108,8 @@ func keepOrFindDependency(in memdb.Reader, dependent *model.Instance, r model.De
 }
 
 // indexOfDependency returns the index of the dependency on the job with the given ID, or -1.
-func indexOfDependency(all []model.Dependency, id string) int {
-	return slices.IndexFunc(all, func(d model.Dependency) bool { return d.ID == id })
+func indexOfDependency(deps []model.Dependency, id string) int {
+	return slices.IndexFunc(deps, func(d model.Dependency) bool { return d.ID == id })
 }
 
 // findDependency returns a dependency, with no condition set, on the instance or gang that ref names. ref is a name or
@@ -160,9 +160,9 @@ func BindDependencies(in memdb.Reader, inst *model.Instance, requested []model.D
 		return "", err
 	}
 
-	all, failed := judgeDependencies(in, inst)
+	verdicts, failed := judgeDependencies(in, inst)
 	if failed == nil {
-		_, why := explainWait(all, inst.Owner)
+		_, why := explainWait(verdicts, inst.Owner)
 		return why.Message, nil
 	}
 
@@ -249,13 +249,14 @@ func (t dependencyRules) replace(inst *model.Instance, requested []model.Depende
 		return nil, err
 	}
 
-	n := *inst
-	n.After = after
-	t.instances.put(&n)
-	t.notePrivateResults(&n)
-	t.addEventOf("instance.updated", &n, "", "instance "+n.Name+": dependencies changed by "+t.env.Principal)
+	updated := *inst
+	updated.After = after
+	t.instances.put(&updated)
+	t.notePrivateResults(&updated)
+	t.addEventOf("instance.updated", &updated, "",
+		"instance "+updated.Name+": dependencies changed by "+t.env.Principal)
 
-	for _, rank := range gangRanks(t, &n) {
+	for _, rank := range gangRanks(t, &updated) {
 		if err := t.leaveQueue(rank); err != nil {
 			return nil, err
 		}
@@ -319,19 +320,19 @@ func (t dependencyRules) keepResult(inst *model.Instance) {
 	id := inst.ID
 	_, succeeded := resultOf(t, inst)
 	for link := range dependencyLinks.Scan(t, "id", id) {
-		n := *instances.Get(t, "id", link.Dependent)
-		n.After = slices.Clone(n.After)
-		d := &n.After[indexOfDependency(n.After, id)]
+		dependent := *instances.Get(t, "id", link.Dependent)
+		dependent.After = slices.Clone(dependent.After)
+		d := &dependent.After[indexOfDependency(dependent.After, id)]
 		d.Job = inst.JobName()
 		d.IsLost = d.IsLost || !succeeded
 
 		// If the dependent has used results that are now gone, track the job's name, so that a new job with that name
 		// can take its place.
-		hasLink := dependencyLinks.Get(t, "id", freedName(inst), n.ID) != nil
+		hasLink := dependencyLinks.Get(t, "id", freedName(inst), dependent.ID) != nil
 		if d.IsUsed && d.AreResultsLost && !hasLink {
 			d.FreedName = freedName(inst)
 		}
-		t.instances.put(&n)
+		t.instances.put(&dependent)
 	}
 }
 
@@ -407,13 +408,13 @@ func (t dependencyRules) updateAll() {
 }
 
 // latestRunsOf returns an instance's latest run, or the latest runs of its stored tasks and ranks.
-func latestRunsOf(in memdb.Reader, inst *model.Instance) (all []*model.Run) {
+func latestRunsOf(in memdb.Reader, inst *model.Instance) (latest []*model.Run) {
 	for _, container := range StoredContainers(in, inst) {
 		if run := runs.Get(in, "id", container.Run); run != nil {
-			all = append(all, run)
+			latest = append(latest, run)
 		}
 	}
-	return all
+	return latest
 }
 
 // update makes the unplaced runs or tasks of a dependent match its dependencies. It holds them back, releases them, or
@@ -444,11 +445,11 @@ func (t dependencyRules) update(inst *model.Instance) {
 	}
 
 	if array != nil && (reason != oldReason || why.Message != array.WaitMessage) {
-		n := *inst
-		n.JobArray = array.Clone()
-		n.JobArray.WaitReason = reason
-		n.JobArray.WaitMessage = why.Message
-		t.instances.put(&n)
+		updated := *inst
+		updated.JobArray = array.Clone()
+		updated.JobArray.WaitReason = reason
+		updated.JobArray.WaitMessage = why.Message
+		t.instances.put(&updated)
 	}
 
 	for _, run := range latestRunsOf(t, inst) {
@@ -469,27 +470,27 @@ func (t dependencyRules) setWait(run *model.Run, reason string, why message.Text
 	case reason == "" && run.AwaitsDependencies:
 		t.release(run)
 	case reason != "" && run.Phase == model.PhasePending:
-		n := *run
-		n.AwaitsDependencies = true
-		n.Blockers = nil
+		updated := *run
+		updated.AwaitsDependencies = true
+		updated.Blockers = nil
 		const placeReserved = false // a run outside the queue has no resources kept free for it
-		t.runs.setWaitingReason(&n, reason, why, placeReserved)
+		t.runs.setWaitingReason(&updated, reason, why, placeReserved)
 	}
 }
 
 // release puts a run at the end of the queue. The wait for dependencies doesn't count as time in the queue.
 func (t dependencyRules) release(run *model.Run) {
-	n := *run
-	n.AwaitsDependencies = false
-	n.QueueKey = t.derivedID()[:idTimeLength] // sorts like a run created just now
-	n.Times.Created = t.at
-	n.Since = t.at
+	updated := *run
+	updated.AwaitsDependencies = false
+	updated.QueueKey = t.derivedID()[:idTimeLength] // sorts like a run created just now
+	updated.Times.Created = t.at
+	updated.Since = t.at
 
 	reason := model.ReasonWaitingForPlacement
-	if n.NotBefore.After(t.at) {
+	if updated.NotBefore.After(t.at) {
 		reason = model.ReasonRestartBackoff
 	}
-	t.runs.setWaiting(&n, reason, "dependencies satisfied")
+	t.runs.setWaiting(&updated, reason, "dependencies satisfied")
 }
 
 // idTimeLength is the length of the timestamp at the start of an ID.

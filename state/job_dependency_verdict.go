@@ -114,23 +114,23 @@ func (v *verdict) remedy(owner string) string {
 
 // judgeDependencies returns a verdict for each of a dependent's dependencies. failed is the first one that has failed,
 // or nil if none has.
-func judgeDependencies(in memdb.Reader, dependent *model.Instance) (all []verdict, failed *verdict) {
+func judgeDependencies(in memdb.Reader, dependent *model.Instance) (verdicts []verdict, failed *verdict) {
 	for _, d := range gangOf(in, dependent).After {
 		// Judge the job's outcome first, and then whether the dependent can read the job's results.
-		v := judgeInput(in, judgeDependency(in, d), d.Job, dependent.Owner, all)
-		all = append(all, v)
+		v := judgeInput(in, judgeDependency(in, d), d.Job, dependent.Owner, verdicts)
+		verdicts = append(verdicts, v)
 		if failed == nil && v.State == model.DependencyFailed {
 			failed = &v
 		}
 	}
-	return all, failed
+	return verdicts, failed
 }
 
 // explainDependencies returns why a dependent can't start. The reason is empty if all dependencies are met.
 func explainDependencies(in memdb.Reader, dependent *model.Instance) (reason string, why message.Text) {
-	all, failed := judgeDependencies(in, dependent)
+	verdicts, failed := judgeDependencies(in, dependent)
 	if failed == nil {
-		return explainWait(all, dependent.Owner)
+		return explainWait(verdicts, dependent.Owner)
 	}
 
 	// If the job is itself blocked by a failed dependency, pass its message down the chain unchanged. The message
@@ -146,7 +146,7 @@ func explainDependencies(in memdb.Reader, dependent *model.Instance) (reason str
 
 	name := dependent.JobName()
 	setAfter := func(jobs string) string { return "berth set " + name + " --after " + jobs }
-	remedy := fmt.Sprintf("resubmit %s and run %s", failed.Job, setAfter(listDependencies(all)))
+	remedy := fmt.Sprintf("resubmit %s and run %s", failed.Job, setAfter(listDependencies(verdicts)))
 	if failed.command != "" {
 		remedy = failed.remedy(dependent.Owner)
 	}
@@ -160,9 +160,9 @@ const maxNamedJobs = 4
 
 // listDependencies formats dependencies as a value for --after, or returns a placeholder if there are too many. It
 // omits deleted jobs whose condition was met.
-func listDependencies(all []verdict) string {
+func listDependencies(verdicts []verdict) string {
 	var items []string
-	for _, v := range all {
+	for _, v := range verdicts {
 		if !v.IsDeleted || v.State != model.DependencyMet {
 			items = append(items, v.String())
 		}
@@ -174,10 +174,10 @@ func listDependencies(all []verdict) string {
 }
 
 // explainWait describes the dependencies that aren't met yet. The reason is empty if all are met.
-func explainWait(all []verdict, owner string) (reason string, why message.Text) {
+func explainWait(verdicts []verdict, owner string) (reason string, why message.Text) {
 	var awaited []string // phrases such as "train to succeed"
 	hint := ""
-	for _, v := range all {
+	for _, v := range verdicts {
 		if v.State == model.DependencyMet {
 			continue
 		}
@@ -211,10 +211,10 @@ func explainWait(all []verdict, owner string) (reason string, why message.Text) 
 }
 
 // DescribeDependencies returns an instance's dependencies with their current states and job names.
-func DescribeDependencies(in memdb.Reader, dependent *model.Instance) (all []model.Dependency) {
+func DescribeDependencies(in memdb.Reader, dependent *model.Instance) (deps []model.Dependency) {
 	verdicts, _ := judgeDependencies(in, dependent)
 	for _, v := range verdicts {
-		all = append(all, v.Dependency)
+		deps = append(deps, v.Dependency)
 	}
-	return all
+	return deps
 }

@@ -14,9 +14,9 @@ import (
 // If the node is out of service, a job's automatic restart leaves the volume behind and starts elsewhere with a new
 // one. The volume isn't replaced until the run is placed on another node, so a job that finds no other node keeps it.
 //
-// In this file, a "restart" is a run that the restart policy created. A "rerun" is either a restart or a run that a user
-// started again. A node is "fenced" once an operator has confirmed that it's off, and "lost" if its disk isn't expected
-// back either. A gang is a job with several ranks that run together, each with its own volume.
+// In this file, a "restart" is a run that the restart policy created. A "rerun" is either a restart or a run that a
+// user started again. A node is "fenced" once an operator has confirmed that it's off, and "lost" if its disk isn't
+// expected back either. A gang is a job with several ranks that run together, each with its own volume.
 
 // failoverReason returns why a pending run may leave its volume behind, as a phrase about the volume's node, such as
 // "is fenced". It returns "" if the run must wait for that node.
@@ -121,8 +121,8 @@ func failoverDueAt(in memdb.Reader, run *model.Run) time.Time {
 	return node.Since.Add(time.Duration(inst.FailoverAfter) * time.Second)
 }
 
-// isFailoverAhead reports whether the failover time, due, has yet to be reached. Instead of reading a clock, it compares
-// due with the run's creation time and with FailoverCheckedAt, which tickFailover advances.
+// isFailoverAhead reports whether the failover time, due, has yet to be reached. Instead of reading a clock, it
+// compares due with the run's creation time and with FailoverCheckedAt, which tickFailover advances.
 func isFailoverAhead(run *model.Run, due time.Time) bool {
 	return due.After(run.Times.Created) && due.After(run.FailoverCheckedAt)
 }
@@ -144,9 +144,9 @@ func nextFailover(in memdb.Reader) (next *model.Run, at time.Time) {
 
 // tickFailover records in a pending run that its failover time has passed. The write wakes the scheduler.
 func (t runRules) tickFailover(run *model.Run) {
-	n := *run
-	n.FailoverCheckedAt = t.at
-	t.put(&n)
+	updated := *run
+	updated.FailoverCheckedAt = t.at
+	t.put(&updated)
 }
 
 // lacksWorkingGPUs reports whether one of the previous run's GPUs is broken or drained, and the node has too few others

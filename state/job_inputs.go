@@ -35,7 +35,8 @@ func judgeInput(in memdb.Reader, v verdict, name, owner string, earlier []verdic
 	v.IsClosed = job != nil && job.CanHaveResults() && job.Owner != owner && job.ResultsAccess != model.ResultsMembers
 
 	if !v.AreResultsLost && hasResultsFor(in, v.ID, owner) {
-		// If the directory name is taken, add _2, _3 and so on. That can't match a job's name, which has no underscores.
+		// If the directory name is taken, add _2, _3 and so on. That can't match a job's name, which has no
+		// underscores.
 		v.Input = name
 		taken := func(other verdict) bool { return other.Input == v.Input }
 		for n := 2; slices.ContainsFunc(earlier, taken); n++ {
@@ -69,8 +70,8 @@ func (v verdict) isInput() bool {
 
 // lacksInputs reports whether some of a dependent's inputs are incomplete or unavailable.
 func lacksInputs(in memdb.Reader, dependent *model.Instance) bool {
-	all, _ := judgeDependencies(in, dependent)
-	return slices.ContainsFunc(all, func(v verdict) bool { return v.isInput() && v.State != model.DependencyMet })
+	verdicts, _ := judgeDependencies(in, dependent)
+	return slices.ContainsFunc(verdicts, func(v verdict) bool { return v.isInput() && v.State != model.DependencyMet })
 }
 
 // InputsOf returns a run's inputs and the user on whose behalf they are read. It returns an error with CodeDenied if
@@ -81,8 +82,8 @@ func (v View) InputsOf(run *model.Run) (inputs []Input, owner string, err error)
 		return nil, "", nil
 	}
 
-	all, _ := judgeDependencies(v, dependent)
-	for _, d := range all {
+	verdicts, _ := judgeDependencies(v, dependent)
+	for _, d := range verdicts {
 		if !d.isInput() {
 			continue
 		}
@@ -176,8 +177,8 @@ func wasRequeuedForInputs(run *model.Run) bool {
 
 // notePrivateResults sets a notice about the first job whose results the dependent won't get because they are private.
 func (t dependencyRules) notePrivateResults(dependent *model.Instance) {
-	all, _ := judgeDependencies(t, dependent)
-	for _, v := range all {
+	verdicts, _ := judgeDependencies(t, dependent)
+	for _, v := range verdicts {
 		if !v.IsClosed {
 			continue
 		}
@@ -207,10 +208,10 @@ func (t dependencyRules) loseResults(job *model.Instance) {
 	}
 
 	for link := range dependencyLinks.Scan(t, "id", id) {
-		n := *instances.Get(t, "id", link.Dependent)
-		n.After = slices.Clone(n.After)
-		n.After[indexOfDependency(n.After, id)].AreResultsLost = true
-		t.instances.put(&n)
+		dependent := *instances.Get(t, "id", link.Dependent)
+		dependent.After = slices.Clone(dependent.After)
+		dependent.After[indexOfDependency(dependent.After, id)].AreResultsLost = true
+		t.instances.put(&dependent)
 	}
 }
 

@@ -26,10 +26,10 @@ func (t dependencyRules) trackInputs(inst *model.Instance) *model.Instance {
 	}
 
 	hasRun := hasReadInputs(t, inst)
-	n := *inst
-	n.After = slices.Clone(n.After)
-	for i := range n.After {
-		d := &n.After[i]
+	updated := *inst
+	updated.After = slices.Clone(updated.After)
+	for i := range updated.After {
+		d := &updated.After[i]
 		d.IsUsed = d.IsUsed || hasRun
 		if !d.IsUsed || d.IsStale {
 			continue
@@ -46,11 +46,11 @@ func (t dependencyRules) trackInputs(inst *model.Instance) *model.Instance {
 		}
 	}
 
-	if slices.Equal(n.After, inst.After) {
+	if slices.Equal(updated.After, inst.After) {
 		return inst
 	}
 
-	t.instances.put(&n)
+	t.instances.put(&updated)
 	return instances.Get(t, "id", inst.ID)
 }
 
@@ -64,8 +64,8 @@ func hasReadInputs(in memdb.Reader, inst *model.Instance) bool {
 	})
 }
 
-// carryOverUse sets IsUsed and IsStale in a requested dependency, based on what the dependent has already read. Changing
-// --after doesn't change that.
+// carryOverUse sets IsUsed and IsStale in a requested dependency, based on what the dependent has already read.
+// Changing --after doesn't change that.
 func carryOverUse(in memdb.Reader, dependent *model.Instance, d *model.Dependency) {
 	if at := indexOfDependency(dependent.After, d.ID); at >= 0 {
 		// If the job has been replaced, the user is choosing the older one on purpose, so it isn't stale.
@@ -123,33 +123,33 @@ func (t dependencyRules) renew(inst *model.Instance, keepsTasks bool) *model.Ins
 		t.instances.put(renewed)
 	}
 
-	n := *inst
-	n.After = slices.Clone(n.After)
-	for i := range n.After {
-		d := &n.After[i]
+	updated := *inst
+	updated.After = slices.Clone(updated.After)
+	for i := range updated.After {
+		d := &updated.After[i]
 		if !keepsTasks {
 			d.IsUsed = false
 			d.IsStale = false
 		}
 
 		newJob := d.ReplacedBy // followReplacement clears the field
-		followed := t.followReplacement(&n, d)
+		followed := t.followReplacement(&updated, d)
 		if followed {
-			t.result.Notice = fmt.Sprintf("%s now depends on the new job %s", n.Name, newJob)
+			t.result.Notice = fmt.Sprintf("%s now depends on the new job %s", updated.Name, newJob)
 		}
 	}
 
-	for _, d := range n.After {
-		if why := whyResultsAreStale(t, &n, d); why != "" {
+	for _, d := range updated.After {
+		if why := whyResultsAreStale(t, &updated, d); why != "" {
 			t.result.Notice = why
 		}
 	}
 
-	if n.HasStaleInputs() {
+	if updated.HasStaleInputs() {
 		t.result.Notice = fmt.Sprintf("some tasks of %s ran with stale inputs and aren't being rerun. "+
-			"To rerun all tasks once the array has succeeded: berth start %[1]s", n.Name)
+			"To rerun all tasks once the array has succeeded: berth start %[1]s", updated.Name)
 	}
-	return &n
+	return &updated
 }
 
 // followReplacement switches d to the new job that has taken the old job's name, and reports whether it did. It doesn't
@@ -205,11 +205,11 @@ func (t dependencyRules) followNewJob(job *model.Instance) {
 
 	// If the previous job was deleted, its dependents are linked to its name. Tell them about the new job.
 	for link := range dependencyLinks.Scan(t, "id", freedName(job)) {
-		n := *instances.Get(t, "id", link.Dependent)
-		n.After = slices.Clone(n.After)
-		at := slices.IndexFunc(n.After, func(d model.Dependency) bool { return d.FreedName == link.Job })
-		n.After[at].ReplacedBy = model.OwnedRef(job.Owner, job.Name)
-		t.instances.put(&n)
+		dependent := *instances.Get(t, "id", link.Dependent)
+		dependent.After = slices.Clone(dependent.After)
+		at := slices.IndexFunc(dependent.After, func(d model.Dependency) bool { return d.FreedName == link.Job })
+		dependent.After[at].ReplacedBy = model.OwnedRef(job.Owner, job.Name)
+		t.instances.put(&dependent)
 	}
 
 	// If the previous job still exists, it has been renamed to make way for the new one.
@@ -223,26 +223,26 @@ func (t dependencyRules) followNewJob(job *model.Instance) {
 	}
 
 	for link := range dependencyLinks.Scan(t, "id", old.ID) {
-		n := *instances.Get(t, "id", link.Dependent)
-		if n.ID == job.ID { // the new job itself depends on the old one, and must not depend on itself
+		dependent := *instances.Get(t, "id", link.Dependent)
+		if dependent.ID == job.ID { // the new job itself depends on the old one, and must not depend on itself
 			continue
 		}
 
-		n.After = slices.Clone(n.After)
-		d := &n.After[indexOfDependency(n.After, link.Job)]
+		dependent.After = slices.Clone(dependent.After)
+		d := &dependent.After[indexOfDependency(dependent.After, link.Job)]
 		d.ReplacedBy = model.OwnedRef(job.Owner, job.Name)
 
 		// Dependents that haven't started switch to the new job right away.
-		hasYetToRead := !d.IsUsed && d.NeedsResults && !n.IsEndedJob()
+		hasYetToRead := !d.IsUsed && d.NeedsResults && !dependent.IsEndedJob()
 		followed := false
-		if n.AwaitsDependencies() || hasYetToRead {
-			followed = t.followReplacement(&n, d)
+		if dependent.AwaitsDependencies() || hasYetToRead {
+			followed = t.followReplacement(&dependent, d)
 		}
 		if followed {
 			t.result.Notice = fmt.Sprintf("renamed the previous job %s to %s; its dependents now wait for the new job",
 				job.Name, old.Name)
-			t.addEventOf("instance.updated", &n, "", n.Name+" now depends on the new job "+job.Name)
+			t.addEventOf("instance.updated", &dependent, "", dependent.Name+" now depends on the new job "+job.Name)
 		}
-		t.instances.put(&n)
+		t.instances.put(&dependent)
 	}
 }

@@ -28,14 +28,14 @@ func storedParts(in memdb.Reader, inst *model.Instance) []*model.Instance {
 }
 
 // storedGangs returns the ranks of each of an instance's stored tasks. A single container counts as a gang of one.
-func storedGangs(in memdb.Reader, inst *model.Instance) (all [][]*model.Instance) {
+func storedGangs(in memdb.Reader, inst *model.Instance) (gangs [][]*model.Instance) {
 	if inst.JobArray == nil {
-		return append(all, gangRanks(in, inst))
+		return append(gangs, gangRanks(in, inst))
 	}
 	for task := range storedTasks(in, inst.ID) {
-		all = append(all, gangRanks(in, task))
+		gangs = append(gangs, gangRanks(in, task))
 	}
-	return all
+	return gangs
 }
 
 // JobOf returns the job of a task or rank. Any other instance, and nil, is returned unchanged.
@@ -64,20 +64,20 @@ func (t instanceRules) refusePart(id string) error {
 	return nil
 }
 
-// putWithParts stores n, the new version of old, and passes its name and settings on to its parts and their volumes.
-func (t instanceRules) putWithParts(old, n *model.Instance) {
-	if old.Name != n.Name {
-		n.IsNamesake = t.isNamesake(n)
-		t.volumes.followName(old, n)
+// putWithParts replaces old with updated, and passes its name and settings on to its parts and their volumes.
+func (t instanceRules) putWithParts(old, updated *model.Instance) {
+	if old.Name != updated.Name {
+		updated.IsNamesake = t.isNamesake(updated)
+		t.volumes.followName(old, updated)
 	}
 
-	t.put(n)
-	if old.Name != n.Name || old.StoragePolicy != n.StoragePolicy {
-		t.volumes.followInstance(n)
+	t.put(updated)
+	if old.Name != updated.Name || old.StoragePolicy != updated.StoragePolicy {
+		t.volumes.followInstance(updated)
 	}
 
-	for _, part := range storedParts(t, n) {
-		if next := n.UpdatedPart(part); !reflect.DeepEqual(next, part) {
+	for _, part := range storedParts(t, updated) {
+		if next := updated.UpdatedPart(part); !reflect.DeepEqual(next, part) {
 			t.putWithParts(part, next)
 		}
 	}

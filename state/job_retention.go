@@ -79,9 +79,9 @@ func (t retentionRules) put(job *model.Instance, e model.Expiry) {
 		return
 	}
 
-	n := *job
-	n.Expiry = e
-	t.instances.putWithParts(job, &n)
+	updated := *job
+	updated.Expiry = e
+	t.instances.putWithParts(job, &updated)
 }
 
 // followWorkspace applies a workspace's new retention period to its finished jobs, and returns a notice for the caller.
@@ -120,17 +120,17 @@ func (t retentionRules) repeatWarnings() {
 		if inst.ExpiresSoon() {
 			t.put(inst, t.expiryAfter(inst, inst.EndedAt, inst.ExpiresAt))
 		} else if inst.Warning != nil {
-			n := *inst
-			n.Warning = nil
-			t.instances.put(&n)
+			updated := *inst
+			updated.Warning = nil
+			t.instances.put(&updated)
 		}
 	}
 
 	for v := range volumes.Scan(t, "due") {
 		if v.PurgeAnnounced {
-			n := *v
-			n.PurgeAnnounced = false
-			t.volumes.put(&n)
+			updated := *v
+			updated.PurgeAnnounced = false
+			t.volumes.put(&updated)
 		}
 	}
 }
@@ -226,12 +226,12 @@ func describeExpiry(names []string, count int, from time.Time) string {
 
 // expire deletes a finished job and its files right away. reason and why go into the event.
 func (t retentionRules) expire(job *model.Instance, reason, why string) {
-	n := *job
-	n.ExpiresAt = t.at
-	t.instances.deleteFor(&n, reason, why)
+	updated := *job
+	updated.ExpiresAt = t.at
+	t.instances.deleteFor(&updated, reason, why)
 
 	// Update the gang now, so that the same Tick also expires the logs of its ranks.
-	t.instances.updateGang(n.ID)
+	t.instances.updateGang(updated.ID)
 }
 
 // filesExpireAt returns how long to keep the files of a job that is being deleted now: until the job would have
@@ -257,9 +257,9 @@ func (t retentionRules) releaseFiles(job *model.Instance) {
 			t.volumes.release(v, job)
 		case v.Array != "" && hasBackup(t, v):
 			// A task's volume is deleted once the array's row is gone, so only its backups need protecting here.
-			n := *v
-			t.volumes.protectBackups(&n)
-			t.volumes.put(&n)
+			updated := *v
+			t.volumes.protectBackups(&updated)
+			t.volumes.put(&updated)
 		}
 	}
 }
