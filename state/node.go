@@ -13,6 +13,8 @@ import (
 	"berth/state/memdb"
 )
 
+// nodes holds the machines in the cluster. Each node executes runs, where a run is one attempt to execute an instance
+// (a notebook, job or service) in a container.
 var nodes = &memdb.Table[model.Node]{
 	Name: "nodes",
 	Indexes: []memdb.Index[model.Node]{
@@ -20,8 +22,9 @@ var nodes = &memdb.Table[model.Node]{
 		// The due index orders nodes by when a Tick must enforce their drain deadline.
 		{Name: "due", Key: func(n *model.Node) []byte { return dueKey(nodeDueAt(n), n.ID) }},
 		{Name: "unreachable", Key: func(n *model.Node) []byte { return memdb.KeyIf(!n.Reachable, n.ID) }},
+		// The lost index orders the nodes that have been declared lost by when a Tick must remove them.
 		{Name: "lost", Key: func(n *model.Node) []byte { return dueKey(lostNodeDueAt(n), n.ID) }},
-		// The suspicious index lists nodes that still accept runs even though several in a row have failed there.
+		// The suspicious index lists nodes that still accept runs even though several runs in a row have failed there.
 		{Name: "suspicious", Key: func(n *model.Node) []byte {
 			return memdb.KeyIf(n.RunFailures.AreSuspicious() && !n.Cordoned, n.ID)
 		}},
@@ -33,7 +36,7 @@ type UpdateNode struct {
 	Node         string            `cbor:"1,keyasint"`
 	SetLabels    map[string]string `cbor:"2,keyasint,omitempty"`
 	RemoveLabels []string          `cbor:"3,keyasint,omitempty"` // label keys
-	NoRuns       *bool             `cbor:"4,keyasint,omitempty"` // left unchanged if nil
+	NoRuns       *bool             `cbor:"4,keyasint,omitempty"` // true disables scheduling; left unchanged if nil
 }
 
 func (c *UpdateNode) apply(t *entryTx) error {
@@ -90,7 +93,7 @@ func (c *UpdateNode) changeLabels(old map[string]string) (map[string]string, err
 	return labels, model.ValidateNodeLabels("set_labels", labels)
 }
 
-// describeExcluded returns a notice about the runs and instances that are on a node they may no longer use, or "" if
+// describeExcluded returns a notice about the runs and instances on node n that its current settings exclude, or "" if
 // there are none.
 func describeExcluded(in memdb.Reader, n *model.Node) string {
 	var parts []string
@@ -103,7 +106,8 @@ func describeExcluded(in memdb.Reader, n *model.Node) string {
 			countedForm(count, "run is", "runs are"), n.Name))
 	}
 
-	// Interactive instances are tied to the node by their volumes, which are all in the "lasting" index.
+	// An interactive instance is tied to the node that has its volume. All such volumes are in the "lasting" index,
+	// which lists the volumes that don't expire with a job.
 	var names []string
 	for v := range volumes.Scan(in, "lasting") {
 		if v.Node != n.ID || v.Detached {
@@ -166,13 +170,14 @@ func (c *SetReachable) apply(t *entryTx) error {
 	if c.Reachable {
 		t.volumes.announceReturned(&n)
 	} else {
-		// The node can't renew its runs' prepaid time now, so reserve budget for the extra time that they may run.
+		// A run with a budget pays for its time in advance, and the node can't renew that payment now. Reserve budget
+		// for the extra time that each run may continue while the node is offline.
 		for run := range runs.Scan(t, "node", n.ID) {
 			t.books().ReserveExtension(run.ID)
 		}
 	}
 
-	// Gangs that are waiting to start may have a rank on this node.
+	// A gang is a job whose runs (its ranks) start together. One that is waiting to start may have a rank on this node.
 	t.runs.advanceGangs(n.ID)
 	return nil
 }
@@ -182,7 +187,7 @@ func isOffline(n *model.Node) bool {
 	return n != nil && !n.Reachable && !n.IsLost && n.FencedAt.IsZero()
 }
 
-// briefOutage is how long an interrupted transfer can still resume. It matches resume.MaxOutage.
+// briefOutage is the longest outage after which an interrupted transfer can still resume. It matches resume.MaxOutage.
 const briefOutage = 90 * time.Second
 
 // IsBrieflyAway reports whether a node is unreachable, but its transfers can still resume. n may be nil.
@@ -201,9 +206,10 @@ func (t nodeRules) put(n *model.Node) {
 	nodes.Put(t, n)
 }
 
-// restore carries the nodes, removed nodes and join tokens over from present, the state before the restore, into the
-// restored state. A server that joined after the snapshot is still a Raft voter, a node removed since then must stay
-// out, and a token used since then must not become valid again.
+// restore is called when the cluster is restored from a snapshot. It copies the nodes, removed nodes and join tokens
+// from present, the state before the restore, because these must not be rolled back: a server that joined after the
+// snapshot is still a Raft voter, a node removed since then must stay out, and a token used since then must not become
+// valid again.
 func (t nodeRules) restore(present View) {
 	for current := range present.Nodes() {
 		n := *current

@@ -20,9 +20,10 @@ type nodeChanges struct {
 	next uint64 // total number of changes added so far
 }
 
+// nodeChange records that a Raft log entry changed a node.
 type nodeChange struct {
-	index uint64
-	node  string
+	index uint64 // index of the log entry
+	node  string // node ID
 }
 
 // add records the nodes that a log entry changed. Call it before committing the entry, so that every view that includes
@@ -67,13 +68,13 @@ func (c *nodeChanges) since(index uint64) (nodes []string, ok bool) {
 
 // ChangeCursor marks how far a caller of View.ChangedNodes has read.
 type ChangeCursor struct {
-	changes *nodeChanges
-	index   uint64
+	changes *nodeChanges // the buffer that was read; a restore replaces it
+	index   uint64       // log index of the view that was read
 }
 
 // ChangedNodes returns the nodes that differ between this view and the one that the cursor came from, along with a
-// cursor for this view. A node differs if it or any of its devices, runs or volumes does. The list may also include
-// nodes that changed after this view. If ok is false, any node may differ.
+// cursor for this view. A change to one of a node's devices, runs or volumes counts as a change to the node. The list
+// may also include nodes that changed after this view. If ok is false, the caller must assume that every node changed.
 func (v View) ChangedNodes(since ChangeCursor) (nodes []string, now ChangeCursor, ok bool) {
 	now = ChangeCursor{v.db.changes, v.Index()}
 	if since.changes != now.changes {
@@ -95,11 +96,11 @@ func (t *entryTx) noteNodeChange(row any) {
 		node = row.Node
 	case *model.Volume:
 		node = row.Node
-		if row.Incoming != nil {
+		if row.Incoming != nil { // the volume is being moved or restored, so the receiving node is affected too
 			t.noteNodeChange(&model.Node{ID: row.Incoming.Node})
 		}
 	case *model.Backup:
-		node = row.Target
+		node = row.Target // where the backup is stored
 	case *obsoleteFile:
 		node = row.Node
 	case *model.Reservation:

@@ -7,8 +7,10 @@ import (
 	"berth/model"
 )
 
-// CordonNode stops or resumes the placement of new runs on a node. Active runs aren't affected. Uncordoning also lifts
-// a fence, and clears the record of which other nodes gangs couldn't reach from this one (FailedPaths).
+// CordonNode stops (On is true) or resumes the placement of new runs on a node. Active runs aren't affected.
+//
+// Uncordoning also lifts a fence, which is an operator's declaration that the node is off. It also clears
+// Node.FailedPaths, the list of nodes that multi-node jobs couldn't reach from this one.
 type CordonNode struct {
 	Node string `cbor:"1,keyasint"`
 	On   bool   `cbor:"2,keyasint,omitempty"`
@@ -36,7 +38,7 @@ func (c *CordonNode) apply(t *entryTx) error {
 	}
 
 	n := *old
-	resumeNode(&n)
+	resumeNode(&n) // lifts any suspension and forgets the node's failures
 	n.Cordoned = c.On
 	kind := "node.cordoned"
 	message := "cordoned by "
@@ -73,7 +75,7 @@ func (c *DrainNode) apply(t *entryTx) error {
 	}
 
 	n := *old
-	n.IsDrainedForRepair = false // an operator's drain outlasts a repair
+	n.IsDrainedForRepair = false // the operator takes over the drain, so it won't end when a GPU repair does
 	n.DrainsVolumes = !c.Off && (c.Volumes || old.DrainsVolumes)
 	if c.Off {
 		if old.Draining {
@@ -110,7 +112,7 @@ func (c *DrainNode) apply(t *entryTx) error {
 	return nil
 }
 
-// nodeDueAt returns when a Tick must stop the runs on a draining node, or the zero time if it doesn't have to.
+// nodeDueAt returns when a Tick must stop the runs on a draining node, or the zero time if no deadline is pending.
 func nodeDueAt(n *model.Node) time.Time {
 	if !n.Draining || n.DrainDeadlinePassed {
 		return time.Time{}

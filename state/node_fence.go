@@ -30,7 +30,8 @@ func (c *FenceNode) apply(t *entryTx) error {
 	t.addEventOf("node.fenced", &n, model.ReasonNodeFenced,
 		"node "+n.Name+" fenced by "+t.env.Principal+"; its runs are marked lost")
 
-	// If a volume was transferred, a backup from before the transfer may now be all that's left for its new owner.
+	// If a volume was given to a new owner, the last backup from before that transfer may be the only copy left now.
+	// Make that backup available to the new owner.
 	for v := range volumes.Scan(t, "node", n.ID) {
 		t.volumes.offerWithdrawnBackup(v)
 	}
@@ -39,8 +40,8 @@ func (c *FenceNode) apply(t *entryTx) error {
 	return nil
 }
 
-// endRuns marks all active runs on a powered-off node as lost, and frees its devices. Devices used by orphaned
-// containers stay blocked, because those containers may still be there when the node comes back.
+// endRuns marks all active runs on a powered-off node as lost, and frees the node's devices. Devices used by orphans
+// (containers that belong to no known run) stay blocked, because the orphans may still exist when the node comes back.
 func (t nodeRules) endRuns(n *model.Node, reason, message string) {
 	for run := range runs.Scan(t, "node", n.ID) {
 		if run.Phase.IsActive() {

@@ -6,8 +6,8 @@ import (
 	"berth/state/billing"
 )
 
-// NodeInstructions returns everything that the cluster wants a node's agent to do apart from starting and stopping runs, such
-// as testing GPUs, moving volumes, and deleting logs and images.
+// NodeInstructions returns everything that the cluster wants a node's agent to do apart from starting and stopping
+// runs, such as testing GPUs, moving volumes, and deleting logs and images.
 func (v View) NodeInstructions(node string) model.NodeInstructions {
 	orders := model.NodeInstructions{
 		ClearedDevices: map[string]gpu.Epoch{},
@@ -54,7 +54,7 @@ func (v View) NodeInstructions(node string) model.NodeInstructions {
 		}
 	}
 
-	// New or changed hardware gets no runs until a cluster admin runs this command.
+	// Runs can't use new or changed hardware until a cluster admin accepts it with this command.
 	if n.HasWaitingHardware() {
 		orders.AcceptCommand = "berth admin node accept " + n.Name
 	}
@@ -81,8 +81,8 @@ func (v View) isPinnedOn(node, digest string) bool {
 			return true
 		}
 
-		// Without a volume, an instance could start anywhere. The instance that represents a whole gang doesn't count,
-		// because only the gang's ranks run.
+		// Without a volume, an instance could start anywhere. The parent instance of a gang (a multi-node job) doesn't
+		// count, because it never runs itself: only its members do.
 		if volume == nil && !inst.IsGang() {
 			return true
 		}

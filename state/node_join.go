@@ -13,8 +13,8 @@ import (
 )
 
 // AdmitNode adds a node to the cluster and consumes one use of a join token. The server that the node contacted
-// proposes it, once the node has proved that it holds the private key for Key. If the response is lost and the node
-// retries with the same key and token, it gets the same response, and the token isn't consumed again.
+// proposes this command, once the node has proved that it holds the private key for Key. If the response is lost and
+// the node retries with the same key and token, it gets the same response, and the token isn't consumed again.
 type AdmitNode struct {
 	Token   string `cbor:"1,keyasint"` // ID of the join token
 	Secret  string `cbor:"2,keyasint"` // hash of the secret that the node sent
@@ -39,7 +39,7 @@ func (c *AdmitNode) apply(t *entryTx) error {
 		return nil
 	}
 
-	t.nodes.removeReplaced(c.Node, c.Name)
+	t.nodes.removeReplaced(c.Node, c.Name) // the new node replaces any lost node with the same name
 
 	// Record the use of the token.
 	used := *token
@@ -72,7 +72,7 @@ func (c *AdmitNode) apply(t *entryTx) error {
 
 	switch {
 	case old != nil:
-		// A node that rejoins keeps its labels and the hardware that admins have accepted. The new token adds neither.
+		// A node that rejoins keeps its labels and the hardware that admins have accepted. The token changes neither.
 		n = *old
 	case c.Role == model.NodeWorker:
 		// Runs can't use a new worker's hardware until it has been reported and accepted (node_offers.go).
@@ -237,8 +237,8 @@ func checkNodeName(in memdb.Reader, node, name string) error {
 	return nil
 }
 
-// chooseName returns the name to give a node that asks for wanted. A worker keeps the name it joined with. A server can
-// take any free name.
+// chooseName returns the name to give a node that asks to be called wanted. A worker keeps the name it joined with. A
+// server can take any free name. If the request is refused, the node keeps its name, or uses its ID if it has none.
 func (t nodeRules) chooseName(n *model.Node, wanted string) string {
 	keepsName := n.Role == model.NodeWorker && n.Name != ""
 	if wanted == n.Name || keepsName || checkNodeName(t, n.ID, wanted) != nil {

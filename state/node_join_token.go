@@ -11,8 +11,8 @@ import (
 	"berth/state/memdb"
 )
 
-// tokens holds the join tokens. Invalid ones are kept for a while, so that anyone who tries one can be told why it was
-// rejected.
+// tokens holds the join tokens, which a machine presents in order to join the cluster as a node. Invalid tokens are
+// kept for a while, so that anyone who tries one can be told why it was rejected.
 var tokens = memdb.NewTable("tokens", func(j *model.JoinToken) []byte { return memdb.Key(j.ID) })
 
 // tokenRetention is how long an expired join token is stored.
@@ -23,10 +23,10 @@ type CreateToken struct {
 	ID         string            `cbor:"1,keyasint"`
 	Role       string            `cbor:"2,keyasint"`
 	Hash       string            `cbor:"3,keyasint"`
-	Uses       int               `cbor:"4,keyasint,omitempty"` // defaults to model.DefaultJoinTokenUses
-	TTLSeconds int64             `cbor:"5,keyasint,omitempty"` // defaults to model.DefaultJoinTokenTTL
-	Labels     map[string]string `cbor:"530,keyasint,omitempty"`
-	NoRuns     bool              `cbor:"531,keyasint,omitempty"`
+	Uses       int               `cbor:"4,keyasint,omitempty"`   // defaults to model.DefaultJoinTokenUses
+	TTLSeconds int64             `cbor:"5,keyasint,omitempty"`   // defaults to model.DefaultJoinTokenTTL
+	Labels     map[string]string `cbor:"530,keyasint,omitempty"` // applied to new nodes that join with the token
+	NoRuns     bool              `cbor:"531,keyasint,omitempty"` // disables scheduling on those nodes
 }
 
 func (c *CreateToken) apply(t *entryTx) error {
@@ -113,8 +113,8 @@ func (t nodeRules) revokeToken(old *model.JoinToken) {
 	t.addEventOf("token.revoked", &n, "", "join token "+n.ID+" revoked by "+t.env.Principal)
 }
 
-// revokeTokens revokes the join tokens that satisfy match, and returns how many it revoked. That includes tokens with
-// no uses left, because the nodes that used them can still repeat their join.
+// revokeTokens revokes the join tokens that satisfy match, and returns how many it revoked. Even a token with no uses
+// left is revoked, because the nodes that used it could otherwise repeat their join.
 func (t nodeRules) revokeTokens(match func(*model.JoinToken) bool) (count int) {
 	for token := range tokens.Scan(t, "id") {
 		if token.RevokedAt.IsZero() && token.ExpiresAt.After(t.at) && match(token) {

@@ -12,13 +12,14 @@ import (
 
 // A node is "fenced" once an operator has confirmed that it's off, and "lost" if its disk isn't expected back either.
 // Each instance on a lost node continues from its latest backup the next time it starts. Nothing is deleted, in case
-// the node does come back. The node then keeps the volumes that weren't replaced, and offers the others to their
-// owners.
+// the node does come back. If it does, the volumes that weren't replaced by a backup are used as before, and the others
+// are offered to their owners.
 
 // RestoreNode declares an unreachable or removed node lost, so that its instances are restored from backups.
 type RestoreNode struct {
 	Node string `cbor:"1,keyasint"`
-	// TrustBackups allows servers to restore the node's backups even if it was a worker.
+	// TrustBackups allows servers to restore the node's backups even if the node was a worker. By default, servers
+	// don't accept files from workers.
 	TrustBackups bool `cbor:"2,keyasint,omitempty"`
 }
 
@@ -45,7 +46,7 @@ func (c *RestoreNode) apply(t *entryTx) error {
 
 // markLost marks nodes as lost, ends their runs, and lets pending runs continue from backups.
 func (t nodeRules) markLost(ids []string, trustsBackups bool) {
-	// Mark all the nodes before ending any run, because ending a run may restart a whole gang.
+	// Mark all the nodes before ending any run, because ending a run may restart a whole gang (a multi-node job).
 	for _, id := range ids {
 		if old := nodes.Get(t, "id", id); old != nil && !old.IsLost {
 			n := *old
@@ -56,7 +57,8 @@ func (t nodeRules) markLost(ids []string, trustsBackups bool) {
 				"node "+n.Name+" marked as lost; restoring its instances from backups")
 		}
 
-		// If a volume was transferred, a backup from before the transfer may now be all that's left for its new owner.
+		// If a volume was given to a new owner, the last backup from before that transfer may be the only copy left
+		// now. Make that backup available to the new owner.
 		for v := range volumes.Scan(t, "node", id) {
 			t.volumes.offerWithdrawnBackup(v)
 			if trustsBackups {
@@ -111,8 +113,8 @@ func (t volumeRules) continuePendingRuns() {
 	}
 }
 
-// continueFromBackup makes a pending run start from the latest backup if its volume is on a lost node. It skips ranks,
-// and jobs that fail over, for which nextResume chooses the backup.
+// continueFromBackup makes a pending run start from the latest backup if its volume is on a lost node. It skips the
+// ranks (member runs) of a gang, and jobs that fail over to another node, because nextResume handles their backups.
 func (t volumeRules) continueFromBackup(run *model.Run) {
 	isRank := run.Group != ""
 	if !awaitsLostNode(t, run) || failoverReason(t, run) != "" || isRank {
@@ -135,7 +137,7 @@ func (t volumeRules) continueFromBackup(run *model.Run) {
 }
 
 // BackupToContinueFrom returns the backup with a volume's most recent files, or nil. A restored volume with no backup
-// of its own falls back to the one it was restored from, unless that now belongs to a different owner.
+// of its own falls back to the backup it was restored from, unless that backup now belongs to a different owner.
 func BackupToContinueFrom(in memdb.Reader, v *model.Volume) *model.Backup {
 	isAvailable := func(b *model.Backup) bool { return b.IsUsable() && !isNodeLost(in, b.Target) }
 	if own := newestBackup(in, v.Subject(), isAvailable); own != nil {
@@ -153,10 +155,10 @@ func BackupToContinueFrom(in memdb.Reader, v *model.Volume) *model.Backup {
 	return b
 }
 
-// noteReturn clears the lost flag of a node that has reported again. The caller must write n.
+// noteReturn clears the lost flag of a node that has reported again. The caller must store n.
 func noteReturn(n *model.Node) {
-	// A node that hasn't been ready since a cluster restore was fenced by a timeout and not by an operator, so the
-	// fence can be lifted too.
+	// If the node hasn't been ready since the cluster was restored from a snapshot, it was fenced by a timeout rather
+	// than by an operator. Such a fence can be lifted too.
 	if n.IsLost && n.Reason == reasonRestored {
 		n.FencedAt = time.Time{}
 	}
@@ -176,7 +178,8 @@ func (t nodeRules) removeLost(n *model.Node) {
 	t.addEventOf("node.removed", n, "", "lost node "+n.Name+" removed from the cluster")
 }
 
-// isReplacedBy reports whether a new node with this ID and name replaces a lost node, and so may have the same GPUs.
+// isReplacedBy reports whether a joining node with this ID and name replaces the node lost. If so, the new node may
+// have the same GPUs.
 func isReplacedBy(lost *model.Node, id, name string) bool {
 	return lost.IsLost && !lost.Reachable && lost.ID != id && strings.EqualFold(lost.Name, name)
 }
@@ -208,10 +211,11 @@ func (v View) RemovedNodeID(ref string) string {
 	return latest.Node
 }
 
-// WhyServersRefuse explains why a server won't accept an instance's files from a worker, as a phrase that follows the
-// server's name. That's normally ServerRefusesDisk. If the worker is gone, the phrase instead gives the command that
-// trusts just that worker's backups.
+// WhyServersRefuse explains why a server won't accept an instance's files from a worker, as a phrase that completes
+// "node NAME ...". The phrase is normally ServerRefusesDisk. If the worker is gone, it instead gives the command for
+// trusting just that worker's backups.
 func WhyServersRefuse(in memdb.Reader, inst *model.Instance) string {
+	// Find the volume that the files come from: the instance's own, or the source of the backup that it starts from.
 	v := volumes.Get(in, "id", inst.Volume)
 	if b := backups.Get(in, "id", inst.FromBackup); b != nil {
 		v = volumes.Get(in, "id", b.Subject.ID)

@@ -18,7 +18,8 @@ import (
 // AcceptNode lets runs use the new or changed hardware of a worker.
 type AcceptNode struct {
 	Node string `cbor:"1,keyasint"`
-	// IfIndex is the WaitingIndex of the offers that the caller reviewed. If it is zero, any offers are accepted.
+	// IfIndex is the Offers.WaitingIndex that the caller saw when reviewing the offers. The command fails if the offers
+	// have changed since. Zero skips this check.
 	IfIndex uint64 `cbor:"2,keyasint,omitempty"`
 }
 
@@ -58,8 +59,8 @@ func (t nodeRules) reviewOffers(n *model.Node, r *model.Report) {
 		return
 	}
 
-	// Skip a report that says nothing about hardware or readiness. Readiness counts because it lets the node get runs
-	// again after a restore, which may have brought back old device rows.
+	// Skip a report that says nothing about hardware or readiness. Readiness matters after a cluster restore: becoming
+	// ready lets the node take runs again, and the restore may have brought back outdated device rows.
 	if r.Parts() == 0 && r.Ready == nil {
 		return
 	}
@@ -69,7 +70,7 @@ func (t nodeRules) reviewOffers(n *model.Node, r *model.Report) {
 		previous = *n.Offers
 	}
 
-	// Take over what the worker has just reported, which the caller has already copied to n.
+	// Merge in what the worker has just reported. The caller has already copied it from the report to n.
 	reported := previous
 	if r.Facts != nil {
 		reported.Facts = new(n.Facts)
@@ -78,9 +79,9 @@ func (t nodeRules) reviewOffers(n *model.Node, r *model.Report) {
 		reported.Shares = n.Shares
 	}
 
-	// The hardware that a worker joins with is accepted automatically. It is reported in parts, such as the GPUs and
-	// the shared directories, and a worker could hold one back to get later hardware accepted. So each part is accepted
-	// this way only once, within JoiningTime, and only until the worker is ready.
+	// The hardware that a worker joins with is accepted automatically. The worker reports it in parts, such as the GPUs
+	// and the shared directories, and could withhold a part in order to slip in other hardware later. So each part is
+	// accepted this way only once, within JoiningTime, and only until the worker is ready.
 	policy := t.cluster().AutoAccept
 	stillJoining := !t.at.After(n.CreatedAt.Add(model.JoiningTime))
 	var partsToAccept model.ReportParts
@@ -92,7 +93,7 @@ func (t nodeRules) reviewOffers(n *model.Node, r *model.Report) {
 		reported.Unreported = 0
 	}
 
-	// From here on, n.Offers is up to date. Comparing it with previous shows what to announce.
+	// From here on, n.Offers is up to date. Announce how it differs from previous.
 	n = t.storeOffers(n, reported, partsToAccept)
 	newlyAccepted := fit.NewAccepted(previous.Accepted).Uncovered(n.Offers.Accepted)
 	if len(newlyAccepted) > 0 {
@@ -112,8 +113,8 @@ func (t nodeRules) reviewOffers(n *model.Node, r *model.Report) {
 	}
 }
 
-// storeOffers accepts the offers that come from the report parts in accept. It then writes the node and its devices so
-// that runs fit only on accepted hardware, and returns the updated node.
+// storeOffers stores offers as a node's Offers, after accepting those that come from the report parts in accept. It
+// updates the node and its devices so that runs can use only accepted hardware, and returns the updated node.
 func (t nodeRules) storeOffers(old *model.Node, offers model.Offers, accept model.ReportParts) *model.Node {
 	nodeDevices := slices.Collect(devices.Scan(t, "node", old.ID))
 	current := fit.OffersOf(offers.Facts, offers.Shares, nodeDevices)
@@ -155,7 +156,7 @@ func (t nodeRules) storeOffers(old *model.Node, offers model.Offers, accept mode
 	return &n
 }
 
-// revokeGPU removes the accepted offers for a GPU that has left its node for good.
+// revokeGPU removes the accepted offers for a GPU that has permanently left its node.
 func (t nodeRules) revokeGPU(d *gpu.Device) {
 	old := nodes.Get(t, "id", d.Node)
 	if old.Offers == nil {

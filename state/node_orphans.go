@@ -46,8 +46,8 @@ func (c *AdoptOrphan) apply(t *entryTx) error {
 			Advise("Try again when it's reachable")
 	}
 
-	// The container knows its volume only by the name on the node's disk, which can differ from the volume's ID. Look up
-	// the ID, and give the volume back to the instance if it was detached.
+	// The container knows its volume only by the name on the node's disk, which can differ from the volume's ID. Look
+	// up the ID, and give the volume back to the instance if it was detached.
 	volumeID := orphan.Volume
 	if v := volumeOfFile(t, orphan.Volume); v != nil {
 		volumeID = v.ID
@@ -70,6 +70,7 @@ func (c *AdoptOrphan) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "can't adopt container %s: %s", orphan.Container, why)
 	}
 
+	// The run must pass the same limits and budgets as a new one.
 	request := newAdmissionRequest(t, run, placement, t.at)
 	if denial := t.admit(request); denial != nil {
 		return denial
@@ -84,7 +85,7 @@ func (c *AdoptOrphan) apply(t *entryTx) error {
 	}
 
 	uptimeMS := c.Stamp.BoottimeMS - orphan.Started.BoottimeMS
-	t.books().Adopt(run.ID, uptimeMS) // the time so far isn't charged
+	t.books().Adopt(run.ID, uptimeMS) // start billing, without charging for the time so far
 	return nil
 }
 
@@ -100,7 +101,8 @@ func (t orphanRules) require(n *model.Node, container string) (*model.Orphan, er
 }
 
 // instanceToAdopt returns the instance that a quarantined container belongs to, or an error if the container can't
-// become its run. If the instance has a pending run, it ends that run.
+// become the instance's run. As a side effect, it ends the instance's pending run, if any, to make way for the
+// container.
 func (t orphanRules) instanceToAdopt(n *model.Node, o *model.Orphan) (*model.Instance, error) {
 	refuse := func(code model.Code, format string, args ...any) (*model.Instance, error) {
 		return nil, model.Errorf(code, "can't adopt container %s: %s", o.Container, fmt.Sprintf(format, args...))
@@ -123,10 +125,10 @@ func (t orphanRules) instanceToAdopt(n *model.Node, o *model.Orphan) (*model.Ins
 			n.Name)
 	case inst == nil || inst.Desired == model.DesiredDeleted:
 		return refuse(model.CodeConflict, "its instance no longer exists. %s", advice)
-	case inst.Group != "":
+	case inst.Group != "": // the instance is one rank (member) of a gang, which is a multi-node job
 		return refuse(model.CodeConflict,
 			"%s is part of a gang, whose ranks must start together. %s", inst.Name, advice)
-	case runs.Get(t, "id", o.Container) != nil:
+	case runs.Get(t, "id", o.Container) != nil: // a container has the same ID as its run
 		return refuse(model.CodeConflict,
 			"its run is already marked as finished. To start a new one: berth start %s", inst.Name)
 	}
@@ -144,7 +146,7 @@ func (t orphanRules) instanceToAdopt(n *model.Node, o *model.Orphan) (*model.Ins
 }
 
 // mismatch describes how a container's volume or devices differ from what its instance requests, or returns "" if they
-// match.
+// match. run is the run that was built for the container, and held lists the devices that the container is using.
 func (t orphanRules) mismatch(run *model.Run, held []model.DeviceAllocation) string {
 	r := &run.Resources
 	volume := VolumeOf(t, run)

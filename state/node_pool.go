@@ -18,7 +18,8 @@ import (
 // that list it can start runs there. In Workspace.Pools, the special name label.Open stands for all nodes that aren't
 // in a closed pool.
 
-// NodeRuleOf returns the rule for which nodes a workspace's run may use. An unknown workspace has no pools.
+// NodeRuleOf returns the rule that decides which nodes a run with resources r may use in the given workspace. An
+// unknown workspace is treated as having no pools.
 func NodeRuleOf(in memdb.Reader, workspace string, r *model.Resources) fit.NodeRule {
 	var pools []string
 	if w := workspaces.Get(in, "id", workspace); w != nil {
@@ -45,8 +46,8 @@ func closedPools(in memdb.Reader) (pools []string) {
 	return slices.DeleteFunc(slices.Compact(pools), func(pool string) bool { return pool == label.Open })
 }
 
-// changePools sets a workspace's pools, unless wanted is nil. Leaving them unchanged needs no permission, so that a
-// client can send back what it has read.
+// changePools sets a workspace's pools, unless wanted is nil. Only a cluster admin can change them, but anyone can set
+// them to their current value, so that a client can send back what it has read.
 func (t workspaceRules) changePools(w *model.Workspace, wanted *[]string) error {
 	if wanted == nil {
 		return nil
@@ -111,8 +112,8 @@ func describeOpenedPool(pool string) string {
 }
 
 // releasePools tells the caller, in the result's notice, which pools have become open to everyone because a workspace
-// was archived. Only a cluster admin may open a pool, so for anyone else that is an error. Call releasePools after
-// writing the archived workspace.
+// was archived. Only a cluster admin may open a pool, so it returns an error if anyone else would. Call releasePools
+// after writing the archived workspace.
 func (t workspaceRules) releasePools(old *model.Workspace) error {
 	var parts []string
 	for _, pool := range openedPools(t, old) {
@@ -127,13 +128,14 @@ func (t workspaceRules) releasePools(old *model.Workspace) error {
 	return nil
 }
 
-// checkGuaranteeInPools rejects a workspace's GPU guarantee if the nodes it may use have too few GPUs to cover it. w
-// doesn't have to be stored yet.
+// checkGuaranteeInPools rejects a workspace's guarantee (the number of GPUs that it is entitled to) if the nodes that
+// the workspace may use have too few GPUs to cover it. w doesn't have to be stored yet.
 func checkGuaranteeInPools(in memdb.Reader, w *model.Workspace) error {
 	closed := closedPools(in)
 	ownRule := fit.NewNodeRule("", w.Pools, closed)
 
-	// A workspace that has no GPUs outside w's nodes competes with w for them, so add up those workspaces' guarantees.
+	// If all the GPUs that another workspace can use are on w's nodes, its guarantee must be met there too. Add up
+	// those guarantees.
 	var guaranteedToOthers int64
 	for other := range workspaces.Scan(in, "guaranteed") {
 		if other.ID == w.ID {

@@ -8,8 +8,8 @@ import (
 	"berth/state/memdb"
 )
 
-// RemoveNode removes a node from the cluster for good. The node must have no runs. If removing it would lose data, the
-// caller must set LoseVolumes.
+// RemoveNode permanently removes a node from the cluster. The node must have no runs. If removing it would lose data,
+// the caller must set LoseVolumes.
 type RemoveNode struct {
 	Node        string `cbor:"1,keyasint"`
 	LoseVolumes bool   `cbor:"2,keyasint,omitempty"`
@@ -35,7 +35,7 @@ func (t nodeRules) drop(n *model.Node) {
 	t.forgetStore(n.ID)    // the backups stored on the node are gone
 	t.runs.settleAll(n.ID) // the node will never report its final run times, so close its runs' bills now
 
-	// Cancel the moves of volumes to this node.
+	// Cancel any moves of this node's volumes to other nodes.
 	for v := range volumes.Scan(t, "incoming") {
 		if v.Node == n.ID {
 			t.volumes.cancelMove(v, "the node was removed from the cluster")
@@ -50,7 +50,7 @@ func (t nodeRules) drop(n *model.Node) {
 	devices.DeleteAll(t, "node", n.ID)
 	reapRequests.DeleteAll(t, "id", n.ID)
 
-	// The logs that the node had yet to delete are gone with it.
+	// Mark the logs that the node had yet to delete as deleted, since they are gone with the node.
 	for r := range runs.Scan(t, "expiring", n.ID) {
 		updated := *r
 		updated.Log = model.LogDeleted
@@ -117,15 +117,15 @@ func (t volumeRules) describeOn(node string) (all []string) {
 // volume's row, drop marks the volume as lost. Otherwise it deletes the row.
 func (t volumeRules) drop(v *model.Volume, node *model.Node) {
 	t.cancelOpenBackup(v.Subject()) // a backup in progress can't finish
-	if v.KeepsBackups() {
+	if v.KeepsBackups() {           // already deleted, but the row must stay so that its backups can be restored
 		t.keepOnlyBackups(v)
 		return
 	}
 
 	if v.MayHaveData() && t.isKeptAsLost(v) {
 		lost := *v
-		lost.AwaitsMember = false // an array task that starts again gets a new volume
-		lost.TrimIndex = 0
+		lost.AwaitsMember = false // if the volume's array task starts again, it needs a new volume
+		lost.TrimIndex = 0        // cancel any request for the node to free space on the volume
 		if lost.AwaitsNode {
 			// The node isn't coming back, so the retention period starts now.
 			lost.AwaitsNode = false
@@ -162,7 +162,8 @@ func (t volumeRules) isKeptAsLost(v *model.Volume) bool {
 		// The row records the owner and storage policy, which still apply to the backups.
 		return true
 	default:
-		// Downloading an array's results must report which task's files were lost.
+		// If the volume belongs to a task of a job array, downloading the array's results must be able to report that
+		// this task's files were lost.
 		return v.Array != ""
 	}
 }

@@ -17,7 +17,7 @@ import (
 const maxPastBoots = 8
 
 // Report is an update from a node's agent about the node and its devices, runs and volumes. It is safe to apply twice.
-// Anything it says about another node or an earlier placement is ignored.
+// Anything it says about another node, or about an earlier placement of a run, is ignored.
 type Report struct {
 	model.Report `cbor:"1,keyasint"`
 }
@@ -67,7 +67,7 @@ func (c *Report) apply(t *entryTx) error {
 	for i := range c.Runs {
 		t.runs.applyReport(c.Node, &c.Runs[i], late)
 	}
-	t.runs.advanceGangs(c.Node) // a gang may have been waiting for one of these runs
+	t.runs.advanceGangs(c.Node) // a gang (a multi-node job) may have been waiting for one of these runs
 
 	for i := range c.Released {
 		t.devices.release(c.Node, &c.Released[i])
@@ -104,7 +104,7 @@ func (t runRules) applyFinalTimes(r *model.Report) {
 }
 
 // applyNodeAndDevices applies the parts of a report that describe the node and its devices. old is the node before the
-// report. The steps update the node's row, so each one reads it again.
+// report. Several steps update the node's row, so each later step reads the row again.
 func (t nodeRules) applyNodeAndDevices(old *model.Node, r *model.Report) {
 	t.applyReport(old, r)
 	if old != nil && r.Facts != nil && r.Facts.DriverVersion != old.Facts.DriverVersion {
@@ -128,7 +128,7 @@ func (t nodeRules) applyNodeAndDevices(old *model.Node, r *model.Report) {
 		t.devices.setBlocked(r.Node, nodes.Get(t, "id", r.Node).Orphans)
 	}
 
-	// A worker's hardware must be accepted before runs can use it.
+	// Runs can't use a worker's new hardware until it has been accepted.
 	t.reviewOffers(nodes.Get(t, "id", r.Node), r)
 }
 
@@ -154,7 +154,7 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 	if rebooted {
 		n.Orphans = nil
 		n.FencedAt = time.Time{}
-		resumeNode(&n)
+		resumeNode(&n) // lifts any automatic cordon and forgets the node's failures
 		n.PastBoots = append(slices.Clone(n.PastBoots), old.Stamp.BootID)
 		if extra := len(n.PastBoots) - maxPastBoots; extra > 0 {
 			n.PastBoots = n.PastBoots[extra:]
@@ -186,6 +186,7 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 		n.Shares = *r.Shares
 	}
 
+	// Record and announce a change in the node's readiness.
 	if r.Ready != nil && (n.Ready != r.Ready.Ready || n.Reason != r.Ready.Reason || n.Message != r.Ready.Message) {
 		n.Ready = r.Ready.Ready
 		n.Reason = r.Ready.Reason
@@ -213,7 +214,8 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 	}
 }
 
-// setFacts replaces a node's facts, and adds events for problems that have appeared or cleared.
+// setFacts replaces a node's facts (what its agent has found out about the machine), and adds events for problems that
+// have appeared or cleared.
 func (t nodeRules) setFacts(n *model.Node, facts *model.NodeFacts) {
 	t.addDiskEvent(n, facts.DiskProblem)
 
@@ -238,7 +240,7 @@ func (t nodeRules) setBasicFacts(n *model.Node, basic *model.BasicFacts) {
 	n.Facts.Version = basic.Version
 	n.Facts.ClusterVersion = basic.ClusterVersion
 
-	// Offers.Facts holds what a worker advertises, and its Facts are derived from that, so update both.
+	// A worker's Facts are derived from Offers.Facts, which holds what the worker advertises, so update that too.
 	if n.Offers != nil && n.Offers.Facts != nil {
 		facts := *n.Offers.Facts
 		facts.Version = basic.Version

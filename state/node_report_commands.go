@@ -11,9 +11,9 @@ import (
 	"berth/state/memdb"
 )
 
-// When a node reports a problem, it can suggest a command, which the web UI offers admins to copy. A compromised node
-// must not be able to trick them into running anything else, so the command is only stored if it tests, repairs or
-// clears the node's own hardware.
+// When a node reports a problem, it can suggest a shell command, which the web UI shows for admins to copy. A
+// compromised node must not be able to trick admins into running something harmful, so the command is stored only if it
+// tests, repairs or clears the node's own hardware.
 
 // nodeCommand matches the allowed commands that take a node name, and captures the name.
 var nodeCommand = regexp.MustCompile(`^berth admin (?:node check|device repair) ([^ /]+)(?:/\d+)?(?: --reboot)?$`)

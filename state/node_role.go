@@ -184,8 +184,8 @@ func (t nodeRules) demote(old *model.Node) {
 	n.Address = ""
 	n.DemotedAt = t.at
 
-	// Only workers have offers: the hardware that they advertise, for an admin to accept.
-	// Start with what the node has now.
+	// A worker has offers: the hardware that it advertises, which runs can use only once it has been accepted. Offer
+	// and accept everything that the node has now. storeOffers also writes the node.
 	offers := model.Offers{Facts: new(old.Facts), Shares: old.Shares}
 	worker := t.storeOffers(&n, offers, model.AllReportParts)
 	t.addEventOf("node.role_changed", worker, "", "node "+n.Name+" is now a worker")

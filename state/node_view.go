@@ -83,7 +83,8 @@ func (v View) describeNodeRun(n *model.Node, r *model.Run) model.NodeRun {
 	return shown
 }
 
-// afterDrain predicts what happens to an instance after a drain stops its run. It mirrors restarter.restartDrained.
+// afterDrain predicts what happens to an instance after a drain stops its run. Keep it in sync with
+// restarter.restartDrained, which makes the actual decision.
 func (v View) afterDrain(inst *model.Instance, run *model.Run) model.AfterStop {
 	policy := inst.RestartPolicy.WithDefault(inst.Kind)
 	if inst.Desired != model.DesiredRunning || !policy.ShouldRestart(model.PhaseLost) {
@@ -198,7 +199,8 @@ func (v View) UnreachableMessage(inst *model.Instance, now time.Time) (message s
 		fate = "Unless it reconnects, the node stops the instance by " + words.Time(deadline)
 	}
 
-	// Unless the run has a lease that will expire by itself, only fencing the node frees the instance.
+	// A lease is run time that was paid for in advance. Unless the run has one that will expire by itself, the only way
+	// to free the instance is to fence the node.
 	if v.ExpirableLease(run.ID) == nil {
 		fate += ". If the node is powered off, a cluster admin can fence it (berth admin node fence " + n.Name +
 			") so the instance can start elsewhere"

@@ -12,7 +12,8 @@ import (
 )
 
 // Admission decides whether limits, budgets and kill switches allow a run to start. It is checked when a user requests
-// the start, and again when the run is placed.
+// the start, and again when the run is placed on a node. A "gang" is a job whose runs, called "ranks", must all start
+// together.
 
 // admissionRequest asks whether a user's run may start in a workspace.
 type admissionRequest struct {
@@ -23,12 +24,13 @@ type admissionRequest struct {
 	quote billing.Quote
 	// minGrantMS is the least run time that the budgets must be able to pay for, in milliseconds.
 	minGrantMS int64
-	needs      RunTotals
+	// needs is what the run would count toward the limits on concurrent runs and GPUs.
+	needs RunTotals
 	// gangSize is how many runs with these needs start together, or 0 if the run isn't part of a gang.
 	gangSize int
 	// counted is true if the run has already been counted toward the monthly run limit.
 	counted bool
-	// If countsWaiting is set, queued interactive runs count as active, so users can't queue more than they may run.
+	// countsWaiting makes queued interactive runs count as active, so that users can't queue more than they may run.
 	countsWaiting bool
 	// leaving lists active runs that will end before this one starts. It must not contain duplicates.
 	leaving []*model.Run
@@ -69,6 +71,7 @@ func checkAdmission(in memdb.Reader, books *billing.Books, q admissionRequest) *
 		return denial
 	}
 	if denial := checkSizeLimits(in, q); denial != nil {
+		// The run exceeds a limit all by itself, but it may be able to start in an upcoming reservation.
 		return withLaterReservation(in, denial, q.quote.Run, q.at)
 	}
 	if denial := books.CheckBudgets(q.workspace.ID, q.user, q.quote, q.minGrantMS); denial != nil {
@@ -162,9 +165,9 @@ func (v View) booksWithout(leaving []*model.Run, at time.Time) *billing.Books {
 	return billing.ReadWithout(v, at, stoppable)
 }
 
-// findAffordablePlace returns a node and GPUs, free or not, at a price that the budgets can pay for a new run. If every
-// candidate is too expensive, it returns one of them, so that admission rejects the run right away. It returns nil if
-// no budget applies, or if no node has the requested GPUs.
+// findAffordablePlace looks for a node and GPUs, whether in use or not, whose price the budgets can cover for a new
+// run. If every candidate is too expensive, it returns one anyway, so that admission rejects the run right away. It
+// returns nil if no budget applies, or if no node has the requested GPUs.
 func (t runRules) findAffordablePlace(run *model.Run) (place *Suggestion) {
 	if !run.HasBudget && !t.books().HasBudget(run.Workspace, run.User) {
 		return nil

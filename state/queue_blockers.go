@@ -11,14 +11,14 @@ import (
 )
 
 // A blocker is an active run that holds resources a pending run is waiting for. The blocker's owner gets a notice
-// saying who is waiting, so that they can choose to stop it. Run.Notice records the latest one. Nothing in this file
-// stops a run.
+// saying who is waiting, so that they can choose to stop the blocker. Run.Notice records the latest notice. Nothing in
+// this file stops a run.
 
 // MaxBlockers is the maximum number of blockers recorded for one pending run.
 const MaxBlockers = 64
 
 // These limit how often a blocker's owner gets a new notice. If the waiting run belongs to the same user as the run in
-// the previous notice, noticeInterval must have passed. If it belongs to another user, minNoticeInterval is enough.
+// the previous notice, noticeInterval must have passed. For another user's run, minNoticeInterval is enough.
 const (
 	noticeInterval    = 24 * time.Hour
 	minNoticeInterval = time.Hour
@@ -70,8 +70,8 @@ func (t placer) setBlockers(id string, blockers []string) {
 	}
 }
 
-// nextNotice returns the notice that blocker should now have about waiting, or nil if nothing changes. blocker may be
-// nil.
+// nextNotice returns the notice that blocker should now have about the run waiting, or nil if its notice doesn't need
+// to change. blocker may be nil.
 func nextNotice(in memdb.Reader, blocker, waiting *model.Run, now time.Time) *model.Notice {
 	if blocker == nil || !blocker.Phase.IsActive() {
 		return nil
@@ -141,7 +141,7 @@ func InTheWayMessage(in memdb.Reader, blocker *model.Run, canSee func(workspace 
 		who = fmt.Sprintf("%s (%s)", instanceName(in, waiting), waiting.User)
 	}
 
-	needs := GrantOn(in, blocker.Node, waiting.Resources)
+	needs := GrantOn(in, blocker.Node, waiting.Resources) // with the CPUs and memory that it would get on this node
 	what := words.Count(needs.GPUCount, "GPU")
 	switch {
 	case waiting.Reason == "waiting_for_cpu":
@@ -155,7 +155,7 @@ func InTheWayMessage(in memdb.Reader, blocker *model.Run, canSee func(workspace 
 		what = "a fraction of a GPU"
 	}
 
-	if waiting.Size > 0 {
+	if waiting.Size > 0 { // the run is one rank (member) of a multi-node job
 		what += fmt.Sprintf(" per rank (%d ranks)", waiting.Size)
 	}
 

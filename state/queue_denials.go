@@ -10,7 +10,7 @@ import (
 // day.
 type denialCount struct {
 	Workspace string `cbor:"1,keyasint"`
-	// Day is 0 in the row that holds the total for all old days, which foldDenials merges.
+	// Day is 0 in a special row that holds the total for old days. foldDenials merges old rows into it.
 	Day   model.Day  `cbor:"2,keyasint"`
 	Code  model.Code `cbor:"3,keyasint"`
 	Count int64      `cbor:"4,keyasint"`
@@ -20,7 +20,8 @@ var denials = memdb.NewTable("denials", func(d *denialCount) []byte {
 	return memdb.Key(d.Workspace, billing.DayKey(d.Day), string(d.Code))
 })
 
-// countDenial counts a denied start. It ignores errors that didn't come from admission.
+// countDenial counts a denied start. It ignores errors that didn't come from admission (the check of limits, budgets
+// and so on).
 func (t *entryTx) countDenial(workspace string, code model.Code) {
 	if workspace == "" || !code.IsAdmission() {
 		return

@@ -10,8 +10,8 @@ import (
 )
 
 // This file lets the scheduler skip most of a long queue. A queue group is one user's pending runs that request the
-// same resources and wait for the same reason. (It's unrelated to Run.Group, which identifies a gang.) Even a long
-// queue usually has only a few groups, and while the first runs in a group can't start, neither can the rest.
+// same resources and wait for the same reason. (It's unrelated to Run.Group, which identifies a multi-node gang.) Even
+// a long queue usually has only a few groups, and if the first runs in a group can't start, neither can the rest.
 
 // queueGroupKey returns the prefix of a pending run's key in the "live" index. All runs in a group share it.
 func queueGroupKey(r *model.Run) []byte {

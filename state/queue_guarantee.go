@@ -10,10 +10,12 @@ import (
 	"berth/state/memdb"
 )
 
-// A guarantee is a number of GPUs that a workspace owns. Any GPUs that it uses beyond that are "borrowed", and a
-// workspace that is below its own guarantee may preempt the runs that use them. Run.Guaranteed marks the runs within
-// the guarantee. They keep the mark until they end, unless the guarantee is lowered. A pending run has the mark while
-// it waits for the runs that it is preempting to stop.
+// A guarantee is a number of GPUs that a workspace is entitled to. Any GPUs that it uses beyond that are "borrowed",
+// and a workspace that is below its own guarantee may preempt the runs that use them.
+//
+// Run.Guaranteed marks the runs within the guarantee. They keep the mark until they end, unless the guarantee is
+// lowered. A pending run has the mark while it waits for the runs that it is preempting to stop. A gang (a job whose
+// runs, called ranks, start and stop together) is treated as a unit.
 
 // GuaranteedGPUs returns the sum of all workspaces' guarantees.
 func GuaranteedGPUs(in memdb.Reader) (sum int64) {
@@ -27,8 +29,8 @@ func GuaranteedGPUs(in memdb.Reader) (sum int64) {
 // no cluster admin has accepted don't count.
 func IsWholeGPU(d *gpu.Device) bool { return d.Parent == "" && !d.Missing && !d.Unaccepted }
 
-// GuaranteeLeft returns how much more a workspace may preempt, in thousandths of a GPU. That's its guarantee, minus the
-// GPUs of its active runs and those that its pending runs are already preempting.
+// GuaranteeLeft returns how much of a workspace's guarantee is still unclaimed, in thousandths of a GPU. That's the
+// guarantee, minus the GPUs of the workspace's active runs and those that its pending runs are already preempting.
 func GuaranteeLeft(in memdb.Reader, workspace string) int64 {
 	left := workspaces.Get(in, "id", workspace).GuaranteedMilli()
 	if left == 0 {
@@ -45,8 +47,8 @@ func GuaranteeLeft(in memdb.Reader, workspace string) int64 {
 	return max(0, left)
 }
 
-// lendersOf returns the nodes on which a workspace's runs can be preempted, as one rule for each "lender": each other
-// workspace that has a guarantee.
+// lendersOf returns one rule for each "lender", that is, each other workspace that has a guarantee. The rule selects
+// the nodes that the lender can use, which is where it can preempt this workspace's runs.
 func lendersOf(in memdb.Reader, workspace string) (lenders []fit.NodeRule) {
 	for w := range workspaces.Scan(in, "guaranteed") {
 		if w.ID != workspace {
@@ -70,7 +72,7 @@ func isWithinReach(in memdb.Reader, run *model.Run, rules ...fit.NodeRule) bool 
 }
 
 // isExposedTo reports whether one of the lenders could need a run's GPUs. Normally the run must be on a node that the
-// lender can use. But if there is a cluster-wide limit, a run on any node can be what keeps the lender from starting.
+// lender can use. But if there is a cluster-wide limit, a run on any node can keep the lender's runs from starting.
 func isExposedTo(in memdb.Reader, run *model.Run, lenders []fit.NodeRule) bool {
 	return len(lenders) > 0 && (isWithinReach(in, run, lenders...) || hasClusterLimit(in))
 }
@@ -103,8 +105,8 @@ func GuaranteeUsageOf(in memdb.Reader, w *model.Workspace) *model.GuaranteeUsage
 	return u
 }
 
-// noteGuaranteeChange is called when a row is written, with its old value (was) and its new one. If the write could
-// change which runs are guaranteed, it queues the row's workspace for applyGuarantees.
+// noteGuaranteeChange is called when a row is written, with the row's values before and after the write. If the write
+// could change which runs are guaranteed, it queues the row's workspace for applyGuarantees.
 func (t *entryTx) noteGuaranteeChange(was, row any) {
 	workspace := ""
 	switch updated := row.(type) {
@@ -170,7 +172,7 @@ func (t runRules) competingRuns(workspace string, includesOthers bool) (gangs []
 		}
 	}
 
-	precedence := func(r *model.Run) int {
+	precedence := func(r *model.Run) int { // lower values come first
 		switch {
 		case !r.Guaranteed:
 			return 2
@@ -196,7 +198,7 @@ func (t runRules) competingRuns(workspace string, includesOthers bool) (gangs []
 	return gangs
 }
 
-// setGuaranteed updates Run.Guaranteed. A run that becomes guaranteed is no longer preempted.
+// setGuaranteed updates Run.Guaranteed. If the run becomes guaranteed, any pending preemption of it is canceled.
 func (t runRules) setGuaranteed(run *model.Run, guaranteed bool) {
 	if run.Guaranteed == guaranteed {
 		return

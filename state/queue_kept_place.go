@@ -18,20 +18,21 @@ import (
 // Instance.KeptPlace to the ID of the old run. The scheduler then gives that run's place to nobody else.
 //
 // The next run isn't created until the old one has ended. Until then it is "promised": Instance.NextRun holds its ID.
+// A gang is a job whose members, called ranks, restart together. Any other instance is treated as a gang of one.
 
 // keptPlaceSlack is how long a node has to release and test the GPUs during a restart.
 const keptPlaceSlack = 3 * time.Minute
 
-// The first part of each run's startup is free, so repeated restarts could hold a place without paying for it. A series
-// of restarts loses its place once its free time exceeds its charged time by maxFreeHold. Each restart counts as at
-// least minFreeHold of free time.
+// The first part of each run's startup isn't charged, so repeated restarts could hold a place without paying for it.
+// A series of restarts loses its place once its uncharged ("free") time exceeds its charged time by maxFreeHold. Each
+// restart counts as at least minFreeHold of free time.
 const (
 	maxFreeHold = 3 * time.Minute
 	minFreeHold = 5 * time.Second
 )
 
-// freeHoldAfter returns the Run.FreeHoldMS for the run that replaces old: the free time that the series of restarts has
-// had so far, minus its charged time.
+// freeHoldAfter returns the Run.FreeHoldMS for the run that replaces old: the total free time in the series of restarts
+// so far, minus the total charged time.
 func freeHoldAfter(old *model.Run) int64 {
 	held := old.Times.Ended.Sub(old.Times.Assigned)
 	free := held - time.Duration(old.ChargedMS)*time.Millisecond
@@ -101,8 +102,8 @@ func (t instanceRules) whyPlaceIsLost(inst *model.Instance, run *model.Run) stri
 		return ""
 	}
 
-	// A restart starts the max duration over, which amounts to extending the current run. So the place is kept only if
-	// the caller would be allowed that extension.
+	// A restart resets the clock on the max duration, which amounts to extending the current run. So the place is kept
+	// only if the caller would be allowed that extension.
 	var extended int64 // in seconds; zero means unlimited
 	if inst.Spec.MaxDuration != 0 {
 		elapsed := int64(t.at.Sub(run.Times.Assigned) / time.Second)
@@ -111,7 +112,8 @@ func (t instanceRules) whyPlaceIsLost(inst *model.Instance, run *model.Run) stri
 	return t.view().MaxDurationBlocker(run, extended, t.env.Caller, t.at)
 }
 
-// hasCapacityToGrow reports whether a node has enough CPU and memory to restart an active run with the resources in next.
+// hasCapacityToGrow reports whether a node has enough CPU and memory to restart an active run with the resources in
+// next.
 func hasCapacityToGrow(in memdb.Reader, node *model.Node, run *model.Run, next model.Resources) bool {
 	free := fit.NodeCapacity(&node.Facts).Minus(UsedCapacity(in, node))
 	free = free.Plus(fit.CapacityOf(&run.Resources))
@@ -152,7 +154,7 @@ func (t instanceRules) stillKeepsPlace(inst *model.Instance, latest *model.Run) 
 	if latest.Phase != model.PhasePending {
 		return false
 	}
-	switch latest.Reason {
+	switch latest.Reason { // reasonVolume means that the run is waiting for its volume
 	case model.ReasonWaitingForPlacement, model.ReasonWaitingForKeptPlace, reasonVolume:
 		return true
 	}
@@ -184,7 +186,8 @@ func (t instanceRules) startPromisedRuns(ranks []*model.Instance) {
 		run.User = cmp.Or(rank.NextUser, run.User)
 
 		old := t.latestRun(rank)
-		// A run that keeps its place continues the old one, so a restart must not reset what limits how long it stays.
+		// A run that keeps its place is a continuation of the old one. Carry over the fields that limit how long it can
+		// hold the place, so that restarting doesn't get around them.
 		if rank.KeptPlace != "" {
 			// Each restart resets the max duration, and the owner can keep restarting, so the scheduler can't rely on
 			// when the run will end.

@@ -26,7 +26,8 @@ func CanBecomeOverdue(in memdb.Reader, run *model.Run, now time.Time) bool {
 	}
 
 	isRecent := func(at time.Time) bool { return now.Sub(at) < model.OverdueAfter }
-	gpuMilli := func(r *model.Run) int64 { return r.Resources.GPUMilli() * int64(max(1, r.Size)) } // for all ranks
+	// A multi-node job (a gang) has Size runs, which all count. Size is 0 for any other run.
+	gpuMilli := func(r *model.Run) int64 { return r.Resources.GPUMilli() * int64(max(1, r.Size)) }
 
 	for _, other := range overdueRunsOf(in, run.User) {
 		if isRecent(other.OverdueSince) {
@@ -56,7 +57,8 @@ func (t placer) endOtherOverdueRuns(placed *model.Run) {
 	}
 }
 
-// HasWaitedLong is the part of CanBecomeOverdue that doesn't depend on the user's other runs.
+// HasWaitedLong reports whether a run has waited long enough to become overdue, and isn't overdue already. It is the
+// part of CanBecomeOverdue that doesn't depend on the user's other runs.
 func HasWaitedLong(run *model.Run, now time.Time) bool {
 	if now.Sub(run.Since) < model.OverdueAfter || !run.OverdueSince.IsZero() {
 		return false
@@ -69,6 +71,9 @@ func waitsRegardlessOfOthers(run *model.Run) bool {
 	if run.AwaitsDependencies || run.Reason == model.ReasonRestartBackoff {
 		return true
 	}
+
+	// The run may be one that no node can take, or admission may have denied it. Of the admission rules, stopping other
+	// runs helps only with concurrency limits.
 	code := model.Code(run.Reason)
 	return code.IsImpossible() || (code.IsAdmission() && code != model.CodeConcurrency)
 }
@@ -90,8 +95,8 @@ func (t placer) markOverdue(run *model.Run) {
 		"moved to the front of the queue after waiting "+waited+"; runs that overtake it can now be preempted")
 }
 
-// isBound reports whether r is a queued run that others can overtake only on borrowed GPUs, because it is overdue or
-// has an elevated priority.
+// isBound reports whether r is a queued run that is overdue or has an elevated priority. Runs that overtake such a run
+// must yield to it later.
 func isBound(r *model.Run) bool {
 	hasPrecedence := !r.OverdueSince.IsZero() || r.Priority > 0
 	return r.Phase == model.PhasePending && hasPrecedence && !waitsRegardlessOfOthers(r)
@@ -129,14 +134,14 @@ func hasBoundRun(in memdb.Reader, matches func(waiting *model.Run) bool) bool {
 	return false
 }
 
-// noteOvertaking sets OvertookAt on n, a run that is being placed, if n overtakes a larger run that it must later yield
-// to. If n was itself overdue, it yields only to runs that became overdue earlier. The caller must write n.
+// noteOvertaking sets OvertookAt on a run that is being placed, if it overtakes a larger run that it must later yield
+// to. A run that was itself overdue yields only to runs that became overdue earlier. The caller must store placed.
 func (t placer) noteOvertaking(n *model.Run) {
 	if !n.OvertookAt.IsZero() {
 		return
 	}
 
-	// HasOvertaken depends on OvertookAt, so set it first, and clear it again if no run was overtaken.
+	// HasOvertaken depends on OvertookAt, so set the field first, and clear it again if no run was overtaken.
 	n.OvertookAt = earliestKnown(n.OverdueSince, t.at)
 	isOvertaken := func(waiting *model.Run) bool {
 		return n.HasOvertaken(waiting) && isLarger(waiting, n) && competesWith(t, n, waiting)

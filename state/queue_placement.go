@@ -17,7 +17,7 @@ import (
 
 // The scheduler runs on the leader and only suggests what to do with each pending run. This file applies those
 // suggestions. The state may have changed since the scheduler read it, so everything is checked again here. To "place"
-// a run is to assign it to a node and devices.
+// a run is to assign it to a node and devices. A "gang" is a job whose runs, called ranks, must be placed together.
 
 // PlaceRuns applies the scheduler's suggestions for a batch of pending runs. It checks admission (limits, budgets and
 // so on) again for each run.
@@ -41,11 +41,12 @@ const (
 	SuggestPlace SuggestionKind = 0
 	// SuggestWait leaves the run in the queue, with Reason and Message.
 	SuggestWait SuggestionKind = 1
-	// SuggestFail means that no node could ever take the run. It fails with Reason and Message, unless it's a restart.
+	// SuggestFail means that no node could ever take the run. The run fails with Reason and Message, unless it's an
+	// automatic restart.
 	SuggestFail SuggestionKind = 2
 	// SuggestPreempt preempts Victims for PreemptReason. The run waits for Node and Devices, with Message.
 	SuggestPreempt SuggestionKind = 3
-	// SuggestOverdue marks the run as overdue.
+	// SuggestOverdue marks a run that has waited a long time as overdue, which moves it to the front of the queue.
 	SuggestOverdue SuggestionKind = 5
 )
 
@@ -57,9 +58,9 @@ type Suggestion struct {
 	Devices []model.DeviceAllocation `cbor:"2,keyasint,omitempty"`
 	Reason  string                   `cbor:"3,keyasint,omitempty"`
 	Message string                   `cbor:"4,keyasint,omitempty"`
-	// Stamp is the time of the node's latest heartbeat, on the node's boot clock. The run's first lease, which is how
-	// long it may continue without contacting the cluster, counts from then. If Stamp is nil, the run doesn't start
-	// until the lease is next renewed.
+	// Stamp is the time of the node's latest heartbeat, on the node's boot clock. A lease is how long a run may
+	// continue without contact with the cluster, and the run's first lease is measured from Stamp. If Stamp is nil, the
+	// run doesn't start until its lease is next renewed.
 	Stamp *model.BootTimestamp `cbor:"6,keyasint,omitempty"`
 	// PlaceReserved is true if the run must wait, but resources are being kept free for it.
 	PlaceReserved bool `cbor:"7,keyasint,omitempty"`
@@ -79,7 +80,7 @@ func (c *PlaceRuns) apply(t *entryTx) error {
 		rest = rest[count:]
 	}
 
-	// A run placed ahead of a reservation must know from the start when it will have to give way.
+	// If a newly placed run will be in the way of an upcoming reservation, warn it right away of when it must stop.
 	t.calendar.updateRuns()
 	return nil
 }
@@ -112,8 +113,8 @@ func (t placer) admitAndApply(run *model.Run, s *Suggestion) {
 	request := newAdmissionRequest(t, run, s, t.at)
 	denial := t.admit(request)
 
-	// A run held back for crash looping keeps that reason. If it were waiting for a concurrency limit instead, it could
-	// preempt other runs under that limit.
+	// If a run is held back because it keeps crashing, don't replace that reason with a concurrency limit. A run that
+	// waits for a limit may preempt other runs under the limit, and a crashing run must not.
 	crashLooping := s.Kind == SuggestWait && s.Reason == model.ReasonCrashLoop
 	keepsCrashLoopReason := crashLooping && denial != nil && denial.Code == model.CodeConcurrency
 	if denial != nil && !keepsCrashLoopReason {
@@ -169,8 +170,8 @@ func (s *Suggestion) FailsRun(run *model.Run) bool {
 }
 
 // place assigns an admitted run to a node and devices, or returns why it can't be placed there. Every run with a
-// container is placed through this function. It also locks in the run's price, and reserves the money for its first
-// lease (the run time that is paid for in advance).
+// container is placed through this function. It also locks in the run's price, q, and reserves the money for the run's
+// first lease, which is paid for in advance.
 func (t placer) place(run *model.Run, s *Suggestion, q billing.Quote) (reason, message string) {
 	node := nodes.Get(t, "id", s.Node)
 	if node == nil {
@@ -191,7 +192,8 @@ func (t placer) place(run *model.Run, s *Suggestion, q billing.Quote) (reason, m
 		return reason, message
 	}
 
-	// The epoch is the placement's position in the Raft log. An adopted run keeps the epoch of its existing container.
+	// The epoch identifies this placement by its position in the Raft log. A run that adopts an existing container
+	// (see AdoptOrphan) keeps that container's epoch.
 	epoch := cmp.Or(run.Epoch, t.epoch())
 	reason, message = t.devices.reserve(run, node, s.Devices, epoch)
 	if reason != "" {
@@ -220,7 +222,7 @@ func (t placer) assign(
 	n.Blockers = nil
 	n.RequiresLogin = t.cluster().RequiresLogin
 
-	// Count the run, grant its first lease, and attach its volume.
+	// Count the run toward the monthly limit, grant its first lease, and attach its volume.
 	t.countMonthlyRun(&n)
 	meter := billing.NewMeter(&n, instances.Get(t, "id", n.Instance), q)
 	t.books().Start(meter, s.Stamp, node.Stamp.BootID)
@@ -259,9 +261,9 @@ func (t placer) checkNode(node *model.Node, run *model.Run, volume *model.Volume
 		StorageMiB: addedStorage(t, run, volume),
 	}
 
-	// Each GPU comes with a share of the node's CPUs and memory. What is set aside for other GPUs counts as used. That
-	// doesn't apply to an adopted run, whose container is already on the node. Only such a run has an epoch this early.
-	adopted := run.Epoch != (gpu.Epoch{})
+	// Each GPU comes with a share of the node's CPUs and memory, and the shares set aside for other GPUs count as used.
+	// An adopted run is exempt from this rule, because its container is already on the node.
+	adopted := run.Epoch != (gpu.Epoch{}) // no other run has an epoch before it is placed
 	inst := instances.Get(t, "id", run.Instance)
 	beforeRestart := runs.Get(t, "id", inst.KeptPlace) // nil unless the instance is restarting in place
 	usedBy := "runs"
@@ -345,7 +347,7 @@ func CountNodeRuns(in memdb.Reader, node string) int {
 
 // UsedCapacity returns the resources used by a node's active runs, caches, volumes and backups. A run without a volume
 // uses the storage that it requested. Detached volumes count, but lost ones don't. A volume that is being moved counts
-// on both nodes. Backups count only as far as they exceed the node's backup reserve.
+// on both nodes. Backups count only to the extent that they exceed the space that the node reserves for them.
 func UsedCapacity(in memdb.Reader, n *model.Node) (used fit.Capacity) {
 	node := n.ID
 	stored := StorageOn(in, node)

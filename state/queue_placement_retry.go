@@ -24,8 +24,9 @@ type FailedPlaces struct {
 // maxEarlierRuns is how many of an instance's runs FailedPlaces looks back through.
 const maxEarlierRuns = 8
 
-// FailedPlaces returns the places where the runs just before run failed, or nil if there are none. For a rank of a
-// gang, it includes the places of all ranks. The run doesn't have to be stored yet, but its instance does.
+// FailedPlaces returns the places where the runs just before run failed, or nil if there are none. If run is one rank
+// (member) of a gang, the places of all ranks are included. The run doesn't have to be stored yet, but its instance
+// does.
 func (v View) FailedPlaces(run *model.Run) *FailedPlaces {
 	inst := v.Instance(run.Instance)
 	if inst == nil {
@@ -50,7 +51,7 @@ func (v View) FailedPlaces(run *model.Run) *FailedPlaces {
 		return nil
 	}
 
-	// If an automatic restart follows a run that never worked, it waits a while for a different place.
+	// If this is an automatic restart after a run that failed quickly, wait a while for a different place.
 	restartOutsideGang := run.Restarts > 0 && inst.Group == ""
 	if restartOutsideGang && !hasWorked(failed.Latest, v.At()) && !isArrayIdle(v, run) {
 		failed.WaitUntil = map[string]time.Time{}
@@ -82,7 +83,8 @@ var neutralStopReasons = []string{
 	model.ReasonGPUDrained, model.ReasonReserved, model.ReasonGangRankEnded,
 }
 
-// addSeries walks back from run through the runs that it replaced, and adds their places for as long as they failed.
+// addSeries walks back from run through the runs that it replaced, and adds the place of each one that failed. It skips
+// runs that were stopped for a neutral reason, and stops at any other run.
 func (f *FailedPlaces) addSeries(in memdb.Reader, run *model.Run) {
 	for range maxEarlierRuns {
 		if run == nil || run.Node == "" {
@@ -117,8 +119,8 @@ func (f *FailedPlaces) add(in memdb.Reader, run *model.Run) {
 // there. The wait is model.MaxRestartDelay per failure, counted from the latest one. It is bounded because the
 // workload itself may be at fault. A successful run in that place clears its failures, which ends the wait.
 //
-// The place is only suspect if another job or task failed there too, either at about the same time as failedRun or as
-// part of a longer series. Otherwise waitUntil returns the zero time.
+// The place is suspect only if another job or task failed there too, either at about the same time as failedRun or as
+// part of a longer series. If the place isn't suspect, waitUntil returns the zero time.
 func waitUntil(in memdb.Reader, failures gpu.RunFailures, failedRun *model.Run) time.Time {
 	implicatesPlace := func(f gpu.RunFailure) bool {
 		other := runs.Get(in, "id", f.Run)

@@ -16,12 +16,13 @@ import (
 
 // A pending run can preempt active runs, which are then called its "victims". model/queue_preempt.go defines the
 // reasons for doing so: to claim a workspace's GPU guarantee, for a higher priority, to stop runs that overtook it, or
-// to let an interactive run start ahead of the same user's array tasks.
+// to let an interactive run start ahead of the same user's array tasks. A gang (a job whose runs, called ranks, start
+// and stop together) preempts and is preempted as a whole.
 //
 // Preemption takes two steps, each of which the scheduler suggests in a log entry. The first suggestion warns the
 // victims. The second, sent once the warning has run out, stops them. Both steps check every condition (see
 // checkPreemption). If nobody needs the resources anymore, the second suggestion never comes, and the Tick command
-// withdraws the warning. A reason that has no warning time skips the first step.
+// withdraws the warning. If the reason for the preemption requires no warning, the first step is skipped.
 
 // MightPreemptForLimit reports whether preempting active runs might unblock a pending run that is held back by a limit.
 func MightPreemptForLimit(in memdb.Reader, waiting *model.Run) bool {
@@ -34,10 +35,11 @@ func MightPreemptForLimit(in memdb.Reader, waiting *model.Run) bool {
 	return false
 }
 
-// HasPreemptReason is a cheap test of whether a search for victims could succeed for the given reason. Set limited if
-// the waiting run is held back by a limit. If limited is false, HasPreemptReason doesn't consider starting a new
-// preemption for a guarantee. The caller checks that with GuaranteeLeft.
+// HasPreemptReason is a cheap test of whether a search for victims could succeed for the given reason. limited says
+// whether the waiting run is held back by a limit. If it isn't, HasPreemptReason ignores the possibility of starting a
+// new preemption for a guarantee, and the caller must check for that with GuaranteeLeft.
 func HasPreemptReason(in memdb.Reader, waiting *model.Run, reason model.PreemptReason, limited bool) bool {
+	// hasVictimIn reports whether the named index lists a run that waiting can preempt for this reason.
 	hasVictimIn := func(index string) bool {
 		isVictim := func(r *model.Run) bool { return reason.Against(r, waiting) == reason }
 		return memdb.First(memdb.Filter(runs.Scan(in, index), isVictim)) != nil
@@ -58,7 +60,8 @@ func HasPreemptReason(in memdb.Reader, waiting *model.Run, reason model.PreemptR
 	case model.PreemptOvertakers:
 		return isBound(waiting) && hasVictimIn("overtaking")
 	case model.PreemptOwnArray:
-		return limited && waiting.Kind == model.KindInteractive && hasVictimIn("node") // that index has all active runs
+		// The "node" index includes all active runs.
+		return limited && waiting.Kind == model.KindInteractive && hasVictimIn("node")
 	default:
 		return false
 	}
@@ -171,8 +174,8 @@ func (t placer) leadingPreemptionSize(placements []Placement) int {
 	return len(placements)
 }
 
-// PreemptionEnd returns when the victims will be stopped, and whether all of them have had the warning they're due.
-// The victims are stopped together, so that none is stopped for nothing.
+// PreemptionEnd returns when the victims will be stopped, and whether all of them have received the required warning.
+// The victims are stopped together, so that none is stopped needlessly if the preemption is later canceled.
 func PreemptionEnd(reason model.PreemptReason, victims []*model.Run, now time.Time) (end time.Time, allWarned bool) {
 	rule := reason.Rule()
 	for _, victim := range victims {
@@ -193,7 +196,7 @@ const reasonPreemptionRefused = "reclaim_refused"
 // checkPreemption returns the victims of a run or gang, including every rank of a victim's own gang. If the
 // preemption isn't allowed, it returns a reason and a message instead.
 func (t placer) checkPreemption(ranks []Placement) (victims []*model.Run, reason, message string) {
-	added := int64(0) // milli-GPUs that these ranks would add to the workspace's guaranteed usage
+	added := int64(0) // what these ranks would add to the workspace's guaranteed usage, in thousandths of a GPU
 	for i := range ranks {
 		run := runs.Get(t, "id", ranks[i].Run)
 		s := &ranks[i].Suggestion
@@ -319,7 +322,7 @@ func (t placer) victimsOf(run *model.Run, s *Suggestion) (victims []*model.Run, 
 func (t placer) fullClusterLimits(run *model.Run) []activeLimit {
 	limits := activeLimitsOf(t, t.workspace(run.Workspace), run.User)
 
-	// Drop the limits that aren't cluster-wide, and those that still have room.
+	// Drop the limits that aren't cluster-wide, and those that wouldn't be exceeded.
 	return slices.DeleteFunc(limits, func(limit activeLimit) bool {
 		clusterWide := limit.scope.Workspace == ""
 		if !clusterWide {
@@ -391,8 +394,8 @@ func (t placer) fitsWithout(run *model.Run, leaving, planned []*model.Run) bool 
 			return false
 		}
 
-		// A device that is being released will be free soon. IsKeptOff, above, has rejected the faults that matter to
-		// this run.
+		// Two problems are tolerated here. A device that is being released will be free soon. And IsKeptOff, above, has
+		// already rejected a device whose fault matters to this run.
 		const tolerated = fit.DeviceReleasing | fit.DeviceFaulty
 		problems := fit.DeviceStatus(d) | fit.CheckHardware(&d.Info, &run.Resources)
 		if problems&^tolerated != 0 {
@@ -424,7 +427,8 @@ func (t runRules) explainPreemption(victim, waiting *model.Run, reason model.Pre
 	}
 }
 
-// preemptionSlack is how long after a warning runs out the scheduler can still stop the run without warning it again.
+// preemptionSlack is how long a warning stays valid after it runs out. Until then, the scheduler can stop the victim
+// without warning it again.
 const preemptionSlack = 30 * time.Second
 
 // preemptionExpiresAt returns when Tick withdraws the warning of a victim that was never stopped, or the zero time if

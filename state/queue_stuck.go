@@ -35,8 +35,8 @@ func (t runRules) isStuck(run *model.Run) bool {
 	}
 }
 
-// announceIfStuck notifies the owner if run n is stuck, once per job and reason. A run with a start timeout is skipped,
-// because its owner is notified when it fails. The caller must store n.
+// announceIfStuck notifies the owner if a run is stuck, once per job and reason. A run with a start timeout is skipped,
+// because its owner will be notified when the timeout fails it. The caller must store run.
 func (t runRules) announceIfStuck(n *model.Run) {
 	alreadyAnnounced := n.StuckReason == n.Reason
 	hasStartTimeout := !n.ExpiresAt.IsZero()
@@ -52,7 +52,7 @@ func (t runRules) announceIfStuck(n *model.Run) {
 	}
 }
 
-// stuckKey is a run's key in the "stuck" index.
+// stuckKey returns a run's key in the "stuck" index, which lists the pending runs known to be stuck, by job and reason.
 func stuckKey(r *model.Run) []byte {
 	if r.StuckReason == "" || r.Phase != model.PhasePending {
 		return nil

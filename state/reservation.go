@@ -116,7 +116,7 @@ func (c *CreateReservation) newReservation(t *entryTx) *model.Reservation {
 	return r
 }
 
-// setPeriod sets when r starts and ends. A zero from means now. If until is zero, r lasts the given number of seconds.
+// setPeriod sets when r starts and ends. A zero from means now. If until is zero, seconds gives the length instead.
 func (t calendarRules) setPeriod(r *model.Reservation, from, until time.Time, seconds int64) {
 	if from.IsZero() {
 		from = t.at
@@ -254,7 +254,7 @@ type UpdateReservation struct {
 }
 
 func (c *UpdateReservation) apply(t *entryTx) error {
-	// This check can't be left to commandKinds, because TryReservation calls apply directly.
+	// The permission check in commandKinds isn't enough, because TryReservation bypasses it by calling apply directly.
 	if !t.env.isClusterAdmin() {
 		return t.deniedError("changing a reservation requires cluster admin rights")
 	}
@@ -282,7 +282,7 @@ func (c *UpdateReservation) apply(t *entryTx) error {
 	if err := t.calendar.chooseGPUs(r, reservedGPUs(old)); err != nil {
 		return err
 	}
-	if holderChanged { // tell the previous holder that they have lost the reservation
+	if holderChanged { // announce the loss to the previous holder; put then stores the reservation again
 		t.calendar.delete(old, "withdrawn", "reassigned by "+t.env.Principal)
 	}
 	t.calendar.put(r, "changed", "updated by")
@@ -393,7 +393,8 @@ func WithReservation(in memdb.Reader, d *gpu.Device) *gpu.Device {
 		shown.State = gpu.Unavailable
 	}
 
-	// The bookings are in order, so the first that has this GPU is the current or next one.
+	// A booking is the part of a reservation that is on one node. Bookings are sorted by time, so the first one with
+	// this GPU is the current or next one.
 	for _, b := range bookingsOn(in, d.Node) {
 		if slices.Contains(b.Host.GPUs, d.UUID) {
 			shown.Reservation = b.Name
@@ -469,7 +470,7 @@ func (v View) calendarDueAt() time.Time {
 	}
 
 	// Otherwise find the next time that something will change: a final warning, a start, an end, or the move of a
-	// reservation off a node that has been away too long.
+	// reservation off a node that has been unavailable too long.
 	for r := range Reservations(v) {
 		times := []time.Time{r.From.Add(-endWarning), r.From, r.Until}
 		for _, h := range r.Nodes {

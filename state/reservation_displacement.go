@@ -9,8 +9,8 @@ import (
 	"berth/state/fit"
 )
 
-// A run is displaced, or "in the way", if it holds resources that someone else's reservation needs. A displaced run is
-// first warned and then stopped.
+// A reservation sets aside GPUs for a user or workspace during a period of time. A run is displaced, or "in the way",
+// if it holds resources that someone else's reservation needs. A displaced run is first warned and then stopped.
 
 // updateRuns warns or stops the runs that are in the way of a reservation, and withdraws the warnings of runs that no
 // longer are. It reports whether it changed anything.
@@ -48,14 +48,15 @@ func (t calendarRules) updateRuns() (changed bool) {
 }
 
 // displace warns or stops a run that is in the way of a reservation, and reports whether it did either. The run is
-// warned right away, and again endWarning before the reservation starts. It is stopped early enough that its grace
-// period (from SIGTERM to SIGKILL) is over when the reservation starts.
+// warned right away, and again when the start of the reservation is endWarning away. It is stopped early enough that
+// its grace period (from SIGTERM to SIGKILL) is over when the reservation starts.
 func (t calendarRules) displace(run *model.Run, d fit.Displacement) (changed bool) {
 	grace := stopGrace(run)
 	oldWarning := run.Warnings.Of(model.ReasonReserved)
 
 	// d.At is when the run must be gone. Postpone that if necessary to give the run the minimum warning time, even if
-	// the reservation starts immediately or has just moved here from a broken GPU. An earlier warning counts.
+	// the reservation starts immediately or has just moved here from a broken GPU. If the run was warned before, the
+	// time given in that warning is late enough.
 	soonest := t.at.Add(model.PreemptWarningTime + grace)
 	if oldWarning != nil {
 		soonest = earliest(soonest, oldWarning.EndsAt)

@@ -36,7 +36,7 @@ func (t calendarRules) works(d *gpu.Device) bool {
 	}
 
 	// Conditions that pass quickly don't count as problems: cleanup after a run (DeviceReleasing), a test in progress
-	// and NVSwitch initialization. A run that exceeds its GPU fraction doesn't make the GPU unusable either.
+	// and NVSwitch initialization. Nor does a run that is using more than its fraction of the GPU.
 	problems := fit.DeviceStatus(d) &^ (fit.DeviceReleasing | fit.DeviceDrained)
 	if d.IsBeingTested() || d.Reason == gpu.ReasonFabricStarting {
 		problems &^= fit.DeviceUnhealthy | fit.DeviceFaulty
@@ -81,14 +81,14 @@ func (t calendarRules) canUseNodeOf(r *model.Reservation, d *gpu.Device) bool {
 	return NodeRuleOf(t, r.Workspace, &model.Resources{}).Allows(nodes.Get(t, "id", d.Node))
 }
 
-// canKeepGPU reports whether d can stay in r. It can't if it no longer exists (d is nil), or if r's workspace has lost
-// access to its node and the holder isn't using it.
+// canKeepGPU reports whether d can stay in r. The GPU must still exist (d isn't nil), and either r's workspace still
+// has access to its node, or the holder is using it.
 func (t calendarRules) canKeepGPU(r *model.Reservation, d *gpu.Device) bool {
 	return d != nil && (t.canUseNodeOf(r, d) || t.isInUse(r, d))
 }
 
-// isInUse reports whether r is active and its holder has a run on d whose GPUs all work. Such a GPU stays in the
-// reservation, because the run couldn't follow the reservation if it moved.
+// isInUse reports whether r is active and its holder has a run on d, with none of that run's GPUs broken. Such a GPU
+// stays in the reservation, because the run couldn't follow the reservation to other GPUs.
 func (t calendarRules) isInUse(r *model.Reservation, d *gpu.Device) bool {
 	if !r.IsActive || d == nil {
 		return false
@@ -107,9 +107,9 @@ func (t calendarRules) isInUse(r *model.Reservation, d *gpu.Device) bool {
 	return false
 }
 
-// portionOf returns the cores and memory that are reserved along with a device. Normally that is what a run gets with
-// the device. If the node's GPUs don't come with cores and memory, the whole node is split evenly among its GPUs, and
-// each GPU's share is split evenly among its MIG slices.
+// portionOf returns the cores and memory that are reserved along with a device. Normally that is what a run gets by
+// default with the device. If the node doesn't set aside cores and memory for its GPUs, the whole node is split evenly
+// among its GPUs, and each GPU's share is split evenly among its MIG slices.
 func (t calendarRules) portionOf(d *gpu.Device) fit.Capacity {
 	if d.LeftHost { // the GPU is no longer in the node
 		return fit.Capacity{}
@@ -150,7 +150,7 @@ func (t calendarRules) chooseGPUs(r *model.Reservation, preferred []string) erro
 	taken := t.findTakenGPUs(r)
 
 	// Note which GPUs are on the reservation's current nodes, and whether the search is limited to one node.
-	onlyNode := r.Node
+	onlyNode := r.Node // empty if any node will do
 	var onCurrentNodes []string
 	for _, h := range r.Nodes {
 		// If a failure has already moved the reservation off the requested node, any node will do.
@@ -175,7 +175,7 @@ func (t calendarRules) chooseGPUs(r *model.Reservation, preferred []string) erro
 	candidates = fit.PreferGPUs(candidates, onCurrentNodes, missing)
 	uuids = append(uuids, fit.ChooseGPUs(r, candidates, missing, t.at)...)
 
-	// Fall back on the current GPUs, so that a broken GPU with no replacement doesn't block a change.
+	// Make up any shortfall from the current GPUs, so that a broken GPU with no replacement doesn't block a change.
 	uuids = fillUp(uuids, current, r.GPUCount)
 	if len(uuids) < r.GPUCount {
 		return t.explainShortfall(r, len(uuids))
@@ -239,7 +239,7 @@ func (t calendarRules) addStops(r *model.Reservation, node *fit.FreeNode) {
 		run := runs.Get(t, "id", node.Runs[i].Run)
 		node.Stops[run.ID] = fit.Stop{ID: cmp.Or(run.Group, run.ID), LostWork: run.LostWork(start)}
 
-		// A stop that r itself causes isn't certain, because choosing other GPUs would spare the run.
+		// If the run is due to be stopped for r itself, ignore that stop, because choosing other GPUs would spare it.
 		if run.InTheWayOf == r.ID {
 			node.Runs[i].StopsAt = time.Time{}
 		}
@@ -287,8 +287,8 @@ func (t calendarRules) setGPUs(r *model.Reservation, uuids []string) (usable int
 // withBetterGPUs returns a copy of old in which unusable GPUs are replaced. usable is how many usable GPUs old has. It
 // returns nil if the reservation should stay where it is, for example because no other choice has more usable GPUs.
 func (t calendarRules) withBetterGPUs(old *model.Reservation, usable int) *model.Reservation {
-	// A move is urgent from an hour before the start (endWarning), or if the reservation has too few GPUs left.
-	// An urgent move can go to any node.
+	// A move is urgent if the reservation starts within an hour (endWarning), has already started, or has too few GPUs
+	// left. An urgent move can go to any node.
 	urgent := !t.at.Before(old.From.Add(-endWarning)) || len(reservedGPUs(old)) < old.GPUCount
 	onlyNode := old.Node
 	if urgent {

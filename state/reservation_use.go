@@ -12,9 +12,10 @@ import (
 	"berth/state/memdb"
 )
 
-// A cluster admin has already approved a reservation's GPUs for its holder, so concurrency limits (on runs and GPUs)
-// don't block a run that starts on GPUs currently reserved for its user. The run still counts toward those limits,
-// which continue to apply to runs that start elsewhere. Budgets and all other admission rules apply as usual.
+// A reservation sets aside GPUs for its holder, a user or workspace. A cluster admin has already approved that use, so
+// concurrency limits (on runs and GPUs) don't block a run that starts on GPUs currently reserved for its user. The run
+// still counts toward those limits, which continue to apply to runs that start elsewhere. Budgets and all other
+// admission rules apply as usual.
 
 // ownReservedGPUs returns the GPUs that are reserved for run's user at the given time and that suit the run.
 func ownReservedGPUs(in memdb.Reader, run *model.Run, at time.Time) (all []*gpu.Device) {
@@ -31,8 +32,8 @@ func ownReservedGPUs(in memdb.Reader, run *model.Run, at time.Time) (all []*gpu.
 	return all
 }
 
-// fitsInReservations reports whether the GPUs reserved for run's user at the given time would be enough for the run
-// and its gang, assuming that no other run is using them.
+// fitsInReservations reports whether the GPUs reserved for run's user at the given time would be enough for the run,
+// assuming that no other run is using them. If the run is one rank (member) of a multi-node gang, all ranks must fit.
 func fitsInReservations(in memdb.Reader, run *model.Run, at time.Time) bool {
 	milliPerRank := run.Resources.GPUMilli()
 	if milliPerRank == 0 {
@@ -97,8 +98,8 @@ func (v View) NeedsReservation(run *model.Run, now time.Time) bool {
 	return checkActiveLimits(v, v.Workspace(run.Workspace), run.User, needs, held) != nil
 }
 
-// withLaterReservation takes the denial of a run that is too large for a limit. If the run could start in an upcoming
-// reservation, it returns a new denial that says so. Otherwise it returns denial itself. run may be nil.
+// withLaterReservation refines the denial of a run that is too large for a limit. If the run could start in an upcoming
+// reservation, it returns a new denial that names the reservation. Otherwise it returns denial itself. run may be nil.
 func withLaterReservation(in memdb.Reader, denial *model.Error, run *model.Run, at time.Time) *model.Error {
 	if run == nil {
 		return denial
@@ -120,8 +121,8 @@ func withLaterReservation(in memdb.Reader, denial *model.Error, run *model.Run, 
 		soonest.Name, words.Time(soonest.From))
 }
 
-// FindObstacle explains what will keep r's holder from using all of its GPUs until it ends, such as a budget running
-// out. It returns the empty string if no obstacle is known.
+// FindObstacle explains what will keep r's holder from using all the reserved GPUs for the whole period, such as a
+// budget running out. It returns the empty string if no obstacle is known.
 func (m Costs) FindObstacle(r *model.Reservation) string {
 	w := m.Workspace(r.Workspace)
 	from := latestOf(r.From, m.at)

@@ -16,7 +16,10 @@ import (
 // Run.Phase records what has happened so far, and Run.Desired tells the node what to do. A run is "active" from the
 // time it's assigned to a node until it finishes.
 //
-// The methods of runRules never modify a stored run. They write a copy, which by convention is called n.
+// A job can have several runs at once: the tasks of an "array" are independent of each other, while the "ranks" of a
+// "gang" start and stop together.
+//
+// The methods of runRules never modify a stored run. They write a modified copy, which by convention is called n.
 
 var runs = &memdb.Table[model.Run]{
 	Name:   "runs",
@@ -63,7 +66,7 @@ var runs = &memdb.Table[model.Run]{
 		// Runs that were warned of a preemption, ordered by when Tick withdraws the warning.
 		{Name: "reclaimed", Key: func(r *model.Run) []byte { return dueKey(preemptionExpiresAt(r), r.ID) }},
 
-		// Each user's runs that are or once were overdue.
+		// Each user's runs that are or once were overdue, meaning that they waited long enough to jump the queue.
 		{Name: "overdue", Key: func(r *model.Run) []byte {
 			return memdb.KeyIf(!r.OverdueSince.IsZero(), r.User, r.ID)
 		}},
@@ -87,7 +90,7 @@ var runs = &memdb.Table[model.Run]{
 			return memdb.KeyIf(r.Log == model.LogDeleting, r.Node, r.ID)
 		}},
 
-		// Runs that FoldHistory can delete, ordered by when they finished.
+		// Finished runs that the FoldHistory command can delete, ordered by when they finished.
 		{Name: "ended", Key: func(r *model.Run) []byte {
 			endedMicros := uint64(max(0, r.Times.Ended.UnixMicro())) // #nosec G115 -- not negative
 			return memdb.KeyIf(isFoldable(r), endedMicros, r.ID)
@@ -112,7 +115,7 @@ var runs = &memdb.Table[model.Run]{
 		}},
 		{Name: "project", Key: func(r *model.Run) []byte { return memdb.KeyIf(r.Project != "", r.Project, r.ID) }},
 
-		// The runs on each volume. The first run is left out, because it has the same ID as the volume.
+		// The runs that have used each volume. A volume's first run is left out, because it has the volume's ID.
 		{Name: "volume", Key: func(r *model.Run) []byte {
 			return memdb.KeyIf(r.Volume != "" && r.Volume != r.ID, r.Volume, r.ID)
 		}},
@@ -130,7 +133,7 @@ var runs = &memdb.Table[model.Run]{
 // isRunOver reports whether a run has finished and its node has released its devices.
 func isRunOver(r *model.Run) bool { return r.Phase.IsTerminal() && !r.Unreleased }
 
-// These are the groups of runs used by CountRuns and by the "live" index.
+// RunsActive and RunsWaiting are the two groups of runs that CountRuns and the "live" index distinguish.
 const (
 	RunsActive  = "active"
 	RunsWaiting = "waiting"
@@ -143,7 +146,7 @@ func (t runRules) start(inst *model.Instance, id string) error {
 		return t.arrays.start(inst)
 	}
 
-	// If inst depends on other jobs, make it depend on the newest ones.
+	// If inst depends on other jobs, point its dependencies at the newest ones.
 	const keepsTasks = false
 	inst = t.dependencies.renew(inst, keepsTasks)
 	run := t.next(inst, id)
@@ -259,7 +262,7 @@ func (t runRules) next(inst *model.Instance, id string) *model.Run {
 	if prev := t.latestRun(inst); prev != nil {
 		run.Replaces = prev.ID
 
-		// Restarting with the same GPU fraction and memory doesn't reset the record of exceeding them.
+		// Restarting with the same GPU fraction and memory doesn't erase the record of having exceeded them.
 		was := prev.RequestedResources()
 		if was.GPUFraction == run.Resources.GPUFraction && was.MemoryMiB == run.Resources.MemoryMiB {
 			run.Overuse = prev.Overuse
@@ -286,7 +289,7 @@ func (t runRules) add(inst *model.Instance, run *model.Run, message string) {
 
 	t.shrinkReplaced(run.Replaces) // drop the previous run's large options to save space
 	t.addEventOf("run.pending", run, run.Reason, message)
-	t.volumes.continueFromBackup(run)
+	t.volumes.continueFromBackup(run) // does nothing unless the run's volume is on a lost node
 	if t.view().WithdrawnImage(run.Spec.ImageDigest) != nil {
 		t.withdrawnStarts.add(inst.ID)
 	}
@@ -315,9 +318,9 @@ func (t runRules) setWaitingReason(run *model.Run, reason string, why message.Te
 	t.addEventOf("run.waiting", &n, reason, why.Message)
 }
 
-// updateStartTimeout sets or clears the time at which run n fails because a limit keeps it from starting. Only
-// interactive runs time out, counting from their first denial, and not while they are just waiting for a GPU.
-// It also counts the denial if n's reason differs from oldReason. The caller must store n.
+// updateStartTimeout sets or clears the time at which run n fails because admission keeps denying it. Only interactive
+// runs time out, counting from their first denial, and not while they are just waiting for a GPU. If n's reason differs
+// from oldReason, updateStartTimeout also counts the denial in the workspace's usage. The caller must store n.
 func (t runRules) updateStartTimeout(n *model.Run, oldReason string) {
 	code := model.Code(n.Reason)
 	if code.IsAdmission() && code != model.Code(oldReason) {
@@ -333,7 +336,7 @@ func (t runRules) updateStartTimeout(n *model.Run, oldReason string) {
 }
 
 // replacesPreemptedRun reports whether a pending run is queued because the previous run was stopped to make way for
-// other work. The owner was promised that it would resume, so it has no start timeout.
+// other work. Such a run has no start timeout, because its owner was promised that it would resume.
 func (t runRules) replacesPreemptedRun(run *model.Run) bool {
 	previous := runs.Get(t, "id", run.Replaces)
 	// Only an automatic restart has CountedForMonth set while it's pending. Any other run is a new start.
@@ -379,8 +382,8 @@ func (t *entryTx) requesterOfStop(reason string) string {
 	return ""
 }
 
-// end finishes a run without a final report from its node. The run is assumed to have lasted for the time charged so
-// far. If the node is unreachable, the charge is corrected ("settled") when the node comes back.
+// end finishes a run without a final report from its node. The run is assumed to have run for the time charged so far.
+// If the node is unreachable, the charge is corrected ("settled") when the node comes back.
 func (t runRules) end(run *model.Run, phase model.Phase, reason, message string) {
 	livedMS := int64(0)
 	if m := billing.Meters.Get(t, run.ID); m != nil {
@@ -399,8 +402,8 @@ func (t runRules) end(run *model.Run, phase model.Phase, reason, message string)
 	t.endAt(run, livedMS, phase, reason, message)
 }
 
-// endAt finishes a run that lived for livedMS milliseconds. Its devices stay allocated until the node confirms that
-// they are free.
+// endAt finishes a run whose total run time was livedMS milliseconds. The run's devices stay allocated until the node
+// confirms that they are free.
 func (t runRules) endAt(run *model.Run, livedMS int64, phase model.Phase, reason, message string) {
 	n := *run
 	n.Desired = model.RunDesiredStopped
@@ -414,7 +417,8 @@ func (t runRules) endAt(run *model.Run, livedMS int64, phase model.Phase, reason
 			reason = string(m.DenialCode)
 			message = "prepaid time ran out: " + m.DenialMessage
 		case run.StopReason == "" || run.StopReason == model.ReasonGangRankEnded:
-			// No budget refused and nobody asked for the stop, so the node must have lost contact with the cluster.
+			// No budget denied an extension and nobody asked for the stop, so the node must have lost contact with the
+			// cluster.
 			phase = model.PhaseLost
 		}
 	}
@@ -429,7 +433,7 @@ func (t runRules) endAt(run *model.Run, livedMS int64, phase model.Phase, reason
 	n.Blockers = nil
 	t.closeMeter(&n, livedMS, t.at)
 	if phase == model.PhaseStopped && reason == string(model.CodeJobBudget) {
-		// The denial was worded while the job was still running, so its amounts and advice are out of date.
+		// The denial's message was written while the job was still running, so its amounts and advice are out of date.
 		if job := instances.Get(t, "id", run.JobID()); job != nil {
 			message = t.instances.describeExhaustedBudget(job)
 		}
@@ -479,7 +483,7 @@ func (t runRules) put(run *model.Run) {
 	if isRunOver(run) {
 		run.Ranks = nil
 	}
-	// If this change must stop the rest of the run's gang, note that for the end of the log entry.
+	// If this change must stop the rest of the run's gang, queue that for after the log entry's other changes.
 	if run.Group != "" && stopsOtherRanks(run) && !stopsOtherRanks(old) {
 		t.gangEndingRuns = append(t.gangEndingRuns, run.ID)
 	}
@@ -510,7 +514,7 @@ func hasNeverStarted(in memdb.Reader, run *model.Run) bool {
 	if hasStarted(run) || run.ExitCode != nil {
 		return false
 	}
-	// The incarnation changes with every restore.
+	// The cluster's incarnation changes with every restore, so this checks that the run is newer than the latest one.
 	return run.Epoch.Incarnation == c.Incarnation && run.Times.Created.After(c.IncarnationSince)
 }
 

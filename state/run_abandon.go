@@ -119,8 +119,8 @@ func (t runRules) tickAbandonment(run *model.Run) {
 	t.end(run, model.PhaseStopped, model.ReasonNodeUnreachable, "node "+nodeName(t, run.Node)+" is unreachable")
 }
 
-// setAside detaches inst's volume and keeps it regardless of its storage policy, because it may hold files that the
-// instance won't have from now on. It returns a phrase that says what will happen to the volume. The caller must
+// setAside detaches inst's volume and keeps it regardless of its storage policy, because the volume may hold files that
+// the instance won't have from now on. It returns a phrase that says what will happen to the volume. The caller must
 // store inst.
 func (t volumeRules) setAside(inst *model.Instance) (fate string) {
 	n := *volumes.Get(t, "id", inst.Volume)
@@ -153,7 +153,7 @@ func (t volumeRules) setAside(inst *model.Instance) (fate string) {
 // announceReturned notifies the owners of the volumes that were set aside while node was unreachable, and starts the
 // retention period of those volumes.
 func (t volumeRules) announceReturned(node *model.Node) {
-	// Volumes that are waiting for their node are among those in the "lasting" index.
+	// Volumes that were set aside don't expire with a job, so they are all in the "lasting" index.
 	for v := range volumes.Scan(t, "lasting") {
 		if v.Node != node.ID || !v.AwaitsNode || v.Purging {
 			continue

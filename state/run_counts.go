@@ -5,8 +5,8 @@ import (
 	"berth/state/memdb"
 )
 
-// This file keeps running totals of the runs in each workspace and of each user, so that checking a limit doesn't have
-// to scan the runs.
+// This file keeps running totals of each workspace's and each user's runs, so that checking a limit doesn't have to
+// scan the runs.
 
 // RunCount holds the totals for either the active or the waiting runs in a scope. Commands never change the counts
 // directly: every write to the runs table updates them. They aren't stored in snapshots, so a restore recomputes them.
@@ -15,7 +15,7 @@ type RunCount struct {
 	Group string // RunsActive or RunsWaiting; unrelated to Run.Group, which identifies a gang
 	RunTotals
 	Preemptible int64 // number of preemptible runs
-	External    int64 // number of external runs
+	External    int64 // number of runs that execute outside berth but count toward its limits
 }
 
 // RunScope selects the runs of a workspace, a user or both. An empty Workspace means the whole cluster, and an empty
@@ -63,7 +63,7 @@ func (n RunTotals) plus(o RunTotals) RunTotals {
 	return n
 }
 
-// milli returns the total that l restricts, either runs or GPUs, in thousandths.
+// milli returns the total that the limit l applies to, either runs or GPUs, in thousandths.
 func (n RunTotals) milli(l *model.Limit) int64 {
 	switch l.Holds {
 	case "runs":
@@ -74,7 +74,7 @@ func (n RunTotals) milli(l *model.Limit) int64 {
 	return 0
 }
 
-// ResourceTotals sums the node resources that runs use, as counted by fair share.
+// ResourceTotals sums the node resources that runs use, as fair-share scheduling counts them.
 type ResourceTotals struct{ GPUMilli, CPUMilli, MemoryMiB int64 }
 
 // ResourceTotalsOf returns the resources that one run uses.

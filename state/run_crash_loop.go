@@ -8,10 +8,11 @@ import (
 	"berth/state/memdb"
 )
 
-// A job that keeps crashing frees its GPUs after each crash, and would then preempt whichever run got them before that
-// run made any progress. An array of short tasks can do the same without ever failing. To prevent this, such a job
-// waits while its victims (the runs that it would preempt) are still new: they are "spared" for a time. The job doesn't
-// look for older victims instead, since they would lose more work.
+// A job that keeps crashing frees its GPUs after each crash. Its restart would then preempt whichever run got those
+// GPUs, before that run made any progress. An array (a job with many independent tasks) can do the same without ever
+// failing, if its tasks are short. To prevent this, such a job waits while its victims (the runs that it would preempt)
+// are still new: they are "spared" for a time. The job doesn't look for older victims instead, since they would lose
+// more work.
 
 // Victims are spared for minSpareTime after one crash. The time doubles with each further crash, up to 320 minutes.
 const (
@@ -19,8 +20,8 @@ const (
 	maxCountedCrashes = 6
 )
 
-// crashLoopHolder returns the instance that counts crashes for run: its array, its gang or else its own instance. It
-// returns nil if that instance doesn't exist.
+// crashLoopHolder returns the instance that holds the crash count for run: that of its array, that of its gang (a
+// multi-node job), or else its own. It returns nil if that instance doesn't exist.
 func crashLoopHolder(in memdb.Reader, run *model.Run) *model.Instance {
 	return instances.Get(in, "id", cmp.Or(run.Array, run.Group, run.Instance))
 }
@@ -96,8 +97,8 @@ func SparedUntil(in memdb.Reader, waiting *model.Run, victims []*model.Run, now 
 // sparedFromCrashes returns the time until which victim is protected from a job that keeps crashing, or the zero time
 // if it isn't protected.
 func sparedFromCrashes(loop model.CrashLoop, waiting, victim *model.Run) time.Time {
-	// If the waiting run has itself crashed more than once, every victim is protected. After a single crash, or crashes
-	// of the array's other tasks, only a victim that has already had to start over is.
+	// If the waiting run has itself crashed more than once, every victim is protected. If it has crashed only once, or
+	// the crashes were in other tasks of its array, a victim is protected only if it has already had to start over.
 	victimRestarted := loop.Count > 0 && victim.Attempt > 1
 	crashedRepeatedly := loop.Count > 1 && waiting.Restarts+waiting.Timeouts > 1
 	if !victimRestarted && !crashedRepeatedly {

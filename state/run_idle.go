@@ -21,7 +21,7 @@ const (
 )
 
 // announceIdleJob tells the owner about a job that may be hung, long before an idle timeout would stop it. id is the
-// job's run, and idleMS is its total idle time so far.
+// ID of the job's run, and idleMS is the run's total idle time so far.
 func (t runRules) announceIdleJob(id string, idleMS int64) {
 	if idleMS < idleNoticeAfter.Milliseconds() {
 		return
@@ -31,7 +31,7 @@ func (t runRules) announceIdleJob(id string, idleMS int64) {
 		return
 	}
 
-	// With a timeout this short, the warning before the stop comes first.
+	// If the idle timeout is this short, the owner gets its warning first, so no separate notice is needed.
 	timeout := time.Duration(run.Spec.IdleTimeout) * time.Second
 	if timeout > 0 && timeout <= idleNoticeAfter {
 		return
@@ -61,7 +61,7 @@ func (t runRules) announceIdleJob(id string, idleMS int64) {
 // or withdraws the warning. If the warning runs out, the Tick command stops the run.
 func (t runRules) applyIdle(node string, report *model.RunIdle) {
 	run := runs.Get(t, "id", report.Run)
-	if run == nil || run.Node != node || run.Epoch != report.Epoch {
+	if run == nil || run.Node != node || run.Epoch != report.Epoch { // the report is about another placement
 		return
 	}
 	if run.Phase != model.PhaseRunning || !run.Spec.WatchesIdleness() {
@@ -75,8 +75,8 @@ func (t runRules) applyIdle(node string, report *model.RunIdle) {
 		return
 	}
 
-	// Stopping one rank stops the whole gang, so a gang is only idle while all of its ranks are. A run that isn't in a
-	// gang is treated as a gang of one.
+	// A gang is a job whose runs, called ranks, stop together. So a gang is idle only while all of its ranks are. A run
+	// that isn't in a gang is treated as a gang of one.
 	gang := WithGangs(t, []*model.Run{run})
 	isBusy := func(rank *model.Run) bool {
 		if rank.ID == run.ID {
@@ -84,6 +84,8 @@ func (t runRules) applyIdle(node string, report *model.RunIdle) {
 		}
 		return !rank.IsIdle()
 	}
+
+	// Jobs that the run has submitted (its children) also keep it from counting as idle.
 	inUse := slices.ContainsFunc(gang, isBusy) || t.view().hasBusyChildren(run)
 
 	for _, rank := range gang {
@@ -117,7 +119,8 @@ func (t runRules) askGangForIdleReports(ended *model.Run) {
 	}
 }
 
-// warnIdle warns that an idle run will be stopped after its warning time, or at KeptUntil if that is later.
+// warnIdle warns that an idle run will be stopped after its warning time, or at Run.KeptUntil (set by `berth keep`) if
+// that is later.
 func (t runRules) warnIdle(run *model.Run) {
 	end := t.at.Add(run.Spec.IdleWarningTime())
 	if run.KeptUntil.After(end) {
