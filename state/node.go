@@ -97,13 +97,13 @@ func (c *UpdateNode) changeLabels(old map[string]string) (map[string]string, err
 // there are none.
 func describeExcluded(in memdb.Reader, n *model.Node) string {
 	var parts []string
-	count := memdb.Count(runs.Scan(in, "node", n.ID), func(r *model.Run) bool {
+	excludedRuns := memdb.Count(runs.Scan(in, "node", n.ID), func(r *model.Run) bool {
 		return r.Phase.IsActive() && !canRunOn(in, r, n)
 	})
-	if count > 0 {
+	if excludedRuns > 0 {
 		parts = append(parts, fmt.Sprintf(
 			"%s no longer eligible for this node but will keep running (to stop all runs: berth admin node drain %s)",
-			countedForm(count, "run is", "runs are"), n.Name))
+			countedForm(excludedRuns, "run is", "runs are"), n.Name))
 	}
 
 	// An interactive instance is tied to the node that has its volume. All such volumes are in the "lasting" index,

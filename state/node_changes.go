@@ -48,13 +48,13 @@ func (c *nodeChanges) since(index uint64) (nodes []string, ok bool) {
 	defer c.mu.Unlock()
 
 	// Walk back from the newest change.
-	for n := c.next; n > 0; n-- {
-		wrappedAround := c.next-n == nodeChangesSize
+	for pos := c.next; pos > 0; pos-- {
+		wrappedAround := c.next-pos == nodeChangesSize
 		if wrappedAround {
 			return nil, false
 		}
 
-		change := &c.ring[(n-1)%nodeChangesSize]
+		change := &c.ring[(pos-1)%nodeChangesSize]
 		if change.index <= index {
 			break
 		}
@@ -104,8 +104,8 @@ func (t *entryTx) noteNodeChange(row any) {
 	case *obsoleteFile:
 		node = row.Node
 	case *model.Reservation:
-		for _, h := range row.Nodes {
-			t.noteNodeChange(&model.Node{ID: h.Node})
+		for _, reserved := range row.Nodes {
+			t.noteNodeChange(&model.Node{ID: reserved.Node})
 		}
 	}
 

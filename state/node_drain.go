@@ -28,13 +28,15 @@ func (c *CordonNode) apply(t *entryTx) error {
 
 	suspended := old.CordonReason != "" // cordoned automatically, because runs kept failing there
 	liftsOtherBlocks := !c.On && (!old.FencedAt.IsZero() || len(old.FailedPaths) > 0)
-	if old.Cordoned == c.On && !suspended && !liftsOtherBlocks {
+	hasEffect := old.Cordoned != c.On || suspended || liftsOtherBlocks
+	if !hasEffect {
 		return nil
 	}
 
 	// The operator's command ends the suspension, but the GPUs must still pass a test, which can start right away.
 	if suspended {
-		t.devices.requireTests(old.ID, 0)
+		const noDelay = 0
+		t.devices.requireTests(old.ID, noDelay)
 	}
 
 	n := *old

@@ -59,13 +59,14 @@ func (t nodeRules) endRuns(n *model.Node, reason, message string) {
 		if len(n.Orphans) == 0 {
 			d.Blocked = ""
 		}
-		if len(old.Holders) == 0 && d.Blocked == old.Blocked {
+		unchanged := len(old.Holders) == 0 && d.Blocked == old.Blocked
+		if unchanged {
 			continue
 		}
 
 		t.devices.put(&d)
-		for _, h := range old.Holders {
-			t.devices.updateUnreleased(runs.Get(t, "id", h.Run))
+		for _, holder := range old.Holders {
+			t.devices.updateUnreleased(runs.Get(t, "id", holder.Run))
 		}
 	}
 }

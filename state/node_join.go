@@ -46,7 +46,7 @@ func (c *AdmitNode) apply(t *entryTx) error {
 	used.UsesLeft--
 	used.ModifyIndex = t.index
 	used.Nodes = append(slices.Clone(used.Nodes), c.Node)
-	from := ""
+	fromPhrase := ""
 	if c.From != "" {
 		used.Hosts = append(slices.Clone(used.Hosts), model.JoinedHost{
 			Node: c.Node,
@@ -54,7 +54,7 @@ func (c *AdmitNode) apply(t *entryTx) error {
 			From: c.From,
 			At:   t.at,
 		})
-		from = " from " + c.From
+		fromPhrase = " from " + c.From
 	}
 	tokens.Put(t, &used)
 
@@ -93,7 +93,7 @@ func (c *AdmitNode) apply(t *entryTx) error {
 	n.JoinedFrom = c.From
 	t.nodes.put(&n)
 	t.addEventOf("node.joined", &n, "",
-		"node "+n.Name+" joined as a "+n.Role+from+" using token "+token.ID+" (created by "+token.CreatedBy+")")
+		"node "+n.Name+" joined as a "+n.Role+fromPhrase+" using token "+token.ID+" (created by "+token.CreatedBy+")")
 	return nil
 }
 
@@ -121,13 +121,13 @@ func CheckJoin(in memdb.Reader, c *AdmitNode, at time.Time) error {
 		return nil
 	}
 
-	last := ""
+	lastUse := ""
 	if len(token.Hosts) > 0 {
-		lastHost := token.Hosts[len(token.Hosts)-1]
-		last = " (last used by " + lastHost.String() + "; if you don't recognize that node, the token was stolen)"
+		lastNode := token.Hosts[len(token.Hosts)-1]
+		lastUse = " (last used by " + lastNode.String() + "; if you don't recognize that node, the token was stolen)"
 	}
 
-	return model.Errorf(model.CodeDenied, "join token %s has no uses left%s", token.ID, last).
+	return model.Errorf(model.CodeDenied, "join token %s has no uses left%s", token.ID, lastUse).
 		Advise("To create a new one: `berth admin cluster token create`")
 }
 
@@ -300,10 +300,10 @@ func (c *IdentifyNode) apply(t *entryTx) error {
 
 	t.nodes.put(&n)
 
-	at := "with no reachable address"
+	where := "with no reachable address"
 	if n.Address != "" {
-		at = "at " + n.Address
+		where = "at " + n.Address
 	}
-	t.addEventOf("node.identified", &n, "", "node "+n.Name+" registered as a "+n.Role+" "+at)
+	t.addEventOf("node.identified", &n, "", "node "+n.Name+" registered as a "+n.Role+" "+where)
 	return nil
 }

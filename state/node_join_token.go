@@ -63,7 +63,7 @@ func (c *CreateToken) apply(t *entryTx) error {
 		}
 	}
 
-	n := &model.JoinToken{
+	token := &model.JoinToken{
 		ID:          c.ID,
 		Role:        c.Role,
 		Hash:        c.Hash,
@@ -79,10 +79,10 @@ func (c *CreateToken) apply(t *entryTx) error {
 		ModifyIndex: t.index,
 	}
 
-	tokens.Put(t, n)
-	t.result.Object = n.ID
-	t.addEventOf("token.created", n, "", fmt.Sprintf("join token %s created by %s (can add %s, expires at %s)",
-		n.ID, n.CreatedBy, words.Count(n.UsesLeft, n.Role), words.Time(n.ExpiresAt)))
+	tokens.Put(t, token)
+	t.result.Object = token.ID
+	t.addEventOf("token.created", token, "", fmt.Sprintf("join token %s created by %s (can add %s, expires at %s)",
+		token.ID, token.CreatedBy, words.Count(token.UsesLeft, token.Role), words.Time(token.ExpiresAt)))
 	return nil
 }
 
@@ -106,11 +106,11 @@ func (c *RevokeToken) apply(t *entryTx) error {
 }
 
 func (t nodeRules) revokeToken(old *model.JoinToken) {
-	n := *old
-	n.RevokedAt = t.at
-	n.ModifyIndex = t.index
-	tokens.Put(t, &n)
-	t.addEventOf("token.revoked", &n, "", "join token "+n.ID+" revoked by "+t.env.Principal)
+	revoked := *old
+	revoked.RevokedAt = t.at
+	revoked.ModifyIndex = t.index
+	tokens.Put(t, &revoked)
+	t.addEventOf("token.revoked", &revoked, "", "join token "+revoked.ID+" revoked by "+t.env.Principal)
 }
 
 // revokeTokens revokes the join tokens that satisfy match, and returns how many it revoked. Even a token with no uses

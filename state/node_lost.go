@@ -26,9 +26,9 @@ type RestoreNode struct {
 func (c *RestoreNode) apply(t *entryTx) error {
 	t.result.Object = c.Node
 	if removed := removedNodes.Get(t, "id", c.Node); removed != nil {
-		n := *removed
-		n.IsLost = true
-		removedNodes.Put(t, &n)
+		lost := *removed
+		lost.IsLost = true
+		removedNodes.Put(t, &lost)
 	} else {
 		n, err := t.nodes.require(c.Node)
 		if err != nil {
@@ -78,15 +78,15 @@ func (t nodeRules) markLost(ids []string, trustsBackups bool) {
 // trustBackups allows servers to restore a volume's backups even though a worker made them. That includes the backup
 // that the volume was itself restored from.
 func (t volumeRules) trustBackups(v *model.Volume) {
-	all := slices.Collect(t.view().Backups(v.ID))
+	toTrust := slices.Collect(t.view().Backups(v.ID))
 	if origin := backups.Get(t, "id", v.RestoredFrom); origin != nil {
-		all = append(all, origin)
+		toTrust = append(toTrust, origin)
 	}
 
-	for _, b := range all {
-		n := *b
-		n.IsFromWorker = false
-		backups.Put(t, &n)
+	for _, b := range toTrust {
+		trusted := *b
+		trusted.IsFromWorker = false
+		backups.Put(t, &trusted)
 	}
 }
 

@@ -148,7 +148,7 @@ func (t orphanRules) instanceToAdopt(n *model.Node, o *model.Orphan) (*model.Ins
 // mismatch describes how a container's volume or devices differ from what its instance requests, or returns "" if they
 // match. run is the run that was built for the container, and held lists the devices that the container is using.
 func (t orphanRules) mismatch(run *model.Run, held []model.DeviceAllocation) string {
-	r := &run.Resources
+	requested := &run.Resources
 	volume := VolumeOf(t, run)
 	if !matchesRequest(run, held) {
 		milli := 0
@@ -157,15 +157,16 @@ func (t orphanRules) mismatch(run *model.Run, held []model.DeviceAllocation) str
 		}
 		return fmt.Sprintf("it uses %s on %s, but its instance requests %s on %s",
 			words.GPUs(int64(milli)), words.Count(len(held), "device"),
-			words.GPUs(int64(r.GPUCount*r.MilliPerGPU())), words.Count(r.GPUCount, "device"))
+			words.GPUs(int64(requested.GPUCount*requested.MilliPerGPU())), words.Count(requested.GPUCount, "device"))
 	}
 
+	containerHasVolume := run.Volume != ""
 	switch {
-	case needsVolume(run) != (run.Volume != ""):
+	case needsVolume(run) != containerHasVolume:
 		return "the instance's volume was added or removed after the container started"
 	case volume != nil && volume.ID != run.Volume:
 		return fmt.Sprintf("it uses volume %s, but its instance uses volume %s", run.Volume, volume.ID)
-	case volume == nil && run.Volume != "" && volumes.Get(t, "id", run.Volume) != nil:
+	case volume == nil && containerHasVolume && volumes.Get(t, "id", run.Volume) != nil:
 		return fmt.Sprintf("volume %s now belongs to another instance", run.Volume)
 	}
 	return ""

@@ -132,7 +132,8 @@ func (t workspaceRules) releasePools(old *model.Workspace) error {
 // the workspace may use have too few GPUs to cover it. w doesn't have to be stored yet.
 func checkGuaranteeInPools(in memdb.Reader, w *model.Workspace) error {
 	closed := closedPools(in)
-	ownRule := fit.NewNodeRule("", w.Pools, closed)
+	const noSelector = ""
+	ownRule := fit.NewNodeRule(noSelector, w.Pools, closed)
 
 	// If all the GPUs that another workspace can use are on w's nodes, its guarantee must be met there too. Add up
 	// those guarantees.
@@ -141,7 +142,7 @@ func checkGuaranteeInPools(in memdb.Reader, w *model.Workspace) error {
 		if other.ID == w.ID {
 			continue
 		}
-		otherRule := fit.NewNodeRule("", other.Pools, closed)
+		otherRule := fit.NewNodeRule(noSelector, other.Pools, closed)
 		elsewhere := func(n *model.Node) bool { return otherRule.Allows(n) && !ownRule.Allows(n) }
 		if countGPUs(in, elsewhere) == 0 {
 			guaranteedToOthers += other.GuaranteedMilli() / gpu.MilliPerDevice

@@ -92,9 +92,9 @@ func (t nodeRules) checkRemoval(n *model.Node, loseVolumes bool) error {
 		"If only berthd is broken, run berthd rejoin on the node instead. " +
 		"If the node is gone for good, use `berth admin node remove %[1]s --lose-volumes` (backups on other nodes are kept)"
 
-	if left := t.volumes.describeOn(n.ID); len(left) > 0 {
+	if withData := t.volumes.describeOn(n.ID); len(withData) > 0 {
 		return model.Errorf(model.CodeConflict, "removing node %s would lose the data in %s: %s",
-			n.Name, words.Count(len(left), "volume"), shortList(left)).Advise(advice, n.Name)
+			n.Name, words.Count(len(withData), "volume"), shortList(withData)).Advise(advice, n.Name)
 	}
 	if lost := describeOnlyCopies(t, n.ID, t.at); len(lost) > 0 {
 		return model.Errorf(model.CodeConflict, "node %s has the only copy of %s", n.Name, shortList(lost)).
@@ -104,13 +104,13 @@ func (t nodeRules) checkRemoval(n *model.Node, loseVolumes bool) error {
 }
 
 // describeOn lists the name and size of each volume that has data on a node, including detached volumes.
-func (t volumeRules) describeOn(node string) (all []string) {
+func (t volumeRules) describeOn(node string) (descriptions []string) {
 	for v := range volumes.Scan(t, "node", node) {
 		if v.OnDisk {
-			all = append(all, v.Name+" ("+words.Size(v.SizeMiB)+")")
+			descriptions = append(descriptions, v.Name+" ("+words.Size(v.SizeMiB)+")")
 		}
 	}
-	return all
+	return descriptions
 }
 
 // drop handles a volume whose node is being removed. The data is gone in any case. If something still needs the

@@ -33,8 +33,8 @@ func (v View) DescribeNode(n *model.Node) *model.Node {
 	}
 
 	// Show the resources that a run with one GPU gets by default.
-	if part := gpuPartOf(v, n); part.GPUs > 0 {
-		shown.OneGPU = new(part.Grant(model.Resources{GPUCount: 1, StorageMiB: model.DefaultStorageMiB}))
+	if perGPU := gpuPartOf(v, n); perGPU.GPUs > 0 {
+		shown.OneGPU = new(perGPU.Grant(model.Resources{GPUCount: 1, StorageMiB: model.DefaultStorageMiB}))
 	}
 
 	// Mark the orphaned containers that an operator has asked to kill.

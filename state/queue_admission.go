@@ -94,7 +94,8 @@ func checkAdmission(in memdb.Reader, books *billing.Books, q admissionRequest) *
 		}
 
 		// Queued runs count toward a workspace's limits, but not toward the cluster's.
-		if q.countsWaiting && scope.Workspace != "" {
+		clusterWide := scope.Workspace == ""
+		if q.countsWaiting && !clusterWide {
 			held = held.plus(CountRuns(in, scope, RunsWaiting).RunTotals)
 		}
 		return held
@@ -173,19 +174,19 @@ func (t runRules) findAffordablePlace(run *model.Run) (place *Suggestion) {
 		return nil
 	}
 
-	r := &run.Resources
+	needs := &run.Resources
 	volume := VolumeOf(t, run)
-	rule := NodeRuleOf(t, run.Workspace, r)
+	rule := NodeRuleOf(t, run.Workspace, needs)
 	for node := range memdb.Filter(nodes.Scan(t, "id"), rule.Allows) {
 		// Pick the first GPUs on this node that match the request.
 		s := &Suggestion{Node: node.ID}
 		for d := range devices.Scan(t, "node", node.ID) {
-			if len(s.Devices) < r.GPUCount && !d.Missing && fit.CheckHardware(&d.Info, r) == 0 {
-				s.Devices = append(s.Devices, model.DeviceAllocation{UUID: d.UUID, Milli: r.MilliPerGPU()})
+			if len(s.Devices) < needs.GPUCount && !d.Missing && fit.CheckHardware(&d.Info, needs) == 0 {
+				s.Devices = append(s.Devices, model.DeviceAllocation{UUID: d.UUID, Milli: needs.MilliPerGPU()})
 			}
 		}
 
-		if len(s.Devices) < r.GPUCount {
+		if len(s.Devices) < needs.GPUCount {
 			continue
 		}
 		volumeStuckElsewhere := volume != nil && volume.Node != node.ID && !CanMove(t, volume, t.at)

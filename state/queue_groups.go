@@ -27,19 +27,19 @@ func queueGroupKey(r *model.Run) []byte {
 
 	// Hash everything that the runs in a group have in common.
 	needs := &r.Resources
-	text := memdb.Key(uniqueID, r.User, string(r.Kind), r.Array, r.Reason, r.Message,
+	shared := memdb.Key(uniqueID, r.User, string(r.Kind), r.Array, r.Reason, r.Message,
 		needs.GPUVendor, needs.GPUType, needs.NodeSelector)
 	numbers := []int64{
 		int64(r.Priority), needs.GPUMilli(), needs.GPUMemoryMiB, needs.CPUMilli, needs.MemoryMiB, needs.StorageMiB,
 		r.Spec.MaxDuration,
 	}
 	for _, n := range numbers {
-		text = strconv.AppendInt(text, n, 10)
-		text = append(text, ' ')
+		shared = strconv.AppendInt(shared, n, 10)
+		shared = append(shared, ' ')
 	}
 
 	sum := fnv.New64a()
-	_, _ = sum.Write(text) // never fails
+	_, _ = sum.Write(shared) // never fails
 	return memdb.Key(r.Workspace, RunsWaiting, sum.Sum64())
 }
 

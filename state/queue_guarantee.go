@@ -107,13 +107,13 @@ func GuaranteeUsageOf(in memdb.Reader, w *model.Workspace) *model.GuaranteeUsage
 
 // noteGuaranteeChange is called when a row is written, with the row's values before and after the write. If the write
 // could change which runs are guaranteed, it queues the row's workspace for applyGuarantees.
-func (t *entryTx) noteGuaranteeChange(was, row any) {
+func (t *entryTx) noteGuaranteeChange(before, after any) {
 	workspace := ""
-	switch updated := row.(type) {
+	switch updated := after.(type) {
 	case *model.Workspace:
 		workspace = updated.ID
 	case *model.Run:
-		old, _ := was.(*model.Run) // nil for a new run
+		old, _ := before.(*model.Run) // nil for a new run
 
 		// Stopping a run counts too, because the rest of its gang may then fit within the guarantee.
 		stopped := old != nil && old.Desired != updated.Desired
@@ -137,16 +137,16 @@ func (t runRules) applyGuarantees() {
 		left := t.workspace(workspace).GuaranteedMilli()
 		hasGuarantee := left > 0
 		for _, gang := range t.competingRuns(workspace, hasGuarantee) {
-			first := gang[0]
-			needs := first.Resources.GPUMilli() * int64(len(gang))
+			firstRank := gang[0]
+			needs := firstRank.Resources.GPUMilli() * int64(len(gang))
 
 			// A pending run or gang stays within the guarantee only while all its ranks are waiting for borrowed GPUs
 			// to be returned.
-			hasAllRanks := len(gang) == max(1, first.Size) // Size is 0 outside a gang
+			hasAllRanks := len(gang) == max(1, firstRank.Size) // Size is 0 outside a gang
 			hasOtherReason := func(r *model.Run) bool { return r.Reason != model.ReasonWaitingForBorrowedGPUs }
 			preempting := hasAllRanks && !slices.ContainsFunc(gang, hasOtherReason)
 
-			fits := (first.Phase.IsActive() || preempting) && needs <= left
+			fits := (firstRank.Phase.IsActive() || preempting) && needs <= left
 			if fits {
 				left -= needs
 			}
@@ -163,11 +163,11 @@ func (t runRules) applyGuarantees() {
 // run that isn't in a gang is a group of one. Guaranteed runs come first, active before pending. If includesOthers is
 // set, the other active runs with GPUs follow. Ties go to the run that was placed first.
 func (t runRules) competingRuns(workspace string, includesOthers bool) (gangs [][]*model.Run) {
-	all := slices.Collect(runs.Scan(t, "guaranteed", workspace))
+	competing := slices.Collect(runs.Scan(t, "guaranteed", workspace))
 	if includesOthers {
 		for r := range runs.Scan(t, "live", workspace, RunsActive) {
 			if !r.Guaranteed && r.Resources.GPUCount > 0 && r.Desired == model.RunDesiredRunning {
-				all = append(all, r)
+				competing = append(competing, r)
 			}
 		}
 	}
@@ -181,15 +181,15 @@ func (t runRules) competingRuns(workspace string, includesOthers bool) (gangs []
 		}
 		return 0
 	}
-	slices.SortStableFunc(all, func(a, b *model.Run) int {
+	slices.SortStableFunc(competing, func(a, b *model.Run) int {
 		return cmp.Or(cmp.Compare(precedence(a), precedence(b)), a.Times.Assigned.Compare(b.Times.Assigned))
 	})
 
 	gangIndex := map[string]int{} // maps Run.Group to an index in gangs
-	for _, r := range all {
+	for _, r := range competing {
 		inGang := r.Group != ""
-		if at, seen := gangIndex[r.Group]; seen && inGang {
-			gangs[at] = append(gangs[at], r)
+		if i, seen := gangIndex[r.Group]; seen && inGang {
+			gangs[i] = append(gangs[i], r)
 			continue
 		}
 		gangIndex[r.Group] = len(gangs)
@@ -204,12 +204,12 @@ func (t runRules) setGuaranteed(run *model.Run, guaranteed bool) {
 		return
 	}
 
-	n := *run
-	n.Guaranteed = guaranteed
-	if guaranteed && n.Warnings.Of(model.ReasonGPUsReclaimed) != nil {
-		t.withdrawWarning(&n, model.ReasonGPUsReclaimed,
+	updated := *run
+	updated.Guaranteed = guaranteed
+	if guaranteed && updated.Warnings.Of(model.ReasonGPUsReclaimed) != nil {
+		t.withdrawWarning(&updated, model.ReasonGPUsReclaimed,
 			"preemption canceled: the run is now within the workspace's GPU guarantee")
 		return // withdrawWarning has written the run
 	}
-	t.put(&n)
+	t.put(&updated)
 }

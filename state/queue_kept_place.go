@@ -199,7 +199,8 @@ func (t instanceRules) startPromisedRuns(ranks []*model.Instance) {
 			}
 		}
 
-		if old.Node == "" { // the old run was still queued, so the new one takes over its age in the queue
+		neverPlaced := old.Node == ""
+		if neverPlaced { // the new run takes over the old one's position in the queue
 			run.QueueKey = cmp.Or(old.QueueKey, old.ID)
 		}
 

@@ -50,9 +50,9 @@ func (t placer) endOtherOverdueRuns(placed *model.Run) {
 
 	for _, other := range overdueRunsOf(t, placed.User) {
 		if other.Phase == model.PhasePending && !other.IsInSameJob(placed) {
-			n := *other
-			n.OverdueSince = time.Time{}
-			t.runs.put(&n)
+			updated := *other
+			updated.OverdueSince = time.Time{}
+			t.runs.put(&updated)
 		}
 	}
 }
@@ -85,9 +85,9 @@ func (t placer) markOverdue(run *model.Run) {
 	}
 
 	for _, rank := range t.view().StartsWith(run) {
-		n := *rank
-		n.OverdueSince = t.at
-		t.runs.put(&n)
+		updated := *rank
+		updated.OverdueSince = t.at
+		t.runs.put(&updated)
 	}
 
 	waited := words.Duration(t.at.Sub(run.Since))
@@ -136,18 +136,18 @@ func hasBoundRun(in memdb.Reader, matches func(waiting *model.Run) bool) bool {
 
 // noteOvertaking sets OvertookAt on a run that is being placed, if it overtakes a larger run that it must later yield
 // to. A run that was itself overdue yields only to runs that became overdue earlier. The caller must store placed.
-func (t placer) noteOvertaking(n *model.Run) {
-	if !n.OvertookAt.IsZero() {
+func (t placer) noteOvertaking(placed *model.Run) {
+	if !placed.OvertookAt.IsZero() {
 		return
 	}
 
 	// HasOvertaken depends on OvertookAt, so set the field first, and clear it again if no run was overtaken.
-	n.OvertookAt = earliestKnown(n.OverdueSince, t.at)
+	placed.OvertookAt = earliestKnown(placed.OverdueSince, t.at)
 	isOvertaken := func(waiting *model.Run) bool {
-		return n.HasOvertaken(waiting) && isLarger(waiting, n) && competesWith(t, n, waiting)
+		return placed.HasOvertaken(waiting) && isLarger(waiting, placed) && competesWith(t, placed, waiting)
 	}
-	if !hasBoundRun(t, isOvertaken) || IsInOwnReservation(t, n, t.at) {
-		n.OvertookAt = time.Time{}
+	if !hasBoundRun(t, isOvertaken) || IsInOwnReservation(t, placed, t.at) {
+		placed.OvertookAt = time.Time{}
 	}
 }
 

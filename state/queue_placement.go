@@ -209,41 +209,41 @@ func (t placer) place(run *model.Run, s *Suggestion, q billing.Quote) (reason, m
 func (t placer) assign(
 	run *model.Run, node *model.Node, s *Suggestion, q billing.Quote, epoch gpu.Epoch, volume *model.Volume,
 ) {
-	n := *run
-	n.Node = node.ID
-	n.Devices = s.Devices
-	n.Epoch = epoch
-	n.Unreleased = len(s.Devices) > 0 // until the node confirms that the run no longer uses its devices
-	n.IsBackfill = s.IsBackfill
-	n.IsPlacedByPriority = n.Priority > 0
-	n.Rate = q.Rate
-	n.ExpiresAt = time.Time{} // cancel the start timeout
-	n.PlaceReserved = false
-	n.Blockers = nil
-	n.RequiresLogin = t.cluster().RequiresLogin
+	placed := *run
+	placed.Node = node.ID
+	placed.Devices = s.Devices
+	placed.Epoch = epoch
+	placed.Unreleased = len(s.Devices) > 0 // until the node confirms that the run no longer uses its devices
+	placed.IsBackfill = s.IsBackfill
+	placed.IsPlacedByPriority = placed.Priority > 0
+	placed.Rate = q.Rate
+	placed.ExpiresAt = time.Time{} // cancel the start timeout
+	placed.PlaceReserved = false
+	placed.Blockers = nil
+	placed.RequiresLogin = t.cluster().RequiresLogin
 
 	// Count the run toward the monthly limit, grant its first lease, and attach its volume.
-	t.countMonthlyRun(&n)
-	meter := billing.NewMeter(&n, instances.Get(t, "id", n.Instance), q)
+	t.countMonthlyRun(&placed)
+	meter := billing.NewMeter(&placed, instances.Get(t, "id", placed.Instance), q)
 	t.books().Start(meter, s.Stamp, node.Stamp.BootID)
 	if volume != nil {
-		t.volumes.attach(volume, &n)
+		t.volumes.attach(volume, &placed)
 	}
 
 	// Apply the rules on overtaking (see queue_overtaking.go), which need to see the run as already placed.
-	n.Phase = model.PhaseAssigned
-	n.Times.Assigned = t.at
-	t.endOtherOverdueRuns(&n)
-	t.noteOvertaking(&n)
+	placed.Phase = model.PhaseAssigned
+	placed.Times.Assigned = t.at
+	t.endOtherOverdueRuns(&placed)
+	t.noteOvertaking(&placed)
 
 	status := "placed on " + node.Name
-	if len(n.Devices) > 0 {
-		status += " with " + words.Count(len(n.Devices), "GPU")
+	if len(placed.Devices) > 0 {
+		status += " with " + words.Count(len(placed.Devices), "GPU")
 	}
-	if isOvertaking(t, &n) {
+	if isOvertaking(t, &placed) {
 		status += "; overtook a larger queued run and will be preempted when that run can start"
 	}
-	t.runs.setPhase(&n, model.PhaseAssigned, "assigned", status)
+	t.runs.setPhase(&placed, model.PhaseAssigned, "assigned", status)
 }
 
 // reasonShare is the reason given to a run that is waiting for a shared directory to become available.

@@ -337,8 +337,8 @@ func (t placer) fullClusterLimits(run *model.Run) []activeLimit {
 				held.Add(&pending.Resources, 1)
 			}
 		}
-		hasRoom := held.milli(limit.Limit) <= limit.value*1000
-		return hasRoom
+		withinLimit := held.milli(limit.Limit) <= limit.value*1000
+		return withinLimit
 	})
 }
 

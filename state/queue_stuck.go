@@ -37,18 +37,19 @@ func (t runRules) isStuck(run *model.Run) bool {
 
 // announceIfStuck notifies the owner if a run is stuck, once per job and reason. A run with a start timeout is skipped,
 // because its owner will be notified when the timeout fails it. The caller must store run.
-func (t runRules) announceIfStuck(n *model.Run) {
-	alreadyAnnounced := n.StuckReason == n.Reason
-	hasStartTimeout := !n.ExpiresAt.IsZero()
-	if alreadyAnnounced || hasStartTimeout || !t.isStuck(n) {
+func (t runRules) announceIfStuck(run *model.Run) {
+	alreadyAnnounced := run.StuckReason == run.Reason
+	hasStartTimeout := !run.ExpiresAt.IsZero()
+	if alreadyAnnounced || hasStartTimeout || !t.isStuck(run) {
 		return
 	}
-	n.StuckReason = n.Reason
+	run.StuckReason = run.Reason
 
-	// An array or gang has many runs. Announce only the first that gets stuck for this reason.
-	job := instances.Get(t, "id", cmp.Or(n.JobID(), n.Instance))
-	if job != nil && memdb.First(runs.Scan(t, "stuck", job.ID, n.Reason)) == nil {
-		t.addEventOf("instance.never_starts", job, n.Reason, n.Message)
+	// A job can have many runs, if it is an array or spans several nodes. Announce only the first run that gets stuck
+	// for this reason.
+	job := instances.Get(t, "id", cmp.Or(run.JobID(), run.Instance))
+	if job != nil && memdb.First(runs.Scan(t, "stuck", job.ID, run.Reason)) == nil {
+		t.addEventOf("instance.never_starts", job, run.Reason, run.Message)
 	}
 }
 

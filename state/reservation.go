@@ -172,7 +172,8 @@ func (t calendarRules) checkHolder(r *model.Reservation, w *model.Workspace) err
 	}
 
 	// There's no membership to check if the holder is the whole workspace, or is the caller, who is a cluster admin.
-	if r.User == "" || r.User == t.env.Principal {
+	forWholeWorkspace := r.User == ""
+	if forWholeWorkspace || r.User == t.env.Principal {
 		return nil
 	}
 	if m := members.Get(t, "id", w.ID, r.User); m == nil || m.Role == "" {
@@ -371,8 +372,8 @@ func (t calendarRules) announce(event string, r *model.Reservation, message stri
 // describeGPUs describes r's GPUs for a message, as in "8 H100 on gpu-1".
 func (t calendarRules) describeGPUs(r *model.Reservation) string {
 	var parts []string
-	for _, h := range r.Nodes {
-		parts = append(parts, countedGPUs(len(h.GPUs), r.GPUType)+" on "+nodeName(t, h.Node))
+	for _, reserved := range r.Nodes {
+		parts = append(parts, countedGPUs(len(reserved.GPUs), r.GPUType)+" on "+nodeName(t, reserved.Node))
 	}
 	return cmp.Or(shortList(parts), "no GPUs")
 }
@@ -473,8 +474,8 @@ func (v View) calendarDueAt() time.Time {
 	// reservation off a node that has been unavailable too long.
 	for r := range Reservations(v) {
 		times := []time.Time{r.From.Add(-endWarning), r.From, r.Until}
-		for _, h := range r.Nodes {
-			times = append(times, absenceEnd(v.Node(h.Node)))
+		for _, reserved := range r.Nodes {
+			times = append(times, absenceEnd(v.Node(reserved.Node)))
 		}
 		for _, at := range times {
 			if at.After(v.At()) {

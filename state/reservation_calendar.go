@@ -26,16 +26,16 @@ func CalendarOf(in memdb.Reader, node *model.Node) *fit.Calendar {
 }
 
 // bookingsOn returns each reservation that has GPUs on a node, paired with its share of that node.
-func bookingsOn(in memdb.Reader, node string) (all []fit.Booking) {
+func bookingsOn(in memdb.Reader, node string) (bookings []fit.Booking) {
 	for r := range Reservations(in) {
 		for i := range r.Nodes {
 			if r.Nodes[i].Node == node {
-				all = append(all, fit.Booking{Reservation: r, Host: &r.Nodes[i]})
+				bookings = append(bookings, fit.Booking{Reservation: r, Host: &r.Nodes[i]})
 			}
 		}
 	}
-	fit.SortBookings(all)
-	return all
+	fit.SortBookings(bookings)
+	return bookings
 }
 
 func newCalendar(in memdb.Reader, node *model.Node, bookings []fit.Booking) fit.Calendar {

@@ -19,12 +19,12 @@ func (t calendarRules) updateRuns() (changed bool) {
 	seen := map[string]bool{}     // keyed by node ID
 	inTheWay := map[string]bool{} // keyed by run ID
 	for r := range Reservations(t) {
-		for _, h := range r.Nodes {
-			node := nodes.Get(t, "id", h.Node)
-			if node == nil || seen[h.Node] {
+		for _, reserved := range r.Nodes {
+			node := nodes.Get(t, "id", reserved.Node)
+			if node == nil || seen[reserved.Node] {
 				continue
 			}
-			seen[h.Node] = true
+			seen[reserved.Node] = true
 
 			for _, d := range CalendarOf(t, node).Displacements(t.at) {
 				inTheWay[d.Run] = true
@@ -38,9 +38,9 @@ func (t calendarRules) updateRuns() (changed bool) {
 	// Withdraw the warnings of runs that are no longer in the way.
 	for run := range runs.Scan(t, "displaced") {
 		if !inTheWay[run.ID] {
-			n := *run
-			n.InTheWayOf = ""
-			t.runs.withdrawWarning(&n, model.ReasonReserved, "stop canceled: no longer blocking a reservation")
+			updated := *run
+			updated.InTheWayOf = ""
+			t.runs.withdrawWarning(&updated, model.ReasonReserved, "stop canceled: no longer blocking a reservation")
 			changed = true
 		}
 	}
@@ -81,19 +81,19 @@ func (t calendarRules) displace(run *model.Run, d fit.Displacement) (changed boo
 		w.EndsAt = t.at.Add(grace)
 	}
 
-	n := *run
-	n.Warnings = n.Warnings.With(w)
-	n.InTheWayOf = d.For.ID
+	updated := *run
+	updated.Warnings = updated.Warnings.With(w)
+	updated.InTheWayOf = d.For.ID
 
 	// Warn the owner again only if something has changed. The end time doesn't matter once the stop is due.
 	sameWarning := oldWarning != nil && oldWarning.Message == w.Message && run.InTheWayOf == d.For.ID
 	announced := sameWarning && (stopNow || oldWarning.EndsAt.Equal(w.EndsAt))
 	if !announced {
-		t.runs.warn(&n, w)
+		t.runs.warn(&updated, w)
 	}
 	if stopNow {
 		why := fmt.Sprintf("preempted by reservation %s, %s", d.For.Name, d.For.Period())
-		t.runs.stop(&n, model.ReasonReserved, why)
+		t.runs.stop(&updated, model.ReasonReserved, why)
 	}
 	return stopNow || !announced
 }

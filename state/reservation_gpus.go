@@ -152,12 +152,12 @@ func (t calendarRules) chooseGPUs(r *model.Reservation, preferred []string) erro
 	// Note which GPUs are on the reservation's current nodes, and whether the search is limited to one node.
 	onlyNode := r.Node // empty if any node will do
 	var onCurrentNodes []string
-	for _, h := range r.Nodes {
+	for _, reserved := range r.Nodes {
 		// If a failure has already moved the reservation off the requested node, any node will do.
-		if h.Node != r.Node {
+		if reserved.Node != r.Node {
 			onlyNode = ""
 		}
-		for d := range devices.Scan(t, "node", h.Node) {
+		for d := range devices.Scan(t, "node", reserved.Node) {
 			onCurrentNodes = append(onCurrentNodes, d.UUID)
 		}
 	}
@@ -264,15 +264,15 @@ func (t calendarRules) setGPUs(r *model.Reservation, uuids []string) (usable int
 			r.Nodes = append(r.Nodes, model.ReservedHost{Node: d.Node})
 		}
 
-		h := &r.Nodes[i]
+		reserved := &r.Nodes[i]
 		portion := t.portionOf(d)
-		h.GPUs = append(h.GPUs, uuid)
-		h.CPUMilli += portion.CPUMilli
-		h.MemoryMiB += portion.MemoryMiB
+		reserved.GPUs = append(reserved.GPUs, uuid)
+		reserved.CPUMilli += portion.CPUMilli
+		reserved.MemoryMiB += portion.MemoryMiB
 		if t.isReservable(r, d) || t.isInUse(r, d) {
 			usable++
 		} else {
-			h.Unusable = append(h.Unusable, uuid)
+			reserved.Unusable = append(reserved.Unusable, uuid)
 		}
 	}
 
@@ -318,8 +318,8 @@ func (t calendarRules) withBetterGPUs(old *model.Reservation, usable int) *model
 
 // reservedGPUs returns the UUIDs of r's GPUs in a new slice.
 func reservedGPUs(r *model.Reservation) (uuids []string) {
-	for _, h := range r.Nodes {
-		uuids = append(uuids, h.GPUs...)
+	for _, reserved := range r.Nodes {
+		uuids = append(uuids, reserved.GPUs...)
 	}
 	return uuids
 }

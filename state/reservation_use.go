@@ -18,18 +18,18 @@ import (
 // admission rules apply as usual.
 
 // ownReservedGPUs returns the GPUs that are reserved for run's user at the given time and that suit the run.
-func ownReservedGPUs(in memdb.Reader, run *model.Run, at time.Time) (all []*gpu.Device) {
+func ownReservedGPUs(in memdb.Reader, run *model.Run, at time.Time) (own []*gpu.Device) {
 	for r := range Reservations(in) {
 		if !r.Covers(at) || !r.IsHeldBy(run.Workspace, run.User) {
 			continue
 		}
 		for _, uuid := range reservedGPUs(r) {
 			if d := devices.Get(in, "id", uuid); d != nil && fit.CheckHardware(&d.Info, &run.Resources) == 0 {
-				all = append(all, d)
+				own = append(own, d)
 			}
 		}
 	}
-	return all
+	return own
 }
 
 // fitsInReservations reports whether the GPUs reserved for run's user at the given time would be enough for the run,
@@ -129,13 +129,13 @@ func (m Costs) FindObstacle(r *model.Reservation) string {
 
 	// Work out the hourly price of using the whole reservation.
 	var quote billing.Quote
-	for _, h := range r.Nodes {
-		for _, uuid := range h.GPUs {
+	for _, reserved := range r.Nodes {
+		for _, uuid := range reserved.GPUs {
 			if d := m.Device(uuid); d != nil {
 				quote.AddGPU(m, d, gpu.MilliPerDevice)
 			}
 		}
-		quote.AddHost(m, h.Node, &model.Resources{CPUMilli: h.CPUMilli, MemoryMiB: h.MemoryMiB})
+		quote.AddHost(m, reserved.Node, &model.Resources{CPUMilli: reserved.CPUMilli, MemoryMiB: reserved.MemoryMiB})
 	}
 
 	denial := checkBlocked(m, w, r.User)

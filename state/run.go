@@ -263,8 +263,8 @@ func (t runRules) next(inst *model.Instance, id string) *model.Run {
 		run.Replaces = prev.ID
 
 		// Restarting with the same GPU fraction and memory doesn't erase the record of having exceeded them.
-		was := prev.RequestedResources()
-		if was.GPUFraction == run.Resources.GPUFraction && was.MemoryMiB == run.Resources.MemoryMiB {
+		previous := prev.RequestedResources()
+		if previous.GPUFraction == run.Resources.GPUFraction && previous.MemoryMiB == run.Resources.MemoryMiB {
 			run.Overuse = prev.Overuse
 		}
 	}
@@ -484,7 +484,8 @@ func (t runRules) put(run *model.Run) {
 		run.Ranks = nil
 	}
 	// If this change must stop the rest of the run's gang, queue that for after the log entry's other changes.
-	if run.Group != "" && stopsOtherRanks(run) && !stopsOtherRanks(old) {
+	inGang := run.Group != ""
+	if inGang && stopsOtherRanks(run) && !stopsOtherRanks(old) {
 		t.gangEndingRuns = append(t.gangEndingRuns, run.ID)
 	}
 

@@ -45,20 +45,20 @@ func (t runRules) abandon(run *model.Run) {
 }
 
 // OfflineRuns returns the runs that may still have a process on an unreachable node, including abandoned ones.
-func (v View) OfflineRuns(now time.Time) (all []*model.Run) {
+func (v View) OfflineRuns(now time.Time) (offline []*model.Run) {
 	for node := range memdb.Filter(nodes.Scan(v, "unreachable"), isOffline) {
 		for run := range v.NodeRuns(node.ID) {
 			if run.Phase.IsActive() {
-				all = append(all, run)
+				offline = append(offline, run)
 			}
 		}
 		// Runs that the cluster has given up on stay "unsettled" until their node reports how long they really ran.
 		for m := range billing.Unsettled.Scan(v, "id", node.ID) {
-			all = append(all, v.Run(m.Run))
+			offline = append(offline, v.Run(m.Run))
 		}
 	}
 
-	return slices.DeleteFunc(all, func(run *model.Run) bool {
+	return slices.DeleteFunc(offline, func(run *model.Run) bool {
 		return hasNeverStarted(v, run) || v.isPastOfflineDeadline(run, now)
 	})
 }
@@ -123,30 +123,30 @@ func (t runRules) tickAbandonment(run *model.Run) {
 // the instance won't have from now on. It returns a phrase that says what will happen to the volume. The caller must
 // store inst.
 func (t volumeRules) setAside(inst *model.Instance) (fate string) {
-	n := *volumes.Get(t, "id", inst.Volume)
-	node := nodes.Get(t, "id", n.Node)
+	volume := *volumes.Get(t, "id", inst.Volume)
+	node := nodes.Get(t, "id", volume.Node)
 	inst.Volume = ""
-	n.Detached = true
-	n.Job = ""
+	volume.Detached = true
+	volume.Job = "" // no longer expires with a job
 
 	// Keep the volume at least as long as the default policy would, so that its owner can recover the files.
 	purgeByDefault, _ := model.PurgeTime(model.DefaultStoragePolicy, t.at)
-	purgeByPolicy, _ := model.PurgeTime(n.Policy, t.at)
-	keptForever := n.Policy == "retain"
+	purgeByPolicy, _ := model.PurgeTime(volume.Policy, t.at)
+	keptForever := volume.Policy == "retain"
 	if !keptForever && purgeByPolicy.Before(purgeByDefault) {
-		n.Policy = model.DefaultStoragePolicy
+		volume.Policy = model.DefaultStoragePolicy
 	}
 
 	// The owner can't get at the files while the node is unreachable, so the retention period doesn't start yet.
-	n.AwaitsNode = node != nil && !node.Reachable
-	if n.AwaitsNode {
-		t.put(&n)
+	volume.AwaitsNode = node != nil && !node.Reachable
+	if volume.AwaitsNode {
+		t.put(&volume)
 		fate = "will be kept at least until node " + node.Name + " is back"
 	} else {
-		fate = t.setPurgeTime(&n)
+		fate = t.setPurgeTime(&volume)
 	}
 
-	t.addDetachedEvent(&n, fate)
+	t.addDetachedEvent(&volume, fate)
 	return fate
 }
 
@@ -159,11 +159,11 @@ func (t volumeRules) announceReturned(node *model.Node) {
 			continue
 		}
 
-		n := *v
-		n.AwaitsNode = false
-		fate := t.setPurgeTime(&n)
+		returned := *v
+		returned.AwaitsNode = false
+		fate := t.setPurgeTime(&returned)
 		text := fmt.Sprintf("node %s is back; the old volume of %s may have newer files. It %s. "+
-			"To open it: berth up NAME --volume %s", node.Name, n.Name, fate, n.ID)
-		t.addEventOf("volume.returned", &n, "", text)
+			"To open it: berth up NAME --volume %s", node.Name, returned.Name, fate, returned.ID)
+		t.addEventOf("volume.returned", &returned, "", text)
 	}
 }

@@ -128,20 +128,20 @@ func updateRunCounts(txn *memdb.Txn, before, after *model.Run) {
 				continue
 			}
 
-			n := CountRuns(txn, scope, group)
-			n.Add(&r.Resources, runs)
+			count := CountRuns(txn, scope, group)
+			count.Add(&r.Resources, runs)
 			if r.Preemptible {
-				n.Preemptible += runs
+				count.Preemptible += runs
 			}
 			if r.Kind == model.KindExternal {
-				n.External += runs
+				count.External += runs
 			}
 
-			if n.Runs == 0 {
-				runCounts.Delete(txn, &n)
+			if count.Runs == 0 {
+				runCounts.Delete(txn, &count)
 				continue
 			}
-			runCounts.Put(txn, &n)
+			runCounts.Put(txn, &count)
 		}
 	}
 

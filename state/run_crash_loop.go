@@ -42,25 +42,26 @@ func (t restarter) countCrash(inst *model.Instance, ended *model.Run) {
 	ranLong := resetsCounts(inst, ended)
 	completed := ended.Phase == model.PhaseSucceeded && !inst.RestartPolicy.ShouldRestart(ended.Phase)
 
-	n := *holder
+	updated := *holder
 	switch {
 	case ranLong || isStartedByUser(ended):
-		n.CrashLoop = model.CrashLoop{}
+		updated.CrashLoop = model.CrashLoop{}
 	case completed:
 		// Keep PreemptingSince, because short tasks that succeed can still keep preempting other runs.
-		n.CrashLoop.Count = 0
-		n.CrashLoop.LastAt = time.Time{}
+		updated.CrashLoop.Count = 0
+		updated.CrashLoop.LastAt = time.Time{}
 	}
 
 	// A quick exit counts as a crash even if it was successful, as long as the run will be restarted.
 	exited := ended.Phase == model.PhaseFailed || ended.Phase == model.PhaseSucceeded
-	if exited && !ranLong && !completed && ended.Reason != model.ReasonGPUFailed {
-		n.CrashLoop.Count = min(n.CrashLoop.Count+1, maxCountedCrashes)
-		n.CrashLoop.LastAt = t.at
+	crashed := exited && !ranLong && !completed && ended.Reason != model.ReasonGPUFailed
+	if crashed {
+		updated.CrashLoop.Count = min(updated.CrashLoop.Count+1, maxCountedCrashes)
+		updated.CrashLoop.LastAt = t.at
 	}
 
-	if n.CrashLoop != holder.CrashLoop {
-		t.instances.put(&n)
+	if updated.CrashLoop != holder.CrashLoop {
+		t.instances.put(&updated)
 	}
 }
 
@@ -68,9 +69,9 @@ func (t restarter) countCrash(inst *model.Instance, ended *model.Run) {
 // isn't part of an array.
 func (t restarter) notePreemption(waiting *model.Run) {
 	if array := instances.Get(t, "id", waiting.Array); array != nil && array.CrashLoop.PreemptingSince.IsZero() {
-		n := *array
-		n.CrashLoop.PreemptingSince = t.at
-		t.instances.put(&n)
+		updated := *array
+		updated.CrashLoop.PreemptingSince = t.at
+		t.instances.put(&updated)
 	}
 }
 

@@ -42,9 +42,9 @@ func (t runRules) announceIdleJob(id string, idleMS int64) {
 		return
 	}
 
-	n := *run
-	n.AnnouncedIdleMS = idleMS
-	t.put(&n)
+	updated := *run
+	updated.AnnouncedIdleMS = idleMS
+	t.put(&updated)
 
 	outlook := "no idle timeout is set"
 	if timeout > 0 {
@@ -54,7 +54,7 @@ func (t runRules) announceIdleJob(id string, idleMS int64) {
 	name := instances.Get(t, "id", run.Instance).TaskName()
 	text := fmt.Sprintf("GPUs have been idle for %s in total, and %s. If the job is hung: berth stop %s",
 		idleTime, outlook, name)
-	t.addEventOf("run.idle", &n, "", text)
+	t.addEventOf("run.idle", &updated, "", text)
 }
 
 // applyIdle handles a node's report that a run has become idle or is in use again. It warns the owner of an idle run,
@@ -89,17 +89,17 @@ func (t runRules) applyIdle(node string, report *model.RunIdle) {
 	inUse := slices.ContainsFunc(gang, isBusy) || t.view().hasBusyChildren(run)
 
 	for _, rank := range gang {
-		n := *rank
-		n.IsIdleInBusyGang = inUse && !isBusy(rank)
-		warned := n.Warnings.Of(model.ReasonIdle) != nil
+		updated := *rank
+		updated.IsIdleInBusyGang = inUse && !isBusy(rank)
+		warned := updated.Warnings.Of(model.ReasonIdle) != nil
 		switch {
 		case inUse && warned:
-			t.withdrawWarning(&n, model.ReasonIdle, "idle stop canceled: activity resumed")
+			t.withdrawWarning(&updated, model.ReasonIdle, "idle stop canceled: activity resumed")
 		case !inUse && !warned:
-			n.IdleWarnedAt = t.at
-			t.warnIdle(&n)
-		case n.IsIdleInBusyGang != rank.IsIdleInBusyGang:
-			t.put(&n)
+			updated.IdleWarnedAt = t.at
+			t.warnIdle(&updated)
+		case updated.IsIdleInBusyGang != rank.IsIdleInBusyGang:
+			t.put(&updated)
 		}
 	}
 }
@@ -112,9 +112,9 @@ func (t runRules) askGangForIdleReports(ended *model.Run) {
 	}
 	for _, rank := range t.view().Gang(ended.Group) {
 		if rank.IsIdleInBusyGang && rank.Phase.IsActive() {
-			n := *rank
-			n.IsIdleInBusyGang = false
-			t.put(&n)
+			updated := *rank
+			updated.IsIdleInBusyGang = false
+			t.put(&updated)
 		}
 	}
 }
@@ -127,16 +127,16 @@ func (t runRules) warnIdle(run *model.Run) {
 		end = run.KeptUntil
 	}
 
-	n := *run
-	n.IdleWarningTerm = t.term
+	updated := *run
+	updated.IdleWarningTerm = t.term // the current Raft term, which stopIdle checks
 
 	// KeepCommand counts from IdleWarnedAt only if the run has an idle warning, so add a placeholder first.
-	n.Warnings = n.Warnings.With(model.Warning{Reason: model.ReasonIdle})
+	updated.Warnings = updated.Warnings.With(model.Warning{Reason: model.ReasonIdle})
 	text := message.New("GPUs are idle")
-	if keep := t.view().KeepCommand(&n, end); keep != "" {
+	if keep := t.view().KeepCommand(&updated, end); keep != "" {
 		text = text.Advise("To keep it running: `%s`", keep)
 	}
-	t.warn(&n, model.Warning{Reason: model.ReasonIdle, EndsAt: end, Text: text})
+	t.warn(&updated, model.Warning{Reason: model.ReasonIdle, EndsAt: end, Text: text})
 }
 
 // keepDeadline returns the latest time to which `berth keep` can extend an idle run, or the zero time if the workspace
