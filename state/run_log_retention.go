@@ -8,10 +8,12 @@ import (
 	"berth/state/memdb"
 )
 
-// A finished run's log stays on its node. A job holds the logs of its attempts, which means that they're kept until
-// the job is deleted. Every other log expires on its own, at Run.LogExpiresAt.
+// This file decides when the log of a finished run is deleted from the run's node. A job "holds" the logs of its runs
+// (one per attempt), which means that they're kept until the job is deleted. Every other log expires on its own, at
+// Run.LogExpiresAt.
 
-// maxLogDeletions caps the log deletions in one message to a node, since an array can expire thousands of logs at once.
+// maxLogDeletions caps the log deletions in one message to a node. An array (a job with many tasks) can have thousands
+// of logs that expire at once.
 const maxLogDeletions = 500
 
 // isLogHeld reports whether a run's log is kept for as long as its job exists.
@@ -34,7 +36,7 @@ func taskOrEmpty(job, instance string) string {
 	return instance
 }
 
-// keepLog decides how long to keep the log of run n, which is finishing now. The caller must store n.
+// keepLog decides how long to keep the log of a run that is finishing now. The caller must store the run.
 func (t runRules) keepLog(n *model.Run) {
 	if n.Node == "" {
 		return // the run was never placed, so it has no log
@@ -49,7 +51,8 @@ func (t runRules) keepLog(n *model.Run) {
 		return
 	}
 
-	// A job can restart forever, so it only holds the logs of its latest attempts. Let the oldest one expire.
+	// A job can restart forever, so it holds only the logs of its latest HeldLogs attempts. If this attempt exceeds that
+	// number, let the oldest log expire.
 	oldest := memdb.First(runs.Scan(t, "held", job.ID, taskOrEmpty(job.ID, n.Instance)))
 	if oldest != nil && oldest.Attempt <= n.Attempt-capacityOf(t).HeldLogs {
 		t.releaseLog(oldest, until)
@@ -63,9 +66,9 @@ func (t runRules) releaseLog(run *model.Run, at time.Time) {
 	t.put(&n)
 }
 
-// limitLogTime returns when a log that no job holds should expire. That is normally at, but it is sooner if the run's
-// user has nearly used up their quota for finished jobs and runs. Users have no command to delete such a log, so they
-// would otherwise have to wait out the whole retention period.
+// limitLogTime returns when a log that no job holds should expire. That is normally the given time, but it is sooner if
+// the run's user has nearly used up their quota for finished jobs and runs. Users have no way to delete such a log, so
+// they would otherwise have to wait out the whole retention period to free up quota.
 func (t runRules) limitLogTime(run *model.Run, at time.Time) time.Time {
 	used, limit := historySpaceOf(t, spaceUse{workspace: run.Workspace, user: run.User})
 	if isNearlyFull(used, limit) {

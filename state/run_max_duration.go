@@ -12,12 +12,13 @@ import (
 	"berth/state/fit"
 )
 
-// A run's max duration is its time limit, and the scheduler relies on it: a short run can overtake a queued one
-// (backfill), or use reserved GPUs until the reservation starts. That's why an active run can't always be extended.
+// A run's max duration is its time limit, and the scheduler relies on it. A short run can overtake a queued run, that
+// is, start ahead of it (backfill). It can also use reserved GPUs until the reservation starts. That's why an active
+// run can't always be extended.
 
 // MaxDurationBlocker returns why the caller can't change an active run's max duration to the given number of seconds,
-// or the empty string if the change is allowed. An extension is checked like a new start, and must not delay a run
-// that this one has overtaken.
+// or the empty string if the change is allowed. An extension is checked like a new start, and must not delay a queued
+// run that this one has overtaken.
 func (v View) MaxDurationBlocker(run *model.Run, seconds int64, by Caller, now time.Time) string {
 	old := run.Spec.MaxDuration
 	if seconds == old {
@@ -40,6 +41,7 @@ func (v View) MaxDurationBlocker(run *model.Run, seconds int64, by Caller, now t
 		return "the run was started by and is billed to " + run.User
 	}
 
+	// The run must be one that could start now.
 	denial := checkBlocked(v, v.Workspace(run.Workspace), run.User)
 	if denial == nil {
 		denial = v.checkLimitsWithout(run, run) // the run doesn't count against itself
@@ -89,8 +91,8 @@ func (v View) findCrossedReservation(extended *model.Run, now time.Time) *model.
 	return nil
 }
 
-// ExtensionCommand returns the command that doubles an active run's max duration, as far as limits allow. It returns
-// the empty string if the caller can't extend the run right now.
+// ExtensionCommand returns the CLI command that doubles an active run's max duration, as far as limits allow. It
+// returns the empty string if the caller can't extend the run right now.
 func (v View) ExtensionCommand(run *model.Run, by Caller, now time.Time) string {
 	doubled := min(2*run.Spec.MaxDuration, model.LongestMaxDuration)
 	seconds := model.CapTime(doubled, v.Workspace(run.Workspace).Limits.MaxDuration)
@@ -108,13 +110,15 @@ func (v View) ExtensionCommand(run *model.Run, by Caller, now time.Time) string 
 	return fmt.Sprintf("berth set %s --max-duration %s", inst.Name, words.Seconds(seconds))
 }
 
-// hasOvertaken reports whether the active run was placed ahead of a run that satisfies matches and is still pending.
-// A pending run only counts if it is waiting for hardware, or for a GPU limit that the active run also counts against.
+// hasOvertaken reports whether the active run was placed ahead of a run that is still pending and for which matches
+// returns true. A pending run only counts if it is waiting for hardware, or for a GPU limit that the active run also
+// counts against.
 func (v View) hasOvertaken(active *model.Run, matches func(waiting *model.Run) bool) bool {
 	for waiting := range v.PendingRuns() {
 		if waiting.Times.Created.After(active.Times.Assigned) || !matches(waiting) {
 			continue
 		}
+		// An admission code means that the run is waiting because of a limit.
 		waitsForHardware := !model.Code(waiting.Reason).IsAdmission()
 		if waitsForHardware || v.waitsForGPUsOf(waiting, active) {
 			return true
@@ -146,8 +150,9 @@ func (v View) waitsForGPUsOf(waiting, active *model.Run) bool {
 	return false
 }
 
-// isLarger reports whether a belongs to a gang, or needs more of some resource than b. That must be true both of the
-// runs' current resources, which for a placed run include what its node filled in, and of what they requested.
+// isLarger reports whether a needs more of some resource than b. The runs are compared twice, and a must need more both
+// times: by what they requested, and by their current resources, which include the values that a placed run's node
+// filled in. A run that is part of a gang (a group of runs that start together) always counts as larger.
 func isLarger(a, b *model.Run) bool {
 	inGang := a.Size > 0
 	if inGang {
@@ -164,7 +169,7 @@ func runWarningDueAt(r *model.Run) time.Time {
 		return time.Time{}
 	}
 
-	// Don't warn twice, or if a budget will stop the run sooner.
+	// Don't warn a second time. Also skip the warning if a budget will stop the run sooner.
 	if r.Warnings.Of(model.ReasonMaxDuration) != nil || r.Warnings.Of(model.ReasonAnyBudget) != nil {
 		return time.Time{}
 	}

@@ -8,6 +8,8 @@ import (
 )
 
 // This file applies the part of a node's report (see node_report.go) that describes a single run.
+//
+// Some cases concern gangs. A gang is a job whose runs, called ranks, start and stop together.
 
 // applyReport applies a node's report of a run's phase. late is true if a newer report has already been applied.
 func (t runRules) applyReport(node string, r *model.RunReport, late bool) {
@@ -18,12 +20,14 @@ func (t runRules) applyReport(node string, r *model.RunReport, late bool) {
 		return
 	}
 
-	// Record what the report says regardless of the phase, including the time to charge for.
+	// Whatever the phase, follow up on a stop for overuse, charge for the run time and count the node's own restarts.
 	run = t.followOveruseStop(run, r)
+	// livedMS is how long the run has lasted, and unused is the time that went to startup or to broken or idle GPUs.
 	livedMS, unused := billing.Meters.Get(t, run.ID).ClampTimes(r.LivedMS, r.Unused, t.at)
 	t.books().Charge(run.ID, livedMS, unused)
 	run = t.noteLocalRestarts(run, r.LocalRestarts)
 
+	// A run whose inputs (the results of other jobs) are outdated or unavailable goes back to the queue.
 	if requeued := t.requeueForInputs(run, r); requeued {
 		return
 	}
@@ -45,7 +49,8 @@ func (t runRules) applyReport(node string, r *model.RunReport, late bool) {
 // applySamePhaseReport applies a report that leaves the run in its current phase, but may change its reason, its
 // message or how users reach it.
 func (t runRules) applySamePhaseReport(run *model.Run, r *model.RunReport, late bool) {
-	// A gang reads each rank's readiness from its reason, so an outdated one could make it wait for a ready rank.
+	// Until a gang starts, Run.Reason says whether each rank is ready. An outdated report could overwrite the reason,
+	// and leave the gang waiting for a rank that is already ready.
 	if late && awaitsGang(run) {
 		return
 	}
@@ -71,8 +76,8 @@ func (t runRules) applyFinalReport(run *model.Run, r *model.RunReport, livedMS i
 	n.ExitCode = r.ExitCode
 	n.OOM = r.OOM
 
-	// A node that is offline stops a rank on its own when the gang ends. The cluster didn't ask for that stop, so take
-	// its reason from the report.
+	// When a gang ends, a node that is offline stops its own rank without being told to. The cluster has no reason on
+	// record for that stop, so take the reason from the report.
 	stoppedWithGang := r.Reason == model.ReasonGangRankEnded || r.Reason == model.ReasonLauncherEnded
 	inGang := n.Group != ""
 	if inGang && n.StopReason == "" && stoppedWithGang {
@@ -93,8 +98,8 @@ func (t runRules) applyFinalReport(run *model.Run, r *model.RunReport, livedMS i
 		phase = model.PhaseLost
 	}
 
-	// In a gang with a launcher, rank 0 runs the command and the other ranks only serve SSH. If one of those exits
-	// early, it must count as a failure. A success wouldn't stop the gang, so rank 0 would wait forever.
+	// In a gang with a launcher, rank 0 runs the command and the other ranks only serve SSH. If one of the other ranks
+	// exits early, count that as a failure. A success wouldn't stop the gang, so rank 0 would wait forever.
 	if phase == model.PhaseSucceeded && run.ServesLauncher() && run.StopReason == "" {
 		phase = model.PhaseFailed
 		reason = model.ReasonEndedBeforeLauncher
@@ -143,7 +148,8 @@ func (t runRules) findFailureCause(run *model.Run, r *model.RunReport) (reason, 
 		return model.ReasonGPUMemoryTaken, blame
 	}
 
-	// Mention earlier resource pressure. It may be gone by the time of the exit, if the process deleted its files.
+	// Mention it if the container was low on a resource before it exited. The shortage may be over by the time of the
+	// exit, for example if the process deleted its files.
 	if run.ResourcePressure() != "" && r.Reason == model.ReasonExited {
 		return r.Reason, explainFailure(run, r.Message+"; before that, "+run.Message, t.at)
 	}

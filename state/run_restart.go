@@ -17,22 +17,25 @@ import (
 // reaching the max duration each have their own counter: Run.GPUFailures, Run.Losses and Run.Timeouts.
 //
 // A "local restart" is different: a node that is offline restarts the process itself, within the same run.
+//
+// A gang is a job whose runs, called ranks, start and stop together. Its ranks also restart together.
 
 // restart applies the restart policy to an instance that should be running, but whose run has finished. A run that was
-// never placed isn't restarted, and one that reached its max duration is restarted only under TimeoutRestarts.
-// All other failures count the same, whether the process or the node failed, because there's no telling which ones a
-// restart will fix. The delay between restarts limits the waste.
+// never placed isn't restarted, and one that reached its max duration is restarted only if Instance.TimeoutRestarts
+// allows it. All other failures count the same, whether the process or the node failed, because there's no telling
+// which ones a restart will fix. The delay between restarts limits the waste.
 func (t restarter) restart(inst *model.Instance, ended *model.Run) {
-	// For a gang, the run that caused it to end decides what happens to all ranks.
+	// In a gang, the run that caused the gang to end determines what happens to all ranks.
 	ended = t.instances.gangEndCause(inst, ended)
 	if ended == nil {
 		return
 	}
 
-	// Count the crash last. Adding the next run stores a copy of inst, which would overwrite the count.
+	// Update Instance.CrashLoop last. Adding the next run stores a copy of inst, which would overwrite the update.
 	defer t.countCrash(inst, ended)
 
-	// Each of these handles one special cause.
+	// Handle the causes that have rules of their own: a run that was abandoned on an unreachable node, a failed GPU, a
+	// lost node, and GPU memory that another run took.
 	if ended.Reason == model.ReasonAbandoned && ended.Phase == model.PhaseLost {
 		t.requeue(inst, ended, "because node "+nodeName(t, ended.Node)+" is unreachable")
 		return
@@ -56,8 +59,8 @@ func (t restarter) restart(inst *model.Instance, ended *model.Run) {
 		return
 	}
 
-	// Requeue a run that the cluster stopped. That includes a failed rank, because a rank can fail from losing its
-	// peers before the stop reaches its own node.
+	// Requeue a run that the cluster stopped. Do the same for a rank that failed during such a stop, because a rank can
+	// crash when its peers exit, before the stop reaches its own node.
 	failedRank := ended.Phase == model.PhaseFailed && ended.Group != ""
 	if ended.Phase == model.PhaseStopped || failedRank {
 		switch ended.StopReason {
@@ -80,8 +83,8 @@ func (t restarter) restart(inst *model.Instance, ended *model.Run) {
 		return
 	}
 
-	// A run that used its whole max duration isn't restarted. But local restarts share one max duration, so if there
-	// were any, the last process didn't get the full time.
+	// A run that used its whole max duration isn't restarted. The exception is a run with local restarts: its processes
+	// shared one max duration, so the last one didn't get the full time.
 	usedMaxDuration := ended.Reason == model.ReasonMaxDuration && ended.LocalRestarts.Total == 0
 	neverPlaced := ended.Node == ""
 	if neverPlaced || usedMaxDuration || !policy.ShouldRestart(ended.Phase) {
@@ -104,7 +107,7 @@ func (t restarter) restartAfterTimeout(inst *model.Instance, ended *model.Run) b
 		return false
 	}
 
-	// Count the timeout on a copy of the run, from which addNextRuns passes it on.
+	// Count the timeout on a copy of the run. addNextRuns copies the count from there to the next run.
 	n := *ended
 	n.Timeouts++
 	if n.Timeouts > inst.TimeoutRestarts {
@@ -124,7 +127,7 @@ func (t restarter) restartAfterTimeout(inst *model.Instance, ended *model.Run) b
 
 // wasLostBeforeStart reports whether a run was lost with its node before it, or any rank of its gang, had a process.
 func wasLostBeforeStart(in memdb.Reader, run *model.Run) bool {
-	// A gang starts no process while GangWait is set.
+	// GangWait stays set until all ranks of a gang are ready, and no rank starts its process before then.
 	return run.Phase == model.PhaseLost && hasNeverStarted(in, run) && (run.Group == "" || run.GangWait != "")
 }
 
@@ -132,7 +135,7 @@ func wasLostBeforeStart(in memdb.Reader, run *model.Run) bool {
 func (t restarter) restartCounted(inst *model.Instance, ended *model.Run, policy model.RestartPolicy) {
 	count, delay := model.CountRestart(inst.Kind, ended.Restarts, resetsCounts(inst, ended))
 	if ended.Phase == model.PhaseLost && delay == model.MinRestartDelay {
-		// After a first loss, the next run isn't likely to fail.
+		// The node was lost and this is the first restart in a row, so the next run isn't likely to fail. Start it now.
 		delay = 0
 	}
 
@@ -176,10 +179,11 @@ func (t restarter) addNextRuns(
 		for _, rank := range gangRanks(t, inst) {
 			t.volumes.discardUnused(t.latestRun(rank))
 		}
-		inst = instances.Get(t, "id", inst.ID)
+		inst = instances.Get(t, "id", inst.ID) // discarding a volume changes the instance
 	}
 
 	user := t.userOfRestart(inst, ended)
+	// If inst isn't part of a gang, gangRanks returns just inst.
 	for _, rank := range gangRanks(t, inst) {
 		n := t.runs.next(rank, t.derivedID())
 		n.Restarts = counts.restarts
@@ -202,7 +206,8 @@ func (t restarter) addNextRuns(
 		if ended.Phase == model.PhaseStopped {
 			n.QueueKey = cmp.Or(ended.QueueKey, ended.ID)
 		}
-		// It also keeps its status under the rules on overtaking (see queue_overtaking.go).
+		// The next run also remembers whether this one overtook a queued run, or was overdue itself. Those times
+		// determine who can preempt whom (see queue_overtaking.go).
 		switch ended.StopReason {
 		case model.ReasonGPUsReclaimed:
 			n.OvertookAt = ended.OvertookAt
@@ -278,7 +283,7 @@ func (t restarter) startNow(run *model.Run) {
 //
 // For a lost job, only the run time that its node reported counts. Otherwise a job that immediately crashes its node
 // would appear to have worked until the leader declared it lost, and would go on to crash one node after another.
-// After local restarts, only the last process counts.
+// If the run had local restarts, only the time of its last process counts.
 func resetsCounts(inst *model.Instance, ended *model.Run) bool {
 	if !hasRunLong(ended, ended.Times.Ended) {
 		return false
@@ -341,7 +346,8 @@ func (t restarter) restartAfterLoss(inst *model.Instance, ended *model.Run) bool
 // maxReplacedSpecBytes is how much text, such as the command and environment, a run can keep once it is replaced.
 const maxReplacedSpecBytes = 4 << 10
 
-// shrinkReplaced drops large options from a run that is being replaced. The instance still has these options.
+// shrinkReplaced drops the environment, command, entrypoint and probe from a run that is being replaced, if they are
+// large. The instance still has these options.
 func (t runRules) shrinkReplaced(id string) {
 	old := runs.Get(t, "id", id)
 	if old == nil || old.Spec.TextSize() <= maxReplacedSpecBytes {

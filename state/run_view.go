@@ -19,8 +19,8 @@ func (v View) Runs(workspaceID, from string) iter.Seq[*model.Run] {
 	return takeWhile(runs.ScanFrom(v.txn, "workspace", workspaceID, from), inWorkspace)
 }
 
-// InstanceRuns returns all runs of an instance, oldest first. For a gang or an array, it returns the runs of all its
-// ranks or tasks.
+// InstanceRuns returns all runs of an instance, oldest first. Gangs and arrays are jobs made up of several parts, which
+// are called ranks and tasks respectively. For such a job, InstanceRuns returns the runs of all its parts.
 func (v View) InstanceRuns(id string) iter.Seq[*model.Run] {
 	var all []*model.Run
 	// A gang or an array has no runs of its own, so collect those of its ranks or tasks.
@@ -64,7 +64,8 @@ func (v View) RunsWrittenSince(earlier View) iter.Seq[*model.Run] {
 	return memdb.WrittenSince(runs, v, earlier)
 }
 
-// TroubledRuns returns the runs that failed to start or outlived their paid time, and finished since the given time.
+// TroubledRuns returns the runs that finished since the given time and either failed to start or ran for longer than
+// was paid for.
 func (v View) TroubledRuns(since time.Time) iter.Seq[*model.Run] {
 	return runs.ScanFrom(v.txn, "troubled", dueKey(since, ""))
 }

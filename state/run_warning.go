@@ -12,9 +12,12 @@ import (
 	"berth/state/memdb"
 )
 
-// Every stop that the cluster can foresee is recorded as a warning in Run.Warnings. From there it reaches the owner's
-// notifications, the API and the notice file in the container. For any other stop, the only notification is the event
-// that runRules.stop adds.
+// Every stop that the cluster can foresee is recorded as a warning in Run.Warnings. From there the warning reaches the
+// owner's notifications, the API and the notice file in the container. For any other stop, the only notification is the
+// event that runRules.stop adds.
+//
+// Most of this file deals with "place warnings", which depend on where a run is placed: its node or GPU is being
+// drained, or its node is unreachable.
 
 // endWarning is how much notice an owner gets before an instance or run ends.
 const endWarning = time.Hour
@@ -41,7 +44,7 @@ func (t runRules) putWarned(n *model.Run, w *model.Warning) {
 }
 
 // describeGrace returns a phrase to append to a warning. A warning gives the time of SIGKILL, but most processes exit
-// on the stop signal, so the phrase says how much earlier that is sent.
+// as soon as they receive the stop signal, so the phrase says how much earlier the stop signal is sent.
 func describeGrace(run *model.Run, grace time.Duration) string {
 	if grace == 0 {
 		return ""
@@ -57,8 +60,8 @@ func (t runRules) withdrawWarning(run *model.Run, reason, why string) {
 	t.addEventOf("run.renewed", &n, "", why)
 }
 
-// placeWarnings lists the warnings that follow from the state of a run's node and GPUs. Commands don't set them
-// directly: updatePlaceWarnings derives them.
+// placeWarnings lists the warnings that follow from the state of a run's node and GPUs. They are never set directly.
+// updatePlaceWarnings derives them from that state.
 var placeWarnings = []struct {
 	reason string
 	// find returns the warning that a run should have. Its EndsAt is zero if the run needs none.
@@ -96,8 +99,8 @@ func findGPUDrain(in memdb.Reader, run *model.Run) model.Warning {
 	}
 }
 
-// findLeaseEnd returns the warning for a run whose node is unreachable, and will stop the run when its lease (its
-// prepaid time) runs out.
+// findLeaseEnd returns the warning for a run whose node is unreachable. The node will stop the run when the run's
+// lease, which is its prepaid time, runs out.
 func findLeaseEnd(in memdb.Reader, run *model.Run) model.Warning {
 	node := nodes.Get(in, "id", run.Node)
 	m := billing.Meters.Get(in, run.ID)
@@ -133,7 +136,8 @@ func (t *entryTx) noteWarningChange(before, after any) {
 			t.staleWarnings = append(t.staleWarnings, row.Node)
 		}
 	case *model.Run:
-		// Once a rank has succeeded, stopping it can no longer take down the rest of its gang.
+		// Once a rank has succeeded, a drain of its node can no longer stop the rest of its gang (the runs that start
+		// and stop together with it). So the warnings of the other ranks may no longer apply.
 		old, _ := before.(*model.Run)
 		if old != nil && len(old.Warnings) > 0 && row.Phase == model.PhaseSucceeded {
 			for i := range old.Ranks {
@@ -144,7 +148,7 @@ func (t *entryTx) noteWarningChange(before, after any) {
 }
 
 // updatePlaceWarnings recomputes the placeWarnings of the runs on every node that noteWarningChange remembered. It runs
-// after each command.
+// after each state command has been applied.
 func (t runRules) updatePlaceWarnings() {
 	slices.Sort(t.staleWarnings)
 	for _, node := range slices.Compact(t.staleWarnings) {
@@ -160,7 +164,7 @@ func (t runRules) warnOfPlaces(gang []*model.Run) {
 	for _, kind := range placeWarnings {
 		var soonest model.Warning
 		for _, rank := range gang {
-			// isLaterEnd treats the zero time as never.
+			// Keep the earliest warning. isLaterEnd treats the zero time, which means no warning, as the latest.
 			if w := kind.find(t, rank); isLaterEnd(soonest.EndsAt, w.EndsAt) {
 				soonest = w
 			}

@@ -49,8 +49,8 @@ func (c *SetSecret) apply(t *entryTx) error {
 	if old := secrets.Get(t, "id", w.ID, owner, c.Name); old != nil {
 		s.CreatedAt = old.CreatedAt
 
-		// Remember the last few values of a user's own secret. They may still be valid and still be in files, so berth
-		// keeps searching for them.
+		// Remember the last few values of a user's own secret. An old value may still be valid and may still appear in
+		// files, so berth's scans for secrets must keep looking for it.
 		personal := owner != ""
 		if personal {
 			kept := min(len(old.Earlier), model.MaxEarlierValues-1)
@@ -89,7 +89,8 @@ func (c *RemoveSecret) apply(t *entryTx) error {
 }
 
 // requireSecretOwner checks that the caller can change secrets in a workspace, and returns the owner to store them
-// under. That is the caller, or the empty string for shared secrets, which only workspace admins can change.
+// under. The owner is the caller, or the empty string for shared secrets. Only workspace admins can change shared
+// secrets.
 func (t *entryTx) requireSecretOwner(workspaceID string, shared bool) (w *model.Workspace, owner string, err error) {
 	if shared {
 		w, err = t.requireWorkspaceAdmin(workspaceID)
@@ -100,7 +101,7 @@ func (t *entryTx) requireSecretOwner(workspaceID string, shared bool) (w *model.
 }
 
 // addSecretEvent sets the command's result, and adds an event if s is a shared secret. A user's own secrets get no
-// event, because even their names are private.
+// event, because even their names are private. verb is "set" or "removed".
 func (t *entryTx) addSecretEvent(s *model.NamedSecret, what string) {
 	t.result.Object = s.Name
 	shared := s.Owner == ""
@@ -153,7 +154,8 @@ func (v View) SecretsOfRun(inst *model.Instance, run *model.Run) (map[string]mod
 	given := map[string]model.SealedSecret{}
 	maps.Copy(given, inst.Secrets)
 	for _, r := range run.Spec.Secrets {
-		// Run.Epoch.Index is the log index at which the run was placed.
+		// A personal secret (one with an owner) must be unchanged since Run.Epoch.Index, the log index at which the run
+		// was placed.
 		s, err := v.Secret(inst, r.Name)
 		if err != nil || (s.Owner != "" && s.ModifyIndex > run.Epoch.Index) {
 			return nil, model.Errorf(model.CodeDenied,

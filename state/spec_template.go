@@ -37,7 +37,7 @@ func (c *PutTemplate) apply(t *entryTx) error {
 	return nil
 }
 
-// putTemplate stores a copy of a template. If it replaces one, it keeps the original creation time.
+// putTemplate stores a copy of a template. When it replaces an existing template, the creation time is preserved.
 func (t *entryTx) putTemplate(from *model.Template, builtIn bool) {
 	n := *from
 	n.BuiltIn = builtIn
@@ -70,8 +70,8 @@ func (c *DeleteTemplate) apply(t *entryTx) error {
 	return nil
 }
 
-// InstallTemplates installs or updates built-in templates. The leader proposes it for those that are missing or have
-// changed. A custom template with the same name is left in place.
+// InstallTemplates installs or updates built-in templates. The leader proposes this command when a built-in template is
+// missing or has changed. A custom template with the same name is left in place.
 type InstallTemplates struct {
 	Templates []model.Template `cbor:"1,keyasint"`
 }

@@ -12,8 +12,9 @@ import (
 // members has a row for each user who has a role in a workspace, or is blocked there. A row without a role means that
 // the user isn't a member.
 //
-// A membership is "confirmed" if a cluster admin or the identity provider set it, which gives the member a fair share
-// of their own. It is "unsolicited" if a workspace admin added the user and the user hasn't accepted it yet.
+// A membership is "confirmed" if a cluster admin or the identity provider set it. Only then does the scheduler give the
+// member a fair share of their own. A membership is "unsolicited" if a workspace admin added the user and the user
+// hasn't accepted yet.
 var members = &memdb.Table[model.Member]{
 	Name: "members",
 	Indexes: []memdb.Index[model.Member]{
@@ -70,7 +71,8 @@ func (c *SetMember) apply(t *entryTx) error {
 	if !m.IsConfirmed && t.env.isClusterAdmin() {
 		m.IsConfirmed = true
 		m.IsUnsolicited = false
-		t.workspaces.putMember(new(m)) // store it now, in case the role is unchanged and we return below
+		// Store a copy now, because the function returns early below if the role is unchanged.
+		t.workspaces.putMember(new(m))
 	}
 
 	if oldRole == c.Role {
@@ -96,9 +98,9 @@ func (c *SetMember) apply(t *entryTx) error {
 	return nil
 }
 
-// acceptMembership is called when the caller creates work in w. If they were added to w without being asked and have
-// no home workspace yet (see HomeWorkspaces), that counts as accepting, and w becomes their home workspace. Using a
-// workspace-scoped key doesn't count as consent, because the workspace's admins can issue such keys.
+// acceptMembership is called when the caller creates work in w. If the caller's membership is unsolicited and they have
+// no home workspace yet (see HomeWorkspaces), creating work counts as accepting, and w becomes their home workspace.
+// Work created with a workspace-scoped key doesn't count, because the workspace's admins can issue such keys.
 func (t workspaceRules) acceptMembership(w *model.Workspace) {
 	m := t.copyMember(w, t.env.Principal)
 	usesScopedKey := t.env.Workspace != ""
@@ -154,8 +156,8 @@ func chartColorFor(in memdb.Reader, user string) int {
 		}
 	}
 
-	// Count the users of each color. There's no point in counting a large cluster exactly, since every color is
-	// used many times there.
+	// Count the users of each color, but stop after maxCounted users. In a cluster that large, every color is used many
+	// times anyway.
 	const maxCounted = 500
 	var uses [1 + model.NumColors]int // colors start at 1
 	counted := 0
@@ -291,7 +293,8 @@ func (t *entryTx) workspacesOf(user string) (slugs []string) {
 }
 
 // checkNewMember checks that the caller can add user to w. Only cluster admins can introduce a new name to the cluster.
-// newLogin is true if the caller is about to create an API key for the user. That is refused for an existing user,
+//
+// newLogin is true if the caller is about to create an API key for the user. In that case an existing user is rejected,
 // because someone who needs a new login probably isn't the person who already has that name.
 func (t workspaceRules) checkNewMember(w *model.Workspace, user string, newLogin bool) error {
 	if isServiceUser(t, user) {

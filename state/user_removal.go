@@ -21,13 +21,13 @@ import (
 const TopicRemovals Topic = "removed_users"
 
 // removedUser records the latest time that a user was removed from a workspace or the cluster. Servers don't store
-// sessions and tokens, so they can't delete them. Instead they reject those that are older than this row. The row also
-// lets a restore repeat the removal.
+// sessions and tokens, so there is nothing to delete. Instead, servers reject any that were issued before the removal.
+// The row also lets a cluster restore repeat the removal.
 type removedUser struct {
 	User  string    `cbor:"1,keyasint"`
 	Scope string    `cbor:"2,keyasint"` // a workspace ID, or scopeCluster
 	At    time.Time `cbor:"3,keyasint"`
-	Index uint64    `cbor:"4,keyasint"`
+	Index uint64    `cbor:"4,keyasint"` // the log index of the removal
 }
 
 // scopeCluster is the Scope of a user who was removed from the whole cluster by RemoveUser.
@@ -103,7 +103,8 @@ func (c *RemoveUser) apply(t *entryTx) error {
 		return model.ErrorOf(t.deniedError("you can't remove yourself")).Advise("Ask another cluster admin")
 	}
 
-	// Add this event first, so that the audit record isn't attributed to a workspace.
+	// Add this event before any others. The audit record takes its workspace from the first event, and this removal
+	// doesn't belong to a workspace.
 	t.addEvent(model.Event{
 		Type:    "user.removed",
 		Object:  c.User,
@@ -124,7 +125,8 @@ func (c *RemoveUser) apply(t *entryTx) error {
 		r.revokeIssuedBy(removed)
 	}
 
-	// An unknown name isn't an error. The state has no record of cluster admins who come from the identity provider.
+	// An unknown name isn't an error, because the state has no record of cluster admins who come from the identity
+	// provider. Just point out that the name may be wrong.
 	foundNothing := len(r.kinds) == 0 && r.keptVolumes == 0
 	if foundNothing && !userExists(t, c.User) {
 		r.notes = append(r.notes, "Found nothing else belonging to "+c.User+". To check the name: berth admin user ls")
@@ -149,7 +151,7 @@ func newRemoval(t *entryTx) *removal {
 	return &removal{entryTx: t, counts: map[string]int{}, names: map[string][]string{}}
 }
 
-// record stores and returns the row that says that user was removed from scope just now.
+// record stores and returns a removedUser row, which says that user has just been removed from scope.
 func (r *removal) record(user, scope string) *removedUser {
 	row := &removedUser{User: user, Scope: scope, At: r.at, Index: r.index}
 	removedUsers.Put(r, row)
@@ -165,8 +167,9 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 	why := user + " was removed from the workspace"
 	former := model.FormerUserPrefix + user
 
-	// Stop the user's instances, and close their access to other people's web apps. Scan all public instances too,
-	// because an array task can have a public web app without mentioning the user who made it public.
+	// Stop the user's instances, and close their access to other people's web apps. ScanMentioning may skip rows that
+	// contain none of the given strings. Look for public instances too, because a task of an array can have a public
+	// web app without mentioning the user who made it public.
 	for old := range memdb.ScanMentioning(instances, r, []string{user, string(model.WebPublic)}, "workspace", w.ID) {
 		// Read the instance again, because stopping an earlier one may have changed it.
 		inst := instances.Get(r, "id", old.ID)
@@ -182,7 +185,7 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 
 	r.disownRuns(w, user)
 
-	// External runs have no instance, so the loop above didn't stop them.
+	// External runs execute outside the cluster and have no instance, so the loop above didn't stop them.
 	for run := range runs.Scan(r, "live", w.ID, RunsActive) {
 		if run.Kind == model.KindExternal && run.User == user {
 			r.runs.end(run, model.PhaseStopped, reasonUserRemoved, why)
@@ -204,8 +207,8 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 			n.Owner = former
 			imageNames.Put(r, &n)
 		case n.User:
-			// The workspace keeps an image that the user gave it. A later user with the same name must not be able
-			// to replace it.
+			// The user gave this image to the workspace, which keeps it. A later user with the same name must not be
+			// able to replace the image.
 			n.User = former
 			imageNames.Put(r, &n)
 		}
@@ -222,8 +225,9 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 	}
 }
 
-// reapOrphans tells nodes to stop the quarantined containers (those with no run in the state) that use one of the
-// user's volumes in w. That includes volumes owned by "former:NAME", since a restore may have lost the membership.
+// reapOrphans tells nodes to stop the orphans that use one of the user's volumes in w. An orphan, or quarantined
+// container, is a container that has no run in the state. Volumes owned by "former:NAME" count too, because a cluster
+// restore may have lost the user's membership.
 func (r *removal) reapOrphans(w *model.Workspace, user string) {
 	for node := range nodes.Scan(r, "id") {
 		for _, orphan := range node.Orphans {
@@ -248,7 +252,7 @@ func (r *removal) disownRuns(w *model.Workspace, user string) {
 	// one of the user's runs may still be stopping.
 	mentions := []string{user, string(model.StatusDeleted)}
 	for old := range memdb.ScanMentioning(instances, r, mentions, "workspace", w.ID) {
-		// Rename the user in runs that haven't been created yet: a promised restart, or an array's remaining tasks.
+		// Rename the user for runs that haven't been created yet: a requested restart, or an array's remaining tasks.
 		inst := *old
 		if inst.NextUser == user {
 			inst.NextUser = former
@@ -264,7 +268,7 @@ func (r *removal) disownRuns(w *model.Workspace, user string) {
 			continue
 		}
 
-		// A pending run is renamed. An active run is only marked, because its budget is reserved under the old name.
+		// Rename the user of a pending run. Only flag an active run, because its budget is reserved under the old name.
 		n := *run
 		n.IsUserRemoved = n.Phase.IsActive()
 		if !n.IsUserRemoved {
@@ -274,8 +278,9 @@ func (r *removal) disownRuns(w *model.Workspace, user string) {
 	}
 }
 
-// userOfRestart returns the user for the runs that replace ended. It checks every rank of a gang, because a rank that
-// finished before its user was removed isn't marked with IsUserRemoved.
+// userOfRestart returns the user for the runs that replace ended. For a gang (a group of runs, called ranks, that
+// restart together), it checks every rank, because a rank that finished before its user was removed isn't marked with
+// IsUserRemoved.
 func (t restarter) userOfRestart(inst *model.Instance, ended *model.Run) string {
 	for _, rank := range gangRanks(t, inst) {
 		if run := t.latestRun(rank); run.IsUserRemoved {
@@ -365,7 +370,7 @@ func (r *removal) keepVolume(v model.Volume) {
 	r.volumes.put(&v)
 }
 
-// revokeKeysOf revokes the user's API keys that satisfy matches.
+// revokeKeysOf revokes those of the user's API keys for which matches returns true.
 func (r *removal) revokeKeysOf(user string, matches func(*model.Key) bool) {
 	for k := range keys.Scan(r, "id") {
 		if k.User == user && matches(k) {
@@ -381,7 +386,7 @@ func (r *removal) revokeKey(id string) {
 	}
 }
 
-// removeTargetsOf removes the user's notification targets that satisfy matches.
+// removeTargetsOf removes those of the user's notification targets for which matches returns true.
 func (r *removal) removeTargetsOf(user string, matches func(*model.NotificationTarget) bool) {
 	for target := range memdb.Filter(targets.Scan(r, "user", user), matches) {
 		r.removeTarget(target)
@@ -423,7 +428,8 @@ func (r *removal) finish(user string) {
 
 	r.result.Object = user
 	r.result.Notice = strings.Join(sentences, ". ")
-	r.grown = nil // skip the state size quota, which must never block a removal
+	// A removal must never fail for lack of state quota, so clear the list of rows that the quota check would look at.
+	r.grown = nil
 }
 
 // checkStartable returns an error if inst's owner was removed, or if it needs a missing secret or a withdrawn image.
@@ -437,7 +443,8 @@ func (t instanceRules) checkStartable(inst *model.Instance) error {
 	return t.view().checkImage(inst)
 }
 
-// checkOwnerIsPresent returns an error if inst's owner was removed, since that user may still know its tokens.
+// checkOwnerIsPresent returns an error if inst's owner was removed. Such an instance must not start, because the former
+// owner may still know its tokens.
 func checkOwnerIsPresent(inst *model.Instance) error {
 	if user, isFormer := strings.CutPrefix(inst.Owner, model.FormerUserPrefix); isFormer {
 		return model.Errorf(model.CodeConflict,
@@ -447,12 +454,12 @@ func checkOwnerIsPresent(inst *model.Instance) error {
 	return nil
 }
 
-// repeatRemovals removes users from the restored state again if they were removed after the snapshot was taken.
-// current is the state from before the restore. Credentials don't have to be revoked again, because a restore takes
-// them from current.
+// repeatRemovals is called during a cluster restore. It removes, once again, the users who were removed after the
+// snapshot was taken. current is the state from before the restore. Credentials don't have to be revoked again, because
+// a restore copies them from current rather than from the snapshot.
 func (t restorer) repeatRemovals(current View) {
 	if current.Cluster().ID != t.cluster().ID {
-		return
+		return // the snapshot is from another cluster
 	}
 
 	r := newRemoval(t.entryTx)

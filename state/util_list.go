@@ -34,7 +34,8 @@ const shortListLength = 3
 // shortList joins the first three names and counts the rest, as in "a, b, c and 2 more".
 func shortList(names []string) string { return shortListOf(names, len(names)) }
 
-// shortListOf is like shortList for a list of total elements, of which names only has to hold the first three.
+// shortListOf is like shortList, but takes the length of the full list as total. That way, names only needs to hold the
+// first three.
 func shortListOf(names []string, total int) string {
 	if total <= shortListLength {
 		return strings.Join(names, ", ")

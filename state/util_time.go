@@ -15,6 +15,7 @@ func earliestKnown(times ...time.Time) (first time.Time) {
 	return first
 }
 
+// earliest returns the earlier of a and b. Unlike earliestKnown, it doesn't skip the zero time.
 func earliest(a, b time.Time) time.Time {
 	if a.After(b) {
 		return b

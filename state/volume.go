@@ -11,14 +11,20 @@ import (
 )
 
 // A volume is an instance's persistent directory, stored in a file on one node's disk. This file decides which volume a
-// run gets, and whether the run has to wait for it. A volume is detached once its instance no longer uses it, purging
-// while its node is deleting it, and lost if it has disappeared from the node. It is incoming while its data is being
-// copied to a node, either from another node or from a backup.
+// run gets, and whether the run has to wait for it. A volume can be:
+//
+//   - detached, once its instance no longer uses it
+//   - purging, while its node is deleting it
+//   - lost, if it has disappeared from its node
+//   - incoming, while its data is being copied to a node, either from another node or from a backup
+//
+// A job can "fail over", which means that it restarts on another node with a new volume, for example because the old
+// node is gone.
 
 // volumes holds all volumes. A row is deleted only after the node has confirmed that the volume's file is gone.
 var volumes = &memdb.Table[model.Volume]{
 	Name:   "volumes",
-	IsCold: holdsFinalResults,
+	IsCold: holdsFinalResults, // these rows are rarely read, so they can be stored compressed
 	Indexes: []memdb.Index[model.Volume]{
 		{Name: "id", Key: func(v *model.Volume) []byte { return memdb.Key(v.ID) }},
 		{Name: "workspace", Key: func(v *model.Volume) []byte { return memdb.Key(v.Workspace, v.ID) }},
@@ -60,7 +66,7 @@ var volumes = &memdb.Table[model.Volume]{
 			return memdb.Key(v.Incoming.Node, v.ID)
 		}},
 
-		// The volumes that are scheduled for deletion, ordered by when the Tick command announces or starts it.
+		// The volumes that are scheduled for deletion, ordered by when the next step is due (see volumeDueAt).
 		{Name: "due", Key: func(v *model.Volume) []byte { return dueKey(volumeDueAt(v), v.ID) }},
 	},
 }
@@ -68,7 +74,7 @@ var volumes = &memdb.Table[model.Volume]{
 // reasonVolume is the Reason of a run that is waiting for its volume.
 const reasonVolume = "waiting_for_volume"
 
-// aboutToResume is the Message of a run that will start from a backup after the next Tick.
+// aboutToResume is the Message of a run that will start from a backup once the next Tick command is applied.
 const aboutToResume = "about to resume from backup"
 
 // needsVolume reports whether a run uses a volume at all.
@@ -76,8 +82,8 @@ func needsVolume(run *model.Run) bool {
 	return run.Spec.VolumePath != "" && run.Resources.StorageMiB > 0
 }
 
-// VolumeOf returns the volume that a run needs. It returns nil if the run has no volume, or if the run restarts a job
-// that is leaving its volume behind, for example because the volume's node is gone.
+// VolumeOf returns the volume that a run needs. It returns nil if the run has no volume, or if its job is failing over
+// and leaving the volume behind.
 func VolumeOf(in memdb.Reader, run *model.Run) *model.Volume {
 	if failoverReason(in, run) != "" {
 		return nil
@@ -108,7 +114,7 @@ func volumeOfFile(in memdb.Reader, file string) *model.Volume {
 }
 
 // orphanUsingVolume returns the container that is using v but belongs to no known run, or nil if there is none. The
-// node quarantines such a container, which means that it is left running.
+// node quarantines such a container, which means leaving it running until an operator decides what to do.
 func orphanUsingVolume(in memdb.Reader, v *model.Volume) *model.Orphan {
 	node := nodes.Get(in, "id", v.Node)
 	if node == nil {
@@ -122,8 +128,8 @@ func orphanUsingVolume(in memdb.Reader, v *model.Volume) *model.Orphan {
 	return nil
 }
 
-// runUsingVolume returns the run that may have v mounted, or nil if there is none. That is an active run, or a finished
-// run whose node hasn't released its devices. For an incoming volume, it is the run that is waiting for it.
+// runUsingVolume returns the run that may have v mounted, or nil if there is none. The run is either active, or has
+// finished but its node hasn't released its devices. If v is incoming, the result is the run that is waiting for v.
 func runUsingVolume(in memdb.Reader, v *model.Volume) *model.Run {
 	if v.Incoming != nil {
 		return runs.Get(in, "id", v.Incoming.Run)
@@ -136,8 +142,8 @@ func runUsingVolume(in memdb.Reader, v *model.Volume) *model.Run {
 	return nil
 }
 
-// VolumeBlocker returns why a run can't use its volume or its inputs right now, no matter which node it goes to. The
-// reason is empty if nothing is in the way.
+// VolumeBlocker returns why a run can't use its volume or its inputs (the results of other jobs) right now, no matter
+// which node it goes to. The reason is empty if nothing is in the way.
 func VolumeBlocker(in View, run *model.Run) (reason, message string) {
 	// A run that was requeued because it couldn't get its inputs waits until they are back online.
 	if run.Replaces != "" && wasRequeuedForInputs(in.Run(run.Replaces)) {
@@ -151,7 +157,7 @@ func VolumeBlocker(in View, run *model.Run) (reason, message string) {
 		return reasonVolume, aboutToResume
 	}
 
-	// A job that is leaving its node waits for its volume only if the volume can be moved along with it.
+	// A job that is failing over doesn't wait for a volume that can't be moved along with it.
 	v := instanceVolume(in, run)
 	leavingNode := v != nil && v.Incoming == nil && failoverReason(in, run) != ""
 	if leavingNode && (whySourceIsUnusable(in, v) != "" || isHeldByStuckRun(in, v)) {
@@ -205,7 +211,8 @@ func (t volumeRules) plan(node *model.Node, run *model.Run) (v *model.Volume, re
 		return nil, reasonVolume, aboutToResume
 	}
 
-	// A run that adopts an existing container already has its volume on the node, so there's nothing to transfer.
+	// A run that hasn't been placed has a volume only if it is adopting an existing container. That volume is already on
+	// the node, so there's nothing to transfer.
 	adoptsContainer := run.Volume != ""
 	canTransfer := !adoptsContainer && (node.Role == model.NodeWorker || CanGoToServers(t, inst))
 	if current == nil {
@@ -222,7 +229,7 @@ func (t volumeRules) plan(node *model.Node, run *model.Run) (v *model.Volume, re
 		// The volume follows the run to node.
 		planned.Incoming = &model.Move{Node: node.ID, Run: run.ID, DataMiB: current.PromisedMiB()}
 	case (elsewhere || current.IsLost()) && (failoverReason(t, run) != "" || CanFollowGang(t, run)):
-		// The job can't get its volume here, and is allowed to continue with a new one.
+		// The job can't get its volume on this node, and is allowed to continue with a new one.
 		return t.planNew(inst, node, run, canTransfer)
 	case elsewhere && removedNodes.Get(t, "id", current.Node) == nil:
 		return nil, reasonVolume, fmt.Sprintf("waiting for node %s, which has the volume", nodeName(t, current.Node))
@@ -311,7 +318,8 @@ func (t volumeRules) attach(v *model.Volume, run *model.Run) {
 	}
 
 	run.Volume = v.ID
-	t.outdateResults(v.ID) // the run may change the results, so their backup no longer counts as current
+	// The run may change the results on the volume, so their backup no longer counts as current.
+	t.outdateResults(v.ID)
 	stored := volumes.Get(t, "id", v.ID)
 	if v.Incoming != nil {
 		t.startMove(v)

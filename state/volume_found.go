@@ -11,9 +11,9 @@ import (
 )
 
 // After a snapshot is restored, the state doesn't know about volumes that were created since the snapshot was taken.
-// They hold users' files, so these "found" volumes are added back as detached volumes. They are copied from the state
-// as it was just before the restore (the parameter named current). If that state was lost, they are rebuilt from the
-// label that a node stores with each volume.
+// They hold users' files, so these "found" volumes are added back as detached volumes, which belong to no instance.
+// They are copied from the state as it was just before the restore (the parameter named current). If that state was
+// lost, they are rebuilt from the label that a node stores with each volume.
 
 // restoreNewVolumes adds the volumes that exist in current but not in the snapshot.
 func (t restorer) restoreNewVolumes(current View) {
@@ -35,9 +35,9 @@ func (t restorer) restoreNewVolumes(current View) {
 			BackupsKeptUntil: v.BackupsKeptUntil,
 		}
 
-		// If the volume's job isn't in the snapshot either, keep the link to it. How much state each user can store is
-		// limited, and a volume with Job set counts toward a separate quota for job history. That way, the many volumes
-		// of a large array don't block new work.
+		// If the volume's job isn't in the snapshot either, keep Job set anyway. Each user has a quota for stored state,
+		// and a volume with Job set counts toward a separate quota for job history. That way, the many volumes of a
+		// large array job don't block new work.
 		if instances.Get(t, "id", v.Job) == nil {
 			found.Job = v.Job
 		}
@@ -45,10 +45,11 @@ func (t restorer) restoreNewVolumes(current View) {
 	}
 }
 
-// attachNewVolumes handles instances that had no volume in the snapshot but have gotten one since, by attaching that
-// volume. It skips the volumes of active runs. The restored state doesn't know those runs, so their containers are
-// quarantined: left running until an operator decides what to do. If the operator adopts such a container as a run, its
-// volume is attached then.
+// attachNewVolumes gives instances back the volumes that they acquired after the snapshot was taken.
+//
+// It skips the volumes of active runs. The restored state doesn't know those runs, so their containers are quarantined:
+// left running until an operator decides what to do. If the operator adopts such a container as a run, its volume is
+// attached then.
 func (t restorer) attachNewVolumes(current View) {
 	for v := range volumes.Scan(current.txn, "id") {
 		inst := instances.Get(t, "id", v.Instance)
@@ -75,7 +76,7 @@ func (t restorer) attachNewVolume(inst *model.Instance, v *model.Volume) *model.
 	return t.volumes.returnFound(inst, v.Node, v.ID)
 }
 
-// maxFoundVolumes limits how many rows one node's reports can add.
+// maxFoundVolumes limits how many found volumes one node's reports can add to the state.
 const maxFoundVolumes = 2000
 
 // applyFound adds a found volume, using the label that its node reported.
@@ -110,7 +111,7 @@ func (t volumeRules) applyFound(node string, r *model.VolumeReport) {
 	})
 }
 
-// addFound adds a found volume, unless the state already has it or has a run that is going to create it.
+// addFound adds a found volume, unless the state already has the volume or has a run that is going to create it.
 func (t volumeRules) addFound(v model.Volume) {
 	firstRun := runs.Get(t, "id", v.ID) // a volume has the ID of its first run
 	if firstRun != nil && !firstRun.Phase.IsTerminal() {
@@ -142,7 +143,7 @@ func (t volumeRules) putFound(v model.Volume) {
 		return
 	}
 
-	// Tell the owner how to get at the files.
+	// Build a message that tells the owner how to reach the files.
 	advice := "To open it: berth up NAME --volume " + v.ID
 	hasResultsBackup := BackupToRead(t, ResultsOf(v.ID)) != nil
 	if hasResultsBackup && v.Job != "" {
@@ -167,8 +168,8 @@ func (t volumeRules) putFound(v model.Volume) {
 }
 
 // restoredOwner returns the owner to record for an object that is newer than the snapshot. If the user isn't a member
-// of the workspace, someone else could get the same name later. The owner is then "former:NAME", which leaves the
-// object to the workspace's admins.
+// of the workspace, someone else could get the same name later and inherit the object. In that case the owner is
+// "former:NAME", which leaves the object to the workspace's admins.
 func restoredOwner(in memdb.Reader, workspace, user string) string {
 	// Root doesn't need to be a member, and its name never passes to anyone else.
 	ownedByRoot := user == "root" && workspaces.Get(in, "id", workspace) != nil
@@ -182,8 +183,8 @@ func restoredOwner(in memdb.Reader, workspace, user string) string {
 // creating it if necessary. It returns nil if that fails. The workspace has no members, so only cluster admins can
 // read the volumes.
 func (t workspaceRules) ensureRestored() *model.Workspace {
-	// Incarnation counts the cluster's restores, so each restore gets its own workspace, with the same ID on every
-	// server.
+	// Derive the ID from Incarnation, which counts the cluster's restores. That gives each restore its own workspace,
+	// with the same ID on every server.
 	id := fmt.Sprintf("00000000-0000-8000-8000-%012x", t.cluster().Incarnation)
 	if w := t.workspace(id); w != nil {
 		return w

@@ -12,11 +12,11 @@ import (
 	"berth/state/memdb"
 )
 
-// MoveVolume moves a volume that no run is using to another node. Moving a volume to the node that it's already on
-// cancels an unfinished move, unless a run is waiting for that move.
+// MoveVolume moves a volume that no run is using to another node. If Node is the node that the volume is still on, the
+// command cancels an unfinished move instead, unless a run is waiting for that move.
 type MoveVolume struct {
 	ID string `cbor:"1,keyasint"`
-	// Node is the ID of the destination. If it is empty, the suitable node with the most free storage is chosen.
+	// Node is the ID of the destination. If it is empty, the best suitable node is chosen (see rankTarget).
 	Node string `cbor:"2,keyasint,omitempty"`
 }
 
@@ -51,8 +51,8 @@ func (c *MoveVolume) apply(t *entryTx) error {
 	return nil
 }
 
-// planMove returns the node that MoveVolume would move v to, or why v can't move. If node isn't empty, it is the only
-// candidate.
+// planMove returns the node that MoveVolume would move v to, or why v can't move. If node isn't empty, only the node
+// with that ID is considered.
 func planMove(in memdb.Reader, v *model.Volume, node string) (target *model.Node, why string) {
 	if why := whySourceIsUnusable(in, v); why != "" {
 		return nil, why
@@ -84,7 +84,8 @@ func whySourceIsUnusable(in memdb.Reader, v *model.Volume) string {
 	return ""
 }
 
-// whyVolumeIsBusy returns what is using v, as a reason not to move it, or the empty string if nothing is.
+// whyVolumeIsBusy returns a phrase that says what is using v and so keeps it from moving, or the empty string if v
+// isn't in use.
 func whyVolumeIsBusy(in memdb.Reader, v *model.Volume) string {
 	switch {
 	case runUsingVolume(in, v) != nil:
@@ -120,8 +121,8 @@ func isWorker(in memdb.Reader, node string) bool {
 // CanGoToServers for the reason.
 const ServerRefusesDisk = "is a server and doesn't accept volumes from workers (to allow it: berth admin cluster set --trust-worker-volumes)"
 
-// chooseTarget returns the best node to receive a volume that is moving without a run, or why no node can. If only
-// isn't empty, it is the ID of the only candidate.
+// chooseTarget returns the best node to receive a volume that is moving without a run, or why no node can. fromWorker
+// says whether the volume is on a worker node. If onlyNode isn't empty, only the node with that ID is considered.
 func chooseTarget(in memdb.Reader, v *model.Volume, fromWorker bool, only string) (best *model.Node, why string) {
 	var refusals []string
 	for node := range nodes.Scan(in, "id") {
@@ -163,7 +164,7 @@ func rankTarget(in memdb.Reader, node *model.Node, v *model.Volume) []int64 {
 	needs := resourcesOfVolume(in, v)
 	usableGPUs := 0
 	for d := range devices.Scan(in, "node", node.ID) {
-		// CheckHardware returns 0 if the GPU meets the needs.
+		// CheckHardware returns why a GPU is unsuitable, or 0 if it is suitable.
 		if usableGPUs < needs.GPUCount && fit.CheckHardware(&d.Info, needs) == 0 {
 			usableGPUs++
 		}
@@ -187,7 +188,7 @@ func whyNodeRefuses(in memdb.Reader, node *model.Node, v *model.Volume, fromWork
 	switch {
 	case !rule.Allows(node):
 		return rule.Describe(fit.SettingsOf(node))
-	case fit.NodeStatus(node) != 0: // the node has some reason not to take runs
+	case fit.NodeStatus(node) != 0: // a nonzero status is a reason why the node can't take runs
 		return "is unschedulable"
 	case fromWorker && node.Role != model.NodeWorker && !backupSettings(in).TrustsWorkerDisks:
 		return ServerRefusesDisk
@@ -198,7 +199,7 @@ func whyNodeRefuses(in memdb.Reader, node *model.Node, v *model.Volume, fromWork
 	return ""
 }
 
-// freeStorage returns how much of a node's storage isn't spoken for, in MiB.
+// freeStorage returns how much of a node's storage isn't used or reserved, in MiB.
 func freeStorage(in memdb.Reader, node *model.Node) int64 {
 	return node.Facts.StorageMiB - UsedCapacity(in, node).StorageMiB
 }
@@ -206,8 +207,9 @@ func freeStorage(in memdb.Reader, node *model.Node) int64 {
 // maxDrainMoves limits how many volumes can be moving off a drained node at once.
 const maxDrainMoves = 2
 
-// dueMoves returns the next moves to start in order to empty a node that is being drained of its volumes.
+// dueMoves returns the next moves to start on a node whose volumes are being drained.
 func dueMoves(in memdb.Reader, node *model.Node, now time.Time) (moves []Command) {
+	// The "orders" index holds the volumes that a node must send, delete or trim.
 	moving := memdb.Count(volumes.Scan(in, "orders", node.ID), (*model.Volume).IsMoving)
 	for v := range volumes.Scan(in, "node", node.ID) {
 		if moving+len(moves) >= maxDrainMoves {

@@ -13,8 +13,8 @@ import (
 // A move copies a volume's data to a node, either from another node or from a backup (a restore). Volume.Incoming is
 // set in both cases, but Volume.IsMoving is true only in the first. A server transfers the data (see cluster/transfer).
 //
-// A moving volume belongs to its old node until a single EndMove entry changes Node and File together. Every move
-// between nodes creates a file with a new ID, so no node can mount an outdated copy.
+// A moving volume belongs to its old node until the EndMove command changes Volume.Node and Volume.File together. Every
+// move between nodes creates a file with a new ID, so no node can mount an outdated copy.
 
 // obsoleteFile is a file that its node must delete because the volume's data is somewhere else. It is either the
 // source of a completed move or the destination of a canceled one.
@@ -113,7 +113,7 @@ func (t volumeRules) finishMove(v *model.Volume) {
 		t.instances.put(&restored)
 	}
 
-	// Mark the volume as idle. That takes a nonzero IdleMiB, because 0 means that the volume is in use.
+	// Mark the volume as idle.
 	arrived.IdleMiB = max(1, move.DataMiB)
 	wasInUse := v.IdleMiB == 0
 	if wasInUse {
@@ -128,11 +128,12 @@ func (t volumeRules) finishMove(v *model.Volume) {
 	}
 
 	t.put(&arrived)
-	t.runs.advanceGangs(move.Node) // a gang may have been waiting for this volume in order to start
+	// A gang, whose runs all start together, may have been waiting for this volume.
+	t.runs.advanceGangs(move.Node)
 	t.addEventOf("volume.moved", &arrived, "", describeMove(t, v)+" completed")
 }
 
-// cancelMove is like dropMove, but also has the receiving node delete its copy. The source still has the data.
+// cancelMove is like dropMove, but also tells the receiving node to delete its copy. The source still has the data.
 func (t volumeRules) cancelMove(v *model.Volume, why string) {
 	t.addObsoleteFile(v.Incoming.Node, v.Incoming.File, v.Incoming.DataMiB)
 	t.dropMove(v, why)
@@ -176,8 +177,8 @@ func (t volumeRules) dropMove(v *model.Volume, why string) {
 	}
 }
 
-// cancelObsoleteMoves cancels the moves that no longer serve a purpose. It runs after every command, so that code which
-// gets rid of a run, volume, backup or node doesn't have to remember the moves.
+// cancelObsoleteMoves cancels the moves that no longer serve a purpose. It runs after every command, so the code that
+// removes a run, volume, backup or node doesn't need to cancel the affected moves itself.
 func (t volumeRules) cancelObsoleteMoves() {
 	for scanned := range volumes.Scan(t, "incoming") {
 		// Read the volume again, because canceling an earlier move may have changed it.
@@ -225,8 +226,9 @@ func (t restorer) forgetMoves() {
 	}
 }
 
-// restoreVolumeLocations carries over the locations of volumes, and all backups, from current, the state just before a
-// restore. Those records describe what is really on the disks, which a restore doesn't roll back.
+// restoreVolumeLocations is called during a cluster restore. It copies each volume's location and all backup records
+// from current, the state just before the restore. Those records describe what is really on the disks, and a restore
+// doesn't roll back the disks.
 func (t restorer) restoreVolumeLocations(current View) {
 	if t.cluster().ID != current.Cluster().ID {
 		return // the snapshot is from another cluster

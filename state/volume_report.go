@@ -7,13 +7,14 @@ import (
 	"berth/model"
 )
 
-// applyReport applies a node's report about a volume. Deleted and OnDisk say whether the volume's file is gone or
-// present. A nonzero IdleMiB is the disk space that the volume takes up now that no run is using it.
+// applyReport applies a node's report about a volume. r.Deleted and r.OnDisk say whether the volume's file is gone or
+// present. A nonzero r.IdleMiB is the disk space that the volume takes up now that no run is using it.
 //
-// late is true if a newer report has already been applied. A late report can still confirm a deletion or trim that the
-// cluster asked for, or announce a found volume.
+// late is true if a newer report has already been applied. A late report can still announce a found volume, or confirm
+// an operation that the cluster asked for: a purge, which deletes the volume, or a trim, which deletes unneeded files
+// from it.
 func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) {
-	// A found volume dates from before a cluster restore, so the state may not know about it.
+	// A found volume is one that was created before a cluster restore, so the restored state may not know about it.
 	if r.Found != nil {
 		t.applyFound(node, r)
 		return
@@ -41,15 +42,15 @@ func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) 
 	case r.Deleted && v.Purging:
 		t.finishPurge(v)
 	case r.TrimIndex != 0:
-		// The node has trimmed the volume, which means deleting unneeded files from it.
+		// The node has finished a trim.
 		t.applyTrim(v, r)
 	case late:
 		// The remaining cases record the volume's current state, so a late report is out of date for them.
 	case r.Deleted:
 		t.markLost(&updated, r.Message)
 	case r.OnDisk && v.OnDisk && !v.IsLost() && reportedIdle:
-		// The node has measured an unused volume. Ignore that if a run has taken the volume since, unless the run is
-		// still waiting for the volume to move.
+		// The node has measured an unused volume. Record the size, unless a run has started using the volume since. A
+		// run that is still waiting for the volume to move doesn't count as using it.
 		if t.isIdle(v) || v.IsMoving() {
 			updated.IdleMiB = r.IdleMiB
 			updated.IdleSince = t.at
@@ -103,7 +104,8 @@ func (t volumeRules) markOnDisk(v *model.Volume, r *model.VolumeReport) {
 	updated.Message = ""
 	reportedIdle := r.IdleMiB != 0
 	if reportedIdle && t.isIdle(v) {
-		// The volume is already idle, so the node crashed before it could report creating it.
+		// The first report of this volume already shows it as idle, so the node must have crashed before it could
+		// report creating the volume.
 		updated.IdleMiB = r.IdleMiB
 		updated.IdleSince = t.at
 	}

@@ -13,7 +13,10 @@ import (
 // its node is told to delete it (Purging). The row goes away once the node confirms.
 //
 // The storage policy says how long a detached volume is kept: "delete" (not at all), "retain" (until a user removes
-// it) or "retain:DAYS". A volume's backups can outlive it in turn, as described in backup_retention.go.
+// it) or "retain:DAYS". A volume's backups can outlive the volume itself, as described in backup_retention.go.
+//
+// Several functions return a "fate", which completes the sentence "volume NAME ...", as in "will be kept until
+// deleted".
 
 // detach detaches inst's volume, and returns a phrase that says what will happen to it. The caller must store inst.
 func (t volumeRules) detach(inst *model.Instance) (fate string) {
@@ -30,7 +33,7 @@ func (t volumeRules) detach(inst *model.Instance) (fate string) {
 }
 
 // release marks inst's volume v as detached and schedules its deletion according to the storage policy. It returns a
-// phrase that says when that will be.
+// phrase that says when the volume will be deleted.
 func (t volumeRules) release(v *model.Volume, inst *model.Instance) (fate string) {
 	detached := *v
 	detached.Detached = true
@@ -60,7 +63,7 @@ func (t volumeRules) release(v *model.Volume, inst *model.Instance) (fate string
 }
 
 // expireWithJob schedules the deletion of a deleted job's volume for the end of the job's retention period. It returns
-// a phrase that says when that will be.
+// a phrase that says when the volume will be deleted.
 func (t volumeRules) expireWithJob(v *model.Volume, end time.Time) (fate string) {
 	t.protectBackups(v)
 	v.PurgeAt = end
@@ -100,7 +103,7 @@ func (t volumeRules) addDetachedEvent(v *model.Volume, fate string) {
 }
 
 // setPurgeTime schedules the deletion of a detached volume according to its storage policy, and stores v. It returns a
-// phrase that says when that will be.
+// phrase that says when the volume will be deleted.
 func (t volumeRules) setPurgeTime(v *model.Volume) (fate string) {
 	t.protectBackups(v)
 	v.PurgeAnnounced = false
@@ -122,8 +125,8 @@ func (t volumeRules) detachForEmptyVolume(inst *model.Instance) error {
 	updated := *inst
 	updated.FromBackup = ""
 
-	// If the volume is lost or on an unreachable node, its owner has had no chance to save its files. So set it aside,
-	// which keeps it whatever the storage policy says.
+	// If the volume is lost or on an unreachable node, its owner has had no chance to save the files. Set such a volume
+	// aside, which means keeping it regardless of the storage policy.
 	v := volumes.Get(t, "id", updated.Volume)
 	outOfReach := v != nil && v.Array == "" && IsOutOfReach(t, v)
 	if outOfReach && (v.OnDisk || LastBackup(t, v.ID) != nil) {
@@ -143,8 +146,7 @@ func (t volumeRules) releaseSpace(id string) {
 		return
 	}
 
-	// A volume counts as using IdleMiB of its node's storage, except that 0 means "in use" and counts the full size. So
-	// 1 is the least that a volume can take up.
+	// An idle volume counts as using only IdleMiB of its node's storage, rather than its full size.
 	idle := *v
 	idle.IdleMiB = 1
 	t.put(&idle)
@@ -180,7 +182,7 @@ func unusedVolume(in memdb.Reader, run *model.Run) *model.Volume {
 	return v
 }
 
-// discard deletes v right away, regardless of its storage policy. The caller must be sure that it holds no user data.
+// discard deletes v right away, regardless of its storage policy. The caller must be sure that v holds no user data.
 func (t volumeRules) discard(v *model.Volume, why string) {
 	t.removeFromInstance(v)
 	if removedNodes.Get(t, "id", v.Node) != nil {
@@ -194,7 +196,7 @@ func (t volumeRules) discard(v *model.Volume, why string) {
 	t.purge(&n, why)
 }
 
-// removeFromInstance makes v's instance forget about it, so that its next run gets a new volume.
+// removeFromInstance clears the reference to v in v's instance, so that the instance's next run gets a new volume.
 func (t volumeRules) removeFromInstance(v *model.Volume) {
 	if inst := instances.Get(t, "id", v.Instance); inst != nil && inst.Volume == v.ID {
 		n := *inst
@@ -246,8 +248,8 @@ func (t volumeRules) purge(v *model.Volume, why string) {
 	t.addEventOf("volume.purging", &n, "", message)
 }
 
-// volumeDueAt returns when the Tick command has to take the next step toward deleting v, or the zero time if it never
-// does.
+// volumeDueAt returns when the periodic Tick command must take the next step toward deleting v (see volumeRules.tick),
+// or the zero time if no step is scheduled.
 func volumeDueAt(v *model.Volume) time.Time {
 	switch {
 	case v.Purging:

@@ -6,7 +6,7 @@ import (
 )
 
 // StorageSums holds running totals for the volumes and backups on a node or in a bucket. Every finished job leaves a
-// volume behind, so adding them up for each placement would make starts slower month after month.
+// volume behind, so adding up the volumes each time a run is placed would get slower as the cluster ages.
 type StorageSums struct {
 	Target      string // a node ID or a bucket
 	PromisedMiB int64  // storage claimed by the volumes that aren't lost
@@ -14,8 +14,9 @@ type StorageSums struct {
 	IdleMiB     int64  // storage occupied by volumes that no run is using
 	BackupsMiB  int64
 
-	// Each volume is counted in exactly one of these. A volume that has disappeared from its node is in Lost for as
-	// long as an instance needs it to start, and in Detached after that.
+	// Each volume is counted in exactly one of these. A detached volume is one that its instance no longer uses. A
+	// volume that has disappeared from its node counts as Lost while an instance still needs it, and as Detached after
+	// that.
 	Attached, Detached, Lost VolumeSum
 }
 
@@ -39,7 +40,7 @@ func StorageOn(in memdb.Reader, target string) StorageSums {
 	return StorageSums{Target: target}
 }
 
-// storageOfRow returns what a row contributes to the totals.
+// storageOfRow returns what a volume or backup contributes to the totals. Any other row contributes nothing.
 func storageOfRow(row any) (s StorageSums) {
 	switch r := row.(type) {
 	case *model.Volume:

@@ -24,8 +24,9 @@ func (v View) NodeVolumes(node string) iter.Seq[*model.Volume] {
 	return volumes.Scan(v.txn, "node", node)
 }
 
-// VolumesOf returns the volumes that belong or last belonged to the instance with the given ID, oldest first. For an
-// array or gang, it returns the volumes of all its tasks or ranks. To stay fast, it doesn't read other jobs' volumes.
+// VolumesOf returns the volumes that belong or last belonged to the instance with the given ID, oldest first. For a job
+// with several parts (an array's tasks or a gang's ranks), it returns the volumes of all parts. To stay fast, it
+// doesn't read other jobs' volumes.
 func (v View) VolumesOf(workspaceID, instance string) []*model.Volume {
 	job, _, isTask := model.SplitTaskRef(instance)
 	jobVolumes := volumes.Scan(v, "job", instance)
@@ -102,7 +103,7 @@ func (v View) StoredDisk(volume *model.Volume, last *model.Run) model.StoredDisk
 	}
 }
 
-// addVolumeInstructions adds to orders, a node's list of tasks, the volume files that it must send, delete, trim or receive.
+// addVolumeInstructions adds the volume files that a node must send, delete, trim or receive to its instructions.
 func (v View) addVolumeInstructions(orders *model.NodeInstructions, node string) {
 	// A purge deletes a volume. A trim frees up space on the volume of a finished array task, but keeps its results.
 	// Both wait until no run can have the volume mounted.

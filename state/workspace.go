@@ -117,7 +117,7 @@ func (c *CreateWorkspace) apply(t *entryTx) error {
 }
 
 // checkAuthority checks that the caller can create workspaces. Cluster admins always can. Other users can only if the
-// operator allows it, and only on the default plan.
+// cluster's settings allow it, and they can't choose a plan (the workspace's tier).
 func (c *CreateWorkspace) checkAuthority(t *entryTx) error {
 	switch {
 	case t.env.isClusterAdmin():
@@ -132,8 +132,8 @@ func (c *CreateWorkspace) checkAuthority(t *entryTx) error {
 	return nil
 }
 
-// assignSlug checks that a new workspace's slug is available, or derives one from its name or ID if it has none. A
-// derived slug that is taken gets a numeric suffix, and so does an explicit one if adjust is true.
+// assignSlug checks that a new workspace's slug is available, or derives a slug from the name or ID if w has none. If a
+// derived slug is taken, a numeric suffix is added. The same happens to an explicit slug if adjust is true.
 func (t workspaceRules) assignSlug(w *model.Workspace, adjust bool) error {
 	if w.Slug != "" && !adjust {
 		return t.checkSlugFree(w.Slug)
@@ -241,6 +241,7 @@ func (c *UpdateWorkspace) apply(t *entryTx) error {
 		t.addNotice(describePoolChange(t, old, &w))
 	}
 	if w.Retention.Duration() != old.Retention.Duration() {
+		// Apply the new retention period to the jobs that have already finished.
 		notice := t.retention.followWorkspace(w.ID)
 		t.addNotice(notice)
 	}
@@ -271,8 +272,8 @@ func (t workspaceRules) propagateFaultPolicy(w *model.Workspace) {
 		}
 
 		// Time on a broken GPU is free, except under the "observe" policy, which accepts such GPUs. A run that started
-		// on an already broken GPU keeps that policy. Otherwise a user could pick a broken GPU on purpose, and then
-		// change the policy to get it for free.
+		// on an already broken GPU stays on "observe". Otherwise a user could pick a broken GPU on purpose, and then
+		// change the policy to use the GPU for free.
 		wouldBecomeFree := paysForBrokenGPU(t, old) && !paysForBrokenGPU(t, &n)
 		if wouldBecomeFree && hasStarted(old) {
 			startedAt := cmp.Or(old.Times.Starting, old.Times.Running)
@@ -304,8 +305,9 @@ func (t workspaceRules) liveRuns(workspace string) []*model.Run {
 	return live
 }
 
-// changeSlug checks that w's slug is available if it differs from old's, and updates w.SlugUnconfirmed. unconfirmed is
-// the value that the caller asked for, if any. Without one, a new slug is confirmed only if a cluster admin chose it.
+// changeSlug checks that w's slug is available if it has changed, and updates w.SlugUnconfirmed. unconfirmed is the
+// value that the caller asked for, or nil. Unless the caller changes that value, a new slug is confirmed only if a
+// cluster admin chose it.
 func (t workspaceRules) changeSlug(w, old *model.Workspace, unconfirmed *bool) error {
 	switch {
 	case unconfirmed != nil && *unconfirmed != old.SlugUnconfirmed:
@@ -408,7 +410,7 @@ func (t workspaceRules) archive(old *model.Workspace) (*model.Workspace, error) 
 		return nil, err
 	}
 
-	// Stop the instances so that they don't restart, and then any runs that remain.
+	// Stop the instances first, so that they don't restart. Then stop any runs that remain.
 	for inst := range instances.Scan(t, "workspace", w.ID) {
 		if inst.Desired == model.DesiredRunning && !inst.IsGang() {
 			t.instances.stop(inst, "workspace_archived", "the workspace was archived")
@@ -416,7 +418,8 @@ func (t workspaceRules) archive(old *model.Workspace) (*model.Workspace, error) 
 	}
 
 	t.stopRuns(w.ID, "workspace_archived", "the workspace was archived")
-	t.calendar.deleteOf(w.ID, "", "the workspace was archived") // deletes its reservations, for all users
+	// Delete the workspace's reservations. An empty user matches all users.
+	t.calendar.deleteOf(w.ID, "", "the workspace was archived")
 	for k := range keys.Scan(t, "id") {
 		if k.Workspace == w.ID {
 			t.keys.revoke(k)
@@ -427,8 +430,8 @@ func (t workspaceRules) archive(old *model.Workspace) (*model.Workspace, error) 
 	return &w, nil
 }
 
-// DeleteWorkspace archives a workspace, deletes its instances and projects, and hides it from lists. Its ledger is
-// kept. Each volume follows its storage policy, up to the limit that expireWithWorkspace sets.
+// DeleteWorkspace archives a workspace, deletes its instances and projects, and hides it from lists. Its cost history
+// is kept. Each volume is kept as long as its storage policy says, up to the limit that expireWithWorkspace sets.
 type DeleteWorkspace struct {
 	ID string `cbor:"1,keyasint"`
 	// Idle makes the command fail if any instance has an active or pending run.
@@ -443,7 +446,8 @@ func (c *DeleteWorkspace) apply(t *entryTx) error {
 		return err
 	}
 
-	// A gang counts once, so its ranks are left out.
+	// Count the instances with an unfinished run. A gang is one job made up of several instances (ranks), so count the
+	// gang itself and skip its ranks.
 	isLive := func(inst *model.Instance) bool {
 		run := t.latestRun(inst)
 		isRank := inst.Group != ""
@@ -505,10 +509,11 @@ func (t workspaceRules) checkNoKeptVolumes(w *model.Workspace) error {
 		Advise("To keep the files, use `berth workspace archive %s`. If nobody needs them, use `berth workspace rm %[1]s --lose-volumes`", w.Slug)
 }
 
-// deleteObjects deletes the contents of a deleted workspace. Its members are kept, because they must still be able to
-// finish external runs, which execute outside the cluster but use its budgets.
+// deleteObjects deletes the contents of a deleted workspace. The members are kept, because they must still be able to
+// finish their external runs. Those runs execute outside the cluster but use the workspace's budgets.
 func (t workspaceRules) deleteObjects(workspaceID string) {
-	// Store each detached volume again, so that expireWithWorkspace schedules its deletion.
+	// Store each detached volume again, unchanged. Storing a volume calls expireWithWorkspace, which schedules its
+	// deletion now that the workspace is gone.
 	for v := range volumes.Scan(t, "workspace", workspaceID) {
 		if v.Detached && !v.Purging {
 			n := *v

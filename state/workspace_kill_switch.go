@@ -19,8 +19,8 @@ func checkKillSwitch(in memdb.Reader, w *model.Workspace) *model.Error {
 	return nil
 }
 
-// checkKillSwitchChange checks that w's plan allows the change to its kill switch. Turning the switch on requires
-// PlanScale or higher, but any workspace can turn it off.
+// checkKillSwitchChange checks that w's plan (its tier) allows the change to its kill switch. Turning the switch on
+// requires PlanScale or higher, but any workspace can turn it off.
 func checkKillSwitchChange(old, w *model.Workspace) error {
 	if w.KillSwitch && !old.KillSwitch && !w.Plan.Includes(model.PlanScale) {
 		return deniedByPlan("kill_switch", "kill switch requires the scale plan or higher (current plan: %s)", w.Plan)
@@ -32,7 +32,7 @@ func checkKillSwitchChange(old, w *model.Workspace) error {
 // in the queue.
 func (t workspaceRules) stopRuns(workspace, reason, message string) {
 	for r := range runs.Scan(t, "live", workspace, RunsActive) {
-		// If the run's instance wants to keep running, stop the instance, or it would start another run.
+		// If the run's instance is supposed to be running, stop the instance. Otherwise it would start another run.
 		if inst := instanceOfLatest(t, r); inst != nil && inst.Desired == model.DesiredRunning {
 			t.instances.stop(inst, reason, message)
 			continue
@@ -41,8 +41,8 @@ func (t workspaceRules) stopRuns(workspace, reason, message string) {
 	}
 }
 
-// addKillSwitchEvent adds an event if a kill switch was turned on or off. owner names the switch's workspace or cluster
-// for the message, as in "workspace demo". before and after say whether the switch was and is on.
+// addKillSwitchEvent adds an event if a kill switch was turned on or off. object and workspace are copied into the
+// event. scope says in words what the switch applies to, as in "workspace demo".
 func (t *entryTx) addKillSwitchEvent(object, workspace, owner string, before, after bool) {
 	if before == after {
 		return

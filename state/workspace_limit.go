@@ -95,8 +95,8 @@ func (t workspaceRules) checkLimit(w *model.Workspace, l *model.Limit, value *in
 }
 
 // checkGuarantee checks an increase in the GPUs guaranteed to w. oldMilli is the previous guarantee, in thousandths of
-// a GPU. The cluster must have enough GPUs to cover all guarantees, and so must the pools that w can use. GPUs on nodes
-// that are down still count.
+// a GPU. The cluster must have enough GPUs to cover all guarantees, and so must the node pools that w can use. GPUs on
+// nodes that are down still count.
 func (t workspaceRules) checkGuarantee(w *model.Workspace, oldMilli int64) error {
 	if w.GuaranteedMilli() <= oldMilli {
 		return nil
@@ -121,7 +121,7 @@ func checkCeiling(l *model.Limit, _ *int64) error {
 	return nil
 }
 
-// limitToPlan adjusts the limits that w's plan doesn't let it configure. Each one is lowered to the plan's fixed value,
+// limitToPlan adjusts the limits that can't be configured on w's plan. Each one is lowered to the plan's fixed value,
 // or removed if the plan has none. The caller gets a notice that lists the removed limits.
 func (t workspaceRules) limitToPlan(w *model.Workspace) {
 	planLimits := w.Plan.Limits()
@@ -148,8 +148,8 @@ func (t workspaceRules) limitToPlan(w *model.Workspace) {
 	}
 }
 
-// setDefaultLimits gives a new workspace the operator's default plan and limits. Each default limit is also its own
-// ceiling, so that the owners can't raise or remove it, unless the operator has set a different ceiling.
+// setDefaultLimits gives a new workspace the cluster's default plan and limits. Where the cluster has no default
+// ceiling, the default limit also becomes the ceiling, so that the workspace's owners can't raise or remove the limit.
 func (t workspaceRules) setDefaultLimits(w *model.Workspace) error {
 	defaults := t.cluster().Defaults
 	w.Plan = cmp.Or(w.Plan, defaults.Plan, model.PlanScale)
@@ -165,9 +165,11 @@ func (t workspaceRules) setDefaultLimits(w *model.Workspace) error {
 	return t.changeSpendingLimit(w, nil)
 }
 
-// changeSpendingLimit applies a change of w's spending limit, a budget that never resets, from its previous value,
-// before. If there was no limit before, spending is counted from zero, and that new count is called a generation. If
-// only the amount changes, the count continues, and the new amount must cover what is already spent or reserved.
+// changeSpendingLimit is called after w's spending limit may have changed from oldLimit. A spending limit is a budget
+// that never resets.
+//
+// If w had no limit before, a new count of its spending starts at zero. Each such count is called a generation. If only
+// the amount changes, the count continues, and the new amount must cover what is already spent or reserved.
 func (t workspaceRules) changeSpendingLimit(w *model.Workspace, before *int64) error {
 	limit := w.Limits.SpendingLimit
 	if limit == nil || limit == before { // an unchanged limit keeps its pointer
@@ -199,7 +201,8 @@ func (t workspaceRules) nominalLimit(old *model.Workspace, c *UpdateWorkspace) *
 		return nil
 	}
 
-	// Count spending from now on. If there already was a limit of either kind, continue its count instead.
+	// SpentBefore is the spending that doesn't count toward the limit. That is everything so far, unless the workspace
+	// already had a nominal or real spending limit, in which case the existing count continues.
 	account := t.books().Account(old.ID)
 	limit := &model.NominalLimit{MilliUSD: c.NominalLimit, SpentBefore: account.Spent}
 	if old.NominalLimit != nil {

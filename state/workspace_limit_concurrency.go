@@ -7,7 +7,8 @@ import (
 )
 
 // Concurrency limits cap how many runs or GPUs a user, a workspace or the cluster can have at once. Runs can share a
-// GPU, so all amounts are compared in thousandths ("milli").
+// GPU, so all amounts are compared in thousandths ("milli"). A gang is a group of runs that must start together, so it
+// has to fit within a limit as a whole.
 
 // activeLimit is a concurrency limit as it applies to the active runs in one scope.
 type activeLimit struct {
@@ -51,7 +52,7 @@ func hasClusterLimit(in memdb.Reader) bool {
 	return len(activeLimitsOf(in, &model.Workspace{}, "")) > 0
 }
 
-// describe returns who the limit applies to and the command that changes it, for use in error messages.
+// describe returns who the limit applies to and the CLI command that changes the limit, for use in error messages.
 func (l activeLimit) describe(w *model.Workspace) (holder, command string) {
 	holder = "the cluster"
 	command = "berth admin cluster set"
@@ -93,8 +94,8 @@ func countMilli(milli int64, unit string) string {
 	return words.Milli(milli) + " " + unit + "s"
 }
 
-// checkActiveLimits checks whether a user in w can add needs without exceeding a concurrency limit. held returns what
-// a scope is already using.
+// checkActiveLimits checks that a user in w can take the runs and GPUs in needs without exceeding a concurrency limit.
+// held returns what a scope is already using.
 func checkActiveLimits(
 	in memdb.Reader, w *model.Workspace, user string, needs RunTotals, held func(RunScope) RunTotals,
 ) *model.Error {
@@ -140,7 +141,8 @@ type GPUShortfall struct {
 }
 
 // FindGPUShortfall returns the shortfall that holds back a run and its whole gang. It returns nil if no limit holds the
-// run back, if the limit is completely used up, or if it wouldn't help for other users' GPU runs to finish.
+// run back, or if one of the limits that do isn't a shortfall. That is the case for a limit that is per user, counts
+// runs rather than GPUs, is completely used up, or is too low for the run to ever fit.
 func FindGPUShortfall(in memdb.Reader, run *model.Run) (shortfall *GPUShortfall) {
 	var needs RunTotals
 	needs.Add(&run.Resources, int64(max(1, run.Size)))
@@ -165,10 +167,9 @@ func FindGPUShortfall(in memdb.Reader, run *model.Run) (shortfall *GPUShortfall)
 	return shortfall
 }
 
-// waitsForJobs reports whether a new interactive run that exceeds a limit should be queued instead of rejected. It is
-// queued if the limit is full only because of jobs that would keep it full, or runs that the new run can preempt.
-// Rejecting the run would be unfair: every retry would fail too, because the next job would take each GPU as it became
-// free.
+// waitsForJobs reports whether a new interactive run that exceeds a limit should be queued instead of rejected. The run
+// is queued if it would fit without the runs that it can preempt and the jobs that would keep the limit full. Rejecting
+// it would be unfair: every retry would fail too, because the next job would take each GPU as soon as it became free.
 func (t runRules) waitsForJobs(run *model.Run) bool {
 	isOwnJob := func(r *model.Run) bool { return r.Kind == model.KindJob && r.User == run.User }
 	canPreemptForGuarantee := HasPreemptReason(t, run, model.PreemptForGuarantee, true /* limited */)
@@ -181,13 +182,14 @@ func (t runRules) waitsForJobs(run *model.Run) bool {
 		if activeJob && (!isOwnJob(other) || hasWaitingJobs || other.Array != "") {
 			return true
 		}
+		// A workspace can preempt runs to get the GPUs that are guaranteed to it. Against returns 0 if other is exempt.
 		if canPreemptForGuarantee && model.PreemptForGuarantee.Against(other, run) != 0 {
 			return true
 		}
 		return other.IsPreemptibleBy(run.Workspace, run.Priority)
 	}
 
-	// Check the limits as if those runs were gone.
+	// Check the limits as if the runs that waitsFor accepts were already gone.
 	held := func(scope RunScope) RunTotals {
 		totals := CountRuns(t, scope, RunsActive).RunTotals
 		if scope.Workspace != "" {
@@ -206,7 +208,7 @@ func (t runRules) waitsForJobs(run *model.Run) bool {
 	return checkActiveLimits(t, t.workspace(run.Workspace), run.User, runTotalsOf(&run.Resources), held) == nil
 }
 
-// checkLimitsWithout checks the concurrency limits for run, without counting the run that it replaces.
+// checkLimitsWithout checks the concurrency limits for run, as if the run named replaced had already finished.
 func (v View) checkLimitsWithout(run, replaced *model.Run) *model.Error {
 	if isExemptFromLimits(v, run, run.Devices, v.At()) {
 		return nil

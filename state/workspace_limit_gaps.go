@@ -7,8 +7,8 @@ import (
 	"berth/model"
 )
 
-// A limit gap is an active run that escapes a price, budget or max duration which the operator would expect to apply.
-// For example, a run's price is fixed when it is placed, so a price that is set later has no effect on it.
+// An active run has a "limit gap" if it escapes a price, budget or max duration that the operator would expect to
+// apply. For example, a run's price is fixed when the run is placed, so a price that is set later has no effect on it.
 
 // LimitGaps returns warnings about the limit gaps among a workspace's active runs. There is one warning per reason,
 // which names the affected instances.
@@ -52,12 +52,14 @@ func (m Costs) limitGap(run *model.Run) string {
 	meter := m.Meter(run.ID)
 	node := m.Node(run.Node)
 
-	// run.Rate is the hourly price from when the run was placed. current.Rate is what it would cost if placed now.
+	// run.Rate is the hourly price from when the run was placed. current.Rate is what the run would cost if it were
+	// placed now, and withoutGPUs.Rate is the part of that price that isn't for GPUs.
 	current := quoteFor(m, &run.Resources, &Suggestion{Node: run.Node, Devices: run.Devices})
 	withoutGPUs := quoteFor(m, &run.Resources, &Suggestion{Node: run.Node})
 	free := run.Rate == 0
 
-	// A budget stops a run through a deadline that its node enforces. An unreachable node may never have received it.
+	// A budget stops a run through a deadline that the run's node enforces. An unreachable node may never have received
+	// the deadline.
 	missedDeadline := meter != nil && !meter.DeadlineConfirmed && node != nil && !node.Reachable
 
 	switch {

@@ -8,8 +8,8 @@ import (
 	"berth/state/memdb"
 )
 
-// month counts a workspace's runs that were first placed in one UTC month. A row with User set counts only that user's
-// external runs, which execute outside berth but count toward the workspace's limits.
+// A month is a row that counts how many of a workspace's runs were first placed on a node in one UTC month. A row with
+// User set counts only that user's external runs, which execute outside berth but count toward the workspace's limits.
 type month struct {
 	Workspace string `cbor:"1,keyasint"`
 	Month     int    `cbor:"2,keyasint"` // year × 100 + month
@@ -23,8 +23,8 @@ func monthKey(workspace, user string, m int) []byte {
 	return memdb.Key(workspace, uint64(m), user) // #nosec G115 -- after 1970
 }
 
-// monthlyRuns returns how many runs a workspace had in month m. If user isn't empty, it returns the number of that
-// user's external runs instead.
+// monthlyRuns returns how many runs a workspace had in the given month. If user isn't empty, it returns the number of
+// that user's external runs instead.
 func monthlyRuns(in memdb.Reader, workspace, user string, m int) int64 {
 	if row := months.Get(in, "id", monthKey(workspace, user, m)); row != nil {
 		return row.Runs
@@ -71,6 +71,7 @@ func monthlyLimit(w *model.Workspace) *int64 {
 	return w.Limits.MonthlyRuns
 }
 
+// monthEnd returns the start of the following month, which is when the monthly limit resets.
 func monthEnd(at time.Time) time.Time {
 	y, m, _ := at.Date()
 	return time.Date(y, m+1, 1, 0, 0, 0, 0, time.UTC)

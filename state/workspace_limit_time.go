@@ -10,12 +10,12 @@ import (
 )
 
 // A workspace has two time limits: a max duration for every run, and an idle timeout, after which an unused run is
-// stopped. A run gets them from model.Run.FollowWorkspace, when the run is created and again whenever its instance or
+// stopped. model.Run.FollowWorkspace applies them to a run when the run is created, and again whenever its instance or
 // the limits change.
 
-// propagateTimeLimits applies w's changed time limits to its runs. An active run gets the new idle timeout, since an
-// idle stop always comes with a warning. It keeps its max duration, since a shorter one could stop it without warning.
-// The caller gets a notice that names the runs that lose time.
+// propagateTimeLimits applies w's changed time limits to its runs. A pending run takes both new limits. An active run
+// takes only the new idle timeout, since an idle stop always comes with a warning, whereas a shorter max duration could
+// stop the run without one. The caller gets a notice that names the runs whose limits became shorter.
 func (t workspaceRules) propagateTimeLimits(w *model.Workspace) {
 	var shorter, idleSooner []string
 	for _, old := range t.liveRuns(w.ID) {
@@ -32,7 +32,7 @@ func (t workspaceRules) propagateTimeLimits(w *model.Workspace) {
 		}
 		run.FollowWorkspace(w)
 
-		// KeptUntil postpones the idle stop. It can't do so for longer than the new limit.
+		// A user can suspend the idle timeout until KeptUntil, but not for longer than the new limit.
 		if limit := w.Limits.IdleTimeout; limit != nil {
 			run.KeptUntil = earliest(run.KeptUntil, t.at.Add(time.Duration(*limit)*time.Second))
 		}
@@ -40,7 +40,7 @@ func (t workspaceRules) propagateTimeLimits(w *model.Workspace) {
 			continue
 		}
 
-		run.Revision++
+		run.Revision++ // invalidates any placement that the scheduler based on the old settings
 		if isShorterTime(run.Spec.MaxDuration, old.Spec.MaxDuration) {
 			shorter = append(shorter, inst.Name)
 		}
@@ -77,7 +77,8 @@ func (t workspaceRules) propagateTimeLimits(w *model.Workspace) {
 // isShorterTime reports whether time limit a is shorter than b. Both are in seconds, and 0 means no limit.
 func isShorterTime(a, b int64) bool { return a != 0 && (b == 0 || a < b) }
 
-// noteMaxDuration tells the caller who is starting inst if the workspace's limit will shorten its max duration.
+// noteMaxDuration adds a notice for the caller who is starting inst, if the workspace's limit will shorten inst's max
+// duration.
 func (t runRules) noteMaxDuration(inst *model.Instance) {
 	w := t.workspace(inst.Workspace)
 	seconds := model.CapTime(inst.Spec.MaxDuration, w.Limits.MaxDuration)

@@ -11,6 +11,7 @@ import (
 	"berth/state/memdb"
 )
 
+// projects holds all projects. A project is a named group of instances within a workspace.
 var projects = &memdb.Table[model.Project]{
 	Name: "projects",
 	Indexes: []memdb.Index[model.Project]{
@@ -105,7 +106,7 @@ func (c *DeleteProject) apply(t *entryTx) error {
 		return err
 	}
 
-	// Tasks of an array and ranks of a gang (parts) don't count separately from their job.
+	// Count the project's instances. A job with several parts (an array's tasks or a gang's ranks) counts only once.
 	inProject := func(inst *model.Instance) bool {
 		return inst.Project == old.ID && !inst.IsPart() && inst.Desired != model.DesiredDeleted
 	}
@@ -132,7 +133,7 @@ func (t workspaceRules) requireProject(id string) (*model.Project, error) {
 	return p, nil
 }
 
-// putProject validates and stores p, and adds an event. what is "created" or "updated".
+// putProject validates and stores p, and adds an event. verb is "created" or "updated".
 func (t workspaceRules) putProject(p *model.Project, what string) error {
 	if err := p.Validate(); err != nil {
 		return err

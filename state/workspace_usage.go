@@ -33,6 +33,7 @@ func (m Costs) WorkspaceUsage(id string) *model.WorkspaceUsage {
 		},
 	}
 
+	// Warn about budgets and limits that have less effect than the operator would expect.
 	if m.HasBudget(id, "") && !billing.HasPrices(m) {
 		u.Warnings = []string{fmt.Sprintf(
 			"workspace %s has a budget but no prices are set, so only external runs count against it. "+
@@ -75,7 +76,7 @@ func (m Costs) concurrencyUsage(w *model.Workspace) model.ConcurrencyUsage {
 			h.Since = r.Times.Running // it runs outside the cluster, so it was never assigned to a node
 		}
 
-		// PaidUntil is only worth showing if the node will stop the run at that time.
+		// The lease is the run's prepaid time. Its end is only worth showing if the node will stop the run then.
 		if meter := m.Meter(r.ID); meter != nil && meter.Lease.IsDeadline {
 			h.PaidUntil = meter.Lease.PaidUntil
 		}
