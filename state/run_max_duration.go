@@ -20,15 +20,15 @@ import (
 // or the empty string if the change is allowed. An extension is checked like a new start, and must not delay a queued
 // run that this one has overtaken.
 func (v View) MaxDurationBlocker(run *model.Run, seconds int64, by Caller, now time.Time) string {
-	old := run.Spec.MaxDuration
-	if seconds == old {
+	current := run.Spec.MaxDuration
+	if seconds == current {
 		return ""
 	}
 	changed := *run
 	changed.Spec.MaxDuration = seconds
 
 	// Shortening is allowed as long as there's still time to stop the run gracefully.
-	if isShorterTime(seconds, old) {
+	if isShorterTime(seconds, current) {
 		end := changed.LatestEnd()
 		if !end.IsZero() && !end.Add(-changed.Spec.MaxDurationGrace()).After(now) {
 			return "the shorter limit would stop the run without a grace period"
@@ -55,14 +55,16 @@ func (v View) MaxDurationBlocker(run *model.Run, seconds int64, by Caller, now t
 	}
 
 	// A run that was allowed to start ahead of others must not make them wait longer than planned.
-	const later = ". Try again once that run has started"
+	const retryAdvice = ". Try again once that run has started"
+	// PlaceReserved means that the scheduler is keeping resources free for the waiting run.
 	reservedOrLarger := func(waiting *model.Run) bool { return waiting.PlaceReserved || isLarger(waiting, run) }
 	if run.IsBackfill && v.hasOvertaken(run, reservedOrLarger) {
-		return "it was backfilled ahead of a queued run" + later
+		return "it was backfilled ahead of a queued run" + retryAdvice
 	}
 	anyRun := func(*model.Run) bool { return true }
 	if run.IsPlacedByPriority && !by.isClusterAdmin() && v.hasOvertaken(run, anyRun) {
-		return "it started ahead of a queued run because of its priority, so only a cluster admin can extend it" + later
+		return "it started ahead of a queued run because of its priority, so only a cluster admin can extend it" +
+			retryAdvice
 	}
 	return ""
 }

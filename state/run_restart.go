@@ -147,9 +147,9 @@ func (t restarter) restartCounted(inst *model.Instance, ended *model.Run, policy
 		return
 	}
 
-	which := fmt.Sprintf("restart %d", count)
+	progress := fmt.Sprintf("restart %d", count)
 	if policy.MaxRestarts > 0 {
-		which = fmt.Sprintf("restart %d of %d", count, policy.MaxRestarts)
+		progress = fmt.Sprintf("restart %d of %d", count, policy.MaxRestarts)
 	}
 
 	when := "now"
@@ -161,7 +161,7 @@ func (t restarter) restartCounted(inst *model.Instance, ended *model.Run, policy
 
 	counts := failureCounts{restarts: count, gpuFailures: gpuFailuresUntil(ended, ended.Times.Ended)}
 	message := fmt.Sprintf("restarting %s (%s) after run %d %s: %s",
-		when, which, ended.Attempt, phaseVerb(ended.Phase), ended.Message)
+		when, progress, ended.Attempt, phaseVerb(ended.Phase), ended.Message)
 	t.addNextRuns(inst, ended, counts, notBefore, message)
 }
 
@@ -175,7 +175,8 @@ func (t restarter) addNextRuns(
 ) {
 	// If the gang was still waiting to start, or the run was rescheduled off an unreachable node, no process has
 	// started. Discard the volumes that were never used, which would otherwise tie the next runs to the same nodes.
-	if ended.GangWait != "" || ended.Reason == model.ReasonNodeUnreachable {
+	gangNeverStarted := ended.GangWait != ""
+	if gangNeverStarted || ended.Reason == model.ReasonNodeUnreachable {
 		for _, rank := range gangRanks(t, inst) {
 			t.volumes.discardUnused(t.latestRun(rank))
 		}

@@ -22,20 +22,20 @@ func (v View) Runs(workspaceID, from string) iter.Seq[*model.Run] {
 // InstanceRuns returns all runs of an instance, oldest first. Gangs and arrays are jobs made up of several parts, which
 // are called ranks and tasks respectively. For such a job, InstanceRuns returns the runs of all its parts.
 func (v View) InstanceRuns(id string) iter.Seq[*model.Run] {
-	var all []*model.Run
+	var found []*model.Run
 	// A gang or an array has no runs of its own, so collect those of its ranks or tasks.
 	if job := InstanceOrTask(v, id); job != nil && job.HasParts() {
 		if job.IsGang() {
 			for rank := range job.Size {
-				all = slices.AppendSeq(all, v.InstanceRuns(model.RankRef(id, rank)))
+				found = slices.AppendSeq(found, v.InstanceRuns(model.RankRef(id, rank)))
 			}
 		} else {
 			fromFirstTask := runs.ScanFrom(v.txn, "task", model.TaskRef(id, 0))
 			inArray := func(r *model.Run) bool { return r.Array == id }
-			all = slices.Collect(takeWhile(fromFirstTask, inArray))
+			found = slices.Collect(takeWhile(fromFirstTask, inArray))
 		}
-		slices.SortFunc(all, func(a, b *model.Run) int { return strings.Compare(a.ID, b.ID) })
-		return slices.Values(all)
+		slices.SortFunc(found, func(a, b *model.Run) int { return strings.Compare(a.ID, b.ID) })
+		return slices.Values(found)
 	}
 
 	if _, _, isTask := model.SplitTaskRef(id); isTask {
@@ -45,11 +45,11 @@ func (v View) InstanceRuns(id string) iter.Seq[*model.Run] {
 	// The runs table has no index by instance, to save memory. Walk back from the latest run instead.
 	if inst := v.Instance(id); inst != nil {
 		for run := v.Run(inst.Run); run != nil; run = v.Run(run.Replaces) {
-			all = append(all, run)
+			found = append(found, run)
 		}
 	}
-	slices.Reverse(all)
-	return slices.Values(all)
+	slices.Reverse(found)
+	return slices.Values(found)
 }
 
 // AllRuns returns every run in the cluster, including finished ones.

@@ -103,19 +103,20 @@ func findGPUDrain(in memdb.Reader, run *model.Run) model.Warning {
 // lease, which is its prepaid time, runs out.
 func findLeaseEnd(in memdb.Reader, run *model.Run) model.Warning {
 	node := nodes.Get(in, "id", run.Node)
-	m := billing.Meters.Get(in, run.ID)
-	if node.Reachable || !m.Lease.IsDeadline { // only some leases are enforced as deadlines
+	meter := billing.Meters.Get(in, run.ID)
+	// A node stops a run at the end of its lease only if the lease is marked as a deadline.
+	if node.Reachable || !meter.Lease.IsDeadline {
 		return model.Warning{}
 	}
 	// If the run is paid for up to its max duration, the end of the lease doesn't cut it short.
-	paidToMaxDuration := m.MaxDurationMS > 0 && max(m.GrantedMS, m.ExtendedMS) >= m.MaxDurationMS
+	paidToMaxDuration := meter.MaxDurationMS > 0 && max(meter.GrantedMS, meter.ExtendedMS) >= meter.MaxDurationMS
 	if paidToMaxDuration {
 		return model.Warning{}
 	}
 
 	grace := describeGrace(run, stopGrace(run))
 	return model.Warning{
-		EndsAt: m.Lease.PaidUntil,
+		EndsAt: meter.Lease.PaidUntil,
 		Text: message.New("node %s is unreachable, so the run's prepaid time can't be extended%s", node.Name, grace).
 			Advise("The run will continue if the node comes back in time"),
 	}

@@ -102,15 +102,15 @@ func (t *entryTx) requireSecretOwner(workspaceID string, shared bool) (w *model.
 
 // addSecretEvent sets the command's result, and adds an event if s is a shared secret. A user's own secrets get no
 // event, because even their names are private. verb is "set" or "removed".
-func (t *entryTx) addSecretEvent(s *model.NamedSecret, what string) {
+func (t *entryTx) addSecretEvent(s *model.NamedSecret, verb string) {
 	t.result.Object = s.Name
 	shared := s.Owner == ""
 	if shared {
 		t.addEvent(model.Event{
-			Type:      "secret." + what,
+			Type:      "secret." + verb,
 			Object:    s.Name,
 			Workspace: s.Workspace,
-			Message:   "workspace secret " + s.Name + " " + what + " by " + t.env.Principal,
+			Message:   "workspace secret " + s.Name + " " + verb + " by " + t.env.Principal,
 		})
 	}
 }

@@ -69,7 +69,7 @@ func PersonOf(in memdb.Reader, user string) string {
 
 // overdueRunsOf returns the runs that are or once were overdue, meaning that they waited in the queue long enough to
 // preempt runs that overtake them. It covers every user name that belongs to the same person as user (see PersonOf).
-func overdueRunsOf(in memdb.Reader, user string) (all []*model.Run) {
+func overdueRunsOf(in memdb.Reader, user string) (overdue []*model.Run) {
 	person := PersonOf(in, user)
 	names := []string{person, model.FormerUserPrefix + person}
 	for k := range keys.Scan(in, "sponsor", person) {
@@ -77,7 +77,7 @@ func overdueRunsOf(in memdb.Reader, user string) (all []*model.Run) {
 	}
 
 	for _, name := range names {
-		all = slices.AppendSeq(all, runs.Scan(in, "overdue", name))
+		overdue = slices.AppendSeq(overdue, runs.Scan(in, "overdue", name))
 	}
-	return all
+	return overdue
 }

@@ -111,14 +111,14 @@ func (t workspaceRules) acceptMembership(w *model.Workspace) {
 }
 
 // HomeWorkspaces returns the unarchived workspaces that a user created, accepted, or was added to by a cluster admin.
-func (v View) HomeWorkspaces(user string) (all []*model.Workspace) {
+func (v View) HomeWorkspaces(user string) (homes []*model.Workspace) {
 	for m := range members.Scan(v, "user", user) {
 		w := v.Workspace(m.Workspace)
 		if m.Role != "" && !m.IsUnsolicited && !w.IsArchived() {
-			all = append(all, w)
+			homes = append(homes, w)
 		}
 	}
-	return all
+	return homes
 }
 
 // copyMember returns a copy of a user's row in w, or a new row if there is none. A row without a role means that the

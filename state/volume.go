@@ -71,6 +71,12 @@ var volumes = &memdb.Table[model.Volume]{
 	},
 }
 
+// Special values of Volume.IdleMiB, which is otherwise the disk space that an unused volume takes up.
+const (
+	idleMiBInUse = 0 // a run may be using the volume, so its full size counts toward the node's used storage
+	minIdleMiB   = 1 // the smallest value that marks a volume as idle
+)
+
 // reasonVolume is the Reason of a run that is waiting for its volume.
 const reasonVolume = "waiting_for_volume"
 
@@ -234,7 +240,7 @@ func (t volumeRules) plan(node *model.Node, run *model.Run) (v *model.Volume, re
 	case elsewhere && removedNodes.Get(t, "id", current.Node) == nil:
 		return nil, reasonVolume, fmt.Sprintf("waiting for node %s, which has the volume", nodeName(t, current.Node))
 	default:
-		planned.IdleMiB = 0 // marks the volume as in use
+		planned.IdleMiB = idleMiBInUse
 	}
 
 	reason, message = whyVolumeIsUnusable(t, current, run)

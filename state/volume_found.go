@@ -201,7 +201,8 @@ func (t workspaceRules) ensureRestored() *model.Workspace {
 		ModifyIndex:        t.index,
 	}
 
-	if err := t.assignSlug(w, true /* adjust */); err != nil {
+	const addSuffixIfTaken = true
+	if err := t.assignSlug(w, addSuffixIfTaken); err != nil {
 		return nil
 	}
 	if err := t.setDefaultLimits(w); err != nil {

@@ -123,10 +123,10 @@ const ServerRefusesDisk = "is a server and doesn't accept volumes from workers (
 
 // chooseTarget returns the best node to receive a volume that is moving without a run, or why no node can. fromWorker
 // says whether the volume is on a worker node. If onlyNode isn't empty, only the node with that ID is considered.
-func chooseTarget(in memdb.Reader, v *model.Volume, fromWorker bool, only string) (best *model.Node, why string) {
+func chooseTarget(in memdb.Reader, v *model.Volume, fromWorker bool, onlyNode string) (best *model.Node, why string) {
 	var refusals []string
 	for node := range nodes.Scan(in, "id") {
-		if node.ID == v.Node || (only != "" && node.ID != only) {
+		if node.ID == v.Node || (onlyNode != "" && node.ID != onlyNode) {
 			continue
 		}
 		if why := whyNodeRefuses(in, node, v, fromWorker); why != "" {

@@ -114,8 +114,8 @@ func (t volumeRules) finishMove(v *model.Volume) {
 	}
 
 	// Mark the volume as idle.
-	arrived.IdleMiB = max(1, move.DataMiB)
-	wasInUse := v.IdleMiB == 0
+	arrived.IdleMiB = max(minIdleMiB, move.DataMiB)
+	wasInUse := v.IdleMiB == idleMiBInUse
 	if wasInUse {
 		arrived.IdleSince = t.at
 	}
@@ -123,8 +123,9 @@ func (t volumeRules) finishMove(v *model.Volume) {
 	// If a run is about to mount the volume, mark it as in use instead. A run that is stopping doesn't count: it will
 	// never mount the volume, so its node would never report the volume as idle again.
 	if run := runs.Get(t, "id", move.Run); run != nil && isActiveAndNotStopping(run) {
-		arrived.IdleMiB = 0
-		t.runs.put(new(*run)) // storing the run unchanged sends it to its node again, now with the volume ready
+		arrived.IdleMiB = idleMiBInUse
+		// Storing an unchanged copy of the run makes the cluster send the run to its node again, with the volume ready.
+		t.runs.put(new(*run))
 	}
 
 	t.put(&arrived)
@@ -253,8 +254,8 @@ func (t restorer) restoreVolumeLocations(current View) {
 
 		merged.SizeMiB = max(merged.SizeMiB, latest.SizeMiB)
 		merged.IdleSince = latest.IdleSince
-		wasInUse := latest.IdleMiB == 0
-		idleNow := merged.IdleMiB != 0
+		wasInUse := latest.IdleMiB == idleMiBInUse
+		idleNow := merged.IdleMiB != idleMiBInUse
 		if wasInUse && idleNow {
 			merged.IdleSince = t.at // a run was using the volume until just now
 		}

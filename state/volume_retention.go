@@ -148,7 +148,7 @@ func (t volumeRules) releaseSpace(id string) {
 
 	// An idle volume counts as using only IdleMiB of its node's storage, rather than its full size.
 	idle := *v
-	idle.IdleMiB = 1
+	idle.IdleMiB = minIdleMiB
 	t.put(&idle)
 }
 

@@ -45,21 +45,22 @@ func storageOfRow(row any) (s StorageSums) {
 	switch r := row.(type) {
 	case *model.Volume:
 		s = StorageSums{Target: r.Node, PromisedMiB: r.PromisedMiB(), IdleMiB: min(r.IdleMiB, r.SizeMiB)}
-		one := VolumeSum{Count: 1, SizeMiB: r.SizeMiB}
-		neededByInstance := !r.Detached || r.AwaitsMember // a finished array task needs its volume for a rerun
+		thisVolume := VolumeSum{Count: 1, SizeMiB: r.SizeMiB}
+		// AwaitsMember marks the detached volume of a finished array task, which needs the volume if it is rerun.
+		neededByInstance := !r.Detached || r.AwaitsMember
 		switch {
 		case r.IsLost() && !neededByInstance:
 			// The volume's instance was deleted or has another volume now, so the loss is no longer cause for alarm.
 			s.PromisedMiB = 0
-			s.Detached = one
+			s.Detached = thisVolume
 		case r.IsLost():
 			s.PromisedMiB = 0
-			s.Lost = one
+			s.Lost = thisVolume
 		case r.Detached:
 			s.DetachedMiB = s.PromisedMiB
-			s.Detached = one
+			s.Detached = thisVolume
 		default:
-			s.Attached = one
+			s.Attached = thisVolume
 		}
 	case *model.Backup:
 		s = StorageSums{Target: r.Target, BackupsMiB: r.StoredMiB}

@@ -75,13 +75,13 @@ func (v View) VolumesNamed(workspaceID, name, id string) []*model.Volume {
 
 // RunsOn returns the runs that were placed with a volume, oldest first. Their instances may have been deleted.
 func (v View) RunsOn(volume *model.Volume) iter.Seq[*model.Run] {
-	all := slices.Collect(runs.Scan(v, "volume", volume.ID))
+	placed := slices.Collect(runs.Scan(v, "volume", volume.ID))
 
 	// The index leaves out the first run, which has the same ID as the volume.
-	if first := v.Run(volume.ID); first != nil && first.Volume == volume.ID {
-		all = slices.Insert(all, 0, first)
+	if firstRun := v.Run(volume.ID); firstRun != nil && firstRun.Volume == volume.ID {
+		placed = slices.Insert(placed, 0, firstRun)
 	}
-	return memdb.Filter(slices.Values(all), func(run *model.Run) bool { return run.Workspace == volume.Workspace })
+	return memdb.Filter(slices.Values(placed), func(run *model.Run) bool { return run.Workspace == volume.Workspace })
 }
 
 // StoredDisk returns what a node needs in order to show the files that the last run left on a volume.
@@ -104,21 +104,22 @@ func (v View) StoredDisk(volume *model.Volume, last *model.Run) model.StoredDisk
 }
 
 // addVolumeInstructions adds the volume files that a node must send, delete, trim or receive to its instructions.
-func (v View) addVolumeInstructions(orders *model.NodeInstructions, node string) {
-	// A purge deletes a volume. A trim frees up space on the volume of a finished array task, but keeps its results.
-	// Both wait until no run can have the volume mounted.
+func (v View) addVolumeInstructions(instructions *model.NodeInstructions, node string) {
+	// The "orders" index holds the volumes that the node must move away, purge or trim. A purge deletes a volume. A trim
+	// frees up space on the volume of a finished array task, but keeps its results. Purges and trims wait until no run
+	// can have the volume mounted.
 	for vol := range volumes.Scan(v, "orders", node) {
 		switch {
 		case vol.IsMoving():
-			orders.SendVolumes = append(orders.SendVolumes, model.SendInstruction{
+			instructions.SendVolumes = append(instructions.SendVolumes, model.SendInstruction{
 				ID:     vol.Incoming.File,
 				File:   vol.FileID(),
 				IsMove: true,
 			})
 		case vol.Purging && runUsingVolume(v, vol) == nil:
-			orders.PurgeVolumes = append(orders.PurgeVolumes, vol.FileID())
+			instructions.PurgeVolumes = append(instructions.PurgeVolumes, vol.FileID())
 		case vol.TrimIndex != 0 && runUsingVolume(v, vol) == nil:
-			orders.TrimVolumes = append(orders.TrimVolumes, model.TrimInstruction{
+			instructions.TrimVolumes = append(instructions.TrimVolumes, model.TrimInstruction{
 				Volume:      vol.FileID(),
 				Index:       vol.TrimIndex,
 				DeletesData: vol.Policy == "delete",
@@ -128,12 +129,12 @@ func (v View) addVolumeInstructions(orders *model.NodeInstructions, node string)
 
 	// Delete the files left over from completed or canceled moves.
 	for f := range obsoleteFiles.Scan(v, "id", node) {
-		orders.PurgeVolumes = append(orders.PurgeVolumes, f.File)
+		instructions.PurgeVolumes = append(instructions.PurgeVolumes, f.File)
 	}
 
 	// Receive the volumes that are being moved or restored to this node.
 	for vol := range volumes.Scan(v, "incoming", node) {
-		orders.ReceiveVolumes = append(orders.ReceiveVolumes, model.ReceiveInstruction{
+		instructions.ReceiveVolumes = append(instructions.ReceiveVolumes, model.ReceiveInstruction{
 			File: vol.Incoming.File,
 			Label: model.VolumeLabel{
 				Workspace:   vol.Workspace,
@@ -150,7 +151,10 @@ func (v View) addVolumeInstructions(orders *model.NodeInstructions, node string)
 	for backup := range v.OpenBackups() {
 		vol := v.Volume(backup.Subject.ID)
 		if vol != nil && backup.ReadsDisk() && vol.Node == node && !vol.Purging {
-			orders.SendVolumes = append(orders.SendVolumes, model.SendInstruction{ID: backup.ID, File: vol.FileID()})
+			instructions.SendVolumes = append(instructions.SendVolumes, model.SendInstruction{
+				ID:   backup.ID,
+				File: vol.FileID(),
+			})
 		}
 	}
 }

@@ -43,8 +43,8 @@ func (t workspaceRules) stopRuns(workspace, reason, message string) {
 
 // addKillSwitchEvent adds an event if a kill switch was turned on or off. object and workspace are copied into the
 // event. scope says in words what the switch applies to, as in "workspace demo".
-func (t *entryTx) addKillSwitchEvent(object, workspace, owner string, before, after bool) {
-	if before == after {
+func (t *entryTx) addKillSwitchEvent(object, workspace, scope string, wasOn, isOn bool) {
+	if wasOn == isOn {
 		return
 	}
 
@@ -52,11 +52,11 @@ func (t *entryTx) addKillSwitchEvent(object, workspace, owner string, before, af
 		Type:      "kill_switch.off",
 		Object:    object,
 		Workspace: workspace,
-		Message:   "kill switch turned off for " + owner + "; queued runs can start, but stopped runs won't restart",
+		Message:   "kill switch turned off for " + scope + "; queued runs can start, but stopped runs won't restart",
 	}
-	if after {
+	if isOn {
 		e.Type = "kill_switch.on"
-		e.Message = "kill switch turned on for " + owner + "; stopping all runs and blocking new ones"
+		e.Message = "kill switch turned on for " + scope + "; stopping all runs and blocking new ones"
 	}
 	t.addEvent(e)
 }

@@ -49,16 +49,17 @@ func (t workspaceRules) changeLimits(w *model.Workspace, plan *model.Plan, limit
 
 // withoutUnchanged returns the changes that differ from the current limits.
 func withoutUnchanged(changes *model.LimitChanges, current *model.LimitValues) *model.LimitChanges {
-	rest := *changes
+	filtered := *changes
 	for _, l := range model.Limits {
-		change := model.LimitIn(&rest, l)
+		// LimitIn returns a pointer to the table's field for limit l.
+		change := model.LimitIn(&filtered, l)
 		old := *model.LimitIn(current, l)
 		unchanged := !model.IsAbove(change.Value, old) && !model.IsAbove(old, change.Value)
 		if unchanged {
 			*change = model.Optional[int64]{}
 		}
 	}
-	return &rest
+	return &filtered
 }
 
 // checkLimit checks that the caller can set w's limit l to value, where nil means no limit. If a cluster admin sets a
@@ -170,13 +171,13 @@ func (t workspaceRules) setDefaultLimits(w *model.Workspace) error {
 //
 // If w had no limit before, a new count of its spending starts at zero. Each such count is called a generation. If only
 // the amount changes, the count continues, and the new amount must cover what is already spent or reserved.
-func (t workspaceRules) changeSpendingLimit(w *model.Workspace, before *int64) error {
+func (t workspaceRules) changeSpendingLimit(w *model.Workspace, oldLimit *int64) error {
 	limit := w.Limits.SpendingLimit
-	if limit == nil || limit == before { // an unchanged limit keeps its pointer
+	if limit == nil || limit == oldLimit { // an unchanged limit keeps its pointer
 		return nil
 	}
 
-	if before == nil {
+	if oldLimit == nil {
 		w.Generation++
 		t.books().StartGeneration(w.ID, w.Generation)
 		return nil

@@ -10,6 +10,9 @@ import (
 // GPU, so all amounts are compared in thousandths ("milli"). A gang is a group of runs that must start together, so it
 // has to fit within a limit as a whole.
 
+// milliPerUnit converts a number of whole runs or GPUs to thousandths.
+const milliPerUnit = 1000
+
 // activeLimit is a concurrency limit as it applies to the active runs in one scope.
 type activeLimit struct {
 	*model.Limit
@@ -18,7 +21,7 @@ type activeLimit struct {
 }
 
 // activeLimitsOf returns the concurrency limits that apply to a user in w: first the workspace's, then the cluster's.
-func activeLimitsOf(in memdb.Reader, w *model.Workspace, user string) (all []activeLimit) {
+func activeLimitsOf(in memdb.Reader, w *model.Workspace, user string) (limits []activeLimit) {
 	levels := [...]struct {
 		workspace string
 		limits    *model.LimitValues
@@ -39,11 +42,11 @@ func activeLimitsOf(in memdb.Reader, w *model.Workspace, user string) (all []act
 				scope.User = user
 			}
 			if value := *model.LimitIn(level.limits, l); value != nil {
-				all = append(all, activeLimit{Limit: l, scope: scope, value: *value})
+				limits = append(limits, activeLimit{Limit: l, scope: scope, value: *value})
 			}
 		}
 	}
-	return all
+	return limits
 }
 
 // hasClusterLimit reports whether the cluster limits concurrent runs or GPUs.
@@ -70,7 +73,7 @@ func (l activeLimit) describe(w *model.Workspace) (holder, command string) {
 func checkSizeLimits(in memdb.Reader, request admissionRequest) *model.Error {
 	for _, limit := range activeLimitsOf(in, request.workspace, request.user) {
 		needs := request.needs.milli(limit.Limit) * int64(max(1, request.gangSize))
-		if request.exempt || needs <= limit.value*1000 {
+		if request.exempt || needs <= limit.value*milliPerUnit {
 			continue
 		}
 
@@ -88,7 +91,7 @@ func checkSizeLimits(in memdb.Reader, request admissionRequest) *model.Error {
 
 // countMilli formats an amount that is given in thousandths of a unit, as in "1 GPU" or "0.5 GPUs".
 func countMilli(milli int64, unit string) string {
-	if milli == 1000 {
+	if milli == milliPerUnit {
 		return words.Count(1, unit)
 	}
 	return words.Milli(milli) + " " + unit + "s"
@@ -102,7 +105,7 @@ func checkActiveLimits(
 	for _, limit := range activeLimitsOf(in, w, user) {
 		used := held(limit.scope).milli(limit.Limit)
 		needed := needs.milli(limit.Limit)
-		if needed == 0 || used+needed <= limit.value*1000 {
+		if needed == 0 || used+needed <= limit.value*milliPerUnit {
 			continue
 		}
 
@@ -149,7 +152,7 @@ func FindGPUShortfall(in memdb.Reader, run *model.Run) (shortfall *GPUShortfall)
 
 	workspace := workspaces.Get(in, "id", run.Workspace)
 	for _, limit := range activeLimitsOf(in, workspace, run.User) {
-		allowed := limit.value * 1000
+		allowed := limit.value * milliPerUnit
 		free := allowed - CountRuns(in, limit.scope, RunsActive).milli(limit.Limit)
 		needed := needs.milli(limit.Limit)
 		if needed == 0 || needed <= free {
@@ -172,7 +175,8 @@ func FindGPUShortfall(in memdb.Reader, run *model.Run) (shortfall *GPUShortfall)
 // it would be unfair: every retry would fail too, because the next job would take each GPU as soon as it became free.
 func (t runRules) waitsForJobs(run *model.Run) bool {
 	isOwnJob := func(r *model.Run) bool { return r.Kind == model.KindJob && r.User == run.User }
-	canPreemptForGuarantee := HasPreemptReason(t, run, model.PreemptForGuarantee, true /* limited */)
+	const heldBackByLimit = true
+	canPreemptForGuarantee := HasPreemptReason(t, run, model.PreemptForGuarantee, heldBackByLimit)
 	hasWaitingJobs := memdb.First(memdb.Filter(t.view().PendingRuns(), isOwnJob)) != nil
 
 	// waitsFor reports whether other is a run that the new run can wait for or preempt. It can wait for other users'

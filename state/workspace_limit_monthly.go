@@ -25,8 +25,8 @@ func monthKey(workspace, user string, m int) []byte {
 
 // monthlyRuns returns how many runs a workspace had in the given month. If user isn't empty, it returns the number of
 // that user's external runs instead.
-func monthlyRuns(in memdb.Reader, workspace, user string, m int) int64 {
-	if row := months.Get(in, "id", monthKey(workspace, user, m)); row != nil {
+func monthlyRuns(in memdb.Reader, workspace, user string, yearMonth int) int64 {
+	if row := months.Get(in, "id", monthKey(workspace, user, yearMonth)); row != nil {
 		return row.Runs
 	}
 	return 0

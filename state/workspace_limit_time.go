@@ -17,10 +17,14 @@ import (
 // takes only the new idle timeout, since an idle stop always comes with a warning, whereas a shorter max duration could
 // stop the run without one. The caller gets a notice that names the runs whose limits became shorter.
 func (t workspaceRules) propagateTimeLimits(w *model.Workspace) {
-	var shorter, idleSooner []string
+	var shorterMaxDuration, shorterIdleTimeout []string // instance names
 	for _, old := range t.liveRuns(w.ID) {
 		inst := instanceOfLatest(t, old)
-		if inst == nil || (old.Phase != model.PhasePending && !isActiveAndNotStopping(old)) {
+		if inst == nil {
+			continue
+		}
+		pendingOrStaying := old.Phase == model.PhasePending || isActiveAndNotStopping(old)
+		if !pendingOrStaying {
 			continue
 		}
 
@@ -42,10 +46,10 @@ func (t workspaceRules) propagateTimeLimits(w *model.Workspace) {
 
 		run.Revision++ // invalidates any placement that the scheduler based on the old settings
 		if isShorterTime(run.Spec.MaxDuration, old.Spec.MaxDuration) {
-			shorter = append(shorter, inst.Name)
+			shorterMaxDuration = append(shorterMaxDuration, inst.Name)
 		}
 		if isShorterTime(run.Spec.IdleTimeout, old.Spec.IdleTimeout) && run.Phase.IsActive() {
-			idleSooner = append(idleSooner, inst.Name)
+			shorterIdleTimeout = append(shorterIdleTimeout, inst.Name)
 		}
 
 		if run.Phase == model.PhasePending {
@@ -58,19 +62,20 @@ func (t workspaceRules) propagateTimeLimits(w *model.Workspace) {
 			continue
 		}
 
-		// If the run has already been warned that it's idle, warn it again with the new stop time.
 		t.runs.changeActive(old, &run)
+
+		// If the run has already been warned that it's idle, warn it again with the new stop time.
 		if run.Warnings.Of(model.ReasonIdle) != nil && !run.KeptUntil.Equal(old.KeptUntil) {
 			t.runs.warnIdle(&run)
 		}
 	}
 
-	if len(shorter) > 0 {
-		t.addNotice("the workspace's max duration now applies to these queued runs: " + shortList(shorter))
+	if len(shorterMaxDuration) > 0 {
+		t.addNotice("the workspace's max duration now applies to these queued runs: " + shortList(shorterMaxDuration))
 	}
-	if len(idleSooner) > 0 {
+	if len(shorterIdleTimeout) > 0 {
 		t.addNotice("idle timeout shortened for these runs (those already idle will get a warning immediately): " +
-			shortList(idleSooner))
+			shortList(shorterIdleTimeout))
 	}
 }
 

@@ -134,7 +134,7 @@ func (t workspaceRules) requireProject(id string) (*model.Project, error) {
 }
 
 // putProject validates and stores p, and adds an event. verb is "created" or "updated".
-func (t workspaceRules) putProject(p *model.Project, what string) error {
+func (t workspaceRules) putProject(p *model.Project, verb string) error {
 	if err := p.Validate(); err != nil {
 		return err
 	}
@@ -143,12 +143,12 @@ func (t workspaceRules) putProject(p *model.Project, what string) error {
 	p.ModifyIndex = t.index
 	projects.Put(t, p)
 	t.result.Object = p.ID
-	t.addProjectEvent(p, what)
+	t.addProjectEvent(p, verb)
 	return nil
 }
 
-func (t workspaceRules) addProjectEvent(p *model.Project, what string) {
-	t.addEventOf("project."+what, p, "", fmt.Sprintf("project %s %s by %s", p.Title, what, t.env.Principal))
+func (t workspaceRules) addProjectEvent(p *model.Project, verb string) {
+	t.addEventOf("project."+verb, p, "", fmt.Sprintf("project %s %s by %s", p.Title, verb, t.env.Principal))
 }
 
 // Project returns the project with the given ID, or nil if there is none.
