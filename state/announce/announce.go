@@ -1,5 +1,8 @@
 // Package announce decides which events become notifications, who gets them, and what they say. Every server calls it
-// at the end of each log entry, so it must be deterministic.
+// at the end of each Raft log entry, so it must be deterministic.
+//
+// Two kinds of jobs have several parts, and their owner usually gets one notification for the whole job. A gang
+// consists of ranks, which start and stop together. An array consists of tasks, which run independently.
 package announce
 
 import (
@@ -30,8 +33,8 @@ type State interface {
 	// doesn't need one.
 	WorkspaceFlag(id string) string
 
-	// WithUniqueName replaces the instance's name with its ID in the CLI commands that text suggests, if another
-	// repository uses the same name.
+	// WithUniqueName rewrites the CLI commands that text suggests so that they use the instance's ID instead of its
+	// name, if an instance from another repository has the same name.
 	WithUniqueName(instance, text string) string
 
 	// EventsSince returns the events that earlier entries stored at or after the given time.
@@ -65,7 +68,7 @@ func Annotate(s State, events []model.Event) {
 			n.Text = strings.ToValidUTF8(n.Text[:model.MaxNotificationText-len("…")], "") + "…"
 		}
 
-		// Don't repeat what a recent entry has announced.
+		// Skip a notification that a recent log entry has already sent.
 		key := dedupKeyOf(e, n)
 		if isRepetitive(s, e) {
 			if sentEarlier == nil {
@@ -76,8 +79,8 @@ func Annotate(s State, events []model.Event) {
 			}
 		}
 
-		// Within the entry, only the first duplicate is sent. It still has to report a failure that only a later one
-		// knows about, such as when a later rank was the only unfinished one.
+		// Within the entry, only the first of several duplicates is sent. But if only a later one reports a failure, it
+		// replaces the first one's content. That happens when a later rank was the only unfinished one.
 		first := sent[key]
 		if first == nil {
 			sent[key] = n
@@ -170,11 +173,12 @@ var rules = map[string]rule{
 // HasRule reports whether events of the given type can cause a notification.
 func HasRule(eventType string) bool { return rules[eventType] != nil }
 
-// repeatInterval is the minimum time between identical notifications of the sort that many runs can trigger in a row.
-// Earlier notifications are looked up in the stored events, so one can repeat sooner if its event has been deleted.
+// repeatInterval is the minimum time between identical notifications that many runs can trigger in a row (see
+// isRepetitive). Earlier notifications are looked up in the stored events, so a notification can repeat sooner if its
+// event has been deleted.
 const repeatInterval = 6 * time.Hour
 
-// isRepetitive reports whether repeatInterval applies to e, which it does for waiting runs and for array tasks.
+// isRepetitive reports whether repeatInterval applies to e. It applies to events about waiting runs and array tasks.
 func isRepetitive(s State, e *model.Event) bool {
 	inst := s.Instance(e.Instance)
 	arrayTask := inst != nil && inst.Array != ""
@@ -186,7 +190,8 @@ type dedupKey struct{ user, workspace, title, text string }
 
 func dedupKeyOf(e *model.Event, n *model.Notification) dedupKey {
 	if n.User == "" {
-		// In a notification for cluster admins, the title names only the node. It takes the text to tell GPUs apart.
+		// A notification without a user is for cluster admins. Its title names only the node, so the text is needed to
+		// tell the node's GPUs apart.
 		return dedupKey{title: n.Title, text: n.Text}
 	}
 	return dedupKey{user: n.User, workspace: e.Workspace, title: n.Title}
@@ -207,7 +212,8 @@ func findSentSince(s State, at time.Time) map[dedupKey]bool {
 // and prefixes the title with a subject such as "job train".
 type instanceRule func(in entry, e *model.Event, inst *model.Instance) *model.Notification
 
-// ofInstance returns a rule that notifies an instance's owner. Array tasks use describeTask instead of describe.
+// ofInstance returns a rule that notifies an instance's owner, with the content that describe returns. For an array
+// task, the rule calls describeTask instead of describe.
 func ofInstance(describe instanceRule) rule {
 	return func(in entry, e *model.Event) *model.Notification {
 		inst := in.Instance(e.Instance)
@@ -256,7 +262,8 @@ func withMessage(title string, kinds ...model.NotificationKind) instanceRule {
 	}
 }
 
-// instanceDeleted tells the owner that an instance was deleted. It counts as a failure if work was cut short.
+// instanceDeleted tells the owner that someone else, or the cluster, deleted an instance. The deletion counts as a
+// failure if it cut work short.
 func instanceDeleted(in entry, e *model.Event, inst *model.Instance) *model.Notification {
 	if e.Principal == inst.Owner || inst.IsPart() {
 		return nil
@@ -279,6 +286,7 @@ func instanceDeleted(in entry, e *model.Event, inst *model.Instance) *model.Noti
 // memberRemoved tells a user who was removed from a workspace that their work was stopped. They can no longer read the
 // workspace's events, so they wouldn't find out otherwise.
 func memberRemoved(in entry, e *model.Event) *model.Notification {
+	// isStop reports whether another event in this entry concerns the removed user's work in the workspace.
 	isStop := func(other model.Event) bool {
 		owner := strings.TrimPrefix(other.Owner, model.FormerUserPrefix)
 		aboutWork := other.Run != "" || other.Type == "array.ended"
@@ -367,6 +375,7 @@ func nodeNotReady(in entry, e *model.Event) *model.Notification {
 	return ofNode("isn't ready", model.NotifyNodes)(in, e)
 }
 
+// nodeCordoned notifies the cluster admins when the cluster has cordoned a node on its own.
 func nodeCordoned(in entry, e *model.Event) *model.Notification {
 	if e.Reason == "" { // an operator has cordoned the node
 		return nil

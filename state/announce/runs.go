@@ -10,6 +10,10 @@ import (
 	"berth/model"
 )
 
+// This file holds the rules that turn events about runs into notifications for their owners. A gang (a job whose ranks
+// start and stop together) is announced once, not once per rank. An array (a job with many independent tasks) is
+// announced when it ends, and before then only if its owner must act.
+
 // minWait is how long a run must have been queued for its owner to be notified when it starts. Even with a free node,
 // every run waits a few milliseconds.
 const minWait = 3 * time.Second
@@ -45,8 +49,8 @@ func causeKinds(reason string) []model.NotificationKind {
 	return nil
 }
 
-// endKinds returns the notification kinds for work that has ended. Whatever the reason, callers set failed if the work
-// won't finish and its owner didn't stop it.
+// endKinds returns the notification kinds for work that has ended. failed is true if the work won't finish and its
+// owner didn't stop it, regardless of the reason.
 func endKinds(reason string, failed bool) []model.NotificationKind {
 	kinds := append(causeKinds(reason), model.NotifyEnded)
 	if failed {
@@ -121,7 +125,8 @@ func runEndsSoon(in entry, e *model.Event, inst *model.Instance) *model.Notifica
 		return nil // the owner has just changed the stop time
 	}
 
-	// Stay quiet if an earlier entry has already warned about any rank of the gang.
+	// Stay quiet if an earlier log entry has already warned about any rank of the gang. A budget event can be a mere
+	// forecast that leaves no warning on the run, in which case IsBudgetEndAnnounced says whether it was sent before.
 	budgetForecast := isBudgetReason(e.Reason) && in.Run(e.Run).Warnings.Of(e.Reason) == nil
 	for _, rank := range in.gangRuns(inst, in.Run(e.Run)) {
 		hasWarning := slices.ContainsFunc(rank.Warnings, func(w model.Warning) bool { return w.Reason == e.Reason })
@@ -145,6 +150,7 @@ func runStopping(in entry, e *model.Event, inst *model.Instance) *model.Notifica
 	warning := run.Warnings.Of(e.Reason)
 	killAt := e.At.Add(time.Duration(run.Spec.StopGrace) * time.Second)
 	alreadyWarned := warning != nil && !warning.EndsAt.After(killAt)
+	// These stops are the result of something that has its own notification.
 	followsOtherEnd := e.Reason == model.ReasonGangRankEnded ||
 		e.Reason == model.ReasonLauncherEnded ||
 		e.Reason == "deleted"
@@ -182,6 +188,7 @@ func runEnded(in entry, e *model.Event, inst *model.Instance) *model.Notificatio
 		return nil // some ranks are still active
 	}
 
+	// Stay quiet in the middle of a restart loop, and about stops that the owner expects.
 	next := in.Run(inst.Run)
 	startsAgain := next != nil && next.ID != e.Run
 	inRestartLoop := startsAgain && run.Restarts > 0 && next.Restarts > run.Restarts && wasShort(run)
@@ -237,13 +244,16 @@ func wasShort(run *model.Run) bool {
 	return run.Times.Running.IsZero() || run.Times.Ended.Sub(run.Times.Running) < model.RestartCountResetAfter
 }
 
-// isStopIntended reports whether the owner asked for run to stop, so that there's nothing to announce. That includes a
-// service going to sleep, and a deleted instance, which has its own event.
+// isStopIntended reports whether the owner expects run to stop, so that there's nothing to announce. That is true if
+// the owner asked for the stop, or if an idle service is going to sleep. It is also true for a deleted instance, which
+// has its own event.
 func isStopIntended(inst *model.Instance, run *model.Run) bool {
 	if run.Spec.IsService() && run.StopReason == model.ReasonIdle {
 		return true
 	}
-	if inst.Desired == model.DesiredStopped { // the run may have been stopping already, for a restart
+	if inst.Desired == model.DesiredStopped {
+		// Check who stopped the instance as well as the run, because the run may already have been stopping for a
+		// restart when the owner stopped the instance.
 		return inst.StoppedBy == inst.Owner || isStoppedByOwner(inst, run.StopReason, run.StoppedBy)
 	}
 	return inst.Desired == model.DesiredDeleted || run.StoppedBy == inst.Owner
