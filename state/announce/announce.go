@@ -81,15 +81,17 @@ func Annotate(s State, events []model.Event) {
 
 		// Within the entry, only the first of several duplicates is sent. But if only a later one reports a failure, it
 		// replaces the first one's content. That happens when a later rank was the only unfinished one.
-		first := sent[key]
-		if first == nil {
+		original := sent[key]
+		if original == nil {
 			sent[key] = n
 			e.Notification = n
-		} else if slices.Contains(n.Kinds, model.NotifyFailed) && !slices.Contains(first.Kinds, model.NotifyFailed) {
-			*first = *n
+		} else if reportsFailure(n) && !reportsFailure(original) {
+			*original = *n
 		}
 	}
 }
+
+func reportsFailure(n *model.Notification) bool { return slices.Contains(n.Kinds, model.NotifyFailed) }
 
 // entry holds the events of a log entry and the state after it.
 type entry struct {
@@ -377,7 +379,8 @@ func nodeNotReady(in entry, e *model.Event) *model.Notification {
 
 // nodeCordoned notifies the cluster admins when the cluster has cordoned a node on its own.
 func nodeCordoned(in entry, e *model.Event) *model.Notification {
-	if e.Reason == "" { // an operator has cordoned the node
+	cordonedByOperator := e.Reason == ""
+	if cordonedByOperator {
 		return nil
 	}
 	return ofNode("was cordoned", model.NotifyNodes)(in, e)

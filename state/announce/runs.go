@@ -82,27 +82,27 @@ func runWaitsForBudget(in entry, e *model.Event) *model.Notification {
 }
 
 // describeTask is the instanceRule for array tasks. It announces only what the owner must act on before the array ends.
-func describeTask(in entry, e *model.Event, job *model.Instance) *model.Notification {
-	stopping := e.Type == "run.stop_requested" && runStopping(in, e, job) != nil
+func describeTask(in entry, e *model.Event, task *model.Instance) *model.Notification {
+	stopping := e.Type == "run.stop_requested" && runStopping(in, e, task) != nil
 
 	switch {
 	case e.Type == "run.idle":
 		return &model.Notification{
 			Kinds: []model.NotificationKind{model.NotifyIdle},
 			Title: "has tasks with idle GPUs",
-			Text:  "task " + job.Name + ": " + e.Message,
+			Text:  "task " + task.Name + ": " + e.Message,
 		}
 	case e.Type == "run.ends_soon" && isBudgetReason(e.Reason):
 		return &model.Notification{
 			Kinds: []model.NotificationKind{model.NotifyBudget, model.NotifyEndsSoon},
 			Title: "is running out of budget",
-			Text:  "task " + job.Name + ": " + e.Message,
+			Text:  "task " + task.Name + ": " + e.Message,
 		}
 	case e.Type == "run.ends_soon" || stopping:
 		return &model.Notification{
 			Kinds: append(causeKinds(e.Reason), model.NotifyEndsSoon),
 			Title: "has tasks that will stop soon (" + words.Reason(e.Reason) + ")",
-			Text:  "task " + job.Name + ": " + e.Message,
+			Text:  "task " + task.Name + ": " + e.Message,
 		}
 	}
 	return nil
@@ -166,17 +166,18 @@ func runStopping(in entry, e *model.Event, inst *model.Instance) *model.Notifica
 }
 
 // gangRuns returns the runs that were started together with run, including run itself.
-func (in entry) gangRuns(inst *model.Instance, run *model.Run) (all []*model.Run) {
-	for _, job := range in.GangRanks(inst) {
-		r := in.Run(job.Run)
+func (in entry) gangRuns(inst *model.Instance, run *model.Run) (runs []*model.Run) {
+	for _, rank := range in.GangRanks(inst) {
+		// The rank may have restarted since, so walk back from its latest run to the same attempt.
+		r := in.Run(rank.Run)
 		for r != nil && r.Attempt > run.Attempt {
 			r = in.Run(r.Replaces)
 		}
 		if r != nil {
-			all = append(all, r)
+			runs = append(runs, r)
 		}
 	}
-	return all
+	return runs
 }
 
 // runEnded announces that a run or a whole gang has ended. In a series of quick restarts, only the first and last exits
