@@ -37,33 +37,33 @@ func taskOrEmpty(job, instance string) string {
 }
 
 // keepLog decides how long to keep the log of a run that is finishing now. The caller must store the run.
-func (t runRules) keepLog(n *model.Run) {
-	if n.Node == "" {
+func (t runRules) keepLog(run *model.Run) {
+	if run.Node == "" {
 		return // the run was never placed, so it has no log
 	}
-	n.Log = model.LogKept
-	until := t.at.Add(t.workspace(n.Workspace).Retention.Duration())
+	run.Log = model.LogKept
+	until := t.at.Add(t.workspace(run.Workspace).Retention.Duration())
 
 	// With no job to hold it, the log expires after the workspace's retention period.
-	job := instances.Get(t, "id", cmp.Or(n.Array, n.Instance))
+	job := instances.Get(t, "id", cmp.Or(run.Array, run.Instance))
 	if job == nil || job.Kind != model.KindJob || job.Desired == model.DesiredDeleted {
-		n.LogExpiresAt = t.limitLogTime(n, until)
+		run.LogExpiresAt = t.limitLogTime(run, until)
 		return
 	}
 
-	// A job can restart forever, so it holds only the logs of its latest HeldLogs attempts. If this attempt exceeds that
-	// number, let the oldest log expire.
-	oldest := memdb.First(runs.Scan(t, "held", job.ID, taskOrEmpty(job.ID, n.Instance)))
-	if oldest != nil && oldest.Attempt <= n.Attempt-capacityOf(t).HeldLogs {
+	// A job can restart forever, so it holds only the logs of its latest HeldLogs attempts. If this attempt exceeds
+	// that number, let the oldest log expire.
+	oldest := memdb.First(runs.Scan(t, "held", job.ID, taskOrEmpty(job.ID, run.Instance)))
+	if oldest != nil && oldest.Attempt <= run.Attempt-capacityOf(t).HeldLogs {
 		t.releaseLog(oldest, until)
 	}
 }
 
 // releaseLog schedules a log that a job was holding to expire at the given time.
 func (t runRules) releaseLog(run *model.Run, at time.Time) {
-	n := *run
-	n.LogExpiresAt = t.limitLogTime(run, at)
-	t.put(&n)
+	updated := *run
+	updated.LogExpiresAt = t.limitLogTime(run, at)
+	t.put(&updated)
 }
 
 // limitLogTime returns when a log that no job holds should expire. That is normally the given time, but it is sooner if
@@ -79,21 +79,21 @@ func (t runRules) limitLogTime(run *model.Run, at time.Time) time.Time {
 
 // expireLog tells a run's node to delete its log.
 func (t runRules) expireLog(run *model.Run) {
-	n := *run
-	n.Log = model.LogDeleting
-	if removedNodes.Get(t, "id", n.Node) != nil {
+	updated := *run
+	updated.Log = model.LogDeleting
+	if removedNodes.Get(t, "id", updated.Node) != nil {
 		// The node is gone, so it will never confirm the deletion.
-		n.Log = model.LogDeleted
+		updated.Log = model.LogDeleted
 	}
-	t.put(&n)
+	t.put(&updated)
 }
 
 // markLogDeleted records a node's confirmation that it has deleted the log of the run with the given ID.
 func (t runRules) markLogDeleted(node, id string) {
 	if run := runs.Get(t, "id", id); run != nil && run.Node == node && run.Log == model.LogDeleting {
-		n := *run
-		n.Log = model.LogDeleted
-		t.put(&n)
+		updated := *run
+		updated.Log = model.LogDeleted
+		t.put(&updated)
 	}
 }
 

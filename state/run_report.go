@@ -55,34 +55,34 @@ func (t runRules) applySamePhaseReport(run *model.Run, r *model.RunReport, late 
 		return
 	}
 
-	n := *run
+	updated := *run
 	inst := instanceOfLatest(t, run)
 	addressChanged := inst != nil && len(inst.Access) > 0 && !reflect.DeepEqual(inst.Access, r.Access)
 	if addressChanged && !late {
-		t.publishAccess(&n, r)
+		t.publishAccess(&updated, r)
 	}
 
 	if run.Reason != r.Reason || run.Message != r.Message {
-		n.Reason = r.Reason
-		n.Message = r.Message
-		t.put(&n)
-		t.addPressureEvent(run, &n)
+		updated.Reason = r.Reason
+		updated.Message = r.Message
+		t.put(&updated)
+		t.addPressureEvent(run, &updated)
 	}
 }
 
 // applyFinalReport finishes a run that its node has reported in a terminal phase.
 func (t runRules) applyFinalReport(run *model.Run, r *model.RunReport, livedMS int64) {
-	n := *run
-	n.ExitCode = r.ExitCode
-	n.OOM = r.OOM
+	updated := *run
+	updated.ExitCode = r.ExitCode
+	updated.OOM = r.OOM
 
 	// When a gang ends, a node that is offline stops its own rank without being told to. The cluster has no reason on
 	// record for that stop, so take the reason from the report.
 	stoppedWithGang := r.Reason == model.ReasonGangRankEnded || r.Reason == model.ReasonLauncherEnded
-	inGang := n.Group != ""
-	if inGang && n.StopReason == "" && stoppedWithGang {
-		n.StopReason = r.Reason
-		n.StopMessage = r.Message
+	inGang := updated.Group != ""
+	if inGang && updated.StopReason == "" && stoppedWithGang {
+		updated.StopReason = r.Reason
+		updated.StopMessage = r.Message
 	}
 
 	// The node never created the volume, so there are no files to lose.
@@ -105,7 +105,7 @@ func (t runRules) applyFinalReport(run *model.Run, r *model.RunReport, livedMS i
 		reason = model.ReasonEndedBeforeLauncher
 		message = "container exited before rank 0 finished"
 	}
-	t.endAt(&n, livedMS, phase, reason, message)
+	t.endAt(&updated, livedMS, phase, reason, message)
 }
 
 // addPressureEvent adds an event if a running container is low on a resource, or has just recovered.
@@ -124,9 +124,9 @@ func (t runRules) publishAccess(run *model.Run, r *model.RunReport) {
 	if inst == nil || r.Phase != model.PhaseRunning || len(r.Access) == 0 {
 		return
 	}
-	n := *inst
-	n.Access = r.Access
-	instances.Put(t, &n)
+	updated := *inst
+	updated.Access = r.Access
+	instances.Put(t, &updated)
 }
 
 // findFailureCause returns the reason and message to record for a finished run. It improves on the node's report where

@@ -108,20 +108,20 @@ func (t restarter) restartAfterTimeout(inst *model.Instance, ended *model.Run) b
 	}
 
 	// Count the timeout on a copy of the run. addNextRuns copies the count from there to the next run.
-	n := *ended
-	n.Timeouts++
-	if n.Timeouts > inst.TimeoutRestarts {
+	counted := *ended
+	counted.Timeouts++
+	if counted.Timeouts > inst.TimeoutRestarts {
 		t.giveUp(ended, fmt.Sprintf("requeue limit reached (%d)", inst.TimeoutRestarts))
 		return true
 	}
-	if t.giveUpIfQuotaLow(inst, ended, n.Timeouts) {
+	if t.giveUpIfQuotaLow(inst, ended, counted.Timeouts) {
 		return true
 	}
 
-	counts := failureCounts{restarts: n.Restarts, gpuFailures: gpuFailuresUntil(ended, n.Times.Ended)}
+	counts := failureCounts{restarts: counted.Restarts, gpuFailures: gpuFailuresUntil(ended, counted.Times.Ended)}
 	message := fmt.Sprintf("requeued (%d of %d) after run %d reached its max duration",
-		n.Timeouts, inst.TimeoutRestarts, n.Attempt)
-	t.addNextRuns(inst, &n, counts, time.Time{}, message)
+		counted.Timeouts, inst.TimeoutRestarts, counted.Attempt)
+	t.addNextRuns(inst, &counted, counts, time.Time{}, message)
 	return true
 }
 
@@ -186,40 +186,40 @@ func (t restarter) addNextRuns(
 	user := t.userOfRestart(inst, ended)
 	// If inst isn't part of a gang, gangRanks returns just inst.
 	for _, rank := range gangRanks(t, inst) {
-		n := t.runs.next(rank, t.derivedID())
-		n.Restarts = counts.restarts
-		n.GPUFailures = counts.gpuFailures
-		n.Losses = countLosses(inst, ended)
-		n.Timeouts = ended.Timeouts
-		n.CountedForMonth = true // a restart doesn't count toward the monthly run limit again
-		n.NotBefore = notBefore
-		n.Message = message
+		next := t.runs.next(rank, t.derivedID())
+		next.Restarts = counts.restarts
+		next.GPUFailures = counts.gpuFailures
+		next.Losses = countLosses(inst, ended)
+		next.Timeouts = ended.Timeouts
+		next.CountedForMonth = true // a restart doesn't count toward the monthly run limit again
+		next.NotBefore = notBefore
+		next.Message = message
 
 		// Run.User pays for the run, and may not be the instance's owner. That user only agreed to the old settings, so
 		// if the owner has changed them, the owner pays.
-		n.User = user
-		changed := n.Resources != *ended.RequestedResources() || n.Spec.MaxDuration != ended.Spec.MaxDuration
+		next.User = user
+		changed := next.Resources != *ended.RequestedResources() || next.Spec.MaxDuration != ended.Spec.MaxDuration
 		if changed && rank.IsChangedByOwner {
-			n.User = rank.Owner
+			next.User = rank.Owner
 		}
 
 		// A run that the cluster stopped keeps its position in the queue.
 		if ended.Phase == model.PhaseStopped {
-			n.QueueKey = cmp.Or(ended.QueueKey, ended.ID)
+			next.QueueKey = cmp.Or(ended.QueueKey, ended.ID)
 		}
 		// The next run also remembers whether this one overtook a queued run, or was overdue itself. Those times
 		// determine who can preempt whom (see queue_overtaking.go).
 		switch ended.StopReason {
 		case model.ReasonGPUsReclaimed:
-			n.OvertookAt = ended.OvertookAt
+			next.OvertookAt = ended.OvertookAt
 		case model.ReasonReserved:
-			n.OverdueSince = ended.OverdueSince
+			next.OverdueSince = ended.OverdueSince
 		}
 
 		if !notBefore.IsZero() {
-			n.Reason = model.ReasonRestartBackoff
+			next.Reason = model.ReasonRestartBackoff
 		}
-		t.runs.add(rank, n, fmt.Sprintf("run %d of %s created; %s", n.Attempt, rank.Name, n.Message))
+		t.runs.add(rank, next, fmt.Sprintf("run %d of %s created; %s", next.Attempt, rank.Name, next.Message))
 	}
 }
 
@@ -232,10 +232,11 @@ func (t restarter) restartDrained(inst *model.Instance, ended *model.Run, policy
 	}
 
 	if !policy.ShouldRestart(model.PhaseLost) {
-		n := *ended
-		n.Message = fmt.Sprintf("stopped because %s; not restarting (restart policy: %s). To restart: berth start %s",
+		updated := *ended
+		updated.Message = fmt.Sprintf(
+			"stopped because %s; not restarting (restart policy: %s). To restart: berth start %s",
 			cause, policy.Mode, inst.TaskName())
-		t.runs.put(&n)
+		t.runs.put(&updated)
 		return
 	}
 	t.requeue(inst, ended, "because "+cause)
@@ -303,13 +304,13 @@ func (t runRules) noteLocalRestarts(run *model.Run, r model.LocalRestarts) *mode
 		return run
 	}
 
-	n := *run
-	n.Restarts = r.Count
-	n.LocalRestarts = model.LocalRestarts{Total: r.Total, EarlierMS: r.EarlierMS}
-	t.put(&n)
-	t.addEventOf("run.restarted", &n, "", fmt.Sprintf("restarted %s while node %s was offline; last exit: %s",
-		words.Count(added, "time"), nodeName(t, n.Node), r.LastExit))
-	return &n
+	updated := *run
+	updated.Restarts = r.Count
+	updated.LocalRestarts = model.LocalRestarts{Total: r.Total, EarlierMS: r.EarlierMS}
+	t.put(&updated)
+	t.addEventOf("run.restarted", &updated, "", fmt.Sprintf("restarted %s while node %s was offline; last exit: %s",
+		words.Count(added, "time"), nodeName(t, updated.Node), r.LastExit))
+	return &updated
 }
 
 // countLosses returns the value of Run.Losses for the run that replaces ended.
@@ -355,12 +356,12 @@ func (t runRules) shrinkReplaced(id string) {
 		return
 	}
 
-	n := *old
-	n.Spec.Env = nil
-	n.Spec.Command = nil
-	n.Spec.Entrypoint = nil
-	n.Spec.Probe = nil
-	t.put(&n)
+	shrunk := *old
+	shrunk.Spec.Env = nil
+	shrunk.Spec.Command = nil
+	shrunk.Spec.Entrypoint = nil
+	shrunk.Spec.Probe = nil
+	t.put(&shrunk)
 }
 
 // restartsOnLowQuota is how many restarts an instance still gets when its user's history quota is nearly used up.

@@ -54,10 +54,10 @@ func describeGrace(run *model.Run, grace time.Duration) string {
 
 // withdrawWarning removes a run's warning with the given reason, stores the run and adds an event with the message why.
 func (t runRules) withdrawWarning(run *model.Run, reason, why string) {
-	n := *run
-	n.Warnings = n.Warnings.Without(reason)
-	t.put(&n)
-	t.addEventOf("run.renewed", &n, "", why)
+	updated := *run
+	updated.Warnings = updated.Warnings.Without(reason)
+	t.put(&updated)
+	t.addEventOf("run.renewed", &updated, "", why)
 }
 
 // placeWarnings lists the warnings that follow from the state of a run's node and GPUs. They are never set directly.

@@ -39,15 +39,15 @@ func (c *PutTemplate) apply(t *entryTx) error {
 
 // putTemplate stores a copy of a template. When it replaces an existing template, the creation time is preserved.
 func (t *entryTx) putTemplate(from *model.Template, builtIn bool) {
-	n := *from
-	n.BuiltIn = builtIn
-	n.CreatedAt = t.at
-	n.UpdatedAt = t.at
-	n.ModifyIndex = t.index
-	if old := templates.Get(t, "id", n.Name); old != nil {
-		n.CreatedAt = old.CreatedAt
+	stored := *from
+	stored.BuiltIn = builtIn
+	stored.CreatedAt = t.at
+	stored.UpdatedAt = t.at
+	stored.ModifyIndex = t.index
+	if old := templates.Get(t, "id", stored.Name); old != nil {
+		stored.CreatedAt = old.CreatedAt
 	}
-	templates.Put(t, &n)
+	templates.Put(t, &stored)
 }
 
 // DeleteTemplate deletes a template. Instances that were created from it aren't affected.

@@ -201,16 +201,16 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 
 	// Rename the user in the workspace's saved images.
 	for old := range imageNames.Scan(r, "workspace", w.ID) {
-		n := *old
+		renamed := *old
 		switch user {
-		case n.Owner:
-			n.Owner = former
-			imageNames.Put(r, &n)
-		case n.User:
+		case renamed.Owner:
+			renamed.Owner = former
+			imageNames.Put(r, &renamed)
+		case renamed.User:
 			// The user gave this image to the workspace, which keeps it. A later user with the same name must not be
 			// able to replace the image.
-			n.User = former
-			imageNames.Put(r, &n)
+			renamed.User = former
+			imageNames.Put(r, &renamed)
 		}
 	}
 
@@ -218,9 +218,9 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 	for old := range memdb.ScanMentioning(backups, r, []string{user}, "id") {
 		source := FindSource(r, old.Subject, r.at)
 		if old.Owner == user && (source == nil || source.Workspace == w.ID) {
-			n := *old
-			n.Owner = former
-			backups.Put(r, &n)
+			renamed := *old
+			renamed.Owner = former
+			backups.Put(r, &renamed)
 		}
 	}
 }
@@ -269,12 +269,12 @@ func (r *removal) disownRuns(w *model.Workspace, user string) {
 		}
 
 		// Rename the user of a pending run. Only flag an active run, because its budget is reserved under the old name.
-		n := *run
-		n.IsUserRemoved = n.Phase.IsActive()
-		if !n.IsUserRemoved {
-			n.User = former
+		updated := *run
+		updated.IsUserRemoved = updated.Phase.IsActive()
+		if !updated.IsUserRemoved {
+			updated.User = former
 		}
-		r.runs.put(&n)
+		r.runs.put(&updated)
 	}
 }
 
@@ -327,32 +327,32 @@ func (r *removal) endMembership(w *model.Workspace, user string) {
 // retireInstance stops a removed user's instance and closes its web and SSH access. The instance is kept, and any
 // scheduled deletion is canceled, so that an admin can transfer it to someone else.
 func (r *removal) retireInstance(old *model.Instance, why string) {
-	n := *old
-	n.Owner = model.FormerUserPrefix + old.Owner
-	n.ToBeDeletedAt = time.Time{}
-	n.Warning = nil
-	n.Spec.WebAccess = model.WebOwner
-	n.WebUsers = nil
+	retired := *old
+	retired.Owner = model.FormerUserPrefix + old.Owner
+	retired.ToBeDeletedAt = time.Time{}
+	retired.Warning = nil
+	retired.Spec.WebAccess = model.WebOwner
+	retired.WebUsers = nil
 
-	publicKeys, _ := n.Spec.SplitSSHKeys()
-	if len(publicKeys) > 0 && !n.SSHKeyRestrictions.HasExpired(r.at) {
-		n.SSHKeyRestrictions.ExpiresAt = r.at
+	publicKeys, _ := retired.Spec.SplitSSHKeys()
+	if len(publicKeys) > 0 && !retired.SSHKeyRestrictions.HasExpired(r.at) {
+		retired.SSHKeyRestrictions.ExpiresAt = r.at
 		r.count("SSH key", len(publicKeys))
 	}
 
 	run := r.latestRun(old)
 	unfinishedRun := run != nil && !run.Phase.IsTerminal()
-	unfinishedArray := n.JobArray != nil && !n.JobArray.HasEnded()
-	live := n.NextRun != "" || n.IsSleeping() || unfinishedRun || unfinishedArray
+	unfinishedArray := retired.JobArray != nil && !retired.JobArray.HasEnded()
+	live := retired.NextRun != "" || retired.IsSleeping() || unfinishedRun || unfinishedArray
 
 	// Just store the instance if there's nothing to stop, or if it's a task or rank, which stops with its job.
-	if !live || n.Desired != model.DesiredRunning || n.IsPart() {
-		r.instances.put(&n)
+	if !live || retired.Desired != model.DesiredRunning || retired.IsPart() {
+		r.instances.put(&retired)
 		return
 	}
 
-	r.instances.stop(&n, reasonUserRemoved, why)
-	r.add("running or queued instance", n.Name)
+	r.instances.stop(&retired, reasonUserRemoved, why)
+	r.add("running or queued instance", retired.Name)
 }
 
 // keepVolume keeps a removed user's volume so that an admin can transfer it to someone else. If the volume is detached,

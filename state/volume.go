@@ -217,8 +217,8 @@ func (t volumeRules) plan(node *model.Node, run *model.Run) (v *model.Volume, re
 		return nil, reasonVolume, aboutToResume
 	}
 
-	// A run that hasn't been placed has a volume only if it is adopting an existing container. That volume is already on
-	// the node, so there's nothing to transfer.
+	// A run that hasn't been placed has a volume only if it is adopting an existing container. That volume is already
+	// on the node, so there's nothing to transfer.
 	adoptsContainer := run.Volume != ""
 	canTransfer := !adoptsContainer && (node.Role == model.NodeWorker || CanGoToServers(t, inst))
 	if current == nil {

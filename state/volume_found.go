@@ -35,9 +35,9 @@ func (t restorer) restoreNewVolumes(current View) {
 			BackupsKeptUntil: v.BackupsKeptUntil,
 		}
 
-		// If the volume's job isn't in the snapshot either, keep Job set anyway. Each user has a quota for stored state,
-		// and a volume with Job set counts toward a separate quota for job history. That way, the many volumes of a
-		// large array job don't block new work.
+		// If the volume's job isn't in the snapshot either, keep Job set anyway. Each user has a quota for stored
+		// state, and a volume with Job set counts toward a separate quota for job history. That way, the many volumes
+		// of a large array job don't block new work.
 		if instances.Get(t, "id", v.Job) == nil {
 			found.Job = v.Job
 		}

@@ -147,9 +147,9 @@ func (t volumeRules) dropMove(v *model.Volume, why string) {
 	phase := model.PhaseStopped
 	reason := model.ReasonMoveFailed
 	if v.IsMoving() {
-		n := *v
-		n.Incoming = nil
-		t.put(&n)
+		unmoved := *v
+		unmoved.Incoming = nil
+		t.put(&unmoved)
 	} else {
 		t.removeFromInstance(v)
 		volumes.Delete(t, v)

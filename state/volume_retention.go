@@ -199,9 +199,9 @@ func (t volumeRules) discard(v *model.Volume, why string) {
 // removeFromInstance clears the reference to v in v's instance, so that the instance's next run gets a new volume.
 func (t volumeRules) removeFromInstance(v *model.Volume) {
 	if inst := instances.Get(t, "id", v.Instance); inst != nil && inst.Volume == v.ID {
-		n := *inst
-		n.Volume = ""
-		t.instances.put(&n)
+		updated := *inst
+		updated.Volume = ""
+		t.instances.put(&updated)
 	}
 }
 

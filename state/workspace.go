@@ -265,25 +265,25 @@ func (c *UpdateWorkspace) apply(t *entryTx) error {
 // and active runs. Runs with a policy of their own keep it.
 func (t workspaceRules) propagateFaultPolicy(w *model.Workspace) {
 	for _, old := range t.liveRuns(w.ID) {
-		n := *old
-		n.FollowWorkspace(w)
-		if n.Kind == model.KindExternal || n.Spec.OnFault == old.Spec.OnFault {
+		updated := *old
+		updated.FollowWorkspace(w)
+		if updated.Kind == model.KindExternal || updated.Spec.OnFault == old.Spec.OnFault {
 			continue
 		}
 
 		// Time on a broken GPU is free, except under the "observe" policy, which accepts such GPUs. A run that started
 		// on an already broken GPU stays on "observe". Otherwise a user could pick a broken GPU on purpose, and then
 		// change the policy to use the GPU for free.
-		wouldBecomeFree := paysForBrokenGPU(t, old) && !paysForBrokenGPU(t, &n)
+		wouldBecomeFree := paysForBrokenGPU(t, old) && !paysForBrokenGPU(t, &updated)
 		if wouldBecomeFree && hasStarted(old) {
 			startedAt := cmp.Or(old.Times.Starting, old.Times.Running)
 			brokenBeforeStart := !brokenGPUOf(t, old).FaultySince.After(startedAt)
 			if brokenBeforeStart {
-				n.Spec.OnFault = model.FaultObserve
-				n.InheritsOnFault = false
+				updated.Spec.OnFault = model.FaultObserve
+				updated.InheritsOnFault = false
 			}
 		}
-		t.runs.put(&n)
+		t.runs.put(&updated)
 	}
 }
 
