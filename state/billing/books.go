@@ -28,9 +28,11 @@ type State interface {
 	HasSeveralNodes() bool
 }
 
-// Books gives access to the budgets and totals of a state at one point in time. When opened for a log entry, it buffers
-// changes to the totals and writes each row once, in Flush, because renewing many leases updates the same few rows over
-// and over.
+// Books gives access to the budgets and spending totals of the cluster state at one point in time.
+//
+// Books are opened either for reading (Read) or for applying one Raft log entry (Open). In the second case, changes to
+// the totals are buffered, and Flush writes each row once. That's because an entry that renews many leases updates the
+// same few rows over and over.
 type Books struct {
 	state State
 	out   memdb.ReadWriter // nil if the books are read-only
@@ -39,7 +41,7 @@ type Books struct {
 	claim Claim  // limits how much of a shared budget a run outside the cluster can use
 
 	// Caches.
-	scopes    map[[2]string]*budgetScope   // keyed by workspace and user
+	scopes    map[[2]string]*budgetScope   // each user's budgets, keyed by workspace and user
 	latest    *budgetScope                 // the scope used last, which saves lookups in scopes and totals
 	forecasts map[budget]*Shortfall        // used by ShortfallsOf, and only set in read-only books
 	months    map[totalsKey][]*DailyTotals // used by sumTotals, keyed by the first day of the month
@@ -72,7 +74,7 @@ func ReadWithout(state State, at time.Time, stopped []*model.Run) *Books {
 			continue
 		}
 
-		// Free the money set aside for the job to finish, and whatever is reserved beyond the time it takes to stop.
+		// Free the money that's set aside for the job to finish (its commitment).
 		b.countCommitment(m, -1)
 		stopsAtMS := min(m.GrantedMS, m.ChargedMS+unchargedMS+m.GraceMS)
 		b.releaseAfter(new(*m), stopsAtMS)

@@ -5,12 +5,14 @@ import "berth/model"
 // Money counts against a budget in three forms. It's either spent, reserved for the time that an active run has been
 // granted in advance, or committed, which means set aside so that a running job can finish.
 //
-// Days and months are in UTC. A workspace's spending limit is a budget that never resets. It counts all money since it
-// was set. Removing the limit and setting it again starts a fresh count, and each such count is called a generation.
+// Days and months are in UTC. A workspace's spending limit is a budget that never resets: it counts all money used
+// since the limit was set. Removing the limit and setting it again starts a fresh count. Each such count is called a
+// generation.
 //
-// A run's lifetime is its billable time so far, in ms (see Meter).
+// A run's lifetime is its billable time so far, in ms (see Meter). A span is a stretch of that time.
 
-// budget is a limit on spending that applies to a run.
+// budget is a limit on spending that applies to a run. Variables of this type are named l, for limit, because b is
+// taken by Books.
 type budget struct {
 	*budgetKind
 	limit     int64           // in micro-USD
@@ -133,8 +135,8 @@ const (
 	forever period = ""
 )
 
-// around returns the first day of the period that contains day, and the first day of the next period. For forever, both
-// are 0.
+// around returns the first day of the period that contains day, and the first day of the next period. If p is forever,
+// both are 0.
 func (p period) around(day model.Day) (first, next model.Day) {
 	switch p {
 	case daily:
@@ -211,12 +213,13 @@ func (b *Books) isLimited(m *Meter) bool {
 	return m.Rate > 0 && len(b.budgetsOf(m.Workspace, m.User, m.Job)) > 0
 }
 
-// used returns the money that counts against the budget in the period that contains day.
+// used returns the money that has been spent and reserved under the budget in the period that contains day.
 func (l *budget) used(b *Books, day model.Day) (spent, reserved int64) {
 	if l.job != nil {
 		a := b.openJobAccount(l.job.ID)
 		return a.Spent, a.Reserved
 	}
+
 	if l.period == forever {
 		a := b.openAccount(l.workspace)
 		return a.GenerationSpent, a.GenerationReserved
@@ -235,8 +238,9 @@ func (l *budget) leftWithCommitted(b *Books, day model.Day, committed int64) int
 	spent, reserved := l.used(b, day)
 	left := l.limit - spent - reserved - committed
 
-	// External runs (work outside the cluster) report their own costs, which berth can't verify. So they get only half
-	// of what's left of a shared budget, counting what they've already used. See Claim.
+	// External runs (work outside the cluster) report their own costs, which berth can't verify. So they can use only
+	// half of what a shared budget would have left without them, and what they've already used counts against that
+	// half. See Claim.
 	if l.isHalved(b) {
 		return (left - l.claimed(b, day)) / 2
 	}
@@ -284,8 +288,8 @@ func (l *budget) affordableUntil(b *Books, s span) int64 {
 	return s.to
 }
 
-// affordableUntil returns the lifetime up to which all the budgets can pay for s. minEnd is the least that the caller
-// can use, and short is the first budget that runs out before then, or nil if none does.
+// affordableUntil returns the lifetime up to which all the budgets can pay for s. minEnd is the earliest end that's
+// useful to the caller. short is the first budget that runs out before minEnd, or nil if none does.
 func (b *Books) affordableUntil(budgets []budget, s span, minEnd int64) (end int64, short *budget) {
 	end = s.to
 	if s.rate == 0 {

@@ -9,13 +9,15 @@ import (
 	"berth/model"
 )
 
+// This file decides whether the budgets let a new run start, and words the error if they don't.
+//
 // A run starts only if every budget can pay for its first grant, which is run time whose cost is reserved in advance.
-// Committed money isn't available for that, because it's set aside so that active jobs can finish. Rates are in
-// micro-USD per hour.
+// The grant can't use committed money, which is set aside so that active jobs can finish. Rates are in micro-USD per
+// hour.
 
 // CheckBudgets returns the reason why a user's budgets keep a run from starting, or nil if they don't. A run is denied
-// if a budget is exhausted, if a budget can't pay for minGrantMS (the shortest lease) or for the whole job, or if a
-// budget applies but a GPU has no price.
+// if a budget is exhausted, if a budget can't pay for minGrantMS (the shortest possible grant) or for the whole job, or
+// if a budget applies but a GPU has no price.
 func (b *Books) CheckBudgets(workspace, user string, q Quote, minGrantMS int64) *model.Error {
 	scope := b.budgetScope(workspace, user)
 	budgets := b.budgetsOf(workspace, user, q.Job)
@@ -34,8 +36,8 @@ func (b *Books) CheckBudgets(workspace, user string, q Quote, minGrantMS int64) 
 			firstGrant.committedMS = firstGrant.to
 		}
 
-		// A free run doesn't compete for reserved money either. That excludes external runs (work outside the cluster),
-		// for which q.Run is nil: they have no hourly rate, but the calls that they make cost money.
+		// A free run on a node can also count reserved money as available. An external run (work outside the cluster)
+		// can't: it has no hourly rate, but the calls that it makes cost money.
 		if q.Rate == 0 && q.Run != nil {
 			_, reserved := l.used(b, today)
 			left += reserved
@@ -88,7 +90,8 @@ func missingPrice(q Quote, budgets []budget, w *model.Workspace) *model.Error {
 		budgets[0].title(w), q.UnpricedType)
 	gpuType := model.ShellWord(q.UnpricedType)
 
-	// A job's own budget comes last, so if it's also first, no other budget applies.
+	// A job's own budget is always last in the list. If it's also first, it's the only budget, and the user can get
+	// past the error by removing it.
 	if job := budgets[0].job; job != nil {
 		return err.Advise("Ask a cluster admin to set one (`berth admin price set gpu %s USD-PER-HOUR`), "+
 			"or run without a budget: `berth set %s --budget %s`", gpuType, job.Name, model.NoLimit)
@@ -129,8 +132,8 @@ func (l *budget) committedNow(b *Books) int64 {
 }
 
 // insufficientError returns an "insufficient budget" error. needs is a clause that says how much is needed, or empty
-// if that's unknown. waitsForJobs adds a hint that money may free up as jobs finish. The message gets stored, so it
-// gives the time of the reset rather than a countdown.
+// if that's unknown. waitsForJobs adds a hint that money may free up as jobs finish. The message is stored and shown
+// later, so it gives the time when the budget resets rather than a countdown.
 func (l *budget) insufficientError(b *Books, w *model.Workspace, needs string, waitsForJobs bool) *model.Error {
 	day := model.DayOf(b.at)
 	cause := l.describeBalance(b, w, day)

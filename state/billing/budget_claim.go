@@ -5,19 +5,25 @@ import (
 )
 
 // Claim describes who is requesting money for an external run, which is work that runs outside the cluster. Such runs
-// report their own costs, and berth can't verify them. So a claim must leave at least half of a shared budget's
-// remainder for others, unless the caller is an owner or admin who controls that budget.
+// report their own costs, and berth can't verify them. To limit the damage that a false report can do, external runs
+// can use only half of what's left of a shared budget. The limit doesn't apply if the caller is an owner or admin who
+// controls that budget.
 type Claim struct {
 	Workspace, User string // who pays for the run
-	HalfOfWorkspace bool   // set if the caller is neither an owner nor an admin of the workspace
-	HalfOfCluster   bool   // set if the caller isn't a cluster admin
+
+	// HalfOfWorkspace limits the run to half of what's left of the workspace's budgets. It's set if the caller is
+	// neither an owner nor an admin of the workspace.
+	HalfOfWorkspace bool
+
+	// HalfOfCluster does the same for the cluster's budgets. It's set if the caller isn't a cluster admin.
+	HalfOfCluster bool
 }
 
 // SetClaim applies c's limits to all later budget checks in this log entry.
 func (b *Books) SetClaim(c Claim) { b.claim = c }
 
-// isHalved reports whether the current claim (see SetClaim) gets only half of what's left of the budget. A user's own
-// budget isn't shared, so it's never halved.
+// isHalved reports whether the current claim (see SetClaim) is limited to half of what's left of the budget. A user's
+// own budget isn't shared, so it's never halved.
 func (l *budget) isHalved(b *Books) bool {
 	switch l.level {
 	case UserLevel:
@@ -29,8 +35,9 @@ func (l *budget) isHalved(b *Books) bool {
 	}
 }
 
-// claimed returns how much of the budget external runs have already spent or reserved. The cluster's budgets and the
-// spending limit, which never resets, count everyone's external runs. Other budgets count only the claiming user's.
+// claimed returns how much of the budget external runs have already spent or reserved. For the cluster's budgets and
+// for a workspace's spending limit (the budget that never resets), that includes everyone's external runs. For other
+// budgets, it includes only the runs of the user in the current claim.
 func (l *budget) claimed(b *Books, day model.Day) int64 {
 	switch {
 	case l.period == forever:
@@ -46,7 +53,7 @@ const stepMarginDivisor = 20
 
 // leftForStep returns the highest estimated cost that a new step (a paid call by an external run) can have. A step's
 // actual cost can exceed its estimate, and must still fit in the claim's half of the budget. To leave a margin for
-// that, a halved claim can't start a step once less than 5% of the budget is left for it.
+// that, a claim that's limited to half can't start a step once it has less than 5% of the budget's limit left.
 func (l *budget) leftForStep(b *Books, day model.Day) int64 {
 	left := l.left(b, day)
 	if l.isHalved(b) && left < l.limit/stepMarginDivisor {

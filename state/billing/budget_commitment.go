@@ -9,9 +9,12 @@ import (
 	"berth/state/memdb"
 )
 
-// A run's lifetime is its billable time, in ms (see Meter). Up to ChargedMS it has been paid for, and up to GrantedMS
-// its cost is reserved for the run's lease. A job can also have a commitment, which sets money aside for the time from
-// GrantedMS to Commitment.EndMS. A run without a commitment, such as a notebook, is called open-ended.
+// A commitment is money that the budgets set aside so that a running job can finish. A run without a commitment, such
+// as a notebook, is called open-ended.
+//
+// Positions within a run are given as its lifetime, which is its billable time in ms (see Meter). The time up to
+// Meter.ChargedMS has been paid for, and the time up to Meter.GrantedMS is reserved for the run's current lease. A
+// commitment covers the time from there to Commitment.EndMS.
 //
 // Commitments are summed by budget and period, so that admission doesn't have to read every active run.
 
@@ -24,8 +27,8 @@ type Commitment struct {
 	// FromMS is the lifetime at which the commitment starts. CommittedSums includes the cost from there to EndMS.
 	FromMS int64 `cbor:"3,keyasint,omitempty"`
 
-	// StartedAtMS is the Unix time at which the run started, which determines the days that the cost falls on. It's 0
-	// if the run isn't counted in CommittedSums.
+	// StartedAtMS is the Unix time at which the run started. It's used to work out which days the cost falls on. It's
+	// 0 if the run isn't counted in CommittedSums.
 	StartedAtMS int64 `cbor:"4,keyasint,omitempty"`
 }
 
@@ -63,7 +66,7 @@ var CommittedSums = memdb.NewTable("commitments", func(s *CommittedSum) []byte {
 	return memdb.Key(s.Of.Kind, s.Of.Workspace, s.Of.Holder, DayKey(s.Of.FirstDay))
 })
 
-// committedSum returns the budget's commitments in the period that contains day.
+// committedSum returns the working copy of the row that sums the budget's commitments in the period that contains day.
 func (l *budget) committedSum(b *Books, day model.Day) *CommittedSum {
 	k := SumKey{Kind: l.kind, Workspace: l.workspace, Holder: l.user}
 	k.FirstDay, _ = l.period.around(day)
@@ -76,6 +79,7 @@ func (l *budget) committedSum(b *Books, day model.Day) *CommittedSum {
 // activeRates returns the row that holds the rates of the budget's active runs.
 func (l *budget) activeRates(b *Books) *CommittedSum { return l.committedSum(b, 0) }
 
+// flushCommittedSums writes the sums that have changed, and deletes those that have dropped to zero.
 func (b *Books) flushCommittedSums() {
 	for _, k := range slices.SortedFunc(maps.Keys(b.committed), SumKey.compare) {
 		sum := b.committed[k]
@@ -139,8 +143,9 @@ func (l *budget) countCommitment(b *Books, m *Meter, sign int64) {
 	}
 }
 
-// updateCommitment trims a run's commitment to the time between GrantedMS and the max duration, and updates the sums. A
-// job that has outlived its commitment becomes open-ended. startedAtMS is the Unix time at which the run started.
+// updateCommitment trims a run's commitment to the time between GrantedMS and the run's max duration, and updates the
+// sums. A job that has outlived its commitment becomes open-ended. startedAtMS is the Unix time at which the run
+// started.
 func (b *Books) updateCommitment(m *Meter, startedAtMS int64) {
 	c := &m.Commitment
 
@@ -159,7 +164,7 @@ func (b *Books) updateCommitment(m *Meter, startedAtMS int64) {
 		c.EndMS = min(c.EndMS, m.MaxDurationMS)
 	}
 	if m.ChargedMS > c.EndMS {
-		c.EndMS = 0
+		c.EndMS = 0 // the job has outlived its commitment
 	}
 	b.countCommitment(m, 1)
 }
@@ -171,6 +176,7 @@ func (b *Books) extendCommitment(m *Meter, ms int64) {
 		return
 	}
 
+	// Check that the budgets can pay for the added time. Time that's already committed or granted isn't added.
 	end := min(c.EndMS+ms, m.ChargedMS+maxCommitmentMS)
 	added := span{
 		rate:                m.Rate,
@@ -189,10 +195,12 @@ func (b *Books) extendCommitment(m *Meter, ms int64) {
 	b.countCommitment(m, 1)
 }
 
-// costOfOpenEndedRuns estimates what the open-ended runs will cost during job, which is the span of a new commitment.
-// It counts only the budget period that contains day. The runs' leases already cover about an hour, so the estimate
-// starts an hour from now. It stops when the job does, but looks at most a day ahead. Open-ended jobs are assumed to
-// last at least assumedLengthMS.
+// costOfOpenEndedRuns estimates what the open-ended runs will cost while a new job runs for the given span. It counts
+// only the budget period that contains day.
+//
+// The runs' leases already cover about an hour, so the estimate starts an hour from now. It stops when the new job
+// ends, but looks at most a day ahead. Open-ended runs that are themselves jobs are assumed to last at least
+// assumedLengthMS.
 func (l *budget) costOfOpenEndedRuns(b *Books, day model.Day, job span) int64 {
 	now := b.at.UnixMilli()
 	from := now + msPerHour

@@ -12,7 +12,7 @@ import (
 )
 
 // Forecast predicts the cost of each day until the end of the month. It combines two things: expenses, which are the
-// known costs of active and queued runs, and the usual cost, which is a recent daily average.
+// known costs of active and queued runs, and the usual cost, which is a recent daily average. Money is in micro-USD.
 //
 // For the rest of today, only expenses count. On each later day, a workspace is expected to spend the sum of its
 // expenses or its usual cost, whichever is more. Costs are capped at each budget's limit.
@@ -21,7 +21,7 @@ type Forecast struct {
 	then     *Books // the predicted totals: a private copy of now with the expected costs added
 	spenders []*spender
 	rates    map[totalsKey]int64  // current spending in micro-USD per hour; the keys have no day
-	usedUpAt map[budget]time.Time // when each budget is expected to run out, if it is
+	usedUpAt map[budget]time.Time // when each budget is expected to run out; has no entry for a budget that will last
 }
 
 // usualDays is how many past days are averaged to get the usual daily cost.
@@ -46,14 +46,16 @@ type spender struct {
 	cost      int64 // total expected cost
 }
 
-// Forecast returns the forecast for the whole cluster. It's only informational.
+// Forecast returns the forecast for the whole cluster. The forecast is only shown to users, and never limits a run.
 func (b *Books) Forecast(expenses []Expense) *Forecast {
 	f := &Forecast{now: b, then: Read(b.state, b.at), rates: map[totalsKey]int64{}, usedUpAt: map[budget]time.Time{}}
 	f.findSpenders(expenses)
 
+	// Predict the rest of today from the expenses alone.
 	today := model.DayOf(b.at)
 	f.spend(b.at, (today + 1).Start())
 
+	// On each remaining day of the month, also expect runs that nobody has started yet.
 	_, nextMonth := today.Month()
 	for day := today + 1; day < nextMonth; day++ {
 		f.addUnplanned(day)
@@ -62,6 +64,7 @@ func (b *Books) Forecast(expenses []Expense) *Forecast {
 	return f
 }
 
+// costBetween returns the part of the expense that falls between two times.
 func (e *Expense) costBetween(from, until time.Time) int64 {
 	if e.From.After(from) {
 		from = e.From
@@ -91,7 +94,8 @@ func scale(amount, part, whole int64) int64 {
 	return int64(q)                                    // #nosec G115 -- at most amount
 }
 
-// findSpenders sets f.spenders to the users who have expenses or recent costs, sorted by workspace.
+// findSpenders sets f.spenders to the users who have expenses or recent costs, sorted by workspace. It also fills in
+// f.rates.
 func (f *Forecast) findSpenders(expenses []Expense) {
 	known := map[[2]string]*spender{}
 	spenderOf := func(workspace, user string) *spender {
@@ -103,6 +107,7 @@ func (f *Forecast) findSpenders(expenses []Expense) {
 		return known[key]
 	}
 
+	// Assign each expense to its user, and add up the current rates.
 	for _, e := range expenses {
 		s := spenderOf(e.Workspace, e.User)
 		s.expenses = append(s.expenses, e)
@@ -141,8 +146,8 @@ func (f *Forecast) findSpenders(expenses []Expense) {
 // addUnplanned tops up each workspace's cost for day to its usual amount. The difference is divided among the users
 // whose expenses are below their own usual cost.
 func (f *Forecast) addUnplanned(day model.Day) {
-	// A gap is how far a user's expenses fall below their usual cost. Both maps are keyed by workspace. Users who spend
-	// more than usual reduce netGap, but not sumOfGaps.
+	// A user's gap is how far their expenses fall below their usual cost, and is negative if they spend more than
+	// usual. For each workspace, netGap adds up all the gaps, and sumOfGaps adds up only the positive ones.
 	netGap := map[string]int64{}
 	sumOfGaps := map[string]int64{}
 	for _, s := range f.spenders {
@@ -159,7 +164,7 @@ func (f *Forecast) addUnplanned(day model.Day) {
 	}
 }
 
-// spend adds the expected cost of a day, or of the rest of today, to f.then, as far as the budgets allow.
+// spend adds the expected cost of a day, or of the rest of today, to the predicted totals, as far as the budgets allow.
 func (f *Forecast) spend(from, until time.Time) {
 	// Work out what each user would spend without budgets, and group the users by the budgets that they draw on.
 	var budgets []budget
@@ -230,7 +235,8 @@ func timeToSpend(amount int64, spenders []*spender, from, until time.Time) time.
 	return from.Add(time.Duration(minutes) * time.Minute)
 }
 
-// Spending returns the totals and budgets of the given workspaces, as shown to user.
+// Spending returns the actual and predicted spending of the given workspaces, along with their budgets. user is the
+// viewer, and determines which per-user budgets are included.
 func (f *Forecast) Spending(workspaces []*model.Workspace, user string) *model.Spending {
 	out := &model.Spending{
 		At:      f.now.at,
@@ -278,7 +284,8 @@ func (f *Forecast) Spending(workspaces []*model.Workspace, user string) *model.S
 				continue
 			}
 
-			// A per-user budget is considered for everyone who has used it today, and for the viewer.
+			// For a per-user budget, consider the viewer and everyone who has used it today. For any other budget,
+			// holders is a single empty name.
 			holders := f.now.usersOf(k, w.ID)
 			if k.level == UserLevel && !slices.Contains(holders, user) {
 				holders = append(holders, user)
@@ -297,7 +304,9 @@ func (f *Forecast) sumPeriod(workspaces []*model.Workspace, p period) model.Spen
 	first, next := p.around(today)
 	sum := model.SpendingPeriod{From: first.Start(), Until: next.Start()}
 
-	var spending []*model.Workspace // the workspaces that are expected to spend anything this month
+	// The limit that's reported comes from the workspaces that are expected to spend anything this month, or from all
+	// of them if none is.
+	var spending []*model.Workspace
 	for _, w := range workspaces {
 		key := totalsKey{level: WorkspaceLevel, workspace: w.ID, day: today}
 		sum.Spent += f.now.sumTotals(key, p).Spent
@@ -325,8 +334,10 @@ func (f *Forecast) sumPeriod(workspaces []*model.Workspace, p period) model.Spen
 }
 
 // jointLimit returns the workspaces' combined limit for one kind of budget, and the time by which all of that money
-// will be used up. The time is zero if some money will remain. The limit is nil if one of the workspaces has no such
-// budget, or if it's a cluster budget that other workspaces draw on too.
+// will be used up. The time is zero if some money will remain.
+//
+// The limit is nil if one of the workspaces has no such budget, or if k is a cluster budget that other workspaces draw
+// on too.
 func (f *Forecast) jointLimit(k *budgetKind, workspaces []*model.Workspace) (limit *int64, usedUpAt time.Time) {
 	var sum, spent int64
 	someRemains := false

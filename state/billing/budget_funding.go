@@ -10,9 +10,11 @@ import (
 	"berth/model"
 )
 
-// An active run reserves the cost of at most an hour at a time. If that were all, many jobs could start, drain a budget
-// together, and all be stopped before finishing. So when a job is placed, the budgets make a commitment: they set aside
-// enough money for the job's whole length. There are three outcomes:
+// This file decides whether money is set aside for a new job.
+//
+// An active run reserves the cost of at most an hour at a time (its lease). If that were all, many jobs could start,
+// drain a budget together, and all be stopped before finishing. So when a job is placed on a node, the budgets make a
+// commitment: they set aside enough money for the job's whole length. There are three outcomes:
 //   - If every budget can pay for the whole length, the job starts with a commitment.
 //   - If waiting would help, because other jobs are using a budget or a daily one resets at midnight, the job waits.
 //   - Otherwise the job starts without a commitment, and runs as long as the money lasts.
@@ -47,7 +49,7 @@ func (b *Books) planCommitment(run *model.Run, rate int64) (int64, *model.Error)
 		return 0, nil
 	}
 	// A run that's adopting a container after a cluster restore is already running, so it can't be made to wait. It's
-	// the only kind of pending run that has an epoch.
+	// the only kind of pending run that already has an epoch (the log position of its placement).
 	if run.Epoch != (gpu.Epoch{}) {
 		return 0, nil
 	}
@@ -63,13 +65,14 @@ func (b *Books) planCommitment(run *model.Run, rate int64) (int64, *model.Error)
 		return f.planRestart(), nil // the node and GPUs are being held for this restart
 	}
 
+	// Jobs whose node and GPUs are being held for a restart will need money again soon.
 	f.restarts = slices.DeleteFunc(b.state.KeptPlaces(b.at), func(r *model.Run) bool { return r.Kind != model.KindJob })
 	if run.Kind == model.KindJob {
 		return f.plan()
 	}
 
-	// Only jobs get commitments. Any other run waits only if its first lease would take money that restarting jobs
-	// need.
+	// Only jobs have commitments. Any other run has to wait only if its first lease would take money that restarting
+	// jobs need.
 	hasRestarts := func(l *budget) bool { return len(f.restartsUnder(l)) > 0 }
 	return 0, f.findDenial(model.DefaultLeaseDuration.Milliseconds(), hasRestarts)
 }
@@ -80,8 +83,8 @@ func (f *funding) askedMS(run *model.Run) int64 {
 	return min(seconds*1000, maxCommitmentMS)
 }
 
-// planRestart returns the commitment for a job that restarts on the same node and GPUs. Such a job doesn't wait for a
-// full commitment, but continues with whatever money is left.
+// planRestart returns the length of the commitment for a job that restarts on the same node and GPUs. Such a job
+// doesn't wait for a full commitment, but continues with whatever money is left.
 func (f *funding) planRestart() int64 {
 	length := f.askedMS(f.run)
 	neverAffordable := func(l budget) bool { return l.costInPeriod(f.rate, length) > l.limit }
@@ -99,7 +102,8 @@ func (f *funding) plan() (committedMS int64, denial *model.Error) {
 	shortest, expected := f.measuredLengths()
 	length := cmp.Or(f.askedMS(f.run), expected)
 
-	// If even waiting wouldn't free up enough for the max duration, an array task asks only for its expected length.
+	// A budget may be unable to pay for the max duration even if the job waits, because there are no other jobs to
+	// wait for or the budget is too small. In that case, an array task asks only for its expected length.
 	waitIsUseless := func(l *budget) bool { return !f.hasOtherJobs(l) || !f.canPayLater(l, length) }
 	if expected > 0 && f.findShortBudget(length, waitIsUseless) != nil {
 		length = expected
@@ -116,8 +120,8 @@ func (f *funding) plan() (committedMS int64, denial *model.Error) {
 		return 0, err
 	}
 
-	// It also waits if tomorrow's daily budget could pay for its length, or at least for its first hour, and today's
-	// can't. It doesn't wait for next month, because a max duration is often far above the actual length.
+	// The job also waits if today's daily budget can't pay for its length (or even its first hour), but tomorrow's
+	// could. It never waits for next month, because a max duration is often far above the actual length.
 	hasMaxDuration := f.askedMS(f.run) != 0
 	if !hasMaxDuration {
 		length = cmp.Or(shortest, msPerHour)
@@ -129,21 +133,22 @@ func (f *funding) plan() (committedMS int64, denial *model.Error) {
 		return 0, err
 	}
 
-	// Otherwise the job starts without a commitment, unless it's an array task and a longer-term budget can't even pay
-	// for the shortest task so far.
+	// Otherwise the job starts without a commitment. The exception is an array task, which waits if a budget that
+	// doesn't reset daily can't even pay for the array's shortest task so far.
 	notDaily := func(l *budget) bool { return l.period != daily }
 	return 0, f.findDenial(shortest, notDaily)
 }
 
-// checkOtherJobs makes a job wait if a budget that it shares with other jobs can't pay for its length.
+// checkOtherJobs returns a reason to wait if a budget that the job shares with other jobs can't pay for its length.
 func (f *funding) checkOtherJobs(length int64) *model.Error {
+	// First reduce length to what's worth waiting for.
 	for _, l := range f.budgets {
 		// If this budget could never pay for the whole length, ask for at most a day.
 		if !f.canPayLater(&l, length) {
 			length = min(length, msPerDay)
 		}
 
-		// If the job has this budget to itself and would drain it early anyway, don't ask for more than that.
+		// If no other job uses this budget, waiting won't make it last longer, so ask only for what it can pay.
 		if !f.hasOtherJobs(&l) {
 			length = l.affordableUntil(f.Books, span{rate: f.rate, to: length, startedAtMS: f.at.UnixMilli()})
 		}
@@ -151,7 +156,7 @@ func (f *funding) checkOtherJobs(length int64) *model.Error {
 	return f.findDenial(length, f.hasOtherJobs)
 }
 
-// checkNextDay makes a job wait if a daily budget can't pay for length now, but can after midnight.
+// checkNextDay returns a reason to wait if a daily budget can't pay for length now, but can after midnight.
 func (f *funding) checkNextDay(length int64) *model.Error {
 	// Tomorrow's budget must also cover the runs that are active now, in case they keep going.
 	canPayTomorrow := func(l *budget) bool {
@@ -164,7 +169,7 @@ func (f *funding) checkNextDay(length int64) *model.Error {
 }
 
 // measuredLengths returns the shortest and the longest time that an array task is likely to need, judging by earlier
-// tasks. Both are 0 until a task has succeeded.
+// tasks. Both are 0 until a task has succeeded, and for a run that isn't part of an array.
 func (f *funding) measuredLengths() (least, expected int64) {
 	array := f.state.Instance(f.run.Array)
 	if array == nil || array.JobArray.LongestMS == 0 {
@@ -209,7 +214,7 @@ func (b *Books) findPlacedRank(gang string) *Meter {
 // findShortBudget returns the first matching budget that can't pay for length right now, or nil if they all can.
 func (f *funding) findShortBudget(length int64, matches func(*budget) bool) *budget {
 	for i, l := range f.budgets {
-		// Leave money for the jobs that are about to restart. This only changes the copy in l.
+		// Leave money for the jobs that are about to restart. l is a copy, so the real limit doesn't change.
 		for _, r := range f.restartsUnder(&l) {
 			restartMS := cmp.Or(f.askedMS(r), assumedLengthMS)
 			l.limit -= l.costInPeriod(r.Rate, restartMS)
@@ -260,7 +265,8 @@ func (l *budget) costInPeriod(rate, length int64) int64 {
 	return model.Cost(rate, length)
 }
 
-// findDenial returns the error for the budget that findShortBudget finds, or nil if it finds none.
+// findDenial returns an error that explains why the run has to wait, if a matching budget can't pay for length right
+// now. Otherwise it returns nil.
 func (f *funding) findDenial(length int64, matches func(*budget) bool) *model.Error {
 	l := f.findShortBudget(length, matches)
 	if l == nil {
@@ -268,6 +274,8 @@ func (f *funding) findDenial(length int64, matches func(*budget) bool) *model.Er
 	}
 
 	w := f.state.Workspace(f.run.Workspace)
+
+	// A run that isn't a job only ever waits for restarting jobs (see planCommitment).
 	if f.run.Kind != model.KindJob {
 		err := l.insufficientError(f.Books, w, "", true /* waitsForJobs */)
 		err = err.Advise("The remaining budget is set aside for a job that's restarting")

@@ -9,9 +9,9 @@ import (
 	"berth/state/memdb"
 )
 
-// A job can have a budget of its own, which all its runs share: the tasks of an array, the containers (ranks) of a
-// gang, and any retries. Each active run reserves money for some run time in advance (a grant), and is stopped when the
-// budget can't pay for another grant.
+// A job can have a budget of its own. All the job's runs share that budget: the tasks of an array job, the containers
+// (ranks) of a multi-container job (a gang), and any retries. Each active run reserves money for some run time in
+// advance (a grant), and is stopped when the budget can't pay for another grant.
 
 // JobAccount totals the money of all of a job's runs, in micro-USD. It's kept even if the job has no budget, because
 // one may be set later.
@@ -27,6 +27,7 @@ var JobAccounts = memdb.NewTable("job_accounts", func(a *JobAccount) []byte { re
 // JobAccount returns the account of a job.
 func (b *Books) JobAccount(job string) JobAccount { return *b.openJobAccount(job) }
 
+// openJobAccount returns the working copy of a job's account, which Flush writes.
 func (b *Books) openJobAccount(job string) *JobAccount {
 	return openRow(b, b.jobs, job, JobAccounts, JobAccount{Job: job})
 }
@@ -58,7 +59,7 @@ func (b *Books) flushJobAccounts() {
 }
 
 // budgetsOf returns the budgets that apply to a user's run. job is the ID of the run's job, or empty if there is none.
-// The job's budget comes last, so that it only denies a run that the other budgets would pay for.
+// The job's own budget comes last, so that it's blamed for a denial only if all the other budgets could pay.
 func (b *Books) budgetsOf(workspace, user, job string) []budget {
 	budgets := b.budgetScope(workspace, user).budgets
 	if job == "" {
@@ -78,14 +79,15 @@ func (b *Books) budgetsOf(workspace, user, job string) []budget {
 	})
 }
 
-// minPortionMS is the shortest that limitToPortion makes a grant. A task is stopped if there's no leader to renew its
-// grant, so the grant must outlast a restart of the servers.
+// minPortionMS is the shortest grant that limitToPortion leaves a task. A task is stopped if there's no leader to renew
+// its grant, so the grant must outlast a restart of the servers.
 const minPortionMS = int64(10 * time.Minute / time.Millisecond)
 
 // limitToPortion shortens an array task's grant to the task's portion of the array's unspent budget, and returns the
-// grant's new end. Otherwise the first tasks would reserve the whole budget, leaving GPUs idle. lifetime is the run's
-// billable time so far, and end is what that time would be at the end of the grant, both in ms. For any run other than
-// a task in an array with a budget, limitToPortion returns end unchanged.
+// grant's new end. Without this limit, the first tasks would reserve the whole budget, leaving GPUs idle.
+//
+// lifetime is the run's billable time so far, and end is what that time would be at the end of the grant, both in ms.
+// For any run other than a task in an array with a budget, limitToPortion returns end unchanged.
 func (b *Books) limitToPortion(m *Meter, lifetime, end int64) int64 {
 	if m.Job == "" || m.Rate == 0 {
 		return end
@@ -99,11 +101,12 @@ func (b *Books) limitToPortion(m *Meter, lifetime, end int64) int64 {
 	// Divide the unspent money among the runs that can be active at the same time.
 	array := inst.JobArray
 	tasks := min(array.Counts.Waiting+array.Counts.Running, array.Layout().MaxActive)
-	runs := max(1, tasks) * max(1, inst.Size)
+	runs := max(1, tasks) * max(1, inst.Size) // each task has one run per rank
 	unspent := *inst.Budget - b.openJobAccount(m.Job).Spent
 	portion := unspent / int64(runs)
 
-	// The task can also use any time that already has money set aside (its commitment), and keeps what it was granted.
+	// The grant can exceed the portion if money is already set aside for the task to finish (its commitment). It never
+	// ends earlier than the current grant.
 	longestGrant := max(minPortionMS, m.Commitment.EndMS-lifetime, model.MaxAffordableMS(m.Rate, portion))
 	return max(m.GrantedMS, lifetime+min(end-lifetime, longestGrant))
 }

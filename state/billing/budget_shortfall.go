@@ -23,8 +23,8 @@ type Shortfall struct {
 	EndsAt time.Time       // when the money runs out
 	Limit  int64           // in micro-USD
 
-	// Needed is the limit at which a daily or monthly budget would cover all runs. For a budget that never resets, it's
-	// the limit that would pay for one more day.
+	// Needed is the limit that a daily or monthly budget would need in order to cover all runs. For a budget that never
+	// resets, it's the limit that would make the money last one day longer.
 	Needed int64
 }
 
@@ -48,6 +48,7 @@ func (m *Meter) demandAt(at time.Time) Demand {
 		return Demand{Rate: m.Rate, LeftMS: maxForecastMS}
 	}
 
+	// The time left is the rest of the current lease, plus the part of the max duration that lies beyond the lease.
 	restOfLease := m.Lease.PaidUntil.Sub(at).Milliseconds() - m.leaseSlackMS()
 	afterLease := m.MaxDurationMS - m.leasedMS()
 	return Demand{Rate: m.Rate, LeftMS: restOfLease + afterLease}
@@ -63,8 +64,8 @@ func (b *Books) ShortfallsOf(run string) []Shortfall {
 		return nil // the whole run is already reserved
 	}
 
-	// A job whose whole length is committed is safe from any budget that still covers its commitments. The forecasts of
-	// other budgets are the same for all runs, so they're cached.
+	// A job whose whole length is committed is safe from any budget that still covers its commitments. In all other
+	// cases, a budget's forecast is the same for every run, so it's cached.
 	fullyCommitted := m.MaxDurationMS > 0 && m.Commitment.EndMS >= m.MaxDurationMS
 	forecast := func(l *budget, w *model.Workspace) *Shortfall {
 		if fullyCommitted && l.keepsCommitments(b) {
@@ -121,8 +122,9 @@ func (b *Books) shortfalls(
 	return all
 }
 
-// forecast predicts when the budget will run out, given its active runs and the extra demands. It returns nil if the
-// budget will last. Active runs draw on their reservations until their leases end, and on unreserved money after that.
+// forecast predicts when the budget will run out, given its active runs and the demands of any additional runs. It
+// returns nil if the budget will last. Active runs draw on their reserved money until their leases end, and on
+// unreserved money after that.
 func (l *budget) forecast(b *Books, w *model.Workspace, demands []Demand) *Shortfall {
 	day := model.DayOf(b.at)
 	_, next := l.period.around(day)
@@ -195,9 +197,8 @@ func (l *budget) forecast(b *Books, w *model.Workspace, demands []Demand) *Short
 	return s
 }
 
-// usedUpAfter returns the time at which the demands will have spent the amount "money", if they start drawing on it at
-// the time "from". Both times are in ms from now. It returns maxForecastMS if the money lasts, and sorts demands in
-// place.
+// usedUpAfter returns the time at which the demands will have spent all of money, if they start drawing on it at the
+// time from. Both times are in ms from now. It returns maxForecastMS if the money lasts. It sorts demands in place.
 func usedUpAfter(demands []Demand, from, money int64) int64 {
 	slices.SortFunc(demands, func(x, y Demand) int { return cmp.Compare(x.LeftMS, y.LeftMS) })
 	var rate int64

@@ -7,6 +7,9 @@ import (
 	"berth/state/memdb"
 )
 
+// This file reports how much of each budget has been used. Money that's reserved has been set aside for an active run
+// in advance, but not charged yet. A spending limit is a workspace budget that never resets.
+
 // Gauge is a budget's limit and current use, in micro-USD.
 type Gauge struct {
 	Budget                 string // the kind of budget, as named in model.BudgetUsage
@@ -39,7 +42,7 @@ func (l *budget) gauge(b *Books) Gauge {
 }
 
 // BudgetUsages returns the usage of each budget that applies in w, including the daily budget of each user who has
-// spent or reserved money today. Daily budgets and the spending limit are listed even if they have no limit.
+// spent or reserved money today. Monthly budgets are listed only if they have a limit, and all others regardless.
 func (b *Books) BudgetUsages(w *model.Workspace) (all []model.BudgetUsage) {
 	for _, k := range budgetKinds {
 		for _, user := range b.usersOf(k, w.ID) {
@@ -100,8 +103,9 @@ func (b *Books) ExhaustedUsers(workspace string, limit int64) int {
 	return memdb.Count(users, func(t *DailyTotals) bool { return t.Spent+t.Reserved >= limit })
 }
 
-// usersWithMoney returns the totals for day of every user in the workspace who has any. It seeks from one user to the
-// next instead of scanning, because each user gains a row every day.
+// usersWithMoney returns the given day's totals for each user in the workspace who has a row for that day. The table is
+// sorted by user and then by day, and each user gains a row every day, so it seeks from user to user instead of
+// scanning.
 func usersWithMoney(in memdb.Reader, workspace string, day model.Day) iter.Seq[*DailyTotals] {
 	return func(yield func(*DailyTotals) bool) {
 		user := ""
@@ -119,7 +123,7 @@ func usersWithMoney(in memdb.Reader, workspace string, day model.Day) iter.Seq[*
 			if totals.Day == day && !yield(totals) {
 				return
 			}
-			user += "\x01" // sorts after all of this user's rows
+			user += "\x01" // the next seek starts just past this user's rows
 		}
 	}
 }

@@ -11,17 +11,20 @@ import (
 // This file decides how long a run can continue.
 //   - A run's lifetime is its billable time so far, in ms (see Meter).
 //   - A grant gives the run more lifetime, and reserves the cost in the budgets.
-//   - The lease says when the granted time ends, on the node's boot clock. Renewing the lease makes another grant.
+//   - The lease says when the granted time ends, on the node's boot clock, which counts from when the node booted.
+//     Renewing the lease makes another grant.
+//   - A heartbeat is a node's periodic report. It carries the boot clock's reading and each run's lifetime.
 //
 // If a budget applies, or the run can fail over (restart on another node), the lease is a deadline: the guard, a
 // watchdog process on the node, stops the run when the lease expires, even if the node has lost contact with the
 // cluster. Other leases aren't enforced.
 
-// Start grants a run its first lease, in the entry that places it. CheckBudgets must already have confirmed that the
-// budgets can pay for the shortest grant.
+// Start grants a run its first lease. Call it while applying the log entry that places the run on a node. CheckBudgets
+// must already have confirmed that the budgets can pay for the shortest grant.
 //
-// heartbeat is the time of the node's latest heartbeat, or nil if there is none. If that time is from the node's
-// current boot, bootID, the lease's end is computed from it. Otherwise the next renewal sets the end.
+// heartbeat is the time of the node's latest heartbeat, or nil if there is none. bootID identifies the node's current
+// boot. If the heartbeat is from that boot, the lease's end is computed from it. Otherwise the next renewal sets the
+// end.
 func (b *Books) Start(m *Meter, heartbeat *model.BootTimestamp, bootID string) {
 	// Set money aside for a job to finish. Turning a run away is up to CheckBudgets, so a denial here only means that
 	// nothing is set aside.
@@ -50,7 +53,8 @@ func (b *Books) Start(m *Meter, heartbeat *model.BootTimestamp, bootID string) {
 }
 
 // maxDurationSlack is added to a lease that covers the run's whole max duration, so that the lease doesn't expire
-// first. The node counts the max duration from when the process starts, so it ends a little after the reserved time.
+// first. The node counts the max duration from when the process starts, so the max duration is reached a little after
+// the reserved time runs out.
 const maxDurationSlack = 10 * time.Second
 
 // leaseSlackMS returns maxDurationSlack if the lease covers the run's whole max duration, and 0 otherwise.
@@ -63,9 +67,9 @@ func (m *Meter) leaseSlackMS() int64 {
 
 // renewal is what a run would get if its lease were renewed now.
 type renewal struct {
-	span       span  // the time to reserve
-	extendedMS int64 // the lifetime at which the lease ends if that's past span, or else 0 (see Meter.ExtendedMS)
-	deadline   bool
+	span       span    // the time to reserve
+	extendedMS int64   // the lifetime at which the lease ends if that's past span, or else 0 (see Meter.ExtendedMS)
+	deadline   bool    // whether the guard must enforce the lease
 	deniedBy   *budget // the first budget that can't pay for the shortest grant, if any
 }
 
@@ -94,7 +98,8 @@ func (b *Books) planRenewal(m *Meter, lifetime int64) renewal {
 	r.span.to = max(affordable, m.GrantedMS)
 	r.deniedBy = deniedBy
 
-	// If the budgets can pay for the whole grant, a deadline may go further, so that the run can outlast an outage.
+	// If the budgets can pay for the whole grant, an enforced lease may extend past it, so that the run can outlast an
+	// outage.
 	if r.deadline && r.span.to == end {
 		r.extendedMS = b.planExtension(m, lifetime, r.span)
 	}
@@ -116,8 +121,9 @@ func (b *Books) otherRanksRate(m *Meter, end int64) (rate int64) {
 	return rate
 }
 
-// isRenewalDue reports whether it's time to apply r in response to heartbeat, either to move the lease's end or to tell
-// the run's owner why it can't move. A heartbeat that's older than the last renewal never renews a lease.
+// isRenewalDue reports whether it's time to apply the renewal r in response to heartbeat, either to move the lease's
+// end or to tell the run's owner why it can't be moved. A heartbeat that's older than the last renewal never renews a
+// lease.
 func (m *Meter) isRenewalDue(heartbeat model.BootTimestamp, lifetime int64, r *renewal) bool {
 	lease := &m.Lease
 	if lease.End.BootID != heartbeat.BootID {
@@ -133,8 +139,8 @@ func (m *Meter) isRenewalDue(heartbeat model.BootTimestamp, lifetime int64, r *r
 		return true
 	}
 
-	// The whole max duration may be paid for, and yet the lease would expire first because the run was slow to start.
-	// Fix that right away.
+	// If the run was slow to start, its lease may expire early even though its whole max duration is paid for. Renew
+	// such a lease right away.
 	endsLater := heartbeat.BoottimeMS+r.leasedMS()-lifetime > lease.End.BoottimeMS
 	coversMaxDuration := m.leaseSlackMS() > 0
 	runningNormally := lifetime > 0 && m.Unused.BrokenMS == 0
@@ -159,7 +165,7 @@ func (m *Meter) renewalIntervalMS() int64 {
 }
 
 // RaiseGrace makes an active run's future leases allow for a longer stop grace period. A shorter period is ignored,
-// because the node keeps its scheduled time for SIGTERM until the lease is extended.
+// because the node won't reschedule its SIGTERM until the lease is extended.
 func (b *Books) RaiseGrace(run string, seconds int64) {
 	m := *Meters.Get(b.state, run)
 	graceMS := seconds * 1000
@@ -170,15 +176,15 @@ func (b *Books) RaiseGrace(run string, seconds int64) {
 }
 
 // confirmsDeadline reports whether a heartbeat shows that the node's guard is enforcing the lease. A lease can become a
-// deadline while its run is active, so until the guard confirms it, the run might outlive the lease.
+// deadline after its run has started. Until the guard confirms the deadline, the run might outlive the lease.
 func (m *Meter) confirmsDeadline(heartbeat model.BootTimestamp, r *model.RunLifetime) bool {
 	end := m.Lease.End
 	if !m.Lease.IsDeadline || end.BootID != heartbeat.BootID {
 		return false
 	}
 
-	// r.EndMS is the deadline that the guard has. A later one counts too, unless it could be left over from before a
-	// cluster restore or a shortening of the lease.
+	// r.EndMS is the deadline that the guard is enforcing. If it's later than the lease's end, it still counts as a
+	// confirmation, unless it could be left over from before the cluster was restored or the lease was shortened.
 	if r.EndMS > end.BoottimeMS {
 		return !m.MayHaveLaterDeadline
 	}
@@ -193,7 +199,7 @@ func (b *Books) RenewLeases(
 	runs []model.RunLifetime,
 	renewed func(before, after *Meter),
 ) {
-	// Meters are stored in pages. Collect the changes, so that each page is written only once.
+	// Meters are stored in pages, many to a table row. Collect the changes, so that each page is written only once.
 	var oldPages, newPages [numMeterPages]*meterPage
 	for i := range runs {
 		run := &runs[i]
@@ -228,7 +234,8 @@ func (b *Books) RenewLeases(
 	}
 }
 
-// renew returns a copy of old that's charged for the time reported in r, and whose lease is renewed if that's due.
+// renew returns an updated copy of the meter old. It charges for the time reported in r, and renews the lease if a
+// renewal is due.
 func (b *Books) renew(old *Meter, heartbeat model.BootTimestamp, r *model.RunLifetime) *Meter {
 	m := *old
 	lifetime, unused := m.ClampTimes(r.LivedMS, r.Unused, b.at)
@@ -265,7 +272,7 @@ func (b *Books) grant(m *Meter, plan renewal, heartbeat model.BootTimestamp, lif
 	sameBoot := lease.End.BootID == heartbeat.BootID
 	denied := plan.deniedBy != nil
 	if denied {
-		plan.span.to = m.GrantedMS
+		plan.span.to = m.GrantedMS // reserve nothing more
 	}
 
 	// A new plan can take back time beyond the grant, because no money was reserved for that time.
@@ -282,8 +289,9 @@ func (b *Books) grant(m *Meter, plan renewal, heartbeat model.BootTimestamp, lif
 		m.DenialMessage = denial.Message
 	}
 
-	// A denied renewal normally leaves the lease's end as it is. But if the run is still starting, or has lost time to
-	// a broken GPU, it hasn't used up its reserved time. The end is then computed again from this heartbeat.
+	// A denied renewal normally leaves the lease's end as it is. The end is still recomputed from this heartbeat if the
+	// node has rebooted or the lease was shortened. It's also recomputed if the run hasn't used up its reserved time,
+	// because it's still starting or has lost time to a broken GPU.
 	keepsEnd := denied && sameBoot && lifetime > 0 && !shortened && !m.isPostponed(heartbeat, lifetime)
 	if keepsEnd {
 		if lease.IsDeadline != plan.deadline {
@@ -328,8 +336,8 @@ type LeaseState struct {
 	Lease     model.Lease
 	GrantedMS int64
 
-	// IsDue reports whether RenewLeases has anything to do. That's the case when a quarter of the grant is used, the
-	// lease has no end yet, a budget was set, or the guard has confirmed the deadline.
+	// IsDue reports whether RenewLeases has anything to do. That's the case when a quarter of the grant has been used,
+	// the lease has no end yet, a budget has just been set, or the guard has just confirmed the deadline.
 	IsDue bool
 
 	// IsRenewable reports whether the budgets can pay for more time.
@@ -361,7 +369,8 @@ func (b *Books) Leases(heartbeat model.Heartbeat) []LeaseState {
 		newDenial := denied && (m.DenialCode != plan.deniedBy.code || plan.deadline != m.Lease.IsDeadline)
 		confirms := !m.DeadlineConfirmed && m.confirmsDeadline(heartbeat.Stamp, &r)
 
-		// In these two cases, a renewal sets the lease's end even if the budgets deny more time.
+		// If the lease has no end in this boot, or the run is still starting, a renewal sets the end even if the
+		// budgets deny more time.
 		needsEnd := m.Lease.End.BootID != heartbeat.Stamp.BootID || lifetime == 0
 
 		all = append(all, LeaseState{

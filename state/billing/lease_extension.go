@@ -6,13 +6,14 @@ import (
 	"berth/model"
 )
 
-// A run's lease normally ends with its grant, the time whose cost has been reserved in the budgets. A grant is an hour
-// at most, but a node may be cut off from the cluster for much longer, and it stops a run whose deadline passes. So a
-// lease that is a deadline gets an extension: time beyond the grant, for which no money is reserved yet.
+// A lease says how long a run can continue. If the lease is enforced as a deadline, the run's node stops the run when
+// the lease ends. A lease normally ends with its grant, the time whose cost has been reserved in the budgets. But a
+// grant is an hour at most, and a node may be cut off from the cluster for much longer. So an enforced lease has an
+// extension: time beyond the grant, for which no money is reserved yet.
 //
 // An extension goes only as far as the money is certain to be there. If a budget applies, that's the end of the job's
-// commitment (money set aside so that it can finish). It also ends when the run would be restarted on another node
-// (Meter.FailoverMS). All positions are given as the run's lifetime, which is its billable time in ms.
+// commitment (money set aside so that the job can finish). An extension also ends when the run would be restarted on
+// another node (Meter.FailoverMS). All positions are given as the run's lifetime, which is its billable time in ms.
 
 // leasedMS returns the lifetime up to which the lease lets the run continue.
 func (m *Meter) leasedMS() int64 { return max(m.GrantedMS, m.ExtendedMS) }
@@ -35,7 +36,7 @@ func (b *Books) planExtension(m *Meter, lifetime int64, grant span) int64 {
 		end = min(end, m.MaxDurationMS)
 	}
 
-	// Under a budget, extend only over committed time, and no further than the cluster's offline limit.
+	// Under a budget, extend only over committed time, and by no more than the cluster lets a node run offline.
 	if end > grant.to && b.isLimited(m) {
 		offlineLimitMS := b.state.Cluster().OfflineLimit().Milliseconds()
 		end = min(end, m.Commitment.EndMS, lifetime+offlineLimitMS)
@@ -48,8 +49,8 @@ func (b *Books) planExtension(m *Meter, lifetime int64, grant span) int64 {
 	return end
 }
 
-// fundedUntil returns how far the committed span s is still funded. That's s.to, unless s reaches a day on which a
-// budget has been lowered below what it has committed.
+// fundedUntil returns the lifetime up to which the money committed for s is still there. That's s.to, unless s reaches
+// a day on which a budget has been lowered below its commitments.
 func (b *Books) fundedUntil(m *Meter, s span) int64 {
 	for from := s.from; from < s.to; {
 		day, end := s.segment(from)
@@ -63,8 +64,8 @@ func (b *Books) fundedUntil(m *Meter, s span) int64 {
 	return s.to
 }
 
-// ReserveExtension reserves the rest of a run's lease because its node has become unreachable. The lease can't be
-// shortened anymore, so the money must stay available even if a budget is lowered or the run is abandoned.
+// ReserveExtension reserves the cost of a run's extension. Call it when the run's node becomes unreachable. The lease
+// can't be shortened anymore, so the money must stay available even if a budget is lowered or the run is abandoned.
 func (b *Books) ReserveExtension(run string) {
 	old := Meters.Get(b.state, run)
 	if old == nil || old.ExtendedMS <= old.GrantedMS {

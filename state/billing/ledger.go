@@ -11,11 +11,12 @@ import (
 // Ledger records each run's costs by day and generation. A new generation starts when a spending limit is set on a
 // workspace that had none, and the limit counts only that generation's costs.
 //
-// A time entry records the cost of running on a node. An active run's time entry for the current day is called open.
-// It's kept in the run's Meter, so that a charge doesn't have to write to this table. Posting an entry moves it here.
-//
-// A step entry records the cost of the calls (steps) that an external run, which runs outside the cluster, makes to one
-// language model. Step entries become final when the run's meter is closed.
+// There are two kinds of entries:
+//   - A time entry records the cost of running on a node. An active run's time entry for the current day is called
+//     open. It's kept in the run's Meter, so that a charge doesn't have to write to this table. Posting an entry moves
+//     it from the meter to this table.
+//   - A step entry records the cost of the calls (steps) that an external run, which runs outside the cluster, makes to
+//     one language model. Step entries become final when the run's meter is closed.
 var Ledger = &memdb.Table[model.LedgerEntry]{
 	Name: "ledger",
 	Indexes: []memdb.Index[model.LedgerEntry]{
@@ -61,6 +62,7 @@ func (u *Usage) key() []byte {
 	return memdb.Key(u.Workspace, DayKey(u.Day), u.User, u.Project, u.GPUType, u.Model)
 }
 
+// add adds o's amounts to u if sign is 1, and subtracts them if sign is -1.
 func (u *Usage) add(o *Usage, sign int64) {
 	u.Spent += sign * o.Spent
 	u.MS += sign * o.MS
@@ -102,6 +104,7 @@ func (m *Meter) LedgerEntry() *model.LedgerEntry {
 
 func (m *Meter) hasOpenEntry() bool { return m.OpenEntry != OpenEntry{} }
 
+// openEntryUsage returns what the meter's open entry contributes to the daily usage.
 func (m *Meter) openEntryUsage() *Usage {
 	o := &m.OpenEntry
 	return &Usage{
@@ -128,8 +131,8 @@ func (b *Books) switchEntry(m *Meter, day model.Day, generation uint64) {
 	b.postEntry(m)
 	m.OpenEntry = OpenEntry{Day: day, Generation: generation}
 
-	// The entry may be in the ledger already. Generation 0 stands for no spending limit, so a run returns to it if a
-	// limit is set and removed on the same day. If so, move the entry back into the meter.
+	// The new entry may be in the ledger already, in which case it moves back into the meter. That happens if a
+	// spending limit is set and removed on the same day, because the run then returns to generation 0 (no limit).
 	old := Ledger.Get(b.state, "id", m.Run, DayKey(day), generation, "")
 	if old == nil {
 		return

@@ -68,6 +68,7 @@ type Account struct {
 // Accounts is the table of accounts, keyed by workspace ID.
 var Accounts = memdb.NewTable("accounts", func(a *Account) []byte { return memdb.Key(a.Workspace) })
 
+// totalsKey identifies a DailyTotals row.
 type totalsKey struct {
 	level           Level
 	workspace, user string
@@ -91,6 +92,7 @@ func (b *Books) DailyTotals(level Level, workspace, user string, day model.Day) 
 
 // openTotals returns the working copy of a day's totals, which Flush writes.
 func (b *Books) openTotals(level Level, workspace, user string, day model.Day) *DailyTotals {
+	// Fast path: the totals may be cached for the user whose budgets were checked last.
 	if b.latest != nil && b.latest.day == day {
 		if cached := b.latest.findTotals(level, workspace, user); cached != nil {
 			return cached
@@ -129,11 +131,12 @@ func (b *Books) sumTotals(k totalsKey, p period) (sum DailyTotals) {
 // Account returns the account of a workspace.
 func (b *Books) Account(workspace string) Account { return *b.openAccount(workspace) }
 
+// openAccount returns the working copy of a workspace's account, which Flush writes.
 func (b *Books) openAccount(workspace string) *Account {
 	return openRow(b, b.accounts, workspace, Accounts, Account{Workspace: workspace})
 }
 
-// StartGeneration resets the money that counts against a workspace's spending limit to zero.
+// StartGeneration starts counting toward a workspace's new spending limit, from zero.
 func (b *Books) StartGeneration(workspace string, generation uint64) {
 	a := b.openAccount(workspace)
 	a.Generation = generation
@@ -190,8 +193,8 @@ func (b *Books) addMoney(m *Meter, day model.Day, generation uint64, reserved, s
 	}
 }
 
-// postCharge charges a run for the next ms milliseconds of the reserved period p. It moves the cost from reserved to
-// spent, and adds the cost to the meter's current ledger entry.
+// postCharge charges a run for the next ms milliseconds, which must lie within the reserved period p. It moves the cost
+// from reserved to spent, and adds the cost to the meter's current ledger entry.
 func (b *Books) postCharge(m *Meter, p ReservedPeriod, ms int64) {
 	amount := m.Cost(m.ChargedMS, m.ChargedMS+ms)
 	b.addMoney(m, p.Day, p.Generation, -amount, amount)

@@ -11,10 +11,12 @@ import (
 	"berth/state/memdb"
 )
 
-// Usage sums the ledger, grouped and sorted by the dimensions in q.By. Hourly sums don't include old runs that have
-// been deleted from the state.
+// Usage returns a usage report. It sums the ledger, which records each run's cost per day, and groups and sorts the
+// sums by the dimensions in q.By. Hourly sums don't include old runs that have been deleted from the state.
 func (b *Books) Usage(q model.UsageQuery) []model.UsageRow {
 	groups := map[string]*model.UsageRow{}
+
+	// add adds u to its group's sum, unless the query filters it out.
 	add := func(u *Usage) {
 		if !matchesQuery(u, &q) {
 			return
@@ -76,7 +78,8 @@ func matchesQuery(u *Usage, q *model.UsageQuery) bool {
 	return q.User == "" || u.User == q.User
 }
 
-// newUsageRow returns an empty row for u's group, with only the dimensions in by filled in, and the group's sort key.
+// newUsageRow returns an empty row for the group that u belongs to, along with the group's sort key. Only the fields
+// for the dimensions in the list by are filled in.
 func newUsageRow(u *Usage, by []string) (row model.UsageRow, key string) {
 	var parts []any
 	for _, dimension := range by {
@@ -134,11 +137,12 @@ func hourlyUsage(e *model.LedgerEntry, run *model.Run) iter.Seq[*Usage] {
 	}
 
 	return func(yield func(*Usage) bool) {
-		// charged is how far into the run's lifetime (its billable time, in ms) the hours so far have reached.
+		// charged is the position within the run's lifetime (its billable time, in ms). It starts at the beginning of
+		// the entry, and advances an hour at a time.
 		charged := e.ChargedThrough - e.MS
 
-		// Place the entry on the calendar. A run's recorded start comes from its node's report, so it's a little later
-		// than the actual start. If that pushes the entry outside its day, move the entry back in.
+		// Work out when the entry's time began. A run's recorded start comes from its node's report, so it's a little
+		// later than the actual start. If that error pushes the entry outside its day, move the entry back in.
 		runStart := cmp.Or(run.Times.Running, run.Times.Ended, run.Times.Assigned)
 		entryStart := runStart.UnixMilli() - run.Unused.StartupMS + charged
 		latestStart := (e.Day + 1).StartMS() - e.MS
@@ -181,7 +185,8 @@ func hourlyUsage(e *model.LedgerEntry, run *model.Run) iter.Seq[*Usage] {
 	}
 }
 
-// idleUntil returns how much of e's idle time falls before lifetime, assuming that it's spread evenly over the entry.
+// idleUntil returns how much of e's idle time falls before the given point in the run's lifetime. It assumes that the
+// idle time is spread evenly over the entry.
 func idleUntil(e *model.LedgerEntry, lifetime int64) int64 {
 	entryStart := e.ChargedThrough - e.MS
 	return e.Unused.IdleMS * (lifetime - entryStart) / e.MS

@@ -27,7 +27,7 @@ type Meter struct {
 	Run       string        `cbor:"1,keyasint"`
 	Kind      model.RunKind `cbor:"6,keyasint"`
 	Instance  string        `cbor:"2,keyasint,omitempty"`
-	Gang      string        `cbor:"24,keyasint,omitempty"`
+	Gang      string        `cbor:"24,keyasint,omitempty"` // the group of containers (ranks) that start together, if any
 	Job       string        `cbor:"180,keyasint,omitempty"`
 	Node      string        `cbor:"9,keyasint,omitempty"`
 	Workspace string        `cbor:"3,keyasint"`
@@ -44,7 +44,7 @@ type Meter struct {
 	ChargedMS    int64            `cbor:"14,keyasint,omitempty"`
 	GrantedMS    int64            `cbor:"15,keyasint,omitempty"`
 	Reservations []ReservedPeriod `cbor:"16,keyasint,omitempty"` // the time from ChargedMS to GrantedMS, split by day
-	OpenEntry    OpenEntry        `cbor:"17,keyasint,omitzero"`
+	OpenEntry    OpenEntry        `cbor:"17,keyasint,omitzero"`  // the charges that aren't in the Ledger table yet
 	Commitment   Commitment       `cbor:"630,keyasint,omitzero"` // money set aside past GrantedMS so a job can finish
 
 	// MaxDurationMS is the lifetime at which the run must stop, or 0 if there is no limit. It's the run's max duration
@@ -57,8 +57,8 @@ type Meter struct {
 	// GraceMS is the longest stop grace period (the time from SIGTERM to SIGKILL) that the run has had.
 	GraceMS int64 `cbor:"620,keyasint,omitempty"`
 
-	// Lease says until when the run can continue, on the node's clock. If a budget applies or the run can fail over,
-	// the lease is a deadline: the guard, a watchdog process on the node, stops the run when the lease ends.
+	// Lease says how long the run can continue, on the node's clock. If a budget applies or the run can fail over, the
+	// lease is a deadline: the guard, a watchdog process on the node, stops the run when the lease ends.
 	Lease model.Lease `cbor:"13,keyasint"`
 	// LeaseIndex is the log index of the last change to the lease that the node needs to see.
 	LeaseIndex uint64 `cbor:"20,keyasint"`
@@ -66,8 +66,8 @@ type Meter struct {
 	DeadlineConfirmed bool `cbor:"21,keyasint,omitempty"`
 	// MayHaveLaterDeadline is set while the guard may still have a deadline from before a restore or a shortened lease.
 	MayHaveLaterDeadline bool `cbor:"22,keyasint,omitempty"`
-	// ExtendedMS is the lifetime at which the lease ends, if it goes past GrantedMS so that the run can outlast a long
-	// outage (lease_extension.go). It's 0 if the lease ends with the grant.
+	// ExtendedMS is the lifetime at which the lease ends, or 0 if the lease ends at GrantedMS. A lease can extend past
+	// GrantedMS so that the run can outlast a long outage (lease_extension.go).
 	ExtendedMS int64 `cbor:"850,keyasint,omitempty"`
 	// DenialCode and DenialMessage say why the last renewal was denied.
 	DenialCode    model.Code `cbor:"18,keyasint,omitempty"`
@@ -77,7 +77,7 @@ type Meter struct {
 	AssignedAt      time.Time `cbor:"-"`                      // placement time, restored by SetAssignedTimes
 	ReportedAtMS    int64     `cbor:"270,keyasint,omitempty"` // Unix time of the last report that added time, if any
 	StartedAtMS     int64     `cbor:"851,keyasint,omitempty"` // Unix time of lifetime 0, as of the last reservation
-	AgeAtAdoptionMS int64     `cbor:"23,keyasint,omitempty"`  // age of an adopted process, which isn't billed
+	AgeAtAdoptionMS int64     `cbor:"23,keyasint,omitempty"`  // unbilled age of a process that the run took over
 
 	// Idle, broken and startup time (meter_unused_time.go).
 	Unused        model.UnusedTime `cbor:"27,keyasint,omitzero"`  // as reported by the node
@@ -105,7 +105,7 @@ type OpenEntry struct {
 	Generation uint64    `cbor:"2,keyasint,omitempty"`
 	Amount     int64     `cbor:"3,keyasint,omitempty"` // micro-USD
 	MS         int64     `cbor:"4,keyasint,omitempty"`
-	// Unused holds the idle time, which is included in MS, and the broken time, which isn't.
+	// Unused holds the time in which the GPUs were idle or broken. MS includes the idle time, but not the broken time.
 	Unused model.UnusedTime `cbor:"5,keyasint,omitzero"`
 }
 
@@ -159,8 +159,8 @@ func (m *Meter) Cost(from, to int64) int64 {
 	return model.Cost(m.Rate, to) - model.Cost(m.Rate, from)
 }
 
-// EstimateLifetime returns the lifetime of a run whose process ran between from and until: the charged time plus the
-// time since the last report, capped at the granted time.
+// EstimateLifetime estimates the lifetime of a run whose process ran between from and until. The result is the charged
+// time plus the time since the node's last report, capped at the granted time.
 func (m *Meter) EstimateLifetime(from, until time.Time) int64 {
 	unreportedSince := max(from.UnixMilli(), m.ReportedAtMS)
 	unreportedMS := max(0, until.UnixMilli()-unreportedSince)
@@ -168,7 +168,7 @@ func (m *Meter) EstimateLifetime(from, until time.Time) int64 {
 }
 
 // SetMaxDuration changes the max duration of an active run, in seconds, where 0 means no limit. It doesn't change the
-// lease. The next renewal asks the budgets for any added time, so the last denial is cleared.
+// lease. It clears the last denial, because the next renewal will ask the budgets again.
 func (b *Books) SetMaxDuration(run string, seconds int64) {
 	m := *Meters.Get(b.state, run)
 	m.DenialCode = ""
@@ -179,6 +179,7 @@ func (b *Books) SetMaxDuration(run string, seconds int64) {
 		m.MaxDurationMS += m.Unused.StartupMS
 	}
 
+	// Adjust the money that's set aside for a job to finish.
 	if addedMS := m.MaxDurationMS - m.Commitment.EndMS; addedMS > 0 {
 		b.extendCommitment(&m, addedMS)
 	}

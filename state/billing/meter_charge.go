@@ -7,9 +7,12 @@ import (
 	"berth/model"
 )
 
-// This file moves a meter's two marks, GrantedMS and ChargedMS (see Meter). Reserving time sets its cost aside in the
-// budgets and moves GrantedMS forward. Charging time turns that money into spent money and moves ChargedMS forward.
-// Releasing time gives uncharged money back. Parameters named lifetime are readings of the run's billable time, in ms.
+// This file moves a meter's two marks, GrantedMS and ChargedMS (see Meter). Both are readings of the run's lifetime,
+// which is its billable time in ms.
+//   - Reserving time sets its cost aside in the budgets and moves GrantedMS forward. Reserved time is also called the
+//     run's grant.
+//   - Charging time turns reserved money into spent money and moves ChargedMS forward.
+//   - Releasing time gives reserved money back to the budgets and moves GrantedMS back.
 
 // span is a stretch of a run's lifetime to reserve, tied to the calendar so that it can be split into days.
 type span struct {
@@ -19,13 +22,13 @@ type span struct {
 	committedMS int64 // money is already set aside up to this lifetime (Commitment.EndMS)
 
 	// sparesOpenEndedRuns is set when the span is for a new commitment, which sets money aside so that a job can
-	// finish. Some money must then be left for active runs with no known end, such as notebooks, or they'd be stopped
-	// immediately.
+	// finish. Some money must then be left for active runs with no known end, such as notebooks, or those runs would be
+	// stopped immediately.
 	sparesOpenEndedRuns bool
 }
 
-// spanUntil returns the span from m.GrantedMS to "to". It places the span on the calendar by assuming that the run's
-// lifetime was "lifetime" at the time "at".
+// spanUntil returns the span that starts at m.GrantedMS and ends at the lifetime to. The last two arguments tie the
+// span to the calendar: at the time at, the run had the given lifetime.
 func (m *Meter) spanUntil(to, lifetime int64, at time.Time) span {
 	s := span{
 		rate:        m.Rate,
@@ -47,8 +50,8 @@ func (m *Meter) spanUntil(to, lifetime int64, at time.Time) span {
 	return s
 }
 
-// segment returns the UTC day on which the lifetime "from" falls, and the lifetime at which that day or the span ends,
-// whichever is earlier.
+// segment splits the span into days. Given a lifetime within the span, it returns the UTC day on which that lifetime
+// falls, and the lifetime at which that day or the span ends, whichever is earlier.
 func (s *span) segment(from int64) (day model.Day, end int64) {
 	day = model.DayOfMS(s.startedAtMS + from)
 	return day, min(s.to, (day+1).StartMS()-s.startedAtMS)
@@ -123,11 +126,11 @@ func (b *Books) chargeReserved(m *Meter, lifetime int64) {
 	}
 }
 
-// chargeLifetime is like chargeReserved, but first reserves any time that the run has used beyond its grant. That
-// happens when the lease wasn't renewed in time, and either extends past the grant or isn't enforced as a deadline.
+// chargeLifetime is like chargeReserved, but first reserves any time that the run has used beyond its grant. A run can
+// outlive its grant if its lease isn't renewed in time, and the lease either extends past the grant or isn't enforced.
 func (b *Books) chargeLifetime(m *Meter, lifetime int64) {
 	if m.Lease.IsDeadline {
-		lifetime = min(lifetime, m.leasedMS())
+		lifetime = min(lifetime, m.leasedMS()) // never charge for time past an enforced lease
 	}
 	if lifetime > m.GrantedMS {
 		b.reserveThrough(m, lifetime)
@@ -153,8 +156,8 @@ func (m *Meter) isBehind(lifetime int64, unused model.UnusedTime) bool {
 	return lifetime > m.ChargedMS || unused.BrokenMS > m.Unused.BrokenMS
 }
 
-// reserveAgain releases a run's granted time and reserves it again starting now, as far as the budgets allow. The next
-// renewal asks for the rest.
+// reserveAgain moves a run's uncharged time to the present: it releases that time and reserves it again starting now.
+// If the budgets can't pay for all of it, the next lease renewal asks for the rest.
 func (b *Books) reserveAgain(m *Meter) {
 	granted := m.GrantedMS
 	b.release(m)

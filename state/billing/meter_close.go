@@ -5,8 +5,9 @@ import (
 	"berth/state/memdb"
 )
 
-// When a run ends, its meter is closed: the time that the run used is charged, and the rest of the money reserved for
-// it goes back to the budgets. Parameters named lifetime are the run's total billable time, in ms.
+// A meter tracks an active run's time and cost. When the run ends, the meter is closed: the time that the run used is
+// charged, and the rest of the money reserved for the run goes back to the budgets. Parameters named lifetime are the
+// run's total billable time, in ms.
 
 // Unsettled holds the meters of runs that the cluster gave up on while their node was unreachable, keyed by node and
 // run. Only the node knows how long they really ran, so their money stays reserved until the node reports back.
@@ -21,10 +22,10 @@ func (b *Books) Close(run *model.Run, lifetime int64) {
 	}
 }
 
-// close is Close for a modifiable copy of a meter. It leaves deleting the stored meter to the caller.
+// close does the work of Close on m, which must be a copy of the stored meter. The caller deletes the stored meter.
 func (b *Books) close(m *Meter, run *model.Run, lifetime int64) {
 	b.chargeLifetime(m, lifetime)
-	run.UnpaidMS = max(0, lifetime-m.GrantedMS)
+	run.UnpaidMS = max(0, lifetime-m.GrantedMS) // time that the run used, but that no money was reserved for
 
 	// Release the unused time, and the estimated cost of any external calls (steps) that were never reported.
 	b.release(m)
@@ -46,7 +47,8 @@ func (b *Books) stopMeter(m *Meter, run *model.Run) {
 	run.Warnings = nil
 }
 
-// CloseUnsettled is like Close for an active run whose lifetime is unknown. It moves the meter to Unsettled.
+// CloseUnsettled is like Close for an active run whose lifetime is unknown. It moves the meter to Unsettled, and keeps
+// the money reserved.
 func (b *Books) CloseUnsettled(run *model.Run) {
 	m := *Meters.Get(b.state, run.ID)
 	openEntry := m.LedgerEntry()
@@ -78,7 +80,9 @@ func (b *Books) Settle(unsettled *Meter, run *model.Run, r model.RunLifetime) {
 func (b *Books) ReleaseUnsettled(node string) {
 	for old := range Unsettled.Scan(b.state, "id", node) {
 		m := *old
-		m.ExtendedMS = m.leasedMS() // release resets GrantedMS, so remember how long the lease let the run continue
+
+		// The release below resets GrantedMS, so remember how long the lease allowed the run to continue.
+		m.ExtendedMS = m.leasedMS()
 		b.release(&m)
 		Unsettled.Put(b.out, &m)
 	}

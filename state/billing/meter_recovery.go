@@ -2,16 +2,17 @@ package billing
 
 import "berth/model"
 
-// This file repairs meters after the cluster's clock is set back or its state is restored from a snapshot. A run's
-// deadline is the end of the time it has paid for. The guard, a watchdog process on the node, stops the run then.
+// This file repairs meters, which track the time and cost of active runs, after the cluster's clock is set back or its
+// state is restored from a snapshot. A run pays for time in advance, and holds a lease that says when that time ends.
+// The end of the lease is the run's deadline, at which the guard, a watchdog process on the node, stops the run.
 
-// Redate moves a meter's future-dated charges and reservations out of the way after the cluster's clock was set back,
-// so that the run counts toward today's budgets. Those may cover less time than was reserved, in which case the next
+// Redate fixes a meter whose charges or reservations are dated in the future because the cluster's clock was set back.
+// Afterward, the run counts toward today's budgets. If those can't pay for all the time that was reserved, the next
 // lease renewal asks for the rest.
 func (b *Books) Redate(old *Meter) {
 	m := *old
 
-	// Lease.GrantedMS is the length of the latest grant, so the lease can't be paid any further ahead than that.
+	// Lease.GrantedMS is the lease's length at its last renewal, so it can't be paid further ahead than that.
 	latest := b.at.Add(millis(m.Lease.GrantedMS))
 	if m.Lease.PaidUntil.After(latest) {
 		m.Lease.PaidUntil = latest
@@ -42,14 +43,14 @@ func (b *Books) Adopt(run string, age int64) {
 	Meters.Put(b.out, &m)
 }
 
-// ResetDeadlines forgets the deadlines of all runs on nodes. Call it after a restore, which may have dropped log
-// entries that extended them.
+// ResetDeadlines forgets the deadlines of all runs on nodes. Call it after a restore, because the restore may have
+// dropped log entries that extended those deadlines.
 func (b *Books) ResetDeadlines() {
 	for old := range Meters.All(b.state) {
 		if old.Node != "" { // an external run has no node, and so no deadline
 			m := *old
 			m.forgetDeadline()
-			m.LeaseIndex = b.index
+			m.LeaseIndex = b.index // marks the lease as changed, so that the node is told about it
 			Meters.Put(b.out, &m)
 		}
 	}

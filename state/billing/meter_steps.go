@@ -43,8 +43,8 @@ func (m *Meter) AbandonedStep(now time.Time) *Step {
 	return &m.Steps[0]
 }
 
-// StartStep opens a step for an active run and reserves its estimated cost. If a budget can't pay for it, StartStep
-// returns the first such budget's denial.
+// StartStep opens a step for an active run and reserves its estimated cost. If any budget can't pay for the step,
+// StartStep returns the error for the first such budget.
 func (b *Books) StartStep(run, id, modelName string, estimate int64) *model.Error {
 	m := *Meters.Get(b.state, run)
 	day := model.DayOf(b.at)
@@ -78,7 +78,7 @@ func (b *Books) EndStep(run string, s *Step, used model.StepUsage) {
 	Meters.Put(b.out, &m)
 
 	if used == (model.StepUsage{}) {
-		return
+		return // nothing to record
 	}
 
 	// Add the step to the run's ledger entry for that day and model, and to the daily usage.

@@ -13,7 +13,7 @@ import (
 //   - Idle time, when the workload isn't using the GPUs. It's charged like any other time, but shown separately.
 //   - Startup time, before the process starts. Anything beyond model.FreeStartupTime is charged.
 
-// maxClockError is how far the cluster's clock can lag behind a node's.
+// maxClockError is how far the cluster's clock is allowed to lag behind a node's.
 const maxClockError = 24 * time.Hour
 
 // ClampTimes limits the times that a node reports for a run to plausible values, and computes the run's lifetime from
@@ -36,8 +36,8 @@ func (m *Meter) ClampTimes(
 	lifetime = age - clamped.BrokenMS
 	clamped.IdleMS = max(0, min(unused.IdleMS, lifetime))
 
-	// An agent forgets the startup time when it restarts, so never go below what it reported earlier. A run that
-	// adopted a running container had no startup to pay for.
+	// A node's agent forgets the startup time when it restarts, so never go below what it reported earlier. A run that
+	// adopted a running container (AgeAtAdoptionMS isn't 0) had no startup to pay for.
 	clamped.StartupMS = m.Unused.StartupMS
 	if m.AgeAtAdoptionMS == 0 {
 		clamped.StartupMS = max(clamped.StartupMS, min(unused.StartupMS, longestMS))
@@ -45,8 +45,8 @@ func (m *Meter) ClampTimes(
 	return min(lifetime+clamped.StartupMS, longestMS), clamped
 }
 
-// setStartup raises the run's charged startup time to ms. It raises MaxDurationMS by as much, so that the process still
-// gets its whole max duration.
+// setStartup raises the run's charged startup time to ms. It raises MaxDurationMS by the same amount, so that the
+// process can still run for its whole max duration.
 func (m *Meter) setStartup(ms int64) {
 	added := max(0, ms-m.Unused.StartupMS)
 	m.Unused.StartupMS += added
@@ -55,7 +55,7 @@ func (m *Meter) setStartup(ms int64) {
 	}
 }
 
-// UnusedTime returns the run's unused time, as far as it has been recorded in the ledger.
+// UnusedTime returns the part of the run's unused time that has been recorded in the ledger.
 func (m *Meter) UnusedTime() model.UnusedTime {
 	return model.UnusedTime{
 		BrokenMS:  m.Unused.BrokenMS,
@@ -88,8 +88,8 @@ func (b *Books) chargeTimes(m *Meter, lifetime int64, unused model.UnusedTime) {
 	b.addBroken(m, unused.BrokenMS)
 }
 
-// addIdle records how much of the next ms milliseconds being charged was idle. Idle time that the node has reported is
-// attributed to the earliest time that hasn't been charged yet.
+// addIdle is called when a run is charged for ms milliseconds, and records how much of that time was idle. The node
+// reports only the total idle time, so any that isn't recorded yet is attributed to this charge.
 func (b *Books) addIdle(m *Meter, ms int64) {
 	idle := min(m.Unused.IdleMS-m.ChargedIdleMS, ms)
 	if idle == 0 {
@@ -104,8 +104,8 @@ func (b *Books) addIdle(m *Meter, ms int64) {
 	m.OpenEntry.Unused.IdleMS += idle
 }
 
-// addBroken adds a run's new broken time to the ledger, day by day, assuming that it lasted until now. brokenMS is the
-// run's total broken time.
+// addBroken adds a run's new broken time to the ledger, day by day. It assumes that the new time ended just now.
+// brokenMS is the run's total broken time.
 func (b *Books) addBroken(m *Meter, brokenMS int64) {
 	added := brokenMS - m.Unused.BrokenMS
 	if added <= 0 {

@@ -8,7 +8,8 @@ import (
 	"berth/state/memdb"
 )
 
-// Prices holds the hourly prices of GPUs, CPU cores and memory. A price with an empty Node is cluster-wide.
+// Prices holds the hourly prices of GPUs, CPU cores and memory, in micro-USD. A price with an empty Node is
+// cluster-wide.
 var Prices = memdb.NewTable("prices", func(p *model.Price) []byte {
 	return memdb.Key(p.Resource, p.Node, gpu.TypeKey(p.GPUType))
 })
@@ -84,9 +85,9 @@ type Quote struct {
 
 	UnpricedType string // one of the run's GPU types that has no price, if any
 
-	// These tell CheckBudgets what to check.
+	// The remaining exported fields are options for CheckBudgets.
 	Job                string     // ID of the job whose budget also applies, if any
-	Run                *model.Run // the pending run, or nil to skip checking that the budgets can pay for all of it
+	Run                *model.Run // the pending run; if nil, the budgets needn't be able to pay for its whole length
 	IgnoresCommitments bool       // treats the money that budgets set aside for active jobs as available
 
 	gpuTypes string // the distinct types, joined with "+"
@@ -103,6 +104,7 @@ func (q *Quote) AddGPU(prices memdb.Reader, d *gpu.Device, milli int64) {
 	q.Rate += amount * milli / gpu.MilliPerDevice
 	q.gpuMilli += milli
 
+	// Add the device's type to the "+"-separated list, unless it's already there.
 	listed := strings.Contains("+"+q.gpuTypes+"+", "+"+d.Type+"+")
 	if !listed {
 		q.gpuTypes = strings.TrimPrefix(q.gpuTypes+"+"+d.Type, "+")
@@ -121,6 +123,6 @@ func (q *Quote) AddHost(prices memdb.Reader, node string, r *model.Resources) {
 	q.Rate = min(q.Rate, model.MaxRate)
 }
 
-// prorate returns ⌊amount × n / unit⌋. It can't overflow, because amount is at most model.MaxRate and n is bounded by
-// the size of a node.
+// prorate returns ⌊amount × n / unit⌋. It divides first to avoid overflow, which is enough because amount is at most
+// model.MaxRate and n is bounded by the size of a node.
 func prorate(amount, n, unit int64) int64 { return amount/unit*n + amount%unit*n/unit }
