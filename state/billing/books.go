@@ -75,7 +75,10 @@ func ReadWithout(state State, at time.Time, stopped []*model.Run) *Books {
 		}
 
 		// Free the money that's set aside for the job to finish (its commitment).
-		b.countCommitment(m, -1)
+		b.countCommitment(m, -1 /* sign */)
+
+		// Free whatever is reserved beyond the time that the run takes to stop. Stored meters are immutable, so pass
+		// a copy.
 		stopsAtMS := min(m.GrantedMS, m.ChargedMS+unchargedMS+m.GraceMS)
 		b.releaseAfter(new(*m), stopsAtMS)
 	}
@@ -125,9 +128,9 @@ func openRow[K comparable, T any](b *Books, opened map[K]*T, key K, table *memdb
 func (b *Books) Flush() {
 	for _, k := range slices.SortedFunc(maps.Keys(b.totals), totalsKey.compare) {
 		totals := b.totals[k]
-		old := Totals.Get(b.state, "id", totals.Key())
-		added := old == nil && (totals.Spent != 0 || totals.Reserved != 0)
-		changed := old != nil && *old != *totals
+		stored := Totals.Get(b.state, "id", totals.Key())
+		added := stored == nil && (totals.Spent != 0 || totals.Reserved != 0)
+		changed := stored != nil && *stored != *totals
 		if added || changed {
 			Totals.Put(b.out, totals)
 		}

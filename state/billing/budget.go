@@ -224,8 +224,9 @@ func (l *budget) used(b *Books, day model.Day) (spent, reserved int64) {
 		a := b.openAccount(l.workspace)
 		return a.GenerationSpent, a.GenerationReserved
 	}
-	s := b.sumTotals(totalsKey{l.level, l.workspace, l.user, day}, l.period)
-	return s.Spent, s.Reserved
+
+	totals := b.sumTotals(totalsKey{level: l.level, workspace: l.workspace, user: l.user, day: day}, l.period)
+	return totals.Spent, totals.Reserved
 }
 
 // left returns how much the budget can still reserve on day without touching its commitments, in micro-USD.

@@ -21,7 +21,8 @@ import (
 func (b *Books) CheckBudgets(workspace, user string, q Quote, minGrantMS int64) *model.Error {
 	scope := b.budgetScope(workspace, user)
 	budgets := b.budgetsOf(workspace, user, q.Job)
-	rate := q.Rate + q.OtherRanksRate
+	rate := q.Rate + q.OtherRanksRate // for a job with several containers (ranks), the rate of all unplaced ones
+	free := q.Rate == 0
 	today := model.DayOf(b.at)
 
 	for i := range budgets {
@@ -31,19 +32,21 @@ func (b *Books) CheckBudgets(workspace, user string, q Quote, minGrantMS int64) 
 
 		// Count committed money as available if the caller asks for that. Do the same for a free run, which takes
 		// nothing away from the jobs.
-		if q.IgnoresCommitments || q.Rate == 0 {
+		if q.IgnoresCommitments || free {
 			left = l.leftWithCommitted(b, today, 0)
 			firstGrant.committedMS = firstGrant.to
 		}
 
 		// A free run on a node can also count reserved money as available. An external run (work outside the cluster)
 		// can't: it has no hourly rate, but the calls that it makes cost money.
-		if q.Rate == 0 && q.Run != nil {
+		external := q.Run == nil
+		if free && !external {
 			_, reserved := l.used(b, today)
 			left += reserved
 		}
 
-		if left <= 0 || (q.Rate > 0 && l.affordableUntil(b, firstGrant) < firstGrant.to) {
+		exhausted := left <= 0
+		if exhausted || (q.Rate > 0 && l.affordableUntil(b, firstGrant) < firstGrant.to) {
 			return l.denial(b, scope.workspace, rate, firstGrant.to)
 		}
 	}
@@ -72,16 +75,16 @@ func (b *Books) CheckPeriod(workspace, user string, q Quote, from, until time.Ti
 	// Marking the whole span as committed makes the budgets ignore what they've set aside for active jobs.
 	length := until.Sub(from).Milliseconds()
 	s := span{rate: q.Rate, to: length, committedMS: length, startedAtMS: from.UnixMilli()}
-	_, short := b.affordableUntil(budgets, s, length)
-	if short == nil {
+	_, shortBudget := b.affordableUntil(budgets, s, length)
+	if shortBudget == nil {
 		return nil
 	}
 
-	paidMS := short.affordableUntil(b, s)
+	paidMS := shortBudget.affordableUntil(b, s)
 	runsOutAt := from.Add(millis(paidMS))
-	err := model.Errorf(short.code, "at %s/hour, %s would run out around %s",
-		words.Money(q.Rate), short.title(scope.workspace), words.Time(runsOutAt))
-	return short.adviseRaise(err, scope.workspace)
+	err := model.Errorf(shortBudget.code, "at %s/hour, %s would run out around %s",
+		words.Money(q.Rate), shortBudget.title(scope.workspace), words.Time(runsOutAt))
+	return shortBudget.adviseRaise(err, scope.workspace)
 }
 
 // missingPrice returns the error for budgets that can't be enforced because a GPU type has no price.

@@ -32,6 +32,12 @@ type Commitment struct {
 	StartedAtMS int64 `cbor:"4,keyasint,omitempty"`
 }
 
+// isOpenEnded reports whether no money is set aside for the run to finish.
+func (c Commitment) isOpenEnded() bool { return c.EndMS == 0 }
+
+// isCounted reports whether the run is included in CommittedSums.
+func (c Commitment) isCounted() bool { return c.StartedAtMS != 0 }
+
 // CommittedSum is the total of the commitments in one period of one budget.
 type CommittedSum struct {
 	Of     SumKey `cbor:"1,keyasint"`
@@ -77,7 +83,7 @@ func (l *budget) committedSum(b *Books, day model.Day) *CommittedSum {
 }
 
 // activeRates returns the row that holds the rates of the budget's active runs.
-func (l *budget) activeRates(b *Books) *CommittedSum { return l.committedSum(b, 0) }
+func (l *budget) activeRates(b *Books) *CommittedSum { return l.committedSum(b, 0 /* day */) }
 
 // flushCommittedSums writes the sums that have changed, and deletes those that have dropped to zero.
 func (b *Books) flushCommittedSums() {
@@ -103,8 +109,8 @@ func (b *Books) flushCommittedSums() {
 // countCommitment adds m's run to the sums if sign is 1, and removes it if sign is -1. Sums are kept even for budgets
 // without a limit, because one may be set later.
 func (b *Books) countCommitment(m *Meter, sign int64) {
-	if m.Commitment.StartedAtMS == 0 {
-		return // the run isn't tracked in the sums
+	if !m.Commitment.isCounted() {
+		return
 	}
 
 	workspace := b.budgetScope(m.Workspace, m.User).workspace
@@ -121,7 +127,7 @@ func (b *Books) countCommitment(m *Meter, sign int64) {
 // countCommitment is Books.countCommitment for a single budget.
 func (l *budget) countCommitment(b *Books, m *Meter, sign int64) {
 	c := m.Commitment
-	openEnded := c.EndMS == 0
+	openEnded := c.isOpenEnded()
 
 	active := l.activeRates(b)
 	if openEnded {
@@ -150,14 +156,12 @@ func (b *Books) updateCommitment(m *Meter, startedAtMS int64) {
 	c := &m.Commitment
 
 	// An open-ended run only has to be added to the sums once, and only if a budget limits it.
-	openEnded := c.EndMS == 0
-	counted := c.StartedAtMS != 0
-	if openEnded && (counted || !b.isLimited(m)) {
+	if c.isOpenEnded() && (c.isCounted() || !b.isLimited(m)) {
 		return
 	}
 
 	// Take the run out of the sums while its commitment changes.
-	b.countCommitment(m, -1)
+	b.countCommitment(m, -1 /* sign */)
 	c.FromMS = m.GrantedMS
 	c.StartedAtMS = startedAtMS
 	if m.MaxDurationMS != 0 {
@@ -166,13 +170,13 @@ func (b *Books) updateCommitment(m *Meter, startedAtMS int64) {
 	if m.ChargedMS > c.EndMS {
 		c.EndMS = 0 // the job has outlived its commitment
 	}
-	b.countCommitment(m, 1)
+	b.countCommitment(m, 1 /* sign */)
 }
 
 // extendCommitment adds ms to a job's commitment, if it has one and every budget can pay for the extra time.
 func (b *Books) extendCommitment(m *Meter, ms int64) {
 	c := &m.Commitment
-	if c.EndMS == 0 || ms <= 0 {
+	if c.isOpenEnded() || ms <= 0 {
 		return
 	}
 
@@ -190,9 +194,10 @@ func (b *Books) extendCommitment(m *Meter, ms int64) {
 		return
 	}
 
-	b.countCommitment(m, -1)
+	// Take the run out of the sums while its commitment changes.
+	b.countCommitment(m, -1 /* sign */)
 	c.EndMS = end
-	b.countCommitment(m, 1)
+	b.countCommitment(m, 1 /* sign */)
 }
 
 // costOfOpenEndedRuns estimates what the open-ended runs will cost while a new job runs for the given span. It counts

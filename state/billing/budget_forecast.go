@@ -274,7 +274,7 @@ func (f *Forecast) Spending(workspaces []*model.Workspace, user string) *model.S
 	for _, k := range budgetKinds {
 		if k.level == ClusterLevel {
 			if len(workspaces) > 0 {
-				add(k, nil, "")
+				add(k, nil /* workspace */, "" /* holder */)
 			}
 			continue
 		}

@@ -50,7 +50,8 @@ func (b *Books) planCommitment(run *model.Run, rate int64) (int64, *model.Error)
 	}
 	// A run that's adopting a container after a cluster restore is already running, so it can't be made to wait. It's
 	// the only kind of pending run that already has an epoch (the log position of its placement).
-	if run.Epoch != (gpu.Epoch{}) {
+	adopting := run.Epoch != (gpu.Epoch{})
+	if adopting {
 		return 0, nil
 	}
 
@@ -92,7 +93,7 @@ func (f *funding) planRestart() int64 {
 		return 0
 	}
 
-	committedMS, _ := f.affordableUntil(f.budgets, f.spanOf(length), 0)
+	committedMS, _ := f.affordableUntil(f.budgets, f.spanOf(length), 0 /* minEnd */)
 	return committedMS
 }
 
@@ -170,7 +171,7 @@ func (f *funding) checkNextDay(length int64) *model.Error {
 
 // measuredLengths returns the shortest and the longest time that an array task is likely to need, judging by earlier
 // tasks. Both are 0 until a task has succeeded, and for a run that isn't part of an array.
-func (f *funding) measuredLengths() (least, expected int64) {
+func (f *funding) measuredLengths() (shortest, expected int64) {
 	array := f.state.Instance(f.run.Array)
 	if array == nil || array.JobArray.LongestMS == 0 {
 		return 0, 0
@@ -180,7 +181,7 @@ func (f *funding) measuredLengths() (least, expected int64) {
 	// too, because a lease is renewed only if there's money for that much.
 	tasks := array.JobArray
 	grace := f.run.Spec.StopGrace * 1000
-	least = tasks.ShortestMS + grace
+	shortest = tasks.ShortestMS + grace
 	expected = tasks.LongestMS + grace + model.MinLeaseDuration.Milliseconds()
 
 	// The shortest tasks finish first, so early measurements may be too low. The estimate therefore has a floor that
@@ -194,7 +195,7 @@ func (f *funding) measuredLengths() (least, expected int64) {
 	if f.run.Spec.MaxDuration != 0 {
 		limit = min(limit, f.run.Spec.MaxDuration*1000)
 	}
-	return min(least, limit), min(expected, limit)
+	return min(shortest, limit), min(expected, limit)
 }
 
 // findPlacedRank returns the meter of a rank in gang that has already been placed and isn't free, or nil if there is
@@ -277,7 +278,7 @@ func (f *funding) findDenial(length int64, matches func(*budget) bool) *model.Er
 
 	// A run that isn't a job only ever waits for restarting jobs (see planCommitment).
 	if f.run.Kind != model.KindJob {
-		err := l.insufficientError(f.Books, w, "", true /* waitsForJobs */)
+		err := l.insufficientError(f.Books, w, "" /* needs */, true /* waitsForJobs */)
 		err = err.Advise("The remaining budget is set aside for a job that's restarting")
 		return l.adviseRaise(err, w)
 	}

@@ -38,9 +38,9 @@ func (b *Books) CloseJobAccount(job string) {
 
 	// A run on an unreachable node may be charged later (see Unsettled). Unlink such runs from the job, or that charge
 	// would create the account again.
-	for old := range Unsettled.Scan(b.state, "id") {
-		if old.Job == job {
-			m := *old
+	for stored := range Unsettled.Scan(b.state, "id") {
+		if stored.Job == job {
+			m := *stored
 			m.Job = ""
 			Unsettled.Put(b.out, &m)
 		}

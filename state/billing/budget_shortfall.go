@@ -73,7 +73,7 @@ func (b *Books) ShortfallsOf(run string) []Shortfall {
 		}
 		s, ok := b.forecasts[*l]
 		if !ok {
-			s = l.forecast(b, w, nil)
+			s = l.forecast(b, w, nil /* demands */)
 			b.forecasts[*l] = s
 		}
 		return s
@@ -98,7 +98,7 @@ func (l *budget) keepsCommitments(b *Books) bool {
 
 // ShortfallsWith returns the budgets that would run out before a user's new run finishes, earliest first.
 func (b *Books) ShortfallsWith(workspace, user string, added Demand) []Shortfall {
-	return b.shortfalls(workspace, user, "", added.LeftMS, func(l *budget, w *model.Workspace) *Shortfall {
+	return b.shortfalls(workspace, user, "" /* job */, added.LeftMS, func(l *budget, w *model.Workspace) *Shortfall {
 		return l.forecast(b, w, []Demand{added})
 	})
 }
@@ -108,18 +108,18 @@ func (b *Books) shortfalls(
 	workspace, user, job string,
 	withinMS int64,
 	forecast func(*budget, *model.Workspace) *Shortfall,
-) (all []Shortfall) {
+) (found []Shortfall) {
 	w := b.budgetScope(workspace, user).workspace
 	budgets := b.budgetsOf(workspace, user, job)
 	for i := range budgets {
 		s := forecast(&budgets[i], w)
 		if s != nil && s.EndsAt.Sub(b.at) < millis(withinMS) {
-			all = append(all, *s)
+			found = append(found, *s)
 		}
 	}
 
-	slices.SortStableFunc(all, func(x, y Shortfall) int { return x.EndsAt.Compare(y.EndsAt) })
-	return all
+	slices.SortStableFunc(found, func(x, y Shortfall) int { return x.EndsAt.Compare(y.EndsAt) })
+	return found
 }
 
 // forecast predicts when the budget will run out, given its active runs and the demands of any additional runs. It
@@ -154,17 +154,17 @@ func (l *budget) forecast(b *Books, w *model.Workspace, demands []Demand) *Short
 
 		used -= prepaid
 		demands = append(demands, demand)
-		if m.Commitment.EndMS == 0 {
+		if m.Commitment.isOpenEnded() {
 			openEnded = append(openEnded, demand)
 			leftForOpenEnded += prepaid
 		}
 	}
 
 	// Find when the money runs out, assuming that the budget doesn't reset.
-	end := usedUpAfter(demands, 0, l.limit-used)
+	end := usedUpAfter(demands, 0 /* from */, l.limit-used)
 	if l.committedSum(b, day).Amount > 0 {
 		// Money is set aside for jobs, so the other runs may run out sooner.
-		end = min(end, usedUpAfter(openEnded, 0, leftForOpenEnded))
+		end = min(end, usedUpAfter(openEnded, 0 /* from */, leftForOpenEnded))
 	}
 
 	s := &Shortfall{

@@ -17,7 +17,7 @@ type Gauge struct {
 }
 
 // Gauges returns a workspace's budgets, leaving out the per-user ones. If workspace is empty, it returns the cluster's.
-func (b *Books) Gauges(workspace string) (all []Gauge) {
+func (b *Books) Gauges(workspace string) (gauges []Gauge) {
 	w := b.state.Workspace(workspace)
 	level := WorkspaceLevel
 	if workspace == "" {
@@ -28,11 +28,11 @@ func (b *Books) Gauges(workspace string) (all []Gauge) {
 		if k.level != level {
 			continue
 		}
-		if l, ok := k.budgetOf(b.state, w, ""); ok {
-			all = append(all, l.gauge(b))
+		if l, ok := k.budgetOf(b.state, w, "" /* user */); ok {
+			gauges = append(gauges, l.gauge(b))
 		}
 	}
-	return all
+	return gauges
 }
 
 func (l *budget) gauge(b *Books) Gauge {
@@ -43,16 +43,16 @@ func (l *budget) gauge(b *Books) Gauge {
 
 // BudgetUsages returns the usage of each budget that applies in w, including the daily budget of each user who has
 // spent or reserved money today. Monthly budgets are listed only if they have a limit, and all others regardless.
-func (b *Books) BudgetUsages(w *model.Workspace) (all []model.BudgetUsage) {
+func (b *Books) BudgetUsages(w *model.Workspace) (usages []model.BudgetUsage) {
 	for _, k := range budgetKinds {
 		for _, user := range b.usersOf(k, w.ID) {
 			l, hasLimit := k.budgetOf(b.state, w, user)
 			if hasLimit || k.period != monthly {
-				all = append(all, l.usage(b, hasLimit))
+				usages = append(usages, l.usage(b, hasLimit))
 			}
 		}
 	}
-	return all
+	return usages
 }
 
 // usersOf returns the users who have spent or reserved money today, if k is a per-user budget. For any other kind, it
@@ -61,8 +61,8 @@ func (b *Books) usersOf(k *budgetKind, workspace string) (users []string) {
 	if k.level != UserLevel {
 		return []string{""}
 	}
-	for s := range usersWithMoney(b.state, workspace, model.DayOf(b.at)) {
-		users = append(users, s.User)
+	for totals := range usersWithMoney(b.state, workspace, model.DayOf(b.at)) {
+		users = append(users, totals.User)
 	}
 	return users
 }

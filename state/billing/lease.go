@@ -203,27 +203,27 @@ func (b *Books) RenewLeases(
 	var oldPages, newPages [numMeterPages]*meterPage
 	for i := range runs {
 		run := &runs[i]
-		n := meterPageOf(run.Run)
-		if oldPages[n] == nil {
-			oldPages[n] = Meters.page(b.state, n)
+		pageNum := meterPageOf(run.Run)
+		if oldPages[pageNum] == nil {
+			oldPages[pageNum] = Meters.page(b.state, pageNum)
 		}
 
-		at, ok := oldPages[n].find(run.Run)
-		if !ok || oldPages[n].meters[at].Node != node {
+		at, ok := oldPages[pageNum].find(run.Run)
+		if !ok || oldPages[pageNum].meters[at].Node != node {
 			continue
 		}
 
-		if newPages[n] == nil {
-			newPages[n] = &meterPage{number: n, meters: slices.Clone(oldPages[n].meters)}
+		if newPages[pageNum] == nil {
+			newPages[pageNum] = &meterPage{number: pageNum, meters: slices.Clone(oldPages[pageNum].meters)}
 		}
 
-		before := oldPages[n].meters[at]
-		if newPages[n].meters[at] != before {
+		before := oldPages[pageNum].meters[at]
+		if newPages[pageNum].meters[at] != before {
 			continue // the heartbeat lists the run twice
 		}
 
 		after := b.renew(before, heartbeat, run)
-		newPages[n].meters[at] = after
+		newPages[pageNum].meters[at] = after
 		renewed(before, after)
 	}
 
@@ -349,7 +349,7 @@ type LeaseState struct {
 
 // Leases returns the leases of the runs in a heartbeat, sorted by expiration and then by run ID.
 func (b *Books) Leases(heartbeat model.Heartbeat) []LeaseState {
-	all := make([]LeaseState, 0, len(heartbeat.Runs))
+	leases := make([]LeaseState, 0, len(heartbeat.Runs))
 	for _, r := range heartbeat.Runs {
 		m := Meters.Get(b.state, r.Run)
 		if m == nil || m.Node != heartbeat.Node {
@@ -373,7 +373,7 @@ func (b *Books) Leases(heartbeat model.Heartbeat) []LeaseState {
 		// budgets deny more time.
 		needsEnd := m.Lease.End.BootID != heartbeat.Stamp.BootID || lifetime == 0
 
-		all = append(all, LeaseState{
+		leases = append(leases, LeaseState{
 			RunLifetime:  r,
 			Node:         m.Node,
 			Lease:        m.Lease,
@@ -384,10 +384,10 @@ func (b *Books) Leases(heartbeat model.Heartbeat) []LeaseState {
 		})
 	}
 
-	slices.SortFunc(all, func(a, b LeaseState) int {
+	slices.SortFunc(leases, func(a, b LeaseState) int {
 		return cmp.Or(cmp.Compare(a.Lease.End.BoottimeMS, b.Lease.End.BoottimeMS), cmp.Compare(a.Run, b.Run))
 	})
-	return all
+	return leases
 }
 
 // MinGrantMS returns the shortest possible grant. If the budgets can't pay for that, a start or renewal is denied.

@@ -133,15 +133,15 @@ func (b *Books) switchEntry(m *Meter, day model.Day, generation uint64) {
 
 	// The new entry may be in the ledger already, in which case it moves back into the meter. That happens if a
 	// spending limit is set and removed on the same day, because the run then returns to generation 0 (no limit).
-	old := Ledger.Get(b.state, "id", m.Run, DayKey(day), generation, "")
-	if old == nil {
+	posted := Ledger.Get(b.state, "id", m.Run, DayKey(day), generation, "")
+	if posted == nil {
 		return
 	}
-	m.OpenEntry.Amount = old.Amount
-	m.OpenEntry.MS = old.MS
-	m.OpenEntry.Unused = old.Unused
-	b.addUsage(m.openEntryUsage(), -1)
-	Ledger.Delete(b.out, old)
+	m.OpenEntry.Amount = posted.Amount
+	m.OpenEntry.MS = posted.MS
+	m.OpenEntry.Unused = posted.Unused
+	b.addUsage(m.openEntryUsage(), -1 /* sign */)
+	Ledger.Delete(b.out, posted)
 }
 
 // postEntry moves m's open entry, if it has one, to the ledger.
@@ -153,7 +153,7 @@ func (b *Books) postEntry(m *Meter) {
 	e := m.LedgerEntry()
 	e.Final = true
 	Ledger.Put(b.out, e)
-	b.addUsage(m.openEntryUsage(), 1)
+	b.addUsage(m.openEntryUsage(), 1 /* sign */)
 	m.OpenEntry = OpenEntry{}
 }
 

@@ -110,11 +110,11 @@ func (b *Books) sumTotals(k totalsKey, p period) (sum DailyTotals) {
 	}
 
 	// Cache the month's rows rather than their sum, because the rows are working copies that may still change.
-	var next model.Day
-	k.day, next = p.around(k.day)
+	firstDay, nextMonth := p.around(k.day)
+	k.day = firstDay // every day of the month uses the same cache entry
 	days := b.months[k]
 	if days == nil {
-		for day := k.day; day < next; day++ {
+		for day := firstDay; day < nextMonth; day++ {
 			days = append(days, b.openTotals(k.level, k.workspace, k.user, day))
 		}
 		b.months[k] = days
@@ -178,9 +178,9 @@ func (b *Books) addMoney(m *Meter, day model.Day, generation uint64, reserved, s
 	}
 
 	if m.Job != "" {
-		a := b.openJobAccount(m.Job)
-		a.Reserved += reserved
-		a.Spent += spent
+		job := b.openJobAccount(m.Job)
+		job.Reserved += reserved
+		job.Spent += spent
 	}
 
 	a := b.openAccount(m.Workspace)

@@ -87,7 +87,7 @@ func (b *Books) reserve(m *Meter, s span) {
 func (b *Books) reserveThrough(m *Meter, lifetime int64) {
 	startedAtMS := min(m.StartedAtMS, b.at.UnixMilli()-m.ChargedMS)
 	s := m.spanUntil(lifetime, 0 /* lifetime at startedAtMS */, time.UnixMilli(startedAtMS))
-	s.to, _ = b.affordableUntil(b.budgetsOf(m.Workspace, m.User, m.Job), s, 0)
+	s.to, _ = b.affordableUntil(b.budgetsOf(m.Workspace, m.User, m.Job), s, 0 /* minEnd */)
 	b.reserve(m, s)
 }
 
@@ -163,6 +163,6 @@ func (b *Books) reserveAgain(m *Meter) {
 	b.release(m)
 
 	s := m.spanUntil(granted, m.ChargedMS, b.at)
-	s.to, _ = b.affordableUntil(b.budgetsOf(m.Workspace, m.User, m.Job), s, 0)
+	s.to, _ = b.affordableUntil(b.budgetsOf(m.Workspace, m.User, m.Job), s, 0 /* minEnd */)
 	b.reserve(m, s)
 }

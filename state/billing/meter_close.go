@@ -30,7 +30,7 @@ func (b *Books) close(m *Meter, run *model.Run, lifetime int64) {
 	// Release the unused time, and the estimated cost of any external calls (steps) that were never reported.
 	b.release(m)
 	for _, s := range m.Steps {
-		b.addMoney(m, s.Day, s.Generation, -s.Reserved, 0)
+		b.addMoney(m, s.Day, s.Generation, -s.Reserved, 0 /* spent */)
 	}
 	b.stopMeter(m, run)
 }
@@ -38,7 +38,7 @@ func (b *Books) close(m *Meter, run *model.Run, lifetime int64) {
 // stopMeter frees any money that was set aside for a job to finish, records the run's charges in the ledger, and copies
 // their totals to run. It leaves the reserved money alone.
 func (b *Books) stopMeter(m *Meter, run *model.Run) {
-	b.countCommitment(m, -1)
+	b.countCommitment(m, -1 /* sign */)
 	m.Commitment = Commitment{}
 	run.Cost = b.closeEntries(m)
 	run.ChargedMS = m.ChargedMS

@@ -62,7 +62,7 @@ func (b *Books) StartStep(run, id, modelName string, estimate int64) *model.Erro
 		s.ExpiresAt = b.at.Add(model.StepReservation)
 	}
 
-	b.addMoney(&m, s.Day, s.Generation, s.Reserved, 0)
+	b.addMoney(&m, s.Day, s.Generation, s.Reserved, 0 /* spent */)
 	m.Steps = append(slices.Clip(m.Steps), s)
 	Meters.Put(b.out, &m)
 	return nil
@@ -126,7 +126,7 @@ func (b *Books) ExpireSteps(run string) (next time.Time) {
 		expired := !s.ExpiresAt.After(b.at)
 		clockSetBack := s.ExpiresAt.After(b.at.Add(model.StepReservation))
 		if expired || clockSetBack {
-			b.addMoney(&m, s.Day, s.Generation, -s.Reserved, 0)
+			b.addMoney(&m, s.Day, s.Generation, -s.Reserved, 0 /* spent */)
 			s.Released = s.Reserved
 			s.Reserved = 0
 			s.ExpiresAt = time.Time{}

@@ -22,8 +22,11 @@ const (
 	gpuResource    = "gpu"
 	cpuResource    = "cpu"
 	memoryResource = "memory"
+)
 
-	anyGPUType = "*"
+const (
+	anyGPUType  = "*" // the GPU type of a price that matches every GPU
+	clusterWide = ""  // the node of a price that applies on every node
 )
 
 // HasPrices reports whether anything has a price above zero.
@@ -37,10 +40,10 @@ func HasPrices(in memdb.Reader) bool {
 // findPrice returns the hourly price of a core or a GiB of memory on a node. A price for that node overrides the
 // cluster-wide one.
 func findPrice(in memdb.Reader, resource, node string) int64 {
-	if p := Prices.Get(in, "id", resource, node, ""); p != nil {
+	if p := Prices.Get(in, "id", resource, node, "" /* GPU type */); p != nil {
 		return p.Amount
 	}
-	if p := Prices.Get(in, "id", resource, "", ""); p != nil {
+	if p := Prices.Get(in, "id", resource, clusterWide, "" /* GPU type */); p != nil {
 		return p.Amount
 	}
 	return 0
@@ -49,7 +52,6 @@ func findPrice(in memdb.Reader, resource, node string) int64 {
 // FindGPUPrice returns a device's hourly price, in micro-USD. Prices for its node override cluster-wide ones. Within
 // each of those groups, the most specific price wins, which is the one with the longest matching GPU type.
 func FindGPUPrice(in memdb.Reader, d *gpu.Device) (amount int64, hasPrice bool) {
-	const clusterWide = ""
 	for _, node := range []string{d.Node, clusterWide} {
 		longest := 0
 		for p := range Prices.Scan(in, "id", gpuResource, node) {
