@@ -23,28 +23,29 @@ type Calendar struct {
 // Booking is a reservation, together with the part of it that's on the calendar's node.
 type Booking struct {
 	*model.Reservation
-	Host *model.ReservedHost
+	Host *model.ReservedHost // the GPUs, CPU and memory that are reserved on this node
 }
 
 // Occupant is a run that's on a node, or that's being considered for it.
 type Occupant struct {
 	Run, Workspace, User string
 	Uses                 Capacity // storage is ignored, because reservations don't include it
-	GPUs                 []string
+	GPUs                 []string // UUIDs
 
 	// End is the latest time at which the run will finish on its own, or zero if that's unknown.
 	End time.Time
 
-	// NeedsUntil is how long a new run must be left alone to be worth starting. If it's zero, End is used.
+	// NeedsUntil applies to a new run, which is worth starting only if it can run undisturbed until this time. If it's
+	// zero, End is used.
 	NeedsUntil time.Time
 
-	Placed time.Time
+	Placed time.Time // when the run was assigned to the node
 
-	// StopsAt is when the run has been told that it will be stopped for a reservation, or zero if it hasn't.
+	// StopsAt is the time at which the run is already scheduled to be stopped for a reservation, or zero if it isn't.
 	StopsAt time.Time
 
-	StopGrace time.Duration
-	Extended  bool // whether the owner has extended the run since it was placed
+	StopGrace time.Duration // the time between SIGTERM and SIGKILL
+	Extended  bool          // whether the owner has extended the run since it was placed
 }
 
 // Term holds the time limits of a run that hasn't started yet.
@@ -59,8 +60,8 @@ const (
 	// minUsefulTime is the least time that makes it worth starting a run that a reservation will stop.
 	minUsefulTime = time.Minute
 
-	// A job with a max duration needs that time without interruption, because it may not save checkpoints. It's
-	// promised at most maxUnbrokenTime, since GPUs may sit idle while it waits.
+	// maxUnbrokenTime caps the uninterrupted time that a job is promised. A job with a max duration needs all of that
+	// time in one piece, because it may not save checkpoints. But GPUs may sit idle while it waits for so long a gap.
 	maxUnbrokenTime = 12 * time.Hour
 
 	// maxStartupAllowance caps the time that Term.End allows for a run to start.
@@ -94,7 +95,8 @@ func (t Term) End(placed time.Time) time.Time {
 // IsHeldBy reports whether o is allowed to use the reservation.
 func (b Booking) IsHeldBy(o *Occupant) bool { return b.Reservation.IsHeldBy(o.Workspace, o.User) }
 
-// Reaches reports whether a run that lasts from now until end overlaps the reservation. A zero end means never.
+// Reaches reports whether a run that starts now and finishes at end would overlap the reservation. A zero end means
+// that the run never finishes.
 func (b Booking) Reaches(end, now time.Time) bool {
 	if !b.Until.After(now) {
 		return false
@@ -103,9 +105,11 @@ func (b Booking) Reaches(end, now time.Time) bool {
 	return started || end.IsZero() || end.After(b.From)
 }
 
-// conflicts returns other holders' reservations that would stop the new run o too early.
+// conflicts returns the reservations that would stop the new run o too early. Those are other holders' reservations
+// that overlap the time that o needs.
 func (c *Calendar) conflicts(o *Occupant, now time.Time) iter.Seq[Booking] {
-	end := o.End // zero means never
+	// end is the end of the time that o needs, or zero if that's unlimited. endBy moves it earlier.
+	end := o.End
 	endBy := func(at time.Time) {
 		if end.IsZero() || at.Before(end) {
 			end = at
@@ -147,6 +151,7 @@ func (c *Calendar) CheckGPU(o *Occupant, uuid string, now time.Time) *model.Rese
 // CheckCapacity returns the first reservation whose CPU or memory the new run o would take, or nil if there is none.
 func (c *Calendar) CheckCapacity(o *Occupant, now time.Time) *model.Reservation {
 	for b := range c.conflicts(o, now) {
+		// Check against the runs that will still be there when the reservation starts.
 		at := latest(b.From, now)
 		others := slices.DeleteFunc(slices.Clone(c.Runs), func(r Occupant) bool {
 			return !r.runningAt(at, now) || r.isStoppedBy(at)
@@ -158,7 +163,8 @@ func (c *Calendar) CheckCapacity(o *Occupant, now time.Time) *model.Reservation 
 	return nil
 }
 
-// runningAt reports whether o may still be running at the given time. A run that's past its end still counts right now.
+// runningAt reports whether o may still be running at the time at. If at isn't in the future, the answer is always yes,
+// because a run that's past its expected end is still on the node.
 func (o *Occupant) runningAt(at, now time.Time) bool {
 	return o.End.IsZero() || o.End.After(at) || !at.After(now)
 }
@@ -168,6 +174,7 @@ func (o *Occupant) isStoppedBy(at time.Time) bool {
 	return !o.StopsAt.IsZero() && !o.StopsAt.After(at)
 }
 
+// activeAt returns the reservations whose time window includes at.
 func (c *Calendar) activeAt(at time.Time) (active []Booking) {
 	for _, b := range c.Bookings {
 		if b.Covers(at) {
@@ -191,8 +198,8 @@ func (c *Calendar) hasCapacity(active []Booking, others []Occupant, o *Occupant)
 	return fits(cpu) && fits(memory)
 }
 
-// neededAmount returns how much of one resource the reservations and runs need together. A holder's runs draw on their
-// reservation first.
+// neededAmount returns how much of one resource, selected by amountOf, the reservations and runs need together. A
+// holder's runs draw on the holder's reservation first, so only what they use beyond it is added.
 func neededAmount(active []Booking, runs []Occupant, amountOf func(Capacity) int64) (sum int64) {
 	unused := make([]int64, len(active))
 	for i, b := range active {
@@ -222,7 +229,7 @@ type Displacement struct {
 }
 
 // Displacements returns the runs that are in the way of reservations. Those are the runs on reserved GPUs, and as many
-// others as it takes to free the reserved CPU and memory. No run is displaced for GPUs that the holder can't use.
+// others as it takes to free the reserved CPU and memory. No run is displaced for reserved GPUs that are unusable.
 func (c *Calendar) Displacements(now time.Time) (all []Displacement) {
 	allUnusable := func(b Booking) bool { return len(b.Host.Unusable) == len(b.Host.GPUs) }
 

@@ -1,5 +1,5 @@
-// Package fit decides whether a run fits on a node. The scheduler uses it to suggest a placement, and the state uses it
-// again to validate one. All functions are pure.
+// Package fit decides whether a run (one container of a notebook, job or service) fits on a node. The scheduler uses
+// the package to suggest a placement, and the cluster state uses it again to validate one. All functions are pure.
 package fit
 
 import (
@@ -38,7 +38,8 @@ const (
 // containers, and a heartbeat with more than model.MaxNodeRuns runs is rejected.
 const MaxRuns = 1000
 
-// Problems with a device. Their bits follow the 17 for nodes.
+// Problems with a device. Their bits follow the 17 for nodes. A MIG slice is a hardware partition of a GPU, which is
+// called the slice's parent.
 const (
 	DeviceUnusable Problems = 1 << (iota + 17) // [gpu.Info.Unusable] says why
 	DeviceMissing                              // the driver no longer lists the device
@@ -150,11 +151,13 @@ func DeviceStatus(d *gpu.Device) Problems {
 		when(state == gpu.Stuck, DeviceStuck)
 }
 
-// IsMultiGPU reports whether a run's GPUs have to work together with other GPUs. That includes a gang rank with a
-// single GPU, because other ranks can be on the same node.
+// IsMultiGPU reports whether a run's GPUs have to work together with other GPUs. gangRank says whether the run is one
+// container (rank) of a multi-container job. A rank counts even if it has a single GPU, because other ranks can be on
+// the same node.
 func IsMultiGPU(r *model.Resources, gangRank bool) bool { return r.GPUCount > 1 || gangRank }
 
-// IsKeptOff reports whether a fault of severity [gpu.SingleGPUOnly] keeps run off d. node is the node's fault policy.
+// IsKeptOff reports whether run can't use d because d has a fault that only affects multi-GPU work
+// ([gpu.SingleGPUOnly]). node is the node's fault policy, which may accept such faults.
 func IsKeptOff(d *gpu.Device, run *model.Run, node model.FaultPolicy) bool {
 	return d.IsSingleGPUOnly() && IsMultiGPU(&run.Resources, run.Group != "") && !node.AcceptsFaults(run.Spec.OnFault)
 }

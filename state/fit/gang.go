@@ -8,10 +8,13 @@ import (
 	"berth/model"
 )
 
+// A gang is a job whose containers (ranks) start together and talk to each other over the network. This file checks
+// that the nodes chosen for a gang can reach one another.
+
 // GangNode holds the properties of a node that determine whether it can exchange gang traffic with other nodes.
 type GangNode struct {
 	ID, Name, Address string
-	FailedPaths       []model.FailedPath
+	FailedPaths       []model.FailedPath // the nodes that this one has failed to reach
 }
 
 // GangNodeOf returns the GangNode for n.
@@ -53,7 +56,7 @@ func FindGangConflict(nodes []GangNode, now time.Time) *GangConflict {
 				continue
 			}
 
-			// Make a the more likely culprit.
+			// Swap the nodes if b is the more likely culprit.
 			if a.HasAddress() && (!b.HasAddress() || len(b.FailedPaths) > len(a.FailedPaths)) {
 				a, b = b, a
 			}
@@ -65,8 +68,10 @@ func FindGangConflict(nodes []GangNode, now time.Time) *GangConflict {
 	return nil
 }
 
-// checkGangPath explains why a and b can't exchange gang traffic, or returns "" if they can.
+// checkGangPath explains why a and b can't exchange gang traffic, or returns "" if they can. If one of the nodes has
+// no address, it must be a.
 func checkGangPath(a, b *GangNode, now time.Time) string {
+	// The pair is avoided as long as both nodes have an unexpired record of the failure.
 	path := a.failedPath(b)
 	avoided := path.Until.After(now) && b.failedPath(a).Until.After(now)
 

@@ -11,11 +11,14 @@ import (
 // GPUPart is the part of a node's CPU, memory and storage that's set aside for its GPUs, divided equally among them. By
 // default, a run gets the CPU and memory that come with its GPUs. Runs without GPUs can use only the rest of the node,
 // so they never keep a run off a GPU. The zero value sets nothing aside.
+//
+// A card is a physical GPU. It can be partitioned into as many as seven MIG slices, whose sizes are counted in
+// sevenths.
 type GPUPart struct {
 	GPUs  int64    // number of cards
 	Total Capacity // for all cards together
 
-	// UnifiedMiB is the node's memory if its GPUs share that memory, and 0 otherwise.
+	// UnifiedMiB is the node's memory if the GPUs use that memory instead of having their own, and 0 otherwise.
 	UnifiedMiB int64
 
 	// Percent is the share of the node that's set aside, from model.NodeFacts.GPUHostPercent.
@@ -25,8 +28,8 @@ type GPUPart struct {
 	MinStorageMiB int64
 }
 
-// GPUPartOf returns the part of a node that's set aside for its GPUs. It leaves enough for two runs with the default
-// resources, except that even on a small disk, the GPUs get one run's default storage.
+// GPUPartOf returns the part of a node that's set aside for its GPUs. It leaves enough outside that part for two runs
+// with the default resources. The exception is a small disk, where the GPUs still get one run's default storage.
 func GPUPartOf(f *model.NodeFacts, devices []*gpu.Device) GPUPart {
 	var unifiedMiB int64
 	if slices.ContainsFunc(devices, func(d *gpu.Device) bool { return d.UnifiedMemory }) {
@@ -57,11 +60,12 @@ func (p GPUPart) partOf(total, perRun int64) int64 {
 	return max(0, min(total*p.Percent/100, total-2*perRun))
 }
 
-// Kept returns the capacity that runs without GPUs must leave free. active holds the resources granted to the node's
-// active runs, and freeMiB is its free storage.
+// Kept returns the capacity that runs without GPUs must leave free. active holds the resources of the node's active
+// runs, and freeMiB is the node's free storage.
 //
-// Volumes outlive their runs, so stopping a run gives a GPU its CPU and memory back, but not its storage. The GPUs'
-// share of storage is therefore computed from what's left after stored data and runs with GPUs.
+// Volumes outlive their runs, so stopping a run frees its CPU and memory, but not its storage. The GPUs' share of
+// storage is therefore a percentage not of the whole disk, but of the space that isn't taken by stored data or by runs
+// with GPUs.
 func (p GPUPart) Kept(active []*model.Resources, freeMiB int64) Capacity {
 	kept := p.Total
 	leftMiB := freeMiB
@@ -86,8 +90,8 @@ func (p GPUPart) MinFreeStorage(active []*model.Resources) int64 {
 	return max(0, mib)
 }
 
-// KeptRuns returns how many of a node's MaxRuns are off limits to a run that needs r. Each card reserves one for every
-// possible MIG slice.
+// KeptRuns returns how many of a node's MaxRuns slots are off limits to a run that needs r. Runs without GPUs must
+// leave one slot free for every MIG slice that the cards could have.
 func (p GPUPart) KeptRuns(r *model.Resources) int {
 	if r.GPUCount > 0 {
 		return 0
@@ -99,6 +103,7 @@ func (p GPUPart) KeptRuns(r *model.Resources) int {
 // because it will need its part again once it's repaired.
 func countOfferedCards(devices []*gpu.Device) (n int64) {
 	for _, d := range devices {
+		// Skip slices, cards that have been removed from the node, and cards that no admin has accepted yet.
 		if d.Parent != "" || d.LeftHost || d.Unaccepted {
 			continue
 		}
@@ -169,9 +174,9 @@ func (p GPUPart) UsedBy(granted *model.Resources) Capacity {
 	return p.defaults(granted).Min(CapacityOf(granted))
 }
 
-// CanPreemptFrom reports whether a run that needs r can preempt all the victims to get its guaranteed GPUs. A run that
-// fits within its GPUs' part can preempt every run that has taken some of that part. For a larger run, its GPU count
-// limits the number of victims, or else a request for one GPU and all cores would empty a node.
+// CanPreemptFrom reports whether a run that needs r is allowed to preempt all the victims to get its guaranteed GPUs.
+// A run that needs no more than the capacity that comes with its GPUs can preempt any number of runs. A larger run can
+// preempt only as many as its GPU count allows. Otherwise a request for one GPU and all cores would empty a node.
 func (p GPUPart) CanPreemptFrom(r *model.Resources, victims []*model.Run) bool {
 	granted := p.Grant(*r)
 	withinPart := p.GPUs > 0 && p.UsedBy(&granted) == CapacityOf(&granted)

@@ -15,10 +15,12 @@ import (
 // that appears in any of those lists is closed, meaning that only the workspaces that list it can use it. All other
 // nodes are open, and label.Open stands for them in a list of pools.
 
-// NodeRule says which nodes a run can use: those that match its selector and are in a pool that its workspace can use.
-// The zero value allows every node that accepts runs. Runs with equal rules can use the same nodes.
+// NodeRule says which nodes a run can use. A node must match the run's selector, and be in a pool that the run's
+// workspace can use. The zero value allows every node that accepts runs.
+//
+// The lists are stored as strings so that rules can be compared with ==. Runs with equal rules can use the same nodes.
 type NodeRule struct {
-	selector string
+	selector string // the label selector that the user passed to --on, or empty if there is none
 
 	// pools lists the workspace's pools, separated by commas. An empty list is the same as label.Open.
 	pools string
@@ -68,7 +70,7 @@ func (r NodeRule) Check(n NodeSettings) Problems {
 // Allows reports whether the rule lets a run use n.
 func (r NodeRule) Allows(n *model.Node) bool { return r.Check(SettingsOf(n)) == 0 }
 
-// allowsPool reports whether the workspace can use the nodes in pool, which is empty for nodes that aren't in any.
+// allowsPool reports whether the workspace can use the nodes in pool. An empty name stands for nodes without a pool.
 func (r NodeRule) allowsPool(pool string) bool {
 	if hasItem(r.pools, pool) {
 		return true
@@ -100,7 +102,7 @@ func (r NodeRule) Describe(n NodeSettings) string {
 		return "has runs disabled"
 	case problems&NotSelected != 0:
 		return "doesn't match --on " + r.selector
-	case r.pools == "":
+	case r.pools == "": // the workspace can use only open nodes
 		return "is in pool " + n.Labels[label.Pool] + ", which is restricted to other workspaces"
 	}
 	return "isn't in the workspace's pools (" + r.pools + ")"
@@ -135,7 +137,7 @@ func (r NodeRule) ExplainNoNode(nodes []NodeSettings) string {
 	selected := slices.DeleteFunc(slices.Clone(nodes), func(n NodeSettings) bool { return r.Check(n)&NotSelected != 0 })
 	enabled := slices.DeleteFunc(slices.Clone(selected), func(n NodeSettings) bool { return n.NoRuns })
 
-	which := "node"
+	which := "node" // the noun phrase for the nodes that the message is about
 	if r.selector != "" {
 		which = "node matching --on " + r.selector
 	}
@@ -145,7 +147,7 @@ func (r NodeRule) ExplainNoNode(nodes []NodeSettings) string {
 		return fmt.Sprintf("no node matches --on %s; %s", r.selector, r.describeValues(nodes))
 	case len(enabled) == 0:
 		return fmt.Sprintf("runs are disabled on every %s. Ask a cluster admin to add a node or run berth admin node set NODE --runs on", which)
-	case r.pools == "":
+	case r.pools == "": // the workspace can use only open nodes
 		return fmt.Sprintf("every %s is in a pool restricted to other workspaces (%s). "+
 			"Ask a cluster admin for access: berth workspace set WORKSPACE --pools %s,POOL",
 			which, listValues(label.Pool, enabled), label.Open)

@@ -7,11 +7,14 @@ import (
 	"berth/model"
 )
 
-// An offer is hardware or a setting that a worker reports, and that lets more runs fit on it. A node receives the
-// secrets of its runs, so it could lie in order to attract secrets. The cluster therefore stores each worker's accepted
-// offers, and trims every report to them (see Accepted). A cluster admin has to accept new or larger offers.
+// An offer is something that a worker node reports about itself and that lets more runs fit on it, such as a GPU, an
+// amount of memory, or a setting. A node receives the secrets of the runs placed on it, so a malicious one could
+// overstate its offers in order to attract runs and steal their secrets. A cluster admin therefore has to accept new or
+// larger offers. The cluster stores each worker's accepted offers, and ignores anything that a report claims beyond
+// them (see Accepted).
 //
-// In this file, a share is a directory on the host that runs can mount.
+// In this file, a share is a directory on the host that runs can mount, facts are a node's reported capacity and
+// settings, and a MIG slice is a hardware partition of a GPU.
 
 // driftPercent is how far memory and storage can exceed the accepted amount. Kernel and GPU driver updates change these
 // amounts slightly.
@@ -45,7 +48,7 @@ func (c sliceCounter) offersOf(d *gpu.Device) []model.Offer {
 	if d.Missing || d.Unusable != "" {
 		return nil
 	}
-	if d.Parent == "" {
+	if d.Parent == "" { // a whole GPU, not a slice
 		return []model.Offer{{
 			Kind:   model.OfferGPU,
 			GPU:    d.UUID,
@@ -62,7 +65,7 @@ func (c sliceCounter) offersOf(d *gpu.Device) []model.Offer {
 	return []model.Offer{o}
 }
 
-// offerOfSlices returns the offer for a MIG slice. It omits the slice's UUID, which can change when it's recreated.
+// offerOfSlices returns the offer for a MIG slice. It omits the UUID, which can change when the slice is recreated.
 func offerOfSlices(slice *gpu.Info) model.Offer {
 	return model.Offer{
 		Kind:   model.OfferSlices,
@@ -131,8 +134,8 @@ func joinOffers(offers []model.Offer) (joined []model.Offer) {
 	return joined
 }
 
-// Accept returns the union of accepted and more. current lists everything that the worker offers right now. Of the
-// offers that aren't in it, at most maxPastOffers are kept.
+// Accept returns the union of the offers that were already accepted and the added ones. current lists everything that
+// the worker offers right now. The result keeps at most maxPastOffers offers that the worker no longer makes.
 func Accept(accepted, more, current []model.Offer) []model.Offer {
 	reported := NewAccepted(current).largest
 	union := joinOffers(slices.Concat(more, accepted))
@@ -147,7 +150,8 @@ func Accept(accepted, more, current []model.Offer) []model.Offer {
 	})
 }
 
-// Accepted is a worker's accepted offers, which determine how much of its reports the cluster uses.
+// Accepted holds the offers that a cluster admin has accepted from one worker. Its methods check the worker's reports
+// against those offers, and remove whatever goes beyond them.
 type Accepted struct {
 	offers  []model.Offer
 	largest map[model.Offer]model.Offer // keyed by the offer without amounts
@@ -164,11 +168,12 @@ func NewAccepted(offers []model.Offer) Accepted {
 
 // Covers reports whether o stays within what was accepted.
 func (a Accepted) Covers(o model.Offer) bool {
-	// A share that's accepted for all workspaces is accepted for each of them.
+	// Only offers of shares name a workspace. A share that's accepted for all workspaces is accepted for each of them.
 	if o.Workspace != "" && a.Covers(model.Offer{Kind: o.Kind, Name: o.Name}) {
 		return true
 	}
 
+	// Memory and storage may drift a little above the accepted amount, but CPU may not.
 	accepted, ok := a.largest[withoutAmounts(o)]
 	if o.Kind != model.OfferCPU {
 		accepted.Amount += accepted.Amount * driftPercent / 100
@@ -187,6 +192,7 @@ func (a Accepted) coversAll(offers []model.Offer) bool {
 
 // LimitFacts returns f without any capacity or settings that haven't been accepted.
 func (a Accepted) LimitFacts(f model.NodeFacts) model.NodeFacts {
+	// limit returns amount if it's covered, and otherwise the amount that was accepted.
 	limit := func(kind model.OfferKind, amount int64) int64 {
 		if a.Covers(model.Offer{Kind: kind, Amount: amount}) {
 			return amount
@@ -219,7 +225,8 @@ func (a Accepted) LimitShares(shares []model.Share) (limited []model.Share) {
 			continue
 		}
 
-		// Keep the workspaces that are both offered and accepted. An empty list offers the share to all of them.
+		// Keep the workspaces that are both offered and accepted. If the offered list is empty, the share is offered
+		// to all workspaces.
 		offered := s.Workspaces
 		s.Workspaces = nil
 		for _, o := range a.offers {

@@ -11,6 +11,8 @@ import (
 // A reservation sets aside GPUs for a user or workspace (its holder) during a time window. Other people's runs on those
 // GPUs are stopped when it starts. This file chooses the GPUs so that little work is lost. The choice is greedy: one
 // node at a time, and on each node, one stopped run at a time.
+//
+// A stop is the act of stopping one run, or all the runs (ranks) of a multi-container job (a gang).
 
 // ChooseGPUs returns the UUIDs of count GPUs for a reservation, or of all the GPUs if the nodes have fewer. It uses as
 // few nodes as possible, and then prefers the GPUs with the lowest choiceCost.
@@ -64,7 +66,7 @@ func PreferGPUs(nodes []FreeNode, preferred []string, count int) []FreeNode {
 
 // FreeNode is a node with GPUs that a reservation could get.
 type FreeNode struct {
-	Calendar                 // doesn't include the reservation itself
+	Calendar                 // the node's runs and other reservations
 	GPUs     []FreeGPU       // usable, of the right type, and not otherwise reserved at that time
 	IsAway   bool            // whether the node has just become unreachable or not ready
 	Stops    map[string]Stop // what it takes to stop each run in the calendar, keyed by run ID
@@ -104,7 +106,7 @@ type choiceCost struct {
 	lostWork int64         // work lost by stopping other users' runs
 	taken    int           // GPUs that the holder's own runs would still be using at the start
 	added    int           // GPUs that the reservation doesn't have yet
-	idle     time.Duration // total time before the start in which the GPUs could take only runs that finish in time
+	idle     time.Duration // total time before the start in which the GPUs may sit idle, since only short runs fit
 }
 
 func (c choiceCost) compare(o choiceCost) int {
@@ -139,8 +141,8 @@ type choice struct {
 	cost  choiceCost
 }
 
-// choose picks count of the node's GPUs. stopped holds the stops that other nodes' GPUs already require, which cost
-// nothing extra.
+// choose picks count of the node's GPUs for the reservation r. stopped holds the stops that are already required for
+// the GPUs chosen on other nodes. Those stops cost nothing extra here.
 func (n *FreeNode) choose(r *model.Reservation, count int, stopped stops, now time.Time) (c choice) {
 	// Rank the GPUs, starting with those that no run has to be stopped for.
 	var options []gpuOption
@@ -151,7 +153,7 @@ func (n *FreeNode) choose(r *model.Reservation, count int, stopped stops, now ti
 		return cmp.Or(compareBools(len(a.inTheWay) > 0, len(b.inTheWay) > 0), a.cost.compare(b.cost))
 	})
 
-	// Stop as little as possible, and take the best of the GPUs that are free then.
+	// Stop as little work as possible, and take the best of the GPUs that this leaves free.
 	free := freedBy(options, chooseStops(options, stopped, count))
 	reserved := &model.ReservedHost{}
 	for _, o := range free[:count] {
@@ -193,6 +195,8 @@ func SortBookings(all []Booking) {
 func (n *FreeNode) newOption(r *model.Reservation, g FreeGPU, now time.Time) gpuOption {
 	o := gpuOption{FreeGPU: g}
 	start := latest(r.From, now)
+
+	// Look at the runs on the GPU, to find out which are in the way and how long they keep it busy.
 	busyUntil := now
 	for _, run := range n.Runs {
 		if !slices.Contains(run.GPUs, g.UUID) {
@@ -200,20 +204,21 @@ func (n *FreeNode) newOption(r *model.Reservation, g FreeGPU, now time.Time) gpu
 		}
 
 		switch {
-		case run.isStoppedBy(start):
+		case run.isStoppedBy(start): // already scheduled to be stopped in time
 			busyUntil = latest(busyUntil, run.StopsAt)
-		case !run.runningAt(start, now):
+		case !run.runningAt(start, now): // finishes in time
 			busyUntil = latest(busyUntil, run.End)
-		case r.IsHeldBy(run.Workspace, run.User):
+		case r.IsHeldBy(run.Workspace, run.User): // the holder's own run, which can stay
 			o.cost.taken = 1
 			busyUntil = start
-		default:
+		default: // someone else's run, which has to be stopped
 			o.inTheWay = o.inTheWay.with(stops{n.Stops[run.Run]})
 			busyUntil = start
 		}
 	}
 
-	// Time before another reservation isn't wasted, since the GPU can only take runs that finish in time anyway.
+	// Time up to the end of another reservation doesn't count as idle, since that reservation already restricts the GPU
+	// to runs that finish in time.
 	for _, b := range n.Bookings {
 		if slices.Contains(b.Host.GPUs, g.UUID) {
 			busyUntil = latest(busyUntil, b.Until)
@@ -235,14 +240,15 @@ func freedBy(options []gpuOption, stopped stops) []gpuOption {
 	})
 }
 
-// chooseStops returns the earlier stops, plus enough new ones to free n GPUs.
+// chooseStops returns the earlier stops, plus enough new ones to free count GPUs.
 func chooseStops(options []gpuOption, earlier stops, n int) stops {
 	all := earlier
 	for len(freedBy(options, all)) < n {
 		all = all.with(findNextStops(options, all, n))
 	}
 
-	// A later stop can make an earlier one unnecessary. Drop those, starting with the most expensive.
+	// A stop that was added later can make another added stop unnecessary. Drop the unnecessary ones, starting with the
+	// most expensive.
 	added := all.without(earlier)
 	slices.SortStableFunc(added, func(a, b Stop) int { return cmp.Compare(b.LostWork, a.LostWork) })
 	for _, stop := range added {
@@ -254,9 +260,9 @@ func chooseStops(options []gpuOption, earlier stops, n int) stops {
 	return all
 }
 
-// findNextStops returns the additional stops that would free one more GPU, choosing those that lose the least work per
-// GPU freed. GPUs beyond the n that are needed don't count. In a tie, the stops that free the most GPUs win, so that
-// fewer people are disturbed.
+// findNextStops returns the additional stops that would free at least one more GPU, choosing those that lose the least
+// work per GPU freed. Only count GPUs are needed, so freeing more than that earns nothing. In a tie, the stops that
+// free the most GPUs win, so that fewer people are disturbed.
 func findNextStops(options []gpuOption, stopped stops, n int) (best stops) {
 	free := len(freedBy(options, stopped))
 	bestFreed := int64(0)

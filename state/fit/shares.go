@@ -8,7 +8,7 @@ import (
 )
 
 // Shares identifies the shared directories (shares) that a run mounts from its node, and the workspace that needs
-// access to them. Runs with equal values fit on the same nodes.
+// access to them. Values can be compared with ==, and runs with equal values fit on the same nodes.
 type Shares struct {
 	names           string // separated by spaces, or empty if the run mounts none
 	workspace, slug string
@@ -48,7 +48,7 @@ func (s Shares) UnconfirmedSlug() string {
 	return ""
 }
 
-// Allowed returns those of a node's shares that the workspace can use.
+// Allowed filters a node's shares down to those that the workspace can use.
 func (s Shares) Allowed(onNode []model.Share) (allowed []model.Share) {
 	w := &model.Workspace{ID: s.workspace, Slug: s.slug, SlugUnconfirmed: s.slugUnconfirmed}
 	for i := range onNode {
@@ -59,8 +59,8 @@ func (s Shares) Allowed(onNode []model.Share) (allowed []model.Share) {
 	return allowed
 }
 
-// Check returns the first problem that the run would have with a node's shares, and the share concerned. A missing
-// share takes precedence over an unavailable one, and has only its name set.
+// Check returns the first problem that the run would have with a node's shares, and the share that has the problem. A
+// missing share takes precedence over an unavailable one. For a missing share, only the Name field is set.
 func (s Shares) Check(onNode []model.Share) (Problems, model.Share) {
 	if s.names == "" {
 		return 0, model.Share{}
