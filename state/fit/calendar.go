@@ -186,10 +186,10 @@ func (c *Calendar) activeAt(at time.Time) (active []Booking) {
 
 // hasCapacity reports whether o fits next to the other runs without taking CPU or memory from the active reservations.
 func (c *Calendar) hasCapacity(active []Booking, others []Occupant, o *Occupant) bool {
-	all := append(slices.Clip(others), *o)
+	withNewRun := append(slices.Clip(others), *o)
 	fits := func(amountOf func(Capacity) int64) bool {
 		// Even on an overcommitted node, o fits if it doesn't make things worse.
-		needed := neededAmount(active, all, amountOf)
+		needed := neededAmount(active, withNewRun, amountOf)
 		return needed <= amountOf(c.Total) || needed <= neededAmount(active, others, amountOf)
 	}
 
@@ -230,7 +230,7 @@ type Displacement struct {
 
 // Displacements returns the runs that are in the way of reservations. Those are the runs on reserved GPUs, and as many
 // others as it takes to free the reserved CPU and memory. No run is displaced for reserved GPUs that are unusable.
-func (c *Calendar) Displacements(now time.Time) (all []Displacement) {
+func (c *Calendar) Displacements(now time.Time) (displaced []Displacement) {
 	allUnusable := func(b Booking) bool { return len(b.Host.Unusable) == len(b.Host.GPUs) }
 
 	// At the start of each reservation, go through the runs that are still there and keep those that fit.
@@ -244,14 +244,14 @@ func (c *Calendar) Displacements(now time.Time) (all []Displacement) {
 		var staying []Occupant
 		for i := range runs {
 			if r := c.findDisplacer(active, staying, &runs[i]); r != nil {
-				all = append(all, Displacement{Run: runs[i].Run, For: r, At: at})
+				displaced = append(displaced, Displacement{Run: runs[i].Run, For: r, At: at})
 			} else {
 				staying = append(staying, runs[i])
 			}
 		}
 		runs = staying
 	}
-	return all
+	return displaced
 }
 
 // compareRightToStay orders runs so that the ones to keep when CPU or memory is short come first.

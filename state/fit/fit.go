@@ -159,7 +159,9 @@ func IsMultiGPU(r *model.Resources, gangRank bool) bool { return r.GPUCount > 1 
 // IsKeptOff reports whether run can't use d because d has a fault that only affects multi-GPU work
 // ([gpu.SingleGPUOnly]). node is the node's fault policy, which may accept such faults.
 func IsKeptOff(d *gpu.Device, run *model.Run, node model.FaultPolicy) bool {
-	return d.IsSingleGPUOnly() && IsMultiGPU(&run.Resources, run.Group != "") && !node.AcceptsFaults(run.Spec.OnFault)
+	return d.IsSingleGPUOnly() &&
+		IsMultiGPU(&run.Resources, run.Group != "" /* gangRank */) &&
+		!node.AcceptsFaults(run.Spec.OnFault)
 }
 
 // Check returns the problems that keep a run from getting milli thousandths of the device.

@@ -42,7 +42,7 @@ func GPUPartOf(f *model.NodeFacts, devices []*gpu.Device) GPUPart {
 	}
 
 	p := GPUPart{GPUs: cards, UnifiedMiB: unifiedMiB, Percent: f.GPUHostPercent}
-	storageOnSmallDisk := min(p.partOf(f.StorageMiB, 0), model.DefaultStorageMiB)
+	storageOnSmallDisk := min(p.partOf(f.StorageMiB, 0 /* perRun */), model.DefaultStorageMiB)
 	p.Total = Capacity{
 		CPUMilli:   p.partOf(f.CPUMilli, model.DefaultCPUMilli),
 		MemoryMiB:  p.partOf(f.MemoryMiB, model.DefaultMemoryMiB),
@@ -125,12 +125,12 @@ func (p GPUPart) Of(r *model.Resources) Capacity {
 
 	// Count in thousandths of a seventh of a card, so that both fractions and slices are whole numbers.
 	sevenths, _ := gpu.Sevenths(r.GPUType)
-	all := p.GPUs * gpu.MilliPerDevice * gpu.SeventhsPerCard
-	requested := min(r.GPUMilli()*sevenths, all)
+	total := p.GPUs * gpu.MilliPerDevice * gpu.SeventhsPerCard
+	requested := min(r.GPUMilli()*sevenths, total)
 	return Capacity{
-		CPUMilli:   p.Total.CPUMilli * requested / all,
-		MemoryMiB:  p.Total.MemoryMiB * requested / all,
-		StorageMiB: p.Total.StorageMiB * requested / all,
+		CPUMilli:   p.Total.CPUMilli * requested / total,
+		MemoryMiB:  p.Total.MemoryMiB * requested / total,
+		StorageMiB: p.Total.StorageMiB * requested / total,
 	}
 }
 

@@ -25,18 +25,18 @@ const maxPastOffers = model.MaxNodeDevices
 
 // OffersOf returns what a worker currently offers. facts can be nil.
 func OffersOf(facts *model.NodeFacts, shares []model.Share, devices []*gpu.Device) []model.Offer {
-	var all []model.Offer
-	existing := sliceCounter{}
+	var offers []model.Offer
+	counter := sliceCounter{}
 	for _, d := range devices {
-		all = append(all, existing.offersOf(d)...)
+		offers = append(offers, counter.offersOf(d)...)
 	}
 	if facts != nil {
-		all = append(all, offersOfFacts(facts)...)
+		offers = append(offers, offersOfFacts(facts)...)
 	}
 	for i := range shares {
-		all = append(all, offersOfShare(&shares[i])...)
+		offers = append(offers, offersOfShare(&shares[i])...)
 	}
-	return joinOffers(all)
+	return joinOffers(offers)
 }
 
 // sliceCounter counts identical MIG slices. It's keyed by their offer, without amounts.
@@ -136,9 +136,9 @@ func joinOffers(offers []model.Offer) (joined []model.Offer) {
 
 // Accept returns the union of the offers that were already accepted and the added ones. current lists everything that
 // the worker offers right now. The result keeps at most maxPastOffers offers that the worker no longer makes.
-func Accept(accepted, more, current []model.Offer) []model.Offer {
-	reported := NewAccepted(current).largest
-	union := joinOffers(slices.Concat(more, accepted))
+func Accept(accepted, added, current []model.Offer) []model.Offer {
+	reported := NewAccepted(current).largest // used only as a set
+	union := joinOffers(slices.Concat(added, accepted))
 
 	past := 0
 	return slices.DeleteFunc(union, func(o model.Offer) bool {
@@ -248,7 +248,7 @@ func (a Accepted) LimitShares(shares []model.Share) (limited []model.Share) {
 // one type than were accepted, the ones that were accepted before stay accepted.
 func (a Accepted) UncoveredDevices(devices []*gpu.Device) map[string]bool {
 	uncovered := map[string]bool{}
-	existing := sliceCounter{}
+	counter := sliceCounter{}
 
 	// Count the previously accepted devices first, so that they're the ones that fit within the accepted count.
 	for _, wasUnaccepted := range []bool{false, true} {
@@ -257,7 +257,7 @@ func (a Accepted) UncoveredDevices(devices []*gpu.Device) map[string]bool {
 				continue
 			}
 
-			offers := existing.offersOf(d)
+			offers := counter.offersOf(d)
 			if !a.coversAll(offers) {
 				uncovered[d.UUID] = true
 			}

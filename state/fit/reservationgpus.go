@@ -24,13 +24,13 @@ func ChooseGPUs(r *model.Reservation, nodes []FreeNode, count int, now time.Time
 		var best choice
 		bestNode := 0
 		for i := range nodes {
-			n := min(count-len(uuids), len(nodes[i].GPUs))
-			if n < len(best.uuids) {
+			provided := min(count-len(uuids), len(nodes[i].GPUs))
+			if provided < len(best.uuids) {
 				continue
 			}
 
-			c := nodes[i].choose(r, n, stopped, now)
-			if n > len(best.uuids) || c.cost.compare(best.cost) < 0 {
+			c := nodes[i].choose(r, provided, stopped, now)
+			if provided > len(best.uuids) || c.cost.compare(best.cost) < 0 {
 				best = c
 				bestNode = i
 			}
@@ -179,16 +179,16 @@ func (n *FreeNode) choose(r *model.Reservation, count int, stopped stops, now ti
 }
 
 // stopsFor returns the stops that the reservations in c would require on this node.
-func (n *FreeNode) stopsFor(c *Calendar, now time.Time) (all stops) {
+func (n *FreeNode) stopsFor(c *Calendar, now time.Time) (required stops) {
 	for _, d := range c.Displacements(now) {
-		all = all.with(stops{n.Stops[d.Run]})
+		required = required.with(stops{n.Stops[d.Run]})
 	}
-	return all
+	return required
 }
 
 // SortBookings sorts bookings by start time.
-func SortBookings(all []Booking) {
-	slices.SortStableFunc(all, func(a, b Booking) int { return a.From.Compare(b.From) })
+func SortBookings(bookings []Booking) {
+	slices.SortStableFunc(bookings, func(a, b Booking) int { return a.From.Compare(b.From) })
 }
 
 // newOption works out what it would cost to give g to the reservation r.
@@ -241,29 +241,29 @@ func freedBy(options []gpuOption, stopped stops) []gpuOption {
 }
 
 // chooseStops returns the earlier stops, plus enough new ones to free count GPUs.
-func chooseStops(options []gpuOption, earlier stops, n int) stops {
-	all := earlier
-	for len(freedBy(options, all)) < n {
-		all = all.with(findNextStops(options, all, n))
+func chooseStops(options []gpuOption, earlier stops, count int) stops {
+	chosen := earlier
+	for len(freedBy(options, chosen)) < count {
+		chosen = chosen.with(findNextStops(options, chosen, count))
 	}
 
 	// A stop that was added later can make another added stop unnecessary. Drop the unnecessary ones, starting with the
 	// most expensive.
-	added := all.without(earlier)
+	added := chosen.without(earlier)
 	slices.SortStableFunc(added, func(a, b Stop) int { return cmp.Compare(b.LostWork, a.LostWork) })
 	for _, stop := range added {
-		rest := all.without(stops{stop})
-		if len(freedBy(options, rest)) >= n {
-			all = rest
+		rest := chosen.without(stops{stop})
+		if len(freedBy(options, rest)) >= count {
+			chosen = rest
 		}
 	}
-	return all
+	return chosen
 }
 
 // findNextStops returns the additional stops that would free at least one more GPU, choosing those that lose the least
 // work per GPU freed. Only count GPUs are needed, so freeing more than that earns nothing. In a tie, the stops that
 // free the most GPUs win, so that fewer people are disturbed.
-func findNextStops(options []gpuOption, stopped stops, n int) (best stops) {
+func findNextStops(options []gpuOption, stopped stops, count int) (best stops) {
 	free := len(freedBy(options, stopped))
 	bestFreed := int64(0)
 	for i := range options {
@@ -273,7 +273,7 @@ func findNextStops(options []gpuOption, stopped stops, n int) (best stops) {
 		}
 
 		freeAfter := len(freedBy(options, stopped.with(next)))
-		freed := int64(min(freeAfter, n) - free)
+		freed := int64(min(freeAfter, count) - free)
 
 		// Compare the two ratios of lost work to freed GPUs by cross-multiplying.
 		byWorkPerGPU := cmp.Compare(next.lostWork()*bestFreed, best.lostWork()*freed)
