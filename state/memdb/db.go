@@ -16,15 +16,15 @@ type DB struct {
 	schema    *Schema
 	current   atomic.Pointer[Txn]
 	closed    chan struct{}
-	changed   []signal     // one per table, at the position of its primary index in Txn.trees
+	changed   []signal     // indexed like Txn.trees; a table uses the entry for its primary index
 	spareUndo []undoRecord // buffer that the next transaction reuses for its undo log
 }
 
 // signal holds a channel that's closed by the next commit that changes a table. It's nil while nobody is waiting.
 type signal struct{ atomic.Pointer[chan struct{}] }
 
-// maxSpareUndo is the capacity of the largest undo log that's kept for reuse. It's enough even for a log entry with
-// many placements.
+// maxSpareUndo is the capacity of the largest undo log that's kept for reuse. It's enough even for a large transaction,
+// such as one that places many runs at once.
 const maxSpareUndo = 1 << 15
 
 // Read returns the latest committed version of all tables.
@@ -45,7 +45,7 @@ func (db *DB) Commit(t *Txn) {
 	for i := range t.trees {
 		t.trees[i].owner = nil
 	}
-	t.packOldRows()
+	t.packOldRows() // compress rarely read rows; see packing.go
 
 	// Keep the undo log's memory for the next transaction.
 	t.DiscardUndo()
@@ -73,6 +73,7 @@ func (db *DB) Close() { close(db.closed) }
 // Wait blocks until one of the tables has changed since the given version, the database is closed, or ctx is done. It
 // returns an error only in the last case.
 func (db *DB) Wait(ctx context.Context, since *Txn, tables ...string) error {
+	// The number of tables varies, so build the select statement with reflection.
 	const ctxCase = 0
 	cases := []reflect.SelectCase{receiveFrom(ctx.Done()), receiveFrom(db.closed)}
 	for _, table := range tables {
@@ -110,6 +111,7 @@ func (db *DB) firstTree(table string) int {
 
 // channel returns the channel that the next change closes, creating it if necessary.
 func (s *signal) channel() <-chan struct{} {
+	// Retry, because a commit may clear the signal between the CompareAndSwap and the next Load.
 	for {
 		if waiting := s.Load(); waiting != nil {
 			return *waiting

@@ -19,9 +19,9 @@ var (
 	}.DecMode())
 )
 
-// The encoder has no limits, and a log entry that can't be decoded stops every server. So the decoder's limits are far
-// above what fits in a 1 MiB request. That's safe, because it checks that the elements are really there before it
-// allocates memory for them.
+// The encoder has no size limits, and a Raft log entry that can't be decoded stops every server. So the decoder's
+// limits are far above what fits in a 1 MiB request. High limits are safe, because the decoder checks that the elements
+// are really there before it allocates memory for them.
 const (
 	maxElements = 16 << 20
 	maxDepth    = 256

@@ -38,8 +38,8 @@ func appendKey(b []byte, parts []any) []byte {
 	return b
 }
 
-// appendText appends text with its zero bytes escaped, since they would terminate it. 0x00 becomes 0x01 0x01, and 0x01
-// becomes 0x01 0x02, which preserves the sort order.
+// appendText appends text to b. A zero byte terminates a string in a key, so any in text are escaped: 0x00 becomes
+// 0x01 0x01, and 0x01 becomes 0x01 0x02. This escaping preserves the sort order.
 func appendText(b []byte, text string) []byte {
 	if strings.IndexByte(text, 0) < 0 && strings.IndexByte(text, 1) < 0 {
 		return append(b, text...)

@@ -2,8 +2,11 @@ package memdb
 
 import "slices"
 
-// keyList is an immutable list of a tree node's keys, in sorted order. They're stored in a single string, with their
-// common prefix only once, because a string for each key would take more memory than the packed rows do.
+// keyList is an immutable list of a tree node's keys, in sorted order. The keys are stored in a single string that
+// holds their common prefix only once. A separate string for each key would take more memory than the compressed rows
+// themselves.
+//
+// For example, the keys "run1" and "run22" are stored as the text "run122", with ends [3, 4, 6].
 type keyList struct {
 	// text is the common prefix, followed by the rest of each key.
 	text string
@@ -75,7 +78,7 @@ func (l keyList) all() []string {
 	return keys
 }
 
-// cutCommon returns key without the common prefix. ok is false if key doesn't start with it, or if the list is empty.
+// cutCommon returns key without the common prefix. ok is false if key lacks that prefix, or if the list is empty.
 func (l keyList) cutCommon(key []byte) (rest []byte, ok bool) {
 	if l.ends == nil {
 		return nil, false
@@ -121,6 +124,7 @@ func (l keyList) with(at int, key []byte) keyList {
 		return newKeyList(keys)
 	}
 
+	// Insert the key's end offset, and shift the later offsets by its length.
 	ends := make([]uint32, len(l.ends)+1)
 	copy(ends, l.ends[:at+1])
 	for i, end := range l.ends[at:] {
@@ -137,6 +141,7 @@ func (l keyList) without(at int) keyList {
 		return keyList{}
 	}
 
+	// Drop the key's end offset, and shift the later offsets back by its length.
 	start := l.ends[at]
 	size := l.ends[at+1] - start
 	ends := make([]uint32, len(l.ends)-1)

@@ -29,7 +29,7 @@ type coldRow[T any] struct {
 // packedRow locates a compressed row within a block.
 type packedRow struct {
 	block      *block
-	first, end uint32
+	first, end uint32 // the row is block.data[first:end]
 }
 
 // block holds packed rows from one table. They resemble each other, so the first row serves as the compression
@@ -43,7 +43,7 @@ const blockSize = 32 << 10
 
 // decodedRow is a decoded copy of a packed row.
 type decodedRow[T any] struct {
-	of  *coldRow[T]
+	of  *coldRow[T] // the row that was decoded
 	row T
 }
 
@@ -53,6 +53,8 @@ func (t *Table[T]) loadCold(c *coldRow[T]) *T {
 	if row := c.whole.Load(); row != nil {
 		return row
 	}
+
+	// Tests set UnpackedRows to 0 to get a fresh copy from every read, so the cache is bypassed then.
 	if latest := t.latestDecoded.Load(); latest != nil && latest.of == c && UnpackedRows > 0 {
 		return &latest.row
 	}
@@ -121,8 +123,8 @@ func (t *Table[T]) encode(stored any) ([]byte, error) {
 }
 
 // ScanMentioning is like Scan, but skips cold rows whose encoding contains none of the given strings. That's faster,
-// because the skipped rows are only decompressed, not decoded. The caller must still check each row that it gets. The
-// result doesn't depend on which rows have been packed so far.
+// because the skipped rows are only decompressed, not decoded. The filter is approximate, so the caller must still
+// check each row. The result doesn't depend on which rows have been packed so far.
 func ScanMentioning[T any](t *Table[T], from Reader, texts []string, index string, prefix ...any) iter.Seq[*T] {
 	return t.loadAll(func(yield func(any) bool) {
 		r := withPrefix(Key(prefix...))
@@ -147,7 +149,8 @@ func mayMention[T any](t *Table[T], stored any, texts []string) bool {
 	return slices.ContainsFunc(texts, func(text string) bool { return bytes.Contains(data, []byte(text)) })
 }
 
-// pack packs a cold row, unless it has been replaced or deleted in the latest version of the tables.
+// pack compresses a cold row and drops its unpacked form. It does nothing if the row has been replaced or deleted in
+// latest, the latest version of the tables.
 func (t *Table[T]) pack(latest *Txn, stored any, with *compressor) {
 	cold := stored.(*coldRow[T])
 	row := cold.whole.Load()
@@ -177,8 +180,8 @@ type compressor struct {
 	// latest is the row that was compressed last. The next one goes right after it.
 	latest packedRow
 
-	// dict is a private copy of the current block's dictionary. Compressing adds a 32 KiB table to a dictionary, which
-	// the block shouldn't have to keep.
+	// dict is a private copy of the current block's dictionary. Compressing with a dictionary attaches a 32 KiB lookup
+	// table to it. Using a copy means that the block doesn't keep that table in memory.
 	dict *s2.Dict
 }
 
@@ -218,7 +221,8 @@ type writtenRow struct {
 	stored any
 }
 
-// packOldRows packs all but the newest UnpackedRows cold rows. It can also be called before the transaction commits.
+// packOldRows packs all but the newest UnpackedRows cold rows. It runs on every commit, and is also safe to call
+// earlier in a transaction.
 func (t *Txn) packOldRows() {
 	p := t.packer
 	p.waiting = append(p.waiting, t.coldRows...)

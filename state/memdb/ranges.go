@@ -5,7 +5,8 @@ import (
 	"iter"
 )
 
-// The functions in this file answer questions about many rows without reading all of them.
+// The functions in this file answer questions about many rows without reading all of them. Each index is a B+ tree
+// (tree.go) whose keys are sequences of parts, such as strings and numbers (see Key).
 
 // withPrefix returns the range of keys that start with prefix.
 func withPrefix(prefix []byte) keyRange {
@@ -17,7 +18,7 @@ func withPrefix(prefix []byte) keyRange {
 			return keyRange{from: prefix, until: until}
 		}
 	}
-	return keyRange{from: prefix}
+	return keyRange{from: prefix} // the prefix is empty or all 0xff, so there's no upper bound
 }
 
 // backward returns the same range in descending order.
@@ -38,12 +39,12 @@ func ScanBelow[T any](t *Table[T], from Reader, index string, key ...any) iter.S
 	return t.loadAll(from.Tables().scan(t.tree(index), r, nil))
 }
 
-// Search is like ScanBackward, but returns only the rows in which the key part after prefix contains text. For all
-// other rows, it reads just the key.
+// Search is like ScanBackward, but returns only the rows in which the key part after prefix contains text. Rows that
+// don't match aren't loaded, because the search looks only at their keys.
 func Search[T any](t *Table[T], from Reader, index, text string, prefix ...any) iter.Seq[*T] {
 	r := withPrefix(Key(prefix...)).backward()
 
-	var key []byte
+	var key []byte // reused for every row
 	matches := func(keys keyList, at int) bool {
 		key = keys.appendKey(key[:0], at)
 		part, _, _ := bytes.Cut(key[len(r.from):], []byte{0}) // strings end with a zero byte
@@ -52,14 +53,14 @@ func Search[T any](t *Table[T], from Reader, index, text string, prefix ...any) 
 	return t.loadAll(from.Tables().scan(t.tree(index), r, matches))
 }
 
-// ScanByID returns the rows in an index whose ID satisfies wanted. For all other rows, it reads just the key. The
-// index's keys must end with two strings, the second of which is the ID.
+// ScanByID returns the rows in an index whose ID satisfies wanted. Other rows aren't loaded, because the ID is taken
+// from the key. The index's keys must end with two strings, the second of which is the ID.
 func ScanByID[T any](t *Table[T], from Reader, index string, wanted func(id string) bool) iter.Seq[*T] {
-	var key []byte
+	var key []byte // reused for every row
 	matches := func(keys keyList, at int) bool {
 		key = keys.appendKey(key[:0], at)
 
-		// Strings end with a zero byte, so the ID lies between the last two.
+		// Each string ends with a zero byte, so the ID lies between the last two zero bytes.
 		end := len(key) - 1
 		start := bytes.LastIndexByte(key[:end], 0) + 1
 		return wanted(string(key[start:end]))
@@ -78,9 +79,10 @@ func (t *Table[T]) Count(from Reader, index string, prefix ...any) (rows int) {
 	return rows
 }
 
-// ScanHeads divides the rows whose key starts with prefix into groups, and returns the first n rows of each. group
-// returns the key prefix (see Key) that a row shares with the rest of its group. If a group has more than n rows, the
-// last one that's returned comes with true.
+// ScanHeads divides the rows whose key starts with prefix into groups, and returns the first n rows of each group. The
+// group function returns the key prefix (see Key) that a row shares with the rest of its group.
+//
+// The boolean that comes with each row marks a truncated group. It's true for a group's nth row if more rows follow.
 func ScanHeads[T any](
 	t *Table[T],
 	from Reader,
@@ -93,13 +95,13 @@ func ScanHeads[T any](
 		txn := from.Tables()
 		tree := t.tree(index)
 		rest := withPrefix(Key(prefix...))
-		for rest.from != nil {
+		for rest.from != nil { // nil once a group reaches the end of the key space
 			first := First(t.loadAll(txn.scan(tree, rest, nil)))
 			if first == nil {
 				return
 			}
 
-			// Collect the start of first's group, and find out whether there's more.
+			// Collect the first n rows of this group, and find out whether it has more.
 			members := withPrefix(group(first))
 			var heads []any
 			truncated := false
@@ -130,8 +132,8 @@ func WrittenSince[T any](t *Table[T], from, earlier Reader) iter.Seq[*T] {
 	})
 }
 
-// visitMissing calls visit for each row under n that isn't in other. If visit returns false, visitMissing stops and
-// returns false.
+// visitMissing calls visit for each row under n that isn't in the tree other. If visit returns false, visitMissing
+// stops and returns false.
 func (n *treeNode) visitMissing(other *tree, visit func(any) bool) bool {
 	if n == nil || other.hasNode(n) {
 		return true
@@ -152,7 +154,7 @@ func (n *treeNode) visitMissing(other *tree, visit func(any) bool) bool {
 			continue
 		}
 
-		readRows.Load().add()
+		readRows.Load().add() // for tests; see CountReads
 		if !visit(row) {
 			return false
 		}
@@ -162,7 +164,7 @@ func (n *treeNode) visitMissing(other *tree, visit func(any) bool) bool {
 
 // hasNode reports whether target, a node from another version of the tree, is also part of t.
 func (t *tree) hasNode(target *treeNode) bool {
-	// If it is, it's on the path to its own lowest key.
+	// If target is part of t, a search for target's lowest key passes through it.
 	leaf := target
 	for !leaf.leaf {
 		leaf = leaf.child(0)

@@ -22,7 +22,7 @@ const snapshotMagic = "berth-snapshot"
 // snapshotBufferSize is the size of the buffer for reading or writing a snapshot.
 const snapshotBufferSize = 64 << 10
 
-// section is the header that precedes a table's rows. An empty section marks the end of the tables.
+// section is the header that precedes a table's rows. A zero section marks the end of the tables.
 type section struct {
 	Table string `cbor:"1,keyasint"`
 	Rows  uint64 `cbor:"2,keyasint"`
@@ -30,9 +30,13 @@ type section struct {
 
 var errCorrupt = errors.New("snapshot is corrupt (checksum mismatch). Use a different snapshot")
 
-// WriteSnapshot writes all tables, as txn sees them, to w. A snapshot consists of snapshotMagic, the cluster version, a
-// section and the rows for each table, an empty section, and the SHA-256 of everything before it. Empty tables are left
-// out, so that an older binary can read a snapshot from a binary that has more tables.
+// WriteSnapshot writes all tables, as txn sees them, to w. A snapshot consists of:
+//   - snapshotMagic and the cluster version
+//   - for each table, a section header and the rows
+//   - a zero section header
+//   - the SHA-256 checksum of everything above
+//
+// Empty tables are left out, so that an older binary can read a snapshot from a binary that has more tables.
 func (s *Schema) WriteSnapshot(w io.Writer, txn *Txn, version uint64) error {
 	sum := sha256.New()
 	out := bufio.NewWriterSize(io.MultiWriter(w, sum), snapshotBufferSize)
@@ -83,7 +87,7 @@ func (s *Schema) ReadSnapshot(r io.Reader, txn ReadWriter) error {
 	in := &checksumReader{r: bufio.NewReaderSize(r, snapshotBufferSize), sum: sha256.New()}
 	dec, err := s.readTables(in, txn, "")
 	if errors.Is(err, errNoSnapshot) {
-		return err
+		return err // this isn't a snapshot at all, so its checksum would say nothing
 	}
 	if err != nil {
 		return in.explain(err)
@@ -93,15 +97,15 @@ func (s *Schema) ReadSnapshot(r io.Reader, txn ReadWriter) error {
 
 var errNoSnapshot = errors.New("invalid snapshot header")
 
-// ReadSnapshotUntil is like ReadSnapshot, but stops after the table last. Since it reads only the start of the
-// snapshot, it doesn't verify the checksum.
+// ReadSnapshotUntil is like ReadSnapshot, but stops once it has read the given table. Since it reads only the start of
+// the snapshot, it doesn't verify the checksum.
 func (s *Schema) ReadSnapshotUntil(last AnyTable, r io.Reader, txn *Txn) error {
 	_, err := s.readTables(r, txn, last.TableName())
 	return err
 }
 
-// readTables reads the header and the tables up to and including last, or all of them if last is empty. It returns the
-// decoder, which may have read ahead.
+// readTables reads the header, and then the tables up to and including the one named last. If last is empty, it reads
+// all tables. It returns the decoder, whose buffer may hold bytes from past that point.
 func (s *Schema) readTables(in io.Reader, txn ReadWriter, last string) (*cbor.Decoder, error) {
 	magic := make([]byte, len(snapshotMagic))
 	if _, err := io.ReadFull(in, magic); err != nil || string(magic) != snapshotMagic {
@@ -158,7 +162,7 @@ func (s *Schema) readTable(dec *cbor.Decoder, txn ReadWriter) (string, error) {
 			return "", fmt.Errorf("table %s: %w", header.Table, err)
 		}
 
-		// Limit memory use while loading a large snapshot.
+		// Limit memory use while loading a large snapshot: drop the undo log, and compress rarely read rows.
 		txn.Tables().DiscardUndo()
 		txn.Tables().packOldRows()
 	}

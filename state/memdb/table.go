@@ -8,13 +8,14 @@ import (
 // Table describes a table with rows of type *T. A row must not be modified once it has been written, because readers
 // use it without locking. Write a modified copy instead.
 //
-// Go compiles every method for every row type, so queries that only a few tables need are functions, not methods.
+// Go compiles every method for every row type. To keep the binary small, queries that only a few tables need are
+// functions, not methods.
 type Table[T any] struct {
 	Name    string
 	Indexes []Index[T] // the first is the primary key, named "id"
 
 	// IsCold reports whether a row is rarely read, so that it can be compressed in memory (see packing.go). If IsCold
-	// is nil, no row is.
+	// is nil, no rows are compressed.
 	IsCold func(*T) bool
 
 	first         int                           // position of the primary index in Txn.trees
@@ -57,6 +58,7 @@ type AnyTable interface {
 	EncodeRows(*Txn) iter.Seq2[[]byte, error]
 	DecodeRow(to ReadWriter, row []byte) error
 
+	// The remaining methods give Schema and Txn access to a Table's indexes and cold rows.
 	assignTrees(first int) (trees int)
 	treeRange() (first, trees int)
 	indexKey(index int, row any) []byte
@@ -99,6 +101,7 @@ func (t *Table[T]) DeleteAll(from ReadWriter, index string, prefix ...any) {
 	}
 }
 
+// TableName implements AnyTable.
 func (t *Table[T]) TableName() string { return t.Name }
 
 // RowCount returns the number of rows that EncodeRows yields.
@@ -144,6 +147,7 @@ func (t *Table[T]) assignTrees(first int) (trees int) {
 	return len(t.Indexes)
 }
 
+// treeRange returns the position of the table's first index in Txn.trees, and the number of indexes.
 func (t *Table[T]) treeRange() (first, trees int) { return t.first, len(t.Indexes) }
 
 func (t *Table[T]) indexKey(index int, row any) []byte { return t.Indexes[index].Key(row.(*T)) }
@@ -198,7 +202,7 @@ func Count[T any](rows iter.Seq[*T], match func(*T) bool) (n int) {
 	return n
 }
 
-// loadAll applies load to a sequence of stored rows.
+// loadAll converts a sequence of rows from their stored form, which may be compressed, to *T.
 func (t *Table[T]) loadAll(rows iter.Seq[any]) iter.Seq[*T] {
 	return func(yield func(*T) bool) {
 		for stored := range rows {

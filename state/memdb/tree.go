@@ -3,8 +3,8 @@ package memdb
 import "slices"
 
 // tree is an index, implemented as a copy-on-write B+ tree. A write copies the nodes on the path from the root to the
-// row, so that other copies of the tree are unaffected. A node that has already been copied for the same owner is
-// modified in place.
+// row, so that other copies of the tree are unaffected. To avoid copying a node again and again, each copy is marked
+// with an owner, which stands for the current series of writes. Later writes in that series modify the node in place.
 type tree struct {
 	root *treeNode
 
@@ -12,7 +12,7 @@ type tree struct {
 	owner *owner
 }
 
-// owner identifies a series of writes by its address. It needs a field because zero-size values can share an address.
+// owner is a token that's compared by address. It needs a field because zero-size values can share an address.
 type owner struct{ _ byte }
 
 // treeNode is either a leaf, with one key per row, or an inner node, with a separator key between each pair of
@@ -37,7 +37,7 @@ func (n *treeNode) child(at int) *treeNode { return n.items[at].(*treeNode) }
 func (n *treeNode) childIndex(key []byte) int {
 	at, ok := n.keys.find(key)
 	if ok {
-		at++
+		at++ // a key that equals a separator belongs to the child on its right
 	}
 	return at
 }
@@ -61,7 +61,7 @@ func (t *tree) get(key []byte) any {
 // set stores row under key, or deletes the key if row is nil. It returns the previous row.
 func (t *tree) set(key []byte, row any) (previous any) {
 	if row == nil && t.get(key) == nil {
-		return nil
+		return nil // nothing to delete, so don't copy any nodes
 	}
 
 	if t.owner == nil {
@@ -141,7 +141,7 @@ func (n *treeNode) set(key []byte, row any) (previous any) {
 	return previous
 }
 
-// removeChild removes a child and the separator to its left, or to its right if it's the first child.
+// removeChild removes a child and the separator to its left. For the first child, it removes the one to its right.
 func (n *treeNode) removeChild(at int) {
 	n.items = slices.Delete(n.items, at, at+1)
 	if len(n.items) == 0 {
@@ -155,7 +155,7 @@ func (n *treeNode) removeChild(at int) {
 	n.keys = n.keys.without(separator)
 }
 
-// split divides a child that has become too large because key was inserted.
+// split divides the child at the given position in two, after inserting key has made the child too large.
 func (n *treeNode) split(at int, key []byte) {
 	left := n.child(at)
 	keys := left.keys.all()
@@ -212,14 +212,14 @@ func (n *treeNode) merge(at int) {
 	n.removeChild(at + 1)
 }
 
-// keyRange is the range of keys from from (inclusive) to until (exclusive). A nil bound means no limit.
+// keyRange is a range of keys that includes the bound from, but not the bound until. A nil bound means no limit.
 type keyRange struct {
 	from, until []byte
 	descending  bool // whether to visit the keys in descending order
 }
 
-// visitLeaves calls visit for each leaf that has keys in r, which are the keys at positions [first, end). If visit
-// returns false, visitLeaves stops and returns false.
+// visitLeaves calls visit for each leaf that has keys in r. The positions of those keys within the leaf are
+// [first, end). If visit returns false, visitLeaves stops and returns false.
 func (n *treeNode) visitLeaves(r keyRange, visit func(leaf *treeNode, first, end int) bool) bool {
 	if n == nil {
 		return true

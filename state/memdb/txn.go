@@ -12,13 +12,14 @@ type Txn struct {
 	trees []tree       // every index of every table
 	undo  []undoRecord // the writes since the last DiscardUndo, for RollbackTo
 
+	// Rarely read (cold) rows are eventually compressed. See packing.go.
 	coldRows []writtenRow // cold rows that haven't been handed to the packer yet
 	packer   *packer
 }
 
 // undoRecord remembers the row that a write to an index replaced.
 type undoRecord struct {
-	tree     int
+	tree     int // position in Txn.trees
 	key      []byte
 	previous any // nil if there was no row
 }
@@ -74,7 +75,7 @@ func (t *Txn) DiscardUndo() {
 }
 
 // updateIndexes updates a table's secondary indexes after previous was replaced by row. Either one can be nil. stored
-// is row in its stored form.
+// is what the indexes hold for row: either row itself or, if it's cold, a wrapper.
 func (t *Txn) updateIndexes(table AnyTable, previous, row, stored any) {
 	first, trees := table.treeRange()
 	for i := 1; i < trees; i++ {
@@ -95,16 +96,17 @@ func (t *Txn) updateIndexes(table AnyTable, previous, row, stored any) {
 	}
 }
 
-// set writes to one index, and records the write in the undo log.
+// set writes to one index, and records the write in the undo log. A nil row deletes the key.
 func (t *Txn) set(tree int, key []byte, row any) (previous any) {
 	previous = t.trees[tree].set(key, row)
 	t.undo = append(t.undo, undoRecord{tree, key, previous})
 	return previous
 }
 
+// get returns the stored row with the given key parts in one index, or nil if there is none.
 func (t *Txn) get(tree int, key []any) any {
 	var onStack [keySize]byte
-	readRows.Load().add()
+	readRows.Load().add() // for tests; see CountReads
 	return t.trees[tree].get(appendKey(onStack[:0], key))
 }
 
@@ -115,8 +117,8 @@ func (t *Txn) scan(tree int, r keyRange, wanted func(keys keyList, at int) bool)
 		root, release := t.pinTree(tree)
 		defer release()
 
-		counter := readRows.Load()
-		counter.add() // seeking to the first row counts as a read
+		counter := readRows.Load() // for tests; see CountReads
+		counter.add()              // seeking to the first row counts as a read
 		root.visitLeaves(r, func(leaf *treeNode, first, end int) bool {
 			for i := first; i < end; i++ {
 				at := r.position(i, first, end)
@@ -140,11 +142,11 @@ func (t *Txn) pinTree(tree int) (root *treeNode, release func()) {
 	pinned := &t.trees[tree]
 	owner := pinned.owner
 	if owner == nil {
-		return pinned.root, func() {}
+		return pinned.root, func() {} // writes already copy every node
 	}
 
-	// A write modifies a node in place only if it has the same owner as the tree, so clear the tree's owner. If there
-	// is a write in the meantime, it gives the tree a new owner, which release leaves alone.
+	// A write modifies a node in place only if the node has the same owner as the tree, so clear the tree's owner. The
+	// release function restores it, unless a write has given the tree a new owner in the meantime.
 	pinned.owner = nil
 	return pinned.root, func() {
 		if pinned.owner == nil {
