@@ -98,8 +98,8 @@ func (db *DB) Wait(ctx context.Context, since *Txn, tables ...string) error {
 func (db *DB) Changed(since *Txn, tables ...string) bool {
 	now := db.Read()
 	return slices.ContainsFunc(tables, func(table string) bool {
-		at := db.firstTree(table)
-		return now.trees[at].root != since.trees[at].root
+		primary := db.firstTree(table)
+		return now.trees[primary].root != since.trees[primary].root
 	})
 }
 

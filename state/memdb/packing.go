@@ -151,7 +151,7 @@ func mayMention[T any](t *Table[T], stored any, texts []string) bool {
 
 // pack compresses a cold row and drops its unpacked form. It does nothing if the row has been replaced or deleted in
 // latest, the latest version of the tables.
-func (t *Table[T]) pack(latest *Txn, stored any, with *compressor) {
+func (t *Table[T]) pack(latest *Txn, stored any, c *compressor) {
 	cold := stored.(*coldRow[T])
 	row := cold.whole.Load()
 	id := t.Indexes[0].Key(row)
@@ -169,7 +169,7 @@ func (t *Table[T]) pack(latest *Txn, stored any, with *compressor) {
 
 	// Snapshots are written from the packed form, so a compression bug would corrupt the row permanently. Drop the
 	// original only after checking that it decompresses correctly.
-	cold.packed = with.compress(data)
+	cold.packed = c.compress(data)
 	if cold.packed.holds(data) {
 		cold.whole.Store(nil)
 	}

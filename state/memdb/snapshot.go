@@ -85,7 +85,7 @@ func writeTable(out io.Writer, t AnyTable, txn *Txn) error {
 // ReadSnapshot loads a snapshot's rows into txn. If it fails, txn may contain some of them and must not be committed.
 func (s *Schema) ReadSnapshot(r io.Reader, txn ReadWriter) error {
 	in := &checksumReader{r: bufio.NewReaderSize(r, snapshotBufferSize), sum: sha256.New()}
-	dec, err := s.readTables(in, txn, "")
+	dec, err := s.readTables(in, txn, "" /* last */)
 	if errors.Is(err, errNoSnapshot) {
 		return err // this isn't a snapshot at all, so its checksum would say nothing
 	}
@@ -203,7 +203,7 @@ func (c *checksumReader) explain(cause error) error {
 	if _, err := io.Copy(io.Discard, c); err != nil {
 		return err
 	}
-	if err := c.verify(bytes.NewReader(nil)); err != nil {
+	if err := c.verify(bytes.NewReader(nil) /* ahead */); err != nil {
 		return err
 	}
 

@@ -64,7 +64,7 @@ type AnyTable interface {
 	indexKey(index int, row any) []byte
 	toStored(row any) (stored any, cold bool)
 	loadAny(stored any) any
-	pack(latest *Txn, stored any, with *compressor)
+	pack(latest *Txn, stored any, c *compressor)
 }
 
 // Get returns the row with exactly this key, or nil if there is none.

@@ -104,8 +104,9 @@ func (n *treeNode) mutableFor(o *owner) *treeNode {
 // set implements tree.set for the subtree under n, which must be mutable.
 func (n *treeNode) set(key []byte, row any) (previous any) {
 	if n.leaf {
-		at, ok := n.keys.find(key)
-		if !ok {
+		at, found := n.keys.find(key)
+		if !found {
+			// Insert a new row. tree.set has already ruled out deleting a missing key.
 			n.keys = n.keys.with(at, key)
 			n.items = slices.Concat(n.items[:at], []any{row}, n.items[at:])
 			return nil
