@@ -10,9 +10,9 @@ import (
 	"github.com/moby/sys/mountinfo"
 )
 
-// LocationProblem explains why the files in dir aren't safe there: they're in memory, or would be lost along with the data
-// directory's disk. It returns "" if they're safe, or if it can't tell. what names the files in the plural, such as
-// "snapshots".
+// LocationProblem returns a warning if the files in dir aren't safe there, because they're stored in memory or on the
+// same disk as dataDir. It returns "" if they're safe, or if it can't tell. The argument what is a plural noun for the
+// files, such as "snapshots".
 func LocationProblem(what, dir, dataDir string) string {
 	mounts, err := mountinfo.GetMounts(nil)
 	if err != nil {
@@ -71,7 +71,8 @@ func (d disks) mountOf(path string) (found *mountinfo.Info) {
 // maxDepth limits how many layers of stacked devices are followed, such as LUKS on LVM on RAID on partitions.
 const maxDepth = 10
 
-// disksOfMount returns a name for each disk that a filesystem is stored on.
+// disksOfMount returns a name for each disk that a filesystem is stored on. The names are only good for comparing with
+// each other. depth is the number of layers that have been followed so far.
 func (d disks) disksOfMount(m *mountinfo.Info, depth int) []string {
 	// Each ZFS dataset has its own device number, so go by the pool's name instead.
 	if m.FSType == "zfs" {
@@ -100,7 +101,7 @@ func (d disks) disksOfDevice(link string, depth int) (all []string) {
 		return nil
 	}
 
-	// A partition's directory is inside its disk's.
+	// For a partition, use the whole disk. In sysfs, that's the parent directory.
 	if _, err := os.Stat(filepath.Join(device, "partition")); err == nil {
 		device = filepath.Dir(device)
 	}

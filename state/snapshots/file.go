@@ -14,15 +14,17 @@ import (
 	"berth/state"
 )
 
-// File is a snapshot file that's ready to be written, any number of times.
+// File is a snapshot that's ready to be written: a header, followed by the encoded state. It can be written any number
+// of times.
 type File struct {
 	Header      model.SnapshotHeader
 	state       *state.Snapshot
 	headerLines []byte
 }
 
-// New prepares a snapshot file for view, taken in the given Raft term. It encodes the whole state once, to compute the
-// size and checksum for the header. Write encodes it again, so that there's never a copy in memory.
+// New prepares a snapshot of the state in view, taken in the given Raft term. It encodes the whole state once, to
+// compute the size and checksum for the header. Write encodes the state again, so that the encoded form is never held
+// in memory.
 func New(view state.View, term uint64, now time.Time) (*File, error) {
 	c := view.Cluster()
 	if c == nil {
@@ -60,7 +62,7 @@ func New(view state.View, term uint64, now time.Time) (*File, error) {
 }
 
 // releaseOf returns the berthd release that the servers run. During an upgrade, it's the release of the server that
-// supports the lowest cluster version.
+// supports the lowest cluster version (the version of the data format).
 func releaseOf(view state.View) string {
 	var oldest model.NodeFacts
 	for n := range view.Nodes() {

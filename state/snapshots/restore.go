@@ -18,11 +18,14 @@ import (
 
 // Target is the cluster that's being restored.
 type Target interface {
+	// Propose appends a command to the Raft log and returns the result of applying it.
 	Propose(ctx context.Context, cmd state.Command, by state.Caller) (state.Result, error)
+
+	// Consistent returns an up-to-date view of the cluster's state.
 	Consistent(ctx context.Context) (state.View, error)
 
-	// Missing returns those of the given sealing keys, which encrypt secrets, that this server doesn't have. file is
-	// the path where it keeps its sealing keys.
+	// Missing reports which of the given sealing keys, which encrypt secrets, this server doesn't have. file is the
+	// path where the server keeps its sealing keys.
 	Missing(keys []string) (missing []string, file string)
 }
 
@@ -35,14 +38,15 @@ func PlanRestore(ctx context.Context, c Target, file io.Reader) (*model.RestoreR
 	return checkFile(ctx, c, file, io.Discard)
 }
 
-// Restore replaces the cluster's state with the state in a snapshot file. The file is first uploaded in a series of log
-// entries, and a final entry then makes the whole change at once.
+// Restore replaces the cluster's state with the state in a snapshot file. The file is first uploaded in parts, one per
+// Raft log entry. A final entry then makes the whole change at once.
 func Restore(ctx context.Context, c Target, by state.Caller, file io.Reader) (*model.RestoreResult, error) {
 	parts := &partSender{ctx: ctx, cluster: c, id: by.RequestID, sum: sha256.New()}
 
 	// If the restore fails, the uploaded parts are of no use and would only take up space in the state.
 	abort := func(err error) error { return errors.Join(err, parts.discard()) }
 
+	// Check the file, and upload it as it's read.
 	plan, err := checkFile(ctx, c, file, parts)
 	if err != nil {
 		return nil, abort(err)
@@ -131,7 +135,7 @@ func (s *partSender) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// flush sends the last, partial part.
+// flush sends any remaining buffered data as the last part.
 func (s *partSender) flush() error {
 	if len(s.part) == 0 {
 		return nil
@@ -161,10 +165,11 @@ func (s *partSender) discard() error {
 		return nil
 	}
 
-	// The restore may have failed because its context was canceled, so don't depend on that.
+	// The restore may have failed because its context was canceled, so ignore that cancellation.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), discardTimeout)
 	defer cancel()
 
+	// A LoadSnapshot without data discards the parts uploaded so far.
 	if err := s.propose(ctx, &state.LoadSnapshot{Restore: s.id}); err != nil {
 		return fmt.Errorf("can't discard the uploaded snapshot (the next leader will clean it up): %w", err)
 	}

@@ -40,8 +40,8 @@ type Schedule struct {
 	config     ScheduleConfig      // used only by Run's goroutine
 	changed    chan ScheduleConfig // holds the latest configuration until Run picks it up
 	log        *slog.Logger
-	view       func() state.View
-	term       func() uint64
+	view       func() state.View     // returns the current state
+	term       func() uint64         // returns the current Raft term
 	latestUnix atomic.Int64          // Unix time of the latest snapshot, or 0 if there is none yet
 	lastErr    atomic.Pointer[error] // why the last attempt failed, or nil if it didn't
 }
@@ -103,7 +103,8 @@ func (s *Schedule) RunOnce(now time.Time) (wait time.Duration) {
 		due := time.Unix(latest, 0).Add(s.config.Interval)
 		wait = due.Sub(now)
 
-		// A longer wait means that a wrong clock dated the latest snapshot in the future. That mustn't delay the next.
+		// Wait until the snapshot is due. But a wait longer than the interval means that a wrong clock dated the latest
+		// snapshot in the future, so write one now in that case.
 		if wait > 0 && wait <= s.config.Interval {
 			return wait
 		}
@@ -182,7 +183,7 @@ func (s *Schedule) prune(now time.Time) error {
 		names = slices.Concat(names[firstInFuture:], names[:firstInFuture])
 	}
 
-	// Remove as much as possible, even after an error.
+	// Drafts are the incomplete files of interrupted writes. Remove as much as possible, even after an error.
 	drafts, err := filepath.Glob(filepath.Join(s.config.Dir, "berth-*.snapshot.new-*"))
 	errs := []error{err}
 	for _, draft := range drafts {
