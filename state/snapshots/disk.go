@@ -37,8 +37,8 @@ func (d disks) locationProblem(what, dir, dataDir string) string {
 		return fmt.Sprintf("%s in %s are stored in memory (%s) and won't survive a reboot", what, dir, mount.FSType)
 	}
 
-	dataDisks := d.disksOfMount(dataMount, 0)
-	for _, disk := range d.disksOfMount(mount, 0) {
+	dataDisks := d.disksOfMount(dataMount, 0 /* depth */)
+	for _, disk := range d.disksOfMount(mount, 0 /* depth */) {
 		if slices.Contains(dataDisks, disk) {
 			return fmt.Sprintf("%s in %s are on the same disk as the data directory", what, dir)
 		}
@@ -95,7 +95,7 @@ func (d disks) disksOfMount(m *mountinfo.Info, depth int) []string {
 }
 
 // disksOfDevice returns a block device and all the disks underneath it. link is the device's symlink in sysfs.
-func (d disks) disksOfDevice(link string, depth int) (all []string) {
+func (d disks) disksOfDevice(link string, depth int) (names []string) {
 	device, err := filepath.EvalSymlinks(link)
 	if err != nil || depth > maxDepth {
 		return nil
@@ -109,14 +109,14 @@ func (d disks) disksOfDevice(link string, depth int) (all []string) {
 	// A loop device is stored wherever its backing file is.
 	if file, err := os.ReadFile(filepath.Join(device, "loop/backing_file")); err == nil { // #nosec G304 -- in sysfs
 		if m := d.mountOf(strings.TrimSpace(string(file))); m != nil {
-			all = d.disksOfMount(m, depth+1)
+			names = d.disksOfMount(m, depth+1)
 		}
 	}
 
 	// A stacked device, such as LVM or RAID, links to the devices below it.
-	lower, _ := filepath.Glob(filepath.Join(device, "slaves/*")) // fails only if the pattern is invalid
-	for _, link := range lower {
-		all = append(all, d.disksOfDevice(link, depth+1)...)
+	lowerLinks, _ := filepath.Glob(filepath.Join(device, "slaves/*")) // fails only if the pattern is invalid
+	for _, lower := range lowerLinks {
+		names = append(names, d.disksOfDevice(lower, depth+1)...)
 	}
-	return append(all, device)
+	return append(names, device)
 }

@@ -69,7 +69,8 @@ func releaseOf(view state.View) string {
 		if n.Role != model.NodeServer || n.Facts.ClusterVersion < view.Cluster().Version {
 			continue
 		}
-		if oldest.ClusterVersion == 0 || n.Facts.ClusterVersion < oldest.ClusterVersion {
+		noneYet := oldest.ClusterVersion == 0
+		if noneYet || n.Facts.ClusterVersion < oldest.ClusterVersion {
 			oldest = n.Facts
 		}
 	}
