@@ -2,6 +2,7 @@ package statetest
 
 import "berth/state/memdb"
 
-// In tests, every cold row is packed immediately. That exposes code that wrongly assumes that such rows stay unpacked,
-// for example by comparing them by pointer.
+// memdb compresses (packs) rows that are rarely read, and decodes a fresh copy when one is read. It normally spares the
+// newest such rows, but in tests it packs them all immediately. That exposes code that wrongly assumes that a row stays
+// unpacked, for example by comparing rows by pointer.
 func init() { memdb.UnpackedRows = 0 }

@@ -63,12 +63,14 @@ func PlaceRun(run string, at state.Suggestion) *state.PlaceRuns {
 }
 
 // NewID returns an ID for an object that the next entry creates. Like a UUIDv7, it sorts after earlier IDs of its kind,
-// but it's the same every time the test runs. kind must be a hexadecimal digit.
+// but it's the same every time the test runs. kind is a hexadecimal digit that tells apart the IDs of different kinds
+// of objects.
 func (s *Store) NewID(kind rune) string {
 	return fmt.Sprintf("01980000-0000-7000-800%c-%012d", kind, s.Index+1)
 }
 
-// AssignIDs fills in the IDs of the objects that cmd creates, as the leader would.
+// AssignIDs fills in the IDs of the objects that cmd creates, as the leader would. The letters passed to NewID are
+// arbitrary, but differ between objects that the same command creates.
 func (s *Store) AssignIDs(cmd state.Command) {
 	id := s.NewID
 	switch cmd := cmd.(type) {
