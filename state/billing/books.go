@@ -42,7 +42,7 @@ type Books struct {
 
 	// Caches.
 	scopes    map[[2]string]*budgetScope   // each user's budgets, keyed by workspace and user
-	latest    *budgetScope                 // the scope used last, which saves lookups in scopes and totals
+	lastScope *budgetScope                 // the scope used last, which saves lookups in scopes and totals
 	forecasts map[budget]*Shortfall        // used by ShortfallsOf, and only set in read-only books
 	months    map[totalsKey][]*DailyTotals // used by sumTotals, keyed by the first day of the month
 
@@ -105,7 +105,7 @@ func Open(state State, out memdb.ReadWriter, at time.Time, index uint64) *Books 
 // LimitsChanged drops the cached budgets. Call it after changing a workspace or the cluster in the same log entry.
 func (b *Books) LimitsChanged() {
 	b.scopes = map[[2]string]*budgetScope{}
-	b.latest = nil
+	b.lastScope = nil
 }
 
 // openRow returns the working copy of a row, which the caller can modify and Flush writes. opened holds the copies made

@@ -135,9 +135,9 @@ const (
 	forever period = ""
 )
 
-// around returns the first day of the period that contains day, and the first day of the next period. If p is forever,
+// bounds returns the first day of the period that contains day, and the first day of the next period. If p is forever,
 // both are 0.
-func (p period) around(day model.Day) (first, next model.Day) {
+func (p period) bounds(day model.Day) (first, next model.Day) {
 	switch p {
 	case daily:
 		return day, day + 1
@@ -160,7 +160,7 @@ type budgetScope struct {
 
 // budgetScope returns the cached scope of a user in a workspace, creating it if necessary.
 func (b *Books) budgetScope(workspace, user string) *budgetScope {
-	if s := b.latest; s != nil && s.workspace.ID == workspace && s.user == user {
+	if s := b.lastScope; s != nil && s.workspace.ID == workspace && s.user == user {
 		return s
 	}
 
@@ -170,7 +170,7 @@ func (b *Books) budgetScope(workspace, user string) *budgetScope {
 		scope = newBudgetScope(b.state, workspace, user)
 		b.scopes[key] = scope
 	}
-	b.latest = scope
+	b.lastScope = scope
 	return scope
 }
 
@@ -243,7 +243,7 @@ func (l *budget) leftWithCommitted(b *Books, day model.Day, committed int64) int
 	// half of what a shared budget would have left without them, and what they've already used counts against that
 	// half. See Claim.
 	if l.isHalved(b) {
-		return (left - l.claimed(b, day)) / 2
+		return (left - l.usedByExternalRuns(b, day)) / 2
 	}
 	return left
 }
@@ -257,7 +257,7 @@ func (l *budget) affordableUntil(b *Books, s span) int64 {
 	periodDay := model.Day(0)
 	for from := s.from; from < s.to; {
 		day, end := s.segment(from)
-		if firstDay, _ := l.period.around(day); firstDay > periodDay {
+		if firstDay, _ := l.period.bounds(day); firstDay > periodDay {
 			periodFrom = from
 			periodDay = firstDay
 		}
@@ -272,7 +272,7 @@ func (l *budget) affordableUntil(b *Books, s span) int64 {
 
 		// Subtract what the earlier days of s take from the same period.
 		left -= model.Cost(s.rate, from) - model.Cost(s.rate, periodFrom)
-		if s.sparesOpenEndedRuns {
+		if s.leavesMoneyForOpenEnded {
 			// A new commitment must leave money for active runs without a known end, such as notebooks.
 			left -= l.costOfOpenEndedRuns(b, day, s)
 		}

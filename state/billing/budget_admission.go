@@ -144,7 +144,7 @@ func (l *budget) insufficientError(b *Books, w *model.Workspace, needs string, w
 		cause = needs + ", but " + cause
 	}
 	if l.period != forever {
-		_, next := l.period.around(day)
+		_, next := l.period.bounds(day)
 		cause += " (resets at " + words.Time(next.Start()) + ")"
 	}
 	err := model.Errorf(l.code, "insufficient budget: %s", cause).Advise("%s", l.explainHalf(b))

@@ -35,10 +35,10 @@ func (l *budget) isHalved(b *Books) bool {
 	}
 }
 
-// claimed returns how much of the budget external runs have already spent or reserved. For the cluster's budgets and
-// for a workspace's spending limit (the budget that never resets), that includes everyone's external runs. For other
-// budgets, it includes only the runs of the user in the current claim.
-func (l *budget) claimed(b *Books, day model.Day) int64 {
+// usedByExternalRuns returns how much of the budget external runs have already spent or reserved. For the cluster's
+// budgets and for a workspace's spending limit (the budget that never resets), that includes everyone's external runs.
+// For other budgets, it includes only the runs of the user in the current claim.
+func (l *budget) usedByExternalRuns(b *Books, day model.Day) int64 {
 	switch {
 	case l.period == forever:
 		return b.openAccount(l.workspace).GenerationExternal

@@ -75,7 +75,7 @@ var CommittedSums = memdb.NewTable("commitments", func(s *CommittedSum) []byte {
 // committedSum returns the working copy of the row that sums the budget's commitments in the period that contains day.
 func (l *budget) committedSum(b *Books, day model.Day) *CommittedSum {
 	k := SumKey{Kind: l.kind, Workspace: l.workspace, Holder: l.user}
-	k.FirstDay, _ = l.period.around(day)
+	k.FirstDay, _ = l.period.bounds(day)
 	if l.job != nil {
 		k.Holder = l.job.ID
 	}
@@ -183,11 +183,11 @@ func (b *Books) extendCommitment(m *Meter, ms int64) {
 	// Check that the budgets can pay for the added time. Time that's already committed or granted isn't added.
 	end := min(c.EndMS+ms, m.ChargedMS+maxCommitmentMS)
 	added := span{
-		rate:                m.Rate,
-		from:                min(end, max(c.EndMS, m.GrantedMS)),
-		to:                  end,
-		startedAtMS:         c.StartedAtMS,
-		sparesOpenEndedRuns: true,
+		rate:                    m.Rate,
+		from:                    min(end, max(c.EndMS, m.GrantedMS)),
+		to:                      end,
+		startedAtMS:             c.StartedAtMS,
+		leavesMoneyForOpenEnded: true,
 	}
 	budgets := b.budgetsOf(m.Workspace, m.User, m.Job)
 	if _, short := b.affordableUntil(budgets, added, end); short != nil {
@@ -211,7 +211,7 @@ func (l *budget) costOfOpenEndedRuns(b *Books, day model.Day, job span) int64 {
 	from := now + msPerHour
 	to := now + msPerDay
 	if l.period != forever {
-		first, next := l.period.around(day)
+		first, next := l.period.bounds(day)
 		from = max(from, first.StartMS())
 		to = min(to, next.StartMS())
 	}

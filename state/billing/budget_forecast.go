@@ -17,11 +17,11 @@ import (
 // For the rest of today, only expenses count. On each later day, a workspace is expected to spend the sum of its
 // expenses or its usual cost, whichever is more. Costs are capped at each budget's limit.
 type Forecast struct {
-	now      *Books // the actual totals
-	then     *Books // the predicted totals: a private copy of now with the expected costs added
-	spenders []*spender
-	rates    map[totalsKey]int64  // current spending in micro-USD per hour; the keys have no day
-	usedUpAt map[budget]time.Time // when each budget is expected to run out; has no entry for a budget that will last
+	actual    *Books // the actual totals
+	predicted *Books // the predicted totals: a private copy of actual with the expected costs added
+	spenders  []*spender
+	rates     map[totalsKey]int64  // current spending in micro-USD per hour; the keys have no day
+	usedUpAt  map[budget]time.Time // when each budget is expected to run out; has no entry for a budget that will last
 }
 
 // usualDays is how many past days are averaged to get the usual daily cost.
@@ -48,7 +48,12 @@ type spender struct {
 
 // Forecast returns the forecast for the whole cluster. The forecast is only shown to users, and never limits a run.
 func (b *Books) Forecast(expenses []Expense) *Forecast {
-	f := &Forecast{now: b, then: Read(b.state, b.at), rates: map[totalsKey]int64{}, usedUpAt: map[budget]time.Time{}}
+	f := &Forecast{
+		actual:    b,
+		predicted: Read(b.state, b.at),
+		rates:     map[totalsKey]int64{},
+		usedUpAt:  map[budget]time.Time{},
+	}
 	f.findSpenders(expenses)
 
 	// Predict the rest of today from the expenses alone.
@@ -119,8 +124,8 @@ func (f *Forecast) findSpenders(expenses []Expense) {
 	}
 
 	// Work out each user's usual daily cost, except in workspaces that can't start runs.
-	state := f.now.state
-	today := model.DayOf(f.now.at)
+	state := f.actual.state
+	today := model.DayOf(f.actual.at)
 	for account := range Accounts.Scan(state, "id") {
 		w := state.Workspace(account.Workspace)
 		oldest := memdb.First(Totals.Scan(state, "id", string(WorkspaceLevel), account.Workspace))
@@ -171,7 +176,7 @@ func (f *Forecast) spend(from, until time.Time) {
 	spendersOf := map[budget][]*spender{}
 	for _, s := range f.spenders {
 		s.cost = s.costBetween(from, until)
-		for _, l := range f.then.budgetScope(s.workspace, s.user).budgets {
+		for _, l := range f.predicted.budgetScope(s.workspace, s.user).budgets {
 			if spendersOf[l] == nil {
 				budgets = append(budgets, l)
 			}
@@ -190,15 +195,15 @@ func (f *Forecast) spend(from, until time.Time) {
 
 	// Record the costs as spent. addMoney takes a meter only to learn who pays.
 	for _, s := range f.spenders {
-		generation := f.then.budgetScope(s.workspace, s.user).generation()
+		generation := f.predicted.budgetScope(s.workspace, s.user).generation()
 		payer := &Meter{Workspace: s.workspace, User: s.user}
-		f.then.addMoney(payer, model.DayOf(from), generation, 0 /* reserved */, s.cost)
+		f.predicted.addMoney(payer, model.DayOf(from), generation, 0 /* reserved */, s.cost)
 	}
 }
 
 // limitCosts scales the spenders' costs down to what's left of the budget, and records when the budget runs out.
 func (f *Forecast) limitCosts(l budget, spenders []*spender, from, until time.Time) {
-	spent, _ := l.used(f.then, model.DayOf(from))
+	spent, _ := l.used(f.predicted, model.DayOf(from))
 	left := max(0, l.limit-spent)
 
 	var wanted int64
@@ -211,7 +216,7 @@ func (f *Forecast) limitCosts(l budget, spenders []*spender, from, until time.Ti
 
 	// Record the first time that the budget runs out. For a daily budget, only today is of interest.
 	_, recorded := f.usedUpAt[l]
-	today := from.Equal(f.now.at)
+	today := from.Equal(f.actual.at)
 	if !recorded && (l.period != daily || today) {
 		f.usedUpAt[l] = timeToSpend(left, spenders, from, until)
 	}
@@ -239,7 +244,7 @@ func timeToSpend(amount int64, spenders []*spender, from, until time.Time) time.
 // viewer, and determines which per-user budgets are included.
 func (f *Forecast) Spending(workspaces []*model.Workspace, user string) *model.Spending {
 	out := &model.Spending{
-		At:      f.now.at,
+		At:      f.actual.at,
 		Day:     f.sumPeriod(workspaces, daily),
 		Month:   f.sumPeriod(workspaces, monthly),
 		Budgets: []model.BudgetForecast{},
@@ -250,7 +255,7 @@ func (f *Forecast) Spending(workspaces []*model.Workspace, user string) *model.S
 
 	// add lists the budget of kind k, if it has a limit. holder is the user for a per-user budget, and otherwise empty.
 	add := func(k *budgetKind, w *model.Workspace, holder string) {
-		l, ok := k.budgetOf(f.now.state, w, holder)
+		l, ok := k.budgetOf(f.actual.state, w, holder)
 		if !ok {
 			return
 		}
@@ -261,9 +266,9 @@ func (f *Forecast) Spending(workspaces []*model.Workspace, user string) *model.S
 			return
 		}
 
-		forecast, _ := l.used(f.then, model.DayOf(f.now.at))
+		forecast, _ := l.used(f.predicted, model.DayOf(f.actual.at))
 		out.Budgets = append(out.Budgets, model.BudgetForecast{
-			BudgetUsage: l.usage(f.now, true /* hasLimit */),
+			BudgetUsage: l.usage(f.actual, true /* hasLimit */),
 			Workspace:   l.workspace,
 			Rate:        f.rates[totalsKey{level: l.level, workspace: l.workspace, user: l.user}],
 			Forecast:    forecast,
@@ -286,7 +291,7 @@ func (f *Forecast) Spending(workspaces []*model.Workspace, user string) *model.S
 
 			// For a per-user budget, consider the viewer and everyone who has used it today. For any other budget,
 			// holders is a single empty name.
-			holders := f.now.usersOf(k, w.ID)
+			holders := f.actual.usersOf(k, w.ID)
 			if k.level == UserLevel && !slices.Contains(holders, user) {
 				holders = append(holders, user)
 			}
@@ -300,8 +305,8 @@ func (f *Forecast) Spending(workspaces []*model.Workspace, user string) *model.S
 
 // sumPeriod returns the workspaces' combined spending, forecast and limit for the current day or month.
 func (f *Forecast) sumPeriod(workspaces []*model.Workspace, p period) model.SpendingPeriod {
-	today := model.DayOf(f.now.at)
-	first, next := p.around(today)
+	today := model.DayOf(f.actual.at)
+	first, next := p.bounds(today)
 	sum := model.SpendingPeriod{From: first.Start(), Until: next.Start()}
 
 	// The limit that's reported comes from the workspaces that are expected to spend anything this month, or from all
@@ -309,9 +314,9 @@ func (f *Forecast) sumPeriod(workspaces []*model.Workspace, p period) model.Spen
 	var spending []*model.Workspace
 	for _, w := range workspaces {
 		key := totalsKey{level: WorkspaceLevel, workspace: w.ID, day: today}
-		sum.Spent += f.now.sumTotals(key, p).Spent
-		sum.Forecast += f.then.sumTotals(key, p).Spent
-		if f.then.sumTotals(key, monthly).Spent > 0 {
+		sum.Spent += f.actual.sumTotals(key, p).Spent
+		sum.Forecast += f.predicted.sumTotals(key, p).Spent
+		if f.predicted.sumTotals(key, monthly).Spent > 0 {
 			spending = append(spending, w)
 		}
 	}
@@ -341,9 +346,9 @@ func (f *Forecast) sumPeriod(workspaces []*model.Workspace, p period) model.Spen
 func (f *Forecast) jointLimit(k *budgetKind, workspaces []*model.Workspace) (limit *int64, usedUpAt time.Time) {
 	var sum, spent int64
 	someRemains := false
-	today := model.DayOf(f.now.at)
+	today := model.DayOf(f.actual.at)
 	for _, w := range workspaces {
-		l, ok := k.budgetOf(f.now.state, w, "")
+		l, ok := k.budgetOf(f.actual.state, w, "")
 		if !ok {
 			return nil, time.Time{}
 		}
@@ -353,7 +358,7 @@ func (f *Forecast) jointLimit(k *budgetKind, workspaces []*model.Workspace) (lim
 		} else {
 			sum = min(sum+l.limit, model.MaxMoney)
 		}
-		spent += f.then.sumTotals(totalsKey{level: WorkspaceLevel, workspace: w.ID, day: today}, monthly).Spent
+		spent += f.predicted.sumTotals(totalsKey{level: WorkspaceLevel, workspace: w.ID, day: today}, monthly).Spent
 
 		at := f.usedUpAt[l]
 		if at.IsZero() {
@@ -364,7 +369,7 @@ func (f *Forecast) jointLimit(k *budgetKind, workspaces []*model.Workspace) (lim
 	}
 
 	if k.level == ClusterLevel {
-		cluster := f.then.sumTotals(totalsKey{level: ClusterLevel, day: today}, monthly)
+		cluster := f.predicted.sumTotals(totalsKey{level: ClusterLevel, day: today}, monthly)
 		if spent < cluster.Spent {
 			return nil, time.Time{} // other workspaces spend the rest
 		}

@@ -78,8 +78,8 @@ func (b *Books) planCommitment(run *model.Run, rate int64) (int64, *model.Error)
 	return 0, f.findDenial(model.DefaultLeaseDuration.Milliseconds(), hasRestarts)
 }
 
-// askedMS returns the max duration that a job's owner asked for, or 0 if they didn't set one.
-func (f *funding) askedMS(run *model.Run) int64 {
+// requestedMS returns the max duration that a job's owner asked for, or 0 if they didn't set one.
+func (f *funding) requestedMS(run *model.Run) int64 {
 	seconds := run.RequestedDuration(f.state.Instance(run.Instance))
 	return min(seconds*1000, maxCommitmentMS)
 }
@@ -87,7 +87,7 @@ func (f *funding) askedMS(run *model.Run) int64 {
 // planRestart returns the length of the commitment for a job that restarts on the same node and GPUs. Such a job
 // doesn't wait for a full commitment, but continues with whatever money is left.
 func (f *funding) planRestart() int64 {
-	length := f.askedMS(f.run)
+	length := f.requestedMS(f.run)
 	neverAffordable := func(l budget) bool { return l.costInPeriod(f.rate, length) > l.limit }
 	if f.run.Kind != model.KindJob || slices.ContainsFunc(f.budgets, neverAffordable) {
 		return 0
@@ -101,7 +101,7 @@ func (f *funding) planRestart() int64 {
 func (f *funding) plan() (committedMS int64, denial *model.Error) {
 	// The job's length is its max duration, or else what earlier tasks of its array suggest. It's 0 if unknown.
 	shortest, expected := f.measuredLengths()
-	length := cmp.Or(f.askedMS(f.run), expected)
+	length := cmp.Or(f.requestedMS(f.run), expected)
 
 	// A budget may be unable to pay for the max duration even if the job waits, because there are no other jobs to
 	// wait for or the budget is too small. In that case, an array task asks only for its expected length.
@@ -123,7 +123,7 @@ func (f *funding) plan() (committedMS int64, denial *model.Error) {
 
 	// The job also waits if today's daily budget can't pay for its length (or even its first hour), but tomorrow's
 	// could. It never waits for next month, because a max duration is often far above the actual length.
-	hasMaxDuration := f.askedMS(f.run) != 0
+	hasMaxDuration := f.requestedMS(f.run) != 0
 	if !hasMaxDuration {
 		length = cmp.Or(shortest, msPerHour)
 	}
@@ -217,7 +217,7 @@ func (f *funding) findShortBudget(length int64, matches func(*budget) bool) *bud
 	for i, l := range f.budgets {
 		// Leave money for the jobs that are about to restart. l is a copy, so the real limit doesn't change.
 		for _, r := range f.restartsUnder(&l) {
-			restartMS := cmp.Or(f.askedMS(r), assumedLengthMS)
+			restartMS := cmp.Or(f.requestedMS(r), assumedLengthMS)
 			l.limit -= l.costInPeriod(r.Rate, restartMS)
 		}
 
@@ -230,7 +230,7 @@ func (f *funding) findShortBudget(length int64, matches func(*budget) bool) *bud
 
 // spanOf returns the span for a new commitment that starts now.
 func (f *funding) spanOf(length int64) span {
-	return span{rate: f.rate, to: length, startedAtMS: f.at.UnixMilli(), sparesOpenEndedRuns: true}
+	return span{rate: f.rate, to: length, startedAtMS: f.at.UnixMilli(), leavesMoneyForOpenEnded: true}
 }
 
 // restartsUnder returns the restarting jobs that l pays for.

@@ -68,7 +68,7 @@ func (b *Books) ShortfallsOf(run string) []Shortfall {
 	// cases, a budget's forecast is the same for every run, so it's cached.
 	fullyCommitted := m.MaxDurationMS > 0 && m.Commitment.EndMS >= m.MaxDurationMS
 	forecast := func(l *budget, w *model.Workspace) *Shortfall {
-		if fullyCommitted && l.keepsCommitments(b) {
+		if fullyCommitted && l.coversCommitments(b) {
 			return nil
 		}
 		s, ok := b.forecasts[*l]
@@ -89,9 +89,9 @@ func (b *Books) ShortfallsOf(run string) []Shortfall {
 	return shortfalls
 }
 
-// keepsCommitments reports whether the budget still covers the money that it has set aside for jobs today and tomorrow.
-// It may not if its limit was lowered.
-func (l *budget) keepsCommitments(b *Books) bool {
+// coversCommitments reports whether the budget still covers the money that it has set aside for jobs today and
+// tomorrow. It may not if its limit was lowered.
+func (l *budget) coversCommitments(b *Books) bool {
 	today := model.DayOf(b.at)
 	return l.left(b, today) >= 0 && l.left(b, today+1) >= 0
 }
@@ -127,8 +127,8 @@ func (b *Books) shortfalls(
 // unreserved money after that.
 func (l *budget) forecast(b *Books, w *model.Workspace, demands []Demand) *Shortfall {
 	day := model.DayOf(b.at)
-	_, next := l.period.around(day)
-	_, afterNext := l.period.around(next)
+	_, next := l.period.bounds(day)
+	_, afterNext := l.period.bounds(next)
 
 	// All times are in ms from now. The current period ends at reset, and the following one at nextReset.
 	reset := next.Start().Sub(b.at).Milliseconds()

@@ -75,7 +75,7 @@ func (l *budget) usage(b *Books, hasLimit bool) model.BudgetUsage {
 
 	switch {
 	case l.period != forever:
-		first, next := l.period.around(day)
+		first, next := l.period.bounds(day)
 		u.Day = first
 		u.ResetsAt = next.Start()
 	case hasLimit:

@@ -40,7 +40,7 @@ func (b *Books) Start(m *Meter, heartbeat *model.BootTimestamp, bootID string) {
 		GrantNumber: 1,
 		GrantedMS:   granted,
 		PaidUntil:   b.at.Add(millis(granted)),
-		IsDeadline:  r.deadline,
+		IsDeadline:  r.isDeadline,
 	}
 	if heartbeat != nil && heartbeat.BootID == bootID {
 		m.Lease.End = model.BootTimestamp{BootID: bootID, BoottimeMS: heartbeat.BoottimeMS + granted}
@@ -48,7 +48,7 @@ func (b *Books) Start(m *Meter, heartbeat *model.BootTimestamp, bootID string) {
 
 	m.AssignedAt = b.at
 	m.LeaseIndex = b.index
-	m.DeadlineConfirmed = r.deadline // a node doesn't start a run until the guard has its deadline
+	m.DeadlineConfirmed = r.isDeadline // a node doesn't start a run until the guard has its deadline
 	Meters.Put(b.out, m)
 }
 
@@ -69,7 +69,7 @@ func (m *Meter) leaseSlackMS() int64 {
 type renewal struct {
 	span       span    // the time to reserve
 	extendedMS int64   // the lifetime at which the lease ends if that's past span, or else 0 (see Meter.ExtendedMS)
-	deadline   bool    // whether the guard must enforce the lease
+	isDeadline bool    // whether the guard must enforce the lease
 	deniedBy   *budget // the first budget that can't pay for the shortest grant, if any
 }
 
@@ -79,7 +79,7 @@ func (b *Books) planRenewal(m *Meter, lifetime int64) renewal {
 	end := b.limitToPortion(m, lifetime, m.nextGrantEnd(lifetime))
 	canFailOver := m.FailoverMS > 0 && b.state.HasSeveralNodes()
 	limited := m.Rate > 0 && len(budgets) > 0
-	r := renewal{span: m.spanUntil(end, lifetime, b.at), deadline: canFailOver || limited}
+	r := renewal{span: m.spanUntil(end, lifetime, b.at), isDeadline: canFailOver || limited}
 
 	// The containers (ranks) of a gang need each other. So a rank gets only as much time as the budgets can give to all
 	// ranks, and they all run out together.
@@ -89,7 +89,7 @@ func (b *Books) planRenewal(m *Meter, lifetime int64) renewal {
 			// This is the first grant. The ranks that were placed earlier already have theirs.
 			wholeGang.rate += m.otherRanksRate
 		} else {
-			wholeGang.rate += b.otherRanksRate(m, end)
+			wholeGang.rate += b.unrenewedRanksRate(m, end)
 		}
 	}
 
@@ -100,15 +100,15 @@ func (b *Books) planRenewal(m *Meter, lifetime int64) renewal {
 
 	// If the budgets can pay for the whole grant, an enforced lease may extend past it, so that the run can outlast an
 	// outage.
-	if r.deadline && r.span.to == end {
+	if r.isDeadline && r.span.to == end {
 		r.extendedMS = b.planExtension(m, lifetime, r.span)
 	}
 	return r
 }
 
-// otherRanksRate returns the combined hourly rate of the other ranks in m's gang that haven't been renewed yet. Those
-// are the ranks whose grant ends closer to m's old grant, m.GrantedMS, than to its new one, end.
-func (b *Books) otherRanksRate(m *Meter, end int64) (rate int64) {
+// unrenewedRanksRate returns the combined hourly rate of the other ranks in m's gang that haven't been renewed yet.
+// Those are the ranks whose grant ends closer to m's old grant, m.GrantedMS, than to its new one, end.
+func (b *Books) unrenewedRanksRate(m *Meter, end int64) (rate int64) {
 	for _, run := range b.state.Gang(m.Gang) {
 		other := Meters.Get(b.state, run.ID)
 		if other == nil || other.Run == m.Run {
@@ -135,7 +135,7 @@ func (m *Meter) isRenewalDue(heartbeat model.BootTimestamp, lifetime int64, r *r
 	if elapsed <= 0 {
 		return false
 	}
-	if r.deadline != lease.IsDeadline {
+	if r.isDeadline != lease.IsDeadline {
 		return true
 	}
 
@@ -294,8 +294,8 @@ func (b *Books) grant(m *Meter, plan renewal, heartbeat model.BootTimestamp, lif
 	// because it's still starting or has lost time to a broken GPU.
 	keepsEnd := denied && sameBoot && lifetime > 0 && !shortened && !m.isPostponed(heartbeat, lifetime)
 	if keepsEnd {
-		if lease.IsDeadline != plan.deadline {
-			lease.IsDeadline = plan.deadline
+		if lease.IsDeadline != plan.isDeadline {
+			lease.IsDeadline = plan.isDeadline
 			m.LeaseIndex = b.index
 		}
 		return
@@ -314,7 +314,7 @@ func (b *Books) grant(m *Meter, plan renewal, heartbeat model.BootTimestamp, lif
 	}
 
 	// Nodes are only told about leases that are deadlines.
-	if lease.IsDeadline || plan.deadline {
+	if lease.IsDeadline || plan.isDeadline {
 		m.LeaseIndex = b.index
 	}
 
@@ -323,7 +323,7 @@ func (b *Books) grant(m *Meter, plan renewal, heartbeat model.BootTimestamp, lif
 		GrantNumber: lease.GrantNumber + 1,
 		GrantedMS:   granted,
 		PaidUntil:   b.at.Add(millis(granted)),
-		IsDeadline:  plan.deadline,
+		IsDeadline:  plan.isDeadline,
 		End:         end,
 		IsShortened: shortened || (lease.IsShortened && !m.DeadlineConfirmed),
 	}
@@ -366,7 +366,7 @@ func (b *Books) Leases(heartbeat model.Heartbeat) []LeaseState {
 
 		plan := b.planRenewal(m, lifetime)
 		denied := plan.deniedBy != nil
-		newDenial := denied && (m.DenialCode != plan.deniedBy.code || plan.deadline != m.Lease.IsDeadline)
+		newDenial := denied && (m.DenialCode != plan.deniedBy.code || plan.isDeadline != m.Lease.IsDeadline)
 		confirms := !m.DeadlineConfirmed && m.confirmsDeadline(heartbeat.Stamp, &r)
 
 		// If the lease has no end in this boot, or the run is still starting, a renewal sets the end even if the

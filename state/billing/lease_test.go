@@ -61,8 +61,8 @@ func TestRenewalIsDue(t *testing.T) {
 		{"a quarter, denied", boot(5250), 0, denied, true},
 		{"same end", boot(5250), 4250, more, false},
 		{"end 1ms later", boot(5250), 4249, more, true},
-		{"becomes a deadline", boot(5001), 0, renewal{deadline: true}, true},
-		{"becomes a deadline, answered heartbeat", boot(5000), 0, renewal{deadline: true}, false},
+		{"becomes a deadline", boot(5001), 0, renewal{isDeadline: true}, true},
+		{"becomes a deadline, answered heartbeat", boot(5000), 0, renewal{isDeadline: true}, false},
 		{"other boot", model.BootTimestamp{BootID: "c"}, 0, renewal{}, true},
 	} {
 		if got := m.isRenewalDue(c.at, c.lifetime, &c.plan); got != c.want {
@@ -101,7 +101,7 @@ func TestOtherRanksRate(t *testing.T) {
 	for run, granted := range map[string]int64{"self": 100, "early": 199, "half": 200, "late": 300} {
 		Meters.Put(s, &Meter{Run: run, Gang: "g", GrantedMS: granted, Rate: 10})
 	}
-	if got := Read(s, noon).otherRanksRate(Meters.Get(s, "self"), 300); got != 10 {
+	if got := Read(s, noon).unrenewedRanksRate(Meters.Get(s, "self"), 300); got != 10 {
 		t.Errorf("the other members cost %d, want 10", got)
 	}
 }
@@ -181,7 +181,7 @@ func TestLeaseIsDeadline(t *testing.T) {
 			s.setBudget(WorkspaceDaily, 1_000_000)
 		}
 		c.m.Workspace = "w1"
-		if got := Read(s, noon).planRenewal(&c.m, 0).deadline; got != c.want {
+		if got := Read(s, noon).planRenewal(&c.m, 0).isDeadline; got != c.want {
 			t.Errorf("budget: %v, rate %d, failover after %d ms: %v, want %v", c.hasBudget, c.m.Rate, c.m.FailoverMS, got, c.want)
 		}
 	}

@@ -93,8 +93,8 @@ func (b *Books) DailyTotals(level Level, workspace, user string, day model.Day) 
 // openTotals returns the working copy of a day's totals, which Flush writes.
 func (b *Books) openTotals(level Level, workspace, user string, day model.Day) *DailyTotals {
 	// Fast path: the totals may be cached for the user whose budgets were checked last.
-	if b.latest != nil && b.latest.day == day {
-		if cached := b.latest.findTotals(level, workspace, user); cached != nil {
+	if b.lastScope != nil && b.lastScope.day == day {
+		if cached := b.lastScope.findTotals(level, workspace, user); cached != nil {
 			return cached
 		}
 	}
@@ -110,7 +110,7 @@ func (b *Books) sumTotals(k totalsKey, p period) (sum DailyTotals) {
 	}
 
 	// Cache the month's rows rather than their sum, because the rows are working copies that may still change.
-	firstDay, nextMonth := p.around(k.day)
+	firstDay, nextMonth := p.bounds(k.day)
 	k.day = firstDay // every day of the month uses the same cache entry
 	days := b.months[k]
 	if days == nil {

@@ -21,10 +21,10 @@ type span struct {
 	startedAtMS int64 // Unix time of lifetime 0, so lifetime x falls on startedAtMS + x
 	committedMS int64 // money is already set aside up to this lifetime (Commitment.EndMS)
 
-	// sparesOpenEndedRuns is set when the span is for a new commitment, which sets money aside so that a job can
+	// leavesMoneyForOpenEnded is set when the span is for a new commitment, which sets money aside so that a job can
 	// finish. Some money must then be left for active runs with no known end, such as notebooks, or those runs would be
 	// stopped immediately.
-	sparesOpenEndedRuns bool
+	leavesMoneyForOpenEnded bool
 }
 
 // spanUntil returns the span that starts at m.GrantedMS and ends at the lifetime to. The last two arguments tie the
