@@ -102,27 +102,27 @@ type FreeGPU struct {
 
 // choiceCost says how undesirable a choice of GPUs is. Earlier fields take precedence over later ones.
 type choiceCost struct {
-	away     bool          // whether the node is unreachable or not ready
+	nodeAway bool          // whether the node is unreachable or not ready
 	lostWork int64         // work lost by stopping other users' runs
-	taken    int           // GPUs that the holder's own runs would still be using at the start
-	added    int           // GPUs that the reservation doesn't have yet
+	busyGPUs int           // GPUs that the holder's own runs would still be using at the start
+	newGPUs  int           // GPUs that the reservation doesn't have yet
 	idle     time.Duration // total time before the start in which the GPUs may sit idle, since only short runs fit
 }
 
 func (c choiceCost) compare(o choiceCost) int {
 	return cmp.Or(
-		compareBools(c.away, o.away),
+		compareBools(c.nodeAway, o.nodeAway),
 		cmp.Compare(c.lostWork, o.lostWork),
-		cmp.Compare(c.taken, o.taken),
-		cmp.Compare(c.added, o.added),
+		cmp.Compare(c.busyGPUs, o.busyGPUs),
+		cmp.Compare(c.newGPUs, o.newGPUs),
 		cmp.Compare(c.idle, o.idle),
 	)
 }
 
 func (c choiceCost) plus(o choiceCost) choiceCost {
 	c.lostWork += o.lostWork
-	c.taken += o.taken
-	c.added += o.added
+	c.busyGPUs += o.busyGPUs
+	c.newGPUs += o.newGPUs
 	c.idle += o.idle
 	return c
 }
@@ -173,7 +173,7 @@ func (n *FreeNode) choose(r *model.Reservation, count int, stopped stops, now ti
 
 	c.uuids = reserved.GPUs
 	c.stops = stopsAfter.without(stopsBefore).without(stopped)
-	c.cost.away = n.IsAway
+	c.cost.nodeAway = n.IsAway
 	c.cost.lostWork = c.stops.lostWork()
 	return c
 }
@@ -209,7 +209,7 @@ func (n *FreeNode) newOption(r *model.Reservation, g FreeGPU, now time.Time) gpu
 		case !run.runningAt(start, now): // finishes in time
 			busyUntil = latest(busyUntil, run.End)
 		case r.IsHeldBy(run.Workspace, run.User): // the holder's own run, which can stay
-			o.cost.taken = 1
+			o.cost.busyGPUs = 1
 			busyUntil = start
 		default: // someone else's run, which has to be stopped
 			o.inTheWay = o.inTheWay.with(stops{n.Stops[run.Run]})
@@ -228,7 +228,7 @@ func (n *FreeNode) newOption(r *model.Reservation, g FreeGPU, now time.Time) gpu
 
 	hasGPU := func(reserved model.ReservedHost) bool { return slices.Contains(reserved.GPUs, g.UUID) }
 	if !slices.ContainsFunc(r.Nodes, hasGPU) {
-		o.cost.added = 1
+		o.cost.newGPUs = 1
 	}
 	return o
 }
