@@ -77,7 +77,7 @@ func (db *DB) Wait(ctx context.Context, since *Txn, tables ...string) error {
 	const ctxCase = 0
 	cases := []reflect.SelectCase{receiveFrom(ctx.Done()), receiveFrom(db.closed)}
 	for _, table := range tables {
-		changed := db.changed[db.firstTree(table)].channel()
+		changed := db.changed[db.primaryTree(table)].channel()
 		cases = append(cases, receiveFrom(changed))
 	}
 
@@ -98,13 +98,13 @@ func (db *DB) Wait(ctx context.Context, since *Txn, tables ...string) error {
 func (db *DB) Changed(since *Txn, tables ...string) bool {
 	now := db.Read()
 	return slices.ContainsFunc(tables, func(table string) bool {
-		primary := db.firstTree(table)
+		primary := db.primaryTree(table)
 		return now.trees[primary].root != since.trees[primary].root
 	})
 }
 
-// firstTree returns the position of a table's primary index in Txn.trees.
-func (db *DB) firstTree(table string) int {
+// primaryTree returns the position of a table's primary index in Txn.trees.
+func (db *DB) primaryTree(table string) int {
 	first, _ := db.schema.byName[table].treeRange()
 	return first
 }

@@ -21,9 +21,9 @@ var UnpackedRows = 4096
 
 // coldRow stands in for a cold row in all of its table's indexes.
 type coldRow[T any] struct {
-	// whole is the row itself, or nil once it's packed. packed is set before whole is cleared.
-	whole  atomic.Pointer[T]
-	packed packedRow
+	// unpacked is the row itself, or nil once it's packed. packed is set before unpacked is cleared.
+	unpacked atomic.Pointer[T]
+	packed   packedRow
 }
 
 // packedRow locates a compressed row within a block.
@@ -50,7 +50,7 @@ type decodedRow[T any] struct {
 // loadCold returns a cold row, decoding it if necessary. The last decoded row is cached, because describing a job
 // involves several functions that each look up the same rows.
 func (t *Table[T]) loadCold(c *coldRow[T]) *T {
-	if row := c.whole.Load(); row != nil {
+	if row := c.unpacked.Load(); row != nil {
 		return row
 	}
 
@@ -93,7 +93,7 @@ func (t *Table[T]) toStored(row any) (stored any, isCold bool) {
 		return row, false
 	}
 	cold := &coldRow[T]{}
-	cold.whole.Store(row.(*T))
+	cold.unpacked.Store(row.(*T))
 	return cold, true
 }
 
@@ -116,7 +116,7 @@ func (t *Table[T]) loadAny(stored any) any {
 
 // encode returns a stored row as it's encoded in a snapshot.
 func (t *Table[T]) encode(stored any) ([]byte, error) {
-	if cold, ok := stored.(*coldRow[T]); ok && cold.whole.Load() == nil {
+	if cold, ok := stored.(*coldRow[T]); ok && cold.unpacked.Load() == nil {
 		return cold.packed.encoded(), nil
 	}
 	return Marshal(t.load(stored))
@@ -153,9 +153,9 @@ func mayMention[T any](t *Table[T], stored any, texts []string) bool {
 // latest, the latest version of the tables.
 func (t *Table[T]) pack(latest *Txn, stored any, c *compressor) {
 	cold := stored.(*coldRow[T])
-	row := cold.whole.Load()
+	row := cold.unpacked.Load()
 	id := t.Indexes[0].Key(row)
-	if latest.trees[t.first].get(id) != stored {
+	if latest.trees[t.primary].get(id) != stored {
 		return
 	}
 
@@ -171,7 +171,7 @@ func (t *Table[T]) pack(latest *Txn, stored any, c *compressor) {
 	// original only after checking that it decompresses correctly.
 	cold.packed = c.compress(data)
 	if cold.packed.holds(data) {
-		cold.whole.Store(nil)
+		cold.unpacked.Store(nil)
 	}
 }
 

@@ -127,8 +127,8 @@ func ScanHeads[T any](
 // skips the parts of the table that both versions share. Deleted rows aren't reported.
 func WrittenSince[T any](t *Table[T], from, earlier Reader) iter.Seq[*T] {
 	return t.loadAll(func(yield func(any) bool) {
-		root := from.Tables().trees[t.first].root
-		root.visitMissing(&earlier.Tables().trees[t.first], yield)
+		root := from.Tables().trees[t.primary].root
+		root.visitMissing(&earlier.Tables().trees[t.primary], yield)
 	})
 }
 

@@ -18,7 +18,7 @@ type Table[T any] struct {
 	// is nil, no rows are compressed.
 	IsCold func(*T) bool
 
-	first         int                           // position of the primary index in Txn.trees
+	primary       int                           // position of the primary index in Txn.trees
 	latestDecoded atomic.Pointer[decodedRow[T]] // cache for loadCold
 }
 
@@ -123,7 +123,7 @@ func (t *Table[T]) Rows(txn *Txn) iter.Seq[any] {
 // EncodeRows returns the rows as they're encoded in a snapshot.
 func (t *Table[T]) EncodeRows(txn *Txn) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
-		for stored := range txn.scan(t.first, keyRange{}, nil) {
+		for stored := range txn.scan(t.primary, keyRange{}, nil) {
 			if !yield(t.encode(stored)) {
 				return
 			}
@@ -143,12 +143,12 @@ func (t *Table[T]) DecodeRow(to ReadWriter, row []byte) error {
 
 // assignTrees gives the table's indexes consecutive positions in Txn.trees, and returns how many it needs.
 func (t *Table[T]) assignTrees(first int) (trees int) {
-	t.first = first
+	t.primary = first
 	return len(t.Indexes)
 }
 
 // treeRange returns the position of the table's first index in Txn.trees, and the number of indexes.
-func (t *Table[T]) treeRange() (first, trees int) { return t.first, len(t.Indexes) }
+func (t *Table[T]) treeRange() (first, trees int) { return t.primary, len(t.Indexes) }
 
 func (t *Table[T]) indexKey(index int, row any) []byte { return t.Indexes[index].Key(row.(*T)) }
 
@@ -156,7 +156,7 @@ func (t *Table[T]) indexKey(index int, row any) []byte { return t.Indexes[index]
 func (t *Table[T]) tree(index string) int {
 	for i := range t.Indexes {
 		if t.Indexes[i].Name == index {
-			return t.first + i
+			return t.primary + i
 		}
 	}
 	panic("memdb: table " + t.Name + " has no index " + index)
