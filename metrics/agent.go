@@ -6,7 +6,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Agent holds statistics about this node's agent. Counters start at zero when the daemon starts.
+// Agent holds statistics about this node's agent, the part of berthd that starts and stops the containers of the runs
+// assigned to the node. Counters start at zero when the daemon starts.
 type Agent struct {
 	Starts    uint64 // containers started
 	Adoptions uint64 // existing containers taken over
@@ -19,7 +20,7 @@ type Agent struct {
 	ReportFailures uint64 // report batches that failed
 
 	Runs    int // runs the agent is currently managing
-	Orphans int // containers that belong to no known run and are left running
+	Orphans int // quarantined containers, which belong to no known run and are left running
 
 	Pulls    uint64        // completed pulls of images that runs were waiting for
 	PullTime time.Duration // total duration of those pulls

@@ -46,12 +46,14 @@ func newAPICounters(registry prometheus.Registerer) *apiCounters {
 	}
 }
 
-// proxyRoutes are served by containers, so their errors aren't berthd's. The BerthAPIErrors alert uses the same list.
+// proxyRoutes are the routes that berthd forwards to users' containers, so a 500 response isn't berthd's own error.
+// The BerthAPIErrors alert uses the same list.
 var proxyRoutes = []string{"service", "web app"}
 
 // otherMethod is the label value for any HTTP method that isn't listed in methods.
 const otherMethod = "other"
 
+// methods lists the possible values of the method label.
 var methods = []string{
 	http.MethodGet, http.MethodHead, http.MethodPost, http.MethodPut,
 	http.MethodPatch, http.MethodDelete, http.MethodOptions, otherMethod,

@@ -9,6 +9,9 @@ import (
 	"berth/state"
 )
 
+// An array is a job that expands into many similar tasks. Only a few tasks at a time (state.ArrayWindow) have a pending
+// run in the queue, so counting pending runs understates the backlog. This file counts the remaining tasks.
+
 var arrayTasksWaiting = gauge("array_tasks_waiting",
 	"Number of array tasks that are waiting behind their array's pending runs and have no run yet. "+
 		"Excludes tasks over the array's own concurrency limit. Leader only.")
@@ -34,7 +37,7 @@ func sendArrays(ch chan<- prometheus.Metric, view state.View) {
 // countTasksWithoutRun returns how many more of the array's tasks would be queued if state.ArrayWindow didn't cap them.
 func countTasksWithoutRun(array *model.Array) int {
 	if array.StopReason != "" || array.WaitReason != "" {
-		return 0
+		return 0 // The array is stopped or is waiting for another job, so it queues no tasks.
 	}
 
 	withRun := bytes.Count(array.States, []byte{model.TaskStored})

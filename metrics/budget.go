@@ -49,6 +49,7 @@ const microUSD = 1e6
 
 func usd(micro int64) float64 { return float64(micro) / microUSD }
 
+// sendBudgets sends the budget, cost and kill switch gauges for the cluster and for each workspace.
 func sendBudgets(ch chan<- prometheus.Metric, view state.View, costs state.Costs, now time.Time) {
 	// Cluster-wide series have an empty workspace label.
 	killSwitch.send(ch, boolValue(view.Cluster().KillSwitch), "cluster", "")
@@ -77,8 +78,8 @@ func sendBudget(ch chan<- prometheus.Metric, workspace string, b *billing.Gauge)
 	budgetReserved.send(ch, usd(b.Reserved), workspace, b.Budget)
 }
 
-// sendStoredCounters sends the counters of all workspaces. It sends nothing while the log is being replayed, because
-// Prometheus would mistake an old, lower count for a counter reset.
+// sendStoredCounters sends every workspace's counters, which are stored in the cluster state. It sends nothing while
+// the Raft log is being replayed, because Prometheus would mistake an old, lower count for a counter reset.
 func (m *Metrics) sendStoredCounters(ch chan<- prometheus.Metric, view state.View, costs state.Costs) {
 	if !m.isReady() {
 		return
@@ -88,7 +89,7 @@ func (m *Metrics) sendStoredCounters(ch chan<- prometheus.Metric, view state.Vie
 	}
 }
 
-// sendWorkspaceCounters sends the counters that are stored in the state, including those that are still 0.
+// sendWorkspaceCounters sends one workspace's counters, including those that are still 0.
 func sendWorkspaceCounters(ch chan<- prometheus.Metric, w *model.Workspace, costs state.Costs) {
 	workspaceCreated.send(ch, unixSeconds(w.CreatedAt), w.ID)
 
@@ -97,7 +98,8 @@ func sendWorkspaceCounters(ch chan<- prometheus.Metric, w *model.Workspace, cost
 	workspaceIdleGPUs.send(ch, float64(account.IdleGPUMS)/1000, w.ID)
 	workspaceIdleSpent.send(ch, usd(account.IdleSpent), w.ID)
 
-	// No run can be requested in a deleted workspace, so its zeros would only bloat the scrape.
+	// A deleted workspace can't request runs, so omit its denial counters that are still 0. They would only bloat the
+	// scrape.
 	deleted := !w.DeletedAt.IsZero()
 	denials := costs.Denials(w.ID, 0)
 	for _, code := range model.AdmissionCodes {
@@ -107,6 +109,8 @@ func sendWorkspaceCounters(ch chan<- prometheus.Metric, w *model.Workspace, cost
 	}
 }
 
+// sendWorkspaceCosts sends one workspace's gauges. Unlike its counters, they're omitted when they don't apply. rate is
+// the workspace's costRate.
 func sendWorkspaceCosts(ch chan<- prometheus.Metric, w *model.Workspace, costs state.Costs, rate int64) {
 	account := costs.Account(w.ID)
 	if account.Spent != 0 || account.Reserved != 0 {

@@ -13,11 +13,11 @@ type cachedSample[T any] struct {
 	readAt time.Time
 }
 
-// refresh calls read once per interval until ctx is done. It skips a read if another caller
-// has set a value within the last half interval. Using a whole interval would be wrong,
-// because refresh's own previous read finished slightly less than an interval ago.
+// refresh calls read once per interval and caches the result, until ctx is done.
 func (c *cachedSample[T]) refresh(ctx context.Context, interval time.Duration, read func(context.Context) (T, error)) {
 	runEvery(ctx, interval, func() {
+		// Skip this read if another caller has set a value recently. The threshold is half an interval, because this
+		// loop's own previous read finished slightly less than a whole interval ago.
 		if c.age() < interval/2 {
 			return
 		}

@@ -49,6 +49,7 @@ var (
 		"Maximum number of concurrent runs in the workspace. Leader only.", "workspace")
 )
 
+// phases and kinds list the label values of the run metrics, so that a count of 0 is exported too.
 var phases = []model.Phase{
 	model.PhasePending, model.PhaseAssigned, model.PhasePulling, model.PhaseStarting,
 	model.PhaseRunning, model.PhaseStopping, model.PhaseSucceeded, model.PhaseFailed,
@@ -108,7 +109,7 @@ func sendNodes(ch chan<- prometheus.Metric, view state.View) map[string]bool {
 			nodeHardwarePending.send(ch, 1, n.ID)
 		}
 
-		// NodeStatus sets one bit for each reason that a node can't accept runs.
+		// NodeStatus returns a bitmask of the problems that keep new runs off the node.
 		accepting[n.ID] = fit.NodeStatus(n) == 0
 	}
 
@@ -124,6 +125,7 @@ type deviceTotals struct {
 	unhealthy, unavailable, heldMilli int
 }
 
+// sendDevices sends the cluster's device totals by type. accepting is the result of sendNodes.
 func sendDevices(ch chan<- prometheus.Metric, view state.View, accepting map[string]bool) {
 	totals := map[string]*deviceTotals{}
 	for d := range view.Devices() {
@@ -133,6 +135,7 @@ func sendDevices(ch chan<- prometheus.Metric, view state.View, accepting map[str
 			totals[d.Type] = total
 		}
 
+		// A node that's excluded from scheduling (NoRuns) adds no free capacity.
 		node := view.Node(d.Node)
 		if d.State == gpu.Free && node != nil && node.NoRuns {
 			total.byState[gpu.Unavailable]++
@@ -193,7 +196,7 @@ func sendRuns(ch chan<- prometheus.Metric, view state.View) {
 	}
 	runsOldestPending.send(ch, unixSeconds(oldest))
 
-	// Send each workspace's counts. A deleted workspace has them only while it still has active runs.
+	// Send each workspace's run counts. Skip a deleted workspace unless it still has active runs.
 	for w := range view.Workspaces("") {
 		workspaceInfo.send(ch, 1, w.ID, w.Slug)
 

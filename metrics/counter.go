@@ -9,10 +9,10 @@ import (
 
 // Prometheus computes an increase from two samples, so it can't see the first value of a series. A counter must
 // therefore be exported as 0 before its first increment. The helpers in this file take care of that, given the possible
-// values of each label. This package uses them for every labeled counter and histogram that it updates itself.
+// values of each label. This package uses these helpers for every labeled counter and histogram that it updates itself.
 //
 // TestCountersStartAtZero checks all counters and lists the ones that can't start at 0. docs/reference/metrics.md shows
-// how to query those.
+// how to query those exceptions.
 
 // label is a label name with all of its values.
 type label struct {
@@ -50,7 +50,7 @@ func newHistogramVec(
 ) *prometheus.HistogramVec {
 	vec := promauto.With(registry).NewHistogramVec(opts, labelNames(labels))
 	for _, values := range combinations(labels) {
-		vec.WithLabelValues(values...)
+		vec.WithLabelValues(values...) // Looking up a series creates it.
 	}
 	return vec
 }
@@ -58,7 +58,7 @@ func newHistogramVec(
 // startAtZero creates the series for each combination of the labels' values. Existing series keep their counts.
 func startAtZero(vec *prometheus.CounterVec, labels ...label) {
 	for _, values := range combinations(labels) {
-		vec.WithLabelValues(values...)
+		vec.WithLabelValues(values...) // Looking up a series creates it.
 	}
 }
 
@@ -70,7 +70,7 @@ func labelNames(labels []label) []string {
 	return names
 }
 
-// combinations returns every way to pick one value of each label.
+// combinations returns every way to pick one value for each label. It returns none if a label has no values.
 func combinations(labels []label) [][]string {
 	all := [][]string{nil}
 	for _, l := range labels {

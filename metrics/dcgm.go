@@ -9,8 +9,8 @@ import (
 	"berth/gpu"
 )
 
-// DCGMNames selects which dcgm-exporter version's metric names are exported for GPU samples, in addition to berth's
-// own names. If it's empty, only berth's names are exported.
+// DCGMNames makes berth export GPU samples under the metric names of NVIDIA's dcgm-exporter as well as under its own.
+// The value selects the dcgm-exporter version to imitate. If it's empty, only berth's names are exported.
 type DCGMNames string
 
 // Supported naming schemes. dcgm-exporter 4.9 renamed its metrics and switched to base units.
@@ -34,7 +34,7 @@ var (
 
 // dcgmFamily maps a GPU quantity to a dcgm-exporter metric.
 type dcgmFamily struct {
-	// quantity is the sampled value to export. If it's empty, the latest Xid error code is exported instead.
+	// quantity is the sampled value to export, or latestXid.
 	quantity gpu.Quantity
 	// unit is what the sampled value is divided by to convert it to the metric's unit.
 	unit   float64
@@ -121,16 +121,16 @@ func (m *Metrics) collectDCGM(ch chan<- prometheus.Metric) {
 	for _, sample := range m.gpuSamples.get(maxSampleAge) {
 		d := view.Device(sample.UUID)
 		if d == nil || d.Parent != "" {
-			continue // dcgm-exporter uses different labels for MIG slices.
+			continue // A device with a parent is a MIG slice, for which dcgm-exporter uses different labels.
 		}
 
 		index := strconv.Itoa(d.Index)
 		labels := []string{index, d.UUID, d.PCIBusID, "nvidia" + index, d.Model, m.NodeName}
-		if m.DCGM != DCGM49 {
+		if m.DCGM != DCGM49 { // 4.8 or both
 			oldLabels := slices.Concat(labels, []string{m.NodeName})
 			m.sendDCGM(ch, dcgmOldFamilies, &sample, oldLabels)
 		}
-		if m.DCGM != DCGM48 {
+		if m.DCGM != DCGM48 { // 4.9 or both
 			m.sendDCGM(ch, dcgmNewFamilies, &sample, labels)
 		}
 	}

@@ -59,7 +59,8 @@ func sendNodeDevices(ch chan<- prometheus.Metric, view state.View, n *model.Node
 	}
 }
 
-// noticeReasons returns the reasons for d's notices. It removes duplicates, because a duplicate series fails a scrape.
+// noticeReasons returns the reasons for d's notices, which are warnings that don't affect scheduling. It removes
+// duplicates, because a duplicate series fails a scrape.
 func noticeReasons(d *gpu.Device) (reasons []string) {
 	for _, notice := range d.Notices {
 		reasons = append(reasons, reasonCode(notice.Reason))
@@ -68,6 +69,8 @@ func noticeReasons(d *gpu.Device) (reasons []string) {
 	return slices.Compact(reasons)
 }
 
+// isHealthy reports whether the device has no fault, is in its node's inventory, and hasn't been suspended for causing
+// runs to fail.
 func isHealthy(d *gpu.Device) bool {
 	return d.Health == gpu.Healthy && !d.Missing && d.RunsFailSince.IsZero()
 }
@@ -96,10 +99,11 @@ func deviceStatus(d *gpu.Device, node *model.Node) string {
 	case !node.Reachable || !isHealthy(d) || d.State == gpu.Stuck:
 		return "down"
 	case d.State == gpu.Held || d.State == gpu.Releasing:
-		return "allocated" // Runs continue on a node that's cordoned or isn't ready.
+		// This case precedes the ones below, because runs continue on a node that's cordoned or isn't ready.
+		return "allocated"
 	case !node.Ready:
 		return "down"
-	case d.State != gpu.Free || isDisabled(d) || fit.NodeStatus(node) != 0:
+	case d.State != gpu.Free || isDisabled(d) || fit.NodeStatus(node) != 0: // nonzero if the node takes no new runs
 		return "disabled"
 	default:
 		return "free"

@@ -52,14 +52,16 @@ func newDriverEvents(registry prometheus.Registerer) *driverEvents {
 
 var eventKinds = oneOf("kind", gpu.EventKinds...)
 
-// addDevice exports 0 for each kind of event that the device hasn't had yet.
+// addDevice creates the device's event counters at 0. Counters that already exist keep their values.
 func (e *driverEvents) addDevice(uuid string) {
 	startAtZero(e.events, oneOf("device", uuid), eventKinds)
 }
 
+// count adds an event to its device's counter. If the event is an error, count also saves its code.
 func (e *driverEvents) count(event gpu.Event) {
 	e.addDevice(event.UUID)
 
+	// The driver can report one occurrence through two channels, and it merges identical events into Repeats.
 	if !event.IsDuplicate {
 		kind := reasonCode(string(event.Kind))
 		e.events.WithLabelValues(event.UUID, kind).Add(float64(1 + event.Repeats))
@@ -87,9 +89,9 @@ func (e *driverEvents) collectErrors(ch chan<- prometheus.Metric) {
 	}
 }
 
-// ObserveDriver wraps a driver so that the metrics see all its devices, events and samples. The metrics can't subscribe
-// to events themselves, because the driver reports each event only once. Reusing samples that another caller has
-// fetched also saves a driver call.
+// ObserveDriver returns a wrapper around d that updates the metrics with every device, event and sample that passes
+// through it. This package can't subscribe to events separately, because the driver reports each event only once.
+// Reusing samples that another caller has fetched also saves a driver call.
 func (m *Metrics) ObserveDriver(d gpu.Driver) gpu.Driver {
 	return observedDriver{d, m}
 }
@@ -114,7 +116,7 @@ func (d observedDriver) Events(ctx context.Context, handle func(gpu.Event)) erro
 	})
 }
 
-// Samples shares the returned slice with the metrics: callers must not change it.
+// Samples caches the returned slice for scrapes, so callers must not modify it.
 func (d observedDriver) Samples(ctx context.Context) ([]gpu.Sample, error) {
 	samples, err := d.Driver.Samples(ctx)
 	if err == nil {

@@ -7,7 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// family is one metric name with its labels and type.
+// family is one metric name with its labels and type. It holds no values: collectors call send on each scrape.
 type family struct {
 	desc *prometheus.Desc
 	kind prometheus.ValueType
@@ -52,6 +52,7 @@ func milliToCores(milli int64) float64 { return float64(milli) / 1000 }
 
 func mibToBytes(mib int64) float64 { return float64(mib) * (1 << 20) }
 
+// codePattern matches a short identifier, such as gpu_failed.
 var codePattern = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_]{0,47}$`)
 
 // reasonCode turns a reason into a label value. Free text, which may come from a user, becomes "other".

@@ -30,7 +30,7 @@ func (m *Metrics) readGuard(ctx context.Context) (*guardStatus, error) {
 	return &guardStatus{Guard: g, up: err == nil}, nil
 }
 
-// collectGuard sends the guard's status. It sends nothing until the guard has been polled.
+// collectGuard sends the guard's status. It sends nothing if the guard hasn't been polled within maxSampleAge.
 func (m *Metrics) collectGuard(ch chan<- prometheus.Metric) {
 	g := m.guard.get(maxSampleAge)
 	if g == nil {

@@ -10,8 +10,9 @@ import (
 
 // History is the status of the cleanup of old runs. See docs/operators/history.md.
 type History struct {
+	// Retention is how long finished runs are kept.
 	Retention time.Duration
-	// Failed is true if the last export of finished runs failed, in which case they stay in the state.
+	// Failed is true if the last export of finished runs failed. Those runs aren't deleted until an export succeeds.
 	Failed bool
 }
 

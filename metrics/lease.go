@@ -41,6 +41,7 @@ func isLeaseEnd(phase model.Phase, reason string) bool {
 		return true
 	}
 
-	// If the node stopped the run before the deadline, the reason names the budget that couldn't pay for a renewal.
+	// A node may stop the run before the lease's deadline. The reason is then the error code of the budget that
+	// couldn't pay for a renewal.
 	return model.Code(reason).IsAboutBudget() && phase == model.PhaseStopped
 }

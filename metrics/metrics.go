@@ -1,8 +1,9 @@
 // Package metrics exports berthd's Prometheus metrics. State gauges are computed on each scrape. Label values are IDs,
 // fixed strings, node names and workspace slugs, never free-form user input.
 //
-// Each berthd exports its own node, device, volume and disk metrics. Only the leader exports cluster-wide metrics
-// (runs, workspaces, node readiness) and what the state knows about workers, so sums across nodes don't double count.
+// Each berthd exports its own node, device, volume and disk metrics. Only the Raft leader exports cluster-wide metrics
+// (runs, workspaces, node readiness), so sums across nodes don't double count. The leader also exports what the cluster
+// state knows about workers, which are nodes that have no copy of that state.
 package metrics
 
 import (
@@ -21,14 +22,14 @@ import (
 )
 
 // Config holds the sources of the metrics. Scrapes call its functions from any goroutine, so they must not block.
-// The exceptions are GPU.Samples, Disks and Guard, which only Run calls.
+// GPU.Samples, Disks and Guard may block, because only Run calls them.
 type Config struct {
 	Version string
-	Node    string // this node's ID
-	View    func() state.View
+	Node    string            // this node's ID
+	View    func() state.View // returns the current cluster state
 
-	// Ready is closed once View reflects every entry that was committed before this daemon
-	// started. Earlier events aren't counted. ClusterHandler doesn't need it.
+	// Ready is closed once View reflects every Raft entry that was committed before this daemon
+	// started. Earlier events aren't counted. It may be nil for ClusterHandler.
 	Ready <-chan struct{}
 
 	Raft  func() Raft
@@ -37,7 +38,7 @@ type Config struct {
 
 	// RunSamples returns the latest measurements of the runs on this node.
 	RunSamples func() []model.RunSample
-	// GPUSamples returns the agent's latest samples, which record when each GPU became idle.
+	// GPUSamples returns the agent's latest samples. Unlike GPU.Samples, they record when each GPU became idle.
 	GPUSamples func() []gpu.Sample
 	Disks      func(context.Context) ([]Disk, error)
 
@@ -125,8 +126,8 @@ func New(c Config) *Metrics {
 	return m
 }
 
-// ClusterHandler serves only the Raft and cluster-wide metrics, for a cluster without real nodes. It uses c.View,
-// c.Raft and c.History.
+// ClusterHandler serves only the Raft and cluster-wide metrics, for a cluster without real nodes, such as the demo. It
+// uses c.View, c.Raft and c.History.
 func ClusterHandler(c Config) http.Handler {
 	m := &Metrics{Config: c}
 	registry := prometheus.NewRegistry()
@@ -175,7 +176,7 @@ func (m *Metrics) Run(ctx context.Context) error {
 // isLeader reports whether this server is the Raft leader, which exports the cluster-wide metrics.
 func (m *Metrics) isLeader() bool { return m.Raft().Leader }
 
-// isReady reports whether the state has caught up with the log.
+// isReady reports whether the cluster state has caught up with the Raft log (see Config.Ready).
 func (m *Metrics) isReady() bool {
 	if m.Ready == nil {
 		return true

@@ -54,7 +54,7 @@ func (m *Metrics) collectNode(ch chan<- prometheus.Metric) {
 	view := m.View()
 	leader := m.isLeader()
 	for n := range view.Nodes() {
-		// Workers have no copy of the state, so the leader exports these metrics for them.
+		// Each server exports its own metrics. A worker has no copy of the cluster state, so the leader covers for it.
 		onBehalfOfWorker := leader && n.Role == model.NodeWorker
 		if n.ID == m.Node || onBehalfOfWorker {
 			sendNode(ch, view, n)

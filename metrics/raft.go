@@ -6,10 +6,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Raft is this server's Raft status. On a worker, only IsWorker and ConnectedServers are set.
+// Raft is this node's Raft status. A worker isn't a Raft member, so it sets only IsWorker and ConnectedServers.
 type Raft struct {
 	IsWorker         bool
-	ConnectedServers int
+	ConnectedServers int // number of servers that the worker is connected to
 
 	Leader        bool // this server is the leader
 	HasLeader     bool // this server knows who the leader is

@@ -26,7 +26,8 @@ type runCounters struct {
 	deniedRenewals             *prometheus.CounterVec
 	expiredLeases, unpaidTime  prometheus.Counter
 
-	// registry holds the metrics above, so that collectRuns can update them before collecting them.
+	// registry holds the metrics above. It's separate from the main registry so that collectRuns can count the latest
+	// events before it collects the metrics.
 	registry *prometheus.Registry
 
 	mu        sync.Mutex
@@ -82,7 +83,7 @@ func newRunCounters() *runCounters {
 		registry: registry,
 	}
 
-	// Runs can end for any reason, but the BerthStartsFail alert only needs these to start at zero.
+	// The possible reasons aren't known in advance, so initialize only the series that the BerthStartsFail alert uses.
 	startFailures := slices.Concat(model.NodeStartFailures, model.AmbiguousStartFailures)
 	startAtZero(c.ends, oneOf("phase", model.PhaseFailed), oneOf("reason", startFailures...))
 
@@ -105,7 +106,8 @@ func (m *Metrics) collectRuns(ch chan<- prometheus.Metric) {
 	m.runs.registry.Collect(ch)
 }
 
-// countNewEvents counts the events since the last call. The first call after m.Ready is closed counts none.
+// countNewEvents counts the events since the last call. It does nothing until m.Ready is closed, and the first call
+// after that only records the starting point.
 func (c *runCounters) countNewEvents(m *Metrics) {
 	if !m.isReady() {
 		return
@@ -117,7 +119,7 @@ func (c *runCounters) countNewEvents(m *Metrics) {
 	view := m.View()
 	leader := m.isLeader()
 
-	// Skip to the present on the first call, and after a restore that left the state older than the last event read.
+	// Skip all existing events on the first call, and when a snapshot restore has rewound the state past lastEvent.
 	if c.lastEvent == "" || eventIndex(c.lastEvent) > view.Index() {
 		// Event IDs have the form LOG_INDEX.NUMBER, so this one sorts after every event in the current state.
 		c.lastEvent = fmt.Sprintf("%d.%d", view.Index(), math.MaxUint32)
@@ -161,7 +163,8 @@ func (c *runCounters) countEvent(view state.View, e *model.Event) {
 
 	phase := model.Phase(name) // Events for phase changes are named after the new phase.
 	switch {
-	case name == "ends_soon" && model.Code(e.Reason).IsAdmission(): // A budget caused the warning.
+	case name == "ends_soon" && model.Code(e.Reason).IsAdmission():
+		// The run will be stopped soon because a budget can't pay to renew its lease.
 		c.deniedRenewals.WithLabelValues(e.Reason).Inc()
 	case name == "stop_requested" && e.Reason == model.ReasonGPUFailed:
 		c.evictions.Inc()
@@ -182,7 +185,7 @@ func (c *runCounters) countEvent(view state.View, e *model.Event) {
 	}
 }
 
-// observeDuration records the time between from and to, unless either one is missing.
+// observeDuration records the time between from and to. It records nothing if either is zero or they're out of order.
 func observeDuration(h prometheus.Histogram, from, to time.Time) {
 	if !from.IsZero() && !to.Before(from) {
 		h.Observe(to.Sub(from).Seconds())

@@ -30,9 +30,9 @@ type Server struct {
 type ServerConfig struct {
 	// Address is the host and port to listen on.
 	Address string
-	// BearerFile contains the token that scrapes must send. If it's empty, no token is required.
+	// BearerFile is the path of the file with the token that scrapes must send. If it's "", no token is required.
 	BearerFile string
-	// Certificate returns the TLS certificate. If it's nil, the server uses plain HTTP.
+	// Certificate returns the TLS certificate. If the function is nil, the server uses plain HTTP.
 	Certificate func(*tls.ClientHelloInfo) (*tls.Certificate, error)
 	Log         *slog.Logger
 }
@@ -54,7 +54,7 @@ func Listen(c ServerConfig) (*Server, error) {
 		return nil, fmt.Errorf("metrics.listen: %w", err)
 	}
 
-	l = connlimit.New(0).Listen(l)
+	l = connlimit.New(0).Listen(l) // 0 means no limit on authenticated connections.
 	if c.Certificate != nil {
 		l = tls.NewListener(l, &tls.Config{MinVersion: tls.VersionTLS13, GetCertificate: c.Certificate})
 	} else if isNetworkAddress(c.Address) {
@@ -87,6 +87,7 @@ func (s *Server) Serve(ctx context.Context, scrape http.Handler) error {
 		MaxHeaderBytes:    maxHeaderBytes,
 		ErrorLog:          slog.NewLogLogger(s.Log.Handler(), slog.LevelDebug),
 	}
+	// Let the listener's connection limiter track the state of each connection.
 	connlimit.Watch(server)
 
 	stop := context.AfterFunc(ctx, func() {
@@ -114,6 +115,8 @@ func (s *Server) authorize(scrape http.Handler) http.Handler {
 				http.Error(w, "bearer token required", http.StatusUnauthorized)
 				return
 			}
+
+			// Tell the connection limiter that this connection is authenticated.
 			connlimit.FromContext(r.Context()).SetClient("scrapes")
 		}
 

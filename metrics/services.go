@@ -29,6 +29,8 @@ func sendServices(ch chan<- prometheus.Metric, view state.View) {
 	}
 }
 
+// serviceStatus returns the service's status label in servicesByStatus. A service is a long-running instance, such as a
+// model server. It can count as down even though its own Status is running or starting.
 func serviceStatus(view state.View, service *model.Instance) string {
 	switch {
 	case service.IsSleeping():
@@ -44,7 +46,7 @@ func serviceStatus(view state.View, service *model.Instance) string {
 		return "starting"
 	}
 
-	// A run keeps its phase while its node is unreachable.
+	// Check the node too, because a run's phase doesn't change when its node becomes unreachable.
 	if node := view.Node(run.Node); node != nil && !node.Reachable {
 		return "down"
 	}
@@ -55,7 +57,7 @@ func serviceStatus(view state.View, service *model.Instance) string {
 	case service.Status == model.StatusRunning:
 		return "running"
 	case run.GPUFailures > 0:
-		return "down" // These restarts don't count in Restarts.
+		return "down" // It's restarting after a GPU failure, which run.Restarts doesn't count.
 	case run.Restarts > 0:
 		return "down" // A service that keeps crashing spends most of its time starting.
 	default:
@@ -94,7 +96,8 @@ func newServiceCounters(registry prometheus.Registerer) *serviceCounters {
 	}
 }
 
-// ObserveServiceRequest counts a request to a service. held is how long it waited for the service, or 0 if it didn't.
+// ObserveServiceRequest counts a request to a service. result is "delivered", "refused" or "canceled". held is how long
+// the request waited for the service, or 0 if it didn't wait.
 func (m *Metrics) ObserveServiceRequest(result string, held time.Duration) {
 	m.services.requests.WithLabelValues(result).Inc()
 	if held > 0 {

@@ -19,6 +19,7 @@ func (m *Metrics) Trends() (warnings []model.StatusWarning) {
 		warnings = append(warnings, model.StatusWarning{Severity: model.SeverityWarning, Code: code, Text: text})
 	}
 
+	// Compare the current counters with their values at the start of each window.
 	now := m.readCounters()
 	hour := m.samples.oldest(now, time.Hour)
 	short := m.samples.oldest(now, shortWindow)

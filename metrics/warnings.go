@@ -17,6 +17,7 @@ func (m *Metrics) collectWarnings(ch chan<- prometheus.Metric) {
 
 	sent := map[[3]string]bool{} // A duplicate series would fail the scrape.
 	for _, w := range m.Warnings() {
+		// Replace hyphens first, or reasonCode would treat the reason as free text and return "other".
 		reason := reasonCode(strings.ReplaceAll(w.Reason, "-", "_"))
 		labels := [3]string{w.Code, reason, string(w.Severity)}
 		if !sent[labels] {
