@@ -13,10 +13,11 @@ import (
 
 // apiCounters counts requests to the API.
 type apiCounters struct {
-	requests          *prometheus.CounterVec
-	duration          *prometheus.HistogramVec
-	inFlight, streams prometheus.Gauge
-	internalErrors    atomic.Uint64
+	requests       *prometheus.CounterVec
+	duration       *prometheus.HistogramVec
+	inFlight       prometheus.Gauge
+	streams        prometheus.Gauge
+	internalErrors atomic.Uint64 // 500 responses from berthd itself; read by Trends, not by scrapes
 }
 
 // requestBuckets are in seconds. Reads take about 1 ms and writes a few ms. A request that
@@ -71,14 +72,14 @@ func (m *Metrics) Observe(route, method string, isStream bool) (done func(status
 		method = otherMethod
 	}
 
-	open := m.api.inFlight
+	openRequests := m.api.inFlight
 	if isStream {
-		open = m.api.streams
+		openRequests = m.api.streams
 	}
-	open.Inc()
+	openRequests.Inc()
 
 	return func(status int) {
-		open.Dec()
+		openRequests.Dec()
 
 		if status == 0 {
 			status = http.StatusOK // net/http sends 200 for a handler that sets no status

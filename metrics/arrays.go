@@ -17,16 +17,16 @@ var arrayTasksWaiting = gauge("array_tasks_waiting",
 		"Excludes tasks over the array's own concurrency limit. Leader only.")
 
 func sendArrays(ch chan<- prometheus.Metric, view state.View) {
-	// An array that's waiting for capacity always has a pending run.
-	arrays := map[string]bool{}
+	// Find the arrays through the queue, because an array that's waiting for capacity always has a pending run.
+	queuedArrays := map[string]bool{}
 	for run := range view.PendingRuns() {
 		if run.Array != "" {
-			arrays[run.Array] = true
+			queuedArrays[run.Array] = true
 		}
 	}
 
 	waiting := 0
-	for id := range arrays {
+	for id := range queuedArrays {
 		if inst := view.Instance(id); inst != nil {
 			waiting += countTasksWithoutRun(inst.JobArray)
 		}
@@ -42,6 +42,6 @@ func countTasksWithoutRun(array *model.Array) int {
 
 	withRun := bytes.Count(array.States, []byte{model.TaskStored})
 	withoutRun := bytes.Count(array.States, []byte{model.TaskWaiting})
-	allowed := max(0, array.Layout().MaxActive-withRun)
-	return min(withoutRun, allowed)
+	freeSlots := max(0, array.Layout().MaxActive-withRun) // under the array's own concurrency limit
+	return min(withoutRun, freeSlots)
 }

@@ -27,8 +27,8 @@ var (
 
 func sendBackups(ch chan<- prometheus.Metric, view state.View, now time.Time) {
 	var counts model.BackupCounts
-	for v := range view.BackedUpVolumes() {
-		view.CountBackup(&counts, v)
+	for volume := range view.BackedUpVolumes() {
+		view.CountBackup(&counts, volume)
 	}
 	late := len(view.LateBackups(now))
 

@@ -51,10 +51,11 @@ func usd(micro int64) float64 { return float64(micro) / microUSD }
 
 // sendBudgets sends the budget, cost and kill switch gauges for the cluster and for each workspace.
 func sendBudgets(ch chan<- prometheus.Metric, view state.View, costs state.Costs, now time.Time) {
-	// Cluster-wide series have an empty workspace label.
-	killSwitch.send(ch, boolValue(view.Cluster().KillSwitch), "cluster", "")
-	for _, b := range costs.Gauges("") {
-		sendBudget(ch, "", &b)
+	// An empty workspace ID stands for the whole cluster, both in labels and in costs.Gauges.
+	const wholeCluster = ""
+	killSwitch.send(ch, boolValue(view.Cluster().KillSwitch), "cluster", wholeCluster)
+	for _, budget := range costs.Gauges(wholeCluster) {
+		sendBudget(ch, wholeCluster, &budget)
 	}
 
 	for w := range view.Workspaces("") {
@@ -101,7 +102,8 @@ func sendWorkspaceCounters(ch chan<- prometheus.Metric, w *model.Workspace, cost
 	// A deleted workspace can't request runs, so omit its denial counters that are still 0. They would only bloat the
 	// scrape.
 	deleted := !w.DeletedAt.IsZero()
-	denials := costs.Denials(w.ID, 0)
+	const allDays = 0
+	denials := costs.Denials(w.ID, allDays)
 	for _, code := range model.AdmissionCodes {
 		if denials[code] > 0 || !deleted {
 			admissionDenials.send(ch, float64(denials[code]), w.ID, string(code))
@@ -118,12 +120,12 @@ func sendWorkspaceCosts(ch chan<- prometheus.Metric, w *model.Workspace, costs s
 		workspaceReserved.send(ch, usd(account.Reserved), w.ID)
 	}
 
-	if n := costs.MonthlyRuns(w.ID); n != 0 {
-		workspaceMonthlyRuns.send(ch, float64(n), w.ID)
+	if runs := costs.MonthlyRuns(w.ID); runs != 0 {
+		workspaceMonthlyRuns.send(ch, float64(runs), w.ID)
 	}
 
-	for _, b := range costs.Gauges(w.ID) {
-		sendBudget(ch, w.ID, &b)
+	for _, budget := range costs.Gauges(w.ID) {
+		sendBudget(ch, w.ID, &budget)
 	}
 
 	if limit := w.Limits.UserDailyBudget; limit != nil {

@@ -85,15 +85,15 @@ func (m *Metrics) collectCluster(ch chan<- prometheus.Metric) {
 // sendNodes sends the metrics of all nodes. It returns whether each node accepts new runs, keyed by node ID.
 func sendNodes(ch chan<- prometheus.Metric, view state.View) map[string]bool {
 	accepting := map[string]bool{}
-	status := map[string]int{"ready": 0, "not_ready": 0, "unreachable": 0}
+	countByStatus := map[string]int{"ready": 0, "not_ready": 0, "unreachable": 0}
 	for n := range view.Nodes() {
 		switch {
 		case !n.Reachable:
-			status["unreachable"]++
+			countByStatus["unreachable"]++
 		case !n.Ready:
-			status["not_ready"]++
+			countByStatus["not_ready"]++
 		default:
-			status["ready"]++
+			countByStatus["ready"]++
 		}
 
 		nodeReady.send(ch, boolValue(n.Ready), n.ID)
@@ -113,16 +113,18 @@ func sendNodes(ch chan<- prometheus.Metric, view state.View) map[string]bool {
 		accepting[n.ID] = fit.NodeStatus(n) == 0
 	}
 
-	for name, count := range status {
-		nodeCount.send(ch, float64(count), name)
+	for status, count := range countByStatus {
+		nodeCount.send(ch, float64(count), status)
 	}
 	return accepting
 }
 
 // deviceTotals holds the totals for all devices of one type.
 type deviceTotals struct {
-	byState                           map[gpu.State]int
-	unhealthy, unavailable, heldMilli int
+	byState     map[gpu.State]int
+	unhealthy   int
+	unavailable int // devices that can't take new runs, for any reason
+	heldMilli   int // amount allocated to runs, in thousandths of a device
 }
 
 // sendDevices sends the cluster's device totals by type. accepting is the result of sendNodes.

@@ -72,16 +72,17 @@ func labelNames(labels []label) []string {
 
 // combinations returns every way to pick one value for each label. It returns none if a label has no values.
 func combinations(labels []label) [][]string {
-	all := [][]string{nil}
+	// Start with one empty combination, and extend the combinations by one label at a time.
+	result := [][]string{nil}
 	for _, l := range labels {
-		var longer [][]string
-		for _, prefix := range all {
+		var extended [][]string
+		for _, prefix := range result {
 			for _, value := range l.values {
 				combination := append(slices.Clone(prefix), value)
-				longer = append(longer, combination)
+				extended = append(extended, combination)
 			}
 		}
-		all = longer
+		result = extended
 	}
-	return all
+	return result
 }

@@ -36,10 +36,14 @@ var (
 type dcgmFamily struct {
 	// quantity is the sampled value to export, or latestXid.
 	quantity gpu.Quantity
-	// unit is what the sampled value is divided by to convert it to the metric's unit.
-	unit   float64
-	family family
+	// divisor converts the sampled value to the metric's unit.
+	divisor float64
+	family  family
 }
+
+// latestXid takes the place of a quantity for the metric that exports the GPU's latest Xid (driver error) code. That
+// code comes from driver events rather than from samples.
+const latestXid gpu.Quantity = ""
 
 // dcgmOldFamilies are the metrics of dcgm-exporter 4.8, as listed in its etc/default-counters.csv.
 var dcgmOldFamilies = []dcgmFamily{
@@ -71,7 +75,7 @@ var dcgmOldFamilies = []dcgmFamily{
 	{gpu.ECCMode, 1, dcgmOld(prometheus.GaugeValue, "ECC_CURRENT", "Whether ECC is enabled.")},
 	{gpu.ThrottleReasons, 1, dcgmOld(prometheus.GaugeValue, "CLOCKS_EVENT_REASONS",
 		"Bitmask of clock throttle reasons.")},
-	{"", 1, dcgmOld(prometheus.GaugeValue, "XID_ERRORS",
+	{latestXid, 1, dcgmOld(prometheus.GaugeValue, "XID_ERRORS",
 		"Most recent Xid error code since berthd started, or 0 if none.")},
 }
 
@@ -99,7 +103,7 @@ var dcgmNewFamilies = []dcgmFamily{
 		"Pages retired after double-bit errors.")},
 	{gpu.RetirementPending, 1, dcgmNew(prometheus.GaugeValue, "PAGE_RETIRED_PENDING",
 		"Whether page retirement is pending.")},
-	{"", 1, dcgmNew(prometheus.GaugeValue, "XID_ERROR",
+	{latestXid, 1, dcgmNew(prometheus.GaugeValue, "XID_ERROR",
 		"Most recent Xid error code since berthd started, or 0 if none.")},
 }
 
@@ -139,12 +143,12 @@ func (m *Metrics) collectDCGM(ch chan<- prometheus.Metric) {
 func (m *Metrics) sendDCGM(ch chan<- prometheus.Metric, families []dcgmFamily, sample *gpu.Sample, labels []string) {
 	for _, f := range families {
 		value, known := sample.Values[f.quantity]
-		if f.quantity == "" {
+		if f.quantity == latestXid {
 			value = m.driverEvents.lastError(sample.UUID)
 			known = true
 		}
 		if known {
-			f.family.send(ch, value/f.unit, labels...)
+			f.family.send(ch, value/f.divisor, labels...)
 		}
 	}
 }

@@ -36,13 +36,13 @@ var (
 type driverEvents struct {
 	events *prometheus.CounterVec
 
-	mu   sync.Mutex
-	last map[string]float64 // latest error code, keyed by device UUID
+	mu            sync.Mutex
+	lastErrorCode map[string]float64 // keyed by device UUID
 }
 
 func newDriverEvents(registry prometheus.Registerer) *driverEvents {
 	return &driverEvents{
-		last: map[string]float64{},
+		lastErrorCode: map[string]float64{},
 		events: newCounterVec(registry, prometheus.CounterOpts{
 			Name: "berth_device_events_total",
 			Help: "Total number of device events reported by the driver, by kind.",
@@ -70,7 +70,7 @@ func (e *driverEvents) count(event gpu.Event) {
 	if event.Kind == gpu.EventError {
 		e.mu.Lock()
 		defer e.mu.Unlock()
-		e.last[event.UUID] = float64(event.Code)
+		e.lastErrorCode[event.UUID] = float64(event.Code)
 	}
 }
 
@@ -78,13 +78,13 @@ func (e *driverEvents) count(event gpu.Event) {
 func (e *driverEvents) lastError(device string) float64 {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.last[device]
+	return e.lastErrorCode[device]
 }
 
 func (e *driverEvents) collectErrors(ch chan<- prometheus.Metric) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	for device, code := range e.last {
+	for device, code := range e.lastErrorCode {
 		deviceLastError.send(ch, code, device)
 	}
 }

@@ -73,15 +73,15 @@ const (
 // Metrics collects and serves all metrics. All methods are safe for concurrent use.
 type Metrics struct {
 	Config
-	handler      http.Handler
-	gpuSamples   cachedSample[[]gpu.Sample]
-	disks        cachedSample[[]Disk]
-	guard        cachedSample[*guardStatus]
-	runs         *runCounters
-	api          *apiCounters
-	services     *serviceCounters
-	driverEvents *driverEvents
-	samples      counterSamples
+	handler        http.Handler
+	gpuSamples     cachedSample[[]gpu.Sample]
+	disks          cachedSample[[]Disk]
+	guard          cachedSample[*guardStatus]
+	runs           *runCounters
+	api            *apiCounters
+	services       *serviceCounters
+	driverEvents   *driverEvents
+	counterHistory counterSamples // the last hour's counter readings, for Trends
 }
 
 // New registers all metrics. Device, disk and guard readings are only exported while Run is running.
@@ -159,7 +159,7 @@ func (m *Metrics) Run(ctx context.Context) error {
 	loops.Go(func() { m.disks.refresh(ctx, readInterval, m.Disks) })
 	loops.Go(func() { m.guard.refresh(ctx, readInterval, m.readGuard) })
 	loops.Go(func() {
-		runEvery(ctx, readInterval, func() { m.samples.add(m.readCounters()) })
+		runEvery(ctx, readInterval, func() { m.counterHistory.add(m.readCounters()) })
 	})
 	loops.Go(func() {
 		select {

@@ -20,11 +20,17 @@ import (
 // reads the events, but only the leader counts them, so that summing across servers gives
 // the right total.
 type runCounters struct {
-	starts, ends, endsByPhase  *prometheus.CounterVec
-	restarts, evictions, wakes prometheus.Counter
-	pendingTime, startTime     prometheus.Histogram
-	deniedRenewals             *prometheus.CounterVec
-	expiredLeases, unpaidTime  prometheus.Counter
+	starts         *prometheus.CounterVec
+	ends           *prometheus.CounterVec // by phase and reason
+	endsByPhase    *prometheus.CounterVec // like ends, but without the reason, so every series can start at 0
+	restarts       prometheus.Counter
+	evictions      prometheus.Counter
+	wakes          prometheus.Counter
+	pendingTime    prometheus.Histogram
+	startTime      prometheus.Histogram
+	deniedRenewals *prometheus.CounterVec
+	expiredLeases  prometheus.Counter // a lease is run time that has been paid for in advance
+	unpaidTime     prometheus.Counter // seconds that runs kept running after their leases expired
 
 	// registry holds the metrics above. It's separate from the main registry so that collectRuns can count the latest
 	// events before it collects the metrics.

@@ -21,33 +21,35 @@ func (m *Metrics) Trends() (warnings []model.StatusWarning) {
 
 	// Compare the current counters with their values at the start of each window.
 	now := m.readCounters()
-	hour := m.samples.oldest(now, time.Hour)
-	short := m.samples.oldest(now, shortWindow)
-	recent := m.samples.oldest(now, reportWindow)
+	hourAgo := m.counterHistory.oldest(now, time.Hour)
+	errorsBaseline := m.counterHistory.oldest(now, errorWindow)
+	reportsBaseline := m.counterHistory.oldest(now, reportWindow)
 
-	frequentElections := hour.term > 0 && now.term > hour.term+maxElections
+	// Each election starts a new Raft term.
+	frequentElections := hourAgo.term > 0 && now.term > hourAgo.term+maxElections
 	if frequentElections && m.isLeader() {
 		warn("leader_changes_often",
-			message.New("%d leader elections in the last hour", now.term-hour.term).
+			message.New("%d leader elections in the last hour", now.term-hourAgo.term).
 				Advise("Check the servers for slow disks, packet loss or CPU starvation"))
 	}
 
-	onlyFailedReports := now.reportFailures >= recent.reportFailures+minFailures && now.reports == recent.reports
+	onlyFailedReports := now.reportFailures >= reportsBaseline.reportFailures+minFailures &&
+		now.reports == reportsBaseline.reports
 	if onlyFailedReports {
 		warn("reports_fail", message.New("can't report to the cluster, so finished runs may still show as running").
 			Advise("Check the node's berthd log (component agent)"))
 	}
 
-	if now.internalErrors >= short.internalErrors+minFailures {
+	if now.internalErrors >= errorsBaseline.internalErrors+minFailures {
 		warn("api_errors", message.New("%d requests failed with an internal error in the last 10m",
-			now.internalErrors-short.internalErrors).
+			now.internalErrors-errorsBaseline.internalErrors).
 			Advise("Check the node's berthd log (component api)"))
 	}
 
-	if now.driverRestarts > hour.driverRestarts+maxDriverRestarts {
+	if now.driverRestarts > hourAgo.driverRestarts+maxDriverRestarts {
 		warn("driver_restarts",
 			message.New("GPU driver helper process crashed or hung %d times in the last hour",
-				now.driverRestarts-hour.driverRestarts).
+				now.driverRestarts-hourAgo.driverRestarts).
 				Advise("Check dmesg and run sudo berth admin doctor on the node"))
 	}
 
@@ -59,9 +61,9 @@ func (m *Metrics) Trends() (warnings []model.StatusWarning) {
 				Advise("Check dmesg on the node and reboot it if the driver doesn't recover"))
 	}
 
-	for _, uuid := range slices.Sorted(maps.Keys(short.pcieReplays)) {
-		replays := now.pcieReplays[uuid] - short.pcieReplays[uuid]
-		if replays > maxReplaysPerMinute*shortWindow.Minutes() {
+	for _, uuid := range slices.Sorted(maps.Keys(errorsBaseline.pcieReplays)) {
+		replays := now.pcieReplays[uuid] - errorsBaseline.pcieReplays[uuid]
+		if replays > maxReplaysPerMinute*errorWindow.Minutes() {
 			warn("pcie_errors", message.New("%s had %.0f PCIe replays in the last 10m", uuid, replays).
 				Advise("Power off the node and reseat the card and its riser"))
 		}
@@ -76,8 +78,8 @@ const (
 	minFailures         = 3 // applies to both agent reports and API requests
 	maxDriverSilence    = 2 * time.Minute
 	maxReplaysPerMinute = 31
-	shortWindow         = 10 * time.Minute
-	reportWindow        = 2 * time.Minute
+	errorWindow         = 10 * time.Minute // for API errors and PCIe replays
+	reportWindow        = 2 * time.Minute  // for the agent's status reports to the cluster
 )
 
 // counterSample is a point-in-time reading of the counters that Trends watches.
@@ -102,8 +104,8 @@ func (m *Metrics) readCounters() counterSample {
 	}
 
 	for _, sample := range m.gpuSamples.get(maxSampleAge) {
-		if n, ok := sample.Values[gpu.PCIeReplays]; ok {
-			s.pcieReplays[sample.UUID] = n
+		if replays, ok := sample.Values[gpu.PCIeReplays]; ok {
+			s.pcieReplays[sample.UUID] = replays
 		}
 	}
 	return s
@@ -111,16 +113,16 @@ func (m *Metrics) readCounters() counterSample {
 
 // counterSamples holds the samples from the last hour, oldest first.
 type counterSamples struct {
-	mu  sync.Mutex
-	all []counterSample
+	mu      sync.Mutex
+	samples []counterSample
 }
 
 func (c *counterSamples) add(s counterSample) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	c.all = slices.DeleteFunc(c.all, func(old counterSample) bool { return s.at.Sub(old.at) > time.Hour })
-	c.all = append(c.all, s)
+	c.samples = slices.DeleteFunc(c.samples, func(old counterSample) bool { return s.at.Sub(old.at) > time.Hour })
+	c.samples = append(c.samples, s)
 }
 
 // oldest returns the oldest sample taken within the given duration before now, or now itself if there is none.
@@ -128,7 +130,7 @@ func (c *counterSamples) oldest(now counterSample, within time.Duration) counter
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	for _, s := range c.all {
+	for _, s := range c.samples {
 		if now.at.Sub(s.at) <= within {
 			return s
 		}
