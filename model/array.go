@@ -9,9 +9,9 @@ import (
 	"strings"
 )
 
-// An array is a job that expands into many similar jobs, called tasks. The array itself is an Instance with JobArray
-// set, and never has a run. A task is an Instance with Array set, and is stored only while it's queued or on a node.
-// Before and after that, a task is just one byte in Array.States.
+// An array is a job that expands into many similar jobs, called tasks. The array itself is an Instance whose JobArray
+// field is set, and it never has a run. A task is an Instance whose Array field holds the array's ID. That Instance is
+// stored only while the task is queued or on a node. Before and after that, a task is just one byte in Array.States.
 
 // Limits on arrays.
 const (
@@ -65,12 +65,12 @@ type Array struct {
 	StopMessage string `json:"-" cbor:"7,keyasint,omitempty"`
 	// StoppedBy says who stopped the array, if StopReason is ReasonStopRequested.
 	StoppedBy string `json:"-" cbor:"645,keyasint,omitempty"`
-	// Interruption is the reason a task was canceled by something other than its owner since the array last started,
-	// or empty if none was.
+	// Interruption is set if something other than the owner has canceled a task since the array last started. It holds
+	// the reason for that cancellation.
 	Interruption string `json:"-" cbor:"924,keyasint,omitempty"`
 
-	// WaitReason says why no tasks are being created or queued: ReasonWaitingForDependency or ReasonDependencyFailed.
-	// It's empty if the array isn't waiting for another job.
+	// WaitReason is set if another job that the array depends on keeps it from creating or queuing tasks. It's
+	// ReasonWaitingForDependency or ReasonDependencyFailed.
 	WaitReason  string `json:"-" cbor:"200,keyasint,omitempty"`
 	WaitMessage string `json:"-" cbor:"201,keyasint,omitempty"`
 
@@ -165,7 +165,8 @@ func (a *Array) Count(running int) {
 // HasEnded reports whether all tasks have ended.
 func (a *Array) HasEnded() bool { return a.Counts.Waiting+a.Counts.Running == 0 }
 
-// WithStop returns a copy of the array that starts no more tasks. A nil or finished array is returned unchanged.
+// WithStop returns a copy of the array that starts no more tasks. The arguments become StopReason, StopMessage and
+// StoppedBy. A nil or finished array is returned unchanged.
 func (a *Array) WithStop(reason, message, by string) *Array {
 	if a == nil || a.HasEnded() {
 		return a
@@ -229,6 +230,7 @@ func (i *Instance) ArrayStatus() (s Status, reason, message string) {
 	case a.StopReason == "" && a.Counts.Failed == 0 && a.Interruption != "":
 		return StatusStopped, a.Interruption, message + ". To rerun the canceled tasks: berth start " + i.Name
 	case a.StopReason == ReasonStopRequested || nothingFailed:
+		// An array that a user stopped doesn't count as failed, even if some of its tasks failed.
 		return StatusStopped, cmp.Or(a.StopReason, ReasonStopRequested), message
 	case a.StopReason != "":
 		return StatusFailed, a.StopReason, message
@@ -274,7 +276,7 @@ func (i *Instance) validateArray() error {
 		return err
 	}
 
-	// Check the heredocs in any argument that a shell will interpret.
+	// In each argument that is a shell script, check that no sweep value would end a heredoc early.
 	argv := slices.Concat(i.Spec.Entrypoint, i.Spec.Command)
 	for at, word := range argv {
 		if !isShellScriptNext(argv[:at]) {

@@ -8,20 +8,21 @@ import (
 	"strings"
 )
 
-// ArrayLayout is a parsed ArraySpec.
+// ArrayLayout is a parsed ArraySpec. It lists the tasks that an array job expands into, which are defined by indexes
+// (such as 1,3,7), a sweep (lists of parameter values, such as lr=0.1,0.2), or both. With both, there is one task for
+// each index and each combination of sweep values.
 //
-// Each task has a number, which is the suffix of its name, and a position, which counts from 0 in order of number.
-// With the indexes 1,3,7, the task at position 2 has the number 7. With a sweep, number and position are the same. An
-// array with both indexes and a sweep has one task for each index and each combination of sweep values.
+// Each task has a number, which is the suffix of its name, and a position, which is its 0-based place in the array.
+// With the indexes 1,3,7, the task at position 2 has the number 7. With a sweep, number and position are the same.
 type ArrayLayout struct {
-	Size      int
+	Size      int // number of tasks
 	MaxActive int // limit on tasks that are queued or on a node
 	indexes   []int
 	sweep     []SweepParameter
 }
 
 var (
-	indexRange = regexp.MustCompile(`^(\d{1,9})(?:-(\d{1,9})(?::(\d{1,9}))?)?$`)
+	indexRange = regexp.MustCompile(`^(\d{1,9})(?:-(\d{1,9})(?::(\d{1,9}))?)?$`) // FIRST[-LAST[:STEP]]
 	sweepName  = regexp.MustCompile(`^[a-zA-Z][a-zA-Z0-9_.-]{0,62}$`)
 )
 
@@ -108,6 +109,7 @@ func validateSweep(sweep []SweepParameter) error {
 	}
 
 	for i, p := range sweep {
+		// Different names, such as a.b and a-b, count as duplicates if they map to the same environment variable.
 		sameVariable := func(other SweepParameter) bool { return SweepVariable(other.Name) == SweepVariable(p.Name) }
 		switch {
 		case !sweepName.MatchString(p.Name):
@@ -136,6 +138,7 @@ func validateSweep(sweep []SweepParameter) error {
 	return nil
 }
 
+// sweepSize returns the total size of the sweep's values in bytes, counting one extra byte per value.
 func sweepSize(sweep []SweepParameter) (n int) {
 	for _, p := range sweep {
 		for _, value := range p.Values {
@@ -168,7 +171,10 @@ func (l *ArrayLayout) Position(ref string) (position int, exists bool) {
 // Values returns the placeholder values for the task at the given position. From one task to the next, the index
 // varies fastest, followed by the sweep's last parameter.
 func (l *ArrayLayout) Values(position int) map[string]string {
+	// If the array has no indexes, {index} is the position.
 	values := map[string]string{indexParameter: strconv.Itoa(position)}
+
+	// Treat position as a mixed-radix number, with one digit for the index and one for each parameter.
 	if n := len(l.indexes); n > 0 {
 		values[indexParameter] = strconv.Itoa(l.indexes[position%n])
 		position /= n

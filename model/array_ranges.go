@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// WithoutRanges returns a copy of the spec in which ranges among the sweep values, such as 1..5, are expanded into
-// individual numbers. s may be nil.
+// WithoutRanges returns a copy of the spec in which ranges among the sweep (parameter) values, such as 1..5, are
+// expanded into individual numbers. It returns nil if s is nil.
 func (s *ArraySpec) WithoutRanges() (*ArraySpec, error) {
 	if s == nil {
 		return nil, nil

@@ -6,22 +6,23 @@ import (
 	"unicode/utf8"
 )
 
-// A placeholder in a shell script is replaced with text that the shell reads back as exactly the value. The escaping
+// An array job's command can contain placeholders such as {lr}, which each task replaces with its own values. When the
+// command is a shell script, this file escapes each value so that the shell reads back exactly that value. The escaping
 // depends on where the placeholder is, which array_shell_parse.go works out. Values never contain control characters.
 
-// quoting is a set of rules by which a shell reads text.
+// quoting identifies the shell's quoting rules at one position in a script.
 type quoting int
 
 const (
-	unknownQuoting quoting = iota
-	unquoted               // an argument, which disappears if it's empty
-	operand                // unquoted, but even an empty or plain value needs quotes, as in [[ ]] or a pattern
+	unknownQuoting quoting = iota // not determined yet
+	unquoted                      // an ordinary argument, which the shell drops if it's empty
+	operand                       // unquoted, but even an empty or plain value needs quotes, as in [[ ]] or a pattern
 	singleQuoted
 	doubleQuoted
 	dollarQuoted  // $'...'
 	quotedDefault // the word in "${name:-word}", also in a heredoc
-	arithmetic
-	heredoc
+	arithmetic    // $(( ... ))
+	heredoc       // <<EOF
 	quotedHeredoc // <<'EOF'
 )
 
@@ -63,13 +64,14 @@ func (c shellContext) escape(value string) string {
 	var text string
 	switch {
 	case !c.afterBackslash || c.quoting == singleQuoted || c.quoting == quotedHeredoc:
+		// There's no backslash before the value, or backslashes have no special meaning here.
 		text = c.quoting.escape(value)
 	case c.quoting == unquoted || c.quoting == operand:
 		// The script's backslash already quotes the first character.
 		_, size := utf8.DecodeRuneInString(value)
 		text = value[:size] + c.quoting.escape(value[size:])
 	default:
-		// The script's backslash stands for itself, so keep it from escaping the value.
+		// The script's backslash is meant literally. Double it, so that it doesn't escape the value's first character.
 		text = `\` + c.quoting.escape(value)
 	}
 
@@ -79,6 +81,7 @@ func (c shellContext) escape(value string) string {
 	return text
 }
 
+// escape escapes value under the rules of q alone. shellContext.escape also handles backslashes and backquotes.
 func (q quoting) escape(value string) string {
 	switch q {
 	case singleQuoted:
@@ -94,7 +97,8 @@ func (q quoting) escape(value string) string {
 	case quotedDefault:
 		return `"` + doubleQuoteEscapes.Replace(value) + `"`
 	case arithmetic:
-		// dash rejects quotes in arithmetic, so only values that could end the expression or run a command get them.
+		// The dash shell rejects quotes in arithmetic, so quote only values that could end the expression or run a
+		// command.
 		if strings.ContainsAny(value, "()[];$`\\'\"") {
 			return quotedDefault.escape(value)
 		}
@@ -108,8 +112,8 @@ func (q quoting) escape(value string) string {
 }
 
 // validateHeredocs rejects a sweep value that would turn a line of a heredoc into its delimiter, which no escaping can
-// prevent in a quoted heredoc. It only checks lines with a single placeholder. sample must contain a value for every
-// placeholder name.
+// prevent in a quoted heredoc. It only checks lines with a single placeholder. The keys of sample are the placeholder
+// names to look for, and its values are ignored.
 func validateHeredocs(script string, sweep []SweepParameter, sample map[string]string) error {
 	type assignment struct{ name, value string }
 	swept := map[assignment]bool{}
@@ -122,7 +126,7 @@ func validateHeredocs(script string, sweep []SweepParameter, sample map[string]s
 	found := findPlaceholders(script, sample)
 	for i, context := range findShellContexts(script, found) {
 		if context.delimiter == "" {
-			continue
+			continue // The placeholder isn't in a heredoc.
 		}
 
 		// Find the text before and after the placeholder on its line.

@@ -8,8 +8,11 @@ import (
 	"mvdan.cc/sh/v3/syntax"
 )
 
-// Every server parses a task's script when it applies the log, so the work has to be bounded. Scripts beyond these
-// limits are treated like those that the parser rejects.
+// This file works out how each placeholder (such as {lr}) in an array job's shell script is quoted, so that its value
+// can be escaped correctly. It uses a real shell parser, and falls back to quoteScanner where the parser can't help.
+
+// Every server parses a task's script when it applies the Raft log, so the work has to be bounded. Beyond these limits,
+// quoteScanner is used instead of the parser.
 const (
 	// maxBrackets bounds the parser's stack, which grows by kilobytes for each open ( or [.
 	maxBrackets = 2000
@@ -17,8 +20,9 @@ const (
 	maxBackquotes = 2
 )
 
-// The parser sees a numbered marker in place of each placeholder. Braces would change how it reads ${x:-{p}}, and its
-// offsets are unreliable inside backquotes.
+// markerPrefix starts the numbered marker, such as berthvalue0_, that replaces each placeholder before parsing. The
+// placeholders can't stay, because their braces would change how ${x:-{p}} is parsed. Nor can they be found by offset,
+// because the parser's offsets are unreliable inside backquotes.
 const markerPrefix = "berthvalue"
 
 var marker = regexp.MustCompile(markerPrefix + `(\d+)_`)
@@ -39,7 +43,7 @@ func findShellContexts(script string, found []sweepPlaceholder) []shellContext {
 			context.quoting = fallback.quotingAt(p.start)
 		}
 
-		// A bare number in front of a redirection would be taken for a file descriptor.
+		// Force quotes right before < or >, where the shell would read a bare number as a file descriptor.
 		rest := script[p.end:]
 		if context.quoting == unquoted && (strings.HasPrefix(rest, "<") || strings.HasPrefix(rest, ">")) {
 			context.quoting = operand
@@ -51,13 +55,15 @@ func findShellContexts(script string, found []sweepPlaceholder) []shellContext {
 // contextFinder looks for markers in a script's syntax tree.
 type contextFinder struct {
 	contexts []shellContext // indexed by marker number
-	// escapedQuotes counts the \" seen so far in backquotes that are inside double quotes. Shells read those as real
-	// quotes, but the parser doesn't.
-	escapedQuotes      int
-	inQuotedBackquotes bool
+
+	// Inside backquotes that are themselves in double quotes, shells read \" as a real quote, but the parser doesn't.
+	// These fields let record correct for that.
+	escapedQuotes      int  // number of such \" seen so far
+	inQuotedBackquotes bool // the current node is inside such backquotes
 }
 
-// parse fills in the contexts that the parser can determine. It leaves the others unknown.
+// parse fills in the contexts that the parser can determine, and leaves the others as unknownQuoting. It gives up on a
+// script that is too complex, is invalid, or already contains text that looks like a marker.
 func (f *contextFinder) parse(script string, found []sweepPlaceholder) {
 	brackets := strings.Count(script, "(") + strings.Count(script, "[")
 	tooComplex := len(script) > MaxArgumentSize || brackets > maxBrackets
@@ -104,7 +110,7 @@ func (f *contextFinder) visit(node syntax.Node, c shellContext) {
 	case *syntax.ArithmExp, *syntax.ArithmCmd, *syntax.CStyleLoop:
 		c.quoting = arithmetic
 	case *syntax.ExtGlob:
-		return // The parser doesn't look for quotes in extended globs.
+		return // The parser doesn't look for quotes in extended globs, so leave them to quoteScanner.
 	case *syntax.CmdSubst:
 		if n.Backquotes {
 			f.visitBackquotes(n, c)
@@ -161,6 +167,7 @@ func (f *contextFinder) visitRedirect(n *syntax.Redirect, c shellContext) {
 func (f *contextFinder) record(text string, c shellContext) {
 	countsQuotes := f.inQuotedBackquotes && (c.quoting == unquoted || c.quoting == operand)
 	for {
+		// Find the next marker. before is the text up to that marker, or all remaining text if there is none.
 		match := marker.FindStringSubmatchIndex(text)
 		before := text
 		if match != nil {
@@ -175,7 +182,7 @@ func (f *contextFinder) record(text string, c shellContext) {
 
 		context := c
 		if countsQuotes && f.escapedQuotes%2 == 1 {
-			context.quoting = doubleQuoted
+			context.quoting = doubleQuoted // A \" is still open.
 		}
 		backslashes := len(before) - len(strings.TrimRight(before, `\`))
 		context.afterBackslash = backslashes%2 == 1
@@ -191,18 +198,20 @@ func (f *contextFinder) record(text string, c shellContext) {
 // expansionQuoting returns the quoting inside a parameter expansion, given the quoting around it.
 func expansionQuoting(n *syntax.ParamExp, outer quoting) quoting {
 	switch {
-	case n.Short:
+	case n.Short: // $name
 		return outer
-	case n.Repl != nil:
+	case n.Repl != nil: // ${name/pattern/replacement}
 		return operand
-	case n.Exp == nil:
+	case n.Exp == nil: // no operator with a word, as in ${name} or ${name:offset}
 		return unquoted
 	}
 
 	switch n.Exp.Op {
 	case syntax.RemSmallPrefix, syntax.RemLargePrefix, syntax.RemSmallSuffix, syntax.RemLargeSuffix:
-		return operand
+		return operand // The word is a pattern, as in ${name#pattern} or ${name%pattern}.
 	}
+
+	// The word is a default value or similar, as in ${name:-word}.
 	if outer == doubleQuoted || outer == heredoc || outer == quotedDefault {
 		return quotedDefault
 	}
@@ -232,7 +241,7 @@ func heredocDelimiter(parts []syntax.WordPart) (delimiter string, quoted bool) {
 // quoteScanner tracks only quotes and comments. It's the fallback for syntax the parser can't read, such as zsh's.
 type quoteScanner struct {
 	script string
-	at     int
+	at     int  // offset of the next byte to scan
 	quote  byte // the open quotation mark, or 0
 }
 
@@ -243,7 +252,7 @@ func (s *quoteScanner) quotingAt(offset int) quoting {
 		startsWord := s.at == 0 || strings.ContainsRune(" \t\n", rune(s.script[s.at-1]))
 		switch {
 		case c == '\\' && s.quote != '\'':
-			s.at++
+			s.at++ // Skip the escaped character.
 		case s.quote == 0 && c == '#' && startsWord:
 			comment, _, _ := strings.Cut(s.script[s.at:], "\n")
 			s.at += len(comment)

@@ -10,14 +10,16 @@ import (
 	"berth/model/process"
 )
 
-// An array is one job that expands into many similar tasks: train has the tasks train_0, train_1 and so on. Each task
-// is a copy of the array with its own values for placeholders such as {index}.
+// An array is one job that expands into many similar tasks: an array named train has the tasks train_0, train_1 and so
+// on. Each task is a copy of the array with its own values for placeholders such as {index}. The array's sweep, if any,
+// defines more placeholders. A task can also be a gang: several containers, called ranks, that start together.
 
 // TaskRef returns a task's name or ID, given its array's name or ID. The result can't collide with another instance,
 // because other names never contain an underscore.
 func TaskRef(array string, number int) string { return array + "_" + strconv.Itoa(number) }
 
-// SplitTaskRef is the inverse of TaskRef. It also accepts the name or ID of one of the task's ranks.
+// SplitTaskRef is the inverse of TaskRef. It also accepts the name or ID of one of the task's ranks, such as train_3-1.
+// ok is false unless the number is in the form that TaskRef produces, with no sign or leading zeros.
 func SplitTaskRef(ref string) (array string, number int, ok bool) {
 	array, suffix, _ := strings.Cut(ref, "_")
 	digits, _, _ := strings.Cut(suffix, "-")
@@ -68,15 +70,16 @@ func (i *Instance) TaskSpec(values map[string]string) RunSpec {
 		spec.Env = append(spec.Env, process.EnvVar{Name: SweepVariable(p.Name), Value: values[p.Name]})
 	}
 
-	// Each combination in a sweep runs all of the indexes, so Slurm's task count is the number of indexes.
+	// SLURM_ARRAY_TASK_COUNT is the number of indexes. That differs from the array's size if the array has both indexes
+	// and a sweep, because each combination of sweep values runs all of the indexes.
 	slurmSize := size
-	hasIndexes := array.Indexes != "" && !strings.HasPrefix(array.Indexes, "%")
+	hasIndexes := array.Indexes != "" && !strings.HasPrefix(array.Indexes, "%") // "%10" is only a concurrency limit.
 	if len(array.Sweep) > 0 && hasIndexes {
 		slurmSize = strconv.Itoa(len(array.Layout().indexes))
 	}
 
-	// Without Slurm's variables, every task of a script written for Slurm would do the same work. Setting them doesn't
-	// make libraries think they're running under Slurm, because they check other variables.
+	// Add Slurm's variables, unless the user has set them. Without them, every task of a script written for Slurm would
+	// do the same work. Libraries won't think they're running under Slurm, because they detect it by other variables.
 	slurmVars := []process.EnvVar{{Name: SlurmIndexVariable, Value: index}, {Name: SlurmSizeVariable, Value: slurmSize}}
 	for _, v := range slurmVars {
 		if !slices.ContainsFunc(spec.Env, func(own process.EnvVar) bool { return own.Name == v.Name }) {
@@ -101,7 +104,8 @@ func (i *Instance) NoContainerError(command string) error {
 // NoVolumeError is like NoContainerError, for commands that need a single volume.
 func (i *Instance) NoVolumeError() error { return i.askForPart("volume", "%s") }
 
-// askForPart returns an error that asks the user to name a single task or rank.
+// askForPart returns an error that asks the user to name a single task or rank. resource is what the user tried to
+// access: "container" or "volume".
 func (i *Instance) askForPart(what, command string) error {
 	kind := "a gang"
 	part := "task"
@@ -110,7 +114,7 @@ func (i *Instance) askForPart(what, command string) error {
 		kind = "an array"
 		first = TaskRef(first, i.JobArray.Layout().Number(0))
 	}
-	if i.Size > 0 {
+	if i.Size > 0 { // a gang, or an array of gangs
 		part = "rank"
 		first = RankRef(first, 0)
 	}
@@ -141,7 +145,7 @@ func TaskTable(tasks []Instance, reports []jobmetrics.Report) (rows [][]string) 
 			exitCode = strconv.Itoa(*task.LatestRun.ExitCode)
 		}
 
-		// When a task is a gang, rank 0 reports its metrics.
+		// A gang's metrics are stored under the gang's ID. Show them in the row for rank 0, which reports them.
 		summary := summaries[task.ID]
 		if gangSummary, ok := summaries[task.Group]; ok && task.Rank == 0 {
 			summary = gangSummary
@@ -152,7 +156,7 @@ func TaskTable(tasks []Instance, reports []jobmetrics.Report) (rows [][]string) 
 			row = append(row, task.Values[name])
 		}
 		for _, name := range metrics {
-			row = append(row, summary.Format(name, -1))
+			row = append(row, summary.Format(name, -1)) // -1 keeps all digits.
 		}
 		rows = append(rows, row)
 	}

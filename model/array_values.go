@@ -7,8 +7,10 @@ import (
 	"strings"
 )
 
-// An array's command and environment can contain placeholders such as {lr}. Each task replaces them with its values.
+// An array is a job that expands into many similar tasks. Its command and environment can contain placeholders such as
+// {lr}, which each task replaces with its own values.
 
+// bracedName matches {name}. It also matches ${name} and {{name}}, so that findPlaceholders can skip them whole.
 var bracedName = regexp.MustCompile(`\$?\{+[a-zA-Z][a-zA-Z0-9_.-]*\}+`)
 
 // sweepPlaceholder is one occurrence of {name} in a string.
@@ -79,7 +81,7 @@ func isShellScriptNext(words []string) bool {
 		return false
 	}
 
-	// The program is the last word that isn't an option.
+	// The program is the last word that isn't an option. "pipefail" is the argument in "-o pipefail".
 	for _, word := range slices.Backward(words) {
 		if !strings.HasPrefix(word, "-") && word != "pipefail" {
 			return slices.Contains([]string{"sh", "bash", "dash", "zsh"}, path.Base(word))

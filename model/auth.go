@@ -28,7 +28,8 @@ func (v *Volume) Ownership() Ownership {
 	return Ownership{v.Workspace, v.Owner, "the volume of " + v.Name}
 }
 
-// Ownership implements Owned. As long as the run's instance exists, callers must check the instance's owner instead.
+// Ownership implements Owned. If the run belongs to an instance that still exists, callers must check the instance's
+// Ownership instead.
 func (r *Run) Ownership() Ownership {
 	return Ownership{r.Workspace, r.User, "the run"}
 }
@@ -58,12 +59,13 @@ func SortedUsers(users []string) []string {
 }
 
 // MayLogTokens reports whether the instance's log might contain a token that would let other people in. Servers such
-// as Jupyter print their tokens, and berth only recognizes the ones it generated itself.
+// as Jupyter print their tokens, and berth only recognizes the tokens that it generated itself.
 func (i *Instance) MayLogTokens() bool {
 	if i.Kind != KindJob {
 		return true
 	}
 
+	// For a job, a token only matters if other people can reach one of its ports.
 	sharesWebApps := i.Spec.WebAccess != WebOwner || len(i.WebUsers) > 0
 	return slices.ContainsFunc(i.Spec.Ports, func(p Port) bool { return sharesWebApps || p.IsPublished() })
 }

@@ -28,10 +28,11 @@ type Key struct {
 
 	ReadContents bool `json:"read_contents,omitempty" cbor:"18,keyasint,omitempty" doc:"whether the read-only key can also read logs, files, results, commands, environment variables and snapshots"`
 	ServicesOnly bool `json:"services_only,omitempty" cbor:"1000,keyasint,omitempty" doc:"whether the key can only call services"`
-	// ActsAsMember marks a cluster admin's own services-only key. Admins use a workspace without being members of it.
+	// ActsAsMember gives the key a member's role in its workspace. It's set on a services-only key that a cluster admin
+	// creates for their own use, because the admin may not be a member of that workspace.
 	ActsAsMember bool `json:"-" cbor:"1009,keyasint,omitempty"`
-	// Sponsor is the workspace admin who created a service key, and whose fair share the key uses. It's empty if a
-	// cluster admin created the key.
+	// Sponsor is the workspace admin who created a service key. The scheduler counts the key's usage toward the
+	// sponsor's fair share of the cluster. Sponsor is empty if a cluster admin created the key.
 	Sponsor string `json:"-" cbor:"910,keyasint,omitempty"`
 }
 
@@ -57,7 +58,7 @@ func (k *Key) Status(now time.Time) string {
 	return "valid"
 }
 
-// Family returns k and its descendants in all: the keys that were created or rotated using k, the keys created or
+// Family returns k and its descendants among keys: the keys that were created or rotated using k, the keys created or
 // rotated using those, and so on.
 func (k *Key) Family(all iter.Seq[*Key]) []*Key {
 	issued := map[string][]*Key{}

@@ -9,14 +9,15 @@ import (
 )
 
 // Restrictions limit how long a credential (an API key, SSH key or join token) is valid and which clients can use it.
-// A new credential can't be less restricted than that of the caller who creates it. The zero value is unrestricted.
+// A new credential is at least as restricted as the credential used to create it. The zero value is unrestricted.
 //
 // A struct that embeds Restrictions must not reuse its CBOR field numbers.
 type Restrictions struct {
 	ExpiresAt  time.Time `json:"expires_at,omitzero" cbor:"10,keyasint,omitzero" doc:"expiration time; omitted if the key never expires"`
 	AllowedIPs []string  `json:"allowed_ips,omitempty" cbor:"14,keyasint,omitempty" doc:"IP addresses and CIDR ranges allowed to use the key; omitted if unrestricted"`
 	IssuedWith []string  `json:"issued_with,omitempty" cbor:"17,keyasint,omitempty" doc:"IDs of the API keys that created or rotated this key. Revoking one of them also revokes this key"`
-	// IssuedBy lists the people who might know the secret: the IssuedBy of the caller's API key, then the caller.
+	// IssuedBy lists the people who might know the secret: everyone in the IssuedBy list of the API key that issued
+	// this credential, followed by the user who made the request.
 	IssuedBy []string `json:"-" cbor:"641,keyasint,omitempty"`
 }
 
@@ -71,8 +72,8 @@ func parseNetwork(text string) (netip.Prefix, error) {
 	return network.Masked(), err
 }
 
-// NormalizeNetworks returns the given IP addresses and networks in canonical form, without duplicates. field names the
-// list in errors.
+// NormalizeNetworks returns the given IP addresses and networks in canonical form, without duplicates. field is the
+// field name to use in error messages.
 func NormalizeNetworks(field string, texts []string) (all []string, err error) {
 	if len(texts) > MaxAllowedIPs {
 		return nil, InvalidField(field, "too many addresses and networks (%d, max %d)", len(texts), MaxAllowedIPs)

@@ -13,7 +13,7 @@ import (
 // MaxSSHKeys is the maximum number of SSH keys that a user can store in a workspace.
 const MaxSSHKeys = 100
 
-// SSHKey is a public key that a user logs in to their own instances with.
+// SSHKey is a public key that lets a user log in to their own instances.
 type SSHKey struct {
 	ID        string    `json:"id" cbor:"1,keyasint"`
 	Name      string    `json:"name" cbor:"2,keyasint"`
@@ -68,7 +68,8 @@ func (a *AuthorizedKeys) TextSize() (n int) {
 	return n
 }
 
-// sshKeyVariable is the environment variable that gives an instance's SSH server public keys to accept, one per line.
+// sshKeyVariable is the environment variable that lists public keys for an instance's SSH server to accept, one per
+// line.
 const sshKeyVariable = "BERTH_SSH_KEY"
 
 // SplitSSHKeys separates the spec's environment into the public keys in BERTH_SSH_KEY and all other variables.

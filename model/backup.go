@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Subject identifies what a backup is of: data that must survive the loss of its node.
+// Subject identifies the data that a backup protects against the loss of its node, such as a volume or a job's log.
 type Subject struct {
 	Kind SubjectKind `json:"kind" cbor:"1,keyasint"`
 	ID   string      `json:"id" cbor:"2,keyasint"`
@@ -18,9 +18,9 @@ type SubjectKind string
 const (
 	// SubjectVolume is a whole volume.
 	SubjectVolume SubjectKind = "volume"
-	// SubjectLog is the log and metrics summary of a job's finished run. The ID is the run's.
+	// SubjectLog is the log and metrics summary of a job's finished run. Subject.ID is the run ID.
 	SubjectLog SubjectKind = "log"
-	// SubjectResults is the $BERTH_RESULTS directory. The ID is the volume's.
+	// SubjectResults is the $BERTH_RESULTS directory. Subject.ID is the ID of the volume that contains it.
 	SubjectResults SubjectKind = "results"
 	// SubjectUpload is an uploaded directory.
 	SubjectUpload SubjectKind = "upload"
@@ -34,11 +34,12 @@ func VolumeSubject(id string) Subject { return Subject{SubjectVolume, id} }
 // Subject returns the subject for the whole volume.
 func (v *Volume) Subject() Subject { return VolumeSubject(v.ID) }
 
-// IsDisk reports whether the subject's backups share chunks and form a history. All other subjects are backed up as
-// streams, and only their newest backup is kept.
+// IsDisk reports whether the subject is a whole volume. A volume has a history of backups that share chunks of data.
+// All other subjects are backed up as streams, and only their newest backup is kept.
 func (s Subject) IsDisk() bool { return s.Kind == SubjectVolume }
 
-// Backup is a point-in-time copy of a subject, stored encrypted somewhere other than the subject's node.
+// Backup is a point-in-time copy of a subject. It's stored encrypted in a target, which is either another node or the
+// cluster's Bucket. A backup is "open" while it's being written.
 type Backup struct {
 	ID        string      `json:"id" cbor:"1,keyasint"`
 	Subject   Subject     `json:"subject" cbor:"2,keyasint"`
@@ -50,20 +51,20 @@ type Backup struct {
 	StoredMiB int64       `json:"stored_mib" cbor:"8,keyasint,omitempty" doc:"space used in the backup store, excluding data shared with older backups"`
 	Problem   string      `json:"problem,omitempty" cbor:"9,keyasint,omitempty" doc:"corruption found by an integrity check"`
 
-	// Number orders a subject's backups, even if the clock was set back.
+	// Number is a sequence number among the subject's backups. It keeps them in order even if the clock is set back.
 	Number uint64 `json:"-" cbor:"14,keyasint"`
-	// Base is the ID of the backup that this one can share chunks with while it's open, or empty if there is none.
+	// Base is the ID of a backup whose chunks this open backup can reuse, or empty if there is none.
 	Base string `json:"-" cbor:"10,keyasint,omitempty"`
-	// From is the ID of the backup in another target that this open backup is copying. If it's empty, the data is read
-	// from the original.
+	// From is set if this open backup is a copy of a backup in another target, and holds that backup's ID. If it's
+	// empty, the data is read from the subject itself.
 	From string `json:"-" cbor:"16,keyasint,omitempty"`
-	// CapturedAt is when the original matched the backup's contents. Copying to another target preserves it.
+	// CapturedAt is when the subject last matched the backup's contents. Copying to another target preserves it.
 	CapturedAt time.Time `json:"-" cbor:"21,keyasint,omitzero"`
 	// CompletedAt is when the backup was stored. Copying to another target preserves it.
 	CompletedAt time.Time `json:"-" cbor:"20,keyasint,omitzero"`
 	// Owner is the user whose quota the backup counts toward.
 	Owner string `json:"-" cbor:"17,keyasint,omitempty"`
-	// IsOutdated is set if a run or a user may have changed the results since the backup.
+	// IsOutdated is set if a run or a user may have changed the results directory since the backup.
 	IsOutdated bool `json:"-" cbor:"18,keyasint,omitempty"`
 	// IsPeriodic is set if a volume's backup was triggered only by the backup interval, not by a request or a stop.
 	IsPeriodic bool `json:"-" cbor:"41,keyasint,omitempty"`
@@ -72,8 +73,8 @@ type Backup struct {
 	// Head identifies a complete backup's data in its store. It's empty if the node had nothing to back up.
 	Head string `json:"-" cbor:"11,keyasint,omitempty"`
 
-	// IsWithdrawn hides the backup from the volume's new owner after a transfer. A withdrawn backup of a whole volume
-	// still belongs to Owner.
+	// IsWithdrawn is set when the volume is transferred to another user, and hides the backup from that user. A
+	// withdrawn backup of a whole volume still belongs to Owner.
 	IsWithdrawn bool `json:"-" cbor:"15,keyasint,omitempty"`
 	// VolumeName is the volume's name before the transfer, which Owner uses to find a withdrawn backup.
 	VolumeName string `json:"-" cbor:"210,keyasint,omitempty"`
@@ -118,7 +119,8 @@ func (b *Backup) IsUsable() bool {
 // HasData reports whether the backup is complete and not empty.
 func (b *Backup) HasData() bool { return b.Phase == BackupComplete && b.Head != "" }
 
-// ReadsDisk reports whether an open backup reads the volume on its node, rather than copying another backup.
+// ReadsDisk reports whether an open backup reads a whole volume directly from the volume's node, rather than copying
+// another backup.
 func (b *Backup) ReadsDisk() bool { return b.Subject.IsDisk() && b.From == "" }
 
 const (
@@ -150,7 +152,8 @@ type BackupSettings struct {
 	Bucket            *Bucket `json:"bucket,omitempty" cbor:"2,keyasint,omitempty" doc:"bucket for volume backups; if omitted, backups are stored on other nodes"`
 	TrustsWorkerDisks bool    `json:"trust_worker_volumes,omitempty" cbor:"3,keyasint,omitempty" doc:"whether servers mount volumes that come from workers, which exposes a server's kernel to a compromised worker"`
 	IsKeySaved        bool    `json:"key_saved,omitempty" cbor:"710,keyasint,omitempty" doc:"whether an admin has saved secret.key outside the cluster"`
-	// LastClaim is the ID of the cluster's latest BucketClaim. It lets the cluster return to a bucket it used before.
+	// LastClaim is the ID of the cluster's latest BucketClaim, which marks a bucket as owned by this cluster. It lets
+	// the cluster return to a bucket it used before.
 	LastClaim string `json:"-" cbor:"711,keyasint,omitempty"`
 }
 
@@ -218,9 +221,9 @@ func ParseBucketURL(text string) (server *url.URL, bucket, prefix string, err er
 	return &url.URL{Scheme: u.Scheme, Host: u.Host}, bucket, prefix, nil
 }
 
-// StorageForRuns returns how much of a node's free disk space is offered to runs, in MiB. The remaining tenth is
-// reserved for other nodes' backups, so that volumes can't crowd them out.
+// StorageForRuns returns how much of a node's free disk space is available to runs, in MiB: nine tenths. The remaining
+// tenth is reserved for other nodes' backups, so that volumes can't crowd them out.
 func StorageForRuns(mib int64) int64 { return mib / 10 * 9 }
 
-// BackupReserveMiB returns the space that StorageForRuns held back for backups, on top of StorageMiB.
+// BackupReserveMiB returns the space that StorageForRuns held back for backups. StorageMiB is the other nine tenths.
 func (f *NodeFacts) BackupReserveMiB() int64 { return f.StorageMiB / 9 }

@@ -2,7 +2,8 @@ package model
 
 import "time"
 
-// BudgetUsage is the usage of one budget.
+// BudgetUsage says how much of one budget has been spent, and how much is reserved for active runs. Most budgets reset
+// every day or month. A spending limit doesn't, and each new spending limit has a new Generation.
 type BudgetUsage struct {
 	Budget     string    `json:"budget" enum:"workspace_daily,user_daily,workspace_monthly,spending_limit,cluster_daily,cluster_monthly"`
 	User       string    `json:"user,omitempty"`

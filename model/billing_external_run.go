@@ -4,16 +4,17 @@ import (
 	"time"
 )
 
-// An external run is a process outside berth that counts toward a workspace's limits. Only its steps cost money.
+// An external run is a process outside berth that counts toward a workspace's limits. It isn't charged for its run
+// time, only for its steps. A step is a unit of work, such as one call to a language model. A step is open from when it
+// starts, with an estimated cost, until the client reports the actual cost.
 
-// MaxOpenSteps is how many steps an external run can have open at once. A step is part of a run, such as one call to a
-// language model. It's open from when it starts until the client reports its cost.
+// MaxOpenSteps is how many steps an external run can have open at once.
 const MaxOpenSteps = 256
 
 // StepReservation is how long the estimated cost of an open step stays reserved in the budgets.
 const StepReservation = time.Hour
 
-// MaxUnexpectedCost is the cost that can always be reported for a step, no matter how low its estimate was.
+// MaxUnexpectedCost is the highest cost that can be reported for a step regardless of its estimate, in micro-USD.
 const MaxUnexpectedCost int64 = 10 * microUSD
 
 // MaxReportedCost returns the highest cost that a workspace member other than an owner or admin can report for a step:
@@ -27,7 +28,7 @@ const (
 	MaxStepTokens int64 = 50_000_000 // applies separately to prompt and completion tokens
 	MaxTokenPrice int64 = 1000 * microUSD
 
-	tokensPerPrice = 1_000_000
+	tokensPerPrice = 1_000_000 // prices are per million tokens
 )
 
 // StepUsage is what a step of an external run has used.

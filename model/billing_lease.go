@@ -5,9 +5,10 @@ import (
 	"time"
 )
 
-// Lease is the prepaid time that a run can continue without contacting the cluster. Every
-// placed run has one, but only a lease with IsDeadline set stops the run. Other leases are
-// internal to the cluster: they aren't sent to nodes or included in API responses.
+// Lease is run time that has been paid for in advance, during which a run can continue without contacting the cluster.
+// The leader grants the lease and each renewal. Every run that's assigned to a node has a lease, but only a lease with
+// IsDeadline set stops the run when it expires. Other leases are internal to the cluster: they aren't sent to nodes or
+// included in API responses.
 type Lease struct {
 	GrantNumber uint64        `json:"grant_number" cbor:"1,keyasint" doc:"incremented on each renewal"`
 	GrantedMS   int64         `json:"granted_ms" cbor:"2,keyasint" doc:"lease duration, measured from the node heartbeat that renewed the lease"`
@@ -22,13 +23,14 @@ const (
 	DefaultLeaseDuration = time.Hour
 	MinLeaseDuration     = time.Minute // unless the run asks for less
 
-	// ExternalLease is the lease of an external run, counted from its start or latest renewal. An external run that
-	// was denied permission to start is deleted after the same time.
+	// ExternalLease is the lease duration for an external run (a process outside the cluster that reports its costs),
+	// counted from its start or latest renewal. An external run that was denied permission to start is deleted after
+	// the same time.
 	ExternalLease = 24 * time.Hour
 )
 
-// The offline limit caps the lease of a job whose cost is committed in the budgets. It's therefore also the longest
-// that such a job can outlive a kill switch on an unreachable node.
+// The offline limit is the longest lease for a job whose cost has been set aside in the budgets. Such a job can keep
+// running for that long on an unreachable node, even if an admin turns on the kill switch that stops all runs.
 const (
 	DefaultOfflineLimit = 24 * time.Hour
 	MaxOfflineLimit     = 30 * 24 * time.Hour
@@ -39,8 +41,8 @@ func (c *Cluster) OfflineLimit() time.Duration {
 	return cmp.Or(time.Duration(c.OfflineLimitSeconds)*time.Second, DefaultOfflineLimit)
 }
 
-// GraceStartMS returns when the run's process gets SIGTERM, in milliseconds on the same boot clock as End. grace is
-// the number of seconds between SIGTERM and the end of the lease. It's capped at half of the granted time.
+// GraceStartMS returns when the run's process is sent SIGTERM, in milliseconds on the same boot clock as End. grace is
+// the number of seconds between SIGTERM and the end of the lease. The grace period is capped at half of GrantedMS.
 func (l *Lease) GraceStartMS(grace int64) int64 {
 	return l.End.BoottimeMS - min(grace*1000, l.GrantedMS/2)
 }

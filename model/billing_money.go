@@ -10,7 +10,7 @@ import (
 )
 
 // Amounts of money are int64 micro-USD. Only the HTTP APIs and the CLI convert them to and from
-// decimals, and never by way of floating point.
+// decimals, and they never use floating point to do so.
 const (
 	// MaxMoney is the largest amount in micro-USD: 2^53−1, the largest integer that every JSON
 	// parser reads exactly.
@@ -24,9 +24,11 @@ const (
 	usdDecimals = 6 // decimal places needed to express micro-USD
 )
 
-// Cost returns the cost of ms milliseconds at a rate in micro-USD per hour: ⌊rate × ms / 3600000⌋. Each charge of a run
-// is Cost at its new age minus Cost at its previous age, so rounding errors don't add up. Cost returns math.MaxInt64
-// instead of overflowing.
+// Cost returns the cost of ms milliseconds at a rate in micro-USD per hour: ⌊rate × ms / 3600000⌋. It returns
+// math.MaxInt64 instead of overflowing.
+//
+// A run is charged the difference between the Cost of its total run time now and at the previous charge, so rounding
+// errors don't add up.
 func Cost(rate, ms int64) int64 {
 	if rate <= 0 || ms <= 0 {
 		return 0
@@ -55,6 +57,7 @@ func MaxAffordableMS(rate, amount int64) int64 {
 	}
 
 	// Find the largest ms for which rate × ms < (amount + 1) × msPerHour.
+	// That is ((amount + 1) × msPerHour − 1) / rate, computed in 128 bits.
 	hi, lo := bits.Mul64(uint64(amount)+1, msPerHour)
 	lo, borrow := bits.Sub64(lo, 1, 0)
 	return divide128(hi-borrow, lo, uint64(rate))

@@ -61,8 +61,8 @@ type PriceBook struct {
 	Unused   []string `json:"unused_gpu_types" doc:"priced GPU types that don't match any GPU in the cluster"`
 }
 
-// RunPrice is a run's hourly rate, and how long the budgets can pay for it. The API computes it for each response. It
-// isn't stored.
+// RunPrice holds a run's hourly rate, and how long the budgets can pay for the run. It isn't stored: the API computes
+// it for each response.
 type RunPrice struct {
 	Rate int64 `json:"rate_micro_usd_per_hour"`
 	// PaidUntil is a forecast: it changes when other runs start or end.

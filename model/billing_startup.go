@@ -2,23 +2,25 @@ package model
 
 import "time"
 
-// A run's startup is the time between its placement and the start of its process. The run already holds its GPUs while
-// it pulls its image, unpacks its upload and inputs, or waits for its gang. A user could slow down any of these steps
-// on purpose, so a long startup is both charged and limited.
+// A run's startup is the time from when it's assigned to a node until its process starts. The run already holds its
+// GPUs while it pulls its image, unpacks its uploaded files and inputs, or waits for the other containers in its job. A
+// user could slow down any of these steps on purpose, so startup time is both charged and limited.
 const (
 	// FreeStartupTime is how much of a startup isn't charged.
 	FreeStartupTime = time.Minute
 	// ExpectedStartupTime is the startup time that the scheduler plans for. Pulling a large image takes minutes.
 	ExpectedStartupTime = 10 * time.Minute
-	// startupTimePerMiB allows enough time to pull an image of any size over a 2 MiB/s link.
+	// startupTimePerMiB allows enough time to pull an image over a 2 MiB/s link.
 	startupTimePerMiB = 500 * time.Millisecond
-	maxPulledMiB      = 1 << 20
+	// maxPulledMiB caps the size for which TransferTime allows extra time.
+	maxPulledMiB = 1 << 20
 )
 
 // ReasonStartTooSlow is the stop reason for a run whose startup exceeded StartupLimit.
 const ReasonStartTooSlow = "start_too_slow"
 
-// StartupLimit returns the longest startup allowed for a run that has a max duration.
+// StartupLimit returns the longest startup allowed for a run that has pulled pulledMiB of data. It only applies to
+// runs that have a MaxDuration.
 func (s *RunSpec) StartupLimit(pulledMiB int64) time.Duration {
 	return ExpectedStartupTime + time.Duration(s.MaxDuration)*time.Second + TransferTime(pulledMiB)
 }

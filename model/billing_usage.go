@@ -2,11 +2,11 @@ package model
 
 import "time"
 
-// LedgerEntry is what one run cost on one UTC day. A new entry also starts when the workspace gets a new spending limit
-// (a new Generation). The amount keeps growing until Final is set.
+// LedgerEntry records what one run cost on one UTC day. A new entry also starts when an admin sets a new spending limit
+// for the workspace, which changes Generation. Amount keeps growing until Final is set.
 //
-// One entry charges for the run's time. An external run also reports steps, such as calls to a language model, and
-// their costs go into an additional entry for each Model.
+// One entry charges for the run's time. An external run (a process outside the cluster) also reports the costs of its
+// steps, such as calls to a language model. Those costs go into an additional entry for each Model.
 type LedgerEntry struct {
 	Run            string  `json:"run" cbor:"1,keyasint"`
 	Instance       string  `json:"instance,omitempty" cbor:"2,keyasint,omitempty"`
@@ -70,7 +70,7 @@ type ConcurrencyHolder struct {
 	PaidUntil time.Time `json:"paid_until,omitzero"`
 }
 
-// MonthlyUsage counts the runs that were placed for the first time in a UTC month.
+// MonthlyUsage counts the runs that were first assigned to a node in a given UTC month.
 type MonthlyUsage struct {
 	Month    int       `json:"month" doc:"month as YYYYMM"`
 	Limit    *int64    `json:"limit" doc:"monthly run limit; null if unlimited"`

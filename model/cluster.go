@@ -26,8 +26,8 @@ type Cluster struct {
 	// it here. Until then the field is zero, and each server keeps track of its group outside the replicated state.
 	RaftGroup RaftGroup `json:"-" cbor:"11,keyasint,omitzero"`
 
-	// VNICounter counts the VXLAN network identifiers that have been assigned or skipped while placing gangs. It isn't
-	// a setting, so changing it doesn't update ModifyIndex.
+	// VNICounter counts the VXLAN network identifiers that have been assigned or skipped while scheduling gangs (jobs
+	// with several containers on a shared network). It isn't a setting, so changing it doesn't update ModifyIndex.
 	VNICounter uint64 `json:"-" cbor:"330,keyasint,omitempty"`
 
 	HoldsVersion bool `json:"hold_version,omitempty" cbor:"480,keyasint,omitempty" doc:"whether cluster_version stays unchanged after all nodes are upgraded, to allow a rollback"`
@@ -48,7 +48,7 @@ const (
 	CreationByAnyone CreationPolicy = "anyone"
 )
 
-// ClockReset is the result of setting the cluster's time back to the leader's clock.
+// ClockReset is the result of resetting the cluster's clock, which had run ahead, to the leader's clock.
 type ClockReset struct {
 	Reset  bool      `json:"reset" doc:"whether the cluster clock was reset; false if it wasn't ahead of the leader's clock"`
 	Before time.Time `json:"before"`

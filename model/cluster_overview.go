@@ -53,7 +53,7 @@ type WaitingRun struct {
 	Message   string    `json:"message"`
 }
 
-// ExpiringObject is an instance that will end soon.
+// ExpiringObject is an instance or run that will end soon. The embedded Warning says when and why.
 type ExpiringObject struct {
 	Workspace string `json:"workspace"`
 	Instance  string `json:"instance,omitempty"`

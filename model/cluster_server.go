@@ -28,9 +28,9 @@ type Server struct {
 	Message              string    `json:"message,omitempty" doc:"why the server is unhealthy or can't vote"`
 }
 
-// RaftGroup identifies the servers that share one Raft log. Creating a cluster starts a new group, and so does berthd
-// recover, with a single server. Two groups can have the same cluster ID, certificate authority and node IDs, so
-// servers compare their groups before anything else.
+// RaftGroup identifies the servers that share one Raft log. Creating a cluster starts a new group. So does `berthd
+// recover`, which restarts the cluster from a single server. The old and new groups have the same cluster ID,
+// certificate authority and node IDs, so servers compare their groups before anything else.
 type RaftGroup struct {
 	// ID is random.
 	ID string `json:"id" cbor:"1,keyasint"`
@@ -38,7 +38,7 @@ type RaftGroup struct {
 	Replaced []string `json:"replaced,omitempty" cbor:"2,keyasint,omitempty"`
 }
 
-// Successor returns the group that replaces g after a recovery, with the given ID.
+// Successor returns a new group with the given ID that replaces g after a recovery.
 func (g RaftGroup) Successor(id string) RaftGroup {
 	return RaftGroup{ID: id, Replaced: append(slices.Clone(g.Replaced), g.ID)}
 }

@@ -2,11 +2,11 @@ package model
 
 import "time"
 
-// SnapshotHeader is the first part of a snapshot file and describes its content.
+// SnapshotHeader describes a snapshot of the cluster state. It's the first part of the snapshot file.
 type SnapshotHeader struct {
 	Cluster     string    `json:"cluster" doc:"cluster ID"`
 	Name        string    `json:"name" doc:"cluster name"`
-	Incarnation uint64    `json:"incarnation"`
+	Incarnation uint64    `json:"incarnation"` // incremented by each restore or recovery of the cluster
 	Version     uint64    `json:"version" doc:"cluster version"`
 	Release     string    `json:"berthd,omitempty" doc:"a berthd version that ran this cluster and can read the snapshot"`
 	Index       uint64    `json:"index" doc:"index of the last log entry in the snapshot"`

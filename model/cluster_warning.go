@@ -12,8 +12,8 @@ const (
 	SeverityInfo    Severity = "info"
 )
 
-// StatusWarning tells the operator about a problem and which object needs attention. Each berthd also keeps warnings
-// about its own node, which have no object, because they must stay visible while the cluster has no leader.
+// StatusWarning tells the operator about a problem and which object needs attention. Each berthd also keeps local
+// warnings about its own node, so that they stay visible while the cluster has no leader. Those don't name an object.
 type StatusWarning struct {
 	Severity Severity `json:"severity"`
 	Code     string   `json:"code" doc:"problem type, e.g. node_unreachable; future versions may add codes"`

@@ -8,9 +8,8 @@ import (
 	"time"
 )
 
-// AuditRecord describes one action that a user took or was refused. Hash covers the record and
-// the previous record's hash, so changing, removing or inserting a record breaks the hashes of
-// all later ones.
+// AuditRecord describes one action that a user took or wasn't allowed to take. Hash covers the record and the previous
+// record's hash, so changing, removing or inserting a record breaks the hashes of all later ones.
 type AuditRecord struct {
 	Number    uint64    `json:"number" cbor:"1,keyasint" doc:"cluster-wide sequence number, starting at 1"`
 	Index     uint64    `json:"index" cbor:"2,keyasint" doc:"Raft log index"`
@@ -56,8 +55,8 @@ func (r *AuditRecord) ChainHash(previousHash string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// AuditVerifier checks a sequence of audit records. The zero value accepts any record as the
-// first. Records may repeat, because an interrupted export writes them again.
+// AuditVerifier checks a sequence of audit records. The zero value is ready to use, and the sequence can start at any
+// record. Records may repeat, because retrying an interrupted export writes them again.
 type AuditVerifier struct {
 	first, latest *AuditRecord
 	digests       [][sha256.Size]byte // one for each accepted record, starting with first

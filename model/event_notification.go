@@ -94,7 +94,8 @@ func ChooseNotificationKinds(wanted []NotificationKind, isAdmin bool) (chosen []
 
 // Limits on notification targets.
 const (
-	// MaxTargets is how many targets a user can have for each workspace, and separately for all workspaces.
+	// MaxTargets is how many targets a user can have per workspace. Targets that cover all of the user's workspaces
+	// are counted separately, against the same limit.
 	MaxTargets             = 10
 	MaxTargetURL           = 2048 // in bytes
 	MaxQueuedNotifications = 250  // per target; beyond this, the oldest are dropped
@@ -111,7 +112,7 @@ type NotificationTarget struct {
 	IsAdmin   bool               `json:"cluster_admin,omitempty" cbor:"5,keyasint,omitempty" doc:"whether a cluster admin added the target"`
 	On        []NotificationKind `json:"on" cbor:"6,keyasint"`
 	CreatedAt time.Time          `json:"created_at" cbor:"7,keyasint"`
-	// Restrictions holds the expiry and API key of the credential that added the target.
+	// Restrictions holds the expiration time and API key ID of the credential that added the target.
 	Restrictions
 	Destination `cbor:"8,keyasint"`
 	ModifyIndex uint64 `json:"modify_index" cbor:"9,keyasint"`
@@ -129,13 +130,14 @@ type Destination struct {
 	Service string       `json:"service" cbor:"1,keyasint" doc:"service type, e.g. slack, mailto or webhook"`
 	Address string       `json:"address" cbor:"2,keyasint" doc:"host or email address, with secrets removed"`
 	URL     SealedSecret `json:"-" cbor:"3,keyasint"`
-	// Fingerprint is a keyed hash of the URL, along with the key's ID. Equal URLs have equal fingerprints.
+	// Fingerprint is a keyed hash of the URL, along with the ID of the hash key. Equal URLs have equal fingerprints.
 	Fingerprint   string        `json:"-" cbor:"4,keyasint"`
 	SigningSecret *SealedSecret `json:"-" cbor:"5,keyasint,omitempty"` // only set for webhooks
 }
 
 // Validate checks the target's name and the sizes of its fields.
 func (t *NotificationTarget) Validate() error {
+	// The URL and signing secret are already encrypted, so allow for the bytes that encryption adds.
 	for _, secret := range []*SealedSecret{&t.URL, t.SigningSecret} {
 		if secret == nil {
 			continue

@@ -6,8 +6,8 @@ import (
 	"berth/model/process"
 )
 
-// Gang describes a group of containers (ranks) that start together or not at all. Group and Rank are only set on ranks
-// and their runs. The zero value means one container per task.
+// Gang describes a group of containers, called ranks, that start together or not at all, as in distributed training.
+// Group and Rank are only set on ranks and their runs. The zero value means that the job isn't a gang.
 type Gang struct {
 	Group string `json:"group,omitempty" cbor:"1,keyasint,omitempty" doc:"for a rank, the ID of its gang"`
 	Rank  int    `json:"rank,omitempty" cbor:"2,keyasint,omitempty" doc:"rank within the gang, starting at 0"`
@@ -26,7 +26,7 @@ type PlacedRank struct {
 	Node     string `cbor:"3,keyasint"` // node ID
 	NodeName string `cbor:"4,keyasint"`
 	Address  string `cbor:"5,keyasint,omitempty"` // the node's NodeFacts.GangAddress
-	VNI      uint32 `cbor:"6,keyasint"`
+	VNI      uint32 `cbor:"6,keyasint"`           // VXLAN network identifier of the rank's run
 	MTU      int    `cbor:"7,keyasint,omitempty"` // MTU of the node's NodeFacts.GangInterface, or 0 if unknown
 }
 
@@ -65,7 +65,7 @@ type RankSummary struct {
 // RankRef returns the name or ID of a rank, given the name or ID of its gang.
 func RankRef(gang string, rank int) string { return gang + "-" + strconv.Itoa(rank) }
 
-// NewRank returns one of the gang's ranks, without a run.
+// NewRank returns the Instance for one of gang i's ranks. The new Instance has no run yet.
 func (i *Instance) NewRank(rank int) *Instance {
 	part := i.newPart(RankRef(i.ID, rank), RankRef(i.Name, rank))
 	part.Group = i.ID

@@ -5,6 +5,9 @@ import (
 	"slices"
 )
 
+// A gang is a job whose containers, called ranks, start together. Each rank has its own run. In a gang with a launcher,
+// only rank 0 (the launcher) runs the user's command, and the other ranks serve SSH until it exits.
+
 // FindEndCause returns the run that caused a gang to end, or nil if some runs haven't ended yet. The gang's status,
 // restarts, dependencies and notifications are all based on this run.
 //

@@ -2,8 +2,8 @@ package model
 
 import "time"
 
-// A gang is a group of jobs, called ranks, that start together. Each rank's assignment tells its node where the other
-// ranks are, and what to wait for before starting the process.
+// A gang is a job whose containers, called ranks, start together. When the cluster assigns a rank's run to a node, the
+// Assignment tells the node where the other ranks are, and what to wait for before starting the process.
 
 // AssignedGang describes the gang that an assigned run belongs to. It's fixed when the gang is placed.
 type AssignedGang struct {
@@ -12,8 +12,8 @@ type AssignedGang struct {
 	// HasLauncher is set if only rank 0 runs the command. The other ranks serve SSH.
 	HasLauncher bool     `json:"launcher,omitempty"`
 	RDMA        RDMALink `json:"rdma,omitempty"` // copied from Run.RDMA
-	// WorkspaceNames holds the workspace's ID and slug, which a node's configuration can use to allow RDMA for it. It's
-	// only set along with RDMA. Unlike the other fields, it can change after placement.
+	// WorkspaceNames holds the workspace's ID and slug, because a node's configuration can name either one to let the
+	// workspace use RDMA. It's only set if RDMA is. Unlike the other fields, it can change after placement.
 	WorkspaceNames []string `json:"workspace_names,omitempty"`
 }
 
@@ -32,17 +32,18 @@ type AssignedRank struct {
 // GangWait says what a gang's ranks are waiting for before their processes start. If it's empty, they can start.
 type GangWait string
 
-// A gang goes through these stages in order. The cluster advances it once every rank has reported the stage's reason.
+// A gang goes through these stages in order. It moves to the next stage once every rank has reported that it's ready.
 const (
-	// GangAwaitsVolumes is like GangAwaitsContainers, but a volume is still in transit. This time isn't charged.
+	// GangAwaitsVolumes is like GangAwaitsContainers, but a rank's volume is still being transferred to its node. Time
+	// spent in this stage isn't charged.
 	GangAwaitsVolumes GangWait = "volumes"
-	// GangAwaitsContainers has each node create its rank's container and report ReasonWaitingForGang.
+	// GangAwaitsContainers tells each node to create its rank's container and report ReasonWaitingForGang.
 	GangAwaitsContainers GangWait = "containers"
-	// GangAwaitsPings has each rank ping the others and report ReasonGangConnected.
+	// GangAwaitsPings tells each rank to ping the others and report ReasonGangConnected.
 	GangAwaitsPings GangWait = "pings"
 )
 
-// Reasons for ranks that haven't started yet.
+// Status reasons for ranks whose processes haven't started.
 const (
 	ReasonWaitingForGang  = "waiting_for_gang"
 	ReasonGangConnected   = "gang_connected"
@@ -50,9 +51,9 @@ const (
 	ReasonGangNotReady    = "gang_not_ready" // the rank kept its gang waiting for GangStartTimeout
 )
 
-// GangStartTimeout is how long the first rank to be ready waits for the last.
+// GangStartTimeout is how long a gang waits for its remaining ranks once the first rank is ready.
 const GangStartTimeout = time.Hour
 
-// GangSecretKey is the key in Assignment.Secrets for the secret that a gang's ranks share. The space keeps it from
-// colliding with the name of a secret variable.
+// GangSecretKey is the key in Assignment.Secrets for the secret that a gang's ranks share. The key contains a space, so
+// it can't collide with the name of a secret environment variable.
 const GangSecretKey = "gang ssh" // #nosec G101 -- a name

@@ -11,13 +11,13 @@ const (
 	FaultEvict   FaultPolicy = "evict"   // runs restart on other GPUs, and no new runs start on the GPU
 )
 
-// AcceptsFaults reports whether a run can start on a faulty GPU. p is the node's policy and run is the run's. Both
-// must allow it.
+// AcceptsFaults reports whether a run can start on a faulty GPU, given the node's policy p and the run's policy. Both
+// policies must allow it.
 func (p FaultPolicy) AcceptsFaults(run FaultPolicy) bool {
 	return p == FaultObserve && (run == "" || run == FaultObserve)
 }
 
-// Validate checks that p is a known policy. field names it in errors.
+// Validate checks that p is a known policy. field is the field name to use in error messages.
 func (p FaultPolicy) Validate(field string) error {
 	switch p {
 	case "", FaultObserve, FaultExclude, FaultEvict:
@@ -26,7 +26,7 @@ func (p FaultPolicy) Validate(field string) error {
 	return InvalidField(field, "must be observe, exclude or evict (got %.40q)", string(p))
 }
 
-// Reasons caused by GPU faults.
+// Status reasons for GPU and node faults.
 const (
 	// ReasonGPUFailed means that a run was stopped or failed because its GPU is broken.
 	ReasonGPUFailed = "gpu_failed"
@@ -38,7 +38,8 @@ const (
 	ReasonNodeNotReady = "node_not_ready"
 )
 
-// inheritOnFault applies the workspace's fault policy to a run that doesn't have its own.
+// inheritOnFault applies the workspace's fault policy to a run that doesn't have its own. If the run inherited a policy
+// earlier, the workspace's current one replaces it.
 func (r *Run) inheritOnFault(w *Workspace) {
 	if r.InheritsOnFault || r.Spec.OnFault == "" {
 		r.Spec.OnFault = w.OnFault

@@ -9,10 +9,13 @@ import (
 	"berth/internal/words"
 )
 
-// There are two limits on GPU memory that neither the driver nor the kernel enforces: a GPU fraction, and the run's
-// memory limit on a GPU with unified memory. Exceeding either is called overuse. The node measures each run, and one
-// that stays over a limit is warned and then stopped. Both the cluster and the node apply the rules in this file, so
-// they also hold while the node is disconnected.
+// Two limits on GPU memory are enforced by berth, because neither the driver nor the kernel enforces them:
+//
+//   - A run that is allocated a fraction of a GPU may use only that fraction of the GPU's memory.
+//   - On a GPU that shares the host's memory (unified memory), GPU memory counts toward the run's memory limit.
+//
+// Exceeding either limit is called overuse. The node measures each run, and a run that stays over a limit is warned and
+// then stopped. Both the cluster and the node apply these rules, so they also hold while the node is disconnected.
 
 const (
 	// ReasonOverGPUFraction is the warning or stop reason for a run that uses more GPU memory than its fraction allows.
@@ -35,9 +38,9 @@ func (all Warnings) ForOveruse() *Warning {
 }
 
 const (
-	// MaxOveruseTime is how long a run can be over a limit. The time accumulates until the run has stayed within its
-	// limits for overuseResetTime.
-	MaxOveruseTime   = 5 * time.Minute
+	// MaxOveruseTime is the total time that a run can be over a limit before it's stopped.
+	MaxOveruseTime = 5 * time.Minute
+	// overuseResetTime is how long a run must stay within its limits for that total to be reset.
 	overuseResetTime = time.Hour
 	// maxOveruseStep caps the time that one measurement can add, since we don't know what happened during a longer gap.
 	maxOveruseStep = 30 * time.Second
@@ -67,12 +70,12 @@ type RunGPUMemory struct {
 	UsedMiB int64     `json:"used_mib,omitempty" cbor:"3,keyasint,omitempty" max:"capacity"`
 	// ContainerMiB is the container's memory without page cache. It's only measured on GPUs with unified memory.
 	ContainerMiB int64 `json:"container_mib,omitempty" cbor:"4,keyasint,omitempty" max:"capacity"`
-	// OveruseMS is the node's count of Overuse.TotalMS, which is ahead of the cluster's after an outage.
+	// OveruseMS is Overuse.TotalMS as tracked by the node. After an outage, it's higher than the cluster's total.
 	OveruseMS int64 `json:"overuse_ms,omitempty" cbor:"5,keyasint,omitempty"`
 }
 
-// Check returns a warning if the run is over a limit, and nil otherwise. name is the name of the run's instance. The
-// caller must fill in the warning's time.
+// Check returns a warning if the run is over a limit, and nil otherwise. name is the name of the run's instance,
+// limitMiB is the run's memory limit, and a is its share of the GPU d. The caller must fill in the warning's time.
 func (m *RunGPUMemory) Check(name string, limitMiB int64, a DeviceAllocation, d *gpu.Info) *Warning {
 	if a.IsExceededBy(m.UsedMiB, d) {
 		used, allowed := words.Sizes(m.UsedMiB, a.FractionMiB(d))
