@@ -15,14 +15,16 @@ import (
 
 // Limits on arrays.
 const (
-	MaxArraySize   = 10_000
-	MaxArrayIndex  = 4_000_000
-	MaxSweepNames  = 16
-	MaxSweepValue  = 4096
-	maxSweepSize   = 64 << 10 // total bytes of all sweep values
-	maxTaskName    = 63       // a task's name is also its container's hostname
-	indexParameter = "index"
+	MaxArraySize  = 10_000 // number of tasks
+	MaxArrayIndex = 4_000_000
+	MaxSweepNames = 16       // number of sweep parameters
+	MaxSweepValue = 4096     // bytes in one sweep value
+	maxSweepSize  = 64 << 10 // total bytes of all sweep values
+	maxTaskName   = 63       // a task's name is also its container's hostname
 )
+
+// indexParameter is the name of the built-in {index} placeholder.
+const indexParameter = "index"
 
 // ArraySpec defines an array's tasks. With a sweep (lists of parameter values, such as lr=0.1,0.2), there is one task
 // for each combination of values and indexes, and tasks are numbered from 0. Without a sweep, a task's number is its
@@ -135,8 +137,8 @@ func (a *Array) MaxParallel() int {
 	}
 
 	_, limit, _ := strings.Cut(a.Indexes, "%")
-	n, _ := strconv.Atoi(limit) // A missing limit parses as 0.
-	return n
+	tasks, _ := strconv.Atoi(limit) // A missing limit parses as 0.
+	return tasks
 }
 
 // WithMaxParallel returns a copy of the array with a new concurrency limit in Indexes. Passing 0 removes the limit.
@@ -224,10 +226,11 @@ func (i *Instance) ArrayStatus() (s Status, reason, message string) {
 
 	// Every task has ended.
 	nothingFailed := a.StopReason != ReasonTaskRefused && a.Counts.Failed == 0
+	onlyInterrupted := a.StopReason == "" && a.Counts.Failed == 0 && a.Interruption != ""
 	switch {
 	case a.Counts.Succeeded == a.Counts.Total:
 		return StatusStopped, ReasonExited, a.Counts.String()
-	case a.StopReason == "" && a.Counts.Failed == 0 && a.Interruption != "":
+	case onlyInterrupted:
 		return StatusStopped, a.Interruption, message + ". To rerun the canceled tasks: berth start " + i.Name
 	case a.StopReason == ReasonStopRequested || nothingFailed:
 		// An array that a user stopped doesn't count as failed, even if some of its tasks failed.
@@ -257,21 +260,22 @@ func (i *Instance) validateArray() error {
 	}
 
 	// The last task has the longest name.
-	last := TaskRef(i.Name, layout.Number(layout.Size-1))
+	longestName := TaskRef(i.Name, layout.Number(layout.Size-1))
 	if i.Size > 0 {
-		last = RankRef(last, i.Size-1)
+		// Each task is a gang of i.Size containers (ranks), whose names have another suffix.
+		longestName = RankRef(longestName, i.Size-1)
 	}
-	if len(last) > maxTaskName {
+	if len(longestName) > maxTaskName {
 		return InvalidField("name", "task name %s would be too long (%d characters, max %d)",
-			last, len(last), maxTaskName)
+			longestName, len(longestName), maxTaskName)
 	}
 
 	// The spec must stay valid when every parameter is replaced with its longest value.
-	longest := map[string]string{indexParameter: strconv.Itoa(MaxArrayIndex)}
+	longestValues := map[string]string{indexParameter: strconv.Itoa(MaxArrayIndex)}
 	for _, p := range i.JobArray.Sweep {
-		longest[p.Name] = slices.MaxFunc(p.Values, func(a, b string) int { return len(a) - len(b) })
+		longestValues[p.Name] = slices.MaxFunc(p.Values, func(a, b string) int { return len(a) - len(b) })
 	}
-	spec := i.TaskSpec(longest)
+	spec := i.TaskSpec(longestValues)
 	if err := spec.validateTexts(); err != nil {
 		return err
 	}
@@ -282,7 +286,7 @@ func (i *Instance) validateArray() error {
 		if !isShellScriptNext(argv[:at]) {
 			continue
 		}
-		if err := validateHeredocs(word, i.JobArray.Sweep, longest); err != nil {
+		if err := validateHeredocs(word, i.JobArray.Sweep, longestValues); err != nil {
 			return err
 		}
 	}

@@ -44,12 +44,12 @@ func (s *ArraySpec) Layout() (*ArrayLayout, error) {
 	l := &ArrayLayout{Size: 1, MaxActive: MaxArraySize, sweep: s.Sweep}
 	list, limit, hasLimit := strings.Cut(s.Indexes, "%")
 	if hasLimit {
-		n, err := strconv.Atoi(limit)
-		if err != nil || n < 1 {
+		maxActive, err := strconv.Atoi(limit)
+		if err != nil || maxActive < 1 {
 			return nil, InvalidField(field,
 				"invalid concurrency limit in %.40q: expected a positive number after %%, e.g. 0-99%%10", s.Indexes)
 		}
-		l.MaxActive = n
+		l.MaxActive = maxActive
 	}
 
 	// Indexes are optional if there is a sweep.

@@ -32,11 +32,11 @@ func (s *ArraySpec) WithoutRanges() (*ArraySpec, error) {
 var numberRange = regexp.MustCompile(`^(-?\.?\d[\d.eE+-]*?)\.\.([\d.eE+-]+)(?::(.*))?$`)
 
 // expandRanges replaces each range in values with its numbers. Ranges include their upper bound.
-func expandRanges(values []string) (all []string, err error) {
+func expandRanges(values []string) (expanded []string, err error) {
 	for _, value := range values {
 		m := numberRange.FindStringSubmatch(value)
 		if m == nil {
-			all = append(all, value)
+			expanded = append(expanded, value)
 			continue
 		}
 
@@ -47,25 +47,25 @@ func expandRanges(values []string) (all []string, err error) {
 				Advise("Use integers (1..5), a step (0..1:0.25) or a factor (1e-5..1e-2:x10)")
 		}
 
-		all = append(all, numbers...)
-		if len(all) > MaxArraySize {
+		expanded = append(expanded, numbers...)
+		if len(expanded) > MaxArraySize {
 			return nil, tooManyTasksError()
 		}
 	}
-	return all, nil
+	return expanded, nil
 }
 
 // expandNumberRange expands the range FIRST..LAST:STEP, where a step such as x10 multiplies instead of adding. It uses
 // exact fractions, so that three steps of 0.1 give 0.3. ok is false if the range is invalid, empty or too long.
 func expandNumberRange(firstText, lastText, stepText string) (numbers []string, ok bool) {
-	n := parseRangeDecimal(firstText)
+	current := parseRangeDecimal(firstText)
 	last := parseRangeDecimal(lastText)
-	if n == nil || last == nil {
+	if current == nil || last == nil {
 		return nil, false
 	}
 
 	// The step may be omitted between integers.
-	if stepText == "" && n.IsInt() && last.IsInt() {
+	if stepText == "" && current.IsInt() && last.IsInt() {
 		stepText = "1"
 	}
 	stepText, multiply := strings.CutPrefix(stepText, "x")
@@ -80,22 +80,22 @@ func expandNumberRange(firstText, lastText, stepText string) (numbers []string, 
 		width = len(firstText)
 	}
 
-	for n.Cmp(last) <= 0 {
-		digits, _ := n.FloatPrec()
-		text := fmt.Sprintf("%0*s", width, n.FloatString(digits))
+	for current.Cmp(last) <= 0 {
+		decimals, _ := current.FloatPrec()
+		text := fmt.Sprintf("%0*s", width, current.FloatString(decimals))
 		numbers = append(numbers, text)
-		if len(numbers) > MaxArraySize || digits > maxDecimals {
+		if len(numbers) > MaxArraySize || decimals > maxDecimals {
 			return nil, false
 		}
 
-		before := new(big.Rat).Set(n)
+		previous := new(big.Rat).Set(current)
 		if multiply {
-			n.Mul(n, step)
+			current.Mul(current, step)
 		} else {
-			n.Add(n, step)
+			current.Add(current, step)
 		}
 
-		if n.Cmp(before) <= 0 {
+		if current.Cmp(previous) <= 0 {
 			return nil, false // The range would never reach its end.
 		}
 	}

@@ -115,11 +115,11 @@ func (q quoting) escape(value string) string {
 // prevent in a quoted heredoc. It only checks lines with a single placeholder. The keys of sample are the placeholder
 // names to look for, and its values are ignored.
 func validateHeredocs(script string, sweep []SweepParameter, sample map[string]string) error {
-	type assignment struct{ name, value string }
-	swept := map[assignment]bool{}
+	type nameValue struct{ name, value string }
+	inSweep := map[nameValue]bool{}
 	for _, parameter := range sweep {
 		for _, value := range parameter.Values {
-			swept[assignment{parameter.Name, value}] = true
+			inSweep[nameValue{parameter.Name, value}] = true
 		}
 	}
 
@@ -141,7 +141,7 @@ func validateHeredocs(script string, sweep []SweepParameter, sample map[string]s
 		// Work out which value would complete the delimiter, and see if the sweep includes it.
 		value, hasPrefix := strings.CutPrefix(context.delimiter, before)
 		value, hasSuffix := strings.CutSuffix(value, after)
-		if hasPrefix && hasSuffix && swept[assignment{p.name, value}] {
+		if hasPrefix && hasSuffix && inSweep[nameValue{p.name, value}] {
 			return InvalidField("job_array.sweep."+p.name, "value %.40q would end the command's heredoc early", value).
 				Advise("Use a heredoc delimiter other than %.40q", context.delimiter)
 		}

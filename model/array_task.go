@@ -106,21 +106,21 @@ func (i *Instance) NoVolumeError() error { return i.askForPart("volume", "%s") }
 
 // askForPart returns an error that asks the user to name a single task or rank. resource is what the user tried to
 // access: "container" or "volume".
-func (i *Instance) askForPart(what, command string) error {
+func (i *Instance) askForPart(resource, command string) error {
 	kind := "a gang"
 	part := "task"
-	first := i.Name
+	firstPart := i.Name
 	if i.JobArray != nil {
 		kind = "an array"
-		first = TaskRef(first, i.JobArray.Layout().Number(0))
+		firstPart = TaskRef(firstPart, i.JobArray.Layout().Number(0))
 	}
 	if i.Size > 0 { // a gang, or an array of gangs
 		part = "rank"
-		first = RankRef(first, 0)
+		firstPart = RankRef(firstPart, 0)
 	}
 
-	example := strings.Replace(command, "%s", first, 1)
-	return Errorf(CodeConflict, "%s is %s with one %s per %s", i.Name, kind, what, part).
+	example := strings.Replace(command, "%s", firstPart, 1)
+	return Errorf(CodeConflict, "%s is %s with one %s per %s", i.Name, kind, resource, part).
 		Advise("Specify a %s, e.g. %s (to list them: `berth ps -a --array %s`)", part, example, i.Name)
 }
 
@@ -134,9 +134,9 @@ func TaskTable(tasks []Instance, reports []jobmetrics.Report) (rows [][]string) 
 	summaries := jobmetrics.ByInstance(reports)
 	for i := range tasks {
 		task := &tasks[i]
-		names := slices.Sorted(maps.Keys(task.Values))
+		parameters := slices.Sorted(maps.Keys(task.Values))
 		if i == 0 {
-			header := slices.Concat([]string{"folder", "status", "exit_code"}, names, metrics)
+			header := slices.Concat([]string{"folder", "status", "exit_code"}, parameters, metrics)
 			rows = append(rows, header)
 		}
 
@@ -152,7 +152,7 @@ func TaskTable(tasks []Instance, reports []jobmetrics.Report) (rows [][]string) 
 		}
 
 		row := []string{task.PartNumber(), task.JobStatus(), exitCode}
-		for _, name := range names {
+		for _, name := range parameters {
 			row = append(row, task.Values[name])
 		}
 		for _, name := range metrics {

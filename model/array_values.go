@@ -23,8 +23,10 @@ type sweepPlaceholder struct {
 // template languages.
 func findPlaceholders(text string, values map[string]string) []sweepPlaceholder {
 	var found []sweepPlaceholder
-	for _, at := range bracedName.FindAllStringIndex(text, -1) {
-		start, end := at[0], at[1]
+	for _, match := range bracedName.FindAllStringIndex(text, -1) {
+		start, end := match[0], match[1]
+
+		// For ${name} and {{name}}, this yields "{name", which is never a key in values.
 		name, _, _ := strings.Cut(text[start+1:end], "}")
 		if _, known := values[name]; known {
 			found = append(found, sweepPlaceholder{name: name, start: start, end: start + len(name) + len("{}")})
@@ -36,13 +38,13 @@ func findPlaceholders(text string, values map[string]string) []sweepPlaceholder 
 // replaceEach returns text with replacement(i) in place of found[i].
 func replaceEach(text string, found []sweepPlaceholder, replacement func(i int) string) string {
 	var out strings.Builder
-	done := 0
+	copiedTo := 0
 	for i, p := range found {
-		out.WriteString(text[done:p.start])
+		out.WriteString(text[copiedTo:p.start])
 		out.WriteString(replacement(i))
-		done = p.end
+		copiedTo = p.end
 	}
-	out.WriteString(text[done:])
+	out.WriteString(text[copiedTo:])
 	return out.String()
 }
 
@@ -65,7 +67,8 @@ func replaceInCommand(entrypoint, command []string, values map[string]string) (o
 		}
 
 		replaced := replace(word, values)
-		if replaced != "" || word == "" {
+		becameEmpty := replaced == "" && word != ""
+		if !becameEmpty {
 			out = append(out, replaced)
 		}
 	}

@@ -60,11 +60,11 @@ func (k *Key) Status(now time.Time) string {
 
 // Family returns k and its descendants among keys: the keys that were created or rotated using k, the keys created or
 // rotated using those, and so on.
-func (k *Key) Family(all iter.Seq[*Key]) []*Key {
-	issued := map[string][]*Key{}
-	for other := range all {
-		for _, id := range other.IssuedWith {
-			issued[id] = append(issued[id], other)
+func (k *Key) Family(keys iter.Seq[*Key]) []*Key {
+	children := map[string][]*Key{} // keyed by the parent's ID
+	for key := range keys {
+		for _, parentID := range key.IssuedWith {
+			children[parentID] = append(children[parentID], key)
 		}
 	}
 
@@ -72,10 +72,10 @@ func (k *Key) Family(all iter.Seq[*Key]) []*Key {
 	family := []*Key{k}
 	seen := map[string]bool{k.ID: true}
 	for i := 0; i < len(family); i++ {
-		for _, other := range issued[family[i].ID] {
-			if !seen[other.ID] {
-				family = append(family, other)
-				seen[other.ID] = true
+		for _, child := range children[family[i].ID] {
+			if !seen[child.ID] {
+				family = append(family, child)
+				seen[child.ID] = true
 			}
 		}
 	}

@@ -74,7 +74,7 @@ func parseNetwork(text string) (netip.Prefix, error) {
 
 // NormalizeNetworks returns the given IP addresses and networks in canonical form, without duplicates. field is the
 // field name to use in error messages.
-func NormalizeNetworks(field string, texts []string) (all []string, err error) {
+func NormalizeNetworks(field string, texts []string) (normalized []string, err error) {
 	if len(texts) > MaxAllowedIPs {
 		return nil, InvalidField(field, "too many addresses and networks (%d, max %d)", len(texts), MaxAllowedIPs)
 	}
@@ -85,15 +85,15 @@ func NormalizeNetworks(field string, texts []string) (all []string, err error) {
 			return nil, InvalidField(field, "must be an IP address or CIDR range, e.g. 10.0.0.0/8 (got %.40q)", text)
 		}
 
-		standard := network.String()
+		canonical := network.String()
 		if network.IsSingleIP() {
-			standard = network.Addr().String()
+			canonical = network.Addr().String()
 		}
-		if !slices.Contains(all, standard) {
-			all = append(all, standard)
+		if !slices.Contains(normalized, canonical) {
+			normalized = append(normalized, canonical)
 		}
 	}
-	return all, nil
+	return normalized, nil
 }
 
 // Covers reports whether the credential can be used from every address in networks. An empty list stands for all

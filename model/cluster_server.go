@@ -57,7 +57,7 @@ var dnsName = regexp.MustCompile(`^([a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9])?\.)*[a-z
 
 // NormalizeServerAddresses validates the DNS names or IP addresses of servers, and returns them as host:port without
 // duplicates.
-func NormalizeServerAddresses(field string, addresses []string) (all []string, _ error) {
+func NormalizeServerAddresses(field string, addresses []string) (normalized []string, _ error) {
 	if len(addresses) > maxServerAddresses {
 		return nil, InvalidField(field, "too many addresses (%d, max %d)", len(addresses), maxServerAddresses).
 			Advise("Use a single DNS name that resolves to all servers")
@@ -78,12 +78,12 @@ func NormalizeServerAddresses(field string, addresses []string) (all []string, _
 				"must be a DNS name or IP address, e.g. berth.example.org or 10.0.0.1:7181 (got %.80q)", address)
 		}
 
-		address = net.JoinHostPort(host, port)
-		if !slices.Contains(all, address) {
-			all = append(all, address)
+		hostPort := net.JoinHostPort(host, port)
+		if !slices.Contains(normalized, hostPort) {
+			normalized = append(normalized, hostPort)
 		}
 	}
-	return all, nil
+	return normalized, nil
 }
 
 // isValidServerHost reports whether host is a DNS name, or an IP address that other nodes could connect to.

@@ -37,4 +37,4 @@ const (
 )
 
 // IsNearlyFull reports whether at least 80% of a storage limit is used, which is when berth status starts warning.
-func IsNearlyFull(used, bound int64) bool { return bound > 0 && used >= bound-bound/5 }
+func IsNearlyFull(used, limit int64) bool { return limit > 0 && used >= limit-limit/5 }

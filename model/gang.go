@@ -75,10 +75,10 @@ func (i *Instance) NewRank(rank int) *Instance {
 	part.Warning = i.Warning
 	part.EndedAt = i.EndedAt
 
-	// The job's own variables override the gang's.
-	spec := Spec{Env: part.Gang.Env()}
-	Overlay(&spec, &Spec{Env: i.Spec.Env})
-	part.Spec.Env = spec.Env
+	// Start with the variables from Gang.Env, and let the job's own variables override them.
+	merged := Spec{Env: part.Gang.Env()}
+	Overlay(&merged, &Spec{Env: i.Spec.Env})
+	part.Spec.Env = merged.Env
 
 	return part
 }

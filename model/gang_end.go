@@ -17,8 +17,9 @@ func (i *Instance) FindEndCause(runs []*Run) *Run {
 		return nil
 	}
 
-	// Prefer runs that ended on their own, then ones stopped because of another rank, then ones that succeeded.
-	order := func(r *Run) int {
+	// A lower score makes a run the more likely cause. Runs that ended unsuccessfully on their own come first, then
+	// runs that were stopped because another rank ended, then runs that succeeded.
+	score := func(r *Run) int {
 		switch {
 		case r.Phase == PhaseSucceeded:
 			return 2
@@ -28,16 +29,16 @@ func (i *Instance) FindEndCause(runs []*Run) *Run {
 		return 0
 	}
 
-	first := slices.MinFunc(runs, func(a, b *Run) int {
-		return cmp.Or(order(a)-order(b), a.Times.Ended.Compare(b.Times.Ended))
+	cause := slices.MinFunc(runs, func(a, b *Run) int {
+		return cmp.Or(score(a)-score(b), a.Times.Ended.Compare(b.Times.Ended))
 	})
 
 	// If a process failed and another run was lost with its node, the loss probably caused the failure.
 	lost := slices.IndexFunc(runs, func(r *Run) bool { return r.Phase == PhaseLost })
-	if lost >= 0 && first.Phase == PhaseFailed && IsProcessFailure(first.Reason) {
+	if lost >= 0 && cause.Phase == PhaseFailed && IsProcessFailure(cause.Reason) {
 		return runs[lost]
 	}
-	return first
+	return cause
 }
 
 // ReasonGangRankEnded is the stop reason for a gang's remaining ranks after one of them has ended.

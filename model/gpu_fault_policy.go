@@ -13,8 +13,8 @@ const (
 
 // AcceptsFaults reports whether a run can start on a faulty GPU, given the node's policy p and the run's policy. Both
 // policies must allow it.
-func (p FaultPolicy) AcceptsFaults(run FaultPolicy) bool {
-	return p == FaultObserve && (run == "" || run == FaultObserve)
+func (p FaultPolicy) AcceptsFaults(runPolicy FaultPolicy) bool {
+	return p == FaultObserve && (runPolicy == "" || runPolicy == FaultObserve)
 }
 
 // Validate checks that p is a known policy. field is the field name to use in error messages.
