@@ -6,8 +6,8 @@ import (
 	"berth/gpu"
 )
 
-// ProgramError is the latest error that the GPU driver attributed to one of a run's processes. It doesn't end the run,
-// because the process might handle it.
+// ProgramError is the latest error that the GPU driver blamed on one of a run's processes rather than on the hardware.
+// Such an error doesn't end the run, because the process might recover.
 type ProgramError struct {
 	Reason  string    `json:"reason" cbor:"1,keyasint" doc:"machine-readable reason, e.g. xid_31"`
 	Message string    `json:"message" cbor:"2,keyasint" doc:"explanation for the run's owner"`
@@ -21,7 +21,7 @@ const (
 	ProgramErrorInterval = time.Minute
 	// MaxProgramErrorEvents is the maximum number of error events per run.
 	MaxProgramErrorEvents = 5
-	// ProgramErrorFailureGap is how soon after an error a run has to fail for the error to be the likely cause.
+	// ProgramErrorFailureGap is the window after an error in which a run's failure is attributed to that error.
 	ProgramErrorFailureGap = time.Minute
 )
 

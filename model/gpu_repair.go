@@ -4,8 +4,9 @@ import (
 	"berth/gpu"
 )
 
-// RepairDeviceRequest starts the repair of a GPU. If a repair is already in progress, the request can permit more (a
-// reboot, or stopping services) or set an earlier deadline for the runs that block it.
+// RepairDeviceRequest starts the repair of a faulty GPU. If a repair is already in progress, the request can allow more
+// disruptive steps (rebooting the node or stopping services), or set an earlier deadline for the runs that block the
+// repair.
 type RepairDeviceRequest struct {
 	Reboot          bool     `json:"reboot,omitempty" doc:"drain and reboot the node if a reset doesn't help"`
 	StopServices    []string `json:"stop_services,omitempty" doc:"systemd services that can be stopped during the reset, e.g. dcgm.service, or all"`

@@ -9,6 +9,10 @@ import (
 	"berth/model/setupcache"
 )
 
+// Container images are either pulled from a registry or imported into the cluster by a user. Each node stores its own
+// images and can copy missing ones from other nodes. An imported image has a scope (oci.Scope) that says who can use
+// it: the whole cluster, one workspace, or one user in a workspace.
+
 // NodeImage is a container image that is stored on a node.
 type NodeImage struct {
 	Reference string `json:"reference" cbor:"1,keyasint" max:"image"`
@@ -78,22 +82,25 @@ type ImageName struct {
 	Owner string      `cbor:"7,keyasint,omitempty"`
 	Blobs []ImageBlob `cbor:"9,keyasint,omitempty"`
 
-	// Setup and ExpiresAt are only set if the image is the result of a setup.
+	// Setup and ExpiresAt are set only if the image is the cached result of the setup commands in a berth.yaml.
 	Setup     *SetupImage `cbor:"940,keyasint,omitempty"`
 	ExpiresAt time.Time   `cbor:"941,keyasint,omitzero"`
 
-	// SavedBy is the ID of the instance whose run token saved the image, if any. The name is only valid there.
+	// SavedBy is the ID of the instance that saved the image from inside its own container, if any. Only that instance
+	// can use the name.
 	SavedBy string `cbor:"1012,keyasint,omitempty"`
-	// SavedInScope is the ChildScope of the task, rank or instance that saved it. Only that one can replace the image.
+	// SavedInScope is the Instance.ChildScope of the container that saved the image. It keeps the tasks or ranks of
+	// one job from replacing each other's images.
 	SavedInScope string `cbor:"1013,keyasint,omitempty"`
 }
 
-// SetupImage says when the image of a berth.yaml setup can be reused.
+// SetupImage records what is needed to decide whether the cached result of a berth.yaml setup can be reused.
 type SetupImage struct {
 	Key         string                 `cbor:"1,keyasint"` // checksum of the setup's settings
 	Observation setupcache.Observation `cbor:"2,keyasint"`
 }
 
+// outOfImageSpace is the message prefix that IsOutOfImageSpace looks for.
 const outOfImageSpace = "not enough disk space on node "
 
 // NewImageSpaceError returns the error for a new image that exceeds a node's free space or a quota.
@@ -129,6 +136,7 @@ type PinnedImage struct {
 // UpdateCommand returns the command that switches an instance (or its array or gang) to its image's latest version.
 func (i *Instance) UpdateCommand() string {
 	if i.Array != "" {
+		// Start the whole array, not just this task.
 		array, _, _ := SplitTaskRef(i.Name)
 		return "berth start " + array + " --pull"
 	}
@@ -160,14 +168,15 @@ type ImagePass struct {
 	Node   string `json:"node"`
 	Image  string `json:"image"` // image reference
 	Digest string `json:"digest"`
-	// Owner is the user whose imported images can be copied.
+	// Owner is the user on whose behalf the image is copied. It determines which imported images the node can get.
 	Owner oci.Scope `json:"owner"`
 	// Before lists the nodes that are fetching the image at the same time, and that this node can wait for.
 	Before    []string  `json:"before,omitempty"`
 	ExpiresAt time.Time `json:"expires_at"`
 }
 
-// BlobRequest asks for part of an image blob. The image must be needed by one of the node's runs, or named in Pass.
+// BlobRequest is a node's request for part of an image blob that another node stores. The image must either be needed
+// by one of the requesting node's runs or be named in Pass.
 type BlobRequest struct {
 	Run    string        `json:"run,omitempty"`
 	Pass   *SealedSecret `json:"pass,omitempty"`
@@ -178,7 +187,7 @@ type BlobRequest struct {
 	Source int `json:"source,omitempty"`
 }
 
-// SaveImageRequest saves an instance's changes to its image's files as a new image that belongs to the caller.
+// SaveImageRequest saves an instance's root file system, including its changes, as a new image owned by the caller.
 type SaveImageRequest struct {
 	Reference string `json:"reference,omitempty" doc:"name for the new image, e.g. env:1; replaces the caller's existing image with this name. Omit it only for a successful setup job, to cache its result"`
 }
@@ -195,7 +204,7 @@ type SaveInstruction struct {
 	Container string `json:"container"`
 	// Owner is the owner of the instance.
 	Owner oci.Scope `json:"owner"`
-	// Base is the container's image, including its digest.
+	// Base is the image that the container was started from, including its digest.
 	Base ImageSource `json:"-"`
 	// Name is the new image's name, including its scope.
 	Name string `json:"name"`

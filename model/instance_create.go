@@ -8,8 +8,8 @@ import (
 	"berth/model/setupcache"
 )
 
-// CreateInstanceRequest creates an instance, or a gang of jobs that start together. Options that the request doesn't
-// set come from the template. An item in a list replaces the template's item of the same name.
+// CreateInstanceRequest creates an instance (a notebook, a service or a job) from a template. Options that the request
+// doesn't set come from the template. An item in a list replaces the template's item of the same name.
 type CreateInstanceRequest struct {
 	// Workspace defaults to the client's workspace, or else to the default workspace.
 	Workspace   string         `json:"workspace,omitempty" doc:"workspace ID or slug"`
@@ -54,7 +54,8 @@ type InstancePlan struct {
 }
 
 // Render applies the request's options on top of the template's, and substitutes values for the template's variables.
-// public and secrets hold the values of the plain and secret variables, respectively.
+// It returns the final spec and the values of the plain (public) and secret variables. random generates the values of
+// secrets that the template asks berth to choose.
 func (r *CreateInstanceRequest) Render(
 	t *Template, random func() string,
 ) (spec RunSpec, public map[string]string, secrets map[string]Secret, err error) {
@@ -62,7 +63,7 @@ func (r *CreateInstanceRequest) Render(
 		return spec, nil, nil, err
 	}
 
-	// In a request, ${name} is literal.
+	// Only templates can refer to variables, so escape any ${name} in the request to keep it literal.
 	requested := r.mapTexts(func(_, text string, _ bool) string { return escape(text) })
 	values := map[string]string{}
 	maps.Copy(values, r.Template.Variables)

@@ -37,8 +37,8 @@ type AccessInfo struct {
 	Path     string `json:"path,omitempty" cbor:"6,keyasint,omitempty" max:"text" doc:"web app path without secrets, e.g. /lab"`
 }
 
-// PathWithoutSecrets hides the variables in a URL path, since they may be secret. If the path contains a variable, it
-// drops the query. If a variable still remains, it returns "".
+// PathWithoutSecrets returns a URL path without any ${name} variables, since they may stand for secrets. If the
+// variables are all in the query string, it drops the query string. If the path itself contains one, it returns "".
 func PathWithoutSecrets(path string) string {
 	if strings.Contains(path, "${") {
 		path, _, _ = strings.Cut(path, "?")

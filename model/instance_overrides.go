@@ -21,8 +21,8 @@ type Overrides struct {
 	Resources       ResourceRequest   `json:"resources,omitzero" cbor:"6,keyasint,omitzero"`
 	PortAccess      map[string]string `json:"port_access,omitempty" cbor:"7,keyasint,omitempty" doc:"owner or public, by port name"`
 
-	// These settings can also change in other ways, such as when a visitor leaves the workspace. So their values are
-	// read from the instance.
+	// For these settings, only the fact that the user chose them is recorded. Their values are read from the instance,
+	// because they can also change in other ways, such as when a member in WebUsers leaves the workspace.
 	HasWebAccess   bool `json:"has_web_access,omitempty" cbor:"8,keyasint,omitempty" doc:"whether the instance's web_access and web_users were chosen"`
 	HasDescription bool `json:"has_description,omitempty" cbor:"9,keyasint,omitempty" doc:"whether the instance's description was chosen"`
 	HasProject     bool `json:"has_project,omitempty" cbor:"10,keyasint,omitempty" doc:"whether the instance's project was chosen"`
@@ -47,7 +47,8 @@ func (r *CreateInstanceRequest) AsOverrides() *Overrides {
 	// The uploaded files stay on the volume, so Spec.WorkDir is all that a replacement needs.
 	o.Spec.Upload = nil
 	o.Spec.Provenance = nil
-	o.Spec.WebAccess = ""
+
+	o.Spec.WebAccess = "" // HasWebAccess stands in for the value.
 	return o
 }
 
@@ -79,7 +80,8 @@ func (o *Overrides) With(newer *Overrides) *Overrides {
 	merged.Variables = mergeStrings(o.Variables, newer.Variables)
 	merged.PortAccess = mergeStrings(o.PortAccess, newer.PortAccess)
 
-	// Only a single GPU can be shared, and only services have an idle timeout without GPUs.
+	// A new GPU count can invalidate older settings. A GPU fraction requires exactly one GPU, and an idle timeout
+	// requires GPUs unless the instance is a service.
 	if gpus := newer.Resources.GPUCount; gpus != nil && *gpus != 1 {
 		merged.Resources.GPUFraction = nil
 		if *gpus == 0 && o.Spec.Serve == nil {
@@ -121,7 +123,7 @@ func PortAccessOf(ports []Port) map[string]string {
 	return access
 }
 
-// Flags returns the sorted flags that the settings correspond to, such as --gpus.
+// Flags returns the command-line flags, such as --gpus, of the settings that o contains, in sorted order.
 func (o *Overrides) Flags() []string {
 	isSet := map[string]bool{
 		"template":    o.Template != "",

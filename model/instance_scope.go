@@ -2,11 +2,14 @@ package model
 
 import "berth/internal/message"
 
-// ScopeHeader is the HTTP header that says which LocalFolder.Scope to look up a request's job names in.
+// A scope is a namespace for job names, so that one user can have a job called "train" in two different projects. It's
+// usually the source repository that the job was submitted from, and is stored in LocalFolder.Scope.
+
+// ScopeHeader is the HTTP header that selects the scope in which a request's job names are looked up.
 const ScopeHeader = "X-Berth-Scope"
 
-// JobScope returns the repository that the instance's name is private to, or "" if the name works everywhere. Names of
-// interactive instances always work everywhere, because URLs and SSH hostnames don't include a repository.
+// JobScope returns the scope that the instance's name belongs to, or "" if the name is visible from every scope. Names
+// of interactive instances always are, because URLs and SSH hostnames don't include a scope.
 func (i *Instance) JobScope() string {
 	if i.Kind != KindJob {
 		return ""
@@ -14,8 +17,9 @@ func (i *Instance) JobScope() string {
 	return i.LocalFolder.Scope
 }
 
-// ChildScope returns the scope of the jobs that the instance's container submits. Every task and rank has its own,
-// because they all run the same code, which picks the same names. It stays the same across restarts.
+// ChildScope returns the scope for jobs that are submitted from inside the instance's container. Each array task and
+// gang rank has a separate scope, because they all run the same code and would pick the same job names. The scope stays
+// the same across restarts.
 func (i *Instance) ChildScope() string {
 	if !i.IsPart() {
 		return i.ID
@@ -23,12 +27,13 @@ func (i *Instance) ChildScope() string {
 	return i.JobID() + "_" + i.PartNumber()
 }
 
-// CanShareName reports whether two instances with the same owner are allowed to have the same name.
+// CanShareName reports whether two instances with the same owner are allowed to have the same name. They must come from
+// different scopes, and at least one of them must be a job whose name is private to its scope.
 func (i *Instance) CanShareName(other *Instance) bool {
 	return i.LocalFolder.Scope != other.LocalFolder.Scope && i.JobScope() != other.JobScope()
 }
 
-// Ref returns the argument that selects the instance in the caller's commands.
+// Ref returns how the user should refer to the instance on the command line: by name if that works, or else by ID.
 func (i *Instance) Ref() string {
 	if i.NeedsID {
 		return i.ID
@@ -36,7 +41,8 @@ func (i *Instance) Ref() string {
 	return i.Name
 }
 
-// WithID rewrites the commands in text to refer to the instance's job by ID instead of by name.
+// WithID rewrites the berth commands suggested in a message so that they refer to the instance's job by ID instead of
+// by name.
 func (i *Instance) WithID(text string) string {
 	return message.ReplaceName(text, i.JobName(), func(suffix string) string { return i.JobID() + suffix })
 }

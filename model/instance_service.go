@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// A service is an instance that sleeps when nobody is calling it, and wakes on the next request. Sleep isn't stored: a
-// service is asleep if its owner wants it running and its latest run ended through no fault of its own, as decided by
-// Run.LeavesServiceAsleep.
+// A service is an instance that sleeps (has no container) when nobody is calling it, and wakes on the next request.
+// There is no stored "asleep" flag. A service is asleep if its owner wants it running and its latest run was ended by
+// the cluster rather than by a failure. See Run.LeavesServiceAsleep.
 
 const (
 	// ServiceSleeping is what JobStatus returns for a sleeping service. Its Status is StatusStopped.
@@ -16,14 +16,15 @@ const (
 	// ReasonSleeping is the reason shown for a sleeping service.
 	ReasonSleeping = "sleeping"
 
-	// ServiceIdleAfter is how long a service must be unused to count as idle. From then on, a preemptible one gives way
-	// to runs of its own priority. The delay keeps two busy models from evicting each other on every request.
+	// ServiceIdleAfter is how long a service must be unused to count as idle. An idle service that is preemptible can
+	// be preempted even by runs of equal priority. The delay keeps two busy services from evicting each other on every
+	// request.
 	ServiceIdleAfter = 2 * time.Minute
 
 	serviceIdleTimeout  = 30 * 60 // in seconds
 	serviceProbeTimeout = 30 * 60 // in seconds; the first start may have to download weights
-	maxModels           = 64
-	maxModelName        = 256
+	maxModels           = 64      // model names that one service can answer to
+	maxModelName        = 256     // in bytes
 )
 
 // The URL paths at which berthd serves services: by model name, and by instance name.
@@ -78,7 +79,8 @@ func (r *Run) LeavesServiceAsleep() bool {
 // IsIdleService reports whether the run belongs to a service that has been unused for ServiceIdleAfter.
 func (r *Run) IsIdleService() bool { return !r.UnusedSince.IsZero() }
 
-// addServiceDefaults fills in the port, probe and idle timeout that a service needs, where layer doesn't set them.
+// addServiceDefaults fills in the port, probe and idle timeout that a service needs. layer holds the options that were
+// set explicitly, which is how an idle timeout of 0 is told apart from an unset one.
 func (s *RunSpec) addServiceDefaults(layer *Spec) {
 	if !s.IsService() {
 		return

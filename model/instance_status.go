@@ -83,7 +83,7 @@ func (i *Instance) CheckContainer(run *Run) error {
 		status := i.DescribeStatus(run.Summary())
 		return Errorf(CodeConflict, "instance %s %s", i.Name, status).
 			Advise("To start it: `berth start %s`", i.Name)
-	case run == nil || run.Phase.CanBecome(PhaseStarting):
+	case run == nil || run.Phase.CanBecome(PhaseStarting): // The run hasn't reached PhaseStarting yet.
 		status := i.DescribeStatus(run.Summary())
 		return Errorf(CodeConflict, "instance %s has no container yet because it %s", i.Name, status).
 			Advise("To wait for it: `berth wait %s`", i.Name)
@@ -96,7 +96,7 @@ type StatusCount struct {
 	Workspace string  `json:"workspace" doc:"workspace ID"`
 	Owner     string  `json:"owner"`
 	Kind      RunKind `json:"kind"`
-	// Status is the phase when runs are being counted.
+	// Status holds an Instance.JobStatus when instances are counted, and a Phase when runs are counted.
 	Status string `json:"status" doc:"instance status; stopped jobs are reported as SUCCEEDED or CANCELLED, and sleeping services as SLEEPING"`
 	Count  int    `json:"count" doc:"number of instances; an array counts as one, and each rank in a gang counts separately"`
 }
@@ -106,7 +106,7 @@ type StatusCounts struct {
 	Items []*StatusCount `json:"items"`
 }
 
-// InstanceStatus returns the Instance.Status of the counted instances.
+// InstanceStatus returns the Instance.Status of the counted instances, which is less specific than c.Status.
 func (c *StatusCount) InstanceStatus() Status {
 	if c.Status == JobSucceeded || c.Status == JobCancelled || c.Status == ServiceSleeping {
 		return StatusStopped

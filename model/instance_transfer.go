@@ -16,8 +16,8 @@ type TransferOwnershipRequest struct {
 // RenderForNewOwner returns the variables, environment and secrets for an instance of the template after a transfer.
 // It drops the old owner's public keys, and takes the environment from the template alone.
 //
-// oldSecrets holds the old instance's secret variables. The new owner doesn't get their values. They're replaced with
-// random values rather than cleared, because an empty password might let everyone in.
+// oldSecrets holds the old instance's secret variables, whose values the new owner must not learn. They're replaced
+// with values from random rather than cleared, because an empty password might let everyone in.
 func (t *Template) RenderForNewOwner(
 	old *Instance, oldSecrets map[string]Secret, random func() string,
 ) (variables map[string]string, env []process.EnvVar, secrets map[string]Secret) {
@@ -49,6 +49,7 @@ func (t *Template) RenderForNewOwner(
 		}
 	}
 
+	// Rebuild the environment from the template, with the new values.
 	for _, e := range t.Env {
 		env = append(env, process.EnvVar{
 			Name:   e.Name,

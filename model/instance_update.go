@@ -9,8 +9,8 @@ import (
 // UpdateInstanceRequest changes an instance. Omitted fields are left unchanged.
 //
 // Options in Spec and PolicyRequest can only be set if they have a "change" struct tag. With change:"always", an active
-// run gets the new value immediately. With change:"start", only the next run does. The functions in this file read the
-// tags from layerTypes.
+// run gets the new value immediately. With change:"start", only the next run does. The functions in this file find
+// those tags in layerTypes, which holds the parsed tags of each options struct in field order.
 type UpdateInstanceRequest struct {
 	Name          *string             `json:"name,omitempty" change:"always" doc:"DNS label of up to 60 characters, unique in the workspace"`
 	Description   Optional[string]    `json:"description,omitzero" change:"always" doc:"new description; null removes it"`
@@ -31,7 +31,8 @@ type UpdateInstanceRequest struct {
 // what an UpdateInstanceRequest can set.
 type ChangeableOptions Spec
 
-// Changeable returns the options that can be changed, leaving out those that are zero or empty.
+// Changeable returns the options that can be changed and that every workspace member is allowed to see. Options that
+// are zero or empty are left out.
 func (s *RunSpec) Changeable() *ChangeableOptions {
 	// Always include StopGrace, because leaving it out would imply the default rather than 0.
 	shown := &ChangeableOptions{StopGrace: new(s.StopGrace)}
@@ -109,7 +110,7 @@ func (i *Instance) ChangedFields(next *Instance) (changed []InstanceField) {
 		}
 	}
 
-	// Changing only who can reach the ports has its own field.
+	// If the ports differ only in who can reach them, report that as port_access instead of ports.
 	if differs["ports"] && equalExceptAccess(i.Spec.Ports, next.Spec.Ports) {
 		differs["ports"] = false
 		differs["port_access"] = true
@@ -131,20 +132,22 @@ func (i *Instance) RenderChange(requested Spec) (Spec, error) {
 		return requested, err
 	}
 
+	// Escaping only needs the names of the instance's secret variables, not their values.
 	secrets := map[string]Secret{}
 	for name := range i.Secrets {
 		secrets[name] = Secret{}
 	}
 
+	// The node expands ${name} for each of those secrets, but in a request that text is meant literally.
 	requested.Env = slices.Clone(requested.Env)
 	for at, e := range requested.Env {
-		requested.Env[at].Value = escapeForNode(e.Value, secrets) // In a request, ${name} is literal.
+		requested.Env[at].Value = escapeForNode(e.Value, secrets)
 	}
 	return requested, nil
 }
 
 // CopyChangeable copies the changeable options from another spec. Options that only take effect on the next start are
-// copied only if withStart is set.
+// copied only if includeNextStart is set.
 func (s *RunSpec) CopyChangeable(from *RunSpec, withStart bool) {
 	source := reflect.ValueOf(from).Elem()
 	target := reflect.ValueOf(s).Elem()
@@ -175,17 +178,17 @@ func (r *Run) WithSettingsOf(i *Instance) *Run {
 	if pending {
 		updated.Resources = i.Resources
 		updated.Project = i.Project
-		updated.InheritsOnFault = false
+		updated.InheritsOnFault = false // Spec.OnFault now holds the instance's value, not the workspace's.
 	}
 	return &updated
 }
 
 // ChangesSince returns the settings that have changed since the instance's active run started. failoverAfter is the
-// value that the run was placed with.
+// FailoverAfter policy that the run started with, which a Run doesn't record.
 func (i *Instance) ChangesSince(run *Run, failoverAfter int) []Change {
 	// Reconstruct the instance as it was when the run started.
 	started := *i
-	started.Spec.CopyChangeable(&run.Spec, true)
+	started.Spec.CopyChangeable(&run.Spec, true) // includes the options that need a restart
 	if run.InheritsOnFault {
 		// The run got OnFault from the workspace, so the instance had no value of its own.
 		started.Spec.OnFault = ""
@@ -197,7 +200,7 @@ func (i *Instance) ChangesSince(run *Run, failoverAfter int) []Change {
 	started.Preemptible = run.Preemptible
 	started.FailoverAfter = failoverAfter
 
-	// Ports are compared separately.
+	// Hide any port changes from ChangesTo, because portAccessChanges reports them.
 	started.Spec.Ports = i.Spec.Ports
 	return append(started.ChangesTo(i), portAccessChanges(&run.Spec, &i.Spec)...)
 }

@@ -1,12 +1,13 @@
 package model
 
-// JobStatus returns these for a job that ended without failing.
+// Statuses for a job that ended without failing, as returned by Instance.JobStatus.
 const (
 	JobSucceeded = "SUCCEEDED"
 	JobCancelled = "CANCELLED"
 )
 
-// IsCurrent reports whether the instance is pending, running, sleeping, or has failed and needs attention.
+// IsCurrent reports whether the instance is still of interest to its owner: it's pending, running or sleeping, or it's
+// an interactive instance that has failed.
 func (i *Instance) IsCurrent() bool {
 	if i.Status == StatusFailed {
 		return i.Kind != KindJob // A failed job is simply over.
@@ -14,11 +15,12 @@ func (i *Instance) IsCurrent() bool {
 	return i.Status == StatusPending || i.Status == StatusRunning || i.IsSleeping()
 }
 
-// IsPendingJob reports whether the instance is a job that isn't running yet. These are the only current instances that
-// there can be a large number of.
+// IsPendingJob reports whether the instance is a job that isn't running yet. Of the instances for which IsCurrent is
+// true, only pending jobs can be very numerous.
 func (i *Instance) IsPendingJob() bool { return i.Kind == KindJob && i.Status == StatusPending }
 
-// IsEndedJob reports whether the instance is a job that's neither pending nor running. Most instances are.
+// IsEndedJob reports whether the instance is a job that's neither pending nor running. In a typical cluster, most
+// instances are ended jobs.
 func (i *Instance) IsEndedJob() bool { return isEndedJob(i.Kind, i.Status) }
 
 func isEndedJob(kind RunKind, status Status) bool {

@@ -7,13 +7,17 @@ import (
 	"berth/model/setupcache"
 )
 
+// A cache is a disk that is mounted at ~/.cache and kept on the node between jobs, so that they don't download the same
+// files again. By default, a user's jobs from the same source repository share one cache.
+
 // Special values of the Cache option. Any other value names a cache that several repositories can share.
 const (
 	RepositoryCache = "repository" // stored as "" in a RunSpec
 	NoCache         = "none"
 )
 
-// CacheScope says which of its owner's jobs share a cache with the instance. It's empty if the instance gets no cache.
+// CacheScope returns a key for the instance's cache: jobs with the same owner and key share a cache. It returns "" if
+// the instance has no cache.
 func (i *Instance) CacheScope() string {
 	switch {
 	case i.Kind != KindJob:
@@ -21,7 +25,7 @@ func (i *Instance) CacheScope() string {
 	case i.Spec.Cache == NoCache:
 		return ""
 	case setupcache.IsCommand(i.Spec.Command):
-		return "" // Whatever a setup downloads belongs in its image.
+		return "" // A setup job builds an image, and whatever it downloads belongs in that image.
 	case i.Spec.Cache != "":
 		return "name " + i.Spec.Cache
 	case i.LocalFolder.Repository == "":
@@ -41,9 +45,10 @@ func (i *Instance) CacheScope() string {
 type CacheInstructions struct {
 	// CountedMiB is the value of NodeFacts.CacheMiB that the scheduler is using.
 	CountedMiB int64 `json:"counted_mib,omitempty"`
-	// ExcessMiB is how much of CountedMiB is needed for volumes.
+	// ExcessMiB is how much of CountedMiB the node must free to make space for volumes.
 	ExcessMiB int64 `json:"excess_mib,omitempty"`
-	// Generations holds the current cache generation of each owner who has cleared their caches.
+	// Generations holds the current cache generation of each owner who has ever cleared their caches. Clearing starts
+	// a new generation, which makes the caches of earlier generations obsolete.
 	Generations map[string]string `json:"generations,omitempty"`
 }
 

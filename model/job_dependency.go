@@ -6,8 +6,9 @@ import (
 	"strings"
 )
 
-// Dependency is a job that an instance (the dependent) waits for each time a user starts it. A dependency follows the
-// job's ID until a newer job takes over its name, which is recorded in ReplacedBy.
+// Dependency is a job that an instance (the dependent) waits for each time a user starts the instance. The dependent
+// can read the job's results as its inputs. A dependency refers to the job by ID. If a newer job takes over the job's
+// name, ReplacedBy records that.
 type Dependency struct {
 	Job       string              `json:"job,omitempty" cbor:"1,keyasint,omitempty" doc:"name of a job, gang or array in the same workspace; requests can also use its ID"`
 	Condition DependencyCondition `json:"condition,omitempty" cbor:"2,keyasint,omitempty" doc:"what to wait for: ok (success, the default) or any (any exit)"`
@@ -20,11 +21,13 @@ type Dependency struct {
 	NeedsResults bool `json:"-" cbor:"5,keyasint,omitempty"`
 	// AreResultsLost is set if the job had a volume when it was deleted or transferred.
 	AreResultsLost bool `json:"-" cbor:"6,keyasint,omitempty"`
-	// IsUsed is set if the dependent has started a process since a user last started it from scratch.
+	// IsUsed is set once the dependent has started a process, and so may have read the job's results. It's cleared
+	// when a user starts the dependent from scratch.
 	IsUsed     bool   `json:"-" cbor:"920,keyasint,omitempty"`
 	IsStale    bool   `json:"stale,omitempty" cbor:"921,keyasint,omitempty" doc:"whether the dependent used results that are now out of date; ignored in requests"`
 	ReplacedBy string `json:"replaced_by,omitempty" cbor:"922,keyasint,omitempty" doc:"newer job that took over the job's name, as OWNER/NAME; ignored in requests"`
-	// FreedName identifies the name that the job gave up when it was deleted, so that a new job can still replace it.
+	// FreedName is set if the job was deleted after the dependent used its results. It identifies the job's former
+	// name, so that a new job with that name is still recognized as the replacement.
 	FreedName string `json:"-" cbor:"932,keyasint,omitempty"`
 
 	// The API fills in these fields in responses.
@@ -67,7 +70,7 @@ func (i *Instance) HasStaleInputs() bool {
 	return slices.ContainsFunc(i.After, func(d Dependency) bool { return d.IsStale })
 }
 
-// These limits bound the work needed to apply a log entry that ends a job.
+// These limits bound the work of updating a job's dependents when the job ends, which happens in one Raft log entry.
 const (
 	// MaxDependencies is how many dependencies one instance can have.
 	MaxDependencies = 64
@@ -81,7 +84,8 @@ const dependencySize = 384
 // NoDependencies is the value of --after that removes all dependencies.
 const NoDependencies = "none"
 
-// String formats the dependency as an argument to --after.
+// String formats the dependency as an argument to --after. The default condition is left out, unless the job happens
+// to be named "none" and would be mistaken for NoDependencies.
 func (d Dependency) String() string {
 	if d.Condition == AfterAny || d.Job == NoDependencies {
 		return d.Job + ":" + string(d.Condition)
@@ -113,6 +117,7 @@ func ParseDependencies(text string) (all []Dependency, err error) {
 	return all, nil
 }
 
+// parseDependency parses one item of --after, in either berth's form (JOB:CONDITION) or Slurm's (TYPE:JOB:JOB...).
 func parseDependency(item string) (jobs []string, condition DependencyCondition, err error) {
 	first, rest, hasColon := strings.Cut(item, ":")
 	condition = DependencyCondition(rest)

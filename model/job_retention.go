@@ -69,8 +69,8 @@ type Expiry struct {
 // ExpiresSoon reports whether the owner has been warned about the deletion.
 func (e Expiry) ExpiresSoon() bool { return !e.ExpiresAt.IsZero() && e.WarnAt.IsZero() }
 
-// DeletionTime returns when the instance will be deleted automatically, at the end of either its lifetime or its
-// retention. It's zero if no deletion is scheduled.
+// DeletionTime returns when the instance will be deleted automatically: at the time that a user scheduled, or else when
+// its retention ends. It's zero if no deletion is scheduled.
 func (i *Instance) DeletionTime() time.Time { return cmp.Or(i.ToBeDeletedAt, i.ExpiresAt) }
 
 // ReasonExpired is the event reason for a job that was deleted at the end of its retention.

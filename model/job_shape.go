@@ -7,9 +7,13 @@ import (
 	"berth/internal/words"
 )
 
-// A job consists of one or more tasks, each with one or more ranks. Users name and change the job's own Instance. Its
-// parts are instances too: an array has tasks (train_3), and a gang has ranks (train-1). In an array of gangs, each
-// task is a gang (train_3-1).
+// A job can run more than one container, in two ways. An array runs many similar, independent tasks (train_0,
+// train_1, ...). A gang runs several ranks that start together (train-0, train-1, ...). In an array of gangs, each task
+// is a gang (train_3-1).
+//
+// Tasks and ranks are called the job's parts. Each part is an Instance, and so is the job as a whole, which is what
+// users name and change. On a part, Array is the ID of its array and Group is the ID of its gang. Size is the number of
+// ranks per gang, or 0 if there are no gangs.
 
 // Shape says whether a job has several tasks, several ranks per task, or both.
 type Shape string
@@ -32,7 +36,7 @@ func (i *Instance) Shape() Shape {
 		return ShapeGangArray
 	case i.JobArray != nil:
 		return ShapeArray
-	case i.Size > 0 && i.Group == "":
+	case i.Size > 0 && i.Group == "": // Ranks have a Size too, but only the gang itself has no Group.
 		return ShapeGang
 	}
 	return ShapeSingle
@@ -47,10 +51,10 @@ func (i *Instance) HasParts() bool { return i.Shape() != ShapeSingle }
 // IsPart reports whether the instance is a task or a rank.
 func (i *Instance) IsPart() bool { return i.Array != "" || i.Group != "" }
 
-// JobID returns the ID of a part's job, or else the instance's own ID.
+// JobID returns the ID of the job that the instance is a part of, or the instance's own ID if it isn't a part.
 func (i *Instance) JobID() string { return cmp.Or(i.Array, i.Group, i.ID) }
 
-// JobName returns the name of a part's job, or else the instance's own name.
+// JobName returns the name of the job that the instance is a part of, or the instance's own name if it isn't a part.
 func (i *Instance) JobName() string {
 	name, _, _ := strings.Cut(i.TaskName(), "_")
 	return name
@@ -126,7 +130,8 @@ func (i *Instance) copySettings(from *Instance) {
 	i.WebAccessChangedBy = from.WebAccessChangedBy
 }
 
-// UpdatedPart returns a copy of one of the instance's tasks or ranks, with the instance's current name and settings.
+// UpdatedPart returns a copy of part, one of the instance's tasks or ranks, with the instance's current name and
+// settings.
 func (i *Instance) UpdatedPart(old *Instance) *Instance {
 	var fresh *Instance
 	if i.IsGang() {
@@ -140,7 +145,7 @@ func (i *Instance) UpdatedPart(old *Instance) *Instance {
 
 	updated := *old
 	updated.copySettings(fresh)
-	updated.Spec.CopyChangeable(&fresh.Spec, true)
+	updated.Spec.CopyChangeable(&fresh.Spec, true) // includes the options that need a restart
 	updated.Name = fresh.Name
 	updated.ToBeDeletedAt = fresh.ToBeDeletedAt
 	updated.Warning = fresh.Warning
@@ -168,7 +173,7 @@ func (i *Instance) validateShape() error {
 		return InvalidField("budget_micro_usd", "must be more than $0 and at most %s (got %s)",
 			words.ExactMoney(MaxMoney), words.ExactMoney(*i.Budget))
 	case i.IsGang():
-		// The last rank has the longest name.
+		// Validating the last rank covers all of them, because it has the longest name.
 		return i.NewRank(i.Size - 1).Validate()
 	case i.JobArray != nil:
 		return i.validateArray()

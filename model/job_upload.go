@@ -19,7 +19,9 @@ const (
 	MaxUploadChunk = 1 << 20
 )
 
-// An upload ID has the form UPLOADER-DIGEST, in hex. These are the lengths of its parts.
+// An upload ID has the form UPLOADER-DIGEST, in hex. UPLOADER is made of hashes that identify the group of workspaces
+// that share a limit, then the user, so each size limit applies to the uploads with a common prefix. These are the
+// lengths, in hex digits.
 const (
 	uploadGroupLen   = 8  // prefix of UPLOADER that UploadGroup returns
 	uploadAccountLen = 16 // prefix of UPLOADER that UploadAccount returns
@@ -40,15 +42,17 @@ type UploadChunks struct {
 	Chunks []string `json:"chunks" doc:"BLAKE3 hashes of the uncompressed chunks"`
 }
 
-// UploaderID identifies a user in a workspace. It's the prefix of the IDs of that user's uploads, which no one else can
-// use. limitOwner names the group that shares MaxGroupUploadBytes: the workspace, or all of its creator's workspaces.
+// UploaderID returns the prefix of a user's upload IDs in a workspace, including the hyphen. No one else can use
+// uploads with that prefix. limitOwner names the group that shares MaxGroupUploadBytes: either the workspace, or all
+// workspaces with the same creator.
 func UploaderID(limitOwner, workspace, user string) string {
 	groupHash := sha256.Sum256([]byte(limitOwner))
 	userHash := sha256.Sum256([]byte(workspace + "\x00" + user))
 	return hex.EncodeToString(groupHash[:4]) + hex.EncodeToString(userHash[:8]) + "-"
 }
 
-// InsideUploaderID returns the UploaderID for one of a user's instances, which must not see the user's other uploads.
+// InsideUploaderID returns the UploaderID for uploads made from inside an instance's container. It differs from the
+// user's own ID, uploader, because the container must not see the user's other uploads.
 func InsideUploaderID(uploader, instance string) string {
 	hash := sha256.Sum256([]byte(instance))
 	return UploadAccount(uploader) + hex.EncodeToString(hash[:4]) + "-"

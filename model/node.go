@@ -9,14 +9,16 @@ import (
 	"berth/model/label"
 )
 
-// Node is a machine in the cluster.
+// Node is a machine in the cluster, either a server or a worker. Its record combines what the node's agent reports,
+// such as Facts and Images, with what admins and the cluster have decided, such as whether it's cordoned (closed to new
+// runs) or draining (also being emptied of its current runs).
 type Node struct {
 	ID   string `json:"id" cbor:"1,keyasint"`
 	Name string `json:"name" cbor:"2,keyasint" doc:"node name"`
 	Role string `json:"role" cbor:"3,keyasint" enum:"server,worker"`
 
-	// NextRole is the role that a cluster admin has requested, until the node takes it on. RoleProblem says why the
-	// latest attempt to become a server failed.
+	// NextRole is the role that a cluster admin has requested. It's cleared once the node has switched. RoleProblem
+	// says why the latest attempt to become a server failed.
 	NextRole    string    `json:"next_role,omitempty" cbor:"500,keyasint,omitempty" enum:"server,worker" doc:"role the node is switching to"`
 	RoleProblem string    `json:"role_problem,omitempty" cbor:"501,keyasint,omitempty" doc:"why the node couldn't become a server"`
 	DemotedAt   time.Time `json:"demoted_at,omitzero" cbor:"502,keyasint,omitzero" doc:"when the node was last demoted from server; a former server has had access to the cluster's keys"`
@@ -43,8 +45,8 @@ type Node struct {
 	DrainDeadline       time.Time `json:"drain_deadline,omitzero" cbor:"16,keyasint,omitzero"`
 	DrainDeadlinePassed bool      `json:"drain_deadline_passed,omitempty" cbor:"17,keyasint,omitempty"`
 	DrainsVolumes       bool      `json:"drains_volumes,omitempty" cbor:"650,keyasint,omitempty" doc:"whether the drain also moves all volumes to other nodes"`
-	// IsDrainedForRepair is set if a GPU repair drained the node in order to reboot it. The repair also ends the drain,
-	// which may have no deadline.
+	// IsDrainedForRepair is set if a GPU repair drained the node in order to reboot it. Such a drain may have no
+	// deadline, and the repair ends it automatically.
 	IsDrainedForRepair bool `json:"-" cbor:"460,keyasint,omitempty"`
 
 	// FencedAt is when an operator confirmed that nothing is still running on the node. A reboot or an uncordon
@@ -81,13 +83,13 @@ type Node struct {
 	// the node automatically. It's empty if an operator cordoned the node, or if it isn't cordoned.
 	RunFailures  gpu.RunFailures `json:"-" cbor:"31,keyasint,omitempty"`
 	CordonReason string          `json:"cordon_reason,omitempty" cbor:"32,keyasint,omitempty" doc:"why the node was cordoned automatically"`
-	// Suspensions counts how many times CordonReason has been set since a run last worked on the node.
+	// Suspensions counts the automatic cordons since a run last worked on the node.
 	Suspensions int `json:"-" cbor:"400,keyasint,omitempty"`
-	// FailedPaths lists the nodes that this node couldn't exchange gang traffic with.
+	// FailedPaths lists the nodes that this node couldn't reach when they shared a multi-node job (a gang).
 	FailedPaths []FailedPath `json:"-" cbor:"330,keyasint,omitempty"`
 
-	// Offers says which of a worker's hardware can be used, and which a cluster admin must accept first. It's nil for a
-	// server. In responses, the API lists the hardware that hasn't been accepted in Waiting.
+	// Offers tracks which of a worker's reported hardware a cluster admin has accepted for use. It's nil for a server.
+	// In responses, Waiting lists the hardware that hasn't been accepted yet.
 	Offers  *Offers          `json:"-" cbor:"50,keyasint,omitempty"`
 	Waiting *WaitingHardware `json:"waiting_hardware,omitempty" cbor:"-" doc:"new or changed hardware, which isn't used until a cluster admin accepts it"`
 
@@ -96,6 +98,7 @@ type Node struct {
 	NoRuns bool              `json:"no_runs,omitempty" cbor:"531,keyasint,omitempty" doc:"whether the node is excluded from scheduling and from free capacity"`
 }
 
+// The values of Node.Role.
 const (
 	NodeServer = "server" // stores the Raft log; is a voter or will become one
 	NodeWorker = "worker" // stores no log and connects to the servers

@@ -8,7 +8,8 @@ import (
 	"berth/model/oci"
 )
 
-// Assignment describes a run to the agent on its node. It's all that the agent knows about the run.
+// Assignment describes a run to the agent on the node where the run was placed. It's all that the agent knows about
+// the run. The agent starts or stops the run's container to match Desired.
 type Assignment struct {
 	Run        string             `json:"run"`
 	Instance   string             `json:"instance,omitempty"`
@@ -30,8 +31,9 @@ type Assignment struct {
 	// Login holds the credentials for the image's registry, also in plaintext.
 	Login *RegistryLogin `json:"-"`
 
-	// Lease is how long the run can continue without contacting the cluster, or nil if there is no limit. Until
-	// Lease.End refers to the node's current boot, the lease hasn't been granted and the run must not start.
+	// Lease is how long the run can continue if the node loses contact with the cluster, or nil if there is no limit.
+	// The run must not start until the leader has granted the lease, which is when Lease.End has the node's current
+	// boot ID.
 	Lease *Lease `json:"lease,omitempty"`
 	// AuthorizedKeys are the SSH keys of the instance's owner, in authorized_keys format. The container's SSH server
 	// reads them from a file.
@@ -59,7 +61,7 @@ type Assignment struct {
 	InputsMiB int64 `json:"inputs_mib,omitempty"`
 	// Cache is the ID of the disk to mount at ~/.cache, or empty if the run gets none.
 	Cache string `json:"cache,omitempty"`
-	// Gang is set if the run is a rank of a gang.
+	// Gang is set if the run is one of several containers (ranks) that start together.
 	Gang *AssignedGang `json:"gang,omitempty"`
 	// GangWait keeps the process from starting until the other ranks are ready.
 	GangWait GangWait `json:"gang_wait,omitempty"`
@@ -67,8 +69,9 @@ type Assignment struct {
 	// without waiting for a health check.
 	IsNeverRetried bool `json:"is_never_retried,omitempty"`
 
-	// RestartPolicy is set if the node is allowed to restart the process while it can't reach the cluster. The
-	// assignment then keeps its command, environment and secrets after the start. Restarts is a copy of Run.Restarts.
+	// RestartPolicy is set if the node is allowed to restart the process while it can't reach the cluster. In that
+	// case, the command, environment and secrets stay in the assignment even after the run has started. Restarts is a
+	// copy of Run.Restarts.
 	RestartPolicy *RestartPolicy `json:"restart_policy,omitempty"`
 	Restarts      int            `json:"restarts,omitempty"`
 }
@@ -89,8 +92,8 @@ type AssignmentView struct {
 	NodeInstructions
 }
 
-// NodeInstructions holds the cluster's instructions to a node, other than its assignments. Every AssignmentView repeats them
-// in full.
+// NodeInstructions holds the cluster's instructions to a node, other than its assignments. Every AssignmentView repeats
+// them in full.
 type NodeInstructions struct {
 	// ClusterVersion is Cluster.Version. If the node's berthd doesn't support it, berthd must exit.
 	ClusterVersion uint64 `json:"cluster_version,omitempty"`
@@ -101,7 +104,8 @@ type NodeInstructions struct {
 	ReceiveVolumes []ReceiveInstruction `json:"receive_volumes,omitempty"`
 	DeleteLogs     []string             `json:"delete_logs,omitempty"` // IDs of finished runs
 
-	// UnsettledRuns are runs that the cluster ended while the node was unreachable. The node reports how long they ran.
+	// UnsettledRuns are the IDs of runs that the cluster ended while the node was unreachable. The node must report how
+	// long they actually ran.
 	UnsettledRuns []string `json:"unsettled_runs,omitempty"`
 	// Uploads are the IDs of the uploads that some instance still needs. The node deletes all others.
 	Uploads []string `json:"uploads,omitempty"`
@@ -112,25 +116,25 @@ type NodeInstructions struct {
 	WithdrawnImages []string `json:"withdrawn_images,omitempty"`
 	// PinnedImages are the digests of pulled images that instances will need on this node.
 	PinnedImages []string `json:"pinned_images,omitempty"`
-	// KillOrphans are the IDs of containers to kill, which have no assignment.
+	// KillOrphans are the IDs of containers that belong to no assignment and that the node should kill.
 	KillOrphans []string `json:"kill_orphans,omitempty"`
 
 	// ClearedDevices holds the epoch of the latest request to clear each device's faults, keyed by UUID.
 	ClearedDevices map[string]gpu.Epoch `json:"cleared_devices,omitempty"`
 	// TestOrders holds the devices to test, keyed by UUID.
 	TestOrders map[string]gpu.TestOrder `json:"test_orders,omitempty"`
-	// RepairOrders holds the repairs whose current step is up to the node, keyed by GPU UUID.
+	// RepairOrders holds the GPU repairs whose current step the node must perform, keyed by GPU UUID.
 	RepairOrders map[string]gpu.RepairOrder `json:"repair_orders,omitempty"`
 
-	// AcceptCommand is the command that a cluster admin runs to accept the node's new or changed hardware, or empty if
-	// there is none. The node shows it to its operator.
+	// AcceptCommand is the command line that a cluster admin runs to accept the node's new or changed hardware. It's
+	// empty if no hardware is waiting. The node shows the command to its operator.
 	AcceptCommand string `json:"accept_command,omitempty"`
 
 	Caches CacheInstructions `json:"caches,omitzero"`
 }
 
-// TrimInstruction frees up space on the volume of a finished array task. The node deletes the task's changes to the image's
-// files, because a later attempt of a job never gets them anyway.
+// TrimInstruction frees up space on the volume of a finished array task. The node deletes the task's changes to the
+// container's root file system, because a job's next attempt starts from the original image anyway.
 type TrimInstruction struct {
 	Volume string `json:"volume"`
 	// Index is the log index at which the task ended.
@@ -147,7 +151,8 @@ type AssignedVolume struct {
 	// node reports it as lost rather than creating an empty one, which would look as if the data
 	// had been deleted.
 	OnDisk bool `json:"on_disk"`
-	// IsIncoming is set if the volume doesn't belong to this node yet, even if its file is complete. The run must wait.
+	// IsIncoming is set while the volume is being brought to this node. The run must wait until the cluster has
+	// assigned the volume to the node, even if the volume's file is already complete.
 	IsIncoming bool `json:"is_incoming,omitempty"`
 }
 

@@ -6,7 +6,7 @@ import (
 	"berth/internal/words"
 )
 
-// DrainNodeRequest drains a node.
+// DrainNodeRequest drains a node: no new runs start there, and the runs that remain at the deadline are stopped.
 type DrainNodeRequest struct {
 	DeadlineSeconds *int64 `json:"deadline_seconds,omitempty" minimum:"0" maximum:"2592000" doc:"time until remaining runs are stopped; 0 to stop them now (default: 1h)"`
 	Volumes         bool   `json:"volumes,omitempty" doc:"also move all volumes to other nodes"`
@@ -28,7 +28,8 @@ const (
 	MaxDrainTimeout     = 30 * 24 * time.Hour
 )
 
-// DrainDeviceRequest drains a GPU, or updates the caller's existing drain of it.
+// DrainDeviceRequest drains a single GPU, in the same way as a node. If the caller has already drained the GPU, the
+// request updates that drain.
 type DrainDeviceRequest struct {
 	Reason          string    `json:"reason,omitempty" doc:"one-line reason, visible to all users; omit to keep an existing drain's reason"`
 	Source          string    `json:"source,omitempty" doc:"tool or check requesting the drain, e.g. dcgm; a GPU has one drain per user and source"`

@@ -9,7 +9,7 @@ import (
 
 // NodeFacts describe a node, as reported by its agent. CPU, memory and storage are the capacity for runs, excluding
 // what the configuration reserves for the host. If a worker reports more capacity or more permissive settings than
-// before, the state keeps the old values until a cluster admin accepts the new ones as an Offer.
+// before, the cluster keeps using the old values until a cluster admin accepts the new ones (see Offer).
 type NodeFacts struct {
 	Name           string       `json:"name" cbor:"1,keyasint" max:"name"`
 	BootID         string       `json:"boot_id" cbor:"2,keyasint"`
@@ -33,18 +33,20 @@ type NodeFacts struct {
 	LogProblem     string       `json:"log_problem,omitempty" cbor:"600,keyasint,omitempty" doc:"set if log storage for finished runs is nearly full" max:"message"`
 	DiskProblem    string       `json:"disk_problem,omitempty" cbor:"220,keyasint,omitempty" doc:"set if the data directory's disk is nearly full" max:"message"`
 
-	// GPUHostPercent is the [gpu] node_percent setting.
+	// GPUHostPercent is the [gpu] node_percent setting in berthd.toml.
 	GPUHostPercent int64 `json:"gpu_node_percent,omitempty" cbor:"700,keyasint,omitempty" max:"percent" doc:"percentage of CPUs, memory and storage set aside for GPU runs"`
-	// OnFault is the fault policy for runs without their own policy.
+	// OnFault says what happens to a run when its GPU fails, unless the run has its own policy.
 	OnFault FaultPolicy `json:"gpu_on_fault,omitempty" cbor:"31,keyasint,omitempty" doc:"GPU fault policy for runs that don't set on_fault; if omitted, only restartable jobs are moved off a lost GPU"`
-	// RefusesMemberImages is set if images.workspace_gib is 0.
+	// RefusesMemberImages is set if the node has no space set aside for images that workspace members import, which is
+	// the case when the images.workspace_gib setting is 0.
 	RefusesMemberImages bool `json:"refuses_member_images,omitempty" cbor:"33,keyasint,omitempty" doc:"whether the node is unable to store member-imported images"`
 	// CacheMiB is how much of StorageMiB is held by running jobs' caches. Other caches are evicted to fit volumes.
 	CacheMiB int64 `json:"cache_mib,omitempty" cbor:"970,keyasint,omitempty" max:"capacity" doc:"storage held by the caches of running jobs"`
 	// MaxStorageMiB is what StorageMiB would be if no other files were using the disk.
 	MaxStorageMiB int64     `json:"max_storage_mib,omitempty" cbor:"50,keyasint,omitempty" max:"capacity" doc:"storage available to runs if nothing else uses the disk"`
 	RDMA          RDMAFacts `json:"rdma,omitzero" cbor:"380,keyasint,omitzero" doc:"RDMA support; omitted if no workspace is allowed to use RDMA on this node"`
-	// GangAddress is the [network] gang_address setting, or else the address that the node reaches the servers from.
+	// GangAddress is the address used for traffic between the containers of a multi-node job (a gang). It's the
+	// [network] gang_address setting, or else the address that the node reaches the servers from.
 	GangAddress string `json:"gang_address,omitempty" cbor:"320,keyasint,omitempty" doc:"IP address the node uses for gang traffic"`
 
 	GangInterface   NetworkInterface `json:"gang_interface,omitzero" cbor:"370,keyasint,omitzero" doc:"interface that has gang_address, if known"`

@@ -20,14 +20,17 @@ const HeartbeatInterval = 2 * time.Second
 type RunLifetime struct {
 	Run     string `json:"run" cbor:"1,keyasint"`
 	LivedMS int64  `json:"lived_ms" cbor:"2,keyasint,omitempty"`
-	// EndMS is the deadline that berth-guard is enforcing, in milliseconds on the node's boot clock, or 0 if there is
-	// none. If the node goes silent, the leader only ends the run at a deadline that the node has confirmed here.
+	// EndMS is when the node's watchdog, berth-guard, will stop the run, in milliseconds on the node's boot clock. It's
+	// 0 if there is no deadline. If the node goes silent, the leader only ends the run at a deadline that the node has
+	// confirmed here.
 	EndMS int64 `json:"end_ms,omitempty" cbor:"3,keyasint,omitempty"`
-	// Unused is how much of LivedMS the run's GPUs were broken or idle, plus the startup time that preceded LivedMS.
+	// Unused says for how much of LivedMS the run's GPUs were broken or idle. It also holds the startup time, which
+	// isn't part of LivedMS.
 	Unused UnusedTime `json:"unused,omitzero" cbor:"4,keyasint,omitzero"`
 	// PulledMiB is the progress of the largest image pull that the run has waited for.
 	PulledMiB int64 `json:"pulled_mib,omitempty" cbor:"30,keyasint,omitempty"`
-	// Restarts is LocalRestarts.Count. It's set only in Report.Lifetimes.
+	// Restarts is the run's restart count, including restarts that the node made on its own (LocalRestarts.Count).
+	// It's set only in Report.Lifetimes, never in a heartbeat.
 	Restarts int `json:"restarts,omitempty" cbor:"850,keyasint,omitempty" max:"capacity"`
 }
 

@@ -33,8 +33,8 @@ type JoinToken struct {
 	NoRuns bool              `json:"no_runs,omitempty" cbor:"531,keyasint,omitempty" doc:"whether new nodes that join with the token are excluded from scheduling"`
 }
 
-// Defaults and limits for join tokens. Their uses and lifetime are limited because a leaked token
-// would let a stranger add a node to the cluster.
+// Defaults and limits for join tokens. A token's number of uses and lifetime are limited, because a leaked token would
+// let a stranger add a node to the cluster.
 const (
 	DefaultJoinTokenUses = 1
 	DefaultJoinTokenTTL  = time.Hour
@@ -50,6 +50,7 @@ type JoinedHost struct {
 	At   time.Time `json:"at" cbor:"4,keyasint"`
 }
 
+// String returns the node's name, followed by where and when it joined.
 func (h *JoinedHost) String() string {
 	return h.Name + " from " + h.From + " on " + words.Time(h.At)
 }

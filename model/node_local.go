@@ -2,11 +2,12 @@ package model
 
 import "time"
 
-// LocalView is what a node can report on its control socket without help from the cluster.
+// LocalView is what a node knows about its own runs. The node serves it on its local control socket, so that users can
+// still see those runs when the cluster is unavailable.
 type LocalView struct {
 	Node string `json:"node"` // node name
-	// Why explains why the node can't speak for the cluster, such as "the cluster has no leader". If the node can, Why
-	// and Runs are both empty.
+	// Why explains why the node can't get answers from the cluster, such as "the cluster has no leader". If the
+	// cluster is available, Why and Runs are both empty.
 	Why string `json:"why,omitempty"`
 	// HasClusterState reports whether the node still serves the cluster's last known state.
 	HasClusterState bool       `json:"has_cluster_state,omitempty"`

@@ -8,9 +8,10 @@ import (
 	"berth/internal/words"
 )
 
-// Offer is a piece of a worker's hardware, or one of its settings, that affects which runs fit on it. A node receives
-// the secrets of its runs, so a worker could make false offers to attract secrets. The cluster therefore only uses an
-// offer once a cluster admin or the AutoAccept setting has accepted it. Until then, the offer is "waiting".
+// Offer is a worker node's claim to have a piece of hardware or a setting that affects which runs fit on the node. A
+// node receives the secrets of its runs, so a malicious worker could make false offers to attract runs and steal their
+// secrets. The cluster therefore only uses an offer once a cluster admin or the AutoAccept setting has accepted it.
+// Until then, the offer is "waiting".
 type Offer struct {
 	Kind OfferKind `cbor:"1,keyasint"`
 	// GPU is the UUID of the GPU. For MIG slices, it's the UUID of their parent.
@@ -20,7 +21,8 @@ type Offer struct {
 	Name string `cbor:"4,keyasint,omitempty"`
 	// Workspace is the ID or slug of the workspace that a share is offered to, or empty for all workspaces.
 	Workspace string `cbor:"5,keyasint,omitempty"`
-	// Amount is in millicores for CPU. Otherwise, it's the node's or a single device's capacity in MiB.
+	// Amount is the capacity on offer: millicores for CPU, and MiB for everything else. For GPUs and slices, it's the
+	// memory of a single device.
 	Amount int64 `cbor:"6,keyasint,omitempty"`
 	// Count is the number of slices.
 	Count int `cbor:"7,keyasint,omitempty"`
@@ -90,7 +92,7 @@ const (
 	AutoAcceptNever   AutoAccept = "never"
 )
 
-// JoiningTime is how long after joining a worker's first reports qualify for AutoAcceptJoining.
+// JoiningTime is how long a new worker has to send its first reports if they're to qualify for AutoAcceptJoining.
 const JoiningTime = time.Hour
 
 // ReportParts is a set of the parts of a Report that contain offers.

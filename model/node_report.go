@@ -5,8 +5,9 @@ import (
 	"berth/internal/message"
 )
 
-// Report is a batch of changes that an agent has observed since its last report. A nil field means no change.
-// Images, Orphans, Shares and Lifetimes are complete lists instead of changes.
+// Report is a batch of changes that a node's agent has observed since its last report. The agent sends it to the
+// cluster, which applies it as one Raft log entry. A nil field means no change. Images, Orphans, Shares and Lifetimes
+// are complete lists instead of changes.
 type Report struct {
 	Node     string          `json:"node" cbor:"1,keyasint"`
 	Stamp    BootTimestamp   `json:"stamp" cbor:"2,keyasint"`
@@ -25,9 +26,9 @@ type Report struct {
 	// RDMAWorkspaces is the new value of Node.RDMAWorkspaces. It's always sent along with Facts, so if Facts is set,
 	// nil means an empty list.
 	RDMAWorkspaces []string `json:"rdma_workspaces,omitempty" cbor:"380,keyasint,omitempty" max:"workspaces"`
-	// Idle lists the runs whose Assignment.IsIdle is out of date.
+	// Idle lists the runs that have become idle or busy, compared with Assignment.IsIdle.
 	Idle *[]RunIdle `json:"idle,omitempty" cbor:"30,keyasint,omitempty" max:"changes"`
-	// GPUMemory lists the runs that use more GPU memory than their fraction allows, or have been warned about it.
+	// GPUMemory lists the runs that use more than their share of a GPU's memory, or that have been warned for doing so.
 	GPUMemory *[]RunGPUMemory `json:"gpu_memory,omitempty" cbor:"830,keyasint,omitempty" max:"changes"`
 	// ProgramErrors lists the GPU errors that were caused by users' programs.
 	ProgramErrors []RunProgramError `json:"program_errors,omitempty" cbor:"40,keyasint,omitempty"`
@@ -50,14 +51,15 @@ type VolumeReport struct {
 	ID string `json:"id" cbor:"1,keyasint"`
 	// OnDisk reports that the volume has been created on disk.
 	OnDisk bool `json:"on_disk,omitempty" cbor:"2,keyasint,omitempty"`
-	// Deleted reports that the volume is gone. Unless PurgeVolumes asked for that, the volume has been lost.
+	// Deleted reports that the volume is gone. If the cluster didn't ask for the deletion (see
+	// NodeInstructions.PurgeVolumes), the volume has been lost.
 	Deleted bool `json:"deleted,omitempty" cbor:"3,keyasint,omitempty"`
 	// Message says why the volume can't be deleted yet.
 	Message string `json:"message,omitempty" cbor:"4,keyasint,omitempty" max:"message"`
-	// IdleMiB is the disk space that the volume uses now that it's unmounted, or 0 if that hasn't changed.
+	// IdleMiB is the disk space that the volume uses, measured after it was unmounted. 0 means no change.
 	IdleMiB int64 `json:"idle_mib,omitempty" cbor:"5,keyasint,omitempty" max:"capacity"`
-	// TrimIndex confirms that the node has deleted the unneeded files named by the TrimInstruction with this Index.
-	// IsEmpty is also set if that left no files on the volume.
+	// TrimIndex confirms that the node has carried out the TrimInstruction with this Index, by deleting the volume's
+	// unneeded files. IsEmpty is also set if no files are left.
 	TrimIndex uint64 `json:"trim_index,omitempty" cbor:"600,keyasint,omitempty"`
 	IsEmpty   bool   `json:"is_empty,omitempty" cbor:"181,keyasint,omitempty"`
 	// Found describes a volume that predates a cluster restore, so the cluster may not know about it.
@@ -100,9 +102,10 @@ type RunReport struct {
 	Unused UnusedTime `json:"unused,omitzero" cbor:"15,keyasint,omitzero"`
 	// HasNoVolume reports that the run ended before the node created its new volume.
 	HasNoVolume bool `json:"has_no_volume,omitempty" cbor:"16,keyasint,omitempty"`
-	// UnreachableRanks lists the gang ranks that didn't answer pings, if Reason is ReasonGangUnreachable.
+	// UnreachableRanks lists the other members of the run's multi-node job that didn't answer pings, by rank. It's set
+	// only if Reason is ReasonGangUnreachable.
 	UnreachableRanks []int `json:"unreachable_ranks,omitempty" cbor:"330,keyasint,omitempty" max:"ranks"`
-	// DroppedMTU is set if UnreachableRanks answered small pings but not pings of this size.
+	// DroppedMTU is a packet size that doesn't get through to UnreachableRanks. It's set only if small pings did.
 	DroppedMTU int `json:"dropped_mtu,omitempty" cbor:"331,keyasint,omitempty" max:"capacity"`
 
 	LocalRestarts LocalRestarts `json:"local_restarts,omitzero" cbor:"850,keyasint,omitzero"`

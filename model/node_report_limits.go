@@ -15,7 +15,7 @@ import (
 )
 
 // Limits on what a node can report. Every report becomes an entry in each server's Raft log and its contents stay in
-// the cluster state, so a node can't be allowed to send as much as it likes.
+// the cluster state, so their size must be bounded.
 const (
 	MaxReportBytes   = 4800 << 10 // a whole report as JSON, with every part at its limit
 	MaxReportChanges = 32         // entries in each list of changes: runs, releases, health, volumes and expired logs
@@ -72,6 +72,8 @@ var wholeReport = sync.OnceValue(func() reportPart {
 	return describeReportPart(reflect.TypeFor[Report](), "", "")
 })
 
+// describeReportPart builds the tree of limits for type t. name and tag are the JSON path and the struct tag of the
+// field that has this type.
 func describeReportPart(t reflect.Type, name string, tag reflect.StructTag) reportPart {
 	p := reportPart{name: name, limit: reportLimits[tag.Get("max")]}
 	switch t.Kind() {
@@ -112,6 +114,7 @@ func (r *Report) eachPart(visit func(field string, v reflect.Value, limit int)) 
 	whole.walk(reflect.ValueOf(r), visit)
 }
 
+// walk implements eachPart for the value v, which p describes.
 func (p *reportPart) walk(v reflect.Value, visit func(field string, v reflect.Value, limit int)) {
 	switch v.Kind() {
 	case reflect.Pointer:
@@ -134,8 +137,8 @@ func (p *reportPart) walk(v reflect.Value, visit func(field string, v reflect.Va
 	}
 }
 
-// plainID matches IDs that are safe to use unquoted in a shell, including ones that truncateText has truncated. Messages
-// put GPU and container IDs into commands that admins copy and paste.
+// plainID matches IDs that are safe to use unquoted in a shell. That matters because messages put GPU and container IDs
+// into commands that admins copy and paste. The pattern allows the ellipsis that truncateText adds.
 var plainID = regexp.MustCompile(`^([\pL\w][\pL\w.:/…-]*)?$`)
 
 // Validate checks the length of every string and slice, and the range of every number that the cluster adds up.
@@ -271,9 +274,9 @@ func truncateText(text string, limit int) string {
 	return text[:end] + ellipsis
 }
 
-// SplitReport splits all into the changes that fit in one report and the rest. complete is true if nothing is left
-// over. Releases, volumes and expired logs are held back until all run changes fit, because the cluster ignores the
-// release of a device whose run hasn't finished.
+// SplitReport splits an oversized report into next, which holds the changes that fit in one report, and rest.
+// complete is true if nothing is left over. Releases, volumes and expired logs are held back until all run changes
+// fit, because the cluster ignores the release of a device whose run hasn't finished.
 func SplitReport(all Report) (next, rest Report, complete bool) {
 	next = all
 

@@ -118,7 +118,7 @@ type StoredDisk struct {
 	SizeMiB   int64  `json:"size_mib"`
 	Workspace string `json:"workspace"`
 	Owner     string `json:"owner"`
-	// LimitOwner says whose limits apply: those of the workspace, or those shared by all its creator's workspaces.
+	// LimitOwner names the group whose limits apply: either the workspace, or all workspaces with the same creator.
 	LimitOwner string `json:"limit_owner"`
 	// Reader is set when a user reads someone else's results. The access then counts toward Reader's limits instead
 	// of Owner's.
@@ -152,7 +152,8 @@ type ImageSource struct {
 	Scope     oci.Scope `json:"scope,omitzero"` // who the image was imported for
 	// Pass lets the node copy the image from other nodes. If it's nil, only the registry is used.
 	Pass *SealedSecret `json:"pass,omitempty"`
-	// StaysUntilUsed exempts the image from garbage collection until a run has used it, or for some days at most.
+	// StaysUntilUsed exempts the image from garbage collection until a run has used it. The exemption expires after
+	// several days.
 	StaysUntilUsed bool `json:"stays_until_used,omitempty"`
 }
 

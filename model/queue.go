@@ -57,8 +57,8 @@ type Advice struct {
 
 // Notice records the last time that a run's owner was told that the run is blocking a queued run.
 type Notice struct {
-	Run  string    `cbor:"1,keyasint"` // ID of the queued run, which can change without a new message being sent
-	User string    `cbor:"2,keyasint"` // owner of the queued run that the message was about
+	Run  string    `cbor:"1,keyasint"` // ID of the queued run that is blocked now; can change without a new message
+	User string    `cbor:"2,keyasint"` // owner of the queued run that the last message was about
 	At   time.Time `cbor:"3,keyasint"`
 }
 

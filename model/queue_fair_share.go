@@ -2,7 +2,8 @@ package model
 
 import "time"
 
-// FairShare explains whose run is next in the queue, and why. The rules are in docs/internals/scheduling.md.
+// FairShare explains whose run is next in the queue, and why. Each user has a score that grows with their recent GPU
+// use, and the lowest score goes first. The full rules are in docs/internals/scheduling.md.
 type FairShare struct {
 	At      time.Time       `json:"at"`
 	Summary string          `json:"summary" doc:"one-sentence summary of whose run is next in the queue"`

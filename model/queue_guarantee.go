@@ -10,7 +10,7 @@ import (
 // queued run that's within its workspace's guarantee preempts runs on borrowed GPUs. PreemptReason lists the other
 // kinds of preemption, and docs/internals/scheduling.md has the full rules.
 const (
-	// PreemptWarningTime is how long after its warning a preempted run is stopped.
+	// PreemptWarningTime is the time between warning a run that it's being preempted and stopping it.
 	PreemptWarningTime = time.Minute
 	// ReasonGPUsReclaimed is the reason given when a run on borrowed GPUs is warned and then stopped.
 	ReasonGPUsReclaimed = "gpus_reclaimed"
@@ -40,15 +40,15 @@ func (r *Run) MustYieldGPUsTo(workspace string) bool {
 	return r.Resources.GPUCount > 0 && r.yieldsToGuaranteeOf(workspace)
 }
 
-// yieldsToGuaranteeOf is like MustYieldGPUsTo but includes runs without GPUs, which are preempted only when a cluster
-// limit has been reached.
+// yieldsToGuaranteeOf is like MustYieldGPUsTo, but is also true for runs without GPUs. Those runs are preempted only
+// when a cluster-wide limit has been reached.
 func (r *Run) yieldsToGuaranteeOf(workspace string) bool {
 	return r.Workspace != workspace && r.isStoppableBy(workspace)
 }
 
-// CanStopAll reports whether a run with these resources can preempt all of the given victims on its node. It's allowed
-// one victim for each GPU that it needs. A victim with a GPU fraction counts as that fraction, so a run that needs one
-// GPU can stop four victims that use 25% each.
+// CanStopAll reports whether a queued run with these resources is allowed to preempt all of the given runs (victims) on
+// one node. The run is allowed one victim for each GPU that it needs. A victim that uses a fraction of a GPU counts as
+// that fraction, so a run that needs one GPU can stop four victims that use 25% each.
 func (r *Resources) CanStopAll(victims []*Run) bool {
 	var sum, largest int64
 	for _, v := range victims {
@@ -57,6 +57,6 @@ func (r *Resources) CanStopAll(victims []*Run) bool {
 		largest = max(largest, milli)
 	}
 
-	// Leaving out the largest victim lets the total go over the request by less than one victim.
+	// The last victim is allowed to push the total past the request, so leave the largest one out of the comparison.
 	return sum-largest < r.GPUMilli()
 }

@@ -2,16 +2,17 @@ package model
 
 import "time"
 
-// Small runs are allowed to overtake a large queued run so that GPUs don't sit idle, but not forever. A run that has
-// waited for OverdueAfter becomes overdue, and runs that overtake it after that only borrow their GPUs. They're warned
-// and stopped as soon as doing so lets the overdue run start, just like runs that borrow a workspace's guaranteed
-// GPUs. The full rule is in docs/internals/scheduling.md.
+// Small runs are allowed to overtake (start ahead of) a large queued run so that GPUs don't sit idle, but not forever.
+// A run that has waited for OverdueAfter becomes overdue. Runs that overtake an overdue run only borrow their GPUs:
+// they're warned and stopped as soon as that would let the overdue run start. The full rule is in
+// docs/internals/scheduling.md.
 
-// OverdueAfter is how long a run waits before it becomes overdue. It's also the minimum time between two overdue runs
-// of the same user.
+// OverdueAfter is how long a run waits before it becomes overdue. Each user can have at most one run become overdue
+// in this period.
 const OverdueAfter = 24 * time.Hour
 
-// HasOvertaken reports whether r is an active run that overtook waiting and can now be preempted by it.
+// HasOvertaken reports whether r is an active run that started ahead of the queued run waiting, and must now yield
+// to that run.
 func (r *Run) HasOvertaken(waiting *Run) bool {
 	if r.IsInSameJob(waiting) || r.OvertookAt.IsZero() {
 		return false
@@ -20,15 +21,17 @@ func (r *Run) HasOvertaken(waiting *Run) bool {
 		return false
 	}
 
-	// Only an admin can grant a priority above 0, so such a run doesn't have to be overdue to preempt lower
-	// priorities that were placed while it waited.
+	// Only an admin can grant a priority above 0, so a run with such a priority doesn't have to be overdue. It can
+	// preempt any lower-priority run that was placed while it waited.
 	if waiting.Priority > 0 && waiting.Priority > r.Priority {
 		return !r.Times.Assigned.Before(waiting.Since)
 	}
+
+	// Otherwise, r yields only if the waiting run was already overdue when r overtook it.
 	return !waiting.OverdueSince.IsZero() && !r.OvertookAt.Before(waiting.OverdueSince)
 }
 
-// IsInSameJob reports whether r and other are the same run, or ranks of the same gang.
+// IsInSameJob reports whether r and other are the same run, or belong to the same gang (runs that start together).
 func (r *Run) IsInSameJob(other *Run) bool {
 	return r.ID == other.ID || (r.Group != "" && r.Group == other.Group)
 }
@@ -40,8 +43,8 @@ func (r *Run) IsOwnArrayTaskOf(waiting *Run) bool {
 	return waiting.Kind == KindInteractive && ownTask && r.isStoppableBy(waiting.Workspace)
 }
 
-// isStoppableBy reports whether r is active, isn't already being stopped, and isn't protected from the given workspace
-// by a guarantee.
+// isStoppableBy reports whether a run in the given workspace could preempt r at all. r must be active and not already
+// stopping. If r is within its own workspace's GPU guarantee, other workspaces can't preempt it.
 func (r *Run) isStoppableBy(workspace string) bool {
 	protected := r.Guaranteed && r.Workspace != workspace
 	return r.Phase.IsActive() && r.Desired == RunDesiredRunning && !protected

@@ -28,7 +28,7 @@ type Placement struct {
 	Price      *RunPrice          `json:"price,omitempty" doc:"price at the current or expected placement; omitted if free or if no placement is known"`
 }
 
-// Explanation says why an instance is in its current status.
+// Explanation says why an instance has its current status, such as why it's still queued.
 type Explanation struct {
 	Instance  string     `json:"instance"`
 	Workspace string     `json:"workspace" doc:"workspace ID"`

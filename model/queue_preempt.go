@@ -7,24 +7,25 @@ import "time"
 type PreemptReason uint8
 
 const (
-	// PreemptForGuarantee applies when the run is within its workspace's GPU guarantee.
+	// PreemptForGuarantee applies when the run fits within the number of GPUs guaranteed to its workspace.
 	PreemptForGuarantee PreemptReason = iota + 1
 	// PreemptForPriority applies when the victims are preemptible and have a lower priority.
 	PreemptForPriority
-	// PreemptOvertakers applies when the run is overdue or has a high priority, and the victims overtook it.
+	// PreemptOvertakers applies when the victims started ahead of the run, and the run has either waited too long (see
+	// OverdueAfter) or has a high priority.
 	PreemptOvertakers
-	// PreemptOwnArray applies when a limit holds back an interactive run, and the victims are the same user's array
-	// tasks.
+	// PreemptOwnArray applies when a limit holds back an interactive run, and the victims are tasks of the same user's
+	// job arrays.
 	PreemptOwnArray
 )
 
 // PreemptRule describes how preemption works for one PreemptReason. The scheduler and the state machine share these
 // rules.
 type PreemptRule struct {
-	// covers reports whether the rule allows waiting to stop victim.
+	// covers reports whether the rule allows the queued run, waiting, to stop victim.
 	covers func(victim, waiting *Run) bool
-	// Includes is an earlier reason whose victims can be stopped too, because neither kind of victim may free enough
-	// resources on its own.
+	// Includes is an earlier reason whose victims can be stopped as well, or 0 if there is none. It may take both
+	// kinds of victims to free enough resources.
 	Includes PreemptReason
 	// WarningTime is how much notice a victim's owner gets. If it's 0, the victim is stopped right away.
 	WarningTime time.Duration
@@ -33,12 +34,15 @@ type PreemptRule struct {
 	StopMessage string
 	// Victims describes the victims to the owner of the queued run.
 	Victims string
-	// FollowsQueue gives the queued run no advantage over the runs ahead of it, and stops the lowest priority first.
+	// FollowsQueue means that the queued run still has to wait for the runs ahead of it, instead of jumping to the
+	// front of the queue. It also makes the scheduler choose the victims with the lowest priority first.
 	FollowsQueue bool
-	// StopsNotebooks leaves interactive victims stopped by default. All other victims are requeued.
+	// StopsNotebooks means that interactive victims stay stopped instead of being requeued, with the exceptions listed
+	// in Requeues.
 	StopsNotebooks bool
 }
 
+// preemptRules is indexed by PreemptReason. Entry 0 is the empty rule.
 var preemptRules = [...]PreemptRule{
 	PreemptForGuarantee: {
 		covers: func(victim, waiting *Run) bool {
@@ -88,8 +92,8 @@ func (p PreemptReason) Rule() *PreemptRule {
 	return &preemptRules[p]
 }
 
-// Against returns the reason that allows waiting to stop victim: either p or a reason that p includes. It returns 0
-// if none of them applies.
+// Against returns the reason that allows the queued run, waiting, to stop victim. That's either p or a reason that p
+// includes. It returns 0 if none of them applies.
 func (p PreemptReason) Against(victim, waiting *Run) PreemptReason {
 	for reason := p; reason.IsValid(); reason = reason.Rule().Includes {
 		if reason.Rule().covers(victim, waiting) {
@@ -104,6 +108,8 @@ func (r *PreemptRule) Requeues(inst *Instance) bool {
 	if !r.StopsNotebooks || inst.Kind == KindJob {
 		return true
 	}
+
+	// An interactive instance is still requeued if it opted in to preemption, or is meant to keep running.
 	return inst.Preemptible || !inst.Spec.Stoppable || inst.RestartPolicy.Mode == RestartAlways
 }
 

@@ -13,8 +13,8 @@ import (
 type Reservation struct {
 	ID   string `json:"id" cbor:"1,keyasint"`
 	Name string `json:"name" cbor:"2,keyasint"`
-	// A user holds the reservation only within Workspace, because the admins of any other workspace could issue API
-	// keys in that user's name.
+	// Workspace is set even if a single user holds the reservation. The user can only use it there, because the
+	// admins of any other workspace could issue API keys in that user's name.
 	Workspace string         `json:"workspace,omitempty" cbor:"3,keyasint" doc:"ID of the holder's workspace; omitted if you can't see it"`
 	User      string         `json:"user,omitempty" cbor:"4,keyasint,omitempty" doc:"user who holds the reservation; omitted if the reservation is for the whole workspace"`
 	GPUCount  int            `json:"gpu_count" cbor:"5,keyasint"`

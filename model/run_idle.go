@@ -7,8 +7,11 @@ import (
 	"berth/gpu"
 )
 
-// DefaultIdleTimeout is a new workspace's idle timeout, in seconds. It's short enough that a notebook forgotten in the
-// evening frees its GPUs by the next morning, and long enough that a break during the workday never stops one.
+// A run that leaves its GPUs idle for its idle timeout is stopped, so that others can use them. The node reports the
+// run as idle shortly before the timeout, which gives the cluster time to warn the owner.
+
+// DefaultIdleTimeout is a new workspace's idle timeout, in seconds. Twelve hours is short enough to free the GPUs of a
+// forgotten notebook overnight, and long enough that notebooks aren't stopped during a break in the workday.
 const DefaultIdleTimeout = 12 * 60 * 60
 
 // MaxIdleTimeout is the longest idle timeout in seconds.
@@ -33,8 +36,8 @@ func (r *Run) IsIdle() bool {
 	return r.IsIdleInBusyGang || r.IsIdleService() || r.Warnings.Of(ReasonIdle) != nil
 }
 
-// IdleWarningTime returns the time between warning an idle run and stopping it. That's 10 minutes, except that it's
-// half of an idle timeout under 20 minutes and a twelfth of one over two hours.
+// IdleWarningTime returns the time between warning an idle run and stopping it. It's normally 10 minutes. If the idle
+// timeout is under 20 minutes, it's half of the timeout. If the timeout is over two hours, it's a twelfth.
 func (s *RunSpec) IdleWarningTime() time.Duration {
 	timeout := s.idleTimeout()
 	warning := min(defaultIdleWarning, timeout/2)
@@ -66,8 +69,8 @@ func (s *RunSpec) GetsDefaultIdleTimeout(kind RunKind, gpuCount int) bool {
 	return kind != KindJob || !hasPublishedPort
 }
 
-// CheckIdleTimeout returns an error if the request sets an idle timeout on an instance that has no GPUs and isn't a
-// service.
+// CheckIdleTimeout returns an error if s, the options in a request, sets an idle timeout on an instance that has no
+// GPUs and isn't a service. final is the spec that results from applying the request.
 func (s *Spec) CheckIdleTimeout(final *RunSpec, gpuCount int) error {
 	setsTimeout := s.IdleTimeout != nil && *s.IdleTimeout > 0
 	if setsTimeout && gpuCount == 0 && !final.IsService() {

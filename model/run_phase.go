@@ -20,6 +20,7 @@ const (
 	PhaseLost      Phase = "lost"
 )
 
+// phaseOrder gives each phase's position in the lifecycle. All terminal phases share the last position.
 var phaseOrder = map[Phase]int{
 	PhasePending:   1,
 	PhaseAssigned:  2,

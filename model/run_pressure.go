@@ -2,12 +2,12 @@ package model
 
 import "slices"
 
-// These reasons mean that a run's container has run out of a resource. As long as the run keeps going, that's called
-// resource pressure. The run's node sets and clears the reason.
+// These reasons mean that a run's container has run out of a resource. If the run is still running despite that, it's
+// said to be under resource pressure. The run's node sets and clears the reason.
 const (
 	ReasonChildOOM    = "child_oom_killed" // the OOM killer killed a process other than the main one
 	ReasonStorageFull = "storage_full"     // the run's disk is out of space or inodes
-	ReasonShmFull     = "shm_full"
+	ReasonShmFull     = "shm_full"         // /dev/shm is full
 )
 
 // ReasonOOM means that the OOM killer killed the run's main process.

@@ -2,6 +2,9 @@ package model
 
 import "slices"
 
+// A reason is a machine-readable code that explains the state of a run, an instance or a node. It's stored in their
+// Reason fields, next to a message for people.
+
 // ReasonMaxDuration means that a run failed because it exceeded its max duration. The restart policy doesn't restart
 // such a run, because the next one would take just as long.
 const ReasonMaxDuration = "max_duration"
@@ -31,7 +34,7 @@ const ReasonRestartRequested = "restart_requested"
 // report that the previous run's processes are gone.
 const ReasonWaitingForKeptPlace = "restarting"
 
-// Reasons for a run to end that the agent, the state machine and the APIs all refer to.
+// Reasons for a run to end that are shared by the agent, the state machine and the APIs.
 const (
 	ReasonLeaseExpired = "lease_expired"
 	ReasonNodeRebooted = "node_rebooted"
@@ -70,7 +73,8 @@ func IsStartFailure(reason string) bool {
 
 // Reasons that come from the condition of a node.
 const (
-	// ReasonNodeFenced means that a run is lost because its node was fenced.
+	// ReasonNodeFenced means that a run is lost because an operator fenced its node, confirming that nothing is still
+	// running there.
 	ReasonNodeFenced = "node_fenced"
 	// ReasonNodeUnreachable means that an instance's node isn't responding.
 	ReasonNodeUnreachable = "node_unreachable"

@@ -20,7 +20,8 @@ const (
 	RestartAlways    RestartMode = "always"     // the process exited successfully
 )
 
-// RestartOptions say whether an instance is restarted when a run finishes. Options documents the struct tags.
+// RestartOptions say whether an instance is restarted when a run finishes. N is int, or *int where a value can be
+// unset. See Options for the meaning of the struct tags.
 type RestartOptions[N any] struct {
 	Mode RestartMode `json:"mode,omitempty" cbor:"1,keyasint,omitempty" enum:"never,on-loss,on-failure,always" doc:"when to restart: never, on-loss (node lost), on-failure or always (default: never for jobs without failover, otherwise on-loss)"`
 	// The restart count is reset when a run lasts for RestartCountResetAfter, unless the instance is a job.
@@ -36,9 +37,9 @@ type RestartRequest RestartOptions[*int]
 
 // The keywords that can follow the mode in a --restart value.
 const (
-	RestartOnUnreachable = "on-unreachable" // takes the failover time
-	RestartOnGPUFault    = "on-gpu-fault"   // sets the fault policy
-	RestartOnTimeout     = "on-timeout"     // takes the value of TimeoutRestarts
+	RestartOnUnreachable = "on-unreachable" // followed by the value of FailoverAfter
+	RestartOnGPUFault    = "on-gpu-fault"   // sets OnFault
+	RestartOnTimeout     = "on-timeout"     // followed by the value of TimeoutRestarts
 )
 
 // DescribeRestart formats all of the instance's restart settings as a value for the --restart flag, such as
@@ -73,7 +74,8 @@ func (i *Instance) DescribeRestart() string {
 	return text
 }
 
-// The restart delay doubles with each consecutive restart.
+// The restart delay doubles with each consecutive restart, from MinRestartDelay up to MaxRestartDelay. It starts over
+// once a run lasts for RestartCountResetAfter.
 const (
 	MinRestartDelay        = 5 * time.Second
 	MaxRestartDelay        = 5 * time.Minute
@@ -103,7 +105,8 @@ const ReasonCrashLoop = "crash_loop"
 type CrashLoop struct {
 	Count  int       `cbor:"1,keyasint"`
 	LastAt time.Time `cbor:"2,keyasint"`
-	// PreemptingSince is when an array first stopped other work, counting from the end of its last long task.
+	// PreemptingSince is set only for a job array. It's when other runs were first preempted for one of the array's
+	// tasks, since the last time that a long-running task ended.
 	PreemptingSince time.Time `cbor:"3,keyasint,omitzero"`
 }
 
@@ -128,13 +131,16 @@ func (p RestartPolicy) WithDefault(kind RunKind) RestartPolicy {
 	return p
 }
 
-// An instance's failover time is how long its node can be unreachable before the run is stopped so that it can restart
-// elsewhere. The node enforces the same deadline through a lease, which the leader renews.
+// An instance's failover time (FailoverAfter) is how long its node can be unreachable before the run is stopped so that
+// it can restart elsewhere. The node enforces the same deadline itself: it holds a lease for the run, and stops the run
+// if the leader doesn't renew the lease in time.
 
-// GangFailoverAfter is a gang's default failover time, in seconds. Gangs get one by default because the remaining
-// ranks can't make progress without the lost one. It can't be much shorter: during an upgrade there may be no leader
-// to renew leases, and nodes would stop healthy gangs. A lease is renewed a quarter of the way through, so gangs
-// survive more than ten minutes without a leader.
+// GangFailoverAfter is the default failover time, in seconds, for a gang (a job whose containers run together). Gangs
+// have a default because the remaining containers can't make progress without the lost one.
+//
+// The time can't be much shorter. During an upgrade there may be no leader to renew leases, and nodes would stop
+// healthy gangs. A lease is renewed after a quarter of its duration, so gangs survive more than ten minutes without a
+// leader.
 const GangFailoverAfter = 15 * 60
 
 // MaxUncountedLosses is how many consecutive runs of a job can be lost with their nodes without using up a restart.
@@ -155,7 +161,7 @@ func (t *Template) PoliciesForNew(r *CreateInstanceRequest) Policies {
 	}
 
 	if t.Kind == KindJob && p.FailoverAfter > 0 && p.RestartPolicy.Mode == "" {
-		// By default, allow as many counted losses as uncounted ones.
+		// Unless a limit was chosen, allow another MaxUncountedLosses restarts after the uncounted ones.
 		p.RestartPolicy = RestartPolicy{
 			Mode:        RestartOnLoss,
 			MaxRestarts: cmp.Or(p.RestartPolicy.MaxRestarts, MaxUncountedLosses),
@@ -171,8 +177,8 @@ func (i *Instance) HasFailover() bool { return i.Kind == KindJob && i.FailoverAf
 func (i *Instance) IsLostJobRun(run *Run) bool { return i.HasFailover() && run.Phase == PhaseLost }
 
 // CountRestart returns the count toward MaxRestarts after one more restart, and the delay before that restart.
-// restarts is the count so far, and ranLong says whether the process lasted for RestartCountResetAfter. A job's count
-// is never reset, or a program that always fails after a few hours would spend money forever.
+// restarts is the count so far, and ranLong says whether the process lasted for RestartCountResetAfter. A long run
+// resets the count, except for a job. Otherwise, a job that always fails after a few hours would spend money forever.
 func CountRestart(kind RunKind, restarts int, ranLong bool) (count int, delay time.Duration) {
 	switch {
 	case !ranLong:
@@ -190,6 +196,7 @@ func (p RestartPolicy) IsExceededBy(count int) bool {
 
 // LocalRestarts records how a node restarted a run's process on its own, because it couldn't reach the cluster.
 type LocalRestarts struct {
+	// Total is how many times the node has restarted the process.
 	Total int `json:"total" cbor:"1,keyasint" max:"capacity"`
 	// Count is the new value of Run.Restarts.
 	Count int `json:"count" cbor:"2,keyasint" max:"capacity"`

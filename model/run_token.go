@@ -8,6 +8,9 @@ import (
 	"berth/internal/keyset"
 )
 
+// A run token is the credential that lets code inside a container call berth's API without a login. It's a signature of
+// the run's ID, so the cluster doesn't have to store it. "Inside" refers to requests that are made this way.
+
 // Values of the API option, which says what a container can ask berth to do. Each level includes the one before it.
 const (
 	APINone     = "none" // stored as "" in a RunSpec
@@ -15,8 +18,9 @@ const (
 	APIJobs     = "jobs"
 )
 
-// LesserAPI returns the more restrictive of two API levels, given in the form that a RunSpec stores.
+// LesserAPI returns the more restrictive of two API levels. As in a RunSpec, "" stands for APINone.
 func LesserAPI(a, b string) string {
+	// b is the answer if a is the highest level or b is the lowest.
 	if a == APIJobs || b == "" {
 		return b
 	}
@@ -42,7 +46,7 @@ func RunToken(keys keyset.Source, run string) Secret {
 	return NewSecret(runTokenPrefix + keys.DeriveKeys(runTokenPurpose).Newest().Sign(run))
 }
 
-// AllRunTokens returns every credential that a run's container may have, one per key.
+// AllRunTokens returns every token that is valid for a run, one per signing key.
 func AllRunTokens(keys keyset.Source, run string) (tokens []string) {
 	for _, key := range keys.DeriveKeys(runTokenPurpose) {
 		tokens = append(tokens, runTokenPrefix+key.Sign(run))
@@ -68,7 +72,8 @@ func InsideError(what string) *Error {
 		Advise("Run the command outside, with your own login")
 }
 
-// CallingInstance describes the instance that a request comes from. Its settings are the defaults for its jobs.
+// CallingInstance describes the instance whose container made a request. Jobs submitted from that container use these
+// settings by default.
 type CallingInstance struct {
 	Name    string       `json:"name"`
 	Image   string       `json:"image"`
@@ -81,6 +86,7 @@ func (i *Instance) AdmitsOthers() bool {
 	return i.Spec.WebAccess != WebOwner || len(i.WebUsers) > 0 || len(i.Spec.PublicPorts()) > 0
 }
 
+// validateAPI checks that the instance's API option is compatible with its other settings.
 func (i *Instance) validateAPI() error {
 	if i.Spec.API == "" {
 		return nil

@@ -35,7 +35,7 @@ func (w *Warning) IsAboutBudget() bool {
 	return w != nil && Code(w.Reason).IsAboutBudget()
 }
 
-// BudgetWarningTime is how long before a budget is expected to run out that a run's owner is warned.
+// BudgetWarningTime is how much notice a run's owner gets before a budget is expected to run out.
 const BudgetWarningTime = 2 * time.Hour
 
 // Warnings holds at most one warning per reason, with all budgets counting as a single reason. Its methods never

@@ -9,8 +9,8 @@ import (
 
 // An instance's data directory is where the user's files are kept on its volume. Uploads are unpacked there.
 
-// DefaultDataDir is the data directory of an instance that has a working directory but whose template doesn't set
-// volume_path.
+// DefaultDataDir is the data directory when the template doesn't set volume_path. It's used only for instances that
+// have a working directory.
 const DefaultDataDir = "/workspace"
 
 // DataDir returns where the data directory is mounted in the container, or "" if it isn't mounted.

@@ -21,8 +21,8 @@ func ValidateEnvName(field, name string) error {
 	return validateEnvName(field, name)
 }
 
-// validateEnvName is like ValidateEnvName but allows the BERTH_ prefix, because built-in templates set such variables
-// for berth-helper.
+// validateEnvName is like ValidateEnvName but allows the BERTH_ prefix, because built-in templates use such variables
+// to configure berth-helper, berth's own program inside the container.
 func validateEnvName(field, name string) error {
 	switch {
 	case len(name) > MaxName:
@@ -37,6 +37,7 @@ func validateEnvName(field, name string) error {
 	return nil
 }
 
+// validateEnvTexts checks the length and characters of each variable's name and value.
 func validateEnvTexts(env []process.EnvVar) error {
 	for _, v := range env {
 		if err := validateName("env", v.Name, MaxName); err != nil {

@@ -13,7 +13,7 @@ import (
 // struct whose fields are options, such as ResourceRequest. Its struct tags, which are parsed into layerTypes, give
 // each option's command-line flag.
 
-// Change is a difference in one option between an existing instance and a request.
+// Change is a difference in one option between an existing instance (Has) and a request (Wants).
 type Change struct {
 	Flag  string `json:"flag" doc:"command-line flag name, e.g. idle-timeout"`
 	Item  string `json:"item,omitempty" doc:"item that differs, e.g. an environment variable name; omitted for single-value options"`
@@ -109,8 +109,8 @@ func (o *Option) show(v reflect.Value) any {
 	return v.Interface()
 }
 
-// changedKeys returns the keys of the items that appear in only one of the two slices. An item that has no key is used
-// as its own key.
+// changedKeys returns the keys of the items that were added, removed or modified between slices a and b. A key is what
+// identifies an item, such as an environment variable's name. An item that has no key is used as its own key.
 func changedKeys(a, b reflect.Value) (keys []string) {
 	addMissing := func(items, others reflect.Value) {
 		for _, item := range items.Seq2() {
