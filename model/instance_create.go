@@ -72,9 +72,9 @@ func (r *CreateInstanceRequest) Render(
 	// variable's list of allowed values also applies to the request.
 	if r.Image != "" && isVariable(t.Image) {
 		name := placeholderNames(t.Image)[0]
-		if other := values[name]; other != "" && other != r.Image {
+		if variableImage := values[name]; variableImage != "" && variableImage != r.Image {
 			return spec, nil, nil, InvalidField("image", "%s conflicts with %s, set by variable %q of template %s",
-				r.Image, other, name, t.Name).
+				r.Image, variableImage, name, t.Name).
 				Advise("Specify only one of them")
 		}
 		requested.Image = ""

@@ -184,11 +184,11 @@ func (o *Overrides) textSize() int {
 		return 0
 	}
 
-	n := textSize(reflect.ValueOf(o))
-	for _, texts := range []map[string]string{o.Variables, o.PortAccess} {
-		for name, value := range texts {
-			n += len(name) + len(value)
+	size := textSize(reflect.ValueOf(o))
+	for _, valuesByName := range []map[string]string{o.Variables, o.PortAccess} {
+		for name, value := range valuesByName {
+			size += len(name) + len(value)
 		}
 	}
-	return n
+	return size
 }

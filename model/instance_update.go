@@ -100,11 +100,11 @@ func (i *Instance) ChangedFields(next *Instance) (changed []InstanceField) {
 
 	// Compare the options in the spec and policies. All unset values, such as nil and empty lists, count as equal.
 	for _, pair := range [][2]any{{i.Spec, next.Spec}, {i.Policies, next.Policies}} {
-		have := reflect.ValueOf(pair[0])
-		want := reflect.ValueOf(pair[1])
-		for at, o := range layerTypes[have.Type()] {
-			before := have.Field(at)
-			after := want.Field(at)
+		current := reflect.ValueOf(pair[0])
+		updated := reflect.ValueOf(pair[1])
+		for at, o := range layerTypes[current.Type()] {
+			before := current.Field(at)
+			after := updated.Field(at)
 			bothUnset := isUnset(before) && isUnset(after)
 			differs[o.Name] = !bothUnset && !reflect.DeepEqual(before.Interface(), after.Interface())
 		}
@@ -148,17 +148,17 @@ func (i *Instance) RenderChange(requested Spec) (Spec, error) {
 
 // CopyChangeable copies the changeable options from another spec. Options that only take effect on the next start are
 // copied only if includeNextStart is set.
-func (s *RunSpec) CopyChangeable(from *RunSpec, withStart bool) {
+func (s *RunSpec) CopyChangeable(from *RunSpec, includeNextStart bool) {
 	source := reflect.ValueOf(from).Elem()
 	target := reflect.ValueOf(s).Elem()
 	for at, o := range layerTypes[source.Type()] {
-		if o.change == "always" || (withStart && o.change != "") {
+		if o.change == "always" || (includeNextStart && o.change != "") {
 			target.Field(at).Set(source.Field(at))
 		}
 	}
 
-	if withStart {
-		s.Ports = from.Ports // The ports can only differ in Publish.
+	if includeNextStart {
+		s.Ports = from.Ports // Ports has no "change" tag, but PortAccess can change each port's Publish field.
 	}
 }
 

@@ -54,9 +54,9 @@ type CacheInstructions struct {
 
 // IsCleared reports whether a cache's owner has cleared it, so that it will never be used again. id has the form
 // OWNER-GENERATION-HASH.
-func (o *CacheInstructions) IsCleared(id string) bool {
+func (c *CacheInstructions) IsCleared(id string) bool {
 	owner, rest, _ := strings.Cut(id, "-")
-	current, hasCleared := o.Generations[owner]
+	current, hasCleared := c.Generations[owner]
 	return hasCleared && !strings.HasPrefix(rest, current+"-")
 }
 

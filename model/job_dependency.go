@@ -95,7 +95,7 @@ func (d Dependency) String() string {
 
 // ParseDependencies parses the comma-separated argument of --after. Each item is JOB, JOB:ok or JOB:any. Slurm's
 // afterok:JOB and afterany:JOB are also accepted, and can list more jobs separated by colons.
-func ParseDependencies(text string) (all []Dependency, err error) {
+func ParseDependencies(text string) (deps []Dependency, err error) {
 	if strings.Contains(text, "?") {
 		return nil, fmt.Errorf(
 			"invalid dependency %q: \"?\" (any of) isn't supported; use commas to wait for all of the jobs", text)
@@ -111,27 +111,27 @@ func ParseDependencies(text string) (all []Dependency, err error) {
 			if job == "" {
 				return nil, fmt.Errorf("missing job name in %q: expected JOB, JOB:ok or JOB:any", text)
 			}
-			all = append(all, Dependency{Job: job, Condition: condition})
+			deps = append(deps, Dependency{Job: job, Condition: condition})
 		}
 	}
-	return all, nil
+	return deps, nil
 }
 
 // parseDependency parses one item of --after, in either berth's form (JOB:CONDITION) or Slurm's (TYPE:JOB:JOB...).
 func parseDependency(item string) (jobs []string, condition DependencyCondition, err error) {
-	first, rest, hasColon := strings.Cut(item, ":")
+	prefix, rest, hasColon := strings.Cut(item, ":")
 	condition = DependencyCondition(rest)
 	switch {
-	case !hasColon:
-		return []string{first}, AfterOK, nil
-	case condition == AfterOK || condition == AfterAny:
-		return []string{first}, condition, nil
-	case first == "afterok" || first == "afterany":
-		condition = DependencyCondition(strings.TrimPrefix(first, "after"))
+	case !hasColon: // JOB
+		return []string{prefix}, AfterOK, nil
+	case condition == AfterOK || condition == AfterAny: // JOB:ok or JOB:any
+		return []string{prefix}, condition, nil
+	case prefix == "afterok" || prefix == "afterany": // Slurm's form
+		condition = DependencyCondition(strings.TrimPrefix(prefix, "after"))
 		return strings.Split(rest, ":"), condition, nil
-	case first == "after" || first == "afternotok" || first == "aftercorr":
+	case prefix == "after" || prefix == "afternotok" || prefix == "aftercorr": // Slurm's other types
 		return nil, "", fmt.Errorf(
-			"dependency type %s isn't supported: use JOB:ok (after success) or JOB:any (after any exit)", first)
+			"dependency type %s isn't supported: use JOB:ok (after success) or JOB:any (after any exit)", prefix)
 	}
 	return nil, "", fmt.Errorf(
 		"invalid dependency %q: expected JOB, JOB:ok (after success) or JOB:any (after any exit)", item)

@@ -132,18 +132,20 @@ func (i *Instance) copySettings(from *Instance) {
 
 // UpdatedPart returns a copy of part, one of the instance's tasks or ranks, with the instance's current name and
 // settings.
-func (i *Instance) UpdatedPart(old *Instance) *Instance {
+func (i *Instance) UpdatedPart(part *Instance) *Instance {
+	// Build the part as it would be created now.
 	var fresh *Instance
 	if i.IsGang() {
-		fresh = i.NewRank(old.Rank)
+		fresh = i.NewRank(part.Rank)
 	} else {
 		layout := i.JobArray.Layout()
-		position, _ := layout.Position(old.ID)
+		position, _ := layout.Position(part.ID)
 		fresh = i.Task(layout, position)
 		fresh.Spec = i.TaskSpec(layout.Values(position))
 	}
 
-	updated := *old
+	// Take only what follows the job, and keep the part's own state.
+	updated := *part
 	updated.copySettings(fresh)
 	updated.Spec.CopyChangeable(&fresh.Spec, true) // includes the options that need a restart
 	updated.Name = fresh.Name

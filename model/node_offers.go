@@ -149,11 +149,11 @@ func (n *Node) WaitingHardware() *WaitingHardware {
 func (n *Node) HasWaitingHardware() bool { return n.Offers != nil && len(n.Offers.Waiting) > 0 }
 
 // DescribeOffers returns a description of each offer.
-func DescribeOffers(offers []Offer) (texts []string) {
+func DescribeOffers(offers []Offer) (descriptions []string) {
 	for _, o := range offers {
-		texts = append(texts, o.String())
+		descriptions = append(descriptions, o.String())
 	}
-	return texts
+	return descriptions
 }
 
 // AcceptNodeRequest accepts a node's waiting hardware.

@@ -277,29 +277,29 @@ func truncateText(text string, limit int) string {
 // SplitReport splits an oversized report into next, which holds the changes that fit in one report, and rest.
 // complete is true if nothing is left over. Releases, volumes and expired logs are held back until all run changes
 // fit, because the cluster ignores the release of a device whose run hasn't finished.
-func SplitReport(all Report) (next, rest Report, complete bool) {
-	next = all
+func SplitReport(whole Report) (next, rest Report, complete bool) {
+	next = whole
 
 	// Program errors and health changes don't have to wait for the runs.
-	next.ProgramErrors, rest.ProgramErrors = splitChanges(all.ProgramErrors)
-	next.Health, rest.Health = splitChanges(all.Health)
+	next.ProgramErrors, rest.ProgramErrors = splitChanges(whole.ProgramErrors)
+	next.Health, rest.Health = splitChanges(whole.Health)
 
-	n := countFittingRuns(all.Runs)
-	next.Runs = all.Runs[:n:n]
-	rest.Runs = all.Runs[n:]
+	fitting := countFittingRuns(whole.Runs)
+	next.Runs = whole.Runs[:fitting:fitting]
+	rest.Runs = whole.Runs[fitting:]
 	if len(rest.Runs) > 0 {
-		rest.Released = all.Released
-		rest.Volumes = all.Volumes
-		rest.Expired = all.Expired
+		rest.Released = whole.Released
+		rest.Volumes = whole.Volumes
+		rest.Expired = whole.Expired
 		next.Released = nil
 		next.Volumes = nil
 		next.Expired = nil
 		return next, rest, false
 	}
 
-	next.Released, rest.Released = splitChanges(all.Released)
-	next.Volumes, rest.Volumes = splitChanges(all.Volumes)
-	next.Expired, rest.Expired = splitChanges(all.Expired)
+	next.Released, rest.Released = splitChanges(whole.Released)
+	next.Volumes, rest.Volumes = splitChanges(whole.Volumes)
+	next.Expired, rest.Expired = splitChanges(whole.Expired)
 
 	leftOver := len(rest.Released) + len(rest.Health) + len(rest.Volumes) + len(rest.Expired) + len(rest.ProgramErrors)
 	return next, rest, leftOver == 0
@@ -318,7 +318,8 @@ func countFittingRuns(runs []RunReport) int {
 	return len(runs)
 }
 
-func splitChanges[T any](all []T) (next, rest []T) {
-	n := min(len(all), MaxReportChanges)
-	return all[:n:n], all[n:]
+// splitChanges splits a list of changes after the first MaxReportChanges entries.
+func splitChanges[T any](list []T) (next, rest []T) {
+	n := min(len(list), MaxReportChanges)
+	return list[:n:n], list[n:]
 }

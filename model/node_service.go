@@ -20,12 +20,12 @@ type NodeService interface {
 	// instances still need.
 	ImportImage(ctx context.Context, archive io.Reader, name string, needed ...string) ([]NodeImage, error)
 	// SaveImage saves a container's root filesystem as an image.
-	SaveImage(ctx context.Context, order SaveInstruction) (SavedImage, error)
-	// PublishImage gives a member's image a second name, scoped to the workspace or to another member. needed means
-	// the same as in ImportImage.
+	SaveImage(ctx context.Context, instruction SaveInstruction) (SavedImage, error)
+	// PublishImage shares a member's image by giving it a second name, scoped to the workspace or to another member.
+	// needed is as in ImportImage.
 	PublishImage(ctx context.Context, reference, name string, needed ...string) (NodeImage, error)
 	// FindSecrets searches an image or a disk for secret values.
-	FindSecrets(ctx context.Context, order SecretSearch) ([]secretscan.Finding, error)
+	FindSecrets(ctx context.Context, search SecretSearch) ([]secretscan.Finding, error)
 	// PullImage pulls an image from its registry. progress may be nil.
 	PullImage(ctx context.Context, source ImageSource, progress func(oci.PullProgress)) (NodeImage, error)
 	// ResolveImage asks the registry for the current digest of an image reference.

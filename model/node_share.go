@@ -80,7 +80,7 @@ func (s *RunSpec) validateShares() error {
 		return err
 	}
 
-	type mountPoint struct{ path, owner string }
+	type mountPoint struct{ path, description string }
 	var used []mountPoint
 	if dir := s.DataDir(); dir != "" {
 		used = append(used, mountPoint{path.Clean(dir), "the data directory"})
@@ -94,7 +94,7 @@ func (s *RunSpec) validateShares() error {
 		for _, other := range used {
 			if containsPath(other.path, m.Target) || containsPath(m.Target, other.path) {
 				return InvalidField("shares", "can't mount share %s at %s: overlaps %s at %s",
-					m.Name, m.Target, other.owner, other.path).
+					m.Name, m.Target, other.description, other.path).
 					Advise("Choose a different target with %s:/TARGET", m.Name)
 			}
 		}

@@ -98,10 +98,11 @@ const ReasonWaitingForReservation = "waiting_for_reservation"
 // the change, or nil if it's new.
 func (r *Reservation) Validate(now time.Time, old *Reservation) error {
 	const days = int(MaxReservationPeriod / (24 * time.Hour))
+	const startTolerance = time.Minute // how far in the past a new start time can be
 
 	startChanged := old == nil || !old.From.Equal(r.From)
 	switch {
-	case startChanged && r.From.Before(now.Add(-time.Minute)):
+	case startChanged && r.From.Before(now.Add(-startTolerance)):
 		return InvalidField("from", "%s is in the past", words.Time(r.From))
 	case r.From.After(now.Add(MaxReservationPeriod)):
 		return InvalidField("from", "%s is more than %d days from now", words.Time(r.From), days)

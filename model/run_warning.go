@@ -45,27 +45,27 @@ type Warnings []Warning
 // ReasonAnyBudget matches a warning about any budget when it's passed to the methods of Warnings.
 const ReasonAnyBudget = string(CodeWorkspaceBudget)
 
-func (all Warnings) indexOf(reason string) int {
-	return slices.IndexFunc(all, func(w Warning) bool {
+func (ws Warnings) indexOf(reason string) int {
+	return slices.IndexFunc(ws, func(w Warning) bool {
 		return w.Reason == reason || (w.IsAboutBudget() && Code(reason).IsAboutBudget())
 	})
 }
 
 // Of returns the warning with the given reason, or nil if there is none.
-func (all Warnings) Of(reason string) *Warning {
-	if i := all.indexOf(reason); i >= 0 {
-		return &all[i]
+func (ws Warnings) Of(reason string) *Warning {
+	if i := ws.indexOf(reason); i >= 0 {
+		return &ws[i]
 	}
 	return nil
 }
 
 // With returns the list with w added, replacing any warning that has the same reason.
-func (all Warnings) With(w Warning) Warnings { return append(all.Without(w.Reason), w) }
+func (ws Warnings) With(w Warning) Warnings { return append(ws.Without(w.Reason), w) }
 
 // Without returns the list with any warning for the given reason removed.
-func (all Warnings) Without(reason string) Warnings {
-	if i := all.indexOf(reason); i >= 0 {
-		return slices.Concat(all[:i], all[i+1:])
+func (ws Warnings) Without(reason string) Warnings {
+	if i := ws.indexOf(reason); i >= 0 {
+		return slices.Concat(ws[:i], ws[i+1:])
 	}
-	return slices.Clip(all)
+	return slices.Clip(ws) // so that appending to the result can't write to the original array
 }

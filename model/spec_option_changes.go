@@ -28,41 +28,43 @@ func ChangesTo(have, want, layer any) []Change {
 	return changes(reflect.ValueOf(have).Elem(), reflect.ValueOf(want).Elem(), reflect.TypeOf(layer).Elem())
 }
 
-func changes(have, want reflect.Value, layer reflect.Type) (all []Change) {
+// changes implements ChangesTo for two structs, recursing into nested layers.
+func changes(have, want reflect.Value, layer reflect.Type) (diffs []Change) {
 	for i, option := range layerTypes[layer] {
-		a := have.Field(i)
-		b := want.Field(i)
-		if layerTypes[a.Type()] != nil {
-			all = append(all, changes(a, b, layer.Field(i).Type)...)
+		has := have.Field(i)
+		wants := want.Field(i)
+		if isNestedLayer := layerTypes[has.Type()] != nil; isNestedLayer {
+			diffs = append(diffs, changes(has, wants, layer.Field(i).Type)...)
 			continue
 		}
 
-		bothUnset := isUnset(a) && isUnset(b)
-		if option.Flag == "" || bothUnset || reflect.DeepEqual(a.Interface(), b.Interface()) {
+		bothUnset := isUnset(has) && isUnset(wants)
+		if option.Flag == "" || bothUnset || reflect.DeepEqual(has.Interface(), wants.Interface()) {
 			continue
 		}
 
-		if a.Kind() == reflect.Slice {
-			for _, key := range changedKeys(a, b) {
-				all = append(all, Change{Flag: option.Flag, Item: key})
+		// For a list, name each item that differs. For any other option, show both values.
+		if has.Kind() == reflect.Slice {
+			for _, key := range changedKeys(has, wants) {
+				diffs = append(diffs, Change{Flag: option.Flag, Item: key})
 			}
 		} else {
-			all = append(all, Change{Flag: option.Flag, Has: option.show(a), Wants: option.show(b)})
+			diffs = append(diffs, Change{Flag: option.Flag, Has: option.show(has), Wants: option.show(wants)})
 		}
 	}
-	return all
+	return diffs
 }
 
 // ChangesTo returns the settings that differ between the instance and next, its proposed replacement.
 func (i *Instance) ChangesTo(next *Instance) []Change {
-	all := []Change{{Flag: "template", Has: i.Template.Name, Wants: next.Template.Name}}
+	diffs := []Change{{Flag: "template", Has: i.Template.Name, Wants: next.Template.Name}}
 	if i.Template.Name == next.Template.Name {
 		for _, name := range slices.Sorted(maps.Keys(next.Template.Variables)) {
-			old := i.Template.Variables[name]
-			value := next.Template.Variables[name]
-			// A new image is reported as a change of image, even if the template takes it from a variable.
-			if value != old && value != next.Spec.Image {
-				all = append(all, Change{Flag: "var", Item: name, Has: old, Wants: value})
+			has := i.Template.Variables[name]
+			wants := next.Template.Variables[name]
+			// Skip a variable that holds the image, because that's reported below as a change to the image option.
+			if wants != has && wants != next.Spec.Image {
+				diffs = append(diffs, Change{Flag: "var", Item: name, Has: has, Wants: wants})
 			}
 		}
 	}
@@ -73,8 +75,8 @@ func (i *Instance) ChangesTo(next *Instance) []Change {
 	have.GPUFraction = have.MilliPerGPU()
 	want.GPUFraction = want.MilliPerGPU()
 
-	all = slices.Concat(
-		all,
+	diffs = slices.Concat(
+		diffs,
 		ChangesTo(&have, &want, &ResourceRequest{}),
 		ChangesTo(&i.Spec, &next.Spec, &i.Spec),
 		ChangesTo(&i.Policies, &next.Policies, &i.Policies),
@@ -89,7 +91,7 @@ func (i *Instance) ChangesTo(next *Instance) []Change {
 	)
 
 	// Some settings were added above without comparing them, so drop the ones that are unchanged.
-	return slices.DeleteFunc(all, func(c Change) bool { return c.Has == c.Wants && c.Item == "" })
+	return slices.DeleteFunc(diffs, func(c Change) bool { return c.Has == c.Wants && c.Item == "" })
 }
 
 // lifetime formats the time from the instance's creation to its scheduled deletion, rounded to the minute. It returns
