@@ -8,12 +8,14 @@ import (
 )
 
 // An instance's options come from several sources, called layers, such as the template and the request on top of it.
-// A higher layer overrides only the options that it sets. Merging uses reflection, and layerTypes lists the structs
-// that are merged field by field.
+// A higher layer overrides only the options that it sets. In a layer, such as a Spec, an option that isn't set is nil
+// or empty. Applying all the layers produces the final options, such as a RunSpec, where zero is an ordinary value.
+//
+// Merging uses reflection. layerTypes lists the structs that are merged field by field.
 
-// Overlay copies the options that layer sets into below, which is either another layer or the final options. Both
+// Overlay copies the options that layer sets into dst, which is either a lower layer or the final options. Both
 // arguments must point to structs with the same fields in the same order, such as *RunSpec and *Spec. Slices, maps and
-// nested objects in below are copied before they're changed, because they may be shared with the cluster state.
+// nested objects in dst are copied before they're changed, because they may be shared with the cluster state.
 func Overlay(below, layer any) {
 	overlay(reflect.ValueOf(below).Elem(), reflect.ValueOf(layer).Elem())
 }
@@ -33,9 +35,10 @@ func overlay(below, layer reflect.Value) {
 		bothPointers := from.Kind() == reflect.Pointer && to.Kind() == reflect.Pointer
 		switch {
 		case from.Kind() == reflect.Struct && layerTypes[from.Type()] != nil:
+			// The field is a nested group of options.
 			overlay(to, from)
 		case bothPointers && layerTypes[from.Type().Elem()] != nil && !to.IsNil():
-			// Both set a nested object, such as a probe. Merge them into a copy.
+			// Both sides point to a nested object, such as a probe. Merge the two objects into a new one.
 			merged := reflect.New(from.Type().Elem())
 			merged.Elem().Set(to.Elem())
 			overlay(merged.Elem(), from.Elem())
@@ -56,8 +59,8 @@ func overlay(below, layer reflect.Value) {
 	}
 }
 
-// keyed is the set of list items that have a unique key. A higher layer adds its items to a list of these, replacing
-// any that have the same key. All other lists are replaced as a whole.
+// keyed is the set of list item types that have a unique key. A higher layer adds its items to a list of these,
+// replacing any that have the same key. All other lists are replaced as a whole.
 type keyed interface {
 	process.EnvVar | Port | SecretRef | ShareMount
 }
@@ -77,6 +80,7 @@ func keyOf(item any) (key string, keyed bool) {
 	return "", false
 }
 
+// hasKeys reports whether the elements of a slice type are keyed.
 func hasKeys(list reflect.Type) bool {
 	_, keyed := keyOf(reflect.Zero(list.Elem()).Interface())
 	return keyed
@@ -90,8 +94,8 @@ func isUnset(v reflect.Value) bool {
 	return v.IsZero()
 }
 
-// setFinalOption copies a layer's value into a final option. zero is the word in the option's "zero" tag, such as
-// "owner", which is stored as the empty string.
+// setFinalOption copies a layer's value into a final option. Since "" means unset in a layer, a layer resets a string
+// option with a special word instead, such as "any". That word is zeroWord, and it becomes "" in the final options.
 func setFinalOption(to, from reflect.Value, zero string) {
 	if from.Kind() == reflect.String && from.String() == zero {
 		from = reflect.Zero(from.Type())
@@ -99,8 +103,8 @@ func setFinalOption(to, from reflect.Value, zero string) {
 	to.Set(from)
 }
 
-// removeReplaced removes the options in below that conflict with layer. A new entrypoint clears the command, and a
-// secret and an environment variable with the same name replace each other.
+// removeReplaced removes the options that conflict with layer from dst, which must be a *Spec or a *RunSpec. A new
+// entrypoint clears the command. A secret and an environment variable with the same name replace each other.
 func removeReplaced(below any, layer *Spec) {
 	var command *[]string
 	var env *[]process.EnvVar
@@ -136,9 +140,10 @@ func withoutKeys[T, O keyed](items []T, others []O) []T {
 	})
 }
 
-// mergeLists returns a new slice with the items from both below and layer. An item in layer replaces the one with the
-// same key in place. The order matters, because the first port serves the instance's web app. A port in layer that has
-// no number only sets Publish on the port with the same name.
+// mergeLists returns a new slice with the items from both lower and layer. An item in layer takes the position of the
+// item with the same key. The order matters, because the first port serves the instance's web app.
+//
+// A port in layer that has no number is a special case: it only sets Publish on the existing port with the same name.
 func mergeLists(below, layer reflect.Value) reflect.Value {
 	merged := reflect.MakeSlice(layer.Type(), 0, below.Len()+layer.Len())
 	merged = reflect.AppendSlice(merged, below)

@@ -9,16 +9,17 @@ import (
 	"berth/internal/words"
 )
 
-// This file, spec_option_overlay.go, spec_option_changes.go and instance_update.go all find the options by reflection,
-// so there's no separate list that a new option could be left out of.
+// An instance's options are struct fields, and their struct tags say how each one is named, validated and shown. This
+// file reads those tags. All code that handles options finds them by reflection, so there's no separate list that a
+// new option could be left out of.
 
 // Option describes one field of a layer, based on its struct tags. A layer is the set of options from one source, such
 // as a template or a request, and higher layers override lower ones. The Options type documents the tags.
 type Option struct {
-	Name  string // the name in requests, such as idle_timeout_seconds
-	Flag  string // the name on the command line and in berth.yaml, such as idle-timeout
-	Unit  string
-	Help  string
+	Name  string   // the name in requests, such as idle_timeout_seconds
+	Flag  string   // the name on the command line and in berth.yaml, such as idle-timeout
+	Unit  string   // the unit of a number, such as seconds or MiB
+	Help  string   // the description shown to users
 	Words []string // the allowed strings, or nil if any string is allowed
 	Zero  string   // the word that stands for "" or 0, such as "any"
 	Value any      // a pointer to the layer's field, such as a **int64
@@ -71,7 +72,8 @@ func readTags(layers ...any) map[reflect.Type][]Option {
 	return all
 }
 
-// OptionsOf returns the options that have a flag. layer must point to a layer, such as a CreateInstanceRequest.
+// OptionsOf returns the options that have a flag, including those in nested structs. layer must point to one of the
+// layerTypes, such as a CreateInstanceRequest. Each option's Value points into layer.
 func OptionsOf(layer any) (options []Option) {
 	v := reflect.ValueOf(layer).Elem()
 	for i, o := range layerTypes[v.Type()] {
@@ -125,6 +127,7 @@ func textSize(v reflect.Value) (n int) {
 // must point to a RunSpec or Policies.
 func checkOptions(options any) error { return checkFields(reflect.ValueOf(options).Elem(), "") }
 
+// checkFields implements checkOptions for the struct v. prefix is prepended to field names in errors.
 func checkFields(v reflect.Value, prefix string) error {
 	for i, o := range layerTypes[v.Type()] {
 		field := v.Field(i)

@@ -10,8 +10,9 @@ import (
 // $${name} produces a literal ${name}, and $$${name} produces a dollar sign followed by the value. Dollar signs
 // anywhere else have no special meaning.
 //
-// Servers replace all variables except secrets, which the node replaces when the container starts. So the rendered
-// strings in a RunSpec still contain ${name} for a secret, and $${name} where that text is meant literally.
+// Variables are replaced in two stages. The server replaces everything except secrets when it renders the template.
+// The node replaces the secrets when the container starts. In between, the strings in a RunSpec still contain ${name}
+// where a secret belongs, and $${name} where the text "${name}" is meant literally.
 
 // placeholder matches ${name}, including all the dollar signs before the brace.
 var placeholder = regexp.MustCompile(`(\$+)\{([a-z][a-zA-Z0-9_]*)\}`)
@@ -27,7 +28,7 @@ var markedName = regexp.MustCompile(`\$*` + secretMark + `?\{[a-z][a-zA-Z0-9_]*\
 func placeholderNames(text string) (names []string) {
 	for _, m := range placeholder.FindAllStringSubmatch(text, -1) {
 		dollars, name := m[1], m[2]
-		if len(dollars)%2 == 1 {
+		if len(dollars)%2 == 1 { // an even number of dollar signs escapes the placeholder
 			names = append(names, name)
 		}
 	}
@@ -54,7 +55,7 @@ func expandAll(text string, values map[string]string) string {
 // expandMatch expands a single placeholder. Each pair of dollar signs becomes one, and the variable is replaced only
 // if a dollar sign is left over.
 func expandMatch(match string, values map[string]string) string {
-	dollars := strings.IndexByte(match, '{')
+	dollars := strings.IndexByte(match, '{') // everything before the brace is a dollar sign
 	text := match[dollars:]
 	if dollars%2 == 1 {
 		text = values[nameIn(match)]
@@ -62,7 +63,7 @@ func expandMatch(match string, values map[string]string) string {
 	return strings.Repeat("$", dollars/2) + text
 }
 
-// escape doubles the dollar signs of every placeholder, so that expandAll turns the result back into text.
+// escape doubles the dollar signs of every placeholder, so that calling expandAll on the result yields the original.
 func escape(text string) string {
 	return placeholder.ReplaceAllStringFunc(text, func(match string) string {
 		dollars := strings.IndexByte(match, '{')
@@ -76,7 +77,11 @@ func nameIn(match string) string {
 	return match[open+1 : len(match)-1]
 }
 
-// expandForNode replaces all variables except secrets, which the node replaces with Expand.
+// expandForNode is the server's stage of the expansion. It replaces all variables except secrets, which the node later
+// replaces with Expand.
+//
+// A variable's value could itself look like a reference to a secret. To tell the two apart, the real references are
+// first rewritten to start with secretMark.
 func expandForNode(text string, values map[string]string, secrets map[string]Secret) string {
 	marked := maps.Clone(values)
 	for name := range secrets {
@@ -85,8 +90,8 @@ func expandForNode(text string, values map[string]string, secrets map[string]Sec
 	return escapeForNode(expandAll(text, marked), secrets)
 }
 
-// escapeForNode prepares text for the node's call to Expand, which will turn the result back into text with each
-// marked secret filled in.
+// escapeForNode turns each marked secret in text back into ${name}, and escapes any other text that looks like a
+// reference to one of the secrets. The node's call to Expand then fills in only the secrets that were marked.
 func escapeForNode(text string, secrets map[string]Secret) string {
 	return markedName.ReplaceAllStringFunc(text, func(match string) string {
 		name := nameIn(match)

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Port is a container port. Number may be a variable, such as "${notebook_port}".
+// Port is a container port. In a template, Number may refer to a variable, such as "${notebook_port}".
 type Port struct {
 	Name     string `json:"name" cbor:"1,keyasint"`
 	Number   string `json:"number" cbor:"2,keyasint" doc:"port number; in an instance request, leave empty to publish the template port of the same name"`
@@ -18,8 +18,8 @@ type Port struct {
 	Publish bool `json:"publish,omitempty" cbor:"5,keyasint,omitempty" doc:"publish the port on the node's address, where anyone who can reach the node can use it without logging in"`
 }
 
-// Probe decides when a container is ready. Its port must accept connections and, if HTTPPath is set, answer a GET with
-// a status below 500. The run stays in the starting phase until then, and fails if it isn't ready within Timeout.
+// Probe is a readiness check for a container. The port must accept connections and, if HTTPPath is set, answer a GET
+// with a status below 500. The run stays in the starting phase until then, and fails if that takes longer than Timeout.
 type Probe struct {
 	HTTPPath string `json:"http_path,omitempty" cbor:"1,keyasint,omitempty" doc:"path to GET; the instance is ready when the status is below 500 (default: ready when the port accepts connections)"`
 	// Port is a number, a variable or a port name, or empty for the first port. In a RunSpec, it's always a number.
@@ -100,6 +100,7 @@ func (t *Template) HasSecretPath(p *Port) bool {
 
 var portProtocols = []string{"HTTP", "HTTPS", "TCP", "SSH"}
 
+// validateRequestPorts checks the ports in a request for an instance, before they're merged with the template's.
 func validateRequestPorts(ports []Port) error {
 	if err := validateCount("ports", len(ports), MaxOwnPorts); err != nil {
 		return err
@@ -132,7 +133,8 @@ func validateRequestPorts(ports []Port) error {
 	return nil
 }
 
-// validatePorts checks the ports and the probe after their variables have been replaced.
+// validatePorts checks the final ports and probe, after the request has been merged with the template and the variables
+// have been replaced.
 func (s *RunSpec) validatePorts() error {
 	for _, p := range s.Ports {
 		if p.Number == "" && p.Publish {
@@ -178,7 +180,8 @@ func (t *Template) probeWithPortName() *Probe {
 	return t.Probe
 }
 
-// resolveProbe replaces a port name in the probe with that port's number. An empty name means the first port.
+// resolveProbe replaces a port name in the probe with that port's number. An empty name means the first port. It
+// changes a copy of the probe, so that anything that shares the original is unaffected.
 func (s *RunSpec) resolveProbe() {
 	if s.Probe == nil {
 		return

@@ -6,17 +6,18 @@ import (
 	"strings"
 )
 
-// The only thing about an instance's ports that can be changed is whether they're public. Nodes publish ports when a
-// container starts, so a change doesn't affect the active run.
+// Once an instance exists, the only thing that can change about its ports is whether they're public, meaning reachable
+// on the node's address without a login. Nodes publish ports when a container starts, so a change takes effect the next
+// time the instance starts.
 
 // The values of UpdateInstanceRequest.PortAccess.
 const (
-	PortOwner  = "owner"
-	PortPublic = "public"
+	PortOwner  = "owner"  // the port is private
+	PortPublic = "public" // the port needs no login
 )
 
-// PortsWithAccess returns the ports that appear in access, with Publish updated to match. access maps a port's name or
-// number to PortOwner or PortPublic.
+// PortsWithAccess returns copies of the ports that appear in access, with Publish updated to match. access maps a
+// port's name or number to PortOwner or PortPublic. If a port is listed both ways and they disagree, it's made private.
 func (i *Instance) PortsWithAccess(access map[string]string) (changed []Port, err error) {
 	for _, ref := range slices.Sorted(maps.Keys(access)) {
 		if access[ref] != PortOwner && access[ref] != PortPublic {
@@ -61,7 +62,8 @@ func equalExceptAccess(a, b []Port) bool {
 	})
 }
 
-// portAccessChanges returns the ports that become public or private, as values of --access.
+// portAccessChanges returns a Change for each port that's public in only one of have and want. Each Change is in the
+// syntax of the --access flag, such as port:web=public.
 func portAccessChanges(have, want *RunSpec) (all []Change) {
 	public := have.PublicPorts()
 	for _, p := range want.Ports {

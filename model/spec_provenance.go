@@ -4,7 +4,8 @@ import (
 	"strings"
 )
 
-// Provenance records which code an instance was created from. Unlike Options.Upload, it's kept after the first start.
+// Provenance records which code an instance was created from: the git commit, and the archive of files that the client
+// uploaded. The instance forgets the upload itself (Options.Upload) after its first start, but keeps this record.
 type Provenance struct {
 	Commit  string `json:"commit,omitempty" cbor:"1,keyasint,omitempty" doc:"git commit that was checked out, as reported by the client"`
 	Branch  string `json:"branch,omitempty" cbor:"2,keyasint,omitempty"`
@@ -19,7 +20,7 @@ func (p *Provenance) WithUpload(u *Upload) *Provenance {
 		updated = *p
 	}
 
-	_, digest, _ := strings.Cut(u.ID, "-")
+	_, digest, _ := strings.Cut(u.ID, "-") // the ID is UPLOADER-SHA256
 	updated.Upload = "sha256:" + digest
 	return &updated
 }

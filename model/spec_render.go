@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// CommandVariable is the template variable that holds a job's command line. If it's optional and left empty, a template
-// command that takes it as an argument is dropped, so the image's default command runs.
+// CommandVariable is the template variable that holds the command line that a user gives to a job. If the variable is
+// left empty and Template.Command has "${command}" as an argument, the image's default command runs instead.
 const CommandVariable = "command"
 
 // Render replaces the template's variables with values, and returns the resulting spec.
@@ -77,12 +77,13 @@ func (t *Template) Render(
 	return spec, public, secrets, spec.Validate()
 }
 
-// execOfCommand matches a shell's exec whose arguments include CommandVariable.
+// execOfCommand matches a shell's exec whose arguments include CommandVariable, as in "cd /data; exec ${command}".
+// Group 1 is the separator or keyword before "exec", and group 2 is the arguments up to and including the variable.
 var execOfCommand = regexp.MustCompile(`(?m)((?:^|[;&|]|\bthen|\belse)[ \t]*)exec[ \t]+((?:[^;&|\n'"]|\\\n|"[^"]*"|'[^']*')*\$\{` +
 	CommandVariable + `\})`)
 
-// withoutExec removes the exec that a template's script runs the user's command line with, if line contains more than
-// one command. Otherwise "exec a && b" would skip b and still succeed.
+// withoutExec turns "exec ${command}" in a template's shell script into "${command}" if the user's commandLine may
+// contain more than one command. Otherwise, "exec a && b" would skip b and still succeed.
 func withoutExec(script, line string) string {
 	if !strings.ContainsAny(line, ";&|\n") {
 		return script
@@ -113,9 +114,9 @@ func (s *Spec) WithDefaults() RunSpec {
 	return r
 }
 
-// ForKind adapts the template to the given kind of instance. An empty kind means the template's own. For any other
-// kind, it drops the policies, probe, idle timeout and service options. A job, for example, must not inherit a
-// service's restart policy.
+// ForKind adapts the template to the given kind of instance. If kind is empty or matches the template's, it returns t.
+// Otherwise it returns a copy without the policies, probe, idle timeout and service options. A job, for example, must
+// not inherit a service's restart policy.
 func (t *Template) ForKind(kind RunKind) *Template {
 	if kind == "" || kind == t.Kind {
 		return t

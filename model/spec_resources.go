@@ -9,7 +9,7 @@ import (
 
 // Resources are the resources that an instance requests. GPUType lists the acceptable types, separated by "|" or
 // commas. CPUMilli and MemoryMiB may be 0, which users see as "auto". The amount then depends on the node, so it's
-// chosen when the run is placed (see fit.GPUPart).
+// chosen when the scheduler places one of the instance's runs on a node (see fit.GPUPart).
 type Resources struct {
 	GPUCount     int    `json:"gpu_count" cbor:"1,keyasint" required:"false"`
 	GPUVendor    string `json:"gpu_vendor,omitempty" cbor:"2,keyasint,omitempty"`
@@ -61,7 +61,8 @@ func (r *Resources) AtLeast() *Resources {
 	return &least
 }
 
-// Known fills in the amounts that don't depend on the node. "Auto" amounts remain only if r requests GPUs.
+// Known returns r with the "auto" amounts filled in if they can be known before placement. That's the case only without
+// GPUs. With GPUs, the amounts depend on the node, so Known returns r itself.
 func (r *Resources) Known() *Resources {
 	if r.GPUCount == 0 {
 		return r.AtLeast()
@@ -69,13 +70,15 @@ func (r *Resources) Known() *Resources {
 	return r
 }
 
-// IsWithin reports whether a run that needs r is sure to fit anywhere that a run that needs other fits.
+// IsWithin reports whether r is no more demanding than other, so that r is sure to fit on any node where other fits.
 func (r *Resources) IsWithin(other *Resources) bool {
+	// An empty filter accepts anything. Two different filters can't be compared.
 	isNoStricter := func(filter, otherFilter string) bool {
 		return filter == "" || filter == otherFilter
 	}
 
-	// An amount of 0 ("auto") depends on the node, so it's only known to fit within another 0.
+	// An amount of 0 ("auto") depends on the node, so it's only known to fit within another 0. A fixed amount has to fit
+	// within the minimum that other could be allocated.
 	isNoLarger := func(amount, otherAmount, otherMinimum int64) bool {
 		return amount == otherAmount || (amount != 0 && amount <= otherMinimum)
 	}
@@ -104,7 +107,7 @@ func (r *Resources) Validate() error {
 	}
 
 	const minCPUMilli, minMemoryMiB = 10, 16
-	least := r.AtLeast()
+	least := r.AtLeast() // so that "auto" passes the range checks
 	if err := ValidateRange("resources.cpu_milli", least.CPUMilli, minCPUMilli, MaxCPUMilli); err != nil {
 		return err
 	}

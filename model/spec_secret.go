@@ -58,8 +58,8 @@ type NamedSecret struct {
 	CreatedAt   time.Time    `json:"created_at" cbor:"5,keyasint"`
 	UpdatedAt   time.Time    `json:"updated_at" cbor:"6,keyasint"`
 	ModifyIndex uint64       `json:"modify_index" cbor:"7,keyasint"`
-	// Earlier holds the most recently replaced values, newest first. They may still be valid and may still be in
-	// files, so berth scans for them too. They're never passed to a container.
+	// Earlier holds the most recently replaced values, newest first. An old credential may still be valid and may still
+	// be in a file, so berth includes these when it scans for leaked secrets. They're never passed to a container.
 	Earlier []SealedSecret `json:"-" cbor:"720,keyasint,omitempty"`
 }
 
@@ -105,9 +105,11 @@ type SecretRef struct {
 // EnvName returns the name of the environment variable that receives the value.
 func (r SecretRef) EnvName() string { return cmp.Or(r.Env, r.Name) }
 
-// Key returns the value's key in Assignment.Secrets. The space keeps it from colliding with a template variable.
+// Key returns the key under which the value is sent to the node in Assignment.Secrets. That map also holds a template's
+// secret variables, but their names can't contain a space, so the keys never collide.
 func (r SecretRef) Key() string { return "secret " + r.Name }
 
+// hasSecretFor reports whether one of refs sets the given environment variable.
 func hasSecretFor(refs []SecretRef, variable string) bool {
 	return slices.ContainsFunc(refs, func(r SecretRef) bool { return r.EnvName() == variable })
 }

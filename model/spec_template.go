@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Template is a preset of options for new instances, which a request can override. Each run gets its own copy with the
-// variables filled in, so changing a template doesn't affect existing runs.
+// Template is a preset of options for new instances, which a request can override. Each run (one start of an instance)
+// has its own copy of the options with the variables filled in, so changing a template doesn't affect existing runs.
 type Template struct {
 	Name          string               `json:"name" cbor:"1,keyasint"`
 	Description   string               `json:"description" cbor:"2,keyasint" required:"false"`
@@ -42,6 +42,7 @@ func (t *Template) Validate() error {
 		if err := v.validate(); err != nil {
 			return err
 		}
+		// The lookup returns the first variable with this name, so any other result means that v is a duplicate.
 		if first := t.variable(v.Name); first != v {
 			return InvalidField("variables."+v.Name, "is defined twice")
 		}
@@ -56,7 +57,7 @@ func (t *Template) Validate() error {
 	if t.VolumePath != "" && !path.IsAbs(t.VolumePath) {
 		return InvalidField("volume_path", "must be an absolute path (got %q)", t.VolumePath)
 	}
-	if err := t.checkLayer("template"); err != nil {
+	if err := t.checkLayer("template"); err != nil { // rejects options that templates can't set
 		return err
 	}
 	if err := checkKeys("env", t.Env); err != nil {

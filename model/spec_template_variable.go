@@ -8,7 +8,8 @@ import (
 	"strings"
 )
 
-// Variable is a typed parameter of a template.
+// Variable is a typed parameter of a template. The template's strings refer to it as ${name}, and users supply its
+// value when they create an instance.
 type Variable struct {
 	Name        string       `json:"name" cbor:"1,keyasint"`
 	Type        VariableType `json:"type" cbor:"2,keyasint"`
@@ -41,6 +42,7 @@ const (
 
 var variableName = regexp.MustCompile(`^[a-z][a-zA-Z0-9_]{0,62}$`)
 
+// validate checks the variable's definition.
 func (v *Variable) validate() error {
 	field := "variables." + v.Name
 	if !variableName.MatchString(v.Name) {
@@ -108,6 +110,7 @@ func IsPublicKey(text string) bool {
 	return strings.HasPrefix(text, "ssh-") || strings.HasPrefix(text, "ecdsa-") || strings.HasPrefix(text, "sk-")
 }
 
+// missingError returns the error for a required variable that has no value.
 func (v *Variable) missingError(template string) error {
 	err := InvalidField("template.variables."+v.Name, "is required by template %s (%s)", template, v.Type)
 	if v.Type == VarPublicKey {
@@ -119,12 +122,14 @@ func (v *Variable) missingError(template string) error {
 // variableUse is one occurrence of ${name} in a template.
 type variableUse struct {
 	name, field string
-	// allowsSecrets reports whether the field can refer to secrets. It can if the node fills in their values and only
-	// the owner can read the result.
+	// allowsSecrets is true if the field can refer to secret variables. That requires both that the node fills in the
+	// field's secrets, and that only the instance's owner can read the result.
 	allowsSecrets bool
 }
 
+// variableUses returns every ${name} reference in the spec.
 func (s *Spec) variableUses() (uses []variableUse) {
+	// mapTexts is used only to visit each string, so its result is discarded.
 	s.mapTexts(func(field, text string, forNode bool) string {
 		for _, name := range placeholderNames(text) {
 			uses = append(uses, variableUse{
@@ -138,8 +143,8 @@ func (s *Spec) variableUses() (uses []variableUse) {
 	return uses
 }
 
-// mapTexts returns a copy of the spec with replace applied to every string that can contain template variables.
-// forNode is true for the strings in which the node later fills in secrets.
+// mapTexts returns a copy of the spec with replace applied to every string that can contain template variables. field
+// is the string's name in error messages. forNode is true for the strings in which the node later fills in secrets.
 func (s *Spec) mapTexts(replace func(field, text string, forNode bool) string) Spec {
 	mapped := *s
 	mapped.Image = replace("image", s.Image, false)
@@ -174,6 +179,7 @@ func (s *Spec) mapTexts(replace func(field, text string, forNode bool) string) S
 	return mapped
 }
 
+// validatePlaceholders checks that every ${name} refers to a declared variable that's allowed in its field.
 func (t *Template) validatePlaceholders() error {
 	uses := t.variableUses()
 	for _, use := range uses {
@@ -195,6 +201,7 @@ func (t *Template) validatePlaceholders() error {
 	return nil
 }
 
+// variable returns the first variable with the given name, or nil if there is none.
 func (t *Template) variable(name string) *Variable {
 	i := slices.IndexFunc(t.Variables, func(v Variable) bool { return v.Name == name })
 	if i < 0 {
@@ -203,6 +210,7 @@ func (t *Template) variable(name string) *Variable {
 	return &t.Variables[i]
 }
 
+// variableNames lists the template's variables for an error message.
 func (t *Template) variableNames() string {
 	var names []string
 	for _, v := range t.Variables {

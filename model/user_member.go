@@ -10,11 +10,11 @@ type Member struct {
 	Blocked   bool      `json:"blocked,omitempty" cbor:"4,keyasint,omitempty" doc:"whether the user is blocked from starting runs in the workspace"`
 	CreatedAt time.Time `json:"created_at" cbor:"5,keyasint"`
 	UpdatedAt time.Time `json:"updated_at" cbor:"6,keyasint"`
-	// IsConfirmed is true if a cluster admin or the identity provider gave the user their role. Unconfirmed members
-	// compete with other workspaces as a single user, so a workspace can't raise its fair share by adding users.
+	// IsConfirmed is true if a cluster admin or the identity provider gave the user their role. In fair-share
+	// scheduling, all of a workspace's unconfirmed members count as one user, so adding users can't raise its share.
 	IsConfirmed bool `json:"-" cbor:"140,keyasint,omitempty"`
-	// IsUnsolicited is true if a workspace admin added the user, which doesn't require the user's consent. The user's
-	// requests then go to this workspace only if they name it explicitly.
+	// IsUnsolicited is true if a workspace admin added the user, which doesn't require the user's consent. Such a
+	// workspace is never chosen implicitly for the user's requests. They have to specify it.
 	IsUnsolicited bool `json:"-" cbor:"929,keyasint,omitempty"`
 	// Color is the user's color in the web UI, from 1 to NumColors. It's the same in all of the user's memberships.
 	Color int `json:"-" cbor:"250,keyasint,omitempty"`
@@ -34,8 +34,8 @@ const (
 	RoleSystem       Role = "system"  // the leader's background loops
 )
 
-// IsMember reports whether r is a role that workspace members can have. Nodes and callers without a role are never
-// members, even if their name matches one.
+// IsMember reports whether r is a role that workspace members can have. A node or a caller without a role is never a
+// member, even if it has the same name as one.
 func (r Role) IsMember() bool { return r == RoleOwner || r == RoleAdmin || r == RoleMember }
 
 // IsManager reports whether the role can manage a workspace's settings and everything in it.

@@ -14,8 +14,7 @@ import (
 // know about HTTP.
 type Code string
 
-// The error codes. The uppercase ones come from admission, which checks limits and budgets before a run starts. They're
-// listed in the order in which admission checks them.
+// The error codes.
 const (
 	CodeInvalid              Code = "invalid"      // the field named in Error.Fields has an invalid value
 	CodeMalformed            Code = "malformed"    // the request can't be parsed
@@ -31,7 +30,10 @@ const (
 	CodeInternal             Code = "internal_error"
 	CodeRuleFailed           Code = "rule_failed"   // berthd panicked and changed nothing, and retrying won't help
 	CodeMissingPrice         Code = "unpriced"      // a budget applies, but a requested resource has no price
-	CodeCostTooHigh          Code = "cost_too_high" // an external run reported too high a cost for a step
+	CodeCostTooHigh          Code = "cost_too_high" // a run outside the cluster reported too high a cost for one step
+
+	// The uppercase codes come from admission, the check of limits and budgets before a run starts. They're listed in
+	// the order in which admission checks them.
 
 	CodeWorkspaceArchived Code = "WORKSPACE_ARCHIVED"
 	CodeKillSwitch        Code = "KILL_SWITCH_ACTIVE"
@@ -73,8 +75,8 @@ var AdmissionCodes = slices.Concat(budgetCodes, []Code{
 	CodeMissingPrice, CodeCostTooHigh,
 })
 
-// IsAdmission reports whether the code comes from admission, which means that a limit was reached and nothing is
-// broken.
+// IsAdmission reports whether the code means that admission refused to start a run. Such an error indicates that a
+// limit was reached, not that something is broken.
 func (c Code) IsAdmission() bool {
 	return slices.Contains(AdmissionCodes, c)
 }
@@ -103,6 +105,7 @@ func (e *Error) Advise(format string, args ...any) *Error {
 	return e.withText(e.Text.Advise(format, args...))
 }
 
+// withText returns a copy of the error with a different message.
 func (e *Error) withText(text message.Text) *Error {
 	return &Error{Code: e.Code, Text: text.Map(limitText), Fields: e.Fields}
 }
@@ -125,8 +128,8 @@ func limitText(text string) string {
 	return text
 }
 
-// ErrorOf converts err to an *Error that can be sent to another process. If err's chain already contains one, it
-// returns the first. It returns nil if err is nil.
+// ErrorOf converts err to an *Error that can be sent to another process. If err's chain already contains an *Error,
+// ErrorOf returns the first one. It returns nil if err is nil.
 func ErrorOf(err error) *Error {
 	if err == nil {
 		return nil

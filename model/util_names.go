@@ -7,7 +7,7 @@ import (
 
 // Maximum string lengths, in bytes.
 const (
-	MaxInstanceName = 60        // the limit in the exalsius API, which berth also implements
+	MaxInstanceName = 60        // matches the third-party exalsius API, which berth also implements
 	MaxSlug         = 63        // the limit for a DNS label
 	MaxName         = 255       // other names, types and references
 	MaxText         = 4096      // descriptions and messages
@@ -35,8 +35,8 @@ func validateNotID(field, name string) error {
 	return nil
 }
 
-// ValidateLabel checks that s is a DNS label of at most longest characters: lowercase letters and digits, with hyphens
-// allowed in between. Labels are used as object names, so s also must not look like an ID.
+// ValidateLabel checks that s is a DNS label of at most maxLength characters: lowercase letters and digits, with
+// hyphens allowed in between. Labels are used as object names, so s also must not look like an ID.
 func ValidateLabel(field, s string, longest int) error {
 	return validateWord(field, s, longest, "-", "lowercase letters, digits and hyphens")
 }
@@ -99,8 +99,8 @@ var nonLabelText = regexp.MustCompile(`[^a-z0-9]+`)
 // must start with a letter, a digit or an underscore.
 var plainWords = regexp.MustCompile(`^[\pL\pN_][\pL\pN_.:/@%+=,-]*( [\pL\pN_][\pL\pN_.:/@%+=,-]*)*$`)
 
-// IsPlain reports whether a shell would read name literally. That means that it has no special characters other than
-// single spaces, and that none of its words looks like a flag.
+// IsPlain reports whether a shell would read name literally: name has no special characters other than single spaces,
+// and none of its words looks like a flag.
 func IsPlain(name string) bool { return plainWords.MatchString(name) }
 
 // ShellWord quotes name, if necessary, for a command that users will paste into a shell. Without quoting, a name

@@ -13,6 +13,7 @@ var timeText = regexp.MustCompile(`^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d)(:\d\d(?:[.,
 
 // ParseTime parses a timestamp and returns it in UTC. It accepts RFC 3339 and the variants that date(1), Python and
 // PostgreSQL print, such as "2026-01-31 13:00:00+0100". A time with neither Z nor an offset fails with CodeInvalid.
+// field names the input in errors.
 func ParseTime(field, text string) (time.Time, error) {
 	invalid := func() error {
 		return InvalidField(field,
@@ -26,9 +27,9 @@ func ParseTime(field, text string) (time.Time, error) {
 
 	// Fill in the optional parts to get strict RFC 3339.
 	date := m[1]
-	clock := m[2] + cmp.Or(m[3], ":00")
-	sign := cmp.Or(strings.TrimSpace(m[4]), "+")
-	offset := cmp.Or(m[5], "00") + ":" + cmp.Or(m[6], "00")
+	clock := m[2] + cmp.Or(m[3], ":00")                     // HH:MM, then the seconds
+	sign := cmp.Or(strings.TrimSpace(m[4]), "+")            // Z becomes +00:00
+	offset := cmp.Or(m[5], "00") + ":" + cmp.Or(m[6], "00") // hours and minutes
 
 	at, err := time.Parse(time.RFC3339, date+"T"+clock+sign+offset)
 	if err != nil {

@@ -53,6 +53,7 @@ func validateCount(field string, n, most int) error {
 	return nil
 }
 
+// validateSettings checks the free-form JSON object that users can attach to a workspace or project. It may be absent.
 func validateSettings(s json.RawMessage) error {
 	if len(s) == 0 {
 		return nil

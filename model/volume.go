@@ -7,8 +7,11 @@ import (
 	"time"
 )
 
-// Volume is an instance's persistent storage, which lives on one node's disk. Its ID is that of the first run that
-// used it.
+// Volume is an instance's persistent storage, which lives on one node's disk. Its ID is the ID of the first run (one
+// start of an instance) that used it.
+//
+// A volume can outlive its instance. It's then called detached, and its storage policy decides when it's purged, which
+// means deleted from the disk.
 type Volume struct {
 	ID             string    `json:"id" cbor:"1,keyasint"`
 	Workspace      string    `json:"workspace" cbor:"2,keyasint"`
@@ -28,21 +31,24 @@ type Volume struct {
 	UpdatedAt      time.Time `json:"updated_at" cbor:"16,keyasint"`
 
 	ModifyIndex uint64 `json:"modify_index" cbor:"17,keyasint"`
-	// IdleMiB is the disk space that the volume has been using since its last run finished. It's 0 if a run may be
-	// using the volume, or if the node hasn't reported the space yet.
+	// IdleMiB is the disk space that the volume takes up, as reported by the node after its last run finished. It's 0 if
+	// a run may be using the volume, or if the node hasn't reported the size yet.
 	IdleMiB int64 `json:"idle_mib,omitempty" cbor:"18,keyasint,omitempty" doc:"disk space used on the node; omitted if the volume may be in use"`
-	// Scope is the JobScope of the current or last instance.
+	// Scope is the repository that Name is private to, if any. It's the Instance.JobScope of the current or last
+	// instance.
 	Scope string `json:"-" cbor:"963,keyasint,omitempty"`
 	// Owner is the owner of the current or last instance.
 	Owner string `json:"owner,omitempty" cbor:"19,keyasint,omitempty" doc:"user who can attach, keep and delete the volume, in addition to workspace owners and admins"`
-	// Job is the ID of the job or array that the volume was created for and expires with. It's empty for an interactive
-	// instance's volume, and is cleared when a user attaches, keeps or transfers the volume.
+	// Job is the ID of the job, or array of jobs, that the volume was created for. The volume expires along with that
+	// job. Job is empty for an interactive instance's volume, and is cleared when a user attaches, keeps or transfers
+	// the volume.
 	Job   string `json:"job,omitempty" cbor:"600,keyasint,omitempty" doc:"ID of the job or array whose deletion also deletes the volume"`
 	Array string `json:"array,omitempty" cbor:"180,keyasint,omitempty" doc:"ID of the instance's array; array volumes are omitted from lists"`
-	// TrimIndex identifies the pending TrimInstruction that asks the node to free space on the volume, or is 0 if there is
-	// none.
+	// TrimIndex identifies the pending TrimInstruction, which asks the node to free space on the volume. It's 0 if none
+	// is pending.
 	TrimIndex uint64 `json:"-" cbor:"602,keyasint,omitempty"`
-	// AwaitsMember is set if the volume's array task has finished and will get the volume back if it's started again.
+	// AwaitsMember is set if the volume belongs to a finished task (member) of an array. If that task is started again,
+	// it reuses the volume.
 	AwaitsMember bool `json:"-" cbor:"601,keyasint,omitempty"`
 
 	// File is the name of the volume's file on its node after a move. If it's empty, the file is named after ID.
@@ -71,7 +77,7 @@ func (v *Volume) FileID() string { return cmp.Or(v.File, v.ID) }
 // IsMoving reports whether the volume is being moved to another node, as opposed to being restored from a backup.
 func (v *Volume) IsMoving() bool { return v.Incoming != nil && v.Incoming.Backup == "" }
 
-// PromisedMiB returns how much of the node's storage is accounted to the volume. That's its full size while a run may
+// PromisedMiB returns how much of the node's storage is set aside for the volume. That's its full size while a run may
 // be using it, and otherwise only the space that it actually takes up.
 func (v *Volume) PromisedMiB() int64 {
 	if v.IdleMiB == 0 {
@@ -105,8 +111,8 @@ func (v *Volume) IsErased() bool { return v.Purging && v.BackupsKeptUntil.IsZero
 // MayHaveData reports whether the volume exists on a disk, or once did.
 func (v *Volume) MayHaveData() bool { return v.OnDisk || v.IsLost() }
 
-// ResultsDirName returns the name of the directory for the results on one of a job's earlier volumes. attempt is the
-// job's last attempt on that volume, or 0 if it's unknown.
+// ResultsDirName returns the name of the directory for the results of a job's earlier attempt that used a different
+// volume. attempt is the job's last attempt on that volume, or 0 if it's unknown.
 func ResultsDirName(volume string, attempt int) string {
 	if attempt == 0 {
 		return "volume-" + volume
@@ -114,8 +120,8 @@ func ResultsDirName(volume string, attempt int) string {
 	return "attempt-" + strconv.Itoa(attempt)
 }
 
-// PurgeTime returns when the storage policy deletes a volume that's detached at the given time. If when is zero and
-// atOnce is false, the volume is never deleted.
+// PurgeTime returns when the storage policy deletes a volume that's detached at detachedAt. atOnce is true if the
+// volume should be deleted immediately. Otherwise, a zero time means that it's never deleted.
 func PurgeTime(policy string, at time.Time) (when time.Time, atOnce bool) {
 	if policy == "delete" {
 		return time.Time{}, true

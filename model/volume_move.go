@@ -6,16 +6,18 @@ import (
 	"time"
 )
 
-// Move is the transfer of a volume to a node, either from another node or from a backup.
+// Move is the transfer of a volume to a node, either from another node or from a backup. Nodes store each volume as a
+// single file, and a move creates a new file on the destination node.
 type Move struct {
-	// File identifies the move, and becomes the volume's FileID once it's complete.
+	// File is the ID of the new file. It also identifies the move, and becomes the volume's FileID when the move is
+	// complete.
 	File    string    `json:"-" cbor:"1,keyasint"`
 	Node    string    `json:"node" cbor:"2,keyasint" doc:"destination node ID"`
 	Backup  string    `json:"backup,omitempty" cbor:"3,keyasint,omitempty" doc:"ID of the backup being restored; omitted for a move"`
 	Run     string    `json:"run,omitempty" cbor:"4,keyasint,omitempty" doc:"ID of the run waiting for the volume on the destination node"`
 	DataMiB int64     `json:"data_mib" cbor:"5,keyasint" doc:"expected amount of data"`
 	Since   time.Time `json:"since" cbor:"6,keyasint"`
-	// ReceivedMiB is filled in by the API.
+	// ReceivedMiB isn't stored. The API fills it in for responses.
 	ReceivedMiB int64 `json:"received_mib" cbor:"-" doc:"data received so far"`
 }
 
@@ -39,7 +41,7 @@ type TransferFailure struct {
 	Target  string    `json:"-" cbor:"4,keyasint,omitempty"` // for a move, the ID of the destination node
 }
 
-// Next returns the record of one more consecutive failure after f. f may be nil.
+// Next returns a new TransferFailure that counts one more consecutive failure than f. f is nil for the first failure.
 func (f *TransferFailure) Next(message string, at time.Time) *TransferFailure {
 	next := &TransferFailure{Message: truncateText(message, MaxReportText), At: at, Count: 1}
 	if f != nil {
@@ -55,12 +57,13 @@ func (f *TransferFailure) RetryAt() time.Time {
 		return time.Time{}
 	}
 
+	// Count starts at 1, so even the first delay is doubled.
 	const maxDoublings = 7
 	delay := (5 * time.Minute) << min(f.Count, maxDoublings)
 	return f.At.Add(delay)
 }
 
-// Run reasons that have to do with moving and restoring volumes.
+// Values of Run.Reason that relate to moving and restoring volumes.
 const (
 	ReasonVolumeIncoming = "volume_incoming"    // the run has been placed and is waiting for its volume
 	ReasonMoveFailed     = "volume_move_failed" // the move failed, and the run goes back in the queue
@@ -71,27 +74,28 @@ const (
 // ReceiveInstruction authorizes a node to receive the file for a Move. The node deletes any incomplete file that has no
 // ReceiveInstruction.
 type ReceiveInstruction struct {
-	File  string      `json:"file"`
+	File  string      `json:"file"`  // Move.File
 	Label VolumeLabel `json:"label"` // Label.SizeMiB limits the size of the file
 }
 
 // SendInstruction authorizes a server to read a volume from its node.
 type SendInstruction struct {
-	ID   string `json:"id"` // Move.File or Backup.ID
-	File string `json:"file"`
+	ID   string `json:"id"`   // Move.File or Backup.ID
+	File string `json:"file"` // the volume's current FileID
 	// IsMove forbids any change to the volume while the SendInstruction exists, because the change would be lost.
 	IsMove bool `json:"is_move,omitempty"`
 }
 
-// DiskService is the part of a node's API that servers use to move and back up volumes. Package internal/chunks defines
-// the formats of the chunk lists and streams.
+// DiskService is the part of a node's API that servers use to move and back up volumes. Volumes are split into chunks,
+// so that only the chunks that the destination lacks have to be sent. Package internal/chunks defines the formats of
+// the chunk lists and streams.
 //
-// Each call needs a SendInstruction or ReceiveInstruction. It fails with CodeUnavailable if that order hasn't reached the node yet,
-// or if the call might succeed later for some other reason. All other errors are permanent. A call is canceled when
-// its order is withdrawn, or when a newer call uses the same order.
+// Each call must be authorized by a SendInstruction or ReceiveInstruction. A call fails with CodeUnavailable if its
+// instruction hasn't reached the node yet, or if it might succeed later for some other reason. All other errors are
+// permanent. A call is canceled when its instruction is withdrawn, or when a newer call uses the same instruction.
 type DiskService interface {
-	// SendDisk reads an encoded chunk list from base, and then writes a stream of the changes from that list to the
-	// volume's current contents.
+	// SendDisk reads the encoded list of the chunks that the destination already has from base. It then writes the
+	// differences between that list and the volume's current contents to stream. id is the SendInstruction's ID.
 	SendDisk(ctx context.Context, order string, base io.Reader, stream io.Writer) error
 	// ListReceived writes the encoded chunk list of a ReceiveInstruction's incomplete file. The list is empty if the file
 	// doesn't exist.
@@ -105,7 +109,7 @@ type DiskService interface {
 
 // ReceiveStatus is the progress of a ReceiveInstruction.
 type ReceiveStatus struct {
-	MiB        int64 `json:"mib"`
+	MiB        int64 `json:"mib"` // data received so far
 	IsComplete bool  `json:"is_complete,omitempty"`
 }
 
@@ -120,6 +124,7 @@ type ObjectStore interface {
 	List(ctx context.Context, folder string, visit func(name string, bytes int64) error) error
 	// Delete ignores missing objects.
 	Delete(ctx context.Context, names ...string) error
+	// Sync makes the objects from earlier calls to Put durable.
 	Sync(ctx context.Context) error
 }
 

@@ -7,9 +7,10 @@ type SetKillSwitchRequest struct {
 	Active bool `json:"active" required:"true"`
 }
 
-// KillSwitch is the state of a kill switch, which stops all runs in a workspace or the cluster and blocks new ones. In
-// the response to turning the switch on, the lists hold the runs that it stopped. In the response to a read, they hold
-// the runs that it would stop.
+// KillSwitch is the state of a kill switch, which stops all runs in a workspace or the cluster and blocks new ones.
+//
+// In the response to turning the switch on, Runs and Unreachable list the runs that were stopped. In the response to a
+// read, they list the runs that turning it on would stop.
 type KillSwitch struct {
 	Active    bool   `json:"active"`
 	Workspace string `json:"workspace,omitempty" doc:"workspace ID; omitted for the cluster kill switch"`

@@ -11,8 +11,8 @@ type WorkspaceLimits struct {
 	Spending *SpendingLimit `json:"spending_limit,omitempty" cbor:"-" readOnly:"true" doc:"spend counted against the spending limit"`
 }
 
-// SpendingLimit says how much of a workspace's spending limit has been used. Removing the limit and setting a new one
-// starts the next generation, which counts from 0.
+// SpendingLimit reports how much of a workspace's spending limit has been used, in micro-USD. Removing the limit and
+// setting a new one increments Generation and restarts the count from 0.
 type SpendingLimit struct {
 	Amount     int64  `json:"amount_micro_usd"`
 	Generation uint64 `json:"generation" doc:"incremented each time a spending limit is added (not when it's changed)"`
@@ -44,6 +44,9 @@ func (c *CeilingChanges) UnmarshalJSON(b []byte) error {
 	if string(b) != "null" {
 		return json.Unmarshal(b, &c.LimitTable)
 	}
+
+	// Set with a nil Value is an explicit null, which removes a ceiling. Limits that can't have a ceiling are left
+	// absent.
 	for _, l := range Limits {
 		*LimitIn(&c.LimitTable, l) = Optional[int64]{Set: l.HasCeiling()}
 	}

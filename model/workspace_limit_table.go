@@ -9,8 +9,8 @@ import (
 	"berth/internal/words"
 )
 
-// LimitTable is the only list of limits. All code that stores, changes, checks or displays limits reads its fields and
-// tags by reflection.
+// LimitTable has one field for each limit that a workspace can have. All code that stores, changes, checks or displays
+// limits reads these fields and their tags by reflection, so this is the only place where limits are listed.
 //
 // For the limits themselves, V is *int64 and nil means unlimited. For a change, V is Optional[int64], where an absent
 // field is left unchanged and null removes the limit. Money is in micro-USD, with a JSON name that ends in _micro_usd.
@@ -22,7 +22,7 @@ import (
 //	unit   USD, second, or the singular noun for whatever the limit counts
 //	flag   its flag in berth workspace set, which also names the --ceiling-…, --default-… and cluster-wide flags
 //	plan   the lowest workspace plan (basic, pro, …) that can set the limit, if not every plan can
-//	who    "admin" if only cluster admins can set it. Otherwise workspace owners can too, up to the ceiling.
+//	who    "admin" if only cluster admins can set it. Otherwise workspace owners can too, up to its ceiling.
 //	only   "workspace" if it can't be set for the whole cluster
 //	holds  "runs" or "gpus" if it caps the number of active runs or of their GPUs
 //	grants "true" if the value is an entitlement, so that nil means 0 instead of unlimited. It has no default.
@@ -50,11 +50,11 @@ type LimitChanges = LimitTable[Optional[int64]]
 // Limit describes one field of LimitTable, based on its struct tags.
 type Limit struct {
 	Name, Flag, Title, Help string
-	Unit                    string
-	Plan                    Plan // the lowest plan that can set the limit, or empty if every plan can
-	IsForAdmins             bool
-	IsForCluster            bool
-	IsGrant                 bool
+	Unit                    string // USD, second, or the singular noun for whatever the limit counts
+	Plan                    Plan   // the lowest plan that can set the limit, or empty if every plan can
+	IsForAdmins             bool   // only cluster admins can set the limit
+	IsForCluster            bool   // the limit can also be set for the whole cluster
+	IsGrant                 bool   // the value is an entitlement, so nil means 0 instead of unlimited
 	Holds                   string // "runs" or "gpus", or empty for any other kind of limit
 	least, most             int64  // from the minimum and maximum tags
 	index                   int    // the field's index in LimitTable
@@ -138,7 +138,8 @@ func FormatLimit(n *int64, format func(int64) string) string {
 }
 
 // ChangeLimits applies change to limits. path is prepended to field names in errors. Each new value must be within its
-// limit's range. If check isn't nil, it's called first and can reject the value by returning an error.
+// limit's range. If check isn't nil, it's called with each new value before the range check, and can reject the value
+// by returning an error.
 func ChangeLimits(limits *LimitValues, change *LimitChanges, path string, check func(*Limit, *int64) error) error {
 	for _, limit := range Limits {
 		requested := LimitIn(change, limit)

@@ -4,8 +4,9 @@ import (
 	"berth/internal/words"
 )
 
-// A workspace's time limits cap the max duration and idle timeout of its runs. An instance keeps its own uncapped
-// values, so its runs follow any later change to the limits.
+// A workspace's time limits cap the max duration and idle timeout of its runs. A run is one start of an instance. The
+// caps are applied only to the run, and the instance keeps the values that its owner requested. That way, later runs
+// reflect any change to the limits.
 
 // CapTime returns seconds, capped at limit. A seconds value of 0 means "never", which is longer than any limit. A nil
 // limit means unlimited.
@@ -16,12 +17,13 @@ func CapTime(seconds int64, limit *int64) int64 {
 	return seconds
 }
 
+// exceedsTime reports whether seconds is over limit, with 0 and nil meaning the same as in CapTime.
 func exceedsTime(seconds int64, limit *int64) bool {
 	return limit != nil && (seconds == 0 || seconds > *limit)
 }
 
-// FollowWorkspace applies the workspace's fault policy and time limits to the run. A run that's already placed keeps
-// its max duration, because shortening it could stop the run without warning.
+// FollowWorkspace applies the workspace's GPU fault policy and time limits to the run. A run that's already placed on a
+// node keeps its max duration, because a shorter one could stop the run without warning.
 func (r *Run) FollowWorkspace(w *Workspace) {
 	r.inheritOnFault(w)
 	if r.Phase == PhasePending {
@@ -32,8 +34,9 @@ func (r *Run) FollowWorkspace(w *Workspace) {
 	}
 }
 
-// RequestedDuration returns the run's max duration in seconds. It returns 0 if there is none, or if it comes only from the
-// workspace's limit, which says nothing about how long the run needs. inst is the run's instance and may be nil.
+// RequestedDuration returns the run's max duration in seconds, if the user asked for one. Otherwise it returns 0, even
+// if the workspace's limit applies, because that limit says nothing about how long the run needs. inst is the run's
+// instance and may be nil.
 func (r *Run) RequestedDuration(inst *Instance) int64 {
 	if inst != nil && inst.Spec.MaxDuration == 0 {
 		return 0
@@ -47,6 +50,8 @@ func (i *Instance) WithTimeLimits(w *Workspace) *Instance {
 	if w == nil {
 		w = &Workspace{}
 	}
+
+	// Apply the limits to a throwaway run, so that the rules are the same as for a real one.
 	next := Run{Phase: PhasePending, Resources: i.Resources, Spec: i.Spec}
 	next.FollowWorkspace(w)
 

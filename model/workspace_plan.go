@@ -1,7 +1,7 @@
 package model
 
-// Plan is a workspace's tier, which decides which limits it can use. The rules are in
-// docs/internals/rules/admission.md.
+// Plan is a workspace's tier. It determines which limits the workspace can set, and imposes some limits of its own. The
+// rules are in docs/internals/rules/admission.md.
 type Plan string
 
 // The plans, smallest first.
@@ -12,6 +12,7 @@ const (
 	PlanEnterprise Plan = "enterprise"
 )
 
+// planOrder ranks the plans. Unknown plans, including the empty one, have rank 0.
 var planOrder = map[Plan]int{PlanBasic: 1, PlanPro: 2, PlanScale: 3, PlanEnterprise: 4}
 
 // Validate checks that p is a known plan. Errors are reported against field.

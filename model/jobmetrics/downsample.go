@@ -16,6 +16,7 @@ func Downsample[P any](points []P, limit int, xy func(P) (x, y float64)) []P {
 	firstX, _ := xy(inner[0])
 	lastX, _ := xy(inner[len(inner)-1])
 
+	// intervalOf returns the number of the interval that inner[i] falls in.
 	intervalOf := func(i int) float64 {
 		x, _ := xy(inner[i])
 		fraction := (x - firstX) / (lastX - firstX)
@@ -25,6 +26,7 @@ func Downsample[P any](points []P, limit int, xy func(P) (x, y float64)) []P {
 		return min(math.Floor(fraction*intervals), intervals-1)
 	}
 
+	// valueOf returns the y value of inner[i] for comparison.
 	valueOf := func(i int) float64 {
 		_, y := xy(inner[i])
 		if math.IsNaN(y) {
@@ -64,6 +66,7 @@ func (c *Curve) downsampled(limit int) *Curve {
 		return c
 	}
 
+	// Steps and Values are parallel slices, so downsample their indexes.
 	indexes := make([]int, len(c.Steps))
 	for i := range indexes {
 		indexes[i] = i
@@ -77,6 +80,7 @@ func (c *Curve) downsampled(limit int) *Curve {
 	return short
 }
 
+// point returns the curve's ith point. A nil value is returned as NaN.
 func (c *Curve) point(i int) (step, value float64) {
 	if c.Values[i] == nil {
 		return c.Steps[i], math.NaN()

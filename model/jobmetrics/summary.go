@@ -1,4 +1,5 @@
-// Package jobmetrics defines a job's metrics summary: each metric's last value and a downsampled curve.
+// Package jobmetrics defines the summary of the metrics, such as loss or accuracy, that a job writes to files in its
+// results directory. A summary has each metric's last value and a downsampled curve of its history.
 package jobmetrics
 
 import (
@@ -72,7 +73,8 @@ type Report struct {
 // IsEmpty reports whether the summary has no metrics, files or problems.
 func (s *Summary) IsEmpty() bool { return len(s.Metrics) == 0 && s.Problem == "" && s.FileCount == 0 }
 
-// WithCurve returns a copy of the summary with only what a Request asks for when its Curve is name.
+// WithCurve returns a copy of the summary in which only the named metric has a curve, reduced to MaxComparedPoints. The
+// copy has no list of files. If name is Everything, WithCurve returns s unchanged.
 func (s Summary) WithCurve(name string) Summary {
 	if name == Everything {
 		return s
@@ -114,8 +116,8 @@ func (s *Summary) indexOf(name string) int {
 	return slices.IndexFunc(s.Metrics, func(m Metric) bool { return m.Name == name })
 }
 
-// Merge adds the summary of a second file to s. The second file's values win, but if it has only a single value for a
-// metric, the existing curve is kept.
+// Merge adds the summary of another metrics file to s. If both have a metric, the one from second wins, except that the
+// existing curve is kept if second has none. New metrics beyond MaxMetrics are dropped.
 func (s *Summary) Merge(second Summary) {
 	for _, m := range second.Metrics {
 		i := s.indexOf(m.Name)

@@ -1,4 +1,4 @@
-// Package label implements node labels and the selectors that runs use to match them.
+// Package label implements node labels, such as rack=3, and the selectors that workloads use to choose their nodes.
 package label
 
 import (
@@ -13,10 +13,11 @@ import (
 const (
 	// Node is the key that a selector uses to match nodes by name. It can't be used as a label key.
 	Node = "node"
-	// Pool is the key of the label that puts a node in a pool.
+	// Pool is the key of the label that puts a node in a pool, a named group of nodes that can be assigned to
+	// workspaces.
 	Pool = "pool"
-	// Open is a special entry in a workspace's list of pools. Once any workspace lists a pool, that pool is closed to
-	// the workspaces that don't. Open stands for all nodes that aren't in a closed pool, so no pool can have this name.
+	// Open is a special entry in a workspace's list of pools. Once a pool is assigned to any workspace, it's off limits
+	// to the others. Open stands for all the nodes outside such pools, so no real pool can have this name.
 	Open = "open"
 )
 

@@ -13,7 +13,7 @@ type Blob struct {
 	Digest string `json:"digest"` // the blob's own digest
 }
 
-// BlobPart is a byte range of a Blob.
+// BlobPart is a byte range of a Blob. Nodes fetch images from each other in these parts.
 type BlobPart struct {
 	MediaType string `json:"media_type"`
 	Size      int64  `json:"size_bytes"` // size of the whole blob, or 0 if it isn't known yet
@@ -27,13 +27,13 @@ type BlobPart struct {
 	NeedsRegistry bool `json:"needs_registry,omitempty"`
 }
 
-// MaxBlobSources is the maximum number of nodes with the complete image that are asked for a part of a blob.
+// MaxBlobSources limits how many other nodes are asked for a part of a blob, among those that have the complete image.
 const MaxBlobSources = 3
 
 // MaxBlobPart is the maximum size of BlobPart.Data.
 const MaxBlobPart = 4 << 20
 
-// MaxBlobResponse is the maximum size of a BlobPart as encoded by MarshalBinary.
+// MaxBlobResponse is the maximum size of a BlobPart as encoded by MarshalBinary. It allows 4 KiB for the JSON header.
 const MaxBlobResponse = MaxBlobPart + 4<<10
 
 // MarshalBinary implements encoding.BinaryMarshaler. The encoding is a line of JSON followed by Data.

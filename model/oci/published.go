@@ -5,8 +5,9 @@ import (
 	"strings"
 )
 
-// A member can publish an image to their workspace. Its name then gets a made-up registry that identifies the member,
-// as in anna.berth/env, so that a member can't replace an image whose name others trust.
+// A user can publish an image, which shares it with their whole workspace. The image is then renamed to use a made-up
+// registry that identifies the user, as in anna.berth/env. This keeps a user from replacing an image whose name others
+// trust.
 
 var notInHostName = regexp.MustCompile(`[^a-z0-9]+`)
 
@@ -31,9 +32,9 @@ func (r Reference) PublishedBy(user string) Reference {
 // IsPublishedBy reports whether the reference is one that PublishedBy returns for user.
 func (r Reference) IsPublishedBy(user string) bool { return r.registry == publisherRegistry(user) }
 
-// TransferredFrom returns the reference that the image gets when it's transferred from user to a new owner, such as
-// anna.berth/env:0123456789ab. The tag comes from the digest, so the image can't replace any other, whether that's the
-// new owner's env, python:3.12 from a registry, or another version of itself.
+// TransferredFrom returns the image's new reference when it's transferred from user to another owner, such as
+// anna.berth/env:0123456789ab. The tag comes from the digest, so the new name can't clash with one of the new owner's
+// images, with an image from a real registry, or with another version of the same image.
 func (r Reference) TransferredFrom(user, digest string) Reference {
 	r.tag = shortDigest(digest)
 	r.digest = ""

@@ -37,6 +37,7 @@ func ParseReference(text string) (Reference, error) {
 		return Reference{}, newReferenceError(text, err.Error())
 	}
 
+	// The parser treats a first component with uppercase letters, as in "Lab/train", as a registry host. Reject that.
 	host := strings.ToLower(reference.Domain(named))
 	if host != "localhost" && !strings.ContainsAny(host, ".:") {
 		return Reference{}, newReferenceError(text,
@@ -45,7 +46,7 @@ func ParseReference(text string) (Reference, error) {
 
 	r := Reference{registry: canonicalRegistry(host), repository: reference.Path(named)}
 	if r.registry == DefaultRegistry && !strings.Contains(r.repository, "/") {
-		r.repository = "library/" + r.repository
+		r.repository = "library/" + r.repository // Docker Hub's namespace for official images
 	}
 	if digested, ok := named.(reference.Digested); ok {
 		return r.WithDigest(digested.Digest().String())
@@ -65,7 +66,7 @@ func newReferenceError(text, reason string) error {
 // ParseRegistry parses a registry host as it's written in references, such as ghcr.io or registry.lab:5000. All names
 // for the same registry give the same result.
 func ParseRegistry(host string) (string, error) {
-	// The host is valid if a reference that starts with it treats it as the registry, and not as part of the path.
+	// Parse a dummy reference that starts with host. If host is valid, it ends up as the registry and not in the path.
 	registry := canonicalRegistry(host)
 	parsed, err := ParseReference(host + "/x")
 	if err != nil || parsed.registry != registry {

@@ -6,8 +6,11 @@ import (
 	"strings"
 )
 
-// Scope says who an image name applies to: a whole workspace, or one member of a workspace. The zero value means the
+// Scope determines who can use an image name: a whole workspace, or one member of a workspace. The zero value means the
 // whole cluster.
+//
+// Nodes keep images under a stored name, SCOPE=REFERENCE, so that different scopes can use the same reference for
+// different images. A cluster-wide image's stored name is just its reference.
 type Scope struct {
 	Workspace string // workspace ID
 	// Owner is the only user whose instances can use the name. If it's empty, any instance in the workspace can.

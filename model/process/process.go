@@ -18,30 +18,33 @@ type ExecSpec struct {
 	Size     TerminalSize `json:"size,omitzero"`
 }
 
-// HelperPath is the path of berth-helper in every container.
+// HelperPath is the path of berth-helper, the utility program that berth adds to every container.
 const HelperPath = "/.berth/helper"
 
-// ResultsDirVariable tells berth's init which directory to keep as a job's results.
+// ResultsDirVariable is the environment variable that tells the container's init process which directory to keep as a
+// job's results.
 const ResultsDirVariable = "BERTH_RESULTS_FROM"
 
-// ActivateDir holds the hooks that keep a container's environment active in shells (package guest/activate).
+// ActivateDir holds the shell hooks that activate the container's environment, such as a Python virtual environment, in
+// each new shell. See package guest/activate.
 const ActivateDir = "/.berth/activate"
 
-// ActivateAtPrompt is the variable that makes an interactive bash run those hooks after .bashrc.
+// ActivateAtPrompt is a NAME=VALUE setting that makes an interactive bash run the hooks in ActivateDir after .bashrc.
 const ActivateAtPrompt = "PROMPT_COMMAND=. " + ActivateDir + "/once.sh 2>/dev/null"
 
-// ResultsPath is $BERTH_RESULTS in every container.
+// ResultsPath is the directory that a job writes its results to. It's the value of $BERTH_RESULTS in every container.
 const ResultsPath = "/.berth/results"
 
 // HelperExitNoSpace is the exit code of "berth-helper tar-in" when the disk is full.
-const HelperExitNoSpace = 28
+const HelperExitNoSpace = 28 // ENOSPC
 
 // ShellCommand returns a command that starts the container's shell with the given arguments. The shell is bash if the
 // image has it, and sh otherwise.
 func ShellCommand(args ...string) []string { return append([]string{HelperPath, "sh"}, args...) }
 
-// InKeptTerminal returns a spec that attaches to the named terminal, which outlives the connection. s.Command runs only
-// if the container has no terminal with that name yet. If s has no command, the process closes the terminal instead.
+// InKeptTerminal returns a spec that attaches to the named terminal, which outlives the connection like a tmux session.
+// s.Command runs only if the container has no terminal with that name yet. If s has no command, the returned spec
+// closes the terminal instead.
 func (s ExecSpec) InKeptTerminal(name string) ExecSpec {
 	s.Command = append([]string{HelperPath, "terminal", name}, s.Command...)
 	s.Terminal = true

@@ -11,9 +11,11 @@ import (
 	"berth/internal/secretscan"
 )
 
-// Archive copies the tar archive that write produces to w, replacing the given secret values with asterisks. Every
-// file keeps its size. Trivial values aren't masked, because they can turn up in files by coincidence.
+// Archive calls write to produce a tar archive, and copies that archive to w with the given secret values replaced by
+// asterisks. Every file keeps its size. Trivial values, such as very short ones, aren't masked, because they can turn
+// up in files by coincidence.
 func Archive(w io.Writer, values []string, write func(io.Writer) error) error {
+	// A value's forms are the strings that would reveal it, such as the value itself and its common encodings.
 	var forms []string
 	for _, value := range values {
 		forms = append(forms, secretscan.Forms(value)...)
@@ -22,7 +24,7 @@ func Archive(w io.Writer, values []string, write func(io.Writer) error) error {
 		return write(w)
 	}
 
-	slices.SortFunc(forms, longestFirst)
+	slices.SortFunc(forms, longestFirst) // one form may be part of another
 
 	from, to := io.Pipe()
 	done := make(chan struct{})

@@ -9,12 +9,14 @@ import (
 )
 
 var (
+	// secretName matches variable names that usually hold a secret.
 	secretName = regexp.MustCompile(`(?i)(token|secret|password|passwd|credentials?|(api|access|private|secret)_?key)$`)
 
+	// passwordInURL matches the credentials in a URL like postgres://user:password@host, and captures the password.
 	passwordInURL = regexp.MustCompile(`://[^/@:]*:([^/@]+)@`)
 
-	// harmlessValue matches values that aren't secrets even if the variable is named like one: a tokenizer's special
-	// token, the path of a key file, or a reference to a template variable.
+	// harmlessValue matches values that aren't secrets even if the variable is named like one: a language model's
+	// special token (EOS_TOKEN=</s>), the path of a key file, or a reference to a template variable.
 	harmlessValue = regexp.MustCompile(
 		`^[<\[].*[>\]]$|^[~.]*/[\w./-]*\.\w+$|^[\w./-]+\.(json|pem|key|txt|toml|ya?ml)$|\$\{\w+\}`)
 )
@@ -29,8 +31,9 @@ func IsSecretVariable(text string) bool {
 	return passwordInURL.MatchString(text)
 }
 
-// EnvSecrets finds credentials in plain environment variables, and returns them keyed by variable name. People who are
-// used to Docker pass them with --env and --env-file. Since this is a guess, it skips values that could be in any file.
+// EnvSecrets finds likely credentials in ordinary environment variables, and returns them keyed by variable name.
+// People who are used to Docker pass credentials with --env and --env-file instead of storing them as secrets. Because
+// this is only a guess, EnvSecrets skips values that are common enough to appear in unrelated files.
 func EnvSecrets(env []process.EnvVar) map[string][]string {
 	found := map[string][]string{}
 	for _, v := range env {

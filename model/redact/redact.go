@@ -21,7 +21,8 @@ func Error(err error, secrets map[string]model.Secret) error {
 	return &redactedError{text: text, err: err}
 }
 
-// redactedError matches the original error in errors.Is, but doesn't unwrap to it.
+// redactedError matches the original error in errors.Is. It has no Unwrap method, which would expose the secrets in the
+// original message.
 type redactedError struct {
 	text string
 	err  error
@@ -34,7 +35,7 @@ func (e *redactedError) Is(target error) bool { return errors.Is(e.err, target) 
 func Text(text string, secrets map[string]model.Secret) string {
 	var pairs []string
 	for _, form := range formsOf(secrets) {
-		pairs = append(pairs, form, model.Secret{}.String())
+		pairs = append(pairs, form, model.Secret{}.String()) // any Secret prints as "[redacted]"
 	}
 	return strings.NewReplacer(pairs...).Replace(text)
 }
@@ -48,11 +49,11 @@ const minLineBytes = 12
 // front of each line.
 func formsOf(secrets map[string]model.Secret) (forms []string) {
 	for _, secret := range secrets {
-		// The runtime may have trimmed the whitespace from a secret that came at the end of its message.
+		// If a secret comes at the end of an error message, its whitespace may have been trimmed.
 		if plain := strings.TrimSpace(secret.Reveal()); plain != "" {
 			forms = append(forms, quotedForms(plain)...)
 		}
-		forms = append(forms, secretscan.Forms(secret.Reveal())...)
+		forms = append(forms, secretscan.Forms(secret.Reveal())...) // adds common encodings
 		for line := range strings.Lines(secret.Reveal()) {
 			line = strings.TrimSpace(line)
 			if len(line) >= minLineBytes {
@@ -71,10 +72,11 @@ func longestFirst(x, y string) int { return len(y) - len(x) }
 func quotedForms(plain string) []string {
 	forms := []string{plain}
 	for range 2 {
+		// Each round quotes all the forms found so far. The loop doesn't visit the ones that it appends.
 		for _, form := range forms {
 			for _, quote := range []func(string) string{strconv.Quote, strconv.QuoteToASCII, quoteJSON} {
 				quoted := quote(form)
-				forms = append(forms, quoted[1:len(quoted)-1])
+				forms = append(forms, quoted[1:len(quoted)-1]) // without the surrounding quotes
 			}
 		}
 		slices.Sort(forms)

@@ -11,17 +11,18 @@ import (
 // could be the start of a secret, so following a log isn't delayed.
 type Writer struct {
 	to    io.Writer
-	forms [256][]string // indexed by first byte, and sorted longest first
-	mask  func(size int) string
-	rest  string // buffered bytes that could be the start of a secret
+	forms [256][]string         // the strings to replace, indexed by first byte and sorted longest first
+	mask  func(size int) string // returns the replacement for a secret of the given length
+	rest  string                // buffered bytes that could be the start of a secret
 }
 
-// NewWriter returns a Writer that writes to the given writer. Close it once the stream is complete.
+// NewWriter returns a Writer that replaces secrets with "[redacted]". Close it at the end of the stream.
 func NewWriter(to io.Writer, secrets map[string]model.Secret) *Writer {
 	mask := func(int) string { return model.Secret{}.String() }
 	return newWriter(to, formsOf(secrets), mask)
 }
 
+// newWriter returns a Writer that replaces each of forms, which must be sorted longest first, with the result of mask.
 func newWriter(to io.Writer, forms []string, mask func(size int) string) *Writer {
 	w := &Writer{to: to, mask: mask}
 	for _, form := range forms {
@@ -64,8 +65,8 @@ func (w *Writer) replace(text string, atEOF bool) error {
 	return err
 }
 
-// match returns the length of the secret that text starts with, or 0 if there is none. undecided is true if it takes
-// more input to tell.
+// match returns the length of the secret that text starts with, or 0 if there is none. undecided is true if text is
+// only the beginning of a secret so far, so that the answer depends on the next write.
 func (w *Writer) match(text string, atEOF bool) (size int, undecided bool) {
 	for _, form := range w.forms[text[0]] {
 		if strings.HasPrefix(text, form) {

@@ -1,4 +1,5 @@
-// Package snapshotfile defines the snapshot file format. It can validate a file without decoding the state.
+// Package snapshotfile defines the format of a snapshot file, which holds a copy of the cluster's state. It can
+// validate a file without decoding the state.
 package snapshotfile
 
 import (
@@ -57,9 +58,11 @@ func Open(r io.Reader) (*Reader, error) {
 	case len(start) == 0:
 		return nil, Errorf("file is empty")
 	case !strings.HasPrefix(FileType, string(start)):
+		// A file that ends partway through FileType doesn't get here. It's reported as truncated below.
 		return nil, Errorf("not a berth snapshot (starts with %.20q)", start)
 	}
 
+	// Read the file type, header and checksum lines. Check the format first, since it determines what follows.
 	var lines [3][]byte
 	for i := range lines {
 		line, err := s.readLine()
@@ -89,6 +92,7 @@ func Errorf(format string, args ...any) *model.Error {
 	return model.Errorf(model.CodeInvalid, "invalid snapshot file: "+format, args...)
 }
 
+// readLine returns a copy of the next header line, including its newline.
 func (s *Reader) readLine() ([]byte, error) {
 	line, err := s.from.ReadSlice('\n')
 	switch {
@@ -120,6 +124,7 @@ func (s *Reader) Read(p []byte) (int, error) {
 		return n, err
 	}
 
+	// The file has ended.
 	if s.read < s.Header.Bytes {
 		return n, Errorf("truncated after %d of %d bytes", s.read, s.Header.Bytes).
 			Advise("Try another copy of the file")

@@ -17,8 +17,11 @@ import (
 	"berth/model/process"
 )
 
+// This file is the client side of a stream. Exec runs a process in a container and Connection forwards one of its
+// ports, each over a WebSocket that Dial has opened. The other end is handled by Serve.
+
 // Dial opens a WebSocket. If the server rejects the handshake, Dial passes the complete response to readRefusal and
-// returns the result as refusal.
+// returns the result as refusal. Any other failure, such as a network error, is returned as err.
 func Dial(
 	ctx context.Context, transport http.RoundTripper, address string, header http.Header,
 	readRefusal func(*http.Response) error,
@@ -38,8 +41,8 @@ func Dial(
 	return ws, nil, err
 }
 
-// handshake is an http.RoundTripper that captures the server's complete response to a rejected handshake. The
-// WebSocket library returns only the first few bytes of it.
+// handshake is an http.RoundTripper that captures the server's complete response to a rejected handshake, because the
+// WebSocket library returns only the first few bytes of the body. If the handshake succeeds, it sets up coalesceWrites.
 type handshake struct {
 	next        http.RoundTripper
 	readRefusal func(*http.Response) error
@@ -81,6 +84,7 @@ func Exec(
 		return 0, sessionError(ctx, err)
 	}
 
+	// The output has ended, so the End frame with the exit code should have arrived.
 	if end.Load() == nil {
 		return 0, sessionError(ctx, s.Err())
 	}
@@ -110,8 +114,8 @@ func sendInput(s *Session, stdin io.Reader) {
 	_ = s.CloseWrite()
 }
 
-// input reads a process's stdin, and interrupts the session if that fails. Otherwise the process would either wait for
-// more input forever, or take partial input for complete.
+// input wraps the local stdin, and interrupts the session if reading fails. Otherwise the remote process would either
+// wait forever for more input, or mistake partial input for all of it.
 type input struct {
 	session *Session
 	stdin   io.Reader
@@ -131,6 +135,7 @@ func (in *input) Read(p []byte) (int, error) {
 	return n, err
 }
 
+// sendSizes forwards changes of the terminal's size until sizes is closed or the session ends.
 func sendSizes(s *Session, sizes <-chan process.TerminalSize) {
 	for {
 		select {
@@ -147,6 +152,7 @@ func sendSizes(s *Session, sizes <-chan process.TerminalSize) {
 	}
 }
 
+// receiveOutput copies the process's stdout and stderr to streams, and returns when both have ended.
 func receiveOutput(s *Session, streams process.ExecStreams) error {
 	var copies errgroup.Group
 	outputs := map[Channel]io.Writer{Stdout: streams.Stdout, Stderr: streams.Stderr}
@@ -168,6 +174,7 @@ func receiveOutput(s *Session, streams process.ExecStreams) error {
 // receivedEnd holds the peer's End frame, or nil until that arrives.
 type receivedEnd struct{ atomic.Pointer[End] }
 
+// onFrame is a Config.OnFrame callback that stores the End frame and ignores all others.
 func (e *receivedEnd) onFrame(c Channel, content []byte) {
 	if c != Ended {
 		return
@@ -208,6 +215,7 @@ func Connection(ws *websocket.Conn) model.Stream {
 	return c
 }
 
+// connection implements model.Stream on a session's Data channel.
 type connection struct {
 	io.Writer
 	session *Session
@@ -226,7 +234,7 @@ func (c *connection) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// WriteTo, like ReadFrom, exists to make io.Copy faster.
+// WriteTo lets io.Copy write straight from the session's buffer.
 func (c *connection) WriteTo(w io.Writer) (int64, error) {
 	n, err := io.Copy(w, c.reader)
 	if err != nil {
@@ -235,6 +243,7 @@ func (c *connection) WriteTo(w io.Writer) (int64, error) {
 	return n, c.end.err()
 }
 
+// ReadFrom lets io.Copy read straight into the session's frames.
 func (c *connection) ReadFrom(r io.Reader) (int64, error) { return io.Copy(c.Writer, r) }
 
 func (c *connection) CloseWrite() error { return c.session.CloseWrite() }

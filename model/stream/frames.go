@@ -8,6 +8,9 @@ import (
 	"sync"
 )
 
+// This file works with raw WebSocket frames, below the level of the WebSocket library. Relay needs that to inspect and
+// inject frames, and clients need it to combine the library's small writes.
+
 // The possible first bytes of the WebSocket frames that a Session sends. Every message is a single frame, so they all
 // have the FIN bit set (RFC 6455, section 5.2).
 const (
@@ -25,7 +28,8 @@ const (
 	length64 = 127
 )
 
-// appendFrame appends an unmasked frame. content must be at most 65535 bytes long.
+// appendFrame appends an unmasked frame to dst. firstByte is one of the final constants, such as finalBinary. content
+// must be at most 65535 bytes long.
 func appendFrame(to []byte, first byte, content []byte) []byte {
 	if len(content) < length16 {
 		to = append(to, first, byte(len(content)))
@@ -36,8 +40,8 @@ func appendFrame(to []byte, first byte, content []byte) []byte {
 	return append(to, content...)
 }
 
-// frameSizes returns the sizes of the header, not counting any mask, and of the payload of the frame that p starts
-// with (RFC 6455, section 5.2). content is 0 until p contains the whole header.
+// frameSizes returns the header size and payload size of the frame at the start of p (RFC 6455, section 5.2). The
+// header size doesn't include any masking key. If p doesn't contain the whole header yet, content is 0.
 func frameSizes(p []byte) (header, content int) {
 	header = 2
 	if len(p) < header {
@@ -66,7 +70,7 @@ func frameSizes(p []byte) (header, content int) {
 // frames in 4 KiB pieces and writes each piece separately, which would make sending slower than receiving.
 //
 // response is the response to the opening handshake. Every message must be a single frame, as sent by
-// websocket.Conn.Write, because the library can put several frames of a longer message in the same piece.
+// websocket.Conn.Write. If a message had several frames, the library could put more than one in the same piece.
 func coalesceWrites(response *http.Response) {
 	conn, ok := response.Body.(io.ReadWriteCloser)
 	if ok && response.StatusCode == http.StatusSwitchingProtocols {
@@ -88,7 +92,7 @@ const (
 )
 
 var piecesPool = sync.Pool{New: func() any {
-	pieces := make([]byte, 0, maxHeader+1+maxFrame)
+	pieces := make([]byte, 0, maxHeader+1+maxFrame) // the 1 is for the channel byte
 	return &pieces
 }}
 
@@ -112,6 +116,7 @@ func (w *frameWriter) Write(p []byte) (int, error) {
 		return len(p), nil
 	}
 
+	// The frame is complete. Send it and release the buffer.
 	_, err := w.ReadWriteCloser.Write(*w.pieces)
 	*w.pieces = (*w.pieces)[:0]
 	piecesPool.Put(w.pieces)

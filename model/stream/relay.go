@@ -19,12 +19,12 @@ import (
 // endTimeout is how long a client gets to receive the last bytes of a stream that the server is closing.
 const endTimeout = 2 * time.Second
 
-// Relay copies bytes between a client and a node that have completed a WebSocket handshake, until either one
-// disconnects or ctx is done. It then closes both connections. If the node didn't close the WebSocket cleanly, the
-// client gets a final End message with the reason.
+// Relay runs on a server, between a client and the node that hosts the client's container. It copies bytes in both
+// directions, starting after the WebSocket handshake, until either side disconnects or ctx is done. It then closes both
+// connections. If the node didn't close the WebSocket cleanly, the client receives a final End message with the reason.
 //
-// The client's bytes are read from fromClient. The node isn't trusted, so the client gets only frames of the types and
-// sizes that this package's protocol allows.
+// The client's bytes are read from fromClient instead of client. The node isn't trusted, so Relay stops if it sends a
+// frame with a type or size that this package's protocol doesn't allow.
 func Relay(ctx context.Context, client net.Conn, fromClient io.Reader, node io.ReadWriteCloser) {
 	var receiving sync.WaitGroup
 	defer receiving.Wait()
@@ -47,6 +47,7 @@ func Relay(ctx context.Context, client net.Conn, fromClient io.Reader, node io.R
 		_, _ = io.Copy(io.Discard, fromClient)
 	})
 
+	// Copy from the node to the client.
 	frames := &frameScanner{}
 	err := frames.copy(client, node)
 

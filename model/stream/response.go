@@ -13,12 +13,12 @@ import (
 	"berth/model/oci"
 )
 
-// errorTrailer is the HTTP trailer that reports an error that occurs after a response has started. Its value is a
-// model.Error as JSON, quoted as ASCII because HTTP headers require that.
+// errorTrailer is the HTTP trailer for an error that occurs after the status has been sent. Its value is a model.Error
+// encoded as JSON and then quoted, because HTTP headers must be ASCII.
 const errorTrailer = "X-Berth-Error"
 
-// Response writes a streaming HTTP response. The header is sent with the first byte, so until then the handler can
-// still respond with an error. Its methods are safe for concurrent use.
+// Response writes a streaming HTTP response. The header isn't sent until the first write, so until then the handler can
+// still respond with an error status. Later errors are sent in a trailer. Its methods are safe for concurrent use.
 type Response struct {
 	Writer      http.ResponseWriter
 	ContentType string
@@ -44,6 +44,7 @@ func (r *Response) HasStarted() bool {
 	return r.started
 }
 
+// sendHeader sends the header unless it has already been sent. r.mu must be held.
 func (r *Response) sendHeader() {
 	if r.started {
 		return

@@ -16,6 +16,9 @@ import (
 	"berth/model/process"
 )
 
+// This file is the server side of a stream. It connects a client's WebSocket to a process or a port in a container.
+// Containers are identified by the ID of their run.
+
 // Node runs processes and opens connections in a node's containers.
 type Node interface {
 	Exec(ctx context.Context, run string, spec process.ExecSpec, streams process.ExecStreams) (code int, err error)
@@ -27,7 +30,7 @@ type Target struct {
 	Run string
 	// Port is the port to connect to. If it's 0, the target is a process that the client's first message describes.
 	Port int
-	Use  model.PortUse
+	Use  model.PortUse // when the connection counts as activity for the idle timeout
 	// Terminal, if set, names a terminal in which the process keeps running after the client disconnects.
 	Terminal string
 }
@@ -39,8 +42,8 @@ type RemoteNode interface {
 }
 
 // Serve handles a WebSocket request from a client that uses Exec or Connection, and returns when the stream is over.
-// If the request's context is canceled, the client gets context.Cause as the error. If Serve returns an error, nothing
-// has been sent to the client.
+// If the request's context is canceled, the client receives context.Cause as the error. If Serve returns an error,
+// nothing has been sent to the client.
 func Serve(w http.ResponseWriter, r *http.Request, node Node, to Target) error {
 	if remote, ok := node.(RemoteNode); ok {
 		return remote.ServeStream(w, r, to)
@@ -55,6 +58,7 @@ func Serve(w http.ResponseWriter, r *http.Request, node Node, to Target) error {
 		return nil
 	}
 
+	// Dial before accepting the WebSocket, so that a failure can be reported as an ordinary HTTP error.
 	conn, err := node.Dial(r.Context(), to.Run, to.Port, to.Use)
 	if err != nil {
 		return err
@@ -72,7 +76,7 @@ func Serve(w http.ResponseWriter, r *http.Request, node Node, to Target) error {
 // serveExec runs the process that the client describes. The process is killed when ctx is done or the client
 // disconnects.
 func serveExec(ctx context.Context, ws *websocket.Conn, node Node, to Target) {
-	// Even if the spec is invalid, it takes a session to send the error back.
+	// specErr is checked further down, because reporting it to the client requires a session.
 	spec, specErr := readSpec(ctx, ws)
 	if to.Terminal != "" {
 		spec = spec.InKeptTerminal(to.Terminal)
@@ -102,14 +106,16 @@ func serveExec(ctx context.Context, ws *websocket.Conn, node Node, to Target) {
 	sendEnd(ctx, s, code, err)
 }
 
-// sendEnd sends the client the result of its process or connection.
+// sendEnd sends the client the result of its process or connection. code is the exit code, or 0 if there is none.
 func sendEnd(ctx context.Context, s *Session, code int, err error) {
 	end := End{Code: code, Error: errorFor(ctx, err)}
 	_ = s.SendJSON(Ended, end) // fails only if the client is gone
 }
 
+// specTimeout is how long a client has to send its first message.
 const specTimeout = 10 * time.Second
 
+// readSpec reads the client's first message, which describes the process to run.
 func readSpec(ctx context.Context, ws *websocket.Conn) (spec process.ExecSpec, err error) {
 	ctx, cancel := context.WithTimeout(ctx, specTimeout)
 	defer cancel()
@@ -138,7 +144,8 @@ func serveConnection(ctx context.Context, ws *websocket.Conn, conn model.Stream)
 	sendEnd(ctx, s, 0, err)
 }
 
-// errorFor converts a stream's error for sending to the client. If ctx is done, the client gets its cause instead.
+// errorFor converts a stream's error for sending to the client. If the stream failed and ctx is done, it returns the
+// cause of ctx instead.
 func errorFor(ctx context.Context, err error) *model.Error {
 	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
@@ -149,7 +156,8 @@ func errorFor(ctx context.Context, err error) *model.Error {
 var errClientGone = errors.New("client disconnected")
 
 // withSession returns a context that's canceled when ctx is done or the session ends. From then on, all reads and
-// writes on the session fail, so that a client that isn't reading can't hold up a shutdown.
+// writes on the session fail, so that a client that isn't reading can't hold up a shutdown. Calling the returned
+// function cancels the context without interrupting the session.
 func (s *Session) withSession(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
@@ -178,6 +186,7 @@ func onResize(resize chan process.TerminalSize, c Channel, content []byte) {
 		return
 	}
 
+	// Discard the previous size if it's still unread.
 	select {
 	case <-resize:
 	default:
@@ -194,6 +203,7 @@ func copyBoth(ctx context.Context, conn model.Stream, s *Session) error {
 	stop := context.AfterFunc(ctx, func() { abort(context.Cause(ctx)) })
 	defer stop()
 
+	// copyAll copies one direction to its end, and then passes the EOF along with closeWrite.
 	copyAll := func(to io.Writer, from io.Reader, closeWrite func() error) error {
 		if _, err := io.Copy(to, from); err != nil {
 			abort(err)

@@ -1,6 +1,8 @@
-// Package stream multiplexes process I/O or a connection over one WebSocket. Each binary message is a frame: a channel
-// byte followed by the payload. Channels have HTTP/2-style flow control windows, so a slow reader on one doesn't block
-// other channels or pings.
+// Package stream multiplexes a process's I/O or a forwarded connection over one WebSocket. Each binary message is a
+// frame: a channel byte followed by the payload.
+//
+// The channels that carry a byte stream, such as Stdout, have HTTP/2-style flow control windows, so a slow reader on
+// one doesn't block other channels or pings. The remaining channels carry individual control messages, such as Resize.
 package stream
 
 import (
@@ -19,7 +21,7 @@ import (
 	"berth/model"
 )
 
-// Channel is the kind of a frame.
+// Channel identifies the byte stream or the kind of control message that a frame belongs to.
 type Channel byte
 
 // The channels. The numbers are part of the API.
@@ -28,7 +30,7 @@ const (
 	Stdout       Channel = 1
 	Stderr       Channel = 2
 	Resize       Channel = 3 // a process.TerminalSize as JSON
-	EndOfInput   Channel = 4 // an empty frame that marks the end of channel 0
+	EndOfInput   Channel = 4 // an empty frame that marks the end of Stdin or Data
 	Ended        Channel = 5 // the server's last frame, an End as JSON
 	WindowUpdate Channel = 6 // a channel byte, then the bytes read since the last update as a big-endian uint32
 
@@ -47,8 +49,7 @@ const (
 	maxMessage = 1 << 20   // the largest message that's accepted, enough for a command and its environment
 )
 
-// End is the result of a process or a connection. Code is the exit code of the process if Error
-// is nil.
+// End is the result of a process or a connection. If Error is nil, Code is the process's exit code.
 type End struct {
 	Code  int          `json:"code"`
 	Error *model.Error `json:"error,omitempty"`
@@ -72,7 +73,7 @@ type Session struct {
 	onFrame   func(Channel, []byte)
 	receiving map[Channel]*receiveWindow
 	sending   map[Channel]*sendWindow
-	tasks     sync.WaitGroup
+	tasks     sync.WaitGroup // the goroutines that read frames and send pings
 
 	frameMu sync.Mutex // guards frame
 	frame   []byte     // buffer reused by Send
@@ -109,8 +110,8 @@ func New(ws *websocket.Conn, c Config) *Session {
 	return s
 }
 
-// Done returns a channel that is closed when nothing more can be sent: the peer is gone or has
-// ended the session, or Close was called.
+// Done returns a channel that's closed when nothing more can be sent, because the peer is gone, the peer has ended the
+// session, or Close was called.
 func (s *Session) Done() <-chan struct{} { return s.ended }
 
 // Err waits for the session to end and returns the reason, or nil if the peer closed the WebSocket normally.
@@ -170,6 +171,7 @@ func (s *Session) readFrames() {
 		s.finish(fmt.Errorf("%w: %v", ErrBroken, err))
 	}
 
+	// If the connection is still open at this point, the peer must have sent an invalid frame.
 	_ = s.ws.Close(websocket.StatusPolicyViolation, "") // fails if the connection is broken
 }
 
@@ -206,7 +208,7 @@ func (s *Session) readFrame() error {
 func (s *Session) handleFrame(c Channel, content []byte) error {
 	switch {
 	case c == EndOfInput && s.receiving[Data] != nil:
-		s.receiving[Data].close(nil)
+		s.receiving[Data].close(nil) // the reader sees io.EOF after the buffered bytes
 	case c == WindowUpdate:
 		return s.handleWindowUpdate(content)
 	default:
@@ -224,6 +226,7 @@ func (s *Session) handleFrame(c Channel, content []byte) error {
 	return nil
 }
 
+// handleWindowUpdate lets a channel's Writer send as many additional bytes as the peer has granted.
 func (s *Session) handleWindowUpdate(content []byte) error {
 	const size = 1 + 4 // a channel byte and a uint32
 	if len(content) != size || s.sending[Channel(content[0])] == nil {
@@ -285,7 +288,7 @@ func (s *Session) SendJSON(c Channel, v any) error {
 	return s.Send(c, content)
 }
 
-// CloseWrite tells the peer that nothing more will be sent on channel 0.
+// CloseWrite tells the peer that nothing more will be sent on Stdin or Data.
 func (s *Session) CloseWrite() error { return s.Send(EndOfInput, nil) }
 
 // Writer returns the writer of a channel in Config.Send. Write blocks while the window is full.

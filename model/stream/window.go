@@ -9,7 +9,8 @@ import (
 )
 
 // Each channel of a Session has flow control as in HTTP/2. The sender may send only as many bytes as its sendWindow has
-// left. The receiver buffers them in a receiveWindow, and gives credit back (WindowUpdate) as they are read.
+// left. The receiver buffers those bytes in a receiveWindow. As they're read, it sends the sender credit, which is
+// permission to send that many more bytes, in a WindowUpdate frame.
 
 // block is a pooled buffer. It holds either unread bytes, or a frame's channel byte and up to blockSize of payload.
 type block [1 + blockSize]byte
@@ -27,15 +28,15 @@ const maxExtraWindows = 128 << 20
 // receiveWindow buffers up to size unread bytes of a channel. The session fills it, and a single reader drains it.
 type receiveWindow struct {
 	mu             sync.Mutex
-	wake           sync.Cond
-	size           int
+	wake           sync.Cond // signaled when bytes arrive or the window is closed
+	size           int       // current window size in bytes
 	blocks         []*block
-	start, end     int // the unread bytes run from start in the first block to end in the last
-	unread         int
-	unacknowledged int  // bytes read since the last WindowUpdate
-	filling        bool // fill is writing to the last block, past end
-	ended          bool
-	err            error // returned after the last byte, in place of io.EOF if it's set
+	start, end     int   // the unread bytes run from start in the first block to end in the last
+	unread         int   // number of buffered bytes
+	unacknowledged int   // bytes read since the last WindowUpdate
+	filling        bool  // fill is writing to the last block, past end
+	ended          bool  // close has been called
+	err            error // if set, returned instead of io.EOF after the last byte
 }
 
 func newReceiveWindow() *receiveWindow {
@@ -61,7 +62,8 @@ func (w *receiveWindow) fill(r io.Reader) error {
 	}
 }
 
-// space returns the free part of the last block, adding a block if necessary.
+// space returns the free part of the last block, adding a block if necessary. The caller writes to it without holding
+// the lock, so space sets filling to keep the block from being freed until stopFilling is called.
 func (w *receiveWindow) space() []byte {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -73,7 +75,7 @@ func (w *receiveWindow) space() []byte {
 	return w.blocks[len(w.blocks)-1][w.end:blockSize]
 }
 
-// add makes the n bytes that fill has just written available to the reader.
+// add makes the n bytes that fill has just written available to the reader. They're dropped if the window is closed.
 func (w *receiveWindow) add(n int) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -95,7 +97,7 @@ func (w *receiveWindow) stopFilling() {
 	w.freeBlocks()
 }
 
-// freeBlocks returns fully read blocks to the pool, so that an idle channel uses no memory.
+// freeBlocks returns fully read blocks to the pool, so that an idle channel uses no memory. w.mu must be held.
 func (w *receiveWindow) freeBlocks() {
 	for len(w.blocks) > 0 {
 		inUse := w.start < blockSize
@@ -127,14 +129,15 @@ func (w *receiveWindow) next() ([]byte, error) {
 		return nil, cmp.Or(w.err, io.EOF)
 	}
 
-	if w.start == blockSize { // fill was using the block when its last byte was read
+	// The first block may be fully read but not yet freed, if fill was still using it when its last byte was read.
+	if w.start == blockSize {
 		w.freeBlocks()
 	}
 	return w.blocks[0][w.start:min(blockSize, w.start+w.unread)], nil
 }
 
-// advance consumes the first n bytes. If it returns a nonzero credit, which happens a few times per window, the caller
-// must send that to the peer in a WindowUpdate.
+// advance consumes the first n bytes. If it returns a nonzero credit, the caller must send that credit to the peer in a
+// WindowUpdate.
 func (w *receiveWindow) advance(n int) (credit int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -143,6 +146,7 @@ func (w *receiveWindow) advance(n int) (credit int) {
 	w.unread -= n
 	w.freeBlocks()
 
+	// To limit the number of updates, hold the credit back until it amounts to a quarter of the window.
 	w.unacknowledged += n
 	if w.unacknowledged < w.size/4 || w.ended {
 		return 0
@@ -154,7 +158,7 @@ func (w *receiveWindow) advance(n int) (credit int) {
 }
 
 // grow doubles the window if the reader is keeping up with the sender, because a small window limits throughput on a
-// high-latency connection. It returns the number of bytes added.
+// high-latency connection. It returns the number of bytes added. w.mu must be held.
 func (w *receiveWindow) grow() int {
 	more := w.size
 	if w.unread > 0 || w.size+more > MaxWindow {
@@ -169,6 +173,8 @@ func (w *receiveWindow) grow() int {
 	return more
 }
 
+// close stops accepting bytes. Once the reader has drained the buffer, it gets err, or io.EOF if err is nil. Only the
+// first call has any effect.
 func (w *receiveWindow) close(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -183,9 +189,9 @@ func (w *receiveWindow) close(err error) {
 // sendWindow counts how many bytes of a channel may still be sent.
 type sendWindow struct {
 	mu   sync.Mutex
-	wake sync.Cond
+	wake sync.Cond // signaled when left or err changes
 	left int
-	err  error
+	err  error // set by close
 }
 
 func newSendWindow() *sendWindow {
@@ -210,6 +216,7 @@ func (w *sendWindow) reserve(limit int) (int, error) {
 	return n, nil
 }
 
+// add allows n more bytes to be sent.
 func (w *sendWindow) add(n int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -217,6 +224,7 @@ func (w *sendWindow) add(n int) {
 	w.wake.Broadcast()
 }
 
+// close makes reserve fail with err, or with io.ErrClosedPipe if err is nil. The first error wins.
 func (w *sendWindow) close(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

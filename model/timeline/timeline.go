@@ -1,5 +1,7 @@
-// Package timeline defines the types for GET /timeline, which shows who used which GPU and when. A lane is one GPU on a
-// node, identified by its index.
+// Package timeline defines the types for GET /timeline, which shows who used which GPU and when.
+//
+// A timeline is a chart with one row, called a lane, for each GPU on a node. Time is divided into steps of equal
+// length, and a lane's load is the GPU's utilization in each step.
 package timeline
 
 import (
@@ -16,7 +18,7 @@ type Query struct {
 	Instance    string
 }
 
-// UnknownLoad is the load of a step that has no measurement. All other values are percentages.
+// UnknownLoad is the value in Lane.Load for a step that has no measurement. All other values are percentages.
 const UnknownLoad = 255
 
 // Timeline holds the runs, load and outages of GPUs over a period of time.
@@ -40,7 +42,7 @@ type NodeLanes struct {
 	Reservations []LaneReservation `json:"reservations" doc:"all current and future reservations, including those that start after the requested period"`
 }
 
-// Lane is one GPU's row in the timeline. MIG slices appear in the lane of their GPU.
+// Lane is one GPU's row in the timeline. If the GPU is partitioned with NVIDIA MIG, all of its slices share the lane.
 type Lane struct {
 	Index   int    `json:"index"`
 	UUID    string `json:"uuid,omitempty" doc:"GPU UUID; omitted if the node no longer has a GPU at this index"`
@@ -53,7 +55,7 @@ type Lane struct {
 	LoadMax []byte `json:"load_max,omitempty" doc:"highest utilization sampled in each step, encoded like load"`
 }
 
-// LaneRun is a run and the GPUs that it occupies.
+// LaneRun is a run (one start of an instance or job) and the GPUs that it occupies.
 type LaneRun struct {
 	GPUs          []int     `json:"gpus" doc:"GPU indexes, ascending"`
 	From          time.Time `json:"from" doc:"when the GPUs were allocated"`
