@@ -16,17 +16,17 @@ import (
 // Overlay copies the options that layer sets into dst, which is either a lower layer or the final options. Both
 // arguments must point to structs with the same fields in the same order, such as *RunSpec and *Spec. Slices, maps and
 // nested objects in dst are copied before they're changed, because they may be shared with the cluster state.
-func Overlay(below, layer any) {
-	overlay(reflect.ValueOf(below).Elem(), reflect.ValueOf(layer).Elem())
+func Overlay(dst, layer any) {
+	overlay(reflect.ValueOf(dst).Elem(), reflect.ValueOf(layer).Elem())
 }
 
-func overlay(below, layer reflect.Value) {
+func overlay(dst, layer reflect.Value) {
 	if spec, isSpec := layer.Addr().Interface().(*Spec); isSpec {
-		removeReplaced(below.Addr().Interface(), spec)
+		removeReplaced(dst.Addr().Interface(), spec)
 	}
 
 	for i, option := range layerTypes[layer.Type()] {
-		to := below.Field(i)
+		to := dst.Field(i)
 		from := layer.Field(i)
 		if isUnset(from) {
 			continue
@@ -46,8 +46,8 @@ func overlay(below, layer reflect.Value) {
 		case from.Kind() == reflect.Pointer && !bothPointers:
 			// An optional value is going into the final options, such as an *int64 into an int64.
 			setFinalOption(to, from.Elem(), option.Zero)
-		case from.Kind() == reflect.String && below.Type() != layer.Type():
-			// A string is going into the final options.
+		case from.Kind() == reflect.String && dst.Type() != layer.Type():
+			// The structs' types differ, so dst holds the final options and the string may need converting.
 			setFinalOption(to, from, option.Zero)
 		case from.Kind() == reflect.Slice && hasKeys(from.Type()):
 			to.Set(mergeLists(to, from))
@@ -66,7 +66,7 @@ type keyed interface {
 }
 
 // keyOf returns the item's key, or false if the item's type isn't keyed.
-func keyOf(item any) (key string, keyed bool) {
+func keyOf(item any) (key string, ok bool) {
 	switch v := item.(type) {
 	case process.EnvVar:
 		return v.Name, true
@@ -82,8 +82,8 @@ func keyOf(item any) (key string, keyed bool) {
 
 // hasKeys reports whether the elements of a slice type are keyed.
 func hasKeys(list reflect.Type) bool {
-	_, keyed := keyOf(reflect.Zero(list.Elem()).Interface())
-	return keyed
+	_, ok := keyOf(reflect.Zero(list.Elem()).Interface())
+	return ok
 }
 
 // isUnset reports whether a layer leaves an option unset, so that the value from the layer below applies.
@@ -96,8 +96,8 @@ func isUnset(v reflect.Value) bool {
 
 // setFinalOption copies a layer's value into a final option. Since "" means unset in a layer, a layer resets a string
 // option with a special word instead, such as "any". That word is zeroWord, and it becomes "" in the final options.
-func setFinalOption(to, from reflect.Value, zero string) {
-	if from.Kind() == reflect.String && from.String() == zero {
+func setFinalOption(to, from reflect.Value, zeroWord string) {
+	if from.Kind() == reflect.String && from.String() == zeroWord {
 		from = reflect.Zero(from.Type())
 	}
 	to.Set(from)
@@ -105,19 +105,19 @@ func setFinalOption(to, from reflect.Value, zero string) {
 
 // removeReplaced removes the options that conflict with layer from dst, which must be a *Spec or a *RunSpec. A new
 // entrypoint clears the command. A secret and an environment variable with the same name replace each other.
-func removeReplaced(below any, layer *Spec) {
+func removeReplaced(dst any, layer *Spec) {
 	var command *[]string
 	var env *[]process.EnvVar
 	var secrets *[]SecretRef
-	switch b := below.(type) {
+	switch spec := dst.(type) {
 	case *Spec:
-		command = &b.Command
-		env = &b.Env
-		secrets = &b.Secrets
+		command = &spec.Command
+		env = &spec.Env
+		secrets = &spec.Secrets
 	case *RunSpec:
-		command = &b.Command
-		env = &b.Env
-		secrets = &b.Secrets
+		command = &spec.Command
+		env = &spec.Env
+		secrets = &spec.Secrets
 	}
 
 	if len(layer.Entrypoint) > 0 {
@@ -144,14 +144,14 @@ func withoutKeys[T, O keyed](items []T, others []O) []T {
 // item with the same key. The order matters, because the first port serves the instance's web app.
 //
 // A port in layer that has no number is a special case: it only sets Publish on the existing port with the same name.
-func mergeLists(below, layer reflect.Value) reflect.Value {
-	merged := reflect.MakeSlice(layer.Type(), 0, below.Len()+layer.Len())
-	merged = reflect.AppendSlice(merged, below)
+func mergeLists(lower, layer reflect.Value) reflect.Value {
+	merged := reflect.MakeSlice(layer.Type(), 0, lower.Len()+layer.Len())
+	merged = reflect.AppendSlice(merged, lower)
 
 	// The lists in a request can be long, so use an index. Going backward makes the first of any duplicates win.
 	indexByKey := map[string]int{}
-	for i := below.Len() - 1; i >= 0; i-- {
-		key, _ := keyOf(below.Index(i).Interface())
+	for i := lower.Len() - 1; i >= 0; i-- {
+		key, _ := keyOf(lower.Index(i).Interface())
 		indexByKey[key] = i
 	}
 
@@ -180,9 +180,10 @@ func mergeLists(below, layer reflect.Value) reflect.Value {
 	return merged
 }
 
-func mergeMaps(below, layer reflect.Value) reflect.Value {
+// mergeMaps returns a new map with the entries from both lower and layer. If both have a key, layer's value wins.
+func mergeMaps(lower, layer reflect.Value) reflect.Value {
 	merged := reflect.MakeMap(layer.Type())
-	for _, m := range []reflect.Value{below, layer} {
+	for _, m := range []reflect.Value{lower, layer} {
 		for key, value := range m.Seq2() {
 			merged.SetMapIndex(key, value)
 		}

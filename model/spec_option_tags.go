@@ -25,9 +25,10 @@ type Option struct {
 	Value any      // a pointer to the layer's field, such as a **int64
 
 	// These hold the tags of the same names.
-	see, in     string
-	change      string
-	least, most int64
+	see         string // who can read the option: "members" of the workspace, or only the "owner"
+	in          string // the only layer that can set the option, or empty if any layer can
+	change      string // when an update takes effect, "always" or at the next "start"; empty if updates aren't allowed
+	least, most int64  // the allowed range of a nonzero number; most is 0 if there is no range
 }
 
 // layerTypes maps each layer type to its fields. A layer type is a struct that holds options, either directly or in
@@ -42,7 +43,7 @@ var layerTypes = readTags(
 
 // readTags returns the options of each type in the order of its fields.
 func readTags(layers ...any) map[reflect.Type][]Option {
-	all := map[reflect.Type][]Option{}
+	byType := map[reflect.Type][]Option{}
 	for _, layer := range layers {
 		t := reflect.TypeOf(layer)
 		for i := range t.NumField() {
@@ -66,10 +67,10 @@ func readTags(layers ...any) map[reflect.Type][]Option {
 			// A missing tag fails to parse, which leaves the bound at 0.
 			o.least, _ = strconv.ParseInt(tag.Get("least"), 10, 64)
 			o.most, _ = strconv.ParseInt(tag.Get("most"), 10, 64)
-			all[t] = append(all[t], o)
+			byType[t] = append(byType[t], o)
 		}
 	}
-	return all
+	return byType
 }
 
 // OptionsOf returns the options that have a flag, including those in nested structs. layer must point to one of the
@@ -136,12 +137,13 @@ func checkFields(v reflect.Value, prefix string) error {
 		}
 
 		name := prefix + o.Name
+		hasRange := o.most != 0
 		switch {
 		case layerTypes[field.Type()] != nil:
 			if err := checkFields(field, name+"."); err != nil {
 				return err
 			}
-		case o.most != 0 && (field.Int() < o.least || field.Int() > o.most):
+		case hasRange && (field.Int() < o.least || field.Int() > o.most):
 			return InvalidField(name, "%s", words.OutOfRange(name, field.Int(), o.least, o.most))
 		case o.Words != nil && !slices.Contains(o.Words, field.String()):
 			return InvalidField(name, "must be one of %s (got %.40q)", strings.Join(o.Words, ", "), field.String())
@@ -167,7 +169,8 @@ func checkKeys[T keyed](field string, items []T) error {
 func (s *Spec) checkLayer(layer string) error {
 	v := reflect.ValueOf(s).Elem()
 	for i, o := range layerTypes[v.Type()] {
-		if o.in != "" && o.in != layer && !v.Field(i).IsZero() {
+		allowed := o.in == "" || o.in == layer
+		if !allowed && !v.Field(i).IsZero() {
 			return InvalidField(o.Name, "can't be set in a %s", layer)
 		}
 	}

@@ -50,8 +50,8 @@ func (t *Template) validatePorts() error {
 		return InvalidField("probe.port", "is required when the template has no ports")
 	}
 
-	namesPort := slices.ContainsFunc(t.Ports, func(p Port) bool { return p.Name == probe.Port })
-	if probe.Port == "" || namesPort || placeholder.MatchString(probe.Port) {
+	isPortName := slices.ContainsFunc(t.Ports, func(p Port) bool { return p.Name == probe.Port })
+	if probe.Port == "" || isPortName || placeholder.MatchString(probe.Port) {
 		return nil
 	}
 	return validatePort("probe.port", probe.Port)
@@ -80,6 +80,10 @@ func (p *Port) validatePath() error {
 	return validateName("ports."+p.Name, p.Path, MaxText)
 }
 
+// onlyPublishes reports whether p is a request to publish the template's port of the same name, as opposed to the
+// definition of a new port.
+func (p *Port) onlyPublishes() bool { return p.Number == "" && p.Publish }
+
 // HasWebApp reports whether browsers can open the port.
 func (p *Port) HasWebApp() bool { return p.Protocol == "HTTP" || p.Protocol == "HTTPS" }
 
@@ -107,8 +111,8 @@ func validateRequestPorts(ports []Port) error {
 	}
 
 	for i, p := range ports {
-		if p.Number == "" && p.Publish {
-			continue // only publishes one of the template's ports
+		if p.onlyPublishes() {
+			continue
 		}
 
 		sameName := func(other Port) bool { return other.Name == p.Name && other.Number != "" }
@@ -137,7 +141,8 @@ func validateRequestPorts(ports []Port) error {
 // have been replaced.
 func (s *RunSpec) validatePorts() error {
 	for _, p := range s.Ports {
-		if p.Number == "" && p.Publish {
+		// Merging would have filled in the number if the template had a port with this name.
+		if p.onlyPublishes() {
 			return InvalidField("ports."+p.Name, "the template has no port with this name").
 				Advise("Specify a port number to publish")
 		}

@@ -30,14 +30,14 @@ func (i *Instance) PortsWithAccess(access map[string]string) (changed []Port, er
 	}
 
 	for _, p := range i.Spec.Ports {
-		opens := access[p.Name] == PortPublic || access[p.Number] == PortPublic
-		closes := access[p.Name] == PortOwner || access[p.Number] == PortOwner
-		if closes && p.Protocol == "SSH" {
+		makePublic := access[p.Name] == PortPublic || access[p.Number] == PortPublic
+		makePrivate := access[p.Name] == PortOwner || access[p.Number] == PortOwner
+		if makePrivate && p.Protocol == "SSH" {
 			return nil, Errorf(CodeInvalid,
 				"can't make port %s private: SSH ports are always published and require a key", p.Name)
 		}
-		if opens || closes {
-			p.Publish = !closes
+		if makePublic || makePrivate {
+			p.Publish = !makePrivate
 			changed = append(changed, p)
 		}
 	}
@@ -64,18 +64,18 @@ func equalExceptAccess(a, b []Port) bool {
 
 // portAccessChanges returns a Change for each port that's public in only one of have and want. Each Change is in the
 // syntax of the --access flag, such as port:web=public.
-func portAccessChanges(have, want *RunSpec) (all []Change) {
+func portAccessChanges(have, want *RunSpec) (changes []Change) {
 	public := have.PublicPorts()
 	for _, p := range want.Ports {
 		wasPublic := slices.Contains(public, p.Name)
 		switch {
 		case wasPublic && !p.Publish:
-			all = append(all, Change{Flag: "access", Item: "port:" + p.Name + "=" + PortOwner})
+			changes = append(changes, Change{Flag: "access", Item: "port:" + p.Name + "=" + PortOwner})
 		case !wasPublic && p.Publish:
-			all = append(all, Change{Flag: "access", Item: "port:" + p.Name + "=" + PortPublic})
+			changes = append(changes, Change{Flag: "access", Item: "port:" + p.Name + "=" + PortPublic})
 		}
 	}
-	return all
+	return changes
 }
 
 // ClosedPort returns the name of the port that a change makes private, if any.

@@ -55,13 +55,13 @@ func (t *Template) Render(
 	}
 
 	// Substitute the values. forNode is true for the strings in which the node will fill in secrets.
-	layer := t.mapTexts(func(_, text string, forNode bool) string {
+	rendered := t.mapTexts(func(_, text string, forNode bool) string {
 		if forNode {
 			return expandForNode(text, public, secrets)
 		}
 		return expandAll(withoutExec(text, public[CommandVariable]), public)
 	})
-	spec = layer.WithDefaults()
+	spec = rendered.WithDefaults()
 
 	// If the command line was left empty, let the image's default command run.
 	commandLine, declared := public[CommandVariable]
@@ -70,8 +70,10 @@ func (t *Template) Render(
 	}
 
 	spec.resolveProbe()
-	spec.addServiceDefaults(&layer)
-	if len(spec.Command) == 0 && slices.Equal(spec.Entrypoint, []string{""}) {
+	spec.addServiceDefaults(&rendered)
+
+	clearsEntrypoint := slices.Equal(spec.Entrypoint, []string{""})
+	if len(spec.Command) == 0 && clearsEntrypoint {
 		return spec, nil, nil, InvalidField("entrypoint", "a command is required when the entrypoint is empty")
 	}
 	return spec, public, secrets, spec.Validate()
@@ -84,8 +86,8 @@ var execOfCommand = regexp.MustCompile(`(?m)((?:^|[;&|]|\bthen|\belse)[ \t]*)exe
 
 // withoutExec turns "exec ${command}" in a template's shell script into "${command}" if the user's commandLine may
 // contain more than one command. Otherwise, "exec a && b" would skip b and still succeed.
-func withoutExec(script, line string) string {
-	if !strings.ContainsAny(line, ";&|\n") {
+func withoutExec(script, commandLine string) string {
+	if !strings.ContainsAny(commandLine, ";&|\n") {
 		return script
 	}
 	return execOfCommand.ReplaceAllString(script, "$1$2")

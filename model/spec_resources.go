@@ -53,7 +53,10 @@ const (
 	DefaultStorageMiB = 10 * 1024
 )
 
-// AtLeast returns a copy of r in which "auto" CPUs and memory are replaced by the least that a run can get.
+// milliPerWholeGPU is a whole GPU in the unit of GPUFraction.
+const milliPerWholeGPU = 1000
+
+// AtLeast returns a copy of r in which "auto" CPUs and memory are replaced by the minimum that any node would allocate.
 func (r *Resources) AtLeast() *Resources {
 	least := *r
 	least.CPUMilli = cmp.Or(r.CPUMilli, DefaultCPUMilli)
@@ -84,13 +87,13 @@ func (r *Resources) IsWithin(other *Resources) bool {
 	}
 
 	known := r.Known()
-	least := other.AtLeast()
+	otherMinimum := other.AtLeast()
 	return known.GPUCount <= other.GPUCount &&
 		known.MilliPerGPU() <= other.MilliPerGPU() &&
 		known.GPUMemoryMiB <= other.GPUMemoryMiB &&
 		known.StorageMiB <= other.StorageMiB &&
-		isNoLarger(known.CPUMilli, other.CPUMilli, least.CPUMilli) &&
-		isNoLarger(known.MemoryMiB, other.MemoryMiB, least.MemoryMiB) &&
+		isNoLarger(known.CPUMilli, other.CPUMilli, otherMinimum.CPUMilli) &&
+		isNoLarger(known.MemoryMiB, other.MemoryMiB, otherMinimum.MemoryMiB) &&
 		isNoStricter(known.GPUType, other.GPUType) &&
 		isNoStricter(known.GPUVendor, other.GPUVendor) &&
 		isNoStricter(known.NodeSelector, other.NodeSelector)
@@ -99,7 +102,7 @@ func (r *Resources) IsWithin(other *Resources) bool {
 // Validate checks that every resource is within its allowed range.
 func (r *Resources) Validate() error {
 	switch {
-	case r.GPUFraction < 0 || r.GPUFraction > 1000:
+	case r.GPUFraction < 0 || r.GPUFraction > milliPerWholeGPU:
 		return InvalidField("resources.gpu_fraction", "must be between 0.1%% and 100%% (got %s)",
 			words.Percent(int64(r.GPUFraction)))
 	case r.IsShared() && r.GPUCount != 1:
@@ -141,14 +144,14 @@ func validateSelector(text string) error {
 }
 
 // IsShared reports whether the request is for a fraction of a GPU.
-func (r *Resources) IsShared() bool { return r.GPUFraction > 0 && r.GPUFraction < 1000 }
+func (r *Resources) IsShared() bool { return r.GPUFraction > 0 && r.GPUFraction < milliPerWholeGPU }
 
 // MilliPerGPU returns the requested share of each device in thousandths.
 func (r *Resources) MilliPerGPU() int {
 	if r.IsShared() {
 		return r.GPUFraction
 	}
-	return 1000
+	return milliPerWholeGPU
 }
 
 // WithDefaults returns the final resources. The request overrides the template, and the template overrides the

@@ -146,34 +146,36 @@ func (s *Spec) variableUses() (uses []variableUse) {
 // mapTexts returns a copy of the spec with replace applied to every string that can contain template variables. field
 // is the string's name in error messages. forNode is true for the strings in which the node later fills in secrets.
 func (s *Spec) mapTexts(replace func(field, text string, forNode bool) string) Spec {
+	const forNode, serverOnly = true, false
+
 	mapped := *s
-	mapped.Image = replace("image", s.Image, false)
+	mapped.Image = replace("image", s.Image, serverOnly)
 
 	mapped.Entrypoint = slices.Clone(s.Entrypoint)
 	for i, arg := range s.Entrypoint {
-		mapped.Entrypoint[i] = replace("entrypoint", arg, false)
+		mapped.Entrypoint[i] = replace("entrypoint", arg, serverOnly)
 	}
 
 	mapped.Command = slices.Clone(s.Command)
 	for i, arg := range s.Command {
-		mapped.Command[i] = replace("command", arg, false)
+		mapped.Command[i] = replace("command", arg, serverOnly)
 	}
 
 	mapped.Env = slices.Clone(s.Env)
 	for i, e := range s.Env {
-		mapped.Env[i].Value = replace("env."+e.Name, e.Value, true)
+		mapped.Env[i].Value = replace("env."+e.Name, e.Value, forNode)
 	}
 
 	mapped.Ports = slices.Clone(s.Ports)
 	for i, p := range s.Ports {
-		mapped.Ports[i].Path = replace("ports."+p.Name, p.Path, true)
-		mapped.Ports[i].Number = replace("ports."+p.Name, p.Number, false)
+		mapped.Ports[i].Path = replace("ports."+p.Name, p.Path, forNode)
+		mapped.Ports[i].Number = replace("ports."+p.Name, p.Number, serverOnly)
 	}
 
 	if s.Probe != nil {
 		probe := *s.Probe
-		probe.HTTPPath = replace("probe.http_path", probe.HTTPPath, true)
-		probe.Port = replace("probe.port", probe.Port, false)
+		probe.HTTPPath = replace("probe.http_path", probe.HTTPPath, forNode)
+		probe.Port = replace("probe.port", probe.Port, serverOnly)
 		mapped.Probe = &probe
 	}
 	return mapped

@@ -37,8 +37,8 @@ func validateNotID(field, name string) error {
 
 // ValidateLabel checks that s is a DNS label of at most maxLength characters: lowercase letters and digits, with
 // hyphens allowed in between. Labels are used as object names, so s also must not look like an ID.
-func ValidateLabel(field, s string, longest int) error {
-	return validateWord(field, s, longest, "-", "lowercase letters, digits and hyphens")
+func ValidateLabel(field, s string, maxLength int) error {
+	return validateWord(field, s, maxLength, "-", "lowercase letters, digits and hyphens")
 }
 
 // ValidateSlug checks a workspace slug, which is like a DNS label but can also contain underscores.
@@ -48,12 +48,12 @@ func ValidateSlug(slug string) error {
 
 // validateWord checks that s consists of lowercase letters and digits, with separators allowed in between. allowed
 // describes those characters for the error message.
-func validateWord(field, s string, longest int, separators, allowed string) error {
+func validateWord(field, s string, maxLength int, separators, allowed string) error {
 	switch {
 	case s == "":
 		return InvalidField(field, "is required")
-	case len(s) > longest:
-		return InvalidField(field, "too long (%d characters, max %d)", len(s), longest)
+	case len(s) > maxLength:
+		return InvalidField(field, "too long (%d characters, max %d)", len(s), maxLength)
 	case strings.Trim(s, separators) != s:
 		return InvalidField(field, "%q must start and end with a letter or digit", s)
 	case strings.Trim(s, "abcdefghijklmnopqrstuvwxyz0123456789"+separators) != "":

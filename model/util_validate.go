@@ -10,10 +10,10 @@ import (
 
 // validateText checks the length of s in bytes. It also rejects NUL bytes, which can't appear in file names or process
 // arguments.
-func validateText(field, s string, longest int) error {
+func validateText(field, s string, maxBytes int) error {
 	switch {
-	case len(s) > longest:
-		return InvalidField(field, "too long (%d bytes, max %d)", len(s), longest)
+	case len(s) > maxBytes:
+		return InvalidField(field, "too long (%d bytes, max %d)", len(s), maxBytes)
 	case strings.ContainsRune(s, 0):
 		return InvalidField(field, "can't contain a NUL byte")
 	}
@@ -21,8 +21,8 @@ func validateText(field, s string, longest int) error {
 }
 
 // validateName is like validateText for single-line strings, so it also rejects control characters.
-func validateName(field, s string, longest int) error {
-	if err := validateText(field, s, longest); err != nil {
+func validateName(field, s string, maxBytes int) error {
+	if err := validateText(field, s, maxBytes); err != nil {
 		return err
 	}
 	if strings.ContainsFunc(s, unicode.IsControl) {
@@ -46,9 +46,10 @@ func ValidateRange[N int | int64](field string, n, least, most N) error {
 	return nil
 }
 
-func validateCount(field string, n, most int) error {
-	if n > most {
-		return InvalidField(field, "too many entries (%d, max %d)", n, most)
+// validateCount checks that a list with n entries is within limit.
+func validateCount(field string, n, limit int) error {
+	if n > limit {
+		return InvalidField(field, "too many entries (%d, max %d)", n, limit)
 	}
 	return nil
 }

@@ -80,7 +80,8 @@ func (v *Volume) IsMoving() bool { return v.Incoming != nil && v.Incoming.Backup
 // PromisedMiB returns how much of the node's storage is set aside for the volume. That's its full size while a run may
 // be using it, and otherwise only the space that it actually takes up.
 func (v *Volume) PromisedMiB() int64 {
-	if v.IdleMiB == 0 {
+	maybeInUse := v.IdleMiB == 0
+	if maybeInUse {
 		return v.SizeMiB
 	}
 	return min(v.IdleMiB, v.SizeMiB)
@@ -122,18 +123,18 @@ func ResultsDirName(volume string, attempt int) string {
 
 // PurgeTime returns when the storage policy deletes a volume that's detached at detachedAt. atOnce is true if the
 // volume should be deleted immediately. Otherwise, a zero time means that it's never deleted.
-func PurgeTime(policy string, at time.Time) (when time.Time, atOnce bool) {
+func PurgeTime(policy string, detachedAt time.Time) (when time.Time, atOnce bool) {
 	if policy == "delete" {
 		return time.Time{}, true
 	}
 
-	suffix, limited := strings.CutPrefix(policy, "retain:")
+	suffix, hasDays := strings.CutPrefix(policy, "retain:")
 	days, err := strconv.Atoi(suffix)
-	if !limited || err != nil {
+	if !hasDays || err != nil {
 		// The policy sets no deadline, or it's invalid. Data is only deleted if the policy clearly asks for that.
 		return time.Time{}, false
 	}
-	return at.AddDate(0, 0, days), false
+	return detachedAt.AddDate(0, 0, days), false
 }
 
 // Validate checks the storage policy, which is required.
@@ -150,9 +151,9 @@ func validateStoragePolicy(policy string) error {
 		return nil
 	}
 
-	suffix, limited := strings.CutPrefix(policy, "retain:")
+	suffix, hasDays := strings.CutPrefix(policy, "retain:")
 	days, err := strconv.Atoi(suffix)
-	wellFormed := limited && err == nil && strconv.Itoa(days) == suffix // no sign or leading zeros
+	wellFormed := hasDays && err == nil && strconv.Itoa(days) == suffix // no sign or leading zeros
 	if !wellFormed || days < 1 || days > MaxRetentionDays {
 		return InvalidField("storage_policy",
 			"must be retain, delete or retain:DAYS with 1 to %d days (got %.40q)", MaxRetentionDays, policy)

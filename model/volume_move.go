@@ -22,9 +22,9 @@ type Move struct {
 }
 
 // Percent returns how much of the data has arrived, from 0 to 100.
-func (a *Move) Percent() int {
-	received := min(max(a.ReceivedMiB, 0), a.DataMiB)
-	total := max(a.DataMiB, 1) // avoid dividing by zero
+func (m *Move) Percent() int {
+	received := min(max(m.ReceivedMiB, 0), m.DataMiB)
+	total := max(m.DataMiB, 1) // avoid dividing by zero
 	return int(100 * received / total)
 }
 
@@ -96,9 +96,9 @@ type SendInstruction struct {
 type DiskService interface {
 	// SendDisk reads the encoded list of the chunks that the destination already has from base. It then writes the
 	// differences between that list and the volume's current contents to stream. id is the SendInstruction's ID.
-	SendDisk(ctx context.Context, order string, base io.Reader, stream io.Writer) error
-	// ListReceived writes the encoded chunk list of a ReceiveInstruction's incomplete file. The list is empty if the file
-	// doesn't exist.
+	SendDisk(ctx context.Context, id string, base io.Reader, stream io.Writer) error
+	// ListReceived writes the encoded list of the chunks that have arrived so far. file is the ReceiveInstruction's
+	// File. The list is empty if the file doesn't exist.
 	ListReceived(ctx context.Context, file string, list io.Writer) error
 	// ReceiveDisk applies a stream to the incomplete file. If it succeeds, the file has been verified, made durable
 	// and turned into a volume.
@@ -121,7 +121,7 @@ type ObjectStore interface {
 	// Get fails with CodeNotFound if the object doesn't exist.
 	Get(ctx context.Context, name string) ([]byte, error)
 	// List visits the objects under a directory in no particular order, passing their full names.
-	List(ctx context.Context, folder string, visit func(name string, bytes int64) error) error
+	List(ctx context.Context, dir string, visit func(name string, bytes int64) error) error
 	// Delete ignores missing objects.
 	Delete(ctx context.Context, names ...string) error
 	// Sync makes the objects from earlier calls to Put durable.

@@ -121,11 +121,12 @@ func (s *Summary) indexOf(name string) int {
 func (s *Summary) Merge(second Summary) {
 	for _, m := range second.Metrics {
 		i := s.indexOf(m.Name)
+		exists := i >= 0
 		switch {
-		case i >= 0 && m.Curve == nil:
+		case exists && m.Curve == nil:
 			s.Metrics[i].Value = m.Value
 			s.Metrics[i].Text = m.Text
-		case i >= 0:
+		case exists:
 			s.Metrics[i] = m
 		case len(s.Metrics) < MaxMetrics:
 			s.Metrics = append(s.Metrics, m)

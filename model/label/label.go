@@ -157,9 +157,9 @@ func isInvalidCharacter(r rune) bool {
 }
 
 // ValueOf returns a node's value for a selector key, or "" if it has none.
-func ValueOf(key, node string, labels map[string]string) string {
+func ValueOf(key, nodeName string, labels map[string]string) string {
 	if key == Node {
-		return node
+		return nodeName
 	}
 	return labels[key]
 }

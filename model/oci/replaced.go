@@ -33,5 +33,6 @@ func DigestName(stored, digest string) (string, error) {
 	if err == nil {
 		reference, err = reference.WithDigest(digest)
 	}
-	return strings.TrimSuffix(stored, name) + reference.String(), err
+	scopePrefix := strings.TrimSuffix(stored, name)
+	return scopePrefix + reference.String(), err
 }

@@ -26,16 +26,16 @@ func Archive(w io.Writer, values []string, write func(io.Writer) error) error {
 
 	slices.SortFunc(forms, longestFirst) // one form may be part of another
 
-	from, to := io.Pipe()
+	pipeReader, pipeWriter := io.Pipe()
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		err := write(to)
-		to.CloseWithError(err)
+		err := write(pipeWriter)
+		pipeWriter.CloseWithError(err)
 	}()
 
-	err := maskEntries(w, from, forms)
-	from.CloseWithError(err) // unblocks write if masking failed
+	err := maskEntries(w, pipeReader, forms)
+	pipeReader.CloseWithError(err) // unblocks write if masking failed
 	<-done
 	return err
 }
@@ -47,11 +47,11 @@ func maskEntries(w io.Writer, from io.Reader, forms []string) error {
 	for _, form := range forms {
 		pairs = append(pairs, form, mask(len(form)))
 	}
-	names := strings.NewReplacer(pairs...)
+	nameMasker := strings.NewReplacer(pairs...)
 
 	in := tar.NewReader(bufio.NewReader(from))
 	out := tar.NewWriter(w)
-	content := newWriter(out, forms, mask)
+	contentMasker := newWriter(out, forms, mask)
 	buffer := make([]byte, 32<<10)
 	empty := true
 	for {
@@ -64,16 +64,18 @@ func maskEntries(w io.Writer, from io.Reader, forms []string) error {
 		}
 		empty = false
 
-		entry.Name = names.Replace(entry.Name)
-		entry.Linkname = names.Replace(entry.Linkname)
-		entry.PAXRecords = nil
+		entry.Name = nameMasker.Replace(entry.Name)
+		entry.Linkname = nameMasker.Replace(entry.Linkname)
+		entry.PAXRecords = nil // these aren't masked, and can repeat the original names
 		if err := out.WriteHeader(entry); err != nil {
 			return err
 		}
-		if _, err := io.CopyBuffer(content, in, buffer); err != nil {
+		if _, err := io.CopyBuffer(contentMasker, in, buffer); err != nil {
 			return err
 		}
-		if err := content.Close(); err != nil {
+
+		// Close only flushes, so the same masker can be used for the next entry.
+		if err := contentMasker.Close(); err != nil {
 			return err
 		}
 	}

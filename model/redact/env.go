@@ -47,7 +47,8 @@ func EnvSecrets(env []process.EnvVar) map[string][]string {
 		}
 
 		for _, value := range values {
-			if len(secretscan.Forms(value)) > 0 {
+			distinctive := len(secretscan.Forms(value)) > 0 // Forms returns nothing for trivial values
+			if distinctive {
 				found[v.Name] = append(found[v.Name], value)
 			}
 		}

@@ -32,12 +32,16 @@ func newWriter(to io.Writer, forms []string, mask func(size int) string) *Writer
 }
 
 func (w *Writer) Write(p []byte) (int, error) {
-	err := w.replace(w.rest+string(p), false)
+	const atEOF = false
+	err := w.replace(w.rest+string(p), atEOF)
 	return len(p), err
 }
 
 // Close flushes the buffered bytes. It doesn't close the underlying writer.
-func (w *Writer) Close() error { return w.replace(w.rest, true) }
+func (w *Writer) Close() error {
+	const atEOF = true
+	return w.replace(w.rest, atEOF)
+}
 
 // replace writes text with its secrets masked. Unless atEOF is set, it saves a possible partial secret in w.rest.
 func (w *Writer) replace(text string, atEOF bool) error {

@@ -76,12 +76,16 @@ func Open(r io.Reader) (*Reader, error) {
 		}
 	}
 
-	sum := sha256.Sum256(bytes.Join(lines[:2], nil))
-	if string(lines[2]) != hex.EncodeToString(sum[:])+"\n" {
+	typeLine := lines[0]
+	headerLine := lines[1]
+	checksumLine := lines[2]
+
+	sum := sha256.Sum256(bytes.Join([][]byte{typeLine, headerLine}, nil))
+	if string(checksumLine) != hex.EncodeToString(sum[:])+"\n" {
 		return nil, Errorf("header checksum mismatch").Advise("Try another copy of the file, or a different snapshot")
 	}
 
-	if err := json.Unmarshal(lines[1], &s.Header); err != nil {
+	if err := json.Unmarshal(headerLine, &s.Header); err != nil {
 		return nil, Errorf("malformed header (%v)", err)
 	}
 	return s, nil

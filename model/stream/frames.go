@@ -30,14 +30,14 @@ const (
 
 // appendFrame appends an unmasked frame to dst. firstByte is one of the final constants, such as finalBinary. content
 // must be at most 65535 bytes long.
-func appendFrame(to []byte, first byte, content []byte) []byte {
+func appendFrame(dst []byte, firstByte byte, content []byte) []byte {
 	if len(content) < length16 {
-		to = append(to, first, byte(len(content)))
+		dst = append(dst, firstByte, byte(len(content)))
 	} else {
-		to = append(to, first, length16)
-		to = binary.BigEndian.AppendUint16(to, uint16(len(content))) // #nosec G115 -- see above
+		dst = append(dst, firstByte, length16)
+		dst = binary.BigEndian.AppendUint16(dst, uint16(len(content))) // #nosec G115 -- see above
 	}
-	return append(to, content...)
+	return append(dst, content...)
 }
 
 // frameSizes returns the header size and payload size of the frame at the start of p (RFC 6455, section 5.2). The

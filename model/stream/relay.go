@@ -26,8 +26,8 @@ const endTimeout = 2 * time.Second
 // The client's bytes are read from fromClient instead of client. The node isn't trusted, so Relay stops if it sends a
 // frame with a type or size that this package's protocol doesn't allow.
 func Relay(ctx context.Context, client net.Conn, fromClient io.Reader, node io.ReadWriteCloser) {
-	var receiving sync.WaitGroup
-	defer receiving.Wait()
+	var clientReader sync.WaitGroup
+	defer clientReader.Wait()
 	defer client.Close()
 
 	// shutDown unblocks the copies in both directions. Its calls can fail if a side is already gone, which is fine.
@@ -39,7 +39,8 @@ func Relay(ctx context.Context, client net.Conn, fromClient io.Reader, node io.R
 	stop := context.AfterFunc(ctx, shutDown)
 	defer stop()
 
-	receiving.Go(func() {
+	// Copy from the client to the node in the background.
+	clientReader.Go(func() {
 		_, _ = io.Copy(node, fromClient) // the relay is over whether or not this fails
 		shutDown()
 
@@ -64,14 +65,14 @@ func Relay(ctx context.Context, client net.Conn, fromClient io.Reader, node io.R
 	content, _ := json.Marshal(End{Error: errorFor(ctx, err)}) // strings and numbers always encode
 	endMessage := append([]byte{byte(Ended)}, content...)
 	closeStatus := binary.BigEndian.AppendUint16(nil, uint16(websocket.StatusNormalClosure))
-	last := appendFrame(nil, finalBinary, endMessage)
-	last = appendFrame(last, finalClose, closeStatus)
-	if _, err := client.Write(last); err != nil {
+	finalFrames := appendFrame(nil, finalBinary, endMessage)
+	finalFrames = appendFrame(finalFrames, finalClose, closeStatus)
+	if _, err := client.Write(finalFrames); err != nil {
 		return // the client is gone
 	}
 
-	// Let the client hang up first, so that it gets to read those frames.
-	receiving.Wait()
+	// Wait for the client to hang up first, so that it has a chance to read those frames.
+	clientReader.Wait()
 }
 
 // frameScanner tracks the frame boundaries in a byte stream, and validates each frame's header.

@@ -49,7 +49,8 @@ func Serve(w http.ResponseWriter, r *http.Request, node Node, to Target) error {
 		return remote.ServeStream(w, r, to)
 	}
 
-	if to.Port == 0 {
+	isProcess := to.Port == 0
+	if isProcess {
 		ws, err := websocket.Accept(w, r, nil)
 		if err != nil {
 			return nil // Accept has already sent the error to the client

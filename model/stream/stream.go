@@ -292,7 +292,7 @@ func (s *Session) SendJSON(c Channel, v any) error {
 func (s *Session) CloseWrite() error { return s.Send(EndOfInput, nil) }
 
 // Writer returns the writer of a channel in Config.Send. Write blocks while the window is full.
-func (s *Session) Writer(c Channel) io.Writer { return &writer{s, c, s.sending[c]} }
+func (s *Session) Writer(c Channel) io.Writer { return &writer{s: s, channel: c, window: s.sending[c]} }
 
 type writer struct {
 	s       *Session
@@ -347,7 +347,9 @@ func (w *writer) ReadFrom(r io.Reader) (sent int64, err error) {
 
 // Reader returns the reader for a channel in Config.Receive. Only one goroutine may use it. Read returns io.EOF after
 // the last byte, or a different error if the connection broke.
-func (s *Session) Reader(c Channel) io.Reader { return &reader{s, c, s.receiving[c]} }
+func (s *Session) Reader(c Channel) io.Reader {
+	return &reader{s: s, channel: c, window: s.receiving[c]}
+}
 
 type reader struct {
 	s       *Session

@@ -160,17 +160,21 @@ func (w *receiveWindow) advance(n int) (credit int) {
 // grow doubles the window if the reader is keeping up with the sender, because a small window limits throughput on a
 // high-latency connection. It returns the number of bytes added. w.mu must be held.
 func (w *receiveWindow) grow() int {
-	more := w.size
-	if w.unread > 0 || w.size+more > MaxWindow {
+	growth := w.size
+	readerIsBehind := w.unread > 0
+	if readerIsBehind || w.size+growth > MaxWindow {
 		return 0
 	}
-	total := extraWindows.Add(int64(more))
+
+	// Claim the memory from the process-wide budget, and back out if that exceeds it.
+	total := extraWindows.Add(int64(growth))
 	if total > maxExtraWindows {
-		extraWindows.Add(int64(-more))
+		extraWindows.Add(int64(-growth))
 		return 0
 	}
-	w.size += more
-	return more
+
+	w.size += growth
+	return growth
 }
 
 // close stops accepting bytes. Once the reader has drained the buffer, it gets err, or io.EOF if err is nil. Only the
