@@ -1,5 +1,6 @@
-// Package api provides the code shared by berth's HTTP handlers: View (the state as a caller is allowed to see it),
-// routes, lists, errors and streams. View authorizes reads, and the state authorizes writes.
+// Package api provides the code shared by berth's HTTP handlers: routes, lists, errors, streams and View, which is the
+// cluster's replicated state as one caller is allowed to see it. View authorizes reads. A write is proposed to the Raft
+// log as a command, and package state authorizes the command when it's applied.
 //
 // Packages native and images implement the native API under /berth/v1, dialects implements other products' APIs, and
 // server serves them over HTTP. Only these packages deal in HTTP status codes.
@@ -26,7 +27,8 @@ const BasePath = "/berth/v1"
 // MaxBody limits all request bodies except streamed ones.
 const MaxBody = 1 << 20
 
-// MaxBodyWithDiscarded limits a body that can have Dialect.DiscardedFields. MaxBody still applies to its other fields.
+// MaxBodyWithDiscarded replaces MaxBody on routes that have Dialect.DiscardedFields. What's left of the body after
+// those fields are dropped must still fit in MaxBody.
 const MaxBodyWithDiscarded = 32 << 20
 
 // Cluster is the part of the cluster that the API needs. All methods are safe for concurrent use.
@@ -65,7 +67,9 @@ type ClusterStatus struct {
 	Authority string
 }
 
-// Forecaster predicts when queued runs will start. The nameOf argument returns "" for runs that the caller can't see.
+// Forecaster predicts when queued runs will start. A run is one execution of a notebook, job or service.
+//
+// The nameOf argument returns the name and owner to show for a run, or "" if the caller can't see that run.
 type Forecaster interface {
 	// Queue returns the queued runs in order. The rows for runs that the caller can't see are marked as hidden.
 	// Calling it again with the same view and time is fast.
@@ -86,21 +90,23 @@ type Config struct {
 	NodeID string
 	Log    *slog.Logger
 
-	// Explain returns where a pending run would be placed now, or why no node fits. The run doesn't need an ID.
+	// Explain returns where a pending run would be placed now, or why it fits on no node. The run can be hypothetical,
+	// so it doesn't need an ID.
 	Explain func(view state.View, run *model.Run) model.Placement
 	// DescribeWait returns a message that says which resources a pending run is waiting for and which runs are using
-	// them, or "" if the run's stored message already says everything. nameOf returns "" for runs that the caller
-	// can't see. If DescribeWait is nil, the API shows the stored messages.
+	// those resources. It returns "" if it has nothing to add to the message stored with the run. nameOf is the same
+	// as for Forecaster. If DescribeWait is nil, the API shows the stored messages.
 	DescribeWait func(view state.View, run *model.Run, nameOf func(*model.Run) (name, owner string)) string
 	// Forecaster provides the queue. If it's nil, the API doesn't show one.
 	Forecaster Forecaster
-	// GPUHistory backs the timeline. If it's nil, the timeline shows only the runs and outages recorded in the state.
+	// GPUHistory provides the data for the GPU timeline. If it's nil, the timeline shows only the runs and outages
+	// recorded in the state.
 	GPUHistory *gpuhistory.Store
 	// CanMove reports whether an active run could move to other GPUs, either now or once other runs have finished.
 	// If it's nil, every run can move.
 	CanMove func(view state.View, run *model.Run) bool
-	// DryRun places up to count copies of a run, one after another. It stops at the first copy that doesn't fit, in
-	// which case the last placement gives the reason.
+	// DryRun simulates placing up to count copies of a run, one after another. It stops at the first copy that doesn't
+	// fit, in which case the last placement gives the reason.
 	DryRun func(view state.View, run *model.Run, count int) []model.Placement
 
 	// Sender returns the Sender that checks notification URLs. If it's nil, the zero Sender is used.
@@ -113,8 +119,8 @@ type Config struct {
 	LocalView func(context.Context) model.LocalView
 	LocalLogs func(ctx context.Context, run string, spec model.LogSpec, w io.Writer) error
 
-	// WorkerStatus returns what a worker knows about itself. Workers have no replicated state, so they set this
-	// instead of Cluster.
+	// WorkerStatus returns what a worker node knows about itself. Unlike servers, workers have no copy of the
+	// replicated state, so they set this field instead of Cluster.
 	WorkerStatus func() model.Overview
 	// ServerTransport returns a transport from a worker to a server's API, or nil if no server is reachable. It's
 	// required on workers.
@@ -128,7 +134,7 @@ type Config struct {
 	// longLived is true for a stream or a long poll. The returned function is called at the end with the HTTP status,
 	// or with 0 if the handler didn't send one.
 	Observe func(route, method string, longLived bool) func(status int)
-	// ObserveServiceRequest is called once a request that can wake a service is delivered, refused or canceled. It may
-	// be nil.
+	// ObserveServiceRequest is called after a request that can wake a sleeping service has been delivered, refused or
+	// canceled. held is how long the request waited for the service. ObserveServiceRequest may be nil.
 	ObserveServiceRequest func(result string, held time.Duration)
 }

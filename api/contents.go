@@ -21,8 +21,9 @@ func ReturnsContents(op *huma.Operation) { op.Metadata = map[string]any{contents
 // send any contents.
 func ReturnsMetadata(op *huma.Operation) { op.Metadata = map[string]any{contentsKey: false} }
 
-// returnsContents reports whether a route with input type I returns contents. An unmarked route is assumed to if it
-// uses a RawConnection, so that new streams and downloads reject metadata-only callers by default.
+// returnsContents reports whether a route with input type I returns contents. If the route isn't marked either way, the
+// answer is true when I embeds a RawConnection, so that new streams and downloads reject metadata-only callers by
+// default.
 func returnsContents[I any](op *huma.Operation) bool {
 	if marked, ok := op.Metadata[contentsKey].(bool); ok {
 		return marked

@@ -27,18 +27,18 @@ type Dialect struct {
 	// UnknownPath is the error message for a path that the dialect doesn't serve. If it's empty, the message points to
 	// the OpenAPI document.
 	UnknownPath string
-	// Streams are the routes whose responses last until the caller disconnects.
+	// Streams are the routes whose responses stay open until the caller disconnects.
 	Streams []string
 	// DiscardedFields lists, by route, the top-level fields of a request body that berth has no use for. They're
 	// dropped while the body arrives, so these routes accept up to MaxBodyWithDiscarded bytes. Routes are written as
 	// for AddRoute, but without a trailing slash.
 	DiscardedFields map[string][]string
-	// Completions are the routes that report the end of something that an earlier request started. They have their own
-	// rate limit, so a client that has used up its requests can still release what it holds.
+	// Completions are the routes through which a client reports that something it started earlier has ended. They have
+	// a separate rate limit, so a client that has hit the normal limit can still release its resources.
 	Completions []string
 	// Register adds the dialect's operations by calling AddRoute.
 	Register func(*Router)
-	// ErrorResponse converts a problem to the dialect's error format.
+	// ErrorResponse converts a Problem, the native API's error, to the dialect's error format.
 	ErrorResponse func(*Problem) *ErrorResponse
 	// PlainSchemas lists the schemas that aren't prefixed with Name in the OpenAPI document.
 	PlainSchemas []string
@@ -63,6 +63,7 @@ func (s *Service) DialectOf(path string) (found *Dialect) {
 	return found
 }
 
+// matchesPath reports whether path falls under prefix, an entry in Dialect.Paths.
 func matchesPath(path, prefix string) bool {
 	if whole, ok := strings.CutSuffix(prefix, "{$}"); ok {
 		return path == whole
@@ -83,6 +84,7 @@ func (d *Dialect) Routes() *Routes {
 	return d.routes
 }
 
+// buildRoutes registers the dialect's operations with huma, the HTTP framework, which also builds the OpenAPI document.
 func (d *Dialect) buildRoutes() *Routes {
 	r := newRouter(d.Title, func(c *huma.Config) {
 		c.AllowAdditionalPropertiesByDefault = true // clients of other products send more fields
@@ -127,6 +129,7 @@ func (d *Dialect) schemaName(t reflect.Type, hint string) string {
 
 // describeError adds the dialect's error response to the OpenAPI description of an operation.
 func (d *Dialect) describeError(api *huma.OpenAPI, op *huma.Operation) {
+	// Convert a sample error to find out the type and media type of the dialect's error body.
 	example := d.ErrorResponse(NewProblem(http.StatusInternalServerError, model.CodeInternal, "", nil))
 	schema := api.Components.Schemas.Schema(reflect.TypeOf(example.Body), true, "Refusal")
 	op.Responses["default"] = &huma.Response{
@@ -148,7 +151,8 @@ func (d *Dialect) withFieldNames(p Problem) *Problem {
 	for field, rule := range p.Fields {
 		fields[d.FieldNames.Replace(field)] = rule
 
-		// Permission errors describe the field in plain words. Put its name back so that it gets translated too.
+		// A permission error refers to the field in plain words. Replace those words with the native field name, so
+		// that the translation of Detail below picks it up.
 		if p.Code == model.CodeDenied {
 			p.Detail = strings.Replace(p.Detail, words.Field(field), field, 1)
 		}
@@ -182,6 +186,7 @@ func (r *ErrorResponse) ContentType(string) string { return cmp.Or(r.MediaType, 
 // MarshalJSON writes only the body.
 func (r *ErrorResponse) MarshalJSON() ([]byte, error) { return json.Marshal(r.Body) }
 
+// humaContext lets errorContext embed huma.Context without the field name clashing with the Context method.
 type humaContext = huma.Context
 
 // errorContext is a huma.Context that lets transformError override the status. This works because huma 2.37 sends the

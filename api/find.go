@@ -28,7 +28,8 @@ func Find[T comparable](v *View, lookUp func() T) (T, error) {
 	return lookUp(), nil
 }
 
-// FindInstance finds an instance, an array or a whole gang by ID, or by NAME or OWNER/NAME within a workspace.
+// FindInstance finds an instance by ID, or by NAME or OWNER/NAME within a workspace. The result can also be a job that
+// consists of several instances: an array of similar tasks, or a gang, whose members run together.
 func (v *View) FindInstance(ref, workspaceRef string) (*model.Instance, error) {
 	inst, err := Find(v, func() *model.Instance {
 		if inst := v.Instance(ref); inst != nil && v.CanSee(inst.Workspace) {
@@ -42,6 +43,7 @@ func (v *View) FindInstance(ref, workspaceRef string) (*model.Instance, error) {
 	if err != nil {
 		return nil, err
 	}
+	// A caller inside a container can only see its own instance and that instance's jobs.
 	if v.Hides(inst) {
 		return nil, model.Errorf(model.CodeNotFound, "this instance has no job named %q", ref).
 			Advise("For your other instances and jobs, run the command outside")
@@ -73,6 +75,7 @@ func (v *View) FindInstance(ref, workspaceRef string) (*model.Instance, error) {
 			Advise("Task names look like %s. To list them: `berth ps -a --array %s`", firstTask, array.Name)
 	}
 
+	// The instance may be in one of the caller's other workspaces.
 	for other := range v.VisibleWorkspaces() {
 		if v.findByName(other.ID, ref) != nil {
 			return nil, model.Errorf(model.CodeNotFound, "instance or job %q not found in workspace %s", ref, w.Slug).
@@ -93,13 +96,14 @@ func (v *View) findByName(workspaceID, ref string) *model.Instance {
 		return inst
 	}
 
+	// The caller has no instance with this name, so try a colleague's if that's allowed.
 	if named := v.InstancesNamed(workspaceID, name); len(named) == 1 && v.CanOmitOwner() {
 		return named[0]
 	}
 	return nil
 }
 
-// Lookup returns the context in which the caller's names are resolved.
+// Lookup returns the workspace, user and repository in which the caller's instance names are resolved.
 func (v *View) Lookup(workspaceID string) state.Lookup {
 	return state.Lookup{
 		Workspace:  workspaceID,
@@ -116,7 +120,7 @@ func (v *View) NeedsID(inst *model.Instance) bool {
 		return false
 	}
 
-	// Every task of an array may have a child with this name, so avoid a lookup that reads them all.
+	// Every task of an array may have submitted a job with this name, so avoid a lookup that would read all those jobs.
 	if inst.Parent != "" && v.NameScope != "" && inst.Owner == v.Caller.User {
 		return true
 	}
@@ -134,7 +138,7 @@ func (v *View) NeedsID(inst *model.Instance) bool {
 func (v *View) CanOmitOwner() bool { return v.Caller.User == "root" }
 
 // FindOwnInstance is like FindInstance, but also checks that the caller can read and change the instance's contents,
-// such as files and logs. For a whole gang, it returns the first member.
+// such as files and logs. For a gang (a job with several members that run together), it returns the first member.
 func (v *View) FindOwnInstance(ref, workspaceRef string) (*model.Instance, error) {
 	inst, err := v.FindInstance(ref, workspaceRef)
 	if err != nil {
@@ -210,7 +214,8 @@ func (v *View) Project(id string) *model.Project { return v.View.Project(model.C
 // Volume returns the volume with the given ID, ignoring case, or nil.
 func (v *View) Volume(id string) *model.Volume { return v.View.Volume(model.CanonicalID(id)) }
 
-// ServerAgent returns the local node's agent or, failing that, the agent of any reachable server.
+// ServerAgent returns the local node's agent or, failing that, the agent of any reachable server. The agent is the part
+// of berthd that manages a node's containers.
 func (v *View) ServerAgent() (model.NodeService, error) {
 	agent, localErr := v.Service.Cluster.Node(v.NodeID)
 	if localErr == nil {

@@ -21,8 +21,9 @@ type forecastInput struct {
 // ForecastQueue returns the queued runs with their expected start times, and advances v to the state that the forecast
 // is based on.
 //
-// Forecasting is slow, but the Forecaster answers quickly when it's given the same state and time as last time. So
-// requests share one forecastInput until it expires or falls behind their view.
+// Forecasting is slow, but the Forecaster answers quickly when it's given the same state and time as in its previous
+// call. Requests therefore share one forecastInput until it's older than maxForecastAge or its state is older than the
+// request's view.
 func (v *View) ForecastQueue(nameOf func(*model.Run) (name, owner string)) iter.Seq[*model.QueueRow] {
 	if v.Forecaster == nil {
 		return slices.Values([]*model.QueueRow{})

@@ -26,14 +26,16 @@ import (
 
 // A client that repeats a request with the same Idempotency-Key gets the result of the first request. The state stores
 // each result with two hashes. The scope hash covers the caller, the route and the key, and is used to find the result.
-// The body hash detects a key that's reused for a different request. If the response can't be rebuilt from the state,
-// as with a new secret, it's stored too, in encrypted form.
+// The body hash detects a key that's reused for a different request. Some responses can't be rebuilt from the state,
+// such as one that contains a new secret. Such a response is encrypted and stored with the result, and is then called
+// the result's answer.
 
 const (
 	idempotencyHeader = "Idempotency-Key"
 	maxIdempotencyKey = 255 // in bytes
 )
 
+// describeIdempotencyKey adds the Idempotency-Key header to an operation's OpenAPI description.
 func describeIdempotencyKey(op *huma.Operation) {
 	op.Parameters = append(op.Parameters, headerParameter(idempotencyHeader,
 		"random string (max 255 bytes) that makes retries safe: for 24 hours, repeating the request returns the same object and has no further effect"))
@@ -42,9 +44,9 @@ func describeIdempotencyKey(op *huma.Operation) {
 // idempotency computes the hashes that the Raft log stores for an Idempotency-Key. The body hash is an HMAC keyed with
 // the client's key, which never enters the log, so the log can't be used to guess a secret in the body.
 type idempotency struct {
-	clientKey string
-	scope     string
-	body      hash.Hash
+	clientKey string    // value of the Idempotency-Key header
+	scope     string    // the scope hash, in hex
+	body      hash.Hash // the body hash so far
 	// rest is the unread part of a streamed body, or nil if the body isn't streamed. Reading it updates the body hash.
 	rest io.Reader
 }
@@ -104,9 +106,9 @@ func joinForHash(parts ...string) []byte {
 	return []byte(strings.Join(parts, "\x00") + "\x00")
 }
 
-// hashedBody hashes a streamed body as it's read. Read is safe for concurrent use because a node can respond before it
-// has received a whole archive. The goroutine that sends the archive may then still be in Read while finish reads the
-// rest.
+// hashedBody hashes a streamed body as it's read. Read is safe for concurrent use, because two goroutines can call it:
+// when a handler forwards an uploaded archive to a node and the node responds early, the forwarding goroutine may still
+// be in Read while idempotency.finish reads the rest.
 type hashedBody struct {
 	io.ReadCloser
 	mu   sync.Mutex
@@ -118,7 +120,7 @@ func (b *hashedBody) Read(p []byte) (int, error) {
 	defer b.mu.Unlock()
 
 	n, err := b.ReadCloser.Read(p)
-	// Don't touch the hash after the end of the body, because finish then reads it without the lock.
+	// Don't touch the hash after the end of the body, because idempotency.finish then reads the hash without the lock.
 	if n > 0 {
 		_, _ = b.hash.Write(p[:n])
 	}
@@ -153,10 +155,11 @@ func canonicalJSON(body []byte) []byte {
 	return out
 }
 
+// answerPurpose is the prefix of the string from which answerKeys derives its keys.
 const answerPurpose = "stored answer "
 
 // answerKeys returns the keys that encrypt a request's stored response. They're derived from:
-//   - the keyring, so that the log and snapshots don't reveal the response
+//   - the cluster's keyring, so that the Raft log and snapshots don't reveal the response
 //   - the client's Idempotency-Key, which no server stores
 //   - the caller, including their credential, so that a weaker credential for the same user can't get the response by
 //     guessing the Idempotency-Key
@@ -188,8 +191,8 @@ func (v *View) proposeWithAnswer(ctx context.Context, i *idempotency, cmd state.
 		return res, answer, err
 	}
 	if res.Answer == "" {
-		// This is the original request. Even if its command reached the leader twice and the result is a replay, the
-		// result doesn't include a stored answer.
+		// No stored answer came back, so this is the original request. That holds even if the command reached the
+		// leader twice, because the result of such a duplicate doesn't include the answer either.
 		return res, answer, nil
 	}
 
@@ -225,9 +228,9 @@ func (v *View) SecretProposer(ctx context.Context) state.SecretProposer {
 	}
 }
 
-// Once adds Idempotency-Key support to a handler whose effect isn't a command, or whose body is streamed. A retry gets
-// the stored response without calling handle. The response is stored only after handle returns, so handle can run twice
-// for concurrent requests, but both still get the same response.
+// Once adds Idempotency-Key support to a handler whose effect doesn't go through a Raft command, or whose body is
+// streamed. A retry receives the stored response, and handle isn't called. The response is stored only after handle
+// returns, so handle can run twice for concurrent requests, but both still receive the same response.
 func Once[I, O any](handle func(context.Context, *View, *I) (*O, error)) func(context.Context, *View, *I) (*O, error) {
 	return func(ctx context.Context, v *View, in *I) (*O, error) {
 		i := RequestOf(ctx).idempotency
@@ -252,7 +255,7 @@ func Once[I, O any](handle func(context.Context, *View, *I) (*O, error)) func(co
 			_, answer, err = v.proposeWithAnswer(ctx, i, &state.StoreAnswer{}, answer)
 		}
 		if err != nil {
-			if out == nil {
+			if out == nil { // a retry, so there's no response to fall back on
 				return nil, err
 			}
 			// The effect has already happened, and an error would make the client repeat it.

@@ -16,7 +16,7 @@ import (
 // formats maps the supported media types to their encoders and decoders.
 var formats = map[string]huma.Format{"application/json": jsonFormat, "json": jsonFormat}
 
-// jsonFormat writes cached pages as they are and encodes all other values.
+// jsonFormat encodes values as JSON. A Page from the page cache is already encoded, so its bytes are written directly.
 var jsonFormat = huma.Format{
 	Marshal: func(w io.Writer, v any) error {
 		if p, ok := v.(interface{ encodedBody() []byte }); ok && p.encodedBody() != nil {
@@ -43,7 +43,7 @@ func unmarshalJSON(data []byte, to any) error {
 var jsonToken = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|-?[0-9][0-9.eE+-]*`)
 
 // plainInteger rewrites a whole number such as 2e1 as plain digits. It leaves other tokens unchanged, including numbers
-// above 2^53, which a float64 can't represent exactly.
+// above 2^53, because a float64 can't represent those exactly.
 func plainInteger(token []byte) []byte {
 	x, err := strconv.ParseFloat(string(token), 64)
 	if err != nil || x != math.Trunc(x) || math.Abs(x) > 1<<53 {

@@ -37,8 +37,8 @@ type PageResponse[T any] struct {
 	Body  Page[T]
 }
 
-// Paginate returns one page of rows, which must be sorted by key. list names the list, and a cursor is only valid for
-// the list that it came from. The optional show functions convert each row on the page for the response.
+// Paginate returns one page of rows, which must be sorted by key. list is a name for the list, which ties each cursor
+// to the list that it came from. The optional show functions convert each row on the page for the response.
 func Paginate[T any](v *View, list string, in *Paging, rows iter.Seq[*T], key func(*T) string,
 	show ...func(*T) *T) (*PageResponse[T], error) {
 	after, err := decodeCursor(list, in.Cursor)
@@ -73,13 +73,14 @@ func Paginate[T any](v *View, list string, in *Paging, rows iter.Seq[*T], key fu
 	return resp, nil
 }
 
-// LongList is a list that's too long to read in full for every page.
+// LongList is an alternative to Paginate for a list that's too long to read in full for every page.
 type LongList[T any] struct {
 	// Name identifies the list. A cursor is only valid for the list that it came from.
 	Name string
 	// From returns the rows in key order, starting at key, or all rows if key is empty.
 	From func(key string) iter.Seq[*T]
-	Key  func(*T) string
+	// Key returns a row's sort key.
+	Key func(*T) string
 	// Show converts a row for the response. It may be nil.
 	Show func(*T) *T
 	// Total is the number of rows. If it's nil, the first page counts them, and cursors carry the count to later pages.
@@ -112,7 +113,7 @@ func (l LongList[T]) Page(v *View, in *Paging) (*PageResponse[T], error) {
 		if len(resp.Body.Items) == in.Limit {
 			hasMore = true
 			if counting {
-				continue
+				continue // the page is full, so only count the rest
 			}
 			break
 		}

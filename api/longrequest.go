@@ -13,9 +13,10 @@ func (s *Service) WithShutdown(ctx context.Context) (context.Context, context.Ca
 	return s.Gate.WithRights(ctx, func(state.View, access.Principal) bool { return true })
 }
 
-// Enter is like WithShutdown, for a request that reaches into an instance or volume, such as a shell or a file copy.
-// objectID identifies that instance or volume, and may be empty if there is none. If it belongs to another user, Enter
-// writes an audit record. The context is also canceled when the caller loses access to the object.
+// Enter is like WithShutdown, for a request that accesses the inside of an instance or volume, such as a shell or a
+// file copy. objectID identifies that instance or volume, and may be empty if there is none. If the object belongs to
+// another user, Enter writes an audit record, with entrance as the kind of access. The context is also canceled when
+// the caller loses access to the object.
 func (v *View) Enter(ctx context.Context, objectID string,
 	entrance state.Entrance) (context.Context, context.CancelFunc, error) {
 	if objectID != "" {

@@ -17,7 +17,8 @@ import (
 	"berth/model"
 )
 
-// NewNativeRoutes builds the native API.
+// NewNativeRoutes builds berth's own API, as opposed to a Dialect, along with its OpenAPI document. register adds the
+// operations.
 func NewNativeRoutes(register func(*Router)) *Routes {
 	r := newRouter("berth", func(c *huma.Config) {
 		c.RejectUnknownQueryParameters = true
@@ -31,7 +32,7 @@ func NewNativeRoutes(register func(*Router)) *Routes {
 
 	register(r)
 
-	// Add what huma can't derive from the handlers' types.
+	// Add the details that huma, the HTTP framework, can't derive from the handlers' types.
 	schemas := r.OpenAPI().Components.Schemas
 	describeOptions(schemas)
 	describeLimits(schemas)
@@ -121,6 +122,8 @@ func describeOptions(schemas huma.Registry) {
 
 // describeLimits annotates each limit in a request with its title and command-line flag, and removes the limits that
 // the request can't change. The web UI builds its forms from these annotations.
+//
+// Some of the requests set ceilings. A ceiling is the highest value that a workspace's owners can give a limit.
 func describeLimits(schemas huma.Registry) {
 	requests := []struct {
 		body      reflect.Type
@@ -169,7 +172,7 @@ func describeInstanceUpdate(schemas huma.Registry) {
 		}
 	}
 
-	// These can only be read back from a run, which shows them in their final form.
+	// These fields can't be read back from the instance. They appear only in its runs, in their final form.
 	schema.Properties["env"].WriteOnly = true
 	schema.Properties["secrets"].WriteOnly = true
 }

@@ -18,9 +18,9 @@ const pageCacheBytes = 16 << 20
 // lists change. Later pages aren't cached, because a client can invent any number of long cursors.
 type pageCache struct {
 	mu    sync.Mutex
-	index uint64 // Raft log index of the state that the pages came from
-	pages map[pageKey]any
-	size  int // total bytes in pages
+	index uint64          // Raft log index of the state that the pages came from
+	pages map[pageKey]any // the values are of type *PageResponse[T]
+	size  int             // total bytes in pages
 }
 
 // pageKey contains everything besides the state that a page depends on.
@@ -28,10 +28,11 @@ type pageKey struct {
 	list   string
 	limit  int
 	caller access.Principal
-	chosen string // View.Chosen
+	chosen string // the workspace that the URL is restricted to, if any (View.Chosen)
 	second int64  // Unix time, because costs keep growing even when the state doesn't change
 }
 
+// get returns the page that was cached for the state at the given Raft log index, or nil.
 func (p *pageCache) get(index uint64, id pageKey) any {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -41,6 +42,7 @@ func (p *pageCache) get(index uint64, id pageKey) any {
 	return p.pages[id]
 }
 
+// put caches a page of size bytes. It first empties the cache if the state has changed or the page doesn't fit.
 func (p *pageCache) put(index uint64, id pageKey, page any, size int) {
 	if size > pageCacheBytes {
 		return
@@ -89,4 +91,5 @@ func PaginateCached[T any](v *View, list string, in *Paging, rows iter.Seq[*T], 
 	return resp, nil
 }
 
+// encodedBody returns a cached page's JSON, or nil if the page isn't cached. jsonFormat sends these bytes unchanged.
 func (p Page[T]) encodedBody() []byte { return p.encoded }

@@ -15,7 +15,8 @@ import (
 )
 
 // An object's ETag is its modify index: the index of the Raft log entry that last changed it. For write requests, this
-// file only parses If-Match and If-None-Match. The state checks them when it applies the command.
+// file only parses If-Match and If-None-Match. Package state checks the ETags when it applies the request's Raft
+// command.
 
 const (
 	ifMatch     = "If-Match"
@@ -24,8 +25,9 @@ const (
 	maxETags = 64
 )
 
-// Conditional adds If-Match and If-None-Match support to an operation. The operation's only effect must be a single
-// command for which the state can check a state.Precondition. All other write operations reject these headers.
+// Conditional is a route option that adds support for If-Match and If-None-Match. Use it only if the operation does
+// nothing but propose one command, and that command supports a state.Precondition. Write operations without this option
+// reject these headers.
 func Conditional(op *huma.Operation) {
 	op.Parameters = append(op.Parameters, headerParameter(ifMatch,
 		"apply the request only if the object has one of these ETags (* matches any); otherwise return 412"))

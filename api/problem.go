@@ -33,11 +33,12 @@ type Problem struct {
 
 	// Instance is the request's path, for dialects that include it in errors.
 	Instance string `json:"-"`
-	// Details holds huma's validation errors, for dialects that list them individually.
+	// Details holds the validation errors from huma, the HTTP framework, for dialects that list them individually.
 	Details []*huma.ErrorDetail `json:"-"`
 }
 
-// Unknown lets a client tell its user that the daemon may be too old for a request.
+// Unknown lists the parts of a request that berthd didn't recognize, so that a client can tell its user that the daemon
+// may be too old.
 type Unknown struct {
 	Version string   `json:"version" doc:"berthd version"`
 	Fields  []string `json:"fields,omitempty" doc:"request fields that berthd doesn't recognize; omitted if the route itself is unknown"`
@@ -46,7 +47,8 @@ type Unknown struct {
 
 const problemType = "application/problem+json"
 
-// statusOf returns the native API's HTTP status for an error code. Dialects start from this status and may override it.
+// statusOf returns the native API's HTTP status for an error code. Dialects (other products' APIs that berth serves)
+// start from this status and may override it.
 func statusOf(code model.Code) int {
 	switch code {
 	case model.CodeInvalid, model.CodeIdempotencyKeyReused, model.CodeCostTooHigh:
@@ -69,7 +71,7 @@ func statusOf(code model.Code) int {
 		return http.StatusConflict
 	}
 
-	// In these cases the request itself is valid. It could succeed later, or on another cluster.
+	// These codes mean that the request is valid but can't be granted. It could succeed later, or on another cluster.
 	if code.IsAdmission() || code.IsImpossible() {
 		return http.StatusConflict
 	}
@@ -157,8 +159,7 @@ func errorBodyOf(ctx context.Context, err error) errorBody {
 }
 
 // humanizeFieldNames replaces a field path at the start of Detail, such as resources.cpu_milli, with plain words.
-// Programs can still find the path in Fields. The only schema violation that's reworded is a number out of range. The
-// others keep the path, since only programs cause them.
+// Programs can still find the path in Fields.
 func (p *Problem) humanizeFieldNames() {
 	for field := range p.Fields {
 		rule, ok := strings.CutPrefix(p.Detail, field+": ")
@@ -173,6 +174,8 @@ func (p *Problem) humanizeFieldNames() {
 			continue
 		}
 
+		// Of the schema violations, reword only a number that's out of range. The others keep the path, since only
+		// programs cause them.
 		sign, bound, value, ok := parseRangeError(p.Details[0])
 		if !ok || len(p.Fields) != 1 {
 			continue

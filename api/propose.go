@@ -7,7 +7,7 @@ import (
 	"berth/state"
 )
 
-// NewRequestCaller returns the state.Caller to propose a command as, with a new request ID.
+// NewRequestCaller returns the caller's identity for proposing a Raft command, with a new request ID.
 func (v *View) NewRequestCaller() state.Caller {
 	by := v.Caller.StateCaller()
 	by.RequestID = NewID()
@@ -20,6 +20,7 @@ func (v *View) Propose(ctx context.Context, cmd state.Command) (state.Result, er
 	return v.propose(ctx, cmd, RequestOf(ctx).IdempotencyKey)
 }
 
+// propose is like Propose, with an explicit idempotency key, which may be nil.
 func (v *View) propose(ctx context.Context, cmd state.Command, key *state.IdempotencyKey) (state.Result, error) {
 	req := RequestOf(ctx)
 	by := v.NewRequestCaller()
@@ -35,7 +36,7 @@ func (v *View) propose(ctx context.Context, cmd state.Command, key *state.Idempo
 }
 
 // ReplayedResult returns the result of an earlier request with the same Idempotency-Key, or nil if there was none.
-// Handlers should return that result without looking anything up, since the objects may have been deleted since.
+// If there is a result, a handler should return it without looking anything up, because the objects may be gone by now.
 func (v *View) ReplayedResult(ctx context.Context) (*state.Result, error) {
 	key := RequestOf(ctx).IdempotencyKey
 	if key == nil {
@@ -52,11 +53,12 @@ func (v *View) ReplayedResult(ctx context.Context) (*state.Result, error) {
 	return &res, nil
 }
 
-// ProposeDeletion proposes a command that deletes an object. findErr is the error from looking the object up, which is
-// ignored if an earlier request with the same Idempotency-Key already deleted it.
+// ProposeDeletion proposes a command that deletes an object. findErr is the error from looking the object up, and
+// command is called only if findErr is nil. If an earlier request with the same Idempotency-Key already deleted the
+// object, ProposeDeletion succeeds despite findErr.
 //
-// Look the object up before calling ProposeDeletion. A failed lookup syncs the view with the leader, and only then is
-// the view sure to include the earlier request's result.
+// The lookup must come first because a failed lookup syncs the view with the leader. Only then is the view guaranteed
+// to include the earlier request's result.
 func (v *View) ProposeDeletion(ctx context.Context, findErr error, command func() state.Command) error {
 	if earlier, err := v.ReplayedResult(ctx); earlier != nil || err != nil {
 		return err

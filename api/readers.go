@@ -15,8 +15,8 @@ import (
 // A reader is a workspace member who has been allowed to read the logs, metrics and results of a colleague's instance.
 // The rules are in state/auth_readers.go.
 
-// CheckReader is like CheckOwner, but also accepts readers. It's for sweep values, metrics and results, which the owner
-// can share with the workspace.
+// CheckReader is like CheckOwner, but also accepts readers. Use it for the data that an owner can share with the
+// workspace: metrics, results and the parameter values of a sweep.
 func (v *View) CheckReader(object model.Owned) error {
 	if err := v.Caller.CheckContents(); err != nil {
 		return err
@@ -33,7 +33,8 @@ func (v *View) CheckLogReader(inst *model.Instance) error {
 }
 
 // StreamOutput is like Stream, for results (if contentType is BinaryType) or logs. Call CheckReader or CheckLogReader
-// first. A reader's stream ends when the owner stops sharing. It isn't audited, because the owner invited the reader.
+// first. A reader's stream ends when the owner stops sharing. A reader's access isn't audited, because the owner
+// invited the reader.
 func (v *View) StreamOutput(ctx context.Context, raw *RawConnection, contentType, objectID string,
 	write func(context.Context, *stream.Response) error) (*huma.StreamResponse, error) {
 	isLog := contentType != BinaryType
@@ -42,7 +43,7 @@ func (v *View) StreamOutput(ctx context.Context, raw *RawConnection, contentType
 		return v.Stream(ctx, raw, contentType, objectID, isLog, write)
 	}
 
-	// The caller is only a reader.
+	// The caller is only a reader, so the stream counts against the readers' limit.
 	release, err := v.readerStreams.open(readerStream{object: objectID, isLog: isLog})
 	if err != nil {
 		return nil, err
@@ -73,15 +74,16 @@ func findOutputOwner(v state.View, id string) model.Owned {
 	return nil
 }
 
-// Limits on the number of streams that all readers combined can have open, per object and server. A node allows 64 log
-// streams and 32 result downloads per run, so readers can't lock the owner out.
+// Limits on the number of streams that all readers combined can have open, per object and server. They're well below a
+// node's own limits of 64 log streams and 32 result downloads per run, so that readers can't lock the owner out.
 const (
 	maxReaderLogs    = 12
 	maxReaderResults = 3
 )
 
+// readerStream identifies the streams that share a limit: those for one object's logs, or those for its results.
 type readerStream struct {
-	object string
+	object string // ID of the instance or volume
 	isLog  bool
 }
 

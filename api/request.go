@@ -15,17 +15,18 @@ type Request struct {
 	ID      string // the client's X-Request-Id, or a generated ID
 	Method  string
 	Path    string // still escaped, as the client sent it
-	// Dialect is the API that the request was sent to, or nil for the native API.
+	// Dialect is the third-party API that the request was sent to, or nil for berth's native API.
 	Dialect                *Dialect
 	Header, ResponseHeader http.Header
-	// IdempotencyKey is nil if the request has no Idempotency-Key header, or if its body is streamed.
+	// IdempotencyKey holds the hashes that identify a retry of this request. It's nil if the request has no
+	// Idempotency-Key header, or if its body is streamed and so can't be hashed in advance.
 	IdempotencyKey *state.IdempotencyKey
 	// Body is nil if the handler reads the body itself.
 	Body          []byte
 	IsFromBrowser bool
 
 	precondition *state.Precondition // set only for conditional requests
-	idempotency  *idempotency        // set only for requests with an Idempotency-Key
+	idempotency  *idempotency        // computes the hashes; set only for requests with an Idempotency-Key
 }
 
 type requestKey struct{}

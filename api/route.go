@@ -50,6 +50,7 @@ type ReadOptions struct {
 	Consistency string `query:"consistency" enum:"default,consistent,stale" doc:"read consistency: 'consistent' makes the leader confirm its leadership first; 'stale' lets any server respond and report the age of its state"`
 }
 
+// readOptions lets withView find the ReadOptions in any input type that embeds them.
 func (o ReadOptions) readOptions() ReadOptions { return o }
 
 // Scope selects the workspace of a request.
@@ -111,7 +112,8 @@ func AddRoute[I, O any](r *Router, pattern, id, summary string, handle func(cont
 		handle = requireContents(handle)
 	}
 
-	// Only TakeStream sets RequestBody this early. huma describes all other bodies in huma.Register.
+	// Record whether the handler streams the request or the response. At this point, RequestBody is set only by the
+	// TakeStream option, because huma doesn't describe ordinary bodies until huma.Register.
 	if op.RequestBody != nil {
 		r.routes.streamedBodies[op.Method+" "+op.Path] = true
 	}
@@ -124,16 +126,18 @@ func AddRoute[I, O any](r *Router, pattern, id, summary string, handle func(cont
 		describeIdempotencyKey(&op)
 	}
 
+	// Serve a path that ends in a slash both with and without the slash, but document it only once.
 	if path, ok := strings.CutSuffix(op.Path, "/"); ok {
 		withoutSlash := r.newOperation(pattern, id, summary, options)
 		withoutSlash.Path = path
 		withoutSlash.Hidden = true
 		huma.Register(r.API, withoutSlash, withView(handle))
-		op.Path += "{$}"
+		op.Path += "{$}" // keeps http.ServeMux from matching longer paths
 	}
 	huma.Register(r.API, op, withView(handle))
 }
 
+// newOperation returns the huma operation for AddRoute's arguments.
 func (r *Router) newOperation(pattern, id, summary string, options []func(*huma.Operation)) huma.Operation {
 	method, path, _ := strings.Cut(pattern, " ")
 	op := huma.Operation{
@@ -141,8 +145,8 @@ func (r *Router) newOperation(pattern, id, summary string, options []func(*huma.
 		Method:          method,
 		Path:            r.basePath + path,
 		Summary:         summary,
-		Tags:            []string{"workspaces"},
-		BodyReadTimeout: -1, // the middleware has read the body
+		Tags:            []string{"workspaces"}, // for dialects; replaced below for the native API
+		BodyReadTimeout: -1,                     // no timeout, because the server's middleware has already read the body
 		MaxBodyBytes:    MaxBody + 1,
 		Responses:       map[string]*huma.Response{},
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 )
 
-// Routes holds the handlers and the OpenAPI document for the native API or a dialect. They take tens of milliseconds to
-// build, so all servers in a process share them. Handlers must therefore keep their state in the Service.
+// Routes holds the handlers and the OpenAPI document for the native API or a Dialect. Building them takes tens of
+// milliseconds, so all servers in a process share one Routes. Handlers must therefore keep their state in the Service.
 type Routes struct {
 	handlers          handlerList
 	streamedBodies    map[string]bool // route patterns whose handlers read the body themselves
@@ -18,11 +18,11 @@ type Routes struct {
 	document          func() *huma.OpenAPI
 }
 
-// handlerList stands in for a mux to collect the handlers that huma registers.
+// handlerList stands in for a mux to collect the handlers that huma, the HTTP framework, registers.
 type handlerList struct {
 	http.Handler // required by humago.Mux, but never called
 	patterns     []string
-	funcs        []http.HandlerFunc
+	funcs        []http.HandlerFunc // funcs[i] handles patterns[i]
 }
 
 // HandleFunc implements humago.Mux.

@@ -10,9 +10,10 @@ import (
 	"berth/model/redact"
 )
 
-// PrivateValues returns the values that must be hidden from other users, keyed by secret name. These are the current
-// and previous values of the user's secrets, plus an instance's secret variables and any credentials in its
-// environment. The workspace's shared secrets aren't included, because every member can use them.
+// PrivateValues returns the secret values to scan for before a user's files are shared with others, keyed by secret
+// name. These are the current and previous values of the user's own secrets, an instance's secret variables, and any
+// credentials in the instance's environment, env. The workspace's shared secrets aren't included, because every member
+// can use them.
 func (v *View) PrivateValues(workspace, user string, variables map[string]model.SealedSecret,
 	env []process.EnvVar) (map[string][]string, error) {
 	sealed := map[string][]model.SealedSecret{}
@@ -51,7 +52,8 @@ func DescribeFindings(findings []secretscan.Finding) string {
 	return words.Sanitize(strings.Join(phrases, ", "))
 }
 
-// SearchError returns the error for when what can't be shared because scanning it for secrets failed with err.
+// SearchError returns the error to report when a scan for secrets fails with err. what describes the thing that was
+// being scanned before it could be shared.
 func SearchError(what string, err error) error {
 	return model.Errorf(model.CodeConflict, "can't check %s for secrets: %s", what, model.ErrorOf(err).Message).
 		Advise("To skip the check, add --allow-secrets")

@@ -14,16 +14,16 @@ import (
 	"berth/state"
 )
 
-// Service is shared by the handlers of the native API and the dialects. It gives each request a View of the state, and
-// proposes changes on the caller's behalf.
+// Service is shared by the handlers of berth's native API and of each Dialect. It gives each request a View of the
+// cluster's state, and proposes changes on the caller's behalf.
 type Service struct {
 	Config
 	Gate *access.Gate // authenticates callers and limits their requests
 	// Shutdown is canceled when the server shuts down, which ends all long polls and streams.
 	Shutdown      context.Context
-	StartShutdown context.CancelFunc
-	Streams       sync.WaitGroup // tracks WebSockets, which http.Server.Shutdown doesn't wait for
-	Tags          TagCache
+	StartShutdown context.CancelFunc // cancels Shutdown
+	Streams       sync.WaitGroup     // tracks WebSockets, which http.Server.Shutdown doesn't wait for
+	Tags          TagCache           // the last known digest of each image tag
 
 	pageCache         pageCache
 	latestForecast    atomic.Pointer[forecastInput]
@@ -35,6 +35,7 @@ type Service struct {
 
 // NewService returns a new Service. The caller must set its Gate.
 func NewService(c Config) (*Service, error) {
+	// A worker node has no Cluster. It forwards requests to a server instead.
 	worker := c.WorkerStatus != nil && c.ServerTransport != nil
 	missingCluster := c.Cluster == nil && !worker
 	if missingCluster || c.Log == nil || c.Explain == nil || c.DryRun == nil || c.NodeID == "" || c.Version == "" {
@@ -68,8 +69,8 @@ func (s *Service) IsStreamed(pattern string) bool { return s.streamedBodies[patt
 // HasStreamedResponse reports whether the handler for an http.ServeMux pattern writes the response itself.
 func (s *Service) HasStreamedResponse(pattern string) bool { return s.streamedResponses[pattern] }
 
-// Acquire waits until fewer than limit requests hold the named semaphore, and then takes it. The caller must call
-// release when it's done.
+// Acquire takes a slot in the named semaphore, waiting if all limit slots are in use. The caller must call release when
+// it's done.
 func (s *Service) Acquire(ctx context.Context, name string, limit int) (release func(), err error) {
 	stored, _ := s.slots.LoadOrStore(name, make(chan struct{}, limit))
 	slots := stored.(chan struct{})

@@ -24,7 +24,8 @@ const (
 	TextType   = "text/plain; charset=utf-8" // logs and newline-delimited JSON
 )
 
-// RawConnection gives a handler the HTTP connection for streamed bodies, which huma would keep in memory.
+// RawConnection gives a handler direct access to the HTTP request and response, so that it can stream bodies that huma,
+// the HTTP framework, would otherwise buffer in memory. Embed it in the handler's input type.
 type RawConnection struct {
 	w http.ResponseWriter
 	r *http.Request
@@ -44,7 +45,7 @@ func Answered() *huma.StreamResponse {
 	return &huma.StreamResponse{Body: func(huma.Context) {}}
 }
 
-// headerDelay is how long a client waits for the header when there is no output yet.
+// headerDelay is how long Stream holds back the response header while there is no output yet.
 const headerDelay = 200 * time.Millisecond
 
 // shutdownWriteTimeout limits writes to slow clients during shutdown.
@@ -54,11 +55,11 @@ const shutdownWriteTimeout = 2 * time.Second
 // being sent, and may be empty if there is none. If mayBeSilent is set, the header is sent after headerDelay even if
 // there's no output yet.
 //
-// There's no write deadline, so the client can be slow, like a pager. The context passed to write is canceled when the
-// client disconnects or the server shuts down.
+// There's no write deadline, so the client can read slowly, as it does when piped to a pager. The context passed to
+// write is canceled when the client disconnects or the server shuts down.
 func (v *View) Stream(ctx context.Context, raw *RawConnection, contentType, objectID string, mayBeSilent bool,
 	write func(context.Context, *stream.Response) error) (*huma.StreamResponse, error) {
-	// If the object belongs to another user, Enter audits the access and records it as this kind.
+	// entrance is the kind of access that Enter writes to the audit log if the object belongs to another user.
 	entrance := state.EnterForLogs
 	if contentType == BinaryType {
 		entrance = state.EnterToRead
@@ -111,7 +112,7 @@ func (v *View) stream(ctx context.Context, raw *RawConnection, contentType strin
 }
 
 // readsTrailers reports whether the client will see an HTTP trailer. Most HTTP libraries ignore trailers, so a client
-// has to ask for them. Even then, browsers hide them from pages, and nginx drops them.
+// has to ask for them with the TE header. Even then, browsers don't expose trailers to scripts, and nginx drops them.
 func readsTrailers(ctx context.Context) bool {
 	request := RequestOf(ctx)
 	if request.IsFromBrowser || access.IsProxied(ctx) {

@@ -8,11 +8,13 @@ import (
 const (
 	// tagLifetime is the minimum time between registry lookups of a tag on behalf of read requests.
 	tagLifetime = 5 * time.Minute
-	maxTags     = 10_000
+	// maxTags is the number of entries at which the cache is emptied.
+	maxTags = 10_000
 )
 
-// TagCache remembers the last digest that a registry returned for each image tag, so that reads don't have to wait for
-// the registry. It never decides which image runs. The zero value is ready to use, and it's safe for concurrent use.
+// TagCache remembers the last digest that a registry returned for each image tag, so that read requests don't have to
+// wait for the registry. The cache is never used to choose the image that a container runs. The zero value is ready to
+// use, and is safe for concurrent use.
 type TagCache struct {
 	mu   sync.Mutex
 	tags map[string]cachedTag
@@ -39,11 +41,12 @@ func (c *TagCache) Get(reference string) (digest string, due bool) {
 	tag := c.tags[reference]
 	due = time.Since(tag.checkedAt) >= tagLifetime
 	if due {
-		c.put(reference, tag.digest)
+		c.put(reference, tag.digest) // resets checkedAt, so that other callers don't also ask the registry
 	}
 	return tag.digest, due
 }
 
+// put is like Put, but c.mu must be held.
 func (c *TagCache) put(reference, digest string) {
 	if c.tags == nil || len(c.tags) >= maxTags {
 		c.tags = map[string]cachedTag{}

@@ -15,7 +15,7 @@ import (
 	"berth/model"
 )
 
-// Upload reads a request body and fails after uploadIdleTimeout without data.
+// Upload reads a streamed request body, such as an archive. Read fails if no data arrives for uploadIdleTimeout.
 type Upload struct {
 	from       io.Reader
 	control    *http.ResponseController
@@ -29,7 +29,7 @@ const uploadIdleTimeout = resume.MaxOutage
 
 // minUploadRate is the lowest average rate, in bytes per second, at which a workspace member can upload an image
 // archive. It exists because a slow upload keeps other members from importing. Only time spent waiting for the client
-// counts, and the rate isn't enforced during the first minute.
+// counts.
 const minUploadRate = 64 << 10
 
 // Upload returns the streamed body of a request.
@@ -37,8 +37,8 @@ func (raw *RawConnection) Upload() *Upload {
 	return &Upload{from: raw.r.Body, control: http.NewResponseController(raw.w)}
 }
 
-// CheckArchive refuses a body with the wrong content type before the body is read. It also accepts
-// application/x-tar, which browsers and other tools choose for a .tar file.
+// CheckArchive checks the content type of an uploaded archive without reading the body. It accepts BinaryType, no type
+// at all, and application/x-tar, which browsers and other tools choose for a .tar file.
 func (raw *RawConnection) CheckArchive() error {
 	contentType := raw.r.Header.Get("Content-Type")
 	if contentType == "" {
@@ -54,6 +54,7 @@ func (raw *RawConnection) CheckArchive() error {
 	return nil
 }
 
+// checkRate returns an error if the upload is subject to minUploadRate and has fallen below it.
 func (u *Upload) checkRate() error {
 	if !u.HasMinRate || u.waited <= time.Minute {
 		return nil
@@ -81,6 +82,7 @@ func (u *Upload) DiscardRest() {
 	_ = u.control.SetReadDeadline(time.Time{})
 }
 
+// Read implements io.Reader.
 func (u *Upload) Read(p []byte) (int, error) {
 	// Connections without deadlines, such as test recorders, return an error here.
 	_ = u.control.SetReadDeadline(time.Now().Add(uploadIdleTimeout))

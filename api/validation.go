@@ -31,6 +31,7 @@ func transformError(ctx huma.Context, _ string, body any) (any, error) {
 	return e, nil
 }
 
+// problemOfHumaError converts one of huma's errors to a Problem, with an entry in Fields for each violation.
 func problemOfHumaError(m *huma.ErrorModel) *Problem {
 	code := model.CodeMalformed
 	switch {
@@ -46,7 +47,7 @@ func problemOfHumaError(m *huma.ErrorModel) *Problem {
 	var sentences []string
 	var unknown Unknown
 	for _, e := range m.Errors {
-		// The state's own errors use the same paths, such as "resources.gpu_count".
+		// Drop huma's prefix, so that the path matches the ones in berth's own errors, such as "resources.gpu_count".
 		field := strings.TrimPrefix(e.Location, "body.")
 		rule := ruleText(e)
 		if named, _ := splitTypeError(e.Message); named != "" {
@@ -56,6 +57,7 @@ func problemOfHumaError(m *huma.ErrorModel) *Problem {
 		p.Fields[field] = rule
 		sentences = append(sentences, field+": "+rule)
 
+		// Note what this version of berthd doesn't recognize, since a newer version might.
 		switch {
 		case isUnknownValue(e):
 			unknown.Fields = append(unknown.Fields, field)
@@ -93,8 +95,8 @@ func parseRangeError(e *huma.ErrorDetail) (sign rune, bound, value int64, ok boo
 	return sign, bound, value, err == nil && isNumber && integers
 }
 
-// ruleText returns a readable version of huma's message about an invalid value. It includes the value only if it's a
-// number, because other values may be secrets.
+// ruleText returns a readable version of huma's message about an invalid value. The result includes the value only if
+// the value is a number, because other values may be secrets.
 func ruleText(e *huma.ErrorDetail) string {
 	value, isNumber := e.Value.(float64)
 	if isNumber && e.Message == validation.MsgExpectedInteger {
@@ -118,6 +120,7 @@ func ruleText(e *huma.ErrorDetail) string {
 var typeError = regexp.MustCompile(
 	`json: cannot unmarshal (\w+)(?: (\S+))? into Go (?:struct field \w*\.(?:[A-Z]\w*\.)*(\S+)|\w+) of type \S+$`)
 
+// jsonKinds translates the JSON types in typeError's first submatch to plain words.
 var jsonKinds = map[string]string{
 	"bool":   "a boolean",
 	"string": "a string",

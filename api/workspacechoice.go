@@ -62,9 +62,15 @@ func (c WorkspaceChoice) FindAll(v *View) ([]*model.Workspace, error) {
 }
 
 // implicitWorkspaces returns the candidates for a request that doesn't name a workspace. It uses the first of these
-// that applies: View.Chosen, the workspace of the caller's credential, the default workspace, and the caller's
-// HomeWorkspaces. An unsolicited membership never counts, or any workspace admin could break or redirect a user's
-// scripts.
+// that applies:
+//
+//  1. The workspace in the URL (View.Chosen).
+//  2. The workspace that the caller's credential is restricted to.
+//  3. The default workspace, if the caller is a cluster admin or it's one of their home workspaces.
+//  4. The caller's home workspaces: those that they created, accepted, or were added to by a cluster admin.
+//
+// Other memberships never count. Otherwise any workspace admin could break or redirect a user's scripts by adding the
+// user to a workspace.
 func (v *View) implicitWorkspaces() (found []*model.Workspace) {
 	if id := cmp.Or(v.Chosen, v.Caller.Workspace); id != "" {
 		return v.appendIfVisible(nil, v.Workspace(id))
@@ -94,8 +100,8 @@ func (v *View) isVisible(w *model.Workspace) bool { return w.DeletedAt.IsZero() 
 // maxNamedWorkspaces limits how many workspaces an error message lists.
 const maxNamedWorkspaces = 10
 
-// FindWorkspace finds a workspace by ID or slug. If ref is empty, it returns the caller's implicit workspace, or a
-// CodeInvalid error if the caller has to choose one.
+// FindWorkspace finds a workspace by ID or slug. If ref is empty, it returns the only one of implicitWorkspaces, or a
+// CodeInvalid error if the caller has to choose.
 func (v *View) FindWorkspace(ref string) (*model.Workspace, error) {
 	w, err := Find(v, func() *model.Workspace { return v.VisibleWorkspace(ref) })
 	if w != nil || err != nil {

@@ -29,12 +29,14 @@ type recentVisits struct {
 	at map[visit]time.Time
 }
 
+// has reports whether a recent audit record still covers v.
 func (r *recentVisits) has(v visit, now time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return now.Sub(r.at[v]).Abs() < visitDuration
 }
 
+// add notes that v was audited at now, and forgets expired visits.
 func (r *recentVisits) add(v visit, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -43,8 +45,8 @@ func (r *recentVisits) add(v visit, now time.Time) {
 }
 
 // RecordEntering writes an audit record if the instance or volume with the given ID belongs to someone other than the
-// caller. If it returns an error, the caller must not be let in. Owners don't need a record, so they can get in even
-// when the cluster has no leader.
+// caller. If it returns an error, the request must be refused. An owner's access isn't audited, so owners can reach
+// their instances even when the cluster has no leader.
 func (g *Gate) RecordEntering(ctx context.Context, caller Principal, objectID string, entrance state.Entrance) error {
 	id, ownership := g.api.Cluster.View().EnteredObject(objectID)
 	v := visit{user: caller.User, key: caller.Key, object: id, entrance: entrance}
@@ -62,6 +64,7 @@ func (g *Gate) RecordEntering(ctx context.Context, caller Principal, objectID st
 
 	switch entrance {
 	case state.EnterByWebApp, state.EnterByPort, state.EnterToList, state.EnterForLogs, state.EnterForTokens:
+		// These kinds of access consist of many requests, which share one record.
 		g.visits.add(v, g.api.Now())
 	default:
 		// Other kinds of access get a record for every request.

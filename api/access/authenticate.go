@@ -17,7 +17,7 @@ import (
 // the headers takes precedence over the connection's identity, which takes precedence over a session cookie.
 func (g *Gate) Authenticate(r *http.Request) context.Context {
 	ctx := r.Context()
-	if g.api.Cluster == nil && HasCredential(r) { // a worker can't check keys
+	if g.api.Cluster == nil && HasCredential(r) { // only servers can check credentials, and this is a worker node
 		return ctx
 	}
 
@@ -58,7 +58,8 @@ func (g *Gate) Authenticate(r *http.Request) context.Context {
 	return withCredential(ctx, caller, s)
 }
 
-// hasIdentity reports whether the connection itself identifies the caller, as on the control socket.
+// hasIdentity reports whether the connection itself identifies the caller, as it does on berthd's local control socket.
+// A failed attempt to identify the caller also counts.
 func hasIdentity(ctx context.Context) bool {
 	_, ok := ctx.Value(principalKey{}).(Principal)
 	return ok || ctx.Value(authErrorKey{}) != nil
@@ -72,7 +73,8 @@ func credential(h http.Header) string {
 	authorization := h.Get("Authorization")
 	apiKey := h.Get("X-Api-Key")
 
-	// Authorization may be meant for an app in a container, so X-Api-Key wins if only it holds a berth key.
+	// The Authorization header may be meant for an app in a container. Prefer X-Api-Key if it holds a berth key and
+	// Authorization doesn't.
 	if isAPIKey(apiKey) && !strings.Contains(authorization, "berth_") {
 		return apiKey
 	}
@@ -87,6 +89,7 @@ func isAPIKey(text string) bool { return strings.HasPrefix(text, "berth_") }
 // authenticateCredential returns the owner of an API key or token, and the session that a browser can get in exchange
 // for it.
 func (g *Gate) authenticateCredential(r *http.Request, text string) (Principal, session, error) {
+	// A request from inside a container must use that container's run token.
 	if model.IsRunToken(text) || RunOf(r.Context()) != "" {
 		return g.authenticateRun(r, text)
 	}
@@ -160,13 +163,14 @@ func checkReadOnly(r *http.Request, caller Principal) error {
 	return nil
 }
 
-// drainerRequest matches the method and escaped path of each request that a drain key is allowed to make.
+// drainerRequest matches the method and escaped path of each request that a drain key is allowed to make. Monitoring
+// tools use drain keys to take GPUs out of service.
 var drainerRequest = regexp.MustCompile(
 	`^(GET /berth/v1/devices(/[^/]+)?|POST /berth/v1/devices/[^/]+/(drain|enable))$`)
 
 var errDrainOnly = model.Errorf(model.CodeDenied, "this API key can only list, drain and enable GPUs")
 
-// checkDrainer restricts drain keys, which monitoring tools use to take GPUs out of service.
+// checkDrainer returns an error if the caller has a drain key and the request doesn't match drainerRequest.
 func checkDrainer(r *http.Request, caller Principal) error {
 	if caller.Role == model.RoleDrainer && !drainerRequest.MatchString(r.Method+" "+r.URL.EscapedPath()) {
 		return errDrainOnly
@@ -177,6 +181,7 @@ func checkDrainer(r *http.Request, caller Principal) error {
 var errServicesOnly = model.Errorf(model.CodeDenied, "this API key can only call services").
 	Advise("Use it with a URL below %s/v1 or %s/NAME", model.ModelsPath, model.ServicesPath)
 
+// checkServicesOnly keeps a key that's meant for calling services from using the rest of the API.
 func checkServicesOnly(r *http.Request, caller Principal) error {
 	if caller.ServicesOnly && !IsServicePath(r.URL.Path) {
 		return errServicesOnly
@@ -185,7 +190,8 @@ func checkServicesOnly(r *http.Request, caller Principal) error {
 }
 
 // findKey returns the key with the given ID and hash, or nil if there is none. Another server may have just created the
-// key, so findKey syncs with the leader before giving up. That counts against the rate limit for the client's address.
+// key, so findKey syncs with the leader before giving up. Each sync counts against the rate limit for the client's
+// address.
 func (g *Gate) findKey(r *http.Request, id, hash string) (*model.Key, error) {
 	if k := matchKey(g.api.Cluster.View(), id, hash); k != nil {
 		return k, nil

@@ -7,17 +7,19 @@ import (
 	"berth/model"
 )
 
-// Connections to services are counted separately from API connections. Otherwise a slow service, or a leaked
-// services-only key, could keep a user from stopping the service or revoking the key.
+// Prefixes for the names under which a caller's connections are counted. They keep connections to services separate
+// from connections to the API. Otherwise a slow service, or a leaked services-only key, could use up a user's
+// connections and keep the user from stopping the service or revoking the key.
 const (
 	toAPI      = ""
 	toServices = "services of "
 )
 
 // limitConnections tells the connection limiter who sent a request, and returns CodeTooManyRequests if that caller
-// already has too many open. to is either toAPI or toServices. Cluster admins have no limit.
+// already has too many connections open. prefix is either toAPI or toServices. Cluster admins have no limit.
 //
-// Until this call, the connection counts as anonymous, and an anonymous connection can't evict an authenticated one.
+// Until this call, the limiter treats the connection as anonymous, so the connection can't displace an authenticated
+// one.
 func (g *Gate) limitConnections(r *http.Request, to string) error {
 	caller, authenticated := r.Context().Value(principalKey{}).(Principal)
 	if !authenticated {
@@ -44,10 +46,10 @@ func (g *Gate) limitConnections(r *http.Request, to string) error {
 	return nil
 }
 
-// limitNames returns the names that the limiters count a caller under. Usually that's just the user. A caller who is
-// restricted to one workspace has two names: the workspace's LimitOwner, and the user within it. That's because a
-// workspace admin can create such API keys on behalf of any user, and they must not use up that user's limits in other
-// workspaces.
+// limitNames returns the names under which the connection and rate limiters count a caller. Usually there's one name,
+// such as "user anna". A caller who is restricted to one workspace has two, such as "workspace vision" and "user anna
+// in workspace vision". A workspace admin can create restricted API keys on behalf of any user, and those keys must not
+// use up that user's limits in other workspaces.
 func (g *Gate) limitNames(caller Principal) []string {
 	user := "user " + caller.User
 	if caller.Workspace == "" {

@@ -38,18 +38,19 @@ type Config struct {
 	// KeyLifetime limits the credentials created by users who signed in through the identity provider. They expire at
 	// most this long after the user's token or session does.
 	KeyLifetime time.Duration
-	// ProviderHost is the identity provider's hostname, if there is one. No web app can get a name that resembles it.
+	// ProviderHost is the identity provider's hostname, if there is one. Web apps can't use a name that resembles it.
 	ProviderHost string
 	// RequestsPerSecond limits the average request rate of each API key. Zero means no limit.
 	RequestsPerSecond int
-	// IsDemo makes the web UI say that all users and nodes are made up.
+	// IsDemo makes the web UI say that all users and nodes are fictional.
 	IsDemo bool
 }
 
 // Cluster is the part of the cluster that this package needs. All methods are safe for concurrent use.
 type Cluster interface {
-	// Propose appends a command to the log and returns once this server has applied it. If there's no leader, it waits
-	// a few seconds and then returns CodeUnavailable. If the state rejects the command, the error is a *model.Error.
+	// Propose appends a command to the Raft log and returns once this server has applied it. If there's no leader,
+	// Propose waits a few seconds and then returns CodeUnavailable. If the state rejects the command, the error is a
+	// *model.Error.
 	Propose(ctx context.Context, cmd state.Command, by state.Caller) (state.Result, error)
 	// View returns this server's current state.
 	View() state.View
@@ -63,7 +64,7 @@ type Cluster interface {
 
 // API holds the parts of the API server that a Gate needs.
 type API struct {
-	Cluster  Cluster // nil on a worker, which can't check credentials
+	Cluster  Cluster // nil on a worker node, which has no replicated state and so can't check credentials
 	Log      *slog.Logger
 	Now      func() time.Time
 	Shutdown context.Context // canceled when the server shuts down
@@ -75,8 +76,8 @@ type API struct {
 	FindWorkspace func(r *http.Request, caller Principal) (*model.Workspace, error)
 	// ExpectedStart returns when a queued run is expected to start, or the zero time if that's unknown.
 	ExpectedStart func(view state.View, run string) (at time.Time, queued bool)
-	// ObserveServiceRequest is called once a request that can wake a service is delivered, refused or canceled. It may
-	// be nil.
+	// ObserveServiceRequest is called after a request that can wake a sleeping service has been delivered, refused or
+	// canceled. held is how long the request waited for the service. ObserveServiceRequest may be nil.
 	ObserveServiceRequest func(result string, held time.Duration)
 	// StartPath returns the path at which to open a port's web app, including any secrets that the caller can see.
 	StartPath func(view state.View, caller Principal, inst *model.Instance, port *model.Port) (string, error)
@@ -87,17 +88,17 @@ type API struct {
 type Gate struct {
 	config           Config
 	api              API
-	sealer           sealer // encrypts browser sessions, and isn't set on workers
-	codes            loginCodes
+	sealer           sealer             // encrypts browser sessions; not set on workers
+	codes            loginCodes         // one-time sign-in codes that have been used
 	webAppTransport  *http.Transport    // connects to instances' web apps
-	pollTransport    *http.Transport    // like webAppTransport, for requests that don't count as activity
+	pollTransport    *http.Transport    // like webAppTransport, for requests that don't reset an instance's idle timeout
 	flights          singleflight.Group // deduplicates work for requests that are waiting for a service
-	bodies           heldBodies
-	keyUsage         keyUsage
-	visits           recentVisits
-	rateLimiter      rateLimiter // limits each API key, and each address without a valid key
-	userLimiter      rateLimiter // limits all of a user's API keys combined
-	workspaceLimiter rateLimiter // limits all API keys restricted to the same workspace, combined
+	bodies           heldBodies         // counts the bytes of the service request bodies in memory
+	keyUsage         keyUsage           // when each API key was last used
+	visits           recentVisits       // recently audited accesses to other users' instances
+	rateLimiter      rateLimiter        // limits each API key, and each address without a valid key
+	userLimiter      rateLimiter        // limits all of a user's API keys combined
+	workspaceLimiter rateLimiter        // limits all API keys restricted to the same workspace, combined
 }
 
 // New returns a new Gate. The caller must call its Run method.

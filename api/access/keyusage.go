@@ -12,12 +12,13 @@ import (
 // keyUsagePrecision limits how often the last use of a key is written to the Raft log.
 const keyUsagePrecision = 10 * time.Minute
 
-// keyUsage remembers when each API key was last used, until Run writes that to the log.
+// keyUsage remembers when each API key was last used, until Gate.Run writes those times to the Raft log.
 type keyUsage struct {
 	mu   sync.Mutex
 	last map[string]int64 // Unix microseconds, keyed by key ID
 }
 
+// record notes that k was used at now, unless the time stored with the key is still recent enough.
 func (u *keyUsage) record(k *model.Key, now time.Time) {
 	if now.Sub(k.LastUsedAt) < keyUsagePrecision {
 		return
@@ -31,6 +32,7 @@ func (u *keyUsage) record(k *model.Key, now time.Time) {
 	u.last[k.ID] = now.UnixMicro()
 }
 
+// takeAll returns the recorded times and clears them.
 func (u *keyUsage) takeAll() map[string]int64 {
 	u.mu.Lock()
 	defer u.mu.Unlock()

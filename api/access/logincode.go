@@ -13,7 +13,8 @@ import (
 const (
 	// codeLifetime is how long a one-time code is valid, unless its creator's credential expires first.
 	codeLifetime = time.Minute
-	codePurpose  = "login code"
+	// codePurpose labels an encrypted code as a sign-in to the web UI. A code for a web app adds the app's name to it.
+	codePurpose = "login code"
 )
 
 // loginCode is the payload of a one-time code that a browser can exchange for a session.
@@ -27,7 +28,8 @@ type loginCode struct {
 // loginCodes tracks the codes that have been redeemed on this server. Servers that share a hostname accept each other's
 // codes, so a code can work once on each of them.
 type loginCodes struct {
-	// startedAt is when this server started. Older codes are rejected, because they may have been used before that.
+	// startedAt is when this server started. Older codes are rejected, because the record of which ones were used
+	// doesn't survive a restart.
 	startedAt time.Time
 
 	mu   sync.Mutex
@@ -56,7 +58,8 @@ func (g *Gate) NewLoginCode(ctx context.Context) (*model.LoginCode, error) {
 
 	c := g.newCode(s)
 
-	// The code may be used to open a web app that's behind the proxy.
+	// Choose the URL at which to redeem the code. If the caller reaches web apps through the reverse proxy, sign in
+	// there, because the code may be used to open one of them.
 	base := g.config.LocalURL
 	if g.config.Proxy != nil && !g.hasLocalWebApps(ctx) {
 		base = g.config.Proxy.URL
@@ -65,6 +68,7 @@ func (g *Gate) NewLoginCode(ctx context.Context) (*model.LoginCode, error) {
 	return &model.LoginCode{Code: g.sealer.seal(codePurpose, c), ExpiresAt: c.ExpiresAt, URL: base.String()}, nil
 }
 
+// newCode returns a code for the given session. The code never outlives the session.
 func (g *Gate) newCode(from session) loginCode {
 	now := g.api.Now()
 	c := loginCode{Session: from.limitTime(now), ID: rand.Text(), IssuedAt: now, ExpiresAt: now.Add(codeLifetime)}

@@ -36,7 +36,8 @@ const (
 	oidcPath     = "/ui/oidc/"
 	callbackPath = oidcPath + "callback"
 	// flowTime is how long a user has to sign in at the provider.
-	flowTime    = 10 * time.Minute
+	flowTime = 10 * time.Minute
+	// flowPurpose labels an encrypted flowCookie, so that it can't be passed off as any other encrypted value.
 	flowPurpose = "sign-in at the identity provider"
 )
 
@@ -83,7 +84,7 @@ func (g *Gate) finishProviderLogin(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	setCookie(w, r, loginCookie, "", -time.Second)
+	setCookie(w, r, loginCookie, "", -time.Second) // delete the cookie
 	g.startSession(w, r, s)
 	redirect(w, r, flow.To)
 }
@@ -109,8 +110,8 @@ func (g *Gate) readCallback(r *http.Request) (flow flowCookie, s session, err er
 		return flow, s, err
 	}
 
-	// The ID token often expires within minutes, but that only limits how long the token itself is accepted. The
-	// session lasts as long as any other.
+	// The ID token often expires within minutes, but that only limits how long the token itself is accepted. Give the
+	// session the normal lifetime, and use its times in place of the token's.
 	s = s.limitTime(g.api.Now())
 	claims.IssuedAt = s.IssuedAt
 	claims.ExpiresAt = s.ExpiresAt
@@ -118,8 +119,8 @@ func (g *Gate) readCallback(r *http.Request) (flow flowCookie, s session, err er
 	return flow, s, err
 }
 
-// returnPath returns where to send the browser after it signs in: to if that's a path under /ui/, and otherwise the
-// start page. This keeps a sign-in link from redirecting to another site.
+// returnPath returns where to send the browser after it signs in. That's target if it's a path under /ui/, and
+// otherwise the start page. This keeps a sign-in link from redirecting to another site.
 func returnPath(to string) string {
 	file, _, _ := strings.Cut(to, "?")
 	file, _, _ = strings.Cut(file, "#")

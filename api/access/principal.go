@@ -12,7 +12,8 @@ import (
 // Principal is the caller of a request.
 type Principal struct {
 	User string
-	// Role is RoleClusterAdmin, RoleDrainer, or RoleMember for a user whose permissions come from their memberships.
+	// Role is RoleClusterAdmin, RoleDrainer (for a key that can only drain GPUs), or RoleMember for a user whose
+	// permissions come from their workspace memberships.
 	Role model.Role
 	// Key is the ID of the caller's API key, or empty if they didn't use one.
 	Key string
@@ -20,23 +21,25 @@ type Principal struct {
 	Workspace    string
 	MetricsOnly  bool // the caller can only read /metrics
 	ServicesOnly bool // the caller can only call services
-	// ReadOnly callers can't change anything. They also get no secrets, because a notebook's token opens a terminal.
+	// ReadOnly callers can't change anything. They can't see secrets either, because a secret such as a notebook's
+	// token would let them open a terminal.
 	ReadOnly bool
 	// ReadContents allows a ReadOnly caller to read contents, such as logs and files.
 	ReadContents bool
-	// GrantsUntil is the latest that credentials created by this caller can expire. It's set for users who signed in
-	// through the identity provider. The zero time means no limit.
+	// GrantsUntil is the latest expiration time allowed for credentials that this caller creates. It's set for users
+	// who signed in through the identity provider. The zero time means no limit.
 	GrantsUntil time.Time
 
-	// Run and Instance are set if the caller uses a run token, as in state.Caller. They aren't serialized, because a
-	// run token never gets a browser session.
+	// Run and Instance are set if the caller uses a run token, the credential that berth gives to code inside a
+	// container. They identify that container. They aren't serialized, because a run token can't be exchanged for a
+	// browser session.
 	Run, Instance string `json:"-"`
-	// NameScope is the scope of a run token's job names and idempotency keys. It's empty for other callers.
+	// NameScope is the namespace for a run token's job names and idempotency keys. It's empty for other callers.
 	NameScope string `json:"-"`
 	level     string // the run token's API access level, such as model.APIJobs
 }
 
-// CheckContents returns an error if the caller can only read metadata.
+// CheckContents returns an error if the caller can only read metadata, such as names and states, and not logs or files.
 func (p Principal) CheckContents() error {
 	if p.ReadOnly && !p.ReadContents {
 		return model.Errorf(model.CodeDenied, "this API key can only read metadata").

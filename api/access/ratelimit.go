@@ -12,7 +12,7 @@ import (
 	"berth/model"
 )
 
-// burstWindow sets the size of each token bucket. A burst can be as many requests as the rate allows in this time.
+// burstWindow sets the size of each token bucket, which holds this much time's worth of requests.
 const burstWindow = 10 * time.Second
 
 // rateLimiter limits each caller's request rate with a token bucket.
@@ -29,14 +29,15 @@ func (r *rateLimiter) allow(caller string, now time.Time) bool {
 	return l == nil || l.AllowN(now, 1)
 }
 
-// charge takes extra tokens, up to one burst, from a caller's bucket. The bucket can go negative, in which case allow
-// rejects the caller until it has refilled.
+// charge counts extra requests against a caller, up to the size of the bucket. The bucket can go negative, in which
+// case allow rejects the caller until the bucket has refilled.
 func (r *rateLimiter) charge(caller string, requests int, now time.Time) {
 	if l := r.limiterOf(caller, now); l != nil {
 		l.ReserveN(now, min(requests, l.Burst()))
 	}
 }
 
+// burst returns the size of each bucket. r.mu must be held.
 func (r *rateLimiter) burst() int { return r.perSecond * int(burstWindow.Seconds()) }
 
 // setRate sets the rate. If it differs from the old one, every caller starts over with a full bucket.
@@ -131,6 +132,7 @@ func (g *Gate) ratesOf(r *http.Request) []namedRate {
 		rates = append(rates, namedRate{&g.workspaceLimiter, names[0]})
 	}
 
+	// Requests marked by WithCompletion use different names, and therefore separate buckets.
 	if r.Context().Value(completionKey{}) != nil {
 		for i := range rates {
 			rates[i].name = "completion reports from " + rates[i].name
@@ -141,8 +143,9 @@ func (g *Gate) ratesOf(r *http.Request) []namedRate {
 
 type completionKey struct{}
 
-// WithCompletion marks a request that reports the end of something that an earlier request started. These requests get
-// their own rate limit, equal to the normal one, so a caller can report the end of everything it was able to start.
+// WithCompletion marks a request as a completion report, in which a client says that something it started earlier has
+// ended. These reports have a separate rate limit, equal to the normal one, so a client can always report on everything
+// that it was able to start.
 func WithCompletion(ctx context.Context) context.Context {
 	return context.WithValue(ctx, completionKey{}, true)
 }

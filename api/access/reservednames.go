@@ -7,6 +7,9 @@ import (
 	"berth/state"
 )
 
+// Each instance's web app is served on a subdomain of the operator's domain, under a name that the instance's owner
+// chooses. This file decides which names are reserved because they could be used for phishing or impersonation.
+
 // signInWords make a hostname look like the operator's sign-in page, even as part of a longer name such as gpu-auth2.
 var signInWords = strings.Fields(`account accounts auth authentication berth idp logout mfa oauth oidc openid passwd
 	saml signon signup sso`)
@@ -24,7 +27,7 @@ var serviceNames = strings.Fields(`admin api autoconfig autodiscover console das
 // would trust the app as if berth or the operator ran it. A label that uses an instance's ID is never reserved, so
 // every web app has a URL.
 func (g *Gate) isReservedLabel(v state.View, n webAppName) bool {
-	if n.workspace == "" && v.Instance(n.instance) != nil {
+	if n.workspace == "" && v.Instance(n.instance) != nil { // n.instance is an ID
 		return false
 	}
 

@@ -56,7 +56,7 @@ func (g *Gate) ResolveProxy(r *http.Request) (*http.Request, error) {
 	ctx = context.WithValue(ctx, proxiedKey{}, true)
 	r = r.Clone(ctx)
 	r.RemoteAddr = netip.AddrPortFrom(client, 0).String()
-	r.TLS = &tls.ConnectionState{}
+	r.TLS = &tls.ConnectionState{} // the client used TLS to reach the proxy, and other code only checks for nil
 	r.Host = hostName(r.Host)
 	if port := g.config.Proxy.URL.Port(); port != "" { // some proxies leave the port out
 		r.Host = net.JoinHostPort(r.Host, port)
@@ -70,9 +70,10 @@ func (g *Gate) ResolveProxy(r *http.Request) (*http.Request, error) {
 	return r, nil
 }
 
-// checkLocalRequest rejects requests from an unknown proxy on this machine. Its clients would otherwise be treated as
-// local, so they could read metrics without a key, use keys restricted to 127.0.0.1, and take on the control socket's
-// identity. A request whose Host header names another site is marked as remote.
+// checkLocalRequest handles a request that doesn't carry the proxy's secret. It rejects the request if it came through
+// an unknown proxy on this machine. That proxy's clients would otherwise be treated as local, so they could read
+// metrics without a key, use keys restricted to 127.0.0.1, and take on the control socket's identity. A request whose
+// Host header names another site is marked as remote.
 func checkLocalRequest(r *http.Request) (*http.Request, error) {
 	// A client that's already known to be remote is free to use its own proxy.
 	if r.Context().Value(remoteKey{}) != nil {

@@ -15,8 +15,8 @@ var (
 )
 
 // WithRights returns a context for a long-running request. The context is canceled when the server shuts down, when the
-// caller's credential becomes invalid, or when isAllowed returns false. isAllowed is called whenever members, keys or
-// any of extraTopics change.
+// caller's credential becomes invalid, or when isAllowed returns false. isAllowed is called again whenever members or
+// keys change, or any other part of the state listed in extraTopics.
 func (g *Gate) WithRights(ctx context.Context, isAllowed func(state.View, Principal) bool,
 	extraTopics ...state.Topic) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -38,7 +38,7 @@ func (g *Gate) watchRights(ctx context.Context, cancel context.CancelFunc, isAll
 		return // there's no credential to watch
 	}
 	if g.api.Cluster == nil {
-		return // a worker forwards requests to a server, which does the watching
+		return // this worker node forwards the request to a server, which watches the credential
 	}
 
 	// Cancel the request when its key or session expires.
@@ -49,6 +49,7 @@ func (g *Gate) watchRights(ctx context.Context, cancel context.CancelFunc, isAll
 	}
 	login, hasCredential := ctx.Value(sessionKey{}).(session)
 	if !hasCredential {
+		// The connection identifies the caller, so treat the request as a session that starts now and never expires.
 		login = session{Principal: caller, IssuedAt: g.api.Now()}
 	}
 	g.cancelAt(ctx, login.ExpiresAt, cancel)
@@ -86,7 +87,7 @@ func (g *Gate) cancelAt(ctx context.Context, at time.Time, cancel context.Cancel
 	}
 }
 
-// isSameKey reports whether an API key is still valid, with the same secret.
+// isSameKey reports whether an API key still exists, hasn't been revoked, and has its original secret.
 func isSameKey(old, current *model.Key) bool {
 	return old != nil && current != nil && current.RevokedAt.IsZero() && current.Hash == old.Hash
 }

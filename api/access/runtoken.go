@@ -12,6 +12,10 @@ import (
 	"berth/state"
 )
 
+// A run is one execution of an instance in a container. Code in that container can call berth with a run token, which
+// it finds in $BERTH_TOKEN. The token's access level is either model.APIServices, which only allows calling services,
+// or model.APIJobs, which also allows submitting and managing jobs.
+
 // The requests that a run token allows, matched as a method and an escaped path. A new route is closed to run tokens
 // until it's added here.
 var (
@@ -69,22 +73,24 @@ func RunOf(ctx context.Context) string {
 	return run
 }
 
-// CheckInside checks a request from a container as far as possible without the state, so it also works on a worker. It
-// ensures that no credential but a run token leaves the node, and that routes that need no credential stay closed. path
-// must be escaped, with no workspace prefix.
+// CheckInside makes the checks on a request from a container that don't need the cluster's state, so it also works on a
+// worker node. It ensures that no credential other than a run token leaves the node, and that containers can't reach
+// the routes that need no credential. path must be escaped, with no workspace prefix.
 func CheckInside(r *http.Request, path string) error {
 	_, password, _ := r.BasicAuth()
 	if !model.IsRunToken(credential(r.Header)) && !model.IsRunToken(password) {
 		return model.Errorf(model.CodeUnauthorized, "this address only accepts the token in $BERTH_TOKEN").
 			Advise("To use your own key with another server, also set its address (OPENAI_BASE_URL or BERTH_ADDR)")
 	}
+	// The token's own level is unknown here, so allow whatever the highest level does.
 	return checkRunRoute(model.APIJobs, r.Method, path)
 }
 
 var errRunToken = model.Errorf(model.CodeUnauthorized,
 	"invalid run token: it only works inside its own container, while the run is active and has API access")
 
-// authenticateRun accepts a token only from its own run, so one that leaks through a log or a file is useless.
+// authenticateRun returns the caller for a run token. It accepts the token only from the run that it was issued to, so
+// a token that leaks through a log or a file is useless.
 func (g *Gate) authenticateRun(r *http.Request, token string) (Principal, session, error) {
 	run := RunOf(r.Context())
 	err := model.VerifyRunToken(g.api.Cluster, run, token)
@@ -98,7 +104,8 @@ func (g *Gate) authenticateRun(r *http.Request, token string) (Principal, sessio
 	view := g.api.Cluster.View()
 	by, level := view.RunCaller(run)
 	if level == "" {
-		// This server may be behind, so sync with the leader and try again.
+		// An empty level means that the token is invalid. This server may be behind, though, so sync with the leader
+		// and try again.
 		if err := g.countRequest("run " + run); err != nil {
 			return Principal{}, session{}, err
 		}
@@ -121,7 +128,8 @@ func (g *Gate) authenticateRun(r *http.Request, token string) (Principal, sessio
 	return caller, session{Key: token}, checkRunRoute(level, r.Method, r.URL.EscapedPath())
 }
 
-// hasLostRun reports whether the caller uses a run token that has lost some or all of its access since it was checked.
+// hasLostRun reports whether the caller uses a run token whose access has been reduced or revoked since the request was
+// authenticated.
 func (p Principal) hasLostRun(v state.View) bool {
 	if p.Run == "" {
 		return false

@@ -9,9 +9,10 @@ import (
 	"berth/model"
 )
 
-// Browsers attach cookies even to requests made by other pages. Instances' web apps, such as Jupyter, run their owners'
-// code, often on a sibling hostname, so SameSite doesn't separate them from berth's own web UI. The Sec-Fetch-Site and
-// Origin headers do, because a page can't change them.
+// This file protects against cross-site request forgery. Browsers attach berth's cookies even to requests made by other
+// pages. Instances' web apps, such as Jupyter, run their owners' code, often on a sibling hostname, so SameSite cookies
+// can't tell their requests from those of berth's own web UI. The Sec-Fetch-Site and Origin headers can, because a page
+// can't change them.
 
 var errCrossOrigin = model.Errorf(model.CodeDenied, "cross-origin requests can't use your session").
 	Advise("Use the web UI directly, or send an API key. Is berth behind a reverse proxy? %s", proxyAdvice)
@@ -22,7 +23,7 @@ func isSameOrigin(r *http.Request) bool {
 	switch r.Header.Get("Sec-Fetch-Site") {
 	case "same-origin":
 		return true
-	case "none":
+	case "none": // the user typed the URL or opened a bookmark
 		return r.Method == http.MethodGet && r.Header.Get("Upgrade") == ""
 	case "": // browsers send only Origin for WebSockets
 		return r.Header.Get("Origin") == originOf(r)
@@ -69,8 +70,9 @@ func isForeignHost(r *http.Request) bool {
 	return !isOwnHost(r) && strings.Contains(hostName(r.Host), ".")
 }
 
-// checkSocketRequest rejects cross-site requests to a control socket that has been forwarded to a port with ssh -L.
-// After DNS rebinding, only the hostname distinguishes such a request from one made by berth's own web UI.
+// checkSocketRequest rejects cross-site requests to berthd's control socket, which a browser can reach if the socket
+// has been forwarded to a port with ssh -L. After DNS rebinding, only the hostname distinguishes such a request from
+// one made by berth's own web UI.
 func checkSocketRequest(r *http.Request) error {
 	if err := CheckOrigin(r); err != nil {
 		return err

@@ -7,11 +7,14 @@ import (
 	"berth/internal/keyset"
 )
 
-// sealer encrypts values that browsers store on the cluster's behalf. All servers have the same keys, so any of them
-// can decrypt a value. The purpose is used as the AEAD's additional data, so a value that was encrypted for one purpose
-// is invalid for any other.
+// sealer encrypts values that browsers store on the cluster's behalf, such as sessions. All servers have the same keys,
+// so any of them can decrypt a value.
+//
+// Each value is encrypted for a purpose, a label that says what the value is for. The purpose is used as the AEAD's
+// additional data, so a value that was encrypted for one purpose is invalid for any other.
 type sealer struct{ keys keyset.Set }
 
+// sealerPurpose is the label with which a sealer's keys are derived from the cluster's keyring.
 const sealerPurpose = "browser sessions"
 
 // seal encrypts v and returns a string that's safe to use in cookies and URLs.
@@ -20,7 +23,7 @@ func (s sealer) seal(purpose string, v any) string {
 	if err != nil {
 		panic(err) // passing a value that can't be marshaled is a bug
 	}
-	sealed := s.keys.Seal(plain, plain, purpose)
+	sealed := s.keys.Seal(plain, plain, purpose) // the first argument lets Seal reuse plain's memory
 	return base64.RawURLEncoding.EncodeToString(sealed)
 }
 

@@ -16,7 +16,7 @@ import (
 const maxSessionTime = 12 * time.Hour
 
 // session is the payload of a session cookie, and identifies the caller that a browser acts as. The cookie is encrypted
-// and any server can decrypt it, so all that servers store is the IDs of sessions that have signed out.
+// and any server can decrypt it, so servers don't store sessions. They only store the IDs of those that signed out.
 type session struct {
 	// ID is shared by a browser's session cookie and its web app cookies, so that signing out ends all of them.
 	ID string `json:"id,omitempty"`
@@ -25,7 +25,7 @@ type session struct {
 	Key string `json:"key,omitempty"`
 	// Principal is the caller if there's no API key.
 	Principal Principal `json:"principal,omitzero"`
-	// ExpiresAt is zero for a credential that never expires. limitTime caps it before a browser gets the session.
+	// ExpiresAt is zero for a credential that never expires. limitTime caps it before the session is sent to a browser.
 	ExpiresAt time.Time `json:"expires_at"`
 	// IssuedAt is when the token was issued or the user signed in.
 	IssuedAt time.Time `json:"issued_at,omitzero"`
@@ -52,8 +52,8 @@ func sessionOf(ctx context.Context) (Principal, session, error) {
 	return caller, session{Principal: caller}, nil
 }
 
-// usesSession reports whether a request has a session cookie and is for a path that accepts one. Only the paths that
-// the web UI needs do: the native API and sign-in.
+// usesSession reports whether a request has a session cookie and is for a path that accepts one. Sessions are accepted
+// only on the paths that the web UI needs: the native API and sign-in.
 func usesSession(r *http.Request) bool {
 	path := r.URL.Path
 	acceptsCookie := strings.HasPrefix(path, apiPath) || path == sessionPath || path == openPath
@@ -85,7 +85,8 @@ func (g *Gate) authenticateSession(r *http.Request) (Principal, session, error) 
 	return caller, s, err
 }
 
-// callerOfSession returns a session's caller. If the session holds an API key, they get the key's current permissions.
+// callerOfSession returns a session's caller. If the session holds an API key, the caller has the key's current
+// permissions.
 func (g *Gate) callerOfSession(r *http.Request, s session) (Principal, error) {
 	caller := s.Principal
 	if s.Key != "" {
@@ -144,8 +145,8 @@ func (g *Gate) startSession(w http.ResponseWriter, r *http.Request, s session) s
 	return s
 }
 
-// SignInAs signs the browser in as user and redirects it to the web UI. The caller must have already checked that the
-// client is allowed to act as that user.
+// SignInAs signs the browser in as user and redirects it to the web UI. It doesn't check that the client is allowed to
+// act as that user, so check that first.
 func (g *Gate) SignInAs(w http.ResponseWriter, r *http.Request, user Principal) {
 	g.startSession(w, r, session{Principal: user})
 	redirect(w, r, uiPath)

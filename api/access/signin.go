@@ -21,7 +21,8 @@ const (
 	sessionPath = "/ui/session"
 	// MaxSignInBody limits the size of a sign-in request, whose caller isn't authenticated yet.
 	MaxSignInBody = 16 << 10
-	// signOutTimeout limits the wait for a leader. The browser keeps its cookie until it gets the response.
+	// signOutTimeout limits how long signing out waits for a Raft leader, because the browser doesn't delete its cookie
+	// until the response arrives.
 	signOutTimeout = 5 * time.Second
 )
 
@@ -94,6 +95,7 @@ func withUIHeaders(h http.Handler) http.Handler {
 	})
 }
 
+// getSession tells the web UI who is signed in.
 func (g *Gate) getSession(w http.ResponseWriter, r *http.Request) {
 	caller, s, err := sessionOf(r.Context())
 	info := g.describeSession(caller, s)
@@ -208,9 +210,10 @@ func (g *Gate) signOut(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	setCookie(w, r, sessionCookie, "", -time.Second)
+	setCookie(w, r, sessionCookie, "", -time.Second) // delete the cookie
 
-	// Don't use sessionOf, which would reject this DELETE request if the session holds a read-only key.
+	// Read the cookie directly instead of calling sessionOf. If the session holds a read-only key, this DELETE request
+	// has already failed authorization, and sessionOf would return that error.
 	caller, s, err := g.authenticateSession(r)
 	if err == nil && s.ID != "" {
 		if err := g.endSession(r, caller, s); err != nil {

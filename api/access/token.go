@@ -28,7 +28,8 @@ type TokenClaims struct {
 	// Role is the user's role in Workspace. If it's empty, the user keeps their stored role.
 	Role      model.Role
 	ExpiresAt time.Time
-	// IssuedAt is zero if it's unknown. The token is then invalid if the user has ever been removed.
+	// IssuedAt is zero if it's unknown. In that case, the token is rejected if the user has ever been removed, because
+	// it might predate the removal.
 	IssuedAt time.Time
 }
 
@@ -42,8 +43,8 @@ func (g *Gate) authenticateToken(ctx context.Context, token string) (Principal, 
 	return caller, session{Principal: caller, ExpiresAt: claims.ExpiresAt, IssuedAt: claims.IssuedAt}, err
 }
 
-// callerOfClaims returns the caller that an identity provider has vouched for. If the claims include a role, it
-// overrides the user's stored role, and callerOfClaims updates the state to match.
+// callerOfClaims returns the caller that an identity provider has vouched for. A role in the claims overrides the
+// user's stored role, and callerOfClaims updates the cluster's state to match.
 func (g *Gate) callerOfClaims(ctx context.Context, claims TokenClaims) (Principal, error) {
 	caller := Principal{
 		User:        claims.User,
@@ -59,7 +60,8 @@ func (g *Gate) callerOfClaims(ctx context.Context, claims TokenClaims) (Principa
 		return caller, s.checkRemoval(g.api.Cluster.View())
 	}
 
-	// The token is restricted to one workspace, which it names by ID or by confirmed slug.
+	// The token is restricted to one workspace, which it names by ID or slug. Any user could have claimed a slug first,
+	// so a slug is accepted only if a cluster admin has confirmed it.
 	view := g.api.Cluster.Current(ctx)
 	w := cmp.Or(view.Workspace(claims.Workspace), view.WorkspaceBySlug(claims.Workspace))
 	if w == nil || !w.DeletedAt.IsZero() {
@@ -81,7 +83,7 @@ func (g *Gate) callerOfClaims(ctx context.Context, claims TokenClaims) (Principa
 		return Principal{}, err
 	}
 
-	// Store the claimed role, unless the user already has it and it's confirmed. A role is confirmed if it came from a
+	// Store the claimed role, unless the user already has it as a confirmed role. A role is confirmed if it came from a
 	// cluster admin or the identity provider, as opposed to a workspace admin.
 	member := view.Member(w.ID, claims.User)
 	hasRole := member != nil && member.Role == claims.Role && member.IsConfirmed

@@ -26,7 +26,8 @@ const (
 	webAppLoginPath = reservedPath + "login"
 )
 
-// webAppPurpose returns the purpose to encrypt a web app's cookie with, which makes it valid only for that web app.
+// webAppPurpose returns the label that a web app's cookie is encrypted under, which makes the cookie valid only for
+// that web app.
 func webAppPurpose(r *http.Request, n webAppName) string {
 	return cookieName(r, webAppCookie) + " " + n.label
 }
@@ -65,13 +66,14 @@ func isNavigation(r *http.Request) bool {
 		r.Header.Get("Sec-Fetch-Dest") == "document"
 }
 
-// canVisit reports whether a caller can open an instance's web apps.
+// canVisit reports whether a caller can open an instance's web apps, either because they're public or because of
+// canUseWebApp.
 func canVisit(v state.View, caller Principal, inst *model.Instance) bool {
 	return v.HasPublicWebApps(inst) || canUseWebApp(v, caller, inst)
 }
 
 // canUseWebApp reports whether a caller could open an instance's web apps even if they weren't public. Only these
-// callers get the secrets in a web app's URL, such as Jupyter's token.
+// callers are given the secrets in a web app's URL, such as Jupyter's token.
 func canUseWebApp(v state.View, caller Principal, inst *model.Instance) bool {
 	// Restricted credentials don't qualify, because most web apps can make changes or even open a terminal.
 	if caller.ReadOnly || caller.MetricsOnly || caller.ServicesOnly || caller.Run != "" {
@@ -124,8 +126,8 @@ func (g *Gate) admitVisitor(r *http.Request, n webAppName, inst *model.Instance,
 	return r, g.countRequest("user " + caller.User + " at instance " + inst.ID)
 }
 
-// canUsePort is like canVisit, for a single port. The port that a service serves on follows the rules for calling the
-// service instead.
+// canUsePort is like canVisit, for a single port. If the instance is a service and port is where it receives requests,
+// the rules for calling a service apply instead.
 func canUsePort(v state.View, caller Principal, inst *model.Instance, port *model.Port) bool {
 	if inst.Spec.Serves(*port) {
 		return !caller.ReadOnly && v.CanCall(caller.StateCaller(), inst)
@@ -145,8 +147,8 @@ func (g *Gate) recordVisit(r *http.Request, inst *model.Instance, port *model.Po
 var errNoWebApp = model.Errorf(model.CodeNotFound, "web app not found, or you don't have access to it").
 	Advise("To see an instance's URLs: `berth get NAME`")
 
-// openWebApp redirects a signed-in browser to an instance's web app. A browser without a session gets the sign-in page,
-// which reloads this URL afterward.
+// openWebApp redirects a signed-in browser to an instance's web app. A browser without a session is shown the sign-in
+// page, which reloads this URL afterward.
 func (g *Gate) openWebApp(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	n, ok := parseWebAppName(query.Get("app"))
@@ -172,7 +174,7 @@ func (g *Gate) openWebApp(w http.ResponseWriter, r *http.Request) {
 
 	caller, s, err := sessionOf(r.Context())
 	if err != nil && g.config.UI != nil {
-		g.config.UI.ServeHTTP(w, r)
+		g.config.UI.ServeHTTP(w, r) // shows the sign-in page
 		return
 	}
 	if err != nil {
@@ -222,6 +224,7 @@ func (g *Gate) finishWebAppLogin(w http.ResponseWriter, r *http.Request, n webAp
 	lifetime := s.ExpiresAt.Sub(g.api.Now())
 	setCookie(w, r, webAppCookie, sealed, lifetime)
 
+	// Unless the visitor asked for a specific page, go to the web app's start path, which can include its token.
 	to := localPath(r.URL.Query().Get("to"))
 	if to == "/" && canUseWebApp(v, caller, inst) {
 		start, err := g.api.StartPath(v, caller, inst, port)
@@ -236,7 +239,7 @@ func (g *Gate) finishWebAppLogin(w http.ResponseWriter, r *http.Request, n webAp
 	return nil
 }
 
-// localPath returns to if it's a path on the same host and outside reservedPath. Otherwise it returns "/".
+// localPath returns target if it's a path on the same host and outside reservedPath. Otherwise it returns "/".
 func localPath(to string) string {
 	hasControlOrBackslash := strings.ContainsFunc(to, func(c rune) bool { return c < ' ' || c == '\\' || c == 0x7f })
 	sameHost := strings.HasPrefix(to, "/") && !strings.HasPrefix(to, "//")

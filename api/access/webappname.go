@@ -14,8 +14,11 @@ import (
 	"berth/state"
 )
 
-// localDomain is the domain under which local browsers reach instances' web apps, each of which has its own hostname.
-// Browsers resolve every subdomain of localhost to the loopback address.
+// A web app is an HTTP server in an instance's container, such as Jupyter. Each one has its own hostname: a label that
+// identifies the instance and port, followed by a domain. This file converts between hostnames and web apps.
+
+// localDomain is the domain under which browsers on this machine reach web apps. Browsers resolve every subdomain of
+// localhost to the loopback address.
 const localDomain = "localhost"
 
 // webAppName is the parsed first label of a web app's hostname. The label has one of these forms:
@@ -96,7 +99,8 @@ func (g *Gate) berthOrigin(r *http.Request) string {
 
 // publicHost returns the operator's domain and the port on which the browser can reach web apps. r must use TLS.
 func (g *Gate) publicHost(r *http.Request) string {
-	// With a proxy, the request and the web apps may use different ports: the proxy's port and berth's TLS port.
+	// With a reverse proxy, r may have arrived on a different port than the web apps use, since the proxy and berth
+	// each have a TLS port. Use the configured port rather than the request's.
 	if g.config.Proxy != nil {
 		return g.config.PublicURL.Host
 	}
@@ -108,6 +112,7 @@ func (g *Gate) hasLocalWebApps(ctx context.Context) bool {
 	return g.config.PublicURL.Host == "" && g.config.LocalURL.Host != "" && ctx.Value(remoteKey{}) == nil
 }
 
+// portSuffix returns the ":PORT" part of the request's Host header, or "" if there is none.
 func portSuffix(r *http.Request) string {
 	if _, port, err := net.SplitHostPort(r.Host); err == nil {
 		return ":" + port
@@ -134,7 +139,7 @@ func (g *Gate) findWebApp(v state.View, n webAppName) (*model.Instance, *model.P
 		inst = v.InstanceByName(w.ID, n.instance)
 	}
 
-	// A gang has no web apps of its own. Each of its members does.
+	// A gang, a job with several members that run together, has no web apps of its own. Only its members do.
 	if inst == nil || inst.Status == model.StatusDeleted || inst.IsGang() {
 		return nil, nil
 	}
@@ -178,7 +183,7 @@ func (g *Gate) WebAppURL(ctx context.Context, v state.View, inst *model.Instance
 		return ""
 	}
 	if inst.Array != "" || inst.JobArray != nil {
-		return "" // array tasks don't have valid hostnames
+		return "" // job arrays and their tasks don't have valid hostnames
 	}
 
 	host := g.WebAppLabel(v, inst, &inst.Spec.Ports[i]) + "." + domain
@@ -213,9 +218,9 @@ func (g *Gate) WebAppLabel(v state.View, inst *model.Instance, port *model.Port)
 	return idLabel(inst, port)
 }
 
-// idLabel returns the hostname label that uses the instance's ID. Browsers only log in at this label, because open
-// pages and service workers can use any login on their hostname. Another user's instance can later reuse the name, but
-// never the ID.
+// idLabel returns the hostname label that uses the instance's ID. Browsers log in only under this label, never under
+// the instance's name. Open pages and service workers can use any later login on their hostname, and another user's
+// instance can reuse a name, but never an ID.
 func idLabel(inst *model.Instance, port *model.Port) string {
 	if port.Name == webAppPort(inst, "").Name {
 		return inst.ID

@@ -19,7 +19,7 @@ import (
 	"berth/state"
 )
 
-// This file is the reverse proxy to instances' web apps, such as Jupyter. A web app isn't trusted: it never gets
+// This file is the reverse proxy to instances' web apps, such as Jupyter. A web app isn't trusted: it never sees
 // berth's credentials, and its response headers are filtered.
 
 const (
@@ -58,7 +58,8 @@ func (g *Gate) serveWebApp(w http.ResponseWriter, r *http.Request, n webAppName)
 		return err
 	}
 
-	// Only a visitor who logged in with a browser has a session ID, so the error doesn't matter here.
+	// A web app's logout link also ends the visitor's berth session. Only a visitor who logged in with a browser has a
+	// session ID. If sessionOf fails, the ID is empty, so the error can be ignored.
 	_, s, _ := sessionOf(r.Context())
 	if s.ID != "" && isLogout(r) && !inst.Spec.Serves(*port) {
 		if err := g.endSession(r, callerOf(r), s); err != nil {
@@ -73,6 +74,7 @@ func (g *Gate) serveWebApp(w http.ResponseWriter, r *http.Request, n webAppName)
 			"root-scoped service workers aren't allowed because they would also control future instances with this name")
 	}
 
+	// Requests to a service take a different path, because they can wake the service.
 	if inst.Spec.Serves(*port) {
 		return g.callService(w, r, inst, "")
 	}
@@ -102,6 +104,7 @@ func (g *Gate) serveWebApp(w http.ResponseWriter, r *http.Request, n webAppName)
 	// Without full duplex, Go reads a whole upload before the client sees an early error.
 	_ = http.NewResponseController(w).EnableFullDuplex()
 
+	// Polling requests use their own connections, so that they don't keep an idle instance running.
 	transport := g.webAppTransport
 	if portUse(r, inst) == model.PortPoll {
 		transport = g.pollTransport
@@ -145,8 +148,9 @@ func (g *Gate) watchWebAppAccess(ctx context.Context, cancel context.CancelFunc,
 	}
 }
 
-// isLogout reports whether the visitor clicked a web app's own logout link, such as Jupyter's or code-server's. That
-// has to end berth's session, which would otherwise sign the next person at this browser right back in.
+// isLogout reports whether the visitor clicked a web app's own logout link, such as Jupyter's or code-server's. The
+// click has to end berth's session too. Otherwise that session would sign the next person at this browser right back
+// in.
 func isLogout(r *http.Request) bool {
 	return r.Method == http.MethodGet && r.URL.Path == "/logout" && isSameOrigin(r)
 }
@@ -169,8 +173,8 @@ func (g *Gate) refuseVisitor(w http.ResponseWriter, r *http.Request, n webAppNam
 	default:
 		m := message{Title: "Web app unavailable", Text: model.ErrorOf(err).Message, Link: g.berthOrigin(r) + uiPath}
 
-		// If the instance might still start, have the browser retry. Don't do that when a budget or a limit is in the
-		// way, or a forgotten tab would wake a service at midnight.
+		// If the instance might still start, make the browser retry. Don't retry if a budget or a limit is blocking the
+		// start, because a forgotten tab would then wake the service unattended, such as when a budget resets.
 		if status == http.StatusServiceUnavailable || model.CodeOf(err) == model.CodeConflict {
 			m.Next = localPath(r.URL.RequestURI())
 		}
@@ -178,6 +182,7 @@ func (g *Gate) refuseVisitor(w http.ResponseWriter, r *http.Request, n webAppNam
 	}
 }
 
+// wantsPage reports whether the client is a browser that expects an HTML page.
 func wantsPage(r *http.Request) bool {
 	return r.Method == http.MethodGet && strings.Contains(strings.ToLower(r.Header.Get("Accept")), "text/html")
 }
@@ -198,8 +203,9 @@ func (g *Gate) refuseAPIClient(w http.ResponseWriter, r *http.Request, err error
 	g.api.WriteError(w, r, err)
 }
 
-// webAppProxy returns a proxy that forwards r to a container's port. With a shared transport, host must be the run's
-// ID, so that different runs never share connections.
+// webAppProxy returns a proxy that forwards r to a container's port. host is the hostname that transport dials and
+// pools connections by. If the transport is shared, host must be the run's ID, so that different runs never share
+// connections.
 func (g *Gate) webAppProxy(r *http.Request, host string, port *model.Port,
 	transport http.RoundTripper) *httputil.ReverseProxy {
 	return &httputil.ReverseProxy{
@@ -221,7 +227,8 @@ func (g *Gate) webAppProxy(r *http.Request, host string, port *model.Port,
 		ModifyResponse: func(res *http.Response) error {
 			cleanWebAppResponse(res.Header)
 
-			// Clients drop Authorization when they follow a redirect to another host, but not X-Api-Key.
+			// Don't let a web app redirect an API key elsewhere. Clients drop Authorization when they follow a redirect
+			// to another host, but they keep X-Api-Key.
 			for _, to := range res.Header["Location"] {
 				if isAPIKey(r.Header.Get("X-Api-Key")) && g.leavesWebApp(r, to) {
 					return errForeignRedirect
@@ -276,6 +283,8 @@ func newContainerTransport(dial func(ctx context.Context, network, address strin
 	}
 }
 
+// newWebAppTransport returns a transport that all runs can share. use says how its connections count toward an
+// instance's idle timeout.
 func (g *Gate) newWebAppTransport(use model.PortUse) *http.Transport {
 	return newContainerTransport(func(ctx context.Context, _, address string) (net.Conn, error) {
 		return g.dialWebApp(ctx, address, use)
@@ -301,6 +310,7 @@ func (g *Gate) dialWebApp(ctx context.Context, address string, use model.PortUse
 	return g.dialRun(ctx, run, port, use)
 }
 
+// dialRun connects to a port in a run's container, through the agent on the run's node.
 func (g *Gate) dialRun(ctx context.Context, run *model.Run, port int, use model.PortUse) (net.Conn, error) {
 	agent, err := g.api.Cluster.Node(run.Node)
 	if err != nil {

@@ -69,7 +69,7 @@ type Manager struct {
 	accountKey *ecdsa.PrivateKey
 	thumbprint string // accountKey's JWK thumbprint
 	httpAddr   *net.TCPAddr
-	wake       chan struct{}
+	wake       chan struct{} // signaled by RetryNow
 
 	mu           sync.Mutex
 	certificates map[string]*tls.Certificate // keyed by hostname
@@ -188,8 +188,8 @@ func (m *Manager) renew(ctx context.Context, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, orderTimeout)
 	defer cancel()
 
-	// Corrupt files would block a new order, so delete them. A file system error or a timeout doesn't mean that
-	// anything is wrong with their contents, so keep them in those cases.
+	// Corrupt files would block a new order, so delete them. Keep the files after a file system error or a timeout,
+	// because neither means that anything is wrong with their contents.
 	err := m.load(ctx, name)
 	corrupt := err != nil && ctx.Err() == nil && !errors.As(err, new(*fs.PathError))
 	if corrupt {
@@ -205,8 +205,8 @@ func (m *Manager) renew(ctx context.Context, name string) error {
 	return m.load(ctx, name)
 }
 
-// storageDir returns the directory for this account's files. Each account needs its own, because certmagic would prefer
-// a stored account to the key that Manager gives it.
+// storageDir returns the directory for this account's files. Each account needs its own directory, because certmagic
+// would use an account that it finds there instead of m.accountKey.
 func (m *Manager) storageDir() string { return filepath.Join(m.cfg.Dir, m.thumbprint[:16]) }
 
 // removeStored deletes a certificate's files. It ignores errors, since the next order reports any problem with the
@@ -239,8 +239,8 @@ func (m *Manager) load(ctx context.Context, name string) error {
 	return nil
 }
 
-// newClient returns a client with an empty cache. Use it for only one call, because once its cache is populated,
-// certmagic renews certificates in the background, where errors can't be seen.
+// newClient returns a certmagic client with an empty cache. Use each client for only one call, because once its cache
+// is populated, certmagic renews certificates in the background, where errors can't be seen.
 func (m *Manager) newClient() (client *certmagic.Config, stop func()) {
 	cache := certmagic.NewCache(certmagic.CacheOptions{
 		GetConfigForCert: func(certmagic.Certificate) (*certmagic.Config, error) { return client, nil },
@@ -285,6 +285,7 @@ func (m *Manager) newClient() (client *certmagic.Config, stop func()) {
 // silentIssuer is an ACMEIssuer that never prompts for an email address on the terminal.
 type silentIssuer struct{ *certmagic.ACMEIssuer }
 
+// PreCheck implements certmagic.PreChecker.
 func (i silentIssuer) PreCheck(ctx context.Context, names []string, _ bool) error {
 	return i.ACMEIssuer.PreCheck(ctx, names, false)
 }

@@ -48,6 +48,7 @@ func (m *Manager) Serve(ctx context.Context, l net.Listener) error {
 	return nil
 }
 
+// answerChallenge responds with the key authorization for the token in the path (RFC 8555, section 8.3).
 func (m *Manager) answerChallenge(w http.ResponseWriter, r *http.Request) {
 	match := challengePath.FindStringSubmatch(r.URL.Path)
 	if match == nil {
@@ -62,10 +63,12 @@ func (m *Manager) answerChallenge(w http.ResponseWriter, r *http.Request) {
 // name with a trailing dot, and its value. For "present", it must not exit until the authority can see the record.
 type dnsCommand string
 
+// Present publishes the challenge's TXT record.
 func (c dnsCommand) Present(ctx context.Context, challenge acmez.Challenge) error {
 	return c.run(ctx, "present", challenge)
 }
 
+// CleanUp removes the challenge's TXT record.
 func (c dnsCommand) CleanUp(ctx context.Context, challenge acmez.Challenge) error {
 	ctx, cancel := context.WithTimeout(ctx, cleanUpTimeout)
 	defer cancel()

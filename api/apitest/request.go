@@ -40,7 +40,8 @@ func Recorded(w *httptest.ResponseRecorder) Response {
 	return Response{w.Code, w.Header(), w.Body.Bytes()}
 }
 
-// Decode decodes a response's JSON body. It fails the test if the status is different or the body has unknown fields.
+// Decode decodes a response's JSON body. It fails the test if the response doesn't have the given status or the body
+// has unknown fields.
 func Decode[T any](t testing.TB, r Response, status int) T {
 	t.Helper()
 
