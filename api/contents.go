@@ -25,8 +25,8 @@ func ReturnsMetadata(op *huma.Operation) { op.Metadata = map[string]any{contents
 // answer is true when I embeds a RawConnection, so that new streams and downloads reject metadata-only callers by
 // default.
 func returnsContents[I any](op *huma.Operation) bool {
-	if marked, ok := op.Metadata[contentsKey].(bool); ok {
-		return marked
+	if hasContents, marked := op.Metadata[contentsKey].(bool); marked {
+		return hasContents
 	}
 
 	type rawConnection interface {

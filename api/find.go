@@ -121,7 +121,8 @@ func (v *View) NeedsID(inst *model.Instance) bool {
 	}
 
 	// Every task of an array may have submitted a job with this name, so avoid a lookup that would read all those jobs.
-	if inst.Parent != "" && v.NameScope != "" && inst.Owner == v.Caller.User {
+	submittedByInstance := inst.Parent != ""
+	if submittedByInstance && v.NameScope != "" && inst.Owner == v.Caller.User {
 		return true
 	}
 

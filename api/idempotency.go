@@ -90,7 +90,7 @@ func (req *Request) ReadIdempotencyKey(w http.ResponseWriter, r *http.Request) e
 	req.idempotency = i
 
 	// A streamed body is hashed while the handler reads it.
-	if req.Body == nil {
+	if streamed := req.Body == nil; streamed {
 		r.Body = &hashedBody{ReadCloser: r.Body, hash: i.body}
 		i.rest = (&RawConnection{w, r}).Upload()
 		return nil
@@ -223,8 +223,8 @@ func (v *View) SecretProposer(ctx context.Context) state.SecretProposer {
 			return res, secret, err
 		}
 
-		res, first, err := v.proposeWithAnswer(ctx, i, cmd, []byte(secret))
-		return res, string(first), err
+		res, originalSecret, err := v.proposeWithAnswer(ctx, i, cmd, []byte(secret))
+		return res, string(originalSecret), err
 	}
 }
 
@@ -264,11 +264,11 @@ func Once[I, O any](handle func(context.Context, *View, *I) (*O, error)) func(co
 		}
 
 		// The answer decodes to nil if the stored response expired after the check above.
-		var first *O
-		if err := json.Unmarshal(answer, &first); err != nil || first == nil {
+		var original *O
+		if err := json.Unmarshal(answer, &original); err != nil || original == nil {
 			return nil, model.Errorf(model.CodeIdempotencyKeyReused, "this Idempotency-Key has expired").
 				Advise("Use a new Idempotency-Key")
 		}
-		return first, nil
+		return original, nil
 	}
 }

@@ -10,7 +10,8 @@ import (
 // WithShutdown returns a context for a long-running request, such as a stream or a long poll. The context is canceled
 // when the server shuts down or the caller's credential becomes invalid.
 func (s *Service) WithShutdown(ctx context.Context) (context.Context, context.CancelFunc) {
-	return s.Gate.WithRights(ctx, func(state.View, access.Principal) bool { return true })
+	alwaysAllowed := func(state.View, access.Principal) bool { return true }
+	return s.Gate.WithRights(ctx, alwaysAllowed)
 }
 
 // Enter is like WithShutdown, for a request that accesses the inside of an instance or volume, such as a shell or a

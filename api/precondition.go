@@ -121,8 +121,8 @@ func parseETags(h http.Header, name string) (*state.IndexSet, error) {
 			break
 		}
 
-		quoted, unquoted := match[1], match[2] // at most one is set
-		digits := ownETag.ReplaceAllString(quoted+unquoted, "$1")
+		tag := match[1] + match[2] // the quoted and the unquoted form, of which at most one is set
+		digits := ownETag.ReplaceAllString(tag, "$1")
 		if index, err := strconv.ParseUint(digits, 10, 64); err == nil {
 			set.Indexes = append(set.Indexes, index)
 		}

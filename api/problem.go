@@ -167,8 +167,8 @@ func (p *Problem) humanizeFieldNames() {
 			continue
 		}
 
-		// The error didn't come from schema validation.
-		if len(p.Details) == 0 {
+		fromSchemaValidation := len(p.Details) > 0
+		if !fromSchemaValidation {
 			p.Detail = words.Field(field) + ": " + rule
 			p.Cause = strings.Replace(p.Cause, field, words.Field(field), 1)
 			continue
@@ -181,9 +181,9 @@ func (p *Problem) humanizeFieldNames() {
 			continue
 		}
 
-		limit := map[rune]string{'<': "at most", '>': "at least"}[sign]
+		comparison := map[rune]string{'<': "at most", '>': "at least"}[sign]
 		p.Detail = fmt.Sprintf("%s: must be %s %s (got %s)",
-			words.Field(field), limit, words.Amount(field, bound), words.Amount(field, value))
+			words.Field(field), comparison, words.Amount(field, bound), words.Amount(field, value))
 	}
 }
 

@@ -38,7 +38,7 @@ func (v *View) CheckLogReader(inst *model.Instance) error {
 func (v *View) StreamOutput(ctx context.Context, raw *RawConnection, contentType, objectID string,
 	write func(context.Context, *stream.Response) error) (*huma.StreamResponse, error) {
 	isLog := contentType != BinaryType
-	object := findOutputOwner(v.View, objectID)
+	object := findInstanceOrVolume(v.View, objectID)
 	if object == nil || v.CheckOwner(object) == nil {
 		return v.Stream(ctx, raw, contentType, objectID, isLog, write)
 	}
@@ -51,7 +51,7 @@ func (v *View) StreamOutput(ctx context.Context, raw *RawConnection, contentType
 	defer release()
 
 	stillShared := func(current state.View, caller access.Principal) bool {
-		object := findOutputOwner(current, objectID)
+		object := findInstanceOrVolume(current, objectID)
 		if inst, ok := object.(*model.Instance); ok && isLog {
 			return current.CheckLogReader(caller.StateCaller(), inst) == nil
 		}
@@ -63,8 +63,8 @@ func (v *View) StreamOutput(ctx context.Context, raw *RawConnection, contentType
 	return v.stream(ctx, raw, contentType, isLog, write)
 }
 
-// findOutputOwner returns the instance or volume with the given ID, or nil.
-func findOutputOwner(v state.View, id string) model.Owned {
+// findInstanceOrVolume returns the instance or volume with the given ID, or nil.
+func findInstanceOrVolume(v state.View, id string) model.Owned {
 	if inst := state.InstanceOrTask(v, id); inst != nil {
 		return inst
 	}

@@ -23,6 +23,10 @@ type Router struct {
 	basePath string // BasePath for the native API, empty for a dialect
 }
 
+// isNative reports whether r builds berth's native API.
+func (r *Router) isNative() bool { return r.basePath != "" }
+
+// newRouter returns an empty Router. configure can adjust huma's configuration before it's used.
 func newRouter(title string, configure func(*huma.Config)) *Router {
 	c := huma.DefaultConfig(title, "") // Serve sets the version
 
@@ -122,7 +126,7 @@ func AddRoute[I, O any](r *Router, pattern, id, summary string, handle func(cont
 	}
 
 	handle = withPrecondition(&op, handle)
-	if r.basePath != "" && op.Method != http.MethodGet {
+	if r.isNative() && op.Method != http.MethodGet {
 		describeIdempotencyKey(&op)
 	}
 
@@ -151,7 +155,7 @@ func (r *Router) newOperation(pattern, id, summary string, options []func(*huma.
 		Responses:       map[string]*huma.Response{},
 	}
 
-	if r.basePath != "" {
+	if r.isNative() {
 		// OpenAPI groups operations by tag. The native API uses the first segment of the path.
 		segments := strings.FieldsFunc(path, func(c rune) bool { return c == '/' || c == ':' })
 		op.Tags = segments[:1]

@@ -18,7 +18,7 @@ func (v *View) PrivateValues(workspace, user string, variables map[string]model.
 	env []process.EnvVar) (map[string][]string, error) {
 	sealed := map[string][]model.SealedSecret{}
 	for s := range v.Secrets(workspace, user) {
-		if s.Owner != "" {
+		if personal := s.Owner != ""; personal {
 			sealed[s.Name] = append([]model.SealedSecret{s.Value}, s.Earlier...)
 		}
 	}
@@ -27,8 +27,8 @@ func (v *View) PrivateValues(workspace, user string, variables map[string]model.
 	}
 
 	values := redact.EnvSecrets(env)
-	for name, all := range sealed {
-		for _, value := range all {
+	for name, versions := range sealed {
+		for _, value := range versions {
 			secret, err := v.Service.Cluster.Open(value)
 			if err != nil {
 				return nil, err

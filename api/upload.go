@@ -32,6 +32,9 @@ const uploadIdleTimeout = resume.MaxOutage
 // counts.
 const minUploadRate = 64 << 10
 
+// uploadGracePeriod is how long an upload can keep the server waiting before minUploadRate is enforced.
+const uploadGracePeriod = time.Minute
+
 // Upload returns the streamed body of a request.
 func (raw *RawConnection) Upload() *Upload {
 	return &Upload{from: raw.r.Body, control: http.NewResponseController(raw.w)}
@@ -56,7 +59,7 @@ func (raw *RawConnection) CheckArchive() error {
 
 // checkRate returns an error if the upload is subject to minUploadRate and has fallen below it.
 func (u *Upload) checkRate() error {
-	if !u.HasMinRate || u.waited <= time.Minute {
+	if !u.HasMinRate || u.waited <= uploadGracePeriod {
 		return nil
 	}
 

@@ -50,8 +50,8 @@ func problemOfHumaError(m *huma.ErrorModel) *Problem {
 		// Drop huma's prefix, so that the path matches the ones in berth's own errors, such as "resources.gpu_count".
 		field := strings.TrimPrefix(e.Location, "body.")
 		rule := ruleText(e)
-		if named, _ := splitTypeError(e.Message); named != "" {
-			field = named
+		if mistypedField, _ := splitTypeError(e.Message); mistypedField != "" {
+			field = mistypedField
 		}
 
 		p.Fields[field] = rule
@@ -137,7 +137,9 @@ func splitTypeError(message string) (field, rule string) {
 		return "", message
 	}
 
-	jsonType, number, field := match[1], match[2], match[3]
+	jsonType := match[1]
+	number := match[2]
+	field = match[3]
 	if number != "" {
 		return field, number + " isn't an integer or is too large"
 	}

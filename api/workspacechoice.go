@@ -88,11 +88,11 @@ func (v *View) implicitWorkspaces() (found []*model.Workspace) {
 	return found
 }
 
-func (v *View) appendIfVisible(all []*model.Workspace, w *model.Workspace) []*model.Workspace {
+func (v *View) appendIfVisible(list []*model.Workspace, w *model.Workspace) []*model.Workspace {
 	if w == nil || !v.isVisible(w) {
-		return all
+		return list
 	}
-	return append(all, w)
+	return append(list, w)
 }
 
 func (v *View) isVisible(w *model.Workspace) bool { return w.DeletedAt.IsZero() && v.CanSee(w.ID) }

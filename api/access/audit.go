@@ -19,8 +19,10 @@ const visitDuration = 10 * time.Minute
 // visit identifies a caller's access to the inside of an instance or volume. entrance is the kind of access, such as a
 // terminal, a port or the logs.
 type visit struct {
-	user, key, object string
-	entrance          state.Entrance
+	user     string
+	key      string // ID of the caller's API key, if any
+	object   string // ID of the instance or volume
+	entrance state.Entrance
 }
 
 // recentVisits remembers when this server last wrote an audit record for each visit.

@@ -20,7 +20,7 @@ const (
 //
 // Until this call, the limiter treats the connection as anonymous, so the connection can't displace an authenticated
 // one.
-func (g *Gate) limitConnections(r *http.Request, to string) error {
+func (g *Gate) limitConnections(r *http.Request, prefix string) error {
 	caller, authenticated := r.Context().Value(principalKey{}).(Principal)
 	if !authenticated {
 		return nil
@@ -34,7 +34,7 @@ func (g *Gate) limitConnections(r *http.Request, to string) error {
 
 	names := g.limitNames(caller)
 	for i := range names {
-		names[i] = to + names[i]
+		names[i] = prefix + names[i]
 	}
 
 	withinLimit := conn.SetClient(names...)

@@ -82,7 +82,7 @@ func (g *Gate) newCode(from session) loginCode {
 func (g *Gate) redeemCode(purpose, text string) (session, error) {
 	now := g.api.Now()
 	advice := "Run berth ui again"
-	if purpose != codePurpose {
+	if forWebApp := purpose != codePurpose; forWebApp {
 		advice = "Open the web app's URL again"
 	}
 

@@ -121,14 +121,14 @@ func (g *Gate) readCallback(r *http.Request) (flow flowCookie, s session, err er
 
 // returnPath returns where to send the browser after it signs in. That's target if it's a path under /ui/, and
 // otherwise the start page. This keeps a sign-in link from redirecting to another site.
-func returnPath(to string) string {
-	file, _, _ := strings.Cut(to, "?")
-	file, _, _ = strings.Cut(file, "#")
+func returnPath(target string) string {
+	pathOnly, _, _ := strings.Cut(target, "?")
+	pathOnly, _, _ = strings.Cut(pathOnly, "#")
 
-	local := localPath(to) == to && !strings.Contains(to, " ")
-	clean := path.Clean(file) == strings.TrimSuffix(file, "/")
-	if !local || !strings.HasPrefix(file, uiPath) || !clean {
+	local := localPath(target) == target && !strings.Contains(target, " ")
+	clean := path.Clean(pathOnly) == strings.TrimSuffix(pathOnly, "/")
+	if !local || !strings.HasPrefix(pathOnly, uiPath) || !clean {
 		return uiPath
 	}
-	return to
+	return target
 }

@@ -111,7 +111,7 @@ func WithRemoteClient(ctx context.Context) context.Context {
 
 // CheckMetrics returns an error if the caller isn't allowed to read /metrics. Local clients don't need a credential.
 func CheckMetrics(ctx context.Context) error {
-	if ctx.Value(remoteKey{}) == nil {
+	if local := ctx.Value(remoteKey{}) == nil; local {
 		return nil
 	}
 	if err, ok := ctx.Value(authErrorKey{}).(error); ok {

@@ -120,8 +120,8 @@ func (g *Gate) checkProxy(r *http.Request) error {
 // forwardedClient returns the last address in X-Forwarded-For, which is the one that the proxy added. The client could
 // have forged the earlier ones.
 func forwardedClient(h http.Header) (netip.Addr, error) {
-	all := strings.Join(h.Values("X-Forwarded-For"), ",")
-	last := strings.TrimSpace(all[strings.LastIndex(all, ",")+1:])
+	addresses := strings.Join(h.Values("X-Forwarded-For"), ",")
+	last := strings.TrimSpace(addresses[strings.LastIndex(addresses, ",")+1:])
 	if withPort, err := netip.ParseAddrPort(last); err == nil {
 		last = withPort.Addr().String()
 	}

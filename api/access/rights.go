@@ -88,6 +88,6 @@ func (g *Gate) cancelAt(ctx context.Context, at time.Time, cancel context.Cancel
 }
 
 // isSameKey reports whether an API key still exists, hasn't been revoked, and has its original secret.
-func isSameKey(old, current *model.Key) bool {
-	return old != nil && current != nil && current.RevokedAt.IsZero() && current.Hash == old.Hash
+func isSameKey(original, current *model.Key) bool {
+	return original != nil && current != nil && current.RevokedAt.IsZero() && current.Hash == original.Hash
 }

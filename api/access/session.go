@@ -135,8 +135,8 @@ func (s session) limitTime(now time.Time) session {
 func (g *Gate) startSession(w http.ResponseWriter, r *http.Request, s session) session {
 	s = s.limitTime(g.api.Now())
 	s.ID = rand.Text()
-	if _, old, err := g.authenticateSession(r); err == nil {
-		s.ID = cmp.Or(old.ID, s.ID)
+	if _, previous, err := g.authenticateSession(r); err == nil {
+		s.ID = cmp.Or(previous.ID, s.ID)
 	}
 
 	sealed := g.sealer.seal(cookieName(r, sessionCookie), s)

@@ -111,11 +111,12 @@ func (g *Gate) admitVisitor(r *http.Request, n webAppName, inst *model.Instance,
 		return r, errNoWebApp
 	}
 
-	to := toAPI
+	// Connections to a service are counted separately from other connections.
+	limitPrefix := toAPI
 	if inst.Spec.Serves(*port) {
-		to = toServices
+		limitPrefix = toServices
 	}
-	if err := g.limitConnections(r, to); err != nil {
+	if err := g.limitConnections(r, limitPrefix); err != nil {
 		return r, err
 	}
 	if err := g.recordVisit(r, inst, port); err != nil {
@@ -240,11 +241,11 @@ func (g *Gate) finishWebAppLogin(w http.ResponseWriter, r *http.Request, n webAp
 }
 
 // localPath returns target if it's a path on the same host and outside reservedPath. Otherwise it returns "/".
-func localPath(to string) string {
-	hasControlOrBackslash := strings.ContainsFunc(to, func(c rune) bool { return c < ' ' || c == '\\' || c == 0x7f })
-	sameHost := strings.HasPrefix(to, "/") && !strings.HasPrefix(to, "//")
-	if hasControlOrBackslash || !sameHost || strings.HasPrefix(to, reservedPath) {
+func localPath(target string) string {
+	hasControlOrBackslash := strings.ContainsFunc(target, func(c rune) bool { return c < ' ' || c == '\\' || c == 0x7f })
+	sameHost := strings.HasPrefix(target, "/") && !strings.HasPrefix(target, "//")
+	if hasControlOrBackslash || !sameHost || strings.HasPrefix(target, reservedPath) {
 		return "/"
 	}
-	return to
+	return target
 }

@@ -80,7 +80,7 @@ func (g *Gate) serveWebApp(w http.ResponseWriter, r *http.Request, n webAppName)
 	}
 
 	run := v.Run(inst.Run)
-	if err := checkWebAppRuns(r, inst, run); err != nil {
+	if err := checkWebAppRunning(r, inst, run); err != nil {
 		// Send the owner of a stopped instance to its page in the web UI. Starting it costs money, so the start button
 		// has to be on berth's own origin, where no other site can trigger it.
 		stopped := model.CodeOf(err) == model.CodeConflict
@@ -97,7 +97,8 @@ func (g *Gate) serveWebApp(w http.ResponseWriter, r *http.Request, n webAppName)
 		return current != nil && canVisit(v, caller, current)
 	})
 	defer stop()
-	if inst.Spec.WebAccess != model.WebOwner || len(inst.WebUsers) > 0 {
+	// WithRights doesn't watch the instance's sharing settings, so watch them separately.
+	if shared := inst.Spec.WebAccess != model.WebOwner || len(inst.WebUsers) > 0; shared {
 		go g.watchWebAppAccess(ctx, stop, inst)
 	}
 
@@ -114,8 +115,9 @@ func (g *Gate) serveWebApp(w http.ResponseWriter, r *http.Request, n webAppName)
 	return nil
 }
 
-// checkWebAppRuns returns an error if an instance has no container. The code is CodeUnavailable if one is on its way.
-func checkWebAppRuns(r *http.Request, inst *model.Instance, run *model.Run) error {
+// checkWebAppRunning returns an error if an instance has no container. The code is CodeUnavailable if the instance is
+// waiting to start.
+func checkWebAppRunning(r *http.Request, inst *model.Instance, run *model.Run) error {
 	err := model.ErrorOf(inst.CheckContainer(run))
 	if err == nil {
 		return nil

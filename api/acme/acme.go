@@ -287,7 +287,8 @@ type silentIssuer struct{ *certmagic.ACMEIssuer }
 
 // PreCheck implements certmagic.PreChecker.
 func (i silentIssuer) PreCheck(ctx context.Context, names []string, _ bool) error {
-	return i.ACMEIssuer.PreCheck(ctx, names, false)
+	const interactive = false
+	return i.ACMEIssuer.PreCheck(ctx, names, interactive)
 }
 
 // Warning returns a message for the operator about the first certificate that has a problem, or "" if all are fine.

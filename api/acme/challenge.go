@@ -42,7 +42,8 @@ func (m *Manager) Serve(ctx context.Context, l net.Listener) error {
 	stop := context.AfterFunc(ctx, func() { _ = server.Close() })
 	defer stop()
 
-	if err := server.Serve(connlimit.New(0).Listen(l)); !errors.Is(err, http.ErrServerClosed) {
+	limiter := connlimit.New(0) // no client authenticates here, so only the limit on anonymous connections applies
+	if err := server.Serve(limiter.Listen(l)); !errors.Is(err, http.ErrServerClosed) {
 		return fmt.Errorf("serve ACME challenges on %s: %w", l.Addr(), err)
 	}
 	return nil
