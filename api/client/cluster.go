@@ -75,7 +75,8 @@ func (c *Client) Cluster(ctx context.Context) (*model.Cluster, error) {
 	return requestObject[model.Cluster](ctx, c, request{method: http.MethodGet, path: "/cluster"})
 }
 
-// UpdateCluster changes the cluster's settings. If ifIndex isn't 0, it must match the cluster's modify index.
+// UpdateCluster changes the cluster's settings. If ifIndex isn't 0, the update succeeds only if the cluster's
+// ModifyIndex still equals ifIndex, which guards against concurrent changes.
 func (c *Client) UpdateCluster(
 	ctx context.Context, change model.UpdateClusterRequest, ifIndex uint64,
 ) (*model.Cluster, error) {

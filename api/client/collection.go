@@ -70,8 +70,8 @@ func (c Collection[T]) TransferOwnership(
 	return c.send(ctx, http.MethodPost, r, nil, ref, "transfer")
 }
 
-// Update changes an object. If ifIndex isn't 0 and differs from the object's modify
-// index, the error has CodeVersionMismatch.
+// Update changes an object. To guard against concurrent changes, pass the object's ModifyIndex as ifIndex: the update
+// then fails with CodeVersionMismatch if the object has changed since. Pass 0 to skip that check.
 func (c Collection[T]) Update(ctx context.Context, ref string, change any, ifIndex uint64) (*T, error) {
 	return c.send(ctx, http.MethodPatch, change, ifMatch(ifIndex), ref)
 }
@@ -124,15 +124,15 @@ type ListOptions struct {
 	Status    string // filters instances and jobs by status
 	Name      string // filters instances by name
 
-	// Array limits a list of instances to the tasks of the array with this ID or name.
-	// With "*", the list also includes the array members that are queued or on a node.
+	// Array is the ID or name of a job array, and limits a list of instances to that array's tasks. By default, an
+	// array is listed as a single item. With "*", the list also includes all tasks that are queued or active.
 	Array string
 
 	Instance   string // filters runs by instance ID
 	Phase      string // filters runs by phase
 	Kind       string // filters instances and runs by kind: interactive, job or external
 	Mine       bool   // lists only the caller's instances and jobs
-	Current    bool   // lists only instances for which model.Instance.IsCurrent is true
+	Current    bool   // lists only instances that are pending, running or sleeping, or have failed and need attention
 	MaxWaiting int    // keeps only this many of the newest waiting jobs in a list of instances
 	MaxEnded   int    // keeps only this many of the newest finished jobs in a list of instances
 	Volume     string // filters runs by volume ID

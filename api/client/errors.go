@@ -28,7 +28,7 @@ type UnknownError struct {
 	// It's empty if the route itself is unknown.
 	Fields []string
 
-	// Values lists the entries of Fields that the daemon knows, but whose value it doesn't.
+	// Values is the subset of Fields where the daemon recognizes the field but not its value.
 	Values []string
 }
 
@@ -43,12 +43,13 @@ func (c *Client) connectionError(ctx context.Context, err error) error {
 	}
 
 	if u, ok := errors.AsType[*url.Error](err); ok {
-		err = u.Err // drop the URL, which is made up when connecting to a socket
+		err = u.Err // drop the URL, which is only a placeholder when connecting to a socket
 	}
 
 	address := c.options.displayAddress()
 	defaultSocket := c.options.Socket == DefaultSocket || c.options.Socket == DefaultAPISocket
 
+	// A case either returns its own error, or chooses the hint for the generic error after the switch.
 	hint := "To check berthd: systemctl status berthd"
 	var unverified *tls.CertificateVerificationError
 	switch {
@@ -73,6 +74,7 @@ func (c *Client) connectionError(ctx context.Context, err error) error {
 				"the CA: `berth login %s --ca-file FILE`", address)
 	case c.options.Addr != "":
 		hint = "Check the address, and that berthd is running there"
+	// The remaining cases are about Unix sockets.
 	case !CanRunDaemon && defaultSocket:
 		return model.Errorf(model.CodeUnavailable, "not logged in to a cluster").
 			Advise("To log in: `berth login ADDRESS`")

@@ -35,7 +35,7 @@ const maxEventBytes = 1 << 20
 func (c *Client) FollowEvents(ctx context.Context, f EventFilter) iter.Seq2[model.Event, error] {
 	return func(yield func(model.Event, error) bool) {
 		handle := func(e model.Event) bool {
-			f.After = e.ID
+			f.After = e.ID // a new connection resumes after this event
 			return yield(e, nil)
 		}
 

@@ -11,8 +11,8 @@ import (
 	"berth/model/stream"
 )
 
-// Exec runs a process in a container and returns its exit code. Canceling ctx terminates the process.
-// Exec doesn't wait for a pending read from Stdin.
+// Exec runs a process in an instance's container and returns its exit code. Canceling ctx terminates the process.
+// Exec returns even if a read from streams.Stdin is still blocked.
 func (c *Client) Exec(
 	ctx context.Context, ref string, spec process.ExecSpec, streams process.ExecStreams,
 ) (code int, err error) {

@@ -9,8 +9,8 @@ import (
 	"berth/model/listing"
 )
 
-// CopyFrom writes a file or directory of a container to w as a tar archive. The names in the
-// archive begin with the last element of from.
+// CopyFrom writes the file or directory at the path from, in an instance's container, to w as a tar archive.
+// The names in the archive start with the last element of that path.
 func (c *Client) CopyFrom(ctx context.Context, ref, from string, w io.Writer) error {
 	return c.download(ctx, request{
 		method:   http.MethodGet,
@@ -49,7 +49,8 @@ func (c *Client) Upload(ctx context.Context, archive io.Reader) (*model.Upload, 
 	return requestObject[model.Upload](ctx, c, request{method: http.MethodPost, path: "/uploads", stream: archive})
 }
 
-// UploadChunks lists the chunks that the next upload of the named directory can reuse instead of sending them again.
+// UploadChunks lists the chunks of data that the daemon already has for the named directory, so that the next upload
+// of that directory doesn't have to send them again.
 func (c *Client) UploadChunks(ctx context.Context, name string) (*model.UploadChunks, error) {
 	return requestObject[model.UploadChunks](ctx, c, request{
 		method: http.MethodGet,

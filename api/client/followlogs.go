@@ -31,6 +31,7 @@ func (c *Client) FollowLogs(ctx context.Context, ref string, o LogOptions, w io.
 			return err
 		}
 
+		// Give up if the first attempt failed or the outage has gone on too long, unless the caller wants to retry.
 		neverConnected := first && !opened
 		if neverConnected || time.Since(lostAt) > reconnectTime {
 			if o.ShouldRetry == nil || !o.ShouldRetry(err) {
@@ -41,6 +42,7 @@ func (c *Client) FollowLogs(ctx context.Context, ref string, o LogOptions, w io.
 			return err
 		}
 
+		// Ask for the output from the last timestamp onward, if any output has arrived.
 		out.reconnect()
 		if out.resume.time != "" {
 			o.Since = out.resume.time
@@ -68,7 +70,8 @@ type resumableLog struct {
 	// at is the position reached on the current connection.
 	at logPosition
 
-	// resume is where the output from earlier connections ended. It's reset to zero as soon as new output arrives.
+	// resume is where the output from earlier connections ended. It's reset to the zero value, with an empty time,
+	// as soon as the current connection delivers output beyond that position.
 	resume logPosition
 
 	prefix []byte // the part of the next line's timestamp that has arrived
@@ -77,6 +80,7 @@ type resumableLog struct {
 
 // reconnect prepares for a new connection, on which the server repeats all lines with the last timestamp.
 func (l *resumableLog) reconnect() {
+	// If resume is still set, the last connection broke before it caught up, so the earlier position still applies.
 	if l.resume.time == "" {
 		l.resume = l.at
 	}
@@ -105,6 +109,7 @@ func (l *resumableLog) Write(p []byte) (int, error) {
 			l.inLine = false
 		}
 
+		// Put the timestamp back at the start of a line, unless an earlier connection already wrote it.
 		repeated := l.repeatedBytes()
 		if l.showTimes && l.at.bytes == 0 && repeated == 0 {
 			out.WriteString(l.at.time + " ")
@@ -139,7 +144,7 @@ func (l *resumableLog) startLine() {
 	l.prefix = l.prefix[:0]
 }
 
-// repeatedBytes returns how many bytes of the current line came over earlier connections.
+// repeatedBytes returns how many bytes of the current line were already received on earlier connections.
 func (l *resumableLog) repeatedBytes() int {
 	switch {
 	case l.resume.time == "" || l.at.time != l.resume.time || l.at.line > l.resume.line:

@@ -13,7 +13,7 @@ import (
 	"berth/model"
 )
 
-// ImportOptions say where an image archive is imported.
+// ImportOptions specify where an image archive is imported, and under what name.
 type ImportOptions struct {
 	Node string // ID or name; defaults to the node that the client is connected to
 	Name string // image reference; defaults to the one in the archive
@@ -69,8 +69,9 @@ func (c *Client) PublishImage(ctx context.Context, r model.PublishImageRequest) 
 	return requestObject[model.ImageOnNode](ctx, c, request{method: http.MethodPost, path: "/images/publish", body: r})
 }
 
-// RemoveImage removes an image reference from a node. If node is empty, the reference is removed from all nodes,
-// except that a cluster image is removed only from the node that the client is connected to.
+// RemoveImage removes an image reference from a node. If node is empty, the reference is removed from all nodes.
+// The exception is an image that belongs to the cluster rather than to a user or a workspace: it's removed only from
+// the node that the client is connected to.
 //
 // owner is the user who owns the image. If it's empty, the daemon looks for an image that belongs to the caller,
 // and then for one that belongs to the workspace or the cluster.
@@ -82,8 +83,8 @@ func (c *Client) RemoveImage(ctx context.Context, reference, node, owner string)
 	})
 }
 
-// PullImage pulls an image to nodes. each, if not nil, is called with every node's progress and result.
-// The errors of all nodes are joined. The image is returned as long as one node has it.
+// PullImage pulls an image to nodes. onEvent, if not nil, is called with every node's progress and result.
+// The returned error joins the errors from all nodes. Even then, image is set if the pull succeeded on any node.
 func (c *Client) PullImage(
 	ctx context.Context, p model.PullImageRequest, each func(model.NodePullEvent),
 ) (image *model.NodeImage, err error) {
@@ -102,6 +103,7 @@ func (c *Client) PullImage(
 		return true
 	})
 
+	// Sort the errors, so that their order doesn't depend on which node responded first.
 	slices.SortFunc(errs, func(x, y error) int { return cmp.Compare(x.Error(), y.Error()) })
 	return image, errors.Join(append(errs, err)...)
 }

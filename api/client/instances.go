@@ -13,7 +13,7 @@ func (c *Client) StartInstance(ctx context.Context, ref string) (*model.Instance
 	return c.Instances.Do(ctx, ref, "start")
 }
 
-// StartOptions select what a new run doesn't carry over from earlier runs.
+// StartOptions select what to reset when an instance starts, instead of carrying it over from its earlier runs.
 type StartOptions struct {
 	FreshVolume bool // start with an empty volume; the previous volume is detached and follows its storage policy
 	FreshRoot   bool // start with the image's files; changes outside the data directory are set aside
@@ -107,7 +107,7 @@ func (c *Client) PruneJobs(ctx context.Context, workspace string, r model.PruneR
 	return c.do(ctx, request{method: http.MethodPost, path: path("workspaces", workspace, "prune"), body: r})
 }
 
-// Metrics returns what a job, or each task of an array, has written to $BERTH_RESULTS/metrics.json.
+// Metrics returns what a job has written to $BERTH_RESULTS/metrics.json. For a job array, it has one item per task.
 func (c *Client) Metrics(job string) Collection[jobmetrics.Report] {
 	return collection[jobmetrics.Report](c, "instances", job, "metrics")
 }

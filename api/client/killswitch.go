@@ -16,7 +16,7 @@ func (c *Client) KillSwitch(ctx context.Context, ref string) (*model.KillSwitch,
 	})
 }
 
-// SetKillSwitch sets the kill switch of a workspace and returns the stopped runs.
+// SetKillSwitch turns a workspace's kill switch on or off. The result lists the runs that were stopped.
 func (c *Client) SetKillSwitch(ctx context.Context, ref string, active bool) (*model.KillSwitch, error) {
 	return requestObject[model.KillSwitch](ctx, c, request{
 		method: http.MethodPost,
@@ -25,12 +25,12 @@ func (c *Client) SetKillSwitch(ctx context.Context, ref string, active bool) (*m
 	})
 }
 
-// ClusterKillSwitch is KillSwitch for all workspaces.
+// ClusterKillSwitch is like KillSwitch, but for the cluster-wide switch, which covers all workspaces.
 func (c *Client) ClusterKillSwitch(ctx context.Context) (*model.KillSwitch, error) {
 	return requestObject[model.KillSwitch](ctx, c, request{method: http.MethodGet, path: "/cluster/kill-switch"})
 }
 
-// SetClusterKillSwitch is SetKillSwitch for all workspaces.
+// SetClusterKillSwitch is like SetKillSwitch, but for the cluster-wide switch, which covers all workspaces.
 func (c *Client) SetClusterKillSwitch(ctx context.Context, active bool) (*model.KillSwitch, error) {
 	return requestObject[model.KillSwitch](ctx, c, request{
 		method: http.MethodPost,

@@ -9,8 +9,11 @@ import (
 	"berth/model"
 )
 
-// LocalView returns the runs of the node behind the control socket, in Options.Workspace if that is set. The view is
-// empty if the node can answer for the whole cluster, or if the client doesn't use a control socket.
+// LocalView returns the runs on the local node, which the node can report on its control socket without help from the
+// cluster. If Options.Workspace is set, only that workspace's runs are included.
+//
+// The view is a fallback, so it's empty while the node can answer requests about the whole cluster. It's also empty if
+// the client doesn't use the control socket.
 func (c *Client) LocalView(ctx context.Context) (model.LocalView, error) {
 	if c.options.Addr != "" || c.options.Token != "" {
 		return model.LocalView{}, nil
@@ -21,7 +24,7 @@ func (c *Client) LocalView(ctx context.Context) (model.LocalView, error) {
 		path:   "/local/runs",
 		atRoot: true,
 	})
-	if model.CodeOf(err) == model.CodeNotFound { // the demo, or an older berthd
+	if model.CodeOf(err) == model.CodeNotFound { // the demo and older versions of berthd don't have this route
 		return model.LocalView{}, nil
 	}
 	if err != nil {
@@ -34,7 +37,7 @@ func (c *Client) LocalView(ctx context.Context) (model.LocalView, error) {
 	return *view, nil
 }
 
-// LocalLogs writes the output of run o.Run to w, reading it directly from the node behind the control socket.
+// LocalLogs writes the output of run o.Run to w, reading it directly from the local node through the control socket.
 func (c *Client) LocalLogs(ctx context.Context, o LogOptions, w io.Writer) error {
 	return c.download(ctx, request{
 		method: http.MethodGet,

@@ -31,7 +31,8 @@ func (c *Client) SetNodeRole(ctx context.Context, ref, role string) (*model.Node
 	})
 }
 
-// RestoreNode declares an unreachable or removed node lost, so that its instances continue from their backups.
+// RestoreNode restores the instances of an unreachable or removed node: it declares the node lost, so that they
+// continue from their backups.
 func (c *Client) RestoreNode(ctx context.Context, ref string, in model.RestoreNodeRequest) error {
 	return c.do(ctx, request{method: http.MethodPost, path: path("nodes", ref, "restore"), body: in})
 }
@@ -46,9 +47,8 @@ func (c *Client) RemoveNode(ctx context.Context, ref string, loseVolumes bool) e
 	})
 }
 
-// WaitDrained waits until a drained node has no runs. progress, if not nil, is called with each
-// state. The error has CodeUnavailable after the timeout, and CodeConflict if the drain was
-// canceled.
+// WaitDrained waits until a draining node has no runs left. progress, if not nil, is called with each intermediate
+// state of the node. The error has CodeUnavailable if the timeout expires, and CodeConflict if the drain was canceled.
 func (c *Client) WaitDrained(
 	ctx context.Context, ref string, timeout time.Duration, progress func(*model.Node),
 ) (*model.Node, error) {
@@ -89,8 +89,8 @@ func (c *Client) CheckNodeHealth(ctx context.Context, ref string, load time.Dura
 	})
 }
 
-// Orphans returns the quarantined containers of a node: containers that belong to no run and wait for an operator's
-// decision. An action on such a container returns the node.
+// Orphans gives access to a node's quarantined containers, which belong to no run and wait for an operator to decide
+// what to do with them. It's a collection of model.Node because the response to an action on a container is the node.
 func (c *Client) Orphans(node string) Collection[model.Node] {
 	return collection[model.Node](c, "nodes", node, "orphans")
 }

@@ -38,8 +38,8 @@ type request struct {
 	method   string
 	path     string // relative to /berth/v1, unless atRoot is set
 	atRoot   bool   // path is relative to the server's root
-	harmless bool   // safe to repeat, so it's sent without an Idempotency-Key and needs no leader to store one
-	download bool   // the response may be large, so it goes through Client.transfer
+	harmless bool   // safe to repeat, so it's sent without an Idempotency-Key, which only a leader could store
+	download bool   // the response may be large, so use a connection that can resume (see Client.transfer)
 	query    params
 	header   http.Header
 	body     any       // sent as JSON
@@ -107,7 +107,7 @@ func requestLines[T any](ctx context.Context, c *Client, r request, handle func(
 		var line T
 		err := decoder.Decode(&line)
 		if errors.Is(err, io.EOF) {
-			return stream.EndError(res)
+			return stream.EndError(res) // nil unless the daemon reported an error in a trailer
 		}
 		if err != nil {
 			return c.interruptedError(ctx, fmt.Errorf("%w: %w", stream.ErrBroken, err))
@@ -165,10 +165,11 @@ func (c *Client) send(ctx context.Context, r request) (*http.Response, error) {
 	}
 }
 
+// buildHeader returns the headers for r. Retries reuse them, so that every attempt has the same Idempotency-Key.
 func (c *Client) buildHeader(ctx context.Context, r request) http.Header {
 	h := http.Header{}
 	maps.Copy(h, r.header)
-	h.Set("TE", "trailers") // a trailer says why a streamed response ended early
+	h.Set("TE", "trailers") // the daemon uses a trailer to report why a streamed response ended early
 	if c.options.Token != "" {
 		h.Set("Authorization", "Bearer "+c.options.Token)
 	}
@@ -202,6 +203,7 @@ func (c *Client) buildHeader(ctx context.Context, r request) http.Header {
 	return h
 }
 
+// sendOnce makes a single attempt to send r, and returns the response whatever its status. body is r.body as JSON.
 func (c *Client) sendOnce(ctx context.Context, r request, header http.Header, body []byte) (*http.Response, error) {
 	reader := r.stream
 	if r.body != nil {
@@ -221,7 +223,7 @@ func (c *Client) sendOnce(ctx context.Context, r request, header http.Header, bo
 
 	do := c.http.Do
 	if r.stream != nil || r.download {
-		do = c.transfer
+		do = c.transfer // resumes after an outage
 	}
 
 	res, err := do(req)

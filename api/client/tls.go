@@ -50,7 +50,8 @@ func (o Options) tlsConfig() (*tls.Config, error) {
 	return config, nil
 }
 
-// errAuthorityChanged means that there's a new cluster at the same address, or that someone is attacking.
+// errAuthorityChanged means that the daemon's certificate doesn't come from the CA in Options.CAHash. Either there's
+// a new cluster at the same address, or someone is intercepting the connection.
 var errAuthorityChanged = errors.New("signed by a different CA than expected")
 
 // verifyPinned verifies that the first certificate in chain was signed by the CA with the given hash.
@@ -69,7 +70,7 @@ func verifyPinned(chain []*x509.Certificate, hash, name string) error {
 
 	leaf := chain[0]
 	if isServerCertificate(leaf) {
-		options.DNSName = ""
+		options.DNSName = "" // skip the hostname check
 	}
 	if _, err := leaf.Verify(options); err != nil {
 		return &tls.CertificateVerificationError{UnverifiedCertificates: chain, Err: err}
@@ -88,8 +89,9 @@ func certificateHash(c *x509.Certificate) string {
 }
 
 // FetchAuthority finds out which CA signed the certificate at o.Addr, without sending a request.
-// If o or the system already trusts that CA, hash is empty. Otherwise it's the hash of the cluster's own CA, which
-// the user must compare with the hash that they got from the operator.
+//
+// If the CA is already trusted, through o or by the system, hash is empty. Otherwise hash identifies the cluster's own
+// CA. Before trusting it, the user must compare it with the hash that they got from the operator.
 func FetchAuthority(ctx context.Context, o Options) (hash string, err error) {
 	u, err := url.Parse(o.Addr)
 	if err != nil || u.Scheme != "https" {

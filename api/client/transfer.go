@@ -18,8 +18,8 @@ const closeTimeout = time.Second
 
 // transfer sends an upload or download request. For a remote daemon, it uses a connection that resumes after an outage.
 func (c *Client) transfer(r *http.Request) (*http.Response, error) {
-	r.Header.Set(resume.BulkHeader, "true")
-	if r.URL.Scheme != "https" { // berthd serves plain HTTP only locally
+	r.Header.Set(resume.BulkHeader, "true") // identifies the transfer to a worker node that forwards the request
+	if r.URL.Scheme != "https" {            // berthd serves plain HTTP only locally
 		return c.http.Do(r)
 	}
 
@@ -31,6 +31,7 @@ func (c *Client) transfer(r *http.Request) (*http.Response, error) {
 		OnOutage:  c.reportOutage,
 	}
 
+	// The request's context limits only the dial. The connection itself lives until it's closed or abort is called.
 	lifetime, abort := context.WithCancel(context.WithoutCancel(r.Context()))
 	conn, err := dialer.Dial(r.Context(), lifetime)
 	if err != nil {
@@ -41,6 +42,8 @@ func (c *Client) transfer(r *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 
+	// finish closes the connection and waits for it to shut down, aborting it after closeTimeout. It runs when the
+	// request fails, or when the caller closes the response body.
 	finish := func() {
 		timer := time.AfterFunc(closeTimeout, abort)
 		defer timer.Stop()
@@ -49,7 +52,7 @@ func (c *Client) transfer(r *http.Request) (*http.Response, error) {
 		<-conn.Done()
 	}
 
-	// conn already runs over TLS connections, so the transport must not add TLS again.
+	// Send the request over conn. It's already encrypted, so use DialTLSContext to keep the transport from adding TLS.
 	transport := &http.Transport{
 		ExpectContinueTimeout: continueTimeout,
 		DialTLSContext:        func(context.Context, string, string) (net.Conn, error) { return conn, nil },
@@ -65,6 +68,7 @@ func (c *Client) transfer(r *http.Request) (*http.Response, error) {
 	return res, nil
 }
 
+// reportOutage tells the user that a transfer has lost its connection and is reconnecting.
 func (c *Client) reportOutage() {
 	c.http.CloseIdleConnections() // they're probably dead too
 	if c.OnNotice != nil {

@@ -64,7 +64,7 @@ func (c *Client) Ledger(ctx context.Context, q UsageQuery) iter.Seq2[model.Ledge
 	}
 }
 
-// Prices returns the price book.
+// Prices returns the price book, which lists the prices that the cluster charges for resources.
 func (c *Client) Prices(ctx context.Context) (*model.PriceBook, error) {
 	return requestObject[model.PriceBook](ctx, c, request{method: http.MethodGet, path: "/prices"})
 }
@@ -74,7 +74,7 @@ func (c *Client) SetPrice(ctx context.Context, p model.Price) (*model.Price, err
 	return requestObject[model.Price](ctx, c, request{method: http.MethodPut, path: "/prices", body: p})
 }
 
-// RemovePrice removes a price from the price book. The amount is ignored.
+// RemovePrice removes the price with p's resource, GPU type and node from the price book. p's amount is ignored.
 func (c *Client) RemovePrice(ctx context.Context, p model.Price) error {
 	return c.do(ctx, request{
 		method: http.MethodDelete,

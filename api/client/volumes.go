@@ -16,8 +16,9 @@ func (c *Client) MoveVolume(ctx context.Context, ref, node string) (*model.Volum
 	return c.Volumes.DoWith(ctx, ref, "move", model.MoveVolumeRequest{Node: node})
 }
 
-// VolumeBackups returns the backups of a volume, or of all of an instance's volumes, oldest first. The collection's
-// Get method takes an ID, model.LatestBackup, or an RFC 3339 time that selects the newest backup up to then.
+// VolumeBackups returns the backups of a volume, oldest first. If ref names an instance, it covers all that instance's
+// volumes. The collection's Get method takes a backup ID, model.LatestBackup, or an RFC 3339 time, which selects the
+// newest backup up to that time.
 func (c *Client) VolumeBackups(ref string) Collection[model.Backup] {
 	return collection[model.Backup](c, "volumes", ref, "backups")
 }
@@ -42,10 +43,11 @@ func (c *Client) ShowBackup(ctx context.Context, id string) (*model.Volume, erro
 // WaitMoved waits until a volume has been moved or restored. progress, if not nil, is called with each intermediate
 // state. The error has CodeConflict if the volume didn't arrive.
 func (c *Client) WaitMoved(ctx context.Context, v *model.Volume, progress func(*model.Volume)) (*model.Volume, error) {
-	if v.Incoming == nil {
+	if v.Incoming == nil { // no move or restore is in progress
 		return v, nil
 	}
 
+	// The move is over when the volume has no move in progress, or has one that started at a different time.
 	last, err := c.Volumes.poll(ctx, v.ID, progress, func(current *model.Volume) bool {
 		return current.Incoming == nil || !current.Incoming.Since.Equal(v.Incoming.Since)
 	})
@@ -56,8 +58,8 @@ func (c *Client) WaitMoved(ctx context.Context, v *model.Volume, progress func(*
 		return last, nil
 	}
 
-	// Look for the cause in the events, because a failed restore leaves no volume to record it on.
-	// If they can't be read, the generic message will do.
+	// The volume didn't arrive. Look for the cause in the events, because a failed restore leaves no volume behind to
+	// hold an error. If the events can't be read, use a generic message.
 	why := "failed to move the volume for instance " + v.Name
 	for e, err := range All(ctx, c.Events, ListOptions{Object: v.ID}) {
 		if err == nil && e.Type == "volume.move_failed" {
@@ -95,7 +97,7 @@ func (c *Client) WaitForBackup(ctx context.Context, open *model.Backup) (*model.
 func (c *Client) WaitVolumesMoved(ctx context.Context, node string, progress func(*model.Node)) (*model.Node, error) {
 	n, err := c.Nodes.poll(ctx, node, progress, func(n *model.Node) bool {
 		if !n.DrainsVolumes {
-			return true
+			return true // the drain was canceled, which is reported below
 		}
 		moving := slices.ContainsFunc(n.Volumes, func(v model.NodeVolume) bool { return !v.IsStuck })
 		return n.BackupsLeft == 0 && !moving
@@ -111,7 +113,8 @@ func (c *Client) WaitVolumesMoved(ctx context.Context, node string, progress fun
 	return n, nil
 }
 
-// poll fetches an object repeatedly until isDone returns true. Like Wait, it survives a restart of the daemon.
+// poll fetches an object repeatedly until isDone returns true. progress, if not nil, is called with each intermediate
+// state. poll tolerates an outage of up to reconnectTime, such as a restart of the daemon.
 func (c Collection[T]) poll(ctx context.Context, ref string, progress func(*T), isDone func(*T) bool) (*T, error) {
 	lastResponse := time.Now()
 	pause := 10 * time.Millisecond
@@ -134,6 +137,7 @@ func (c Collection[T]) poll(ctx context.Context, ref string, progress func(*T), 
 		if !retry.Sleep(ctx, pause, nil) {
 			return nil, ctx.Err()
 		}
+		// Back off gradually, but keep polling often enough to show progress.
 		pause = min(pause*3/2, pullPollInterval)
 	}
 }

@@ -13,8 +13,8 @@ import (
 // maxPoll is the longest that the daemon holds a long-polling request open.
 const maxPoll = 60 * time.Second
 
-// pullPollInterval replaces maxPoll while an image is pulled or a volume arrives, because the progress doesn't
-// change the instance.
+// pullPollInterval replaces maxPoll while an image is being pulled or a volume is being transferred. Their progress
+// isn't stored in the instance, so it wouldn't end a long poll.
 const pullPollInterval = 500 * time.Millisecond
 
 // pollTime returns how long the daemon should hold the next request while waiting for inst to change.
@@ -25,18 +25,19 @@ func pollTime(inst *model.Instance) time.Duration {
 	return maxPoll
 }
 
-// pollTimeout returns the timeout parameter for a long-polling request: poll, shortened to end by the deadline.
+// pollTimeout returns the timeout parameter for a long-polling request: hold, or the time until deadline if that's
+// shorter.
 func pollTimeout(poll time.Duration, deadline time.Time) string {
 	remaining := max(time.Until(deadline), 0)
 	return min(poll, remaining).String()
 }
 
-// Wait waits until an instance is "running", "stopped" or "deleted". progress, if not nil, is called with each
-// intermediate state. If the connection breaks after the first response, Wait tries to reconnect for up to
-// reconnectTime.
+// Wait waits until an instance reaches phase, which is "running", "stopped" or "deleted". progress, if not nil, is
+// called with each intermediate state. If the connection breaks after the first response, Wait tries to reconnect for
+// up to reconnectTime.
 //
 // The error has CodeConflict if the instance has failed or can't reach the phase, and CodeUnavailable if the timeout
-// expires. If ctx is done, Wait returns its error. When waiting for "deleted", a missing instance counts as success,
+// expires. If ctx is done, Wait returns ctx.Err(). When waiting for "deleted", a missing instance counts as success,
 // and the result is the last state seen, or nil.
 func (c *Client) Wait(
 	ctx context.Context, ref, phase string, timeout time.Duration, progress func(*model.Instance),
@@ -80,7 +81,7 @@ func (c *Client) Wait(
 		}
 
 		last = inst
-		ref = inst.ID
+		ref = inst.ID // a deleted instance's name can be reused, so follow the ID from now on
 		if time.Until(deadline) <= 0 {
 			return inst, model.Errorf(model.CodeUnavailable,
 				"timed out after %[3]s waiting for %[1]s to be %[2]s: it %[4]s",
@@ -89,8 +90,8 @@ func (c *Client) Wait(
 	}
 }
 
-// hasReached reports whether an instance is in the phase. Only a missing instance has reached
-// "deleted".
+// hasReached reports whether an instance is in the given phase. It's always false for "deleted", because an instance
+// counts as deleted only once the daemon no longer returns it.
 func hasReached(inst *model.Instance, phase string) bool {
 	switch phase {
 	case "running":
