@@ -30,11 +30,11 @@ func (c *Client) Version(ctx context.Context) (*model.VersionInfo, error) {
 // Servers returns the cluster's servers as the leader sees them.
 func (c *Client) Servers(ctx context.Context) ([]model.Server, error) {
 	// All servers fit on one page.
-	all, err := collection[model.Server](c, "cluster", "servers").List(ctx, ListOptions{})
+	page, err := collection[model.Server](c, "cluster", "servers").List(ctx, ListOptions{})
 	if err != nil {
 		return nil, err
 	}
-	return all.Items, nil
+	return page.Items, nil
 }
 
 // CreateJoinToken creates a token that new nodes use to join the cluster.

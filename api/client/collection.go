@@ -191,10 +191,10 @@ func (p *Page[T]) readHeader(h http.Header) {
 
 // All iterates over the objects on all pages, as in client.All(ctx, c.Instances, options).
 // It stops after the first error.
-func All[T any](ctx context.Context, all Collection[T], o ListOptions) iter.Seq2[T, error] {
+func All[T any](ctx context.Context, objects Collection[T], o ListOptions) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		for {
-			page, err := all.List(ctx, o)
+			page, err := objects.List(ctx, o)
 			if err != nil {
 				var none T
 				yield(none, err)

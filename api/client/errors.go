@@ -109,7 +109,7 @@ const maxProblemBytes = 1 << 20
 
 // decodeProblem converts the problem details (RFC 9457) in a failed response to an error.
 func decodeProblem(res *http.Response) error {
-	var p struct {
+	var problem struct {
 		message.Text
 		Code      model.Code        `json:"code"`
 		Detail    string            `json:"detail"`
@@ -131,18 +131,18 @@ func decodeProblem(res *http.Response) error {
 	if mediaType != "application/problem+json" {
 		return foreignResponseError(res)
 	}
-	if err := json.Unmarshal(body, &p); err != nil || p.Code == "" {
+	if err := json.Unmarshal(body, &problem); err != nil || problem.Code == "" {
 		return foreignResponseError(res)
 	}
 
-	if p.Code == model.CodeInternal && p.RequestID != "" {
-		p.Detail += " (request ID " + p.RequestID + ")"
+	if problem.Code == model.CodeInternal && problem.RequestID != "" {
+		problem.Detail += " (request ID " + problem.RequestID + ")"
 	}
 
-	p.Message = p.Detail
-	e := &model.Error{Code: p.Code, Text: p.Text, Fields: p.Fields}
-	if p.Unknown != nil {
-		return &UnknownError{Err: e, Version: p.Unknown.Version, Fields: p.Unknown.Fields, Values: p.Unknown.Values}
+	problem.Message = problem.Detail // Message is a field of the embedded Text
+	e := &model.Error{Code: problem.Code, Text: problem.Text, Fields: problem.Fields}
+	if unknown := problem.Unknown; unknown != nil {
+		return &UnknownError{Err: e, Version: unknown.Version, Fields: unknown.Fields, Values: unknown.Values}
 	}
 	return e
 }

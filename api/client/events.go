@@ -39,7 +39,7 @@ func (c *Client) FollowEvents(ctx context.Context, f EventFilter) iter.Seq2[mode
 			return yield(e, nil)
 		}
 
-		var connected time.Time // time of the latest successful connection
+		var lastConnected time.Time // when the last successful connection ended, or zero if there was none
 		for {
 			opened, err := c.streamEvents(ctx, f, handle)
 			if errors.Is(err, errReaderStopped) {
@@ -47,10 +47,11 @@ func (c *Client) FollowEvents(ctx context.Context, f EventFilter) iter.Seq2[mode
 			}
 
 			if opened {
-				connected = time.Now()
+				lastConnected = time.Now()
 			}
 
-			brieflyDown := model.CodeOf(err) == model.CodeUnavailable && time.Since(connected) <= reconnectTime
+			// A nil error means that the stream simply ended.
+			brieflyDown := model.CodeOf(err) == model.CodeUnavailable && time.Since(lastConnected) <= reconnectTime
 			reconnect := err == nil || brieflyDown
 			if reconnect && ctx.Err() == nil {
 				if retry.Sleep(ctx, reconnectPause, nil) {

@@ -86,7 +86,7 @@ func (c *Client) RemoveImage(ctx context.Context, reference, node, owner string)
 // PullImage pulls an image to nodes. onEvent, if not nil, is called with every node's progress and result.
 // The returned error joins the errors from all nodes. Even then, image is set if the pull succeeded on any node.
 func (c *Client) PullImage(
-	ctx context.Context, p model.PullImageRequest, each func(model.NodePullEvent),
+	ctx context.Context, p model.PullImageRequest, onEvent func(model.NodePullEvent),
 ) (image *model.NodeImage, err error) {
 	var errs []error
 	r := request{method: http.MethodPost, path: "/images/pull", body: p}
@@ -97,8 +97,8 @@ func (c *Client) PullImage(
 		if e.Error != nil {
 			errs = append(errs, fmt.Errorf("node %s: %w", e.Node, e.Error))
 		}
-		if each != nil {
-			each(e)
+		if onEvent != nil {
+			onEvent(e)
 		}
 		return true
 	})

@@ -53,12 +53,13 @@ func (c *Client) WaitDrained(
 	ctx context.Context, ref string, timeout time.Duration, progress func(*model.Node),
 ) (*model.Node, error) {
 	deadline := time.Now().Add(timeout)
-	var poll time.Duration // the first request doesn't wait, so it returns the current state
+	// hold is how long the daemon may hold the request open. It starts at 0, to get the current state right away.
+	var hold time.Duration
 	for {
 		node, err := requestObject[model.Node](ctx, c, request{
 			method: http.MethodGet,
 			path:   path("nodes", ref, "wait"),
-			query:  params{"timeout": pollTimeout(poll, deadline)},
+			query:  params{"timeout": pollTimeout(hold, deadline)},
 		})
 		if err != nil {
 			return nil, err
@@ -74,7 +75,7 @@ func (c *Client) WaitDrained(
 			return node, model.Errorf(model.CodeUnavailable, "node %s still has active runs after %s: %s",
 				node.Name, words.Duration(timeout), node.RunsMessage)
 		}
-		poll = maxPoll
+		hold = maxPoll
 	}
 }
 

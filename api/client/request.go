@@ -193,7 +193,8 @@ func (c *Client) buildHeader(ctx context.Context, r request) http.Header {
 		h.Set("Expect", "100-continue") // the daemon can reject the request before gigabytes are sent
 	}
 
-	if r.method != http.MethodGet && r.stream == nil && !r.harmless {
+	needsIdempotencyKey := r.method != http.MethodGet && r.stream == nil && !r.harmless
+	if needsIdempotencyKey {
 		key, ok := ctx.Value(idempotencyKey{}).(string)
 		if !ok {
 			key = rand.Text()

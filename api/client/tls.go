@@ -57,13 +57,15 @@ var errAuthorityChanged = errors.New("signed by a different CA than expected")
 // verifyPinned verifies that the first certificate in chain was signed by the CA with the given hash.
 // The certificate must also be valid for name, unless it identifies one of a cluster's servers.
 func verifyPinned(chain []*x509.Certificate, hash, name string) error {
-	ca := slices.IndexFunc(chain, func(c *x509.Certificate) bool { return certificateHash(c) == strings.ToLower(hash) })
-	if ca < 0 {
+	caIndex := slices.IndexFunc(chain, func(c *x509.Certificate) bool {
+		return certificateHash(c) == strings.ToLower(hash)
+	})
+	if caIndex < 0 {
 		return errAuthorityChanged
 	}
 
 	options := x509.VerifyOptions{Roots: x509.NewCertPool(), Intermediates: x509.NewCertPool(), DNSName: name}
-	options.Roots.AddCert(chain[ca])
+	options.Roots.AddCert(chain[caIndex])
 	for _, c := range chain[1:] {
 		options.Intermediates.AddCert(c)
 	}

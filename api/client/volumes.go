@@ -70,8 +70,9 @@ func (c *Client) WaitMoved(ctx context.Context, v *model.Volume, progress func(*
 }
 
 // WaitForBackup waits until a backup is complete. The error has CodeConflict if the backup has failed.
-func (c *Client) WaitForBackup(ctx context.Context, open *model.Backup) (*model.Backup, error) {
-	last, err := c.Backups.poll(ctx, open.ID, nil, func(b *model.Backup) bool { return b.Phase != model.BackupOpen })
+func (c *Client) WaitForBackup(ctx context.Context, started *model.Backup) (*model.Backup, error) {
+	// A backup is "open" while it's in progress.
+	last, err := c.Backups.poll(ctx, started.ID, nil, func(b *model.Backup) bool { return b.Phase != model.BackupOpen })
 	if err != nil && model.CodeOf(err) != model.CodeNotFound {
 		return nil, err
 	}
@@ -80,14 +81,14 @@ func (c *Client) WaitForBackup(ctx context.Context, open *model.Backup) (*model.
 	}
 
 	// The backup is gone or unusable. If it failed, the cause is recorded on the volume.
-	v, err := c.Volumes.Get(ctx, open.Subject.ID)
+	v, err := c.Volumes.Get(ctx, started.Subject.ID)
 	if err != nil {
 		return nil, err
 	}
 
 	why := "canceled, possibly because the volume was moved"
-	if f := v.BackupFailure; f != nil && !f.At.Before(open.CreatedAt) {
-		why = f.Message
+	if failure := v.BackupFailure; failure != nil && !failure.At.Before(started.CreatedAt) {
+		why = failure.Message
 	}
 	return nil, model.Errorf(model.CodeConflict, "backup of volume %s failed: %s", v.Name, why)
 }

@@ -27,9 +27,9 @@ func pollTime(inst *model.Instance) time.Duration {
 
 // pollTimeout returns the timeout parameter for a long-polling request: hold, or the time until deadline if that's
 // shorter.
-func pollTimeout(poll time.Duration, deadline time.Time) string {
+func pollTimeout(hold time.Duration, deadline time.Time) string {
 	remaining := max(time.Until(deadline), 0)
-	return min(poll, remaining).String()
+	return min(hold, remaining).String()
 }
 
 // Wait waits until an instance reaches phase, which is "running", "stopped" or "deleted". progress, if not nil, is
