@@ -33,6 +33,7 @@ func Dialect() *api.Dialect {
 }
 
 func register(r *api.Router) {
+	// In the OpenAPI document, describe an optional Spending as a Spending that can be null.
 	r.OpenAPI().Components.Schemas.RegisterTypeAlias(
 		reflect.TypeFor[model.Optional[Spending]](), reflect.TypeFor[nullable[Spending]]())
 

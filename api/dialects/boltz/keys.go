@@ -59,8 +59,8 @@ func keyOf(v *api.View, k *model.Key) *Key {
 		Name:       k.Name,
 		Type:       string(k.Kind),
 		Workspace:  api.NilIfZero(k.Workspace),
-		Prefix:     model.FormatKey(k.ID, "")[:prefixLength],
-		AllowedIPs: append([]string{}, k.AllowedIPs...),
+		Prefix:     model.FormatKey(k.ID, "")[:prefixLength], // formatted without the secret
+		AllowedIPs: append([]string{}, k.AllowedIPs...),      // never nil, which JSON would show as null
 		LiveMode:   !k.ReadOnly,
 		IsActive:   k.Status(v.Now()) == "valid",
 		CreatedAt:  k.CreatedAt,
@@ -69,7 +69,7 @@ func keyOf(v *api.View, k *model.Key) *Key {
 	}
 }
 
-// createKey creates a service key, because Boltz's keys belong to a workspace rather than a person.
+// createKey creates a service key, which isn't tied to a user, because Boltz's keys belong to a workspace.
 func createKey(ctx context.Context, v *api.View, in *createKeyInput) (*api.Response[*IssuedKey], error) {
 	b := &in.Body
 	request := &model.CreateKeyRequest{
@@ -113,6 +113,7 @@ func listKeys(_ context.Context, v *api.View, in *listKeysInput) (*pageResponse[
 }
 
 func revokeKey(ctx context.Context, v *api.View, in *api.Target) (*api.Response[*Key], error) {
+	// Hide the keys that this API can't show. An unknown ID is left for the RevokeKey command to reject.
 	id := strings.ToLower(in.ID)
 	k := v.Key(id)
 	if k != nil && (!isBoltzKey(k) || !v.IsInScope(k.Workspace)) {

@@ -25,7 +25,7 @@ const (
 	currency      = "MILLI_USD"
 	microPerMilli = 1000
 
-	// unlimited is the amount that means "count the spending, but never block". Boltz treats any amount above
+	// unlimited is the amount that means "track the spending, but never block it". Boltz treats any amount above
 	// unlimited/2 as unlimited.
 	unlimited = 1<<53 - 1
 )
@@ -35,16 +35,16 @@ func milliUSD(micro int64) Money {
 	return Money{Amount: (micro + microPerMilli - 1) / microPerMilli, Currency: currency}
 }
 
-// Limit is the maximum spending of a workspace.
+// Limit is the most that a workspace can spend. The only type is "lifetime", which never resets.
 type Limit struct {
 	Type  string `json:"type" required:"true" enum:"lifetime"`
 	Limit Money  `json:"limit" required:"true" doc:"spending limit; amounts above 9007199254740 are treated as unlimited, and amounts of 2^52 or more are returned as 2^53-1"`
 }
 
-// command returns the command that applies the limit to a workspace.
+// command returns the state change that applies the limit to a workspace.
 func (l *Limit) command(workspaceID string) *state.UpdateWorkspace {
 	c := &state.UpdateWorkspace{ID: workspaceID}
-	c.Limits.SpendingLimit.Set = true // a nominal limit removes the enforced one
+	c.Limits.SpendingLimit.Set = true // Set without a value removes the enforced limit, unless one is given below
 
 	amount := l.Limit.Amount
 	switch {
@@ -72,6 +72,7 @@ type setLimitInput struct {
 	Body Limit
 }
 
+// getLimit returns the enforced limit if there is one, or else the nominal limit. With neither, the body is null.
 func getLimit(_ context.Context, v *api.View, w *model.Workspace, _ *api.WorkspaceTarget) (*spendingResponse, error) {
 	r := &spendingResponse{}
 	if s := v.WithSpending(w).Limits.Spending; s != nil {

@@ -57,7 +57,7 @@ func rowsBetween[R any](rows iter.Seq[R], cursor *Cursor, idOf func(R) string) (
 			if !backward {
 				break
 			}
-			found = found[1:]
+			found = found[1:] // keep only the last Limit rows
 		}
 		found = append(found, row)
 	}

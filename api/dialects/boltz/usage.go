@@ -41,7 +41,8 @@ type usageResponse struct {
 	}
 }
 
-// window describes the time windows over which usage is summed. Windows start on the hour, or at midnight UTC.
+// window is a size of time window (an hour or a day) over which usage is summed. Windows start on the hour, or at
+// midnight UTC.
 type window struct {
 	dimension string // what to group by in model.UsageQuery
 	size      time.Duration
@@ -81,6 +82,8 @@ func (in *usageInput) timeRange() (r timeRange, err error) {
 	return r, nil
 }
 
+// validatePage checks the page token, which has the form START/WORKSPACE_ID and identifies the previous page's last
+// item.
 func (in *usageInput) validatePage() error {
 	if in.Page == "" {
 		return nil
@@ -111,6 +114,7 @@ func listUsage(_ context.Context, v *api.View, in *usageInput) (*usageResponse, 
 		}
 	}
 
+	// Return the sums whose keys sort after the page token.
 	out := &usageResponse{}
 	out.Body.Data = []*Usage{}
 	last := ""
@@ -151,6 +155,7 @@ func (in *usageInput) sum(v *api.View, during timeRange) (map[string]*Usage, err
 		}
 
 		for _, row := range v.LiveCosts().Usage(q) {
+			// A row has either an hour or a day, depending on the window size.
 			u := Usage{Start: row.Hour}
 			if row.Day != nil {
 				u.Start = row.Day.Start()
@@ -179,11 +184,11 @@ func (in *usageInput) sum(v *api.View, during timeRange) (map[string]*Usage, err
 func (u *Usage) add(row *model.UsageRow) {
 	u.ms += row.MS
 	u.Runs += row.Runs
-	u.Quantity = (u.ms + 999) / 1000
+	u.Quantity = (u.ms + 999) / 1000 // seconds, rounded up
 }
 
-// workspaceIDs returns the IDs of the requested workspaces that the caller can see. An empty ID stands for all
-// workspaces, including deleted ones.
+// workspaceIDs returns the IDs of the requested workspaces that the caller can see. For a cluster admin who doesn't
+// filter by workspace, it returns a single empty ID, which selects all workspaces, including deleted ones.
 func (in *usageInput) workspaceIDs(v *api.View) (ids []string, err error) {
 	if len(in.Workspaces) == 0 {
 		// v.Chosen is set if the URL limits the request to one workspace.

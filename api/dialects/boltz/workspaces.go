@@ -76,6 +76,7 @@ func createWorkspace(ctx context.Context, v *api.View, in *createBoltzInput) (*w
 
 	create := &state.CreateWorkspace{Name: b.Name, Retention: cmp.Or(b.Retention, &defaultRetention)}
 	if b.SpendingLimit != nil {
+		// Set the limit in the same step. The workspace has no ID yet, and none is needed here.
 		create.With = b.SpendingLimit.command("")
 	}
 	return changeWorkspace(ctx, v, create)
@@ -101,7 +102,7 @@ func updateWorkspace(
 	return changeWorkspace(ctx, v, &state.UpdateWorkspace{
 		ID:        w.ID,
 		Name:      name.Value,
-		ClearName: name.Set && name.Value == nil,
+		ClearName: name.Set && name.Value == nil, // an explicit null
 		Retention: in.Body.Retention,
 	})
 }
@@ -144,8 +145,8 @@ func listWorkspaces(_ context.Context, v *api.View, in *listInput) (*pageRespons
 	return newPage(rows, &cursor, func(w *model.Workspace) string { return w.ID }, workspaceOf), nil
 }
 
-// parseID accepts any UUID, in lowercase or uppercase. The workspace doesn't have to exist, because it may have been
-// deleted since the client got the ID.
+// parseID returns a workspace ID in canonical form, or an empty string if text is empty. It accepts any UUID, in
+// lowercase or uppercase, because the workspace may have been deleted since the client got the ID.
 func parseID(field, text string) (string, error) {
 	if text == "" {
 		return "", nil

@@ -39,7 +39,7 @@ func listActivity(
 	_ context.Context, v *api.View, w *model.Workspace, in *listActivityInput,
 ) (*api.Response[[]Activity], error) {
 	convert := func(e *model.Event) Activity {
-		entity, action, _ := strings.Cut(e.Type, ".")
+		entity, action, _ := strings.Cut(e.Type, ".") // such as "project.created"
 		a := Activity{
 			ID:         e.ID,
 			Workspace:  w.ID,

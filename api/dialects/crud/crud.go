@@ -66,7 +66,8 @@ func register(r *api.Router) {
 		"Get a project's run counts by status", api.WithTarget(projectStats))
 }
 
-// addRoute registers an operation both with and without a trailing slash.
+// addRoute is like api.AddRoute, but makes validation errors include the offending input, as FastAPI's do. If pattern
+// has no trailing slash, it also registers the path with one, but leaves that out of the OpenAPI document.
 func addRoute[I, O any](
 	r *api.Router, pattern, id, summary string,
 	handle func(context.Context, *api.View, *I) (*O, error), options ...func(*huma.Operation),
@@ -115,7 +116,8 @@ func (p *Paging) Resolve(ctx huma.Context) []error {
 	return nil
 }
 
-// page converts the rows that p selects. The result is never nil, because JSON would show nil as null.
+// page returns the rows that p selects, each passed through convert. The result is never nil, because JSON would show
+// nil as null.
 func page[T, U any](rows iter.Seq[*T], p Paging, convert func(*T) U) []U {
 	page := []U{}
 	n := 0

@@ -78,7 +78,7 @@ func withInput(ctx context.Context, err error) error {
 	p := api.ProblemOf(err)
 	for _, field := range slices.Sorted(maps.Keys(e.Fields)) {
 		name := field
-		if field == "user" {
+		if field == "user" { // this API has a different name for the field
 			name = "user_id"
 		}
 		p.Details = append(p.Details, &huma.ErrorDetail{
@@ -90,8 +90,10 @@ func withInput(ctx context.Context, err error) error {
 	return p
 }
 
+// errorResponse converts an error to FastAPI's format. Malformed and invalid requests both get status 422, with a list
+// of issues.
 func errorResponse(p *api.Problem) *api.ErrorResponse {
-	if p.Code == model.CodeNotFound && p.Fields[workspaceField] != "" {
+	if p.Code == model.CodeNotFound && p.Fields[workspaceField] != "" { // marked by asNotMember
 		return &api.ErrorResponse{Status: http.StatusForbidden, Body: Error{p.Detail}}
 	}
 

@@ -23,6 +23,7 @@ type Member struct {
 }
 
 func memberOf(m *model.Member) Member {
+	// berth's memberships have no IDs, so derive a stable one from the workspace and the user.
 	id := uuid.NewSHA1(uuid.NameSpaceURL, []byte(m.Workspace+"/"+m.User))
 	return Member{ID: id.String(), Workspace: m.Workspace, User: m.User, Role: m.Role, CreatedAt: m.CreatedAt}
 }

@@ -132,7 +132,8 @@ func updateProject(
 }
 
 func deleteProject(ctx context.Context, v *api.View, w *model.Workspace, in *ProjectTarget) (*struct{}, error) {
-	// ProposeDeletion returns findErr, unless this request repeats a successful deletion.
+	// Don't return findErr yet: if this request is a retry of a successful deletion, it must succeed again.
+	// ProposeDeletion returns findErr in all other cases, and calls the function only if p was found.
 	p, findErr := native.FindProject(v, w, in.Project)
 	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command { return &state.DeleteProject{ID: p.ID} })
 }

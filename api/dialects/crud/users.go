@@ -31,7 +31,7 @@ func getUser(_ context.Context, v *api.View, _ *struct{}) (*api.Response[User], 
 	}
 
 	if u.CreatedAt.IsZero() {
-		u.CreatedAt = v.DefaultWorkspace().CreatedAt
+		u.CreatedAt = v.DefaultWorkspace().CreatedAt // stands in for the cluster's creation time
 	}
 	return &api.Response[User]{Body: u}, nil
 }

@@ -60,7 +60,7 @@ func createWorkspace(ctx context.Context, v *api.View, in *createInput) (*api.Re
 	return changeWorkspace(ctx, v, &state.CreateWorkspace{
 		Name:        &b.Name,
 		Slug:        model.TextOf(b.Slug),
-		AdjustSlug:  true,
+		AdjustSlug:  true, // add a suffix if the slug is taken
 		Description: b.Description,
 		Settings:    json.RawMessage(b.Settings),
 	})
@@ -98,10 +98,11 @@ func updateWorkspace(
 }
 
 func deleteWorkspace(ctx context.Context, v *api.View, in *WorkspaceTarget) (*struct{}, error) {
-	// ProposeDeletion returns findErr, unless this request repeats a successful deletion. It builds the command only if
-	// w was found. Idle makes the deletion fail while the workspace has active or pending runs.
+	// Don't return findErr yet: if this request is a retry of a successful deletion, it must succeed again.
+	// ProposeDeletion returns findErr in all other cases, and calls the function only if w was found.
 	w, findErr := in.Find(v)
 	err := v.ProposeDeletion(ctx, findErr, func() state.Command {
+		// Idle makes the deletion fail while the workspace has active or pending runs.
 		return &state.DeleteWorkspace{ID: w.ID, Idle: true}
 	})
 

@@ -10,8 +10,8 @@ import (
 	"berth/state"
 )
 
-// The exalsius CLI reads clusters, nodes and templates before it creates a workspace. Some fields were renamed
-// between API versions, so responses include them under both names.
+// This file serves the cluster endpoints, which the exalsius CLI reads before it creates a workspace (an instance, in
+// berth's terms). exalsius renamed some fields between API versions, so responses include them under both names.
 
 type clustersInput struct {
 	Status string `query:"cluster_status" doc:"filter by cluster status"`
@@ -45,12 +45,14 @@ type nodeIDs struct {
 	Workers []string `json:"worker_node_ids"`
 }
 
+// clusterAnswer is the response to getCluster.
 type clusterAnswer struct {
 	Body struct {
 		Cluster Cluster `json:"cluster"`
 	}
 }
 
+// clusters is the response to listClusters.
 type clusters struct {
 	Total int `header:"X-Total-Count"`
 	Body  struct {
@@ -59,6 +61,7 @@ type clusters struct {
 	}
 }
 
+// clusterNodes is the response to getClusterNodes.
 type clusterNodes struct {
 	Body struct {
 		ClusterID string `json:"cluster_id" format:"uuid"`
@@ -77,6 +80,7 @@ type NodeResources struct {
 	Occupied  Hardware `json:"occupied"`
 }
 
+// clusterResources is the response to getClusterResources.
 type clusterResources struct {
 	Body struct {
 		Resources []NodeResources `json:"resources"`
@@ -151,10 +155,10 @@ func getClusterResources(_ context.Context, v *api.View, _ *model.Cluster, _ *cl
 	out := &clusterResources{}
 	out.Body.Resources = []NodeResources{}
 
-	// Hardware is available only on the nodes that the caller's default workspace can use. If there's no such
-	// workspace, that leaves the nodes that are open to all workspaces.
+	// Report free hardware only on the nodes that the caller's default berth workspace is allowed to use. If the caller
+	// has no default workspace, only the nodes that are open to all workspaces count.
 	workspaceID := ""
-	if w := v.VisibleWorkspace(""); w != nil {
+	if w := v.VisibleWorkspace(""); w != nil { // an empty name selects the default
 		workspaceID = w.ID
 	}
 	rule := state.NodeRuleOf(v.View, workspaceID, &model.Resources{})

@@ -22,6 +22,7 @@ type New struct {
 	StoragePolicy string   `json:"storage_policy,omitempty" doc:"berth extension: what happens to the volume on deletion (retain, delete or retain:<days>)"`
 }
 
+// workspaceHeader selects the berth workspace (a team's space, not an exalsius workspace) to create the instance in.
 const workspaceHeader = "X-Berth-Workspace"
 
 type createInput struct {
@@ -29,12 +30,14 @@ type createInput struct {
 	Body New
 }
 
+// createWorkspace creates and starts an instance, and responds with its ID.
 func createWorkspace(ctx context.Context, v *api.View, in *createInput) (*named, error) {
 	if !isCluster(v, in.Body.ClusterID) {
 		return nil, model.InvalidField("cluster_id",
 			"cluster %q not found. To get the cluster ID: GET /v1/clusters", in.Body.ClusterID)
 	}
 
+	// Check that the berth workspace exists.
 	_, err := in.Find(v)
 	if model.CodeOf(err) == model.CodeNotFound {
 		// The exalsius specification doesn't allow a 404 for this operation.
@@ -52,6 +55,7 @@ func createWorkspace(ctx context.Context, v *api.View, in *createInput) (*named,
 		return nil, err
 	}
 
+	// Ports can be published only if the cluster allows access without berth's login.
 	if !v.Cluster().RequiresLogin {
 		request.Ports = webAppsWithLogin(v.Template(request.Template.Name))
 	}
@@ -75,8 +79,8 @@ func webAppsWithLogin(t *model.Template) (ports []model.Port) {
 
 // request converts the body to a native API request.
 func (b *New) request() (*model.CreateInstanceRequest, error) {
-	// In the native API, 0 asks for a share of the node in proportion to the GPUs. An exalsius client that sends 0
-	// wouldn't expect to pay for that.
+	// In the native API, 0 CPUs or 0 memory means "a share of the node in proportion to the requested GPUs". Reject it,
+	// because an exalsius client that sends 0 wouldn't expect to pay for that much.
 	if cores := b.Resources.CPUCores; cores != nil && *cores == 0 {
 		return nil, model.InvalidField("resources.cpu_cores", "must be at least 1 if set")
 	}

@@ -43,7 +43,9 @@ const (
 )
 
 func register(r *api.Router) {
+	// In the OpenAPI document, describe json.Number as a number rather than a string.
 	r.OpenAPI().Components.Schemas.RegisterTypeAlias(reflect.TypeFor[json.Number](), reflect.TypeFor[float64]())
+
 	withErrors := func(op *huma.Operation) {
 		op.Responses["default"] = &huma.Response{
 			Description: "Error",

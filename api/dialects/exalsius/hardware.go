@@ -91,6 +91,8 @@ func nodeHardware(v *api.View, n *model.Node) (available, occupied Hardware) {
 	return available, occupied
 }
 
+// splitCapacity converts the used and the remaining part of total to whole units, rounding the used part up and the
+// remaining part down.
 func splitCapacity(used, total, unit int64) (occupied, available *int32) {
 	free := max(0, total-used)
 	return int32Ptr(divideUp(used, unit)), int32Ptr(free / unit)
@@ -103,7 +105,7 @@ func usableGPUs(v *api.View, n *model.Node) (free, used []*gpu.Device) {
 			continue
 		}
 		if n.NoRuns && len(d.Holders) == 0 {
-			continue // the GPU is idle, but its node doesn't take runs
+			continue // no run holds the GPU, but it isn't available either, because its node doesn't accept runs
 		}
 
 		if state.WithReservation(v.View, d).State == gpu.Free {

@@ -30,6 +30,7 @@ type Line struct {
 	Message   string    `json:"log_message"`
 }
 
+// getLogs streams an instance's output as one JSON object per line. exalsius calls instances workspaces.
 func getLogs(ctx context.Context, v *api.View, inst *model.Instance, in *logsInput) (*huma.StreamResponse, error) {
 	run, err := native.FindRunWithLogs(v, inst)
 	if model.CodeOf(err) == model.CodeConflict {
@@ -43,6 +44,7 @@ func getLogs(ctx context.Context, v *api.View, inst *model.Instance, in *logsInp
 		return nil, err
 	}
 
+	// toLines wraps the response body, so that the plain text that StreamLogs writes is sent as JSON.
 	toLines := func(w io.Writer) io.WriteCloser {
 		return &lineWriter{
 			to: json.NewEncoder(w),
@@ -58,13 +60,13 @@ func getLogs(ctx context.Context, v *api.View, inst *model.Instance, in *logsInp
 	return native.StreamLogs(ctx, v, &in.RawConnection, run, spec, ndjsonType, toLines)
 }
 
-// maxLine is how many bytes of an unfinished line are buffered before they're sent as a line of their own.
+// maxLine limits the buffering of a line, in bytes. A longer line is sent in several parts.
 const maxLine = 64 << 10
 
 // lineWriter encodes each timestamped log line as a JSON object. Close flushes a final line that has no newline.
 type lineWriter struct {
 	to      *json.Encoder
-	line    Line         // the last line that was sent
+	line    Line         // reused for every line; only Message and Timestamp change
 	partial bytes.Buffer // the start of a line that's still waiting for its newline
 }
 

@@ -55,6 +55,7 @@ type nodeInput struct {
 	ID string `path:"node_id"`
 }
 
+// nodes is the response to listNodes.
 type nodes struct {
 	Total int `header:"X-Total-Count"`
 	Body  struct {

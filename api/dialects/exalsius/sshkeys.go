@@ -14,7 +14,8 @@ import (
 	"berth/model"
 )
 
-// An exalsius "organization" is a model.Workspace, and an exalsius "workspace" is an instance.
+// berth stores a user's SSH keys per model.Workspace, which exalsius calls an "organization". What exalsius calls a
+// "workspace" is an instance in berth.
 
 // SSHKey is one of the caller's SSH keys.
 type SSHKey struct {
@@ -89,7 +90,7 @@ func addSSHKey(ctx context.Context, v *api.View, w *model.Workspace, in *addSSHK
 }
 
 // publicKeyOf takes a Base64-encoded private key and returns its public key in authorized_keys format.
-// A public key is only decoded. Errors never include the key.
+// If it's given a public key instead, it just decodes it. Errors never include the key.
 func publicKeyOf(encoded string) (string, error) {
 	encoded = strings.Join(strings.Fields(encoded), "")
 	text, err := base64.StdEncoding.DecodeString(encoded)
@@ -118,8 +119,8 @@ func deleteSSHKey(ctx context.Context, v *api.View, in *deleteSSHKeyInput) (*str
 		return nil, err
 	}
 
-	// If no organization has the key, still send the deletion to the first one. The request may be a retry of a
-	// successful deletion, which must get the same response.
+	// Find the organization that has the key. If none does, send the deletion to the first one anyway: the request may
+	// be a retry of a successful deletion, and must then get the same response.
 	workspace := ""
 	if len(organizations) > 0 {
 		workspace = organizations[0].ID

@@ -7,7 +7,7 @@ import (
 	"berth/model"
 )
 
-// Template is a template with the values of its variables.
+// Template names the template that an instance is created from, along with the values of its variables.
 type Template struct {
 	Name        string         `json:"name" required:"true"`
 	Description string         `json:"description,omitempty"`
@@ -39,6 +39,7 @@ var aliases = map[string]alias{
 	},
 }
 
+// templates is the response to listTemplates.
 type templates struct {
 	Total int `header:"X-Total-Count"`
 	Body  struct {
@@ -47,6 +48,8 @@ type templates struct {
 	}
 }
 
+// listTemplates lists every template with its variables' defaults. A template that has an alias is listed again under
+// that name.
 func listTemplates(_ context.Context, v *api.View, _ *struct{}) (*templates, error) {
 	out := &templates{}
 	b := &out.Body

@@ -56,6 +56,7 @@ type one struct {
 	}
 }
 
+// list is the response with several workspaces. Like named and one, its name appears in the OpenAPI document.
 type list struct {
 	Total int `header:"X-Total-Count"`
 	Body  struct {
@@ -84,7 +85,7 @@ func listWorkspaces(_ context.Context, v *api.View, in *listInput) (*list, error
 	}
 
 	if in.ClusterID != "" && !isCluster(v, in.ClusterID) {
-		organizations = nil
+		organizations = nil // the filter names some other cluster, so nothing matches
 	}
 
 	out := &list{}
@@ -92,7 +93,7 @@ func listWorkspaces(_ context.Context, v *api.View, in *listInput) (*list, error
 	for _, w := range organizations {
 		for inst := range v.Instances(w.ID, "") {
 			if inst.IsPart() {
-				continue
+				continue // list a job once, not each of its array tasks or distributed processes
 			}
 
 			// Pass no endpoints, because they contain secrets that a list must not show.
@@ -111,7 +112,7 @@ func listWorkspaces(_ context.Context, v *api.View, in *listInput) (*list, error
 }
 
 func getWorkspace(ctx context.Context, v *api.View, inst *model.Instance, in *getInput) (_ *one, err error) {
-	// The endpoints contain secrets, so other callers get the workspace without them.
+	// The endpoints contain secrets, so include them only for the instance's owner and the organization's managers.
 	var endpoints []model.Endpoint
 	if v.CheckOwner(inst) == nil {
 		endpoints, err = native.InstanceEndpoints(ctx, v, inst)
@@ -144,7 +145,8 @@ func withExalsiusTerms(err error, id string) error {
 	return err
 }
 
-// commandHandler returns a handler that proposes a command for the workspace in the path.
+// commandHandler returns a request handler that changes the workspace in the path, for example by starting or stopping
+// it. command builds the state change.
 func commandHandler(command native.CommandBuilder) func(context.Context, *api.View, *Target) (*named, error) {
 	return func(ctx context.Context, v *api.View, in *Target) (*named, error) {
 		id := strings.ToLower(in.ID)

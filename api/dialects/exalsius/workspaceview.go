@@ -63,6 +63,8 @@ func (c *Caller) knowsSSH() bool {
 	return slices.Compare(version, []int{1, 34, 4}) >= 0
 }
 
+// workspaceOf presents inst as an exalsius workspace. w is the berth workspace that inst belongs to, which exalsius
+// calls an organization.
 func workspaceOf(w *model.Workspace, inst *model.Instance, access []Access) Workspace {
 	out := Workspace{
 		ID:        inst.ID,
@@ -83,7 +85,7 @@ func workspaceOf(w *model.Workspace, inst *model.Instance, access []Access) Work
 		OwnerTeams:    []string{},
 		Description:   inst.Description,
 		Access:        access,
-		Resources:     requestedHardware(*inst.ResourcesInUse().AtLeast()),
+		Resources:     requestedHardware(*inst.ResourcesInUse().AtLeast()), // "auto" amounts are shown as their minimum
 		StoragePolicy: cmp.Or(inst.StoragePolicy, model.DefaultStoragePolicy),
 		CreatedAt:     inst.CreatedAt,
 		ToBeDeletedAt: inst.ToBeDeletedAt,

@@ -18,6 +18,7 @@ type apiKey struct {
 	CreatedAt time.Time `json:"created_at"`
 }
 
+// newAPIKey returns the response that describes k. secret is nil unless the key has just been regenerated.
 func newAPIKey(k *model.Key, secret *string) *api.Response[apiKey] {
 	return &api.Response[apiKey]{
 		Body: apiKey{

@@ -1,6 +1,6 @@
-// Package policy implements the Pikarc API. Apps outside berth use it to ask permission to run and to call language
-// models, which subjects them to a workspace's budgets and kill switch. berth records each one as an external run,
-// which has no container. The caller's API key selects the workspace.
+// Package policy implements the Pikarc API. Apps that run outside berth use it to ask for permission before they start
+// and before they call a language model, so that a workspace's budgets and kill switch apply to them too. berth records
+// each execution of such an app as an external run, which has no container. The caller's API key selects the workspace.
 package policy
 
 import (

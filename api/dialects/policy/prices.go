@@ -63,7 +63,7 @@ func joinModelName(op *huma.Operation) {
 }
 
 func setPrice(ctx context.Context, v *api.View, in *setPriceInput) (*api.Response[modelPrice], error) {
-	// A stray slash in the URL would set the price of another name, and leave the intended model free.
+	// A stray slash in the URL would set the price for a different name, leaving the intended model free of charge.
 	if strings.HasSuffix(in.Model, "/") {
 		return nil, model.InvalidField("model", "%q must not end with a slash", in.Model)
 	}
@@ -78,6 +78,7 @@ func setPrice(ctx context.Context, v *api.View, in *setPriceInput) (*api.Respons
 	}
 	p := &model.ModelPrice{Model: in.Model, Input: input, Output: output}
 
+	// Deactivating a price removes it. It's not an error if there was none.
 	if active := in.Body.Active; active != nil && !*active {
 		_, err := v.Propose(ctx, &state.RemoveModelPrice{Model: p.Model})
 		if err != nil && model.CodeOf(err) != model.CodeNotFound {

@@ -13,15 +13,16 @@ import (
 	"berth/state"
 )
 
-// Pikarc's runs are external runs: apps that run outside berth, without a container. An app asks for permission to
-// start and reports when it's done, so that it's subject to the workspace's budgets and its kill switch, the
-// emergency stop for all runs.
+// This file serves Pikarc's runs, which berth calls external runs: apps that run outside berth, without a container.
+// An app asks for permission to start and reports when it's done, so that it's subject to the workspace's budgets and
+// its kill switch, the emergency stop for all runs. In case the app never reports back, each run has a lease: an
+// expiration time that requests about the run extend.
 
-// renewAfter is how old a run's lease must be before a request about the run renews it. An external run ends when
-// its lease expires. Some callers send a request every second, and each renewal is an entry in the Raft log.
+// renewAfter is how old a run's lease must be before a request renews it. Renewing on every request would be too
+// expensive, because some callers send one every second, and each renewal is an entry in the Raft log.
 const renewAfter = time.Hour
 
-// commitTimeout is how long a handler waits for a command that has to outlive the request.
+// commitTimeout is how long a handler waits for a state change that must complete even if the client hangs up.
 const commitTimeout = time.Minute
 
 // codeRunEnded is the reason for denying a step, such as an LLM call, in a run that has already ended.
@@ -46,6 +47,7 @@ func (ignoredObject) Schema(huma.Registry) *huma.Schema {
 // UnmarshalJSON discards the value. The schema has already rejected other types.
 func (ignoredObject) UnmarshalJSON([]byte) error { return nil }
 
+// runAnswer is the response to startRun.
 type runAnswer struct {
 	Body struct {
 		ID       string   `json:"id"`
@@ -96,6 +98,7 @@ type endPolicyInput struct {
 	}
 }
 
+// endAnswer is the response to endRun.
 type endAnswer struct {
 	Body struct {
 		ID      string     `json:"id"`
@@ -117,6 +120,7 @@ type runList struct {
 	Body  []runDetails
 }
 
+// startRun asks for permission to start a run. A denial is a successful response with the status BLOCKED.
 func startRun(ctx context.Context, v *api.View, w *model.Workspace, in *startPolicyInput) (*runAnswer, error) {
 	res, err := proposeDetached(ctx, v, &state.StartExternal{Workspace: w.ID, User: in.Body.User})
 	if err != nil {
@@ -177,14 +181,15 @@ func getRun(ctx context.Context, v *api.View, run *model.Run, _ *RunTarget) (*ap
 		return nil, err
 	}
 
+	// Read the run again, because renewLease may have refreshed the view.
 	if updated := v.Run(run.ID); updated != nil {
 		run = updated
 	}
 	return &api.Response[runDetails]{Body: detailsOf(v, run)}, nil
 }
 
-// endRun must accept everything that Pikarc's SDK sends. The SDK ignores the response and never retries, so a refusal
-// would leave the run holding its concurrency slot until its lease expires.
+// endRun marks a run as finished. It must accept everything that Pikarc's SDK sends: the SDK ignores the response and
+// never retries, so after a rejection the run would count toward the concurrency limit until its lease expires.
 func endRun(ctx context.Context, v *api.View, run *model.Run, in *endPolicyInput) (*endAnswer, error) {
 	phase := model.PhaseFailed
 	if in.Body.Status == "COMPLETED" {
@@ -194,6 +199,7 @@ func endRun(ctx context.Context, v *api.View, run *model.Run, in *endPolicyInput
 		return nil, err
 	}
 
+	// Read the run again to get its final state.
 	if updated := v.Run(run.ID); updated != nil {
 		run = updated
 	}
@@ -235,7 +241,8 @@ func renewLease(ctx context.Context, v *api.View, run *model.Run) error {
 		return nil
 	}
 
-	// Propose the renewal without the request's Idempotency-Key, which belongs to the command that follows.
+	// Bypass v.Propose, which would use the request's Idempotency-Key. That key is for the request's main command,
+	// such as starting a step.
 	_, err := v.Service.Cluster.Propose(ctx, &state.RenewExternal{Run: run.ID}, v.NewRequestCaller())
 	v.Refresh()
 
@@ -272,8 +279,8 @@ func statusOf(v *api.View, run *model.Run) (string, Decision) {
 	return "RUNNING", Decision{Outcome: "ALLOW"}
 }
 
-// denialOf returns the reason why a run can't start or continue. It returns an empty code if the run is allowed,
-// or if the caller has ended it.
+// denialOf returns the reason why a run can't start or continue. It returns an empty code if the run is allowed to
+// continue, or if it was allowed to start and has since ended.
 func denialOf(v *api.View, run *model.Run) model.Code {
 	w := v.Workspace(run.Workspace)
 	switch {
@@ -281,8 +288,8 @@ func denialOf(v *api.View, run *model.Run) model.Code {
 		return model.CodeWorkspaceArchived
 	case !run.Phase.IsTerminal() && (w.KillSwitch || v.Cluster().KillSwitch):
 		return model.CodeKillSwitch
-	// A denied start is stored as a failed run that has never run.
 	case run.Phase == model.PhaseFailed && run.Times.Running.IsZero():
+		// A denied start is stored as a run that failed without ever running.
 		return model.Code(run.Reason)
 	}
 	return ""

@@ -25,6 +25,7 @@ type startStepInput struct {
 	}
 }
 
+// stepAnswer is the response to startStep.
 type stepAnswer struct {
 	Body struct {
 		ID       string   `json:"id"`
@@ -47,6 +48,7 @@ type endStepInput struct {
 	}
 }
 
+// endStepAnswer is the response to endStep.
 type endStepAnswer struct {
 	Body struct {
 		ID               string              `json:"id"`
@@ -77,6 +79,7 @@ func startStep(ctx context.Context, v *api.View, run *model.Run, in *startStepIn
 	out.Body.Status = "RUNNING"
 	out.Body.Decision = Decision{Outcome: "ALLOW"}
 
+	// Usage is recorded under the model's name, or else the tool's name or the step's type.
 	name := cmp.Or(model.TextOf(b.Model), model.TextOf(b.Tool), b.Type)
 	res, err := v.Propose(ctx, &state.StartStep{Run: run.ID, Model: name, Estimate: orZero(estimate)})
 	if err == nil {
@@ -84,6 +87,7 @@ func startStep(ctx context.Context, v *api.View, run *model.Run, in *startStepIn
 		return out, nil
 	}
 
+	// A denial isn't an error in this API, but a successful response with the status BLOCKED.
 	code := stepDenialOf(v, run.ID, err)
 	if code == "" {
 		return nil, err
@@ -99,7 +103,7 @@ func startStep(ctx context.Context, v *api.View, run *model.Run, in *startStepIn
 // stepDenialOf returns the reason why a step was denied, or an empty code if err isn't a denial.
 func stepDenialOf(v *api.View, runID string, err error) model.Code {
 	code := model.CodeOf(err)
-	if code.IsAdmission() {
+	if code.IsAdmission() { // a budget or another limit was reached
 		return code
 	}
 
@@ -110,6 +114,7 @@ func stepDenialOf(v *api.View, runID string, err error) model.Code {
 	return ""
 }
 
+// endStep marks a step as finished and records its actual cost, even if the client hangs up in the meantime.
 func endStep(ctx context.Context, v *api.View, run *model.Run, in *endStepInput) (*endStepAnswer, error) {
 	b := &in.Body
 	reported, err := microUSD("cost_usd", b.Cost)
@@ -141,7 +146,7 @@ func endStep(ctx context.Context, v *api.View, run *model.Run, in *endStepInput)
 		out.Body.Status = *b.Status
 	}
 
-	// A cost of zero means that it's unknown, unless the client reported it.
+	// Leave the cost null if it's unknown. A cost of zero counts as known only if the client reported it.
 	if res.Cost > 0 || cmd.Cost != nil {
 		out.Body.Cost.Value = new(usd(res.Cost))
 	}

@@ -10,6 +10,7 @@ import (
 	"berth/model"
 )
 
+// usageAnswer is the response to getUsage.
 type usageAnswer struct {
 	Body struct {
 		Today     sum        `json:"today" doc:"spend since midnight UTC"`
@@ -22,6 +23,7 @@ type usageAnswer struct {
 	}
 }
 
+// sum is the total usage of one period or one user.
 type sum struct {
 	Total  usd   `json:"total_usd"`
 	Tokens int64 `json:"total_tokens"`
@@ -41,6 +43,8 @@ type userSum struct {
 	Runs  int64  `json:"run_count"`
 }
 
+// getUsage summarizes a workspace's usage over the last 30 days. Costs and tokens come from the ledger, berth's record
+// of all charges.
 func getUsage(_ context.Context, v *api.View, w *model.Workspace, _ *api.WorkspaceChoice) (*usageAnswer, error) {
 	usage := v.LiveCosts().WorkspaceUsage(w.ID)
 	out := &usageAnswer{}
@@ -48,6 +52,7 @@ func getUsage(_ context.Context, v *api.View, w *model.Workspace, _ *api.Workspa
 	b.Runs = usage.MonthlyRuns.Runs
 	b.RunsLimit = usage.MonthlyRuns.Limit
 
+	// The week and the month are the last 7 and 30 days, including today.
 	today := model.DayOf(usage.At)
 	weekStart := today - 6
 	monthStart := today - 29
@@ -76,7 +81,7 @@ func getUsage(_ context.Context, v *api.View, w *model.Workspace, _ *api.Workspa
 
 	// Run counts can't come from the ledger, which counts a run once for every day that it's charged.
 	for run := range v.Runs(w.ID, "") {
-		// Month says which month's run limit the run counts toward. Restarts don't count, so they have none.
+		// run.Month is the month whose run limit the run counts toward. It's 0 for restarts, which don't count.
 		restart := run.Month == 0
 		day := model.DayOf(cmp.Or(run.Times.Assigned, run.Times.Running))
 		if !restart && day >= monthStart {

@@ -74,8 +74,8 @@ func scale(n json.Number, decimals int, limit int64) (scaled int64, ok bool) {
 	whole, fraction, _ := strings.Cut(mantissa, ".")
 	digits := strings.TrimLeft(whole+fraction, "0")
 
-	// When it fails, ParseInt returns just what's needed: 0 if there's no exponent, and the nearest value if it's
-	// out of range.
+	// The error can be ignored: ParseInt returns 0 if there's no exponent, and the nearest valid value if the exponent
+	// is out of range. Both are the right result here.
 	shift, _ := strconv.ParseInt(exponent, 10, 32)
 
 	// length is the number of digits in the result.
@@ -83,11 +83,11 @@ func scale(n json.Number, decimals int, limit int64) (scaled int64, ok bool) {
 	if digits == "" || length < 0 {
 		return 0, true
 	}
-	if length > len(strconv.FormatInt(limit, 10)) {
+	if length > len(strconv.FormatInt(limit, 10)) { // more digits than limit, so certainly above it
 		return 0, false
 	}
 
-	// Pad with zeros to one digit more than the result has. That digit decides the rounding.
+	// Pad with zeros until there's one digit beyond the result's length. That extra digit decides the rounding.
 	if len(digits) <= length {
 		digits += strings.Repeat("0", length+1-len(digits))
 	}

@@ -67,6 +67,7 @@ func updateWorkspace(ctx context.Context, v *api.View, w *model.Workspace, in *u
 		return nil, err
 	}
 
+	// A limit changes only if Set is true. A nil Value then removes the limit.
 	return changeWorkspace(ctx, v, &state.UpdateWorkspace{
 		ID:   w.ID,
 		Name: b.Name,
@@ -78,7 +79,7 @@ func updateWorkspace(ctx context.Context, v *api.View, w *model.Workspace, in *u
 	})
 }
 
-// KillSwitchChange turns the kill switch on or off.
+// KillSwitchChange turns the workspace's kill switch on or off. While it's on, all runs are stopped and none can start.
 type KillSwitchChange struct {
 	Active bool `json:"active" required:"true"`
 }
