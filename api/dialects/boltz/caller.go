@@ -88,10 +88,10 @@ type Version struct {
 // getVersion returns the caller's version as the latest version, because berth doesn't know which versions
 // Boltz has published.
 func getVersion(_ context.Context, _ *api.View, in *versionInput) (*api.Response[Version], error) {
-	const first = "0.1.0"
+	const firstVersion = "0.1.0"
 	return &api.Response[Version]{Body: Version{
-		Latest:  cmp.Or(in.Current, first),
-		Minimum: first,
+		Latest:  cmp.Or(in.Current, firstVersion),
+		Minimum: firstVersion,
 		Install: map[string]string{
 			"macos_linux": "curl -fsSL https://install.boltz.bio/boltz-api/install.sh | sh",
 			"windows":     "irm https://install.boltz.bio/boltz-api/install.ps1 | iex",

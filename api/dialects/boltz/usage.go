@@ -117,7 +117,7 @@ func listUsage(_ context.Context, v *api.View, in *usageInput) (*usageResponse, 
 	// Return the sums whose keys sort after the page token.
 	out := &usageResponse{}
 	out.Body.Data = []*Usage{}
-	last := ""
+	lastKey := ""
 	for _, key := range slices.Sorted(maps.Keys(sums)) {
 		if key <= in.Page {
 			continue
@@ -125,12 +125,12 @@ func listUsage(_ context.Context, v *api.View, in *usageInput) (*usageResponse, 
 
 		if len(out.Body.Data) == in.Limit {
 			out.Body.HasMore = true
-			out.Body.NextPage = &last
+			out.Body.NextPage = &lastKey
 			break
 		}
 
 		out.Body.Data = append(out.Body.Data, sums[key])
-		last = key
+		lastKey = key
 	}
 	return out, nil
 }
@@ -144,14 +144,14 @@ func (in *usageInput) sum(v *api.View, during timeRange) (map[string]*Usage, err
 		return nil, err
 	}
 
-	by := windows[in.Window]
+	win := windows[in.Window]
 	sums := map[string]*Usage{}
 	for _, id := range ids {
 		q := model.UsageQuery{
 			Workspace: id,
 			Since:     model.DayOf(during.start),
 			Until:     model.DayOf(during.end.Add(-time.Nanosecond)), // Until is inclusive
-			By:        []string{by.dimension, "workspace"},
+			By:        []string{win.dimension, "workspace"},
 		}
 
 		for _, row := range v.LiveCosts().Usage(q) {
@@ -160,7 +160,7 @@ func (in *usageInput) sum(v *api.View, during timeRange) (map[string]*Usage, err
 			if row.Day != nil {
 				u.Start = row.Day.Start()
 			}
-			u.End = u.Start.Add(by.size)
+			u.End = u.Start.Add(win.size)
 
 			overlaps := u.End.After(during.start) && u.Start.Before(during.end)
 			if !overlaps {

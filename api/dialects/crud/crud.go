@@ -119,16 +119,16 @@ func (p *Paging) Resolve(ctx huma.Context) []error {
 // page returns the rows that p selects, each passed through convert. The result is never nil, because JSON would show
 // nil as null.
 func page[T, U any](rows iter.Seq[*T], p Paging, convert func(*T) U) []U {
-	page := []U{}
-	n := 0
+	items := []U{}
+	index := 0
 	for row := range rows {
-		if len(page) == p.Limit {
+		if len(items) == p.Limit {
 			break
 		}
-		if n >= p.Offset {
-			page = append(page, convert(row))
+		if index >= p.Offset {
+			items = append(items, convert(row))
 		}
-		n++
+		index++
 	}
-	return page
+	return items
 }

@@ -150,10 +150,11 @@ func issueOf(d *huma.ErrorDetail, malformed bool) Issue {
 		issue.Input = struct{}{}
 	}
 
-	var missing string
-	if _, err := fmt.Sscanf(d.Message, validation.MsgExpectedRequiredProperty, &missing); err == nil {
+	// huma names a missing field only in its message, but FastAPI puts the name in the location.
+	var missingField string
+	if _, err := fmt.Sscanf(d.Message, validation.MsgExpectedRequiredProperty, &missingField); err == nil {
 		issue.Type = "missing"
-		issue.Loc = append(issue.Loc, missing)
+		issue.Loc = append(issue.Loc, missingField)
 		issue.Msg = "Field required"
 		return issue
 	}

@@ -82,13 +82,13 @@ func setMember(
 func listMembers(
 	_ context.Context, v *api.View, w *model.Workspace, _ *WorkspaceTarget,
 ) (*api.Response[[]Member], error) {
-	all := []Member{}
+	members := []Member{}
 	for m := range v.Members(w.ID) {
 		if m.Role != "" { // an entry without a role is a blocked user, not a member
-			all = append(all, memberOf(m))
+			members = append(members, memberOf(m))
 		}
 	}
-	return &api.Response[[]Member]{Body: all}, nil
+	return &api.Response[[]Member]{Body: members}, nil
 }
 
 func removeMember(ctx context.Context, v *api.View, w *model.Workspace, in *MemberTarget) (*struct{}, error) {

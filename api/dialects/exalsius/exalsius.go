@@ -114,7 +114,8 @@ var problemKinds = map[int]string{
 // Invalid values get 422 in the node list and SSH key operations, and 400 everywhere else.
 func errorResponse(p *api.Problem) *api.ErrorResponse {
 	status := p.Status
-	allows422 := strings.HasSuffix(p.Instance, nodesPath) || strings.HasSuffix(p.Instance, sshKeysPath)
+	path := p.Instance // RFC 9457's "instance" is the request path, not a berth instance
+	allows422 := strings.HasSuffix(path, nodesPath) || strings.HasSuffix(path, sshKeysPath)
 	if p.Code == model.CodeInvalid && !allows422 {
 		status = http.StatusBadRequest
 	}
@@ -139,6 +140,6 @@ func errorResponse(p *api.Problem) *api.ErrorResponse {
 	body.Detail.Title = http.StatusText(status)
 	body.Detail.Status = status
 	body.Detail.Detail = text
-	body.Detail.Instance = p.Instance
+	body.Detail.Instance = path
 	return &api.ErrorResponse{Status: status, MediaType: problemType, Body: body}
 }

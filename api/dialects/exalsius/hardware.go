@@ -101,7 +101,8 @@ func splitCapacity(used, total, unit int64) (occupied, available *int32) {
 // usableGPUs returns a node's working GPUs, split into those that are free and those that are in use or reserved.
 func usableGPUs(v *api.View, n *model.Node) (free, used []*gpu.Device) {
 	for d := range v.NodeDevices(n.ID) {
-		if d.Missing || d.Unusable != "" || d.FailsAllRuns() || d.IsDrained() {
+		outOfService := d.Missing || d.Unusable != "" || d.FailsAllRuns() || d.IsDrained()
+		if outOfService {
 			continue
 		}
 		if n.NoRuns && len(d.Holders) == 0 {

@@ -78,15 +78,15 @@ func listNodes(_ context.Context, v *api.View, in *nodesInput) (*nodes, error) {
 }
 
 // sort sorts the nodes in the requested order.
-func (in *nodesInput) sort(all []Node) {
+func (in *nodesInput) sort(items []Node) {
 	switch in.SortField {
 	case "CREATED_AT":
-		slices.SortStableFunc(all, func(a, b Node) int { return a.ImportTime.Compare(b.ImportTime) })
+		slices.SortStableFunc(items, func(a, b Node) int { return a.ImportTime.Compare(b.ImportTime) })
 	case "HOSTNAME":
-		slices.SortStableFunc(all, func(a, b Node) int { return cmp.Compare(a.Hostname, b.Hostname) })
+		slices.SortStableFunc(items, func(a, b Node) int { return cmp.Compare(a.Hostname, b.Hostname) })
 	}
 	if in.OrderBy == "DESC" {
-		slices.Reverse(all)
+		slices.Reverse(items)
 	}
 }
 
@@ -99,11 +99,11 @@ func getNode(_ context.Context, v *api.View, in *nodeInput) (*api.Response[Node]
 }
 
 func nodesOf(v *api.View) []Node {
-	all := []Node{}
+	items := []Node{}
 	for n := range v.Nodes() {
-		all = append(all, nodeOf(v, n))
+		items = append(items, nodeOf(v, n))
 	}
-	return all
+	return items
 }
 
 func nodeOf(v *api.View, n *model.Node) Node {

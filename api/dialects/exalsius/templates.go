@@ -79,12 +79,12 @@ func templateOf(t *model.Template) Template {
 // rename returns t under the given name, with the alias's variable names.
 func (a alias) rename(name string, t Template) Template {
 	t.Name = name
-	for shown, variable := range a.variables {
-		t.Variables[shown] = t.Variables[variable]
-		delete(t.Variables, variable)
+	for aliasVar, berthVar := range a.variables {
+		t.Variables[aliasVar] = t.Variables[berthVar]
+		delete(t.Variables, berthVar)
 	}
-	for shown := range a.unsupported {
-		t.Variables[shown] = ""
+	for aliasVar := range a.unsupported {
+		t.Variables[aliasVar] = ""
 	}
 	return t
 }
@@ -97,17 +97,17 @@ func resolveAlias(v *api.View, choice *model.TemplateChoice) error {
 	}
 
 	choice.Name = a.template
-	for shown, advice := range a.unsupported {
-		if choice.Variables[shown] != "" {
-			return model.InvalidField("template.variables."+shown, "%s", advice)
+	for aliasVar, advice := range a.unsupported {
+		if choice.Variables[aliasVar] != "" {
+			return model.InvalidField("template.variables."+aliasVar, "%s", advice)
 		}
-		delete(choice.Variables, shown)
+		delete(choice.Variables, aliasVar)
 	}
 
-	for shown, variable := range a.variables {
-		if value, given := choice.Variables[shown]; given {
-			choice.Variables[variable] = value
-			delete(choice.Variables, shown)
+	for aliasVar, berthVar := range a.variables {
+		if value, given := choice.Variables[aliasVar]; given {
+			choice.Variables[berthVar] = value
+			delete(choice.Variables, aliasVar)
 		}
 	}
 	return nil

@@ -100,7 +100,7 @@ func workspaceOf(w *model.Workspace, inst *model.Instance, access []Access) Work
 // accessOf returns an instance's ports. It leaves out SSH and TCP ports unless knowsSSH is set.
 // endpoints[i] describes inst.Access[i]; if endpoints is nil, the ports have no descriptions.
 func accessOf(inst *model.Instance, knowsSSH bool, endpoints []model.Endpoint) []Access {
-	var all []Access
+	var ports []Access
 	for i, port := range inst.Access {
 		if !knowsSSH && port.Protocol != "HTTP" && port.Protocol != "HTTPS" {
 			continue
@@ -118,7 +118,7 @@ func accessOf(inst *model.Instance, knowsSSH bool, endpoints []model.Endpoint) [
 		if endpoints != nil {
 			a.Description = cmp.Or(endpoints[i].URL, endpoints[i].Command)
 		}
-		all = append(all, a)
+		ports = append(ports, a)
 	}
-	return all
+	return ports
 }

@@ -44,11 +44,12 @@ func newModelPrice(p *model.ModelPrice, active bool) modelPrice {
 }
 
 func listPrices(_ context.Context, v *api.View, _ *struct{}) (*api.Response[[]modelPrice], error) {
-	all := []modelPrice{}
+	const active = true // an inactive price is removed, so every stored price is active
+	prices := []modelPrice{}
 	for _, p := range v.ModelPrices() {
-		all = append(all, newModelPrice(&p, true))
+		prices = append(prices, newModelPrice(&p, active))
 	}
-	return &api.Response[[]modelPrice]{Body: all}, nil
+	return &api.Response[[]modelPrice]{Body: prices}, nil
 }
 
 // joinModelName makes an operation build its model parameter from {provider}/{name...}, so that a name such as

@@ -62,7 +62,7 @@ func updateWorkspace(ctx context.Context, v *api.View, w *model.Workspace, in *u
 		return nil, err
 	}
 
-	user, err := microUSD("user_daily_budget_usd", b.UserDailyBudget.Value)
+	userDaily, err := microUSD("user_daily_budget_usd", b.UserDailyBudget.Value)
 	if err != nil {
 		return nil, err
 	}
@@ -73,7 +73,7 @@ func updateWorkspace(ctx context.Context, v *api.View, w *model.Workspace, in *u
 		Name: b.Name,
 		Limits: model.LimitChanges{
 			DailyBudget:       model.Optional[int64]{Set: b.DailyBudget.Set, Value: daily},
-			UserDailyBudget:   model.Optional[int64]{Set: b.UserDailyBudget.Set, Value: user},
+			UserDailyBudget:   model.Optional[int64]{Set: b.UserDailyBudget.Set, Value: userDaily},
 			MaxConcurrentRuns: model.Optional[int64]{Set: b.MaxConcurrentRuns != nil, Value: b.MaxConcurrentRuns},
 		},
 	})
