@@ -13,9 +13,15 @@ import (
 
 // These thresholds match the alerts in packaging/prometheus/alerts.yml.
 const (
-	minLeaseLeft     = 10 * time.Minute // a lease is run time that has been paid for in advance
-	maxDenials       = 30               // per workspace, day and error code
-	nearlyAllPercent = 90               // applies to budgets and to a node's storage
+	// minLeaseLeft is how close to expiring an overdue lease must be to cause a warning. A lease is run time that has
+	// been reserved from a budget in advance. It's overdue if it has missed a renewal.
+	minLeaseLeft = 10 * time.Minute
+
+	// maxDenials is how many starts can be denied without a warning, per workspace, day and error code.
+	maxDenials = 30
+
+	// nearlyAllPercent is the usage at which a budget or a node's storage counts as nearly exhausted.
+	nearlyAllPercent = 90
 )
 
 // checkBudgets warns about overdue lease renewals, nearly exhausted budgets, and workspaces with many denied starts.
@@ -29,6 +35,8 @@ func (f *findings) checkBudgets(v *api.View) {
 				Advise("Check for an exhausted budget or an unreachable node"))
 	}
 
+	// checkSpending warns about each nearly exhausted budget of a workspace, or of the cluster if workspace is empty.
+	// owner names that workspace or the cluster in the message, and about supplies the warning's other fields.
 	checkSpending := func(workspace, owner string, about model.StatusWarning) {
 		for _, b := range costs.Gauges(workspace) {
 			used := b.Spent + b.Reserved

@@ -18,8 +18,8 @@ const (
 	codeLeaseOverdue    = "lease_overdue"
 )
 
-// effects maps a warning's code to the warnings that are mere consequences of it, written as "code" or "code/reason".
-// A cause on a node hides its effects on that node. A cause that isn't tied to a node hides them on all nodes.
+// effects maps a warning's code to the warnings that are just consequences of it, written as "code" or "code/reason".
+// A warning about a node hides its consequences on that node only. Any other warning hides them on all nodes.
 var effects = map[string][]string{
 	codeNoLeader:            {"server_without_leader", "reports_fail", codeLeaseOverdue, codeDeviceReleasing},
 	"node_unreachable":      {codeStartsFail, codeDeviceReleasing},
@@ -36,6 +36,7 @@ var severities = []model.Severity{model.SeverityError, model.SeverityWarning, mo
 // Arrange drops warnings whose cause is also in the list, and sorts the rest by severity. Within a severity,
 // cluster-wide warnings come first, and the others are sorted by node name.
 func Arrange(warnings []model.StatusWarning) []model.StatusWarning {
+	// Fill in Nodes for the warnings about a node, and collect the effects to hide. An empty node means all nodes.
 	type effect struct{ node, code string }
 	hidden := map[effect]bool{}
 	for i := range warnings {
@@ -84,7 +85,7 @@ func firstNode(w *model.StatusWarning) string {
 }
 
 const (
-	minGroup      = 3 // it takes this many objects with the same problem to form a group
+	minGroup      = 3 // the fewest objects with the same problem that form a group
 	maxGroupNames = 8 // a group's message names at most this many objects
 )
 

@@ -19,22 +19,25 @@ const askTimeout = 2 * time.Second
 // findings accumulates warnings.
 type findings []model.StatusWarning
 
-// add appends a warning with the fields of about and the given message.
+// add appends a warning with the given text. about supplies the other fields, such as the severity and the subject.
 func (f *findings) add(about model.StatusWarning, text message.Text) {
 	about.Text = text
 	*f = append(*f, about)
 }
 
+// aboutCluster returns a warning about the whole cluster, without its text. command is the shell command that fixes
+// the problem or shows details, if there is one.
 func aboutCluster(severity model.Severity, code, command string) model.StatusWarning {
 	return model.StatusWarning{Severity: severity, Code: code, Kind: "cluster", More: command}
 }
 
+// aboutNode returns a warning about n, without its text.
 func aboutNode(n *model.Node, severity model.Severity, code, reason string) model.StatusWarning {
 	return model.StatusWarning{Severity: severity, Code: code, Reason: reason, Kind: "node", ID: n.ID, Name: n.Name}
 }
 
-// Check returns the warnings that the view's caller is allowed to see. Most are only for cluster admins, because
-// they reveal host vulnerabilities and mention runs from all workspaces.
+// Check returns the warnings that v.Caller is allowed to see. Most are only for cluster admins, because they reveal
+// host vulnerabilities and mention runs from all workspaces. server is the cluster's status as this server sees it.
 func Check(ctx context.Context, v *api.View, server api.ClusterStatus) []model.StatusWarning {
 	var all findings
 	hasLeader := server.Leader != ""
@@ -65,7 +68,7 @@ func Check(ctx context.Context, v *api.View, server api.ClusterStatus) []model.S
 	all.askNodes(ctx, v, hasLeader)
 	requests.Wait()
 
-	// The remaining checks only read the state.
+	// The remaining checks only read this server's copy of the cluster state.
 	all.checkRuns(v)
 	for n := range v.Nodes() {
 		all.checkStorage(v, n)

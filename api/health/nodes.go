@@ -20,14 +20,16 @@ const maxNodeWarnings = 32
 // codePattern matches the codes and reasons that are accepted from a node.
 var codePattern = regexp.MustCompile(`^[a-z0-9_-]{0,48}$`)
 
-// askNodes adds the warnings that only the nodes know. Every server is connected to every node, so no leader is needed.
+// askNodes asks all nodes in parallel for their own warnings and adds them, along with a warning for each node that
+// unexpectedly doesn't respond. It works without a leader, because every server is connected to every node.
 func (f *findings) askNodes(ctx context.Context, v *api.View, hasLeader bool) {
 	nodes := slices.Collect(v.Nodes())
 	responses := make([][]model.StatusWarning, len(nodes))
 	errs := make([]error, len(nodes))
 	var requests sync.WaitGroup
 	for i, n := range nodes {
-		if !n.Reachable && hasLeader { // only a leader keeps Reachable up to date
+		// Skip the nodes that are known to be down. Reachable is up to date only while there's a leader.
+		if !n.Reachable && hasLeader {
 			errs[i] = model.Errorf(model.CodeUnavailable, "unreachable")
 			continue
 		}
@@ -75,6 +77,7 @@ func (f *findings) addNodeWarnings(n *model.Node, warnings []model.StatusWarning
 	}
 
 	for _, w := range warnings {
+		// Only servers take snapshots of the cluster state, so ignore snapshot warnings from other nodes.
 		aboutSnapshots := w.Code == model.WarningSnapshotsOff || w.Code == model.WarningSnapshotsUnsafe
 		if aboutSnapshots && n.Role != model.NodeServer {
 			continue

@@ -14,11 +14,11 @@ import (
 
 // These thresholds match the alerts in packaging/prometheus/alerts.yml.
 const (
-	startFailureWindow = 30 * time.Minute
-	minStartFailures   = 3
-	maxPendingTime     = time.Hour
-	maxReleaseTime     = 15 * time.Minute
-	unpaidWindow       = time.Hour
+	startFailureWindow = 30 * time.Minute // how long a failed start counts against its node
+	minStartFailures   = 3                // how many starts must fail for the same reason, if users could be the cause
+	maxPendingTime     = time.Hour        // how long a run can be queued without a warning
+	maxReleaseTime     = 15 * time.Minute // how long a finished run can hold a GPU without a warning
+	unpaidWindow       = time.Hour        // how long to report unpaid time, which is run time beyond the reserved budget
 )
 
 // hasStartFailed reports whether a run recently failed to start, or its node is retrying a failed start.
@@ -34,6 +34,7 @@ func (f *findings) checkRuns(v *api.View) {
 	now := v.Now()
 	since := now.Add(-max(unpaidWindow, startFailureWindow))
 
+	// Go through the recently finished runs, to collect failed starts and add up the unpaid time.
 	failures := map[string][]*model.Run{} // keyed by node ID
 	var unpaid time.Duration
 	var lateRun *model.Run
@@ -77,8 +78,9 @@ func (f *findings) checkRuns(v *api.View) {
 	}
 }
 
-// checkStarts adds one warning for each reason why starts have failed on a node. Fewer than minStartFailures failures
-// count only if users can't cause them, and no run has started on the node since.
+// checkStarts adds one warning for each reason why starts have failed on a node. It normally takes minStartFailures
+// failures. A single one is enough if the node looks broken: users can't cause that kind of failure, and no run has
+// started on the node since.
 func (f *findings) checkStarts(v *api.View, n *model.Node, failures []*model.Run) {
 	byReason := map[string][]*model.Run{}
 	for _, run := range failures {
@@ -89,7 +91,7 @@ func (f *findings) checkStarts(v *api.View, n *model.Node, failures []*model.Run
 		if run.Phase.IsTerminal() {
 			return run.Times.Ended
 		}
-		return v.Now()
+		return v.Now() // the node is still retrying the start
 	}
 
 	for _, reason := range slices.Sorted(maps.Keys(byReason)) {

@@ -54,6 +54,7 @@ func (f *findings) checkServers(ctx context.Context, v *api.View) {
 	}
 }
 
+// checkServer adds at most one warning about a server: that it's unhealthy, lagging behind, or has a wrong clock.
 func (f *findings) checkServer(n *model.Node, s *model.Server) {
 	about := func(severity model.Severity, code string) model.StatusWarning {
 		w := aboutNode(n, severity, code, "")
@@ -65,7 +66,7 @@ func (f *findings) checkServer(n *model.Node, s *model.Server) {
 	offset := time.Duration(s.ClockOffsetMS) * time.Millisecond
 	switch {
 	case !s.Healthy && !n.Reachable && s.IsSilent:
-		// The node_unreachable warning already covers this.
+		// The whole node is unreachable, which the node_unreachable warning already reports.
 	case !s.Healthy:
 		f.add(about(model.SeverityError, "server_silent"),
 			message.New("server %s is behind the leader: %s", n.Name, s.Message).Advise("%s", advice))
@@ -81,14 +82,18 @@ func (f *findings) checkServer(n *model.Node, s *model.Server) {
 	}
 }
 
-// mergeSnapshotWarnings replaces the individual servers' snapshot warnings with at most one for the cluster.
-// Every server's snapshots contain the whole state, so it warns only if all servers have responded and none keeps
-// snapshots separate from its data. servers is the total number of servers.
+// mergeSnapshotWarnings replaces the individual servers' snapshot warnings with at most one for the whole cluster.
+// servers is the total number of servers.
+//
+// Each snapshot contains the whole cluster state, so it's enough for one server to store snapshots away from its data.
+// The cluster gets a warning only if every server has reported that its snapshots are off, or are "unsafe" because
+// they're stored alongside its data.
 func (f *findings) mergeSnapshotWarnings(servers int) {
 	if servers < 2 {
 		return
 	}
 
+	// Remove the servers' snapshot warnings, counting them along the way.
 	counts := map[string]int{}
 	*f = slices.DeleteFunc(*f, func(w model.StatusWarning) bool {
 		counts[w.Code]++
