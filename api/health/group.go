@@ -59,15 +59,15 @@ func Arrange(warnings []model.StatusWarning) []model.StatusWarning {
 	slices.SortStableFunc(warnings, func(a, b model.StatusWarning) int {
 		return cmp.Or(
 			cmp.Compare(slices.Index(severities, a.Severity), slices.Index(severities, b.Severity)),
-			cmp.Compare(rank(&a), rank(&b)),
+			cmp.Compare(sortPriority(&a), sortPriority(&b)),
 			cmp.Compare(firstNode(&a), firstNode(&b)),
 		)
 	})
 	return warnings
 }
 
-// rank orders warnings of the same severity. Lower ranks come first.
-func rank(w *model.StatusWarning) int {
+// sortPriority orders warnings of the same severity. Lower values come first.
+func sortPriority(w *model.StatusWarning) int {
 	switch {
 	case w.Kind == "cluster" && w.Code == codeNoLeader:
 		return 0
@@ -119,8 +119,8 @@ func Group(warnings []model.StatusWarning) []model.StatusWarning {
 	shown := map[key]bool{}
 	for _, w := range warnings {
 		k := keyOf(&w)
-		all := names[k]
-		if len(all) < minGroup {
+		affected := names[k]
+		if len(affected) < minGroup {
 			grouped = append(grouped, w)
 			continue
 		}
@@ -133,9 +133,9 @@ func Group(warnings []model.StatusWarning) []model.StatusWarning {
 		noun := w.Kind
 		if len(w.Nodes) > 0 {
 			noun = "node"
-			w.Nodes = all
+			w.Nodes = affected
 		}
-		w.Text = w.Prefix("%d %ss (%s), e.g. ", len(all), noun, namesText(all))
+		w.Text = w.Prefix("%d %ss (%s), e.g. ", len(affected), noun, namesText(affected))
 		grouped = append(grouped, w)
 	}
 	return grouped

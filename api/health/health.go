@@ -39,21 +39,21 @@ func aboutNode(n *model.Node, severity model.Severity, code, reason string) mode
 // Check returns the warnings that v.Caller is allowed to see. Most are only for cluster admins, because they reveal
 // host vulnerabilities and mention runs from all workspaces. server is the cluster's status as this server sees it.
 func Check(ctx context.Context, v *api.View, server api.ClusterStatus) []model.StatusWarning {
-	var all findings
+	var warnings findings
 	hasLeader := server.Leader != ""
 	if !hasLeader {
-		all.add(aboutCluster(model.SeverityError, codeNoLeader, ""),
+		warnings.add(aboutCluster(model.SeverityError, codeNoLeader, ""),
 			message.New("the cluster has been read-only for %s: %s", words.Duration(server.Age), server.LeaderProblem))
 	}
 
 	if v.Cluster().KillSwitch {
 		about := aboutCluster(model.SeverityWarning, "kill_switch", "berth admin cluster kill-switch off")
-		all.add(about, message.New("the cluster kill switch is on, so no runs can start").
+		warnings.add(about, message.New("the cluster kill switch is on, so no runs can start").
 			Advise("To turn it off: `%s`", about.More))
 	}
 
 	if !v.IsClusterAdmin() {
-		return all
+		return warnings
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
@@ -65,17 +65,17 @@ func Check(ctx context.Context, v *api.View, server api.ClusterStatus) []model.S
 	if hasLeader {
 		requests.Go(func() { serverWarnings.checkServers(ctx, v) })
 	}
-	all.askNodes(ctx, v, hasLeader)
+	warnings.askNodes(ctx, v, hasLeader)
 	requests.Wait()
 
 	// The remaining checks only read this server's copy of the cluster state.
-	all.checkRuns(v)
+	warnings.checkRuns(v)
 	for n := range v.Nodes() {
-		all.checkStorage(v, n)
-		all.checkReleases(v, n)
+		warnings.checkStorage(v, n)
+		warnings.checkReleases(v, n)
 	}
-	all.checkBudgets(v)
-	all.checkRecovery(v)
+	warnings.checkBudgets(v)
+	warnings.checkRecovery(v)
 
-	return append(serverWarnings, all...)
+	return append(serverWarnings, warnings...)
 }

@@ -83,7 +83,8 @@ func (f *findings) addNodeWarnings(n *model.Node, warnings []model.StatusWarning
 			continue
 		}
 
-		if w.Code == "" || !codePattern.MatchString(w.Code) || !codePattern.MatchString(w.Reason) {
+		validCodes := w.Code != "" && codePattern.MatchString(w.Code) && codePattern.MatchString(w.Reason)
+		if !validCodes {
 			w.Code = "other"
 			w.Reason = ""
 		}

@@ -37,11 +37,11 @@ func (f *findings) checkRuns(v *api.View) {
 	// Go through the recently finished runs, to collect failed starts and add up the unpaid time.
 	failures := map[string][]*model.Run{} // keyed by node ID
 	var unpaid time.Duration
-	var lateRun *model.Run
+	var unpaidRun *model.Run // one of the runs with unpaid time, as an example for the warning
 	for run := range v.TroubledRuns(since) {
 		if run.UnpaidMS > 0 && now.Sub(run.Times.Ended) < unpaidWindow {
 			unpaid += time.Duration(run.UnpaidMS) * time.Millisecond
-			lateRun = run
+			unpaidRun = run
 		}
 		if hasStartFailed(run, now) {
 			failures[run.Node] = append(failures[run.Node], run)
@@ -67,7 +67,7 @@ func (f *findings) checkRuns(v *api.View) {
 	}
 
 	if unpaid > time.Second {
-		f.add(aboutCluster(model.SeverityWarning, "time_unpaid", "berth get "+lateRun.ID),
+		f.add(aboutCluster(model.SeverityWarning, "time_unpaid", "berth get "+unpaidRun.ID),
 			message.New("runs exceeded their budgeted time by %s in the last hour", words.Duration(unpaid)).
 				Advise("Check berth-guard and the load on their nodes"))
 	}
