@@ -10,9 +10,12 @@ import (
 	"berth/runtime/imagearchive"
 )
 
-// storeArchive imports the images in an archive to a node and returns them. If the node is a worker, this server parses
-// the names and digests out of the archive itself. Workers aren't trusted, and a false digest would let one decide
-// which image other nodes run.
+// storeArchive imports the images in a tar archive to a node and returns them. needed lists the digests of images that
+// the node must keep even if the import takes over their names.
+//
+// Server nodes are trusted, but worker nodes aren't: by reporting a false digest, a worker could decide which image
+// other nodes run. So for a worker, storeArchive also parses the archive itself, and checks the worker's answer against
+// the names and digests in it.
 func storeArchive(ctx context.Context, node *model.Node, agent model.NodeService, archive io.Reader, name string,
 	needed ...string) ([]model.NodeImage, error) {
 	if node.Role == model.NodeServer {
@@ -44,8 +47,8 @@ func storeArchive(ctx context.Context, node *model.Node, agent model.NodeService
 	return images, nil
 }
 
-// parseWhileReading returns a reader that yields the archive and feeds the same bytes to a parser. The caller must call
-// readImages when it's done reading. That stops the parser and returns the images it found.
+// parseWhileReading returns a reader that yields the archive and feeds the same bytes to a parser. When the caller is
+// done reading, it must call finish, which stops the parser and returns the images in the archive.
 func parseWhileReading(archive io.Reader, name string) (
 	copied io.Reader, readImages func() ([]imagearchive.Image, error),
 ) {

@@ -19,13 +19,15 @@ import (
 // maxBlobs limits the number of blobs in one image. It's generous, since overlayfs supports at most 500 layers.
 const maxBlobs = 1024
 
-// listBlobs returns the blobs of an image that a node holds, so that they can be backed up. It reads the indexes and
-// manifests itself and verifies their digests, so a worker can't leave out a layer.
+// listBlobs returns the blobs (indexes, manifests, configs and layers) of the image with the given digest on a node, so
+// that they can be backed up. It reads the indexes and manifests itself and verifies their digests, so an untrusted
+// worker node can't leave out a layer.
 func listBlobs(ctx context.Context, node model.NodeService, image string) ([]model.ImageBlob, error) {
 	l := &blobLister{node: node, image: image}
 	blobs, err := l.list(ctx, digest.Digest(image), false /* optional */)
 	if model.CodeOf(err) == model.CodeNotFound {
-		// The image can still run on its node. `berth status` will report that its backup is failing.
+		// Some blobs are missing, but the image can still run on its node, so list only its digest instead of failing.
+		// `berth status` will report that the image's backup is failing.
 		return []model.ImageBlob{{Digest: image}}, nil
 	}
 	if err != nil {
@@ -43,10 +45,11 @@ type blobLister struct {
 	count int    // blobs seen so far
 }
 
-// list returns an index or manifest and all the blobs it refers to.
+// list returns the blob of a document (an index or a manifest), followed by all the blobs that the document refers to.
 //
-// An archive may lack some or all of the blobs for one of an index's platforms. Such manifests are listed with optional
-// set, which makes list fail with CodeNotFound unless the node has every blob.
+// An index has a manifest for each platform, but the node may lack some platforms' blobs. list therefore recurses into
+// an index's manifests with optional set. It then checks that the node has each blob, and fails with CodeNotFound if
+// one is missing, so that the platform is skipped.
 func (l *blobLister) list(ctx context.Context, document digest.Digest, optional bool) ([]model.ImageBlob, error) {
 	text, err := l.readDocument(ctx, document)
 	if err != nil {
@@ -88,7 +91,7 @@ func (l *blobLister) list(ctx context.Context, document digest.Digest, optional 
 		blobs = append(blobs, model.ImageBlob{Digest: part.Digest.String(), Bytes: part.Size})
 	}
 
-	if len(blobs) == 1 {
+	if len(blobs) == 1 { // only the document itself
 		return nil, model.Errorf(model.CodeNotFound, "the node has no complete manifest for index %s", document)
 	}
 	return blobs, nil

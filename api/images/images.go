@@ -62,7 +62,8 @@ func getImage(_ context.Context, v *api.View, in *imageInput) (*model.ImageOnNod
 		return nil, err
 	}
 
-	// Choose the scopes to search. The first one that has an image with this name wins.
+	// Choose the scopes to search. A scope is a namespace for image names: a member's, a workspace's, or the cluster's
+	// (the zero value). The first scope that has an image with this name wins.
 	var scopes []oci.Scope
 	w, err := v.FindWorkspace(in.Ref())
 	switch {
@@ -70,7 +71,7 @@ func getImage(_ context.Context, v *api.View, in *imageInput) (*model.ImageOnNod
 		scopes = []oci.Scope{{Workspace: w.ID, Owner: in.Owner}}
 	case err == nil:
 		scopes = scopesOf(w.ID, v.Caller.User)
-	case in.Ref() != "" || in.Owner != "":
+	case in.Ref() != "" || in.Owner != "": // the request needs a workspace, but the lookup failed
 		return nil, err
 	default:
 		scopes = []oci.Scope{{}} // callers without a workspace see the cluster's images
@@ -99,6 +100,7 @@ func getImage(_ context.Context, v *api.View, in *imageInput) (*model.ImageOnNod
 		Advise("To list images and their owners: `berth image ls`")
 }
 
+// imageKey returns the key that images are sorted and paginated by.
 func imageKey(i *model.ImageOnNode) string {
 	return i.Node + " " + i.Reference + " " + i.Workspace + " " + i.Owner
 }

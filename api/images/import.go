@@ -24,6 +24,8 @@ type importResponse struct {
 	Body api.Page[model.NodeImage]
 }
 
+// importImage streams an uploaded archive to a node, and records the names of its images in the cluster state. The
+// caller's role decides the images' scope, which is who can use them: one member, a workspace, or the whole cluster.
 func importImage(ctx context.Context, v *api.View, in *importInput) (*importResponse, error) {
 	if err := in.CheckArchive(); err != nil {
 		return nil, err
@@ -44,7 +46,7 @@ func importImage(ctx context.Context, v *api.View, in *importInput) (*importResp
 		return nil, err
 	}
 
-	// The zero scope is the whole cluster. Only cluster admins import there, and these limits don't apply to them.
+	// Only cluster admins import for the whole cluster, and they're exempt from the limits on uploads.
 	body := in.Upload()
 	if scope != (oci.Scope{}) {
 		body.HasMinRate = true
@@ -55,7 +57,7 @@ func importImage(ctx context.Context, v *api.View, in *importInput) (*importResp
 		defer release()
 	}
 
-	needed := state.NeededImages(v, node, scope)
+	needed := state.NeededImages(v, node, scope) // the node keeps these even if the import takes over their names
 	images, err := storeArchive(ctx, node, agent, body, scope.StoredName(in.Name), needed...)
 	if err != nil {
 		body.DiscardRest()
@@ -72,7 +74,7 @@ func importImage(ctx context.Context, v *api.View, in *importInput) (*importResp
 	v.Refresh()
 	resp := &importResponse{Meta: v.Meta(), Body: api.Page[model.NodeImage]{Items: []*model.NodeImage{}}}
 	for i := range images {
-		_, images[i].Reference = oci.CutScope(images[i].Reference)
+		_, images[i].Reference = oci.CutScope(images[i].Reference) // clients see names without the scope prefix
 		resp.Body.Items = append(resp.Body.Items, &images[i])
 	}
 	return resp, nil
@@ -92,10 +94,11 @@ func admitImport(ctx context.Context, v *api.View, node *model.Node, workspace s
 }
 
 // nameImages records in the state which digest each image's name refers to within a scope. The names and digests must
-// come from an archive that a server has read. It keeps going if the client disconnects.
+// come from an archive that a server has read. setup is nil unless a setup job built the images. nameImages keeps going
+// if the client disconnects.
 //
-// If the names are rejected, for example because the user has since left the workspace, the node deletes the images
-// again, unless they were imported for the whole cluster.
+// If the state rejects the names, for example because the user has since left the workspace, nameImages removes the
+// images from the node, unless they were imported for the whole cluster.
 func nameImages(ctx context.Context, v *api.View, agent model.NodeService, scope oci.Scope, setup *model.SetupImage,
 	images []model.NodeImage) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), imageReportTimeout)

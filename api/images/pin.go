@@ -20,7 +20,11 @@ import (
 //  2. images that another program, such as Docker, stored on a server;
 //  3. the registry.
 //
-// Workers never decide. Their reports only say which nodes have an image.
+// Worker nodes aren't trusted, so they never decide what a name means. Their reports only say which nodes have an
+// image.
+//
+// A scope is a namespace for image names. Every scopes parameter in this file is a result of scopesOf, so scopes[0] is
+// the owner's scope, followed by the workspace's and the cluster's.
 
 // Pin returns the digest that an image name currently refers to for an owner's instances in a workspace. If the
 // registry is unreachable, it falls back to the last digest known for the name.
@@ -37,6 +41,7 @@ func Update(ctx context.Context, v *api.View, inst *model.Instance) (string, err
 	return pin(ctx, v, scopesOf(inst.Workspace, inst.Owner), inst.Spec.Image, false /* allowStale */)
 }
 
+// pin is like resolve, but also fails if a cluster admin has withdrawn (banned) the image.
 func pin(ctx context.Context, v *api.View, scopes []oci.Scope, image string, allowStale bool) (string, error) {
 	digest, err := resolve(ctx, v, scopes, image, allowStale)
 	if err != nil {
@@ -57,7 +62,7 @@ func resolve(ctx context.Context, v *api.View, scopes []oci.Scope, image string,
 	if digest != "" || err != nil {
 		return digest, err
 	}
-	if setupcache.IsImage(image) {
+	if setupcache.IsImage(image) { // built by a setup job, so no registry has it
 		return "", newExpiredSetupError()
 	}
 
@@ -163,8 +168,8 @@ func isInScope(v *api.View, scopes []oci.Scope, image model.NodeImage) bool {
 }
 
 // digestsOnServers returns the distinct digests that a reference has on the cluster's servers. If pulled is true, it
-// only considers images from a registry, which may be out of date. Otherwise it only considers images that were
-// imported, or stored by another program.
+// only considers images that were pulled from a registry, and so may be out of date. Otherwise it only considers images
+// that were imported, or stored by another program.
 func digestsOnServers(v *api.View, reference oci.Reference, pulled bool) (digests []string) {
 	for n := range v.Nodes() {
 		if n.Role != model.NodeServer {
@@ -182,9 +187,9 @@ func digestsOnServers(v *api.View, reference oci.Reference, pulled bool) (digest
 	return digests
 }
 
-// latestDigest returns the digest from the most recent run of an image that's still on a node or in a backup, or an
-// empty string if there is none. New instances use it while the registry is unreachable. Only the same owner's runs
-// count, because other users may have imported a different image under the name.
+// latestDigest returns the digest that an image name had in its most recent run, or an empty string if there is none.
+// It skips digests that are no longer on a node or in a backup. New instances use the result while the registry is
+// unreachable. Only the owner's runs count, because other users may have imported a different image under the name.
 func latestDigest(v *api.View, scopes []oci.Scope, image string) string {
 	owner := scopes[0]
 	tried := map[string]bool{}
@@ -202,8 +207,9 @@ func latestDigest(v *api.View, scopes []oci.Scope, image string) string {
 	return ""
 }
 
-// belongsTo reports whether a run's instance belongs to the scope's owner, and was created from where the caller is:
-// inside the same instance, or outside of any.
+// belongsTo reports whether a run's instance belongs to the scope's owner and has the caller as its parent. That is, a
+// caller inside an instance only matches instances created from inside that instance, and any other caller only matches
+// instances that have no parent.
 func belongsTo(v *api.View, run *model.Run, scope oci.Scope) bool {
 	inst := v.Instance(run.Instance)
 	if inst == nil {
@@ -212,6 +218,7 @@ func belongsTo(v *api.View, run *model.Run, scope oci.Scope) bool {
 	return inst.Workspace == scope.Workspace && inst.Owner == scope.Owner && inst.Parent == v.Caller.Instance
 }
 
+// isSameReference reports whether text parses to reference. For example, "demo" is the same as "demo:latest".
 func isSameReference(text string, reference oci.Reference) bool {
 	parsed, err := oci.ParseReference(text)
 	return err == nil && parsed == reference
@@ -273,6 +280,7 @@ func PinAgain(ctx context.Context, v *api.View, job *model.Instance) (string, er
 	earlier := &job.Spec
 	scopes := scopesOf(job.Workspace, v.Caller.User)
 	if !hasImage(v, scopes, earlier.ImageDigest) || findLocal(v, scopes, earlier.Image) != "" {
+		// The digest is gone, or the name refers to a saved or imported image.
 		return Pin(ctx, v, job.Workspace, v.Caller.User, earlier.Image)
 	}
 	return earlier.ImageDigest, nil
@@ -291,12 +299,15 @@ func isAvailable(v *api.View, scopes []oci.Scope, spec *model.RunSpec) bool {
 
 	for n := range v.Nodes() {
 		for _, image := range n.Images {
-			// A replaced image that has no name in the state is about to be deleted.
+			// An image whose name was taken over by a newer version doesn't count. The state has no name for it (see
+			// above), so it's about to be deleted.
 			if image.Digest == digest && isInScope(v, scopes, image) && !oci.IsReplaced(image.Reference, digest) {
 				return true
 			}
 		}
 	}
+
+	// Assume that a registry has the image, unless nodes have the digest elsewhere or the name refers to a local image.
 	return !isKnownDigest(v, digest) && findLocal(v, scopes, spec.Image) == ""
 }
 
@@ -316,7 +327,7 @@ func CheckKept(v *api.View, inst *model.Instance) error {
 		return err
 	}
 	if job := state.JobOf(v, inst); job.EndedAt.IsZero() {
-		return nil
+		return nil // the job hasn't finished
 	}
 
 	scopes := scopesOf(inst.Workspace, inst.Owner)

@@ -60,15 +60,16 @@ func publishImage(ctx context.Context, v *api.View, in *publishInput) (*model.Im
 			}
 		}
 
-		// The node checks the publisher's quota. Old versions only count toward it if the publisher still uses them.
+		// The node checks the publisher's disk quota. Old versions of the image only count toward the quota if the
+		// publisher still needs them.
 		needed := state.NeededImages(v, node, ownScope)
 		_, err := agent.PublishImage(ctx, own.Reference, scope.StoredName(published.String()), needed...)
 		return own, err // keep the digest from the state, since workers aren't trusted
 	})
 }
 
-// checkForSecrets returns an error if an image contains one of the caller's secrets, or if anyone's secret was found in
-// it when it was saved.
+// checkForSecrets returns an error if an image contains one of the caller's secrets, or if the search that ran when the
+// image was saved found anyone's secret. name is the image's name in error messages.
 func checkForSecrets(ctx context.Context, v *api.View, agent model.NodeService, workspace string,
 	image model.NodeImage, name string) error {
 	values, err := v.PrivateValues(workspace, v.Caller.User, nil, nil)

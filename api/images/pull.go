@@ -47,6 +47,8 @@ func pullImage(ctx context.Context, v *api.View, in *pullInput) (*huma.StreamRes
 		return nil, err
 	}
 
+	// owner is who the image is pulled for: the caller as a member of a workspace, or for a cluster admin, the whole
+	// cluster (the zero scope).
 	owner := oci.Scope{Workspace: scope.Workspace}
 	if scope.Workspace != "" {
 		owner.Owner = v.Caller.User
@@ -54,12 +56,13 @@ func pullImage(ctx context.Context, v *api.View, in *pullInput) (*huma.StreamRes
 
 	source.Workspace = scope.Workspace
 	source.User = v.Caller.User
-	source.StaysUntilUsed = v.IsClusterAdmin()
+	source.StaysUntilUsed = v.IsClusterAdmin() // exempts the image from garbage collection until its first run
 	source.Digest, err = digestToPull(ctx, v, owner, source)
 	if err != nil {
 		return nil, err
 	}
 
+	// An imported image isn't in a registry, so it has to be copied from another node or from a backup.
 	imported := v.IsImportedImage(source.Digest, owner.Workspace, owner.Owner)
 	if imported && !v.CanCopyImage(owner, &model.RunSpec{Image: source.Reference, ImageDigest: source.Digest}) {
 		return nil, model.Errorf(model.CodeConflict,
@@ -94,7 +97,7 @@ func digestToPull(ctx context.Context, v *api.View, owner oci.Scope, source mode
 }
 
 // chooseNodes returns the nodes with the given IDs or names, or all schedulable nodes if refs is empty. Servers come
-// first, because the others copy the image from them.
+// first, because workers copy the image from servers.
 func chooseNodes(v *api.View, refs []string) (nodes []*model.Node, err error) {
 	for _, ref := range refs {
 		n, err := v.FindNode(ref)
@@ -151,14 +154,15 @@ func pullOnNodes(ctx context.Context, v *api.View, nodes []*model.Node, source m
 	pulls.Wait()
 }
 
-// pullOnNode pulls an image to one node and passes its progress to write. The node can copy the image from the nodes in
-// before, which started pulling earlier.
+// pullOnNode pulls an image to one node and passes its progress to write. earlierNodes started pulling before this
+// node, so it can copy the image from them.
 func pullOnNode(ctx context.Context, v *api.View, node *model.Node, before []*model.Node,
 	source model.ImageSource, owner oci.Scope, write func(model.PullEvent)) (model.NodeImage, error) {
+	// There's nothing to do if the image was imported on this node. Unlike a pulled image, it's never evicted.
 	for _, image := range node.Images {
 		if image.Digest == source.Digest && !image.Pulled && source.Scope.Has(image.Reference) {
 			_, image.Reference = oci.CutScope(image.Reference)
-			return image, nil // it was imported on this node, so it's never evicted to free up space
+			return image, nil
 		}
 	}
 

@@ -19,6 +19,9 @@ type removeImageInput struct {
 
 // removeImage removes an image from the selected nodes. If no other node has an image with that name, it also deletes
 // the name from the state.
+//
+// If the request names no node, a cluster-wide image is removed from this node only (node), and a member's or
+// workspace's image is removed from all nodes (nodes).
 func removeImage(ctx context.Context, v *api.View, in *removeImageInput) (*struct{}, error) {
 	node, agent, err := findImageAgent(v, in.Node)
 	if err != nil {
@@ -37,10 +40,11 @@ func removeImage(ctx context.Context, v *api.View, in *removeImageInput) (*struc
 
 	reference, err := oci.ParseReference(in.Reference)
 	if err != nil {
-		// berth wouldn't use this name, so another program must have stored the image.
+		// berth never stores an image under an invalid name, so another program must have stored this one.
 		return nil, agent.RemoveImage(ctx, in.Reference)
 	}
 
+	// stored is the image's name on the nodes, and holders are the nodes to remove it from.
 	stored, holders := findInScope(v, nodes, scope, in.Reference)
 	if scope == (oci.Scope{}) {
 		stored = clusterImageName(node, in.Reference, reference)
@@ -99,8 +103,8 @@ func clusterImageName(node *model.Node, typed string, reference oci.Reference) s
 
 // isOnOtherNode reports whether any node that isn't in nodes has an image with the given name.
 func isOnOtherNode(v state.View, nodes []*model.Node, name *model.ImageName) bool {
-	// Another program may have stored a cluster-wide image under a short form of its name, so those are also compared
-	// as parsed references. Any other name only has to match exactly, so it doesn't matter if it fails to parse.
+	// Another program may have stored a cluster-wide image under a short form of its name, so cluster-wide names are
+	// also compared as parsed references. Other names must match exactly, so the parse error doesn't matter.
 	reference, _ := oci.ParseReference(name.Reference)
 	clusterWide := name.Workspace == ""
 	isSame := func(image model.NodeImage) bool {

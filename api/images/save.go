@@ -29,7 +29,8 @@ type Container struct {
 	Open func(context.Context) (string, error)
 }
 
-// Save saves a container as an image owned by the caller, who must be allowed to read the instance's files.
+// Save saves a container as an image owned by the caller, who must be allowed to read the instance's files. If the
+// container belongs to a setup job, which builds an image for later jobs to reuse, the request can omit the name.
 func Save(ctx context.Context, v *api.View, c Container, r model.SaveImageRequest) (*model.ImageOnNode, error) {
 	if r.Reference == "" && setupcache.IsCommand(c.Spec.Command) {
 		return saveSetup(ctx, v, c)
@@ -46,10 +47,10 @@ func Save(ctx context.Context, v *api.View, c Container, r model.SaveImageReques
 }
 
 // save saves a container under the given name, and adds env to the image's environment variables. setup is nil unless
-// the container is a setup job's.
+// the container belongs to a setup job.
 func save(ctx context.Context, v *api.View, c Container, reference oci.Reference, setup *model.SetupImage,
 	env []string) (_ *model.ImageOnNode, err error) {
-	// The saved image would contain the withdrawn one.
+	// If a cluster admin has withdrawn (banned) the container's image, refuse: the saved image would contain it.
 	if err := v.CheckNotWithdrawn(c.Spec.Image, c.Spec.ImageDigest); err != nil {
 		return nil, err
 	}
@@ -76,7 +77,8 @@ func save(ctx context.Context, v *api.View, c Container, reference oci.Reference
 		return nil, err
 	}
 	if v.Caller.Run != "" {
-		// A container could use the findings to confirm a guess at a secret. Publishing searches the image again.
+		// The caller is a process in a container, and could use the findings to confirm a guess at a secret. Skipping
+		// the search is safe, because an image is searched again when it's published.
 		values = nil
 	}
 	order.Search = secretscan.NewSearch(values)
@@ -92,8 +94,8 @@ func save(ctx context.Context, v *api.View, c Container, reference oci.Reference
 			return saved.Image, err
 		}
 
-		// A saved image has a new digest. By reporting a known one, a worker could point the name at another user's
-		// image. The exception is a setup, which can be saved again under the same name.
+		// A saved image must have a new digest. By reporting a known digest, an untrusted worker node could point the
+		// name at another user's image. The exception is a setup image, which can be saved again under the same name.
 		digest := saved.Image.Digest
 		if isKnownDigest(v, digest) && (setup == nil || hasOtherName(v, digest, order.Name)) {
 			return saved.Image, model.Errorf(model.CodeInternal,
@@ -107,6 +109,7 @@ func save(ctx context.Context, v *api.View, c Container, reference oci.Reference
 	})
 }
 
+// parseNewName parses the name of an image that's being saved or published.
 func parseNewName(name string) (oci.Reference, error) {
 	reference, err := oci.ParseReference(name)
 	switch {
@@ -119,7 +122,7 @@ func parseNewName(name string) (oci.Reference, error) {
 }
 
 // storeImage calls store to put an image on a node, and then records the image's name in the scope. If the request is a
-// replay of an earlier one, it only returns the image.
+// retry of one that already succeeded, storeImage just returns the existing image.
 func storeImage(ctx context.Context, v *api.View, node *model.Node, agent model.NodeService, scope oci.Scope,
 	reference oci.Reference, setup *model.SetupImage, store func() (model.NodeImage, error),
 ) (*model.ImageOnNode, error) {
@@ -203,8 +206,9 @@ func removeOldVersions(ctx context.Context, v *api.View, scope oci.Scope, image 
 	}
 }
 
-// findNamedImage returns the image that a stored name refers to and a node that has it, or a nil node if there is none.
-// It prefers a reachable node, and then the original over a copy, which may be missing layers.
+// findNamedImage returns the image that a stored name (a reference with its scope prefix) refers to, and a node that
+// has the image. The node is nil if there is none. It prefers a reachable node, and then the original image over a
+// pulled copy, because a copy may be missing layers.
 func findNamedImage(v *api.View, stored string) (node *model.Node, image model.NodeImage) {
 	name := v.ImageName(stored)
 	if name == nil || strings.HasPrefix(name.Owner, model.FormerUserPrefix) {
@@ -227,6 +231,7 @@ func findNamedImage(v *api.View, stored string) (node *model.Node, image model.N
 	return node, image
 }
 
+// describeNamedImage returns the image with the given stored name, as clients see it.
 func describeNamedImage(v *api.View, stored string) (*model.ImageOnNode, error) {
 	node, image := findNamedImage(v, stored)
 	_, image.Reference = oci.CutScope(stored)

@@ -74,9 +74,11 @@ func checkWorkspaceLimit(v *api.View, n *model.Node, workspace string) error {
 		Advise("Remove your images from one of those workspaces (`berth image rm IMAGE`), or ask a cluster admin to import this image")
 }
 
-// removalScope returns the scope of the image that the caller wants to remove. If the request names an owner, that's
-// the owner's scope. Otherwise it tries the caller's own images and then the workspace's, though for cluster admins a
-// cluster-wide image comes first. It looks for cluster-wide images on n, and for the others on all of nodes.
+// removalScope returns the scope of the image that the caller wants to remove, and checks that the caller can remove
+// it. If the request names an owner, only that owner's scope is searched. Otherwise the search order is the cluster
+// (for cluster admins only), the caller's own images, and the workspace's.
+//
+// It looks for a cluster-wide image on n only, and for other images on all of nodes.
 func removalScope(v *api.View, n *model.Node, nodes []*model.Node, in *removeImageInput) (oci.Scope, error) {
 	reference := in.Reference
 	owner := in.Owner
@@ -108,12 +110,14 @@ func removalScope(v *api.View, n *model.Node, nodes []*model.Node, in *removeIma
 			continue // it belongs to a removed user who had the caller's name
 		}
 
+		// Members can remove the images that they published to the workspace.
 		if scope.Owner == "" && v.IsPublisherOf(v.Caller.User, w.ID, reference) {
 			return scope, nil
 		}
 		return scope, v.CheckOwner(name)
 	}
 
+	// Nothing matched, so assume that a cluster admin means a cluster-wide image.
 	if v.IsClusterAdmin() && owner == "" {
 		return oci.Scope{}, nil
 	}
@@ -171,8 +175,8 @@ func listedNodes(v *api.View, ref string) ([]*model.Node, error) {
 
 // Visible returns the images on a node that the caller can see, with their owners.
 //
-// Other members' images are listed without their digests. A caller who knew the digest could run the image, by having
-// their own registry answer with it so that the node uses its stored copy.
+// Other members' images are listed without their digests. A caller who knew a digest could run that image: they could
+// make their own registry return the digest, and the node would then use the copy it already has.
 func Visible(v *api.View, n *model.Node) []*model.ImageOnNode {
 	rows := make([]*model.ImageOnNode, 0, len(n.Images))
 	for _, image := range n.Images {

@@ -39,8 +39,8 @@ func Source(v *api.View, image string) (model.ImageSource, error) {
 // resolveTimeout limits how long a request waits for a registry.
 const resolveTimeout = 20 * time.Second
 
-// resolveDigest asks an image's registry for its current digest, and caches the answer. The request goes through a
-// server's agent, because a worker must not decide what other nodes run.
+// resolveDigest asks an image's registry for its current digest, and caches the answer in v.Tags. The request goes
+// through a server node's agent, because worker nodes aren't trusted to decide what other nodes run.
 func resolveDigest(ctx context.Context, v *api.View, source model.ImageSource) (string, error) {
 	agent, err := v.ServerAgent()
 	if err != nil {
@@ -77,8 +77,8 @@ const (
 	passLifetime = 24 * time.Hour
 )
 
-// SourceWithPass returns a source that lets a node fetch a spec's image for an owner, even though no run on the node
-// uses it.
+// SourceWithPass returns a source that lets a node fetch a spec's image for an owner. A node can normally copy an image
+// from other nodes only if one of its runs uses the image, so the source includes a pass (see NewPass).
 func SourceWithPass(v *api.View, node string, spec *model.RunSpec, owner oci.Scope) (model.ImageSource, error) {
 	source, err := Source(v, spec.Image)
 	if err != nil {
@@ -91,8 +91,8 @@ func SourceWithPass(v *api.View, node string, spec *model.RunSpec, owner oci.Sco
 	return source, err
 }
 
-// NewPass returns an encrypted token that lets a node copy an image from other nodes without having a run that uses it.
-// before lists the nodes that are already fetching the image.
+// NewPass returns a pass: an encrypted token that lets a node copy an image from other nodes even though none of its
+// runs uses the image. before lists the nodes that are already fetching the image. The pass names a random few of them.
 func NewPass(v *api.View, node string, source model.ImageSource, owner oci.Scope, before ...*model.Node) (
 	*model.SealedSecret, error,
 ) {

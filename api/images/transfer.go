@@ -11,8 +11,9 @@ import (
 	"berth/state"
 )
 
-// Transfer hands the private image of an instance or volume to a new owner. It only does the work on the nodes. The
-// command that transfers the instance or volume then records the image's new name in the state.
+// Transfer hands the private image of an instance or volume to a new owner. Call NewTransfer, optionally
+// CheckForSecrets, and then Store. Those only do the work on the nodes. The Raft command that transfers the instance or
+// volume then records the image's new name in the state.
 type Transfer struct {
 	plan state.ImageTransfer
 	to   oci.Scope
@@ -20,7 +21,7 @@ type Transfer struct {
 	// These are set by locate.
 	node   *model.Node
 	agent  model.NodeService
-	stored string // the image's stored name in the previous owner's scope
+	stored string // the image's name on the node, which has a prefix for the previous owner
 }
 
 // NewTransfer prepares to transfer an image from owner to another user. It returns nil if that user can already use the
@@ -33,8 +34,8 @@ func NewTransfer(v *api.View, owner oci.Scope, digest, to string) *Transfer {
 	return &Transfer{plan: plan, to: oci.Scope{Workspace: owner.Workspace, Owner: to}}
 }
 
-// CheckForSecrets returns an error if the image contains one of values, or if a secret was found in it when it was
-// saved. Those earlier findings are all there is to go by once the owner and their secrets have been deleted.
+// CheckForSecrets returns an error if the image contains one of values, or if a secret was found in the image when it
+// was saved. Once the owner and their secrets have been deleted, those earlier findings are the only evidence left.
 func (t *Transfer) CheckForSecrets(ctx context.Context, v *api.View, values map[string][]string) error {
 	if err := t.locate(ctx, v); err != nil {
 		return err
@@ -67,8 +68,8 @@ func (t *Transfer) Store(ctx context.Context, v *api.View) error {
 	return awaitImages(ctx, v, t.node.ID, []model.NodeImage{image})
 }
 
-// Discard undoes Store after the transfer failed with cause. It keeps the image if the state has recorded the new name,
-// or might have, because the new owner would then depend on it.
+// Discard undoes Store after the transfer failed with the error cause. It keeps the image if the state has recorded the
+// new name, or might have, because the new owner would then depend on the image.
 func (t *Transfer) Discard(ctx context.Context, v *api.View, cause error) {
 	name := t.to.StoredName(t.plan.Name)
 	outcomeUnknown := ctx.Err() != nil || model.CodeOf(cause) == model.CodeUnavailable
@@ -84,7 +85,8 @@ func (t *Transfer) name() string {
 	return name
 }
 
-// locate finds a reachable node with the image. If there is none, it restores the image from its backup.
+// locate sets t.node, t.agent and t.stored to a reachable node that has the image, unless they're already set. If no
+// such node exists, it restores the image from its backup.
 func (t *Transfer) locate(ctx context.Context, v *api.View) (err error) {
 	if t.agent != nil {
 		return nil
@@ -112,7 +114,7 @@ func (t *Transfer) locate(ctx context.Context, v *api.View) (err error) {
 
 // restore copies the image from its backup to a node, and stores it there in the given scope.
 func (t *Transfer) restore(ctx context.Context, v *api.View, scope oci.Scope) error {
-	nodes, err := chooseNodes(v, nil)
+	nodes, err := chooseNodes(v, nil) // all schedulable nodes, servers first
 	if err != nil {
 		return err
 	}
@@ -131,7 +133,7 @@ func (t *Transfer) restore(ctx context.Context, v *api.View, scope oci.Scope) er
 }
 
 // findHolder returns a reachable node that has an image in a scope, and the image's stored name there. It prefers the
-// original over a copy, which may be missing layers. The node is nil if there is none.
+// original image over a pulled copy, because a copy may be missing layers. The node is nil if there is none.
 func findHolder(view state.View, scope oci.Scope, digest string) (holder *model.Node, stored string) {
 	for node := range view.Nodes() {
 		for _, image := range node.Images {

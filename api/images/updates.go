@@ -5,8 +5,9 @@ import (
 	"berth/model"
 )
 
-// DescribePin reports whether an instance's image is outdated or withdrawn, without waiting for a registry. It returns
-// nil if the image isn't pinned.
+// DescribePin describes the digest that an instance's image is pinned to: whether the name now refers to a newer image,
+// and whether a cluster admin has withdrawn (banned) the pinned one. It never waits for a registry. It returns nil if
+// the image isn't pinned.
 func DescribePin(v *api.View, inst *model.Instance) *model.PinnedImage {
 	pinned := &model.PinnedImage{Digest: inst.Spec.ImageDigest}
 	if pinned.Digest == "" {
@@ -28,7 +29,8 @@ func DescribePin(v *api.View, inst *model.Instance) *model.PinnedImage {
 }
 
 // knownDigest returns the digest that an instance's image name had when this server last checked, or an empty string if
-// that's unknown. If the cached registry answer is stale, it's refreshed in the background for the next call.
+// that's unknown. If the registry's answer in the v.Tags cache is stale, it's refreshed in the background for the next
+// call.
 func knownDigest(v *api.View, inst *model.Instance) string {
 	if digest := findLocal(v, scopesOf(inst.Workspace, inst.Owner), inst.Spec.Image); digest != "" {
 		return digest

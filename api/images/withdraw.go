@@ -8,6 +8,9 @@ import (
 	"berth/state"
 )
 
+// A cluster admin withdraws an image to ban its digest: new runs can't use the image, and nodes delete it. Reinstating
+// the image lifts the ban.
+
 type withdrawInput struct {
 	Digest string `path:"digest" doc:"image digest (sha256: followed by 64 hex digits)"`
 	Body   model.WithdrawImageRequest
