@@ -22,9 +22,9 @@ func storeArchive(ctx context.Context, node *model.Node, agent model.NodeService
 		return agent.ImportImage(ctx, archive, name, needed...)
 	}
 
-	copied, readImages := parseWhileReading(archive, name)
-	stored, err := agent.ImportImage(ctx, copied, name, needed...)
-	found, archiveErr := readImages()
+	tee, finishParsing := parseWhileReading(archive, name)
+	stored, err := agent.ImportImage(ctx, tee, name, needed...)
+	parsed, archiveErr := finishParsing()
 	if err != nil {
 		return nil, err
 	}
@@ -33,8 +33,8 @@ func storeArchive(ctx context.Context, node *model.Node, agent model.NodeService
 		return nil, model.Errorf(model.CodeInvalid, "%s", reason)
 	}
 
-	images := make([]model.NodeImage, len(found))
-	for i, image := range found {
+	images := make([]model.NodeImage, len(parsed))
+	for i, image := range parsed {
 		at := slices.IndexFunc(stored, func(s model.NodeImage) bool {
 			return s.Reference == image.Name && s.Digest == image.Target.Digest.String()
 		})
@@ -50,7 +50,7 @@ func storeArchive(ctx context.Context, node *model.Node, agent model.NodeService
 // parseWhileReading returns a reader that yields the archive and feeds the same bytes to a parser. When the caller is
 // done reading, it must call finish, which stops the parser and returns the images in the archive.
 func parseWhileReading(archive io.Reader, name string) (
-	copied io.Reader, readImages func() ([]imagearchive.Image, error),
+	tee io.Reader, finish func() ([]imagearchive.Image, error),
 ) {
 	var found []imagearchive.Image
 	var err error

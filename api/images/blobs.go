@@ -71,11 +71,11 @@ func (l *blobLister) list(ctx context.Context, document digest.Digest, optional 
 
 	blobs := []model.ImageBlob{{Digest: document.String(), Bytes: int64(len(text))}}
 	for _, manifest := range content.Manifests {
-		more, err := l.list(ctx, manifest.Digest, true /* optional */)
+		platformBlobs, err := l.list(ctx, manifest.Digest, true /* optional */)
 		if err != nil && model.CodeOf(err) != model.CodeNotFound {
 			return nil, err
 		}
-		blobs = append(blobs, more...)
+		blobs = append(blobs, platformBlobs...)
 	}
 
 	for _, part := range append(content.Layers, content.Config) {

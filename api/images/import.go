@@ -48,8 +48,8 @@ func importImage(ctx context.Context, v *api.View, in *importInput) (*importResp
 
 	// Only cluster admins import for the whole cluster, and they're exempt from the limits on uploads.
 	body := in.Upload()
-	if scope != (oci.Scope{}) {
-		body.HasMinRate = true
+	if clusterWide := scope == (oci.Scope{}); !clusterWide {
+		body.HasMinRate = true // reject uploads that are too slow
 		release, err := admitImport(ctx, v, node, scope.Workspace)
 		if err != nil {
 			return nil, err
@@ -64,7 +64,7 @@ func importImage(ctx context.Context, v *api.View, in *importInput) (*importResp
 		return nil, err
 	}
 
-	if err := nameImages(ctx, v, agent, scope, nil, images); err != nil {
+	if err := nameImages(ctx, v, agent, scope, nil /* setup */, images); err != nil {
 		return nil, err
 	}
 	if err := awaitImages(ctx, v, node.ID, images); err != nil {

@@ -331,8 +331,8 @@ func CheckKept(v *api.View, inst *model.Instance) error {
 	}
 
 	scopes := scopesOf(inst.Workspace, inst.Owner)
-	current := findLocal(v, scopes, inst.Spec.Image)
-	if current == "" || isAvailable(v, scopes, &inst.Spec) || v.WithdrawnImage(inst.Spec.ImageDigest) != nil {
+	currentDigest := findLocal(v, scopes, inst.Spec.Image)
+	if currentDigest == "" || isAvailable(v, scopes, &inst.Spec) || v.WithdrawnImage(inst.Spec.ImageDigest) != nil {
 		return nil
 	}
 

@@ -28,8 +28,8 @@ func publishImage(ctx context.Context, v *api.View, in *publishInput) (*model.Im
 	}
 
 	ownScope := oci.Scope{Workspace: w.ID, Owner: v.Caller.User}
-	stored := ownScope.StoredName(reference.String())
-	node, own := findNamedImage(v, stored)
+	stored := ownScope.StoredName(reference.String()) // the name on the nodes, which has a prefix for the owner
+	node, ownImage := findNamedImage(v, stored)
 	if node == nil && v.ImageName(stored) != nil {
 		return nil, model.Errorf(model.CodeConflict, "image %s isn't on any node", in.Body.Reference).
 			Advise("To restore the image from backup: `berth image pull %s`", in.Body.Reference)
@@ -40,8 +40,8 @@ func publishImage(ctx context.Context, v *api.View, in *publishInput) (*model.Im
 			Advise("To list images and their owners: `berth image ls`")
 	}
 
-	// Check this up front, before the node replaces someone else's image.
-	scope := oci.Scope{Workspace: w.ID}
+	// Only workspace admins can replace an image that someone else published. Check that before the node overwrites it.
+	workspaceScope := oci.Scope{Workspace: w.ID}
 	published := reference.PublishedBy(v.Caller.User)
 	if !v.CanManage(w.ID) && !v.IsPublisherOf(v.Caller.User, w.ID, published.String()) {
 		return nil, model.Errorf(model.CodeConflict, "image %s was already published by someone else", published).
@@ -53,26 +53,27 @@ func publishImage(ctx context.Context, v *api.View, in *publishInput) (*model.Im
 		return nil, err
 	}
 
-	return storeImage(ctx, v, node, agent, scope, published, nil, func() (model.NodeImage, error) {
+	publish := func() (model.NodeImage, error) {
 		if !in.Body.AllowSecrets {
-			if err := checkForSecrets(ctx, v, agent, w.ID, own, in.Body.Reference); err != nil {
-				return own, err
+			if err := checkForSecrets(ctx, v, agent, w.ID, ownImage, in.Body.Reference); err != nil {
+				return ownImage, err
 			}
 		}
 
 		// The node checks the publisher's disk quota. Old versions of the image only count toward the quota if the
 		// publisher still needs them.
 		needed := state.NeededImages(v, node, ownScope)
-		_, err := agent.PublishImage(ctx, own.Reference, scope.StoredName(published.String()), needed...)
-		return own, err // keep the digest from the state, since workers aren't trusted
-	})
+		_, err := agent.PublishImage(ctx, ownImage.Reference, workspaceScope.StoredName(published.String()), needed...)
+		return ownImage, err // ignore the digest that the node returned, since worker nodes aren't trusted
+	}
+	return storeImage(ctx, v, node, agent, workspaceScope, published, nil /* setup */, publish)
 }
 
 // checkForSecrets returns an error if an image contains one of the caller's secrets, or if the search that ran when the
 // image was saved found anyone's secret. name is the image's name in error messages.
 func checkForSecrets(ctx context.Context, v *api.View, agent model.NodeService, workspace string,
 	image model.NodeImage, name string) error {
-	values, err := v.PrivateValues(workspace, v.Caller.User, nil, nil)
+	values, err := v.PrivateValues(workspace, v.Caller.User, nil /* variables */, nil /* env */)
 	if err != nil {
 		return err
 	}

@@ -75,7 +75,7 @@ func pullImage(ctx context.Context, v *api.View, in *pullInput) (*huma.StreamRes
 		pullOnNodes(ctx, v, nodes, source, owner, json.NewEncoder(resp))
 		return ctx.Err()
 	}
-	return v.Stream(ctx, &in.RawConnection, api.TextType, "", true, pull)
+	return v.Stream(ctx, &in.RawConnection, api.TextType, "" /* objectID */, true /* mayBeSilent */, pull)
 }
 
 // digestToPull returns the digest of the imported image with the source's name, or else the registry's current digest.
@@ -156,7 +156,7 @@ func pullOnNodes(ctx context.Context, v *api.View, nodes []*model.Node, source m
 
 // pullOnNode pulls an image to one node and passes its progress to write. earlierNodes started pulling before this
 // node, so it can copy the image from them.
-func pullOnNode(ctx context.Context, v *api.View, node *model.Node, before []*model.Node,
+func pullOnNode(ctx context.Context, v *api.View, node *model.Node, earlierNodes []*model.Node,
 	source model.ImageSource, owner oci.Scope, write func(model.PullEvent)) (model.NodeImage, error) {
 	// There's nothing to do if the image was imported on this node. Unlike a pulled image, it's never evicted.
 	for _, image := range node.Images {
@@ -170,16 +170,16 @@ func pullOnNode(ctx context.Context, v *api.View, node *model.Node, before []*mo
 	if err != nil {
 		return model.NodeImage{}, err
 	}
-	source.Pass, err = NewPass(v, node.ID, source, owner, before...)
+	source.Pass, err = NewPass(v, node.ID, source, owner, earlierNodes...) // authorizes copying from other nodes
 	if err != nil {
 		return model.NodeImage{}, err
 	}
 
-	var last time.Time
+	var lastProgress time.Time
 	image, err := agent.PullImage(ctx, source, func(p oci.PullProgress) {
 		now := time.Now()
-		if now.Sub(last) >= progressInterval {
-			last = now
+		if now.Sub(lastProgress) >= progressInterval {
+			lastProgress = now
 			write(model.PullEvent{Progress: &p})
 		}
 	})

@@ -46,7 +46,7 @@ func removeImage(ctx context.Context, v *api.View, in *removeImageInput) (*struc
 
 	// stored is the image's name on the nodes, and holders are the nodes to remove it from.
 	stored, holders := findInScope(v, nodes, scope, in.Reference)
-	if scope == (oci.Scope{}) {
+	if clusterWide := scope == (oci.Scope{}); clusterWide {
 		stored = clusterImageName(node, in.Reference, reference)
 		holders = []*model.Node{node}
 	}
@@ -64,17 +64,17 @@ func removeImage(ctx context.Context, v *api.View, in *removeImageInput) (*struc
 }
 
 // removeFromNodes removes an image from each node. It keeps going if a node fails, and returns the first error.
-func removeFromNodes(ctx context.Context, v *api.View, nodes []*model.Node, stored string) (first error) {
+func removeFromNodes(ctx context.Context, v *api.View, nodes []*model.Node, stored string) (firstErr error) {
 	for _, n := range nodes {
 		agent, err := v.Service.Cluster.Node(n.ID)
 		if err == nil {
 			err = agent.RemoveImage(ctx, stored, state.ImagesToKeep(v, n, stored)...)
 		}
-		if first == nil {
-			first = err
+		if firstErr == nil {
+			firstErr = err
 		}
 	}
-	return first
+	return firstErr
 }
 
 func hasNode(nodes []*model.Node, id string) bool {

@@ -43,7 +43,7 @@ func Save(ctx context.Context, v *api.View, c Container, r model.SaveImageReques
 	if setupcache.IsImage(r.Reference) {
 		return nil, model.InvalidField("reference", "%.80s is reserved for setup images", r.Reference)
 	}
-	return save(ctx, v, c, reference, nil, nil)
+	return save(ctx, v, c, reference, nil /* setup */, nil /* env */)
 }
 
 // save saves a container under the given name, and adds env to the image's environment variables. setup is nil unless
@@ -56,7 +56,7 @@ func save(ctx context.Context, v *api.View, c Container, reference oci.Reference
 	}
 
 	scope := oci.Scope{Workspace: c.Instance.Workspace, Owner: v.Caller.User}
-	order := model.SaveInstruction{
+	instruction := model.SaveInstruction{
 		Owner: oci.Scope{
 			Workspace: scope.Workspace,
 			Owner:     strings.TrimPrefix(c.Instance.Owner, model.FormerUserPrefix),
@@ -65,7 +65,7 @@ func save(ctx context.Context, v *api.View, c Container, reference oci.Reference
 		Needed: state.NeededImages(v, c.Node, scope),
 		Env:    env,
 	}
-	order.Base, err = SourceWithPass(v, c.Node.ID, c.Spec, order.Owner)
+	instruction.Base, err = SourceWithPass(v, c.Node.ID, c.Spec, instruction.Owner)
 	if err != nil {
 		return nil, err
 	}
@@ -81,15 +81,15 @@ func save(ctx context.Context, v *api.View, c Container, reference oci.Reference
 		// the search is safe, because an image is searched again when it's published.
 		values = nil
 	}
-	order.Search = secretscan.NewSearch(values)
+	instruction.Search = secretscan.NewSearch(values)
 
 	return storeImage(ctx, v, c.Node, c.Agent, scope, reference, setup, func() (model.NodeImage, error) {
-		order.Container, err = c.Open(ctx)
+		instruction.Container, err = c.Open(ctx)
 		if err != nil {
 			return model.NodeImage{}, err
 		}
 
-		saved, err := c.Agent.SaveImage(ctx, order)
+		saved, err := c.Agent.SaveImage(ctx, instruction)
 		if err != nil {
 			return saved.Image, err
 		}
@@ -97,7 +97,7 @@ func save(ctx context.Context, v *api.View, c Container, reference oci.Reference
 		// A saved image must have a new digest. By reporting a known digest, an untrusted worker node could point the
 		// name at another user's image. The exception is a setup image, which can be saved again under the same name.
 		digest := saved.Image.Digest
-		if isKnownDigest(v, digest) && (setup == nil || hasOtherName(v, digest, order.Name)) {
+		if isKnownDigest(v, digest) && (setup == nil || hasOtherName(v, digest, instruction.Name)) {
 			return saved.Image, model.Errorf(model.CodeInternal,
 				"node %s returned an existing image instead of the newly saved one", c.Node.Name)
 		}

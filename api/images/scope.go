@@ -64,7 +64,8 @@ func checkWorkspaceLimit(v *api.View, n *model.Node, workspace string) error {
 		}
 	}
 
-	if creator == "" || len(others) < maxWorkspacesPerUser {
+	createdByAdmin := creator == ""
+	if createdByAdmin || len(others) < maxWorkspacesPerUser {
 		return nil
 	}
 

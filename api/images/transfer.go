@@ -128,7 +128,8 @@ func (t *Transfer) restore(ctx context.Context, v *api.View, scope oci.Scope) er
 		User:      v.Caller.User,
 	}
 	owner := oci.Scope{Workspace: from.Workspace, Owner: from.Owner}
-	_, err = pullOnNode(ctx, v, nodes[0], nil, source, owner, func(model.PullEvent) {})
+	ignoreProgress := func(model.PullEvent) {}
+	_, err = pullOnNode(ctx, v, nodes[0], nil /* earlierNodes */, source, owner, ignoreProgress)
 	return v.ShutdownError(err)
 }
 

@@ -39,13 +39,14 @@ func knownDigest(v *api.View, inst *model.Instance) string {
 		return ""
 	}
 
-	digest, due := v.Tags.Get(inst.Spec.Image)
-	if due {
-		own := *v // a copy, because the request may still modify v
+	digest, needsRefresh := v.Tags.Get(inst.Spec.Image)
+	if needsRefresh {
+		viewCopy := *v // the request may still modify v
 		go func() {
 			// resolveDigest updates the cache. After an error, the old answer stays.
-			if source, err := Source(&own, inst.Spec.Image); err == nil {
-				_, _ = resolveDigest(own.Shutdown, &own, source)
+			if source, err := Source(&viewCopy, inst.Spec.Image); err == nil {
+				ctx := viewCopy.Shutdown // outlives the request
+				_, _ = resolveDigest(ctx, &viewCopy, source)
 			}
 		}()
 	}
