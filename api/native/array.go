@@ -22,8 +22,8 @@ func taskKey(name string) string {
 	return fmt.Sprintf("%09s", index)
 }
 
-// addJobFields copies a job's retention settings to one of its parts: an array's task, or a gang's rank (see gang.go).
-// For a task, it also adds the task's values if the caller can read them.
+// addJobFields copies a job's retention settings to inst, which is an array's task or one container of a
+// multi-container job. For a task, it also adds the task's values if the caller can read them.
 func addJobFields(v *api.View, inst *model.Instance) {
 	job := state.JobOf(v, inst)
 	inst.Expiry = job.Expiry
@@ -35,8 +35,8 @@ func addJobFields(v *api.View, inst *model.Instance) {
 	}
 }
 
-// addArrayProgress adds a summary of its tasks to an array: their cost, the most urgent warning, whether any of them
-// borrow GPUs from another workspace, and why the next task is waiting.
+// addArrayProgress adds a summary of an array's tasks to inst: their cost, the most urgent warning, whether any of them
+// borrow GPUs from another workspace, and why the next task is waiting. It does nothing if inst isn't an array.
 func addArrayProgress(v *api.View, inst *model.Instance) {
 	if inst.JobArray == nil {
 		return
@@ -56,8 +56,9 @@ func addArrayProgress(v *api.View, inst *model.Instance) {
 	}
 	inst.Warnings = slices.Concat(earliest, inst.Warnings)
 
-	// If the next task has a specific reason to wait, show that reason on the array.
 	inst.Cause = cmp.Or(inst.JobArray.StopMessage, inst.JobArray.WaitMessage)
+
+	// If the next task is waiting for something more specific than placement, show that reason on the array.
 	if next := nextTask(v, inst); next != nil && next.Reason != model.ReasonWaitingForPlacement {
 		shown := *next
 		addWaitMessage(v, &shown)
@@ -80,7 +81,7 @@ func nextTask(v *api.View, array *model.Instance) *model.Instance {
 	return nil
 }
 
-// addArrayPrice adds the price of its tasks to an array. inst must be a copy, not a row from the state.
+// addArrayPrice sets the price of an array's tasks, if inst is an array. inst must be a copy, not a row from the state.
 func addArrayPrice(v *api.View, inst *model.Instance) {
 	if inst.JobArray != nil {
 		priced := *inst.JobArray

@@ -46,7 +46,8 @@ func getIdentity(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Ide
 		me.ImplicitWorkspace = w.Slug
 	}
 
-	// A caller with a run token is a process inside an instance. It gets a description of that instance, and no colors.
+	// A caller with a run token is a process inside an instance. Describe that instance, and leave out the colors that
+	// clients use to display users.
 	if run := v.Run(v.Caller.Run); run != nil {
 		name, _ := nameOfRun(v, run)
 		me.Instance = &model.CallingInstance{
@@ -65,7 +66,7 @@ func getIdentity(_ context.Context, v *api.View, _ *api.ReadOptions) (*model.Ide
 // maxIdentityColors limits how many users an Identity lists colors for.
 const maxIdentityColors = 1000
 
-// memberColors maps each member of the workspaces to the number of the color that clients show them in.
+// memberColors maps each member of the workspaces to a color number, which clients use to display that user.
 func memberColors(v *api.View, workspaces []model.WorkspaceRole) map[string]int {
 	colors := map[string]int{}
 	for _, w := range workspaces {
@@ -83,6 +84,6 @@ func memberColors(v *api.View, workspaces []model.WorkspaceRole) map[string]int 
 }
 
 func createLoginCode(ctx context.Context, v *api.View, _ *struct{}) (*model.LoginCode, error) {
-	v.MarkSecret()
+	v.MarkSecret() // turns off caching and compression for the response
 	return v.Gate.NewLoginCode(ctx)
 }

@@ -94,15 +94,15 @@ func newKeySecret() string {
 	return hex.EncodeToString(b)
 }
 
-// issueKey proposes cmd and returns the resulting key with its secret. A retry with the same Idempotency-Key header
-// gets the secret from the first request.
+// issueKey proposes cmd, which creates or rotates a key, and returns the resulting key with its secret. A retry with
+// the same Idempotency-Key header returns the first request's secret instead of newSecret.
 func issueKey(ctx context.Context, v *api.View, cmd state.Command, secret string) (*model.IssuedKey, error) {
 	res, secret, err := v.SecretProposer(ctx)(cmd, secret)
 	if err != nil {
 		return nil, err
 	}
 
-	// A retry returns the first request's secret, which may have been replaced since.
+	// If this is a retry, the key may have been rotated since the first request.
 	k := v.Key(res.Object)
 	if k == nil || k.Hash != model.HashKey(secret) {
 		return nil, model.Errorf(model.CodeConflict,

@@ -101,7 +101,7 @@ func AddSSHKey(ctx context.Context, v *api.View, w *model.Workspace, r *model.Ad
 		}
 	}
 
-	// Another request has already deleted the key.
+	// Another request has already deleted the key, so describe it from this request's values.
 	return &model.SSHKey{ID: res.Object, Name: name, PublicKey: key}, nil
 }
 

@@ -69,10 +69,12 @@ func registerBackups(r *api.Router) {
 // presentBackup returns a copy of a backup with the fields that are computed for clients.
 func presentBackup(v *api.View, b *model.Backup) *model.Backup {
 	shown := *b
-	target := v.Node(b.Target)
+	target := v.Node(b.Target) // the node that stores the backup, if any
 	shown.IsUnreachable = target != nil && !target.Reachable
 	shown.IsOfDetached = state.VolumeOfBackup(v, b).Detached
-	// IsWithdrawn hides a backup from a transferred volume's new owner. A caller who can see the backup can use it.
+
+	// When a volume is transferred, IsWithdrawn marks the backups that are hidden from its new owner. The flag means
+	// nothing to a caller who can see the backup, so clear it.
 	shown.IsWithdrawn = false
 	return &shown
 }

@@ -18,14 +18,15 @@ import (
 // probeTimeout limits how long testing a bucket can take.
 const probeTimeout = 20 * time.Second
 
-// prepareBucket tests the backup bucket in a request and returns the value for UpdateCluster.Bucket. That's nil to keep
-// the current bucket, or an empty Bucket to remove it.
+// prepareBucket tests the backup bucket in a request and returns the value for state.UpdateCluster.Bucket: the new
+// bucket, nil to keep the current one, or an empty Bucket to remove it.
 func prepareBucket(ctx context.Context, v *api.View, in *model.UpdateClusterRequest) (*model.Bucket, error) {
 	if in.Bucket == nil && !in.TakesOverBucket {
 		return nil, nil
 	}
 
-	// The state also checks the caller, but by then this server would have connected to an address of their choosing.
+	// The state checks the caller's role too, but only after this server has connected to an address of the caller's
+	// choosing.
 	if err := v.RequireClusterAdmin("set the cluster's backup bucket"); err != nil {
 		return nil, err
 	}
@@ -35,8 +36,8 @@ func prepareBucket(ctx context.Context, v *api.View, in *model.UpdateClusterRequ
 		configured = &model.Bucket{}
 	}
 
-	// A client that sends back the settings it read names the current URL without any keys. That's the same as
-	// leaving the bucket out.
+	// A client that reads the settings and sends them back includes the current URL, but no keys. Treat that the same
+	// as a request without a bucket.
 	unchanged := model.BucketRequest{URL: configured.URL}
 	req := unchanged
 	if in.Bucket != nil {
@@ -58,6 +59,7 @@ func prepareBucket(ctx context.Context, v *api.View, in *model.UpdateClusterRequ
 
 	// From here on, sameBucket means that the request takes over the configured bucket or directory.
 	if sameBucket && configured.IsDirectory() {
+		// UnlessHung gives up if the directory's file system doesn't respond.
 		var bucket *model.Bucket
 		err := backupstore.UnlessHung(ctx, configured.URL, func() (err error) {
 			bucket, err = takeOverDirectory(ctx, v.Cluster(), configured.URL)
@@ -111,8 +113,8 @@ func takeOverDirectory(ctx context.Context, c *model.Cluster, dir string) (*mode
 	return &model.Bucket{URL: dir, Claim: claim}, nil
 }
 
-// testBucket checks that the cluster can use a bucket, and returns the claim to use it with. The claim is only stored
-// with the cluster's first write to the bucket, so a rejected request leaves the bucket unchanged.
+// testBucket checks that the cluster can use a bucket, and returns the cluster's claim on it. The claim isn't stored
+// until the cluster's first write to the bucket, so a rejected request leaves the bucket unchanged.
 func testBucket(ctx context.Context, c *model.Cluster, req model.BucketRequest, takesOver bool) (
 	model.BucketClaim, error,
 ) {

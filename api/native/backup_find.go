@@ -26,8 +26,8 @@ func visibleBackup(v *api.View, id string) *model.Backup {
 	return b
 }
 
-// findBackups returns the backups of a volume, or of all of an instance's volumes, oldest first. They all have the same
-// owner. inst is nil unless ref names an existing instance.
+// findBackups returns the backups of a volume, or of all of an instance's volumes, oldest first. The backups all have
+// the same owner. inst is nil unless ref names an existing instance.
 func findBackups(v *api.View, ref, workspaceRef string) (all []*model.Backup, inst *model.Instance, err error) {
 	// Look for withdrawn backups second, because findOwnVolumes may refresh a stale view.
 	volumes, inst, err := findOwnVolumes(v, ref, workspaceRef)
@@ -77,25 +77,25 @@ func findWithdrawnBackups(v *api.View, ref, workspaceRef string) (found []*model
 	return found
 }
 
-// findOwnVolumes returns the volumes whose backups findBackups lists. Several users may have used the same name, but
-// the result has a single owner. That's the owner of the existing instance if the caller can change it. Otherwise it's
-// the owner named in ref, or the caller.
+// findOwnVolumes returns the volumes that ref names, and the instance if ref names an existing one. Several users may
+// have used the same name, but the volumes all have one owner: the instance's owner if the caller can change that
+// instance, or else the owner in an OWNER/NAME ref, or else the caller.
 func findOwnVolumes(v *api.View, ref, workspaceRef string) ([]*model.Volume, *model.Instance, error) {
 	if volume := visibleVolume(v, ref); volume != nil {
 		return []*model.Volume{volume}, nil, v.CheckOwner(volume)
 	}
 
-	// If ref names an instance that the caller can change, use its volumes. Otherwise err is kept, and is returned at
-	// the end if nothing else matches.
+	// If ref names an instance that the caller can change, use its volumes. Otherwise keep err, to return at the end if
+	// nothing else matches.
 	inst, err := v.FindInstance(ref, workspaceRef)
 	if err == nil {
 		err = v.CheckOwner(inst)
 	}
 	if err == nil {
-		if inst.HasParts() {
+		if inst.HasParts() { // an array or a multi-container job, which has no volume of its own
 			return nil, nil, inst.NoVolumeError()
 		}
-		// Jobs from different repositories (scopes) can have the same name.
+		// Jobs from different repositories can have the same name. A job's repository is its scope.
 		inOtherScope := func(volume *model.Volume) bool { return scopeOfVolume(v, volume) != inst.JobScope() }
 		return slices.DeleteFunc(volumesOf(v, inst), inOtherScope), inst, nil
 	}
@@ -105,7 +105,7 @@ func findOwnVolumes(v *api.View, ref, workspaceRef string) ([]*model.Volume, *mo
 		return nil, nil, err
 	}
 
-	// The instance may have been deleted and left its volumes behind.
+	// The instance may have been deleted and left its volumes behind. Build a stand-in to search for them.
 	owner, name := model.SplitOwnedRef(ref)
 	deleted := &model.Instance{
 		ID:        model.CanonicalID(ref),
@@ -146,8 +146,10 @@ func volumesOf(v *api.View, inst *model.Instance) []*model.Volume {
 	})
 }
 
-// findBackup picks one of the backups that findBackups returns. when is a backup ID, a time, or model.LatestBackup. The
-// last two select the newest usable backup, as of that time or overall.
+// findBackup picks one of the backups that findBackups returns. The when parameter is one of:
+//   - a backup ID;
+//   - a time, which selects the newest usable backup as of that time;
+//   - model.LatestBackup, which selects the newest usable backup.
 func findBackup(v *api.View, ref, workspaceRef, when string) (*model.Backup, error) {
 	all, inst, err := findBackups(v, ref, workspaceRef)
 	if err != nil {
@@ -170,8 +172,8 @@ func findBackup(v *api.View, ref, workspaceRef, when string) (*model.Backup, err
 
 	all = slices.DeleteFunc(all, func(b *model.Backup) bool { return !b.IsUsable() })
 	if inst != nil {
-		// Only use backups of this very instance. An admin can transfer a volume with the same name to the user, and
-		// restoring that one by accident would run someone else's programs.
+		// Only use this instance's own backups. An admin can transfer a volume with the same name to the user, and
+		// restoring that volume by accident would run someone else's programs.
 		all = slices.DeleteFunc(all, func(b *model.Backup) bool {
 			return state.VolumeOfBackup(v, v.Backup(b.ID)).Instance != inst.ID
 		})

@@ -26,11 +26,12 @@ import (
 // A job's log, metrics and results normally come from its node. If the node can't send them, they're read from a
 // backup.
 
-// outputWriter writes a log, or a tar archive of results.
+// outputWriter writes a log, or a tar archive of results. Handlers look one up first, and call it later to produce the
+// response body.
 type outputWriter func(context.Context, io.Writer) error
 
 // readSavedOutput opens a backup of a job's output and passes it to read. The backup is the last resort, so errors are
-// reworded to say that neither the node nor the backup could be read. They're left as is once ctx is done.
+// reworded to say that neither the node nor the backup could be read. Once ctx is done, errors are returned unchanged.
 func readSavedOutput(ctx context.Context, v *api.View, b *model.Backup, read func(*backupstore.Output) error) error {
 	explain := func(err error) error {
 		if ctx.Err() != nil {
@@ -126,7 +127,7 @@ func findLog(v *api.View, run *model.Run, spec model.LogSpec) (outputWriter, err
 }
 
 // savedResults returns a writer for a backup of results. If the backup is outdated, the writer sends its files and then
-// fails with an error that says so.
+// returns an error to warn that newer results exist.
 func savedResults(v *api.View, b *model.Backup) outputWriter {
 	return func(ctx context.Context, w io.Writer) error {
 		err := readSavedOutput(ctx, v, b, func(saved *backupstore.Output) error { return saved.Load(ctx, w) })
@@ -139,9 +140,9 @@ func savedResults(v *api.View, b *model.Backup) outputWriter {
 	}
 }
 
-// findInSavedResults returns the caller's volume and a writer that reads the requested path from its results backup. It
-// only does so if the path is under $BERTH_RESULTS, the volume can't be reached, and such a backup exists. Otherwise it
-// returns nil for both.
+// findInSavedResults handles a request for a file under $BERTH_RESULTS on a volume that can't be reached. It returns
+// the volume, and a writer that reads the path from the volume's results backup. For any other request, or if the
+// caller can't access the volume or there's no such backup, it returns nil for both.
 func findInSavedResults(v *api.View, in *filesInput) (*model.Volume, outputWriter) {
 	// The request names either a volume or an instance.
 	volume := visibleVolume(v, in.ID)
@@ -174,11 +175,11 @@ func findInSavedResults(v *api.View, in *filesInput) (*model.Volume, outputWrite
 // outdateTimeout limits how long it can take to mark a volume's backups as outdated.
 const outdateTimeout = 30 * time.Second
 
-// writeAndOutdateBackups calls write, which changes an instance's files. If they're on a volume that no run is using,
-// it marks the volume's backups as outdated so that new ones are made. It does that both before the write, in case this
-// server crashes, and afterward, in case a backup was made in between.
+// writeAndOutdateBackups calls write, which changes an instance's files. If the files are on a volume that no run is
+// using, it marks the volume's backups as outdated so that new ones are made. It marks them both before the write, in
+// case this server crashes, and afterward, in case a backup was made in between.
 func writeAndOutdateBackups(ctx context.Context, v *api.View, files *instanceFiles, write func() error) error {
-	if files.disk == nil {
+	if files.disk == nil { // the files are in a run's container
 		return write()
 	}
 
@@ -210,7 +211,8 @@ const (
 	parallelSavedMetrics = 16          // how many backups are read at once
 )
 
-// fetchSavedMetrics fills in reports from their runs' backups. Reports without a backup are left unchanged.
+// fetchSavedMetrics fills in reports from their runs' backups. curve selects the metric whose history is included.
+// Reports without a backup are left unchanged.
 func fetchSavedMetrics(ctx context.Context, v *api.View, reports []*jobmetrics.Report, curve string) {
 	ctx, cancel := context.WithTimeout(ctx, savedMetricsTimeout)
 	defer cancel()

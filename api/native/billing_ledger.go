@@ -24,7 +24,8 @@ func registerLedger(r *api.Router) {
 		exportLedger, api.ReturnStream(api.TextType, api.JSONLines[model.LedgerEntry](r)), api.ReturnsMetadata)
 }
 
-// exportLedger streams the ledger from a single snapshot of the state, no matter how long the export takes.
+// exportLedger streams the ledger, which has an entry for each run's cost on each day. All entries come from a single
+// snapshot of the state, no matter how long the export takes.
 func exportLedger(ctx context.Context, v *api.View, in *ledgerInput) (*huma.StreamResponse, error) {
 	q, err := usageQuery(v, &in.DateRange)
 	if err != nil {

@@ -55,8 +55,8 @@ func getPrice(_ context.Context, v *api.View, in *priceInput) (*model.Price, err
 		Advise("To list prices: `berth admin price ls`")
 }
 
-// nodeOfPrice returns the ID of the node that ref names. An unknown ref is returned as is, since a price can outlive
-// its node.
+// nodeOfPrice returns the ID of the node that ref names. An empty ref stays empty, and selects the cluster-wide price.
+// An unknown ref is returned as is, since a price can outlive its node.
 func nodeOfPrice(v *api.View, ref string) string {
 	if ref == "" {
 		return ""

@@ -65,7 +65,7 @@ func getUsage(_ context.Context, v *api.View, in *usageInput) (*model.UsageRepor
 		report.By = append(report.By, by)
 	}
 
-	// A run token only sees its own user's costs.
+	// A caller with a run token is a process in a container, and only sees its own user's costs.
 	if v.Caller.Run != "" {
 		q.User = v.Caller.User
 	}
@@ -95,10 +95,10 @@ func getSpending(ctx context.Context, v *api.View, in *scopeInput) (*model.Spend
 		return nil, err
 	}
 
-	// The forecast includes what queued runs will cost. Without any prices they're free, so skip the planning.
+	// The forecast includes what queued runs will cost. If no prices are set, they cost nothing, so skip the queue.
 	var waiting []*model.QueueEntry
 	if len(v.Prices()) > 0 {
-		release, err := acquirePlanner(ctx, v)
+		release, err := acquirePlanner(ctx, v) // limits concurrent queue forecasts
 		if err != nil {
 			return nil, err
 		}
@@ -115,8 +115,9 @@ func getSpending(ctx context.Context, v *api.View, in *scopeInput) (*model.Spend
 	return v.LiveCosts().Spending(workspaces, v.Caller.User, waiting), nil
 }
 
-// usageQuery returns the ledger query for a request. If the request names no workspace, cluster admins get all entries
-// and other callers get their own workspace's. The workspace "*" selects every workspace that the caller can see.
+// usageQuery returns the query for the cost ledger that a request asks for. If the request names no workspace, the
+// query covers all workspaces for a cluster admin, and the caller's own workspace for anyone else. The workspace "*"
+// selects every workspace that the caller can see.
 func usageQuery(v *api.View, in *DateRange) (q model.UsageQuery, err error) {
 	q.Since, err = parseDay("since", in.Since)
 	if err != nil {
@@ -173,6 +174,7 @@ func deletedWorkspace(v *api.View, slug string) (latest *model.Workspace) {
 	return latest
 }
 
+// parseDay parses an optional date. It returns 0 if text is empty.
 func parseDay(field, text string) (model.Day, error) {
 	if text == "" {
 		return 0, nil

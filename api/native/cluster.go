@@ -89,6 +89,8 @@ func getServer(ctx context.Context, v *api.View, in *nodeInput) (*model.Server, 
 		Advise("To list servers: `berth admin cluster status`")
 }
 
+// resetClock sets cluster time back to the leader's clock. Cluster time otherwise never goes backward, so it stays
+// ahead after a clock that was running fast is corrected.
 func resetClock(ctx context.Context, v *api.View, _ *struct{}) (*model.ClockReset, error) {
 	before := v.View // Propose advances v to the state after the command
 	if _, err := v.Propose(ctx, &state.ResetClock{}); err != nil {

@@ -16,7 +16,7 @@ import (
 	"berth/state"
 )
 
-// clockWarning is how far cluster time can be ahead of this server's clock before the status warns about it. Small
+// clockWarning is how far cluster time can be ahead of this server's clock before `berth status` shows a warning. Small
 // differences between servers' clocks are normal.
 const clockWarning = time.Minute
 
@@ -68,6 +68,7 @@ func getStatus(ctx context.Context, v *api.View, in *statusInput) (*model.Overvi
 			message.Plain(text))
 	}
 
+	// Nodes and their GPUs.
 	for n := range v.Nodes() {
 		shown := v.DescribeNode(n)
 		countNode(overview, shown)
@@ -83,12 +84,14 @@ func getStatus(ctx context.Context, v *api.View, in *statusInput) (*model.Overvi
 		countDevice(overview, state.WithReservation(v.View, d))
 	}
 
+	// Cluster-wide checks.
 	warnAboutEvictions(v, overview)
 	warnAboutGuarantees(v, overview)
 	warnAboutReservations(v, overview)
 	warnAboutShares(v, overview)
 	countBackups(v, overview)
 
+	// Workspaces, with their instances and runs.
 	lateBackups := v.LateBackups(v.Now())
 	warnAboutBackups(v, overview, &model.Workspace{}, lateBackups) // cluster-wide images belong to no workspace
 	for w := range v.VisibleWorkspaces() {
@@ -108,6 +111,7 @@ func getStatus(ctx context.Context, v *api.View, in *statusInput) (*model.Overvi
 	warnAboutPrices(v, overview)
 	warnAboutTargets(v, overview)
 
+	// Add the health checks, then sort the warnings and merge identical problems.
 	overview.Warnings = append(overview.Warnings, health.Check(ctx, v, server)...)
 	overview.Warnings = health.Arrange(overview.Warnings)
 	if !in.All {
@@ -165,7 +169,7 @@ const maxEndings = 20
 
 // endingSoon returns the visible instances that are about to be stopped or deleted, soonest first.
 func endingSoon(v *api.View) []model.ExpiringObject {
-	// Check the instances that have a stored warning, and those with an active run, which can have its own warnings.
+	// A warning is either stored on the instance or comes from its active run, so collect both kinds of instances.
 	candidates := map[string]*model.Instance{}
 	for inst := range v.WarnedInstances() {
 		candidates[inst.ID] = inst
@@ -173,7 +177,7 @@ func endingSoon(v *api.View) []model.ExpiringObject {
 
 	for w := range v.VisibleWorkspaces() {
 		for run := range v.ActiveRuns(w.ID) {
-			candidates[run.Instance] = v.Instance(run.Instance) // nil for an external run
+			candidates[run.Instance] = v.Instance(run.Instance) // nil for an external run, which has no instance
 		}
 	}
 

@@ -30,6 +30,8 @@ func aboutNode(n *model.Node, severity model.Severity, code, reason string) mode
 	}
 }
 
+// warnAboutNode adds the warnings about a node's state in the cluster, and then those about its host. A lost node gets
+// only one warning.
 func warnAboutNode(s *model.Overview, n *model.Node) {
 	switch {
 	case !n.Reachable && n.IsLost:
@@ -71,7 +73,7 @@ func warnAboutNode(s *model.Overview, n *model.Node) {
 	warnAboutHost(s, n)
 }
 
-// warnAboutHost adds the problems that a node has reported about its host.
+// warnAboutHost adds the problems that a node has reported about its host, meaning its operating system and hardware.
 func warnAboutHost(s *model.Overview, n *model.Node) {
 	facts := []struct{ code, problem string }{
 		{"overcommitted", n.Facts.CapacityNote},
@@ -99,7 +101,7 @@ func warnAboutHost(s *model.Overview, n *model.Node) {
 			message.New("node %s has SIMULATED GPUs, not real hardware", n.Name))
 	}
 
-	// Ignore driver problems on a node without GPUs, which doesn't need a driver.
+	// Report driver problems only on nodes with GPUs. Other nodes don't need a driver.
 	if problem := n.Facts.GPUMessage; problem != "" && n.Facts.GPUSource != "none" {
 		warn(s, aboutNode(n, model.SeverityWarning, "gpu_driver", ""), message.New("node %s: %s", n.Name, problem))
 	}
@@ -112,12 +114,12 @@ func warnAboutHost(s *model.Overview, n *model.Node) {
 	}
 }
 
-// newServerTime is how long `berth status` reports that a server has joined. It's long enough for operators who check
-// once a day.
+// newServerTime is how long `berth status` keeps showing the notice that a server has joined. It's long enough for
+// operators who check once a day.
 const newServerTime = 24 * time.Hour
 
-// warnAboutNewServer tells cluster admins that a server has joined. A stranger with a stolen join token could add a
-// server too, and would then be able to read all of the cluster's secrets.
+// warnAboutNewServer tells cluster admins that a server has joined, so that they notice an intruder. Anyone with a
+// stolen join token could add a server, and could then read all of the cluster's secrets.
 func warnAboutNewServer(v *api.View, s *model.Overview, n *model.Node) {
 	joinedAsServer := n.Role == model.NodeServer && n.JoinedFrom != ""
 	if !joinedAsServer || v.Now().Sub(n.CreatedAt) >= newServerTime || !v.IsClusterAdmin() {
@@ -141,6 +143,7 @@ func warnAboutNewServer(v *api.View, s *model.Overview, n *model.Node) {
 // warnAboutWorkspace adds a workspace's warnings: its kill switch, rejected cost reports, expiring jobs, and
 // limits that are nearly reached or have no effect.
 func warnAboutWorkspace(v *api.View, s *model.Overview, w *model.Workspace) {
+	// This is the warning for the limit gaps at the end. The others copy it and set their own code.
 	about := model.StatusWarning{
 		Severity: model.SeverityWarning,
 		Code:     "limit_without_effect",
@@ -171,7 +174,7 @@ func warnAboutWorkspace(v *api.View, s *model.Overview, w *model.Workspace) {
 	warnAboutExpiry(v, s, w)
 	warnAboutStateSize(v, s, w)
 
-	// A gap is a reason that a limit can't be enforced on some active runs.
+	// Each gap explains why a limit can't be enforced on some active runs.
 	for _, gap := range v.Costs(v.Now()).LimitGaps(w.ID) {
 		warn(s, about, message.New("workspace %s: %s", w.Slug, gap))
 	}

@@ -39,6 +39,7 @@ func listAudit(_ context.Context, v *api.View, in *auditInput) (*api.PageRespons
 
 	list := api.LongList[model.AuditRecord]{
 		Name: "audit",
+		// From yields the records that are older than key, which is the number of the previous page's last record.
 		From: func(key string) iter.Seq[*model.AuditRecord] {
 			before, err := strconv.ParseUint(key, 10, 64)
 			if err != nil { // the first page has no key
@@ -55,9 +56,9 @@ func listAudit(_ context.Context, v *api.View, in *auditInput) (*api.PageRespons
 		Show: func(rec *model.AuditRecord) *model.AuditRecord { return presentAudit(v, rec) },
 	}
 
-	// The total is only known for a caller who gets every record.
+	// The state only counts all records, so the total is known only if nothing is filtered out or hidden.
 	filtered := in.Actor != "" || object != "" || in.Action != ""
-	scopedByURL := v.Chosen != "" // to a single workspace
+	scopedByURL := v.Chosen != "" // the URL limits the request to one workspace
 	if !filtered && v.IsClusterAdmin() && !scopedByURL {
 		list.Total = new(v.CountAudits())
 	}

@@ -111,8 +111,9 @@ func addTarget(ctx context.Context, v *api.View, in *addTargetInput) (*model.Add
 		to.SigningSecret = &sealed
 	}
 
-	// The state validates the kinds and the name too, but even a rejected command stays in the Raft log. Check them
-	// first, in case the user put the secret URL in one of these fields by mistake.
+	// The state also validates the notification kinds (On) and the name, but even a rejected command stays in the Raft
+	// log. Check them here first, in case the user put the secret URL in one of these fields by mistake. Passing
+	// isAdmin accepts every valid kind, and leaves the permission check to the state.
 	if _, err := model.ChooseNotificationKinds(in.Body.On, true /* isAdmin */); err != nil {
 		return nil, err
 	}
@@ -139,9 +140,9 @@ func addTarget(ctx context.Context, v *api.View, in *addTargetInput) (*model.Add
 // fingerprintPurpose selects the derived keys that sign URL fingerprints.
 const fingerprintPurpose = "notification targets"
 
-// fingerprintURL returns the model.Destination.Fingerprint for one of the caller's URLs. The state compares
-// fingerprints as strings, so a URL that the caller has already added keeps its fingerprint, even if an older key
-// signed it.
+// fingerprintURL returns the fingerprint of one of the caller's URLs, which is a signature of the user and the URL. The
+// state finds duplicates by comparing fingerprints as strings. So if the caller has already added the URL, this returns
+// the existing fingerprint, even if an older key signed it.
 func fingerprintURL(v *api.View, url model.Secret) string {
 	keys := v.Service.Cluster.DeriveKeys(fingerprintPurpose)
 	data := v.Caller.User + "\x00" + url.Reveal()

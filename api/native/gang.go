@@ -45,9 +45,9 @@ func addRanks(v *api.View, gang *model.Instance, present func(*api.View, *model.
 	setMessage(gang, text)
 }
 
-// representativeRank returns the rank whose status is shown for the whole gang. It prefers a rank with a problem that's
-// only detected when the rank is presented, such as an unreachable node. Otherwise it's the rank with the gang's latest
-// run.
+// representativeRank returns the rank whose status is shown for the whole gang. It prefers a rank with a problem that
+// the stored gang doesn't reflect, because the problem is only detected while building a response. An unreachable node
+// is one example. Otherwise it returns the rank with the gang's latest run.
 func representativeRank(gang *model.Instance, ranks []*model.Instance) *model.Instance {
 	problems := []string{
 		model.ReasonNodeUnreachable,

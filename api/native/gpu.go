@@ -92,7 +92,7 @@ func presentDevice(v *api.View, d *gpu.Device) *gpu.Device {
 	shown := *state.WithReservation(v.View, d)
 	problem := d.MultiGPUProblem() // any problem, including one that only rules out multi-GPU runs
 	shown.Reason = problem.Reason
-	shown.Text = problem.Map(v.WithHardwareNames)
+	shown.Text = problem.Map(v.WithHardwareNames) // replaces IDs with names in suggested commands
 	shown.CanClear = problem.CanClear
 
 	shown.Notices = slices.Clone(d.Notices)
@@ -108,7 +108,7 @@ func presentDevice(v *api.View, d *gpu.Device) *gpu.Device {
 		return &shown
 	}
 
-	// Holders are the runs that are using the GPU.
+	// Other callers don't get the IDs of runs in workspaces that they can't see. Holders are the runs using the GPU.
 	shown.Holders = slices.Clone(d.Holders)
 	for i := range shown.Holders {
 		if run := v.Run(shown.Holders[i].Run); run == nil || !v.CanSee(run.Workspace) {
@@ -147,7 +147,7 @@ func changeDevice(ctx context.Context, v *api.View, d *gpu.Device, command state
 		return nil, err
 	}
 
-	// Keep the old copy if another request has removed the GPU in the meantime.
+	// Return the updated GPU, or the old copy if another request has removed the GPU in the meantime.
 	if updated := v.Device(d.UUID); updated != nil {
 		d = updated
 	}

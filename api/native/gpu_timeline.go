@@ -46,7 +46,7 @@ func getTimeline(ctx context.Context, v *api.View, in *timelineInput) (*timeline
 		q.Instance = state.FirstRank(v.View, inst).ID // inst itself, or rank 0 if it's a multi-container job (a gang)
 	}
 
-	// A long period takes a lot of CPU time, so each caller gets one timeline at a time.
+	// A long period takes a lot of CPU time, so limit each caller to one timeline request at a time.
 	const maxConcurrent = 1
 	release, err := v.Acquire(ctx, "timeline of "+v.Caller.User+" in "+v.Caller.Workspace, maxConcurrent)
 	if err != nil {
@@ -56,6 +56,7 @@ func getTimeline(ctx context.Context, v *api.View, in *timelineInput) (*timeline
 
 	return v.GPUHistory.Timeline(v.View, v.Now(), q, gpuhistory.Reader{
 		CanSee: v.CanSee,
+		// LatestEnd returns the latest time at which a run can end.
 		LatestEnd: func(run *model.Run) time.Time {
 			if v.Forecaster == nil {
 				return run.LatestEnd()

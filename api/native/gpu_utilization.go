@@ -31,8 +31,8 @@ func registerMetrics(r *api.Router) {
 // sampleTimeout limits how long to wait for a node's GPU samples, since its driver can hang.
 const sampleTimeout = 5 * time.Second
 
-// listDeviceMetrics returns a current sample for each GPU. Nodes that don't respond are left out. If the request asks
-// for a single node, no response is an error.
+// listDeviceMetrics returns a current sample for each GPU. Nodes that don't respond are left out, except that the
+// request fails if it asks for a single node and that node doesn't respond.
 func listDeviceMetrics(ctx context.Context, v *api.View, in *api.NodePaging) (*api.PageResponse[gpu.Sample], error) {
 	nodes, err := v.SelectNodes(in.Node)
 	if err != nil {
@@ -66,8 +66,8 @@ func listDeviceMetrics(ctx context.Context, v *api.View, in *api.NodePaging) (*a
 	return api.Paginate(v, "metrics", &in.Paging, slices.Values(samples), func(x *gpu.Sample) string { return x.UUID })
 }
 
-// askNodes calls ask on all nodes concurrently, and passes each sample to add, one call at a time. It returns the nodes
-// that didn't respond, and the error from one of them.
+// askNodes calls ask on all nodes concurrently, and passes each sample to add. Calls to add never overlap. It returns
+// the nodes that didn't respond, and the error from one of them.
 func askNodes[T any](
 	ctx context.Context, v *api.View, nodes []string, timeout time.Duration,
 	ask func(model.NodeService, context.Context) ([]T, error), add func(node string, sample T),
@@ -111,7 +111,8 @@ func getDeviceMetrics(ctx context.Context, v *api.View, d *gpu.Device, _ *device
 	return metricsHistory(ctx, v, d.Node, d.UUID)
 }
 
-// rateOf returns what the runs that the caller can see pay per hour for a GPU, in micro-USD.
+// rateOf returns the hourly cost of a GPU in micro-USD, counting only the runs on it that the caller can see. A run's
+// rate is split evenly among its GPUs.
 func rateOf(v *api.View, d *gpu.Device) (rate int64) {
 	if d.Problem().Severity.IsBroken() {
 		return 0 // a broken GPU isn't billed
@@ -154,7 +155,7 @@ func listRunSamples(ctx context.Context, v *api.View, in *runSamplesInput) (*mod
 	slices.Sort(nodes)
 	nodes = slices.Compact(nodes)
 
-	// The error is dropped because the response lists the nodes that failed.
+	// Ignore the error, because the response lists the nodes that failed.
 	samples := map[runOnNode]model.RunSample{}
 	unavailable, _ := askNodes(ctx, v, nodes, runSamplesTimeout, model.NodeService.RunSamples,
 		func(node string, sample model.RunSample) { samples[runOnNode{sample.Run, node}] = sample })

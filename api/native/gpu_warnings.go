@@ -14,8 +14,11 @@ import (
 	"berth/state"
 )
 
-// These warnings are part of `berth status`. A problem keeps runs off a GPU, while a notice, such as a slow PCIe link,
-// doesn't. A drain takes a GPU out of service on purpose, and an eviction stops a run on a broken GPU.
+// These warnings are part of `berth status`. They cover:
+//   - problems, which keep runs off a GPU;
+//   - notices, such as a slow PCIe link, which don't keep runs off;
+//   - drains, which take a GPU out of service on purpose;
+//   - evictions, which stop runs on a broken GPU.
 
 // warnAboutDevices adds one warning for each kind of problem among a node's GPUs, using the details of the first GPU
 // that has it. A MIG slice (a partition of a GPU) isn't counted if its parent GPU has the same problem.
@@ -132,7 +135,7 @@ func warnAboutEvictions(v *api.View, s *model.Overview) {
 		Advise("If the GPUs are healthy, check the driver. To list GPUs: `%s`", about.More))
 }
 
-// warnAboutGuarantees adds a warning if the workspaces' GPU guarantees add up to more than the working GPUs on
+// warnAboutGuarantees adds a warning if the workspaces are guaranteed more GPUs in total than there are working GPUs on
 // reachable nodes.
 func warnAboutGuarantees(v *api.View, s *model.Overview) {
 	var working int64

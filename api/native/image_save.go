@@ -21,8 +21,9 @@ func registerSaveImage(r *api.Router) {
 }
 
 func saveImage(ctx context.Context, v *api.View, in *saveImageInput) (*model.ImageOnNode, error) {
-	// A process inside an instance can save that instance with its run token. The token doesn't count as the owner, so
-	// FindOwnInstance returns both the instance and an error, and this case has to come before the error check.
+	// A process inside an instance can save that instance with its run token (the credential that berth gives each
+	// container). The token doesn't count as the owner, so FindOwnInstance returns the instance along with an error.
+	// That's why this case comes before the error check.
 	inst, err := v.FindOwnInstance(in.ID, in.Ref())
 	callerIsInside := inst != nil && v.Caller.Run != "" && inst.Run == v.Caller.Run
 	if callerIsInside {
@@ -58,7 +59,7 @@ func saveImage(ctx context.Context, v *api.View, in *saveImageInput) (*model.Ima
 		container.Node = v.Node(v.Volume(files.objectID).Node)
 	}
 
-	// Enter writes an audit record if the instance belongs to another user.
+	// Enter records the access in the audit log if the instance belongs to another user.
 	ctx, cancel, err := v.Enter(ctx, files.objectID, state.EnterToRead)
 	if err != nil {
 		return nil, err

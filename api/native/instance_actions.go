@@ -47,8 +47,8 @@ func registerInstanceActions(r *api.Router) {
 		onInstance(DeleteCommand), api.Conditional)
 }
 
-// A CommandBuilder returns the command that changes an instance. It's called after the caller's permissions have been
-// checked.
+// A CommandBuilder returns the Raft command that changes an instance. It's called after the caller's permissions have
+// been checked.
 type CommandBuilder func(ctx context.Context, v *api.View, inst *model.Instance) (state.Command, error)
 
 // StartCommand builds the command that starts an instance with the image version that it already has.
@@ -89,8 +89,8 @@ func DeleteCommand(_ context.Context, _ *api.View, inst *model.Instance) (state.
 	return &state.DeleteInstance{ID: inst.ID}, nil
 }
 
-// FinalDeleteCommand is like DeleteCommand, but for APIs that promise that an instance with the "delete" storage policy
-// leaves no data behind.
+// FinalDeleteCommand is like DeleteCommand, but an instance with the "delete" storage policy leaves no data behind.
+// It's for the APIs that make that promise.
 func FinalDeleteCommand(_ context.Context, _ *api.View, inst *model.Instance) (state.Command, error) {
 	return &state.DeleteInstance{ID: inst.ID, IsFinal: true}, nil
 }
@@ -114,13 +114,13 @@ func onInstance(command CommandBuilder) func(context.Context, *api.View, *Instan
 	}
 }
 
-// changeInstance finds an instance, checks the caller's permissions, and then builds and proposes a command. A replay
-// (a retry with the same Idempotency-Key) gets the instance from the first request instead.
+// changeInstance finds an instance, checks the caller's permissions, and then builds and proposes a command. For a
+// replay (a retry with the same Idempotency-Key), it returns the instance from the first request instead.
 func changeInstance(
 	ctx context.Context, v *api.View, in *InstanceTarget, command CommandBuilder,
 ) (*model.Instance, error) {
-	// Find has to run before the replay check, because it refreshes a stale view that may lack the first request's
-	// result. Its error is checked afterward, because the first request may have deleted the instance.
+	// Call Find before the replay check, because Find refreshes a stale view, which may lack the first request's
+	// result. But check findErr afterward, because the first request may have deleted the instance.
 	inst, findErr := in.Find(v)
 	if replayed, err := replayedInstance(ctx, v, &model.Instance{}); replayed != nil || err != nil {
 		return replayed, err
@@ -129,7 +129,7 @@ func changeInstance(
 		return nil, findErr
 	}
 
-	// The state checks this too, but building the command may contact a registry.
+	// The state checks ownership too, but that's too late: building the command may contact a registry.
 	if err := v.CheckOwner(inst); err != nil {
 		return nil, err
 	}

@@ -31,12 +31,13 @@ func createInstance(ctx context.Context, v *api.View, in *createInstanceInput) (
 func CreateInstance(
 	ctx context.Context, v *api.View, workspaceRef string, req *model.CreateInstanceRequest,
 ) (*model.Instance, error) {
-	// A retry with the same Idempotency-Key gets the instance from the first request.
+	// For a retry with the same Idempotency-Key, return the instance from the first request.
 	requested := &model.Instance{Name: req.Name, Kind: req.Kind, Template: model.TemplateRef{Name: req.Template.Name}}
 	if replayed, err := replayedInstance(ctx, v, requested); replayed != nil || err != nil {
 		return replayed, err
 	}
 
+	// A gang is a job with several containers, called ranks.
 	if req.HasLauncher && req.Ranks == 0 {
 		return nil, model.InvalidField("launcher", "only applies to gangs; set the gang size or omit the launcher")
 	}
@@ -74,8 +75,8 @@ func proposeInstance(ctx context.Context, v *api.View, cmd *state.CreateInstance
 	}), nil
 }
 
-// createCommand builds the command that creates an instance. It renders the template, encrypts the secrets and resolves
-// the image name to a digest.
+// createCommand builds the Raft command that creates an instance. It renders the template, encrypts the secrets and
+// resolves the image name to a digest.
 func createCommand(
 	ctx context.Context, v *api.View, w *model.Workspace, req *model.CreateInstanceRequest,
 ) (*state.CreateInstance, error) {
@@ -166,9 +167,9 @@ func createCommand(
 	}, nil
 }
 
-// chooseOverrides returns the user's own choices, which are kept if the instance is recreated. `berth up` lists them in
-// req.Overrides, because its requests also contain settings from other sources. For other clients, the whole request
-// counts.
+// chooseOverrides returns the settings that the user chose explicitly, which are kept if the instance is recreated.
+// `berth up` lists them in req.Overrides, because its requests also contain settings from other sources. For other
+// clients, every setting in the request counts as the user's choice.
 func chooseOverrides(t *model.Template, req *model.CreateInstanceRequest) *model.Overrides {
 	if t.Kind == model.KindJob {
 		return nil
@@ -184,9 +185,9 @@ func chooseOverrides(t *model.Template, req *model.CreateInstanceRequest) *model
 // chooseImage returns the image digest for a new instance. from is the ID of the volume or backup that the instance
 // starts from, if any.
 //
-// An instance that starts from existing files gets the image version that those files were last used with. One that's
-// created from inside another instance gets its parent's version. Neither applies if the image has a different name or
-// pull is set. Then the name is resolved again.
+// An instance that starts from existing files uses the image version that those files were last used with. An instance
+// that's created from inside another one uses its parent's version. But if that earlier image has a different name, or
+// pull is set, the name is resolved to its current digest instead.
 func chooseImage(ctx context.Context, v *api.View, w *model.Workspace, image, from string, pull bool) (string, error) {
 	var earlier model.RunSpec
 	if backup := v.Backup(from); backup != nil {
@@ -219,8 +220,8 @@ func chooseImage(ctx context.Context, v *api.View, w *model.Workspace, image, fr
 	return digest, nil
 }
 
-// choosePolicies returns the policies for a new instance. A job's results get the workspace's default access, unless
-// the job takes over a volume, which may hold another job's private results.
+// choosePolicies returns the policies for a new instance. Access to a job's results defaults to the workspace's
+// setting, unless the job takes over a volume, which may hold another job's private results.
 func choosePolicies(w *model.Workspace, t *model.Template, req *model.CreateInstanceRequest) model.Policies {
 	p := t.PoliciesForNew(req)
 	if t.Kind == model.KindJob && req.ResultsAccess == "" && t.ResultsAccess == "" && req.Volume == "" {

@@ -17,7 +17,7 @@ import (
 
 // An endpoint describes how to reach one of an instance's ports. A published port (Instance.Access) has an address on
 // its node, and the others need `berth port-forward`. An HTTP port can also be opened as a web app, through a URL on
-// berth's proxy, which authorizes the visitor.
+// berth's proxy. The proxy checks that the visitor has access.
 
 // accessResponse contains secrets in plain text, so it must never be cached.
 type accessResponse struct {
@@ -39,6 +39,7 @@ func registerEndpoints(r *api.Router) {
 }
 
 func getAccess(ctx context.Context, v *api.View, inst *model.Instance, in *accessInput) (*accessResponse, error) {
+	// Callers who fail the owner check only see the instance's web apps, and only if those are shared with them.
 	if err := v.CheckOwner(inst); err != nil {
 		shared := inst.Spec.WebAccess != model.WebOwner || slices.Contains(inst.WebUsers, v.Caller.User)
 		if !shared {
@@ -49,7 +50,7 @@ func getAccess(ctx context.Context, v *api.View, inst *model.Instance, in *acces
 
 	// With hide_secrets, return only the secrets' names, and strip their values from the URLs.
 	secrets := secretNames(v, inst)
-	expand := model.PathWithoutSecrets
+	expand := model.PathWithoutSecrets // handles the ${SECRET} placeholders in a port's path
 	if !in.HideSecrets {
 		var err error
 		secrets, err = revealSecrets(ctx, v, inst)
@@ -144,9 +145,9 @@ func InstanceEndpoints(ctx context.Context, v *api.View, inst *model.Instance) (
 	return allEndpoints(inst, withSecrets(secrets)), nil
 }
 
-// revealSecrets is like openSecrets, but also writes an audit record. A secret such as a notebook's token gives access
-// through a published port, where berth can't record anything, so the record is written now. Read-only callers get no
-// values, so they need no record.
+// revealSecrets is like openSecrets, but also writes an audit record. A secret such as a notebook's token lets its
+// holder connect straight to a published port, which berth can't audit, so this is the only chance to record the
+// access. Read-only callers receive no values, so they need no record.
 func revealSecrets(ctx context.Context, v *api.View, inst *model.Instance) (map[string]string, error) {
 	secrets, err := openSecrets(v, inst)
 	if err != nil {
@@ -228,7 +229,7 @@ func endpointOf(inst *model.Instance, info model.AccessInfo, expand func(path st
 		address := net.JoinHostPort(info.Host, strconv.Itoa(info.Port))
 		e.URL = strings.ToLower(info.Protocol) + "://" + address + e.Path
 	case "SSH":
-		// The host comes from a worker, which isn't trusted, and users paste this command into a shell. So quote it.
+		// Quote the host, because it comes from an untrusted worker node and users paste this command into a shell.
 		e.Command = fmt.Sprintf("ssh -p %d %s", info.Port, model.ShellWord(info.Host))
 	}
 	return e

@@ -17,8 +17,8 @@ import (
 	"berth/state"
 )
 
-// ContainerTarget identifies the instance for a request that reaches into its container. Such handlers use the
-// connection directly, because huma, the HTTP framework, would hold entire bodies in memory.
+// ContainerTarget identifies the instance for a request that reaches into its container. The handlers for these
+// requests use the connection directly, because the HTTP framework (huma) would buffer entire bodies in memory.
 type ContainerTarget struct {
 	InstanceTarget
 	api.RawConnection
@@ -73,7 +73,7 @@ func returnWebSocket(r *api.Router, description string) func(*huma.Operation) {
 func exec(ctx context.Context, v *api.View, in *execInput) (*huma.StreamResponse, error) {
 	var to stream.Target
 	if in.Terminal != 0 {
-		// The server picks the name, so that a request can't name another user's terminal.
+		// Derive the terminal's name from the caller's, so that a request can't name another user's terminal.
 		to.Terminal = fmt.Sprintf("%x-%d", sha256.Sum256([]byte(v.Caller.User)), in.Terminal)
 	}
 	return serveStream(ctx, v, &in.ContainerTarget, to)
@@ -83,8 +83,9 @@ func forward(ctx context.Context, v *api.View, in *forwardInput) (*huma.StreamRe
 	return serveStream(ctx, v, &in.ContainerTarget, stream.Target{Port: in.Port})
 }
 
-// serveStream connects the client to a port or a process in an instance's container. Errors before the upgrade, such as
-// a closed port, are ordinary HTTP error responses. After that, the container's node handles all frames.
+// serveStream connects the client to a port or a process in an instance's container. Errors before the WebSocket
+// upgrade, such as a closed port, are ordinary HTTP error responses. After the upgrade, the container's node handles
+// all frames.
 func serveStream(
 	ctx context.Context, v *api.View, in *ContainerTarget, to stream.Target,
 ) (*huma.StreamResponse, error) {
@@ -107,7 +108,7 @@ func serveStream(
 		return nil, err
 	}
 
-	// If the instance belongs to another user, Enter writes an audit record with this kind of access.
+	// If the instance belongs to another user, Enter records the kind of access in the audit log.
 	entrance := state.EnterByExec
 	if to.Port != 0 {
 		entrance = state.EnterByPort
@@ -129,7 +130,7 @@ func serveStream(
 	if err := stream.Serve(w, r.WithContext(ctx), agent, to); err != nil {
 		return nil, v.ShutdownError(err)
 	}
-	return api.Answered(), nil
+	return api.Answered(), nil // the response has already been written
 }
 
 // findContainer returns an instance's run and the agent on the run's node. It fails if the run doesn't currently have a

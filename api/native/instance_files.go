@@ -71,9 +71,11 @@ func findArchive(ctx context.Context, v *api.View, in *filesInput) (objectID str
 	return files.objectID, pack, nil
 }
 
-// writeArchive writes a file or directory to w as a tar archive. An empty name means $BERTH_RESULTS.
+// writeArchive writes a file or directory to w as a tar archive. An empty name means $BERTH_RESULTS, the directory
+// where a job leaves its results.
 func (f *instanceFiles) writeArchive(ctx context.Context, name string, w io.Writer) error {
-	// A run that's stopping may be writing a last checkpoint, so wait for it before reading the results.
+	// A run that's stopping may be writing a last checkpoint, so wait for it to exit and read the results from its
+	// volume.
 	wantsResults := name == ""
 	if f.inContainer() && wantsResults && f.run.Desired == model.RunDesiredStopped {
 		if stored := f.afterExit(ctx, maxStopWait); stored != nil {
@@ -102,8 +104,8 @@ func (f *instanceFiles) writeArchive(ctx context.Context, name string, w io.Writ
 		}
 	}
 
-	// When clients ask for $BERTH_RESULTS, they take not_found to mean that the run left no files. From a node it can
-	// mean something else, such as a missing image, so report it as a conflict.
+	// When clients ask for $BERTH_RESULTS, they take CodeNotFound to mean that the run left no files. A node can return
+	// that code for other reasons, such as a missing image, so report it as a conflict.
 	if wantsResults && code == model.CodeNotFound {
 		return model.Errorf(model.CodeConflict, "can't read results: %s", model.ErrorOf(err).Message)
 	}
@@ -124,9 +126,9 @@ func copyTo(ctx context.Context, v *api.View, in *filesInput) (*struct{}, error)
 			"volume %s is a read-only backup of instance %s", volume.ID, volume.Name)
 	}
 
-	// Code in a container can submit jobs and choose their names. It could take the name of an instance that its owner
-	// has deleted, and then read files that were meant for that instance. So such a job only receives files when it's
-	// addressed by ID. The lookup fails for a volume ID, which is fine.
+	// Code in a container can submit jobs and choose their names. Such a job could take the name of an instance that
+	// the owner has deleted, and then read files that were meant for that instance. So a job with a parent only
+	// receives files when it's addressed by ID. The lookup error is ignored, because in.ID can also be a volume's ID.
 	named, _ := v.FindInstance(in.ID, in.Ref())
 	if named != nil && named.Parent != "" && named.ID != in.ID {
 		return nil, model.Errorf(model.CodeConflict,
@@ -134,7 +136,7 @@ func copyTo(ctx context.Context, v *api.View, in *filesInput) (*struct{}, error)
 			Advise("To copy them anyway, use its ID: %s", named.ID)
 	}
 
-	ctx, cancel, err := v.Enter(ctx, files.objectID, state.EnterToWrite)
+	ctx, cancel, err := v.Enter(ctx, files.objectID, state.EnterToWrite) // audits access to another user's files
 	if err != nil {
 		return nil, err
 	}
@@ -148,7 +150,7 @@ func copyTo(ctx context.Context, v *api.View, in *filesInput) (*struct{}, error)
 		})
 	}
 	if err != nil && ctx.Err() == nil {
-		body.DiscardRest()
+		body.DiscardRest() // otherwise the client may never receive the error
 	}
 	return nil, v.ShutdownError(err)
 }

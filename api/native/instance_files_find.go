@@ -18,7 +18,7 @@ import (
 // instanceFiles locates an instance's files, which are either in its running container or on its volume. A volume is a
 // disk image on one node that keeps the instance's data between runs.
 type instanceFiles struct {
-	// objectID is the ID of the instance or volume. Its owner is allowed to copy the files.
+	// objectID is the ID of the instance or volume, whose owner is allowed to copy the files.
 	objectID string
 	agent    model.NodeService
 
@@ -28,7 +28,7 @@ type instanceFiles struct {
 	// disk is the volume to open, or nil if the files are read from the run's container.
 	disk *model.StoredDisk
 
-	// These are only set for a running container, so that afterExit can switch to its volume.
+	// These are set only for a running container, so that afterExit can switch to the container's volume.
 	state  func() state.View // returns the latest state
 	reader string            // the calling user
 }
@@ -47,8 +47,8 @@ func runningFiles(v *api.View, objectID string, agent model.NodeService, run *mo
 	}
 }
 
-// afterExit waits for the run to finish, and returns the same files on its volume. It returns nil if the run doesn't
-// finish in time, or its volume is no longer there.
+// afterExit waits for the run to finish, and returns the same files on the run's volume. It returns nil if the run
+// doesn't finish in time, or the volume is no longer available.
 func (f *instanceFiles) afterExit(ctx context.Context, timeout time.Duration) *instanceFiles {
 	const interval = 20 * time.Millisecond
 
@@ -132,12 +132,12 @@ func findFiles(ctx context.Context, v *api.View, in *filesInput) (*instanceFiles
 // maxStopWait limits how long to wait for a run to stop. It's longer than a process's usual grace period.
 const maxStopWait = 45 * time.Second
 
-// maxExitWait is how long a node can take to report that a process has exited. It has to sync the run's files first.
+// maxExitWait is how long to wait for a node to report that a process has exited. The node syncs the run's files first.
 const maxExitWait = 10 * time.Second
 
-// waitForStop waits until a stopping instance with a volume has stopped, because its container's exit would interrupt a
-// copy. It returns the updated instance. Timing out after maxStopWait isn't an error, and the copy then uses the
-// container that's still running.
+// waitForStop waits for an instance that's stopping and has a volume, because the container's exit would interrupt a
+// copy. It returns the updated instance. Timing out after maxStopWait isn't an error: the copy then uses the container
+// that's still running.
 func waitForStop(ctx context.Context, v *api.View, inst *model.Instance) (*model.Instance, error) {
 	ctx, cancel := context.WithTimeout(ctx, maxStopWait)
 	defer cancel()
@@ -184,7 +184,7 @@ func findFilesOnDisk(v *api.View, inst *model.Instance) (*instanceFiles, error) 
 		return nil, model.Errorf(model.CodeConflict,
 			"instance %s has no files until it's restored from its backup", inst.Name).
 			Advise("To restore and start it: `berth start %s --wait`", inst.Name)
-	case inst.JobArray != nil:
+	case inst.JobArray != nil: // an array of jobs, where only the tasks have files
 		return nil, inst.NoContainerError("berth ls %s:")
 	case inst.Status == model.StatusPending:
 		return nil, model.Errorf(model.CodeConflict, "instance %s is pending and has no files yet", inst.Name).
@@ -200,8 +200,9 @@ func findFilesOnDisk(v *api.View, inst *model.Instance) (*instanceFiles, error) 
 			inst.Name)
 }
 
-// startDirOf returns the base directory for an instance's relative paths. An instance can have files but no run of its
-// own, e.g. after a transfer.
+// startDirOf returns the directory that an instance's relative paths start from. It prefers the settings of the run
+// that wrote the files. After a transfer, for example, an instance has no run of its own, so that's the volume's last
+// run.
 func startDirOf(v *api.View, inst *model.Instance) string {
 	run := v.Run(inst.Run)
 	if volume := v.Volume(inst.Volume); run == nil && volume != nil {

@@ -14,6 +14,9 @@ import (
 
 // A workspace can have 100,000 finished jobs, and each one is expensive to read. So a list only reads as many of them
 // as the response needs. In this file, "ended" means a finished job, and "live" means any other instance.
+//
+// Two kinds of jobs have parts that are instances themselves. An array repeats a job with different values, and its
+// parts are tasks. A gang starts several containers together, and its parts are ranks.
 
 type listInstancesInput struct {
 	api.Scope
@@ -103,7 +106,7 @@ func instanceKey(i *model.Instance) string { return rowKey(i.Workspace, i.ID) }
 
 // matches reports whether an instance passes the request's filters.
 func (in *listInstancesInput) matches(inst *model.Instance, caller string) bool {
-	if inst.IsPart() && in.Array == "" { // an array's tasks and a gang's ranks are listed only on request
+	if inst.IsPart() && in.Array == "" { // tasks and ranks are listed only on request
 		return false
 	}
 	if in.Current && !inst.IsCurrent() {
@@ -116,7 +119,8 @@ func (in *listInstancesInput) matches(inst *model.Instance, caller string) bool 
 		strings.Contains(inst.Name, in.Search)
 }
 
-// matchesCount applies the filters that the state keeps counts for, so a total doesn't need to read any instances.
+// matchesCount applies the filters on owner, kind and status. The state counts instances by those fields, so a total
+// can be computed without reading any instances.
 func (in *listInstancesInput) matchesCount(c *model.StatusCount, caller string) bool {
 	if in.Mine && c.Owner != caller {
 		return false
@@ -152,8 +156,8 @@ func (in *listInstancesInput) selectLive(
 	for _, w := range workspaces {
 		rows = slices.AppendSeq(rows, api.Filter(v.UnqueuedInstances(w.ID), matches))
 
-		// A job that's already starting on a node is still pending, but doesn't count toward max_waiting. The same goes
-		// for the array or gang that it's part of.
+		// A job that has been placed on a node is pending until it runs, but it's no longer queued, so it doesn't count
+		// toward max_waiting. The same goes for the array or gang that the job is part of.
 		placed := map[string]bool{}
 		for run := range v.ActiveRuns(w.ID) {
 			ids := []string{run.Instance}
@@ -189,8 +193,8 @@ func (in *listInstancesInput) selectLive(
 func (in *listInstancesInput) selectEndedJobs(
 	v *api.View, w *model.Workspace, matches func(*model.Instance) bool,
 ) (jobs []*model.Instance) {
-	// Knowing how many can match lets the loop stop early. Otherwise filtering by a rare owner or status would always
-	// read every job.
+	// Count the jobs that can match, so that the loop can stop once it has found them all. Otherwise filtering by a
+	// rare owner or status would always read every job.
 	remaining := *sumCounts([]*model.Workspace{w}, v.InstanceCounts, func(c *model.StatusCount) bool {
 		return c.CountsEndedJobs() && in.matchesCount(c, v.Caller.User)
 	})

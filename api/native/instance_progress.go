@@ -13,15 +13,15 @@ import (
 )
 
 // This file describes what a starting instance is waiting for: its image pull, or the other ranks of its gang (a job
-// whose containers, called ranks, start together). Once a rank is ready, it pings the others to test the network. It
-// counts as missing until those pings get through.
+// whose containers, called ranks, start together). Once a rank is ready, it pings the others to test the network. A
+// rank counts as "missing" until it's ready and its pings get through.
 
 // maxPullTime limits the total time that a request spends asking nodes for the progress of image pulls and volume
 // moves. Without it, a hung node would delay a list once for each of its instances.
 const maxPullTime = 2 * time.Second
 
-// addPullProgress adds the progress of an instance's image pull. Progress isn't part of the state, so it doesn't change
-// the modify index.
+// addPullProgress adds the progress of an instance's image pull. Progress comes from the node and isn't part of the
+// state, so it can change without the instance's ModifyIndex changing.
 func addPullProgress(v *api.View, inst *model.Instance) {
 	run := inst.LatestRun
 	if run == nil || run.Phase != model.PhasePulling {
@@ -55,7 +55,7 @@ func askPullProgress(v *api.View, node, run string) (p oci.PullProgress, pulling
 // maxNamedRanks limits how many missing ranks a message names.
 const maxNamedRanks = 3
 
-// addMissingRanks replaces the message of a rank that's ready with one that names the ranks it's waiting for.
+// addMissingRanks replaces the message of a rank that's ready, so that it names the ranks that are still missing.
 func addMissingRanks(v *api.View, inst *model.Instance) {
 	run := v.Run(inst.Run)
 	if run == nil {
@@ -70,6 +70,7 @@ func addMissingRanks(v *api.View, inst *model.Instance) {
 	inst.Reason = model.ReasonWaitingForGang
 	notReady := func(rank *model.Run) bool { return !isPinging(v, rank) }
 	if run.GangWait == model.GangAwaitsPings && !slices.ContainsFunc(missing, notReady) {
+		// Every missing rank is ready, and is only waiting for its pings.
 		inst.Message = fmt.Sprintf("all %d ranks ready; checking connectivity", run.Size)
 		return
 	}
@@ -83,8 +84,8 @@ func addMissingRanks(v *api.View, inst *model.Instance) {
 	}
 }
 
-// isPinging reports whether a missing rank is itself ready, and is only waiting for its pings to get through. That
-// follows from state.MissingRanks, which returns nothing for a rank that isn't ready.
+// isPinging reports whether a missing rank is itself ready, and is only waiting for its pings to get through. It relies
+// on state.MissingRanks returning nothing for a rank that isn't ready.
 func isPinging(v *api.View, rank *model.Run) bool {
 	return len(state.MissingRanks(v.View, rank)) > 0
 }

@@ -26,7 +26,7 @@ func registerOwnershipTransfer(r *api.Router) {
 		api.WithTarget(transferVolumeOwnership), api.Conditional)
 }
 
-// transferInstance transfers an instance to another user. Nothing reaches that user before every check has passed.
+// transferInstance transfers an instance to another user. Nothing is handed to that user until every check has passed.
 func transferInstance(ctx context.Context, v *api.View, in *transferInstanceInput) (*model.Instance, error) {
 	// prepare sets image if the instance has a private image, which the new owner needs a copy of.
 	var image *images.Transfer
@@ -38,7 +38,7 @@ func transferInstance(ctx context.Context, v *api.View, in *transferInstanceInpu
 
 		// Scanning for secrets can take minutes, so first find out whether the state would reject the command.
 		trial := *cmd
-		trial.NewID = api.NewID()
+		trial.NewID = api.NewID() // the dry run needs an ID for the new owner's instance
 		if err := v.TryCommands(v.NewRequestCaller(), v.Now(), &trial); err != nil {
 			return nil, err
 		}
@@ -85,7 +85,7 @@ func transferCommand(v *api.View, inst *model.Instance, to string) (_ *state.Tra
 	}
 
 	template := v.Template(inst.Template.Name)
-	if template == nil { // it has been deleted
+	if template == nil { // the template has been deleted
 		template = &model.Template{}
 	}
 	cmd.Variables, cmd.Env, secrets = template.RenderForNewOwner(inst, secrets, rand.Text)
@@ -132,8 +132,8 @@ func transferVolumeOwnership(
 		}
 	}
 
-	// Transfer the volume even if its image can't go along. The files are useful without it, and this is how to rescue
-	// them from an instance whose image can't be transferred.
+	// Transfer the volume even if its image can't be transferred. The files are useful without the image, and this is
+	// how users rescue them when an instance's transfer fails because of its image.
 	var imageErr error
 	owner := oci.Scope{Workspace: volume.Workspace, Owner: volume.Owner}
 	image := images.NewTransfer(v, owner, cmd.ImageDigest, cmd.To) // nil if the new owner can already use it

@@ -9,12 +9,12 @@ import (
 	"berth/state"
 )
 
-// maxIdleWait is how long a node can take to report that a volume is unmounted.
+// maxIdleWait is how long to wait for a node to report that a volume is unmounted.
 const maxIdleWait = 30 * time.Second
 
-// refreshBackups replaces the outdated backups of volumes that are about to be transferred. If a volume's node were
-// lost before the next backup, the new owner would get the last one, which may hold secrets that the previous owner has
-// since deleted.
+// refreshBackups replaces the outdated backups of volumes that are about to be transferred to another user. An outdated
+// backup may hold secrets that the previous owner has since deleted, and the new owner would get that backup if the
+// volume's node were lost before the next one.
 func refreshBackups(ctx context.Context, v *api.View, volumes []*model.Volume) error {
 	for _, volume := range volumes {
 		if !isBackupOutdated(v.View, volume.ID) {
@@ -27,7 +27,7 @@ func refreshBackups(ctx context.Context, v *api.View, volumes []*model.Volume) e
 	return nil
 }
 
-// isBackupOutdated reports whether a volume has a backup and has changed since it was made.
+// isBackupOutdated reports whether a volume has a backup and has changed since that backup was made.
 func isBackupOutdated(view state.View, id string) bool {
 	last := state.LastBackup(view, id)
 	volume := view.Volume(id)
@@ -57,11 +57,12 @@ func refreshBackup(ctx context.Context, v *api.View, id string) error {
 		if volume == nil {
 			return true
 		}
-		unmounted := volume.IdleMiB != 0 // the node only reports this size for a volume that's not in use
+		unmounted := volume.IdleMiB != 0 // the node reports this size only for a volume that's not in use
 		return unmounted
 	})
 
-	// Try twice, because the first attempt may join a backup that started before the instance stopped.
+	// Try twice. If a backup from before the instance stopped is still in progress, the first attempt only waits for
+	// it.
 	for range 2 {
 		started, err := v.Service.Cluster.Propose(ctx, &state.BackUpVolume{ID: id}, v.NewRequestCaller())
 		if err != nil {

@@ -27,8 +27,8 @@ import (
 var generatedValue = regexp.MustCompile(`(?i)^[A-Z2-7]{26}$`)
 
 // checkInstanceForSecrets returns an error if transferring an instance would hand one of its owner's secrets to the new
-// owner. It also replaces outdated backups, which could still contain them. variables holds the template variables that
-// the new owner will get. image is nil unless a private image is transferred too.
+// owner. It also replaces outdated backups, which could still contain secrets. variables holds the template variables
+// that the new owner will get. image is nil unless a private image is transferred too.
 func checkInstanceForSecrets(
 	ctx context.Context, v *api.View, inst *model.Instance, variables map[string]string, image *images.Transfer,
 ) error {
@@ -51,8 +51,8 @@ func checkInstanceForSecrets(
 	return refreshBackups(ctx, v, transferredVolumes(v, inst))
 }
 
-// checkSecretsExist returns an error if an instance used a secret that has since been deleted, since there's no way to
-// search for its value. That happens to all of a removed user's secrets. what names the instance in the error.
+// checkSecretsExist returns an error if an instance used a secret that has been deleted, because there's no way to
+// search for its value. Removing a user deletes all of their secrets. subject names the instance in the error.
 func checkSecretsExist(v *api.View, what string, inst *model.Instance) error {
 	for _, used := range inst.Spec.Secrets {
 		if _, err := v.Secret(inst, used.Name); err != nil {
@@ -94,7 +94,8 @@ func searchInstance(
 		return err
 	}
 
-	// Only scan the upload if state.TransferInstance will pass it on to the new owner. This is the same condition.
+	// The upload is the archive of files that was submitted with the instance. Scan it only if state.TransferInstance
+	// will pass it on to the new owner, which it does under this same condition.
 	if upload := inst.Spec.Upload; upload != nil && inst.Code == nil {
 		err := scanUpload(ctx, v, scanner, upload)
 		if err != nil && model.CodeOf(err) != model.CodeNotFound {
@@ -214,7 +215,7 @@ func checkVolumeForSecrets(ctx context.Context, v *api.View, volume *model.Volum
 	return refreshBackups(ctx, v, volumes)
 }
 
-// searchVolumes returns an error if search finds a secret on any of the volumes. what names them in the error.
+// searchVolumes returns an error if search finds a secret on any of the volumes. subject names them in the error.
 func searchVolumes(
 	ctx context.Context, v *api.View, what string, volumes []*model.Volume, search secretscan.Search,
 ) error {

@@ -99,8 +99,8 @@ func checkReadOnlyFields(ctx context.Context, shown *model.Instance) error {
 		return err
 	}
 
-	// A client may send back the whole instance as it read it. The cluster may have changed the status and the volume
-	// since then, so don't check those if the body has an old modify_index.
+	// A client may read an instance and send the whole object back. If its modify_index is old, the cluster may have
+	// changed the status and the volume in the meantime, so a difference there isn't the client's doing.
 	var sent struct {
 		ModifyIndex uint64 `json:"modify_index"`
 	}
@@ -136,8 +136,8 @@ func checkNoNull(body []byte) error {
 	return nil
 }
 
-// findNull returns the path of the first null in a JSON value, or an empty string if there is none. path is the path of
-// value itself.
+// findNull returns the dotted path of the first null in a JSON value, or an empty string if there is none. The path
+// parameter is the location of value in the request.
 func findNull(path string, value any) string {
 	if value == nil {
 		return path
