@@ -96,8 +96,9 @@ func newKeySecret() string {
 
 // issueKey proposes cmd, which creates or rotates a key, and returns the resulting key with its secret. A retry with
 // the same Idempotency-Key header returns the first request's secret instead of newSecret.
-func issueKey(ctx context.Context, v *api.View, cmd state.Command, secret string) (*model.IssuedKey, error) {
-	res, secret, err := v.SecretProposer(ctx)(cmd, secret)
+func issueKey(ctx context.Context, v *api.View, cmd state.Command, newSecret string) (*model.IssuedKey, error) {
+	propose := v.SecretProposer(ctx)
+	res, secret, err := propose(cmd, newSecret)
 	if err != nil {
 		return nil, err
 	}

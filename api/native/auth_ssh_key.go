@@ -69,9 +69,9 @@ func removeSSHKey(ctx context.Context, v *api.View, in *removeSSHKeyInput) (*str
 
 // SSHKeys returns the caller's SSH keys in a workspace, oldest first.
 func SSHKeys(v *api.View, workspaceID string) (keys []*model.SSHKey) {
-	if all := v.AuthorizedKeys(workspaceID, v.Caller.User); all != nil {
-		for i := range all.Keys {
-			keys = append(keys, &all.Keys[i])
+	if authorized := v.AuthorizedKeys(workspaceID, v.Caller.User); authorized != nil {
+		for i := range authorized.Keys {
+			keys = append(keys, &authorized.Keys[i])
 		}
 	}
 	return keys

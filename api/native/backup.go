@@ -92,12 +92,12 @@ func backUpVolume(ctx context.Context, v *api.View, in *VolumeTarget) (*model.Ba
 }
 
 func listBackups(_ context.Context, v *api.View, in *listBackupsInput) (*api.PageResponse[model.Backup], error) {
-	all, _, err := findBackups(v, in.ID, in.Ref())
+	backups, _, err := findBackups(v, in.ID, in.Ref())
 	if err != nil {
 		return nil, err
 	}
-	key := func(b *model.Backup) string { return fmt.Sprintf("%020d", b.Number) }
-	return api.Paginate(v, "backups"+in.ID, &in.Paging, slices.Values(all), key)
+	key := func(b *model.Backup) string { return fmt.Sprintf("%020d", b.Number) } // padded, so it sorts numerically
+	return api.Paginate(v, "backups"+in.ID, &in.Paging, slices.Values(backups), key)
 }
 
 func chooseBackup(_ context.Context, v *api.View, in *chooseBackupInput) (*model.Backup, error) {
@@ -119,12 +119,12 @@ func showBackup(ctx context.Context, v *api.View, b *model.Backup, _ *BackupTarg
 	if err != nil {
 		return nil, err
 	}
-	return describeVolume(v, res.Object, "")
+	return describeVolume(v, res.Object, "" /* workspaceRef */)
 }
 
 func restoreVolume(ctx context.Context, v *api.View, in *restoreVolumeInput) (*model.Instance, error) {
 	restore := func(_ context.Context, v *api.View, inst *model.Instance) (state.Command, error) {
-		b, err := findBackup(v, inst.ID, "", cmp.Or(in.Body.Backup, model.LatestBackup))
+		b, err := findBackup(v, inst.ID, "" /* workspaceRef */, cmp.Or(in.Body.Backup, model.LatestBackup))
 		if err != nil {
 			return nil, err
 		}

@@ -28,8 +28,8 @@ func visibleBackup(v *api.View, id string) *model.Backup {
 
 // findBackups returns the backups of a volume, or of all of an instance's volumes, oldest first. The backups all have
 // the same owner. inst is nil unless ref names an existing instance.
-func findBackups(v *api.View, ref, workspaceRef string) (all []*model.Backup, inst *model.Instance, err error) {
-	// Look for withdrawn backups second, because findOwnVolumes may refresh a stale view.
+func findBackups(v *api.View, ref, workspaceRef string) (backups []*model.Backup, inst *model.Instance, err error) {
+	// Call findOwnVolumes first. It may refresh a stale view, and findWithdrawnBackups should see the refreshed one.
 	volumes, inst, err := findOwnVolumes(v, ref, workspaceRef)
 	withdrawn := findWithdrawnBackups(v, ref, workspaceRef)
 	if err != nil {
@@ -42,18 +42,18 @@ func findBackups(v *api.View, ref, workspaceRef string) (all []*model.Backup, in
 
 	// Include the withdrawn backups, unless that would mix two owners' backups in one list.
 	if len(withdrawn) > 0 && (len(volumes) == 0 || volumes[0].Owner == withdrawn[0].Owner) {
-		all = withdrawn
+		backups = withdrawn
 	}
 	for _, volume := range volumes {
 		for b := range v.Backups(volume.ID) {
 			if b.Phase != model.BackupDeleting && !volume.IsErased() {
-				all = append(all, presentBackup(v, b))
+				backups = append(backups, presentBackup(v, b))
 			}
 		}
 	}
 
-	slices.SortFunc(all, compareBackups)
-	return all, inst, nil
+	slices.SortFunc(backups, compareBackups)
+	return backups, inst, nil
 }
 
 func compareBackups(a, b *model.Backup) int { return cmp.Compare(a.Number, b.Number) }
@@ -151,12 +151,12 @@ func volumesOf(v *api.View, inst *model.Instance) []*model.Volume {
 //   - a time, which selects the newest usable backup as of that time;
 //   - model.LatestBackup, which selects the newest usable backup.
 func findBackup(v *api.View, ref, workspaceRef, when string) (*model.Backup, error) {
-	all, inst, err := findBackups(v, ref, workspaceRef)
+	backups, inst, err := findBackups(v, ref, workspaceRef)
 	if err != nil {
 		return nil, err
 	}
-	if i := slices.IndexFunc(all, func(b *model.Backup) bool { return b.ID == model.CanonicalID(when) }); i >= 0 {
-		return all[i], nil
+	if i := slices.IndexFunc(backups, func(b *model.Backup) bool { return b.ID == model.CanonicalID(when) }); i >= 0 {
+		return backups[i], nil
 	}
 
 	// If the volume was restored and hasn't been backed up since, "latest" is the backup it was restored from, not the
@@ -170,11 +170,11 @@ func findBackup(v *api.View, ref, workspaceRef, when string) (*model.Backup, err
 		}
 	}
 
-	all = slices.DeleteFunc(all, func(b *model.Backup) bool { return !b.IsUsable() })
+	backups = slices.DeleteFunc(backups, func(b *model.Backup) bool { return !b.IsUsable() })
 	if inst != nil {
 		// Only use this instance's own backups. An admin can transfer a volume with the same name to the user, and
 		// restoring that volume by accident would run someone else's programs.
-		all = slices.DeleteFunc(all, func(b *model.Backup) bool {
+		backups = slices.DeleteFunc(backups, func(b *model.Backup) bool {
 			return state.VolumeOfBackup(v, v.Backup(b.ID)).Instance != inst.ID
 		})
 		ref = inst.Name
@@ -187,23 +187,23 @@ func findBackup(v *api.View, ref, workspaceRef, when string) (*model.Backup, err
 
 	wanted := "usable backup" // for the error message
 	if when == model.LatestBackup {
-		all = preferBackups(all, attached)
-		all = preferBackups(all, reachable)
+		backups = preferBackups(backups, attached)
+		backups = preferBackups(backups, reachable)
 	} else if until, err := model.ParseTime("when", when); err == nil {
-		all = slices.DeleteFunc(all, func(b *model.Backup) bool { return b.CreatedAt.After(until) })
-		all = preferBackups(all, attached)
+		backups = slices.DeleteFunc(backups, func(b *model.Backup) bool { return b.CreatedAt.After(until) })
+		backups = preferBackups(backups, attached)
 		wanted += " as of " + words.Time(until)
 	} else {
-		// when must be an ID, and no backup matched it above.
-		all = nil
+		// The value isn't a time, so it's an ID, and no backup matched it above.
+		backups = nil
 		wanted = "backup with that ID"
 	}
 
-	if len(all) == 0 {
+	if len(backups) == 0 {
 		return nil, model.Errorf(model.CodeNotFound, "%s has no %s", ref, wanted).
 			Advise("To list backups: `berth volume backups %s`", ref)
 	}
-	return all[len(all)-1], nil
+	return backups[len(backups)-1], nil
 }
 
 // preferBackups returns the preferred backups, or all backups if none is preferred.

@@ -162,7 +162,7 @@ func findInSavedResults(v *api.View, in *filesInput) (*model.Volume, outputWrite
 	}
 
 	return volume, func(ctx context.Context, w io.Writer) error {
-		load := func(all io.Writer) error { return savedResults(v, saved)(ctx, all) }
+		load := func(wholeArchive io.Writer) error { return savedResults(v, saved)(ctx, wholeArchive) }
 		subtree := strings.TrimPrefix(name, path.Dir(runtime.ResultsPath)+"/")
 		err := archive.Subtree(w, load, subtree)
 		if errors.Is(err, fs.ErrNotExist) {

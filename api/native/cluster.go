@@ -59,14 +59,14 @@ func updateCluster(ctx context.Context, v *api.View, in *updateClusterInput) (*m
 }
 
 func listServers(ctx context.Context, v *api.View, in *api.Paging) (*api.PageResponse[model.Server], error) {
-	all, err := v.Service.Cluster.Servers(ctx)
+	servers, err := v.Service.Cluster.Servers(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	rows := make([]*model.Server, len(all))
-	for i := range all {
-		rows[i] = &all[i]
+	rows := make([]*model.Server, len(servers))
+	for i := range servers {
+		rows[i] = &servers[i]
 	}
 
 	key := func(s *model.Server) string { return s.Name + " " + s.Node }
@@ -75,14 +75,14 @@ func listServers(ctx context.Context, v *api.View, in *api.Paging) (*api.PageRes
 }
 
 func getServer(ctx context.Context, v *api.View, in *nodeInput) (*model.Server, error) {
-	all, err := v.Service.Cluster.Servers(ctx)
+	servers, err := v.Service.Cluster.Servers(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	for i, server := range all {
+	for i, server := range servers {
 		if server.Node == model.CanonicalID(in.ID) || server.Name == in.ID {
-			return &all[i], nil
+			return &servers[i], nil
 		}
 	}
 	return nil, model.Errorf(model.CodeNotFound, "server %q not found", in.ID).

@@ -34,14 +34,14 @@ func saveSnapshot(ctx context.Context, v *api.View, in *api.RawConnection) (*hum
 		return nil, err
 	}
 
-	file, err := snapshots.New(latest, v.Service.Cluster.Status().Term, v.Now())
+	snapshot, err := snapshots.New(latest, v.Service.Cluster.Status().Term, v.Now())
 	if err != nil {
 		return nil, err
 	}
 
 	send := func(_ context.Context, resp *stream.Response) error {
 		out := bufio.NewWriterSize(resp, 64<<10)
-		if err := file.Write(out); err != nil {
+		if err := snapshot.Write(out); err != nil {
 			return err
 		}
 		return out.Flush()

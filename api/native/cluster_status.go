@@ -181,7 +181,7 @@ func endingSoon(v *api.View) []model.ExpiringObject {
 		}
 	}
 
-	var all []model.ExpiringObject
+	var expiring []model.ExpiringObject
 	for _, id := range slices.Sorted(maps.Keys(candidates)) {
 		inst := candidates[id]
 		if inst == nil || !v.CanSee(inst.Workspace) {
@@ -189,7 +189,7 @@ func endingSoon(v *api.View) []model.ExpiringObject {
 		}
 
 		for _, warning := range instanceWarnings(v, inst) {
-			all = append(all, model.ExpiringObject{
+			expiring = append(expiring, model.ExpiringObject{
 				Workspace: inst.Workspace,
 				Instance:  id,
 				Name:      inst.Name,
@@ -200,8 +200,8 @@ func endingSoon(v *api.View) []model.ExpiringObject {
 		}
 	}
 
-	slices.SortFunc(all, func(x, y model.ExpiringObject) int {
+	slices.SortFunc(expiring, func(x, y model.ExpiringObject) int {
 		return cmp.Or(x.EndsAt.Compare(y.EndsAt), cmp.Compare(x.Run, y.Run))
 	})
-	return all[:min(len(all), maxEndings)]
+	return expiring[:min(len(expiring), maxEndings)]
 }

@@ -62,7 +62,7 @@ func getEvent(_ context.Context, v *api.View, in *getByIDInput) (*model.Event, e
 		return nil, err
 	}
 	for e := range rows {
-		if e.ID == in.ID && showsEvent(v, e, "") {
+		if e.ID == in.ID && showsEvent(v, e, "" /* object */) {
 			return e, nil
 		}
 	}
@@ -72,8 +72,8 @@ func getEvent(_ context.Context, v *api.View, in *getByIDInput) (*model.Event, e
 
 // eventKey returns a key that sorts events chronologically. An event's ID has the form LOG_INDEX.NUMBER.
 func eventKey(e *model.Event) string {
-	index, n, _ := strings.Cut(e.ID, ".")
-	return fmt.Sprintf("%020s.%020s", index, n)
+	logIndex, number, _ := strings.Cut(e.ID, ".")
+	return fmt.Sprintf("%020s.%020s", logIndex, number)
 }
 
 // showsEvent reports whether the caller can see an event. If object isn't empty, the event must also be about that
@@ -95,7 +95,7 @@ func WorkspaceEvents(v *api.View, workspaceID string) []*model.Event {
 
 	var found []*model.Event
 	for e := range rows {
-		if e.Workspace == workspaceID && showsEvent(v, e, "") {
+		if e.Workspace == workspaceID && showsEvent(v, e, "" /* object */) {
 			found = append(found, e)
 		}
 	}

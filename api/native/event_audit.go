@@ -96,12 +96,12 @@ func auditVisibility(v *api.View) func(*model.AuditRecord) bool {
 			return v.IsInScope(rec.Workspace)
 		}
 
-		sees, known := managed[rec.Workspace]
-		if !known {
-			sees = rec.Workspace != "" && v.CanManage(rec.Workspace)
-			managed[rec.Workspace] = sees
+		canManage, cached := managed[rec.Workspace]
+		if !cached {
+			canManage = rec.Workspace != "" && v.CanManage(rec.Workspace)
+			managed[rec.Workspace] = canManage
 		}
-		return sees
+		return canManage
 	}
 }
 

@@ -124,8 +124,10 @@ func addTarget(ctx context.Context, v *api.View, in *addTargetInput) (*model.Add
 	}
 
 	cmd := &state.AddTarget{Name: in.Body.Name, On: in.Body.On, Destination: to}
-	// A retry of the request gets the first request's secret instead.
-	res, secret, err := v.SecretProposer(ctx)(cmd, secret)
+
+	// If this request is a retry, propose returns the first request's signing secret instead of the new one.
+	propose := v.SecretProposer(ctx)
+	res, secret, err := propose(cmd, secret)
 	if err != nil {
 		return nil, err
 	}

@@ -172,7 +172,11 @@ func listRunSamples(ctx context.Context, v *api.View, in *runSamplesInput) (*mod
 
 // hasContainer reports whether a run has reached the starting phase and hasn't finished yet.
 func hasContainer(run *model.Run) bool {
-	return run != nil && !run.Phase.IsTerminal() && !run.Phase.CanBecome(model.PhaseStarting)
+	if run == nil || run.Phase.IsTerminal() {
+		return false
+	}
+	beforeStarting := run.Phase.CanBecome(model.PhaseStarting)
+	return !beforeStarting
 }
 
 // runOnNode is the key for a run's sample. It includes the node, so that a node can't report on other nodes' runs.

@@ -61,17 +61,17 @@ func warnAboutDevices(v *api.View, s *model.Overview, n *model.Node) {
 // warnAboutNotices adds one warning for each kind of notice among a node's GPUs, using the first GPU's message.
 func warnAboutNotices(v *api.View, s *model.Overview, n *model.Node) {
 	affected := map[string][]*gpu.Device{} // keyed by reason
-	var firsts []gpu.Notice                // the first notice for each reason
+	var firstNotices []gpu.Notice          // the first notice for each reason
 	for d := range v.NodeDevices(n.ID) {
 		for _, notice := range d.Notices {
 			if affected[notice.Reason] == nil {
-				firsts = append(firsts, notice)
+				firstNotices = append(firstNotices, notice)
 			}
 			affected[notice.Reason] = append(affected[notice.Reason], d)
 		}
 	}
 
-	for _, notice := range firsts {
+	for _, notice := range firstNotices {
 		about := model.StatusWarning{Severity: model.SeverityWarning, Code: "device_notice", Reason: notice.Reason}
 		warnAboutGPUs(v, s, about, n, affected[notice.Reason], notice.Prefix(": "))
 	}

@@ -50,7 +50,7 @@ func saveImage(ctx context.Context, v *api.View, in *saveImageInput) (*model.Ima
 	}
 
 	// If the container isn't running, its root filesystem is read from the volume, on the volume's node.
-	if files.disk != nil {
+	if !files.inContainer() {
 		isArrayTask := inst.Array != ""
 		if isArrayTask {
 			return nil, model.Errorf(model.CodeConflict,

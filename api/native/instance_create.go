@@ -224,7 +224,8 @@ func chooseImage(ctx context.Context, v *api.View, w *model.Workspace, image, fr
 // setting, unless the job takes over a volume, which may hold another job's private results.
 func choosePolicies(w *model.Workspace, t *model.Template, req *model.CreateInstanceRequest) model.Policies {
 	p := t.PoliciesForNew(req)
-	if t.Kind == model.KindJob && req.ResultsAccess == "" && t.ResultsAccess == "" && req.Volume == "" {
+	accessUnset := req.ResultsAccess == "" && t.ResultsAccess == ""
+	if t.Kind == model.KindJob && accessUnset && req.Volume == "" {
 		p.ResultsAccess = w.DefaultResultsAccess
 	}
 	return p

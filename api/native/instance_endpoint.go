@@ -111,9 +111,9 @@ func sharedWebApps(ctx context.Context, v *api.View, inst *model.Instance) *mode
 
 // allEndpoints returns an endpoint for each port of a running instance, starting with the published ports. expand
 // either fills in the secrets in a path or removes them.
-func allEndpoints(inst *model.Instance, expand func(path string) string) (all []model.Endpoint) {
+func allEndpoints(inst *model.Instance, expand func(path string) string) (endpoints []model.Endpoint) {
 	for _, info := range inst.Access {
-		all = append(all, endpointOf(inst, info, expand))
+		endpoints = append(endpoints, endpointOf(inst, info, expand))
 	}
 
 	for _, port := range inst.Spec.Ports {
@@ -130,9 +130,9 @@ func allEndpoints(inst *model.Instance, expand func(path string) string) (all []
 		if port.HasWebApp() {
 			endpoint.Path = expand(port.Path)
 		}
-		all = append(all, endpoint)
+		endpoints = append(endpoints, endpoint)
 	}
-	return all
+	return endpoints
 }
 
 // InstanceEndpoints returns an endpoint for each of an instance's ports, starting with those in inst.Access, in order.

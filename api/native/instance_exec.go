@@ -109,14 +109,14 @@ func serveStream(
 	}
 
 	// If the instance belongs to another user, Enter records the kind of access in the audit log.
-	entrance := state.EnterByExec
+	accessKind := state.EnterByExec
 	if to.Port != 0 {
-		entrance = state.EnterByPort
+		accessKind = state.EnterByPort
 	} else if to.Terminal != "" {
-		entrance = state.EnterByTerminal
+		accessKind = state.EnterByTerminal
 	}
 
-	ctx, stop, err := v.Enter(ctx, run.Instance, entrance)
+	ctx, stop, err := v.Enter(ctx, run.Instance, accessKind)
 	if err != nil {
 		return nil, err
 	}

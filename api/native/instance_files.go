@@ -78,8 +78,8 @@ func (f *instanceFiles) writeArchive(ctx context.Context, name string, w io.Writ
 	// volume.
 	wantsResults := name == ""
 	if f.inContainer() && wantsResults && f.run.Desired == model.RunDesiredStopped {
-		if stored := f.afterExit(ctx, maxStopWait); stored != nil {
-			f = stored
+		if onVolume := f.afterExit(ctx, maxStopWait); onVolume != nil {
+			f = onVolume
 		}
 	}
 
@@ -95,12 +95,12 @@ func (f *instanceFiles) writeArchive(ctx context.Context, name string, w io.Writ
 	// The container may have exited during the copy. If nothing has been sent yet, start over from its volume.
 	code := model.CodeOf(err)
 	if f.inContainer() && (code == model.CodeConflict || code == model.CodeInternal) {
-		if stored := f.afterExit(ctx, maxExitWait); stored != nil {
+		if onVolume := f.afterExit(ctx, maxExitWait); onVolume != nil {
 			if watched.hasData.Load() {
 				return model.Errorf(model.CodeConflict, "download interrupted: the run finished").
 					Advise("Run the same command again")
 			}
-			return stored.writeArchive(ctx, name, w)
+			return onVolume.writeArchive(ctx, name, w)
 		}
 	}
 

@@ -149,7 +149,7 @@ func waitForStop(ctx context.Context, v *api.View, inst *model.Instance) (*model
 		v.Refresh()
 
 		var err error
-		inst, err = v.FindOwnInstance(inst.ID, "")
+		inst, err = v.FindOwnInstance(inst.ID, "" /* workspaceRef */)
 		if err != nil {
 			return nil, err
 		}

@@ -79,8 +79,8 @@ func addMissingRanks(v *api.View, inst *model.Instance) {
 	for _, rank := range missing[:min(len(missing), maxNamedRanks)] {
 		inst.Message += "; " + run.Ranks[rank.Rank].Name + " " + describeMissingRank(v, rank)
 	}
-	if more := len(missing) - maxNamedRanks; more > 0 {
-		inst.Message += fmt.Sprintf(" (+%d more)", more)
+	if unnamed := len(missing) - maxNamedRanks; unnamed > 0 {
+		inst.Message += fmt.Sprintf(" (+%d more)", unnamed)
 	}
 }
 

@@ -113,7 +113,7 @@ func transferVolumeOwnership(
 		return nil, err
 	}
 	if earlier != nil {
-		return describeVolume(v, volume.ID, "")
+		return describeVolume(v, volume.ID, "" /* workspaceRef */)
 	}
 
 	cmd := &state.TransferVolumeOwnership{
@@ -154,7 +154,7 @@ func transferVolumeOwnership(
 		notice := "the volume was transferred without its image: " + model.ErrorOf(imageErr).Brief()
 		api.RequestOf(ctx).ResponseHeader.Set(model.NoticeHeader, notice)
 	}
-	return describeVolume(v, volume.ID, "")
+	return describeVolume(v, volume.ID, "" /* workspaceRef */)
 }
 
 // storeImageOfVolume stores a volume's image for the new owner. Unless allowSecrets is set, it first checks the image

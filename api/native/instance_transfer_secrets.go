@@ -53,12 +53,12 @@ func checkInstanceForSecrets(
 
 // checkSecretsExist returns an error if an instance used a secret that has been deleted, because there's no way to
 // search for its value. Removing a user deletes all of their secrets. subject names the instance in the error.
-func checkSecretsExist(v *api.View, what string, inst *model.Instance) error {
+func checkSecretsExist(v *api.View, subject string, inst *model.Instance) error {
 	for _, used := range inst.Spec.Secrets {
 		if _, err := v.Secret(inst, used.Name); err != nil {
 			reason := model.Errorf(model.CodeConflict,
 				"secret %s was deleted, but its value may still be in the instance's files", used.Name)
-			return api.SearchError(what, reason)
+			return api.SearchError(subject, reason)
 		}
 	}
 	return nil
@@ -194,10 +194,11 @@ func transferredVolumes(v *api.View, inst *model.Instance) (volumes []*model.Vol
 
 // checkVolumeForSecrets is like checkInstanceForSecrets, but for a detached volume.
 func checkVolumeForSecrets(ctx context.Context, v *api.View, volume *model.Volume) error {
-	what := "the volume for " + volume.Name
+	subject := "the volume for " + volume.Name
+
 	// The volume has no instance, so build a stand-in from its last run.
 	standIn := &model.Instance{Workspace: volume.Workspace, Owner: volume.Owner, Spec: lastKnownRun(v, volume).Spec}
-	if err := checkSecretsExist(v, what, standIn); err != nil {
+	if err := checkSecretsExist(v, subject, standIn); err != nil {
 		return err
 	}
 
@@ -208,7 +209,7 @@ func checkVolumeForSecrets(ctx context.Context, v *api.View, volume *model.Volum
 
 	volumes := []*model.Volume{volume}
 	if search := secretscan.NewSearch(values); !search.IsEmpty() {
-		if err := searchVolumes(ctx, v, what, volumes, search); err != nil {
+		if err := searchVolumes(ctx, v, subject, volumes, search); err != nil {
 			return err
 		}
 	}
@@ -217,15 +218,15 @@ func checkVolumeForSecrets(ctx context.Context, v *api.View, volume *model.Volum
 
 // searchVolumes returns an error if search finds a secret on any of the volumes. subject names them in the error.
 func searchVolumes(
-	ctx context.Context, v *api.View, what string, volumes []*model.Volume, search secretscan.Search,
+	ctx context.Context, v *api.View, subject string, volumes []*model.Volume, search secretscan.Search,
 ) error {
 	for _, volume := range volumes {
 		found, err := searchVolume(ctx, v, volume, search)
 		if err != nil {
-			return api.SearchError(what, v.ShutdownError(err))
+			return api.SearchError(subject, v.ShutdownError(err))
 		}
 		if len(found) > 0 {
-			return secretsFound(what, found)
+			return secretsFound(subject, found)
 		}
 	}
 	return nil
@@ -262,14 +263,14 @@ func pathInContainer(name, dataDir string) string {
 		rootLayer:            "/",
 	}
 	for dir, mountPoint := range mountPoints {
-		if below, ok := strings.CutPrefix(name, "/"+dir+"/"); ok {
-			return path.Join(mountPoint, below)
+		if relative, ok := strings.CutPrefix(name, "/"+dir+"/"); ok {
+			return path.Join(mountPoint, relative)
 		}
 	}
 	return name
 }
 
-func secretsFound(what string, found []secretscan.Finding) error {
-	return model.Errorf(model.CodeConflict, "can't transfer %s: found %s", what, api.DescribeFindings(found)).
+func secretsFound(subject string, found []secretscan.Finding) error {
+	return model.Errorf(model.CodeConflict, "can't transfer %s: found %s", subject, api.DescribeFindings(found)).
 		Advise("Remove the secret first, or add --allow-secrets to transfer it anyway")
 }
