@@ -11,9 +11,13 @@ import (
 	"berth/state"
 )
 
+// This file prepares instances for API responses. An instance is a notebook, dev box, service or job, and a run is one
+// execution of its container. The add* functions each fill in part of the response. They modify the instance that
+// they're given, so they must be passed a copy and never the stored row.
+
 // PresentInstance returns an instance as the caller is allowed to see it, along with information that isn't stored in
-// it: the latest run, the cost, the progress of a pull or a move, the runs it's waiting on, the effects of an
-// unreachable node or a full disk, and warnings.
+// the instance: the latest run, the cost, the progress of an image pull or a volume move, the runs it's waiting on, the
+// effects of an unreachable node or a full disk, and warnings.
 func PresentInstance(v *api.View, inst *model.Instance) *model.Instance {
 	return presentWithRanks(v, inst, PresentInstance)
 }
@@ -55,7 +59,7 @@ func presentWithRanks(
 	addNodeProblem(v, &out)
 	addArrayProgress(v, &out)
 
-	// Offer the remedy, unless one of the steps above found a different reason to show.
+	// Append the remedy's advice, unless one of the steps above found a different reason to show.
 	if remedy := out.Remedy; remedy != nil && out.Reason == inst.Reason {
 		text := message.Plain(out.Message).Advise("To restart it with %s: %s", remedy.Amount, remedy.Command)
 		setMessage(&out, text)
@@ -74,6 +78,7 @@ func addIDs(v *api.View, inst, out *model.Instance) {
 		out.Advice = inst.WithID(out.Advice)
 	}
 
+	// The message of a pending instance can also name the jobs that the instance depends on.
 	if inst.Status != model.StatusPending {
 		return
 	}
@@ -119,7 +124,7 @@ func addLatestRun(v *api.View, inst *model.Instance) {
 	}
 }
 
-// addUnchargedCost adds what a run has cost since it was last charged to the cost of an instance or array.
+// addUnchargedCost adds a run's cost since its last charge, and its current rate, to an instance's or array's totals.
 func addUnchargedCost(v *api.View, inst *model.Instance, run string) {
 	cost, rate := v.UnchargedCost(run, v.Now())
 	inst.Cost += cost
@@ -142,8 +147,8 @@ func addNextStart(v *api.View, inst *model.Instance) {
 		case change.Flag == "project":
 			change.Has = projectTitle(change.Has)
 			change.Wants = projectTitle(change.Wants)
-		case change.Item != "" && v.CheckOwner(inst) != nil: // Item names a variable or a secret
-			// Only the owner can see those names.
+		case change.Item != "" && v.CheckOwner(inst) != nil:
+			// Item is the name of a variable or a secret, which only the owner can see.
 			*change = model.Change{Flag: change.Flag, Item: "(hidden)"}
 		}
 	}
@@ -203,7 +208,7 @@ func addGPUFault(v *api.View, inst *model.Instance) {
 
 // addNodeProblem replaces the message of an instance whose node is unreachable or has a full disk.
 func addNodeProblem(v *api.View, inst *model.Instance) {
-	// Note if one of the instance's runs may still be running on a node that's offline.
+	// Tell the client if one of the instance's runs may still be running on a node that's offline.
 	for _, run := range v.OfflineRuns(v.Now()) {
 		sameGang := run.Group != "" && run.Group == inst.Group
 		if run.Instance == inst.ID || run.Array == inst.ID || sameGang {
@@ -238,12 +243,13 @@ func addNodeProblem(v *api.View, inst *model.Instance) {
 }
 
 // presentWithPrice is like PresentInstance, but also adds the active run's price and how long the budgets can pay for
-// it. Lists don't use it, because that's too slow to calculate for many instances.
+// the run. Lists use PresentInstance instead, because prices are too slow to calculate for many instances.
 func presentWithPrice(v *api.View, inst *model.Instance) *model.Instance {
 	out := presentWithRanks(v, inst, presentWithPrice)
 	addArrayPrice(v, out)
 
-	// List the active jobs that were submitted from inside the instance, by name if that's enough to find them.
+	// List the active jobs that were submitted from inside the instance. Use a job's ID if the caller couldn't look the
+	// job up by name.
 	for job := range v.ActiveChildren(inst.ID) {
 		ref := job.Name
 		if job.Owner != v.Caller.User || v.NeedsID(job) {
@@ -282,9 +288,9 @@ func nameOfRun(v *api.View, run *model.Run) (name, owner string) {
 	return run.ID, run.User
 }
 
-// withoutContents returns the part of an instance that the caller can see. Only its owner and the workspace's managers
-// see the values of variables, the addresses of ports, the image digest, and the directory on the owner's machine. A
-// sweep's values are also visible to anyone who can read the job's results.
+// withoutContents returns an instance without the private fields that the caller can't see. Only its owner and the
+// workspace's managers see the values of variables, the addresses of ports, the image digest, and the directory on the
+// owner's machine. An array's parameter values (its sweep) are also visible to anyone who can read the job's results.
 func withoutContents(v *api.View, inst *model.Instance) *model.Instance {
 	if v.CheckOwner(inst) == nil {
 		return inst

@@ -43,8 +43,8 @@ func limitWait(ctx context.Context, v *api.View, timeout string) (context.Contex
 	}, nil
 }
 
-// waitForInstance is a long poll. It returns when the instance reaches the phase, when it has changed since in.After,
-// or after the timeout. It fails with CodeConflict if the instance can't reach the phase on its own.
+// waitForInstance is a long poll. It returns when the instance reaches in.Phase, when its modify index passes in.After,
+// or after the timeout. It fails with CodeConflict if the instance can't reach the phase without another request.
 func waitForInstance(ctx context.Context, v *api.View, inst *model.Instance, in *waitInput) (*model.Instance, error) {
 	ctx, cancel, err := limitWait(ctx, v, in.Timeout)
 	if err != nil {
@@ -111,6 +111,7 @@ func checkPhase(inst *model.Instance, phase string) (bool, error) {
 	return false, nil
 }
 
+// unreachablePhase returns the error for an instance whose status keeps it from reaching the requested phase.
 func unreachablePhase(inst *model.Instance) *model.Error {
 	return model.Errorf(model.CodeConflict, "instance %s %s", inst.Name, inst.DescribeStatus(nil))
 }

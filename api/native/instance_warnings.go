@@ -33,13 +33,13 @@ func instanceWarnings(v *api.View, inst *model.Instance) []model.Warning {
 	return all
 }
 
-// runWarnings returns a run's warnings with their fixes. That includes a warning if a budget will run out soon.
+// runWarnings returns a run's warnings with their fixes, including a warning if a budget will run out soon.
 func runWarnings(v *api.View, run *model.Run) []model.Warning {
 	// Leave out the stored budget warning, because a fresh forecast replaces it below.
 	all := slices.Clone(run.Warnings.Without(model.ReasonAnyBudget))
 	for i := range all {
 		if v.Instance(run.Instance) == nil {
-			break // the fixes are commands for an instance
+			break // the fix commands act on an instance, so a run without one has no fixes
 		}
 
 		w := &all[i]
@@ -51,7 +51,8 @@ func runWarnings(v *api.View, run *model.Run) []model.Warning {
 		}
 	}
 
-	// Warn if the budget runs out soon. A run that was already warned keeps its warning, however far off the end is now.
+	// Warn if the budget runs out soon. A run that was already warned keeps its warning, even if the budget is now
+	// expected to last much longer.
 	w := budgetWarning(v, run)
 	if w == nil {
 		return all

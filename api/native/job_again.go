@@ -15,6 +15,10 @@ import (
 	"berth/state"
 )
 
+// This file resubmits a job: it creates a new job, the copy, from an existing one, the original. The original can be a
+// single job, an array (a set of tasks that differ only in their parameters), or a gang (a job with several containers,
+// called ranks). It may belong to someone else, so the copy doesn't inherit every setting.
+
 type againInput struct {
 	InstanceTarget
 	Body model.AgainRequest
@@ -62,7 +66,8 @@ func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Insta
 		cmd.Spec.IdleTimeout = v.Workspace(job.Workspace).DefaultIdleTimeout
 	}
 
-	// The scope is the repository in which the copy's name is looked up. The caller's wins over the original's.
+	// The scope is the repository in which the copy's name is looked up. Use the caller's current repository if there
+	// is one, and otherwise the original's.
 	cmd.LocalFolder.Scope = cmp.Or(v.NameScope, cmd.LocalFolder.Scope)
 	cmd.Name = cmp.Or(in.Body.Name, nextJobName(v, job))
 	cmd.Spec.ImageDigest, err = images.PinAgain(ctx, v, job)
@@ -76,8 +81,8 @@ func submitAgain(ctx context.Context, v *api.View, in *againInput) (*model.Insta
 	return proposeInstance(ctx, v, cmd)
 }
 
-// originalOf returns a job as it was submitted. For one container (rank) of a multi-container job (gang), that's the
-// whole gang. An array's task becomes a standalone job with the task's values.
+// originalOf returns a job as it was submitted. Given a rank, it returns the whole gang. Given an array's task, it
+// returns a standalone job with the task's parameter values.
 func originalOf(v *api.View, job *model.Instance) *model.Instance {
 	if gang := v.Instance(job.Group); gang != nil {
 		job = gang
@@ -95,6 +100,8 @@ func originalOf(v *api.View, job *model.Instance) *model.Instance {
 	return &original
 }
 
+// getSource returns a job's image, command and code. A caller who neither owns the job nor manages its workspace sees
+// only the image.
 func getSource(_ context.Context, v *api.View, job *model.Instance, _ *instanceInput) (*model.JobSource, error) {
 	spec := originalOf(v, job).Spec
 	if v.CheckOwner(job) != nil {
@@ -112,8 +119,8 @@ func getSource(_ context.Context, v *api.View, job *model.Instance, _ *instanceI
 }
 
 // checkRepeatable returns an error if the caller can't resubmit a job, either because its code is gone or because it's
-// someone else's job and uses secrets or SSH keys. The copy would get that person's secret variables, or would hand the
-// caller's stored secrets to that person's code.
+// someone else's job and uses secrets or SSH keys. A copy of such a job would either receive the other user's secret
+// variables, or hand the caller's stored secrets to the other user's code.
 func checkRepeatable(ctx context.Context, v *api.View, job *model.Instance) error {
 	if job.Kind != model.KindJob {
 		return model.Errorf(model.CodeConflict, "%s isn't a job", job.Name).
@@ -131,7 +138,7 @@ func checkRepeatable(ctx context.Context, v *api.View, job *model.Instance) erro
 	if code == nil {
 		return nil
 	}
-	if code.ID == "" { // the job was transferred without its upload
+	if code.ID == "" { // transferring a job to another user clears the upload's ID
 		return model.Errorf(model.CodeConflict,
 			"can't resubmit %s: its code was uploaded by the previous owner", job.Name).
 			Advise("To rerun it with the files on its volume: `berth start %s`", job.Name)
@@ -146,8 +153,8 @@ func checkRepeatable(ctx context.Context, v *api.View, job *model.Instance) erro
 	return err
 }
 
-// againCommand returns the command that creates a copy of a job, except for its name. The copy gets its own volume, and
-// has no dependencies and no deletion time.
+// againCommand returns the Raft command that creates a copy of a job. The caller must still set the copy's name. The
+// copy gets its own volume, and has no dependencies and no deletion time.
 func againCommand(job *model.Instance, req *model.AgainRequest) *state.CreateInstance {
 	cmd := &state.CreateInstance{
 		Workspace:          job.Workspace,
@@ -168,6 +175,7 @@ func againCommand(job *model.Instance, req *model.AgainRequest) *state.CreateIns
 		LocalFolder:        job.LocalFolder,
 	}
 
+	// Apply the changes in the request.
 	cmd.Spec.FreshRoot = false
 	if count := req.Resources.GPUCount; count != nil && *count != 1 {
 		cmd.Resources.GPUFraction = 0 // only a single GPU can be shared
@@ -200,8 +208,8 @@ func dropUninheritedSettings(v *api.View, original *model.Instance, cmd *state.C
 		cmd.Spec.API = ""
 	}
 
-	// The submitter chooses the job's cache and repository. If that was another user or another container, the choice
-	// can't be trusted with the caller's caches.
+	// Whoever submitted the original chose its cache and repository. If that was another user or another container,
+	// drop both, because their choice must not decide which of the caller's caches the copy uses.
 	sameSubmitter := sameOwner && original.Parent == v.Caller.Instance
 	if !sameSubmitter {
 		cmd.Spec.Cache = ""
@@ -223,7 +231,7 @@ func dropUninheritedSettings(v *api.View, original *model.Instance, cmd *state.C
 // NAME-again first, and the array task NAME_7 tries NAME-7 first.
 func nextJobName(v *api.View, job *model.Instance) string {
 	// Only the caller's own instances count. A caller inside a container also has its own scope for names, so that the
-	// result doesn't depend on what the other tasks or ranks have submitted.
+	// chosen name doesn't depend on what the other tasks or ranks have submitted.
 	isOwn := func(i *model.Instance) bool {
 		inScope := v.Caller.NameScope == "" || i.LocalFolder.Scope == v.Caller.NameScope
 		return i.Owner == v.Caller.User && inScope

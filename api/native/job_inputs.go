@@ -16,9 +16,9 @@ import (
 	"berth/state"
 )
 
-// Inputs sends a run's node the run's inputs: the results of the jobs that it depends on (see state/job_inputs.go).
-// Each job's directory has the same layout as a download of its results, and the files come from the same nodes and
-// backups.
+// Inputs provides the inputs of a run to the node that runs it. The inputs are the results of the jobs that the run
+// depends on (see state/job_inputs.go). Each job gets a directory with the same layout as a download of its results,
+// and the files come from the same nodes and backups.
 type Inputs struct{ Service *api.Service }
 
 // maxSkippedBytes limits the size of the file that lists the entries left out of the inputs.
@@ -63,7 +63,8 @@ func (in Inputs) Write(ctx context.Context, view state.View, run *model.Run, w i
 	return bundle.Close()
 }
 
-// addInput adds one job's results to the bundle. For an array or gang, it also adds the table of tasks.
+// addInput adds one job's results to the bundle. If the job has parts (an array's tasks or a gang's containers), it
+// adds the results of every part, and a table of their parameters and metrics.
 func addInput(ctx context.Context, v *api.View, bundle *archive.Bundle, input state.Input) error {
 	if err := bundle.AddDir(input.Folder); err != nil {
 		return err
@@ -94,7 +95,8 @@ func addInput(ctx context.Context, v *api.View, bundle *archive.Bundle, input st
 	return bundle.AddFile(path.Join(input.Folder, model.TaskTableName), table)
 }
 
-// addResults adds the results from each of copies to the bundle, under dir.
+// addResults adds copies to the bundle, under dir. Each copy is the results on one of a job's volumes. Copies that have
+// no files are skipped.
 func addResults(ctx context.Context, v *api.View, bundle *archive.Bundle, dir string, copies []resultCopy) error {
 	for _, c := range copies {
 		if errors.Is(c.err, errNoFiles) || errors.Is(c.err, errNoVolume) {

@@ -28,7 +28,8 @@ func registerJobMetrics(r *api.Router) {
 		api.WithTarget(listMetrics), api.ReturnsContents)
 }
 
-// listMetrics returns a report on a job's latest run. For an array or gang, it returns one for each task or rank.
+// listMetrics returns a report with the metrics from a job's latest run. For an array, it returns one report per task,
+// and for a gang (a job with several containers, called ranks), one per rank.
 func listMetrics(
 	ctx context.Context, v *api.View, inst *model.Instance, in *metricsInput,
 ) (*api.PageResponse[jobmetrics.Report], error) {
@@ -79,11 +80,11 @@ func newMetricsReport(v *api.View, job *model.Instance) *jobmetrics.Report {
 	return &jobmetrics.Report{Instance: job.ID, Name: job.Name, Summary: jobmetrics.Summary{Run: run.ID}}
 }
 
-// metricsTimeout limits how long to wait for all of a node's responses.
+// metricsTimeout limits the total time spent waiting for the nodes to return metrics.
 const metricsTimeout = 15 * time.Second
 
-// fetchMetrics fills in reports from their runs' nodes, or else from backups. If a summary is unavailable, its report
-// says why.
+// fetchMetrics fills in reports from their runs' nodes, or else from backups. If a run's metrics are unavailable, its
+// report says why. curve names the metric whose history to include, if any.
 func fetchMetrics(ctx context.Context, v *api.View, reports []*jobmetrics.Report, curve string) {
 	fetchMetricsFromNodes(ctx, v, reports, curve)
 
@@ -116,7 +117,7 @@ func fetchMetricsFromNodes(ctx context.Context, v *api.View, reports []*jobmetri
 
 	var requests sync.WaitGroup
 	for id, byRun := range byNode {
-		// problem is the message for this node's reports in case it can't be asked.
+		// Choose the message that this node's reports will show if the request to the node fails.
 		problem := "the node that stored the results was removed from the cluster"
 		node := v.Node(id)
 		if node != nil {

@@ -20,9 +20,10 @@ import (
 	"berth/state"
 )
 
-// Results are the files that a job writes to $BERTH_RESULTS on its volume. One download can span several volumes,
-// because each part of a job (an array's task or a gang's rank) has its own, and a job may also have volumes from
-// earlier attempts. A "copy" is the results on one of those volumes.
+// Results are the files that a job writes to $BERTH_RESULTS on its volume. One download can span several volumes. A job
+// can consist of parts, each with its own volume: an array has one task per set of parameters, and a gang has several
+// containers, called ranks. A job may also have volumes from earlier attempts. In this file, a "copy" (resultCopy) is
+// the results on one of those volumes.
 
 type jobResultsInput struct {
 	InstanceTarget
@@ -112,8 +113,8 @@ func findResultsOfParts(ctx context.Context, v *api.View, array *model.Instance)
 	return text.Bytes(), copiesOfParts(v, array, jobs, reports), reports, nil
 }
 
-// copiesOfParts returns the results on all volumes of an array's tasks or a gang's ranks. reports must be in the same
-// order as jobs, but can skip some of them.
+// copiesOfParts returns the results on all volumes of jobs, which are parent's tasks or ranks. reports must be in the
+// same order as jobs, but some jobs may have no report.
 func copiesOfParts(
 	v *api.View, array *model.Instance, jobs []model.Instance, reports []*jobmetrics.Report,
 ) (copies []resultCopy) {
@@ -121,7 +122,7 @@ func copiesOfParts(
 	for i := range jobs {
 		job := &jobs[i]
 
-		// Find the run with the latest results. It stays empty for a task that hasn't started.
+		// Find the run with the latest results. For a task that hasn't started, run keeps its zero value.
 		run := &model.Run{}
 		hasFiles := false
 		if len(reports) > 0 && reports[0].Instance == job.ID {
@@ -171,7 +172,7 @@ func getSingleJobResults(
 	runID, copies := findResultsOfJob(v, job)
 	latest := newResultCopy(v, job.Name, "" /* folder */, runID)
 
-	// With a single volume and nothing to report in problems.txt, send its archive as is.
+	// If there are no other volumes and there's nothing to report in problems.txt, send the latest results unwrapped.
 	if len(copies) == 0 {
 		if runID == "" {
 			return nil, model.Errorf(model.CodeConflict, "%s has no results: it hasn't started yet", job.Name)
@@ -210,7 +211,7 @@ func newResultCopy(v *api.View, title, folder, run string) resultCopy {
 func volumesByInstance(v *api.View, job *model.Instance) map[string][]*model.Volume {
 	disks := map[string][]*model.Volume{}
 	for _, volume := range v.VolumesOf(job.Workspace, job.ID) {
-		isTemporary := volume.ShowsBackup != "" // it only exists to browse a backup
+		isTemporary := volume.ShowsBackup != "" // the volume only exists to browse a backup
 		if volume.MayHaveData() && !volume.Purging && !isTemporary && volume.Owner == job.Owner {
 			disks[volume.Instance] = append(disks[volume.Instance], volume)
 		}
@@ -218,8 +219,8 @@ func volumesByInstance(v *api.View, job *model.Instance) map[string][]*model.Vol
 	return disks
 }
 
-// copiesOfOtherVolumes returns the results on all of a job's volumes except latest, each in its own directory under
-// dir.
+// copiesOfOtherVolumes returns the results on all of a job's volumes except the one whose ID is latestID. Each volume's
+// results go in their own directory under dir.
 func copiesOfOtherVolumes(
 	v *api.View, job *model.Instance, dir string, disks []*model.Volume, latest string,
 ) (copies []resultCopy) {
@@ -248,7 +249,7 @@ func writeResults(ctx context.Context, bundle *archive.Bundle, copies []resultCo
 			c.err = bundle.AddArchive(c.folder, func(w io.Writer) error { return c.files.write(ctx, w) })
 		}
 
-		// Only give up if the download itself has failed.
+		// A problem with one copy doesn't end the download. Give up only if the download itself has failed.
 		if err := ctx.Err(); err != nil {
 			return err
 		}

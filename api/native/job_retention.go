@@ -26,6 +26,8 @@ func pruneJobs(ctx context.Context, v *api.View, w *model.Workspace, in *pruneIn
 	return nil, err
 }
 
+// The warnAbout* functions add warnings to the cluster's status overview.
+
 // warnAboutExpiry adds a warning for each user whose jobs will be deleted soon. It only includes jobs whose deletion
 // the caller can postpone.
 func warnAboutExpiry(v *api.View, s *model.Overview, w *model.Workspace) {
@@ -63,7 +65,8 @@ func warnAboutStateSize(v *api.View, s *model.Overview, w *model.Workspace) {
 	}
 }
 
-// warnAboutStorage warns if a node's storage is nearly full and volumes without a run take up at least a tenth of it.
+// warnAboutStorage warns if a node's storage is nearly full and volumes that aren't in use take up at least a tenth of
+// the total. It skips nodes that don't accept runs.
 func warnAboutStorage(v *api.View, s *model.Overview, n *model.Node) {
 	totalMiB := n.Facts.StorageMiB
 	usedMiB := totalMiB - n.Free.StorageMiB

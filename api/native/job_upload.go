@@ -10,8 +10,9 @@ import (
 	"berth/model"
 )
 
-// An upload is an archive of the user's files, such as a job's code, that's copied into a new instance. It's stored by
-// the agent on a server. Uploads are split into chunks, so that a client only has to send the chunks that changed.
+// An upload is an archive of the user's files, such as a job's code, that's copied into a new instance. Uploads are
+// stored by a server's agent, which is the part of berthd that manages the node's own containers and disks. They're
+// split into chunks, so that a client only has to send the chunks that changed.
 
 type uploadInput struct {
 	api.Scope
@@ -36,7 +37,7 @@ type uploadChunksInput struct {
 }
 
 func getUploadChunks(ctx context.Context, v *api.View, in *uploadChunksInput) (*model.UploadChunks, error) {
-	// Chunk hashes count as contents, because a hash can confirm a guess at a file.
+	// Reject callers who can only read metadata. A chunk's hash could confirm a guess about a file's contents.
 	if err := v.Caller.CheckContents(); err != nil {
 		return nil, err
 	}
@@ -118,14 +119,14 @@ func addUpload(
 	}
 	spec.Provenance = spec.Provenance.WithUpload(req.Upload)
 
-	// Check that the upload exists. Every server gets the list of uploads that instances need whenever it changes, and
-	// made-up upload IDs could make that list very long.
+	// Check that the upload exists. The list of uploads that instances need is sent to every server whenever the list
+	// changes, and made-up upload IDs could make it very long.
 	return transfer.CheckUpload(ctx, v.Service.Cluster, req.Upload)
 }
 
 // checkCodeExists returns an error if no server has a job's uploaded files anymore. Call it before starting the job on
-// a new volume. Without the upload, the new volume would be empty, and the old one with the only copy would be
-// detached.
+// a new volume. Without the upload, the new volume would be empty, while the old volume, which holds the only copy of
+// the files, would be detached.
 func checkCodeExists(ctx context.Context, v *api.View, job *model.Instance) error {
 	if job.Code == nil || job.Code.ID == "" {
 		return nil

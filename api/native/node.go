@@ -29,12 +29,12 @@ func listNodes(_ context.Context, v *api.View, in *api.Paging) (*api.PageRespons
 		func(n *model.Node) *model.Node { return presentNode(v, n) })
 }
 
-// maxStuckEntries limits the Stuck list, which says what's keeping a draining node from being emptied.
+// maxStuckEntries limits the length of Node.Stuck, which lists what's keeping a draining node from being emptied.
 const maxStuckEntries = 20
 
 // presentNode returns a node with its runs and images, as the caller is allowed to see it. It hides the names and IDs
-// of runs in other workspaces. It also hides the IDs of quarantined containers (those without a known run) from
-// everyone but cluster admins, who decide what happens to them.
+// of runs in other workspaces. It also hides the IDs of orphans (quarantined containers that belong to no known run)
+// from everyone but cluster admins, who decide what happens to them.
 func presentNode(v *api.View, n *model.Node) *model.Node {
 	shown := v.DescribeNode(n)
 	for i := range shown.Runs {
@@ -61,8 +61,8 @@ func presentNode(v *api.View, n *model.Node) *model.Node {
 		return shown
 	}
 
-	// Waiting lists what the node offers that no cluster admin has accepted yet, which can include other workspaces'
-	// shared directories.
+	// Hide the changes that the node has reported but no cluster admin has accepted yet. They can include other
+	// workspaces' shared directories.
 	if shown.Waiting != nil {
 		shown.Waiting.Items = nil
 	}

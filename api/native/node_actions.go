@@ -88,7 +88,7 @@ func setNodeRole(ctx context.Context, v *api.View, in *roleInput) (*model.Node, 
 	})
 }
 
-// A nodeCommand builds a command for the node with the given ID.
+// A nodeCommand builds a Raft command for the node with the given ID.
 type nodeCommand func(node string) state.Command
 
 // changeNode proposes a command for the node that ref names, and returns the updated node.
@@ -149,6 +149,7 @@ func reapOrphan(ctx context.Context, v *api.View, in *orphanInput) (*model.Node,
 	})
 }
 
+// adoptOrphan makes an orphan the run of the instance that it was started for.
 func adoptOrphan(ctx context.Context, v *api.View, in *orphanInput) (*model.Node, error) {
 	return changeNode(ctx, v, in.ID, func(node string) state.Command {
 		return &state.AdoptOrphan{Node: node, Container: model.CanonicalID(in.Container)}

@@ -22,7 +22,7 @@ func registerJoinTokens(r *api.Router) {
 
 func createJoinToken(ctx context.Context, v *api.View, in *createJoinTokenInput) (*model.IssuedJoinToken, error) {
 	token, err := v.Service.Cluster.Invite(ctx, v.SecretProposer(ctx), in.Body)
-	v.Refresh()
+	v.Refresh() // so that the view includes the new token
 	return &token, err
 }
 

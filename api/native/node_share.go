@@ -10,6 +10,8 @@ import (
 	"berth/model"
 )
 
+// A share is a directory on a node that many instances can mount.
+
 type shareInput struct {
 	Name string `path:"name"`
 	Node string `query:"node" doc:"node ID or name (default: the first node that has the share)"`
@@ -46,9 +48,8 @@ func listShares(_ context.Context, v *api.View, in *api.NodePaging) (*api.PageRe
 
 func shareKey(s *model.ShareOnNode) string { return s.Node + " " + s.Name }
 
-// sharesOn returns the shares on the given nodes, sorted by shareKey. A share is a directory on a node that many
-// instances can mount. Callers other than cluster admins only get the shares that their workspaces can use, without
-// the paths.
+// sharesOn returns the shares on the given nodes, sorted by shareKey. Callers other than cluster admins only get the
+// shares that their workspaces can use, without the paths.
 func sharesOn(v *api.View, nodes []*model.Node) (shares []*model.ShareOnNode) {
 	workspaces := slices.Collect(v.VisibleWorkspaces())
 	for _, n := range nodes {

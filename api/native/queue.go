@@ -15,8 +15,9 @@ func registerQueue(r *api.Router) {
 		"List queued runs in your workspaces, in queue order, with estimated start times", listQueue)
 }
 
-// acquirePlanner takes the lock for forecasts, which simulate the scheduler and are slow when the queue is long. It
-// takes a per-caller lock first, so that a caller who sends many requests mostly delays their own.
+// acquirePlanner takes the lock that allows one queue forecast at a time. Forecasts simulate the scheduler, and are
+// slow when the queue is long. A per-caller lock is taken first, so that a caller who sends many requests mostly delays
+// their own requests rather than everyone else's.
 func acquirePlanner(ctx context.Context, v *api.View) (release func(), err error) {
 	// The lock's name includes the workspace, because a workspace's API key can carry any username.
 	releaseCaller, err := v.Acquire(ctx, "planner of "+v.Caller.User+" in "+v.Caller.Workspace, 1)
@@ -41,9 +42,9 @@ type queueInput struct {
 	Others bool `query:"others" doc:"include anonymized runs from workspaces you can't access"`
 }
 
-// maxCountedRows is the longest queue for which a list that includes other workspaces has an exact total. For a longer
-// queue, the total is the number of pending runs. That can be too high, because it includes other workspaces' runs that
-// a limit keeps out of the queue, but excluding them would mean reading every run.
+// maxCountedRows is the longest queue whose rows are counted exactly when the list includes other workspaces. For a
+// longer queue, the total is the number of pending runs instead. That number can be too high, because it includes other
+// workspaces' runs that a limit keeps out of the queue, but excluding those would mean reading every run.
 const maxCountedRows = 500
 
 func listQueue(ctx context.Context, v *api.View, in *queueInput) (*api.PageResponse[model.QueueEntry], error) {
@@ -63,6 +64,7 @@ func listQueue(ctx context.Context, v *api.View, in *queueInput) (*api.PageRespo
 		},
 	}
 
+	// Where possible, take the total from the stored counts, so that the rows don't have to be counted.
 	if !in.Others {
 		total := 0
 		for w := range v.VisibleWorkspaces() {

@@ -11,7 +11,7 @@ import (
 )
 
 // A dry run asks the scheduler where a run would be placed right now, at what price, and whether a limit would deny it.
-// The run only exists in memory, and nothing is proposed.
+// The run only exists in memory, and nothing is written to the Raft log.
 
 // planPlacement returns where count copies of a run in workspace w would be placed right now.
 func planPlacement(v *api.View, run *model.Run, w *model.Workspace, count int) model.Placement {
@@ -28,7 +28,8 @@ func planPlacement(v *api.View, run *model.Run, w *model.Workspace, count int) m
 		}
 	}
 
-	// The check above only covers a single run that fits now. Concurrency limits can be checked without a place.
+	// The admission check above only happens for a single run that fits now. Concurrency limits don't depend on the
+	// node, so check them in the other cases too.
 	out := summarizePlacements(answers, count)
 	if out.Denied == "" {
 		denial := v.CheckAdmission(run, nil, v.Now())
@@ -108,7 +109,7 @@ func planInstance(v *api.View, cmd *state.CreateInstance, replaced string) (*mod
 	return inst, nil
 }
 
-// tryCreation returns the error that the state would give for creating an instance or gang, if any.
+// tryCreation returns the error that applying cmd to the cluster state would return, if any, without applying it.
 func tryCreation(v *api.View, cmd state.CreateInstance, replaced string) error {
 	cmd.ID = api.NewID()
 	cmd.Run = api.NewID()
@@ -147,12 +148,12 @@ func addPrice(v *api.View, run *model.Run, p *model.Placement) {
 	}
 }
 
-// summarizePlacements combines a dry run's placements for count runs into one. Only the last of them can be for a run
-// that doesn't fit.
+// summarizePlacements combines a dry run's placements for count runs into one. Every answer but the last must be for a
+// run that fits.
 func summarizePlacements(answers []model.Placement, count int) model.Placement {
 	out := answers[len(answers)-1]
 	if out.Price != nil && !out.Fits {
-		// Scale up the price of a single run at its expected place.
+		// The price is for a single run at its expected place, so multiply it by the number of runs.
 		out.Price = &model.RunPrice{Rate: out.Price.Rate * int64(count)}
 	}
 

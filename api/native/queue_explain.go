@@ -63,8 +63,8 @@ func addPlacement(ctx context.Context, v *api.View, why *model.Explanation, run 
 		why.Queue = v.Forecaster.QueueEntry(v.View, v.Now(), run, runNamer(v))
 	}
 
-	// Explain doesn't account for the other queued runs. So use the queue forecast's place and start time if there is
-	// one, and otherwise show no start time.
+	// v.Explain ignores the other queued runs, so its start time can't be trusted. If the queue forecast has a node for
+	// the run, use the forecast's place and start time. Otherwise, show no start time.
 	p := v.Explain(v.WithTime(v.Now()), run)
 	if q := why.Queue; q != nil && q.Node != "" && !p.Fits {
 		p.Expected = &model.ExpectedPlace{Place: model.Place{Node: q.Node, Devices: q.Devices}, StartsBy: q.StartsAt}
@@ -85,7 +85,7 @@ func runToExplain(v *api.View, inst *model.Instance) string {
 	return inst.Run
 }
 
-// describeGangNetwork describes the network between the ranks of a gang (a job whose containers start together). It
+// describeGangNetwork describes the network within a gang, which is a job whose containers (ranks) start together. It
 // returns nil if the run isn't part of a gang or isn't on a node.
 func describeGangNetwork(v *api.View, run *model.Run) *model.GangNetwork {
 	if len(run.Ranks) == 0 || !run.Phase.IsActive() {

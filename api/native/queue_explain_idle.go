@@ -14,7 +14,7 @@ import (
 // addIdleGPUs explains why a run with idle GPUs hasn't been stopped, both for the run being explained and for the runs
 // blocking it. It has to ask the nodes, since only they know how a run is being used.
 func addIdleGPUs(ctx context.Context, v *api.View, why *model.Explanation) {
-	// texts maps each run's ID to the field that gets its explanation.
+	// texts maps each run's ID to the field in why that will hold the run's explanation.
 	texts := map[string]*string{why.Run: &why.Idle}
 	if why.Queue != nil {
 		why.Queue.InTheWay = slices.Clone(why.Queue.InTheWay)
@@ -24,6 +24,7 @@ func addIdleGPUs(ctx context.Context, v *api.View, why *model.Explanation) {
 		}
 	}
 
+	// Keep only the running GPU runs that the caller can see, and collect the nodes to ask about them.
 	var nodes []string
 	for id := range texts {
 		run := v.Run(id)
@@ -37,6 +38,7 @@ func addIdleGPUs(ctx context.Context, v *api.View, why *model.Explanation) {
 		}
 	}
 
+	// describe is called for each usage sample that a node returns. It ignores samples of other nodes' runs.
 	describe := func(node string, sample model.RunSample) {
 		text := texts[sample.Run]
 		if text == nil {
@@ -85,7 +87,8 @@ func describeIdleStop(run *model.Run, idle *model.IdleSample) string {
 		return "won't be stopped while it has network activity, such as a shell or web app in use"
 	case idle.Use == model.UseOfWrites:
 		return "won't be stopped while it's writing files or log lines"
-	case run.IsIdleInBusyGang && run.Group == "": // despite its name, the flag is also set for runs outside a gang
+	case run.IsIdleInBusyGang && run.Group == "":
+		// The run isn't in a gang (a job with several containers, or ranks), but the flag also covers this case.
 		return "won't be stopped while jobs that it submitted are queued or running"
 	case run.IsIdleInBusyGang:
 		return "won't be stopped while another rank in its gang, or a job that it submitted, is active"

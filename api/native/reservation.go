@@ -110,8 +110,8 @@ func presentReservation(v *api.View, r *model.Reservation) *model.Reservation {
 	return &out
 }
 
-// warnAboutReservations adds a warning for each reservation whose holder would get too few GPUs, and a note for each
-// other active reservation.
+// warnAboutReservations adds a warning for each reservation whose holder won't be able to use all of the reserved GPUs.
+// It adds an informational entry for each of the remaining active reservations.
 func warnAboutReservations(v *api.View, s *model.Overview) {
 	for r := range state.Reservations(v.View) {
 		about := model.StatusWarning{
@@ -219,8 +219,8 @@ func newCreateReservation(v *api.View, in *createReservationInput) (*state.Creat
 	return cmd, nil
 }
 
-// findHolderWorkspace returns the workspace that ref names. If ref is empty, it returns the user's only workspace, or
-// else the default one.
+// findHolderWorkspace returns the workspace that a new reservation belongs to, which is the one that ref names. If ref
+// is empty, it returns the user's only workspace, or else the default one.
 func findHolderWorkspace(v *api.View, ref, user string) (*model.Workspace, error) {
 	if ref != "" || user == "" {
 		return v.FindWorkspace(ref)
@@ -234,6 +234,7 @@ func findHolderWorkspace(v *api.View, ref, user string) (*model.Workspace, error
 		}
 	}
 
+	// If there's a choice, ignore the workspaces that the user was added to without being asked.
 	if len(own) > 1 {
 		own = slices.DeleteFunc(own, func(m *model.Member) bool { return m.IsUnsolicited })
 	}

@@ -56,6 +56,7 @@ func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*api.PageRespo
 		node = n.ID
 	}
 
+	// matchesCount applies the phase and kind filters, both to single runs and to the stored counts used for the total.
 	matchesCount := func(c *model.StatusCount) bool {
 		return matchesFilter(in.Phase, c.Status) && matchesFilter(in.Kind, string(c.Kind))
 	}
@@ -94,13 +95,14 @@ func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*api.PageRespo
 	return list.Page(v, &in.Paging)
 }
 
-// matchesInstance reports whether a run passes a filter by instance, gang or array ID.
+// matchesInstance reports whether a run passes a filter by instance ID. The filter can also be the ID of the
+// multi-container job (Group) or the job array that the run's instance belongs to.
 func matchesInstance(filter string, run *model.Run) bool {
 	return matchesFilter(filter, run.Instance) || run.Group == filter || run.Array == filter
 }
 
-// findIndexedRuns returns all runs of a volume or an instance without reading any others. ok is false if that isn't
-// possible.
+// findIndexedRuns returns all runs of a volume or an instance without reading any other runs. If ok is false, the
+// result may be incomplete, and the caller must scan the workspaces instead.
 func findIndexedRuns(v *api.View, volumeID, instance string) (runs []*model.Run, ok bool) {
 	if volumeID != "" {
 		if volume := v.Volume(volumeID); volume != nil {
@@ -109,7 +111,8 @@ func findIndexedRuns(v *api.View, volumeID, instance string) (runs []*model.Run,
 		return runs, true
 	}
 
-	// InstanceRuns stops at the first deleted run, even though older ones may still exist.
+	// InstanceRuns follows each run back to the one it replaced. It stops at the first deleted run, even though older
+	// runs may still exist.
 	runs = slices.Collect(v.InstanceRuns(instance))
 	replacesDeleted := func(run *model.Run) bool { return run.Replaces != "" && v.Run(run.Replaces) == nil }
 	return runs, len(runs) > 0 && !slices.ContainsFunc(runs, replacesDeleted)

@@ -97,8 +97,8 @@ func getLogs(ctx context.Context, v *api.View, inst *model.Instance, in *logsInp
 	return StreamLogs(ctx, v, &in.RawConnection, run, spec, api.TextType, hideSecrets)
 }
 
-// newLogFilter returns a filter that hides a run's secrets from readers other than its owner. It returns nil if the
-// caller can see the unfiltered log.
+// newLogFilter returns a function that wraps a writer, and redacts a run's secrets from everything written through it.
+// It returns nil if the caller can see the unfiltered log.
 func newLogFilter(v *api.View, inst *model.Instance, run *model.Run) (func(io.Writer) io.WriteCloser, error) {
 	if v.CheckOwner(inst) == nil {
 		return nil, nil
@@ -109,7 +109,8 @@ func newLogFilter(v *api.View, inst *model.Instance, run *model.Run) (func(io.Wr
 		return nil, err
 	}
 
-	// Collect the run's tokens, the secrets in its environment, and its stored secrets.
+	// Collect the values to redact: the run's API tokens, the secrets in its environment, and its stored secrets, which
+	// must be decrypted first.
 	secrets := map[string]model.Secret{}
 	if run.Spec.API != "" {
 		for i, token := range model.AllRunTokens(v.Service.Cluster, run.ID) {
@@ -133,8 +134,8 @@ func newLogFilter(v *api.View, inst *model.Instance, run *model.Run) (func(io.Wr
 	return func(w io.Writer) io.WriteCloser { return redact.NewWriter(w, secrets) }, nil
 }
 
-// FindRunWithLogs returns an instance's latest run. It fails if the run has no log, or if View.CheckOwner rejects the
-// caller.
+// FindRunWithLogs returns an instance's latest run. For a job with several containers, it uses the first one. It fails
+// if the run has no log, or if the caller neither owns the instance nor manages its workspace.
 func FindRunWithLogs(v *api.View, inst *model.Instance) (*model.Run, error) {
 	if err := v.CheckOwner(inst); err != nil {
 		return nil, err
@@ -175,7 +176,8 @@ func findRunWithLogs(v *api.View, inst *model.Instance, in *logsInput) (run *mod
 	return run, CheckOutputRetained(run)
 }
 
-// StreamLogs responds to a request with a run's log. If format isn't nil, the log is written through it.
+// StreamLogs responds to a request with a run's log. If format isn't nil, it wraps the response's writer, so that it
+// can filter or reformat the log.
 func StreamLogs(ctx context.Context, v *api.View, conn *api.RawConnection, run *model.Run, spec model.LogSpec,
 	contentType string, format func(io.Writer) io.WriteCloser) (*huma.StreamResponse, error) {
 	write, err := findLog(v, run, spec)

@@ -35,12 +35,13 @@ func getRunResults(ctx context.Context, v *api.View, in *runResultsInput) (*huma
 	return v.StreamOutput(ctx, &in.RawConnection, api.BinaryType, found.volume, send)
 }
 
-// results is a volume's $BERTH_RESULTS directory.
+// results describes how to download a volume's $BERTH_RESULTS directory, where a job writes its output files.
 type results struct {
-	volume string // the volume's ID
-	write  outputWriter
+	volume string       // the volume's ID
+	write  outputWriter // writes the directory as a tar archive
 
-	// outdated is true if write sends an outdated backup and then fails.
+	// outdated is true if only an outdated backup is available. In that case, write sends the backup and then returns
+	// an error.
 	outdated bool
 }
 
@@ -51,8 +52,9 @@ var (
 	errNoVolume = model.Errorf(model.CodeNotFound, "no results: the run has no volume, or its volume was deleted")
 )
 
-// findResults locates the $BERTH_RESULTS directory on a run's volume, which all of its attempts share. Permissions are
-// checked against the volume rather than the instance, which may have been deleted.
+// findResults locates the $BERTH_RESULTS directory on a run's volume, which is shared by all attempts that used the
+// volume. id is the run's ID, or the volume's if the run is gone. Permissions are checked against the volume rather
+// than the instance, which may have been deleted.
 func findResults(v *api.View, id string) (*results, error) {
 	run, err := v.FindRun(id)
 	if err != nil {
@@ -62,7 +64,8 @@ func findResults(v *api.View, id string) (*results, error) {
 			return nil, err
 		}
 
-		// A volume that was rediscovered after a cluster restore can have results but no job.
+		// Only a job's volume has results. The exception is a volume that was rediscovered after a cluster restore,
+		// which can have a backup of its results but no job.
 		if !state.IsVolumeOfJob(v.View, volume) && v.SavedResults(volume) == nil {
 			return nil, err
 		}
@@ -116,11 +119,11 @@ func withoutSecrets(v *api.View, volume *model.Volume, write outputWriter) outpu
 func chooseResults(v *api.View, volume *model.Volume, last *model.Run) (*results, error) {
 	files, nodeErr := findResultsOnNode(v, volume, last)
 	if nodeErr == nil && files.disk != nil && volume.Owner != v.Caller.User {
-		files.disk.Reader = v.Caller.User
+		files.disk.Reader = v.Caller.User // count the download toward the caller's limits instead of the owner's
 	}
 	fromNode := func(ctx context.Context, w io.Writer) error { return files.writeArchive(ctx, "", w) }
 
-	// An outdated backup is only better than nothing if the volume is unavailable.
+	// Use only the node if there's no backup, or if the backup is outdated and the volume is still available.
 	saved := v.SavedResults(volume)
 	node := v.Node(volume.Node)
 	unavailable := node == nil || !node.Reachable || volume.IsLost()
@@ -131,6 +134,7 @@ func chooseResults(v *api.View, volume *model.Volume, last *model.Run) (*results
 		return &results{volume: volume.ID, write: fromNode}, nil
 	}
 
+	// Otherwise, try the node first if possible, and fall back to the backup.
 	write := savedResults(v, saved)
 	if nodeErr == nil {
 		write = withFallback(v, node, fromNode, write)
@@ -138,11 +142,13 @@ func chooseResults(v *api.View, volume *model.Volume, last *model.Run) (*results
 	return &results{volume: volume.ID, write: write, outdated: saved.IsOutdated}, nil
 }
 
-// findResultsOnNode locates a volume's files on its node, either on the volume itself or in last's running container.
+// findResultsOnNode locates a volume's files on its node. They're read through the container if last, the volume's most
+// recent run, is still running, and otherwise from the volume itself.
 func findResultsOnNode(v *api.View, volume *model.Volume, last *model.Run) (*instanceFiles, error) {
 	if !last.Phase.IsActive() || volume.Incoming != nil {
 		return findStoredFiles(v, volume, last)
 	}
+	// The run has claimed the volume, but its container hasn't started yet.
 	if last.Phase.CanBecome(model.PhaseRunning) {
 		return nil, model.Errorf(model.CodeConflict,
 			"the results volume is in use by attempt %d, which is %s", last.Attempt, last.Phase).

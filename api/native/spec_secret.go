@@ -8,6 +8,9 @@ import (
 	"berth/state"
 )
 
+// A secret is a named value that berth passes to containers. A shared secret belongs to the whole workspace and has an
+// empty Owner. Any other secret belongs to a single user.
+
 type setSecretInput struct {
 	api.WorkspaceTarget
 	Name string `path:"name"`

@@ -38,9 +38,9 @@ func registerTemplates(r *api.Router) {
 		"Delete a template. Instances created from it aren't affected", deleteTemplate, api.Conditional)
 }
 
-// createTemplate creates a template. So that clients can retry, it accepts an existing name if the template is
-// identical.
+// createTemplate creates a template. If an identical template already exists, it succeeds, so that clients can retry.
 func createTemplate(ctx context.Context, v *api.View, in *createTemplateInput) (*model.Template, error) {
+	// replay is non-nil if an earlier request had the same Idempotency-Key.
 	replay, err := v.ReplayedResult(ctx)
 	if err != nil {
 		return nil, err
@@ -94,7 +94,7 @@ func writeTemplate(ctx context.Context, v *api.View, t *model.Template) (*model.
 		return nil, err
 	}
 
-	// If this request is a replay, the template may have been deleted since.
+	// If this request is a retry of an earlier one, the template may have been deleted in between.
 	return cmp.Or(v.Template(t.Name), t), nil
 }
 

@@ -61,7 +61,8 @@ func visibleUsers(v *api.View) []*model.User {
 		return all[name]
 	}
 
-	scopedByURL := v.Chosen != "" // to a single workspace
+	// Cluster admins see every user, unless the URL limits the request to a single workspace.
+	scopedByURL := v.Chosen != ""
 	if v.Caller.Role == model.RoleClusterAdmin && !scopedByURL {
 		for name := range v.UserNames() {
 			findOrAdd(name)

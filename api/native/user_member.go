@@ -74,6 +74,7 @@ func addMember(ctx context.Context, v *api.View, w *model.Workspace, in *addMemb
 	return ChangeMember(ctx, v, w, cmd.User, cmd)
 }
 
+// changeMember handles a PATCH request, which can only change a member's role.
 func changeMember(ctx context.Context, v *api.View, w *model.Workspace, in *changeMemberInput) (*model.Member, error) {
 	if m := v.Member(w.ID, in.User); m != nil {
 		const advice = "add, remove, block or unblock the member instead"

@@ -14,6 +14,9 @@ import (
 	"berth/state"
 )
 
+// A volume holds an instance's files, and is named after the instance. It's detached once no instance uses it, for
+// example because the instance was deleted. Names can be reused, so several volumes can have the same name.
+
 type listVolumesInput struct {
 	api.Scope
 	api.Paging
@@ -89,11 +92,11 @@ func listVolumes(_ context.Context, v *api.View, in *listVolumesInput) (*api.Pag
 		if in.Detached && !volume.Detached {
 			return false
 		}
-		// The volumes of an array's tasks are only listed when the request names a task.
+		// Without a filter by instance, list every volume except those of an array's tasks.
 		if in.Instance == "" && volume.Array == "" {
 			return true
 		}
-		isTemporary := volume.ShowsBackup != "" // it only exists to browse a backup
+		isTemporary := volume.ShowsBackup != "" // the volume only exists to browse a backup
 		return in.Instance == volume.Instance && !isTemporary
 	}
 
@@ -146,7 +149,8 @@ func moveVolume(ctx context.Context, v *api.View, in *moveVolumeInput) (*model.V
 		return nil, err
 	}
 
-	// Clients take a response without a move in progress to mean success, so report a move that has already failed.
+	// If the move has already failed, return an error. Clients would otherwise see no move in progress, and assume that
+	// it succeeded.
 	if after := v.Volume(volume.ID); after != nil && after.Incoming == nil {
 		if failure := after.MoveFailure; failure != nil && failure != volume.MoveFailure {
 			return nil, model.Errorf(model.CodeConflict,
@@ -245,7 +249,7 @@ func findVolume(v *api.View, ref, workspaceRef string, prefersDetached bool) (*m
 		}
 	}
 
-	// A deleted volume that's only kept for its backups counts only if nothing else has the name.
+	// A deleted volume lingers while its backups are kept. Consider it only if no other volume has the name.
 	undeleted := slices.DeleteFunc(slices.Clone(detached), (*model.Volume).KeepsBackups)
 	if attached != nil || len(undeleted) > 0 {
 		detached = undeleted
@@ -316,9 +320,9 @@ func volumesOfOneOwner(v *api.View, w *model.Workspace, ref string) ([]*model.Vo
 		Advise("For someone else's volume, include the owner, e.g. %s", model.OwnedRef(all[0].Owner, name))
 }
 
-// volumesOfOneScope narrows one owner's volumes with the same name down to a single scope, which is the repository that
-// their job was submitted from. It follows the rules of state.Lookup, but also works for deleted jobs. If ref is an
-// instance ID, there's nothing to narrow.
+// volumesOfOneScope narrows volumes, which have the same owner and name, down to a single scope. A scope is the
+// repository that a job was submitted from. The choice follows the rules of state.Lookup, but also works for deleted
+// jobs. If ref is an instance ID, there's nothing to narrow.
 func volumesOfOneScope(v *api.View, ref string, all []*model.Volume) ([]*model.Volume, error) {
 	if len(all) == 0 || all[0].Instance == model.CanonicalID(ref) {
 		return all, nil
@@ -337,7 +341,7 @@ func volumesOfOneScope(v *api.View, ref string, all []*model.Volume) ([]*model.V
 		return inScope(inst.JobScope()), nil
 	case v.NameScope != "" && len(inScope(v.NameScope)) > 0: // the caller's repository had such a job
 		return inScope(v.NameScope), nil
-	case v.NameScope != "" && first.Owner == v.Caller.User: // fall back to volumes from no repository
+	case v.NameScope != "" && first.Owner == v.Caller.User: // fall back to volumes that belong to no repository
 		return inScope(""), nil
 	case refusal != nil:
 		return nil, refusal
@@ -367,7 +371,7 @@ func findVolumeToAttach(v *api.View, w *model.Workspace, ref string) (id string,
 		return "", nil
 	}
 
-	// Call findVolume first even though a backup takes precedence, because it refreshes a stale view.
+	// A backup takes precedence over a volume. Still, call findVolume first, because it refreshes a stale view.
 	volume, err := findVolume(v, ref, w.ID, true /* prefersDetached */)
 	if backup := visibleBackup(v, ref); backup != nil {
 		return backup.ID, nil

@@ -40,7 +40,8 @@ func presentVolume(v *api.View, volume *model.Volume) *model.Volume {
 }
 
 // askReceivedMiB asks the receiving node how much of a move has arrived. It returns 0 if the node doesn't respond in
-// time.
+// time. One API request can wait at most maxPullTime for all such progress reports, and v.PullTime tracks how much of
+// that time is used up.
 func askReceivedMiB(v *api.View, move *model.Move) int64 {
 	agent, err := v.Service.Cluster.Node(move.Node)
 	if err != nil || v.PullTime >= maxPullTime {
@@ -108,8 +109,8 @@ func describeNodeVolumes(v *api.View, n *model.Node) (all []model.NodeVolume) {
 	return all
 }
 
-// mayShrinkSoon reports whether a volume only counts at its full size because its node hasn't measured it yet. That
-// happens shortly after its run finishes.
+// mayShrinkSoon reports whether a volume is counted at its full size only because its node hasn't measured the actual
+// usage yet. The node does that shortly after the volume's run finishes.
 func mayShrinkSoon(v *api.View, volume *model.Volume) bool {
 	if measured := volume.IdleMiB != 0; measured {
 		return false
@@ -127,8 +128,8 @@ func countBackups(v *api.View, s *model.Overview) {
 	}
 }
 
-// warnAboutBackups adds a single warning for all of a workspace's late backups that concern the caller. A zero
-// workspace selects the backups of cluster-wide images.
+// warnAboutBackups adds a single warning for all of a workspace's late backups that concern the caller. If w has an
+// empty ID, the warning is about the backups of cluster-wide images instead.
 func warnAboutBackups(v *api.View, s *model.Overview, w *model.Workspace, allLate []*state.Risk) {
 	names := map[string]bool{}
 	var example string
@@ -159,7 +160,7 @@ func warnAboutBackups(v *api.View, s *model.Overview, w *model.Workspace, allLat
 	}
 
 	count := words.Count(len(names), "overdue backup")
-	if len(allLate) == state.MaxLateBackups {
+	if len(allLate) == state.MaxLateBackups { // the list may have been cut off
 		count = "at least " + count
 	}
 

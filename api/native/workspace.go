@@ -53,8 +53,8 @@ func createWorkspace(ctx context.Context, v *api.View, in *createWorkspaceInput)
 		Retention:   req.Retention,
 	}
 
-	// These settings are applied as an update within the same command. Ceilings are the highest limits that the
-	// workspace's owners can set.
+	// CreateWorkspace has no fields for these settings, so it carries an update that's applied along with it. Ceilings
+	// are the highest limits that the workspace's owners can set.
 	setsLimits := req.WorkspaceLimitsChange != model.WorkspaceLimitsChange{}
 	if setsLimits || req.KillSwitch != nil || req.IsDefault != nil {
 		create.With = &state.UpdateWorkspace{
@@ -123,7 +123,8 @@ func archiveWorkspace(
 
 // ChangeWorkspace proposes a command that creates or changes a workspace, and returns the workspace with its spending.
 func ChangeWorkspace(ctx context.Context, v *api.View, cmd state.Command) (*model.Workspace, error) {
-	// v.Chosen is set if the URL starts with /w/WORKSPACE. Such a request couldn't see the new workspace.
+	// v.Chosen is set if the URL starts with /w/WORKSPACE. Such a request can only see that workspace, so it wouldn't
+	// see a new one.
 	if _, ok := cmd.(*state.CreateWorkspace); ok && v.Chosen != "" {
 		return nil, model.Errorf(model.CodeDenied,
 			"can't create a workspace through a URL scoped to workspace %s", v.Workspace(v.Chosen).Slug).
@@ -181,8 +182,8 @@ func findWorkspaces(v *api.View, ref string) ([]*model.Workspace, error) {
 // rowKey returns the sort key for a row in a list that spans several workspaces.
 func rowKey(workspaceID, id string) string { return workspaceID + " " + id }
 
-// rowsFrom returns the rows in the given workspaces, starting at the one whose rowKey is key. The rows function returns
-// a single workspace's rows, starting at the ID from.
+// rowsFrom returns the rows in the given workspaces, starting at the row whose rowKey is key. It calls rows for each
+// workspace, passing the ID of the first row to return.
 func rowsFrom[T any](
 	workspaces []*model.Workspace, key string, rows func(workspaceID, from string) iter.Seq[*T],
 ) iter.Seq[*T] {

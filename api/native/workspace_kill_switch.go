@@ -10,6 +10,8 @@ import (
 	"berth/state"
 )
 
+// A kill switch stops all runs and blocks new ones while it's on. Each workspace has one, and so does the cluster.
+
 type killSwitchInput struct {
 	api.WorkspaceTarget
 	Body model.SetKillSwitchRequest
@@ -79,7 +81,7 @@ func applyKillSwitch(
 	}
 
 	if w != nil {
-		w = cmp.Or(v.Workspace(w.ID), w)
+		w = cmp.Or(v.Workspace(w.ID), w) // reload it to get the switch's new state
 	}
 
 	k := newKillSwitch(v, w)
@@ -113,6 +115,7 @@ func addOfflineRuns(v *api.View, k *model.KillSwitch) {
 	}
 }
 
+// newKillSwitch returns a workspace's kill switch with empty lists of runs. A nil w means the cluster's kill switch.
 func newKillSwitch(v *api.View, w *model.Workspace) *model.KillSwitch {
 	k := &model.KillSwitch{
 		Active:      v.Cluster().KillSwitch,

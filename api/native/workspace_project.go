@@ -56,7 +56,7 @@ func registerProjects(r *api.Router) {
 // FindProject finds a project in a workspace by ID or title. Titles don't have to be unique, so it fails with
 // CodeConflict if several projects match.
 func FindProject(v *api.View, w *model.Workspace, ref string) (*model.Project, error) {
-	var named []*model.Project
+	var named []*model.Project // the projects whose title is ref, set by the lookup below
 	p, err := api.Find(v, func() *model.Project {
 		if p := v.Project(ref); p != nil && p.Workspace == w.ID {
 			return p
