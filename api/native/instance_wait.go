@@ -130,7 +130,7 @@ func waitForNode(ctx context.Context, v *api.View, in *waitNodeInput) (*model.No
 	}
 	defer cancel()
 
-	var first *model.Node // the node at the start of the request
+	var initial *model.Node // the node at the start of the request
 	for {
 		n, err := v.FindNode(in.ID)
 		if err != nil {
@@ -138,10 +138,10 @@ func waitForNode(ctx context.Context, v *api.View, in *waitNodeInput) (*model.No
 		}
 
 		current := presentNode(v, n)
-		if first == nil {
-			first = current
+		if initial == nil {
+			initial = current
 		}
-		if len(current.Runs) == 0 || !reflect.DeepEqual(current.Runs, first.Runs) {
+		if len(current.Runs) == 0 || !reflect.DeepEqual(current.Runs, initial.Runs) {
 			return current, nil
 		}
 		if !current.Draining {

@@ -12,37 +12,37 @@ import (
 
 // instanceWarnings returns the warnings for an instance and its run, most urgent first.
 func instanceWarnings(v *api.View, inst *model.Instance) []model.Warning {
-	var all []model.Warning
+	var warnings []model.Warning
 	if inst.Warning != nil {
-		all = append(all, *inst.Warning)
-		all[0].Fix.Command = inst.Warning.Command
+		warnings = append(warnings, *inst.Warning)
+		warnings[0].Fix.Command = inst.Warning.Command
 	}
 
 	if run := v.Run(inst.Run); run != nil {
-		all = append(all, runWarnings(v, run)...)
+		warnings = append(warnings, runWarnings(v, run)...)
 	}
 
 	// Don't suggest fixes to a caller who can't apply them.
-	if len(all) > 0 && v.CheckOwner(inst) != nil {
-		for i := range all {
-			all[i].Fix = model.Fix{}
+	if len(warnings) > 0 && v.CheckOwner(inst) != nil {
+		for i := range warnings {
+			warnings[i].Fix = model.Fix{}
 		}
 	}
 
-	slices.SortStableFunc(all, func(x, y model.Warning) int { return x.EndsAt.Compare(y.EndsAt) })
-	return all
+	slices.SortStableFunc(warnings, func(x, y model.Warning) int { return x.EndsAt.Compare(y.EndsAt) })
+	return warnings
 }
 
 // runWarnings returns a run's warnings with their fixes, including a warning if a budget will run out soon.
 func runWarnings(v *api.View, run *model.Run) []model.Warning {
 	// Leave out the stored budget warning, because a fresh forecast replaces it below.
-	all := slices.Clone(run.Warnings.Without(model.ReasonAnyBudget))
-	for i := range all {
+	warnings := slices.Clone(run.Warnings.Without(model.ReasonAnyBudget))
+	for i := range warnings {
 		if v.Instance(run.Instance) == nil {
 			break // the fix commands act on an instance, so a run without one has no fixes
 		}
 
-		w := &all[i]
+		w := &warnings[i]
 		switch w.Reason {
 		case model.ReasonIdle:
 			w.Fix.Command = v.KeepCommand(run, w.EndsAt)
@@ -55,13 +55,13 @@ func runWarnings(v *api.View, run *model.Run) []model.Warning {
 	// expected to last much longer.
 	w := budgetWarning(v, run)
 	if w == nil {
-		return all
+		return warnings
 	}
 	alreadyWarned := run.Warnings.Of(model.ReasonAnyBudget) != nil
 	if alreadyWarned || w.EndsAt.Sub(v.Now()) <= model.BudgetWarningTime {
-		all = append(all, *w)
+		warnings = append(warnings, *w)
 	}
-	return all
+	return warnings
 }
 
 // budgetWarning returns a warning that a run will be stopped when a budget runs out. It returns nil if the budgets are

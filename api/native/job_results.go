@@ -76,17 +76,17 @@ func streamJobResults(
 
 // findResultsOfParts returns the contents of jobs.csv for an array or gang, the results of its tasks or ranks, and the
 // metrics reports that went into the table.
-func findResultsOfParts(ctx context.Context, v *api.View, array *model.Instance) (
+func findResultsOfParts(ctx context.Context, v *api.View, parent *model.Instance) (
 	table []byte, copies []resultCopy, reports []*jobmetrics.Report, err error,
 ) {
 	var layout *model.ArrayLayout // nil for a gang
-	if array.JobArray != nil {
-		layout = array.JobArray.Layout()
+	if parent.JobArray != nil {
+		layout = parent.JobArray.Layout()
 	}
-	containersPerTask := max(1, array.Size) // each task can be a gang
+	containersPerTask := max(1, parent.Size) // each task can be a gang
 
 	var jobs []model.Instance
-	for _, part := range state.ContainersOf(v, array) {
+	for _, part := range state.ContainersOf(v, parent) {
 		shown := *part
 		if layout != nil {
 			task := len(jobs) / containersPerTask
@@ -100,7 +100,7 @@ func findResultsOfParts(ctx context.Context, v *api.View, array *model.Instance)
 		}
 	}
 
-	fetchMetrics(ctx, v, reports, "")
+	fetchMetrics(ctx, v, reports, "" /* curve */)
 	var filled []jobmetrics.Report
 	for _, report := range reports {
 		filled = append(filled, *report)
@@ -110,15 +110,15 @@ func findResultsOfParts(ctx context.Context, v *api.View, array *model.Instance)
 	if err := csv.NewWriter(&text).WriteAll(model.TaskTable(jobs, filled)); err != nil {
 		return nil, nil, nil, err
 	}
-	return text.Bytes(), copiesOfParts(v, array, jobs, reports), reports, nil
+	return text.Bytes(), copiesOfParts(v, parent, jobs, reports), reports, nil
 }
 
 // copiesOfParts returns the results on all volumes of jobs, which are parent's tasks or ranks. reports must be in the
 // same order as jobs, but some jobs may have no report.
 func copiesOfParts(
-	v *api.View, array *model.Instance, jobs []model.Instance, reports []*jobmetrics.Report,
+	v *api.View, parent *model.Instance, jobs []model.Instance, reports []*jobmetrics.Report,
 ) (copies []resultCopy) {
-	disks := volumesByInstance(v, array)
+	volumes := volumesByInstance(v, parent)
 	for i := range jobs {
 		job := &jobs[i]
 
@@ -129,15 +129,15 @@ func copiesOfParts(
 			run = v.Run(reports[0].Run)
 			hasFiles = !reports[0].IsEmpty()
 			reports = reports[1:]
-		} else if own := disks[job.ID]; len(own) > 0 {
-			// After a transfer, the runs are gone and only the volumes are left.
-			// A volume has the ID of one of its runs, so a stand-in run with that ID leads findResults to it.
+		} else if own := volumes[job.ID]; len(own) > 0 {
+			// After a job is transferred to another user, its runs are gone and only its volumes are left. findResults
+			// accepts a volume's ID in place of a run's, so make up a run with that ID.
 			id := cmp.Or(job.Volume, own[len(own)-1].ID)
 			run = &model.Run{ID: id, Volume: id}
 			hasFiles = true
 		}
 
-		copies = append(copies, copiesOfOtherVolumes(v, job, job.PartNumber(), disks[job.ID], run.Volume)...)
+		copies = append(copies, copiesOfOtherVolumes(v, job, job.PartNumber(), volumes[job.ID], run.Volume)...)
 
 		// An empty report doesn't prove that the volume is empty. The node deletes a finished run's report along with
 		// its log, and has no report for a later attempt until that attempt starts.
@@ -161,8 +161,8 @@ func findResultsOfJob(v *api.View, job *model.Instance) (runID string, others []
 		latestVolume = v.Run(report.Run).Volume
 	}
 
-	disks := volumesByInstance(v, job)[job.ID]
-	return runID, copiesOfOtherVolumes(v, job, "", disks, latestVolume)
+	volumes := volumesByInstance(v, job)[job.ID]
+	return runID, copiesOfOtherVolumes(v, job, "" /* dir */, volumes, latestVolume)
 }
 
 // getSingleJobResults responds with the results of a job without tasks or ranks.
@@ -209,33 +209,33 @@ func newResultCopy(v *api.View, title, folder, run string) resultCopy {
 
 // volumesByInstance returns the volumes of a job and its tasks that may hold files, keyed by instance ID.
 func volumesByInstance(v *api.View, job *model.Instance) map[string][]*model.Volume {
-	disks := map[string][]*model.Volume{}
+	volumes := map[string][]*model.Volume{}
 	for _, volume := range v.VolumesOf(job.Workspace, job.ID) {
 		isTemporary := volume.ShowsBackup != "" // the volume only exists to browse a backup
 		if volume.MayHaveData() && !volume.Purging && !isTemporary && volume.Owner == job.Owner {
-			disks[volume.Instance] = append(disks[volume.Instance], volume)
+			volumes[volume.Instance] = append(volumes[volume.Instance], volume)
 		}
 	}
-	return disks
+	return volumes
 }
 
 // copiesOfOtherVolumes returns the results on all of a job's volumes except the one whose ID is latestID. Each volume's
 // results go in their own directory under dir.
 func copiesOfOtherVolumes(
-	v *api.View, job *model.Instance, dir string, disks []*model.Volume, latest string,
+	v *api.View, job *model.Instance, dir string, volumes []*model.Volume, latestID string,
 ) (copies []resultCopy) {
-	for _, disk := range disks {
-		if disk.ID == latest {
+	for _, volume := range volumes {
+		if volume.ID == latestID {
 			continue
 		}
 
-		folder := model.ResultsDirName(disk.ID, 0)
-		if last := lastRunOn(v, disk); last != nil && last.Instance == job.ID {
-			folder = model.ResultsDirName(disk.ID, last.Attempt)
+		subdir := model.ResultsDirName(volume.ID, 0)
+		if last := lastRunOn(v, volume); last != nil && last.Instance == job.ID {
+			subdir = model.ResultsDirName(volume.ID, last.Attempt)
 		}
 
-		c := newResultCopy(v, job.Name+", "+folder, path.Join(dir, folder), disk.ID)
-		c.expendable = state.IsOutOfReach(v, disk) && v.SavedResults(disk) == nil
+		c := newResultCopy(v, job.Name+", "+subdir, path.Join(dir, subdir), volume.ID)
+		c.expendable = state.IsOutOfReach(v, volume) && v.SavedResults(volume) == nil
 		copies = append(copies, c)
 	}
 	return copies

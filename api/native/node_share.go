@@ -55,7 +55,8 @@ func sharesOn(v *api.View, nodes []*model.Node) (shares []*model.ShareOnNode) {
 	for _, n := range nodes {
 		for _, s := range n.Shares {
 			if !v.IsClusterAdmin() {
-				if len(s.Workspaces) > 0 && !slices.ContainsFunc(workspaces, s.Allows) {
+				restricted := len(s.Workspaces) > 0 // otherwise, every workspace can use the share
+				if restricted && !slices.ContainsFunc(workspaces, s.Allows) {
 					continue
 				}
 				s.Path = ""

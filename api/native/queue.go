@@ -71,8 +71,8 @@ func listQueue(ctx context.Context, v *api.View, in *queueInput) (*api.PageRespo
 			total += v.CountPendingRunsIn(w.ID)
 		}
 		list.Total = &total
-	} else if all := v.CountPendingRuns(); all > maxCountedRows {
-		list.Total = &all
+	} else if pending := v.CountPendingRuns(); pending > maxCountedRows {
+		list.Total = &pending
 	}
 
 	page, err := list.Page(v, &in.Paging)

@@ -92,16 +92,17 @@ func planInstance(v *api.View, cmd *state.CreateInstance, replaced string) (*mod
 	placement := planPlacement(v, run, w, max(1, inst.Size))
 	inst.Plan = &model.InstancePlan{Spec: inst.Spec, Placement: placement}
 
-	// Matching cached setups needs the secrets, which the returned instance doesn't carry.
-	sealed := *inst
-	sealed.Secrets = cmd.Secrets
-	inst.Plan.CachedSetups = images.CachedSetups(v, &sealed)
+	// Look for images cached by earlier setup jobs. The match depends on the secrets, which the response must not
+	// include, so use a copy.
+	withSecrets := *inst
+	withSecrets.Secrets = cmd.Secrets
+	inst.Plan.CachedSetups = images.CachedSetups(v, &withSecrets)
 
-	wait, err := state.BindDependencies(v.View, inst, cmd.After)
+	waitMessage, err := state.BindDependencies(v.View, inst, cmd.After)
 	if err != nil {
 		return nil, err
 	}
-	inst.Plan.Placement.Denied = cmp.Or(wait, inst.Plan.Placement.Denied)
+	inst.Plan.Placement.Denied = cmp.Or(waitMessage, inst.Plan.Placement.Denied)
 
 	if old := v.Instance(replaced); old != nil && v.CheckOwner(old) == nil {
 		inst.Plan.Changes = old.WithTimeLimits(w).ChangesTo(inst)
@@ -170,9 +171,9 @@ func summarizePlacements(answers []model.Placement, count int) model.Placement {
 }
 
 // sumPrices returns the combined rate of all placements, without a forecast, or nil if they're free.
-func sumPrices(all []model.Placement) *model.RunPrice {
+func sumPrices(placements []model.Placement) *model.RunPrice {
 	sum := &model.RunPrice{}
-	for _, p := range all {
+	for _, p := range placements {
 		if p.Price != nil {
 			sum.Rate += p.Price.Rate
 		}

@@ -264,9 +264,9 @@ func tryReservation(v *api.View, cmd state.Command, id string) (*model.Reservati
 	if err != nil {
 		return nil, err
 	}
-	later := *v
-	later.View = after
-	return presentReservation(&later, state.FindReservation(after, id)), nil
+	viewAfter := *v
+	viewAfter.View = after
+	return presentReservation(&viewAfter, state.FindReservation(after, id)), nil
 }
 
 func updateReservation(

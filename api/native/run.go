@@ -70,12 +70,12 @@ func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*api.PageRespo
 	}
 
 	// Avoid scanning whole workspaces if the request is about a single volume or instance.
-	if few, ok := findIndexedRuns(v, in.Volume, instance); ok {
-		few = slices.DeleteFunc(few, func(run *model.Run) bool {
+	if indexed, ok := findIndexedRuns(v, in.Volume, instance); ok {
+		indexed = slices.DeleteFunc(indexed, func(run *model.Run) bool {
 			return !matches(run) || !slices.Contains(workspaces, v.Workspace(run.Workspace))
 		})
-		slices.SortFunc(few, func(a, b *model.Run) int { return cmp.Compare(a.ID, b.ID) })
-		return paginateRuns(v, "runs of "+in.Volume+instance, &in.Paging, slices.Values(few))
+		slices.SortFunc(indexed, func(a, b *model.Run) int { return cmp.Compare(a.ID, b.ID) })
+		return paginateRuns(v, "runs of "+in.Volume+instance, &in.Paging, slices.Values(indexed))
 	}
 
 	list := api.LongList[model.Run]{
@@ -89,7 +89,8 @@ func listRuns(_ context.Context, v *api.View, in *listRunsInput) (*api.PageRespo
 
 	// The state only keeps counts by phase and kind, so the total is unknown with any other filter. It's also unknown
 	// for a caller inside a container, who can't see every run.
-	if instance == "" && node == "" && !in.Latest && v.Caller.Run == "" {
+	insideContainer := v.Caller.Run != ""
+	if instance == "" && node == "" && !in.Latest && !insideContainer {
 		list.Total = sumCounts(workspaces, v.RunCounts, matchesCount)
 	}
 	return list.Page(v, &in.Paging)

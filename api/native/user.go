@@ -53,12 +53,12 @@ func removeUser(ctx context.Context, v *api.View, in *removeUserInput) (*struct{
 // visibleUsers returns the users that the caller can see, sorted by name. Each one only includes the memberships and
 // API keys that the caller can see.
 func visibleUsers(v *api.View) []*model.User {
-	all := map[string]*model.User{}
+	users := map[string]*model.User{}
 	findOrAdd := func(name string) *model.User {
-		if all[name] == nil {
-			all[name] = &model.User{Name: name, Memberships: []model.Member{}}
+		if users[name] == nil {
+			users[name] = &model.User{Name: name, Memberships: []model.Member{}}
 		}
-		return all[name]
+		return users[name]
 	}
 
 	// Cluster admins see every user, unless the URL limits the request to a single workspace.
@@ -69,7 +69,7 @@ func visibleUsers(v *api.View) []*model.User {
 		}
 	}
 
-	for m := range v.Memberships("") {
+	for m := range v.Memberships("" /* all users */) {
 		if w := v.Workspace(m.Workspace); w.DeletedAt.IsZero() && v.CanSee(w.ID) {
 			u := findOrAdd(m.User)
 			u.Memberships = append(u.Memberships, *m)
@@ -81,5 +81,5 @@ func visibleUsers(v *api.View) []*model.User {
 			findOrAdd(k.User).Keys++
 		}
 	}
-	return slices.SortedFunc(maps.Values(all), func(a, b *model.User) int { return cmp.Compare(a.Name, b.Name) })
+	return slices.SortedFunc(maps.Values(users), func(a, b *model.User) int { return cmp.Compare(a.Name, b.Name) })
 }

@@ -86,8 +86,9 @@ func listVolumes(_ context.Context, v *api.View, in *listVolumesInput) (*api.Pag
 	}
 
 	matches := func(volume *model.Volume) bool {
-		if v.Caller.Run != "" && v.CheckOwner(volume) != nil {
-			return false // a caller inside a container only sees the volumes that it controls
+		insideContainer := v.Caller.Run != ""
+		if insideContainer && v.CheckOwner(volume) != nil {
+			return false // such a caller only sees the volumes that it controls
 		}
 		if in.Detached && !volume.Detached {
 			return false
@@ -276,18 +277,18 @@ func findVolume(v *api.View, ref, workspaceRef string, prefersDetached bool) (*m
 // first.
 func ambiguousVolumeError(name string, detached []*model.Volume) error {
 	const maxListed = 5
-	older := max(0, len(detached)-maxListed)
+	omitted := max(0, len(detached)-maxListed)
 
 	var choices []string
-	for _, volume := range detached[older:] {
+	for _, volume := range detached[omitted:] {
 		details := "created " + words.Time(volume.CreatedAt)
 		if volume.IdleMiB > 0 {
 			details += ", " + words.Size(volume.IdleMiB) + " on disk"
 		}
 		choices = append(choices, volume.ID+" ("+details+")")
 	}
-	if older > 0 {
-		choices = append(choices, words.Count(older, "older volume"))
+	if omitted > 0 {
+		choices = append(choices, words.Count(omitted, "older volume"))
 	}
 
 	return model.Errorf(model.CodeConflict, "%d deleted instances were named %s", len(detached), name).
@@ -299,43 +300,45 @@ func ambiguousVolumeError(name string, detached []*model.Volume) error {
 // as in api.View.FindInstance.
 func volumesOfOneOwner(v *api.View, w *model.Workspace, ref string) ([]*model.Volume, error) {
 	owner, name := model.SplitOwnedRef(ref)
-	all := v.VolumesNamed(w.ID, name, model.CanonicalID(name))
+	named := v.VolumesNamed(w.ID, name, model.CanonicalID(name))
 
 	// A name means the caller's own volumes, unless ref specifies an owner. An instance ID matches any owner.
 	wantedOwner := cmp.Or(owner, v.Caller.User)
-	own := slices.DeleteFunc(slices.Clone(all), func(volume *model.Volume) bool {
+	own := slices.DeleteFunc(slices.Clone(named), func(volume *model.Volume) bool {
 		return volume.Name == name && volume.Owner != wantedOwner
 	})
-	if len(own) > 0 || len(all) == 0 || owner != "" {
+	if len(own) > 0 || len(named) == 0 || owner != "" {
 		return volumesOfOneScope(v, ref, own)
 	}
 
-	// Some callers can leave out the owner, as long as only one user has volumes with that name.
-	severalOwners := slices.ContainsFunc(all, func(volume *model.Volume) bool { return volume.Owner != all[0].Owner })
+	// Only other users have volumes with this name. Some callers can leave out the owner, as long as there's just one.
+	severalOwners := slices.ContainsFunc(named, func(volume *model.Volume) bool {
+		return volume.Owner != named[0].Owner
+	})
 	if v.CanOmitOwner() && !severalOwners {
-		return volumesOfOneScope(v, ref, all)
+		return volumesOfOneScope(v, ref, named)
 	}
 
 	return nil, model.Errorf(model.CodeNotFound, "you don't have a volume named %q", name).
-		Advise("For someone else's volume, include the owner, e.g. %s", model.OwnedRef(all[0].Owner, name))
+		Advise("For someone else's volume, include the owner, e.g. %s", model.OwnedRef(named[0].Owner, name))
 }
 
 // volumesOfOneScope narrows volumes, which have the same owner and name, down to a single scope. A scope is the
 // repository that a job was submitted from. The choice follows the rules of state.Lookup, but also works for deleted
 // jobs. If ref is an instance ID, there's nothing to narrow.
-func volumesOfOneScope(v *api.View, ref string, all []*model.Volume) ([]*model.Volume, error) {
-	if len(all) == 0 || all[0].Instance == model.CanonicalID(ref) {
-		return all, nil
+func volumesOfOneScope(v *api.View, ref string, volumes []*model.Volume) ([]*model.Volume, error) {
+	if len(volumes) == 0 || volumes[0].Instance == model.CanonicalID(ref) {
+		return volumes, nil
 	}
 
-	first := all[0]
+	first := volumes[0] // provides the workspace, owner and name, which all of the volumes share
 	inScope := func(scope string) []*model.Volume {
-		return slices.DeleteFunc(slices.Clone(all), func(volume *model.Volume) bool {
+		return slices.DeleteFunc(slices.Clone(volumes), func(volume *model.Volume) bool {
 			return scopeOfVolume(v, volume) != scope
 		})
 	}
 
-	inst, refusal := v.Lookup(first.Workspace).Find(v.View, model.OwnedRef(first.Owner, first.Name))
+	inst, lookupErr := v.Lookup(first.Workspace).Find(v.View, model.OwnedRef(first.Owner, first.Name))
 	switch {
 	case inst != nil: // the name resolves to an existing job
 		return inScope(inst.JobScope()), nil
@@ -343,16 +346,17 @@ func volumesOfOneScope(v *api.View, ref string, all []*model.Volume) ([]*model.V
 		return inScope(v.NameScope), nil
 	case v.NameScope != "" && first.Owner == v.Caller.User: // fall back to volumes that belong to no repository
 		return inScope(""), nil
-	case refusal != nil:
-		return nil, refusal
+	case lookupErr != nil:
+		return nil, lookupErr
 	}
 
-	if same := inScope(scopeOfVolume(v, first)); len(same) < len(all) {
+	// Nothing selects a scope, so the volumes must all be in the same one.
+	if sameScope := inScope(scopeOfVolume(v, first)); len(sameScope) < len(volumes) {
 		return nil, model.Errorf(model.CodeConflict,
 			"%s is ambiguous: several repositories had a job with that name", ref).
 			Advise("Change to the job's directory, or specify the volume by ID. To list volumes: `berth volume ls`")
 	}
-	return all, nil
+	return volumes, nil
 }
 
 // scopeOfVolume returns the name scope that a volume belongs to. It prefers the instance's scope, because a volume that

@@ -91,7 +91,7 @@ func addMoveProgress(v *api.View, inst *model.Instance) {
 }
 
 // describeNodeVolumes returns the volumes that still have data on a draining node.
-func describeNodeVolumes(v *api.View, n *model.Node) (all []model.NodeVolume) {
+func describeNodeVolumes(v *api.View, n *model.Node) (volumes []model.NodeVolume) {
 	for volume := range v.NodeVolumes(n.ID) {
 		if !volume.OnDisk || volume.Purging || !v.CanSee(volume.Workspace) {
 			continue
@@ -104,9 +104,9 @@ func describeNodeVolumes(v *api.View, n *model.Node) (all []model.NodeVolume) {
 			shown.Message = v.WhyVolumeStays(volume)
 			shown.IsStuck = shown.Message != "" && !mayShrinkSoon(v, volume)
 		}
-		all = append(all, shown)
+		volumes = append(volumes, shown)
 	}
-	return all
+	return volumes
 }
 
 // mayShrinkSoon reports whether a volume is counted at its full size only because its node hasn't measured the actual

@@ -75,7 +75,7 @@ func applyKillSwitch(
 	ctx context.Context, v *api.View, w *model.Workspace, on bool, change state.Command,
 ) (*model.KillSwitch, error) {
 	// Remember which runs are about to be stopped, since some finish right away and are then no longer active.
-	before := slices.DeleteFunc(activeRuns(v, w), func(run *model.Run) bool { return !isStoppable(run) })
+	stoppable := slices.DeleteFunc(activeRuns(v, w), func(run *model.Run) bool { return !isStoppable(run) })
 	if _, err := v.Propose(ctx, change); err != nil {
 		return nil, err
 	}
@@ -95,8 +95,8 @@ func applyKillSwitch(
 			addStoppedRun(v, k, run)
 		}
 	}
-	for _, old := range before {
-		if run := v.Run(old.ID); run != nil && run.Phase.IsTerminal() && isStoppedBySwitch(run) {
+	for _, earlier := range stoppable {
+		if run := v.Run(earlier.ID); run != nil && run.Phase.IsTerminal() && isStoppedBySwitch(run) {
 			addStoppedRun(v, k, run)
 		}
 	}

@@ -40,16 +40,17 @@ type updateProjectInput struct {
 }
 
 func registerProjects(r *api.Router) {
-	const one = "/workspaces/{id}/projects/{project}"
+	const projectPath = "/workspaces/{id}/projects/{project}"
 	api.AddRoute(r, "GET /workspaces/{id}/projects", "list-projects",
 		"List projects in a workspace, oldest first", api.WithTarget(listProjects))
 	api.AddObject(r, "POST /workspaces/{id}/projects", "create-project",
 		"Create a project", api.WithTarget(createProject), api.ReturnCreated)
-	api.AddObject(r, "GET "+one, "get-project", "Get a project", api.WithTarget(getProject))
-	api.AddObject(r, "PATCH "+one, "update-project", "Update a project", api.WithTarget(updateProject), api.Conditional)
-	api.AddRoute(r, "DELETE "+one, "delete-project",
+	api.AddObject(r, "GET "+projectPath, "get-project", "Get a project", api.WithTarget(getProject))
+	api.AddObject(r, "PATCH "+projectPath, "update-project",
+		"Update a project", api.WithTarget(updateProject), api.Conditional)
+	api.AddRoute(r, "DELETE "+projectPath, "delete-project",
 		"Delete a project that has no instances", deleteProject, api.Conditional)
-	api.AddObject(r, "GET "+one+"/stats", "get-project-stats",
+	api.AddObject(r, "GET "+projectPath+"/stats", "get-project-stats",
 		"Count a project's runs by phase", api.WithTarget(projectStats))
 }
 
