@@ -41,7 +41,7 @@ func (f *fileKeys) current() (*oidc.StaticKeySet, error) {
 	return f.loaded, nil
 }
 
-// reloadIfChanged reads the file unless it's already loaded. The caller must hold f.mu.
+// reloadIfChanged reads the file unless the loaded keys are still current. The caller must hold f.mu.
 func (f *fileKeys) reloadIfChanged() error {
 	info, err := os.Stat(f.path)
 	if err != nil {
@@ -73,7 +73,7 @@ func readKeys(path string) (*oidc.StaticKeySet, error) {
 
 	keys := &oidc.StaticKeySet{}
 	for _, k := range set.Keys {
-		// Symmetric keys have no public part, and encryption keys don't sign.
+		// Skip symmetric keys, which have no public part, and keys that are meant for encryption rather than signing.
 		public := k.Public().Key
 		if public != nil && k.Use != "enc" {
 			keys.PublicKeys = append(keys.PublicKeys, public)

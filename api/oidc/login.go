@@ -24,7 +24,8 @@ type Login struct {
 type LoginConfig struct {
 	ClientID string
 
-	// SecretFile is the file that holds the client secret. If it's empty, berth is a public client that relies on PKCE.
+	// SecretFile is the path of the file that holds the client secret. If no path is set, berth is a public client that
+	// relies on PKCE.
 	SecretFile string
 
 	Scopes []string // must include "openid"
@@ -50,7 +51,7 @@ func (v *Verifier) Host() string {
 	return u.Host
 }
 
-// secret returns the client secret. It reads the file every time, so that rotating the secret needs no restart.
+// secret returns the client secret. It reads the file every time, so that the secret can be rotated without a restart.
 func (l *Login) secret() (string, error) {
 	if l.config.SecretFile == "" {
 		return "", nil
@@ -62,6 +63,7 @@ func (l *Login) secret() (string, error) {
 	return strings.TrimSpace(string(text)), nil
 }
 
+// client returns the OAuth 2.0 configuration for a sign-in that returns to the URL redirect.
 func (l *Login) client(ctx context.Context, redirect string) (*oauth2.Config, error) {
 	provider, err := l.verifier.discover(ctx)
 	if err != nil {

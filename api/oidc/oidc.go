@@ -42,7 +42,8 @@ type Config struct {
 	// RoleClaim is the claim with the user's role in that workspace, as a string or a list of strings.
 	RoleClaim string
 
-	// AdminRole is the value of RoleClaim that makes the user a cluster admin. If it's empty, no token does.
+	// AdminRole is the value of RoleClaim that makes the user a cluster admin. If it's empty, tokens never grant that
+	// role.
 	AdminRole string
 
 	Now func() time.Time // defaults to time.Now
@@ -54,7 +55,7 @@ type Verifier struct {
 	http   *http.Client
 	keys   oidc.KeySet // the keys in JWKSFile, or nil if they come from the issuer
 
-	// discovery guards provider, and is held while it's being fetched.
+	// discovery guards provider. It stays locked while the provider's configuration is being fetched.
 	discovery sync.Mutex
 	provider  *oidc.Provider // the issuer's configuration, or nil if it hasn't been fetched yet
 }
@@ -195,7 +196,7 @@ func (v *Verifier) identityOf(t *oidc.IDToken) (access.TokenClaims, error) {
 		return identity, nil
 	}
 
-	// Reject a token without the claim, because it would grant access to all of the user's workspaces.
+	// Reject a token that lacks the claim, because such a token would grant access to all of the user's workspaces.
 	named := claimStrings(claims[v.config.WorkspaceClaim])
 	if len(named) != 1 || named[0] == "" {
 		return access.TokenClaims{}, tokenError("missing workspace claim %s (auth.workspace_claim)", v.config.WorkspaceClaim)
@@ -236,7 +237,8 @@ func (v *Verifier) userOf(claims map[string]any) (string, error) {
 		}
 	}
 
-	// The JSON decoder turns every invalid character into unicode.ReplacementChar, which could give two users one name.
+	// Reject names with invisible characters. Also reject unicode.ReplacementChar: the JSON decoder substitutes it for
+	// every invalid character, so two different users could end up with the same name.
 	isHidden := func(c rune) bool { return !unicode.IsPrint(c) || c == unicode.ReplacementChar }
 	hasHidden := strings.ContainsFunc(user, isHidden) || strings.TrimSpace(names[0]) != names[0]
 	if model.ValidateUser(user) != nil || hasHidden {
