@@ -197,12 +197,14 @@ func (v *Verifier) identityOf(t *oidc.IDToken) (access.TokenClaims, error) {
 	}
 
 	// Reject a token that lacks the claim, because such a token would grant access to all of the user's workspaces.
-	named := claimStrings(claims[v.config.WorkspaceClaim])
-	if len(named) != 1 || named[0] == "" {
-		return access.TokenClaims{}, tokenError("missing workspace claim %s (auth.workspace_claim)", v.config.WorkspaceClaim)
+	workspaces := claimStrings(claims[v.config.WorkspaceClaim])
+	if len(workspaces) != 1 || workspaces[0] == "" {
+		return access.TokenClaims{}, tokenError("missing workspace claim %s (auth.workspace_claim)",
+			v.config.WorkspaceClaim)
 	}
+	identity.Workspace = workspaces[0]
 
-	identity.Workspace = named[0]
+	// Use the highest role that the token lists.
 	for _, role := range []model.Role{model.RoleOwner, model.RoleAdmin, model.RoleMember} {
 		if slices.Contains(roles, string(role)) {
 			identity.Role = role
@@ -254,13 +256,13 @@ func claimStrings(claim any) []string {
 	case string:
 		return []string{c}
 	case []any:
-		var all []string
-		for _, one := range c {
-			if text, ok := one.(string); ok {
-				all = append(all, text)
+		var values []string
+		for _, item := range c {
+			if value, ok := item.(string); ok {
+				values = append(values, value)
 			}
 		}
-		return all
+		return values
 	}
 	return nil
 }
