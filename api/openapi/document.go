@@ -32,8 +32,8 @@ var securitySchemes = map[string]*huma.SecurityScheme{
 	},
 }
 
-// Publish returns the document that clients see. It doesn't modify registered, because huma validates requests against
-// its schemas.
+// Publish returns the document that clients see, given the one that huma built from the registered operations. It
+// doesn't modify registered, because huma validates requests against the schemas in it.
 func Publish(registered *huma.OpenAPI) *huma.OpenAPI {
 	schemas := newSchemaSet(registered)
 	doc := &huma.OpenAPI{
@@ -105,7 +105,7 @@ func splitSummary(summary, description string) (string, string) {
 	return first, description
 }
 
-// publishParameter returns a copy of p that isn't nullable and has its schema's description.
+// publishParameter returns a copy of p that isn't nullable, with the description moved up from its schema.
 func publishParameter(p huma.Param) *huma.Param {
 	s := *p.Schema
 	p.Description = cmp.Or(p.Description, s.Description)
@@ -155,9 +155,9 @@ func resolve(registry huma.Registry, s *huma.Schema) *huma.Schema {
 	return registry.SchemaFromRef(s.Ref)
 }
 
-// AcceptResponses lets clients edit a GET response and send it back to the same path with PUT or PATCH. To that end, it
-// adds the properties that only the response has to the request schema, as read-only properties. Handlers never see
-// them, because the request's Go type has no fields for them.
+// AcceptResponses lets clients edit a GET response and send it back to the same path with PUT or PATCH. It finds the
+// properties that appear only in the response, and adds them to the request schema as read-only properties. Handlers
+// never see them, because the request's Go type has no fields for them.
 func AcceptResponses(registered *huma.OpenAPI) {
 	registry := registered.Components.Schemas
 	for _, op := range operationsOf(registered) {
@@ -191,6 +191,6 @@ func addReadOnly(registry huma.Registry, request, response *huma.Schema, topLeve
 	request.PrecomputeMessages()
 }
 
-// responseKey names the schema extension that points from a request's read-only property to the response schema that the
-// property came from.
+// responseKey names the schema extension that points from a request's read-only property to the response schema that
+// the property came from.
 const responseKey = "answer"

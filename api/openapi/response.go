@@ -5,9 +5,9 @@ import (
 	"sync"
 )
 
-// ForClients makes a response body match the document. It clears the fields tagged api:"-", and replaces nil slices and
-// maps, which encoding/json would write as null, with empty ones. It copies whatever it changes, because the body may
-// contain rows of the cluster state.
+// ForClients makes a response body match the published OpenAPI document. It clears the fields tagged api:"-", and
+// replaces nil slices and maps, which encoding/json would write as null, with empty ones. It copies whatever it
+// changes, because the body may contain rows of the cluster state, which must not be modified.
 func ForClients(body any) any {
 	if body == nil {
 		return nil
@@ -52,13 +52,13 @@ func normalize(v reflect.Value) (reflect.Value, bool) {
 }
 
 // normalizeParts normalizes the given fields of a struct or elements of a slice, copying v before the first change.
-// part returns the field or element at an index.
+// part is reflect.Value.Field for a struct, and reflect.Value.Index for a slice.
 func normalizeParts(
 	v reflect.Value, indexes []int, part func(reflect.Value, int) reflect.Value,
 ) (_ reflect.Value, isCopy bool) {
 	for _, i := range indexes {
 		if v.Kind() == reflect.Struct && v.Field(i).IsZero() && canBeAbsent(v.Type().Field(i)) {
-			continue
+			continue // encoding/json omits the field anyway
 		}
 
 		filled, changed := normalize(part(v, i))
@@ -116,7 +116,7 @@ func visitedFields(t reflect.Type) (indexes []int) {
 	for f := range t.Fields() {
 		content := f.Type
 		if kind := content.Kind(); canBeAbsent(f) && (kind == reflect.Slice || kind == reflect.Map) {
-			content = content.Elem() // an empty one is omitted, so only its elements matter
+			content = content.Elem() // a nil slice or map is omitted from the JSON, so only its elements matter
 		}
 
 		encoded := f.IsExported() && f.Tag.Get("json") != "-"

@@ -63,7 +63,7 @@ func deref(t reflect.Type) reflect.Type {
 	return t
 }
 
-// Values returns the constants of a string type, or nil for other types.
+// Values returns the values of the constants declared for a string type. It returns nil for other types.
 func Values(t reflect.Type) []string { return enums[t.PkgPath()+"."+t.Name()] }
 
 // direction says whether a schema is part of a request or a response.
@@ -79,7 +79,7 @@ const (
 func newSchemaSet(doc *huma.OpenAPI) *schemaSet {
 	s := &schemaSet{registered: doc.Components.Schemas, published: NewRegistry(), responses: map[string]*huma.Schema{}}
 
-	// skipped collects the schemas used by internal fields and by requests.
+	// Collect the schemas that internal fields and requests refer to, so that the last loop below skips them.
 	skipped := map[string]bool{}
 	for name, schema := range s.registered.Map() {
 		t := deref(s.registered.TypeFromRef(refPrefix + name))
@@ -90,6 +90,7 @@ func newSchemaSet(doc *huma.OpenAPI) *schemaSet {
 		}
 	}
 
+	// Publish the schemas of all response bodies. convert publishes every object that a schema refers to.
 	for _, op := range operationsOf(doc) {
 		s.findReferences(requestSchema(op), skipped)
 		for _, r := range op.Responses {
@@ -99,7 +100,8 @@ func newSchemaSet(doc *huma.OpenAPI) *schemaSet {
 		}
 	}
 
-	// That leaves errors and WebSocket messages, which are published, and huma's own unused error types, which aren't.
+	// Some schemas aren't used by any operation. Publish berth's own, which describe errors and WebSocket messages, but
+	// not huma's unused error types.
 	for name := range s.registered.Map() {
 		ref := refPrefix + name
 		if !skipped[ref] && strings.HasPrefix(s.registered.TypeFromRef(ref).PkgPath(), modulePrefix) {
@@ -181,9 +183,9 @@ func (s *schemaSet) publishObject(ref string, d direction) string {
 	switch {
 	case d == inResponse:
 		s.responses[name] = object
-	case reflect.DeepEqual(object, response):
+	case reflect.DeepEqual(object, response): // requests can share the response's schema
 		return ref
-	case response != nil:
+	case response != nil: // the response's schema is different, and already has the name
 		name += "Input"
 	}
 
@@ -236,7 +238,8 @@ var commonDescriptions = map[string]string{
 	"message":      "human-readable message",
 }
 
-// readOnlyProperty returns a read-only copy of a response's property, for a request schema that AcceptResponses extended.
+// readOnlyProperty returns a read-only copy of a response's property, for a request schema that AcceptResponses
+// extended.
 func (s *schemaSet) readOnlyProperty(response *huma.Schema, name string) *huma.Schema {
 	for responseName, published := range s.responses {
 		if s.registered.Map()[responseName] == response {
@@ -256,7 +259,8 @@ func (s *schemaSet) convertField(from *huma.Schema, f reflect.StructField, d dir
 		to.Nullable = to.Nullable && !canBeAbsent(f)
 	}
 
-	// The tags "least" and "most" give an option's range. Zero is always valid, so the minimum must not exclude it.
+	// The tags "least" and "most" give the range of an instance option. Zero is always valid, so the published minimum
+	// must not exclude it.
 	if most, err := strconv.ParseFloat(f.Tag.Get("most"), 64); err == nil {
 		least, _ := strconv.ParseFloat(f.Tag.Get("least"), 64) // zero if the tag is missing
 		to.Minimum = cmp.Or(to.Minimum, new(min(least, 0)))
@@ -284,8 +288,8 @@ func isRequired(f reflect.StructField, d direction) bool {
 	return !canBeAbsent(f)
 }
 
-// layers names the structs that can set an instance's options. An option tagged in:"template" or in:"request" is only
-// allowed in that struct.
+// layers names the structs that can set a new instance's options: a template, and the request that creates the
+// instance. An option tagged in:"template" or in:"request" is only allowed in that layer.
 var layers = map[reflect.Type]string{
 	reflect.TypeFor[model.Template]():              "template",
 	reflect.TypeFor[model.CreateInstanceRequest](): "request",
@@ -297,12 +301,14 @@ var layers = map[reflect.Type]string{
 func isInLayer(f reflect.StructField, t reflect.Type) bool {
 	changeable := f.Tag.Get("change") != ""
 
-	// The state rejects updates of the other options, with a clearer error than huma's.
+	// An update lists only the changeable options. The cluster state rejects attempts to change the others, with a
+	// clearer error than huma's.
 	if t == reflect.TypeFor[model.UpdateInstanceRequest]() {
 		return changeable
 	}
 
-	// In an instance, the fields with a "see" tag are those of model.ChangeableOptions.
+	// An instance shows the changeable options that all members may read. Its fields with a "see" tag come from
+	// model.ChangeableOptions.
 	if t == reflect.TypeFor[model.Instance]() && f.Tag.Get("see") != "" {
 		return changeable && f.Tag.Get("see") == "members"
 	}
