@@ -163,14 +163,14 @@ func AcceptResponses(registered *huma.OpenAPI) {
 	for _, op := range operationsOf(registered) {
 		request := requestSchema(op)
 		response := responseSchema(op)
-		object := responseSchema(registered.Paths[op.Path].Get)
-		if request == nil || response == nil || object == nil {
+		getResponse := responseSchema(registered.Paths[op.Path].Get)
+		if request == nil || response == nil || getResponse == nil {
 			continue
 		}
 
 		// An operation that returns the same object as the path's GET is an update of that object.
-		if response.Ref == object.Ref {
-			addReadOnly(registry, resolve(registry, request), resolve(registry, object), true)
+		if response.Ref == getResponse.Ref {
+			addReadOnly(registry, resolve(registry, request), resolve(registry, getResponse), true /* topLevel */)
 		}
 	}
 }
@@ -178,12 +178,12 @@ func AcceptResponses(registered *huma.OpenAPI) {
 // addReadOnly adds a response's properties to a request schema. Nested objects only get the properties that are tagged
 // readOnly, because their schemas are shared by several responses that each use only some of the properties.
 func addReadOnly(registry huma.Registry, request, response *huma.Schema, topLevel bool) {
-	for name, p := range response.Properties {
-		own := request.Properties[name]
+	for name, responseProp := range response.Properties {
+		requestProp := request.Properties[name]
 		switch {
-		case own != nil && own.Ref != "" && p.Ref != "":
-			addReadOnly(registry, resolve(registry, own), resolve(registry, p), false)
-		case own == nil && (topLevel || p.ReadOnly):
+		case requestProp != nil && requestProp.Ref != "" && responseProp.Ref != "": // both have a nested object
+			addReadOnly(registry, resolve(registry, requestProp), resolve(registry, responseProp), false /* topLevel */)
+		case requestProp == nil && (topLevel || responseProp.ReadOnly):
 			// The schema has no type, so huma accepts any value.
 			request.Properties[name] = &huma.Schema{ReadOnly: true, Extensions: map[string]any{responseKey: response}}
 		}
