@@ -83,7 +83,8 @@ func (a *API) prepareBody(w http.ResponseWriter, r *http.Request, pattern string
 		codings = []string{"identity"} // archives have their own compression
 
 		// Don't compress the response either. A read of the body can outlive the handler, and sets deadlines through
-		// the ResponseWriter. By then, a pooled compressing ResponseWriter would belong to another request.
+		// the ResponseWriter. Compressing ResponseWriters are pooled, so by then this one could belong to another
+		// request.
 		r.Header.Del("Accept-Encoding")
 	}
 
@@ -104,20 +105,20 @@ func (a *API) prepareBody(w http.ResponseWriter, r *http.Request, pattern string
 		}
 
 		r.Body = io.NopCloser(bytes.NewReader(req.Body))
-		a.Gate.ChargeBody(r, len(req.Body))
+		a.Gate.ChargeBody(r, len(req.Body)) // count the bytes against the caller's rate limit
 	}
 	return req.ReadIdempotencyKey(w, r)
 }
 
-// readBody reads and decompresses the body, and never returns a nil one. The size limit applies both before and after
-// decompression.
+// readBody reads and decompresses the body. On success, the result is never nil. The size limit applies both before and
+// after decompression.
 func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 	limit := int64(api.MaxBody)
 	if access.IsSignIn(r.URL.Path) {
 		limit = access.MaxSignInBody
 	}
 
-	// Connections without deadlines, such as test recorders, return an error here.
+	// Ignore the errors: some connections, such as test recorders, don't support deadlines.
 	control := http.NewResponseController(w)
 	_ = control.SetReadDeadline(time.Now().Add(bodyTimeout))
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
@@ -136,7 +137,8 @@ func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 	return checkBody(body, err)
 }
 
-// checkBody takes the result of reading a body, and returns the body or the error for the client.
+// checkBody takes the result of reading a body. It returns the body if it's acceptable, or else an error to send to the
+// client.
 func checkBody(body []byte, err error) ([]byte, error) {
 	var tooLarge *http.MaxBytesError
 	switch {

@@ -15,13 +15,18 @@ import (
 	"berth/model"
 )
 
+// Some routes of the dialects (other products' APIs that berth implements) accept very large JSON fields whose contents
+// berth doesn't need. This file discards those contents while the body is being read, so that they neither take up
+// memory nor count toward api.MaxBody.
+
 // largeBodyTimeout is the time that a client has to send a body with discarded fields. It's enough for
 // api.MaxBodyWithDiscarded at 1 Mbit/s.
 const largeBodyTimeout = 5 * time.Minute
 
 var errKeptTooLarge = errors.New("the fields that aren't discarded are too large")
 
-// discardedFields returns the fields to drop from the bodies of a mux pattern, or nil. The dialect may be nil.
+// discardedFields returns the fields to discard from the request bodies of the route with the given mux pattern, or nil
+// if there are none. The dialect may be nil.
 func discardedFields(dialect *api.Dialect, pattern string) []string {
 	if dialect == nil {
 		return nil
@@ -32,7 +37,7 @@ func discardedFields(dialect *api.Dialect, pattern string) []string {
 // readBodyWithout is like readBody, but empties the values of some top-level fields. Their contents are never held in
 // memory.
 func (a *API) readBodyWithout(w http.ResponseWriter, r *http.Request, fields []string) ([]byte, error) {
-	// Connections without deadlines, such as test recorders, return an error here.
+	// Ignore the errors: some connections, such as test recorders, don't support deadlines.
 	control := http.NewResponseController(w)
 	_ = control.SetReadDeadline(time.Now().Add(largeBodyTimeout))
 	defer func() { _ = control.SetReadDeadline(time.Time{}) }()
@@ -62,7 +67,7 @@ func (a *API) copyLargeBody(dst io.Writer, w http.ResponseWriter, r *http.Reques
 	size, err := io.Copy(dst, http.MaxBytesReader(w, plain, api.MaxBodyWithDiscarded))
 
 	// Discarded bytes normally don't count against the rate limit, because they cost the client as much as the server.
-	// That isn't true of compressed ones.
+	// A compressed body is cheap to send but not to read, so charge for its full decompressed size.
 	a.Gate.ChargeBody(r, int(size))
 	return err
 }
@@ -89,7 +94,7 @@ func (f *fieldFilter) Write(p []byte) (int, error) {
 	for i, c := range p {
 		if f.skipping {
 			f.track(c)
-			if f.inString || f.depth > 1 {
+			if f.inString || f.depth > 1 { // depth 1 is the top-level object
 				continue
 			}
 
@@ -115,6 +120,7 @@ func (f *fieldFilter) keep(c byte) {
 	switch {
 	case wasInString:
 		if !f.inString {
+			// The string just closed. It may be a field's name.
 			f.nameMatches = slices.Contains(f.discard, string(f.kept[f.stringStart:]))
 		}
 	case c == ' ' || c == '\t' || c == '\r' || c == '\n':
@@ -131,7 +137,7 @@ func (f *fieldFilter) keep(c byte) {
 	f.kept = append(f.kept, c)
 }
 
-// track updates the position in the JSON syntax for the next byte.
+// track updates depth, inString and escaped for the next byte of JSON.
 func (f *fieldFilter) track(c byte) {
 	switch {
 	case f.escaped:

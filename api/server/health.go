@@ -12,7 +12,8 @@ import (
 	"berth/state"
 )
 
-// registerHealth registers the health, version and metrics endpoints. checkReady returns why this node isn't ready.
+// registerHealth registers the health, version and metrics endpoints. checkReady returns nil if this node is ready, and
+// otherwise an error that says why it isn't.
 func (a *API) registerHealth(mux *http.ServeMux, checkReady func(context.Context) error) {
 	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) {
 		writeJSON(w, map[string]string{"status": "alive"})

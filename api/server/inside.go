@@ -13,14 +13,15 @@ import (
 	"berth/model"
 )
 
-// maxInsideConnections limits the connections of one container. Further ones wait.
+// maxInsideConnections limits how many API connections one container can have open. Additional connections wait.
 const maxInsideConnections = 512
 
 // runHeader tells a server which run's container a forwarded request came from. It's only trusted from workers.
 const runHeader = "X-Berth-Run"
 
-// ServeInside serves the API on a listener in a run's network namespace. When ctx is done, it closes the listener and
-// its connections.
+// ServeInside serves the API to the code inside a run's container, on a listener in the container's network namespace.
+// run is the run's ID, and owner is the user it belongs to. When ctx is done, ServeInside closes the listener and its
+// connections.
 func (a *API) ServeInside(ctx context.Context, run, owner string, l net.Listener) error {
 	s := a.Server(a.withOwnerShare(owner, a.InsideHandler(run)))
 	s.BaseContext = func(net.Listener) context.Context { return ctx }
@@ -31,7 +32,8 @@ func (a *API) ServeInside(ctx context.Context, run, owner string, l net.Listener
 	return s.Serve(netutil.LimitListener(l, maxInsideConnections))
 }
 
-// withOwnerShare keeps one user's containers from taking all of a worker's maxForwarded requests. Further ones wait.
+// withOwnerShare limits one user's containers to a quarter of the maxForwarded requests that a worker can forward to
+// the servers at once, so that they can't crowd out other users. Additional requests wait.
 func (a *API) withOwnerShare(owner string, next http.Handler) http.Handler {
 	if a.WorkerStatus == nil {
 		return next
@@ -48,12 +50,13 @@ func (a *API) withOwnerShare(owner string, next http.Handler) http.Handler {
 	})
 }
 
-// InsideHandler is RemoteHandler for a run's container. It accepts only the run's token.
+// InsideHandler is like RemoteHandler, but for requests from inside a run's container. The only credential that it
+// accepts is that run's token.
 func (a *API) InsideHandler(run string) http.Handler {
 	remote := a.RemoteHandler()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r = r.WithContext(access.WithRun(r.Context(), run))
-		r.Host = model.InsideHost // another name could select a web app
+		r.Host = model.InsideHost // ignore the client's hostname, which could route the request to a web app
 		_, path := cutWorkspacePrefix(r.URL.EscapedPath())
 		if err := access.CheckInside(r, path); err != nil {
 			req := a.earlyRequest(r)

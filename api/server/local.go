@@ -25,8 +25,9 @@ func (a *API) registerLocal(mux *http.ServeMux) {
 	mux.Handle("GET /local/runs/{run}/logs", a.forLocalAdmin(a.writeLocalLogs))
 }
 
-// forLocalAdmin only admits callers who can read all of this node's logs anyway: users of a server's control socket,
-// and root on a worker. It doesn't accept API keys, because a disconnected node can't know whether a key was revoked.
+// forLocalAdmin wraps handle so that it only admits callers who can read all of this node's logs anyway: users of a
+// server's control socket, and root on a worker. It doesn't accept API keys, because a disconnected node can't know
+// whether a key was revoked.
 func (a *API) forLocalAdmin(handle func(http.ResponseWriter, *http.Request) error) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		caller, err := access.PrincipalOf(r.Context())
@@ -72,7 +73,7 @@ func (a *API) writeLocalLogs(w http.ResponseWriter, r *http.Request) error {
 	response := &stream.Response{Writer: w, ContentType: "text/plain; charset=utf-8"}
 	err = a.ShutdownError(a.LocalLogs(ctx, r.PathValue("run"), spec, response))
 
-	// If the stream hasn't started, the caller can still send an ordinary error response.
+	// If the stream hasn't started, return the error so that it's sent as an ordinary error response.
 	if !response.End(model.ErrorOf(err)) {
 		return err
 	}

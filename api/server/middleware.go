@@ -16,7 +16,9 @@ import (
 )
 
 // withRequest wraps a mux with what every request needs: authentication, rate and body limits, compression and logging.
-// unknownPath is the message for paths that the mux doesn't have.
+// unknownPath is the error message for paths that the mux doesn't have.
+//
+// A request's dialect is the third-party API that its path belongs to. It's nil for berth's own API.
 func (a *API) withRequest(mux *http.ServeMux, unknownPath string) http.Handler {
 	compressed := withCompression(mux)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -31,11 +33,12 @@ func (a *API) withRequest(mux *http.ServeMux, unknownPath string) http.Handler {
 			Version:        a.Version,
 		}
 
+		// Authenticate the caller. A failure isn't reported until later, because some routes are public.
 		r = r.WithContext(api.WithRequest(a.Gate.Authenticate(r), req))
 		w.Header().Set("X-Request-Id", req.ID)
 		_, callerErr := access.PrincipalOf(r.Context())
 		if callerErr != nil && r.ContentLength != 0 && r.ProtoMajor == 1 {
-			// Otherwise, http.Server would read the rest of the body before it responds.
+			// Close the connection, or else http.Server would read the rest of the body before it responds.
 			w.Header().Set("Connection", "close")
 		}
 
@@ -43,6 +46,7 @@ func (a *API) withRequest(mux *http.ServeMux, unknownPath string) http.Handler {
 		start := time.Now()
 		defer a.finishRequest(recorder, r, start)
 
+		// Apply the rate limits.
 		if isCompletion(mux, r, req.Dialect) {
 			r = r.WithContext(access.WithCompletion(r.Context()))
 		}
@@ -56,6 +60,7 @@ func (a *API) withRequest(mux *http.ServeMux, unknownPath string) http.Handler {
 			r.URL = r.URL.JoinPath("stream")
 		}
 
+		// Find the route, and start measuring the request.
 		_, pattern := mux.Handler(r)
 		route := routeOf(pattern)
 		dialectStream := req.Dialect != nil && slices.Contains(req.Dialect.Streams, route)
@@ -71,8 +76,8 @@ func (a *API) withRequest(mux *http.ServeMux, unknownPath string) http.Handler {
 
 		if pattern == "" {
 			problem := unknownRouteProblem(mux, recorder, r, unknownPath)
-			// Unknown tells the client that this berthd may be too old. That would be wrong on a worker (no Cluster),
-			// which lacks most routes in every version.
+			// Setting Unknown tells the client that this berthd may be too old. Don't set it on a worker, where Cluster
+			// is nil, because workers lack most routes in every version.
 			if a.Cluster != nil {
 				problem.Unknown = &api.Unknown{}
 			}
@@ -110,7 +115,8 @@ func routeOf(pattern string) string {
 	return pattern
 }
 
-// isCompletion reports whether a request is for one of the dialect's Completions. The dialect may be nil.
+// isCompletion reports whether a request announces the end of something that an earlier request started. Such requests
+// have their own rate limit. The dialect may be nil.
 func isCompletion(mux *http.ServeMux, r *http.Request, dialect *api.Dialect) bool {
 	if dialect == nil {
 		return false
@@ -120,7 +126,7 @@ func isCompletion(mux *http.ServeMux, r *http.Request, dialect *api.Dialect) boo
 	return slices.Contains(dialect.Completions, pattern)
 }
 
-// isLongLived reports whether the client decides how long a request lasts.
+// isLongLived reports whether a request can stay open for as long as the client wants, as streams and long polls do.
 func isLongLived(r *http.Request, pattern string) bool {
 	return strings.HasSuffix(pattern, "/stream") || strings.HasSuffix(pattern, "/wait") ||
 		strings.HasSuffix(pattern, "/ledger") || strings.HasSuffix(pattern, "/snapshot") ||
@@ -162,8 +168,8 @@ func (a *API) finishRequest(w *statusRecorder, r *http.Request, start time.Time)
 // statusRecorder records the status of a response.
 type statusRecorder struct {
 	http.ResponseWriter
-	status int
-	done   func(status int) // reports the request to the metrics, or is nil if it isn't measured
+	status int              // 0 until the response has started
+	done   func(status int) // records the request in the metrics; nil if the request isn't measured
 }
 
 func (o *statusRecorder) reportDone() {
@@ -185,7 +191,7 @@ func (o *statusRecorder) Write(p []byte) (int, error) {
 // Unwrap lets http.ResponseController flush and set deadlines.
 func (o *statusRecorder) Unwrap() http.ResponseWriter { return o.ResponseWriter }
 
-// maxRequestID is the length of the longest request ID that a client may choose.
+// maxRequestID is the maximum length of a request ID chosen by the client.
 const maxRequestID = 128
 
 // requestID returns the client's request ID if it's short and printable, or else a new one.

@@ -1,5 +1,6 @@
 // Package server serves berth's HTTP API. It authenticates callers, limits requests and connections, and dispatches to
-// the handlers. On a worker, it proxies requests to a server.
+// the handlers. It runs on both kinds of node. A server has a copy of the cluster state and answers requests itself. A
+// worker doesn't, so it forwards most requests to a server.
 package server
 
 import (
@@ -23,9 +24,10 @@ import (
 type API struct {
 	*api.Service
 	handler     http.Handler
-	ownerShares sync.Map // the semaphores of withOwnerShare, keyed by username
+	ownerShares sync.Map // maps a username to the semaphore that limits that user's containers (see withOwnerShare)
 }
 
+// nativeRoutes returns the routes of berth's own API. They're built once and shared by every API in the process.
 var nativeRoutes = sync.OnceValue(func() *api.Routes {
 	return api.NewNativeRoutes(func(r *api.Router) {
 		native.Register(r)
@@ -40,6 +42,7 @@ func New(c api.Config) (*API, error) {
 		return nil, err
 	}
 
+	// The gate authenticates and rate-limits callers, and proxies requests to web apps and services.
 	s.Gate = access.New(c.Config, access.API{
 		Cluster:    s.Cluster,
 		Log:        s.Log,
@@ -68,6 +71,7 @@ func New(c api.Config) (*API, error) {
 
 	mux := http.NewServeMux()
 	s.Serve(mux, nativeRoutes())
+	// Dialects are other products' APIs that berth also implements.
 	for _, d := range c.Dialects {
 		s.Serve(mux, d.Routes())
 	}
@@ -102,8 +106,8 @@ const (
 	maxHeader     = 64 << 10
 )
 
-// Server returns an HTTP server for one of this API's handlers. Shutting down any such server ends all of the API's
-// long polls and streams.
+// Server returns an HTTP server for one of this API's handlers. Shutting down any server returned by this method ends
+// all of the API's long polls and streams, including those on its other servers.
 func (a *API) Server(h http.Handler) *http.Server {
 	s := &http.Server{
 		Handler:           connlimit.CountRequests(connlimit.LimitUnreadBody(h)),
@@ -133,7 +137,8 @@ func (a *API) Wait(ctx context.Context) error {
 	}
 }
 
-// RemoteHandler is like Handler, but for clients on other machines. They also need a key for /metrics.
+// RemoteHandler is like Handler, but for clients on other machines. Unlike local clients, they need an API key to read
+// /metrics.
 func (a *API) RemoteHandler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		a.handler.ServeHTTP(w, r.WithContext(access.WithRemoteClient(r.Context())))

@@ -10,8 +10,8 @@ import (
 	"berth/model"
 )
 
-// proxyErrors is the format of berth's own errors where a container normally answers. It adds the field that OpenAI's
-// and Anthropic's clients display.
+// proxyErrors formats berth's own errors for requests that are normally answered by a container, such as a model
+// server. It adds an "error" field, which is the one that OpenAI's and Anthropic's clients display.
 var proxyErrors = &api.Dialect{ErrorResponse: func(p *api.Problem) *api.ErrorResponse {
 	type body struct {
 		*api.Problem
@@ -36,7 +36,8 @@ func (a *API) withWebApps(next http.Handler) http.Handler {
 	return a.divert("web app", a.Gate.IsWebApp, a.Gate.ServeWebApp, next)
 }
 
-// withServicePaths serves services by instance or model name.
+// withServicePaths proxies the requests whose path addresses a service by its instance name or model name. It also
+// returns a helpful error to model clients that use the wrong base URL.
 func (a *API) withServicePaths(next http.Handler) http.Handler {
 	hasWrongBaseURL := func(r *http.Request) bool { return openAIPath.MatchString(r.URL.Path) }
 	isForService := func(r *http.Request) bool { return access.IsServicePath(r.URL.Path) }
@@ -45,7 +46,7 @@ func (a *API) withServicePaths(next http.Handler) http.Handler {
 	return a.divert("service", isForService, a.Gate.ServeServicePath, next)
 }
 
-// openAIPath matches the requests of a client whose base URL lacks model.ModelsPath.
+// openAIPath matches the paths that an OpenAI or Anthropic client requests if its base URL lacks model.ModelsPath.
 var openAIPath = regexp.MustCompile(`^(/v1)?/(chat/completions|completions|embeddings|messages|responses)$|^/v1/models$`)
 
 func refuseBaseURL(w http.ResponseWriter, r *http.Request) {
@@ -54,8 +55,8 @@ func refuseBaseURL(w http.ResponseWriter, r *http.Request) {
 	api.WriteError(w, r, err)
 }
 
-// divert sends matching requests to a proxy for containers, so that they never reach the API. route is their label in
-// the metrics.
+// divert returns a handler that sends matching requests to proxy, so that they never reach the API, and all other
+// requests to next. route labels the diverted requests in the metrics.
 func (a *API) divert(
 	route string, matches func(*http.Request) bool, proxy http.HandlerFunc, next http.Handler,
 ) http.Handler {
@@ -76,7 +77,8 @@ func (a *API) divert(
 	})
 }
 
-// expectedStart implements access.API.ExpectedStart.
+// expectedStart implements access.API.ExpectedStart. It returns the time at which the queue forecast expects a run to
+// start, and whether the run is in the queue at all.
 func expectedStart(v *api.View, run string) (at time.Time, queued bool) {
 	identify := func(r *model.Run) (name, owner string) { return r.ID, r.User }
 	for row := range v.ForecastQueue(identify) {

@@ -9,16 +9,21 @@ import (
 	"berth/internal/resume"
 )
 
+// The CLI sends uploads and downloads over a resumable connection, which survives network interruptions. It opens the
+// connection with an outer request to transferRoute, and then sends ordinary HTTP requests inside it.
+
 const transferRoute = "GET " + api.BasePath + resume.APIPath
 
-// These limit the number of resumable connections. Beyond them, the CLI falls back to plain requests.
+// These constants limit the number of resumable connections. Once a limit is reached, the CLI falls back to plain
+// requests.
 const (
 	maxTransfers        = 64
 	maxTransfersPerUser = 8
 )
 
-// registerTransfers accepts resumable connections from the CLI, and passes the uploads and downloads inside them to
-// routes. Those only inherit the client's address, so each is authenticated and limited like any other request.
+// registerTransfers accepts resumable connections from the CLI, and passes the requests inside them to routes. An inner
+// request doesn't inherit the outer one's identity, only its address and TLS state, so it's authenticated and
+// rate-limited like any other request.
 func (a *API) registerTransfers(mux *http.ServeMux, routes http.Handler) {
 	transfers := &resume.Server{
 		Config:           resume.Config{Timeout: resume.APITimeout},
@@ -33,6 +38,7 @@ func (a *API) registerTransfers(mux *http.ServeMux, routes http.Handler) {
 			return
 		}
 
+		// Don't derive the context from the outer request, whose identity the inner requests must not inherit.
 		ctx, cancel := context.WithCancel(access.WithRemoteClient(context.Background()))
 		defer cancel()
 		stop := context.AfterFunc(a.Shutdown, cancel)
@@ -40,11 +46,12 @@ func (a *API) registerTransfers(mux *http.ServeMux, routes http.Handler) {
 
 		conn := transfers.Accept(ctx, w, outer, caller.User)
 		if conn == nil {
-			return
+			return // there's no new connection to serve
 		}
 
 		inner := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			// A reverse proxy can't see these requests, so they mustn't reach the rest of the API.
+			// Allow only uploads and downloads. The operator's reverse proxy can't see the inner requests, so they must
+			// not reach the rest of the API.
 			_, pattern := mux.Handler(r)
 			isTransfer := a.IsStreamed(pattern) || a.HasStreamedResponse(pattern)
 			if !isTransfer || r.Header.Get("Upgrade") != "" {

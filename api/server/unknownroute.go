@@ -8,8 +8,10 @@ import (
 	"berth/model"
 )
 
-// unknownRouteProblem returns a 405 problem if the path exists for other methods, and a 404 problem otherwise.
+// unknownRouteProblem returns the error for a request that matches no route. That's a 405 if the path exists for other
+// methods, and otherwise a 404 with unknownPath as its default message.
 func unknownRouteProblem(mux *http.ServeMux, w http.ResponseWriter, r *http.Request, unknownPath string) *api.Problem {
+	// Let the mux answer into a recorder, to learn which of the two cases applies.
 	probe := &headerRecorder{header: http.Header{}}
 	mux.ServeHTTP(probe, r)
 	if probe.status != http.StatusMethodNotAllowed {

@@ -14,8 +14,8 @@ import (
 )
 
 // serveWorker registers the routes of a worker, which has no copy of the cluster state. The worker forwards three kinds
-// of requests to a server: those with a credential, browser sign-ins, and those for a web app or service. It handles
-// the rest itself, and can only tell them about this node.
+// of requests to a server: those with a credential, browser sign-ins, and those for a web app or service. It answers
+// the rest itself, but only with information about this node.
 func (a *API) serveWorker() {
 	mux := http.NewServeMux()
 	a.registerHealth(mux, func(context.Context) error {
@@ -59,8 +59,8 @@ var localPaths = map[string]bool{"/livez": true, "/readyz": true, "/version": tr
 // errNotAPI means that a response lacks the request ID that all API responses have.
 var errNotAPI = errors.New("the server's API isn't ready, or the server runs an older version")
 
-// maxForwarded is the most requests that a worker forwards at once. Its session with a server allows twice as many
-// streams, so the worker's own requests never have to wait.
+// maxForwarded is the maximum number of requests that a worker forwards at once. The worker's multiplexed connection to
+// a server allows twice as many streams, so the worker's own requests never have to wait.
 const maxForwarded = 512
 
 // proxyToServer returns a handler that forwards requests from a worker to a server. It doesn't pass on the worker's own
@@ -72,6 +72,7 @@ func (a *API) proxyToServer() http.Handler {
 		ctx, stop := a.WithShutdown(api.WithRequest(r.Context(), req))
 		defer stop()
 
+		// Take a slot, or reject the request if none is free.
 		select {
 		case slots <- struct{}{}:
 			defer func() { <-slots }()
@@ -103,7 +104,7 @@ func (a *API) proxyToServer() http.Handler {
 			return
 		}
 
-		// Without full duplex, Go reads a whole upload before the client sees an early error.
+		// Without full duplex, net/http would read a whole upload before the client could see an early error.
 		_ = http.NewResponseController(w).EnableFullDuplex()
 		proxy := &httputil.ReverseProxy{
 			Rewrite: func(p *httputil.ProxyRequest) {
