@@ -62,7 +62,8 @@ const maxPadding = 32
 // withCompression gzips responses of 1 KiB or more for clients that accept it. The ETag doesn't change, because it
 // identifies a version of the object. api.View.MarkSecret turns off compression for a response.
 func withCompression(h http.Handler) http.Handler {
-	wrap, err := gzhttp.NewWrapper(gzhttp.EnableZstd(false), gzhttp.RandomJitter(maxPadding, 0, true))
+	padding := gzhttp.RandomJitter(maxPadding, 0 /* default buffer */, true /* paranoid */)
+	wrap, err := gzhttp.NewWrapper(gzhttp.EnableZstd(false), padding)
 	if err != nil {
 		panic(err) // only for invalid options
 	}

@@ -35,7 +35,7 @@ func (a *API) ServeInside(ctx context.Context, run, owner string, l net.Listener
 // withOwnerShare limits one user's containers to a quarter of the maxForwarded requests that a worker can forward to
 // the servers at once, so that they can't crowd out other users. Additional requests wait.
 func (a *API) withOwnerShare(owner string, next http.Handler) http.Handler {
-	if a.WorkerStatus == nil {
+	if onServer := a.WorkerStatus == nil; onServer {
 		return next
 	}
 

@@ -74,7 +74,7 @@ func (a *API) writeLocalLogs(w http.ResponseWriter, r *http.Request) error {
 	err = a.ShutdownError(a.LocalLogs(ctx, r.PathValue("run"), spec, response))
 
 	// If the stream hasn't started, return the error so that it's sent as an ordinary error response.
-	if !response.End(model.ErrorOf(err)) {
+	if answered := response.End(model.ErrorOf(err)); !answered {
 		return err
 	}
 	return nil

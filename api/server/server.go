@@ -64,7 +64,7 @@ func New(c api.Config) (*API, error) {
 	})
 
 	a := &API{Service: s}
-	if c.WorkerStatus != nil {
+	if onWorker := c.WorkerStatus != nil; onWorker {
 		a.serveWorker()
 		return a, nil
 	}

@@ -68,7 +68,7 @@ func (a *API) divert(
 
 		req := &api.Request{ID: requestID(r), Method: r.Method, Path: r.URL.EscapedPath(), Dialect: proxyErrors}
 		w.Header().Set("X-Request-Id", req.ID)
-		recorder := &statusRecorder{ResponseWriter: w, done: a.Observe(route, r.Method, true)}
+		recorder := &statusRecorder{ResponseWriter: w, done: a.Observe(route, r.Method, true /* isStream */)}
 		defer recorder.reportDone()
 
 		a.Streams.Add(1)

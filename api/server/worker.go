@@ -40,16 +40,16 @@ func (a *API) serveWorker() {
 
 	const unknownPath = "a worker's control socket only supports the status, ps and logs commands. " +
 		"Set BERTH_TOKEN to have requests forwarded to a server, or run the command on a server"
-	own := withWorkspacePrefix(a.withRequest(mux, unknownPath))
-	servers := a.proxyToServer()
+	local := withWorkspacePrefix(a.withRequest(mux, unknownPath))
+	forward := a.proxyToServer()
 
 	a.handler = a.withProxy(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		needsServer := !localPaths[r.URL.Path] && access.HasCredential(r)
 		if needsServer || a.isForContainer(r) || access.IsSignIn(r.URL.Path) {
-			servers.ServeHTTP(w, r)
+			forward.ServeHTTP(w, r)
 			return
 		}
-		own.ServeHTTP(w, r)
+		local.ServeHTTP(w, r)
 	}))
 }
 
