@@ -7,7 +7,8 @@ import (
 	"berth/daemon"
 )
 
-// configureAPI sets the API's rate limit and URLs and, on a server, its proxy and login methods.
+// configureAPI fills in the API's rate limit and URLs in h. On a server, it also sets up the reverse proxy settings and
+// the login methods. A worker needs neither, because it only forwards requests to the servers.
 func (p *components) configureAPI(h *daemon.Host) error {
 	c := p.config
 	h.API.RequestsPerSecond = int(c.Limits.RequestsPerSecond)
@@ -21,6 +22,7 @@ func (p *components) configureAPI(h *daemon.Host) error {
 		return nil
 	}
 
+	// The cluster's status tells users how to log in from another machine.
 	h.AddAddresses = func(s *api.ClusterStatus) {
 		s.Address, s.Authority = p.loginAddress()
 	}
@@ -35,8 +37,8 @@ func (p *components) configureAPI(h *daemon.Host) error {
 	return nil
 }
 
-// loginAddress returns the address and the CA hash that remote clients use to log in to this server.
-// The hash is empty if clients don't need one.
+// loginAddress returns the address and the CA hash (--ca-hash) that remote clients pass to "berth login" for this
+// server. The hash is empty if clients don't need one. Both are empty if the API isn't exposed to other machines.
 func (p *components) loginAddress() (address, authority string) {
 	proxy := p.config.Proxy.Address()
 	if proxy != "" || !p.config.TLS.API {
@@ -49,6 +51,6 @@ func (p *components) loginAddress() (address, authority string) {
 		return address, authority
 	}
 
-	// The API is served with the node's own certificate.
+	// There is no certificate from the operator or from ACME, so the API is served with the node's own certificate.
 	return server.Address(), server.AuthorityHash()
 }

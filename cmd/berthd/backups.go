@@ -20,6 +20,7 @@ import (
 	"berth/model"
 )
 
+// storeHelp explains the STORE argument of "berthd backups" and "berthd restore".
 const storeHelp = `STORE is a bucket URL, a backup directory, or the volumes/backups directory in a node's
 data directory. For a bucket, set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.`
 
@@ -100,7 +101,8 @@ func withoutCode(err error) error {
 	return err
 }
 
-// checkFound returns an error if the store holds nothing readable, and prints a warning if some items are unreadable.
+// checkFound checks the result of a search of the store. It returns an error if no item was readable, and prints a
+// warning if only some were. what names the kind of item, in the plural, and readable is the number of readable items.
 func (r storeReader) checkFound(what string, readable int, unreadable []error) error {
 	switch {
 	case readable+len(unreadable) == 0:
@@ -114,6 +116,8 @@ func (r storeReader) checkFound(what string, readable int, unreadable []error) e
 	return nil
 }
 
+// listContent implements "berthd backups ls". It lists volume backups, outputs (the logs and results of jobs) and
+// cluster snapshots.
 func (r storeReader) listContent([]string) error {
 	backups, err := backupstore.FindBackups(r.cmd.Context(), r.store, r.keys)
 	if err != nil {
@@ -167,11 +171,12 @@ func formatSnapshots(all []backupstore.Snapshot) string {
 	return text.String()
 }
 
+// extractBackup implements "berthd backups extract". args holds the backup's ID and the path of the file to create.
 func (r storeReader) extractBackup(args []string) error {
 	id := args[0]
 	path := args[1]
 
-	// The ID belongs either to a job's log or results, or to a volume backup.
+	// The ID names either an output (a job's log or results) or a volume backup. Look for an output first.
 	output, err := backupstore.OpenOutputs(r.store, r.keys).Find(r.cmd.Context(), id)
 	if err != nil {
 		return err
@@ -207,6 +212,7 @@ func (r storeReader) extractBackup(args []string) error {
 	return nil
 }
 
+// extractOutput writes a job's log or results to a new file at path.
 func (r storeReader) extractOutput(output *backupstore.Output, path string) error {
 	err := writeNewFile(path, func(f *os.File) error { return output.Load(r.cmd.Context(), f) })
 	if err != nil {
@@ -218,6 +224,7 @@ func (r storeReader) extractOutput(output *backupstore.Output, path string) erro
 	return nil
 }
 
+// extractSnapshot implements "berthd backups snapshot". args holds the path of the file to create.
 func (r storeReader) extractSnapshot(args []string) error {
 	path := args[0]
 	id := r.cmd.Flag("snapshot").Value.String()

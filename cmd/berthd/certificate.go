@@ -11,7 +11,8 @@ import (
 	"berth/daemon/config"
 )
 
-// certificates holds the certificates that berthd presents to HTTPS clients. Connections between nodes don't use them.
+// certificates holds the certificates that berthd presents to HTTPS clients. They come from the operator's files or
+// from ACME. Connections between nodes use the node's own certificate instead, which the cluster's CA issues.
 type certificates struct {
 	api     atomic.Pointer[certificateFiles] // nil unless tls.certificate is set
 	acme    atomic.Pointer[acme.Manager]     // nil unless acme.names is set
@@ -30,6 +31,8 @@ func loadAPICertificate(c config.TLS) (*certificateFiles, error) {
 	return f, nil
 }
 
+// metricsCertificate returns the files named by metrics.tls_cert and metrics.tls_key, without loading them yet.
+// It returns nil if metrics.tls_cert isn't set.
 func metricsCertificate(c config.Metrics) *certificateFiles {
 	if c.TLSCert == "" {
 		return nil
@@ -39,8 +42,9 @@ func metricsCertificate(c config.Metrics) *certificateFiles {
 
 // forAPI returns the callback for cluster.Config.WebCertificate, or nil if the API isn't served over TLS.
 //
-// If ACME has no certificate for the requested name, the callback returns nil and the client gets the node's own
-// certificate. That way, logging in by IP address never depends on ACME.
+// The callback prefers the operator's files to ACME. If there are no files and ACME has no certificate for the
+// requested name, it returns nil and the client gets the node's own certificate. That way, logging in by IP address
+// never depends on ACME.
 func (c *certificates) forAPI(settings config.TLS) func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	if !settings.API {
 		return nil
@@ -57,7 +61,7 @@ func (c *certificates) forAPI(settings config.TLS) func(*tls.ClientHelloInfo) (*
 	}
 }
 
-// reload switches the API to the given certificate files and retries any failed ACME orders.
+// reload switches the API to the given certificate files, which may be nil, and retries any failed ACME orders.
 func (c *certificates) reload(api *certificateFiles) {
 	c.api.Store(api)
 	if manager := c.acme.Load(); manager != nil {
@@ -66,7 +70,8 @@ func (c *certificates) reload(api *certificateFiles) {
 }
 
 // describeLogin returns the address and --ca-hash that users pass to "berth login". advertised is the address at which
-// other nodes reach this one. Both results are empty if the API is served with the node's own certificate.
+// other nodes reach this one, and domain is the tls.domain setting. Both results are empty if the API is served with
+// the node's own certificate.
 func (c *certificates) describeLogin(advertised, domain string) (address, authority string) {
 	if files := c.api.Load(); files != nil {
 		return files.describeLogin(advertised, domain)

@@ -9,8 +9,9 @@ import (
 	"berth/daemon"
 )
 
-// openACME loads the stored certificates on a server that uses ACME. On a worker, it deletes any keys left over from
-// when the node was a server, since only servers need them.
+// openACME sets up the manager that obtains the API's certificates from an ACME CA such as Let's Encrypt, and loads the
+// certificates already on disk. It does that only on a server with acme.names set. Workers don't need certificates, so
+// on a worker it deletes any keys left over from when the node was a server.
 func (p *components) openACME(ctx context.Context) error {
 	dir := filepath.Join(p.config.DataDir, "acme")
 	if p.daemon.Server == nil {
@@ -37,15 +38,15 @@ func (p *components) openACME(ctx context.Context) error {
 	return err
 }
 
-// runACME orders and renews certificates until ctx is done. ACME problems never stop berthd. They only make orders
-// fail, and "berth status" shows why.
+// runACME requests and renews certificates until ctx is done. ACME problems never stop berthd. They only make
+// certificate requests fail, and "berth status" shows why.
 func (p *components) runACME(ctx context.Context) error {
 	manager := p.certificates.acme.Load()
 	if manager == nil {
 		return nil
 	}
 	if p.config.ACME.DNSCommand != "" {
-		return manager.Run(ctx)
+		return manager.Run(ctx) // the operator's command answers the CA's challenges through DNS
 	}
 
 	// Without a DNS command, challenges are answered over HTTP.

@@ -25,7 +25,7 @@ type certificateFiles struct {
 	mu         sync.Mutex
 	loaded     *tls.Certificate
 	modifiedAt time.Time // the files' modification time when they were loaded
-	authority  string    // cached result of unknownAuthority(loaded)
+	authority  string    // the --ca-hash that clients need to trust loaded, or "" if they need none
 }
 
 // loadCertificate returns a callback for tls.Config.GetCertificate, or an error if the files are invalid.
@@ -46,8 +46,8 @@ func (f *certificateFiles) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	return certificate, nil
 }
 
-// load reloads the files if they have changed and returns the last valid certificate, if any. If the files can't be
-// used as they are now, it also returns an error.
+// load reloads the files if they have changed and returns the last valid certificate, if any. If the files are
+// currently missing or invalid, it also returns an error, so both results can be non-nil.
 func (f *certificateFiles) load() (*tls.Certificate, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -72,7 +72,8 @@ func (f *certificateFiles) load() (*tls.Certificate, error) {
 }
 
 // describeLogin returns an address and a --ca-hash with which "berth login" will accept the certificate. advertised is
-// the address at which other nodes reach this one, usually an IP address that the certificate doesn't cover.
+// the address at which other nodes reach this one, usually an IP address that the certificate doesn't cover. domain is
+// the tls.domain setting, which is the preferred host name.
 func (f *certificateFiles) describeLogin(advertised, domain string) (address, authority string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -84,8 +85,8 @@ func (f *certificateFiles) describeLogin(advertised, domain string) (address, au
 	return net.JoinHostPort(chooseHostName(f.loaded.Leaf, domain, host), port), f.authority
 }
 
-// chooseHostName returns the best name for this machine among those that leaf is valid for, or host if there is none.
-// Loopback names are the last resort.
+// chooseHostName returns the best name for this machine among those that leaf is valid for, or advertisedHost if there
+// is none. Loopback names are the last resort.
 func chooseHostName(leaf *x509.Certificate, domain, host string) string {
 	machine, _ := os.Hostname() // empty on error, which only costs us a candidate
 	short, _, _ := strings.Cut(machine, ".")
@@ -106,6 +107,7 @@ func chooseHostName(leaf *x509.Certificate, domain, host string) string {
 		names = append(names, ip.String())
 	}
 
+	// Drop wildcards, and names that the certificate doesn't cover.
 	names = slices.DeleteFunc(names, func(name string) bool {
 		return strings.Contains(name, "*") || leaf.VerifyHostname(name) != nil
 	})
@@ -145,7 +147,7 @@ func unknownAuthority(chain *tls.Certificate) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// maxExpiryNotice is the earliest that "berth status" warns before a certificate expires.
+// maxExpiryNotice limits how long before a certificate's expiry "berth status" starts to warn.
 const maxExpiryNotice = 14 * 24 * time.Hour
 
 // warning describes a problem with the certificate that an operator should know about, or returns "" if there is none.
@@ -155,8 +157,8 @@ func (f *certificateFiles) warning(now time.Time) string {
 		return fmt.Sprintf("still using the previous certificate because %s failed to load: %v", f.cert, err)
 	}
 
-	// Certificates are usually renewed with a third of their lifetime left. Waiting until only a sixth is left means
-	// that those never cause a warning.
+	// Certificates are usually renewed with a third of their lifetime left. Warn only when a sixth is left, so that a
+	// certificate that's renewed on time never causes a warning.
 	start := certificate.Leaf.NotBefore
 	end := certificate.Leaf.NotAfter
 	notice := min(maxExpiryNotice, end.Sub(start)/6)
@@ -173,6 +175,7 @@ func (f *certificateFiles) warning(now time.Time) string {
 	return ""
 }
 
+// lastModified returns the latest modification time among files.
 func lastModified(files ...string) (last time.Time, err error) {
 	for _, file := range files {
 		info, err := os.Stat(file)

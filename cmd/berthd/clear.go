@@ -99,7 +99,8 @@ func clearHost(ctx context.Context, c config.Config, log *slog.Logger) error {
 	containersErr := clearContainers(ctx, c, log)
 	errs := []error{containersErr}
 
-	// If any containers remain, leave the guard running so that it can stop them at their deadlines.
+	// The guard is a separate process that stops containers at their deadlines even if berthd is down. Leave it running
+	// if any containers remain.
 	if containersErr == nil {
 		errs = append(errs, guard.Shutdown(ctx, guard.NewClient(guardSocket(c))))
 	}
@@ -114,11 +115,13 @@ func clearHost(ctx context.Context, c config.Config, log *slog.Logger) error {
 		return message.Errorf("cleanup is incomplete:\n%w", err).Advise("Fix the errors above and try again")
 	}
 
+	// Finally, remove the file that marks the run directory as belonging to this data directory.
 	return os.RemoveAll(filepath.Join(c.RunDir, dataDirFile))
 }
 
-// withOwnRunDir returns c with RunDir set to the run directory that berthd last used with this data directory.
-// It never returns a run directory that belongs to another berthd.
+// withOwnRunDir returns c with RunDir set to the run directory (for runtime files, such as /run/berth) that berthd last
+// used with this data directory. It never returns a run directory that belongs to another berthd. It relies on the
+// files that recordDirs leaves in both directories, each holding the other directory's path.
 func withOwnRunDir(c config.Config) (config.Config, error) {
 	recorded := recordedDir(filepath.Join(c.DataDir, runDirFile))
 	c.RunDir = cmp.Or(recorded, c.RunDir)
@@ -177,7 +180,8 @@ func clearNetworks(ctx context.Context, c config.Config, log *slog.Logger) error
 
 // clearContainers kills and deletes the containers that belong to this data directory.
 func clearContainers(ctx context.Context, c config.Config, log *slog.Logger) error {
-	// The choice records which containerd berthd has used: the bundled one or the host's.
+	// berthd records which containerd it uses: the bundled one (Own) or the host's. Without that record, it has never
+	// run here, so there are no containers.
 	choice, err := containerd.ReadChoice(c.DataDir)
 	if err != nil || choice == nil {
 		return err
@@ -210,7 +214,8 @@ func clearContainers(ctx context.Context, c config.Config, log *slog.Logger) err
 	return errors.Join(errs...)
 }
 
-// lastClusterID returns the cluster ID in the agent's checkpoint, or "" if there is no checkpoint.
+// lastClusterID returns the ID of the cluster that this node last belonged to, as saved in the agent's checkpoint file.
+// It returns "" if there is no such file.
 func lastClusterID(c config.Config) (string, error) {
 	data, err := os.ReadFile(filepath.Join(c.DataDir, "agent.json"))
 	if errors.Is(err, fs.ErrNotExist) {

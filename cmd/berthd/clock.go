@@ -20,9 +20,9 @@ import (
 	"berth/model"
 )
 
-// Certificates, charges and deletions all depend on a server's wall clock, so a server only runs while that clock is
-// plausible. A worker measures everything with the boot clock, so it keeps managing its runs and just reports the
-// problem.
+// Certificates, billing and timed deletions all depend on a server's wall clock, so a server only runs while that clock
+// is plausible: either it's synchronized, or it's not too far from the last good time that berthd recorded on disk.
+// A worker measures time since boot instead, so it keeps managing its containers and just reports the problem.
 
 const (
 	// clockInterval is how often the clock is checked.
@@ -33,7 +33,8 @@ const (
 	clockSyncWait = time.Minute
 )
 
-// waitForClock blocks until the clock is plausible or ctx is done. On a worker, it returns immediately.
+// waitForClock blocks a starting server until its clock is plausible or ctx is done. If the clock was wrong and has
+// been fixed, it returns an error that wraps cluster.ErrRestart. On a worker, it returns immediately.
 func waitForClock(ctx context.Context, c config.Config, log *slog.Logger) error {
 	joinState, err := cluster.LoadJoinState(c.DataDir)
 	if err != nil {
@@ -48,6 +49,7 @@ func waitForClock(ctx context.Context, c config.Config, log *slog.Logger) error 
 		return waitForClockFix(ctx, c, log, problem)
 	}
 
+	// The clock is plausible, but may have resumed from the time of the last shutdown. Give NTP a chance to correct it.
 	for ctx.Err() == nil && boottime() < clockSyncWait && readClock().LooksRestored(c.DataDir, boottime()) {
 		sdNotify(log, "STATUS=Waiting up to a minute for the clock to synchronize")
 		retry.Sleep(ctx, clockInterval, nil)
@@ -58,7 +60,7 @@ func waitForClock(ctx context.Context, c config.Config, log *slog.Logger) error 
 // waitForClockFix reports a clock problem to the log, systemd and local clients until it goes away or ctx is done.
 // Once the problem is gone, it returns an error that wraps cluster.ErrRestart.
 func waitForClockFix(ctx context.Context, c config.Config, log *slog.Logger, problem func() message.Text) error {
-	c.Metrics.Listen = ""
+	c.Metrics.Listen = "" // only open the API's listeners
 	listeners, err := listen(&c, log)
 	if err != nil {
 		return err
@@ -85,6 +87,8 @@ func waitForClockFix(ctx context.Context, c config.Config, log *slog.Logger, pro
 	for _, listener := range append(listeners.public, listeners.control) {
 		tasks.Go(func() { _ = server.Serve(listener) }) // closes the listener when it returns
 	}
+
+	// Keep systemd's watchdog from killing berthd while it waits. The only health check is that ctx isn't done.
 	tasks.Go(func() { _ = runWatchdog(ctx, log, context.Context.Err) }) // never fails
 
 	log.Error("waiting for the system clock to be set", "problem", problem().Message)
@@ -105,13 +109,13 @@ func waitForClockFix(ctx context.Context, c config.Config, log *slog.Logger, pro
 	}
 }
 
-// watchClock keeps recording the time on disk while the clock is plausible. If the clock goes wrong on a server, it
-// restarts berthd, which then waits in waitForClock. That happens minutes before the cluster time would follow the
-// jump.
+// watchClock checks the clock until ctx is done, and records the time on disk while the clock is plausible. If the
+// clock goes wrong on a worker, it only reports the problem. On a server, it returns cluster.ErrRestart, and the
+// restarted berthd waits in waitForClock. The restart comes minutes before the cluster would adopt the wrong time.
 func (p *components) watchClock(ctx context.Context) error {
-	sdNotify(p.log, "STATUS=")
+	sdNotify(p.log, "STATUS=") // clear any status left by waitForClock
 
-	maxLag := doctor.MaxClockLag
+	maxLag := doctor.MaxClockLag // how far the clock may be behind the recorded time
 	wasWrong := false
 	for ctx.Err() == nil {
 		clock := readClock()
@@ -120,13 +124,17 @@ func (p *components) watchClock(ctx context.Context) error {
 		switch {
 		case !wrong:
 			_ = clock.Record(p.config.DataDir) // other checks report a failing disk
-			maxLag = doctor.MaxClockGap        // from now on, assume that a step back is a deliberate correction
+
+			// The clock has been right once, so assume from now on that a step back is a deliberate correction, and
+			// allow a much larger one.
+			maxLag = doctor.MaxClockGap
 		case p.daemon.Server != nil:
 			return fmt.Errorf("%s: %w", problem, cluster.ErrRestart)
 		case !wasWrong:
 			p.log.Error("this node may be unable to connect until its clock is set", "problem", problem)
 		}
 
+		// Show the problem in "systemctl status", or clear it once it's gone.
 		if wrong || wasWrong {
 			sdNotify(p.log, "STATUS="+problem)
 		}
@@ -141,9 +149,10 @@ func (p *components) watchClock(ctx context.Context) error {
 func readClock() doctor.Clock {
 	clock, _ := doctor.ThisHost().Clock() // after an error, the clock counts as unsynchronized
 	if offset := clockOffset(); offset != 0 {
-		return doctor.Clock{Now: clock.Now.Add(offset)}
+		return doctor.Clock{Now: clock.Now.Add(offset)} // a test has shifted the clock, so it isn't synchronized
 	}
 	return clock
 }
 
+// wallClock is time.Now, except that test builds can shift it.
 func wallClock() time.Time { return time.Now().Add(clockOffset()) }

@@ -22,6 +22,7 @@ func (p *components) applyConfig(ctx context.Context, c config.Config) error {
 
 	p.runtime.SetImagePolicy(prepared.images)
 	p.network.SetPolicy(prepared.network)
+	// Repair rewrites the firewall rules to match the new policy.
 	if _, err := p.network.Repair(ctx); err != nil {
 		p.log.Warn("failed to update container firewall rules; will retry", "error", err)
 	}
@@ -65,12 +66,14 @@ func prepareConfig(c config.Config, isServer bool) (out preparedConfig, err erro
 	if out.server.Sender, err = c.Notify.Sender(); err != nil {
 		return out, err
 	}
+	// Notifications must not reach the networks that the operator has blocked for containers.
 	out.server.Sender.Denied = out.network.DenyList()
 
 	out.certificate, err = loadAPICertificate(c.TLS)
 	return out, err
 }
 
+// agentSettings returns the reloadable settings of the agent, the component that runs this node's containers.
 func agentSettings(c config.Config) agent.Settings {
 	return agent.Settings{
 		Shares:              c.OfferedShares(),

@@ -28,8 +28,8 @@ func findFileProblems(c config.Config, isServer bool) []error {
 
 // checkConfigFiles checks the files that c refers to, given this node's current role.
 func checkConfigFiles(c config.Config) error {
-	// This fails for users other than root. Treat the node as a worker then, since they can't read a server's secret
-	// files either.
+	// Loading the join state, which holds the role, fails for users other than root. Treat the node as a worker in that
+	// case, since those users can't read a server's secret files either.
 	joinState, err := cluster.LoadJoinState(c.DataDir)
 	isServer := err == nil && joinState.Role == trust.Server
 

@@ -9,6 +9,7 @@ import (
 	"berth/daemon/config"
 )
 
+// configCommand returns the "berthd config" command and its subcommands.
 func configCommand() *cobra.Command {
 	cmd := groupCommand("config", "Inspect the configuration")
 
@@ -39,6 +40,7 @@ func configCommand() *cobra.Command {
 	return cmd
 }
 
+// listKeys prints each config key that isn't hidden, with its default, flag, environment variable and description.
 func listKeys(w io.Writer) {
 	for _, k := range config.Keys(new(config.Default())) {
 		if !k.Hidden {

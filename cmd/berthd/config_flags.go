@@ -41,9 +41,10 @@ func addConfigFlags(cmd *cobra.Command) {
 	}
 }
 
-// configLoader returns a function that loads the configuration and applies cmd's flags to it.
+// configLoader returns a function that loads the configuration and applies cmd's flags to it. "berthd run" calls that
+// function at startup and again for each reload.
 func configLoader(cmd *cobra.Command) func() (config.Config, error) {
-	flags := map[string]string{}
+	flags := map[string]string{} // only the flags given on the command line
 	cmd.Flags().Visit(func(f *pflag.Flag) { flags[f.Name] = f.Value.String() })
 	path := cmd.Flags().Lookup("config").Value.String()
 	required := cmd.Flags().Changed("config")

@@ -13,12 +13,12 @@ import (
 	"berth/internal/bandwidth"
 )
 
-// liveConfig is the configuration of a running daemon. A reload only changes the keys tagged "reload", and changes
-// either all of them or none.
+// liveConfig is the configuration of a running daemon, which rereads its config file on SIGHUP. A reload only changes
+// the reloadable keys (the fields of config.Config tagged "reload"), and applies either all the changes or none.
 type liveConfig struct {
 	load    func() (config.Config, error)
 	hangUps <-chan os.Signal // each SIGHUP triggers a reload
-	level   slog.LevelVar
+	level   slog.LevelVar    // the log level, shared with the daemon's logger
 
 	mu          sync.Mutex
 	active      config.Config
@@ -26,6 +26,7 @@ type liveConfig struct {
 	restartKeys []string // keys that changed in the file but need a restart to take effect
 }
 
+// newLiveConfig returns a liveConfig that starts out as c. It also sets the process-wide bandwidth limit for transfers.
 func newLiveConfig(c config.Config, load func() (config.Config, error), hangUps <-chan os.Signal) *liveConfig {
 	l := &liveConfig{active: c, load: load, hangUps: hangUps}
 	l.level.Set(c.SlogLevel())
@@ -40,7 +41,8 @@ func (l *liveConfig) current() config.Config {
 	return l.active
 }
 
-// run reloads the configuration on each signal until ctx is done. If apply fails, it must leave everything unchanged.
+// run reloads the configuration on each SIGHUP until ctx is done. apply passes the new configuration to the running
+// components. If apply fails, it must leave everything unchanged.
 func (l *liveConfig) run(
 	ctx context.Context, log *slog.Logger, apply func(context.Context, config.Config) error,
 ) error {
@@ -54,6 +56,7 @@ func (l *liveConfig) run(
 	}
 }
 
+// reload rereads the configuration and puts it into effect. After an error, the previous configuration stays active.
 func (l *liveConfig) reload(ctx context.Context, log *slog.Logger, apply func(context.Context, config.Config) error) {
 	next, changedKeys, restartKeys, err := l.loadNext()
 	if err != nil {
@@ -87,8 +90,8 @@ func (l *liveConfig) refuse(log *slog.Logger, err error) {
 	log.Error("config reload failed; keeping the previous config", "error", err)
 }
 
-// checkNextStart reports whether berthd could restart with the config file as it is now. If not, it reports the
-// problem in the same way as a failed reload.
+// checkNextStart reports whether berthd could restart with the config file as it is now. If not, it logs the problem
+// and shows it in the node's status, as for a failed reload.
 func (l *liveConfig) checkNextStart(log *slog.Logger) bool {
 	next, err := l.load()
 	if err != nil {
@@ -110,6 +113,7 @@ func (l *liveConfig) loadNext() (next config.Config, changedKeys, restartKeys []
 		return next, nil, nil, err
 	}
 
+	// Both key lists are in the same order, and each k.Value refers to a field of next.
 	next = l.current()
 	loadedKeys := config.AllKeys(&loaded)
 	for i, k := range config.AllKeys(&next) {
@@ -124,6 +128,7 @@ func (l *liveConfig) loadNext() (next config.Config, changedKeys, restartKeys []
 		}
 	}
 
+	// The file is valid as a whole, so an error here comes from mixing new values with old ones that need a restart.
 	if err := next.Validate(); err != nil {
 		return next, nil, nil, fmt.Errorf("changes to %s depend on %s, which can't change without a restart",
 			strings.Join(changedKeys, ", "), strings.Join(restartKeys, ", "))

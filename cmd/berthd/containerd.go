@@ -15,6 +15,8 @@ import (
 	"berth/runtime/network"
 )
 
+// openRuntime returns the container runtime, which is backed by either the bundled containerd or the host's.
+// The caller must close it.
 func openRuntime(ctx context.Context, c config.Config, log *slog.Logger) (*containerd.HostRuntime, error) {
 	helper, err := findHelper()
 	if err != nil {
@@ -33,7 +35,7 @@ func openRuntime(ctx context.Context, c config.Config, log *slog.Logger) (*conta
 	cfg.Helper = helper
 	cfg.HostDirs = []string{c.DataDir}
 	cfg.RunDir = c.RunDir
-	cfg.Client, _ = findProgram("berth") // if it's missing, only the runs that need it fail
+	cfg.Client, _ = findProgram("berth") // if the CLI is missing, only the containers that need it fail
 	cfg.UserNamespaces = containerd.UserNamespaces(c.Isolation.UserNamespace)
 	cfg.IDs = ids
 	cfg.AllowInsecure = c.Containerd.AllowInsecure

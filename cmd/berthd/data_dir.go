@@ -15,7 +15,8 @@ import (
 	"berth/internal/message"
 )
 
-const lockFile = "lock" // in the data directory
+// lockFile is the file in the data directory that berthd locks. It contains the holder's PID.
+const lockFile = "lock"
 
 // lockDataDir is like lockDir, but first checks that this berthd isn't too old for the data.
 func lockDataDir(dir string) (unlock func(), err error) {
@@ -72,8 +73,9 @@ func whileStopped(run runFunc) runFunc {
 	}
 }
 
-// The data directory and the run directory each contain a file with the other's path. This lets "berthd clear" find
-// the run directory without the flags that "berthd run" was given, and keeps it from clearing another berthd's.
+// The data directory (persistent state) and the run directory (runtime files, such as /run/berth) each contain a file
+// with the other's path. This lets "berthd clear" find the run directory without the flags that "berthd run" was given,
+// and keeps it from clearing a run directory that belongs to another berthd.
 const (
 	runDirFile  = "run-dir"  // in the data directory
 	dataDirFile = "data-dir" // in the run directory
@@ -100,9 +102,9 @@ func recordedDir(file string) string {
 	return strings.TrimSuffix(string(text), "\n")
 }
 
-// makePrivateDirs creates the directories whose files only berthd and a run's own containers may read. The data
-// directory itself may be readable by every user on the host. Mode 0700 doesn't lock containers out, because runc
-// mounts their files as root.
+// makePrivateDirs creates the directories whose files must only be readable by berthd and by the container that each
+// file belongs to. They need mode 0700 because the data directory itself may be readable by every user on the host.
+// That mode doesn't lock containers out, because runc mounts their files as root.
 func makePrivateDirs(c config.Config) error {
 	dirs := []string{
 		filepath.Join(c.DataDir, "logs"),

@@ -82,9 +82,9 @@ func recordDataVersion(dir string, clusterVersion uint64) error {
 	return durablefile.Write(filepath.Join(dir, dataVersionFile), append(text, '\n'))
 }
 
-// forgetDataVersion removes dataVersionFile after a join. Until then, the node was a cluster of its own at the newest
-// cluster version. The cluster it joined may be at an older version, in which case the file would needlessly block a
-// rollback to an older berthd.
+// forgetDataVersion removes dataVersionFile after a join or a restore. Until then, the node was a cluster of its own at
+// the newest cluster version. Its new cluster may be at an older version, in which case the file would needlessly block
+// a rollback to an older berthd.
 func forgetDataVersion(dir string) error {
 	return os.RemoveAll(filepath.Join(dir, dataVersionFile))
 }

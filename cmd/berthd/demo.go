@@ -46,7 +46,7 @@ func runDemo(cmd *cobra.Command) (err error) {
 	}
 
 	// The config only accepts loopback addresses, but inside a container the demo has to listen on all addresses to be
-	// reachable through a published port. Keep such an address away from the config's validation.
+	// reachable through a published port. So an address such as 0.0.0.0 is removed from flags to skip that validation.
 	address := cmp.Or(flags["http-listen"], "127.0.0.1:0")
 	if parsed, err := netip.ParseAddrPort(address); err == nil && parsed.Addr().IsUnspecified() {
 		delete(flags, "http-listen")

@@ -45,17 +45,19 @@ func (p *components) openGPUs() (gpu.Driver, error) {
 	}
 
 	driver := simulated.New(p.node, sim)
-	// These are closures rather than method values because the agent doesn't exist yet.
+	// The simulated readings depend on what the agent is running on each GPU. These are closures rather than method
+	// values because the agent doesn't exist yet.
 	driver.IsHeld = func(uuid string) bool { return p.daemon.Agent.IsDeviceHeld(uuid) }
 	driver.IsIdle = func(uuid string) bool { return p.daemon.Agent.AwaitsRequests(uuid) }
 	driver.Select(c.GPU.Include, c.GPU.Exclude)
 	if !c.SimulateSteady {
-		driver.EnableMishaps()
+		driver.EnableMishaps() // simulate occasional idle periods and failures
 	}
 	return driver, nil
 }
 
-// driverRoot returns the root of the file system in which berthd looks for the GPU driver.
+// driverRoot returns the root of the file system in which berthd looks for the GPU driver. Tests can hide the host's
+// driver, in which case it returns a path that doesn't exist.
 func driverRoot() string {
 	if simulated.IgnoresDriver() {
 		return "/nonexistent"
@@ -63,16 +65,17 @@ func driverRoot() string {
 	return "/"
 }
 
-// withoutGPUMemory returns the host's memory in MiB, excluding GPU memory. On some hosts, the kernel includes GPU
-// memory in totalMiB.
+// withoutGPUMemory returns the host's memory in MiB, excluding GPU memory. totalMiB is the total that the kernel
+// reports. It includes GPU memory on hosts that manage that memory as NUMA nodes, and is returned as is on all others.
 func withoutGPUMemory(totalMiB int64) int64 {
 	return cmp.Or(nvml.ProcessorMemoryMiB("/"), totalMiB)
 }
 
+// nvmlChild is the name of the command that nvmlChildCommand returns.
 const nvmlChild = "nvml-child"
 
-// nvmlChildCommand returns the hidden command that calls NVIDIA's library. It runs as a child process because the
-// library can hang or crash, and it talks to berthd over standard input and output.
+// nvmlChildCommand returns the hidden command that calls NVML, NVIDIA's management library. berthd runs the command as
+// a child process because the library can hang or crash, and talks to it over standard input and output.
 func nvmlChildCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:    nvmlChild,

@@ -41,8 +41,9 @@ func checkGPUsCommand() *cobra.Command {
 	}
 }
 
-// checkGPUs returns one check for each kind of fault or notice that the driver currently reports, using the message
-// from the first affected GPU. A fault that one sample can't confirm is only a warning.
+// checkGPUs returns one check for each kind of fault or notice (a less serious problem) that the driver currently
+// reports. Each check lists the affected GPUs and uses the message from the first one. Some faults only count once
+// several samples have shown them. checkGPUs takes a single sample, so it reports those as warnings.
 func checkGPUs(ctx context.Context, driver gpu.Driver) ([]model.Check, error) {
 	// Wait for the driver to start. There is no timeout here because "berth admin doctor" has its own.
 	inventory, err := driver.Inventory(ctx)
@@ -64,6 +65,7 @@ func checkGPUs(ctx context.Context, driver gpu.Driver) ([]model.Check, error) {
 		return nil, err
 	}
 
+	// addProblem records a problem on one GPU. GPUs with the same kind of problem share a check.
 	var checks []model.Check
 	indexes := map[string][]string{} // indexes of the affected GPUs, keyed by check name
 	add := func(index int, status model.CheckStatus, reason string, text message.Text) {
@@ -76,7 +78,7 @@ func checkGPUs(ctx context.Context, driver gpu.Driver) ([]model.Check, error) {
 
 	for _, device := range inventory.Devices {
 		if device.Parent != "" {
-			continue // only check whole GPUs
+			continue // skip MIG devices, which are partitions of a GPU
 		}
 
 		var sample gpu.Sample

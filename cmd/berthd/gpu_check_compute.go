@@ -13,7 +13,8 @@ import (
 	"berth/gpu/cuda"
 )
 
-// These hidden commands test GPUs. berthd starts runHealthCheck in a container, which in turn starts healthCheckChild.
+// These are the names of the hidden commands that test GPUs by running CUDA code on them. berthd starts the first
+// command in a container, and that command starts the second as a child process to test each GPU.
 const (
 	runHealthCheck   = "check-gpus-compute"
 	healthCheckChild = "check-gpus-compute-child"
@@ -54,6 +55,7 @@ func healthCheckCommand() *cobra.Command {
 	return cmd
 }
 
+// healthCheckChildCommand returns the hidden command that healthCheckCommand runs as a child process.
 func healthCheckChildCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:    healthCheckChild,

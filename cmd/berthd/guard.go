@@ -10,8 +10,9 @@ import (
 	"berth/daemon/config"
 )
 
-// guardUnit is the systemd unit for the guard, the process that stops runs at their deadlines even if berthd is down.
-// The unit ships in berth's package and only works if the run directory is guardUnitRunDir.
+// The guard is a separate process that stops containers at their deadlines, even if berthd is down. It runs as the
+// systemd unit guardUnit where possible, and otherwise as a process that berthd starts directly. The unit ships in
+// berth's package and only works if the run directory is guardUnitRunDir.
 const (
 	guardUnit       = "berth-guard.service"
 	guardUnitRunDir = "/run/berth"

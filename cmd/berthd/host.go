@@ -73,14 +73,15 @@ func hostSizes(dataDir string) (config.Sizes, error) {
 	}, nil
 }
 
-// offeredSizes returns the resources that the node offers to runs. Values set in the config's [node] section are used
-// as is. The others are the host's resources, minus the [reserve] section and the space for backups.
+// offeredSizes returns the resources that the node makes available to workloads. Values set in the config's [node]
+// section are used as is. The others are the host's resources, minus the [reserve] section and the space for backups.
 //
 // A node can only offer more than the host has if its GPUs are simulated. In that case, note describes the excess.
 func offeredSizes(c config.Config, host config.Sizes) (offered config.Sizes, note string, err error) {
+	// offer returns the amount to offer of one resource, and adds to excess if that's more than the host has.
 	var excess []string
 	offer := func(name string, configured, actual, reserved int64) int64 {
-		if configured == 0 {
+		if configured == 0 { // not set in [node]
 			return max(0, actual-reserved)
 		}
 		if configured > actual {
@@ -94,7 +95,7 @@ func offeredSizes(c config.Config, host config.Sizes) (offered config.Sizes, not
 	offered.MemoryMiB = offer("memory_mib", c.Node.MemoryMiB, host.MemoryMiB, c.Reserve.MemoryMiB)
 	offered.StorageMiB = offer("storage_mib", c.Node.StorageMiB, host.StorageMiB, c.Reserve.StorageMiB)
 	if c.Node.StorageMiB == 0 {
-		offered.StorageMiB = model.StorageForRuns(offered.StorageMiB)
+		offered.StorageMiB = model.StorageForRuns(offered.StorageMiB) // leave space for other nodes' backups
 	}
 
 	if len(excess) == 0 {
@@ -109,11 +110,13 @@ func offeredSizes(c config.Config, host config.Sizes) (offered config.Sizes, not
 	return offered, note, nil
 }
 
+// nodeName returns the configured node name, which defaults to the hostname.
 func nodeName(c config.Config) string {
 	host, _ := os.Hostname() // empty on error, so the fallback applies
 	return cmp.Or(c.Name, host, "localhost")
 }
 
+// bootID returns the kernel's random ID for this boot, which changes whenever the host reboots.
 func bootID() (string, error) {
 	raw, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {

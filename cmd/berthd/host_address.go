@@ -22,7 +22,8 @@ const (
 	addressTimeout = 2 * time.Second
 )
 
-// sourceAddress discovers and caches the IP address at which other nodes reach this one.
+// sourceAddress discovers and caches the IP address at which other nodes reach this one. It uses the source address
+// that the kernel would choose for a connection to the cluster.
 type sourceAddress struct {
 	config config.Config
 
@@ -43,7 +44,8 @@ func (s *sourceAddress) find() string {
 	return cmp.Or(s.address, "127.0.0.1")
 }
 
-// forGangs returns the address that this node uses for traffic between the ranks of multi-node jobs.
+// forGangs returns the address that this node uses for gangs (multi-node jobs), whose containers talk to each other
+// across nodes.
 func (s *sourceAddress) forGangs() string {
 	if s.config.Network.GangAddress != "" {
 		return s.config.Network.GangAddress
@@ -51,7 +53,7 @@ func (s *sourceAddress) forGangs() string {
 	return s.find()
 }
 
-// publishAddress chooses the address on which this node exposes published ports.
+// publishAddress chooses the address on which this node publishes container ports, as "docker run --publish" does.
 type publishAddress struct {
 	sourceAddress
 	hasOtherNodes func() bool
@@ -64,6 +66,7 @@ func (p *publishAddress) get() string {
 		return p.config.Network.PublishAddress
 	}
 
+	// Find an address that nodes use to talk to each other: this node's own, or else a server's.
 	joinState, _ := cluster.LoadJoinState(p.config.DataDir) // berthd wouldn't have started with a corrupt file
 	clusterAddress := joinState.Address
 	if clusterAddress == "" && len(joinState.Servers) > 0 {
@@ -96,8 +99,8 @@ func (s *sourceAddress) destinations() []string {
 }
 
 // findSourceAddress returns the local IPv4 address that the kernel would use for the first destination with a
-// non-loopback route, or "" if there is none. If DNS fails, it returns last, as long as the host still has that
-// address.
+// non-loopback route, or "" if there is none. previous is the result of the last call. If a DNS lookup fails and the
+// host still has that address, findSourceAddress returns it again.
 func findSourceAddress(destinations []string, last string) string {
 	ctx, cancel := context.WithTimeout(context.Background(), addressTimeout)
 	defer cancel()
@@ -113,7 +116,7 @@ func findSourceAddress(destinations []string, last string) string {
 			dialCtx = context.WithoutCancel(ctx)
 		}
 
-		// Connecting a UDP socket picks a route without sending anything.
+		// Connecting a UDP socket picks a route without sending anything, so the port (9, discard) doesn't matter.
 		conn, err := new(net.Dialer).DialContext(dialCtx, "udp4", net.JoinHostPort(host, "9"))
 		if _, isDNS := errors.AsType[*net.DNSError](err); isDNS && hasAddress(last) {
 			return last

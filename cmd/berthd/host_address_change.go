@@ -13,10 +13,10 @@ import (
 // addressCheckInterval is how often berthd checks that the host still has its address.
 const addressCheckInterval = 2 * time.Second
 
-// watchAddress returns cluster.ErrRestart when the host's IP address changes. On startup, berthd then advertises the
-// new address to other nodes and moves the published ports of running containers over to it.
+// watchAddress runs until ctx is done or the host's IP address changes, in which case it returns cluster.ErrRestart.
+// The restarted berthd advertises the new address to other nodes and moves running containers' published ports to it.
 func (p *components) watchAddress(ctx context.Context) error {
-	// If tls_listen names a specific address and the host loses it, a restart would only fail.
+	// Don't watch if tls_listen names a specific address. If the host lost that address, a restart would only fail.
 	host, _, _ := net.SplitHostPort(p.config.TLSListen)
 	if host != "" && !net.ParseIP(host).IsUnspecified() {
 		return nil
@@ -36,11 +36,13 @@ func (p *components) watchAddress(ctx context.Context) error {
 			continue
 		}
 
+		// The host has lost its address, or never had one. Wait until it has a new one. A server also can't start
+		// without an address to advertise, which may require a default route, so wait for that too.
 		current := findSourceAddress(source.destinations(), "")
 		isServer := p.daemon.Server != nil
 		_, advertiseErr := cluster.AdvertiseAddress(p.config.TLSAdvertise, &net.TCPAddr{})
 		if current == "" || (isServer && advertiseErr != nil) {
-			continue // wait for a new address and, on a server, for the default route that it needs to start
+			continue
 		}
 
 		// A server that isn't listening for other nodes doesn't need a restart.
@@ -53,9 +55,9 @@ func (p *components) watchAddress(ctx context.Context) error {
 	}
 }
 
-// replaceLostAddress returns a function that replaces any address the host no longer has with current, the address
-// now used for published ports. If current is a loopback address, nothing is replaced, because the network may just be
-// down for the moment.
+// replaceLostAddress returns a function that maps the address of an existing published port to the address it should
+// have now. An address that the host no longer has maps to current, and any other address is kept. If current is a
+// loopback address, nothing is replaced, because the network may just be down for the moment.
 func replaceLostAddress(current string) func(string) string {
 	return func(old string) string {
 		ip := net.ParseIP(old)

@@ -9,8 +9,9 @@ import (
 	"time"
 )
 
-// While runs are in their grace periods, berthd keeps asking systemd for more time. That way, max_shutdown_grace is the
-// only limit an operator has to set, and the unit's TimeoutStopSec still kills a berthd that hangs afterward.
+// When the host shuts down, each container gets a grace period in which to exit. Meanwhile, berthd asks systemd for
+// another stopExtension of time every stopExtensionInterval. That way, max_shutdown_grace is the only limit an operator
+// has to set, and the unit's TimeoutStopSec still kills a berthd that hangs afterward.
 const (
 	stopExtension         = time.Minute
 	stopExtensionInterval = 2 * time.Second
@@ -27,8 +28,8 @@ func isHostShuttingDown(ctx context.Context) bool {
 }
 
 // stopContainers stops the containers when the host is shutting down, and delays the shutdown until they have exited.
-// berthd.service is ordered after containerd, the guard, the network and local file systems, so those stay up in the
-// meantime.
+// berthd.service is ordered after containerd, berth-guard, the network and local file systems, so systemd keeps those
+// running in the meantime.
 func (p *components) stopContainers(ctx context.Context) {
 	config := p.live.current()
 	limit := config.ShutdownGraceLimit()
@@ -37,7 +38,7 @@ func (p *components) stopContainers(ctx context.Context) {
 	stopped := make(chan error, 1)
 	go func() { stopped <- p.daemon.Agent.StopForShutdown(ctx, limit) }()
 
-	// The agent has a timeout for each step. This one covers a step that hangs in the kernel, such as on a dead disk.
+	// The agent has its own timeouts, but they don't help if it hangs in the kernel, such as on a dead disk.
 	giveUp := time.After(limit + stopExtension)
 	tick := time.Tick(stopExtensionInterval)
 	for {

@@ -19,8 +19,8 @@ import (
 // minStorageStep is the smallest change in offered storage, in MiB, that is reported to the cluster.
 const minStorageStep = 64
 
-// storage computes the disk space that the node offers to runs. The offer shrinks as other files fill the disk that
-// holds the data directory.
+// storage computes the node's offer: the disk space that the cluster may allocate to volumes on this node. The offer
+// shrinks as other files fill the disk that holds the data directory.
 type storage struct {
 	dir     string // the volumes directory
 	volumes *volume.Volumes
@@ -28,11 +28,12 @@ type storage struct {
 	offered int64            // the full offer in MiB, based on the configuration and the disk size
 	reserve int64            // MiB to keep free for the host
 
-	// thin is set if the node offers more space than it has, which is only allowed with simulated GPUs.
+	// thin (as in thin provisioning) is set if the node offers more space than it has, which is only allowed with
+	// simulated GPUs.
 	thin bool
 }
 
-// openStorage opens the node's volumes. The caller must close them.
+// openStorage opens the node's volumes, which the caller must close. offered is the node's full offer in MiB.
 func openStorage(c config.Config, offered int64, log *slog.Logger) (storage, error) {
 	s := storage{
 		dir:     volumesDir(c),
@@ -61,9 +62,10 @@ func hostReserveMiB(c config.Config) int64 {
 	return c.Reserve.StorageMiB
 }
 
-// offer returns the total space for volumes, in MiB. It's rounded down so that small fluctuations don't change it.
+// offer returns the node's current offer in MiB. It's rounded down so that small fluctuations don't change it.
 func (s storage) offer() (int64, error) {
-	// Measure even if the storage is thin. Otherwise, unmeasured changes would pile up in memory.
+	// Measure even if the storage is thin and the result isn't used. The volumes keep track of changes in memory until
+	// the next measurement, so those would otherwise pile up.
 	available, err := s.available()
 	if s.thin {
 		return s.offered, nil
@@ -72,12 +74,12 @@ func (s storage) offer() (int64, error) {
 		return s.offered, err
 	}
 
-	available = model.StorageForRuns(available)
+	available = model.StorageForRuns(available) // leave space for other nodes' backups
 	if available >= s.offered {
 		return s.offered, nil
 	}
 
-	// On a large disk, the step grows to between 0.4% and 0.8% of the available space.
+	// Round more coarsely on a large disk, where the step grows to between 0.4% and 0.8% of the available space.
 	step := int64(minStorageStep)
 	for step < available/256 {
 		step *= 2
@@ -106,7 +108,7 @@ func (s storage) availableWith(freeAndVolumesMiB int64) int64 {
 }
 
 // diskSpace returns the function that the agent calls to monitor the space for volumes. It returns nil if mounted
-// volumes have their space reserved on the disk, since other files can't take it then.
+// volumes have their space reserved on the disk. Other files can't take that space, so there is nothing to monitor.
 func (p *components) diskSpace() (func() (hostcheck.DiskSpace, error), error) {
 	reserved, err := p.volumes.ReservesSpace()
 	if err != nil || reserved {
@@ -115,7 +117,7 @@ func (p *components) diskSpace() (func() (hostcheck.DiskSpace, error), error) {
 
 	return func() (hostcheck.DiskSpace, error) {
 		free, total, freeErr := p.volumes.FreeSpace()
-		unwritten, unwrittenErr := p.runtime.UnwrittenBytes()
+		unwritten, unwrittenErr := p.runtime.UnwrittenBytes() // containers' writes that are still in the page cache
 		return hostcheck.DiskSpace{Free: free - unwritten, Total: total}, errors.Join(freeErr, unwrittenErr)
 	}, nil
 }
@@ -149,6 +151,7 @@ func openCaches(c config.Config, log *slog.Logger) (*volume.Volumes, error) {
 	return volume.New(volume.Config{Dir: filepath.Join(volumesDir(c), cachesDir), Log: log})
 }
 
+// cacheDisk describes the disk space for caches, which use spare space and are evicted when it runs low.
 func (p *components) cacheDisk() caches.Disk {
 	return caches.Disk{
 		Volumes:    p.caches,
@@ -158,16 +161,17 @@ func (p *components) cacheDisk() caches.Disk {
 			freeBytes, _, err := p.caches.FreeSpace()
 			freeMiB := freeBytes >> 20
 
-			// Staged data goes away once it's backed up, so count it as free rather than evict a cache for it.
+			// Backups in progress stage temporary copies on the disk. Those are deleted once they've been sent, so
+			// count them as free space rather than evict a cache because of them.
 			return freeMiB + p.volumes.StagedMiB() - p.storage.reserve, err
 		},
 	}
 }
 
-// partOfOffer returns how much of takenMiB comes out of the node's offer. Any disk space that the node has beyond its
-// offer is used up first.
+// partOfOffer returns how much the node's offer shrinks if caches take up takenMiB. Any disk space that the node has
+// beyond its offer is used up first.
 func (s storage) partOfOffer(takenMiB int64) int64 {
-	available, _ := s.available() // offer reports the error
+	available, _ := s.available() // s.offer reports the same error
 	spare := max(0, model.StorageForRuns(available)-s.offered)
 	spare = roundDown(spare, minStorageStep)
 	return max(0, takenMiB-spare)

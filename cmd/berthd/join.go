@@ -23,8 +23,14 @@ import (
 	"berth/state"
 )
 
+// A node's first start creates a single-node cluster, called its own cluster here. Joining discards that cluster and
+// makes the node a member of another one, so the own cluster must be empty and berthd must be stopped. "berthd rejoin"
+// shares this code, but needs no token, because the node is already a member.
+
+// joinTimeout limits each step that waits for a cluster to respond.
 const joinTimeout = 30 * time.Second
 
+// joinCommand returns the "berthd join" command.
 func joinCommand() *cobra.Command {
 	var tokenFile string
 	cmd := &cobra.Command{
@@ -47,7 +53,7 @@ even if the token was already used or has expired.`,
 	}
 	cmd.Flags().StringVar(&tokenFile, "token-file", "", "read the join token from this file (- for stdin)")
 
-	// An exposed token is reported ahead of any other mistake on the command line.
+	// If a token is on the command line, report that ahead of any other mistake in the arguments or flags.
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if err := checkCommandLine(cmd); err != nil {
 			return err
@@ -102,7 +108,8 @@ func checkCommandLine(cmd *cobra.Command) error {
 			"Then run '%s ADDRESS' and enter the token at the prompt", id, cmd.CommandPath())
 }
 
-// readJoinToken reads a join token and checks its format. Nothing on this node may be changed until it has succeeded.
+// readJoinToken reads a join token from file, standard input or a prompt, and checks its format. Call it before
+// changing anything on this node. address is only used in the prompt.
 func readJoinToken(cmd *cobra.Command, address, file string) (string, error) {
 	console := prompt.Console{Stdin: cmd.InOrStdin(), Stderr: cmd.ErrOrStderr(), Interrupted: cmd.Context().Done()}
 	token, err := console.ReadSecret("Join token for the cluster at "+address+": ", file)
@@ -117,8 +124,9 @@ func readJoinToken(cmd *cobra.Command, address, file string) (string, error) {
 	return token, err
 }
 
-// reportJoined reports whether this node is already in the token's cluster, and if so, tells the user. It returns an
-// error if the node is in a different multi-node cluster. It's safe to call while berthd is running.
+// reportJoined checks whether this node is already in the token's cluster, and if so, tells the user. It returns an
+// error if the node is in a different multi-node cluster, or if the token is for a different role. It's safe to call
+// while berthd is running.
 func reportJoined(cmd *cobra.Command, c config.Config, token string) (inCluster bool, err error) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), joinTimeout)
 	defer cancel()
@@ -133,6 +141,7 @@ func reportJoined(cmd *cobra.Command, c config.Config, token string) (inCluster 
 		return false, err
 	}
 	if joined == nil {
+		// The node isn't in the token's cluster. Fail now, before berthd is stopped, if it can't join.
 		_, err := checkCanJoin(c)
 		return false, err
 	}
@@ -155,7 +164,8 @@ func reportJoined(cmd *cobra.Command, c config.Config, token string) (inCluster 
 	fmt.Fprintf(cmd.OutOrStdout(), "Already joined cluster %s as %s %s; nothing to do\n",
 		joined.Cluster, joined.Role, joined.Node)
 
-	// This is only a hint, so skip it if the join state can't be read.
+	// Suggest "berthd connect" if the node doesn't know this server's address. This is only a hint, so skip it if the
+	// join state can't be read.
 	joinState, err := cluster.LoadJoinState(c.DataDir)
 	if err == nil && !joinState.KnowsAddress(c.DataDir, server) {
 		fmt.Fprintf(cmd.ErrOrStderr(), "If the server addresses changed, run: berthd connect %s\n", server)
@@ -186,6 +196,8 @@ func joinStoppedNode(cmd *cobra.Command, c config.Config, token string) (joined 
 	}
 	defer unlock()
 
+	// Without a token, the node rejoins its current cluster. With one, it moves to a new cluster, unless it's a member
+	// that has only lost its key.
 	join := cluster.Rejoin
 	sameCluster := true
 	if token != "" {
@@ -216,8 +228,8 @@ func joinStoppedNode(cmd *cobra.Command, c config.Config, token string) (joined 
 	return joined, forgetDataVersion(c.DataDir)
 }
 
-// checkCanJoin returns an error if this node is already in a multi-node cluster. The exception is a node whose key is
-// gone (see "berth admin node reset-key"). It can join again as the same node, and sameNode is true.
+// checkCanJoin returns an error if this node is already in a multi-node cluster. The exception is a member whose key,
+// node.pem, is gone (see "berth admin node reset-key"). It can join again as the same node, so sameNode is true.
 func checkCanJoin(c config.Config) (sameNode bool, err error) {
 	joinState, err := cluster.LoadJoinState(c.DataDir)
 	if err != nil || joinState.IsAlone() {
@@ -244,7 +256,7 @@ func checkOwnClusterEmpty(ctx context.Context, c config.Config, log *slog.Logger
 		return err
 	}
 	if _, err := os.Stat(filepath.Join(c.DataDir, "raft")); errors.Is(err, os.ErrNotExist) {
-		return nil
+		return nil // no Raft log, so no cluster yet
 	}
 
 	node, err := cluster.LoadNodeID(c.DataDir)
@@ -286,8 +298,8 @@ func checkOwnClusterEmpty(ctx context.Context, c config.Config, log *slog.Logger
 	return checkErr
 }
 
-// describeContents counts a cluster's other nodes or, if there are none, its instances and volumes.
-// It returns "" for an unused cluster.
+// describeContents returns a phrase for what discarding a cluster would lose, such as "2 other nodes" or, in a
+// single-node cluster, "1 instance and 3 volumes". It returns "" for an unused cluster.
 func describeContents(view state.View) string {
 	counts := view.Contents()
 	switch {

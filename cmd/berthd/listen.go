@@ -12,7 +12,7 @@ import (
 
 // listeners holds berthd's local sockets and ports, and the metrics server.
 type listeners struct {
-	// control is the control socket, which grants root access.
+	// control is the Unix socket for local admins. It needs no API key, and using it amounts to root access.
 	control net.Listener
 
 	// public holds the API socket and the loopback HTTP listeners. Any local user can connect, but needs an API key.

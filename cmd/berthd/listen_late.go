@@ -16,8 +16,8 @@ import (
 // Accept must only be called from one goroutine.
 type lateListener struct {
 	address net.Addr
-	retry   <-chan time.Time
-	ctx     context.Context // canceled by Close
+	retry   <-chan time.Time // ticks when it's time to try binding again
+	ctx     context.Context  // canceled by Close
 	cancel  context.CancelFunc
 	open    net.Listener // nil until the address is bound
 }
@@ -39,6 +39,7 @@ func listenLate(address string, retry <-chan time.Time) (l net.Listener, late bo
 	return &lateListener{address: resolved, retry: retry, ctx: ctx, cancel: cancel}, true, nil
 }
 
+// Accept waits until the address can be bound, if it isn't yet, and then returns the next connection.
 func (l *lateListener) Accept() (net.Conn, error) {
 	for l.open == nil {
 		open, err := net.Listen("tcp", l.address.String())
@@ -60,6 +61,7 @@ func (l *lateListener) Accept() (net.Conn, error) {
 	return l.open.Accept()
 }
 
+// Close interrupts Accept. If the address is bound, the underlying listener is closed in the background.
 func (l *lateListener) Close() error {
 	l.cancel()
 	return nil

@@ -23,7 +23,7 @@ var version = "dev" // set by the linker
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	heap.LimitGarbage()
+	heap.LimitGarbage() // tune the garbage collector
 	os.Exit(run(ctx, os.Args[1:], os.Stdout, os.Stderr))
 }
 
@@ -38,6 +38,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	return 0
 }
 
+// command returns the root command with all its subcommands.
 func command(stdout, stderr io.Writer) *cobra.Command {
 	root := &cobra.Command{
 		Use:               "berthd",
@@ -71,6 +72,7 @@ func command(stdout, stderr io.Writer) *cobra.Command {
 	return root
 }
 
+// runCommand returns the "berthd run" command, which runs the daemon.
 func runCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "run",
@@ -86,7 +88,7 @@ func runCommand() *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		defer func() {
 			if err != nil {
-				reportFailure(err)
+				reportFailure(err) // to the clients waiting at the control socket
 			}
 		}()
 

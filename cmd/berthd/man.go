@@ -5,7 +5,7 @@ import (
 	"github.com/spf13/cobra/doc"
 )
 
-// manCommand returns the hidden command that generates the man pages for berth's packages.
+// manCommand returns the hidden command that generates berthd's man pages when the distribution packages are built.
 func manCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:    "man DIR",

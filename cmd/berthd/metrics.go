@@ -11,7 +11,8 @@ import (
 	"berth/metrics"
 )
 
-// guardMetrics returns the status of the guard, the process that stops runs at their deadlines even if berthd is down.
+// guardMetrics returns the status of the guard, a separate process that stops containers at their deadlines even if
+// berthd is down.
 func (p *components) guardMetrics(ctx context.Context) (metrics.Guard, error) {
 	s, err := p.guard.Status(ctx)
 	return metrics.Guard{Entries: s.Entries, HasError: s.LastError != ""}, err

@@ -37,8 +37,8 @@ func openNetworks(ctx context.Context, c config.Config, log *slog.Logger) (*netw
 	return n, nil
 }
 
-// findInterfaces returns the network interface that has gangAddress, the address used by multi-node jobs. If the host
-// has a faster interface, it returns that one too.
+// findInterfaces returns the network interface that has gangAddress, the address that this node uses for gangs
+// (multi-node jobs). If the host has a faster interface, it returns that one too.
 func findInterfaces(gangAddress string) (used, faster model.NetworkInterface, err error) {
 	address, _ := netip.ParseAddr(gangAddress) // without a gang address, no interface is found
 	u, f, err := network.FindInterfaces(address)

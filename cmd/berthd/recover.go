@@ -71,6 +71,8 @@ func recoverCluster(cmd *cobra.Command, cfg config.Config, yes bool) (err error)
 	}
 
 	fmt.Fprintln(out, "Recovered. This is now the cluster's only server; start berthd to continue")
+
+	// After a recovery, the cluster doesn't write to its backup bucket until an admin takes ownership of it again.
 	if bucket := r.View.Cluster().Bucket; bucket != nil {
 		fmt.Fprintln(out, "The", bucket.Describe(), "is read-only until you run:", model.TakeOverCommand)
 	}
@@ -115,7 +117,7 @@ func describeRecovery(r *cluster.Recovery, dir string) []string {
 		return lines
 	}
 
-	if r.Replaced != "" {
+	if r.Replaced != "" { // an earlier recovery on another server replaced this one
 		lines = append(lines,
 			"WARNING: this cluster was already recovered. Continue only if the recovered server is also lost: "+
 				r.Replaced)

@@ -85,6 +85,7 @@ afterward.`,
 			return confirm(cmd, "Restore the cluster on this machine?")
 		}
 
+		// If berthd is running under systemd, stop it for the restore and start it again afterward.
 		restore := func() error { return withoutCode(restoreStoppedNode(cmd, c, opts)) }
 		if usesUnit(cmd.Context(), c) {
 			return withUnitStopped(cmd.Context(), restore)
@@ -105,6 +106,9 @@ func describeRestore(out io.Writer, o *recovery.Options, h *model.SnapshotHeader
 	fmt.Fprintf(out,
 		"Nodes that don't connect within %s (--wait) are considered lost, and their runs restart from backups.\n",
 		words.Duration(o.Wait))
+
+	// Only one cluster at a time, the owner, can write to a bucket or a backup directory. Other stores have no owner,
+	// so there is nothing to take over.
 	if !o.Source.HasOwner() {
 		return
 	}

@@ -13,8 +13,8 @@ import (
 	"berth/model"
 )
 
-// saveKeyCommand returns the "berthd save-key" command. It reads the key from disk rather than through the API,
-// because no API key should be enough to obtain it.
+// saveKeyCommand returns the "berthd save-key" command, which copies the cluster's secret.key. It reads that file from
+// disk, because the API must never hand it out, whatever the caller's permissions.
 func saveKeyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "save-key FILE",

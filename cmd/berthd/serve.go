@@ -17,9 +17,9 @@ import (
 
 // serveWithRestarts runs the daemon, and restarts it when the node's role, address or clock changes.
 //
-// Under systemd, it returns and lets systemd start a new process, because the watchdog could kill this one during a
-// slow restart. It restarts in place, with the configuration it has in memory, if there is no systemd or if the config
-// file has become invalid and a new process would fail.
+// Under systemd, it returns nil and lets systemd start a new process, because the watchdog could kill this one during a
+// slow restart. It restarts within the same process, with the configuration it has in memory, if there is no systemd or
+// if the config file has become invalid, so that a new process would fail.
 func serveWithRestarts(ctx context.Context, live *liveConfig, log *slog.Logger) error {
 	cancelNotify := context.AfterFunc(ctx, func() { sdNotify(log, systemd.SdNotifyStopping) })
 	defer cancelNotify()
@@ -45,9 +45,9 @@ func serveWithRestarts(ctx context.Context, live *liveConfig, log *slog.Logger) 
 	}
 }
 
-// serve runs the daemon until ctx is done or a component fails. It then stops accepting requests, and stops the agent
-// and the leader's work, then Raft, and finally the components that those use. Containers keep running unless the host
-// is shutting down.
+// serve runs the daemon until ctx is done or a component fails. It then shuts down in this order: the API, the agent
+// (which manages this node's containers) and the leader's background work, Raft, and finally the components that they
+// depend on. Containers keep running unless the host is shutting down.
 func serve(ctx context.Context, live *liveConfig, log *slog.Logger) (err error) {
 	c := live.current()
 	unlock, err := lockDataDir(c.DataDir)
@@ -89,8 +89,8 @@ func serve(ctx context.Context, live *liveConfig, log *slog.Logger) (err error) 
 	done := make(chan error, 1)
 	go func() { done <- p.daemon.Run(ctx, services...) }()
 
-	// Only wait for the agent before stopping containers. Another component may be stuck on a network mount that's
-	// already gone.
+	// This blocks for as long as the daemon runs. Once the agent has stopped, stop the containers if necessary without
+	// waiting for the rest of the daemon, which may be stuck on a network mount that's already gone.
 	<-p.daemon.AgentStopped()
 	shutdownCtx := context.WithoutCancel(ctx)
 	if isHostShuttingDown(shutdownCtx) {
@@ -99,7 +99,7 @@ func serve(ctx context.Context, live *liveConfig, log *slog.Logger) (err error) 
 	return <-done
 }
 
-// hostServices returns the background services that only run on a real host.
+// hostServices returns the background services that only run on a real host, and not on a simulated node.
 func (p *components) hostServices() []daemon.Service {
 	return []daemon.Service{
 		p.runtime.Supervise,
@@ -121,8 +121,8 @@ func (p *components) listenerServices(l *listeners) []daemon.Service {
 	control.ConnContext = identifyCaller(p.log)
 	all := []daemon.Service{d.NewHTTPService(l.control, control)}
 
-	// Workers don't limit connections. They only forward requests, and it's the servers that identify the callers.
-	maxConnections := 0
+	// Only servers limit connections. Workers just forward requests to the servers, which identify the callers.
+	maxConnections := 0 // no limit
 	if d.Server != nil {
 		maxConnections = int(p.config.Limits.Connections)
 	}

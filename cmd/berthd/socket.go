@@ -22,6 +22,9 @@ import (
 	"berth/model"
 )
 
+// berthd serves its API on two Unix sockets. The control socket is for admins: it needs no API key, so file permissions
+// restrict who can connect. The API socket is open to every local user, but needs an API key.
+
 // controlGroup is the Unix group whose members may use the control socket, which amounts to root access on this host.
 const controlGroup = "berth"
 
@@ -57,8 +60,9 @@ func listenInherited() (net.Listener, error) {
 	return nil, nil
 }
 
-// reportFailure tells the clients that are waiting at systemd's socket why berthd is exiting. systemd keeps their
-// connections across restarts, so they would otherwise hang for as long as berthd keeps failing.
+// reportFailure tells the clients that are waiting at the control socket why berthd is exiting. When systemd owns that
+// socket, it keeps their connections open across restarts, so they would otherwise hang for as long as berthd keeps
+// failing.
 func reportFailure(failure error) {
 	l, _ := listenInherited() // best effort, since the failure is logged either way
 	if l == nil {
@@ -77,7 +81,7 @@ func reportFailure(failure error) {
 	}
 
 	time.AfterFunc(reportTime, func() { _ = server.Close() })
-	_ = server.Serve(l)
+	_ = server.Serve(l) // returns once the timer has closed the server
 }
 
 // listenAPISocket creates the API socket next to the control socket. Any local user may connect, but needs an API key.
@@ -167,6 +171,7 @@ func allowControlGroup(path string) error {
 	return os.Chmod(path, 0o660) // #nosec G302 -- its group is meant to connect
 }
 
+// controlGroupID returns controlGroup's GID and reports whether that group exists.
 func controlGroupID() (int, bool) {
 	g, err := user.LookupGroup(controlGroup)
 	if err != nil {

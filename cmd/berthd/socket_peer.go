@@ -75,6 +75,7 @@ func readSocketPeer(conn net.Conn) (socketPeer, error) {
 	}, nil
 }
 
+// loginName returns the name of the user with the given UID, or "uid:N" if the lookup fails.
 func loginName(uid uint32) string {
 	id := strconv.FormatUint(uint64(uid), 10)
 	if u, err := user.LookupId(id); err == nil {

@@ -16,7 +16,7 @@ import (
 	"berth/daemon/config"
 )
 
-// sdNotify sends a state to systemd. Without systemd it does nothing.
+// sdNotify sends a state, such as "READY=1", to systemd. Without systemd it does nothing.
 func sdNotify(log *slog.Logger, state string) {
 	if _, err := systemd.SdNotify(false, state); err != nil {
 		log.Warn("failed to notify systemd", "state", state, "error", err)
@@ -51,15 +51,16 @@ func runWatchdog(ctx context.Context, log *slog.Logger, check func(context.Conte
 	}
 }
 
-// usesUnit reports whether berthd's systemd unit is running and c refers to its data directory, the default one.
+// usesUnit reports whether a berthd that systemd is running uses c's data directory. It assumes that the systemd unit
+// uses the default data directory.
 func usesUnit(ctx context.Context, c config.Config) bool {
 	_, err := os.Stat("/run/systemd/system")
 	hasSystemd := err == nil
 	return hasSystemd && c.DataDir == config.Default().DataDir && isUnitRunning(ctx)
 }
 
-// withUnitStopped stops berthd's units, calls work, and starts the units again. It starts them even if the stop failed
-// or was interrupted, because systemd finishes stopping them even after systemctl has exited.
+// withUnitStopped stops berthd's units, calls work, and starts the units again. If the stop fails or is interrupted, it
+// skips work but still starts the units, because systemd finishes stopping them even after systemctl has exited.
 func withUnitStopped(ctx context.Context, work func() error) error {
 	err := controlUnit(ctx, "stop")
 	if err == nil {
@@ -101,7 +102,7 @@ func (p *components) notifySystemd(ctx context.Context) error {
 	return nil
 }
 
-// checkAlive returns an error if the daemon can no longer do its work.
+// checkAlive is the watchdog's health check. It returns an error if this server's Raft has shut down or ctx is done.
 func (p *components) checkAlive(ctx context.Context) error {
 	if c := p.daemon.Server; c != nil && c.Status().Role == "shutdown" {
 		return errors.New("raft is shut down")

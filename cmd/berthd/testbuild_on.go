@@ -12,8 +12,8 @@ import (
 )
 
 // clockOffset returns how far wallClock runs ahead of the host's clock, as set by BERTH_CLOCK_AHEAD (for example, 90m
-// or -87600h). The cluster behaves as if its only node had been down for that long, so tests don't have to wait for
-// hours.
+// or -87600h). With a positive offset, a single-node cluster behaves as if it had been down for that long, so tests
+// don't have to wait for hours.
 //
 // To change the clock while berthd runs, set the variable to the absolute path of a file that contains the duration.
 func clockOffset() time.Duration {

@@ -47,10 +47,13 @@ type hostCheck struct {
 // the checks run.
 const maxCheckTime = 3 * time.Minute
 
+// newHostChecks returns two background checks, which together run the checks of "berth admin doctor": the cheap ones
+// every few seconds, and the expensive ones every minute.
 func (p *components) newHostChecks() []*hostCheck {
 	c := p.config
 	host := doctor.ThisHost()
 	if clockOffset() != 0 {
+		// A test has shifted berthd's clock, so check that clock instead of the host's.
 		host.Clock = func() (doctor.Clock, error) { return readClock(), nil }
 	}
 
@@ -72,8 +75,8 @@ func (p *components) newHostChecks() []*hostCheck {
 		},
 	}
 
-	// These checks run other programs. The delay avoids that load during startup, while berthd is adopting containers
-	// and replaying its log.
+	// The expensive checks run other programs. The delay avoids that load during startup, while berthd is reattaching
+	// to running containers and replaying its Raft log.
 	expensive := &hostCheck{
 		delay:    10 * time.Second,
 		interval: time.Minute,
@@ -95,6 +98,7 @@ func (p *components) runHostChecks(ctx context.Context) error {
 	return nil
 }
 
+// repeat runs the check after c.delay and then at every c.interval, until ctx is done.
 func (c *hostCheck) repeat(ctx context.Context) {
 	for wait := c.delay; ; wait = c.interval {
 		select {

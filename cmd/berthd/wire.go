@@ -20,7 +20,8 @@ import (
 	"berth/runtime/volume"
 )
 
-// components holds the daemon and everything it needs from the real host, in the order in which open creates them.
+// components holds the daemon and everything it needs from the real host, such as GPUs, containerd, disks and
+// networks. The fields are in the order in which open creates them.
 type components struct {
 	// config is the configuration as of startup. For the current values of reloadable keys, use live.
 	config config.Config
@@ -35,7 +36,7 @@ type components struct {
 	caches  *volume.Volumes
 	network *network.Networks
 	daemon  *daemon.Daemon
-	guard   *guard.Supervisor
+	guard   *guard.Supervisor // watches the process that stops containers at their deadlines if berthd is down
 
 	certificates certificates
 	hostChecks   []*hostCheck
@@ -83,6 +84,7 @@ func (p *components) open(ctx context.Context) (err error) {
 		return err
 	}
 
+	// Hand the host's components to the daemon.
 	host := daemon.Host{
 		Warnings: p.hostWarnings,
 		Metrics: metrics.Config{
@@ -105,6 +107,7 @@ func (p *components) open(ctx context.Context) (err error) {
 // full disk, because it has to write a snapshot first.
 const raftLogSpace = 64 << 20
 
+// daemonConfig returns the settings that daemon.Open needs. The rest are passed to Attach later.
 func (p *components) daemonConfig() daemon.Config {
 	c := p.config
 	return daemon.Config{
@@ -125,15 +128,15 @@ func (p *components) daemonConfig() daemon.Config {
 		},
 		LoadServerSettings: func() (daemon.ServerSettings, error) {
 			prepared, err := prepareConfig(c, true /* isServer */)
-			p.certificates.api.Store(prepared.certificate)
+			p.certificates.api.Store(prepared.certificate) // prepareConfig has also loaded the API's certificate
 			return prepared.server, err
 		},
 		CheckPromotion: func() error { return checkServerConfig(p.live.current()) },
 	}
 }
 
-// agentConfig returns the agent's configuration. As a side effect, it moves the published ports of running containers
-// to the node's current address.
+// agentConfig returns the configuration of the agent, which runs this node's containers. As a side effect, it moves the
+// published ports of running containers to the node's current address.
 func (p *components) agentConfig(ctx context.Context, facts model.NodeFacts) (agent.Config, error) {
 	c := p.config
 	settings := agentSettings(c)
@@ -189,7 +192,7 @@ func (p *components) agentConfig(ctx context.Context, facts model.NodeFacts) (ag
 		DNSProblem:       p.network.DNSProblem,
 		DiskProblem:      watchDisk(c.DataDir),
 		Interfaces:       findInterfaces,
-		Crash:            crashPoint(),
+		Crash:            crashPoint(), // nil except in test builds
 		OnClusterVersion: p.onClusterVersion,
 	}, nil
 }
@@ -215,4 +218,5 @@ func (p *components) close() error {
 	return errors.Join(errs...)
 }
 
+// assignmentsDir returns the directory in which the agent caches its assignments, the work that the servers gave it.
 func assignmentsDir(c config.Config) string { return filepath.Join(c.RunDir, "assignments") }
