@@ -39,16 +39,18 @@ func (p *components) configureAPI(h *daemon.Host) error {
 
 // loginAddress returns the address and the CA hash (--ca-hash) that remote clients pass to "berth login" for this
 // server. The hash is empty if clients don't need one. Both are empty if the API isn't exposed to other machines.
-func (p *components) loginAddress() (address, authority string) {
-	proxy := p.config.Proxy.Address()
-	if proxy != "" || !p.config.TLS.API {
-		return proxy, ""
+func (p *components) loginAddress() (address, caHash string) {
+	if proxyAddress := p.config.Proxy.Address(); proxyAddress != "" {
+		return proxyAddress, ""
+	}
+	if !p.config.TLS.API {
+		return "", ""
 	}
 
 	server := p.daemon.Server
-	address, authority = p.certificates.describeLogin(server.Address(), p.config.TLS.Domain)
+	address, caHash = p.certificates.describeLogin(server.Address(), p.config.TLS.Domain)
 	if address != "" {
-		return address, authority
+		return address, caHash
 	}
 
 	// There is no certificate from the operator or from ACME, so the API is served with the node's own certificate.

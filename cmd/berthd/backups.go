@@ -158,11 +158,12 @@ func (r storeReader) listContent([]string) error {
 	return table.Flush()
 }
 
-func formatSnapshots(all []backupstore.Snapshot) string {
+// formatSnapshots returns a table with one row per snapshot.
+func formatSnapshots(snapshots []backupstore.Snapshot) string {
 	var text strings.Builder
 	table := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "SNAPSHOT\tTIME\tCLUSTER\tINSTANCES\tVOLUMES")
-	for _, s := range all {
+	for _, s := range snapshots {
 		h := s.Header
 		fmt.Fprintf(table, "%s\t%s\t%s (%s)\t%d\t%d\n",
 			s.ID, words.ExactTime(h.TakenAt), h.Name, h.Cluster, h.Contents.Instances, h.Contents.Volumes)

@@ -62,8 +62,8 @@ func (c *certificates) forAPI(settings config.TLS) func(*tls.ClientHelloInfo) (*
 }
 
 // reload switches the API to the given certificate files, which may be nil, and retries any failed ACME orders.
-func (c *certificates) reload(api *certificateFiles) {
-	c.api.Store(api)
+func (c *certificates) reload(files *certificateFiles) {
+	c.api.Store(files)
 	if manager := c.acme.Load(); manager != nil {
 		manager.RetryNow()
 	}
@@ -72,7 +72,7 @@ func (c *certificates) reload(api *certificateFiles) {
 // describeLogin returns the address and --ca-hash that users pass to "berth login". advertised is the address at which
 // other nodes reach this one, and domain is the tls.domain setting. Both results are empty if the API is served with
 // the node's own certificate.
-func (c *certificates) describeLogin(advertised, domain string) (address, authority string) {
+func (c *certificates) describeLogin(advertised, domain string) (address, caHash string) {
 	if files := c.api.Load(); files != nil {
 		return files.describeLogin(advertised, domain)
 	}
@@ -81,24 +81,25 @@ func (c *certificates) describeLogin(advertised, domain string) (address, author
 	if manager == nil {
 		return "", ""
 	}
-	first := manager.FirstCertificate()
-	if first == nil {
+	acmeCert := manager.FirstCertificate()
+	if acmeCert == nil {
 		return "", ""
 	}
 
-	issued := &certificateFiles{loaded: first, authority: unknownAuthority(first)}
+	// Wrap the certificate in a certificateFiles that has no files, just to reuse its choice of host name.
+	issued := &certificateFiles{loaded: acmeCert, authority: unknownAuthority(acmeCert)}
 	return issued.describeLogin(advertised, domain)
 }
 
 // warnings returns the certificate problems that an operator should know about.
-func (c *certificates) warnings(now time.Time) (all []string) {
+func (c *certificates) warnings(now time.Time) (warnings []string) {
 	for _, files := range []*certificateFiles{c.api.Load(), c.metrics} {
 		if files != nil {
-			all = append(all, files.warning(now))
+			warnings = append(warnings, files.warning(now))
 		}
 	}
 	if manager := c.acme.Load(); manager != nil {
-		all = append(all, manager.Warning(now))
+		warnings = append(warnings, manager.Warning(now))
 	}
-	return slices.DeleteFunc(all, func(warning string) bool { return warning == "" })
+	return slices.DeleteFunc(warnings, func(warning string) bool { return warning == "" })
 }

@@ -24,16 +24,16 @@ func (p *components) openACME(ctx context.Context) error {
 		return nil
 	}
 
-	c, err := p.config.ACME.Load()
+	acmeConfig, err := p.config.ACME.Load()
 	if err != nil {
 		return err
 	}
 
-	c.Dir = dir
-	c.AccountSeed = p.daemon.Server.ACMEAccountSeed()
-	c.Log = daemon.ComponentLog(p.log, "acme")
+	acmeConfig.Dir = dir
+	acmeConfig.AccountSeed = p.daemon.Server.ACMEAccountSeed()
+	acmeConfig.Log = daemon.ComponentLog(p.log, "acme")
 
-	manager, err := acme.New(ctx, c)
+	manager, err := acme.New(ctx, acmeConfig)
 	p.certificates.acme.Store(manager)
 	return err
 }
@@ -56,10 +56,11 @@ func (p *components) runACME(ctx context.Context) error {
 		return manager.Run(ctx)
 	}
 
-	served := make(chan struct{})
-	defer func() { <-served }()
+	// Serve challenges in the background, and wait for that server to stop before returning.
+	serverDone := make(chan struct{})
+	defer func() { <-serverDone }()
 	go func() {
-		defer close(served)
+		defer close(serverDone)
 		if err := manager.Serve(ctx, listener); err != nil {
 			p.log.Error("can't serve ACME challenges", "error", err)
 		}

@@ -74,7 +74,7 @@ func (f *certificateFiles) load() (*tls.Certificate, error) {
 // describeLogin returns an address and a --ca-hash with which "berth login" will accept the certificate. advertised is
 // the address at which other nodes reach this one, usually an IP address that the certificate doesn't cover. domain is
 // the tls.domain setting, which is the preferred host name.
-func (f *certificateFiles) describeLogin(advertised, domain string) (address, authority string) {
+func (f *certificateFiles) describeLogin(advertised, domain string) (address, caHash string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
@@ -87,21 +87,21 @@ func (f *certificateFiles) describeLogin(advertised, domain string) (address, au
 
 // chooseHostName returns the best name for this machine among those that leaf is valid for, or advertisedHost if there
 // is none. Loopback names are the last resort.
-func chooseHostName(leaf *x509.Certificate, domain, host string) string {
-	machine, _ := os.Hostname() // empty on error, which only costs us a candidate
-	short, _, _ := strings.Cut(machine, ".")
+func chooseHostName(leaf *x509.Certificate, domain, advertisedHost string) string {
+	hostname, _ := os.Hostname() // empty on error, which only costs us a candidate
+	shortName, _, _ := strings.Cut(hostname, ".")
 
 	// List the candidates, best first. The certificate may cover several servers, so the DNS names that start with
 	// this machine's name come before the others.
-	names := []string{domain, host, machine}
+	names := []string{domain, advertisedHost, hostname}
 	for _, name := range leaf.DNSNames {
-		if strings.HasPrefix(name, short+".") {
+		if strings.HasPrefix(name, shortName+".") {
 			names = append(names, name)
 		}
 	}
 	names = append(names, leaf.DNSNames...)
 	for _, name := range leaf.DNSNames {
-		names = append(names, strings.Replace(name, "*", short, 1))
+		names = append(names, strings.Replace(name, "*", shortName, 1)) // *.example.org becomes gpu-1.example.org
 	}
 	for _, ip := range leaf.IPAddresses {
 		names = append(names, ip.String())
@@ -121,7 +121,7 @@ func chooseHostName(leaf *x509.Certificate, domain, host string) string {
 	if len(names) > 0 {
 		return names[0]
 	}
-	return host
+	return advertisedHost
 }
 
 // unknownAuthority returns the fingerprint of the last certificate in chain, or "" if this machine trusts the chain.

@@ -44,7 +44,7 @@ the machine can join a cluster as a new node. In that subdirectory, volumes/imag
 volumes (mount -o loop FILE DIRECTORY) and volumes/backups has other nodes' backups.`,
 		Example: "  berthd clear\n  berthd clear --move-files",
 	}
-	move := cmd.Flags().Bool("move-files", false, "also move all data aside so the machine can join as a new node")
+	moveAside := cmd.Flags().Bool("move-files", false, "also move all data aside so the machine can join as a new node")
 
 	return withConfig(cmd, whileStopped(func(cmd *cobra.Command, cfg config.Config) error {
 		if err := clearHost(cmd.Context(), cfg, newLog(cfg, cmd.ErrOrStderr())); err != nil {
@@ -52,16 +52,16 @@ volumes (mount -o loop FILE DIRECTORY) and volumes/backups has other nodes' back
 		}
 		fmt.Fprintf(cmd.OutOrStdout(), "Removed all containers, mounts and networks for %s\n", cfg.DataDir)
 
-		if !*move {
+		if !*moveAside {
 			return nil
 		}
 
-		to, err := moveFiles(cfg.DataDir)
+		movedTo, err := moveFiles(cfg.DataDir)
 		if err != nil {
 			return err
 		}
 		fmt.Fprintf(cmd.OutOrStdout(),
-			"Moved all files to %s\nDelete that directory once you no longer need its volumes and backups\n", to)
+			"Moved all files to %s\nDelete that directory once you no longer need its volumes and backups\n", movedTo)
 		return nil
 	}))
 }
@@ -123,10 +123,10 @@ func clearHost(ctx context.Context, c config.Config, log *slog.Logger) error {
 // used with this data directory. It never returns a run directory that belongs to another berthd. It relies on the
 // files that recordDirs leaves in both directories, each holding the other directory's path.
 func withOwnRunDir(c config.Config) (config.Config, error) {
-	recorded := recordedDir(filepath.Join(c.DataDir, runDirFile))
-	c.RunDir = cmp.Or(recorded, c.RunDir)
+	lastRunDir := recordedDir(filepath.Join(c.DataDir, runDirFile))
+	c.RunDir = cmp.Or(lastRunDir, c.RunDir)
 
-	info, err := os.Stat(c.DataDir)
+	dataDirInfo, err := os.Stat(c.DataDir)
 	if err != nil {
 		return c, fmt.Errorf("data directory: %w", err)
 	}
@@ -137,10 +137,11 @@ func withOwnRunDir(c config.Config) (config.Config, error) {
 	switch {
 	case ownerErr != nil:
 		// No berthd uses the run directory.
-	case os.SameFile(ownerInfo, info):
-		// It's ours. Use the recorded spelling of the path, since processes and the bridge are marked with it.
+	case os.SameFile(ownerInfo, dataDirInfo):
+		// The run directory is ours. Use the data directory's path exactly as it was recorded, because berthd tagged
+		// its processes and its network bridge with that string.
 		c.DataDir = owner
-	case recorded == "":
+	case lastRunDir == "":
 		return c, message.Errorf(
 			"berthd has never used data directory %s, and runtime directory %s belongs to another berthd (data directory %s)",
 			c.DataDir, c.RunDir, owner).
@@ -196,17 +197,17 @@ func clearContainers(ctx context.Context, c config.Config, log *slog.Logger) err
 		return err
 	}
 
-	host, err := openRuntime(ctx, c, log)
+	hostRuntime, err := openRuntime(ctx, c, log)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = host.Close() }()
+	defer func() { _ = hostRuntime.Close() }()
 
-	list, err := host.List(ctx)
+	containers, err := hostRuntime.List(ctx)
 	errs := []error{err}
-	for _, container := range list {
+	for _, container := range containers {
 		if container.Labels[agent.ClusterLabel] == clusterID {
-			errs = append(errs, host.Kill(ctx, container.ID), host.Delete(ctx, container.ID))
+			errs = append(errs, hostRuntime.Kill(ctx, container.ID), hostRuntime.Delete(ctx, container.ID))
 		}
 	}
 

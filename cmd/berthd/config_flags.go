@@ -47,14 +47,14 @@ func configLoader(cmd *cobra.Command) func() (config.Config, error) {
 	flags := map[string]string{} // only the flags given on the command line
 	cmd.Flags().Visit(func(f *pflag.Flag) { flags[f.Name] = f.Value.String() })
 	path := cmd.Flags().Lookup("config").Value.String()
-	required := cmd.Flags().Changed("config")
+	fileRequired := cmd.Flags().Changed("config")
 
 	return func() (config.Config, error) {
 		// Once the file has been seen, it must keep existing. Otherwise a reload would silently reset every setting
 		// to its default.
 		if _, err := os.Stat(path); err == nil {
-			required = true
+			fileRequired = true
 		}
-		return config.Load(version, path, required, os.LookupEnv, flags)
+		return config.Load(version, path, fileRequired, os.LookupEnv, flags)
 	}
 }

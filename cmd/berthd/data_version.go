@@ -65,13 +65,13 @@ func withReadableData(run runFunc) runFunc {
 
 // recordDataVersion updates dataVersionFile if needed. It never lowers the recorded cluster version.
 func recordDataVersion(dir string, clusterVersion uint64) error {
-	old, err := readDataVersion(dir)
+	recorded, err := readDataVersion(dir)
 	if err != nil {
 		return err
 	}
 
-	updated := dataVersion{ClusterVersion: max(old.ClusterVersion, clusterVersion), Release: version}
-	if updated == old {
+	updated := dataVersion{ClusterVersion: max(recorded.ClusterVersion, clusterVersion), Release: version}
+	if updated == recorded {
 		return nil
 	}
 

@@ -53,7 +53,7 @@ func runDemo(cmd *cobra.Command) (err error) {
 	}
 
 	noEnv := func(string) (string, bool) { return "", false }
-	cfg, err := config.Load(version, "", false, noEnv, flags)
+	cfg, err := config.Load(version, "" /* no file */, false /* required */, noEnv, flags)
 	if err != nil {
 		return err
 	}
@@ -67,10 +67,10 @@ func runDemo(cmd *cobra.Command) (err error) {
 	listeners := []net.Listener{listener}
 
 	// Also listen on the IPv6 loopback address. That fails on a host without IPv6, which is fine.
-	if address := otherLoopback(listener.Addr().String()); address != "" {
-		if other, err := listenOrWait("http_listen", address, log); err == nil {
-			defer other.Close()
-			listeners = append(listeners, other)
+	if ipv6Address := otherLoopback(listener.Addr().String()); ipv6Address != "" {
+		if ipv6Listener, err := listenOrWait("http_listen", ipv6Address, log); err == nil {
+			defer ipv6Listener.Close()
+			listeners = append(listeners, ipv6Listener)
 		}
 	}
 

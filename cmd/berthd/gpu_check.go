@@ -67,13 +67,13 @@ func checkGPUs(ctx context.Context, driver gpu.Driver) ([]model.Check, error) {
 
 	// addProblem records a problem on one GPU. GPUs with the same kind of problem share a check.
 	var checks []model.Check
-	indexes := map[string][]string{} // indexes of the affected GPUs, keyed by check name
-	add := func(index int, status model.CheckStatus, reason string, text message.Text) {
+	affectedGPUs := map[string][]string{} // GPU indexes, keyed by check name
+	addProblem := func(gpuIndex int, status model.CheckStatus, reason string, text message.Text) {
 		name := "gpu-" + strings.ReplaceAll(reason, "_", "-")
-		if indexes[name] == nil {
+		if affectedGPUs[name] == nil {
 			checks = append(checks, model.Check{Name: name, Status: status, Message: text.Brief(), Fix: text.Advice})
 		}
-		indexes[name] = append(indexes[name], fmt.Sprint(index))
+		affectedGPUs[name] = append(affectedGPUs[name], fmt.Sprint(gpuIndex))
 	}
 
 	for _, device := range inventory.Devices {
@@ -89,18 +89,18 @@ func checkGPUs(ctx context.Context, driver gpu.Driver) ([]model.Check, error) {
 		fault := cmp.Or(inventory.Faults[device.UUID], sample.Fault)
 		switch {
 		case gpu.NeedsConfirmation(fault.Reason):
-			add(device.Index, model.CheckWarn, fault.Reason, fault.Text)
+			addProblem(device.Index, model.CheckWarn, fault.Reason, fault.Text)
 		case fault != (gpu.Fault{}):
-			add(device.Index, model.CheckFail, fault.Reason, fault.Text)
+			addProblem(device.Index, model.CheckFail, fault.Reason, fault.Text)
 		}
 
 		for _, notice := range sample.Notices {
-			add(device.Index, model.CheckWarn, notice.Reason, notice.Text)
+			addProblem(device.Index, model.CheckWarn, notice.Reason, notice.Text)
 		}
 	}
 
 	for i, check := range checks {
-		affected := strings.Join(indexes[check.Name], ", ")
+		affected := strings.Join(affectedGPUs[check.Name], ", ")
 		checks[i].Message = fmt.Sprintf("GPU %s: %s", affected, check.Message)
 	}
 

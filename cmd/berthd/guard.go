@@ -45,7 +45,8 @@ func openGuard(ctx context.Context, c config.Config, log *slog.Logger) (*guard.S
 // hasGuardUnit reports whether guardUnit can be used: it's installed, systemd started this berthd, and the run
 // directory matches.
 func hasGuardUnit(c config.Config) bool {
-	if os.Getenv("INVOCATION_ID") == "" || c.RunDir != guardUnitRunDir {
+	startedBySystemd := os.Getenv("INVOCATION_ID") != ""
+	if !startedBySystemd || c.RunDir != guardUnitRunDir {
 		return false
 	}
 	_, err := os.Stat(filepath.Join("/lib/systemd/system", guardUnit))

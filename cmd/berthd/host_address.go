@@ -86,22 +86,22 @@ func (p *publishAddress) get() string {
 // other nodes know it, the servers' addresses, and an address behind the default route.
 func (s *sourceAddress) destinations() []string {
 	joinState, _ := cluster.LoadJoinState(s.config.DataDir) // berthd wouldn't have started with a corrupt file
-	all := []string{s.config.TLSAdvertise, joinState.Address}
+	addresses := []string{s.config.TLSAdvertise, joinState.Address}
 	if !joinState.Joined {
-		all = append(all, s.config.TLSListen)
+		addresses = append(addresses, s.config.TLSListen)
 	}
 	for _, server := range joinState.Servers {
-		all = append(all, server.Address)
+		addresses = append(addresses, server.Address)
 	}
 
 	// This address is reserved for documentation (RFC 5737), so it normally takes the default route.
-	return append(all, "192.0.2.1")
+	return append(addresses, "192.0.2.1")
 }
 
 // findSourceAddress returns the local IPv4 address that the kernel would use for the first destination with a
 // non-loopback route, or "" if there is none. previous is the result of the last call. If a DNS lookup fails and the
 // host still has that address, findSourceAddress returns it again.
-func findSourceAddress(destinations []string, last string) string {
+func findSourceAddress(destinations []string, previous string) string {
 	ctx, cancel := context.WithTimeout(context.Background(), addressTimeout)
 	defer cancel()
 
@@ -118,8 +118,8 @@ func findSourceAddress(destinations []string, last string) string {
 
 		// Connecting a UDP socket picks a route without sending anything, so the port (9, discard) doesn't matter.
 		conn, err := new(net.Dialer).DialContext(dialCtx, "udp4", net.JoinHostPort(host, "9"))
-		if _, isDNS := errors.AsType[*net.DNSError](err); isDNS && hasAddress(last) {
-			return last
+		if _, isDNS := errors.AsType[*net.DNSError](err); isDNS && hasAddress(previous) {
+			return previous
 		}
 		if err != nil {
 			continue
@@ -136,6 +136,6 @@ func findSourceAddress(destinations []string, last string) string {
 
 // hasAddress reports whether the IP address is assigned to one of this host's interfaces.
 func hasAddress(address string) bool {
-	all, _ := net.InterfaceAddrs() // an error counts as having no addresses
-	return slices.ContainsFunc(all, func(a net.Addr) bool { return strings.HasPrefix(a.String(), address+"/") })
+	assigned, _ := net.InterfaceAddrs() // an error counts as having no addresses
+	return slices.ContainsFunc(assigned, func(a net.Addr) bool { return strings.HasPrefix(a.String(), address+"/") })
 }

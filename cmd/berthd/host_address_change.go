@@ -45,9 +45,9 @@ func (p *components) watchAddress(ctx context.Context) error {
 			continue
 		}
 
-		// A server that isn't listening for other nodes doesn't need a restart.
-		alone := isServer && p.daemon.Server.Address() == ""
-		if current != last && !alone {
+		// Restart if the address changed, unless this is a server that isn't listening for other nodes.
+		standalone := isServer && p.daemon.Server.Address() == ""
+		if current != last && !standalone {
 			return fmt.Errorf("%w: node address changed from %s to %s",
 				cluster.ErrRestart, cmp.Or(last, "none"), current)
 		}
@@ -59,12 +59,13 @@ func (p *components) watchAddress(ctx context.Context) error {
 // have now. An address that the host no longer has maps to current, and any other address is kept. If current is a
 // loopback address, nothing is replaced, because the network may just be down for the moment.
 func replaceLostAddress(current string) func(string) string {
-	return func(old string) string {
-		ip := net.ParseIP(old)
-		lost := ip != nil && !ip.IsLoopback() && !ip.IsUnspecified() && !hasAddress(old)
-		if !lost || net.ParseIP(current).IsLoopback() {
-			return old
+	return func(published string) string {
+		ip := net.ParseIP(published)
+		canBeLost := ip != nil && !ip.IsLoopback() && !ip.IsUnspecified()
+		lost := canBeLost && !hasAddress(published)
+		if lost && !net.ParseIP(current).IsLoopback() {
+			return current
 		}
-		return current
+		return published
 	}
 }

@@ -31,8 +31,8 @@ func isHostShuttingDown(ctx context.Context) bool {
 // berthd.service is ordered after containerd, berth-guard, the network and local file systems, so systemd keeps those
 // running in the meantime.
 func (p *components) stopContainers(ctx context.Context) {
-	config := p.live.current()
-	limit := config.ShutdownGraceLimit()
+	cfg := p.live.current()
+	limit := cfg.ShutdownGraceLimit()
 	p.log.Info("node is shutting down; stopping containers", "max_shutdown_grace", limit.String())
 
 	stopped := make(chan error, 1)

@@ -259,7 +259,7 @@ func checkOwnClusterEmpty(ctx context.Context, c config.Config, log *slog.Logger
 		return nil // no Raft log, so no cluster yet
 	}
 
-	node, err := cluster.LoadNodeID(c.DataDir)
+	nodeID, err := cluster.LoadNodeID(c.DataDir)
 	if err != nil {
 		return err
 	}
@@ -267,7 +267,7 @@ func checkOwnClusterEmpty(ctx context.Context, c config.Config, log *slog.Logger
 	// Run the cluster just long enough to look at its state.
 	own, err := cluster.Open(cluster.Config{
 		Dir:    c.DataDir,
-		NodeID: node,
+		NodeID: nodeID,
 		Store:  state.New(),
 		Log:    daemon.ComponentLog(log, "cluster"),
 	})

@@ -51,10 +51,10 @@ func listen(c *config.Config, log *slog.Logger) (_ *listeners, err error) {
 		l.public = append(l.public, loopback)
 		c.HTTPListen = withBoundPort(c.HTTPListen, loopback)
 
-		// Listening on the IPv6 loopback address fails on a host without IPv6, which is fine.
-		if other := otherLoopback(c.HTTPListen); other != "" {
-			if loopback, err := listenOrWait("http_listen", other, log); err == nil {
-				l.public = append(l.public, loopback)
+		// Also listen on the IPv6 loopback address. That fails on a host without IPv6, which is fine.
+		if ipv6Address := otherLoopback(c.HTTPListen); ipv6Address != "" {
+			if ipv6Listener, err := listenOrWait("http_listen", ipv6Address, log); err == nil {
+				l.public = append(l.public, ipv6Listener)
 			}
 		}
 	}

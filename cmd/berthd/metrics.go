@@ -26,16 +26,16 @@ func (p *components) diskMetrics(ctx context.Context) ([]metrics.Disk, error) {
 		return nil, fmt.Errorf("read disk usage of %s: %w", p.config.DataDir, err)
 	}
 
-	all := []metrics.Disk{{
+	disks := []metrics.Disk{{
 		Name: "data",
 		Size: int64(stat.Blocks) * stat.Bsize, // #nosec G115 -- a host's disk
 		Free: int64(stat.Bavail) * stat.Bsize, // #nosec G115 -- less than that
 	}}
 
 	if images, err := p.runtime.ImageDisk(ctx); err == nil {
-		all = append(all, metrics.Disk{Name: "images", Size: images.Total, Free: images.Total - images.Used})
+		disks = append(disks, metrics.Disk{Name: "images", Size: images.Total, Free: images.Total - images.Used})
 	}
-	return all, nil
+	return disks, nil
 }
 
 // listenMetrics opens the metrics server. It returns nil if metrics.listen isn't set.
@@ -43,12 +43,12 @@ func listenMetrics(c config.Metrics, log *slog.Logger) (*metrics.Server, error) 
 	if c.Listen == "" {
 		return nil, nil
 	}
-	config, err := loadMetrics(c)
+	serverConfig, err := loadMetrics(c)
 	if err != nil {
 		return nil, err
 	}
-	config.Log = log
-	return metrics.Listen(config)
+	serverConfig.Log = log
+	return metrics.Listen(serverConfig)
 }
 
 // loadMetrics returns the metrics server's configuration after checking its certificate and token files.

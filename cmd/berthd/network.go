@@ -14,27 +14,29 @@ import (
 // openNetworks prepares container networking. If networking can't work on this host, berthd starts anyway, and the
 // reason appears in the log and in the node's readiness.
 func openNetworks(ctx context.Context, c config.Config, log *slog.Logger) (*network.Networks, error) {
-	config := c.ContainerNetwork(log)
+	netConfig := c.ContainerNetwork(log)
+
+	// List the servers, so that an automatically chosen container subnet avoids their addresses.
 	joinState, _ := cluster.LoadJoinState(c.DataDir) // daemon.Open reports a corrupt file
 	for _, server := range joinState.Servers {
 		if address, err := netip.ParseAddrPort(server.Address); err == nil {
-			config.Servers = append(config.Servers, address.Addr())
+			netConfig.Servers = append(netConfig.Servers, address.Addr())
 		}
 	}
 
-	n, err := network.New(config)
+	networks, err := network.New(netConfig)
 	if err != nil {
 		return nil, err
 	}
 
-	warnings, err := n.Check(ctx)
+	warnings, err := networks.Check(ctx)
 	if err != nil {
 		log.Warn("container networking is unavailable on this node", "error", err)
 	}
 	for _, w := range warnings {
 		log.Warn("container network problem", "warning", w)
 	}
-	return n, nil
+	return networks, nil
 }
 
 // findInterfaces returns the network interface that has gangAddress, the address that this node uses for gangs

@@ -42,7 +42,7 @@ Run berthd rejoin on each one to add it back.`,
 // recoverCluster makes this server the cluster's only one. That can lose acknowledged changes, so it first shows what
 // is at stake and, unless yes is set, asks for confirmation.
 func recoverCluster(cmd *cobra.Command, cfg config.Config, yes bool) (err error) {
-	r, err := cluster.OpenRecovery(cfg.DataDir, "", newLog(cfg, cmd.ErrOrStderr()))
+	r, err := cluster.OpenRecovery(cfg.DataDir, "" /* read the node ID from disk */, newLog(cfg, cmd.ErrOrStderr()))
 	if err != nil {
 		return err
 	}

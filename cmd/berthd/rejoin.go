@@ -28,7 +28,7 @@ afterward.`,
 		Example: "  berthd rejoin\n  berthd rejoin 10.0.0.1:7181",
 	}
 	return withConfig(cmd, func(cmd *cobra.Command, cfg config.Config) error {
-		joined, err := joinNode(cmd, cfg, "")
+		joined, err := joinNode(cmd, cfg, "" /* no token */)
 		if err != nil {
 			return err
 		}

@@ -53,7 +53,7 @@ func markKeySaved(ctx context.Context, c config.Config) error {
 	if err != nil {
 		return err
 	}
-	_, err = api.UpdateCluster(ctx, model.UpdateClusterRequest{IsKeySaved: new(true)}, 0)
+	_, err = api.UpdateCluster(ctx, model.UpdateClusterRequest{IsKeySaved: new(true)}, 0 /* ifIndex: unconditional */)
 	return err
 }
 
@@ -68,7 +68,7 @@ func writeKey(cmd *cobra.Command, c config.Config, key []byte) error {
 	if err != nil {
 		return err
 	}
-	if rest, err := filepath.Rel(c.DataDir, path); err == nil && filepath.IsLocal(rest) {
+	if relative, err := filepath.Rel(c.DataDir, path); err == nil && filepath.IsLocal(relative) {
 		return message.Errorf("%s is inside the data directory, so it would be lost along with the original key", path).
 			Advise("Choose a path outside %s", c.DataDir)
 	}

@@ -117,9 +117,9 @@ func (p *components) hostServices() []daemon.Service {
 // listenerServices returns a service for each listener.
 func (p *components) listenerServices(l *listeners) []daemon.Service {
 	d := p.daemon
-	control := d.API.Server(d.API.Handler())
-	control.ConnContext = identifyCaller(p.log)
-	all := []daemon.Service{d.NewHTTPService(l.control, control)}
+	controlServer := d.API.Server(d.API.Handler())
+	controlServer.ConnContext = identifyCaller(p.log)
+	services := []daemon.Service{d.NewHTTPService(l.control, controlServer)}
 
 	// Only servers limit connections. Workers just forward requests to the servers, which identify the callers.
 	maxConnections := 0 // no limit
@@ -129,11 +129,11 @@ func (p *components) listenerServices(l *listeners) []daemon.Service {
 	for _, public := range l.public {
 		limited := connlimit.New(maxConnections).Listen(public)
 		server := d.API.Server(d.API.Handler())
-		all = append(all, d.NewHTTPService(limited, server))
+		services = append(services, d.NewHTTPService(limited, server))
 	}
 
 	if l.metrics != nil {
-		all = append(all, func(ctx context.Context) error { return l.metrics.Serve(ctx, d.Metrics.Handler()) })
+		services = append(services, func(ctx context.Context) error { return l.metrics.Serve(ctx, d.Metrics.Handler()) })
 	}
-	return all
+	return services
 }

@@ -18,7 +18,7 @@ import (
 
 // sdNotify sends a state, such as "READY=1", to systemd. Without systemd it does nothing.
 func sdNotify(log *slog.Logger, state string) {
-	if _, err := systemd.SdNotify(false, state); err != nil {
+	if _, err := systemd.SdNotify(false /* unsetEnvironment */, state); err != nil {
 		log.Warn("failed to notify systemd", "state", state, "error", err)
 	}
 }
@@ -26,7 +26,7 @@ func sdNotify(log *slog.Logger, state string) {
 // runWatchdog resets systemd's watchdog three times per timeout period, but only if check succeeds.
 // It returns immediately if the watchdog isn't enabled.
 func runWatchdog(ctx context.Context, log *slog.Logger, check func(context.Context) error) error {
-	timeout, err := systemd.SdWatchdogEnabled(false)
+	timeout, err := systemd.SdWatchdogEnabled(false /* unsetEnvironment */)
 	if err != nil || timeout == 0 {
 		return nil //nolint:nilerr // an invalid WATCHDOG_USEC means no watchdog
 	}
@@ -104,7 +104,7 @@ func (p *components) notifySystemd(ctx context.Context) error {
 
 // checkAlive is the watchdog's health check. It returns an error if this server's Raft has shut down or ctx is done.
 func (p *components) checkAlive(ctx context.Context) error {
-	if c := p.daemon.Server; c != nil && c.Status().Role == "shutdown" {
+	if server := p.daemon.Server; server != nil && server.Status().Role == "shutdown" {
 		return errors.New("raft is shut down")
 	}
 	return ctx.Err()

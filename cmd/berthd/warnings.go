@@ -16,14 +16,14 @@ import (
 
 // hostWarnings returns the current problems with the host and the configuration.
 func (p *components) hostWarnings() []model.StatusWarning {
-	all := slices.Concat(
+	warnings := slices.Concat(
 		daemon.NewWarnings("certificate", model.SeverityError, p.certificates.warnings(time.Now())...),
 		daemon.NewWarnings("config_refused", model.SeverityError, p.live.reloadWarning()),
 		daemon.NewWarnings("restart_needed", model.SeverityWarning, p.live.restartWarning()))
 	for _, check := range p.hostChecks {
-		all = append(all, check.warnings(time.Now())...)
+		warnings = append(warnings, check.warnings(time.Now())...)
 	}
-	return all
+	return warnings
 }
 
 // checkSubnets warns if another network overlaps the subnet used for containers or for multi-node jobs.
@@ -115,18 +115,18 @@ func (c *hostCheck) repeat(ctx context.Context) {
 }
 
 // warnings returns the result of the last completed run, plus a warning if the current run is stuck.
-func (c *hostCheck) warnings(now time.Time) (all []model.StatusWarning) {
+func (c *hostCheck) warnings(now time.Time) (warnings []model.StatusWarning) {
 	if latest := c.latest.Load(); latest != nil {
-		all = slices.Clone(*latest)
+		warnings = slices.Clone(*latest)
 	}
 
 	if since := c.runningSince.Load(); since != nil && now.Sub(*since) > maxCheckTime {
-		all = append(all, model.StatusWarning{
+		warnings = append(warnings, model.StatusWarning{
 			Severity: model.SeverityError,
 			Code:     "checks_hang",
 			Text: message.New("node checks have been stuck for %s", words.Duration(now.Sub(*since))).
 				Advise("Check dmesg for an unresponsive disk or mount"),
 		})
 	}
-	return all
+	return warnings
 }
