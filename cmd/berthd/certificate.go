@@ -87,7 +87,7 @@ func (c *certificates) describeLogin(advertised, domain string) (address, caHash
 	}
 
 	// Wrap the certificate in a certificateFiles that has no files, just to reuse its choice of host name.
-	issued := &certificateFiles{loaded: acmeCert, authority: unknownAuthority(acmeCert)}
+	issued := &certificateFiles{loaded: acmeCert, caHash: untrustedCAHash(acmeCert)}
 	return issued.describeLogin(advertised, domain)
 }
 

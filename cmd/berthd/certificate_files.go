@@ -25,7 +25,7 @@ type certificateFiles struct {
 	mu         sync.Mutex
 	loaded     *tls.Certificate
 	modifiedAt time.Time // the files' modification time when they were loaded
-	authority  string    // the --ca-hash that clients need to trust loaded, or "" if they need none
+	caHash     string    // the --ca-hash that clients need to trust loaded, or "" if they need none
 }
 
 // loadCertificate returns a callback for tls.Config.GetCertificate, or an error if the files are invalid.
@@ -67,7 +67,7 @@ func (f *certificateFiles) load() (*tls.Certificate, error) {
 
 	f.loaded = &pair
 	f.modifiedAt = modifiedAt
-	f.authority = unknownAuthority(&pair)
+	f.caHash = untrustedCAHash(&pair)
 	return f.loaded, nil
 }
 
@@ -82,7 +82,7 @@ func (f *certificateFiles) describeLogin(advertised, domain string) (address, ca
 	if f.loaded == nil || err != nil {
 		return advertised, ""
 	}
-	return net.JoinHostPort(chooseHostName(f.loaded.Leaf, domain, host), port), f.authority
+	return net.JoinHostPort(chooseHostName(f.loaded.Leaf, domain, host), port), f.caHash
 }
 
 // chooseHostName returns the best name for this machine among those that leaf is valid for, or advertisedHost if there
@@ -124,10 +124,10 @@ func chooseHostName(leaf *x509.Certificate, domain, advertisedHost string) strin
 	return advertisedHost
 }
 
-// unknownAuthority returns the fingerprint of the last certificate in chain, or "" if this machine trusts the chain.
+// untrustedCAHash returns the fingerprint of the last certificate in chain, or "" if this machine trusts the chain.
 // If this machine doesn't trust it, as with a self-signed certificate, clients probably won't either and will need
 // the fingerprint for --ca-hash.
-func unknownAuthority(chain *tls.Certificate) string {
+func untrustedCAHash(chain *tls.Certificate) string {
 	options := x509.VerifyOptions{
 		Intermediates: x509.NewCertPool(),
 		CurrentTime:   chain.Leaf.NotAfter, // ignore expiry, which "berth status" warns about

@@ -16,9 +16,9 @@ import (
 // liveConfig is the configuration of a running daemon, which rereads its config file on SIGHUP. A reload only changes
 // the reloadable keys (the fields of config.Config tagged "reload"), and applies either all the changes or none.
 type liveConfig struct {
-	load    func() (config.Config, error)
-	hangUps <-chan os.Signal // each SIGHUP triggers a reload
-	level   slog.LevelVar    // the log level, shared with the daemon's logger
+	load     func() (config.Config, error)
+	hangUps  <-chan os.Signal // each SIGHUP triggers a reload
+	logLevel slog.LevelVar    // the log level, shared with the daemon's logger
 
 	mu          sync.Mutex
 	active      config.Config
@@ -29,7 +29,7 @@ type liveConfig struct {
 // newLiveConfig returns a liveConfig that starts out as c. It also sets the process-wide bandwidth limit for transfers.
 func newLiveConfig(c config.Config, load func() (config.Config, error), hangUps <-chan os.Signal) *liveConfig {
 	l := &liveConfig{active: c, load: load, hangUps: hangUps}
-	l.level.Set(c.SlogLevel())
+	l.logLevel.Set(c.SlogLevel())
 	bandwidth.Node.Set(c.Network.TransferMbit)
 	return l
 }
@@ -60,11 +60,11 @@ func (l *liveConfig) run(
 func (l *liveConfig) reload(ctx context.Context, log *slog.Logger, apply func(context.Context, config.Config) error) {
 	next, changedKeys, restartKeys, err := l.loadNext()
 	if err != nil {
-		l.refuse(log, err)
+		l.reportRejected(log, err)
 		return
 	}
 	if err := apply(ctx, next); err != nil {
-		l.refuse(log, err)
+		l.reportRejected(log, err)
 		return
 	}
 
@@ -72,7 +72,7 @@ func (l *liveConfig) reload(ctx context.Context, log *slog.Logger, apply func(co
 	l.active = next
 	l.reloadErr = nil
 	l.restartKeys = restartKeys
-	l.level.Set(next.SlogLevel())
+	l.logLevel.Set(next.SlogLevel())
 	bandwidth.Node.Set(next.Network.TransferMbit)
 	l.mu.Unlock()
 
@@ -82,8 +82,8 @@ func (l *liveConfig) reload(ctx context.Context, log *slog.Logger, apply func(co
 	}
 }
 
-// refuse logs why the config file was rejected and remembers the error for the node's status.
-func (l *liveConfig) refuse(log *slog.Logger, err error) {
+// reportRejected logs why the config file was rejected and remembers the error for the node's status.
+func (l *liveConfig) reportRejected(log *slog.Logger, err error) {
 	l.mu.Lock()
 	l.reloadErr = err
 	l.mu.Unlock()
@@ -95,11 +95,11 @@ func (l *liveConfig) refuse(log *slog.Logger, err error) {
 func (l *liveConfig) checkNextStart(log *slog.Logger) bool {
 	next, err := l.load()
 	if err != nil {
-		l.refuse(log, err)
+		l.reportRejected(log, err)
 		return false
 	}
 	if err := checkConfigFiles(next); err != nil {
-		l.refuse(log, err)
+		l.reportRejected(log, err)
 		return false
 	}
 	return true

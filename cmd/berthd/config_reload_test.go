@@ -65,7 +65,7 @@ func (r *reloadRig) reload(text string) config.Config {
 func TestReloadAppliesOnlyMarkedKeys(t *testing.T) {
 	r := newReloadRig(t, "name = 'a'", "--logs-max-mib=7")
 	c := r.reload("name = 'b'\nlog_level = 'debug'\ngpu.exclude = []\nnetwork.port_range = '2000-2001'\nlogs.max_mib = 9\n[[share]]\nname = 's'\npath = '/srv/s'")
-	if c.Name != "a" || c.LogLevel != "debug" || r.live.level.Level() != slog.LevelDebug || len(c.Shares) != 1 || c.Logs.MaxMiB != 7 {
+	if c.Name != "a" || c.LogLevel != "debug" || r.live.logLevel.Level() != slog.LevelDebug || len(c.Shares) != 1 || c.Logs.MaxMiB != 7 {
 		t.Errorf("want the old name, the flag's size, and the new level and share: %+v", c)
 	}
 	const keys = "name, network.port_range"
@@ -95,7 +95,7 @@ func TestRefusedReloadChangesNothing(t *testing.T) {
 		r := newReloadRig(t, "log_level = 'warn'")
 		r.applyErr = test.applyErr
 		c := r.reload(test.file)
-		if c.LogLevel != "warn" || r.live.level.Level() != slog.LevelWarn || test.applyErr == nil && r.applied > 0 {
+		if c.LogLevel != "warn" || r.live.logLevel.Level() != slog.LevelWarn || test.applyErr == nil && r.applied > 0 {
 			t.Errorf("%q was applied", test.file)
 		}
 		if !strings.Contains(r.live.reloadWarning(), test.want) || !strings.Contains(r.log.String(), "level=ERROR") {

@@ -23,7 +23,7 @@ func (p *components) openGPUs() (gpu.Driver, error) {
 	c := p.config
 	if c.SimulateGPUs == "" {
 		return nvml.NewDriver(nvml.Config{
-			Command:         []string{"/proc/self/exe", nvmlChild},
+			Command:         []string{"/proc/self/exe", nvmlChildName},
 			Root:            driverRoot(),
 			KnownFile:       filepath.Join(c.DataDir, "gpus.json"),
 			Include:         c.GPU.Include,
@@ -71,14 +71,14 @@ func withoutGPUMemory(totalMiB int64) int64 {
 	return cmp.Or(nvml.ProcessorMemoryMiB("/"), totalMiB)
 }
 
-// nvmlChild is the name of the command that nvmlChildCommand returns.
-const nvmlChild = "nvml-child"
+// nvmlChildName is the name of the command that nvmlChildCommand returns.
+const nvmlChildName = "nvml-child"
 
 // nvmlChildCommand returns the hidden command that calls NVML, NVIDIA's management library. berthd runs the command as
 // a child process because the library can hang or crash, and talks to it over standard input and output.
 func nvmlChildCommand() *cobra.Command {
 	return &cobra.Command{
-		Use:    nvmlChild,
+		Use:    nvmlChildName,
 		Short:  "Query the GPU driver for berthd",
 		Hidden: true,
 		Args:   cobra.NoArgs,

@@ -29,7 +29,7 @@ func checkGPUsCommand() *cobra.Command {
 		Args:   cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			driver := nvml.NewDriver(nvml.Config{
-				Command: []string{"/proc/self/exe", nvmlChild},
+				Command: []string{"/proc/self/exe", nvmlChildName},
 				Log:     slog.New(slog.DiscardHandler),
 			})
 			checks, err := checkGPUs(cmd.Context(), driver)

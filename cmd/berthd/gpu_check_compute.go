@@ -16,8 +16,8 @@ import (
 // These are the names of the hidden commands that test GPUs by running CUDA code on them. berthd starts the first
 // command in a container, and that command starts the second as a child process to test each GPU.
 const (
-	runHealthCheck   = "check-gpus-compute"
-	healthCheckChild = "check-gpus-compute-child"
+	healthCheckName      = "check-gpus-compute"
+	healthCheckChildName = "check-gpus-compute-child"
 )
 
 // newHealthChecker returns the agent's GPU health checker, which runs this executable in a container.
@@ -28,8 +28,8 @@ func (p *components) newHealthChecker() (*healthcheck.Checker, error) {
 	}
 	return healthcheck.New(healthcheck.Config{
 		Runtime: p.runtime,
-		Program: []string{self, runHealthCheck},
-		LogPath: filepath.Join(p.config.DataDir, runHealthCheck+".log"),
+		Program: []string{self, healthCheckName},
+		LogPath: filepath.Join(p.config.DataDir, healthCheckName+".log"),
 	}), nil
 }
 
@@ -38,14 +38,14 @@ func (p *components) newHealthChecker() (*healthcheck.Checker, error) {
 func healthCheckCommand() *cobra.Command {
 	var load time.Duration
 	cmd := &cobra.Command{
-		Use:    runHealthCheck + " UUID...",
+		Use:    healthCheckName + " UUID...",
 		Short:  "Run GPU health checks in a container for berthd",
 		Hidden: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			results := cuda.Run(cmd.Context(), cuda.Config{
 				GPUs:    args,
 				Load:    load,
-				Command: []string{"/proc/self/exe", healthCheckChild},
+				Command: []string{"/proc/self/exe", healthCheckChildName},
 			})
 			return json.NewEncoder(cmd.OutOrStdout()).Encode(results)
 		},
@@ -58,7 +58,7 @@ func healthCheckCommand() *cobra.Command {
 // healthCheckChildCommand returns the hidden command that healthCheckCommand runs as a child process.
 func healthCheckChildCommand() *cobra.Command {
 	return &cobra.Command{
-		Use:    healthCheckChild,
+		Use:    healthCheckChildName,
 		Short:  "Run a health check on one GPU for berthd",
 		Hidden: true,
 		RunE: func(cmd *cobra.Command, args []string) error {

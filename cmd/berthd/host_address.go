@@ -27,9 +27,9 @@ const (
 type sourceAddress struct {
 	config config.Config
 
-	mu       sync.Mutex
-	address  string
-	searched time.Time // when address was last looked up
+	mu         sync.Mutex
+	address    string
+	lookedUpAt time.Time // when address was last looked up
 }
 
 // find returns the local address that this node uses to reach the servers, or 127.0.0.1 if it has no network.
@@ -37,9 +37,9 @@ func (s *sourceAddress) find() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if time.Since(s.searched) > addressInterval || !hasAddress(s.address) {
+	if time.Since(s.lookedUpAt) > addressInterval || !hasAddress(s.address) {
 		s.address = findSourceAddress(s.destinations(), s.address)
-		s.searched = time.Now()
+		s.lookedUpAt = time.Now()
 	}
 	return cmp.Or(s.address, "127.0.0.1")
 }

@@ -16,17 +16,17 @@ import (
 	"berth/runtime/volume"
 )
 
-// minStorageStep is the smallest change in offered storage, in MiB, that is reported to the cluster.
-const minStorageStep = 64
+// minStorageStepMiB is the smallest change in offered storage, in MiB, that is reported to the cluster.
+const minStorageStepMiB = 64
 
 // storage computes the node's offer: the disk space that the cluster may allocate to volumes on this node. The offer
 // shrinks as other files fill the disk that holds the data directory.
 type storage struct {
-	dir     string // the volumes directory
-	volumes *volume.Volumes
-	backups *backupstore.Dir // the backups that this node stores for other nodes
-	offered int64            // the full offer in MiB, based on the configuration and the disk size
-	reserve int64            // MiB to keep free for the host
+	dir          string // the volumes directory
+	volumes      *volume.Volumes
+	backups      *backupstore.Dir // the backups that this node stores for other nodes
+	fullOfferMiB int64            // the full offer in MiB, based on the configuration and the disk size
+	reserveMiB   int64            // MiB to keep free for the host
 
 	// thin (as in thin provisioning) is set if the node offers more space than it has, which is only allowed with
 	// simulated GPUs.
@@ -36,10 +36,10 @@ type storage struct {
 // openStorage opens the node's volumes, which the caller must close. offered is the node's full offer in MiB.
 func openStorage(c config.Config, offered int64, log *slog.Logger) (storage, error) {
 	s := storage{
-		dir:     volumesDir(c),
-		backups: backupstore.NewDir(agent.BackupsDir(c.DataDir)),
-		offered: offered,
-		reserve: hostReserveMiB(c),
+		dir:          volumesDir(c),
+		backups:      backupstore.NewDir(agent.BackupsDir(c.DataDir)),
+		fullOfferMiB: offered,
+		reserveMiB:   hostReserveMiB(c),
 	}
 
 	freeAndVolumesMiB, err := volume.AvailableMiB(s.dir)
@@ -68,19 +68,19 @@ func (s storage) offer() (int64, error) {
 	// the next measurement, so those would otherwise pile up.
 	available, err := s.available()
 	if s.thin {
-		return s.offered, nil
+		return s.fullOfferMiB, nil
 	}
 	if err != nil {
-		return s.offered, err
+		return s.fullOfferMiB, err
 	}
 
 	available = model.StorageForRuns(available) // leave space for other nodes' backups
-	if available >= s.offered {
-		return s.offered, nil
+	if available >= s.fullOfferMiB {
+		return s.fullOfferMiB, nil
 	}
 
 	// Round more coarsely on a large disk, where the step grows to between 0.4% and 0.8% of the available space.
-	step := int64(minStorageStep)
+	step := int64(minStorageStepMiB)
 	for step < available/256 {
 		step *= 2
 	}
@@ -104,7 +104,7 @@ func (s storage) available() (int64, error) {
 func (s storage) availableWith(freeAndVolumesMiB int64) int64 {
 	cachesMiB := volume.OccupiedMiB(filepath.Join(s.dir, cachesDir))
 	backupsMiB := s.backups.Bytes() >> 20
-	return max(0, freeAndVolumesMiB+cachesMiB+backupsMiB-s.reserve)
+	return max(0, freeAndVolumesMiB+cachesMiB+backupsMiB-s.reserveMiB)
 }
 
 // diskSpace returns the function that the agent calls to monitor the space for volumes. It returns nil if mounted
@@ -156,23 +156,23 @@ func (p *components) cacheDisk() caches.Disk {
 	return caches.Disk{
 		Volumes:    p.caches,
 		MaxMiB:     p.config.Caches.MaxMiB,
-		OfferedMiB: p.storage.partOfOffer,
+		OfferedMiB: p.storage.offerReduction,
 		FreeMiB: func() (int64, error) {
 			freeBytes, _, err := p.caches.FreeSpace()
 			freeMiB := freeBytes >> 20
 
 			// Backups in progress stage temporary copies on the disk. Those are deleted once they've been sent, so
 			// count them as free space rather than evict a cache because of them.
-			return freeMiB + p.volumes.StagedMiB() - p.storage.reserve, err
+			return freeMiB + p.volumes.StagedMiB() - p.storage.reserveMiB, err
 		},
 	}
 }
 
-// partOfOffer returns how much the node's offer shrinks if caches take up takenMiB. Any disk space that the node has
+// offerReduction returns how much the node's offer shrinks if caches take up takenMiB. Any disk space that the node has
 // beyond its offer is used up first.
-func (s storage) partOfOffer(takenMiB int64) int64 {
+func (s storage) offerReduction(takenMiB int64) int64 {
 	available, _ := s.available() // s.offer reports the same error
-	spare := max(0, model.StorageForRuns(available)-s.offered)
-	spare = roundDown(spare, minStorageStep)
+	spare := max(0, model.StorageForRuns(available)-s.fullOfferMiB)
+	spare = roundDown(spare, minStorageStepMiB)
 	return max(0, takenMiB-spare)
 }

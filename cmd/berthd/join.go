@@ -73,7 +73,7 @@ even if the token was already used or has expired.`,
 			return err
 		}
 
-		inCluster, err := reportJoined(cmd, cfg, token)
+		inCluster, err := checkAlreadyJoined(cmd, cfg, token)
 		if err != nil || inCluster {
 			return err
 		}
@@ -124,10 +124,10 @@ func readJoinToken(cmd *cobra.Command, address, file string) (string, error) {
 	return token, err
 }
 
-// reportJoined checks whether this node is already in the token's cluster, and if so, tells the user. It returns an
-// error if the node is in a different multi-node cluster, or if the token is for a different role. It's safe to call
+// checkAlreadyJoined reports whether this node is already in the token's cluster, and if so, tells the user. It returns
+// an error if the node is in a different multi-node cluster, or if the token is for a different role. It's safe to call
 // while berthd is running.
-func reportJoined(cmd *cobra.Command, c config.Config, token string) (inCluster bool, err error) {
+func checkAlreadyJoined(cmd *cobra.Command, c config.Config, token string) (inCluster bool, err error) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), joinTimeout)
 	defer cancel()
 

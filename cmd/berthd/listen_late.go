@@ -19,7 +19,7 @@ type lateListener struct {
 	retry   <-chan time.Time // ticks when it's time to try binding again
 	ctx     context.Context  // canceled by Close
 	cancel  context.CancelFunc
-	open    net.Listener // nil until the address is bound
+	bound   net.Listener // nil until the address is bound
 }
 
 // listenLate listens on a TCP address. If the address is in use, late is true, and the returned listener tries again
@@ -41,10 +41,10 @@ func listenLate(address string, retry <-chan time.Time) (l net.Listener, late bo
 
 // Accept waits until the address can be bound, if it isn't yet, and then returns the next connection.
 func (l *lateListener) Accept() (net.Conn, error) {
-	for l.open == nil {
+	for l.bound == nil {
 		open, err := net.Listen("tcp", l.address.String())
 		if err == nil {
-			l.open = open
+			l.bound = open
 			context.AfterFunc(l.ctx, func() { _ = open.Close() })
 			break
 		}
@@ -58,7 +58,7 @@ func (l *lateListener) Accept() (net.Conn, error) {
 			return nil, net.ErrClosed
 		}
 	}
-	return l.open.Accept()
+	return l.bound.Accept()
 }
 
 // Close interrupts Accept. If the address is bound, the underlying listener is closed in the background.

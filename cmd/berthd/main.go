@@ -102,7 +102,7 @@ func runCommand() *cobra.Command {
 		}
 
 		live := newLiveConfig(c, load, hangUps)
-		log := newLogWithLevel(c, &live.level, cmd.ErrOrStderr())
+		log := newLogWithLevel(c, &live.logLevel, cmd.ErrOrStderr())
 		return serveWithRestarts(cmd.Context(), live, log)
 	}
 	return withDemo(cmd)

@@ -28,8 +28,8 @@ import (
 // controlGroup is the Unix group whose members may use the control socket, which amounts to root access on this host.
 const controlGroup = "berth"
 
-// reportTime is how long a failed berthd keeps answering waiting clients before it exits.
-const reportTime = 500 * time.Millisecond
+// failureReportTime is how long a failed berthd keeps answering waiting clients before it exits.
+const failureReportTime = 500 * time.Millisecond
 
 // inheritedSockets returns the sockets passed in by systemd. The files are never closed, because berthd can restart
 // within the same process.
@@ -74,13 +74,13 @@ func reportFailure(failure error) {
 		Advise("%s", cmp.Or(why.Advice, "To see its log: journalctl -u berthd"))
 
 	server := &http.Server{
-		ReadHeaderTimeout: reportTime,
+		ReadHeaderTimeout: failureReportTime,
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			api.WriteError(w, r, answer)
 		}),
 	}
 
-	time.AfterFunc(reportTime, func() { _ = server.Close() })
+	time.AfterFunc(failureReportTime, func() { _ = server.Close() })
 	_ = server.Serve(l) // returns once the timer has closed the server
 }
 
