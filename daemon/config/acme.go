@@ -16,8 +16,8 @@ import (
 	"berth/model"
 )
 
-// ACME configures getting the API's certificates from an ACME certificate authority, as an alternative to
-// tls.certificate.
+// ACME holds the [acme] settings, which have berthd obtain the API's certificates from an ACME certificate authority
+// (CA) such as Let's Encrypt. It's an alternative to setting tls.certificate.
 type ACME struct {
 	Names      []string `toml:"names" help:"host names to get ACME certificates for, e.g. gpu.example.org; setting this accepts the CA's terms of service (servers only)"`
 	Directory  string   `toml:"directory" help:"ACME directory URL"`
@@ -30,6 +30,7 @@ type ACME struct {
 
 const letsEncrypt = "https://acme-v02.api.letsencrypt.org/directory"
 
+// validateACME checks the [acme] settings, and that they're consistent with [tls].
 func (c *Config) validateACME() error {
 	a := &c.ACME
 	for _, name := range a.Names {
@@ -44,10 +45,11 @@ func (c *Config) validateACME() error {
 		}
 	}
 
+	// The web UI is served at tls.domain and web apps at its subdomains, so the certificates must cover both.
 	domain := c.TLS.Domain
 	coversDomain := slices.Contains(a.Names, domain) && slices.Contains(a.Names, "*."+domain)
 	switch {
-	case len(a.Names) == 0:
+	case len(a.Names) == 0: // ACME is disabled
 		if a.CAFile != "" || a.Email != "" || a.EABFile != "" || a.DNSCommand != "" {
 			return errors.New("config: [acme] requires names, e.g. [\"gpu.example.org\"]")
 		}
@@ -94,6 +96,7 @@ func (a *ACME) Load() (c acme.Config, err error) {
 		}
 	}
 
+	// An external account binding (EAB) ties the ACME account to an existing account at the CA.
 	if a.EABFile != "" {
 		text, err := trust.ReadKeyFile(a.EABFile, "get a new MAC key from the certificate authority")
 		if err != nil {

@@ -19,7 +19,8 @@ func (c *Config) LocalURL() *url.URL {
 	return &url.URL{Scheme: "http", Host: c.HTTPListen}
 }
 
-// PublicURL returns the API's URL on the domain that also serves web apps, or nil if there is no such domain.
+// PublicURL returns the API's public URL, or nil if it has none. The host is the domain under which the web apps in
+// users' containers are served, which comes from either proxy.url or tls.domain.
 func (c *Config) PublicURL() *url.URL {
 	if proxy := c.Proxy.url(); proxy != nil && c.Proxy.WebApps {
 		return proxy
@@ -28,6 +29,7 @@ func (c *Config) PublicURL() *url.URL {
 		return nil
 	}
 
+	// Use the port in tls_advertise if it has one, and otherwise the port in tls_listen.
 	_, port, err := net.SplitHostPort(c.TLSAdvertise)
 	if err != nil {
 		_, port, _ = net.SplitHostPort(c.TLSListen) // already checked by Validate
@@ -82,6 +84,7 @@ func validateListenPort(key, address string) error {
 	return nil
 }
 
+// validateAPIAccess checks the [limits] and [tls] settings.
 func (c *Config) validateAPIAccess() error {
 	hasCertificate := c.TLS.Certificate != "" || len(c.ACME.Names) > 0
 	validDomain := model.ValidateDomain("tls.domain", c.TLS.Domain) == nil

@@ -29,6 +29,7 @@ type Auth struct {
 
 func (a *Auth) validate() error {
 	if !a.isEnabled() {
+		// Reject settings that would have no effect without a provider.
 		if a.ClientID != "" || a.Audience != "" || a.WorkspaceClaim != "" || a.RoleClaim != "" || a.AdminRole != "" {
 			return errors.New("config: [auth] requires issuer (e.g. https://login.lab) or jwks_file")
 		}
@@ -82,7 +83,7 @@ func (a *Auth) Configure(config *api.Config) error {
 	config.KeyLifetime = time.Duration(a.KeyDays) * 24 * time.Hour
 	config.ProviderHost = verifier.Host()
 	if a.ClientID == "" {
-		return nil
+		return nil // browsers sign in with API keys instead
 	}
 
 	login, err := oidc.NewLogin(verifier, oidc.LoginConfig{

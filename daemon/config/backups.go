@@ -5,7 +5,8 @@ import (
 	"path/filepath"
 )
 
-// Backups configures where a cluster without a bucket or a second node stores its backups.
+// Backups configures a directory for the cluster's backups. It's meant for clusters that have neither an object storage
+// bucket nor a second node to store backups on.
 type Backups struct {
 	Dir string `toml:"dir" reload:"true" help:"directory for backups, on a second disk or a network mount (default: other nodes or the cluster's bucket)"`
 }

@@ -1,5 +1,5 @@
-// Package config defines berthd's settings. Each config table has its own file (gpu.go for [gpu]) with its keys,
-// validation, and conversion for the package that uses them.
+// Package config defines berthd's settings. Most TOML tables have their own Go file, such as gpu.go for [gpu]. That
+// file declares the table's keys, validates them, and converts them for the package that uses them.
 package config
 
 import (
@@ -61,15 +61,15 @@ type Cluster struct {
 	RaftMultiplier int64 `toml:"raft_multiplier" help:"Raft timeout multiplier for slow or distant servers (1 to 20; must match on all servers)"`
 }
 
-// Sizes is an amount of CPU, memory and disk. It's used both for what the node offers to runs ([node]) and for what is
-// reserved for the host ([reserve]).
+// Sizes is an amount of CPU, memory and disk. It's used for two tables: [node] is the amount that the node offers to
+// users' containers, and [reserve] is the amount that it holds back for the host operating system.
 type Sizes struct {
 	CPUMilli   int64 `toml:"cpu_milli" help:"CPU in millicores"`
 	MemoryMiB  int64 `toml:"memory_mib" help:"memory in MiB"`
 	StorageMiB int64 `toml:"storage_mib" help:"disk space in MiB"`
 }
 
-// Containerd selects the containerd that runs the containers.
+// Containerd configures which containerd daemon berthd uses to run containers.
 type Containerd struct {
 	Address       string `toml:"address" help:"socket of an external containerd, version 2 or later (default: use the bundled one)"`
 	AllowInsecure bool   `toml:"allow_insecure_runtime" help:"run containers even if containerd or runc has a known container escape vulnerability"`

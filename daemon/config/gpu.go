@@ -16,10 +16,10 @@ type GPU struct {
 	Exclude []string `toml:"exclude" help:"UUIDs of the GPUs to ignore"`
 	Sharing string   `toml:"sharing" help:"set to timeslice to allow GPU fractions, with no isolation between runs (default: whole GPUs only)"`
 
-	// Tolerate lists process names as "ps -o comm" shows them.
+	// Tolerate lists the host processes that are allowed to use GPUs, by the names that "ps -o comm" shows.
 	Tolerate []string `toml:"tolerate" reload:"true" help:"host processes allowed to use GPUs alongside runs, e.g. ollama (desktop sessions are always allowed)"`
 
-	// OnFault is a model.FaultPolicy.
+	// OnFault says what happens by default when a GPU has a fault. Its value is a model.FaultPolicy.
 	OnFault     string `toml:"on_fault" help:"default GPU fault policy: observe (keep scheduling), exclude (no new runs) or evict (restart runs on other GPUs); empty means exclude, except that restartable jobs move off lost GPUs"`
 	HostPercent int64  `toml:"node_percent" help:"percentage of CPU, memory and disk set aside for GPU runs, split evenly per GPU; CPU-only runs share the rest (0 to disable)"`
 	Graphics    bool   `toml:"graphics" help:"enable headless OpenGL (EGL) and Vulkan rendering in GPU containers"`

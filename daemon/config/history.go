@@ -8,7 +8,8 @@ import (
 	"berth/cluster/leader"
 )
 
-// History configures when finished runs are deleted from the state. Daily usage totals are always kept.
+// History configures when the records of finished runs are deleted from the cluster's state, along with their entries
+// in the usage ledger. Daily usage totals are always kept.
 type History struct {
 	KeepDays    int64  `toml:"keep_days" reload:"true" help:"days to keep finished runs, their ledger entries and audit records"`
 	Export      string `toml:"export" reload:"true" help:"file to export ledger entries to (JSON lines) before they're deleted (empty to disable)"`

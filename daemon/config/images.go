@@ -6,7 +6,8 @@ import (
 	"berth/model/oci"
 )
 
-// Images configures pulls and the removal of unused images.
+// Images configures which container images can be pulled, how much disk space they can use, and which unused ones are
+// protected from cleanup.
 type Images struct {
 	AllowedRegistries []string `toml:"allowed_registries" reload:"true" help:"registries that images can be pulled from (default: all)"`
 	MaxGiB            int64    `toml:"max_gib" reload:"true" help:"max unpacked size per image in GiB"`

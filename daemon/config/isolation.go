@@ -44,8 +44,8 @@ func (c *Isolation) validate() error {
 	return nil
 }
 
-// checkOverlap returns an error if a file such as /etc/subuid assigns any of ids to a user other than berth.
-// That user could otherwise act on the files and processes of containers.
+// checkOverlap returns an error if the file at path, such as /etc/subuid, assigns any of ids to a user other than
+// berth. Such a user would have access to the files and processes of berth's containers.
 func checkOverlap(path string, ids containerd.IDRange) error {
 	entries, err := user.ParseSubIDFile(path)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -8,10 +8,11 @@ import (
 	"strings"
 )
 
-// Key is a single setting in a Config.
+// Key is a single setting in a Config. Keys are derived from Config's fields and their struct tags by reflection, and
+// each key's flag and environment variable are derived from its Path.
 type Key struct {
-	Path  string // the name in the config file, such as node.cpu_milli
-	help  string
+	Path  string        // the name in the config file, such as node.cpu_milli
+	help  string        // the text of the field's help tag
 	Value reflect.Value // the field in the Config
 
 	Hidden     bool // left out of the help
@@ -57,6 +58,7 @@ func (k Key) String() string {
 	return fmt.Sprint(k.Value)
 }
 
+// splitList splits a comma-separated list, trimming spaces and dropping empty items.
 func splitList(text string) []string {
 	var list []string
 	for item := range strings.SplitSeq(text, ",") {
@@ -116,7 +118,8 @@ func (k Key) Description() string {
 	return k.help
 }
 
-// structKeys returns the keys in v, the struct for the given table. If the table is hidden, so are all its keys.
+// structKeys returns the keys in the struct v, including those in nested structs. table describes v itself, and is the
+// zero Key for the top level. If the table is hidden, so are all its keys.
 func structKeys(v reflect.Value, table Key) (keys []Key) {
 	for f, value := range v.Fields() {
 		k := Key{

@@ -15,8 +15,9 @@ import (
 // DefaultFile is the config file that berthd reads unless --config is given.
 const DefaultFile = "/etc/berth/berthd.toml"
 
-// Load builds and validates the configuration from the defaults, the file at path, the environment and the flags, in
-// that order. A missing file is only an error if required is set. version is berthd's version, for error messages.
+// Load builds and validates the configuration from the defaults, the file at path, the environment and the flags. Each
+// source overrides the ones before it. A missing file is only an error if required is set. version is berthd's version,
+// for error messages.
 func Load(
 	version, path string, required bool, lookupEnv func(string) (string, bool), flags map[string]string,
 ) (Config, error) {
@@ -69,6 +70,7 @@ func readTOML(version, path string, raw []byte, c *Config) error {
 			Advise("To list the keys that version %s supports: berthd config keys", version)
 	}
 
+	// go-toml has no separate error for a value of the wrong type, so that case is recognized by its message.
 	if decodeErr, ok := errors.AsType[*toml.DecodeError](err); ok {
 		row, col := decodeErr.Position()
 		key := strings.Join(decodeErr.Key(), ".")

@@ -2,8 +2,8 @@ package config
 
 import "fmt"
 
-// Logs limits the disk space for the logs of finished runs. Within that limit, a log is kept for as long as its
-// workspace's data retention period.
+// Logs limits the disk space for the output of finished runs. While there is space, each log is kept for the data
+// retention period of the workspace that the run belongs to.
 type Logs struct {
 	MaxMiB int64 `toml:"max_mib" reload:"true" help:"disk space for logs of finished runs on this node, in MiB; when full, the heaviest user's oldest logs are deleted first"`
 }

@@ -12,7 +12,8 @@ import (
 	"berth/runtime/network"
 )
 
-// Network configures container networking.
+// Network configures container networking. A gang is a job that spans several nodes, and gang traffic is the traffic
+// between its containers.
 type Network struct {
 	Subnet         string   `toml:"subnet" help:"IPv4 subnet for containers (default: 10.89.0.0/16, or another subnet if that one is in use)"`
 	Bridge         string   `toml:"bridge" hidden:"true" help:"container bridge name"`
@@ -29,6 +30,7 @@ type Network struct {
 const maxTransferMbit = 1_000_000
 
 func (c *Config) validateNetwork() error {
+	// network.New is only called to validate its settings, so it needs no logger and the result is discarded.
 	if _, err := network.New(c.ContainerNetwork(nil)); err != nil {
 		return fmt.Errorf("config: %w", err)
 	}
@@ -48,7 +50,7 @@ func (c *Config) validateNetwork() error {
 		}
 	}
 
-	// Linux uses ports 32768 and up as ephemeral ports, so any process could take one.
+	// Linux hands out ports 32768 and up as ephemeral ports, so another process might already be using one of those.
 	if port := c.Network.GangPort; port < 1 || port > 32767 {
 		return fmt.Errorf("config: network.gang_port must be between 1 and 32767 (got %d)", port)
 	}
@@ -74,7 +76,10 @@ func (n *Network) ParsePortRange() ([2]int, error) {
 	return [2]int{first, last}, nil
 }
 
-func (c *Config) NetworkDir() string    { return filepath.Join(c.DataDir, "network") }
+// NetworkDir returns the directory for the container network's persistent files.
+func (c *Config) NetworkDir() string { return filepath.Join(c.DataDir, "network") }
+
+// NetworkRunDir returns the directory for the container network's temporary runtime files.
 func (c *Config) NetworkRunDir() string { return filepath.Join(c.RunDir, "net") }
 
 // ContainerNetwork returns the configuration for package network.

@@ -49,6 +49,7 @@ func parseNetwork(text string) (netip.Prefix, error) {
 	return netip.ParsePrefix(text)
 }
 
+// mailServer returns the SMTP server that the settings describe, with the password read from its file.
 func (n *Notify) mailServer() (*send.MailServer, error) {
 	u, err := url.Parse(n.SMTP)
 	if err != nil {
@@ -56,6 +57,7 @@ func (n *Notify) mailServer() (*send.MailServer, error) {
 		return nil, errors.New("config: notify.smtp must be a URL, e.g. smtp://berth@mail.example.org:587")
 	}
 
+	// The password must come from the file, never from the URL. A user and a password file must be set together.
 	_, passwordInURL := u.User.Password()
 	hasUser := u.User != nil
 	hasPasswordFile := n.SMTPPasswordFile != ""

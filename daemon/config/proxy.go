@@ -13,7 +13,8 @@ import (
 	"berth/internal/message"
 )
 
-// Proxy describes a reverse proxy through which clients reach the API, the web UI and web apps.
+// Proxy describes a reverse proxy in front of berthd. Clients go through it to reach the API, the web UI, and the web
+// apps in users' containers, such as Jupyter.
 type Proxy struct {
 	URL        string `toml:"url" help:"berth's public URL behind a reverse proxy, e.g. https://gpu.example.com (servers only)"`
 	SecretFile string `toml:"secret_file" help:"file with the secret that the proxy sends in the X-Berth-Proxy-Secret header (at least 32 characters)"`
@@ -57,7 +58,7 @@ func (c *Config) validateProxy() error {
 
 	u := p.url()
 	switch {
-	case u == nil || strings.Contains(u.Hostname(), ":"):
+	case u == nil || strings.Contains(u.Hostname(), ":"): // a host name with a colon is an IPv6 address
 		return fmt.Errorf("config: proxy.url must be https://HOST with no path, e.g. https://gpu.example.com (got %q)",
 			p.URL)
 	case p.WebApps && net.ParseIP(u.Hostname()) != nil:

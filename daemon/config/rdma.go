@@ -9,7 +9,7 @@ import (
 	"berth/runtime/rdma"
 )
 
-// RDMA configures which InfiniBand or RoCE devices multi-node jobs (gangs) can use.
+// RDMA configures access to this node's InfiniBand or RoCE devices for gangs, which are jobs that span several nodes.
 type RDMA struct {
 	Workspaces []string `toml:"workspaces" help:"IDs or slugs of workspaces whose gangs can use this node's InfiniBand or RoCE devices; RDMA traffic bypasses the firewall"`
 	Devices    []string `toml:"devices" help:"RDMA devices that gangs can use, e.g. mlx5_0 (default: all with an active port)"`
@@ -29,7 +29,7 @@ func (c RDMA) validate() error {
 	return nil
 }
 
-// ForAgent returns the settings in the form that the agent uses.
+// ForAgent returns the settings in the form that the node's agent uses, with a function that finds the RDMA devices.
 func (c RDMA) ForAgent() hostcheck.RDMA {
 	host := rdma.Host{Root: "/", Include: c.Devices}
 	return hostcheck.RDMA{Workspaces: c.Workspaces, Find: host.Find}

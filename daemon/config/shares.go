@@ -8,7 +8,7 @@ import (
 	"berth/model"
 )
 
-// Share is a directory on this node that several instances can mount.
+// Share is a directory on this node that users' containers can mount, such as a shared data set.
 type Share struct {
 	Name       string   `toml:"name"`
 	Path       string   `toml:"path"`       // must not contain symlinks
@@ -21,8 +21,8 @@ type Share struct {
 
 func (s Share) isReadOnly() bool { return s.ReadOnly == nil || *s.ReadOnly }
 
-// validateShares checks the shares' names and paths, but not whether the directories exist. Their file systems may be
-// mounted later, so the agent checks that while berthd runs.
+// validateShares checks the [[share]] settings. It doesn't check that the directories exist, because their file systems
+// may be mounted later. The node's agent checks for the directories while berthd runs.
 func (c *Config) validateShares() error {
 	if len(c.Shares) > model.MaxShares {
 		return fmt.Errorf("config: %d [[share]] entries (max %d)", len(c.Shares), model.MaxShares)
