@@ -16,11 +16,11 @@ type Registry struct {
 }
 
 // RegistryAccess returns the registry settings in the form that package registry uses.
-func (c *Config) RegistryAccess() (all []registry.Config) {
+func (c *Config) RegistryAccess() (configs []registry.Config) {
 	for _, r := range c.Registries {
-		all = append(all, registry.Config(r))
+		configs = append(configs, registry.Config(r))
 	}
-	return all
+	return configs
 }
 
 func validateRegistries(registries []Registry) error {

@@ -42,10 +42,10 @@ func (c *Config) validateShares() error {
 				"config: path for [[share]] %s must be an absolute directory path, e.g. /srv/imagenet (got %q)",
 				s.Name, s.Path)
 		}
-		for _, own := range []string{c.DataDir, c.RunDir} {
-			if isWithin(own, s.Path) || isWithin(s.Path, own) {
+		for _, berthdDir := range []string{c.DataDir, c.RunDir} {
+			if isWithin(berthdDir, s.Path) || isWithin(s.Path, berthdDir) {
 				return message.Errorf("config: [[share]] %s (%s) would expose berthd's files in %s to containers",
-					s.Name, s.Path, own).
+					s.Name, s.Path, berthdDir).
 					Advise("Choose a different directory")
 			}
 		}
@@ -70,11 +70,16 @@ func isWithin(path, dir string) bool {
 }
 
 // OfferedShares returns the shares in the form that the node offers to the cluster.
-func (c *Config) OfferedShares() (all []model.Share) {
+func (c *Config) OfferedShares() (shares []model.Share) {
 	for _, s := range c.Shares {
-		all = append(all, model.Share{Name: s.Name, Path: s.Path, ReadOnly: s.isReadOnly(), Workspaces: s.Workspaces})
+		shares = append(shares, model.Share{
+			Name:       s.Name,
+			Path:       s.Path,
+			ReadOnly:   s.isReadOnly(),
+			Workspaces: s.Workspaces,
+		})
 	}
-	return all
+	return shares
 }
 
 // HubCaches returns the names of the shares that are Hugging Face caches.

@@ -5,6 +5,10 @@ import (
 	"time"
 )
 
+// longestStopGrace is the maximum value of model.Spec.StopGrace, the time that a container is given to exit before it's
+// killed. It's well below the 30 minutes after which systemd forces a reboot.
+const longestStopGrace = 10 * time.Minute
+
 func (c *Config) validateShutdown() error {
 	limit, err := time.ParseDuration(c.MaxShutdownGrace)
 	if err != nil || limit < 0 || limit > longestStopGrace {
@@ -14,10 +18,6 @@ func (c *Config) validateShutdown() error {
 	}
 	return nil
 }
-
-// longestStopGrace is the maximum value of model.Spec.StopGrace. It's well below the 30 minutes after which systemd
-// forces a reboot.
-const longestStopGrace = 10 * time.Minute
 
 // ShutdownGraceLimit returns how long a reboot or poweroff waits for runs to exit.
 func (c *Config) ShutdownGraceLimit() time.Duration {

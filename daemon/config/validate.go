@@ -54,8 +54,8 @@ func (c *Config) Validate() error {
 	if c.LogFormat != "text" && c.LogFormat != "json" {
 		return fmt.Errorf("config: log_format must be text or json (got %q)", c.LogFormat)
 	}
-	if p := c.Cluster.RaftMultiplier; p < 1 || p > 20 {
-		return fmt.Errorf("config: cluster.raft_multiplier must be between 1 and 20 (got %d)", p)
+	if multiplier := c.Cluster.RaftMultiplier; multiplier < 1 || multiplier > 20 {
+		return fmt.Errorf("config: cluster.raft_multiplier must be between 1 and 20 (got %d)", multiplier)
 	}
 
 	if c.Name != "" {
