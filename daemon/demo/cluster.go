@@ -22,7 +22,8 @@ import (
 // term is the demo's one and only Raft term.
 const term = 1
 
-// clock is the demo's clock. It follows the wall clock, but never passes a limit that the simulation moves forward.
+// clock is the demo's clock. It returns the wall-clock time or its limit, whichever is earlier. The simulation replays
+// the past by setting the limit to a time in the past and moving it forward step by step.
 type clock struct {
 	wall  func() time.Time
 	limit atomic.Int64 // Unix time in microseconds
@@ -33,19 +34,21 @@ func (c *clock) now() time.Time {
 	return time.UnixMicro(micros).UTC()
 }
 
-// memoryCluster applies commands directly to the real state machine, with no Raft and no disk.
-// It implements [api.Cluster] and [leader.Cluster].
+// memoryCluster stands in for the Raft cluster in the demo. It applies commands (changes to the cluster's state)
+// directly to the real state machine, with no replication and no disk. It implements [api.Cluster] and
+// [leader.Cluster].
 type memoryCluster struct {
 	clock   clock
 	store   *state.Store
 	nodes   []*simhost.Host // the first one is the leader
 	version string
-	secret  [keyset.SecretLen]byte
+	secret  [keyset.SecretLen]byte          // the random secret from which DeriveKeys derives all keys
 	prepare func(state.View, state.Command) // fills in values such as new IDs
 
 	mu sync.Mutex // serializes commands
 }
 
+// Propose applies cmd to the state immediately, at the simulated time. It rejects commands that the demo can't support.
 func (c *memoryCluster) Propose(_ context.Context, cmd state.Command, by state.Caller) (state.Result, error) {
 	if _, isRestore := cmd.(*state.LoadSnapshot); isRestore {
 		return state.Result{}, model.Errorf(model.CodeConflict, "can't restore snapshots in the demo").
@@ -62,6 +65,8 @@ func (c *memoryCluster) Propose(_ context.Context, cmd state.Command, by state.C
 	view := c.View()
 	now := c.clock.now()
 	index := view.LogIndex() + 1
+
+	// Give new instances and runs IDs that are based on the simulated time.
 	switch cmd := cmd.(type) {
 	case *state.CreateInstance:
 		cmd.ID = newID(now, index)
@@ -83,8 +88,8 @@ func (c *memoryCluster) Propose(_ context.Context, cmd state.Command, by state.C
 	return result, err
 }
 
-// newID returns a UUIDv7 for the simulated time at. The wall clock won't do, because the state derives other IDs from
-// the times of log entries, and all IDs must sort by age.
+// newID returns a UUIDv7 whose timestamp is the simulated time at. It can't use the wall clock, because the state
+// derives other IDs from the simulated times of log entries, and all IDs must sort by age.
 func newID(at time.Time, index uint64) string {
 	// The first half is 48 bits of milliseconds, the 4-bit version, and 12 bits of the log index. The rest is random.
 	const version7 = 0x7000
@@ -96,6 +101,7 @@ func newID(at time.Time, index uint64) string {
 	return id.String()
 }
 
+// ProposeAsync is synchronous in the demo, so the function that it returns has nothing to wait for.
 func (c *memoryCluster) ProposeAsync(
 	ctx context.Context, cmd state.Command, by state.Caller,
 ) (applied func() error, err error) {
@@ -112,7 +118,8 @@ func (c *memoryCluster) DeriveKeys(purpose string) keyset.Set {
 	return keyset.Set{{ID: "demo", Secret: c.secret[:]}}.DeriveKeys(purpose)
 }
 
-// Seal discards the secret. No container will ever need it, and a snapshot of the demo must not reveal it.
+// Seal discards the secret instead of encrypting it, and returns a random placeholder. No container will ever need the
+// secret, and a snapshot of the demo must not reveal it.
 func (c *memoryCluster) Seal(model.Secret) (model.SealedSecret, error) {
 	return model.SealedSecret{KeyID: "demo", Ciphertext: []byte(rand.Text())}, nil
 }
@@ -138,6 +145,7 @@ func (c *memoryCluster) Status() api.ClusterStatus {
 	return api.ClusterStatus{Leader: c.nodes[0].ID, Term: term}
 }
 
+// metricsHandler returns the handler for /metrics, which reports a healthy Raft leader.
 func (c *memoryCluster) metricsHandler() http.Handler {
 	return metrics.ClusterHandler(metrics.Config{
 		View: c.View,
@@ -156,6 +164,7 @@ func (c *memoryCluster) metricsHandler() http.Handler {
 	})
 }
 
+// Servers lists every node as a healthy voting server.
 func (c *memoryCluster) Servers(context.Context) (servers []model.Server, err error) {
 	view := c.View()
 	for n := range view.Nodes() {
@@ -173,6 +182,7 @@ func (c *memoryCluster) Servers(context.Context) (servers []model.Server, err er
 	return servers, nil
 }
 
+// Invite always fails, because no node can join the demo.
 func (c *memoryCluster) Invite(
 	context.Context, state.SecretProposer, model.CreateJoinTokenRequest,
 ) (model.IssuedJoinToken, error) {

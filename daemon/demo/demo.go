@@ -27,6 +27,8 @@ import (
 	"berth/model"
 )
 
+// welcome is printed when the demo is ready. Its arguments are the visitor's username, the sign-in URL, the port, the
+// listen address and the visitor's API key.
 const welcome = `berth demo: 15 fictional users on three simulated nodes. No containers are started and no files are written.
 
 Open this URL to sign in as %[1]s (an admin):
@@ -43,12 +45,13 @@ To try the CLI, run this in another terminal:
 Press Ctrl-C to stop the demo.
 `
 
+// allInterfaces is printed if the demo listens on all interfaces. Its argument is the port.
 const allInterfaces = `The demo is listening on all interfaces, without TLS. In a container, publish it with: -p 127.0.0.1:%[1]s:%[1]s
 
 `
 
-// Run simulates the lab's history, prints how to reach the lab at the first listener's address, and serves it until
-// ctx is done. It then returns nil.
+// Run simulates the lab's past, prints instructions for reaching the demo at the first listener's address, and serves
+// the demo on all listeners. It returns nil once ctx is done.
 func Run(ctx context.Context, listeners []net.Listener, version string, log *slog.Logger, out io.Writer) error {
 	err := run(ctx, listeners, version, log, out)
 	if ctx.Err() != nil {
@@ -64,15 +67,16 @@ func run(ctx context.Context, listeners []net.Listener, version string, log *slo
 		return err
 	}
 
-	// Without TLS, sessions only work on loopback addresses, so the visitor has to come through a forwarded port.
+	// Without TLS, browser sessions only work on loopback addresses. So even if the demo listens on all interfaces,
+	// print a loopback address, which a remote visitor can reach by forwarding the port.
 	if net.ParseIP(host).IsUnspecified() {
 		fmt.Fprintf(out, allInterfaces, port)
 		host = "127.0.0.1"
 		address = net.JoinHostPort(host, port)
 	}
 
-	// Browsers send a host name's cookies to all its ports. Using a different name keeps the demo from replacing the
-	// session for a real berthd at 127.0.0.1.
+	// Browsers share cookies between all ports of a host. Calling the host localhost keeps the demo's session cookie
+	// from replacing the cookie of a real berthd at 127.0.0.1.
 	if host == "127.0.0.1" || host == "::1" {
 		host = "localhost"
 	}
@@ -110,6 +114,7 @@ func (l *lab) serve(ctx context.Context, listeners []net.Listener, handler http.
 	services.Go(func() error { return l.runInRealTime(ctx) })
 	services.Go(func() error { return l.api.Run(ctx) })
 	services.Go(func() error {
+		// The notifier runs until ctx is done, so this goroutine also takes care of shutting down the server.
 		notifier.Run(ctx, l.cluster)
 		l.api.StartShutdown()
 		return web.Close()

@@ -27,7 +27,8 @@ const (
 	// past is how much history the lab has when the demo starts.
 	past = 14 * day
 
-	// historyRetention is long enough to keep that history throughout a long visit.
+	// historyRetention is how long finished runs are kept. It's long enough that the simulated past isn't pruned, even
+	// if the demo is left running.
 	historyRetention = 40 * day
 
 	// longestStep is the most that simulated time advances in one step. It's shorter than a lease (the time that a run
@@ -47,16 +48,19 @@ const (
 
 // lab is the demo's cluster, with its simulated nodes and users.
 //
-// It's a discrete-event simulation. It starts two weeks before the opening (the moment the demo was started), jumps
-// from event to event until it reaches the present, and then follows the wall clock. Users act either at random
-// (routine.go) or according to a script (script.go). Only one goroutine may advance the lab.
+// It's a discrete-event simulation. The opening is the moment when the demo was started, and the visitor is the real
+// person who is trying it. The simulation starts two weeks before the opening, jumps from event to event until it
+// reaches the present, and then follows the wall clock.
+//
+// The fictional users follow either the routine, which submits random work (routine.go), or a fixed script (script.go).
+// Only one goroutine may advance the lab.
 type lab struct {
 	cluster    *memoryCluster
 	api        *server.API
-	leader     *leader.Stepper
-	opening    time.Time // when the demo was started; times in the script are relative to this
-	now        time.Time // the simulated time of the latest step
-	visitorKey string    // the visitor's API key
+	leader     *leader.Stepper // the real leader and scheduler, run one step at a time
+	opening    time.Time       // when the demo was started; times in the script are relative to this
+	now        time.Time       // the simulated time of the latest step
+	visitorKey string          // the visitor's API key
 
 	history    *gpuhistory.Store
 	recordedAt time.Time // the whole minute up to which GPU load has been added to history
@@ -64,10 +68,10 @@ type lab struct {
 
 	transfersAt time.Time // when the lab last looked for moves and backups that are due
 
-	agenda   []plannedAction  // sorted by time
-	works    map[string]*work // keyed by instance ID
+	agenda   []plannedAction  // sorted by time; never empty, because the routine always plans its next action
+	works    map[string]*work // what the fictional users have submitted, keyed by instance ID
 	random   *mathrand.Rand
-	numbers  map[string]int // the last numeric suffix given to each name of random work
+	numbers  map[string]int // the last numeric suffix that the routine used for each name, such as 3 for "bert-3"
 	failures error          // errors from actions that ran before the opening
 }
 
@@ -141,6 +145,7 @@ func newLab(ctx context.Context, config api.Config, wall func() time.Time) (l *l
 	return l, l.setUp(ctx)
 }
 
+// setTime sets the simulated time, and keeps the cluster's clock from passing it.
 func (l *lab) setTime(at time.Time) {
 	l.now = at
 	l.cluster.clock.limit.Store(at.UnixMicro())
@@ -192,6 +197,7 @@ func (l *lab) catchUp(ctx context.Context) error {
 		l.record(ctx, present)
 	}
 
+	// Let the clock keep running until the next step.
 	l.cluster.clock.limit.Store(l.now.Add(clockLead).UnixMicro())
 	return nil
 }

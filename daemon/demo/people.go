@@ -16,7 +16,7 @@ import (
 // visitor is the username of whoever is trying the demo.
 const visitor = "tern"
 
-// person is a fictional member of the lab. They're all named after birds.
+// person is a fictional member of the lab, the research group that the demo simulates. They're all named after birds.
 type person struct {
 	name, project string
 	topic         string // the prefix for this person's job names
@@ -62,6 +62,7 @@ const (
 	dollar        = 1_000_000 // in micro-USD
 )
 
+// principalOf returns user's identity for the API. Only the visitor is a cluster admin.
 func principalOf(user string) access.Principal {
 	if user == visitor {
 		return access.Principal{User: user, Role: model.RoleClusterAdmin}
@@ -69,16 +70,18 @@ func principalOf(user string) access.Principal {
 	return access.Principal{User: user, Role: model.RoleMember}
 }
 
-// as returns the view that API handlers need in order to act on behalf of user.
+// as returns the context that API handlers need to act on behalf of user: the current state and the caller's identity.
 func (l *lab) as(user string) *api.View {
 	return &api.View{View: l.cluster.View(), Service: l.api.Service, Caller: principalOf(user)}
 }
 
+// propose applies a change to the cluster's state on behalf of user.
 func (l *lab) propose(ctx context.Context, user string, cmd state.Command) error {
 	_, err := l.as(user).Propose(ctx, cmd)
 	return err
 }
 
+// workspace returns the ID of the default workspace, which all the fictional users belong to.
 func (l *lab) workspace() string { return l.cluster.View().DefaultWorkspace().ID }
 
 // setUp creates the prices, budgets, members and projects, and the visitor's API key. The budgets are large enough to
@@ -135,8 +138,8 @@ func (l *lab) setUp(ctx context.Context) (err error) {
 	return err
 }
 
-// monthlyBudget returns a little more than it costs to keep all GPUs busy during the month in which the demo starts.
-// Days before the lab existed don't count.
+// monthlyBudget returns a little more than it costs to keep all GPUs busy during the month in which the demo starts
+// (l.opening), in micro-USD. Days before the start of the lab's simulated past don't count.
 func (l *lab) monthlyBudget() int64 {
 	const (
 		dollarsPerDay = 1400

@@ -17,7 +17,8 @@ import (
 // The routine is the random work that the demo's fictional users submit, all of which is placed by the scheduler.
 // It pauses around the start of the demo (lab.opening), when a fixed script takes over (script.go).
 
-// routineWork lists the kinds of work to choose from. A kind that is listed twice is chosen twice as often.
+// routineWork lists the kinds of work to choose from. A kind that is listed twice is chosen twice as often. The pattern
+// is the shape of the simulated GPU load.
 var routineWork = []struct {
 	pattern           simhost.Pattern
 	gpus              int
@@ -36,7 +37,7 @@ var routineWork = []struct {
 	{train, 8, 14, 34},
 }
 
-// doRoutine has a random user submit some work, and plans its own next call.
+// doRoutine cleans up old work and submits new work as a random user. It also schedules its own next call.
 func (l *lab) doRoutine(ctx context.Context) error {
 	// Users submit less at night.
 	pause := l.randomHours(0.1, 0.7)
@@ -59,12 +60,14 @@ func (l *lab) doRoutine(ctx context.Context) error {
 		return cleanupErr
 	}
 
+	// Add a numeric suffix to make the name unique.
 	l.numbers[w.name]++
 	w.name = fmt.Sprintf("%s-%d", w.name, l.numbers[w.name])
 	submitErr := l.submit(ctx, w)
 	return errors.Join(cleanupErr, submitErr)
 }
 
+// randomHours returns a random duration between least and most hours.
 func (l *lab) randomHours(least, most float64) time.Duration {
 	return hours(least + (most-least)*l.random.Float64())
 }
@@ -89,6 +92,7 @@ func (l *lab) inventWork() *work {
 		w.name = who.topic + "-notes"
 		w.limit = notebookLimit
 		if chance < forgetChance {
+			// The notebook goes idle 20% to 60% of the way through, and stays idle.
 			w.program.Idle = []simhost.Span{{
 				From: l.randomHours(0.2*length.Hours(), 0.6*length.Hours()),
 				To:   simhost.Forever,

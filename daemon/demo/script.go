@@ -18,10 +18,11 @@ import (
 const (
 	scriptStart = -30 * time.Hour
 
-	// routineEnd gives the routine's last runs an hour before the script needs their GPUs.
+	// routineEnd is when the routine stops submitting work. It leaves an hour for the last runs to finish before the
+	// script needs their GPUs.
 	routineEnd = scriptStart - time.Hour
 
-	// routineResumption gives the visitor some time to look around before random work starts again.
+	// routineResumption is when the routine starts again. It gives the visitor some time to look around first.
 	routineResumption = 20 * time.Minute
 )
 
@@ -38,10 +39,12 @@ type scene struct {
 	owner, name string
 	pattern     simhost.Pattern
 
-	// idle holds the start and end time of each idle period. If the last end is missing, the run stays idle.
+	// idle lists the idle periods as alternating start and end times, in hours relative to the opening. If the last
+	// period has no end time, the run stays idle.
 	idle []float64
 }
 
+// Short names for the patterns of GPU load.
 const (
 	train    = simhost.Training
 	serve    = simhost.Varying
@@ -86,7 +89,7 @@ func (s *scene) work() *work {
 	w.place = &s.place
 	w.program.Pattern = s.pattern
 
-	// A program's idle periods are relative to the start of the run.
+	// Convert the idle times, which are relative to the opening, to offsets from the start of the run.
 	for span := range slices.Chunk(s.idle, 2) {
 		idle := simhost.Span{From: hours(span[0] - s.from), To: simhost.Forever}
 		if len(span) == 2 {
@@ -101,7 +104,7 @@ func (s *scene) work() *work {
 	return w
 }
 
-// newJob returns a training job that finishes shortly before its max duration.
+// newJob returns a training job that runs for length. Its max duration is slightly longer, rounded to a quarter hour.
 func newJob(owner, name string, gpus int, gpuType string, length time.Duration) *work {
 	const quarter = 15 * time.Minute
 	return &work{
@@ -115,7 +118,7 @@ func newJob(owner, name string, gpus int, gpuType string, length time.Duration) 
 }
 
 // newSweep returns a hyperparameter sweep over learning rates and weight decays. atOnce limits how many of its jobs run
-// at the same time, as in "%4".
+// at the same time. It uses the job array syntax, in which "%4" means at most four.
 func newSweep(owner, name, gpuType string, length time.Duration, atOnce string, rates, decays []string) *work {
 	w := newJob(owner, name, 1, gpuType, length)
 	w.sweep = &model.ArraySpec{
@@ -182,6 +185,7 @@ func (l *lab) planScript() {
 	at(-203, func(ctx context.Context) error { return a100a.RepairGPU(ctx, 6) })
 	at(-7.5, func(ctx context.Context) error { return h100b.BreakGPU(ctx, 7) })
 
+	// Reserve GPUs for a course as soon as the simulation starts, and clear the queue before the script takes over.
 	at(-past.Hours(), func(ctx context.Context) error { return l.reserveCourse(ctx, l.opening) })
 	at(routineEnd.Hours(), l.cancelWaitingWork)
 }
@@ -190,7 +194,7 @@ func (l *lab) planScript() {
 func (l *lab) cancelWaitingWork(ctx context.Context) (err error) {
 	for inst := range l.cluster.View().Instances(l.workspace(), "") {
 		if inst.IsPart() {
-			continue
+			continue // a part of a larger job, such as one task of a job array, is deleted with that job
 		}
 
 		unfinishedArray := inst.JobArray != nil && !inst.JobArray.HasEnded()
@@ -221,7 +225,8 @@ func (l *lab) uuidsAt(p place) []string {
 }
 
 // placeScriptedRuns places queued runs on the GPUs that the script has chosen for them, before the scheduler sees them.
-// The state validates these placements just like the scheduler's. After the opening, it does nothing.
+// The state machine validates these placements just like the scheduler's. After the opening, the scheduler places all
+// runs, so placeScriptedRuns does nothing.
 func (l *lab) placeScriptedRuns(ctx context.Context) error {
 	if !l.now.Before(l.opening) {
 		return nil
@@ -233,6 +238,7 @@ func (l *lab) placeScriptedRuns(ctx context.Context) error {
 			continue
 		}
 
+		// Pick free GPUs from the scripted range. If there aren't enough yet, the run stays in the queue.
 		suggestion := state.Suggestion{Node: l.cluster.nodes[w.place.node].ID}
 		for _, uuid := range l.uuidsAt(*w.place) {
 			free := len(l.cluster.View().Device(uuid).Holders) == 0
@@ -253,8 +259,8 @@ func (l *lab) placeScriptedRuns(ctx context.Context) error {
 	return nil
 }
 
-// reserveCourse reserves four GPUs for a course, at the first usual class time that is about 8 hours or more past the
-// given time. It also plans to reserve the next course once this one is over.
+// reserveCourse reserves four GPUs for a class that starts at 9:00, 14:00 or 18:00. It picks the first of those times
+// that is at least about 8 hours later than after. It also schedules itself to run again once that class is over.
 func (l *lab) reserveCourse(ctx context.Context, after time.Time) error {
 	const length = 4 * time.Hour
 	from := after.Add(8 * time.Hour).Truncate(15 * time.Minute)

@@ -10,14 +10,15 @@ import (
 	"berth/state"
 )
 
-// transferVolumes stands in for package cluster/transfer. It starts and finishes moves and backups without copying any
-// data.
+// transferVolumes stands in for package cluster/transfer, which moves volumes between nodes and backs them up. It runs
+// at every step of the simulation, and marks moves and backups as started or finished without copying any data.
 func (l *lab) transferVolumes(ctx context.Context) {
 	propose := func(cmd state.Command) {
 		// If the command is rejected, a later step will find that it's still due.
 		_, _ = l.cluster.Propose(ctx, cmd, state.Caller{Principal: "leader", Role: model.RoleSystem})
 	}
 
+	// Start the moves and backups that are due.
 	if l.shouldScanVolumes() {
 		l.transfersAt = l.now
 		moves := l.cluster.View().DueMoves(l.now)
@@ -27,6 +28,7 @@ func (l *lab) transferVolumes(ctx context.Context) {
 		}
 	}
 
+	// Finish the moves that have had enough time.
 	view := l.cluster.View()
 	for v := range view.IncomingVolumes() {
 		if l.now.Sub(v.Incoming.Since) >= simhost.MoveTime {
@@ -34,8 +36,10 @@ func (l *lab) transferVolumes(ctx context.Context) {
 		}
 	}
 
+	// Finish all backups in progress.
 	for backup := range view.OpenBackups() {
-		// Only disk backups get contents. Those of logs and results stay empty, so that nothing tries to read them.
+		// Only disk backups pretend to contain data, which is what a non-empty Head means. Backups of logs and results
+		// stay empty, so that nothing tries to read them.
 		end := &state.EndBackup{ID: backup.ID}
 		if backup.Subject.IsDisk() {
 			end.Head = backup.ID
@@ -50,9 +54,9 @@ func (l *lab) transferVolumes(ctx context.Context) {
 	}
 }
 
-// shouldScanVolumes reports whether this step should look for moves and backups that are due. That reads every volume,
-// which is too slow to do at each step of the past. So it's only done hourly for the last three days, and at every step
-// for the last hour.
+// shouldScanVolumes reports whether this step should look for moves and backups that are due. The scan reads every
+// volume, which is too slow to do at every step while the lab simulates its past. So the lab starts scanning hourly
+// when it's three days behind the wall clock, and scans at every step once it's less than an hour behind.
 func (l *lab) shouldScanVolumes() bool {
 	behind := l.cluster.clock.wall().Sub(l.now)
 	if behind < time.Hour {

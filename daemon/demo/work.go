@@ -15,15 +15,16 @@ import (
 	"berth/state"
 )
 
-// work is a job, notebook or service that a fictional user submits, along with the program that its runs simulate.
+// work describes a job, notebook or service that one of the demo's fictional users submits. Submitting it creates an
+// instance, and each start of that instance is a run, for which a simulated node pretends to execute program.
 type work struct {
 	owner, name string
 	gpus        int
 	gpuType     string
-	program     simhost.Program // for a notebook, Length is how long until the owner stops it
-	limit       time.Duration   // the max duration
-	sweep       *model.ArraySpec
-	place       *place // the GPUs to run on, or nil to let the scheduler decide
+	program     simhost.Program  // for a notebook, Length is how long until the owner stops it
+	limit       time.Duration    // the max duration, after which the cluster stops the run
+	sweep       *model.ArraySpec // nil unless the work is a hyperparameter sweep
+	place       *place           // the GPUs to run on, or nil to let the scheduler decide
 }
 
 func (w *work) isNotebook() bool { return w.program.Pattern == simhost.Interactive }
@@ -41,8 +42,8 @@ func (w *work) request() *model.CreateInstanceRequest {
 			GPUCount:   &w.gpus,
 			GPUType:    &w.gpuType,
 			CPUMilli:   new(8000 * gpus),
-			MemoryMiB:  new(64 << 10 * gpus),
-			StorageMiB: new(int64(50 << 10)),
+			MemoryMiB:  new(64 << 10 * gpus), // 64 GiB per GPU
+			StorageMiB: new(int64(50 << 10)), // 50 GiB
 		},
 	}
 
@@ -55,7 +56,7 @@ func (w *work) request() *model.CreateInstanceRequest {
 	r.Template = model.TemplateChoice{Name: "job", Variables: map[string]string{"image": jobImage}}
 	if w.program.Pattern == simhost.Serving {
 		r.Kind = model.KindInteractive
-		r.Serve = new(int64(8000))
+		r.Serve = new(int64(8000)) // the port that the service listens on
 		r.Models = []string{"lab/" + w.name + "-8b"}
 		r.WebAccess = model.WebMembers
 		r.Command = []string{"python", "serve.py"}
@@ -72,7 +73,8 @@ func (w *work) request() *model.CreateInstanceRequest {
 	return r
 }
 
-// submit creates an instance for w. If earlier work created one with the same name, it restarts that one instead.
+// submit creates an instance for w. If the simulation has already created an instance with the same name, submit
+// restarts that one instead.
 func (l *lab) submit(ctx context.Context, w *work) error {
 	old := l.cluster.View().InstanceByName(l.workspace(), w.name)
 	if old != nil && l.works[old.ID] != nil {
@@ -87,12 +89,12 @@ func (l *lab) submit(ctx context.Context, w *work) error {
 		request.Provenance = &model.Provenance{
 			Commit:  fmt.Sprintf("%.20x", sha256.Sum256([]byte(w.owner))),
 			Branch:  "main",
-			IsDirty: len(w.name)%2 == 0,
+			IsDirty: len(w.name)%2 == 0, // an arbitrary way to pick about half of the jobs
 		}
 
 		request.Upload = &model.Upload{
 			ID:   fmt.Sprintf("%s%x", uploader, sha256.Sum256([]byte(w.name))),
-			Size: 30<<10 + l.random.Int64N(200<<10),
+			Size: 30<<10 + l.random.Int64N(200<<10), // 30 to 230 KiB
 			Node: l.api.NodeID,
 		}
 	}
@@ -106,16 +108,16 @@ func (l *lab) submit(ctx context.Context, w *work) error {
 	return nil
 }
 
-// programOf returns the program to simulate for a run that is starting. For a notebook, it also plans for the owner to
-// stop it.
+// programOf returns the program to simulate for a run that is starting. If the run is a notebook, programOf also
+// schedules the owner's request to stop it.
 func (l *lab) programOf(run *model.Run) simhost.Program {
 	w := l.works[cmp.Or(run.JobID(), run.Instance)]
-	if w == nil { // the visitor submitted this run
+	if w == nil { // the real person who is trying the demo submitted this run
 		return l.withParameters(run, simhost.GuessProgram(run))
 	}
 	program := l.withParameters(run, w.program)
 
-	// Random work must finish before the script (script.go) needs its GPUs.
+	// Randomly generated work must finish before the demo's fixed script (script.go) needs the same GPUs.
 	if w.place == nil && l.now.Before(l.opening.Add(scriptStart)) {
 		const margin = 5 * time.Minute
 		timeLeft := l.firstScriptedUse(run).Sub(l.now) - margin
@@ -134,7 +136,7 @@ func (l *lab) programOf(run *model.Run) simhost.Program {
 			return l.propose(ctx, w.owner, &state.StopInstance{ID: run.Instance})
 		})
 	}
-	program.Length = 0
+	program.Length = 0 // run until stopped
 	return program
 }
 

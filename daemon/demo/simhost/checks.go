@@ -7,7 +7,8 @@ import (
 	"berth/model"
 )
 
-// Warnings implements [model.NodeService]. A simulated node has no machine to check, so there are none.
+// Warnings implements [model.NodeService]. It returns no warnings, because a simulated node has no real machine to
+// check.
 func (h *Host) Warnings(context.Context) ([]model.StatusWarning, error) { return nil, nil }
 
 // CheckGPUHealth implements [model.NodeService]. Every free GPU passes unless it's broken.
@@ -22,6 +23,7 @@ func (h *Host) CheckGPUHealth(
 		case d.Health != gpu.Healthy:
 			result.Result = &gpu.HealthCheck{Failure: d.Message}
 		default:
+			// Report plausible transfer rates.
 			result.Result = &gpu.HealthCheck{
 				ToDevice:    25e9,
 				FromDevice:  26e9,

@@ -8,7 +8,7 @@ import (
 	"berth/gpu"
 )
 
-// runCommand returns the output and the exit code of a simulated command.
+// runCommand simulates a command in the demo's shell, and returns its output and exit code. Nothing is executed.
 func (h *Host) runCommand(c *container, args []string) (output string, code int) {
 	if len(args) == 0 {
 		return "", 0

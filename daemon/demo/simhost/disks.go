@@ -8,14 +8,15 @@ import (
 	"berth/state"
 )
 
-// MoveTime is how long it takes to move or restore any volume.
+// MoveTime is how long the demo pretends that it takes to move a volume to another node, or to restore it from a
+// backup.
 const MoveTime = 8 * time.Second
 
 // DataMiB returns how much data a volume of the given size pretends to hold.
 func DataMiB(sizeMiB int64) int64 { return max(1, sizeMiB/3) }
 
-// disks is a [model.DiskService] that only reports the progress of incoming volumes, because the demo transfers no
-// data.
+// disks is a [model.DiskService] that only reports the progress of volumes that are being moved or restored. The demo
+// transfers no data, so the embedded interface that supplies the other methods is left nil.
 type disks struct {
 	model.DiskService
 	host *Host
@@ -27,6 +28,7 @@ func (h *Host) Disks() model.DiskService { return disks{host: h} }
 // BackupStore implements [model.NodeService]. It returns nil, because the demo's backups contain no data.
 func (h *Host) BackupStore() model.ObjectStore { return nil }
 
+// ReceiveStatus returns the progress of the move that file identifies. It advances at a steady rate over MoveTime.
 func (d disks) ReceiveStatus(_ context.Context, file string) (status model.ReceiveStatus, err error) {
 	for v := range d.host.Cluster.View().IncomingVolumes() {
 		if v.Incoming.File != file {
@@ -44,7 +46,8 @@ func awaitsVolume(view state.View, run *model.Run) bool {
 	return v != nil && v.IsIncoming
 }
 
-// reportIdleVolumes reports how much data is on the volume of each run that changes marks as finished.
+// reportIdleVolumes reports the disk usage of volumes that have just become idle. Those are the volumes of the runs
+// that have finished according to changes, except for the tasks of job arrays.
 func (h *Host) reportIdleVolumes(ctx context.Context, changes []model.RunReport) error {
 	view := h.Cluster.View()
 	r := &model.Report{}

@@ -51,8 +51,8 @@ func (h *Host) Exec(
 	return code, err
 }
 
-// unwrapShell turns "sh -c LINE" into the words of LINE, and returns any other program's command unchanged.
-// It reports an empty command, or a shell without -c, as interactive.
+// unwrapShell returns the arguments to simulate for command. For "sh -c LINE", they're the words of LINE. A command
+// that isn't a shell is returned unchanged. An empty command, or a shell without -c, asks for an interactive shell.
 func unwrapShell(command []string) (args []string, interactive bool) {
 	shells := []string{path.Base(process.HelperPath), "sh", "bash"}
 	if len(command) > 0 && !slices.Contains(shells, path.Base(command[0])) {
@@ -64,8 +64,9 @@ func unwrapShell(command []string) (args []string, interactive bool) {
 	return nil, true
 }
 
-// runKeptTerminal simulates a terminal in the web UI, including the marks that package terminal writes to the output.
-// A real terminal keeps its shell between connections, but here each connection gets a new one.
+// runKeptTerminal simulates a terminal in the web UI. A real one is "kept", meaning that its shell survives between
+// connections, but here each connection starts a new shell. The output includes the marks (escape sequences) that tell
+// the web UI when earlier output has been replayed and when the shell has ended.
 func (h *Host) runKeptTerminal(
 	ctx context.Context, c *container, spec process.ExecSpec, streams process.ExecStreams,
 ) error {

@@ -19,12 +19,14 @@ import (
 	"berth/runtime/metricsfile"
 )
 
+// errNoDisk is returned for operations that would need real storage.
 var errNoDisk = model.Errorf(model.CodeConflict, "can't add or remove files or images in the demo").
 	Advise("For a real cluster, start berthd without --demo")
 
 // files maps the paths of a container's files to their contents. Directories only exist implicitly, as path prefixes.
 type files map[string]string
 
+// dataDir returns the path at which the container's volume is mounted, which is also its working directory.
 func (c *container) dataDir() string { return cmp.Or(c.run.Spec.VolumePath, "/workspace") }
 
 // filesOf returns the made-up files that are in a container right now.
@@ -81,7 +83,8 @@ func (h *Host) findFiles(run, name string) (container, files, error) {
 	return container{}, nil, model.Errorf(model.CodeNotFound, "%s not found in the container", name)
 }
 
-// OpenDisk implements [model.NodeService].
+// OpenDisk implements [model.NodeService]. A finished run's files can still be read by its ID, so OpenDisk returns that
+// ID.
 func (h *Host) OpenDisk(_ context.Context, disk model.StoredDisk) (string, error) {
 	return disk.Run, nil
 }
@@ -114,7 +117,7 @@ func (h *Host) ListFiles(_ context.Context, run, name string) (*listing.Listing,
 	return l, nil
 }
 
-// CopyFrom implements [model.NodeService].
+// CopyFrom implements [model.NodeService]. It writes the file or directory name to w as a tar archive.
 func (h *Host) CopyFrom(_ context.Context, run, name string, w io.Writer) error {
 	name = path.Clean(cmp.Or(name, runtime.ResultsPath))
 	c, all, err := h.findFiles(run, name)

@@ -1,5 +1,6 @@
-// Package simhost simulates the demo's nodes. A Host reports to the real state like an agent, but starts no containers.
-// A run's utilization, output and files are computed from a [Program] and the time.
+// Package simhost simulates the demo's nodes. Like the agent on a real node, a Host picks up the runs that the cluster
+// assigns to it and reports on their progress, but it starts no containers. A run's utilization, output and files are
+// computed from a [Program] and the time.
 package simhost
 
 import (
@@ -45,7 +46,7 @@ type Config struct {
 // The others must only be called by one goroutine at a time.
 type Host struct {
 	Config
-	model     simulated.Model
+	model     simulated.Model // the model of the node's GPUs
 	inventory gpu.Inventory
 	bootedAt  time.Time
 	cleared   map[string]gpu.Epoch // the last request to clear each GPU's faults, keyed by UUID
@@ -135,7 +136,7 @@ func (h *Host) UUIDs() (uuids []string) {
 	return uuids
 }
 
-// stamp returns the current time on the node's boot clock.
+// stamp returns the current time as the node reports it to the cluster, which is relative to when the node booted.
 func (h *Host) stamp() model.BootTimestamp {
 	return model.BootTimestamp{BootID: bootID, BoottimeMS: h.Now().Sub(h.bootedAt).Milliseconds()}
 }
@@ -185,7 +186,7 @@ func (h *Host) RepairGPU(ctx context.Context, index int) error {
 func (h *Host) Step(ctx context.Context) error {
 	view := h.Cluster.View()
 	if view.Node(h.ID) == nil {
-		return nil // the visitor has removed this node
+		return nil // someone has removed this node from the cluster
 	}
 
 	r := h.confirmRequests(view)
@@ -206,6 +207,8 @@ func (h *Host) Step(ctx context.Context) error {
 			continue
 		}
 
+		// The run continues, so the heartbeat says how long it has been running, and when it must stop if its lease
+		// (the time that the cluster has granted it) sets a deadline.
 		age := c.ageAt(h.Now())
 		lifetime := model.RunLifetime{Run: run.ID, LivedMS: age.Milliseconds(), Unused: c.unusedTime(age)}
 		if lease := view.Meter(run.ID).Lease; lease.IsDeadline {
@@ -213,6 +216,7 @@ func (h *Host) Step(ctx context.Context) error {
 		}
 		beat.Runs = append(beat.Runs, lifetime)
 
+		// Report the run if it has just become idle, or is no longer idle.
 		nowIdle := c.needsIdleWarning(run, age)
 		if nowIdle != run.IsIdle() && len(idle) < model.MaxReportChanges {
 			idle = append(idle, model.RunIdle{Run: run.ID, Epoch: run.Epoch, IsIdle: nowIdle})
@@ -352,7 +356,7 @@ func (h *Host) finalReport(view state.View, run *model.Run, c *container) *model
 	case programDone && c.Diverges:
 		c.finalLogLine = "FloatingPointError: the loss is NaN"
 		return exit(model.PhaseFailed, 1)
-	case programDone && !run.ServesLauncher():
+	case programDone && !run.ServesLauncher(): // a run that serves its job's launcher doesn't exit on its own
 		return exit(model.PhaseSucceeded, 0)
 	case run.Spec.MaxDuration > 0 && age >= maxDuration(run):
 		return &model.RunReport{
@@ -407,6 +411,8 @@ func (h *Host) NextEvent() (next time.Time) {
 	now := h.Now()
 	for run := range h.Cluster.View().NodeRuns(h.ID) {
 		c, _ := h.container(run.ID) // if the run hasn't started, the zero value yields no future events
+
+		// A run changes when its program ends, when it reaches its max duration, and when an idle warning is due.
 		ages := []time.Duration{c.Length, maxDuration(run)}
 		for _, span := range c.Idle {
 			ages = append(ages, span.From+max(0, run.Spec.IdleWarningAfter()))

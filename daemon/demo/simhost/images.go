@@ -31,7 +31,7 @@ func (h *Host) PullImage(context.Context, model.ImageSource, func(oci.PullProgre
 	return model.NodeImage{}, errNoDisk
 }
 
-// Pulling implements [model.NodeService]. Runs start without a pull.
+// Pulling implements [model.NodeService]. No pull is ever in progress, because simulated runs don't need their images.
 func (h *Host) Pulling(string) (oci.PullProgress, bool) { return oci.PullProgress{}, false }
 
 // ImportImage implements [model.NodeService], and always fails.

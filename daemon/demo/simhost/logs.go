@@ -11,7 +11,8 @@ import (
 	"berth/model"
 )
 
-// logLine is a line of a run's output.
+// logLine is a line of a simulated run's output. The output isn't stored. It's recomputed for each request from the
+// container's seed and age, so the same lines come out every time.
 type logLine struct {
 	age  time.Duration // how long after the start of the run it was printed
 	text string
@@ -19,7 +20,7 @@ type logLine struct {
 
 // logInterval returns the time between two lines of output.
 func (c *container) logInterval() time.Duration {
-	if c.hasMetrics() {
+	if c.hasMetrics() { // a training or evaluation job
 		// Aim for about 300 lines, 2 to 20 seconds apart.
 		interval := max(c.Length/300, 2*time.Second)
 		return min(interval, 20*time.Second).Round(time.Second)
@@ -35,7 +36,7 @@ func (c *container) logAt(now time.Time) []logLine {
 	}
 
 	age := c.ageAt(now)
-	if c.Pattern != Command {
+	if c.Pattern != Command { // a short command prints nothing further
 		interval := c.logInterval()
 		for at := interval; at <= age; at += interval {
 			if _, idle := c.idleSpanAt(at); !idle {
@@ -53,18 +54,19 @@ func (c *container) logAt(now time.Time) []logLine {
 
 // logText makes up the line with the given number, which the container prints at the given age.
 func (c *container) logText(age time.Duration, number int) string {
-	chance := noise(c.seed+7, number)
+	chance := noise(c.seed+7, number) // from 0 to 1; the 7 only keeps it independent of other uses of the seed
 	if c.Pattern == Serving {
 		return fmt.Sprintf("INFO POST /v1/chat/completions 200 in %.1fs", 1+20*chance)
 	}
 
-	if !c.hasMetrics() {
+	if !c.hasMetrics() { // a notebook
 		if chance < 0.3 {
 			return "INFO Saving file at /analysis.ipynb"
 		}
 		return fmt.Sprintf("INFO Cell %d finished in %.1fs", number, 110*noise(c.seed, number))
 	}
 
+	// The remaining patterns print the progress of a training job.
 	progress := c.progressAt(age)
 	step := int(progress * trainingSteps)
 	switch {
@@ -80,13 +82,15 @@ func (c *container) logText(age time.Duration, number int) string {
 		step, trainingSteps, c.lossAt(progress), samplesPerSecond)
 }
 
-// Logs implements [model.NodeService].
+// Logs implements [model.NodeService]. It writes the run's output so far. With spec.Follow, it then checks for new
+// lines every second until the run finishes.
 func (h *Host) Logs(ctx context.Context, run string, spec model.LogSpec, w io.Writer) error {
 	next := -1 // the index of the next line to write, or -1 before the first write
 	for {
 		c, hasStarted := h.container(run)
 		if hasStarted {
 			lines := c.logAt(h.Now())
+			// The first write starts spec.Tail lines from the end. A negative Tail asks for all lines.
 			if next < 0 && spec.Tail >= 0 {
 				next = len(lines) - spec.Tail
 			}

@@ -11,6 +11,7 @@ import (
 	"berth/model"
 )
 
+// placeholderPage is the format of the page that Dial serves. Its arguments are the instance's name and the port.
 const placeholderPage = `<!doctype html><html lang="en"><meta charset="utf-8"><meta name="color-scheme" content="light dark"><title>%[1]s</title>
 <body style="font: 16px system-ui; max-width: 36em; margin: 20vh auto; padding: 0 1em"><main><h1>%[1]s</h1>
 <p>On a real cluster, this URL opens the app on port %[2]d of the instance, such as Jupyter. The demo doesn't run any apps.</p></main>`

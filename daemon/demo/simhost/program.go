@@ -28,7 +28,7 @@ const (
 	Serving                    // short bursts from a model server
 )
 
-// Forever is longer than any demo runs.
+// Forever is the end of a Span that never ends. It's far longer than any demo runs.
 const Forever = 100 * 365 * 24 * time.Hour
 
 // Span is a period within a run, measured from the run's start.
@@ -50,8 +50,8 @@ var (
 )
 
 // GuessProgram returns a plausible program for a run, based on its kind and command. Notebooks and services go idle
-// after a few minutes, training takes a few minutes, sleep idles for the given time, and anything else exits right
-// away.
+// after a few minutes. A training command runs for a few minutes, "sleep N" idles for N seconds, and any other command
+// exits right away.
 func GuessProgram(run *model.Run) Program {
 	command := strings.Join(run.Spec.Command, " ")
 	sleep := sleepCommand.FindStringSubmatch(command)
@@ -76,7 +76,7 @@ func (p Program) WithParameters(values map[string]string) Program {
 	jitter := noise(seedOf(values["index"]), 6)
 	p.Length -= time.Duration(float64(p.Length) * 0.14 * jitter).Round(time.Second)
 
-	// If the sweep is over other parameters, these are 0.
+	// If the sweep doesn't have these parameters, parsing fails and leaves them at 0.
 	rate, _ := strconv.ParseFloat(values["lr"], 64)
 	decay, _ := strconv.ParseFloat(values["weight_decay"], 64)
 	plausible := rate > 0 && rate < 10 && decay >= 0 && decay < 10
@@ -92,6 +92,7 @@ func (p Program) WithParameters(values map[string]string) Program {
 	return p
 }
 
+// idleSpanAt returns the idle period that contains age, if there is one.
 func (p *Program) idleSpanAt(age time.Duration) (span Span, idle bool) {
 	for _, s := range p.Idle {
 		if s.From <= age && age < s.To {
@@ -101,8 +102,8 @@ func (p *Program) idleSpanAt(age time.Duration) (span Span, idle bool) {
 	return Span{}, false
 }
 
-// unusedTime returns the GPU idle time to record in the ledger. As on a real node, the first minute of each idle period
-// counts as a pause in the work, not as idle time.
+// unusedTime returns how long the container's GPUs have been idle, for the cluster's usage accounting. As on a real
+// node, the first minute of each idle period counts as a pause in the work, not as idle time.
 func (c *container) unusedTime(age time.Duration) (unused model.UnusedTime) {
 	for _, span := range c.Idle {
 		if len(c.run.Devices) > 0 {
@@ -128,7 +129,7 @@ func noise(seed uint64, i int) float64 {
 	return float64(x>>11) / (1 << 53)
 }
 
-// wave is like noise, but moves smoothly from one value to the next over each period.
+// wave returns a number between 0 and 1 that drifts smoothly as age increases, reaching a new noise value every period.
 func wave(seed uint64, age, period time.Duration) float64 {
 	i := int(age / period)
 	from := noise(seed, i)
@@ -161,7 +162,8 @@ func (c *container) loadAt(age time.Duration, index int) float64 {
 	}
 }
 
-// memoryAt returns the fraction of memory in use. An idle program holds on to its memory.
+// memoryAt returns the fraction of memory in use. It ramps up during the first minute and then stays constant, even
+// while the program is idle.
 func (c *container) memoryAt(age time.Duration) float64 {
 	return (0.55 + 0.35*noise(c.seed, -2)) * min(1, 0.3+age.Minutes())
 }
@@ -182,7 +184,7 @@ func (c *container) progressAt(age time.Duration) float64 {
 func (c *container) lossAt(progress float64) float64 {
 	const initial = 3.9
 	final := 2.16 + c.extraLoss + 0.02*noise(c.seed, -3)
-	if c.extraLoss == 0 {
+	if c.extraLoss == 0 { // not part of a sweep, so vary the final loss at random instead
 		final += 0.4 * noise(c.seed, -4)
 	}
 

@@ -10,6 +10,9 @@ import (
 	"berth/model"
 )
 
+// A simulated node stores no measurements. A container's load is a function of its age (program.go), so the functions
+// in this file compute samples on demand, for the present or for any time in the past.
+
 // holderAt returns the container that was using a GPU at the given time, or nil if the GPU was free.
 func holderAt(containers []container, uuid string, at time.Time) *container {
 	isThisGPU := func(d model.DeviceAllocation) bool { return d.UUID == uuid }
@@ -42,7 +45,7 @@ func (h *Host) measureGPU(containers []container, index int, at time.Time) gpu.S
 	return sample
 }
 
-// indexesOf returns the indexes of a run's GPUs.
+// indexesOf returns the node's indexes for the GPUs that c uses, in ascending order.
 func (h *Host) indexesOf(c *container) (indexes []int) {
 	for _, d := range c.run.Devices {
 		indexes = append(indexes, slices.Index(h.UUIDs(), d.UUID))
@@ -72,8 +75,8 @@ func (h *Host) Samples(context.Context) (samples []gpu.Sample, err error) {
 	return samples, nil
 }
 
-// Record adds the GPUs' load and idle periods between from and until to history. Both times must be whole minutes, and
-// history must already know about the runs.
+// Record adds the GPUs' load and idle periods between from and until to history. Both times must be whole minutes. The
+// caller must already have added the runs to history, with history.Observe.
 func (h *Host) Record(history *gpuhistory.Store, from, until time.Time) {
 	containers := h.containersSince(from)
 
@@ -121,7 +124,8 @@ func (h *Host) RunSamples(context.Context) (samples []model.RunSample, err error
 	return samples, nil
 }
 
-// MetricsHistory implements [model.NodeService]. It returns the last hour for id, which is a run ID or a GPU's UUID.
+// MetricsHistory implements [model.NodeService]. It returns the last hour of samples for id, which is either a run ID
+// or a GPU's UUID.
 func (h *Host) MetricsHistory(_ context.Context, id string) (model.MetricsHistory, error) {
 	const interval = 10 * time.Second
 	history := model.MetricsHistory{Times: []int64{}, Values: model.MetricSeries{}}
