@@ -110,11 +110,11 @@ func newLab(ctx context.Context, config api.Config, wall func() time.Time) (l *l
 		return nil, err
 	}
 
-	for i, h := range nodes {
-		host, err := simhost.Boot(ctx, simhost.Config{
+	for i, spec := range nodes {
+		node, err := simhost.Boot(ctx, simhost.Config{
 			ID:        fmt.Sprintf("01900000-0000-7000-8000-%012d", i+1),
-			Name:      h.name,
-			GPUs:      h.gpus,
+			Name:      spec.name,
+			GPUs:      spec.gpus,
 			Version:   config.Version,
 			Images:    []string{jobImage, notebookImage},
 			Address:   fmt.Sprintf("192.0.2.%d", i+1),
@@ -127,7 +127,7 @@ func newLab(ctx context.Context, config api.Config, wall func() time.Time) (l *l
 		if err != nil {
 			return nil, err
 		}
-		c.nodes = append(c.nodes, host)
+		c.nodes = append(c.nodes, node)
 	}
 
 	config.Cluster = c
@@ -175,12 +175,12 @@ func (l *lab) runInRealTime(ctx context.Context) error {
 
 // catchUp advances the simulation from event to event until it reaches the present.
 func (l *lab) catchUp(ctx context.Context) error {
-	present := false
-	for !present {
+	caughtUp := false
+	for !caughtUp {
 		next := l.nextEvent()
 		wall := l.cluster.clock.wall().UTC()
-		present = !next.Before(wall)
-		if present {
+		caughtUp = !next.Before(wall)
+		if caughtUp {
 			next = wall
 		}
 
@@ -194,7 +194,7 @@ func (l *lab) catchUp(ctx context.Context) error {
 		if err := errors.Join(stepErr, l.failures, ctx.Err()); err != nil {
 			return fmt.Errorf("simulate lab at %s: %w", words.Time(l.now), err)
 		}
-		l.record(ctx, present)
+		l.recordGPUHistory(ctx, caughtUp)
 	}
 
 	// Let the clock keep running until the next step.
@@ -202,25 +202,25 @@ func (l *lab) catchUp(ctx context.Context) error {
 	return nil
 }
 
-// record updates the GPU history. While simulating the past, it adds the load a day at a time. In the present, it adds
-// the load every minute, and takes samples as well.
-func (l *lab) record(ctx context.Context, present bool) {
+// recordGPUHistory updates the GPU history. While the lab is simulating the past, it adds the GPUs' load a day at a
+// time. Once the lab has caught up with the present, it adds the load every minute, and takes samples as well.
+func (l *lab) recordGPUHistory(ctx context.Context, caughtUp bool) {
 	view := l.cluster.View()
 	l.history.Observe(view, l.now)
 
 	minute := l.now.Truncate(time.Minute)
 	unrecorded := minute.Sub(l.recordedAt)
-	if unrecorded >= day || (present && unrecorded > 0) {
-		for _, h := range l.cluster.nodes {
-			h.Record(l.history, l.recordedAt, minute)
+	if unrecorded >= day || (caughtUp && unrecorded > 0) {
+		for _, node := range l.cluster.nodes {
+			node.Record(l.history, l.recordedAt, minute)
 		}
 		l.recordedAt = minute
 	}
 
-	if present && l.now.Sub(l.measuredAt) >= measureInterval {
-		for _, h := range l.cluster.nodes {
-			samples, _ := h.Samples(ctx) // never fails on a simulated node
-			l.history.AddSamples(view, h.ID, samples, l.now)
+	if caughtUp && l.now.Sub(l.measuredAt) >= measureInterval {
+		for _, node := range l.cluster.nodes {
+			samples, _ := node.Samples(ctx) // never fails on a simulated node
+			l.history.AddSamples(view, node.ID, samples, l.now)
 		}
 		l.measuredAt = l.now
 	}
@@ -229,9 +229,9 @@ func (l *lab) record(ctx context.Context, present bool) {
 // nextEvent returns the time of the next step: when something is next due, but no more than longestStep from now.
 func (l *lab) nextEvent() time.Time {
 	next := l.now.Add(longestStep)
-	candidates := []time.Time{l.cluster.View().NextTickAt(), l.agenda[0].at} // the routine always has a planned action
-	for _, h := range l.cluster.nodes {
-		candidates = append(candidates, h.NextEvent())
+	candidates := []time.Time{l.cluster.View().NextTickAt(), l.agenda[0].at}
+	for _, node := range l.cluster.nodes {
+		candidates = append(candidates, node.NextEvent())
 	}
 	for _, at := range candidates {
 		if at.After(l.now) && at.Before(next) {
@@ -254,8 +254,8 @@ func (l *lab) step(ctx context.Context) error {
 }
 
 func (l *lab) stepNodes(ctx context.Context) (err error) {
-	for _, h := range l.cluster.nodes {
-		err = errors.Join(err, h.Step(ctx))
+	for _, node := range l.cluster.nodes {
+		err = errors.Join(err, node.Step(ctx))
 	}
 	return err
 }

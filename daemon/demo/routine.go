@@ -40,11 +40,11 @@ var routineWork = []struct {
 // doRoutine cleans up old work and submits new work as a random user. It also schedules its own next call.
 func (l *lab) doRoutine(ctx context.Context) error {
 	// Users submit less at night.
-	pause := l.randomHours(0.1, 0.7)
+	delay := l.randomHours(0.1, 0.7)
 	if hour := l.now.Local().Hour(); hour < 8 || hour > 21 {
-		pause *= 4
+		delay *= 4
 	}
-	l.plan(l.now.Add(pause), l.doRoutine)
+	l.plan(l.now.Add(delay), l.doRoutine)
 
 	// A failed cleanup is reported, but doesn't prevent new work.
 	cleanupErr := l.deleteOldWork(ctx)

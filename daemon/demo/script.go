@@ -207,16 +207,16 @@ func (l *lab) cancelWaitingWork(ctx context.Context) (err error) {
 
 // firstScriptedUse returns when the script first needs one of run's GPUs, or the opening if it never does.
 func (l *lab) firstScriptedUse(run *model.Run) time.Time {
-	first := 0.0
+	earliest := 0.0 // in hours relative to the opening, so scenes have negative times
 	for _, s := range scenes {
 		uuids := l.uuidsAt(s.place)
 		for _, d := range run.Devices {
 			if slices.Contains(uuids, d.UUID) {
-				first = min(first, s.from)
+				earliest = min(earliest, s.from)
 			}
 		}
 	}
-	return l.opening.Add(hours(first))
+	return l.opening.Add(hours(earliest))
 }
 
 // uuidsAt returns the UUIDs of the GPUs in p.

@@ -31,11 +31,11 @@ func (w *work) isNotebook() bool { return w.program.Pattern == simhost.Interacti
 
 // request returns the API request that creates an instance for w.
 func (w *work) request() *model.CreateInstanceRequest {
-	owner := slices.IndexFunc(people, func(p person) bool { return p.name == w.owner })
+	ownerIndex := slices.IndexFunc(people, func(p person) bool { return p.name == w.owner })
 	gpus := int64(w.gpus)
 	r := &model.CreateInstanceRequest{
 		Name:     w.name,
-		Project:  people[owner].project,
+		Project:  people[ownerIndex].project,
 		Template: model.TemplateChoice{Name: "jupyter-notebook"},
 		JobArray: w.sweep,
 		Resources: model.ResourceRequest{
@@ -76,10 +76,10 @@ func (w *work) request() *model.CreateInstanceRequest {
 // submit creates an instance for w. If the simulation has already created an instance with the same name, submit
 // restarts that one instead.
 func (l *lab) submit(ctx context.Context, w *work) error {
-	old := l.cluster.View().InstanceByName(l.workspace(), w.name)
-	if old != nil && l.works[old.ID] != nil {
-		l.works[old.ID] = w
-		return l.propose(ctx, w.owner, &state.StartInstance{ID: old.ID})
+	existing := l.cluster.View().InstanceByName(l.workspace(), w.name)
+	if existing != nil && l.works[existing.ID] != nil {
+		l.works[existing.ID] = w
+		return l.propose(ctx, w.owner, &state.StartInstance{ID: existing.ID})
 	}
 
 	request := w.request()

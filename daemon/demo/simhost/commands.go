@@ -51,12 +51,12 @@ func (h *Host) runCat(c *container, name string) (output string, code int) {
 }
 
 func (h *Host) runLs(c *container, name string) (output string, code int) {
-	all := h.filesOf(c)
-	if _, isFile := all[name]; isFile {
+	tree := h.filesOf(c)
+	if _, isFile := tree[name]; isFile {
 		return name + "\n", 0
 	}
-	if len(all.below(name)) > 0 {
-		return strings.Join(all.entries(name), "  ") + "\n", 0
+	if tree.exists(name) { // a directory
+		return strings.Join(tree.entries(name), "  ") + "\n", 0
 	}
 	return "ls: " + name + ": no such file\n", 1
 }
@@ -64,12 +64,12 @@ func (h *Host) runLs(c *container, name string) (output string, code int) {
 // describeGPUs returns the output of the simulated nvidia-smi.
 func (h *Host) describeGPUs(c *container) string {
 	text := fmt.Sprintf("GPU  %-24s %19s %5s\n", "Name (simulated)", "Memory", "Util")
-	for n, index := range h.indexesOf(c) {
-		values := h.measureGPU([]container{*c}, index, h.Now()).Values
+	for containerIndex, nodeIndex := range h.indexesOf(c) {
+		values := h.measureGPU([]container{*c}, nodeIndex, h.Now()).Values
 		usedMiB := values[gpu.MemoryUsed] / (1 << 20)
 		percent := 100 * values[gpu.Utilization]
 		text += fmt.Sprintf("%3d  %-24s %7.0f / %5d MiB %4.0f%%\n",
-			n, h.model.Name, usedMiB, h.model.MemoryMiB, percent)
+			containerIndex, h.model.Name, usedMiB, h.model.MemoryMiB, percent)
 	}
 	return text
 }

@@ -31,7 +31,7 @@ func (c *container) dataDir() string { return cmp.Or(c.run.Spec.VolumePath, "/wo
 
 // filesOf returns the made-up files that are in a container right now.
 func (h *Host) filesOf(c *container) files {
-	all := files{
+	tree := files{
 		path.Join(c.dataDir(), "README.md"): "# " + c.name + "\n\nThis is a berth demo. All files are simulated.\n",
 		path.Join(c.dataDir(), "train.py"): "import json, os\n\n" +
 			"with open(os.environ[\"BERTH_RESULTS\"] + \"/metrics.json\", \"a\") as metrics:\n" +
@@ -39,15 +39,16 @@ func (h *Host) filesOf(c *container) files {
 	}
 
 	if c.hasMetrics() {
-		all[runtime.ResultsPath+"/metrics.json"] = c.metricsAt(c.ageAt(h.Now()))
+		tree[runtime.ResultsPath+"/metrics.json"] = c.metricsAt(c.ageAt(h.Now()))
 	} else {
-		all[runtime.ResultsPath+"/README.md"] = "Jobs write their results to this directory.\n"
+		tree[runtime.ResultsPath+"/README.md"] = "Jobs write their results to this directory.\n"
 	}
-	return all
+	return tree
 }
 
-// below returns the sorted paths of all files under the directory name. If name is a file, it returns just that path.
-func (f files) below(name string) []string {
+// pathsUnder returns the sorted paths of all files under the directory name. If name is a file, it returns just that
+// path.
+func (f files) pathsUnder(name string) []string {
 	prefix := strings.TrimSuffix(name, "/") + "/"
 	paths := slices.Sorted(maps.Keys(f))
 	return slices.DeleteFunc(paths, func(p string) bool {
@@ -55,9 +56,12 @@ func (f files) below(name string) []string {
 	})
 }
 
+// exists reports whether name is a file or a directory.
+func (f files) exists(name string) bool { return len(f.pathsUnder(name)) > 0 }
+
 // entries returns the names of the files and subdirectories directly in dir.
 func (f files) entries(dir string) (names []string) {
-	for _, p := range f.below(dir) {
+	for _, p := range f.pathsUnder(dir) {
 		relative := strings.TrimPrefix(p[len(dir):], "/")
 		name, _, _ := strings.Cut(relative, "/")
 		if name != "" {
@@ -70,14 +74,14 @@ func (f files) entries(dir string) (names []string) {
 // findFiles returns a run's container and its files. It returns an error unless name is a file or directory there.
 func (h *Host) findFiles(run, name string) (container, files, error) {
 	// Search every node, because the volume may have moved since the run.
-	for _, host := range h.Nodes() {
-		c, ok := host.container(run)
+	for _, node := range h.Nodes() {
+		c, ok := node.container(run)
 		if !ok {
 			continue
 		}
-		all := h.filesOf(&c)
-		if len(all.below(name)) > 0 {
-			return c, all, nil
+		tree := h.filesOf(&c)
+		if tree.exists(name) {
+			return c, tree, nil
 		}
 	}
 	return container{}, nil, model.Errorf(model.CodeNotFound, "%s not found in the container", name)
@@ -92,13 +96,13 @@ func (h *Host) OpenDisk(_ context.Context, disk model.StoredDisk) (string, error
 // ListFiles implements [model.NodeService].
 func (h *Host) ListFiles(_ context.Context, run, name string) (*listing.Listing, error) {
 	name = path.Clean(name)
-	c, all, err := h.findFiles(run, name)
+	c, tree, err := h.findFiles(run, name)
 	if err != nil {
 		return nil, err
 	}
 
 	describe := func(name string) listing.File {
-		if text, isFile := all[name]; isFile {
+		if text, isFile := tree[name]; isFile {
 			return listing.File{
 				Name:       path.Base(name),
 				Type:       listing.TypeFile,
@@ -111,7 +115,7 @@ func (h *Host) ListFiles(_ context.Context, run, name string) (*listing.Listing,
 	}
 
 	l := &listing.Listing{File: describe(name), Path: name}
-	for _, entry := range all.entries(name) {
+	for _, entry := range tree.entries(name) {
 		l.Entries = append(l.Entries, describe(path.Join(name, entry)))
 	}
 	return l, nil
@@ -120,13 +124,15 @@ func (h *Host) ListFiles(_ context.Context, run, name string) (*listing.Listing,
 // CopyFrom implements [model.NodeService]. It writes the file or directory name to w as a tar archive.
 func (h *Host) CopyFrom(_ context.Context, run, name string, w io.Writer) error {
 	name = path.Clean(cmp.Or(name, runtime.ResultsPath))
-	c, all, err := h.findFiles(run, name)
+	c, tree, err := h.findFiles(run, name)
 	if err != nil {
 		return err
 	}
 
 	archive := tar.NewWriter(w)
-	if _, isFile := all[name]; !isFile && name != "/" {
+
+	// If name is a directory other than the root, the archive starts with an entry for it.
+	if _, isFile := tree[name]; !isFile && name != "/" {
 		header := &tar.Header{
 			Typeflag: tar.TypeDir,
 			Name:     path.Base(name) + "/",
@@ -140,17 +146,17 @@ func (h *Host) CopyFrom(_ context.Context, run, name string, w io.Writer) error 
 
 	// Paths in the archive are relative to the parent of name.
 	parent := path.Dir(name)
-	for _, p := range all.below(name) {
+	for _, p := range tree.pathsUnder(name) {
 		header := &tar.Header{
 			Name:    strings.TrimPrefix(p[len(parent):], "/"),
 			Mode:    0o644,
-			Size:    int64(len(all[p])),
+			Size:    int64(len(tree[p])),
 			ModTime: c.started,
 		}
 		if err := archive.WriteHeader(header); err != nil {
 			return err
 		}
-		if _, err := io.WriteString(archive, all[p]); err != nil {
+		if _, err := io.WriteString(archive, tree[p]); err != nil {
 			return err
 		}
 	}

@@ -189,9 +189,9 @@ func (h *Host) Step(ctx context.Context) error {
 		return nil // someone has removed this node from the cluster
 	}
 
-	r := h.confirmRequests(view)
+	changes := h.confirmInstructions(view)
 	beat := model.Heartbeat{Node: h.ID, Stamp: h.stamp()}
-	var idle []model.RunIdle
+	var idleChanges []model.RunIdle
 	for run := range view.NodeRuns(h.ID) {
 		if awaitsVolume(view, run) {
 			continue
@@ -199,11 +199,11 @@ func (h *Host) Step(ctx context.Context) error {
 
 		c, hasStarted := h.container(run.ID)
 		if !hasStarted && run.Phase.IsActive() {
-			c = h.start(view, run, r)
+			c = h.start(view, run, changes)
 		}
 
-		if end := h.finalReport(view, run, &c); end != nil {
-			h.end(run, c, end, r)
+		if final := h.finalReport(view, run, &c); final != nil {
+			h.finish(run, c, final, changes)
 			continue
 		}
 
@@ -218,47 +218,50 @@ func (h *Host) Step(ctx context.Context) error {
 
 		// Report the run if it has just become idle, or is no longer idle.
 		nowIdle := c.needsIdleWarning(run, age)
-		if nowIdle != run.IsIdle() && len(idle) < model.MaxReportChanges {
-			idle = append(idle, model.RunIdle{Run: run.ID, Epoch: run.Epoch, IsIdle: nowIdle})
-			r.Idle = &idle
+		if nowIdle != run.IsIdle() && len(idleChanges) < model.MaxReportChanges {
+			idleChanges = append(idleChanges, model.RunIdle{Run: run.ID, Epoch: run.Epoch, IsIdle: nowIdle})
+			changes.Idle = &idleChanges
 		}
 	}
 
 	h.Heartbeat(beat)
 
-	changes := len(r.Runs) + len(r.Released) + len(r.Volumes) + len(r.Expired) + len(r.Health) + len(idle)
-	if changes == 0 {
+	count := len(changes.Runs) + len(changes.Released) + len(changes.Volumes) + len(changes.Expired) +
+		len(changes.Health) + len(idleChanges)
+	if count == 0 {
 		return nil
 	}
-	reportErr := h.report(ctx, r)
-	volumesErr := h.reportIdleVolumes(ctx, r.Runs)
+	reportErr := h.report(ctx, changes)
+	volumesErr := h.reportIdleVolumes(ctx, changes.Runs)
 	return errors.Join(reportErr, volumesErr)
 }
 
-// confirmRequests returns a report that confirms the cluster's requests to delete or trim volumes, delete logs, and
-// clear or repair GPUs.
-func (h *Host) confirmRequests(view state.View) *model.Report {
+// confirmInstructions returns a report that says the node has carried out the cluster's instructions to delete or trim
+// volumes, delete logs, and clear or repair GPUs. A simulated node has no actual work to do for any of them.
+func (h *Host) confirmInstructions(view state.View) *model.Report {
 	r := &model.Report{}
-	orders := view.NodeInstructions(h.ID)
-	for _, id := range orders.PurgeVolumes {
+	instructions := view.NodeInstructions(h.ID)
+	for _, id := range instructions.PurgeVolumes {
 		r.Volumes = append(r.Volumes, model.VolumeReport{ID: id, Deleted: true})
 	}
 
-	for _, trim := range orders.TrimVolumes {
+	// A trimmed volume is reported as nearly empty. An IdleMiB of 0 would mean that its size hasn't changed.
+	for _, trim := range instructions.TrimVolumes {
 		r.Volumes = append(r.Volumes, model.VolumeReport{ID: trim.Volume, TrimIndex: trim.Index, IdleMiB: 1})
 	}
 
-	r.Expired = orders.DeleteLogs
+	r.Expired = instructions.DeleteLogs
 
-	for uuid, epoch := range orders.ClearedDevices {
+	// The epoch identifies a request to clear a GPU's faults, so that each request is only confirmed once.
+	for uuid, epoch := range instructions.ClearedDevices {
 		if h.cleared[uuid] != epoch {
 			h.cleared[uuid] = epoch
 			r.Health = append(r.Health, model.DeviceHealth{Device: uuid, Health: gpu.Healthy})
 		}
 	}
 
-	for _, uuid := range slices.Sorted(maps.Keys(orders.RepairOrders)) {
-		order := orders.RepairOrders[uuid]
+	for _, uuid := range slices.Sorted(maps.Keys(instructions.RepairOrders)) {
+		order := instructions.RepairOrders[uuid]
 		r.Health = append(r.Health, model.DeviceHealth{
 			Device:       uuid,
 			Health:       gpu.Healthy,
@@ -378,17 +381,18 @@ func maxDuration(run *model.Run) time.Duration {
 	return time.Duration(run.Spec.MaxDuration) * time.Second
 }
 
-// end records in r that a run has finished and released its GPUs.
-func (h *Host) end(run *model.Run, c container, end *model.RunReport, r *model.Report) {
+// finish adds to r that a run has released its GPUs. If the run's container is still running, finish also marks the
+// container as ended and adds the run's final report to r. c.run is nil if the run never started.
+func (h *Host) finish(run *model.Run, c container, final *model.RunReport, r *model.Report) {
 	running := c.run != nil && c.ended.IsZero()
 	if running {
 		c.ended = h.Now()
 		age := c.ageAt(c.ended)
-		end.Run = run.ID
-		end.Epoch = run.Epoch
-		end.LivedMS = age.Milliseconds()
-		end.Unused = c.unusedTime(age)
-		r.Runs = append(r.Runs, *end)
+		final.Run = run.ID
+		final.Epoch = run.Epoch
+		final.LivedMS = age.Milliseconds()
+		final.Unused = c.unusedTime(age)
+		r.Runs = append(r.Runs, *final)
 
 		h.mu.Lock()
 		h.containers[run.ID] = c

@@ -206,17 +206,17 @@ func (c *container) metricsAt(age time.Duration) string {
 		return ""
 	}
 
-	const lines = 80 // for a complete training run
-	last := int(c.progressAt(age) * lines)
+	const totalLines = 80 // for a complete training run, not counting the line for step 0
+	lastLine := int(c.progressAt(age) * totalLines)
 
 	var text strings.Builder
-	for i := 0; i <= last; i++ {
-		loss := c.lossAt(float64(i) / lines)
-		if c.Diverges && i == lines/4 {
+	for i := 0; i <= lastLine; i++ {
+		loss := c.lossAt(float64(i) / totalLines)
+		if c.Diverges && i == totalLines/4 { // the last line that a diverging run writes
 			loss = math.NaN()
 		}
 
-		step := i * trainingSteps / lines
+		step := i * trainingSteps / totalLines
 		accuracy := max(0, 0.912-(loss-2.17)*0.31)
 		fmt.Fprintf(&text, `{"step": %d, "val_loss": %.4f, "accuracy": %.4f}`+"\n", step, loss, accuracy)
 	}

@@ -133,20 +133,21 @@ func (h *Host) MetricsHistory(_ context.Context, id string) (model.MetricsHistor
 	from := now.Add(-time.Hour).Truncate(interval)
 	containers := h.containersSince(from)
 
-	index := slices.Index(h.UUIDs(), id)
+	gpuIndex := slices.Index(h.UUIDs(), id)
+	isGPU := gpuIndex >= 0
 	c, isRun := h.container(id)
-	if !isRun && index < 0 {
+	if !isRun && !isGPU {
 		return history, nil
 	}
 
 	// A run's history includes a series for each of its GPUs.
-	var indexes []int
+	var runGPUs []int
 	if isRun {
-		indexes = h.indexesOf(&c)
+		runGPUs = h.indexesOf(&c)
 	}
-	for _, i := range indexes {
+	for _, index := range runGPUs {
 		history.GPUs = append(history.GPUs, model.DeviceHistory{
-			UUID:   h.inventory.Devices[i].UUID,
+			UUID:   h.inventory.Devices[index].UUID,
 			Values: model.MetricSeries{},
 		})
 	}
@@ -154,15 +155,15 @@ func (h *Host) MetricsHistory(_ context.Context, id string) (model.MetricsHistor
 	for at := from; !at.After(now); at = at.Add(interval) {
 		switch {
 		case !isRun:
-			appendValues(history.Values, h.measureGPU(containers, index, at).Values)
+			appendValues(history.Values, h.measureGPU(containers, gpuIndex, at).Values)
 		case at.Before(c.started):
 			continue
 		default:
 			appendValues(history.Values, measureContainer(&c, at))
 		}
 
-		for n, i := range indexes {
-			appendValues(history.GPUs[n].Values, h.measureGPU(containers, i, at).Values)
+		for i, index := range runGPUs {
+			appendValues(history.GPUs[i].Values, h.measureGPU(containers, index, at).Values)
 		}
 		history.Times = append(history.Times, at.Unix())
 	}
