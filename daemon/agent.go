@@ -9,13 +9,15 @@ import (
 	"berth/model"
 )
 
-// maxAgentDelay is how long the agent on a server waits for the state to catch up before it starts anyway. A server
-// that's cut off can't catch up, but still has to look after its runs.
+// maxAgentDelay is how long a server's agent (the component that runs this node's containers) waits for the replicated
+// state to catch up before starting anyway. A server that's cut off from the others can't catch up, but still has to
+// manage its containers.
 const maxAgentDelay = 30 * time.Second
 
 // AgentStopped returns a channel that is closed once Run has stopped the agent. Other components may take longer.
 func (d *Daemon) AgentStopped() <-chan struct{} { return d.agentStopped }
 
+// runAgent waits up to maxAgentDelay for the daemon to become ready, and then runs the agent until ctx is done.
 func (d *Daemon) runAgent(ctx context.Context) error {
 	defer close(d.agentStopped)
 
@@ -23,18 +25,20 @@ func (d *Daemon) runAgent(ctx context.Context) error {
 	defer cancel()
 	ready := d.waitUntilReady(waitCtx)
 	if !ready && ctx.Err() != nil {
-		return nil
+		return nil // the daemon was stopped during the wait
 	}
 
 	return d.Agent.Run(ctx)
 }
 
-// replayGate keeps the agent from acting on its server's state until that state has caught up with the cluster.
+// replayGate wraps the agent's connection to the cluster. A restarted server replays its Raft log, and its state is
+// stale until it has caught up. The gate keeps the agent from fetching assignments or sending reports during that time.
 type replayGate struct {
 	agent.ClusterClient
 	daemon *Daemon
 }
 
+// wait blocks until the daemon is ready. It returns an error if that takes longer than one heartbeat interval.
 func (g replayGate) wait(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, model.HeartbeatInterval)
 	defer cancel()

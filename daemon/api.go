@@ -20,7 +20,8 @@ func NewAPI(c api.Config) (*server.API, error) {
 	c.Dialects = dialects.All()
 	c.UI = web.Handler()
 
-	// This planner is separate from the leader's, so that requests don't delay placements.
+	// A planner works out where and when a run could start. The API has its own, so that API requests don't delay the
+	// leader's placements.
 	planner := scheduler.NewPlanner()
 	c.Explain = explainRun
 	c.DryRun = newDryRun(planner)
@@ -31,6 +32,7 @@ func NewAPI(c api.Config) (*server.API, error) {
 	return server.New(c)
 }
 
+// openAPI completes c with the daemon's components and sets d.API. addAddresses is Host.AddAddresses, and may be nil.
 func (d *Daemon) openAPI(c api.Config, addAddresses func(*api.ClusterStatus)) (err error) {
 	c.NodeID = d.config.NodeID
 	c.Version = d.config.Version
@@ -40,7 +42,7 @@ func (d *Daemon) openAPI(c api.Config, addAddresses func(*api.ClusterStatus)) (e
 	c.ObserveServiceRequest = d.Metrics.ObserveServiceRequest
 	c.LocalView = d.localView
 	c.LocalLogs = d.Agent.LocalLogs
-	if d.Server == nil {
+	if d.Server == nil { // this node is a worker
 		c.WorkerStatus = d.workerOverview
 		c.ServerTransport = d.worker.APITransport
 	} else {
@@ -54,6 +56,7 @@ func (d *Daemon) openAPI(c api.Config, addAddresses func(*api.ClusterStatus)) (e
 		return err
 	}
 
+	// A server also handles the API requests that workers forward, and sends each run's inputs to its node.
 	if d.Server != nil {
 		d.Server.SetAPI(d.API.ForwardedHandler())
 		d.Server.SetInputs(native.Inputs{Service: d.API.Service}.Write)
@@ -61,10 +64,10 @@ func (d *Daemon) openAPI(c api.Config, addAddresses func(*api.ClusterStatus)) (e
 	return nil
 }
 
-// apiCluster implements api.Cluster.
+// apiCluster adapts a server's cluster.Cluster to the api.Cluster interface.
 type apiCluster struct {
 	*cluster.Cluster
-	addAddresses func(*api.ClusterStatus)
+	addAddresses func(*api.ClusterStatus) // adds the addresses that clients should use; may be nil
 }
 
 func (c apiCluster) Status() api.ClusterStatus {
@@ -79,10 +82,13 @@ func (c apiCluster) Status() api.ClusterStatus {
 	return out
 }
 
+// explainRun returns where the scheduler would place run, or why it can't.
 func explainRun(view state.View, run *model.Run) model.Placement {
 	return toPlacement(view, scheduler.Explain(view, run))
 }
 
+// newDryRun returns the function that the API calls for a dry run, which reports where count copies of a run would be
+// placed without starting them.
 func newDryRun(p *scheduler.Planner) func(state.View, *model.Run, int) []model.Placement {
 	return func(view state.View, run *model.Run, count int) (out []model.Placement) {
 		for _, d := range p.DryRun(view, scheduler.RequestForRun(view, run), count) {
@@ -94,7 +100,7 @@ func newDryRun(p *scheduler.Planner) func(state.View, *model.Run, int) []model.P
 
 // toPlacement converts a scheduler decision to the form that the API returns.
 func toPlacement(view state.View, d scheduler.Decision) model.Placement {
-	if d.Reason != nil {
+	if d.Reason != nil { // the run can't start now
 		return model.Placement{
 			Reason:     string(d.Reason.Code),
 			Message:    d.Reason.Message,

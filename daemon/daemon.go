@@ -1,6 +1,8 @@
-// Package daemon wires together berthd's components: cluster, leader, agent, API and metrics. The caller supplies the
-// host (real in cmd/berthd, simulated in test/simrack) and calls Open, Attach, Run and Close, in that order. The demo
-// has no Raft or agents, so it uses NewLeader and NewAPI instead.
+// Package daemon wires together berthd's components: the cluster (Raft and the connections between nodes), the leader
+// (scheduling), the agent (this node's containers), the API and the metrics.
+//
+// The caller supplies the host, which is real in cmd/berthd and simulated in test/simrack, and calls Open, Attach, Run
+// and Close, in that order. The demo has no Raft or agents, so it uses NewLeader and NewAPI instead.
 package daemon
 
 import (
@@ -41,7 +43,8 @@ type Config struct {
 	// the other components.
 	Cluster cluster.Config
 
-	// LoadServerSettings is only called on a server, because a worker may lack the files that the settings need.
+	// LoadServerSettings returns the initial ServerSettings. It's only called on a server, because a worker may lack
+	// the files that the settings refer to.
 	LoadServerSettings func() (ServerSettings, error)
 
 	// CheckPromotion returns an error if this worker couldn't start as a server.
@@ -51,8 +54,8 @@ type Config struct {
 	Send func(ctx context.Context, url, signingSecret model.Secret, m send.Message) error
 }
 
-// Host holds the component settings that depend on the host: its runtime, GPUs, guard, disks and addresses.
-// Attach fills in the rest from Config and from the other components.
+// Host holds the component settings that depend on the machine, such as its container runtime, GPUs, disks and
+// addresses. Attach fills in the rest from Config and from the other components.
 type Host struct {
 	Agent   agent.Config
 	API     api.Config
@@ -71,7 +74,7 @@ type Daemon struct {
 	// Server is nil on a worker.
 	Server *cluster.Cluster
 
-	// Ready is closed once the state includes every entry that was committed before the daemon started.
+	// Ready is closed once the state includes every Raft log entry that was committed before the daemon started.
 	Ready <-chan struct{}
 
 	// These fields are nil until Attach is called.
@@ -80,16 +83,16 @@ type Daemon struct {
 	Metrics *metrics.Metrics
 
 	config       Config
-	worker       *cluster.Worker // nil on a server
-	node         serverOrWorker
+	worker       *cluster.Worker   // nil on a server
+	node         serverOrWorker    // Server or worker, whichever isn't nil
 	view         func() state.View // returns the replicated state, which is empty on a worker
 	agentClient  agent.ClusterClient
 	agentStopped chan struct{}
 	hostWarnings func() []model.StatusWarning
-	snapshots    *snapshots.Schedule
+	snapshots    *snapshots.Schedule // saves snapshots of the state on this server
 	notifier     notify.Notifier
-	storeWriter  recovery.Writer
-	backupDir    recovery.Directory
+	storeWriter  recovery.Writer    // writes snapshots of the state to the backup store
+	backupDir    recovery.Directory // watches the backups.dir directory
 
 	// These fields are nil on a worker.
 	settings   atomic.Pointer[ServerSettings]
@@ -103,9 +106,10 @@ type serverOrWorker interface {
 	SetAgent(model.NodeService)
 }
 
-// Open opens the node as a server or a worker, depending on the membership file in its data directory. If there is no
-// such file, the node becomes the server of a new cluster.
+// Open opens the node as a server or a worker, depending on the join state in its data directory, which records the
+// node's role in its cluster. If there is no join state, the node becomes the server of a new cluster.
 func Open(c Config) (*Daemon, error) {
+	// A worker that has lost its join state must not start a new cluster.
 	if err := cluster.CheckJoinStateKept(c.Dir); err != nil {
 		return nil, err
 	}
@@ -137,6 +141,7 @@ func (d *Daemon) Attach(h Host) error {
 	return d.openAPI(h.API, h.AddAddresses)
 }
 
+// openAgent completes c with the daemon's components and sets d.Agent.
 func (d *Daemon) openAgent(c agent.Config) (err error) {
 	c.Node = d.config.NodeID
 	c.BootID = c.Facts.BootID
@@ -147,6 +152,8 @@ func (d *Daemon) openAgent(c agent.Config) (err error) {
 	c.Warnings = d.warnings
 	c.Log = d.logOf("agent")
 	c.Devices.GPU = d.Metrics.ObserveDriver(c.Devices.GPU)
+
+	// The agent serves the API inside containers. d.API doesn't exist yet, so the closure looks it up when it's called.
 	c.ServeAPI = func(ctx context.Context, run, owner string, l net.Listener) error {
 		return d.API.ServeInside(ctx, run, owner, l)
 	}
@@ -166,8 +173,8 @@ func (d *Daemon) Close() error {
 	return d.Server.Close()
 }
 
-// isOnlyNode reports whether this is the cluster's only node. A worker's state is empty, so it reports false, which is
-// correct because a worker always has a server.
+// isOnlyNode reports whether this is the cluster's only node. On a worker, the state is empty and the result is false.
+// That's correct, because a worker's cluster always includes a server too.
 func (d *Daemon) isOnlyNode() bool { return d.nodeCount() == 1 }
 
 // HasOtherNodes reports whether the state contains more than one node. It's false on a worker, whose state is empty.

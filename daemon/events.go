@@ -17,8 +17,8 @@ var typesWithSafeMessage = []string{
 	"run.assigned", "run.ends_soon", "run.lost",
 }
 
-// logEvents writes one log line per event. Once the state has dropped an event, the log is its only record, so these
-// lines bypass the log level and go straight to the handler.
+// logEvents writes one log line per event. The cluster state eventually drops old events, which leaves the log as the
+// only record of them. So these lines go straight to the handler, and are written regardless of the log level.
 func (d *Daemon) logEvents(events []state.EventRecord) {
 	handler := d.logOf("events").Handler()
 	for i := range events {
@@ -27,8 +27,8 @@ func (d *Daemon) logEvents(events []state.EventRecord) {
 	}
 }
 
-// eventLine returns the log line for an event. It uses the event's own time, because a server may apply the entry much
-// later.
+// eventLine returns the log line for an event. The line carries the event's own time, because a server may apply the
+// Raft log entry that caused the event much later.
 func eventLine(e *state.EventRecord) slog.Record {
 	line := slog.NewRecord(e.At, slog.LevelInfo, "event", 0)
 	add := func(key, value string) {

@@ -6,8 +6,8 @@ import (
 	"berth/model"
 )
 
-// localView returns the runs on this node, along with the reason why the node can't answer for the whole cluster.
-// If it can, the view holds only the node's name.
+// localView returns what this node can tell a client when it can't speak for the whole cluster: the reason (Why), and
+// the runs on this node. On a server whose cluster has a leader, no such fallback is needed, so only Node is set.
 func (d *Daemon) localView(ctx context.Context) model.LocalView {
 	view := model.LocalView{Node: d.config.Name}
 	switch {
@@ -22,7 +22,7 @@ func (d *Daemon) localView(ctx context.Context) model.LocalView {
 		select {
 		case <-d.Ready:
 			view.HasClusterState = true
-		default: // without a leader, a restarted server can't replay its log
+		default: // the server has restarted, and can't replay its Raft log without a leader
 		}
 	}
 
@@ -30,10 +30,11 @@ func (d *Daemon) localView(ctx context.Context) model.LocalView {
 	return view
 }
 
-// hasLeader reports whether the cluster has a leader. If the server has just started, it waits for the first election.
+// hasLeader reports whether the cluster has a leader. If none is known, it first waits briefly for one, because the
+// server may have just started.
 func (d *Daemon) hasLeader(ctx context.Context) bool {
 	if d.Server.Status().Leader == "" {
-		d.Server.Current(ctx)
+		d.Server.Current(ctx) // called only because it waits up to a second for a leader
 	}
 	return d.Server.Status().Leader != ""
 }

@@ -22,7 +22,7 @@ func (d *Daemon) newMetrics(c metrics.Config, gpus gpu.Driver) *metrics.Metrics 
 	c.Snapshots = d.snapshotMetrics
 	c.Deliveries = d.deliveryMetrics
 
-	// The agent needs the metrics, so it doesn't exist yet. These closures look it up when they're called.
+	// The agent is created after the metrics, so d.Agent is still nil. These closures look it up when they're called.
 	c.Agent = func() metrics.Agent { return metrics.Agent(d.Agent.Stats()) }
 	c.GPUSamples = func() []gpu.Sample { return d.Agent.LatestSamples() }
 	c.RunSamples = func() []model.RunSample {
@@ -51,7 +51,8 @@ func (d *Daemon) raftMetrics() metrics.Raft {
 	}
 }
 
-// historyMetrics must only be called on the leader, because d.leader is nil on a worker.
+// historyMetrics reports on the pruning of old runs. It must only be called on the leader, and would panic on a worker,
+// where d.leader is nil.
 func (d *Daemon) historyMetrics() metrics.History {
 	return metrics.History{Retention: d.settings.Load().History.Retention, Failed: d.leader.HistoryError() != nil}
 }
@@ -61,6 +62,7 @@ func (d *Daemon) snapshotMetrics() metrics.Snapshots {
 	return metrics.Snapshots{Latest: latest, Failed: err != nil}
 }
 
+// deliveryMetrics returns the counts of notification deliveries, keyed by the service that they were sent to.
 func (d *Daemon) deliveryMetrics() map[string]metrics.DeliveryCount {
 	all := map[string]metrics.DeliveryCount{}
 	for service, count := range d.notifier.Counts() {

@@ -42,8 +42,8 @@ func (d *Daemon) Run(ctx context.Context, extra ...Service) error {
 
 	err := group.Wait()
 	if errors.Is(clusterErr, cluster.ErrRestart) {
-		// The cluster closes its port before it returns, so the API on that port may have failed first. Don't let that
-		// error hide the restart.
+		// The cluster closes its port before it returns. The API's HTTPS server shares that port, so it may have failed
+		// first, in which case err is that failure. Don't let it hide the restart.
 		return clusterErr
 	}
 	return err
@@ -63,8 +63,8 @@ func (d *Daemon) runServices(ctx context.Context, extra []Service) error {
 	return group.Wait()
 }
 
-// WhenReady returns a Service that starts service once this server has replayed its log and the state contains a
-// cluster. On a worker, there is no delay.
+// WhenReady returns a Service that starts service once the daemon is ready. A server is ready when it has replayed its
+// Raft log and the cluster has been initialized. A worker is ready immediately.
 func (d *Daemon) WhenReady(service Service) Service {
 	return func(ctx context.Context) error {
 		if !d.waitUntilReady(ctx) {
@@ -85,6 +85,8 @@ func (d *Daemon) waitUntilReady(ctx context.Context) bool {
 		return true
 	}
 
+	// A new cluster's state is empty until the first leader initializes it. That also creates the default workspace, so
+	// wait for a change to the workspaces.
 	for {
 		view := d.view()
 		if view.Cluster() != nil {
@@ -100,6 +102,7 @@ func (d *Daemon) waitUntilReady(ctx context.Context) bool {
 // shutdownTimeout to finish.
 func (d *Daemon) NewHTTPService(l net.Listener, server *http.Server) Service {
 	return func(ctx context.Context) error {
+		// When ctx is done, shut the server down gracefully, and close it by force if that takes too long.
 		stopped := make(chan error, 1)
 		stop := context.AfterFunc(ctx, func() {
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
@@ -107,7 +110,7 @@ func (d *Daemon) NewHTTPService(l net.Listener, server *http.Server) Service {
 
 			err := server.Shutdown(ctx)
 			if err == nil {
-				err = d.API.Wait(ctx)
+				err = d.API.Wait(ctx) // Shutdown doesn't wait for WebSockets
 			}
 			if errors.Is(err, context.DeadlineExceeded) {
 				err = server.Close()

@@ -27,14 +27,16 @@ type ServerSettings struct {
 	Sender    send.Sender // delivers notifications
 }
 
-// NewLeader returns the component that runs while this server is the leader. It adds the built-in templates and the
-// initial settings for a new cluster to c.
+// NewLeader returns the component that runs while this server is the leader. It completes c with the built-in templates
+// and with the settings that a new cluster starts with.
 func NewLeader(clusterName string, c leader.Config) *leader.Leader {
 	c.Templates = packaging.Templates()
 	c.NewCluster = state.InitCluster{Name: clusterName, AutoAccept: model.AutoAcceptNever}
 	return leader.New(c)
 }
 
+// openServer sets d up as a server, which is a node that holds a replica of the cluster's state and can be elected
+// leader.
 func (d *Daemon) openServer() error {
 	settings, err := d.config.LoadServerSettings()
 	if err != nil {
@@ -52,6 +54,8 @@ func (d *Daemon) openServer() error {
 		Log:      d.logOf("backups"),
 	}
 
+	// The cluster's configuration refers to the leader, so the leader is created first. Its callbacks only use d.Server
+	// later, once the cluster is running.
 	d.leader = NewLeader(newClusterName, leader.Config{
 		Log:      d.config.Log,
 		History:  settings.History,
@@ -76,6 +80,7 @@ func (d *Daemon) openServer() error {
 	return nil
 }
 
+// clusterConfig returns Config.Cluster, completed with the daemon's settings and components.
 func (d *Daemon) clusterConfig() cluster.Config {
 	c := d.config.Cluster
 	c.Dir = d.config.Dir
@@ -95,7 +100,8 @@ func (d *Daemon) clusterConfig() cluster.Config {
 	return c
 }
 
-// runLeader runs the leader for one term, along with the background loops that only the leader runs.
+// runLeader runs the leader for one Raft term, along with the background loops that only the leader runs. The loops
+// write snapshots to the backup store, watch the backup bucket, and complete any recovery from a backup.
 func (d *Daemon) runLeader(ctx context.Context, term uint64) error {
 	var loops sync.WaitGroup
 	defer loops.Wait()

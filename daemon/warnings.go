@@ -45,11 +45,12 @@ func (d *Daemon) componentWarnings() []model.StatusWarning {
 		NewWarnings("history_kept", model.SeverityError, d.historyWarning()))
 }
 
-// storeWarnings returns any problems with the store for the cluster's backups and snapshots.
+// storeWarnings returns any problems with the backup store, which holds the cluster's backups and snapshots.
 func (d *Daemon) storeWarnings() []model.StatusWarning {
 	warnings := d.backupDir.Warnings()
 	if len(warnings) > 0 && warnings[0].Severity == model.SeverityError {
-		return warnings // snapshots fail for the same reason
+		// The backup directory is unusable. Snapshots can't be stored for the same reason, so skip that warning.
+		return warnings
 	}
 	return append(warnings, NewWarnings("snapshot_not_stored", model.SeverityError, d.storeWriter.Warning())...)
 }
@@ -58,6 +59,7 @@ func (d *Daemon) storeWarnings() []model.StatusWarning {
 // less time.
 const maxLeaderSilence = 10 * time.Second
 
+// leaderWarning returns a message if this server hasn't heard from a leader for too long, or "" otherwise.
 func (d *Daemon) leaderWarning() string {
 	if since := d.Server.Status().SinceLeader; since > maxLeaderSilence {
 		return "this server hasn't heard from a leader in " + words.Duration(since) +
@@ -66,6 +68,7 @@ func (d *Daemon) leaderWarning() string {
 	return ""
 }
 
+// historyWarning returns a message if the leader can't prune old history, or "" otherwise.
 func (d *Daemon) historyWarning() string {
 	if err := d.leader.HistoryError(); err != nil {
 		return fmt.Sprintf("can't prune old history because the export failed: %v. "+
@@ -74,13 +77,15 @@ func (d *Daemon) historyWarning() string {
 	return ""
 }
 
-// CheckSnapshotLocation warns if losing this server's disk would also lose its snapshots, or if it takes none. When there
-// are other servers, the warning is only informational, because they hold the state too. It blocks if a disk hangs.
+// CheckSnapshotLocation warns if this server's snapshots are disabled, or would be lost along with its data disk. It
+// doesn't warn on a worker, or if the cluster also stores snapshots elsewhere, such as in a bucket. It blocks if a disk
+// hangs.
 func (d *Daemon) CheckSnapshotLocation() []model.StatusWarning {
 	if d.Server == nil || len(d.view().SnapshotTargets()) > 0 {
 		return nil
 	}
 
+	// If there are other servers, they hold the state too, so the warning is only informational.
 	severity := model.SeverityWarning
 	for n := range d.view().Nodes() {
 		if n.Role == model.NodeServer && n.ID != d.config.NodeID {

@@ -12,12 +12,15 @@ import (
 	"berth/state/snapshots"
 )
 
+// openWorker sets d up as a worker, which is a node that runs containers but holds no replica of the cluster's state.
 func (d *Daemon) openWorker() (err error) {
 	if d.worker, err = cluster.OpenWorker(d.config.Dir, d.logOf("cluster")); err != nil {
 		return err
 	}
 
+	// A cluster admin can promote a worker to a server, which then needs these addresses.
 	d.worker.AllowPromotion(d.config.Cluster.Listen, d.config.Cluster.Advertise, d.config.CheckPromotion)
+
 	d.node = d.worker
 	d.agentClient = d.worker
 
@@ -68,6 +71,7 @@ func (d *Daemon) workerOverview() model.Overview {
 		})
 	}
 
+	// A gang is a job that spans several nodes. Point out if gangs aren't using this node's fastest network interface.
 	if problem := d.Agent.Facts().GangNetworkProblem(); problem.Message != "" {
 		o.Warnings = append(o.Warnings, model.StatusWarning{
 			Severity: model.SeverityInfo,
@@ -84,6 +88,7 @@ func (d *Daemon) workerOverview() model.Overview {
 		o.Warnings = append(o.Warnings, w)
 	}
 
+	// Sort the warnings by severity, and drop those that are just a consequence of another one.
 	o.Warnings = health.Arrange(o.Warnings)
 	return o
 }
