@@ -64,9 +64,9 @@ func (d *Daemon) snapshotMetrics() metrics.Snapshots {
 
 // deliveryMetrics returns the counts of notification deliveries, keyed by the service that they were sent to.
 func (d *Daemon) deliveryMetrics() map[string]metrics.DeliveryCount {
-	all := map[string]metrics.DeliveryCount{}
+	counts := map[string]metrics.DeliveryCount{}
 	for service, count := range d.notifier.Counts() {
-		all[service] = metrics.DeliveryCount(count)
+		counts[service] = metrics.DeliveryCount(count)
 	}
-	return all
+	return counts
 }

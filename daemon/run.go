@@ -51,13 +51,13 @@ func (d *Daemon) Run(ctx context.Context, extra ...Service) error {
 
 // runServices runs everything except the cluster.
 func (d *Daemon) runServices(ctx context.Context, extra []Service) error {
-	all := append([]Service{d.runAgent, d.WhenReady(d.snapshots.Run), d.Metrics.Run}, extra...)
+	services := append([]Service{d.runAgent, d.WhenReady(d.snapshots.Run), d.Metrics.Run}, extra...)
 	if d.Server != nil {
-		all = append(all, d.serverServices()...)
+		services = append(services, d.serverServices()...)
 	}
 
 	group, ctx := errgroup.WithContext(ctx)
-	for _, service := range all {
+	for _, service := range services {
 		group.Go(func() error { return service(ctx) })
 	}
 	return group.Wait()

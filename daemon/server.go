@@ -138,12 +138,19 @@ func (d *Daemon) serverServices() []Service {
 	}
 
 	watchBackupDir := func(ctx context.Context) error { return d.backupDir.Run(ctx, d.Server) }
-	all := []Service{d.API.Run, d.WhenReady(recorder.Run), d.WhenReady(transfers.Run), d.WhenReady(watchBackupDir)}
-	if remote := d.Server.WebListener(); remote != nil {
-		server := d.API.Server(d.API.RemoteHandler())
-		all = append(all, d.NewHTTPService(remote, server))
+	services := []Service{
+		d.API.Run,
+		d.WhenReady(recorder.Run),
+		d.WhenReady(transfers.Run),
+		d.WhenReady(watchBackupDir),
 	}
-	return all
+
+	// The listener is nil unless this server offers the API to other machines over HTTPS.
+	if listener := d.Server.WebListener(); listener != nil {
+		server := d.API.Server(d.API.RemoteHandler())
+		services = append(services, d.NewHTTPService(listener, server))
+	}
+	return services
 }
 
 // SetServerSettings changes the settings of a running server. It must not be called on a worker.

@@ -14,30 +14,30 @@ import (
 // warnings returns the problems that only this daemon knows about. They appear in the metrics, and in "berth status" on
 // any server.
 func (d *Daemon) warnings() []model.StatusWarning {
-	all := slices.Concat(d.componentWarnings(), d.Metrics.Trends())
+	warnings := slices.Concat(d.componentWarnings(), d.Metrics.Trends())
 	if d.hostWarnings != nil {
-		all = append(all, d.hostWarnings()...)
+		warnings = append(warnings, d.hostWarnings()...)
 	}
-	return all
+	return warnings
 }
 
 // NewWarnings returns a warning for each message that isn't empty.
-func NewWarnings(code string, severity model.Severity, messages ...string) (all []model.StatusWarning) {
+func NewWarnings(code string, severity model.Severity, messages ...string) (warnings []model.StatusWarning) {
 	for _, text := range messages {
 		if text != "" {
-			all = append(all, model.StatusWarning{Severity: severity, Code: code, Text: message.Plain(text)})
+			warnings = append(warnings, model.StatusWarning{Severity: severity, Code: code, Text: message.Plain(text)})
 		}
 	}
-	return all
+	return warnings
 }
 
 // componentWarnings returns the problems that the components have already noticed. It runs no checks of its own.
 func (d *Daemon) componentWarnings() []model.StatusWarning {
-	all := NewWarnings("snapshot_failed", model.SeverityError, d.snapshots.Warnings()...)
+	warnings := NewWarnings("snapshot_failed", model.SeverityError, d.snapshots.Warnings()...)
 	if d.Server == nil {
-		return all
+		return warnings // the remaining components only run on a server
 	}
-	return slices.Concat(all,
+	return slices.Concat(warnings,
 		NewWarnings("server_without_leader", model.SeverityError, d.leaderWarning()),
 		NewWarnings("server_refused", model.SeverityError, d.Server.RefusedServers()...),
 		NewWarnings("rule_failed", model.SeverityError, d.Server.Panics.Warning()),
