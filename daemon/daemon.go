@@ -150,7 +150,7 @@ func (d *Daemon) openAgent(c agent.Config) (err error) {
 	c.Cluster = replayGate{d.agentClient, d}
 	c.IsOnlyNode = d.isOnlyNode
 	c.Warnings = d.warnings
-	c.Log = d.logOf("agent")
+	c.Log = d.componentLog("agent")
 	c.Devices.GPU = d.Metrics.ObserveDriver(c.Devices.GPU)
 
 	// The agent serves the API inside containers. d.API doesn't exist yet, so the closure looks it up when it's called.
@@ -188,4 +188,6 @@ func (d *Daemon) nodeCount() int {
 // ComponentLog returns a logger that tags each line with a component's name.
 func ComponentLog(log *slog.Logger, name string) *slog.Logger { return log.With("component", name) }
 
-func (d *Daemon) logOf(component string) *slog.Logger { return ComponentLog(d.config.Log, component) }
+func (d *Daemon) componentLog(component string) *slog.Logger {
+	return ComponentLog(d.config.Log, component)
+}

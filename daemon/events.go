@@ -20,7 +20,7 @@ var typesWithSafeMessage = []string{
 // logEvents writes one log line per event. The cluster state eventually drops old events, which leaves the log as the
 // only record of them. So these lines go straight to the handler, and are written regardless of the log level.
 func (d *Daemon) logEvents(events []state.EventRecord) {
-	handler := d.logOf("events").Handler()
+	handler := d.componentLog("events").Handler()
 	for i := range events {
 		// If the log can't be written, there's nowhere to report that.
 		_ = handler.Handle(context.Background(), eventLine(&events[i]))

@@ -44,14 +44,14 @@ func (d *Daemon) openServer() error {
 	}
 
 	d.settings.Store(&settings)
-	d.notifier.Log = d.logOf("notify")
+	d.notifier.Log = d.componentLog("notify")
 	d.notifier.Send = d.sendNotification
-	d.storeWriter = recovery.Writer{Now: d.config.Now, Log: d.logOf("snapshots")}
+	d.storeWriter = recovery.Writer{Now: d.config.Now, Log: d.componentLog("snapshots")}
 	d.backupDir = recovery.Directory{
 		Path:     func() string { return d.settings.Load().BackupDir },
 		DataDir:  d.config.Dir,
 		IsLeader: d.isLeader,
-		Log:      d.logOf("backups"),
+		Log:      d.componentLog("backups"),
 	}
 
 	// The cluster's configuration refers to the leader, so the leader is created first. Its callbacks only use d.Server
@@ -65,7 +65,7 @@ func (d *Daemon) openServer() error {
 		OnPanic:  func(what string, value any) { d.Server.Panics.Record(what, value) },
 	})
 
-	d.gpuHistory = gpuhistory.Open(d.config.Dir, d.logOf("gpu-history"))
+	d.gpuHistory = gpuhistory.Open(d.config.Dir, d.componentLog("gpu-history"))
 	if d.Server, err = cluster.Open(d.clusterConfig()); err != nil {
 		return err
 	}
@@ -76,7 +76,7 @@ func (d *Daemon) openServer() error {
 	d.agentClient = d.Server.AgentServer(d.config.NodeID)
 
 	currentTerm := func() uint64 { return d.Server.Status().Term }
-	d.snapshots = snapshots.NewSchedule(settings.Snapshots, d.logOf("snapshots"), d.view, currentTerm)
+	d.snapshots = snapshots.NewSchedule(settings.Snapshots, d.componentLog("snapshots"), d.view, currentTerm)
 	return nil
 }
 
@@ -88,7 +88,7 @@ func (d *Daemon) clusterConfig() cluster.Config {
 	c.Name = d.config.Name
 	c.Version = d.config.Version
 	c.Now = d.config.Now
-	c.Log = d.logOf("cluster")
+	c.Log = d.componentLog("cluster")
 	c.GPUHistory = d.gpuHistory.Export
 	c.OnEvents = d.logEvents
 	c.Prepare = d.leader.Prepare
@@ -111,7 +111,7 @@ func (d *Daemon) runLeader(ctx context.Context, term uint64) error {
 
 	loops.Go(func() { d.storeWriter.Run(ctx, d.Server, term) })
 	loops.Go(func() { recovery.WatchBucket(ctx, d.Server) })
-	loops.Go(func() { recovery.Finish(ctx, d.Server, d.logOf("recovery")) })
+	loops.Go(func() { recovery.Finish(ctx, d.Server, d.componentLog("recovery")) })
 	return d.leader.Run(ctx, d.Server, term)
 }
 
@@ -125,14 +125,14 @@ func (d *Daemon) serverServices() []Service {
 		Cluster: d.Server,
 		NodeID:  node,
 		Now:     d.config.Now,
-		Log:     d.logOf("gpu-history"),
+		Log:     d.componentLog("gpu-history"),
 	}
 
 	transfers := &transfer.Driver{
 		Cluster:  d.Server,
 		NodeID:   node,
 		Now:      d.config.Now,
-		Log:      d.logOf("transfers"),
+		Log:      d.componentLog("transfers"),
 		OnPanic:  d.Server.Panics.Record,
 		IsLeader: d.isLeader,
 	}

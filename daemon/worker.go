@@ -14,7 +14,7 @@ import (
 
 // openWorker sets d up as a worker, which is a node that runs containers but holds no replica of the cluster's state.
 func (d *Daemon) openWorker() (err error) {
-	if d.worker, err = cluster.OpenWorker(d.config.Dir, d.logOf("cluster")); err != nil {
+	if d.worker, err = cluster.OpenWorker(d.config.Dir, d.componentLog("cluster")); err != nil {
 		return err
 	}
 

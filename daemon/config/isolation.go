@@ -18,8 +18,8 @@ type Isolation struct {
 	IDRange       string `toml:"id_range" help:"host UID and GID range for containers, as FIRST-LAST (65536 per container); must not overlap /etc/subuid"`
 }
 
-// subordinateIDs lists the files in which the host assigns ID ranges to its users for their own containers.
-var subordinateIDs = []string{"/etc/subuid", "/etc/subgid"}
+// subordinateIDFiles lists the files in which the host assigns ID ranges to its users for their own containers.
+var subordinateIDFiles = []string{"/etc/subuid", "/etc/subgid"}
 
 func (c *Isolation) validate() error {
 	modes := []containerd.UserNamespaces{
@@ -36,7 +36,7 @@ func (c *Isolation) validate() error {
 		return fmt.Errorf("config: isolation.id_range: %w", err)
 	}
 
-	for _, file := range subordinateIDs {
+	for _, file := range subordinateIDFiles {
 		if err := checkOverlap(file, ids); err != nil {
 			return fmt.Errorf("config: isolation.id_range %s: %w", c.IDRange, err)
 		}

@@ -21,8 +21,8 @@ type Proxy struct {
 	WebApps    bool   `toml:"web_apps" help:"serve web apps at NAME.gpu.example.com; DNS, the certificate and the proxy must also cover *.gpu.example.com"`
 }
 
-// minProxySecret is the minimum length of the proxy's secret.
-const minProxySecret = 32
+// minProxySecretLen is the minimum length of the proxy's secret.
+const minProxySecretLen = 32
 
 // url returns the proxy's URL in the form that browsers send in the Origin header, or nil if it's unset or invalid.
 func (p *Proxy) url() *url.URL {
@@ -83,9 +83,9 @@ func (p *Proxy) Load() (*access.Proxy, error) {
 	}
 
 	secret := strings.TrimSpace(string(text))
-	if len(secret) < minProxySecret || strings.ContainsAny(secret, " \t\r\n") {
+	if len(secret) < minProxySecretLen || strings.ContainsAny(secret, " \t\r\n") {
 		return nil, message.Errorf("proxy.secret_file: %s must contain at least %d characters with no spaces",
-			p.SecretFile, minProxySecret).
+			p.SecretFile, minProxySecretLen).
 			Advise("To generate a secret: openssl rand -hex 32")
 	}
 	return &access.Proxy{URL: p.url(), Secret: secret}, nil

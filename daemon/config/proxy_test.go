@@ -36,7 +36,7 @@ func TestProxyAddresses(t *testing.T) {
 
 func TestProxySecret(t *testing.T) {
 	tier.Invariant(t)
-	secret := strings.Repeat("a", minProxySecret)
+	secret := strings.Repeat("a", minProxySecretLen)
 	for text, valid := range map[string]bool{secret + "\n": true, secret[1:] + "\n": false, secret + "\n" + secret: false} {
 		c := Proxy{URL: "https://gpu.lab", SecretFile: filepath.Join(t.TempDir(), "secret")}
 		if err := os.WriteFile(c.SecretFile, []byte(text), 0o600); err != nil {

@@ -24,8 +24,8 @@ import (
 const (
 	day = 24 * time.Hour
 
-	// past is how much history the lab has when the demo starts.
-	past = 14 * day
+	// pastLength is how much history the lab has when the demo starts.
+	pastLength = 14 * day
 
 	// historyRetention is how long finished runs are kept. It's long enough that the simulated past isn't pruned, even
 	// if the demo is left running.
@@ -66,13 +66,13 @@ type lab struct {
 	recordedAt time.Time // the whole minute up to which GPU load has been added to history
 	measuredAt time.Time // when samples were last added to history
 
-	transfersAt time.Time // when the lab last looked for moves and backups that are due
+	volumesScannedAt time.Time // when the lab last looked for moves and backups that are due
 
-	agenda   []plannedAction  // sorted by time; never empty, because the routine always plans its next action
-	works    map[string]*work // what the fictional users have submitted, keyed by instance ID
-	random   *mathrand.Rand
-	numbers  map[string]int // the last numeric suffix that the routine used for each name, such as 3 for "bert-3"
-	failures error          // errors from actions that ran before the opening
+	agenda     []plannedAction  // sorted by time; never empty, because the routine always plans its next action
+	works      map[string]*work // what the fictional users have submitted, keyed by instance ID
+	random     *mathrand.Rand
+	lastSuffix map[string]int // the last numeric suffix that the routine used for each name, such as 3 for "bert-3"
+	failures   error          // errors from actions that ran before the opening
 }
 
 // plannedAction is something that a user or a node will do at a given time.
@@ -87,14 +87,14 @@ func newLab(ctx context.Context, config api.Config, wall func() time.Time) (l *l
 	rand.Read(c.secret[:]) // documented to never fail
 
 	l = &lab{
-		cluster: c,
-		opening: wall().UTC().Truncate(time.Second),
-		works:   map[string]*work{},
-		numbers: map[string]int{},
-		random:  mathrand.New(mathrand.NewPCG(1, 2)),
+		cluster:    c,
+		opening:    wall().UTC().Truncate(time.Second),
+		works:      map[string]*work{},
+		lastSuffix: map[string]int{},
+		random:     mathrand.New(mathrand.NewPCG(1, 2)),
 	} // #nosec G404 -- made-up work
 
-	founding := l.opening.Add(-past)
+	founding := l.opening.Add(-pastLength)
 	l.setTime(founding)
 	l.history = gpuhistory.New()
 	l.recordedAt = founding.Truncate(time.Minute)

@@ -145,7 +145,7 @@ func (v *visit) checkHistory() {
 	v.t.Helper()
 	var spent, idle int64
 	owners := map[string]bool{}
-	for from := v.opening.Add(-past); from.Before(v.wall); from = from.Add(day) {
+	for from := v.opening.Add(-pastLength); from.Before(v.wall); from = from.Add(day) {
 		var held time.Duration
 		answer, err := v.client.Timeline(v.t.Context(), timeline.Query{From: from, To: from.Add(day), StepSeconds: 60})
 		v.check(err)

@@ -148,7 +148,7 @@ func (l *lab) monthlyBudget() int64 {
 
 	nextMonth := time.Date(l.opening.Year(), l.opening.Month()+1, 1, 0, 0, 0, 0, time.UTC)
 	daysLeft := int64(nextMonth.Sub(l.opening)/day) + 1
-	daysSoFar := min(int64(l.opening.Day()-1), int64(past/day))
+	daysSoFar := min(int64(l.opening.Day()-1), int64(pastLength/day))
 
 	cost := (daysSoFar + daysLeft) * dollarsPerDay
 	roundedUp := (cost/roundTo + 1) * roundTo

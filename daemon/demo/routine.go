@@ -61,8 +61,8 @@ func (l *lab) doRoutine(ctx context.Context) error {
 	}
 
 	// Add a numeric suffix to make the name unique.
-	l.numbers[w.name]++
-	w.name = fmt.Sprintf("%s-%d", w.name, l.numbers[w.name])
+	l.lastSuffix[w.name]++
+	w.name = fmt.Sprintf("%s-%d", w.name, l.lastSuffix[w.name])
 	submitErr := l.submit(ctx, w)
 	return errors.Join(cleanupErr, submitErr)
 }
@@ -90,7 +90,7 @@ func (l *lab) inventWork() *work {
 	switch {
 	case w.isNotebook():
 		w.name = who.topic + "-notes"
-		w.limit = notebookLimit
+		w.maxDuration = notebookLimit
 		if chance < forgetChance {
 			// The notebook goes idle 20% to 60% of the way through, and stays idle.
 			w.program.Idle = []simhost.Span{{

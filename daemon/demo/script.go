@@ -29,12 +29,12 @@ const (
 // hours converts a number of hours to a duration, rounded to the second.
 func hours(h float64) time.Duration { return time.Duration(h * float64(time.Hour)).Round(time.Second) }
 
-// place is an inclusive range of GPU indexes on one node. node is an index into nodes.
-type place struct{ node, first, last int }
+// gpuRange is an inclusive range of GPU indexes on one node. node is an index into nodes.
+type gpuRange struct{ node, first, last int }
 
 // scene is a scripted run that is pinned to specific GPUs.
 type scene struct {
-	place
+	gpuRange
 	from, to    float64 // in hours relative to the opening
 	owner, name string
 	pattern     simhost.Pattern
@@ -52,31 +52,31 @@ const (
 )
 
 var scenes = []scene{
-	{place{0, 0, 3}, -30, -20.1, "petrel", "diffusion-base", train, nil},
-	{place{0, 4, 5}, -27, -21.4, "auk", "eval-3b", serve, nil},
-	{place{0, 6, 6}, -29, -20, "gull", "debug", notebook, []float64{-23.2}},
-	{place{0, 7, 7}, -26, -22.8, "wigeon", "probe", train, nil},
-	{place{0, 0, 7}, -19.6, 3.1, "curlew", "pretrain-7b", train, nil},
-	{place{1, 0, 0}, -30, -14, "osprey", "distil", train, nil},
-	{place{1, 0, 0}, -9.5, 2.5, visitor, "scratch", notebook, []float64{-6.4, -5.7, -2.3}},
-	{place{1, 1, 2}, -28, -7.1, "eider", "unet-3d", train, nil},
-	{place{1, 3, 4}, -29, -14.9, "skua", "asr-small", train, nil},
-	{place{1, 3, 3}, -13.4, -6.9, "grebe", "notes", notebook, []float64{-11.8}},
-	{place{1, 5, 5}, -26, -15.2, "knot", "rl-baseline", serve, nil},
-	{place{1, 6, 6}, -27, -14.3, "puffin", "render", train, nil},
-	{place{1, 5, 6}, -13.2, 5.4, "petrel", "diffusion-ft", train, nil},
-	{place{1, 7, 7}, -29, -2, "auk", "eval-7b", train, nil}, // fails with its GPU
-	{place{2, 0, 1}, -28, -17.1, "knot", "rl-agent", serve, nil},
-	{place{2, 0, 1}, -16.2, 2.4, "knot", "rl-agent-2", serve, nil},
-	{place{2, 2, 2}, -26, -18.3, "grebe", "figures", notebook, nil},
-	{place{2, 2, 2}, -15.1, -1.2, "dunlin", "labels", serve, nil},
-	{place{2, 3, 3}, -20.2, -4.1, visitor, "vit-base", train, nil},
-	{place{2, 4, 4}, -28, -16.4, "gull", "devbox", notebook, []float64{-21.5}},
-	{place{2, 4, 4}, -5.1, 6.9, "gull", "devbox", notebook, nil},
-	{place{2, 5, 5}, -29, -9.8, "wigeon", "ablation", train, nil},
-	{place{2, 5, 5}, -5.6, 6.4, "grebe", "figures", notebook, []float64{-3.7}},
-	{place{2, 6, 7}, -28, -10.5, "puffin", "render-4k", train, nil},
-	{place{2, 6, 6}, -9.8, -2.2, "wigeon", "probe-2", train, nil},
+	{gpuRange{0, 0, 3}, -30, -20.1, "petrel", "diffusion-base", train, nil},
+	{gpuRange{0, 4, 5}, -27, -21.4, "auk", "eval-3b", serve, nil},
+	{gpuRange{0, 6, 6}, -29, -20, "gull", "debug", notebook, []float64{-23.2}},
+	{gpuRange{0, 7, 7}, -26, -22.8, "wigeon", "probe", train, nil},
+	{gpuRange{0, 0, 7}, -19.6, 3.1, "curlew", "pretrain-7b", train, nil},
+	{gpuRange{1, 0, 0}, -30, -14, "osprey", "distil", train, nil},
+	{gpuRange{1, 0, 0}, -9.5, 2.5, visitor, "scratch", notebook, []float64{-6.4, -5.7, -2.3}},
+	{gpuRange{1, 1, 2}, -28, -7.1, "eider", "unet-3d", train, nil},
+	{gpuRange{1, 3, 4}, -29, -14.9, "skua", "asr-small", train, nil},
+	{gpuRange{1, 3, 3}, -13.4, -6.9, "grebe", "notes", notebook, []float64{-11.8}},
+	{gpuRange{1, 5, 5}, -26, -15.2, "knot", "rl-baseline", serve, nil},
+	{gpuRange{1, 6, 6}, -27, -14.3, "puffin", "render", train, nil},
+	{gpuRange{1, 5, 6}, -13.2, 5.4, "petrel", "diffusion-ft", train, nil},
+	{gpuRange{1, 7, 7}, -29, -2, "auk", "eval-7b", train, nil}, // fails with its GPU
+	{gpuRange{2, 0, 1}, -28, -17.1, "knot", "rl-agent", serve, nil},
+	{gpuRange{2, 0, 1}, -16.2, 2.4, "knot", "rl-agent-2", serve, nil},
+	{gpuRange{2, 2, 2}, -26, -18.3, "grebe", "figures", notebook, nil},
+	{gpuRange{2, 2, 2}, -15.1, -1.2, "dunlin", "labels", serve, nil},
+	{gpuRange{2, 3, 3}, -20.2, -4.1, visitor, "vit-base", train, nil},
+	{gpuRange{2, 4, 4}, -28, -16.4, "gull", "devbox", notebook, []float64{-21.5}},
+	{gpuRange{2, 4, 4}, -5.1, 6.9, "gull", "devbox", notebook, nil},
+	{gpuRange{2, 5, 5}, -29, -9.8, "wigeon", "ablation", train, nil},
+	{gpuRange{2, 5, 5}, -5.6, 6.4, "grebe", "figures", notebook, []float64{-3.7}},
+	{gpuRange{2, 6, 7}, -28, -10.5, "puffin", "render-4k", train, nil},
+	{gpuRange{2, 6, 6}, -9.8, -2.2, "wigeon", "probe-2", train, nil},
 }
 
 // notebookLimit is the max duration of every notebook.
@@ -86,7 +86,7 @@ const notebookLimit = 12 * time.Hour
 func (s *scene) work() *work {
 	gpus := s.last - s.first + 1
 	w := newJob(s.owner, s.name, gpus, nodeGPUTypes[s.node], hours(s.to-s.from))
-	w.place = &s.place
+	w.place = &s.gpuRange
 	w.program.Pattern = s.pattern
 
 	// Convert the idle times, which are relative to the opening, to offsets from the start of the run.
@@ -99,7 +99,7 @@ func (s *scene) work() *work {
 	}
 
 	if w.isNotebook() {
-		w.limit = notebookLimit
+		w.maxDuration = notebookLimit
 	}
 	return w
 }
@@ -108,12 +108,12 @@ func (s *scene) work() *work {
 func newJob(owner, name string, gpus int, gpuType string, length time.Duration) *work {
 	const quarter = 15 * time.Minute
 	return &work{
-		owner:   owner,
-		name:    name,
-		gpus:    gpus,
-		gpuType: gpuType,
-		limit:   (length + quarter + time.Minute).Truncate(quarter),
-		program: simhost.Program{Pattern: train, Length: length},
+		owner:       owner,
+		name:        name,
+		gpus:        gpus,
+		gpuType:     gpuType,
+		maxDuration: (length + quarter + time.Minute).Truncate(quarter),
+		program:     simhost.Program{Pattern: train, Length: length},
 	}
 }
 
@@ -147,7 +147,7 @@ func (l *lab) planScript() {
 	submit(-62, oldSweep)
 	sweep := newSweep("plover", "lr-sweep", h100, 68*time.Minute, "%4",
 		[]string{"1e-4", "2e-4", "3e-4", "6e-4", "1e-3", "2e-3"}, []string{"0", "0.01", "0.05", "0.1", "0.2"})
-	sweep.place = &place{1, 1, 4}
+	sweep.place = &gpuRange{1, 1, 4}
 	submit(-5.7, sweep)
 
 	// A queue for the H100s.
@@ -165,7 +165,7 @@ func (l *lab) planScript() {
 		name:    "chat",
 		gpus:    1,
 		gpuType: a100,
-		place:   &place{2, 7, 7},
+		place:   &gpuRange{2, 7, 7},
 		program: simhost.Program{
 			Pattern: simhost.Serving,
 			Idle:    []simhost.Span{{From: hours(1.4), To: simhost.Forever}},
@@ -186,7 +186,7 @@ func (l *lab) planScript() {
 	at(-7.5, func(ctx context.Context) error { return h100b.BreakGPU(ctx, 7) })
 
 	// Reserve GPUs for a course as soon as the simulation starts, and clear the queue before the script takes over.
-	at(-past.Hours(), func(ctx context.Context) error { return l.reserveCourse(ctx, l.opening) })
+	at(-pastLength.Hours(), func(ctx context.Context) error { return l.reserveCourse(ctx, l.opening) })
 	at(routineEnd.Hours(), l.cancelWaitingWork)
 }
 
@@ -209,7 +209,7 @@ func (l *lab) cancelWaitingWork(ctx context.Context) (err error) {
 func (l *lab) firstScriptedUse(run *model.Run) time.Time {
 	earliest := 0.0 // in hours relative to the opening, so scenes have negative times
 	for _, s := range scenes {
-		uuids := l.uuidsAt(s.place)
+		uuids := l.uuidsAt(s.gpuRange)
 		for _, d := range run.Devices {
 			if slices.Contains(uuids, d.UUID) {
 				earliest = min(earliest, s.from)
@@ -220,7 +220,7 @@ func (l *lab) firstScriptedUse(run *model.Run) time.Time {
 }
 
 // uuidsAt returns the UUIDs of the GPUs in p.
-func (l *lab) uuidsAt(p place) []string {
+func (l *lab) uuidsAt(p gpuRange) []string {
 	return l.cluster.nodes[p.node].UUIDs()[p.first : p.last+1]
 }
 

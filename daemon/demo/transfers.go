@@ -20,7 +20,7 @@ func (l *lab) transferVolumes(ctx context.Context) {
 
 	// Start the moves and backups that are due.
 	if l.shouldScanVolumes() {
-		l.transfersAt = l.now
+		l.volumesScannedAt = l.now
 		moves := l.cluster.View().DueMoves(l.now)
 		backups := new(state.BackupScan).All(l.cluster.View(), l.now)
 		for _, due := range slices.Concat(moves, backups) {
@@ -62,5 +62,5 @@ func (l *lab) shouldScanVolumes() bool {
 	if behind < time.Hour {
 		return true
 	}
-	return behind < 3*day && l.now.Sub(l.transfersAt) >= time.Hour
+	return behind < 3*day && l.now.Sub(l.volumesScannedAt) >= time.Hour
 }

@@ -22,9 +22,9 @@ type work struct {
 	gpus        int
 	gpuType     string
 	program     simhost.Program  // for a notebook, Length is how long until the owner stops it
-	limit       time.Duration    // the max duration, after which the cluster stops the run
+	maxDuration time.Duration    // how long a run can continue before the cluster stops it
 	sweep       *model.ArraySpec // nil unless the work is a hyperparameter sweep
-	place       *place           // the GPUs to run on, or nil to let the scheduler decide
+	place       *gpuRange        // the GPUs to run on, or nil to let the scheduler decide
 }
 
 func (w *work) isNotebook() bool { return w.program.Pattern == simhost.Interactive }
@@ -48,7 +48,7 @@ func (w *work) request() *model.CreateInstanceRequest {
 	}
 
 	r.StoragePolicy = "delete"
-	r.MaxDuration = new(int64(w.limit.Seconds()))
+	r.MaxDuration = new(int64(w.maxDuration.Seconds()))
 	if w.isNotebook() {
 		return r
 	}
@@ -128,7 +128,7 @@ func (l *lab) programOf(run *model.Run) simhost.Program {
 	}
 
 	// A notebook never exits on its own. Either its owner stops it, or it reaches its max duration.
-	if program.Length < w.limit {
+	if program.Length < w.maxDuration {
 		l.plan(l.now.Add(program.Length), func(ctx context.Context) error {
 			if r := l.cluster.View().Run(run.ID); r == nil || !r.Phase.IsActive() {
 				return nil
