@@ -66,7 +66,7 @@ func (k *authorizedKey) setOption(option string) bool {
 		return err == nil
 	case name == fromOption && k.from == nil:
 		for text := range strings.SplitSeq(value, ",") {
-			// A bare address is a network of one.
+			// Treat a bare IP address as a network that contains only that address.
 			if ip, err := netip.ParseAddr(text); err == nil {
 				text = netip.PrefixFrom(ip, ip.BitLen()).String()
 			}

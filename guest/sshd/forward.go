@@ -97,7 +97,7 @@ const maxListeners = 100
 // listeners holds the ports and Unix sockets in the container that a client has forwarded to itself (ssh -R).
 type listeners struct {
 	client  ssh.Conn
-	open    map[string]net.Listener // keyed by the requested address
+	open    map[string]net.Listener // keyed by the address that the client asked for
 	serving sync.WaitGroup
 }
 
@@ -105,7 +105,8 @@ func newListeners(client ssh.Conn) *listeners {
 	return &listeners{client: client, open: map[string]net.Listener{}}
 }
 
-// closeAll closes the listeners and waits for the forwarded connections to finish. Cancel their context first.
+// closeAll closes the listeners and waits for the forwarded connections to finish. The caller must first cancel the
+// context that the listeners were added with, which is what ends those connections.
 func (l *listeners) closeAll() {
 	for _, listener := range l.open {
 		listener.Close()
@@ -146,7 +147,7 @@ func (l *listeners) handle(ctx context.Context, request *ssh.Request) (reply []b
 		})
 	}
 
-	// Keep-alives end up here. Any reply satisfies them, even a failure.
+	// Keep-alive requests also end up here. The client accepts any reply to them, even a failure.
 	return nil, errors.New("unknown request " + request.Type)
 }
 
@@ -207,6 +208,7 @@ func (l *listeners) close(key string) error {
 	return listener.Close()
 }
 
+// accept forwards each incoming connection to the client on a new channel, until the listener is closed.
 func (l *listeners) accept(ctx context.Context, listener net.Listener, describe describeFunc) {
 	for {
 		conn, err := listener.Accept()

@@ -28,16 +28,16 @@ const terminalDrainTime = 200 * time.Millisecond
 type sessionProcess struct {
 	cmd *exec.Cmd
 
-	// master is the process's pseudoterminal, or nil if it has none.
+	// master is the server's end of the process's pseudoterminal, or nil if the process has no terminal.
 	master *os.File
 
-	// These are the server's ends of the process's pipes. They're nil if it has a terminal.
+	// These are the server's ends of the process's pipes. They're nil if the process has a terminal.
 	stdin          *os.File
 	stdout, stderr *os.File
 }
 
 // startProcess runs command in the account's shell, or starts an interactive shell if command is empty.
-// It isn't a login shell, because the distribution's profile would overwrite the image's PATH.
+// The shell isn't a login shell, because the distribution's profile would overwrite the container image's PATH.
 func (x *session) startProcess(command string) (*sessionProcess, error) {
 	shell := x.server.account.Shell
 	cmd := exec.Command(shell)
@@ -48,7 +48,7 @@ func (x *session) startProcess(command string) (*sessionProcess, error) {
 
 	cmd.Env = x.environment()
 	cmd.Dir = x.server.account.Directory()
-	activate.HookShell(cmd)
+	activate.HookShell(cmd) // make the shell activate the container's environment
 	cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true}
 
 	p := &sessionProcess{cmd: cmd}
@@ -127,7 +127,8 @@ func (p *sessionProcess) serve(channel ssh.Channel) {
 	}
 }
 
-// explainFailure tells the client why the command failed, if it can find a problem with its scripts or programs.
+// explainFailure tells the client why the command failed, if the cause is a recognizable problem with a script or
+// program that the command runs. Otherwise, it prints nothing.
 func (p *sessionProcess) explainFailure(channel ssh.Channel) {
 	lineEnd := "\n"
 	if p.master != nil {
@@ -143,6 +144,8 @@ func (p *sessionProcess) explainFailure(channel ssh.Channel) {
 // sendStatus sends the client the process's exit code, or the signal that killed it.
 func (p *sessionProcess) sendStatus(channel ssh.Channel) {
 	status := unix.WaitStatus(p.cmd.ProcessState.Sys().(syscall.WaitStatus))
+
+	// SSH can name only some signals. Report any other signal, like a normal exit, as a shell-style exit code.
 	if !slices.Contains(sshSignals, status.Signal()) {
 		sendExitCode(channel, diagnose.ShellCode(status))
 		return

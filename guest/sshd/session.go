@@ -24,12 +24,13 @@ type session struct {
 	client  *ssh.ServerConn
 	channel ssh.Channel
 
-	// agents holds the socket in the container that leads to the client's SSH agent.
+	// agents listens on the socket in the container that is forwarded to the client's SSH agent (ssh -A).
 	agents *listeners
 	// terminal is the value of TERM, or empty if the client didn't request a terminal.
 	terminal string
 	size     pty.WindowSize
-	env      []string
+	// env holds the variables that the client's requests have set, in the form NAME=VALUE.
+	env []string
 	// started is set once a process or SFTP has been started.
 	started bool
 
@@ -45,6 +46,7 @@ const (
 
 var envNamePattern = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 
+// serveSession accepts a session channel and handles its requests until the channel closes.
 func (s *sshServer) serveSession(ctx context.Context, client *ssh.ServerConn, offer ssh.NewChannel) {
 	channel, requests, err := offer.Accept()
 	if err != nil {
@@ -53,6 +55,8 @@ func (s *sshServer) serveSession(ctx context.Context, client *ssh.ServerConn, of
 
 	ctx, cancel := context.WithCancel(ctx)
 	x := &session{server: s, client: client, channel: channel, agents: newListeners(client)}
+
+	// These run in reverse order, so ctx is canceled before closeAll waits for the agent connections to end.
 	defer x.agents.closeAll()
 	defer cancel()
 	defer func() { _ = channel.Close() }()
@@ -140,6 +144,7 @@ func (x *session) handle(ctx context.Context, request *ssh.Request) bool {
 	return false
 }
 
+// start starts the session's process, and reports whether it succeeded. An empty command starts an interactive shell.
 func (x *session) start(command string) bool {
 	if x.started {
 		return false
@@ -156,7 +161,8 @@ func (x *session) start(command string) bool {
 	return true
 }
 
-// serveStarted starts serving the process or SFTP session that a request asked for. Call it after sending the reply.
+// serveStarted starts serving the process or SFTP session that a successful request started. It ignores other types
+// of request. Call it after sending the reply.
 func (x *session) serveStarted(request string) {
 	switch request {
 	case "shell", "exec":
@@ -184,6 +190,7 @@ func (x *session) serveSFTP() {
 	sendExitCode(x.channel, code)
 }
 
+// resize records the window size and applies it to the process's terminal, if any. It reports whether it succeeded.
 func (x *session) resize(size pty.WindowSize) bool {
 	x.size = size
 	p := x.process.Load()

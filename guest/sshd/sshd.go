@@ -22,13 +22,13 @@ import (
 )
 
 const (
-	// ExplicitKeysVariable names the environment variable that holds public keys, one per line.
+	// ExplicitKeysVariable names the environment variable that lists authorized public keys directly, one per line.
 	ExplicitKeysVariable = "BERTH_SSH_KEY"
-	// StoredKeysVariable names the environment variable that holds the path of a file with the instance owner's
-	// stored SSH keys.
+	// StoredKeysVariable names the environment variable that holds the path of an authorized_keys file. The file lists
+	// the SSH keys that the container's owner has added to berth.
 	StoredKeysVariable = "BERTH_AUTHORIZED_KEYS"
 
-	// These limits apply to clients that haven't authenticated yet.
+	// These limit how long a client can take to authenticate, and how many clients can be authenticating at once.
 	loginTimeout = 30 * time.Second
 	maxLogins    = 32
 
@@ -39,7 +39,7 @@ const (
 // Serve runs an SSH server until it receives SIGTERM, SIGINT or SIGHUP. The host key is stored in dir.
 // Every client runs as this process's user, regardless of the login name it sends.
 func Serve(port, dir string) error {
-	// Save memory: the server is idle most of the time.
+	// The server is idle most of the time, so collect garbage more often to save memory.
 	debug.SetGCPercent(20)
 
 	server, err := newSSHServer(os.Getenv(ExplicitKeysVariable), os.Getenv(StoredKeysVariable), dir)
@@ -52,8 +52,8 @@ func Serve(port, dir string) error {
 		return err
 	}
 
-	// Handling SIGHUP resets it to the default action in child processes. Otherwise, they would ignore it if the server
-	// was started with nohup.
+	// SIGHUP is included for the sake of child processes. If the server was started with nohup, they would otherwise
+	// ignore the signal too, whereas a handled signal is reset to its default action on exec.
 	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM, unix.SIGINT, unix.SIGHUP)
 	defer stop()
 
@@ -67,8 +67,8 @@ func Serve(port, dir string) error {
 	return nil
 }
 
-// ServeKey runs an SSH server that accepts only the public key client, until ctx is done. logins limits how many
-// clients can be authenticating at once.
+// ServeKey runs an SSH server until ctx is done. host is the server's host key, and client is the only public key that
+// it accepts. logins limits how many clients can be authenticating at once.
 func ServeKey(ctx context.Context, listener net.Listener, host ssh.Signer, client ssh.PublicKey, logins int) error {
 	s := &sshServer{explicit: []authorizedKey{{PublicKey: client}}}
 	if err := s.prepare(host, &ssh.ServerConfig{PublicKeyCallback: s.checkKey}); err != nil {
@@ -86,13 +86,14 @@ func Listen(port string) (net.Listener, error) {
 	return socket.Listen(context.Background(), "tcp", net.JoinHostPort("", port))
 }
 
+// sshServer holds the state that all connections to a server share.
 type sshServer struct {
 	config      *ssh.ServerConfig
-	explicit    []authorizedKey
-	storedPath  string
-	fingerprint string
-	account     account.Account
-	logins      chan struct{} // semaphore of clients that haven't authenticated yet
+	explicit    []authorizedKey // authorized keys that were given at startup
+	storedPath  string          // authorized_keys file that is reread for every key check, or empty
+	fingerprint string          // the host key's fingerprint
+	account     account.Account // the Unix user that every session runs as
+	logins      chan struct{}   // semaphore with a slot for each client that is still authenticating
 }
 
 // newSSHServer returns a server that accepts the explicit keys and those in the file at storedPath, if that isn't
@@ -169,6 +170,7 @@ func (s *sshServer) serve(ctx context.Context, listener net.Listener) {
 			continue
 		}
 
+		// Drop the connection if too many clients are already authenticating.
 		select {
 		case s.logins <- struct{}{}:
 			connections.Go(func() { s.serveConn(ctx, conn) })

@@ -20,7 +20,7 @@ import (
 // The client supplies the host key: the first line of stdin is a hex-encoded Ed25519 seed. That way a client sees the
 // same host key on every instance, and the container doesn't store one.
 func ServeStdio() error {
-	// Save memory: the server is idle most of the time.
+	// The server is idle most of the time, so collect garbage more often to save memory.
 	debug.SetGCPercent(20)
 
 	conn := &stdioConn{Reader: os.Stdin, Writer: os.Stdout}
@@ -45,7 +45,7 @@ func ServeStdio() error {
 
 // readHostKey reads the line that holds the host key's seed. It doesn't read ahead, because SSH traffic follows.
 func readHostKey(r io.Reader) (ssh.Signer, error) {
-	line := make([]byte, hex.EncodedLen(ed25519.SeedSize)+1)
+	line := make([]byte, hex.EncodedLen(ed25519.SeedSize)+1) // the seed and a newline
 	if _, err := io.ReadFull(r, line); err != nil {
 		return nil, err
 	}

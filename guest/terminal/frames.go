@@ -5,15 +5,15 @@ import (
 	"io"
 )
 
-// A persistent terminal outlives its connection. It takes two processes in the container: the holder owns the shell's
-// pseudoterminal and remembers its output, and berthd starts a client for each connection. The holder doesn't depend on
-// berthd, and its memory is charged to the container. The client sends frames to the holder, and copies whatever comes
-// back to its standard output.
+// A persistent terminal outlives its network connection. It involves two processes in the container. The holder owns
+// the shell's pseudoterminal and stores its recent output. It doesn't depend on berthd, and its memory is charged to
+// the container. The client, which berthd starts for each connection, sends frames to the holder and copies the
+// holder's output to its own standard output.
 
-// A frame consists of one of these kinds, the length of the content as a big-endian uint16, and the content.
+// These are the kinds of frame. A frame is a kind byte, the content's length as a big-endian uint16, and the content.
 const (
-	frameAttach = 'a' // a client's first frame if it displays the terminal, with the same content as frameResize
-	frameEnd    = 'e' // a client's only frame if it wants to terminate the shell
+	frameAttach = 'a' // sent first by a client that displays the terminal; same content as frameResize
+	frameEnd    = 'e' // terminates the shell; the client sends nothing else
 	frameResize = 'r' // columns and rows, each a big-endian uint16
 	frameInput  = 'i' // keyboard input
 )

@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	// stallTimeout is the longest that a client that has stopped reading can block the terminal's processes.
-	// The server can take minutes to notice that a laptop was closed.
+	// stallTimeout is how long the holder waits for a client that has stopped reading. Meanwhile, the terminal's
+	// processes are blocked, and the berth server can take minutes to notice that a laptop was closed.
 	stallTimeout = 10 * time.Second
 	// hangUpGrace is how long a shell has to exit after its terminal is closed.
 	hangUpGrace = 2 * time.Second
@@ -38,7 +38,7 @@ func Mark(text string) []byte { return []byte("\x1b]7180;" + text + "\a") }
 // It owns the shell's pseudoterminal and recent output, and serves one client at a time.
 type holder struct {
 	shell        *exec.Cmd
-	master       *os.File
+	master       *os.File // the holder's end of the pseudoterminal, or nil if the shell couldn't start
 	stallTimeout time.Duration
 	done         chan struct{} // closed when the terminal is no longer needed
 	finish       func()        // closes done
@@ -48,14 +48,14 @@ type holder struct {
 	output scrollback
 	// client is the attached client, or nil if there is none.
 	client net.Conn
-	// endMark reports the shell's exit code. It's nil while the shell is running.
+	// endMark is the Mark that tells the web UI the shell's exit code. It's nil while the shell is running.
 	endMark []byte
 }
 
 // RunHolder serves a persistent terminal on the listening socket that it inherits as file descriptor 3.
 func RunHolder(columns, rows string, command []string) error {
 	goruntime.GOMAXPROCS(1) // threads count toward the container's process limit
-	debug.SetGCPercent(20)
+	debug.SetGCPercent(20)  // collect garbage more often to save memory
 
 	socket := os.NewFile(3, "socket")
 	listener, err := net.FileListener(socket)
@@ -93,6 +93,7 @@ func newHolder(command []string, size pty.WindowSize, stallTimeout time.Duration
 		return h
 	}
 
+	// Store the shell's output and pass it on to the client.
 	var output sync.WaitGroup
 	output.Go(func() {
 		chunk := make([]byte, outputChunk)
@@ -105,6 +106,7 @@ func newHolder(command []string, size pty.WindowSize, stallTimeout time.Duration
 		}
 	})
 
+	// When the shell exits, collect its remaining output and record its exit code.
 	go func() {
 		_ = h.shell.Wait() // the result is read from ProcessState below
 
@@ -152,6 +154,7 @@ func (h *holder) serve(listener *net.UnixListener) {
 	_ = listener.Close()
 }
 
+// serveClient handles the frames that a client sends, until the client disconnects or terminates the shell.
 func (h *holder) serveClient(conn *net.UnixConn, listener net.Listener) {
 	defer func() { _ = conn.Close() }()
 	if err := checkPeer(conn); err != nil {
@@ -173,7 +176,7 @@ func (h *holder) serveClient(conn *net.UnixConn, listener net.Listener) {
 		case frameInput:
 			_, _ = h.master.Write(content) // fails only after the shell has exited
 		case frameEnd:
-			listener.Close() // the next client starts a new shell
+			listener.Close() // free the address, so that the next client starts a new holder and shell
 			h.hangUp()
 			h.finish()
 			return
@@ -187,18 +190,21 @@ func (h *holder) attach(conn net.Conn, size []byte) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
+	// Tell the previous client that the terminal has moved to another connection.
 	h.send(Mark("moved"))
 	h.disconnect()
 	h.client = conn
 
 	h.send(h.output.modeSequences(), h.output.text, Mark("replayed"))
 	if h.output.truncated {
-		h.resize(size, 1) // changing the size makes a full-screen program redraw
+		// The replay may not have drawn the whole screen. Briefly adding a row makes a full-screen program redraw.
+		h.resize(size, 1)
 	}
 	h.resize(size, 0)
 	h.sendEnd()
 }
 
+// detach disconnects conn, unless another client has already replaced it.
 func (h *holder) detach(conn net.Conn) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -231,6 +237,7 @@ func (h *holder) hangUp() {
 	}
 }
 
+// show adds output to the scrollback and sends it to the client, if one is attached.
 func (h *holder) show(output []byte) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -238,6 +245,7 @@ func (h *holder) show(output []byte) {
 	h.send(output)
 }
 
+// recordEnd records the shell's exit code and sends it to the client, if one is attached.
 func (h *holder) recordEnd(code int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -265,7 +273,8 @@ func (h *holder) send(parts ...[]byte) {
 			if h.client == nil {
 				return
 			}
-			_ = h.client.SetWriteDeadline(time.Now().Add(h.stallTimeout)) // the write reports a closed connection
+			// Ignore the error, because the Write below also fails if the connection is closed.
+			_ = h.client.SetWriteDeadline(time.Now().Add(h.stallTimeout))
 			if _, err := h.client.Write(chunk); err != nil {
 				h.disconnect()
 			}

@@ -17,7 +17,7 @@ type scrollback struct {
 	text []byte
 	// truncated is set once older output has been dropped.
 	truncated bool
-	// modes records which lastingModes the dropped output set ('h') or reset ('l').
+	// modes records which lastingModes the dropped output set ('h') or reset ('l'), so that a replay can restore them.
 	modes map[string]byte
 }
 
@@ -58,8 +58,8 @@ func (s *scrollback) rememberModes(dropped []byte) {
 			return
 		}
 
-		modes := dropped[match[2]:match[3]]
-		action := dropped[match[4]]
+		modes := dropped[match[2]:match[3]] // mode numbers, separated by semicolons
+		action := dropped[match[4]]         // 'h' to set them, or 'l' to reset them
 		for mode := range bytes.SplitSeq(modes, []byte(";")) {
 			if slices.Contains(lastingModes, string(mode)) {
 				s.modes[string(mode)] = action

@@ -17,8 +17,8 @@ import (
 	"golang.org/x/term"
 )
 
-// Run connects this process's terminal to the named persistent terminal. If that doesn't exist yet, Run starts a
-// holder that runs command.
+// Run acts as the holder's client: it connects this process's terminal to the named persistent terminal. If no such
+// terminal exists yet, Run starts a holder that runs command.
 func Run(name string, command []string) error {
 	if _, err := term.MakeRaw(0); err != nil {
 		return fmt.Errorf("persistent terminals require a TTY: %w", err)
@@ -41,6 +41,7 @@ func Run(name string, command []string) error {
 	}
 	defer func() { _ = conn.Close() }()
 
+	// Forward window size changes and keyboard input to the holder.
 	go func() {
 		for range resized {
 			_ = writeFrame(conn, frameResize, encodedSize()) // the copy below notices a broken connection
@@ -60,7 +61,8 @@ func Run(name string, command []string) error {
 		}
 	}()
 
-	_, _ = io.Copy(os.Stdout, conn) // a Mark in the output tells the web UI why the connection closed
+	// The error doesn't matter, because the holder's own output tells the web UI why the connection closed (see Mark).
+	_, _ = io.Copy(os.Stdout, conn)
 	return nil
 }
 
