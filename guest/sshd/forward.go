@@ -142,9 +142,10 @@ func (l *listeners) handle(ctx context.Context, request *ssh.Request) (reply []b
 			return nil, l.close(asked.Path)
 		}
 
-		return nil, l.listenUnix(ctx, asked.Path, func(net.Conn) (string, []byte) {
+		describe := func(net.Conn) (string, []byte) {
 			return "forwarded-streamlocal@openssh.com", ssh.Marshal(struct{ Path, Reserved string }{asked.Path, ""})
-		})
+		}
+		return nil, l.listenUnix(ctx, asked.Path, describe)
 	}
 
 	// Keep-alive requests also end up here. The client accepts any reply to them, even a failure.

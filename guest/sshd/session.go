@@ -163,8 +163,8 @@ func (x *session) start(command string) bool {
 
 // serveStarted starts serving the process or SFTP session that a successful request started. It ignores other types
 // of request. Call it after sending the reply.
-func (x *session) serveStarted(request string) {
-	switch request {
+func (x *session) serveStarted(requestType string) {
+	switch requestType {
 	case "shell", "exec":
 		go x.process.Load().serve(x.channel)
 	case "subsystem":
@@ -229,9 +229,9 @@ func (x *session) environment() []string {
 	env := x.server.account.Environment()
 
 	// These are always TCP addresses, so splitting them can't fail.
-	host, port, _ := net.SplitHostPort(x.client.RemoteAddr().String())
-	ownHost, ownPort, _ := net.SplitHostPort(x.client.LocalAddr().String())
-	env = append(env, "SSH_CONNECTION="+host+" "+port+" "+ownHost+" "+ownPort)
+	clientHost, clientPort, _ := net.SplitHostPort(x.client.RemoteAddr().String())
+	serverHost, serverPort, _ := net.SplitHostPort(x.client.LocalAddr().String())
+	env = append(env, "SSH_CONNECTION="+clientHost+" "+clientPort+" "+serverHost+" "+serverPort)
 
 	if x.terminal != "" {
 		env = append(env, "TERM="+x.terminal)

@@ -126,7 +126,9 @@ func newHolder(command []string, size pty.WindowSize, stallTimeout time.Duration
 func (h *holder) showRest() {
 	_ = pty.WithFD(h.master, func(fd int) error { // fails only after hangUp
 		chunk := make([]byte, outputChunk)
-		for range 64 { // a read returns at most 4 KiB, and the buffers are smaller than 256 KiB
+		// A read returns at most 4 KiB and the buffers hold less than 256 KiB, so this many reads empty them.
+		const maxReads = 64
+		for range maxReads {
 			n, _ := unix.Read(fd, chunk)
 			if n <= 0 {
 				break
