@@ -13,9 +13,11 @@ import (
 
 const (
 	bytesPerMbit = 1_000_000 / 8
-	// burstTime is how much traffic may pass at once, and so how long a keystroke can queue behind it.
+	// burstTime limits a burst to the data that can be transferred in this time. That bounds how long interactive
+	// traffic, such as a keystroke, can be stuck behind a bulk transfer.
 	burstTime = 20 * time.Millisecond
-	// bufferTime sizes a socket's receive buffer, which the sender fills at full speed.
+	// bufferTime limits a socket's receive buffer to the data that can be transferred in this time, because the sender
+	// fills the buffer at full speed regardless of the limit.
 	bufferTime = 200 * time.Millisecond
 )
 
@@ -27,7 +29,7 @@ type Limit struct {
 	mbit atomic.Int64
 
 	mu sync.Mutex
-	// sent and received are the times when the bytes counted so far will have been transferred at this rate.
+	// sent and received hold, for each direction, the time when the bytes counted so far will have been transferred.
 	sent, received time.Time
 }
 
@@ -44,11 +46,12 @@ func (l *Limit) Set(mbit int64) {
 // Mbit returns the rate in Mbit/s, or 0 if it's unlimited.
 func (l *Limit) Mbit() int64 { return l.mbit.Load() }
 
+// bytesIn returns how many bytes can be transferred in d, or 0 if the rate is unlimited.
 func (l *Limit) bytesIn(d time.Duration) int {
 	return int(float64(l.Mbit()*bytesPerMbit) * d.Seconds())
 }
 
-// Burst returns the prefix of p that may pass at once.
+// Burst returns the prefix of p that can be transferred in one burst. That's all of p if the rate is unlimited.
 func (l *Limit) Burst(p []byte) []byte {
 	if n := l.bytesIn(burstTime); n > 0 && n < len(p) {
 		return p[:n]
@@ -82,12 +85,13 @@ func (l *Limit) wait(ctx context.Context, until *time.Time, n int) {
 // Wrap returns a connection whose traffic counts toward the limit.
 func (l *Limit) Wrap(conn net.Conn) net.Conn {
 	if tcp, ok := conn.(*net.TCPConn); ok && l.Mbit() > 0 && l.bytesIn(bufferTime) <= maxReadBuffer {
-		_ = tcp.SetReadBuffer(l.bytesIn(bufferTime)) // the average rate holds without it
+		_ = tcp.SetReadBuffer(l.bytesIn(bufferTime)) // the average rate is enforced even if this fails
 	}
 	return &limitedConn{conn, l}
 }
 
-// maxReadBuffer is where the kernel's own tuning takes over, because most hosts refuse large fixed buffers.
+// maxReadBuffer is the largest receive buffer that Wrap sets. At higher rates it leaves the size to the kernel, because
+// most hosts refuse large fixed buffers.
 const maxReadBuffer = 512 << 10
 
 type limitedConn struct {

@@ -14,11 +14,14 @@ import (
 )
 
 const (
-	minChunk = 16 << 10 // uncompressed bytes
+	// minChunk and maxChunk bound a chunk's uncompressed size in bytes.
+	minChunk = 16 << 10
 	maxChunk = 256 << 10
-	maxBody  = 2 * maxChunk
+	// maxBody limits a chunk's body, which is its compressed data and the gzip trailer.
+	maxBody = 2 * maxChunk
 
-	// magic is a gzip header up to the data of its one extra field, "BC".
+	// magic is the fixed start of every chunk: a gzip header that declares one extra field, "BC", of 0x30 bytes.
+	// The field's content is an encoded header struct.
 	magic      = "\x1f\x8b\x08\x04\x00\x00\x00\x00\x00\xff\x34\x00BC\x30\x00"
 	headerSize = len(magic) + 0x30
 )
@@ -50,6 +53,7 @@ func (h *header) encode() []byte {
 	return data
 }
 
+// parseHeader decodes the chunk header at the start of data. ok is false if data doesn't start with a valid one.
 func parseHeader(data []byte) (h header, ok bool) {
 	fields, ok := bytes.CutPrefix(data, []byte(magic))
 	_, err := binary.Decode(fields, binary.LittleEndian, &h)

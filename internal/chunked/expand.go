@@ -13,6 +13,9 @@ import (
 	"github.com/zeebo/blake3"
 )
 
+// This file is the receiving side. A chunk is a gzip member whose header holds the hash of its content, and that hash
+// is its ID. A reference is a header without a body, which stands for a chunk that the receiver already has.
+
 // The reader from Expand can return these errors.
 var (
 	ErrMissing = errors.New("a reused chunk is no longer stored")
@@ -22,11 +25,11 @@ var (
 const (
 	// MaxIndexed limits the chunks in an Index. It covers about 1.5 GiB of uncompressed data.
 	MaxIndexed = 1 << 15
-	// maxChunks limits the work that one file can cause.
+	// maxChunks limits the number of chunks in one file, and so the work that a sender can cause.
 	maxChunks = 1 << 19
 )
 
-// Index locates chunks in files that Expand has produced.
+// Index locates chunks, by ID, in files that Expand has produced.
 type Index map[string]*io.SectionReader
 
 // Add indexes a file and reports whether it belongs to the series. Files added earlier take precedence.
@@ -54,7 +57,7 @@ func Split(file io.ReaderAt, size int64) (parts []*io.SectionReader) {
 	data := make([]byte, headerSize)
 	for offset := int64(0); offset < size; {
 		length := size - offset
-		n, _ := file.ReadAt(data, offset) // reading the part returns the error
+		n, _ := file.ReadAt(data, offset) // the caller sees the error when it reads the part
 		if h, ok := parseHeader(data[:n]); ok && len(parts) < 2*MaxIndexed {
 			length = min(length, int64(headerSize)+int64(h.BodySize))
 		}
@@ -83,6 +86,7 @@ func Expand(r io.Reader, find func(series Series, id string) *io.SectionReader) 
 	return &expander{in: in, series: h.Series, find: find, buffer: make([]byte, headerSize+maxBody)}, nil
 }
 
+// expander is the reader that Expand returns. It processes one chunk at a time.
 type expander struct {
 	in             io.Reader
 	series         Series
@@ -115,7 +119,7 @@ func (e *expander) next() ([]byte, error) {
 	if !ok || e.count > maxChunks {
 		return nil, ErrInvalid
 	}
-	if h.BodySize == 0 {
+	if h.BodySize == 0 { // a reference
 		return e.load(h.id())
 	}
 
@@ -128,7 +132,7 @@ func (e *expander) next() ([]byte, error) {
 		return nil, err
 	}
 
-	// Verify the hash, because a chunk stored under the wrong one would end up in later files.
+	// Verify the hash. A chunk that is stored under the wrong hash would corrupt the later files that refer to it.
 	if err := e.plain.Reset(bytes.NewReader(member)); err != nil {
 		return nil, ErrInvalid
 	}

@@ -13,21 +13,24 @@ import (
 	"github.com/zeebo/blake3"
 )
 
-// boundaryBits makes chunks 32 KiB longer than minChunk on average.
+// boundaryBits is how many leading bits of the rolling hash must be zero to end a chunk. With 15, the average chunk is
+// 32 KiB longer than minChunk.
 const boundaryBits = 15
 
-// Writer compresses its input in chunks. The output doesn't depend on the sizes of the writes.
+// Writer cuts its input into chunks and compresses each one as a separate gzip member. For a chunk that the receiver
+// already has, it writes only the header, called a reference. A rolling hash of the content decides where chunks end,
+// so the output doesn't depend on the sizes of the writes.
 type Writer struct {
 	// out has a small buffer, so that the receiver can expand references while later ones are being computed.
 	out *bufio.Writer
 
 	series        Series
-	known         map[string]bool
-	gear          [256]uint64 // a random number for each byte value
-	rolling       uint64      // gear hash of the last 64 bytes
-	chunk         []byte
-	inSmallRecord bool
-	pending       []chan []byte // chunks that are being encoded, in order
+	known         map[string]bool // IDs of the chunks that the receiver already has
+	gear          [256]uint64     // table for the rolling hash: a pseudorandom number for each byte value
+	rolling       uint64          // rolling (gear) hash of the last 64 bytes
+	chunk         []byte          // the chunk being filled, uncompressed
+	inSmallRecord bool            // the current record (see StartRecord) is too small for the rolling hash to split
+	pending       []chan []byte   // chunks that are being encoded, in order
 }
 
 // NewWriter returns a Writer that sends only references for the known chunks, which come from Index.IDs.
@@ -53,11 +56,12 @@ func NewWriter(out io.Writer, series Series, known []string) *Writer {
 func (w *Writer) StartRecord(name string, size int64) error {
 	const (
 		averageChunk   = minChunk + 1<<boundaryBits
-		recordOverhead = 512
+		recordOverhead = 512 // added to a record's size, so that even an empty one can start a chunk
 	)
 
-	// A small record starts a chunk with a probability proportional to its size. The draw depends only on its name, so
-	// an edit to an earlier record doesn't shift later boundaries.
+	// A chunk always ends after a large record, or if the next record would nearly fill it. Otherwise, the record
+	// starts a new chunk with a probability proportional to its size. The pseudorandom draw depends only on the
+	// record's name, so an edit to an earlier record doesn't shift later boundaries.
 	sum := sha256.Sum256([]byte(name))
 	draw := int64(binary.LittleEndian.Uint32(sum[:]) % averageChunk)
 	chosen := draw < size+recordOverhead
@@ -87,7 +91,7 @@ func (w *Writer) Write(p []byte) (written int, err error) {
 func (w *Writer) scan(p []byte) (n int, isBoundary bool) {
 	p = p[:min(len(p), maxChunk-len(w.chunk))]
 	rolling := w.rolling
-	start := max(0, minChunk-len(w.chunk)) // no chunk is cut before minChunk
+	start := max(0, minChunk-len(w.chunk)) // the rolling hash never ends a chunk before minChunk
 	for i := start; i < len(p) && !w.inSmallRecord; i++ {
 		rolling = rolling<<1 + w.gear[p[i]]
 		if rolling>>(64-boundaryBits) == 0 {
@@ -136,7 +140,7 @@ func (w *Writer) drainTo(limit int) (err error) {
 	return err
 }
 
-// encode returns a chunk's gzip member, or its reference.
+// encode returns a chunk's gzip member, or only a reference if the receiver already has the chunk.
 func (w *Writer) encode(chunk []byte) []byte {
 	h := header{Series: w.series, Sum: blake3.Sum256(chunk)}
 	if w.known[h.id()] {

@@ -21,9 +21,10 @@ const (
 	KeepAliveInterval = 5 * time.Second
 )
 
-// Image reads the chunks of an image file, bypassing the page cache if the filesystem allows it.
+// Image reads a volume's image file in chunks of Size bytes, bypassing the page cache if the filesystem allows it.
 // It's safe for concurrent use.
 type Image struct {
+	// Chunks is the number of chunks in the file.
 	Chunks int64
 
 	file *os.File
@@ -32,7 +33,7 @@ type Image struct {
 // OpenImage opens an image file. It returns ErrInvalid if the file isn't a whole number of chunks.
 func OpenImage(path string) (*Image, error) {
 	file, err := os.OpenFile(path, os.O_RDONLY|unix.O_DIRECT, 0)
-	if errors.Is(err, unix.EINVAL) {
+	if errors.Is(err, unix.EINVAL) { // the filesystem doesn't support O_DIRECT
 		file, err = os.Open(path)
 	}
 	if err != nil {
@@ -68,7 +69,7 @@ func (m *Image) List(ctx context.Context) (*List, error) {
 	})
 }
 
-// Send writes a complete stream that brings a receiver whose chunks match base up to date with the image.
+// Send writes a complete stream of the chunks that the receiver lacks. base lists the chunks that it already has.
 func (m *Image) Send(ctx context.Context, base *List, to io.Writer) error {
 	w, err := NewWriter(to, base, m.Chunks)
 	if err != nil {
@@ -117,7 +118,7 @@ type pendingRead struct {
 func (m *Image) Scan(
 	ctx context.Context, indexes iter.Seq[int64], visit func(index int64, sum Sum, data []byte) error,
 ) (err error) {
-	var queue []*pendingRead
+	var queue []*pendingRead // reads in progress, oldest first
 
 	// finishOldest waits for the oldest read, visits it unless the scan has failed, and returns its buffer for reuse.
 	finishOldest := func() (buffer []byte) {
@@ -134,7 +135,7 @@ func (m *Image) Scan(
 		return r.data
 	}
 
-	nextData := int64(-1)
+	nextData := int64(-1) // index of the next chunk that may contain data
 	for index := range indexes {
 		if index > nextData {
 			nextData = m.findData(index)
@@ -143,11 +144,11 @@ func (m *Image) Scan(
 		switch {
 		case ctx.Err() != nil:
 			err = context.Cause(ctx)
-		case index < nextData:
+		case index < nextData: // a hole
 			err = visit(index, Sum{}, nil)
 		case len(queue) < readAhead:
 			queue = append(queue, m.startRead(index, make([]byte, Size)))
-		default:
+		default: // the queue is full
 			buffer := finishOldest()
 			queue = append(queue, m.startRead(index, buffer))
 		}
@@ -179,9 +180,9 @@ func (m *Image) startRead(index int64, buffer []byte) *pendingRead {
 func (m *Image) findData(from int64) int64 {
 	offset, err := m.file.Seek(from*Size, unix.SEEK_DATA)
 	switch {
-	case errors.Is(err, unix.ENXIO):
+	case errors.Is(err, unix.ENXIO): // the rest of the file has no data
 		return m.Chunks
-	case err != nil:
+	case err != nil: // assume that the chunk has data
 		return from
 	}
 	return offset / Size

@@ -1,5 +1,5 @@
-// Package chunks represents a volume image as a list of BLAKE3 chunk hashes, and implements the stream that turns one
-// list into another. Moves, backups and restores all use it.
+// Package chunks describes a volume's disk image as a list of BLAKE3 chunk hashes, and implements a stream format that
+// carries only the chunks that differ between two images. Volume moves, backups and restores all use it.
 package chunks
 
 import (
@@ -22,8 +22,8 @@ const Size = 1 << 20
 // ErrInvalid means that a list or stream is corrupt, or larger than allowed.
 var ErrInvalid = errors.New("data is corrupt")
 
-// Sum is the BLAKE3 hash of a chunk. The zero value stands for a chunk of zeros. SHA-256 would take a third
-// of a volume move's CPU time on processors without SHA instructions.
+// Sum is the BLAKE3 hash of a chunk. The zero value stands for a chunk of zeros. BLAKE3 was chosen because SHA-256
+// would take a third of a volume move's CPU time on processors without SHA instructions.
 type Sum [32]byte
 
 var zeros [Size]byte
@@ -96,6 +96,7 @@ const endIndex = -1
 
 func (e entry) write(w io.Writer) error { return binary.Write(w, binary.BigEndian, e) }
 
+// readEntry reads an entry and checks that its index is valid for an image with the given number of chunks.
 func readEntry(r io.Reader, chunks int64) (e entry, err error) {
 	if err := binary.Read(r, binary.BigEndian, &e); err != nil {
 		return e, noEOF(err)

@@ -7,12 +7,15 @@ import (
 	"time"
 )
 
-// A stream starts with the image's chunk count (8 bytes, big-endian). Each record after that is an entry, followed by
-// the chunk's data unless it's all zeros. A later record for the same chunk replaces an earlier one. The last entry
-// holds the Sum of the resulting list, so the receiver can detect a missing record or a sender that assumed a different
-// base.
+// A stream updates the receiver's copy of a disk image by sending only the chunks that differ. Both sides start from
+// the same base, which is the List of chunk hashes that describes the receiver's copy.
+//
+// The stream starts with the image's chunk count (8 bytes, big-endian). Each record after that is an entry (a chunk's
+// index and hash), followed by the chunk's data unless it's all zeros. A later record for the same chunk replaces an
+// earlier one. The last entry holds the Sum of the resulting list, so the receiver can detect a missing record or a
+// sender that assumed a different base.
 
-// These entries carry no chunk, and don't end the stream.
+// These entries are signals that carry no chunk. Although they use endIndex, they don't end the stream.
 var (
 	keepAliveEntry = entry{Index: endIndex}
 	capturedEntry  = entry{Index: endIndex, Sum: Sum{1}}
@@ -21,7 +24,7 @@ var (
 // Writer writes a stream. It isn't safe for concurrent use.
 type Writer struct {
 	to   io.Writer
-	list *List
+	list *List // what the receiver has after the records sent so far
 }
 
 // NewWriter starts a stream for an image with the given number of chunks. base lists what the receiver already has,
@@ -65,7 +68,7 @@ type Reader struct {
 	CapturedAt time.Time
 
 	from io.Reader
-	list *List
+	list *List // the base, updated with the records read so far
 }
 
 // NewReader starts reading a stream for an image with at most maxChunks chunks. The Reader updates base with each
@@ -95,6 +98,7 @@ func (r *Reader) Next(buffer []byte) (index int64, sum Sum, err error) {
 		return 0, sum, err
 	}
 
+	// The last entry holds the checksum of the whole list.
 	if e.Index == endIndex {
 		if e.Sum != r.list.Sum() {
 			return 0, sum, fmt.Errorf("volume checksum mismatch: %w", ErrInvalid)
@@ -102,6 +106,7 @@ func (r *Reader) Next(buffer []byte) (index int64, sum Sum, err error) {
 		return 0, sum, io.EOF
 	}
 
+	// The chunk's data follows, unless it's all zeros.
 	if e.Sum != (Sum{}) {
 		if _, err := io.ReadFull(r.from, buffer[:Size]); err != nil {
 			return 0, sum, noEOF(err)

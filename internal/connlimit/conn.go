@@ -63,8 +63,8 @@ func CountRequests(h http.Handler) http.Handler {
 }
 
 // SetClient attributes the connection to an authenticated client. It returns false if that client, or all clients
-// together, have too many requests in flight. A client can have two names, such as a workspace and a user in it.
-// The second name is allowed half as many connections as the first.
+// together, have too many requests in flight. A client can have two names, such as a workspace and a user in it, and
+// each name has its own limit. The limit for the second name is half the limit for the first.
 func (c *Conn) SetClient(names ...string) bool {
 	if c == nil {
 		return true
@@ -131,7 +131,7 @@ func (c *Conn) onStateChange(state http.ConnState) {
 	case state == http.StateIdle:
 		c.busy = false
 		c.pool.conns.MoveToBack(c.element)
-		c.stopTimer() // http.Server limits how long a connection is idle
+		c.stopTimer() // http.Server's own idle timeout applies until the next request
 	case state == http.StateActive && c.pool == &c.limiter.anonymous:
 		c.startTimer()
 	}
@@ -155,7 +155,7 @@ func FromContext(ctx context.Context) *Conn {
 	return c
 }
 
-// connOf finds the Conn below the TLS layer.
+// connOf unwraps conn, such as a TLS connection, and returns the underlying Conn, or nil if there is none.
 func connOf(conn net.Conn) *Conn {
 	switch conn := conn.(type) {
 	case *Conn:

@@ -15,8 +15,8 @@ import (
 const (
 	// maxAnonymous limits the total number of anonymous connections.
 	maxAnonymous = 2048
-	// anonymousTimeout is how long an anonymous client has to send its first request, and then for each request, to
-	// send the body and read the response.
+	// anonymousTimeout is how long an anonymous client has to send its first request. The timeout restarts with each
+	// request, and then covers sending the body and reading the response.
 	anonymousTimeout = 30 * time.Second
 	// clientDivisor limits one client to a quarter of the connections. All anonymous connections from one address
 	// count as one client.
@@ -88,8 +88,8 @@ func (l *Limiter) Close() {
 	}
 }
 
-// move moves c to another pool, or stops counting it if to is nil. If the pool is full, move returns false and leaves c
-// where it was.
+// move moves c to the target pool, where it counts toward each of the given client names. If target is nil, move stops
+// counting c. If the pool is full, move returns false and leaves c where it was.
 func (l *Limiter) move(c *Conn, to *pool, clients ...string) bool {
 	replaced, ok := l.exchange(c, to, clients)
 	if replaced != nil {
@@ -135,19 +135,19 @@ func (l *Limiter) exchange(c *Conn, to *pool, clients []string) (replaced *Conn,
 
 // pool is a set of connections that share a limit. It's guarded by Limiter.mu.
 type pool struct {
-	// max limits size. Zero means unlimited.
+	// max is the number of slots, which limits size. Zero means unlimited.
 	max int
 	// conns holds *Conn values, least recently used first.
 	conns list.List
-	// size is the total weight of conns.
+	// size is the number of slots in use. A connection takes one slot per request in flight, and at least one.
 	size int
-	// clients is the total weight of each client's connections, keyed by name.
+	// clients is the number of slots that each client uses, keyed by name.
 	clients map[string]int
 }
 
 func newPool(limit int) pool { return pool{max: limit, clients: map[string]int{}} }
 
-// count adds number, which may be negative, to the totals of the pool and of each client.
+// count adds delta slots, which may be negative, to the totals of the pool and of each client.
 func (p *pool) count(clients []string, number int) {
 	p.size += number
 	for _, client := range clients {
@@ -158,8 +158,8 @@ func (p *pool) count(clients []string, number int) {
 	}
 }
 
-// freeSlots frees up needed slots for a client. If it has to evict an idle connection, it returns it as replaced, and
-// the caller must close it. ok is false if every connection that could be evicted is busy.
+// freeSlots makes sure that a client can take needed more slots. If it has to evict an idle connection, it returns that
+// connection, and the caller must close it. ok is false if every connection that could be evicted is busy.
 func (p *pool) freeSlots(clients []string, needed int) (replaced *Conn, ok bool) {
 	if p.max == 0 {
 		return nil, true
@@ -167,7 +167,7 @@ func (p *pool) freeSlots(clients []string, needed int) (replaced *Conn, ok bool)
 
 	// clients lists the names of one client, such as its workspace and then its user. Each name is allowed half as many
 	// connections as the one before it.
-	atLimit := ""
+	atLimit := "" // the last name that has reached its limit, or empty if none has
 	limit := p.max / clientDivisor
 	for _, client := range clients {
 		if p.clients[client]+needed > max(1, limit) {

@@ -49,7 +49,8 @@ func (c *requestConn) Close() error {
 	c.cancel()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.control != nil { // the calls fail only if the connection is closed
+	if c.control != nil {
+		// An expired deadline unblocks the handler. These calls fail only if the connection is already closed.
 		_ = c.control.SetReadDeadline(time.Now())
 		_ = c.control.SetWriteDeadline(time.Now())
 	}

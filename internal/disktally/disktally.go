@@ -12,7 +12,8 @@ import (
 	"time"
 )
 
-// recheckInterval is how long an unannounced change can go unnoticed, such as a file that an operator has deleted.
+// recheckInterval is how often Bytes looks for changes that weren't announced with Changed or Changing, such as a file
+// that an operator has deleted.
 const recheckInterval = 10 * time.Minute
 
 // Tally adds up the sizes of a set of paths. A file's size is its allocated blocks. A directory's size is the total
@@ -45,6 +46,7 @@ func (t *Tally) Changing(path string) (done func()) {
 	return func() { t.addWriters(path, -1) }
 }
 
+// addWriters adjusts the number of a path's active writers. Even a count of 0 marks the path to be measured again.
 func (t *Tally) addWriters(path string, count int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -24,7 +24,7 @@ func Write(path string, data []byte) error {
 	})
 }
 
-// Update is like Write, but does nothing if the content is unchanged, so it then needs neither a sync nor free space.
+// Update is like Write, but does nothing if the content is unchanged. In that case it needs no sync or free disk space.
 func Update(path string, data []byte) error {
 	if old, err := os.ReadFile(path); err == nil && bytes.Equal(old, data) {
 		return nil

@@ -9,8 +9,9 @@ import (
 	"sync"
 )
 
-// During a rolling upgrade, old and new binaries must read the same log entries. The cluster version identifies the
-// formats that every node understands. Remove walks a value by reflection and strips whatever later versions added.
+// During a rolling upgrade, old and new binaries must read the same Raft log entries. The cluster version identifies
+// the formats that every node understands, and a feature is a field or value that some version added. Remove walks a
+// value by reflection and strips the features that are newer than the cluster version.
 
 // Versioned is implemented by Raft commands, state rows and constants that don't exist in every cluster version.
 type Versioned interface {
@@ -69,6 +70,7 @@ func Remove[T any](value T, version uint64) (T, []Feature) {
 // HasFeatures reports whether Remove could change any value of the same type as value.
 func HasFeatures(value any) bool { return newestIn(reflect.TypeOf(value)) > 1 }
 
+// remover strips the features that are newer than version, and lists them in removed.
 type remover struct {
 	version uint64
 	removed []Feature
@@ -183,6 +185,7 @@ func newestIn(t reflect.Type) uint64 {
 	return newest.(uint64)
 }
 
+// findNewest computes newestIn without the cache. seen holds the types already visited, because types can be recursive.
 func findNewest(t reflect.Type, seen map[reflect.Type]bool) (newest uint64) {
 	if seen[t] {
 		return 0
@@ -190,7 +193,7 @@ func findNewest(t reflect.Type, seen map[reflect.Type]bool) (newest uint64) {
 	seen[t] = true
 
 	if t.Implements(versionedType) {
-		return math.MaxUint64 // only the value knows its version
+		return math.MaxUint64 // the version depends on the value, so assume the highest
 	}
 
 	switch t.Kind() {

@@ -8,10 +8,11 @@ import (
 	"runtime/metrics"
 )
 
-// By default, Go collects garbage when the heap has doubled. A server's state is large and changes little, so most of
-// that memory would be wasted.
+// By default, Go collects garbage when the heap has doubled. A berth server's heap is mostly cluster state that changes
+// little, so letting it double would waste memory.
 const (
-	maxGarbage = 40 << 20 // in bytes
+	// maxGarbage is how many bytes the heap should grow by between collections.
+	maxGarbage = 40 << 20
 
 	// These bound GOGC, as a percentage of the live heap. A lower minimum would cost too much CPU time.
 	minPercent = 20
@@ -37,6 +38,7 @@ func afterNextCollection() {
 	}, struct{}{})
 }
 
+// percentFor returns the GOGC value that lets a heap of liveBytes grow by maxGarbage, within the bounds above.
 func percentFor(liveBytes uint64) int {
 	percent := 100 * maxGarbage / max(1, liveBytes)
 	percent = min(max(percent, minPercent), maxPercent)

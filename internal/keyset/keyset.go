@@ -1,5 +1,6 @@
-// Package keyset encrypts and signs data with a set of keys. The output names its key, so it stays valid when a newer
-// key is added. Both output formats are persisted: read docs/internals/formats.md before you change them.
+// Package keyset encrypts and signs data with a set of keys. Ciphertexts and signatures include their key's ID, so they
+// stay valid when a newer key is added. Both formats are persisted: read docs/internals/formats.md before you change
+// them.
 package keyset
 
 import (
@@ -22,7 +23,8 @@ const (
 	// MaxOverhead is the most that Seal adds to its input: the header, the nonce and the tag.
 	MaxOverhead = 2 + maxIDLen + 12 + 16
 
-	maxIDLen     = 32
+	maxIDLen = 32
+	// sealedFormat is the first byte of Seal's output, and identifies the format's version.
 	sealedFormat = 1
 )
 
@@ -81,7 +83,8 @@ type Source interface {
 	DeriveKeys(purpose string) Set
 }
 
-// DeriveKeys returns a set with the same IDs, and secrets that reveal nothing about those of s or of other purposes.
+// DeriveKeys derives a set of keys for one purpose. The keys keep their IDs, but their secrets reveal nothing about the
+// secrets in s or the secrets for other purposes.
 func (s Set) DeriveKeys(purpose string) Set {
 	derived := make(Set, len(s))
 	for i, k := range s {
@@ -129,7 +132,8 @@ func (s Set) Verify(data, signature string) error {
 }
 
 // Seal encrypts plaintext with the newest key and AES-256-GCM. The result is a header (the format, the length of the
-// key's ID, and the ID), a random nonce, the ciphertext and the tag. The tag also covers the header and context.
+// key's ID, and the ID), a random nonce, the ciphertext and the tag. The tag also covers the header and context, so
+// Open must be given the same context.
 //
 // Seal overwrites buffer, which may be nil or plaintext itself. It allocates if buffer is too small for the result.
 func (s Set) Seal(buffer, plaintext []byte, context string) []byte {

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// carrier is an error that knows the parts of its message.
+// carrier is an error that can split its message into parts: the cause, and advice on what the user can do about it.
 type carrier interface {
 	error
 	Parts() Text
@@ -36,14 +36,15 @@ func (e *Error) Advise(format string, args ...any) *Error {
 	return &Error{e.Text.Advise(format, args...), e.wrapped}
 }
 
-// Of returns the message of an error, without any error code. Advice from inside the chain comes last, after everything
-// that the wrapping errors added.
+// Of returns an error's message as a Text, without any error code. If an error in the chain has advice, the advice is
+// moved to the end, after any text that the wrapping errors added.
 func Of(err error) Text {
 	inner, ok := errors.AsType[carrier](err)
 	if !ok {
 		return Plain(err.Error())
 	}
 
+	// Find the text that the wrapping errors put around the inner error's message.
 	parts := inner.Parts()
 	before, after, shown := strings.Cut(err.Error(), inner.Error())
 	if !shown {

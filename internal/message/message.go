@@ -12,8 +12,9 @@ import (
 	"strings"
 )
 
-// Text is a one-line message together with its parts. A message without advice has no parts. API objects embed a Text,
-// which puts the parts next to the message in their JSON. The max tag limits what a node may report.
+// Text is a one-line message together with its parts: Cause, Advice and Command. The parts are empty if the message has
+// no advice. API objects embed a Text, which puts the parts next to the message in their JSON. The max tag limits the
+// length of a field that a node reports.
 type Text struct {
 	Message string `json:"message" cbor:"1,keyasint,omitempty" max:"message"`
 	Cause   string `json:"cause,omitempty" cbor:"2,keyasint,omitempty" max:"part" doc:"the message without its advice"`
@@ -27,8 +28,8 @@ func New(format string, args ...any) Text { return Plain(fmt.Sprintf(format, arg
 // Plain is like New, but takes the text literally.
 func Plain(text string) Text { return Text{Message: text} }
 
-// Split restores the parts of a message that was stored together with its advice. It ignores advice that the message
-// doesn't end in, so whoever replaces the message needn't clear the advice.
+// Split rebuilds a Text from a full message and its advice, which were stored separately. If the message doesn't end
+// with the advice, the advice is ignored, so code that replaces a stored message doesn't have to clear the advice.
 func Split(message, advice string) Text {
 	if cause, ok := strings.CutSuffix(message, separator+advice); ok && advice != "" {
 		return Text{Message: message, Cause: cause, Advice: advice}
@@ -67,14 +68,14 @@ func (t Text) Advise(format string, args ...any) Text {
 	return t.add(append(pieces, marked[start:]))
 }
 
-// AdviseFromTable is like Advise, but for fixed text in berth's code. Backquotes still mark commands, but % has no
-// special meaning.
+// AdviseFromTable is like Advise, but for constant advice, such as an entry in a lookup table. Backquotes still mark
+// commands, but % has no special meaning.
 func (t Text) AdviseFromTable(advice string) Text { return t.add(strings.Split(advice, "`")) }
 
 // separator joins the sentences of a one-line message.
 const separator = ". "
 
-// add appends advice. Every second piece is a command.
+// add appends advice that has been split at its backquotes, so the pieces at odd indexes are commands.
 func (t Text) add(pieces []string) Text {
 	advice := strings.Join(pieces, "")
 	if advice == "" {
@@ -102,8 +103,8 @@ func (t Text) Lines() []string {
 	return append([]string{t.Cause}, t.AdviceLines()...)
 }
 
-// AdviceLines returns the advice for a terminal. Advice that follows the command starts a new line, so that the command
-// can be pasted.
+// AdviceLines returns the advice as lines for a terminal. Any sentences after the command go on a second line, so that
+// the command is easy to copy.
 func (t Text) AdviceLines() []string {
 	if before, after, ok := strings.Cut(t.Advice, t.Command+separator); ok && t.Command != "" {
 		return []string{before + t.Command, after}
@@ -114,7 +115,7 @@ func (t Text) AdviceLines() []string {
 	return []string{t.Advice}
 }
 
-// UpToCommand returns the message without the advice that follows its command.
+// UpToCommand returns the message without any sentences that follow the suggested command.
 func (t Text) UpToCommand() Text {
 	if lines := t.AdviceLines(); len(lines) > 1 {
 		t.Message = t.Cause + separator + lines[0]

@@ -12,8 +12,8 @@ import (
 	"syscall"
 )
 
-// ReadFlags are the flags for opening a file that another process may have replaced. They don't follow symlinks or
-// block on a pipe.
+// ReadFlags are the flags for opening a file that another process may have replaced. With them, open neither follows a
+// symlink nor blocks on a named pipe.
 const ReadFlags = os.O_RDONLY | syscall.O_NOFOLLOW | syscall.O_NONBLOCK
 
 // ResolveLinks returns the path of an existing file with all symlinks resolved.
@@ -32,7 +32,8 @@ func FindExposure(path string, info fs.FileInfo) *Exposure {
 	return nil
 }
 
-// OtherOwner names a file's owner. It returns "" if that's this user, root, or the user who ran sudo ($SUDO_UID).
+// OtherOwner returns a description of a file's owner if the file belongs to someone else. It returns "" if the owner is
+// this user, root, or the user who ran sudo. sudoUID is the value of $SUDO_UID.
 func OtherOwner(_ string, info fs.FileInfo, sudoUID string) string {
 	uid := info.Sys().(*syscall.Stat_t).Uid
 	if slices.Contains(ownUIDs(sudoUID), uid) {

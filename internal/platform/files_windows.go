@@ -96,8 +96,9 @@ func FindExposure(path string, _ fs.FileInfo) *Exposure {
 	return nil
 }
 
-// OtherOwner names a file's owner. It returns "" if that's this user, administrators or SYSTEM. A symlink's owner is
-// reported as unknown, because the path could refer to either the link or its target.
+// OtherOwner returns the name of a file's owner if the file belongs to someone else. It returns "" if the owner is this
+// user, administrators or SYSTEM. A symlink's owner is reported as unknown, because the path could refer to either the
+// link or its target.
 func OtherOwner(path string, info fs.FileInfo, _ string) string {
 	rights, err := windows.GetNamedSecurityInfo(path, windows.SE_FILE_OBJECT, windows.OWNER_SECURITY_INFORMATION)
 	if err != nil || rights == nil || info.Mode().Type() == fs.ModeSymlink {

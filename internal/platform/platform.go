@@ -3,7 +3,8 @@ package platform
 
 import goruntime "runtime"
 
-// IsWindows enables the Windows behavior that needs no system calls. It's a variable so that tests can set it on Linux.
+// IsWindows reports whether the program is running on Windows. It's a variable so that tests on Linux can exercise
+// the Windows code paths that make no Windows system calls.
 var IsWindows = goruntime.GOOS == "windows"
 
 // Exposure says why a file isn't private.

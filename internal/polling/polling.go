@@ -1,5 +1,5 @@
 // Package polling recognizes HTTP requests that programs send on a timer and that do no work, such as health checks.
-// They neither wake a service nor keep an instance from being idle.
+// Such polls don't count as activity, so they don't wake a service or keep an instance from being idle.
 package polling
 
 import (
@@ -21,7 +21,8 @@ var paths = strings.Fields(`/health /healthz /healthcheck /livez /ready /readyz 
 var monitors = strings.Fields(
 	`Prometheus/ Blackbox vm_promscrape Uptime-Kuma/ Gatus/ kube-probe/ check_http/ Zabbix Telegraf/`)
 
-// IsPoll reports whether r only checks on a server. extraPaths also count as polls, such as a readiness probe's path.
+// IsPoll reports whether r merely checks a server's status. Requests for extraPaths, such as a readiness probe's path,
+// also count as polls.
 func IsPoll(r *http.Request, extraPaths ...string) bool {
 	if r.Method != http.MethodGet && r.Method != http.MethodHead {
 		return false
@@ -30,8 +31,8 @@ func IsPoll(r *http.Request, extraPaths ...string) bool {
 		return false
 	}
 
-	// From a browser, everything but navigation is a poll. Only browsers send Sec-Fetch-Site, whereas Node's fetch also
-	// sends Sec-Fetch-Mode.
+	// Treat every request from a browser as a poll, except for page navigation. Sec-Fetch-Site identifies a browser.
+	// Sec-Fetch-Mode alone doesn't, because fetch in Node.js sends it too.
 	if r.Header.Get("Sec-Fetch-Site") != "" {
 		return r.Header.Get("Sec-Fetch-Mode") != "navigate"
 	}
@@ -43,7 +44,7 @@ func IsPoll(r *http.Request, extraPaths ...string) bool {
 	return slices.ContainsFunc(monitors, func(name string) bool { return strings.HasPrefix(r.UserAgent(), name) })
 }
 
-// IsRawPoll reports whether one write to a TCP connection is a complete poll.
+// IsRawPoll reports whether data, a single write to a TCP connection, is a complete HTTP request that IsPoll accepts.
 func IsRawPoll(data []byte) bool {
 	if !bytes.HasSuffix(data, []byte("\r\n\r\n")) {
 		return false
@@ -97,6 +98,7 @@ func IsWebSocketMessage(data []byte) bool {
 		return true
 	}
 
+	// Unmask the payload.
 	message := bytes.Clone(data[headerLen:])
 	for i := range message {
 		message[i] ^= data[maskOffset+i%maskLen]

@@ -19,6 +19,7 @@ func hideInput(terminal FileDescriptor) (show func(), err error) {
 	}
 	show = func() { _ = unix.IoctlSetTermios(fd, setTermios, before) }
 
+	// Turn off echo, but make sure that line editing, Ctrl-C and the Enter key work.
 	hidden := *before
 	hidden.Lflag &^= unix.ECHO
 	hidden.Lflag |= unix.ICANON | unix.ISIG
@@ -29,8 +30,10 @@ func hideInput(terminal FileDescriptor) (show func(), err error) {
 // EnableANSI does nothing, because Unix terminals always interpret escape sequences.
 func EnableANSI(any) (restore func()) { return func() {} }
 
+// rawKeys returns the terminal itself. Only Windows needs a special reader in raw mode.
 func rawKeys(terminal io.Reader) io.Reader { return terminal }
 
+// makeScreenRaw does nothing, because on Unix, raw mode already covers the terminal's output.
 func makeScreenRaw(any) (restore func()) { return func() {} }
 
 // WatchSize returns a channel that receives a value whenever the terminal may have been resized.

@@ -20,8 +20,8 @@ func EnableANSI(screen any) (restore func()) {
 	return restore
 }
 
-// makeScreenRaw stops a line feed from returning to the first column, as full-screen programs expect.
-// It does nothing if screen isn't a console.
+// makeScreenRaw makes a line feed move the cursor down without returning it to the first column, which is what
+// full-screen programs expect. It does nothing if screen isn't a console.
 func makeScreenRaw(screen any) (restore func()) {
 	restore, _ = changeMode(screen, windows.DISABLE_NEWLINE_AUTO_RETURN, 0)
 	return restore

@@ -11,11 +11,15 @@ import (
 	"github.com/klauspost/compress/s2"
 )
 
+// A Conn survives outages by running over a series of network connections, called wires. A carrier exchanges frames
+// with the peer over one wire. Each side keeps the bytes it has sent until the peer reports that its application has
+// read them, so the next carrier can resend whatever was lost. The window limits how many bytes can be unread.
+
 // header starts each frame. A carrier's first frame, the greeting, has no data and tells the peer where to continue.
 type header struct {
-	// Received is how many bytes have arrived at the sender of the frame.
+	// Received is the total number of bytes that the frame's sender has received.
 	Received int64
-	// Read is how many of those the application has read, which frees space in the window.
+	// Read is how many of the received bytes the application has read. Reading them frees space in the window.
 	Read int64
 	// Mbit is the sender's bandwidth limit, which the receiver stores in Config.PeerLimit.
 	Mbit uint32
@@ -28,10 +32,12 @@ type header struct {
 
 const (
 	// ackBytes is how much the application may read before a frame is sent just to acknowledge it.
-	ackBytes        = 2 * blockSize
+	ackBytes = 2 * blockSize
+	// pingsPerTimeout is how many pings are sent per Config.Timeout, so that an idle wire doesn't appear dead.
 	pingsPerTimeout = 4
 )
 
+// maxFrame is the maximum size of a frame's compressed data.
 var maxFrame = s2.MaxEncodedLen(blockSize)
 
 var errProtocol = errors.New("peer sent an invalid frame")
@@ -40,7 +46,7 @@ var errProtocol = errors.New("peer sent an invalid frame")
 type carrier struct {
 	conn    *Conn
 	wire    io.ReadWriteCloser
-	silence *time.Timer // nil unless Config.Timeout is set
+	silence *time.Timer // ends the carrier if nothing arrives for Config.Timeout; nil if there's no timeout
 
 	// Guarded by conn.mu.
 	greeted, pingDue   bool
@@ -53,7 +59,7 @@ func (k *carrier) run() {
 	defer cancel()
 
 	context.AfterFunc(ctx, func() {
-		k.conn.update(func() {}) // wake the sender
+		k.conn.update(func() {}) // wake the sending goroutine, so that it sees that ctx is done
 		k.wire.Close()
 	})
 
@@ -110,7 +116,9 @@ func (k *carrier) send(ctx context.Context, h header) error {
 		k.conn.config.Limit.WaitToSend(ctx, len(data))
 		k.conn.config.PeerLimit.WaitToSend(ctx, len(data))
 		if len(data) > 0 {
-			k.conn.mu.Lock() // a hostile peer can acknowledge the data early, which frees its block for reuse
+			// Hold the lock while reading data. A hostile peer could acknowledge it early, which would free its block
+			// for reuse.
+			k.conn.mu.Lock()
 			data = s2.Encode(compressed, data)
 			k.conn.mu.Unlock()
 		}
@@ -222,6 +230,7 @@ func (k *carrier) apply(h header, data []byte) error {
 		sent = h.Received // the greeting says where to continue
 	}
 
+	// The peer can't take back an acknowledgment, or claim bytes that were never sent.
 	offsetsValid := c.out.start <= h.Read && h.Read <= sent && sent <= c.out.end
 	fitsWindow := c.in.size()+int64(len(data)) <= window
 	if !offsetsValid || !fitsWindow {

@@ -27,19 +27,22 @@ const (
 	lingerTime = 10 * MaxOutage
 )
 
-// ErrGone means that the connection is lost for good, so there's no point in waiting for the peer.
+// ErrGone means that the connection is permanently lost, so there's no point in waiting for the peer.
 var ErrGone = errors.New("connection lost")
 
 // Config configures one end of a Conn. All fields are optional.
 type Config struct {
-	// Limit is this end's bandwidth limit. PeerLimit is updated to match the peer's, so that data queues up here rather
-	// than in the network.
+	// Limit is this end's bandwidth limit. The Conn sets PeerLimit to the limit that the peer reports, and obeys it
+	// when sending, so that data queues up here rather than in the network.
 	Limit, PeerLimit *bandwidth.Limit
-	// Timeout enables pings, and replaces a carrier that's silent for this long. Both ends need the same value.
+	// Timeout is how long a network connection can be silent before it's replaced. Setting it also enables pings.
+	// Both ends need the same value.
 	Timeout time.Duration
 }
 
-// Conn is a connection that outlives its carriers, the network connections that it runs on.
+// Conn is a connection that survives network outages. It runs over one network connection, or wire, at a time, and a
+// carrier moves the bytes over each wire. The application reads and writes one end of an in-memory pipe, while the
+// collect and deliver goroutines copy between the pipe's other end and the out and in queues.
 type Conn struct {
 	net.Conn          // the application's end of a pipe, which provides deadlines
 	pipe     net.Conn // the other end
@@ -49,8 +52,8 @@ type Conn struct {
 	abort    context.CancelCauseFunc
 
 	mu      sync.Mutex
-	changed *sync.Cond
-	// out holds the bytes that were written here, until the application at the other end has read them.
+	changed *sync.Cond // signaled by update
+	// out holds the bytes that the local application has written and the peer's application hasn't read yet.
 	out queue
 	// in holds the bytes that were received but not yet read.
 	in                 queue
@@ -95,7 +98,8 @@ func (c *Conn) await(ctx context.Context, isReady func() bool) bool {
 	return ctx.Err() == nil
 }
 
-// Read returns io.EOF only if the peer has closed the connection.
+// Read implements net.Conn. It returns io.EOF only if the peer has closed the connection, and the cause of the failure
+// if the connection was aborted.
 func (c *Conn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if errors.Is(err, io.EOF) {
@@ -106,12 +110,13 @@ func (c *Conn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Close closes both directions. A server still sends what it has written. A client doesn't, so that a canceled request
-// can't take effect after an outage.
+// Close closes both directions. A server still sends the data that was written before Close. A client discards its
+// unsent data, so that a canceled request can't take effect after an outage.
 func (c *Conn) Close() error {
 	err := c.Conn.Close()
 	c.update(func() { c.closed = true })
 
+	// Give up if the peer doesn't confirm the close in time.
 	limit := lingerTime
 	if c.isClient {
 		limit = MaxOutage
@@ -137,7 +142,8 @@ func (c *Conn) run(wire io.ReadWriteCloser, next func(context.Context) (io.ReadW
 
 		// Only the carrier writes peerClosed, so it's safe to read without the lock.
 		if c.peerClosed {
-			if c.isClient { // a server has no use for the rest of a canceled request
+			// A client finishes reading the response. A server doesn't need the rest of a canceled request.
+			if c.isClient {
 				delivery.Wait()
 			}
 			c.abort(io.EOF)
@@ -160,7 +166,7 @@ func (c *Conn) run(wire io.ReadWriteCloser, next func(context.Context) (io.ReadW
 	}
 }
 
-// collect queues what the application writes.
+// collect moves what the application writes into the out queue, pausing while the window is full.
 func (c *Conn) collect() {
 	defer c.update(func() { c.outComplete = true })
 

@@ -13,19 +13,22 @@ import (
 	"berth/internal/retry"
 )
 
-// A carrier is an upgraded HTTP request. It passes the Conn's ID in openHeader the first time, and in resumeHeader
-// when it reconnects.
+// Each network connection that a Conn runs over starts as an HTTP upgrade request. The request passes the Conn's ID in
+// openHeader the first time, and in resumeHeader when reconnecting.
 const (
 	protocol     = "berth-resume"
 	openHeader   = "X-Berth-Open"
 	resumeHeader = "X-Berth-Resume"
 )
 
-// These are shared by the CLI and the API.
+// The CLI and the API server must agree on these values.
 const (
-	APIPath    = "/transfer"
-	APITimeout = 6 * time.Second // the Config.Timeout for both ends
-	BulkHeader = "X-Berth-Bulk"  // marks uploads and downloads, for a worker that forwards them
+	// APIPath is the endpoint that accepts resumable connections.
+	APIPath = "/transfer"
+	// APITimeout is the Config.Timeout for both ends.
+	APITimeout = 6 * time.Second
+	// BulkHeader marks a request as an upload or download, so that a worker node that forwards it can recognize it.
+	BulkHeader = "X-Berth-Bulk"
 )
 
 // RedialPause is the delay between attempts to reconnect. It doesn't back off, because that would waste the periods
@@ -59,6 +62,7 @@ func (d *Dialer) Dial(ctx, lifetime context.Context) (*Conn, error) {
 	return c, nil
 }
 
+// redial tries to resume the Conn with the given ID until it succeeds, the Conn is known to be gone, or ctx is done.
 func (d *Dialer) redial(ctx context.Context, id string) (io.ReadWriteCloser, error) {
 	if d.OnOutage != nil && ctx.Err() == nil {
 		d.OnOutage()
@@ -80,6 +84,7 @@ func (d *Dialer) redial(ctx context.Context, id string) (io.ReadWriteCloser, err
 	return nil, context.Cause(ctx)
 }
 
+// upgrade sends one upgrade request and returns the upgraded connection. idHeader is openHeader or resumeHeader.
 func (d *Dialer) upgrade(ctx context.Context, idHeader, id string) (io.ReadWriteCloser, error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, d.URL, nil)
 	if err != nil {

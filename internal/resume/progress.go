@@ -17,8 +17,9 @@ type Progress struct{ last atomic.Pointer[time.Time] }
 // Note records that the transfer has advanced.
 func (p *Progress) Note() { p.last.Store(new(time.Now())) }
 
-// AwaitRetry pauses and returns true if the transfer has advanced within MaxOutage. A transfer that has never advanced
-// isn't retried, so a wrong address fails right away.
+// AwaitRetry reports whether to retry a failed request. If the transfer has advanced within the last MaxOutage, it
+// pauses for a second and returns true. A transfer that has never advanced isn't retried, so a wrong address fails
+// right away.
 func (p *Progress) AwaitRetry(ctx context.Context) bool {
 	last := p.last.Load()
 	if last == nil || time.Since(*last) >= MaxOutage {
@@ -31,8 +32,8 @@ func (p *Progress) AwaitRetry(ctx context.Context) bool {
 // it misses the periods when a flapping link is up.
 const deadTime = 10 * time.Second
 
-// DialExternal connects to a registry or an object store. The connection counts toward bandwidth.Node, and fails soon
-// after the link does.
+// DialExternal connects to a registry or an object store. The connection counts toward the node's bandwidth limit, and
+// fails after about deadTime if the network goes down.
 func DialExternal(ctx context.Context, dialer net.Dialer, network, address string) (net.Conn, error) {
 	const probes = 4
 	dialer.Timeout = deadTime

@@ -7,8 +7,8 @@ const (
 	maxSpareBlocks = 16
 )
 
-// queue holds the bytes of a stream between two offsets. Stored bytes never move, so the result of at stays valid
-// until they're dropped.
+// queue holds the bytes of a stream between two offsets, in fixed-size blocks. Stored bytes never move, so a slice
+// returned by the at method stays valid until its bytes are dropped.
 type queue struct {
 	start, end    int64
 	blocks, spare []*[blockSize]byte
@@ -39,7 +39,7 @@ func (q *queue) takeBlock() *[blockSize]byte {
 	return block
 }
 
-// at returns the bytes from offset to the end of its block.
+// at returns the stored bytes from offset up to the end of the block that contains it.
 func (q *queue) at(offset int64) []byte {
 	if offset == q.end {
 		return nil

@@ -24,15 +24,18 @@ type Server struct {
 
 type connKey struct{ owner, id string }
 
-// accepted is the server's end of a Conn.
+// accepted is the server's end of a Conn. A Conn runs over one wire, an upgraded HTTP connection, at a time. The client
+// opens a new wire after each outage.
 type accepted struct {
 	*Conn
-	wires   chan io.ReadWriteCloser
-	current io.Closer // guarded by Conn.mu
+	wires   chan io.ReadWriteCloser // passes each new wire to Conn.run
+	current io.Closer               // the most recent wire; guarded by Conn.mu
 }
 
-// Accept handles a Dialer's request. The caller must have authenticated owner, and only the same owner can resume a
-// connection. Accept returns nil unless the request opens a new connection, which is aborted when lifetime is done.
+// Accept handles a Dialer's request to open or resume a connection. If the request opens a new connection, Accept
+// returns it, and aborts it when lifetime is done. Otherwise, Accept returns nil.
+//
+// owner identifies the client, which the caller must have authenticated. Only the same owner can resume a connection.
 func (s *Server) Accept(lifetime context.Context, w http.ResponseWriter, r *http.Request, owner string) *Conn {
 	newID := r.Header.Get(openHeader)
 	isNew := newID != ""
@@ -92,6 +95,7 @@ func (s *Server) add(lifetime context.Context, key connKey) *accepted {
 	return c
 }
 
+// resume upgrades a request and hands the new wire to the existing connection with the given key.
 func (s *Server) resume(w http.ResponseWriter, key connKey) {
 	s.mu.Lock()
 	c := s.conns[key]
@@ -116,8 +120,8 @@ func (s *Server) resume(w http.ResponseWriter, key connKey) {
 	}
 }
 
-// switchTo upgrades a request to a wire, or returns nil if it can't. It closes the previous wire, because this end may
-// not have noticed that it's dead.
+// switchTo upgrades a request and returns the new wire, or nil if the upgrade fails. It closes the previous wire,
+// because the server may not have noticed yet that the previous one is dead.
 func (c *accepted) switchTo(w http.ResponseWriter) io.ReadWriteCloser {
 	w.Header().Set("Connection", "Upgrade")
 	w.Header().Set("Upgrade", protocol)

@@ -6,8 +6,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// limitRetransmission enforces deadTime while data is in flight, which is when TCP sends no keep-alive probes.
-// It ignores errors, because the connection also works without the option.
+// limitRetransmission makes a TCP connection fail once sent data has gone unacknowledged for deadTime. Keep-alive
+// probes don't cover that case, because TCP sends none while data is in flight. Errors are ignored, because the
+// connection also works without the option.
 func limitRetransmission(conn net.Conn) {
 	tcp, ok := conn.(*net.TCPConn)
 	if !ok {

@@ -1,7 +1,7 @@
 // Package secretscan finds secret values in files before they pass from one user to another.
 //
 // A server turns the values into a Search, which contains only their fingerprints. That lets a node scan for secrets
-// its runs never received. Values in compressed or encrypted files aren't detected.
+// that were never sent to it. Values in compressed or encrypted files aren't detected.
 package secretscan
 
 import (
@@ -31,9 +31,12 @@ func Forms(value string) (forms []string) {
 }
 
 var (
+	// wordOrNumber matches a short lowercase word or a short number.
 	wordOrNumber = regexp.MustCompile(`^([a-z]{0,10}|[0-9]{0,10})$`)
-	longWord     = regexp.MustCompile(`[\w-]{20,}`)
-	randomText   = regexp.MustCompile(`[a-z].*[A-Z].*[a-z].*[A-Z]|[0-9a-f]{24}`)
+	// longWord matches a run of characters that is long enough to be a token.
+	longWord = regexp.MustCompile(`[\w-]{20,}`)
+	// randomText matches text that looks generated: it switches case repeatedly, or has a long run of hex digits.
+	randomText = regexp.MustCompile(`[a-z].*[A-Z].*[a-z].*[A-Z]|[0-9a-f]{24}`)
 )
 
 // isTrivial reports whether a value is too short, repetitive or ordinary to search for.
@@ -70,8 +73,9 @@ func encodings(plain string) []string {
 		inQuery, inURL, strings.ReplaceAll(inURL, "%2F", "/"), url.PathEscape(plain), url.User(plain).String(),
 	}
 
-	// In the base64 encoding of "user:password", the value can start at any of three offsets in a 3-byte group. Leave
-	// out the first and last characters, which also depend on the surrounding bytes.
+	// Base64 encodes groups of 3 bytes. In a longer string such as "user:password", the value can start at offset 0, 1
+	// or 2 in a group, and each offset gives a different encoding. Leave out the characters that also depend on the
+	// surrounding bytes: the first 0, 2 or 3, and a partial one at the end.
 	for offset, skipped := range []int{0, 2, 3} {
 		shifted := append(make([]byte, offset), plain...)
 		end := len(shifted) * 4 / 3

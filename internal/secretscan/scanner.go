@@ -20,10 +20,12 @@ const (
 	bufferSize  = 64 << 10
 )
 
-// Scanner collects the findings of a search. It isn't safe for concurrent use.
+// Scanner searches files for secrets, knowing only their fingerprints, and collects the findings. At each position in
+// a file, it computes a cheap hash of the preceding bytes, called the tail. It computes the full hash only where the
+// tail matches a fingerprint's. It isn't safe for concurrent use.
 type Scanner struct {
 	search   Search
-	hasTail  [1 << 16]bool
+	hasTail  [1 << 16]bool // which keys byTail has, for a faster lookup
 	byTail   map[uint16][]Fingerprint
 	buffer   [maxBytes + bufferSize]byte
 	findings []Finding
@@ -53,13 +55,14 @@ func (s *Scanner) Add(f Finding) {
 
 // Scan searches the name and the content of a file.
 func (s *Scanner) Scan(ctx context.Context, name string, content io.Reader) error {
+	// If the name contains a secret, replace it so that no finding reveals the value.
 	s.match([]byte(name), 0, func(secret string) {
 		name = "a file whose name contains a secret"
 		s.Add(Finding{Secret: secret, File: name})
 	})
 
 	found := func(secret string) { s.Add(Finding{Secret: secret, File: name}) }
-	kept := 0
+	kept := 0 // bytes at the start of the buffer that were carried over from the previous read
 	for ctx.Err() == nil {
 		n, err := content.Read(s.buffer[kept:])
 		text := s.buffer[:kept+n]
@@ -101,7 +104,8 @@ func (s *Scanner) ScanTar(ctx context.Context, archive io.Reader) error {
 	}
 }
 
-// match calls found for each secret in text, ignoring matches that end within the first skipped bytes.
+// match calls found with the name of each secret in text. The first alreadyScanned bytes have been searched before, so
+// it ignores matches that end within them.
 func (s *Scanner) match(text []byte, skipped int, found func(secret string)) {
 	salt := s.search.Salt
 	for end := max(skipped+1, minBytes); end <= len(text); end++ {

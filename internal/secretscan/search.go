@@ -8,7 +8,7 @@ import (
 	"slices"
 )
 
-// maxBytes is how much of a long form is compared.
+// maxBytes is the most bytes of a secret that a fingerprint covers.
 const maxBytes = 96
 
 // Search describes the secrets to look for, without revealing their values. The zero value finds nothing.
@@ -17,14 +17,17 @@ type Search struct {
 	Fingerprints []Fingerprint `json:"fingerprints"`
 }
 
-// Fingerprint recognizes one form of a secret.
+// Fingerprint recognizes one form of a secret: its value or a token in it, either plain or in an encoding such as
+// base64.
 type Fingerprint struct {
 	// Secret is the name of the secret.
 	Secret string `json:"secret"`
-	Size   int    `json:"size"`
-	// Tail is a fast hash of the last minBytes bytes. It selects the positions where Sum is worth computing.
+	// Size is the number of bytes that Sum covers.
+	Size int `json:"size"`
+	// Tail is a fast hash of the last minBytes bytes. A scanner computes the slower Sum only where Tail matches.
 	Tail uint16 `json:"tail"`
-	Sum  []byte `json:"sum"`
+	// Sum is the salted SHA-256 hash of the bytes.
+	Sum []byte `json:"sum"`
 }
 
 // Finding says where a secret was found. It never contains the value.
@@ -70,6 +73,7 @@ func (s Search) fingerprint(name, form string) Fingerprint {
 // IsEmpty reports whether there is nothing to look for.
 func (s Search) IsEmpty() bool { return len(s.Fingerprints) == 0 }
 
+// sum returns the SHA-256 hash of the 8-byte salt followed by text.
 func (s Search) sum(text []byte) [sha256.Size]byte {
 	var salted [8 + maxBytes]byte
 	binary.LittleEndian.PutUint64(salted[:], s.Salt)

@@ -38,6 +38,7 @@ func plainLetters(name string) string {
 
 // editDistance returns the Levenshtein distance: how many letters must be added, removed or replaced to turn a into b.
 func editDistance(a, b string) int {
+	// Keep one row of the usual table: after step i, row[j] is the distance between a[:i+1] and b[:j].
 	row := make([]int, len(b)+1)
 	for j := range row {
 		row[j] = j

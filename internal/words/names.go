@@ -55,7 +55,7 @@ func Field(path string) string {
 
 // Reason returns the display text for a reason or error code, such as "waiting for GPU" for waiting_for_gpu.
 func Reason(code string) string {
-	// This code's name comes from a published API, but berth uses it for GPU limits too.
+	// This code comes from a published API and mentions only runs, but berth also uses it for GPU limits.
 	if code == "MAX_CONCURRENT_RUNS_EXCEEDED" {
 		return "run or GPU limit"
 	}

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Times are formatted in UTC, because messages are stored in the state, which doesn't know its readers' time zones.
-// The client converts them with InZone when it prints a message, and the web UI does the same.
+// Times are formatted in UTC, because messages are stored in the cluster's state and read later by users in any time
+// zone. The CLI converts the times with InZone when it prints a message, and the web UI does the same.
 
 const (
 	minuteLayout = "2006-01-02 15:04 MST"

@@ -50,7 +50,7 @@ func PartOfSize(part, whole int64) string {
 
 const bytesPerMiB = 1 << 20
 
-// unitOf returns the name and length of the largest unit that doesn't exceed size, which is in bytes.
+// unitOf returns the largest unit that doesn't exceed size bytes, and the number of bytes in that unit.
 func unitOf(size float64) (unit string, bytes float64) {
 	unit = "B"
 	bytes = 1
@@ -184,6 +184,7 @@ func Hours(ms int64) string {
 // Money formats micro-USD rounded to cents, such as "$1,250.50". An amount below one cent keeps two significant digits,
 // as in "$0.0047".
 func Money(micro int64) string {
+	// An amount of at least from micro-USD is rounded to a multiple of size.
 	steps := []struct{ from, size int64 }{
 		{from: 10_000, size: 10_000},
 		{from: 1000, size: 100},
@@ -191,7 +192,8 @@ func Money(micro int64) string {
 	}
 	for _, step := range steps {
 		if micro >= step.from {
-			// Round half up. Subtracting first keeps the division's input from overflowing.
+			// Round half up. Adding half a step before dividing could overflow, so subtract half a step instead, and
+			// add a whole step afterward.
 			below := (micro - step.size/2) / step.size * step.size
 			return ExactMoney(below + step.size)
 		}
@@ -208,6 +210,7 @@ func ExactMoney(micro int64) string {
 	whole := digits[:len(digits)-6]
 	decimals := digits[len(digits)-6:]
 
+	// Insert the thousands separators.
 	for i := len(whole) - 3; i > 0; i -= 3 {
 		whole = whole[:i] + "," + whole[i:]
 	}
