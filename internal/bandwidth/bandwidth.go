@@ -65,7 +65,8 @@ func (l *Limit) WaitToSend(ctx context.Context, n int) { l.wait(ctx, &l.sent, n)
 // WaitToReceive blocks until n more bytes may be received, or ctx is done.
 func (l *Limit) WaitToReceive(ctx context.Context, n int) { l.wait(ctx, &l.received, n) }
 
-func (l *Limit) wait(ctx context.Context, until *time.Time, n int) {
+// wait counts n bytes toward one direction and sleeps until the rate allows them. busyUntil is &l.sent or &l.received.
+func (l *Limit) wait(ctx context.Context, busyUntil *time.Time, n int) {
 	mbit := l.Mbit()
 	if mbit == 0 || n == 0 {
 		return
@@ -74,9 +75,9 @@ func (l *Limit) wait(ctx context.Context, until *time.Time, n int) {
 
 	l.mu.Lock()
 	now := time.Now()
-	backlog := max(until.Sub(now), -burstTime) // idle time earns credit for at most one burst
+	backlog := max(busyUntil.Sub(now), -burstTime) // idle time earns credit for at most one burst
 	delay := backlog + transferTime
-	*until = now.Add(delay)
+	*busyUntil = now.Add(delay)
 	l.mu.Unlock()
 
 	retry.Sleep(ctx, delay, nil)

@@ -88,12 +88,13 @@ func Expand(r io.Reader, find func(series Series, id string) *io.SectionReader) 
 
 // expander is the reader that Expand returns. It processes one chunk at a time.
 type expander struct {
-	in             io.Reader
-	series         Series
-	find           func(Series, string) *io.SectionReader
-	buffer, unread []byte
-	count          int
-	plain          gzip.Reader
+	in     io.Reader
+	series Series
+	find   func(Series, string) *io.SectionReader
+	buffer []byte      // holds the current chunk
+	unread []byte      // the part of the current chunk that Read hasn't returned yet
+	count  int         // number of chunks read so far
+	plain  gzip.Reader // decompresses a chunk to verify its hash
 }
 
 func (e *expander) Read(p []byte) (n int, err error) {

@@ -65,8 +65,9 @@ func (w *Writer) StartRecord(name string, size int64) error {
 	sum := sha256.Sum256([]byte(name))
 	draw := int64(binary.LittleEndian.Uint32(sum[:]) % averageChunk)
 	chosen := draw < size+recordOverhead
+	afterLargeRecord := !w.inSmallRecord
 	chunkFull := int64(len(w.chunk))+size > maxChunk-minChunk
-	isBoundary := !w.inSmallRecord || chosen || chunkFull
+	isBoundary := afterLargeRecord || chosen || chunkFull
 
 	w.inSmallRecord = size < averageChunk
 	if !isBoundary || len(w.chunk) == 0 {

@@ -83,16 +83,16 @@ func (m *Image) Send(ctx context.Context, base *List, to io.Writer) error {
 
 // sendChunks reads the chunks at indexes, which must be in ascending order, and sends those that the receiver lacks.
 func (m *Image) sendChunks(ctx context.Context, w *Writer, indexes iter.Seq[int64]) error {
-	last := time.Now()
+	lastKeepAlive := time.Now()
 	return m.Scan(ctx, indexes, func(index int64, sum Sum, data []byte) error {
 		if err := w.Put(index, sum, data); err != nil {
 			return err
 		}
 
-		if time.Since(last) < KeepAliveInterval {
+		if time.Since(lastKeepAlive) < KeepAliveInterval {
 			return nil
 		}
-		last = time.Now()
+		lastKeepAlive = time.Now()
 		return w.KeepAlive()
 	})
 }

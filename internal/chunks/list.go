@@ -62,22 +62,22 @@ func (l *List) Set(index int64, sum Sum) {
 		l.pages = map[int64]*[pageLength]Sum{}
 	}
 
-	number := index / pageLength
-	if l.pages[number] == nil {
-		l.pages[number] = new([pageLength]Sum)
+	pageIndex := index / pageLength
+	if l.pages[pageIndex] == nil {
+		l.pages[pageIndex] = new([pageLength]Sum)
 	}
-	l.pages[number][index%pageLength] = sum
+	l.pages[pageIndex][index%pageLength] = sum
 }
 
 // All yields the index and sum of each chunk that contains data, in ascending order.
 func (l *List) All() iter.Seq2[int64, Sum] {
 	return func(yield func(int64, Sum) bool) {
-		for _, number := range slices.Sorted(maps.Keys(l.pages)) {
-			for i, sum := range l.pages[number] {
+		for _, pageIndex := range slices.Sorted(maps.Keys(l.pages)) {
+			for i, sum := range l.pages[pageIndex] {
 				if sum == (Sum{}) {
 					continue
 				}
-				if !yield(number*pageLength+int64(i), sum) {
+				if !yield(pageIndex*pageLength+int64(i), sum) {
 					return
 				}
 			}

@@ -36,7 +36,7 @@ type Conn struct {
 func (c *Conn) weight() int { return max(1, c.requests) }
 
 // countRequest adjusts the number of requests in flight. Pass 1 when a request starts and -1 when it finishes.
-func (c *Conn) countRequest(number int) {
+func (c *Conn) countRequest(delta int) {
 	if c == nil {
 		return
 	}
@@ -45,7 +45,7 @@ func (c *Conn) countRequest(number int) {
 	defer c.limiter.mu.Unlock()
 
 	before := c.weight()
-	c.requests += number
+	c.requests += delta
 	if c.pool != nil {
 		c.pool.count(c.clients, c.weight()-before)
 	}

@@ -90,47 +90,47 @@ func (l *Limiter) Close() {
 
 // move moves c to the target pool, where it counts toward each of the given client names. If target is nil, move stops
 // counting c. If the pool is full, move returns false and leaves c where it was.
-func (l *Limiter) move(c *Conn, to *pool, clients ...string) bool {
-	replaced, ok := l.exchange(c, to, clients)
-	if replaced != nil {
-		replaced.Conn.Close()
+func (l *Limiter) move(c *Conn, target *pool, clients ...string) bool {
+	evicted, ok := l.exchange(c, target, clients)
+	if evicted != nil {
+		evicted.Conn.Close()
 	}
 	return ok
 }
 
 // exchange is the part of move that runs under the lock. It returns the evicted connection for move to close.
-func (l *Limiter) exchange(c *Conn, to *pool, clients []string) (replaced *Conn, ok bool) {
+func (l *Limiter) exchange(c *Conn, target *pool, clients []string) (evicted *Conn, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	if to == nil {
+	if target == nil {
 		c.leavePool()
 		return nil, true
 	}
-	if to == &l.anonymous && l.closed {
+	if target == &l.anonymous && l.closed {
 		return nil, false
 	}
 
 	needed := c.weight()
-	if c.pool == to && slices.Equal(c.clients, clients) {
+	if c.pool == target && slices.Equal(c.clients, clients) {
 		needed = 0 // the pool already counts the connection
 	}
 
-	replaced, ok = to.freeSlots(clients, needed)
+	evicted, ok = target.freeSlots(clients, needed)
 	if !ok {
 		return nil, false
 	}
-	if replaced == c { // c is only changing clients, so it must stay open
-		replaced = nil
+	if evicted == c { // c is only changing clients, so it must stay open
+		evicted = nil
 	}
 
 	c.leavePool()
-	to.add(c, clients)
-	c.busy = to == &l.authenticated
-	if to == &l.anonymous {
+	target.add(c, clients)
+	c.busy = target == &l.authenticated // a client authenticates during a request, so it's waiting for a response
+	if target == &l.anonymous {
 		c.startTimer()
 	}
-	return replaced, true
+	return evicted, true
 }
 
 // pool is a set of connections that share a limit. It's guarded by Limiter.mu.
@@ -148,10 +148,10 @@ type pool struct {
 func newPool(limit int) pool { return pool{max: limit, clients: map[string]int{}} }
 
 // count adds delta slots, which may be negative, to the totals of the pool and of each client.
-func (p *pool) count(clients []string, number int) {
-	p.size += number
+func (p *pool) count(clients []string, delta int) {
+	p.size += delta
 	for _, client := range clients {
-		p.clients[client] += number
+		p.clients[client] += delta
 		if p.clients[client] == 0 {
 			delete(p.clients, client)
 		}
@@ -160,7 +160,7 @@ func (p *pool) count(clients []string, number int) {
 
 // freeSlots makes sure that a client can take needed more slots. If it has to evict an idle connection, it returns that
 // connection, and the caller must close it. ok is false if every connection that could be evicted is busy.
-func (p *pool) freeSlots(clients []string, needed int) (replaced *Conn, ok bool) {
+func (p *pool) freeSlots(clients []string, needed int) (evicted *Conn, ok bool) {
 	if p.max == 0 {
 		return nil, true
 	}

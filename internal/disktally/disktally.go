@@ -61,14 +61,14 @@ func (t *Tally) takeChanged() []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	all := t.writers
+	changed := t.writers
 	t.writers = map[string]int{}
-	for path, count := range all {
+	for path, count := range changed {
 		if count > 0 {
 			t.writers[path] = count
 		}
 	}
-	return slices.Collect(maps.Keys(all))
+	return slices.Collect(maps.Keys(changed))
 }
 
 // Bytes returns the total. Paths that can't be read count as empty.

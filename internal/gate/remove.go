@@ -59,11 +59,11 @@ func Remove[T any](value T, version uint64) (T, []Feature) {
 	}
 
 	r := remover{version: version}
-	old := reflect.ValueOf(value)
-	if r.removesWhole(old) {
+	original := reflect.ValueOf(value)
+	if r.removesWhole(original) {
 		return *new(T), r.removed
 	}
-	result := r.withoutFeatures(old)
+	result := r.withoutFeatures(original)
 	return result.Interface().(T), r.removed
 }
 

@@ -24,7 +24,7 @@ type Error struct {
 // Errorf is like fmt.Errorf, but returns an error that advice can be added to.
 func Errorf(format string, args ...any) *Error {
 	err := fmt.Errorf(format, args...)
-	return &Error{Of(err), err}
+	return &Error{Text: Of(err), wrapped: err}
 }
 
 func (e *Error) Error() string { return e.Message }
@@ -46,8 +46,8 @@ func Of(err error) Text {
 
 	// Find the text that the wrapping errors put around the inner error's message.
 	parts := inner.Parts()
-	before, after, shown := strings.Cut(err.Error(), inner.Error())
-	if !shown {
+	before, after, found := strings.Cut(err.Error(), inner.Error())
+	if !found {
 		return Plain(err.Error())
 	}
 

@@ -61,11 +61,11 @@ func (c *Console) ReadSecret(prompt, file string) (string, error) {
 
 // askSecret prompts for a secret on the terminal, with echo turned off.
 func (c *Console) askSecret(prompt string) (string, error) {
-	show, err := hideInput(c.Stdin.(FileDescriptor))
+	restoreEcho, err := hideInput(c.Stdin.(FileDescriptor))
 	if err != nil {
 		return "", fmt.Errorf("read from terminal: %w", err)
 	}
-	defer show()
+	defer restoreEcho()
 
 	fmt.Fprint(c.Stderr, words.Sanitize(prompt))
 	typed, err := c.readLine()

@@ -48,9 +48,11 @@ type carrier struct {
 	wire    io.ReadWriteCloser
 	silence *time.Timer // ends the carrier if nothing arrives for Config.Timeout; nil if there's no timeout
 
-	// Guarded by conn.mu.
-	greeted, pingDue   bool
-	sent, acknowledged int64
+	// The fields below are guarded by conn.mu.
+	greeted      bool  // the peer's greeting has arrived
+	pingDue      bool  // a frame must be sent even if there's no data
+	sent         int64 // offset in conn.out of the next byte to send
+	acknowledged int64 // the value of header.Read that was last sent
 }
 
 // run moves data until the wire fails or both ends have sent their last frame. It closes the wire.

@@ -57,7 +57,8 @@ func (d *Dialer) Dial(ctx, lifetime context.Context) (*Conn, error) {
 		return nil, err
 	}
 
-	c := newConn(lifetime, d.Config, true)
+	const isClient = true
+	c := newConn(lifetime, d.Config, isClient)
 	go c.run(wire, func(ctx context.Context) (io.ReadWriteCloser, error) { return d.redial(ctx, id) })
 	return c, nil
 }

@@ -10,8 +10,12 @@ const (
 // queue holds the bytes of a stream between two offsets, in fixed-size blocks. Stored bytes never move, so a slice
 // returned by the at method stays valid until its bytes are dropped.
 type queue struct {
-	start, end    int64
-	blocks, spare []*[blockSize]byte
+	// start and end are the stream offsets of the first stored byte and of the next byte to be added.
+	start, end int64
+	// blocks holds the stored bytes. blocks[0] contains the byte at start.
+	blocks []*[blockSize]byte
+	// spare holds freed blocks for reuse.
+	spare []*[blockSize]byte
 }
 
 func (q *queue) size() int64 { return q.end - q.start }
@@ -51,11 +55,11 @@ func (q *queue) at(offset int64) []byte {
 
 // dropBefore discards the bytes before offset, and keeps some of the freed blocks for reuse.
 func (q *queue) dropBefore(offset int64) {
-	n := offset/blockSize - q.start/blockSize
-	reused := min(int(n), maxSpareBlocks-len(q.spare))
+	freed := offset/blockSize - q.start/blockSize
+	reused := min(int(freed), maxSpareBlocks-len(q.spare))
 	q.spare = append(q.spare, q.blocks[:reused]...)
 
-	clear(q.blocks[:n])
+	clear(q.blocks[:freed])
 	q.start = offset
-	q.blocks = q.blocks[n:]
+	q.blocks = q.blocks[freed:]
 }

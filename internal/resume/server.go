@@ -85,7 +85,8 @@ func (s *Server) add(lifetime context.Context, key connKey) *accepted {
 		s.conns = map[connKey]*accepted{}
 	}
 
-	c := &accepted{Conn: newConn(lifetime, s.Config, false), wires: make(chan io.ReadWriteCloser)}
+	const isClient = false
+	c := &accepted{Conn: newConn(lifetime, s.Config, isClient), wires: make(chan io.ReadWriteCloser)}
 	s.conns[key] = c
 	context.AfterFunc(c.ctx, func() {
 		s.mu.Lock()

@@ -65,12 +65,19 @@ func tokensIn(value string) []string {
 func encodings(plain string) []string {
 	quoted, _ := json.Marshal(plain) // a string can always be encoded
 	inJSON := string(quoted[1 : len(quoted)-1])
+	inJSONWithRawHTML := strings.NewReplacer(`\u003c`, "<", `\u003e`, ">", `\u0026`, "&").Replace(inJSON)
 	inQuery := url.QueryEscape(plain)
 	inURL := strings.ReplaceAll(inQuery, "+", "%20")
 	forms := []string{
-		plain, hex.EncodeToString([]byte(plain)),
-		inJSON, strings.NewReplacer(`\u003c`, "<", `\u003e`, ">", `\u0026`, "&").Replace(inJSON),
-		inQuery, inURL, strings.ReplaceAll(inURL, "%2F", "/"), url.PathEscape(plain), url.User(plain).String(),
+		plain,
+		hex.EncodeToString([]byte(plain)),
+		inJSON,
+		inJSONWithRawHTML,
+		inQuery,
+		inURL,
+		strings.ReplaceAll(inURL, "%2F", "/"),
+		url.PathEscape(plain),
+		url.User(plain).String(),
 	}
 
 	// Base64 encodes groups of 3 bytes. In a longer string such as "user:password", the value can start at offset 0, 1

@@ -106,9 +106,9 @@ func (s *Scanner) ScanTar(ctx context.Context, archive io.Reader) error {
 
 // match calls found with the name of each secret in text. The first alreadyScanned bytes have been searched before, so
 // it ignores matches that end within them.
-func (s *Scanner) match(text []byte, skipped int, found func(secret string)) {
+func (s *Scanner) match(text []byte, alreadyScanned int, found func(secret string)) {
 	salt := s.search.Salt
-	for end := max(skipped+1, minBytes); end <= len(text); end++ {
+	for end := max(alreadyScanned+1, minBytes); end <= len(text); end++ {
 		tail := tailHash(text[end-minBytes:end], salt)
 		if !s.hasTail[tail] {
 			continue

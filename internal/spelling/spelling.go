@@ -6,26 +6,29 @@ import "strings"
 // Nearest returns the known name that is most similar to a misspelled name, or "" if no name is similar.
 // It ignores case, spaces, hyphens and underscores, and tolerates up to two wrong letters.
 func Nearest(name string, known []string) string {
-	const maxDistance = 2
+	const (
+		maxDistance     = 2
+		minAbbreviation = 3 // letters
+	)
 
 	best := ""
 	bestDistance := maxDistance + 1
-	for _, k := range known {
+	for _, candidate := range known {
 		short := plainLetters(name)
-		long := plainLetters(k)
+		long := plainLetters(candidate)
 		if len(short) > len(long) {
 			short, long = long, short
 		}
 
 		distance := editDistance(short, long)
 		// An abbreviation, such as env for environment, is always close enough.
-		if len(short) >= 3 && strings.HasPrefix(long, short) {
+		if len(short) >= minAbbreviation && strings.HasPrefix(long, short) {
 			distance = min(distance, maxDistance)
 		}
 
 		// At most half of the letters may differ. Otherwise, all very short names would be similar.
 		if distance < bestDistance && distance <= len(long)/2 {
-			best = k
+			best = candidate
 			bestDistance = distance
 		}
 	}
@@ -48,12 +51,12 @@ func editDistance(a, b string) int {
 		diagonal := row[0]
 		row[0] = i + 1
 		for j := range len(b) {
-			change := diagonal
+			replaceCost := diagonal
 			if a[i] != b[j] {
-				change++
+				replaceCost++
 			}
 			diagonal = row[j+1]
-			row[j+1] = min(change, row[j]+1, diagonal+1)
+			row[j+1] = min(replaceCost, row[j]+1, diagonal+1)
 		}
 	}
 	return row[len(b)]

@@ -89,8 +89,8 @@ var spellings = map[string]string{
 func spell(name string) string {
 	parts := strings.Split(strings.Replace(name, "oom_killed", "oom", 1), "_")
 	for i, part := range parts {
-		if other, ok := spellings[part]; ok {
-			parts[i] = other
+		if spelling, ok := spellings[part]; ok {
+			parts[i] = spelling
 		}
 	}
 	return strings.Join(parts, " ")

@@ -16,8 +16,9 @@ func Size(mib int64) string { return sizeWith(mib, 1) }
 
 // Sizes formats two sizes that a message compares, adding decimals as needed to make different sizes look different.
 func Sizes(a, b int64) (string, string) {
+	const maxDecimals = 7
 	decimals := 1
-	for a != b && decimals < 7 && sizeWith(a, decimals) == sizeWith(b, decimals) {
+	for a != b && decimals < maxDecimals && sizeWith(a, decimals) == sizeWith(b, decimals) {
 		decimals++
 	}
 	return sizeWith(a, decimals), sizeWith(b, decimals)
@@ -194,8 +195,8 @@ func Money(micro int64) string {
 		if micro >= step.from {
 			// Round half up. Adding half a step before dividing could overflow, so subtract half a step instead, and
 			// add a whole step afterward.
-			below := (micro - step.size/2) / step.size * step.size
-			return ExactMoney(below + step.size)
+			oneStepLess := (micro - step.size/2) / step.size * step.size
+			return ExactMoney(oneStepLess + step.size)
 		}
 	}
 	return ExactMoney(micro)
