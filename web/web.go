@@ -55,7 +55,8 @@ func handler(files fs.FS) http.Handler {
 	})
 }
 
-// setCacheHeaders lets browsers cache every file but index.html forever, because their names contain a content hash.
+// setCacheHeaders lets browsers cache a file forever, because its name contains a hash of its content. The exception is
+// index.html, whose name never changes.
 func setCacheHeaders(h http.Header, name string) {
 	h.Set("Content-Type", mime.TypeByExtension(path.Ext(name)))
 	h.Set("Vary", "Accept-Encoding")
