@@ -5,8 +5,8 @@ package lint
 
 import "github.com/quasilyte/go-ruleguard/dsl"
 
-// errorsInOr reports cmp.Or over calls that return errors. It looks as if it stopped at the first failure, but Go
-// evaluates every argument before the call.
+// errorsInOr reports cmp.Or over calls that return errors. Such code looks as if it stops at the first failure, but Go
+// evaluates every argument before calling cmp.Or.
 func errorsInOr(m dsl.Matcher) {
 	m.Match(`cmp.Or($*_, $_($*_), $*_)`, `cmp.Or[error]($*_, $_($*_), $*_)`).
 		Where(m["$$"].Type.Implements(`error`)).
