@@ -19,18 +19,18 @@ import (
 // container exits some other way.
 type Program func(ctx context.Context, spec runtime.Spec) int
 
-// Containers is a host's container runtime. It fails the test if a container starts with a GPU that a running
+// Containers is a host's simulated container runtime. It fails the test if a container starts with a GPU that a running
 // container holds, unless sharing is on.
 type Containers struct {
 	*runtimetest.Fake
 	t        *testing.T
-	programs map[string]Program
-	sharing  string // copied from Config.Sharing
+	programs map[string]Program // keyed by the first word of the container's command
+	sharing  string             // the GPU sharing mode from Config.Sharing, or empty if sharing is off
 
 	mu         sync.Mutex
-	specs      map[string]runtime.Spec // keyed by container ID
-	started    []runtime.Spec
-	checkStart func(runtime.Spec) error
+	specs      map[string]runtime.Spec  // keyed by container ID
+	started    []runtime.Spec           // oldest first
+	checkStart func(runtime.Spec) error // set by FailStarts; may be nil
 }
 
 func newContainers(t *testing.T, config Config) *Containers {
@@ -66,6 +66,7 @@ func (c *Containers) FailStarts(check func(runtime.Spec) error) {
 	c.checkStart = check
 }
 
+// startError returns the error that the test has injected with FailStarts for a container, or nil.
 func (c *Containers) startError(id string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -75,7 +76,7 @@ func (c *Containers) startError(id string) error {
 	return c.checkStart(c.specs[id])
 }
 
-// Start implements runtime.Runtime.
+// Start implements runtime.Runtime. If the container's command has a Program, Start runs it in the background.
 func (c *Containers) Start(ctx context.Context, id string) (runtime.Process, error) {
 	if err := c.startError(id); err != nil {
 		return runtime.Process{}, err
@@ -113,6 +114,7 @@ func (c *Containers) checkHolders(spec runtime.Spec) {
 	}
 }
 
+// runProgram runs a container's Program, and then makes the container's process exit with the Program's exit code.
 func (c *Containers) runProgram(spec runtime.Spec, pid int) {
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() {

@@ -16,10 +16,14 @@ import (
 	"berth/test/support/membucket"
 )
 
-// BucketURL is a bucket in Rack.Bucket, for berth admin cluster set --bucket. Other buckets and prefixes work too.
+// This file has helpers for testing disaster recovery, in which a cluster is restored from a stored snapshot of its
+// state.
+
+// BucketURL names a bucket on the fake server in Rack.Bucket. Pass it to "berth admin cluster set --bucket". Other
+// buckets and prefixes work too.
 const BucketURL = "https://s3.example.com/lab"
 
-// SnapshotDelay is the longest it takes for a change to reach a stored snapshot.
+// SnapshotDelay is the longest time until a change to the cluster's state appears in a stored snapshot.
 const SnapshotDelay = 31 * time.Second
 
 // newBucket returns a fake server that receives all bucket requests for the duration of the test.
@@ -44,8 +48,8 @@ func (h *Host) Key() []byte {
 // BackupsDir returns the directory where a backup node stores backups.
 func (h *Host) BackupsDir() string { return agent.BackupsDir(h.Dir) }
 
-// TryRestore runs the equivalent of berthd restore on a stopped host. It fills in the options that identify the host
-// and the store.
+// TryRestore runs the equivalent of berthd restore on a stopped host. store says where the snapshots are, such as
+// BucketURL. TryRestore fills in the options that identify the host and the store.
 func (h *Host) TryRestore(store string, o recovery.Options) error {
 	h.connect()
 	source, err := recovery.OpenSource(store)
@@ -62,8 +66,8 @@ func (h *Host) TryRestore(store string, o recovery.Options) error {
 	return err
 }
 
-// Restore runs berthd restore, starts berthd, and waits until the host is ready. Unless o.Wait is set, it also waits
-// until the recovery stops waiting for the other nodes, which get one second.
+// Restore runs berthd restore, starts berthd, and waits until the host is ready. A restored cluster gives its other
+// nodes some time to come back. If o.Wait is zero, that time is one second, and Restore also waits for it to end.
 func (h *Host) Restore(store string, o recovery.Options) {
 	h.rack.t.Helper()
 	h.Stop()
@@ -79,7 +83,7 @@ func (h *Host) Restore(store string, o recovery.Options) {
 	})
 }
 
-// Connect runs the equivalent of berthd connect.
+// Connect runs the equivalent of berthd connect, which points this host at the given server.
 func (h *Host) Connect(server *Host) {
 	h.rack.t.Helper()
 	h.rack.Within(time.Minute, func(ctx context.Context) error {

@@ -11,14 +11,18 @@ import (
 )
 
 // Kill stops berthd on hosts as SIGKILL would: nothing it does afterward reaches the network or stays in the data
-// directory. Containers and the guard keep running. berthd is killed while it's blocked, never between two writes.
-// Simulated time passes until all its goroutines have exited, and they can still reach the Machine in the meantime.
+// directory. Containers keep running, and so does the guard, the process that enforces their deadlines.
+//
+// berthd is killed while it's blocked, never between two writes. Simulated time passes until all of berthd's goroutines
+// have exited, and until then they can still call the fakes in the host's Machine.
 func (r *Rack) Kill(hosts ...*Host) { r.crash(memnet.Down, hosts) }
 
 // PowerOff is like Kill, but also stops the containers and the guard, and the hosts stop responding altogether.
 // Unlike in a real power failure, writes that weren't synced survive.
 func (r *Rack) PowerOff(hosts ...*Host) { r.crash(memnet.Off, hosts) }
 
+// crash implements Kill and PowerOff. state is how the hosts appear on the network afterward. A goroutine can't be
+// killed, so crash disconnects berthd, lets it shut down, and then rolls back its data directory.
 func (r *Rack) crash(state memnet.State, hosts []*Host) {
 	synctest.Wait() // so that no goroutine is in the middle of a write
 	for _, h := range hosts {

@@ -30,8 +30,8 @@ func HostPath(spec runtime.Spec, path string) string {
 	panic(fmt.Sprintf("%q is on no mount of container %s: %+v", path, spec.ID, spec.Mounts))
 }
 
-// createMountSources creates the directories that the real runtime copies from the image. A copy stands in for the
-// overlay on spec.Code.
+// createMountSources creates the mount directories that the real runtime would fill from the image. If spec.Code names
+// a directory, a new mount starts as a copy of it, where the real runtime would use an overlay.
 func createMountSources(spec runtime.Spec) (err error) {
 	for _, mount := range spec.Mounts {
 		if !mount.FromImage {
@@ -48,7 +48,8 @@ func createMountSources(spec runtime.Spec) (err error) {
 	return err
 }
 
-// runHelper stands in for berth-helper in a container. It can only list, pack and unpack files.
+// runHelper stands in for running berth-helper in a container, and returns the exit code. It can only list, pack and
+// unpack files.
 func (c *Containers) runHelper(_ context.Context, call runtimetest.ExecCall) int {
 	c.mu.Lock()
 	spec := c.specs[call.ID]

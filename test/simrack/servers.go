@@ -11,8 +11,8 @@ import (
 	"berth/model"
 )
 
-// Join adds stopped hosts to server's cluster, starts them, and waits until they are ready. For workers, it also
-// accepts the hardware that they offer.
+// Join adds stopped hosts to server's cluster, starts them, and waits until they are ready. For workers, it also runs
+// "berth admin node accept" to approve their hardware.
 func (r *Rack) Join(server *Host, role string, hosts ...*Host) {
 	r.t.Helper()
 	if len(hosts) == 0 {
@@ -78,7 +78,7 @@ func (h *Host) checkReady(node *Host) func(context.Context) error {
 	}
 }
 
-// AwaitVoters waits until this host reports exactly want healthy voters.
+// AwaitVoters waits until this host reports that the number of healthy Raft voters is exactly want.
 func (h *Host) AwaitVoters(want int) {
 	h.rack.t.Helper()
 	h.rack.Within(time.Minute, func(ctx context.Context) error {

@@ -28,14 +28,15 @@ type User struct {
 	client  *client.Client
 }
 
+// newUser returns a User that connects to one of the host's ports with an API key. The control port needs no key.
 func (h *Host) newUser(port uint16, key string) *User {
 	return h.userAt(key, func(ctx context.Context) (net.Conn, error) {
 		return h.rack.Net.Dial(ctx, "", h.addressOf(port))
 	})
 }
 
-// Inside returns a User that acts from inside the container of a run with API access. It gets its own empty working
-// directory.
+// Inside returns a User that sends requests from inside a run's container, with the run's token. The run must have API
+// access. The User has its own empty working directory.
 func (h *Host) Inside(run string) *User {
 	token := h.Containers.Getenv(run, "BERTH_TOKEN")
 	u := h.userAt(token, func(ctx context.Context) (net.Conn, error) {
@@ -45,6 +46,7 @@ func (h *Host) Inside(run string) *User {
 	return u
 }
 
+// userAt returns a User that connects with dial and authenticates with key.
 func (h *Host) userAt(key string, dial func(context.Context) (net.Conn, error)) *User {
 	options := client.Options{Token: key, DialSocket: dial}
 	c, err := client.New(options)
@@ -153,6 +155,7 @@ func (u *User) AwaitRunning(instance string, attempt int) (run *model.Run, host 
 		}
 
 		running := run.Attempt == attempt && run.Phase == model.PhaseRunning
+		// The loop assigns to the named result, so host is the matching one on success.
 		for _, host = range u.rack.Hosts {
 			if running && slices.Contains(host.Containers.Running(), run.ID) {
 				return nil
