@@ -32,9 +32,9 @@ func newBucket(t *testing.T) *membucket.Server {
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
 
 	server := &membucket.Server{}
-	old := backupstore.BucketTransport
+	original := backupstore.BucketTransport
 	backupstore.BucketTransport = server
-	t.Cleanup(func() { backupstore.BucketTransport = old })
+	t.Cleanup(func() { backupstore.BucketTransport = original })
 	return server
 }
 

@@ -39,7 +39,8 @@ func createMountSources(spec runtime.Spec) (err error) {
 		}
 
 		_, statErr := os.Stat(mount.Source)
-		if statErr != nil && spec.Code != "" {
+		missing := statErr != nil
+		if missing && spec.Code != "" {
 			err = errors.Join(err, os.CopyFS(mount.Source, os.DirFS(spec.Code)))
 		} else {
 			err = errors.Join(err, os.MkdirAll(mount.Source, 0o700))

@@ -82,14 +82,14 @@ func (h *Host) checkReady(node *Host) func(context.Context) error {
 func (h *Host) AwaitVoters(want int) {
 	h.rack.t.Helper()
 	h.rack.Within(time.Minute, func(ctx context.Context) error {
-		all, err := h.Client().Servers(ctx)
+		servers, err := h.Client().Servers(ctx)
 		if err != nil {
 			return err
 		}
 
-		voters := slices.DeleteFunc(slices.Clone(all), func(s model.Server) bool { return !s.Voter || !s.Healthy })
+		voters := slices.DeleteFunc(slices.Clone(servers), func(s model.Server) bool { return !s.Voter || !s.Healthy })
 		if len(voters) != want {
-			return fmt.Errorf("want %d healthy voters: %+v", want, all)
+			return fmt.Errorf("want %d healthy voters: %+v", want, servers)
 		}
 		return nil
 	})
