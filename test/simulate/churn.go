@@ -16,9 +16,9 @@ type Accepted struct {
 	MultiGPU float64 // fraction of the requests for more than one GPU
 }
 
-// Churn sends random requests from a trace to a cluster while earlier runs finish. On average, the
-// demand is load times the cluster's GPU count. Requests that don't fit immediately are dropped.
-// The first tenth of the requests fills the cluster and isn't counted.
+// Churn sends random requests from a trace (a list of recorded requests) to a cluster while earlier runs finish.
+// arrivals is the number of requests to send. On average, the demand is load times the cluster's GPU count. Requests
+// that don't fit immediately are dropped. The first tenth of the requests fills the cluster and isn't counted.
 func Churn(
 	ctx context.Context, nodes []Node, trace []Request, load float64, seed uint64, arrivals int,
 ) (Accepted, error) {
@@ -52,10 +52,10 @@ func Churn(
 	return Accepted{GPU: gpus.ratio(), MultiGPU: multiGPU.ratio()}, err
 }
 
-// arrivalProcess generates arrivals as a Poisson process, with exponentially distributed
-// lifetimes. The unit of time is the mean lifetime.
+// arrivalProcess generates requests as a Poisson process. Each placed request runs for an exponentially distributed
+// time, called its lifetime. The unit of time is the mean lifetime.
 type arrivalProcess struct {
-	arrivals int
+	arrivals int     // number of requests
 	interval float64 // mean time between two arrivals
 	seed     uint64
 }

@@ -18,7 +18,7 @@ type Node struct {
 	CPUMilli  int64  `json:"cpu_milli"`
 	MemoryMiB int64  `json:"memory_mib"`
 	GPUs      int    `json:"gpus"`
-	Model     string `json:"model"`
+	Model     string `json:"model"`           // the GPU model
 	Links     []Link `json:"links,omitempty"` // if empty, all GPUs are linked equally well
 }
 
@@ -31,8 +31,7 @@ type Request struct {
 	GPUSpec   string `json:"gpu_spec"`  // accepted models, as in "A|B", or empty to accept any
 }
 
-// Place is the node and the GPUs that a request got. The zero value means that the request
-// doesn't fit.
+// Place is the node and the GPUs assigned to a request. The zero value means that the request doesn't fit.
 type Place struct {
 	Node string
 	GPUs []int // indexes on the node
@@ -44,6 +43,7 @@ type Cluster struct {
 	runs  map[string]run
 }
 
+// run is a placed request, with what Release needs to free its resources.
 type run struct {
 	request Request
 	node    *scheduler.NodeInfo
@@ -91,6 +91,7 @@ func (n *Node) check() error {
 	return nil
 }
 
+// forScheduler converts n to the scheduler's description of an idle, healthy node.
 func (n *Node) forScheduler() *scheduler.NodeInfo {
 	out := &scheduler.NodeInfo{
 		ID:                 n.Name,
@@ -121,8 +122,8 @@ func (n *Node) forScheduler() *scheduler.NodeInfo {
 	return out
 }
 
-// exactType returns a GPU type that only requests for the same model accept. In berth, a
-// request for "A100" also accepts an "A100-SXM4-80GB", because A100 is one of its words.
+// exactType returns a GPU type that matches only requests for the same model. berth matches types word by word, so a
+// request for "A100" would also accept an "A100-SXM4-80GB". Removing the hyphens makes each type a single word.
 func exactType(model string) string {
 	return strings.ReplaceAll(gpu.TypeName(model), "-", "")
 }
@@ -167,8 +168,8 @@ func (r *Request) resources() model.Resources {
 	return out
 }
 
-// Place places a request and keeps its resources until Release. id must be unique among the
-// runs on the cluster.
+// Place asks the scheduler to place a request, and holds the request's resources until Release. If the request doesn't
+// fit, the result is the zero Place and a nil error. id must be unique among the runs on the cluster.
 func (c *Cluster) Place(id string, r Request) (Place, error) {
 	if err := r.Check(); err != nil {
 		return Place{}, err
@@ -208,6 +209,6 @@ func (c *Cluster) Release(id string) bool {
 		device.Holders = slices.DeleteFunc(device.Holders, func(h gpu.Holder) bool { return h.Run == id })
 	}
 
-	c.fleet.Refresh(r.node.ID)
+	c.fleet.Refresh(r.node.ID) // the fleet doesn't notice changes that it didn't make itself
 	return true
 }

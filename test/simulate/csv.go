@@ -18,13 +18,14 @@ import (
 // tabs as separators. The first row names the columns, in any order. Unknown columns are ignored, because
 // published traces have more columns than we need. Errors give the file, line and column.
 type csvReader struct {
-	name    string
+	name    string // the file name to use in errors
 	csv     *csv.Reader
-	columns map[string]int
-	record  []string
-	err     error // the first error
+	columns map[string]int // index in record, keyed by column name
+	record  []string       // the current row
+	err     error          // the first error
 }
 
+// newCSVReader reads the header row and returns a reader for the rest. Any error is recorded in the reader's err field.
 func newCSVReader(name string, r io.Reader) *csvReader {
 	text := bufio.NewReader(r)
 	mark, _ := text.Peek(len(byteOrderMark)) // a short file has no mark
@@ -64,7 +65,7 @@ func separatorOf(text *bufio.Reader) rune {
 	return best
 }
 
-// alias accepts another name for a column.
+// alias makes the file's column named other, if there is one, available under the name column.
 func (t *csvReader) alias(other, column string) {
 	if i, ok := t.columns[other]; ok {
 		t.columns[column] = i
@@ -131,6 +132,7 @@ func (t *csvReader) fail(column string, err error) {
 		return
 	}
 
+	// If the column is missing, point to the start of the header.
 	line := 1
 	offset := 1
 	if i, ok := t.columns[column]; ok {

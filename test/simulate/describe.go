@@ -35,7 +35,8 @@ func DescribeNodes(nodes []model.Node, devices []gpu.Device) []Node {
 	return out
 }
 
-// splitByType returns one node for each GPU type.
+// splitByType returns one node for each GPU type. types has the type of each of n's GPUs, and is sorted in place.
+// A node without GPUs is returned unchanged.
 func (n Node) splitByType(types []string) (parts []Node) {
 	slices.Sort(types)
 	for i := 0; i < len(types); {
@@ -60,10 +61,10 @@ func (n Node) splitByType(types []string) (parts []Node) {
 	return parts
 }
 
-// allocatable returns the devices that runs can get. A GPU that is divided into MIG slices is
-// represented by its slices only.
+// allocatable returns the devices that can be assigned to runs. A GPU that is divided into MIG (Multi-Instance GPU)
+// slices is represented by its slices only.
 func allocatable(devices []gpu.Device) (out []*gpu.Device) {
-	sliced := map[string]bool{}
+	sliced := map[string]bool{} // UUIDs of the GPUs that have slices
 	for i := range devices {
 		d := &devices[i]
 		if !d.Missing && d.Unusable == "" {
@@ -74,12 +75,12 @@ func allocatable(devices []gpu.Device) (out []*gpu.Device) {
 	return slices.DeleteFunc(out, func(d *gpu.Device) bool { return sliced[d.UUID] })
 }
 
-// modelLabel returns the model name to use for a device in simulations. It avoids "MIG", because a
-// request for such a type accepts only slices, and simulated devices are whole GPUs.
+// modelLabel returns the model name to use for a device in simulations. The name must not contain "MIG": a request for
+// a MIG type accepts only slices, and every simulated device is a whole GPU.
 func modelLabel(d *gpu.Device) string { return strings.ReplaceAll(d.Type, "MIG", "SLICE") }
 
-// DescribeRuns describes the requests of pending and active runs. Each request lists the
-// accepted GPU types that the cluster has.
+// DescribeRuns converts the pending and active runs of a real cluster to simulated requests, leaving out work that runs
+// outside berth. Each request lists those of the cluster's GPU types that the run accepts.
 func DescribeRuns(runs []model.Run, devices []gpu.Device) []Request {
 	kinds := map[string]*gpu.Device{} // one device of each type
 	for _, d := range allocatable(devices) {

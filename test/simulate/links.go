@@ -36,7 +36,8 @@ func (l *Link) check(gpus int) error {
 	}
 }
 
-// add adds the connections that one CSV row's score stands for: 100 for each NVLink, and 10 to 60 for PCIe.
+// add decodes the score from one CSV row and adds the connections it represents to l. A score is the sum of 100 for
+// each NVLink and 10 to 60 for a PCIe link.
 func (l *Link) add(score int64) error {
 	if score < 0 || score > maxGPUs*scoreOfNVLink {
 		return fieldErrorf("score", "%d is outside 0…%d", score, maxGPUs*scoreOfNVLink)
@@ -73,6 +74,7 @@ func ReadLinks(name string, r io.Reader) ([]Node, error) {
 			l.A, l.B = l.B, l.A
 		}
 
+		// Find or add the node. Its GPU count follows from the highest index seen so far.
 		i := slices.IndexFunc(nodes, func(n Node) bool { return n.Name == node })
 		if i < 0 {
 			i = len(nodes)
@@ -83,6 +85,7 @@ func ReadLinks(name string, r io.Reader) ([]Node, error) {
 		n.GPUs = max(n.GPUs, l.B+1)
 		t.failOn(n.check())
 
+		// Find or add the link for this pair, and add the row's score to it.
 		at := slices.IndexFunc(n.Links, func(o Link) bool { return o.A == l.A && o.B == l.B })
 		if at < 0 {
 			at = len(n.Links)

@@ -5,14 +5,15 @@ import (
 	"strings"
 )
 
-// Published holds the published results of other policies on a trace, as the percentage of GPUs
-// allocated. Each is the mean over seeds 42 to 51, with a demand of Load times the cluster's GPU
-// count. FGD is the policy from USENIX ATC'23. FirstFit tries the nodes in random order.
+// Published holds the results that have been published for other scheduling policies on a trace of recorded requests.
+// Each result is the percentage of GPUs allocated, averaged over seeds 42 to 51, with a demand of Load times the
+// cluster's GPU count. FGD is the policy from USENIX ATC'23. FirstFit tries the nodes in random order.
 type Published struct {
 	Load                   float64
 	BestFit, FGD, FirstFit float64
 }
 
+// published is keyed by TraceName.
 var published = map[string]Published{
 	"default":    {1.3, 93.08, 95.39, 94.50},
 	"cpu250":     {1.3, 91.45, 93.41, 93.75},

@@ -9,19 +9,20 @@ import (
 	"sync"
 )
 
-// Server lets an external checker describe a cluster and place requests on it. It is safe for
-// concurrent use.
+// Server exposes a simulated cluster over HTTP, so that an external program can check the scheduler's placements. The
+// program describes the nodes, and then places and releases requests, which it identifies by a sequence number (seq).
+// A Server is safe for concurrent use.
 type Server struct {
 	mu      sync.Mutex
 	cluster *Cluster
-	refused map[int64]bool // requests that didn't fit, which may be released without an error
+	refused map[int64]bool // seq of each request that didn't fit; releasing one of these isn't an error
 }
 
 // NewServer returns a Server with an empty cluster.
 func NewServer() *Server {
 	s := &Server{}
 	if err := s.reset(nil); err != nil {
-		panic(err) // impossible without nodes
+		panic(err) // reset fails only for an invalid node, and there are no nodes
 	}
 	return s
 }
@@ -133,7 +134,7 @@ func handleJSON[T any](do func(body T) (any, error)) http.HandlerFunc {
 			w.WriteHeader(http.StatusBadRequest)
 			out = map[string]string{"error": err.Error()}
 		}
-		_ = json.NewEncoder(w).Encode(out) // an error means that the client has gone
+		_ = json.NewEncoder(w).Encode(out) // an error means that the client disconnected
 	}
 }
 

@@ -11,18 +11,19 @@ import (
 	"berth/gpu"
 )
 
-// LinkQuality measures how well connected the GPUs of 2-GPU and 4-GPU runs were. Each value is the
-// mean, from 0 to 1, of a run's link score divided by the best score possible on the idle node.
+// LinkQuality measures how well connected the GPUs of 2-GPU and 4-GPU runs were. A run's link score is the sum of the
+// scores of the links between all pairs of its GPUs. Each value is the mean, from 0 to 1, of a run's link score divided
+// by the best score possible on the idle node.
 type LinkQuality struct{ Two, Four float64 }
 
-// requestSizes are the GPU counts that requests draw from uniformly. With these sizes and
-// meanLifetime, NVIDIA's best-effort rule reproduces its published results.
+// requestSizes are the GPU counts that requests draw from uniformly. These sizes and meanLifetime reproduce the
+// published results of NVIDIA's best-effort rule (see bestEffort), which berth's scheduler is compared with.
 var requestSizes = []int{1, 1, 1, 1, 1, 2, 4}
 
-// meanLifetime is the mean lifetime of a run, in requests.
+// meanLifetime is how long a run lasts on average, measured in the number of requests that arrive meanwhile.
 const meanLifetime = 9
 
-// maxBestEffortGPUs is the largest node on which the best-effort rule finishes in reasonable time.
+// maxBestEffortGPUs is the most GPUs that a node can have for the best-effort rule to finish in reasonable time.
 const maxBestEffortGPUs = 8
 
 // Topology sends requests for 1, 2 or 4 GPUs, in the ratio 5:1:1, to one node while earlier runs
@@ -128,7 +129,8 @@ func (w *linkScores) maxScore(n int) int {
 	return w.most[n]
 }
 
-// maxScoreWith returns the highest score reachable by extending set to n GPUs with indexes of at least from.
+// maxScoreWith returns the highest score that set can reach when it's extended to n GPUs. Only GPUs with an index of
+// minIndex or higher may be added.
 func (w *linkScores) maxScoreWith(set []int, from, n int) (most int) {
 	if len(set) == n {
 		return w.scoreOf(set)
@@ -179,7 +181,7 @@ func (b *bestEffort) Place(id string, r Request) (Place, error) {
 
 	b.free &^= set
 	b.runs[id] = set
-	return Place{Node: "its own", GPUs: indexesOf(set)}, nil
+	return Place{Node: "its own", GPUs: indexesOf(set)}, nil // any non-empty node name means that the request fits
 }
 
 func (b *bestEffort) Release(id string) bool {
@@ -188,8 +190,9 @@ func (b *bestEffort) Release(id string) bool {
 	return true
 }
 
-// divide returns the highest sum of link scores over all divisions of the free GPUs, and the
-// best set of n GPUs in that division.
+// divide tries every way to divide the free GPUs into sets of n. It returns the highest total link score, and the best
+// set of n GPUs in the division that has that total. free and chosen are bit masks. chosen is 0 if fewer than n GPUs
+// are free.
 func (b *bestEffort) divide(free uint, n int) (most int, chosen uint) {
 	size := bits.OnesCount(free)
 	if size < n {

@@ -64,8 +64,8 @@ func (t *csvReader) failOn(err error) {
 // Milli returns the total amount of GPU requested, in thousandths of a GPU.
 func (r *Request) Milli() int { return r.NumGPU * r.GPUMilli }
 
-// Inflate shuffles a trace and then appends random requests from it. It stops just before the total
-// demand would exceed milli, which is in thousandths of a GPU.
+// Inflate returns a shuffled copy of a trace (a list of recorded requests), followed by more requests drawn from the
+// trace at random. The result ends just before the total demand would exceed milli, which is in thousandths of a GPU.
 func Inflate(trace []Request, seed uint64, milli int) ([]Request, error) {
 	if !slices.ContainsFunc(trace, func(r Request) bool { return r.Milli() > 0 }) {
 		return nil, fmt.Errorf("no request of the trace asks for GPUs")

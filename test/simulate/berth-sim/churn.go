@@ -11,13 +11,13 @@ import (
 	"berth/test/simulate"
 )
 
-// churnResult is the outcome of berth-sim churn for one file of requests, in percent.
+// churnResult is the outcome of berth-sim churn for one trace, which is a file of recorded requests.
 type churnResult struct {
 	Trace   string  `json:"trace"`
-	Load    float64 `json:"load"`
-	Seeds   int     `json:"seeds"`
-	GPU     float64 `json:"accepted_gpu"`
-	Several float64 `json:"accepted_several"`
+	Load    float64 `json:"load"`             // demand, as a multiple of the cluster's GPU count
+	Seeds   int     `json:"seeds"`            // number of random seeds that the results are averaged over
+	GPU     float64 `json:"accepted_gpu"`     // percentage of the requested GPUs that were assigned
+	Several float64 `json:"accepted_several"` // percentage of the multi-GPU requests that were placed
 }
 
 var churnView = output.View[churnResult]{

@@ -1,5 +1,5 @@
-// Command berth-sim evaluates berth's scheduler on modeled clusters. It can replay recorded requests, simulate a lab's
-// year, exercise GPU topologies, or serve a checker over HTTP.
+// Command berth-sim evaluates berth's scheduler on modeled clusters. It can replay recorded requests, simulate a year
+// in a research lab, exercise GPU topologies, or answer placement requests over HTTP for an external checker.
 package main
 
 import (

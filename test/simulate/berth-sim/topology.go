@@ -11,7 +11,9 @@ import (
 	"berth/test/simulate"
 )
 
-// topologyResult is the outcome of berth-sim topology for one node, in percent.
+// topologyResult is the outcome of berth-sim topology for one node. Two and Four are the link quality, in percent, that
+// berth's scheduler achieved for 2-GPU and 4-GPU runs. The other pairs are the same figures for NVIDIA's best-effort
+// rule, as measured here and as published.
 type topologyResult struct {
 	Node           string  `json:"node"`
 	Seeds          int     `json:"seeds"`
@@ -112,7 +114,7 @@ func measureLinks(ctx context.Context, n simulate.Node, seeds []uint64, requests
 			return topologyResult{}, err
 		}
 
-		weight := 100 / float64(len(seeds))
+		weight := 100 / float64(len(seeds)) // averages over the seeds and converts to percent
 		r.Two += weight * ours.Two
 		r.Four += weight * ours.Four
 		r.BestEffortTwo += weight * rule.Two

@@ -15,12 +15,13 @@ import (
 	"berth/test/simulate"
 )
 
-// traceResult is the outcome of berth-sim trace for one file of requests.
+// traceResult is the outcome of berth-sim trace for one trace, which is a file of recorded requests. BestFit, FGD and
+// FirstFit are the published values of Allocated for other scheduling policies, or zero if there are none.
 type traceResult struct {
 	Trace     string  `json:"trace"`
-	Load      float64 `json:"load"`
-	Seeds     int     `json:"seeds"`
-	Allocated float64 `json:"allocated"` // in percent
+	Load      float64 `json:"load"`      // demand, as a multiple of the cluster's GPU count
+	Seeds     int     `json:"seeds"`     // number of random seeds that the result is averaged over
+	Allocated float64 `json:"allocated"` // percentage of the GPUs in use at the end
 	BestFit   float64 `json:"best_fit,omitempty"`
 	FGD       float64 `json:"fgd,omitempty"`
 	FirstFit  float64 `json:"first_fit,omitempty"`
@@ -53,7 +54,7 @@ type traceFlags struct {
 	nodes string
 	pods  []string
 	seeds string
-	load  float64
+	load  float64 // 0 selects the command's default
 }
 
 // traceFilesText is the help text for the files that --nodes and --pods name.
@@ -132,6 +133,7 @@ func parseSeeds(text string) (seeds []uint64, err error) {
 	return seeds, nil
 }
 
+// readFile opens a file and parses it with read, which takes the file's name for use in errors.
 func readFile[T any](file string, read func(string, io.Reader) (T, error)) (content T, err error) {
 	f, err := os.Open(file)
 	if err != nil {
@@ -164,7 +166,7 @@ GPU clusters.
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		var replays []traceResult
 		simulateTrace := func(trace string, nodes []simulate.Node, requests []simulate.Request, seeds []uint64) error {
-			// Published results are comparable only at the same load. p is zero if there are none.
+			// Published results are comparable only at the same load. published is zero if there are none.
 			p, _ := simulate.PublishedFor(trace)
 			r := traceResult{Trace: trace, Load: cmp.Or(flags.load, p.Load, defaultLoad), Seeds: len(seeds)}
 			if r.Load == p.Load {

@@ -11,8 +11,11 @@ import (
 	"berth/state"
 )
 
-// episodes lists the rare events. Each happens once in the first week, and on random days after that. An episode draws
-// all its random numbers up front.
+// episodes lists the rare events that stress the scheduler on top of the daily work, such as hardware failures and
+// attempts to game the queue. Each happens once in the first week, and on random days after that. An episode draws all
+// its random numbers up front, so that the workload doesn't depend on the scheduler.
+//
+// In this file, a sweep is an array of many similar jobs, and greedy people try to get more than their fair share.
 var episodes = []struct {
 	firstDay, everyDays int
 	hour                time.Duration
@@ -62,7 +65,8 @@ func (l *lab) notebookBesideOwnSweep() {
 	l.after(2*time.Hour, func() { l.openNotebook(newNotebook(p, 2*time.Hour), false, false) })
 }
 
-// ownersReturn fills the cluster with large and small jobs, and then has the workspace with a guarantee ask for GPUs.
+// ownersReturn fills the cluster with large and small jobs. Then a member of ownerWorkspace, which is guaranteed some
+// GPUs, asks for them.
 func (l *lab) ownersReturn() {
 	l.submit(&job{
 		kind:     "job with 8 GPUs",
@@ -99,9 +103,11 @@ func (l *lab) reserveAllGPUs() {
 	l.reserve(gpusPerNode*l.Hosts, ahead, 2*time.Hour)
 }
 
+// reservedWork is the kind of the jobs that fill a reservation.
 const reservedWork = "job in its reservation"
 
-// reserve creates a reservation. When it starts, its holder fills it with jobs.
+// reserve reserves GPUs for a random person, for a period of the given length that starts at now plus ahead. When the
+// reservation starts, that person fills it with jobs.
 func (l *lab) reserve(gpus int, ahead, length time.Duration) {
 	p := l.memberOf(openWorkspace)
 	from := l.now.Add(ahead)
@@ -132,6 +138,7 @@ func (l *lab) reserve(gpus int, ahead, length time.Duration) {
 	})
 }
 
+// drainNode takes a random node out of service for a few hours.
 func (l *lab) drainNode() {
 	h := pick(l, l.nodes...)
 	length := l.between(3*time.Hour, 8*time.Hour)
@@ -175,6 +182,7 @@ func (l *lab) setHealth(h *node, health model.DeviceHealth) {
 	l.report(h, &model.Report{Health: []model.DeviceHealth{health}})
 }
 
+// loseNode crashes a random node and boots it again later.
 func (l *lab) loseNode() {
 	h := pick(l, l.nodes...)
 	length := l.between(20*time.Minute, 8*time.Hour)
@@ -182,7 +190,8 @@ func (l *lab) loseNode() {
 	l.after(length, func() { l.boot(h) })
 }
 
-// replacePerson removes a person in the middle of a sweep. An admin deletes the person's files two weeks later.
+// replacePerson removes a person in the middle of a sweep, and adds a new person in their place. An admin deletes the
+// removed person's files two weeks later.
 func (l *lab) replacePerson() {
 	p := l.anybody()
 	l.submit(&job{kind: "sweep", owner: p, gpus: 1, duration: time.Hour, arraySize: 20, arrayLimit: 2})
@@ -206,6 +215,7 @@ func (l *lab) replacePerson() {
 	})
 }
 
+// greedyJob returns a job, not yet submitted, that belongs to a random greedy person.
 func (l *lab) greedyJob(gpus int, duration time.Duration) *job {
 	return &job{
 		kind:     "work of greedy people",
@@ -254,7 +264,8 @@ func (l *lab) hugeJobBehindOwnRun() {
 	l.submit(cheap)
 }
 
-// falseMaxDuration submits jobs that promise to finish within an hour, and extends each shortly before every deadline.
+// falseMaxDuration submits long jobs that claim to finish within an hour. Shortly before each deadline, the owner
+// doubles the job's max duration.
 func (l *lab) falseMaxDuration() {
 	for range 4 {
 		j := l.greedyJob(2, 7*time.Hour)

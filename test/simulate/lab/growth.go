@@ -11,7 +11,10 @@ import (
 	"github.com/fxamacker/cbor/v2"
 )
 
-// Keys in Week.Sizes, other than the row counts of tables.
+// This file checks that nothing in a long-running cluster grows without bound. The lab measures sizes at the end of
+// each simulated week, and compares them when the simulation ends.
+
+// Keys in Week.Sizes. The other keys there, "rows of TABLE", hold the row count of each table in the state.
 const (
 	snapshotSize = "snapshot KiB"
 	heapSize     = "heap KiB"
@@ -23,7 +26,7 @@ const (
 // workspace and the cluster, no matter how many jobs run.
 var dailySums = []string{"rows of usage", "rows of days"}
 
-// measureSizes measures everything that must stop growing.
+// measureSizes records in w.Sizes the current size of everything that must stop growing.
 func (l *lab) measureSizes(w *Week) {
 	// Forget deleted jobs first, so that the lab's own records don't count as heap growth.
 	maps.DeleteFunc(l.jobs, func(id string, _ *job) bool { return l.View().Instance(id) == nil })
@@ -66,6 +69,7 @@ func countRows(snapshot []byte, sizes map[string]int64) error {
 			return nil
 		}
 
+		// The section's header is followed by its rows, which only need to be skipped.
 		sizes["rows of "+section.Table] = section.Rows
 		for range section.Rows {
 			if err := decoder.Skip(); err != nil {
@@ -75,8 +79,9 @@ func countRows(snapshot []byte, sizes map[string]int64) error {
 	}
 }
 
-// checkGrowth compares the mean sizes in the last quarter with those in the quarter before. Finished jobs are kept for
-// a quarter, so the check needs a whole year. A size that grows steadily from zero gains 40% between the two.
+// checkGrowth compares the mean sizes in the last quarter of the year with those in the quarter before. Finished jobs
+// are kept for a quarter, so the check needs a whole year. A size that grows steadily from zero gains 40% from the
+// third quarter to the fourth, well above what's allowed.
 func (l *lab) checkGrowth() {
 	const (
 		quarter        = 13 // in weeks

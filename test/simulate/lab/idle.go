@@ -10,6 +10,11 @@ import (
 	"berth/state"
 )
 
+// This file checks, after every step of the simulation, that GPUs aren't left idle for no reason while a queued run
+// could use them. berth may keep GPUs idle if it has promised them to someone else. A reservation is a promise that an
+// admin makes to a user for a period of time. A reserved place is one that the scheduler makes to a queued run, by
+// keeping resources free until the run fits.
+
 // Reasons why a GPU stays idle even though a queued run could use it. The last two are violations.
 const (
 	activeReservation = "active reservation"
@@ -49,6 +54,8 @@ func (l *lab) watchIdleGPUs() {
 	idle := l.findIdlePool()
 	u := l.findUsage()
 	for _, w := range l.queue.runs {
+		// Hand out GPUs once for each run that w represents. A gang, whose runs (ranks) start together, is handled as a
+		// whole through rank 0.
 		firstCause := ""
 		for n := l.countRunsBehind(w); n > 0 && w.Rank == 0 && !l.isHeld(w, u); n-- {
 			cause := l.takeIdleGPUs(idle, w)
@@ -75,6 +82,7 @@ func (l *lab) watchIdleGPUs() {
 	}
 }
 
+// findIdlePool returns a pool of all the GPUs that are idle now.
 func (l *lab) findIdlePool() *idlePool {
 	idle := &idlePool{
 		free:     l.findFreeGPUs("", l.now, nil),
@@ -82,6 +90,7 @@ func (l *lab) findIdlePool() *idlePool {
 		reserved: l.findFreeGPUs("", time.Time{}, nil),
 	}
 
+	// So far, reserved counts all idle GPUs. Subtract those outside active reservations.
 	for i := range idle.reserved {
 		idle.reserved[i] -= idle.free[i]
 	}
@@ -94,8 +103,8 @@ func (l *lab) findIdlePool() *idlePool {
 	return idle
 }
 
-// takeIdleGPUs puts a run on idle GPUs and returns the reason why it isn't really running there, or "" if it doesn't
-// fit. It prefers GPUs that no reservation needs, so that a reservation explains only its own GPUs.
+// takeIdleGPUs pretends to place a run on idle GPUs. It returns the reason why berth hasn't placed the run there, or ""
+// if the run doesn't fit. It prefers GPUs that no reservation needs, so that a reservation explains only its own GPUs.
 func (l *lab) takeIdleGPUs(idle *idlePool, w *waitingRun) (cause string) {
 	fitsFree := l.take(slices.Clone(idle.free), w)
 	if !fitsFree {
@@ -105,7 +114,8 @@ func (l *lab) takeIdleGPUs(idle *idlePool, w *waitingRun) (cause string) {
 		return ""
 	}
 
-	// Shorten the horizon until the run fits. Only the call that succeeds takes any GPUs.
+	// Avoid upcoming reservations, looking less and less far ahead until the run fits. Only the call that succeeds
+	// takes any GPUs.
 	switch {
 	case l.takeUnreserved(idle, w, w.job.maxDuration+time.Hour):
 		// No reservation is in the way.
@@ -142,7 +152,8 @@ func (l *lab) takeUnreserved(idle *idlePool, w *waitingRun, within time.Duration
 	return true
 }
 
-// countRunsBehind returns how many runs a queued run represents. An array keeps only its next few tasks in the queue.
+// countRunsBehind returns how many runs a queued run represents. That can be more than one for a job array, which keeps
+// only its next few tasks in the queue.
 func (l *lab) countRunsBehind(w *waitingRun) int {
 	j := w.job
 	if j.arraySize > 0 && j.arrayLimit == 0 && w.Attempt == 1 {
@@ -194,6 +205,7 @@ func (l *lab) findPromise(w *waitingRun, hasReservedPlaces bool) string {
 	return noPromise
 }
 
+// isReservationNear reports whether a reservation starts within the next hour.
 func (l *lab) isReservationNear() bool {
 	for r := range state.Reservations(l.View()) {
 		if r.From.After(l.now) && r.From.Sub(l.now) <= time.Hour {
@@ -203,7 +215,7 @@ func (l *lab) isReservationNear() bool {
 	return false
 }
 
-// countGPUHours adds a period in which nothing changes to the totals of used and idle GPU hours.
+// countGPUHours adds the next hours to the totals of used and idle GPU hours. Nothing may change during that time.
 func (l *lab) countGPUHours(hours float64) {
 	r := &l.result
 	w := l.thisWeek()
@@ -215,6 +227,7 @@ func (l *lab) countGPUHours(hours float64) {
 	}
 	w.IdleGPUHours += float64(idle) * hours
 
+	// GPU time is contested while someone who isn't greedy waits for a reason other than a limit.
 	othersWait := slices.ContainsFunc(l.queue.runs, func(w *waitingRun) bool {
 		return !w.job.owner.greedy && !model.Code(w.Reason).IsAdmission()
 	})

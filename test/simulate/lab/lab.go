@@ -1,7 +1,7 @@
 // Package lab simulates a year in a research lab using the real state, scheduler and leader. Only nodes, users and time
 // are simulated. The checks keep their own records to measure what users experience.
 //
-// work.go, episodes.go and services.go define what happens, people.go and hosts.go carry it out, and the other files
+// work.go, episodes.go and services.go define what happens, people.go and nodes.go carry it out, and the other files
 // check the outcome.
 package lab
 
@@ -25,8 +25,8 @@ import (
 
 // Config says what to simulate. The same Config always gives the same result, except for the heap size.
 type Config struct {
-	Days  int    `json:"days"` // number of days on which people submit work
-	Hosts int    `json:"hosts"`
+	Days  int    `json:"days"`  // number of days on which people submit work
+	Hosts int    `json:"hosts"` // number of nodes
 	Seed  uint64 `json:"seed"`
 	// Services is a key of ServiceModes, or empty for a lab without services.
 	Services string `json:"services,omitempty"`
@@ -40,7 +40,8 @@ const DefaultHosts = 6
 const (
 	day  = 24 * time.Hour
 	week = 7 * day
-	// tick is the longest time between two leader steps. People act and jobs exit on ticks, which saves steps.
+	// tick is the longest time between two leader steps. A step is one pass over the leader's work, such as scheduling.
+	// People act and jobs exit on ticks, so that fewer steps are needed.
 	tick = 5 * time.Minute
 	// maxOvertime is how long jobs may keep running after the last day.
 	maxOvertime = 3 * week
@@ -53,6 +54,7 @@ var firstDay = time.Date(2026, 6, 1, 0, 0, 0, 0, time.UTC)
 
 var admin = state.Caller{Role: model.RoleClusterAdmin, Principal: "root"}
 
+// lab is a running simulation.
 type lab struct {
 	Config
 	now, end time.Time
@@ -64,8 +66,8 @@ type lab struct {
 	store   *state.Store
 	leader  *leader.Leader
 	stepper *leader.Stepper
-	tickAt  time.Time
-	hasNews bool // the latest step changed something that nodes or the next scheduler round will act on
+	tickAt  time.Time // when the state's next timer is due, or zero if there is none; unrelated to the tick constant
+	hasNews bool      // the latest step changed something that nodes or the next scheduler round will act on
 
 	nodes  []*node
 	people []*person
@@ -80,6 +82,7 @@ type lab struct {
 	result   Result
 }
 
+// action is something that the lab has scheduled to do at a simulated time.
 type action struct {
 	at time.Time
 	do func()
@@ -127,6 +130,7 @@ func (l *lab) step(ctx context.Context) error {
 	return err
 }
 
+// newLab creates the cluster with its nodes and people, and schedules the daily work and the periodic checks.
 func newLab(ctx context.Context, c Config) (l *lab, err error) {
 	l = &lab{
 		Config:   c,
@@ -227,8 +231,9 @@ func (l *lab) nextWakeUp() time.Time {
 	for c := range l.containers() {
 		end, _, _ := c.plannedEnd()
 		consider(end)
-		// Real nodes send a heartbeat every few seconds, so wake up in time to renew the lease. A short lease isn't
-		// due for renewal yet a minute before it ends.
+		// The container must stop at paidUntil unless a heartbeat renews its lease. Real nodes send a heartbeat every
+		// few seconds, so wake up a minute ahead to send one. That's too early to renew a short lease, so for those,
+		// also wake up a second ahead.
 		consider(c.paidUntil.Add(-time.Minute))
 		if c.paidUntil.Sub(c.startedAt) <= 2*time.Minute {
 			consider(c.paidUntil.Add(-time.Second))
@@ -248,7 +253,7 @@ func (l *lab) advance(to time.Time) {
 }
 
 // settle alternates between the nodes and the leader until nothing changes. Scheduler rounds take most of the
-// simulation's time, so it takes another step only if that could start a run or other work is due.
+// simulation's time, so settle runs another leader step only if a run could start or one of the state's timers is due.
 func (l *lab) settle(ctx context.Context) error {
 	l.syncNodes()
 	for range maxSteps {
@@ -258,7 +263,7 @@ func (l *lab) settle(ctx context.Context) error {
 			return err
 		}
 
-		hasNews := l.hasNews // read it first, because syncNodes may set it
+		hasNews := l.hasNews // save the step's value, because syncNodes may set the field too
 		released := l.syncNodes()
 		l.tickAt = l.View().NextTickAt()
 
@@ -281,7 +286,8 @@ func (l *lab) Propose(_ context.Context, cmd state.Command, by state.Caller) (st
 	return l.apply(by, cmd)
 }
 
-// ProposeAsync implements [leader.Cluster].
+// ProposeAsync implements [leader.Cluster]. It applies cmd immediately. If cmd holds the scheduler's placements,
+// ProposeAsync first checks the choice of runs to preempt.
 func (l *lab) ProposeAsync(_ context.Context, cmd state.Command, by state.Caller) (applied func() error, err error) {
 	if c, ok := cmd.(*state.PlaceRuns); ok {
 		changesReservedPlace := func(p state.Placement) bool {
@@ -321,8 +327,8 @@ func (l *lab) must(by state.Caller, cmd state.Command) {
 	}
 }
 
-// request applies a person's command. If it's refused, request counts that and returns the error code. Otherwise it
-// returns "".
+// request applies a person's command and returns "". If the command is refused, request counts the refusal under the
+// label what, and returns the error code.
 func (l *lab) request(what string, by state.Caller, cmd state.Command) model.Code {
 	_, err := l.apply(by, cmd)
 	if err == nil {

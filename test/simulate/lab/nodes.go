@@ -15,8 +15,8 @@ import (
 
 const gpusPerNode = 8
 
-// node simulates a node, and follows the state as an agent would. Its processes start instantly and exit instantly
-// on SIGTERM.
+// node is a simulated node. Like a real agent, it starts and stops containers to match the runs that the cluster's
+// state assigns to it, and reports back. Its processes start instantly and exit instantly on SIGTERM.
 type node struct {
 	name           string
 	gpus           []string // UUIDs
@@ -31,22 +31,26 @@ type node struct {
 	beatAt         time.Time        // when the latest heartbeat was sent
 }
 
+// disk is a node's copy of a volume.
 type disk struct {
 	job      *job
-	volume   string
+	volume   string // the volume's ID
 	mib      int64
 	hasMoved bool // the volume has moved to another node
 }
 
+// container is a run on a node. The run's lease is the time that it may continue without hearing from the cluster.
+// Heartbeats renew the lease.
 type container struct {
 	run  *model.Run
 	task *task
 	// startedAt is zero while the container waits for a disk.
 	startedAt time.Time
-	// paidUntil is when the container gets SIGTERM for its expiring lease, or zero if the lease isn't enforced.
+	// paidUntil is when the container receives SIGTERM because its lease is expiring. It's zero if the lease isn't
+	// enforced.
 	paidUntil time.Time
-	// prepaid is the part of the first lease that was reserved for the day of the placement. That day's budget pays for
-	// it, even if the process starts late and uses some of it after midnight.
+	// prepaid is the part of the first lease that was reserved from the budget of the day when the run was placed. That
+	// day's budget pays for this time, even if the process starts late and uses some of it after midnight.
 	prepaid time.Duration
 }
 
@@ -84,6 +88,7 @@ func (l *lab) containers() iter.Seq[*container] {
 	}
 }
 
+// boot starts a node, which reports its hardware and that it's ready.
 func (l *lab) boot(h *node) {
 	h.boots++
 	h.bootedAt = l.now
@@ -126,6 +131,7 @@ func (l *lab) crash(h *node) {
 	l.after(time.Minute, func() {}) // forces a step, in which the leader notices the silence
 }
 
+// stamp returns the current time on a node's boot clock, which starts at 1 ms.
 func (l *lab) stamp(h *node) model.BootTimestamp {
 	return model.BootTimestamp{
 		BootID:     fmt.Sprint("boot", h.boots),
@@ -133,6 +139,7 @@ func (l *lab) stamp(h *node) model.BootTimestamp {
 	}
 }
 
+// report sends r to the state on behalf of a node.
 func (l *lab) report(h *node, r *model.Report) {
 	r.Node = h.name
 	r.Stamp = l.stamp(h)
@@ -165,6 +172,7 @@ func (l *lab) syncNode(h *node) (released bool) {
 			continue
 		}
 
+		// The run is over, so release its GPUs and report how much space its volume now uses.
 		for _, d := range run.Devices {
 			r.Released = append(r.Released, model.DeviceRelease{Device: d.UUID, Run: run.ID, Epoch: run.Epoch})
 		}
@@ -214,10 +222,11 @@ func (l *lab) syncRun(h *node, run *model.Run, r *model.Report) bool {
 	c := h.containers[at]
 	isNew := c.run == nil
 	c.run = run
-	if isNew || !c.paidUntil.IsZero() {
+	if isNew || !c.paidUntil.IsZero() { // an enforced lease may have been renewed
 		l.readLease(h, c)
 	}
 
+	// End the container if its time has come.
 	end, phase, reason := c.plannedEnd()
 	if !end.IsZero() && !end.After(l.now) {
 		report := model.RunReport{
@@ -256,7 +265,8 @@ func (l *lab) readLease(h *node, c *container) {
 	}
 }
 
-// awaitsDisk reports whether the disk of a run, or of another rank of its gang, is still on its way.
+// awaitsDisk reports whether a run is waiting for a disk to arrive from another node. The runs of a gang (its ranks)
+// start together, so each also waits for the disks of the others.
 func (l *lab) awaitsDisk(run *model.Run) bool {
 	for v := range l.View().IncomingVolumes() {
 		needsVolume := func(rank model.PlacedRank) bool { return rank.Run == v.Incoming.Run }
@@ -267,6 +277,7 @@ func (l *lab) awaitsDisk(run *model.Run) bool {
 	return false
 }
 
+// start starts a container's process, creates its disk if necessary, and adds both changes to r.
 func (l *lab) start(h *node, c *container, r *model.Report) {
 	c.startedAt = l.now
 	l.checkStart(h, c)
@@ -317,8 +328,9 @@ func (l *lab) removeContainer(h *node, c *container, reason string) {
 	l.noteEnd(c, reason)
 }
 
-// sendHeartbeat tells the leader that a node is alive. Each listed run costs log entries, so unless listAll is set, a
-// heartbeat lists only runs with enforced leases: every third tick, and when the lease is about to run out.
+// sendHeartbeat tells the leader that a node is alive. Each run that a heartbeat lists adds Raft log entries. So unless
+// listAll is set, it lists only runs with enforced leases, and those only on every third tick or when the lease is
+// about to run out.
 func (l *lab) sendHeartbeat(h *node, listAll bool) {
 	h.beatAt = l.now
 	beat := model.Heartbeat{Node: h.name, Stamp: l.stamp(h)}

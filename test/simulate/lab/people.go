@@ -12,6 +12,10 @@ import (
 	"berth/state"
 )
 
+// This file simulates the lab's users. It turns their jobs into commands to the cluster, and tracks each job's
+// progress.
+
+// workspace is a team, with its limits. A limit of 0 means that the workspace doesn't set it.
 type workspace struct {
 	id     string
 	people int
@@ -38,7 +42,7 @@ type person struct {
 	name      string
 	workspace *workspace
 	greedy    bool
-	removedAt time.Time
+	removedAt time.Time   // zero unless an admin has removed the person
 	lateRunAt time.Time   // the last time the person had an active run that had been queued for a day
 	notebooks []*job      // stopped notebooks, which can be started again
 	notices   []time.Time // when the person was warned that finished jobs would be deleted
@@ -48,28 +52,30 @@ func (p *person) caller() state.Caller {
 	return state.Caller{Role: model.RoleMember, Principal: p.name}
 }
 
-// job is what a person submits: a single job, an array, a gang or a notebook.
+// job is what a person submits: a single job, an array of similar tasks, a gang of runs that start together, or a
+// notebook.
 type job struct {
 	kind  string // the label in result tables
 	owner *person
 	gpus  int // per run
-	// duration is how long the work takes. Each task of an array takes 50% to 150% of it. A notebook is closed this
-	// long after its first start.
+	// duration is how long the work takes. Each task of an array takes 50% to 150% of this time. A notebook is closed
+	// this long after its first start. maxDuration is the time limit that berth is given, or 0 for none.
 	duration, maxDuration time.Duration
 	arraySize, arrayLimit int // arrayLimit caps concurrent tasks, as in "1-100%4"
 	gangSize              int
 	priority              int
-	failures, retries     int // failures is how many attempts fail before one succeeds
-	node                  string
-	dataMiB               int64 // amount of data on the job's disk, or 0 if it has no disk
-	after                 *job
+	failures, retries     int    // failures is how many attempts fail before one succeeds
+	node                  string // the node that the job must run on, or empty for any node
+	dataMiB               int64  // amount of data on the job's disk, or 0 if it has no disk
+	after                 *job   // the job that must succeed first, if any
 	onStart               func() // called at the first start
 
 	isNotebook, preemptible, hasCheckpoints bool
 	isService                               bool // implies isNotebook
 
+	// The remaining fields are set once the job has been submitted.
 	id                   string
-	tasks                map[string]*task
+	tasks                map[string]*task // keyed by instance ID
 	submittedAt, endedAt time.Time
 	hasStarted           bool
 	deleted              bool // a person deleted it on purpose
@@ -78,23 +84,24 @@ type job struct {
 // task is the work of one instance, or of one task of an array, over all its attempts.
 type task struct {
 	job          *job
-	needs, done  time.Duration
-	failed       int
-	quickStops   int // consecutive stops that each came within a tick of placement
-	loopStops    int // like quickStops, but excluding stops for a retry
-	volume       string
+	needs, done  time.Duration // total running time required, and the part saved in checkpoints
+	failed       int           // number of failed attempts
+	quickStops   int           // consecutive stops that each came within a tick of placement
+	loopStops    int           // like quickStops, but excluding stops that made way for another job's retry
+	volume       string        // the volume of the latest attempt
 	wasPreempted bool
 	// reservedFrom is the time from which all of the latest run's GPUs were reserved for its owner, as known at
 	// placement. It's zero if some of them weren't reserved.
 	reservedFrom time.Time
 }
 
+// addPeople sets the GPU price, and creates the workspaces and their members.
 func (l *lab) addPeople() {
 	l.must(admin, &state.SetPrice{Resource: "gpu", GPUType: "*", Amount: gpuPrice * microUSD})
 
 	limit := func(n int64) model.Optional[int64] {
 		if n == 0 {
-			return model.Optional[int64]{Set: true}
+			return model.Optional[int64]{Set: true} // removes the limit
 		}
 		return model.Some(n)
 	}
@@ -161,6 +168,7 @@ func (l *lab) submit(j *job) model.Code {
 	return ""
 }
 
+// noteSubmitted starts tracking a job that was just submitted or started again.
 func (l *lab) noteSubmitted(j *job) {
 	j.submittedAt = l.now
 	j.endedAt = time.Time{}
@@ -229,8 +237,9 @@ func (l *lab) describe(j *job) *state.CreateInstance {
 	return c
 }
 
-// openNotebook starts the owner's most recently stopped notebook again. If there is none, or if wantsNew is set, it
-// submits j in its place.
+// openNotebook opens a notebook for j's owner, and closes it j.duration after it starts. It reuses the owner's most
+// recently stopped notebook. If there is none, or if wantsNew is set, it submits j in place of that notebook. If
+// restartsOnce is set, the owner restarts the notebook halfway through.
 func (l *lab) openNotebook(j *job, wantsNew, restartsOnce bool) {
 	p := j.owner
 	duration := j.duration
@@ -268,6 +277,8 @@ func (l *lab) openNotebook(j *job, wantsNew, restartsOnce bool) {
 
 		l.after(duration, func() {
 			l.ask(j, "stop", &state.StopInstance{ID: j.id})
+
+			// Keep the notebook for reuse, unless it's pinned to a node.
 			if j.node == "" {
 				p.notebooks = append(p.notebooks, j)
 			} else {

@@ -9,7 +9,16 @@ import (
 	"berth/state"
 )
 
-// promiseWatch holds the records needed to check berth's four promises (see docs/internals/rules).
+// This file checks that berth keeps its four promises to users (see docs/internals/rules):
+//
+//  1. Saved files survive until the next start, and nothing is deleted without notice.
+//  2. Healthy work isn't stopped unnecessarily or without warning.
+//  3. Budgets and GPUs buy finished work.
+//  4. Removed users lose all access.
+//
+// A broken promise is recorded as a violation. A near miss is a borderline case that is only counted.
+
+// promiseWatch holds the records that the checks need.
 type promiseWatch struct {
 	people map[string]*person // keyed by name
 	// told holds the events that warned an owner of a stop or a loss, keyed by run or volume ID.
@@ -21,7 +30,7 @@ func newPromiseWatch() promiseWatch {
 	return promiseWatch{people: map[string]*person{}, told: map[string][]model.Event{}, spent: map[model.Day]float64{}}
 }
 
-// readEvents is called with the events of each log entry.
+// readEvents is called with the events of each log entry. It records the warnings that users received.
 func (l *lab) readEvents(_ uint64, events []state.EventRecord) {
 	for i := range events {
 		e := &events[i]
@@ -75,6 +84,7 @@ func (l *lab) checkStart(h *node, c *container) {
 }
 
 // checkDeletion checks that the owner either deleted the job or was warned in time that its files would be deleted.
+// what describes the deleted files. volume is their volume's ID, or empty for a log.
 func (l *lab) checkDeletion(j *job, what, volume string) {
 	if j.deleted {
 		return
@@ -95,9 +105,10 @@ var unforeseeableStops = []string{model.ReasonGPUFailed, model.ReasonGangRankEnd
 func (l *lab) checkWarned(run *model.Run, reason string) {
 	j := l.jobOf(run)
 	if run.StoppedBy != "" || j.deleted || !j.owner.removedAt.IsZero() {
-		return
+		return // a person asked for the stop, or there is no owner left to warn
 	}
 
+	// A warning about the max duration doesn't cover a stop for any other reason.
 	isWarning := func(e model.Event) bool {
 		return e.At.Before(l.now) && (e.Reason != model.ReasonMaxDuration || reason == model.ReasonMaxDuration)
 	}
@@ -115,9 +126,9 @@ func (l *lab) checkWarned(run *model.Run, reason string) {
 	l.violate("stopped without a warning", run, "stopped for %s, placed at %s", reason, words.Time(run.Times.Assigned))
 }
 
-// checkQuickStop finds work that the cluster places and stops again and again. Three quick stops in a row are a near
-// miss: they can happen to a preemptible job that fills the gaps of a sweep. Eight are a loop, unless they were for
-// retries: the GPU of a failed job is free until its retry arrives.
+// checkQuickStop finds work that the cluster places and stops again and again. A stop is quick if it comes within a
+// tick of the placement. Three quick stops in a row are a near miss: they can happen to a preemptible job that fills
+// the gaps between an array's tasks. Eight in a row are a violation.
 func (l *lab) checkQuickStop(c *container) {
 	t := c.task
 	if l.now.Sub(c.run.Times.Assigned) > tick {
@@ -131,6 +142,8 @@ func (l *lab) checkQuickStop(c *container) {
 		l.result.NearMisses[quickStops]++
 	}
 
+	// A stop that makes way for another job's retry doesn't count toward the eight. That job's GPU really was free
+	// between its failure and its retry.
 	for run := range l.View().PendingRuns() {
 		freshRetry := run.Restarts > 0 && l.now.Sub(run.Times.Created) <= tick
 		if freshRetry && (run.Priority > c.run.Priority || run.Guaranteed) {
@@ -169,7 +182,7 @@ func (l *lab) countMoney(elapsed time.Duration) {
 // spend charges usd to the day that contains at, and checks that day's budget.
 func (l *lab) spend(at time.Time, usd float64) {
 	date := model.DayOf(at)
-	limit := float64(paidWorkspace.dailyBudget) + 0.01
+	limit := float64(paidWorkspace.dailyBudget) + 0.01 // allow one cent over
 	before := l.promises.spent[date]
 	l.promises.spent[date] += usd
 	if before <= limit && before+usd > limit {
@@ -187,9 +200,10 @@ func (l *lab) checkGone(p *person) {
 	}
 }
 
-// checkNotebookRefusal checks that a notebook wasn't refused because its owner's sweeps used up the GPU limit.
+// checkNotebookRefusal checks that a notebook wasn't refused because its owner's sweeps (job arrays) used up the GPU
+// limit. code is the error code from opening the notebook, or "" if it was accepted.
 func (l *lab) checkNotebookRefusal(p *person, code model.Code) {
-	var sweeps, others int64
+	var sweeps, others int64 // GPU counts
 	for run := range l.View().ActiveRuns(p.workspace.id) {
 		if run.User != p.name {
 			continue
@@ -213,10 +227,14 @@ func (l *lab) checkNotebookRefusal(p *person, code model.Code) {
 	}
 }
 
-// checkVictims checks the runs that are about to be preempted for a guarantee. It's a violation if another choice would
-// stop fewer GPUs and lose much less work. Only the simple case is judged: one new run that preempts others on nodes
-// without reservations. A better choice is just a near miss if a rival may need that node, meaning a run with an older
-// claim or one that the same round places there.
+// checkVictims checks the scheduler's choice of victims: the runs that it's about to preempt so that a workspace can
+// have its guaranteed GPUs. It's a violation if victims on some node would free enough by stopping fewer GPUs and
+// losing much less work.
+//
+// That is only a near miss if a rival may need the node. A rival is a run with an older claim, or one that the same
+// scheduler round places there.
+//
+// Only the simple case is judged: one new run that preempts others on nodes without reservations.
 func (l *lab) checkVictims(placements []state.Placement) {
 	claims := slices.DeleteFunc(slices.Clone(placements), func(p state.Placement) bool {
 		return p.Suggestion.Kind != state.SuggestPreempt || p.Suggestion.PreemptReason == model.PreemptForPriority
@@ -261,15 +279,16 @@ func (l *lab) checkVictims(placements []state.Placement) {
 	}
 }
 
-// hasCheaperVictims reports whether a run would fit on a node by stopping fewer GPUs and losing at most half the work.
-// taken is the number of GPUs there that still look free, but that the same round gives to other runs.
+// hasCheaperVictims reports whether run would fit on a node by stopping runs that, compared with victims, hold fewer
+// GPUs and lose at most half as much work. taken is the number of the node's GPUs that still look free, but that the
+// same scheduler round gives to other runs.
 func (l *lab) hasCheaperVictims(nodeIndex int, run *model.Run, victims []*model.Run, taken int) bool {
 	gpus, work := l.costOfStop(victims)
 	borrowed := slices.DeleteFunc(slices.Clone(l.nodes[nodeIndex].runs), func(r *model.Run) bool {
 		return !r.MustYieldGPUsTo(run.Workspace)
 	})
 
-	// Try every non-empty subset of the runs on borrowed GPUs.
+	// Try every non-empty subset of the runs on borrowed GPUs. set is a bit mask of indexes in borrowed.
 	for set := 1; set < 1<<len(borrowed); set++ {
 		var others []*model.Run
 		for bit, r := range borrowed {

@@ -10,6 +10,10 @@ import (
 	"berth/scheduler"
 )
 
+// This file measures how long runs wait in the queue, and checks that they wait fairly. A run is overtaken when it
+// would fit if it weren't for runs that started later. berth allows that until the run has waited long enough to be
+// overdue. The file also checks forecasts, the expected start times that berth shows for queued runs.
+
 const (
 	// overdueAfter is how long a run can be its user's oldest queued run before later runs must make way for it.
 	overdueAfter = day
@@ -40,22 +44,24 @@ type waitingRun struct {
 	firstSince time.Time
 	// heldAt is the last time a budget held the run back.
 	heldAt time.Time
-	// userFullAt and workspaceFullAt are the last times that the GPU limit of its user or workspace was filled by runs
-	// that don't have to make way for it.
+	// userFullAt and workspaceFullAt are the last times that its user's or workspace's GPU limit was used up by runs
+	// that don't have to make way for this one.
 	userFullAt, workspaceFullAt time.Time
-	// overtakenSince is the time since which only later runs have been in its way.
+	// overtakenSince is when later runs became the only thing in this run's way, or zero if it isn't overtaken.
 	overtakenSince time.Time
 	// wrongedSince is like overtakenSince, but is reset while a run with an older claim is queued.
 	wrongedSince time.Time
-	// unservedSince is the time since which it has fit on idle GPUs that aren't promised to anyone.
+	// unservedSince is when the run started to fit on idle GPUs that aren't promised to anyone, or zero if it doesn't.
 	unservedSince time.Time
 
 	reported []string // the kinds of violations and near misses already reported
 }
 
+// gpus returns how many GPUs the run needs. For a gang, whose runs start together, it counts all of them.
 func (w *waitingRun) gpus() int { return w.job.gpus * max(1, w.Size) }
 
-// neededUntil returns how far ahead a reservation can begin and still keep the run from starting at start.
+// neededUntil returns how long the run needs its GPUs to be unreserved if it starts at start. A reservation that begins
+// by then keeps the run from starting.
 func (w *waitingRun) neededUntil(start time.Time) time.Time {
 	return start.Add(time.Hour + w.job.maxDuration)
 }
@@ -64,7 +70,8 @@ func newQueueWatch() queueWatch {
 	return queueWatch{byID: map[string]*waitingRun{}, waits: map[string][]float64{}, planner: scheduler.NewPlanner()}
 }
 
-// watchQueue records which runs have entered and left the queue.
+// watchQueue runs after every step of the simulation. It records which runs have entered and left the queue, checks
+// that each has a reason for waiting, and occasionally asks for a forecast.
 func (l *lab) watchQueue() {
 	q := &l.queue
 	for _, w := range q.runs {
@@ -142,15 +149,19 @@ func (l *lab) noteStart(c *container) {
 	}
 
 	l.queue.waits[kind] = append(l.queue.waits[kind], l.now.Sub(since).Hours())
+
+	// Mark the job as started, and schedule its onStart hook the first time.
 	if !j.hasStarted && j.onStart != nil {
 		l.after(0, j.onStart)
 	}
 	j.hasStarted = true
 }
 
-// askForecast reads the expected start of a run, as its owner does after submitting.
+// askForecast records the expected start of a run, which a real owner would look up after submitting.
 func (l *lab) askForecast(w *waitingRun) {
 	l.queue.forecastAt = l.now
+
+	// The planner hides the runs that have no name, so name only this one.
 	nameOf := func(run *model.Run) (name, owner string) {
 		if run.ID == w.ID {
 			return "mine", run.User
@@ -188,8 +199,8 @@ func (l *lab) judgeForecast(w *waitingRun) {
 }
 
 // checkOverdueRuns checks the bound on overtaking: once a run is overdue, no run that starts later may keep it waiting.
-// A run with a priority above 0 is immediately overdue with respect to lower priorities. A person's next run becomes
-// overdue a day after the previous one finishes.
+// A run with a priority above 0 is immediately overdue with respect to lower priorities. Once a person has an active
+// run that waited for a day, their next run doesn't become overdue until a day after that one finishes.
 func (l *lab) checkOverdueRuns() {
 	for c := range l.containers() {
 		if c.run.Times.Assigned.Sub(c.run.Times.Created) >= overdueAfter {
@@ -234,8 +245,8 @@ func (l *lab) checkOverdueRuns() {
 func (l *lab) mustMakeWay(run *model.Run, w *waitingRun, overdueAt time.Time) bool {
 	placedAt := run.Times.Assigned
 
-	// A run that waited for a day itself, or was preempted before, may have the older claim. Even a higher priority
-	// takes GPUs from such a run only if it's smaller.
+	// A run that waited for a day itself, or was preempted before, may have the older claim. Even if w has a higher
+	// priority, such a run has to make way only if it has fewer GPUs than w needs.
 	senior := placedAt.Sub(run.Times.Created) >= overdueAfter || l.taskOf(run).wasPreempted
 	if senior && len(run.Devices) >= w.job.gpus {
 		return false
@@ -294,14 +305,14 @@ func (l *lab) startedByReservation(run *model.Run, w *waitingRun) bool {
 		return true
 	}
 
-	// A reservation keeps others off its GPUs before it begins, so its holder can start early. A smaller run then only
-	// borrows the GPUs.
+	// A reservation keeps others off its GPUs before it begins, so its holder can start early. If the early run is
+	// smaller than w, it's only borrowing the GPUs, and the reservation doesn't excuse it.
 	wasKeptOff := !from.After(w.neededUntil(run.Times.Assigned))
 	return wasKeptOff && len(run.Devices) >= w.gpus()
 }
 
-// judgeOvertaking records a violation if a run stays overtaken for too long. If it's queued behind a run with an older
-// claim, that's only a near miss.
+// judgeOvertaking records a violation if a run stays overtaken for too long. If the run is queued behind one with an
+// older claim, the case is only counted as a near miss.
 func (l *lab) judgeOvertaking(w *waitingRun, overtaken bool) {
 	if !overtaken {
 		w.overtakenSince = time.Time{}

@@ -12,7 +12,7 @@ import (
 	"berth/model"
 )
 
-// Tables formats the result as text, listing up to examples violations of each kind.
+// Tables formats the result as text. examples is the maximum number of violations of each kind to list in full.
 func (r *Result) Tables(examples int) string {
 	var text strings.Builder
 	out := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
@@ -67,6 +67,8 @@ func (r *Result) Tables(examples int) string {
 	return text.String()
 }
 
+// addTable prints a table by calling line for the titles and for each row, sorted by key. cells formats the columns
+// after the key. An empty table prints nothing.
 func addTable[T any](line func(string, ...any), titles string, rows map[string]T, cells func(T) string) {
 	if len(rows) > 0 {
 		line("\n%s", titles)

@@ -12,17 +12,18 @@ import (
 // Result holds the outcome of a simulation. GPU hour totals cover only the days on which people submit work.
 type Result struct {
 	Config
-	Jobs int `json:"jobs"` // counts each task and rank
+	Jobs int `json:"jobs"` // counts each task of an array and each run of a multi-run (gang) job
 	// IdleGPUHours is the time that GPUs were free while queued runs could have used them, keyed by cause.
 	IdleGPUHours map[string]float64 `json:"idle_gpu_hours"`
-	// ContestedGPUHours is the time used while non-greedy people waited. GreedyGPUHours is the greedy people's part.
+	// ContestedGPUHours is the GPU time used while ordinary people were waiting. GreedyGPUHours is the part of it used
+	// by the greedy people, who try to get more than their fair share.
 	ContestedGPUHours float64          `json:"contested_gpu_hours"`
 	GreedyGPUHours    float64          `json:"greedy_gpu_hours"`
-	Waits             map[string]Waits `json:"waits"`    // keyed by kind of work
-	Stops             map[string]Stops `json:"stops"`    // stops that the owner didn't ask for, keyed by reason
-	Refusals          map[string]int   `json:"refusals"` // keyed by request and error code
-	Seen              map[string]int   `json:"seen"`     // how often some features were used
-	NearMisses        map[string]int   `json:"near_misses"`
+	Waits             map[string]Waits `json:"waits"`       // keyed by kind of work
+	Stops             map[string]Stops `json:"stops"`       // stops that the owner didn't ask for, keyed by reason
+	Refusals          map[string]int   `json:"refusals"`    // keyed by request and error code
+	Seen              map[string]int   `json:"seen"`        // how often some features were used
+	NearMisses        map[string]int   `json:"near_misses"` // cases just short of a violation, keyed by kind
 	Forecasts         Forecasts        `json:"forecasts"`
 	ServiceUse        ServiceUse       `json:"service_use,omitzero"`
 	Weeks             []Week           `json:"weeks"`
@@ -37,18 +38,18 @@ type Waits struct {
 	Longest float64 `json:"longest_hours"`
 }
 
-// Stops counts stopped runs and the work lost by those without checkpoints.
+// Stops counts stopped runs, and the work that was lost because some of them had no checkpoints.
 type Stops struct {
 	Runs         int     `json:"runs"`
 	LostGPUHours float64 `json:"lost_gpu_hours"`
 }
 
-// Forecasts counts how often the expected start time held, for a sample of the runs that didn't start immediately.
+// Forecasts counts how often runs started by the time that berth predicted, for a sample of the runs that had to wait.
 type Forecasts struct {
-	Kept     int            `json:"kept"`
-	Unknown  int            `json:"unknown"`
-	Broken   map[string]int `json:"broken"` // keyed by kind of work
-	Examples []Violation    `json:"broken_starts"`
+	Kept     int            `json:"kept"`          // runs that started on time
+	Unknown  int            `json:"unknown"`       // runs for which berth made no prediction
+	Broken   map[string]int `json:"broken"`        // runs that were late, keyed by kind of work
+	Examples []Violation    `json:"broken_starts"` // one entry for every late run
 }
 
 // Week holds the figures for one week. The last week may be shorter.
@@ -99,6 +100,7 @@ func (l *lab) newViolation(kind string, run *model.Run, format string, args ...a
 	return v
 }
 
+// violate records a violation at the current time. run may be nil.
 func (l *lab) violate(kind string, run *model.Run, format string, args ...any) {
 	l.result.Violations = append(l.result.Violations, l.newViolation(kind, run, format, args...))
 }
@@ -110,6 +112,7 @@ func (l *lab) violateOnce(kind string, w *waitingRun, format string, args ...any
 	}
 }
 
+// noteNearMissOnce counts an ongoing near miss only once per queued run.
 func (l *lab) noteNearMissOnce(kind string, w *waitingRun) {
 	if w.markReported(kind) {
 		l.result.NearMisses[kind]++

@@ -8,14 +8,15 @@ import (
 	"berth/state"
 )
 
-// The checks don't ask the scheduler whether a run fits. All GPUs are equal, and cores, memory and storage are never
-// short, so it is enough to count GPUs.
+// This file works out whether a queued run could start, so that the lab's checks don't have to ask the scheduler. All
+// GPUs are equal, and cores, memory and storage never run out, so it is enough to count GPUs.
 
 // gpuCounts holds a GPU count for each node, in the order of lab.nodes.
 type gpuCounts []int
 
-// findFreeGPUs counts the working GPUs that no run holds. If isGone isn't nil, the runs it selects are treated as finished.
-// GPUs are left out if someone other than user has a reservation for them that starts by reservedBy.
+// findFreeGPUs counts the working GPUs that no run holds. It leaves out GPUs that someone other than user has reserved
+// from reservedBy or earlier. So an empty user respects everyone's reservations, and a zero reservedBy ignores them
+// all. If isGone isn't nil, the runs it selects are treated as finished.
 func (l *lab) findFreeGPUs(user string, reservedBy time.Time, isGone func(*model.Run) bool) gpuCounts {
 	var reserved []string
 	for r := range state.Reservations(l.View()) {
@@ -76,8 +77,8 @@ func (l *lab) ownReservationStart(run *model.Run) time.Time {
 	return latest
 }
 
-// take subtracts the GPUs of a queued run, or of its whole gang, from the fullest nodes that have enough. It reports
-// whether the run fits. If it doesn't, free is unchanged.
+// take subtracts a queued run's GPUs from free, choosing the fullest node that has enough. For a gang, whose w.Size
+// runs start together, it does that for each run. It reports whether everything fits. If not, free is unchanged.
 func (l *lab) take(free gpuCounts, w *waitingRun) bool {
 	if slices.Max(free) < w.job.gpus {
 		return false
@@ -103,6 +104,8 @@ func (l *lab) take(free gpuCounts, w *waitingRun) bool {
 	return true
 }
 
+// queuedRunMayFit reports whether some node has enough free GPUs for a queued run that isn't held back by a limit. It
+// ignores reservations, so the run might still be unable to start.
 func (l *lab) queuedRunMayFit() bool {
 	most := slices.Max(l.findFreeGPUs("", time.Time{}, nil))
 	for run := range l.View().PendingRuns() {
@@ -113,7 +116,8 @@ func (l *lab) queuedRunMayFit() bool {
 	return false
 }
 
-// usage counts the GPUs that active runs hold. Its keys are both user names and workspace IDs.
+// usage counts the GPUs that active runs hold. Each run is counted twice: under its user's name and under its
+// workspace's ID.
 type usage map[string]int64
 
 func (l *lab) findUsage() usage {
@@ -134,7 +138,7 @@ func (u usage) add(run *model.Run, gpus int) {
 }
 
 // isHeld reports whether a run couldn't start even on an empty node, because of a limit, a budget, a retry delay, or a
-// disk on a node that is down. It relies on the run's own reason only for budgets.
+// disk on a node that is down. Only for budgets does it trust the reason that berth gives for the wait.
 func (l *lab) isHeld(w *waitingRun, u usage) bool {
 	limits := w.job.owner.workspace
 	needs := int64(w.gpus())
@@ -145,6 +149,7 @@ func (l *lab) isHeld(w *waitingRun, u usage) bool {
 		return true
 	}
 
+	// What's left is a disk on a node that is down. Skip the lookups if every node is up.
 	if !slices.ContainsFunc(l.nodes, func(h *node) bool { return h.down }) {
 		return false
 	}

@@ -10,10 +10,13 @@ import (
 	"berth/state"
 )
 
-// ServiceModes lists the valid values of Config.Services. A given seed produces the same requests and the same other
-// work in every mode.
+// This file simulates services: model servers that answer requests. Depending on the mode, berth puts an idle service
+// to sleep to free its GPU. The next request wakes the service, and berth's proxy holds the request until it's ready.
+
+// ServiceModes lists the valid values of Config.Services. For a given seed, every mode has the same requests and the
+// same jobs, so the results are comparable.
 var ServiceModes = map[string]struct {
-	idleTimeout time.Duration
+	idleTimeout time.Duration // 0 means that the service never sleeps
 	priority    int
 }{
 	"awake":    {},
@@ -21,11 +24,12 @@ var ServiceModes = map[string]struct {
 	"priority": {idleTimeout: 30 * time.Minute, priority: 10},
 }
 
-// serviceUses has a row for each model server. Requests come in sessions, such as a chat or a batch of evaluations.
+// serviceUses has the traffic pattern of each service. Requests come in sessions, such as a chat or a batch of
+// evaluations.
 var serviceUses = []struct {
 	sessionsPerDay    float64       // on a working day
 	from, until       time.Duration // time of day at which sessions begin
-	shortest, longest time.Duration
+	shortest, longest time.Duration // length of a session
 }{
 	{20, 8 * time.Hour, 19 * time.Hour, tick, 45 * time.Minute}, // a coding assistant
 	{8, 9 * time.Hour, 22 * time.Hour, tick, 25 * time.Minute},  // a chat model
@@ -56,18 +60,20 @@ func (u ServiceUse) percentOfRequests(n int) float64 {
 	return 100 * float64(n) / float64(max(1, u.Requests))
 }
 
+// service is a job that answers requests.
 type service struct {
 	*job
 	requests  []time.Time // send times of the held and future requests, in order
-	usedUntil time.Time
+	usedUntil time.Time   // when the latest answered request stops using the GPU
 }
 
+// addServices submits the services, if there are any, and plans all their requests.
 func (l *lab) addServices() {
 	if l.Services == "" {
 		return
 	}
 
-	// Draw from a second random stream, so that services don't change the other work.
+	// Draw from a second random stream, so that services don't change the other work. plans exists only for that.
 	plans := &lab{random: rand.New(rand.NewPCG(l.Seed, 1))} // #nosec G404 -- repeatable on purpose
 	for _, use := range serviceUses {
 		owner := l.join(openWorkspace, false)
@@ -98,7 +104,8 @@ func (l *lab) addServices() {
 	}
 }
 
-// serverOf returns a service's running container, or nil if there is none, and when it has finished loading the model.
+// serverOf returns a service's running container and the time when it finishes loading the model. Both results are zero
+// if the service isn't running.
 func (l *lab) serverOf(s *service) (c *container, readyAt time.Time) {
 	for c := range l.containers() {
 		if c.task.job == s.job && !c.startedAt.IsZero() && c.run.Desired == model.RunDesiredRunning {
@@ -122,8 +129,8 @@ func (s *service) hasRequestBy(t time.Time) bool {
 
 func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
 
-// tendServices reports idle services like an agent, and wakes sleeping ones like the proxy. Owners restart a failed
-// service as soon as it's needed.
+// tendServices reports idle services as a node's agent would, and wakes sleeping ones as the proxy would. Owners
+// restart a failed service as soon as it's needed.
 func (l *lab) tendServices() {
 	for _, s := range l.services {
 		inst := l.View().Instance(s.id)
@@ -149,13 +156,15 @@ func (l *lab) tendServices() {
 	}
 }
 
-// serveRequests answers or refuses requests up to until. No container may start or stop before then.
+// serveRequests answers or refuses the requests that are due before until. It assumes that no container starts or
+// stops before then.
 func (l *lab) serveRequests(until time.Time) {
 	u := &l.result.ServiceUse
 	for _, s := range l.services {
 		_, readyAt := l.serverOf(s)
 		for ; len(s.requests) > 0; s.requests = s.requests[1:] {
 			sentAt := s.requests[0]
+			// If the service isn't running, readyAt is zero, and the request waits at least until the period ends.
 			servedAt := latest(sentAt, cmp.Or(readyAt, until))
 			if servedAt.Sub(sentAt) > maxHold {
 				u.Refused++

@@ -8,8 +8,8 @@ import (
 	"text/tabwriter"
 )
 
-// Near misses happen now and then even with a correct scheduler, so only their rate is limited. Each is a violation
-// check with a stricter threshold.
+// The kinds of near misses. A near miss is a case that would be a violation of berth's promises if the check were
+// stricter. Near misses happen now and then even with a correct scheduler, so tests limit only their rate.
 const (
 	quickStops      = "three quick stops in a row"
 	lateReason      = "no reason after a minute"
@@ -17,12 +17,14 @@ const (
 	costlyVictims   = "costly victims with a rival run"
 )
 
+// Names of metrics that are also used outside the table below.
 const (
 	idlePercent = "idle GPU hours (%)"
 	latePercent = "late starts (%)"
 )
 
-// metric is a number that depends on luck as well as on the scheduler.
+// metric is a row of the Stats table. Its value depends on luck as well as on the scheduler, so it's compared across
+// several seeds.
 type metric struct {
 	name  string
 	value func(*Result) float64

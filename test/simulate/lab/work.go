@@ -2,8 +2,11 @@ package lab
 
 import "time"
 
-// dailyWork lists the ordinary work, with the mean number of submissions on a working day. Together with the episodes,
-// it needs about 70% of the GPU time.
+// dailyWork lists the ordinary work, with the mean number of submissions on a working day. Together with the rare
+// events in episodes, it needs about 70% of the GPU time.
+//
+// plan is called at the start of the day and makes all the random choices. The function that it returns is called
+// later that day to submit the work.
 var dailyWork = []struct {
 	perDay float64
 	plan   func(*lab, *person) (submit func())
@@ -15,7 +18,7 @@ var dailyWork = []struct {
 	{0.8, (*lab).planGang},
 }
 
-// activityOn returns how busy a day is compared to a normal working day. Every sixth week has a deadline.
+// activityOn returns how busy a day is compared to a normal working day. Day 0 is a Monday.
 func activityOn(number int) float64 {
 	factor := 1.0
 	if number%7 >= 5 { // the weekend
@@ -27,7 +30,7 @@ func activityOn(number int) float64 {
 	return factor
 }
 
-// planDay draws everything that people and nodes will do on a day.
+// planDay randomly chooses and schedules everything that people and nodes will do on a day.
 func (l *lab) planDay(number int) {
 	factor := activityOn(number) * (float64(l.Hosts) / DefaultHosts)
 	for _, work := range dailyWork {
@@ -39,6 +42,7 @@ func (l *lab) planDay(number int) {
 		}
 	}
 
+	// Each episode happens on its fixed day in the first week, and at random after that.
 	for _, e := range episodes {
 		drawn := l.oneIn(e.everyDays)
 		if number == e.firstDay || (number >= 7 && drawn) {
@@ -47,6 +51,7 @@ func (l *lab) planDay(number int) {
 	}
 }
 
+// oneIn returns true with a probability of 1/n.
 func (l *lab) oneIn(n int) bool { return l.random.IntN(n) == 0 }
 
 // between returns a random duration from least up to most, rounded down to whole ticks.
@@ -55,11 +60,13 @@ func (l *lab) between(least, most time.Duration) time.Duration {
 	return (least + extra).Truncate(tick)
 }
 
+// pick returns one of its arguments at random. Callers repeat a value to make it more likely.
 func pick[T any](l *lab, from ...T) T { return from[l.random.IntN(len(from))] }
 
-// anybody returns a random person who isn't greedy.
+// anybody returns a random person other than the greedy ones, who try to get more than their fair share.
 func (l *lab) anybody() *person { return pick(l, l.people[greedyPeople:]...) }
 
+// memberOf returns a random member of w who isn't greedy.
 func (l *lab) memberOf(w *workspace) *person {
 	for {
 		if p := l.anybody(); p.workspace == w {
@@ -83,7 +90,8 @@ func (l *lab) planNotebook(p *person) func() {
 	return func() { l.openNotebook(j, wantsNew, restartsOnce) }
 }
 
-// drawJob returns a job with a disk. Two in three have a max duration, half have checkpoints, and one in ten fails.
+// drawJob returns a job with a disk and random settings. Two in three have a max duration, half have checkpoints, and
+// one in ten fails.
 func (l *lab) drawJob(kind string, p *person, gpus int, duration time.Duration) *job {
 	j := &job{
 		kind:           kind,
@@ -171,6 +179,7 @@ func (l *lab) planChain(p *person) func() {
 	}
 }
 
+// planGang plans a job with two runs that start together. If p has a per-user GPU limit, someone else submits it.
 func (l *lab) planGang(p *person) func() {
 	if p.workspace.userGPUs > 0 {
 		p = l.memberOf(openWorkspace)
