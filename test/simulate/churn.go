@@ -117,16 +117,16 @@ func meanInterval(nodes []Node, trace []Request, load float64) (float64, error) 
 }
 
 // tally counts how much of the demand was accepted.
-type tally struct{ accepted, all int }
+type tally struct{ accepted, total int }
 
-func (t *tally) add(n int, accepted bool) {
-	t.all += n
+func (t *tally) add(amount int, accepted bool) {
+	t.total += amount
 	if accepted {
-		t.accepted += n
+		t.accepted += amount
 	}
 }
 
-func (t *tally) ratio() float64 { return float64(t.accepted) / float64(max(1, t.all)) }
+func (t *tally) ratio() float64 { return float64(t.accepted) / float64(max(1, t.total)) }
 
 // runEnd records when a placed request finishes.
 type runEnd struct {

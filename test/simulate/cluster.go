@@ -55,7 +55,7 @@ const maxGPUs = 256
 
 // NewCluster returns an idle cluster. If a node is invalid, the error gives its index.
 func NewCluster(nodes []Node) (*Cluster, error) {
-	all := make([]*scheduler.NodeInfo, len(nodes))
+	infos := make([]*scheduler.NodeInfo, len(nodes))
 	names := make(map[string]bool, len(nodes))
 	for i := range nodes {
 		n := &nodes[i]
@@ -65,10 +65,10 @@ func NewCluster(nodes []Node) (*Cluster, error) {
 		if names[n.Name] {
 			return nil, fmt.Errorf("nodes[%d]: a second node %q", i, n.Name)
 		}
-		all[i] = n.forScheduler()
+		infos[i] = n.forScheduler()
 		names[n.Name] = true
 	}
-	return &Cluster{fleet: scheduler.NewFleet(all), runs: map[string]run{}}, nil
+	return &Cluster{fleet: scheduler.NewFleet(infos), runs: map[string]run{}}, nil
 }
 
 func (n *Node) check() error {

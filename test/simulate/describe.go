@@ -82,9 +82,9 @@ func modelLabel(d *gpu.Device) string { return strings.ReplaceAll(d.Type, "MIG",
 // DescribeRuns converts the pending and active runs of a real cluster to simulated requests, leaving out work that runs
 // outside berth. Each request lists those of the cluster's GPU types that the run accepts.
 func DescribeRuns(runs []model.Run, devices []gpu.Device) []Request {
-	kinds := map[string]*gpu.Device{} // one device of each type
+	deviceByType := map[string]*gpu.Device{} // one example of each type
 	for _, d := range allocatable(devices) {
-		kinds[modelLabel(d)] = d
+		deviceByType[modelLabel(d)] = d
 	}
 
 	var out []Request
@@ -96,20 +96,20 @@ func DescribeRuns(runs []model.Run, devices []gpu.Device) []Request {
 		}
 
 		r := &run.Resources
-		q := Request{CPUMilli: r.CPUMilli, MemoryMiB: r.MemoryMiB, NumGPU: r.GPUCount}
-		if q.NumGPU > 0 {
-			q.GPUMilli = r.MilliPerGPU()
-			q.GPUSpec = specOf(r, kinds)
+		request := Request{CPUMilli: r.CPUMilli, MemoryMiB: r.MemoryMiB, NumGPU: r.GPUCount}
+		if request.NumGPU > 0 {
+			request.GPUMilli = r.MilliPerGPU()
+			request.GPUSpec = specOf(r, deviceByType)
 		}
-		out = append(out, q)
+		out = append(out, request)
 	}
 	return out
 }
 
 // specOf returns the GPU types that r accepts, in the form "A|B", or "" if it accepts all of them.
-func specOf(r *model.Resources, kinds map[string]*gpu.Device) string {
+func specOf(r *model.Resources, deviceByType map[string]*gpu.Device) string {
 	var types []string
-	for name, d := range kinds {
+	for name, d := range deviceByType {
 		vendorMatches := r.GPUVendor == "" || strings.EqualFold(r.GPUVendor, d.Vendor)
 		if gpu.Matches(r.GPUType, &d.Info) && d.HasMemory(r.GPUMemoryMiB) && vendorMatches {
 			types = append(types, name)
@@ -117,7 +117,7 @@ func specOf(r *model.Resources, kinds map[string]*gpu.Device) string {
 	}
 
 	switch len(types) {
-	case len(kinds):
+	case len(deviceByType):
 		return ""
 	case 0:
 		return "none" // the cluster has none of the accepted types

@@ -44,8 +44,8 @@ func (l *Link) add(score int64) error {
 	}
 
 	l.NVLink += int(score / scoreOfNVLink)
-	rest := int(score % scoreOfNVLink)
-	if rest == 0 {
+	pcieScore := int(score % scoreOfNVLink)
+	if pcieScore == 0 {
 		return nil
 	}
 	if l.PCIe != "" {
@@ -53,7 +53,7 @@ func (l *Link) add(score int64) error {
 	}
 
 	for _, pcie := range gpu.PCIeLinks() {
-		if (gpu.Link{PCIe: pcie}).Score() == rest {
+		if (gpu.Link{PCIe: pcie}).Score() == pcieScore {
 			l.PCIe = pcie
 			return nil
 		}

@@ -101,7 +101,8 @@ func (s *Server) place(body *placeRequest) (any, error) {
 	} else {
 		delete(s.refused, *body.Seq)
 	}
-	return placeResponse{Seq: *body.Seq, Node: p.Node, GPUs: append([]int{}, p.GPUs...)}, nil
+	gpus := append([]int{}, p.GPUs...) // never nil, so that no GPUs encodes as [] rather than null
+	return placeResponse{Seq: *body.Seq, Node: p.Node, GPUs: gpus}, nil
 }
 
 func (s *Server) release(seq int64) error {

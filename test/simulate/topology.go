@@ -92,13 +92,13 @@ func measure(ctx context.Context, scores *linkScores, to placer, seed uint64, re
 
 // linkScores holds the link score of every pair of GPUs on a node.
 type linkScores struct {
-	gpus   int
-	scores map[[2]int]int // keyed by GPU pair, smaller index first
-	most   map[int]int    // caches the results of maxScore
+	gpus      int
+	scores    map[[2]int]int // keyed by GPU pair, smaller index first
+	maxScores map[int]int    // caches the results of maxScore
 }
 
 func newLinkScores(n *Node) *linkScores {
-	w := &linkScores{gpus: n.GPUs, scores: map[[2]int]int{}, most: map[int]int{}}
+	w := &linkScores{gpus: n.GPUs, scores: map[[2]int]int{}, maxScores: map[int]int{}}
 	for i := range n.Links {
 		l := &n.Links[i]
 		w.scores[[2]int{min(l.A, l.B), max(l.A, l.B)}] = l.score()
@@ -123,22 +123,22 @@ func (w *linkScores) scoreOf(set []int) int {
 
 // maxScore returns the highest link score of n GPUs.
 func (w *linkScores) maxScore(n int) int {
-	if _, known := w.most[n]; !known {
-		w.most[n] = w.maxScoreWith(nil, 0, n)
+	if _, known := w.maxScores[n]; !known {
+		w.maxScores[n] = w.maxScoreWith(nil, 0, n)
 	}
-	return w.most[n]
+	return w.maxScores[n]
 }
 
 // maxScoreWith returns the highest score that set can reach when it's extended to n GPUs. Only GPUs with an index of
 // minIndex or higher may be added.
-func (w *linkScores) maxScoreWith(set []int, from, n int) (most int) {
+func (w *linkScores) maxScoreWith(set []int, minIndex, n int) (best int) {
 	if len(set) == n {
 		return w.scoreOf(set)
 	}
-	for i := from; i < w.gpus; i++ {
-		most = max(most, w.maxScoreWith(append(set, i), i+1, n))
+	for i := minIndex; i < w.gpus; i++ {
+		best = max(best, w.maxScoreWith(append(set, i), i+1, n))
 	}
-	return most
+	return best
 }
 
 // bestEffort implements the best-effort policy of NVIDIA's go-gpuallocator. The policy divides
@@ -193,14 +193,14 @@ func (b *bestEffort) Release(id string) bool {
 // divide tries every way to divide the free GPUs into sets of n. It returns the highest total link score, and the best
 // set of n GPUs in the division that has that total. free and chosen are bit masks. chosen is 0 if fewer than n GPUs
 // are free.
-func (b *bestEffort) divide(free uint, n int) (most int, chosen uint) {
+func (b *bestEffort) divide(free uint, n int) (bestTotal int, chosen uint) {
 	size := bits.OnesCount(free)
 	if size < n {
 		return b.scoreOf(indexesOf(free)), 0
 	}
 
 	// Try every subset that contains the lowest free GPU, and divide the rest recursively.
-	most = -1
+	bestTotal = -1
 	lowest := free & -free
 	for set := free; set > 0; set = (set - 1) & free {
 		// If n doesn't divide the number of free GPUs, one set holds the remainder.
@@ -210,25 +210,25 @@ func (b *bestEffort) divide(free uint, n int) (most int, chosen uint) {
 			continue
 		}
 
-		sum, other := b.divide(free&^set, n)
-		own := b.scoreOf(indexesOf(set))
-		if sum+own <= most {
+		restTotal, restChosen := b.divide(free&^set, n)
+		setScore := b.scoreOf(indexesOf(set))
+		if restTotal+setScore <= bestTotal {
 			continue
 		}
 
-		most = sum + own
-		chosen = other
-		if count == n && (other == 0 || own >= b.scoreOf(indexesOf(other))) {
+		bestTotal = restTotal + setScore
+		chosen = restChosen
+		if count == n && (restChosen == 0 || setScore >= b.scoreOf(indexesOf(restChosen))) {
 			chosen = set
 		}
 	}
-	return most, chosen
+	return bestTotal, chosen
 }
 
 // indexesOf returns the indexes of the bits that are set, in ascending order.
-func indexesOf(set uint) (all []int) {
+func indexesOf(set uint) (indexes []int) {
 	for ; set > 0; set &= set - 1 {
-		all = append(all, bits.TrailingZeros(set))
+		indexes = append(indexes, bits.TrailingZeros(set))
 	}
-	return all
+	return indexes
 }

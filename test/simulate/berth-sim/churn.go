@@ -59,24 +59,24 @@ placed.
 			return cli.Usagef("--requests %d: must be at least 1", arrivals)
 		}
 
-		var all []churnResult
+		var results []churnResult
 		simulateTrace := func(trace string, nodes []simulate.Node, requests []simulate.Request, seeds []uint64) error {
 			r := churnResult{Trace: trace, Load: cmp.Or(flags.load, 1), Seeds: len(seeds)}
 			for _, seed := range seeds {
-				got, err := simulate.Churn(c.Context(), nodes, requests, r.Load, seed, arrivals)
+				accepted, err := simulate.Churn(c.Context(), nodes, requests, r.Load, seed, arrivals)
 				if err != nil {
 					return err
 				}
-				r.GPU += 100 * got.GPU / float64(len(seeds))
-				r.Several += 100 * got.MultiGPU / float64(len(seeds))
+				r.GPU += 100 * accepted.GPU / float64(len(seeds))
+				r.Several += 100 * accepted.MultiGPU / float64(len(seeds))
 			}
-			all = append(all, r)
+			results = append(results, r)
 			return nil
 		}
 		if err := flags.forEachTrace(simulateTrace); err != nil {
 			return err
 		}
-		return output.PrintList(a.Printer, churnView, all)
+		return output.PrintList(a.Printer, churnView, results)
 	}
 	return c
 }

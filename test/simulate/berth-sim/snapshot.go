@@ -66,16 +66,16 @@ are replaced.`,
 				return err
 			}
 
-			sum := snapshotResult{Nodes: len(nodes), Runs: len(requests)}
+			summary := snapshotResult{Nodes: len(nodes), Runs: len(requests)}
 			for i := range simNodes {
-				sum.GPUs += simNodes[i].GPUs
+				summary.GPUs += simNodes[i].GPUs
 			}
 
 			if a.IsMachineReadable() {
-				return a.WriteDocument(sum)
+				return a.WriteDocument(summary)
 			}
-			a.PrintLine("%s: nodes: %d, GPUs: %d", nodeFile, sum.Nodes, sum.GPUs)
-			a.PrintLine("%s: runs: %d", podFile, sum.Runs)
+			a.PrintLine("%s: nodes: %d, GPUs: %d", nodeFile, summary.Nodes, summary.GPUs)
+			a.PrintLine("%s: runs: %d", podFile, summary.Runs)
 			return nil
 		}),
 	}

@@ -85,15 +85,15 @@ are added. docs/examples/links.csv describes a DGX-1V.`,
 			return err
 		}
 
-		var all []topologyResult
+		var results []topologyResult
 		for _, n := range nodes {
 			r, err := measureLinks(c.Context(), n, seeds, requests)
 			if err != nil {
 				return err
 			}
-			all = append(all, r)
+			results = append(results, r)
 		}
-		return output.PrintList(a.Printer, topologyView, all)
+		return output.PrintList(a.Printer, topologyView, results)
 	}
 	return c
 }

@@ -167,12 +167,12 @@ GPU clusters.
 		var replays []traceResult
 		simulateTrace := func(trace string, nodes []simulate.Node, requests []simulate.Request, seeds []uint64) error {
 			// Published results are comparable only at the same load. published is zero if there are none.
-			p, _ := simulate.PublishedFor(trace)
-			r := traceResult{Trace: trace, Load: cmp.Or(flags.load, p.Load, defaultLoad), Seeds: len(seeds)}
-			if r.Load == p.Load {
-				r.BestFit = p.BestFit
-				r.FGD = p.FGD
-				r.FirstFit = p.FirstFit
+			published, _ := simulate.PublishedFor(trace)
+			r := traceResult{Trace: trace, Load: cmp.Or(flags.load, published.Load, defaultLoad), Seeds: len(seeds)}
+			if r.Load == published.Load {
+				r.BestFit = published.BestFit
+				r.FGD = published.FGD
+				r.FirstFit = published.FirstFit
 			}
 
 			for _, seed := range seeds {

@@ -62,7 +62,8 @@ the first cases of each kind, and the JSON has all, with the figures of each wee
 			return a.WriteDocument(r)
 		}
 
-		_, err = fmt.Fprint(c.OutOrStdout(), r.Tables(2))
+		const examplesPerViolation = 2
+		_, err = fmt.Fprint(c.OutOrStdout(), r.Tables(examplesPerViolation))
 		return err
 	}
 	return c

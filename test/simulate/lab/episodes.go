@@ -17,9 +17,10 @@ import (
 //
 // In this file, a sweep is an array of many similar jobs, and greedy people try to get more than their fair share.
 var episodes = []struct {
-	firstDay, everyDays int
-	hour                time.Duration
-	begin               func(*lab)
+	firstDay  int           // the day in the first week, counting from 0
+	everyDays int           // the mean number of days between later occurrences
+	hour      time.Duration // the hour of the day as a plain number, to be multiplied by time.Hour
+	start     func(*lab)
 }{
 	{0, 45, 1, (*lab).urgentJobAmongNotebooks},
 	{0, 14, 9, (*lab).notebookBesideOwnSweep},
@@ -44,7 +45,8 @@ func (l *lab) urgentJobAmongNotebooks() {
 		j := newNotebook(l.memberOf(openWorkspace), 3*time.Hour)
 		j.kind = "notebook on one node"
 		j.node = h.name
-		l.after(at, func() { l.openNotebook(j, true, false) })
+		const wantsNew, restartsOnce = true, false
+		l.after(at, func() { l.openNotebook(j, wantsNew, restartsOnce) })
 	}
 
 	j := &job{
@@ -62,7 +64,9 @@ func (l *lab) urgentJobAmongNotebooks() {
 func (l *lab) notebookBesideOwnSweep() {
 	p := l.memberOf(classWorkspace)
 	l.submit(&job{kind: "sweep", owner: p, gpus: 1, duration: 30 * time.Minute, arraySize: 30})
-	l.after(2*time.Hour, func() { l.openNotebook(newNotebook(p, 2*time.Hour), false, false) })
+
+	const wantsNew, restartsOnce = false, false
+	l.after(2*time.Hour, func() { l.openNotebook(newNotebook(p, 2*time.Hour), wantsNew, restartsOnce) })
 }
 
 // ownersReturn fills the cluster with large and small jobs. Then a member of ownerWorkspace, which is guaranteed some
@@ -196,7 +200,8 @@ func (l *lab) replacePerson() {
 	p := l.anybody()
 	l.submit(&job{kind: "sweep", owner: p, gpus: 1, duration: time.Hour, arraySize: 20, arrayLimit: 2})
 
-	replacement := l.join(p.workspace, false)
+	const greedy = false
+	replacement := l.join(p.workspace, greedy)
 	l.people[slices.Index(l.people, p)] = replacement
 	l.after(time.Hour, func() {
 		p.removedAt = l.now

@@ -101,11 +101,11 @@ func (l *lab) checkGrowth() {
 		return sum / quarter
 	}
 
-	last := len(weeks) - quarter
+	lastQuarterStart := len(weeks) - quarter
 	names := slices.Sorted(maps.Keys(weeks[len(weeks)-1].Sizes))
 	for _, name := range names {
-		before := mean(weeks[last-quarter:last], name)
-		after := mean(weeks[last:], name)
+		before := mean(weeks[lastQuarterStart-quarter:lastQuarterStart], name)
+		after := mean(weeks[lastQuarterStart:], name)
 		allowed := max(noise, before*allowedPercent/100)
 		if slices.Contains(dailySums, name) {
 			allowed = int64(7 * quarter * (len(l.people) + len(workspaces) + 1))

@@ -39,9 +39,10 @@ type idleWatch struct {
 
 // idlePool tracks the idle GPUs while watchIdleGPUs hands them out to queued runs.
 type idlePool struct {
-	free, taken gpuCounts // outside of active reservations
-	reserved    gpuCounts // in active reservations
-	promised    int       // GPUs in reserved places that can still explain idle GPUs
+	free     gpuCounts // idle GPUs outside active reservations that haven't been handed out yet
+	taken    gpuCounts // GPUs that have been handed out from free
+	reserved gpuCounts // idle GPUs in active reservations
+	promised int       // GPUs in reserved places that haven't yet been used to explain an idle GPU
 }
 
 // watchIdleGPUs tries the queued runs on the free GPUs, oldest first, and works out why those that fit aren't running.
@@ -52,22 +53,23 @@ func (l *lab) watchIdleGPUs() {
 	}
 
 	idle := l.findIdlePool()
-	u := l.findUsage()
+	gpuUsage := l.findUsage()
 	for _, w := range l.queue.runs {
 		// Hand out GPUs once for each run that w represents. A gang, whose runs (ranks) start together, is handled as a
 		// whole through rank 0.
 		firstCause := ""
-		for n := l.countRunsBehind(w); n > 0 && w.Rank == 0 && !l.isHeld(w, u); n-- {
+		for left := l.countRunsBehind(w); left > 0 && w.Rank == 0 && !l.isHeld(w, gpuUsage); left-- {
 			cause := l.takeIdleGPUs(idle, w)
 			if cause == "" {
 				break
 			}
 			firstCause = cmp.Or(firstCause, cause)
 			l.idle.gpus[cause] += w.gpus()
-			u.add(w.Run, w.gpus())
+			gpuUsage.add(w.Run, w.gpus())
 		}
 
-		if firstCause != noPromise && firstCause != farReservation {
+		unjustified := firstCause == noPromise || firstCause == farReservation
+		if !unjustified {
 			w.unservedSince = time.Time{}
 			continue
 		}
@@ -218,14 +220,14 @@ func (l *lab) isReservationNear() bool {
 // countGPUHours adds the next hours to the totals of used and idle GPU hours. Nothing may change during that time.
 func (l *lab) countGPUHours(hours float64) {
 	r := &l.result
-	w := l.thisWeek()
+	thisWeek := l.thisWeek()
 
 	idle := 0
 	for cause, gpus := range l.idle.gpus {
 		r.IdleGPUHours[cause] += float64(gpus) * hours
 		idle += gpus
 	}
-	w.IdleGPUHours += float64(idle) * hours
+	thisWeek.IdleGPUHours += float64(idle) * hours
 
 	// GPU time is contested while someone who isn't greedy waits for a reason other than a limit.
 	othersWait := slices.ContainsFunc(l.queue.runs, func(w *waitingRun) bool {
@@ -234,7 +236,7 @@ func (l *lab) countGPUHours(hours float64) {
 
 	for c := range l.containers() {
 		used := float64(c.task.job.gpus) * hours
-		w.UsedGPUHours += used
+		thisWeek.UsedGPUHours += used
 		if c.task.job.isService {
 			r.ServiceUse.HeldGPUHours += used
 		}

@@ -57,11 +57,12 @@ var admin = state.Caller{Role: model.RoleClusterAdmin, Principal: "root"}
 // lab is a running simulation.
 type lab struct {
 	Config
-	now, end time.Time
-	random   *rand.Rand // used only for planning, so that the workload doesn't depend on the scheduler
-	agenda   []action   // sorted by time
-	ids      int
-	err      error // collects errors from commands that must not fail
+	now    time.Time  // the simulated clock
+	end    time.Time  // the end of the last day on which people submit work
+	random *rand.Rand // used only for planning, so that the workload doesn't depend on the scheduler
+	agenda []action   // sorted by time
+	ids    int        // how many IDs newID has generated
+	err    error      // collects errors from commands that must not fail
 
 	store   *state.Store
 	leader  *leader.Leader
@@ -153,7 +154,8 @@ func newLab(ctx context.Context, c Config) (l *lab, err error) {
 		Boottime:   func() time.Duration { return l.now.Sub(firstDay) },
 	})
 
-	l.stepper, err = l.leader.NewStepper(ctx, l, 1)
+	const term = 1
+	l.stepper, err = l.leader.NewStepper(ctx, l, term)
 	if err != nil {
 		return l, err
 	}
@@ -310,7 +312,8 @@ func (l *lab) apply(by state.Caller, cmd state.Command) (result state.Result, er
 		return result, err
 	}
 
-	result, err = l.store.ApplyInTerm(view.Index()+1, 1, entry)
+	const term = 1 // the same as in newLab, because the leader never changes
+	result, err = l.store.ApplyInTerm(view.Index()+1, term, entry)
 	if err != nil {
 		return result, err
 	}

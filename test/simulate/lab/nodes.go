@@ -121,7 +121,8 @@ func (l *lab) boot(h *node) {
 // crash kills all of a node's processes. The node stays silent until it boots again.
 func (l *lab) crash(h *node) {
 	if !h.down {
-		l.sendHeartbeat(h, true) // a real node would have listed all its runs seconds ago
+		const listAll = true // a real node would have listed all its runs seconds ago
+		l.sendHeartbeat(h, listAll)
 	}
 	for len(h.containers) > 0 {
 		l.removeContainer(h, h.containers[0], "host_lost")
@@ -381,8 +382,8 @@ func (l *lab) deleteExpiredFiles() {
 			continue
 		}
 
-		orders := l.View().NodeInstructions(h.name)
-		for _, run := range orders.DeleteLogs {
+		instructions := l.View().NodeInstructions(h.name)
+		for _, run := range instructions.DeleteLogs {
 			if j := h.logs[run]; j != nil && !j.isNotebook {
 				l.checkDeletion(j, "the log of run "+run, "")
 			}
@@ -390,7 +391,7 @@ func (l *lab) deleteExpiredFiles() {
 		}
 
 		var volumes []model.VolumeReport
-		for _, file := range orders.PurgeVolumes {
+		for _, file := range instructions.PurgeVolumes {
 			if d := h.disks[file]; d != nil && !d.hasMoved {
 				l.checkDeletion(d.job, "volume "+d.volume, d.volume)
 			}
@@ -398,7 +399,7 @@ func (l *lab) deleteExpiredFiles() {
 			volumes = append(volumes, model.VolumeReport{ID: file, Deleted: true})
 		}
 
-		for _, trim := range orders.TrimVolumes {
+		for _, trim := range instructions.TrimVolumes {
 			volumes = append(volumes, model.VolumeReport{ID: trim.Volume, OnDisk: true, TrimIndex: trim.Index})
 		}
 
@@ -406,7 +407,7 @@ func (l *lab) deleteExpiredFiles() {
 			l.report(h, &model.Report{Volumes: batch})
 		}
 
-		for batch := range slices.Chunk(orders.DeleteLogs, model.MaxReportChanges) {
+		for batch := range slices.Chunk(instructions.DeleteLogs, model.MaxReportChanges) {
 			l.report(h, &model.Report{Expired: batch})
 		}
 	}

@@ -18,9 +18,12 @@ import (
 // workspace is a team, with its limits. A limit of 0 means that the workspace doesn't set it.
 type workspace struct {
 	id     string
-	people int
-	// Each of these is 0 if the workspace doesn't set it. dailyBudget is in USD.
-	guarantee, gpus, userGPUs, dailyBudget int64
+	people int // number of members
+
+	guarantee   int64 // GPUs that the workspace can take back from others
+	gpus        int64 // the most GPUs that the workspace can use at once
+	userGPUs    int64 // the most GPUs that each member can use at once
+	dailyBudget int64 // in USD
 }
 
 const (
@@ -147,21 +150,21 @@ func (l *lab) submit(j *job) model.Code {
 		return model.CodeDenied
 	}
 
-	c := l.describe(j)
+	cmd := l.describe(j)
 	by := j.owner.caller()
 	if j.priority > 0 {
 		by.Role = model.RoleClusterAdmin
 	}
 
 	for range j.gangSize {
-		c.Ranks = append(c.Ranks, l.newID())
+		cmd.Ranks = append(cmd.Ranks, l.newID())
 	}
 
-	if code := l.request(j.kind, by, c); code != "" {
+	if code := l.request(j.kind, by, cmd); code != "" {
 		return code
 	}
 
-	j.id = c.ID
+	j.id = cmd.ID
 	j.tasks = map[string]*task{}
 	l.result.Jobs += max(1, j.gangSize, j.arraySize)
 	l.noteSubmitted(j)
@@ -243,16 +246,16 @@ func (l *lab) describe(j *job) *state.CreateInstance {
 func (l *lab) openNotebook(j *job, wantsNew, restartsOnce bool) {
 	p := j.owner
 	duration := j.duration
-	var old *job
+	var stopped *job
 	if last := len(p.notebooks) - 1; last >= 0 && p.removedAt.IsZero() {
-		old = p.notebooks[last]
+		stopped = p.notebooks[last]
 		p.notebooks = p.notebooks[:last]
 	}
 
 	var code model.Code
-	if old != nil && !wantsNew {
-		j = old
-		old.kind = "notebook, started again"
+	if stopped != nil && !wantsNew {
+		j = stopped // from here on, j is the notebook that was actually opened
+		j.kind = "notebook, started again"
 		code = l.request(j.kind, p.caller(), &state.StartInstance{ID: j.id, Run: l.newID()})
 		if code == "" {
 			l.noteSubmitted(j)
@@ -260,8 +263,8 @@ func (l *lab) openNotebook(j *job, wantsNew, restartsOnce bool) {
 			p.notebooks = append(p.notebooks, j)
 		}
 	} else {
-		if old != nil {
-			l.delete(old)
+		if stopped != nil {
+			l.delete(stopped)
 		}
 		code = l.submit(j)
 	}
@@ -322,7 +325,7 @@ func (l *lab) taskOf(run *model.Run) *task {
 	j := l.jobOf(run)
 	if j.tasks[run.Instance] == nil {
 		t := &task{job: j, needs: j.duration}
-		if _, number, isMember := strings.Cut(run.Instance, "_"); isMember {
+		if _, number, isArrayTask := strings.Cut(run.Instance, "_"); isArrayTask {
 			// Vary the duration with a hash rather than l.random, which must not depend on the scheduler.
 			percent := 50 + crc32.ChecksumIEEE([]byte(number))%100
 			t.needs = (j.duration * time.Duration(percent) / 100).Round(tick)

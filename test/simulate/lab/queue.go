@@ -35,8 +35,9 @@ type queueWatch struct {
 // waitingRun is a queued run, along with the lab's own record of its wait.
 type waitingRun struct {
 	*model.Run
-	job           *job
-	since, seenAt time.Time
+	job    *job
+	since  time.Time // when the lab first saw the run in the queue
+	seenAt time.Time // when watchQueue last saw it there; zero if it has left
 
 	// expectedAt is the forecast start. It's zero if nobody asked or the start was unknown.
 	expectedAt time.Time
@@ -208,8 +209,8 @@ func (l *lab) checkOverdueRuns() {
 		}
 	}
 
-	u := l.findUsage()
-	hasFirst := map[string]bool{}
+	gpuUsage := l.findUsage()
+	seenUsers := map[string]bool{}
 	for _, w := range l.queue.runs {
 		if l.View().Run(w.ID).Phase != model.PhasePending {
 			continue
@@ -223,8 +224,9 @@ func (l *lab) checkOverdueRuns() {
 			}
 		}
 
-		if !hasFirst[w.User] {
-			hasFirst[w.User] = true
+		// The queue is sorted oldest first, so the first run seen for a user is that user's oldest.
+		if !seenUsers[w.User] {
+			seenUsers[w.User] = true
 			w.firstSince = cmp.Or(w.firstSince, l.now)
 		}
 
@@ -235,7 +237,7 @@ func (l *lab) checkOverdueRuns() {
 
 		overdue := w.Priority > 0 || l.now.After(overdueAt)
 		hasPassed := func(run *model.Run) bool { return isLater(run) && !w.startedOutsideFullLimit(run) }
-		overtaken := overdue && !l.isHeld(w, u) && l.isOvertaken(w, hasPassed)
+		overtaken := overdue && !l.isHeld(w, gpuUsage) && l.isOvertaken(w, hasPassed)
 		l.judgeOvertaking(w, overtaken)
 	}
 }

@@ -21,9 +21,9 @@ func (r *Result) Tables(examples int) string {
 	used, idle := r.Percentages()
 	line("days: %d; hosts: %d; jobs: %d; GPU hours used: %.1f%%, idle although a waiting run would have fitted: %.2f%%",
 		r.Days, r.Hosts, r.Jobs, used, idle)
-	f := &r.Forecasts
+	forecasts := &r.Forecasts
 	line("expected starts: %d kept, %d broken (%.0f%% kept), %d unknown",
-		f.Kept, len(f.Examples), f.KeptPercent(), f.Unknown)
+		forecasts.Kept, len(forecasts.Examples), forecasts.KeptPercent(), forecasts.Unknown)
 	line("%d greedy people had %.1f%% of the used GPUs while others waited", greedyPeople, r.greedyPercent())
 	if r.Services != "" {
 		u := r.ServiceUse
@@ -46,20 +46,20 @@ func (r *Result) Tables(examples int) string {
 
 	count := func(n int) string { return fmt.Sprint(n) }
 	addTable(line, "REFUSED\tREQUESTS", r.Refusals, count)
-	addTable(line, "LATER THAN EXPECTED\tRUNS", f.Broken, count)
+	addTable(line, "LATER THAN EXPECTED\tRUNS", forecasts.Broken, count)
 	addTable(line, "NEAR MISS\tCASES", r.NearMisses, count)
 
-	kinds := map[string]int{}
-	var first []Violation
+	countByKind := map[string]int{}
+	var listed []Violation
 	for _, v := range r.Violations {
-		kinds[v.Kind]++
-		if kinds[v.Kind] <= examples {
-			first = append(first, v)
+		countByKind[v.Kind]++
+		if countByKind[v.Kind] <= examples {
+			listed = append(listed, v)
 		}
 	}
 
-	addTable(line, "VIOLATION\tCASES", kinds, count)
-	for _, v := range first {
+	addTable(line, "VIOLATION\tCASES", countByKind, count)
+	for _, v := range listed {
 		line("%s", v)
 	}
 

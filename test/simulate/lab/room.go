@@ -55,26 +55,26 @@ func (l *lab) findFreeGPUs(user string, reservedBy time.Time, isGone func(*model
 // ownReservationStart returns the time from which all of a run's GPUs are reserved for its user, or the zero time if
 // some of them aren't reserved.
 func (l *lab) ownReservationStart(run *model.Run) time.Time {
-	var latest time.Time
+	var allReservedFrom time.Time
 	for _, d := range run.Devices {
 		hasGPU := func(h model.ReservedHost) bool { return slices.Contains(h.GPUs, d.UUID) }
 
-		var first time.Time
+		var reservedFrom time.Time // the start of the user's earliest reservation of this GPU
 		for r := range state.Reservations(l.View()) {
 			isOwn := r.User == run.User && r.Until.After(l.now) && slices.ContainsFunc(r.Nodes, hasGPU)
-			if isOwn && (first.IsZero() || r.From.Before(first)) {
-				first = r.From
+			if isOwn && (reservedFrom.IsZero() || r.From.Before(reservedFrom)) {
+				reservedFrom = r.From
 			}
 		}
 
-		if first.IsZero() {
+		if reservedFrom.IsZero() {
 			return time.Time{}
 		}
-		if first.After(latest) {
-			latest = first
+		if reservedFrom.After(allReservedFrom) {
+			allReservedFrom = reservedFrom
 		}
 	}
-	return latest
+	return allReservedFrom
 }
 
 // take subtracts a queued run's GPUs from free, choosing the fullest node that has enough. For a gang, whose w.Size
@@ -107,9 +107,9 @@ func (l *lab) take(free gpuCounts, w *waitingRun) bool {
 // queuedRunMayFit reports whether some node has enough free GPUs for a queued run that isn't held back by a limit. It
 // ignores reservations, so the run might still be unable to start.
 func (l *lab) queuedRunMayFit() bool {
-	most := slices.Max(l.findFreeGPUs("", time.Time{}, nil))
+	mostFree := slices.Max(l.findFreeGPUs("", time.Time{}, nil))
 	for run := range l.View().PendingRuns() {
-		if run.Resources.GPUCount <= most && !model.Code(run.Reason).IsAdmission() {
+		if run.Resources.GPUCount <= mostFree && !model.Code(run.Reason).IsAdmission() {
 			return true
 		}
 	}

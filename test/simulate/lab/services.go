@@ -76,7 +76,8 @@ func (l *lab) addServices() {
 	// Draw from a second random stream, so that services don't change the other work. plans exists only for that.
 	plans := &lab{random: rand.New(rand.NewPCG(l.Seed, 1))} // #nosec G404 -- repeatable on purpose
 	for _, use := range serviceUses {
-		owner := l.join(openWorkspace, false)
+		const greedy = false
+		owner := l.join(openWorkspace, greedy)
 		s := &service{job: newNotebook(owner, 0)}
 		s.kind = "service"
 		s.isService = true

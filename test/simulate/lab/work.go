@@ -19,20 +19,20 @@ var dailyWork = []struct {
 }
 
 // activityOn returns how busy a day is compared to a normal working day. Day 0 is a Monday.
-func activityOn(number int) float64 {
+func activityOn(dayIndex int) float64 {
 	factor := 1.0
-	if number%7 >= 5 { // the weekend
+	if dayIndex%7 >= 5 { // the weekend
 		factor *= 0.3
 	}
-	if number/7%6 == 2 {
+	if dayIndex/7%6 == 2 { // every sixth week has a deadline
 		factor *= 1.5
 	}
 	return factor
 }
 
 // planDay randomly chooses and schedules everything that people and nodes will do on a day.
-func (l *lab) planDay(number int) {
-	factor := activityOn(number) * (float64(l.Hosts) / DefaultHosts)
+func (l *lab) planDay(dayIndex int) {
+	factor := activityOn(dayIndex) * (float64(l.Hosts) / DefaultHosts)
 	for _, work := range dailyWork {
 		// Counting exponential gaps gives a Poisson-distributed number of submissions.
 		for n := l.random.ExpFloat64(); n < factor*work.perDay; n += l.random.ExpFloat64() {
@@ -45,8 +45,8 @@ func (l *lab) planDay(number int) {
 	// Each episode happens on its fixed day in the first week, and at random after that.
 	for _, e := range episodes {
 		drawn := l.oneIn(e.everyDays)
-		if number == e.firstDay || (number >= 7 && drawn) {
-			l.after(e.hour*time.Hour, func() { e.begin(l) })
+		if dayIndex == e.firstDay || (dayIndex >= 7 && drawn) {
+			l.after(e.hour*time.Hour, func() { e.start(l) })
 		}
 	}
 }
