@@ -40,11 +40,11 @@ var episodes = []struct {
 
 // urgentJobAmongNotebooks makes a top-priority job wait for a node that overlapping notebooks keep busy for two days.
 func (l *lab) urgentJobAmongNotebooks() {
-	h := pick(l, l.nodes...)
+	n := pick(l, l.nodes...)
 	for at := time.Duration(0); at < 2*day; at += 2 * time.Hour {
 		j := newNotebook(l.memberOf(openWorkspace), 3*time.Hour)
 		j.kind = "notebook on one node"
-		j.node = h.name
+		j.node = n.name
 		const wantsNew, restartsOnce = true, false
 		l.after(at, func() { l.openNotebook(j, wantsNew, restartsOnce) })
 	}
@@ -55,7 +55,7 @@ func (l *lab) urgentJobAmongNotebooks() {
 		gpus:     gpusPerNode,
 		duration: 2 * time.Hour,
 		priority: 100,
-		node:     h.name,
+		node:     n.name,
 	}
 	l.after(time.Hour, func() { l.submit(j) })
 }
@@ -144,25 +144,25 @@ func (l *lab) reserve(gpus int, ahead, length time.Duration) {
 
 // drainNode takes a random node out of service for a few hours.
 func (l *lab) drainNode() {
-	h := pick(l, l.nodes...)
+	n := pick(l, l.nodes...)
 	length := l.between(3*time.Hour, 8*time.Hour)
-	h.draining = true
-	l.must(admin, &state.DrainNode{Node: h.name, Seconds: 2 * 60 * 60})
+	n.draining = true
+	l.must(admin, &state.DrainNode{Node: n.name, Seconds: 2 * 60 * 60})
 	l.after(length, func() {
-		h.draining = false
-		l.must(admin, &state.DrainNode{Node: h.name, Off: true})
+		n.draining = false
+		l.must(admin, &state.DrainNode{Node: n.name, Off: true})
 	})
 }
 
 // breakGPU breaks a GPU, preferably one that a job is using, and schedules its repair.
 func (l *lab) breakGPU() {
-	h := pick(l, l.nodes...)
-	uuid := pick(l, h.gpus...)
-	if at := slices.IndexFunc(h.containers, func(c *container) bool { return !c.task.job.isNotebook }); at >= 0 {
-		uuid = h.containers[at].run.Devices[0].UUID
+	n := pick(l, l.nodes...)
+	uuid := pick(l, n.gpus...)
+	if at := slices.IndexFunc(n.containers, func(c *container) bool { return !c.task.job.isNotebook }); at >= 0 {
+		uuid = n.containers[at].run.Devices[0].UUID
 	}
 
-	l.setHealth(h, model.DeviceHealth{
+	l.setHealth(n, model.DeviceHealth{
 		Device:   uuid,
 		Health:   gpu.Unhealthy,
 		Severity: gpu.Broken,
@@ -172,26 +172,26 @@ func (l *lab) breakGPU() {
 
 	repairTime := l.between(2*time.Hour, 2*day)
 	l.after(repairTime, func() {
-		l.setHealth(h, model.DeviceHealth{Device: uuid, Health: gpu.Healthy})
+		l.setHealth(n, model.DeviceHealth{Device: uuid, Health: gpu.Healthy})
 	})
 }
 
 // setHealth reports a GPU's health. While the node is down, it retries every hour.
-func (l *lab) setHealth(h *node, health model.DeviceHealth) {
-	if h.down {
-		l.after(time.Hour, func() { l.setHealth(h, health) })
+func (l *lab) setHealth(n *node, health model.DeviceHealth) {
+	if n.down {
+		l.after(time.Hour, func() { l.setHealth(n, health) })
 		return
 	}
-	h.brokenGPUs[health.Device] = health.Health != gpu.Healthy
-	l.report(h, &model.Report{Health: []model.DeviceHealth{health}})
+	n.brokenGPUs[health.Device] = health.Health != gpu.Healthy
+	l.report(n, &model.Report{Health: []model.DeviceHealth{health}})
 }
 
 // loseNode crashes a random node and boots it again later.
 func (l *lab) loseNode() {
-	h := pick(l, l.nodes...)
+	n := pick(l, l.nodes...)
 	length := l.between(20*time.Minute, 8*time.Hour)
-	l.crash(h)
-	l.after(length, func() { l.boot(h) })
+	l.crash(n)
+	l.after(length, func() { l.boot(n) })
 }
 
 // replacePerson removes a person in the middle of a sweep, and adds a new person in their place. An admin deletes the

@@ -35,9 +35,9 @@ func (l *lab) measureSizes(w *Week) {
 	goruntime.ReadMemStats(&memory)
 	w.Sizes = map[string]int64{heapSize: int64(memory.HeapAlloc >> 10)} // #nosec G115 -- small
 
-	for _, h := range l.nodes {
-		w.Sizes[logCount] += int64(len(h.logs))
-		for _, d := range h.disks {
+	for _, n := range l.nodes {
+		w.Sizes[logCount] += int64(len(n.logs))
+		for _, d := range n.disks {
 			w.Sizes[diskSize] += d.mib
 		}
 	}

@@ -22,7 +22,7 @@ const (
 	laterReservation  = "reservation within the max duration"
 	reservedPlace     = "reserved place"
 	ownLargerRun      = "place for a larger run of the same user"
-	roomUnderLimit    = "room under a GPU limit"
+	limitHeadroom     = "room under a GPU limit"
 	preempt           = "reclaim of lent GPUs"
 	keptPlace         = "kept place of a restart"
 	diskElsewhere     = "wait for the node with the disk"
@@ -58,7 +58,7 @@ func (l *lab) watchIdleGPUs() {
 		// Hand out GPUs once for each run that w represents. A gang, whose runs (ranks) start together, is handled as a
 		// whole through rank 0.
 		firstCause := ""
-		for left := l.countRunsBehind(w); left > 0 && w.Rank == 0 && !l.isHeld(w, gpuUsage); left-- {
+		for left := l.countRepresentedRuns(w); left > 0 && w.Rank == 0 && !l.isHeld(w, gpuUsage); left-- {
 			cause := l.takeIdleGPUs(idle, w)
 			if cause == "" {
 				break
@@ -154,9 +154,9 @@ func (l *lab) takeUnreserved(idle *idlePool, w *waitingRun, within time.Duration
 	return true
 }
 
-// countRunsBehind returns how many runs a queued run represents. That can be more than one for a job array, which keeps
+// countRepresentedRuns returns how many runs a queued run represents. That can be more than one for a job array, which keeps
 // only its next few tasks in the queue.
-func (l *lab) countRunsBehind(w *waitingRun) int {
+func (l *lab) countRepresentedRuns(w *waitingRun) int {
 	j := w.job
 	if j.arraySize > 0 && j.arrayLimit == 0 && w.Attempt == 1 {
 		remaining := j.arraySize - len(j.tasks)
@@ -200,7 +200,7 @@ func (l *lab) findPromise(w *waitingRun, hasReservedPlaces bool) string {
 	case code == scheduler.CodeWaitingForReservation:
 		return nearReservation
 	case w.job.owner.workspace.gpus > 0 && anyRun(isLarger):
-		return roomUnderLimit
+		return limitHeadroom
 	case code == scheduler.CodeWaitingForTurn && anyRun(isOwnLarger):
 		return ownLargerRun
 	}

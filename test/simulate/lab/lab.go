@@ -269,7 +269,7 @@ func (l *lab) settle(ctx context.Context) error {
 		released := l.syncNodes()
 		l.tickAt = l.View().NextTickAt()
 
-		couldStartRun := released || (hasNews && l.queuedRunMayFit())
+		couldStartRun := released || (hasNews && l.queuedRunMightFit())
 		tickDue := !l.tickAt.IsZero() && !l.tickAt.After(l.now)
 		if !couldStartRun && !tickDue {
 			return nil

@@ -56,7 +56,7 @@ type container struct {
 
 func (l *lab) addNodes() {
 	for i := range l.Hosts {
-		h := &node{
+		n := &node{
 			name:       fmt.Sprint("host", i+1),
 			brokenGPUs: map[string]bool{},
 			disks:      map[string]*disk{},
@@ -64,22 +64,22 @@ func (l *lab) addNodes() {
 		}
 
 		for g := range gpusPerNode {
-			h.gpus = append(h.gpus, fmt.Sprintf("%s-%d", h.name, g))
+			n.gpus = append(n.gpus, fmt.Sprintf("%s-%d", n.name, g))
 		}
 
-		l.nodes = append(l.nodes, h)
-		l.boot(h)
+		l.nodes = append(l.nodes, n)
+		l.boot(n)
 	}
 }
 
 func (l *lab) node(name string) *node {
-	return l.nodes[slices.IndexFunc(l.nodes, func(h *node) bool { return h.name == name })]
+	return l.nodes[slices.IndexFunc(l.nodes, func(n *node) bool { return n.name == name })]
 }
 
 func (l *lab) containers() iter.Seq[*container] {
 	return func(yield func(*container) bool) {
-		for _, h := range l.nodes {
-			for _, c := range h.containers {
+		for _, n := range l.nodes {
+			for _, c := range n.containers {
 				if !yield(c) {
 					return
 				}
@@ -89,13 +89,13 @@ func (l *lab) containers() iter.Seq[*container] {
 }
 
 // boot starts a node, which reports its hardware and that it's ready.
-func (l *lab) boot(h *node) {
-	h.boots++
-	h.bootedAt = l.now
-	h.down = false
+func (l *lab) boot(n *node) {
+	n.boots++
+	n.bootedAt = l.now
+	n.down = false
 
 	devices := &gpu.Inventory{Source: "simulated"}
-	for i, uuid := range h.gpus {
+	for i, uuid := range n.gpus {
 		devices.Devices = append(devices.Devices, gpu.Info{
 			UUID:      uuid,
 			Index:     i,
@@ -107,51 +107,51 @@ func (l *lab) boot(h *node) {
 	}
 
 	facts := &model.NodeFacts{
-		Name:        h.name,
-		BootID:      l.stamp(h).BootID,
+		Name:        n.name,
+		BootID:      l.stamp(n).BootID,
 		CPUMilli:    128_000,
 		MemoryMiB:   1 << 20,
 		StorageMiB:  1 << 24,
 		GPUSource:   "simulated",
-		GangAddress: fmt.Sprint("10.0.0.", slices.Index(l.nodes, h)+1),
+		GangAddress: fmt.Sprint("10.0.0.", slices.Index(l.nodes, n)+1),
 	}
-	l.report(h, &model.Report{Facts: facts, Devices: devices, Ready: &model.Readiness{Ready: true}})
+	l.report(n, &model.Report{Facts: facts, Devices: devices, Ready: &model.Readiness{Ready: true}})
 }
 
 // crash kills all of a node's processes. The node stays silent until it boots again.
-func (l *lab) crash(h *node) {
-	if !h.down {
+func (l *lab) crash(n *node) {
+	if !n.down {
 		const listAll = true // a real node would have listed all its runs seconds ago
-		l.sendHeartbeat(h, listAll)
+		l.sendHeartbeat(n, listAll)
 	}
-	for len(h.containers) > 0 {
-		l.removeContainer(h, h.containers[0], "host_lost")
+	for len(n.containers) > 0 {
+		l.removeContainer(n, n.containers[0], "host_lost")
 	}
 
-	h.down = true
+	n.down = true
 	l.after(time.Minute, func() {}) // forces a step, in which the leader notices the silence
 }
 
 // stamp returns the current time on a node's boot clock, which starts at 1 ms.
-func (l *lab) stamp(h *node) model.BootTimestamp {
+func (l *lab) stamp(n *node) model.BootTimestamp {
 	return model.BootTimestamp{
-		BootID:     fmt.Sprint("boot", h.boots),
-		BoottimeMS: 1 + l.now.Sub(h.bootedAt).Milliseconds(),
+		BootID:     fmt.Sprint("boot", n.boots),
+		BoottimeMS: 1 + l.now.Sub(n.bootedAt).Milliseconds(),
 	}
 }
 
 // report sends r to the state on behalf of a node.
-func (l *lab) report(h *node, r *model.Report) {
-	r.Node = h.name
-	r.Stamp = l.stamp(h)
-	l.must(state.Caller{Role: model.RoleNode, Principal: h.name}, &state.Report{Report: *r})
+func (l *lab) report(n *node, r *model.Report) {
+	r.Node = n.name
+	r.Stamp = l.stamp(n)
+	l.must(state.Caller{Role: model.RoleNode, Principal: n.name}, &state.Report{Report: *r})
 }
 
 // syncNodes syncs every node, and reports whether any of them released GPUs.
 func (l *lab) syncNodes() (released bool) {
 	l.endMoves()
-	for _, h := range l.nodes {
-		if l.syncNode(h) {
+	for _, n := range l.nodes {
+		if l.syncNode(n) {
 			released = true
 		}
 	}
@@ -160,16 +160,16 @@ func (l *lab) syncNodes() (released bool) {
 
 // syncNode starts and stops a node's containers and sends the changes to the state. It reports whether the node
 // released GPUs.
-func (l *lab) syncNode(h *node) (released bool) {
+func (l *lab) syncNode(n *node) (released bool) {
 	var r model.Report
-	h.runs = h.runs[:0]
-	for run := range l.View().NodeRuns(h.name) {
+	n.runs = n.runs[:0]
+	for run := range l.View().NodeRuns(n.name) {
 		holdsGPUs := true // a node that's down can't release anything
-		if !h.down {
-			holdsGPUs = l.syncRun(h, run, &r)
+		if !n.down {
+			holdsGPUs = l.syncRun(n, run, &r)
 		}
 		if holdsGPUs {
-			h.runs = append(h.runs, run)
+			n.runs = append(n.runs, run)
 			continue
 		}
 
@@ -178,31 +178,31 @@ func (l *lab) syncNode(h *node) (released bool) {
 			r.Released = append(r.Released, model.DeviceRelease{Device: d.UUID, Run: run.ID, Epoch: run.Epoch})
 		}
 
-		if v := l.View().Volume(run.Volume); v != nil && h.disks[v.FileID()] != nil {
+		if v := l.View().Volume(run.Volume); v != nil && n.disks[v.FileID()] != nil {
 			r.Volumes = append(r.Volumes, model.VolumeReport{
 				ID:      v.FileID(),
 				OnDisk:  true,
-				IdleMiB: h.disks[v.FileID()].mib,
+				IdleMiB: n.disks[v.FileID()].mib,
 			})
 		}
 	}
 
 	if len(r.Runs)+len(r.Released) > 0 {
-		l.report(h, &r)
+		l.report(n, &r)
 	}
-	if !h.down && !h.beatAt.Equal(l.now) {
+	if !n.down && !n.beatAt.Equal(l.now) {
 		listAll := l.now.Truncate(day / 4).Equal(l.now) // every six hours
-		l.sendHeartbeat(h, listAll)
+		l.sendHeartbeat(n, listAll)
 	}
 	return len(r.Released) > 0
 }
 
 // syncRun adds any change in a run's status to r, and reports whether the run still needs its GPUs.
-func (l *lab) syncRun(h *node, run *model.Run, r *model.Report) bool {
-	at := slices.IndexFunc(h.containers, func(c *container) bool { return c.run.ID == run.ID })
+func (l *lab) syncRun(n *node, run *model.Run, r *model.Report) bool {
+	at := slices.IndexFunc(n.containers, func(c *container) bool { return c.run.ID == run.ID })
 	if run.Phase.IsTerminal() {
 		if at >= 0 {
-			l.removeContainer(h, h.containers[at], run.Reason)
+			l.removeContainer(n, n.containers[at], run.Reason)
 		}
 		return false
 	}
@@ -214,17 +214,17 @@ func (l *lab) syncRun(h *node, run *model.Run, r *model.Report) bool {
 		untilMidnight := midnight.Sub(run.Times.Assigned)
 		t := l.taskOf(run)
 
-		at = len(h.containers)
-		h.containers = append(h.containers, &container{task: t, prepaid: min(lease, untilMidnight)})
-		h.logs[run.ID] = t.job
+		at = len(n.containers)
+		n.containers = append(n.containers, &container{task: t, prepaid: min(lease, untilMidnight)})
+		n.logs[run.ID] = t.job
 		t.reservedFrom = l.ownReservationStart(run)
 	}
 
-	c := h.containers[at]
+	c := n.containers[at]
 	isNew := c.run == nil
 	c.run = run
 	if isNew || !c.paidUntil.IsZero() { // an enforced lease may have been renewed
-		l.readLease(h, c)
+		l.readLease(n, c)
 	}
 
 	// End the container if its time has come.
@@ -247,22 +247,22 @@ func (l *lab) syncRun(h *node, run *model.Run, r *model.Report) bool {
 		}
 
 		r.Runs = append(r.Runs, report)
-		l.removeContainer(h, c, reason)
+		l.removeContainer(n, c, reason)
 		return false
 	}
 
 	if c.startedAt.IsZero() && run.Desired == model.RunDesiredRunning && !l.awaitsDisk(run) {
-		l.start(h, c, r)
+		l.start(n, c, r)
 	}
 	return true
 }
 
 // readLease updates c.paidUntil if the run's lease is enforced as a deadline.
-func (l *lab) readLease(h *node, c *container) {
+func (l *lab) readLease(n *node, c *container) {
 	lease := l.View().Meter(c.run.ID).Lease
 	if lease.IsDeadline && lease.End.BootID != "" {
 		sinceBootMS := lease.GraceStartMS(c.run.Spec.StopGrace) - 1 // the clock in stamp starts at 1
-		c.paidUntil = h.bootedAt.Add(time.Duration(sinceBootMS) * time.Millisecond)
+		c.paidUntil = n.bootedAt.Add(time.Duration(sinceBootMS) * time.Millisecond)
 	}
 }
 
@@ -279,11 +279,11 @@ func (l *lab) awaitsDisk(run *model.Run) bool {
 }
 
 // start starts a container's process, creates its disk if necessary, and adds both changes to r.
-func (l *lab) start(h *node, c *container, r *model.Report) {
+func (l *lab) start(n *node, c *container, r *model.Report) {
 	c.startedAt = l.now
-	l.checkStart(h, c)
-	if v := l.View().Volume(c.run.Volume); v != nil && h.disks[v.FileID()] == nil {
-		h.disks[v.FileID()] = &disk{job: c.task.job, volume: v.ID, mib: c.task.job.dataMiB}
+	l.checkStart(n, c)
+	if v := l.View().Volume(c.run.Volume); v != nil && n.disks[v.FileID()] == nil {
+		n.disks[v.FileID()] = &disk{job: c.task.job, volume: v.ID, mib: c.task.job.dataMiB}
 		r.Volumes = append(r.Volumes, model.VolumeReport{ID: v.FileID(), OnDisk: true})
 	}
 	r.Runs = append(r.Runs, model.RunReport{Run: c.run.ID, Epoch: c.run.Epoch, Phase: model.PhaseRunning})
@@ -324,18 +324,18 @@ func (c *container) plannedEnd() (end time.Time, phase model.Phase, reason strin
 	return end, phase, reason
 }
 
-func (l *lab) removeContainer(h *node, c *container, reason string) {
-	h.containers = slices.DeleteFunc(h.containers, func(other *container) bool { return other == c })
+func (l *lab) removeContainer(n *node, c *container, reason string) {
+	n.containers = slices.DeleteFunc(n.containers, func(other *container) bool { return other == c })
 	l.noteEnd(c, reason)
 }
 
 // sendHeartbeat tells the leader that a node is alive. Each run that a heartbeat lists adds Raft log entries. So unless
 // listAll is set, it lists only runs with enforced leases, and those only on every third tick or when the lease is
 // about to run out.
-func (l *lab) sendHeartbeat(h *node, listAll bool) {
-	h.beatAt = l.now
-	beat := model.Heartbeat{Node: h.name, Stamp: l.stamp(h)}
-	for _, c := range h.containers {
+func (l *lab) sendHeartbeat(n *node, listAll bool) {
+	n.beatAt = l.now
+	beat := model.Heartbeat{Node: n.name, Stamp: l.stamp(n)}
+	for _, c := range n.containers {
 		lifetime := model.RunLifetime{Run: c.run.ID, LivedMS: c.age(l.now).Milliseconds()}
 		renew := false
 		if !c.paidUntil.IsZero() {
@@ -377,25 +377,25 @@ func (l *lab) endMoves() {
 
 // deleteExpiredFiles deletes the logs and disks that the state tells each node to delete.
 func (l *lab) deleteExpiredFiles() {
-	for _, h := range l.nodes {
-		if h.down {
+	for _, n := range l.nodes {
+		if n.down {
 			continue
 		}
 
-		instructions := l.View().NodeInstructions(h.name)
+		instructions := l.View().NodeInstructions(n.name)
 		for _, run := range instructions.DeleteLogs {
-			if j := h.logs[run]; j != nil && !j.isNotebook {
+			if j := n.logs[run]; j != nil && !j.isNotebook {
 				l.checkDeletion(j, "the log of run "+run, "")
 			}
-			delete(h.logs, run)
+			delete(n.logs, run)
 		}
 
 		var volumes []model.VolumeReport
 		for _, file := range instructions.PurgeVolumes {
-			if d := h.disks[file]; d != nil && !d.hasMoved {
+			if d := n.disks[file]; d != nil && !d.hasMoved {
 				l.checkDeletion(d.job, "volume "+d.volume, d.volume)
 			}
-			delete(h.disks, file)
+			delete(n.disks, file)
 			volumes = append(volumes, model.VolumeReport{ID: file, Deleted: true})
 		}
 
@@ -404,11 +404,11 @@ func (l *lab) deleteExpiredFiles() {
 		}
 
 		for batch := range slices.Chunk(volumes, model.MaxReportChanges) {
-			l.report(h, &model.Report{Volumes: batch})
+			l.report(n, &model.Report{Volumes: batch})
 		}
 
 		for batch := range slices.Chunk(instructions.DeleteLogs, model.MaxReportChanges) {
-			l.report(h, &model.Report{Expired: batch})
+			l.report(n, &model.Report{Expired: batch})
 		}
 	}
 }

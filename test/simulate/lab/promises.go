@@ -61,15 +61,15 @@ func (l *lab) wasTold(object, event string, match func(model.Event) bool) bool {
 }
 
 // checkStart checks that a starting run still has the disk from its earlier attempts, a retry left, and an owner.
-func (l *lab) checkStart(h *node, c *container) {
+func (l *lab) checkStart(n *node, c *container) {
 	t := c.task
 	v := l.View().Volume(c.run.Volume)
-	hasSameDisk := v != nil && v.ID == t.volume && h.disks[v.FileID()] != nil
+	hasSameDisk := v != nil && v.ID == t.volume && n.disks[v.FileID()] != nil
 	if t.volume != "" && !hasSameDisk {
 		t.done = 0 // the checkpoints were on that disk
 		if !l.wasTold(c.run.ID, "run.volume_replaced", nil) {
 			l.violate("saved files are gone", c.run,
-				"it had volume %s, and starts on %s with volume %q", t.volume, h.name, c.run.Volume)
+				"it had volume %s, and starts on %s with volume %q", t.volume, n.name, c.run.Volume)
 		}
 	}
 
@@ -251,18 +251,18 @@ func (l *lab) checkVictims(placements []state.Placement) {
 	}
 
 	isWarned := func(r *model.Run) bool { return r.Warnings.Of(model.ReasonGPUsReclaimed) != nil }
-	hasWarnedRun := func(h *node) bool { return slices.ContainsFunc(h.runs, isWarned) }
+	hasWarnedRun := func(n *node) bool { return slices.ContainsFunc(n.runs, isWarned) }
 	if run.Attempt > 1 || len(victims) == 0 || slices.ContainsFunc(l.nodes, hasWarnedRun) {
 		return
 	}
 
 	nearMiss := false
-	for i, h := range l.nodes {
-		if !l.hasCheaperVictims(i, run, victims, placedGPUs(placements, h)) {
+	for i, n := range l.nodes {
+		if !l.hasCheaperVictims(i, run, victims, placedGPUs(placements, n)) {
 			continue
 		}
 
-		isRival := func(p state.Placement) bool { return p.Run != run.ID && p.Suggestion.Node == h.name }
+		isRival := func(p state.Placement) bool { return p.Run != run.ID && p.Suggestion.Node == n.name }
 		if l.hasOlderClaimQueued(run) || slices.ContainsFunc(placements, isRival) {
 			nearMiss = true
 			continue
@@ -270,7 +270,7 @@ func (l *lab) checkVictims(placements []state.Placement) {
 
 		gpus, _ := l.costOfStop(victims)
 		l.violate("a guarantee takes too much", run,
-			"it stops runs with %d GPUs, where fewer on %s would do", gpus, h.name)
+			"it stops runs with %d GPUs, where fewer on %s would do", gpus, n.name)
 		return
 	}
 
@@ -313,9 +313,9 @@ func (l *lab) hasCheaperVictims(nodeIndex int, run *model.Run, victims []*model.
 }
 
 // placedGPUs returns how many of a node's free GPUs the placements use.
-func placedGPUs(placements []state.Placement, h *node) (gpus int) {
+func placedGPUs(placements []state.Placement, n *node) (gpus int) {
 	for _, p := range placements {
-		if s := p.Suggestion; s.Node == h.name && s.Kind == state.SuggestPlace {
+		if s := p.Suggestion; s.Node == n.name && s.Kind == state.SuggestPlace {
 			gpus += len(s.Devices)
 		}
 	}

@@ -23,25 +23,25 @@ func (l *lab) findFreeGPUs(user string, reservedBy time.Time, isGone func(*model
 		if r.User == user || r.From.After(reservedBy) {
 			continue
 		}
-		for _, h := range r.Nodes {
-			reserved = append(reserved, h.GPUs...)
+		for _, n := range r.Nodes {
+			reserved = append(reserved, n.GPUs...)
 		}
 	}
 
 	free := make(gpuCounts, len(l.nodes))
-	for i, h := range l.nodes {
-		if h.down || h.draining {
+	for i, n := range l.nodes {
+		if n.down || n.draining {
 			continue
 		}
 
-		isUsable := func(uuid string) bool { return !h.brokenGPUs[uuid] && !slices.Contains(reserved, uuid) }
-		for _, uuid := range h.gpus {
+		isUsable := func(uuid string) bool { return !n.brokenGPUs[uuid] && !slices.Contains(reserved, uuid) }
+		for _, uuid := range n.gpus {
 			if isUsable(uuid) {
 				free[i]++
 			}
 		}
 
-		for _, run := range h.runs {
+		for _, run := range n.runs {
 			for _, d := range run.Devices {
 				if isUsable(d.UUID) && (isGone == nil || !isGone(run)) {
 					free[i]--
@@ -57,7 +57,7 @@ func (l *lab) findFreeGPUs(user string, reservedBy time.Time, isGone func(*model
 func (l *lab) ownReservationStart(run *model.Run) time.Time {
 	var allReservedFrom time.Time
 	for _, d := range run.Devices {
-		hasGPU := func(h model.ReservedHost) bool { return slices.Contains(h.GPUs, d.UUID) }
+		hasGPU := func(n model.ReservedHost) bool { return slices.Contains(n.GPUs, d.UUID) }
 
 		var reservedFrom time.Time // the start of the user's earliest reservation of this GPU
 		for r := range state.Reservations(l.View()) {
@@ -87,8 +87,8 @@ func (l *lab) take(free gpuCounts, w *waitingRun) bool {
 	rest := slices.Clone(free)
 	for range max(1, w.Size) {
 		best := -1
-		for i, h := range l.nodes {
-			fits := rest[i] >= w.job.gpus && (w.job.node == "" || w.job.node == h.name)
+		for i, n := range l.nodes {
+			fits := rest[i] >= w.job.gpus && (w.job.node == "" || w.job.node == n.name)
 			if fits && (best < 0 || rest[i] < rest[best]) {
 				best = i
 			}
@@ -104,9 +104,9 @@ func (l *lab) take(free gpuCounts, w *waitingRun) bool {
 	return true
 }
 
-// queuedRunMayFit reports whether some node has enough free GPUs for a queued run that isn't held back by a limit. It
+// queuedRunMightFit reports whether some node has enough free GPUs for a queued run that isn't held back by a limit. It
 // ignores reservations, so the run might still be unable to start.
-func (l *lab) queuedRunMayFit() bool {
+func (l *lab) queuedRunMightFit() bool {
 	mostFree := slices.Max(l.findFreeGPUs("", time.Time{}, nil))
 	for run := range l.View().PendingRuns() {
 		if run.Resources.GPUCount <= mostFree && !model.Code(run.Reason).IsAdmission() {
@@ -122,8 +122,8 @@ type usage map[string]int64
 
 func (l *lab) findUsage() usage {
 	u := usage{}
-	for _, h := range l.nodes {
-		for _, run := range h.runs {
+	for _, n := range l.nodes {
+		for _, run := range n.runs {
 			if run.Phase.IsActive() && run.Workspace == classWorkspace.id { // the only workspace with limits on GPUs
 				u.add(run, len(run.Devices))
 			}
@@ -150,7 +150,7 @@ func (l *lab) isHeld(w *waitingRun, u usage) bool {
 	}
 
 	// What's left is a disk on a node that is down. Skip the lookups if every node is up.
-	if !slices.ContainsFunc(l.nodes, func(h *node) bool { return h.down }) {
+	if !slices.ContainsFunc(l.nodes, func(n *node) bool { return n.down }) {
 		return false
 	}
 
