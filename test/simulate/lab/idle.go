@@ -154,8 +154,8 @@ func (l *lab) takeUnreserved(idle *idlePool, w *waitingRun, within time.Duration
 	return true
 }
 
-// countRepresentedRuns returns how many runs a queued run represents. That can be more than one for a job array, which keeps
-// only its next few tasks in the queue.
+// countRepresentedRuns returns how many runs a queued run represents. That can be more than one for a job array,
+// which keeps only its next few tasks in the queue.
 func (l *lab) countRepresentedRuns(w *waitingRun) int {
 	j := w.job
 	if j.arraySize > 0 && j.arrayLimit == 0 && w.Attempt == 1 {
