@@ -16,8 +16,8 @@ var (
 	secretArgument = regexp.MustCompile(`\b(TOKEN|PASSWORD|SECRET|CREDENTIALS?|KEY)\b`)
 )
 
-// OfCommands returns the arguments and flags of a program that appear to take a secret. Flags named in harmless are
-// known not to, and are skipped.
+// OfCommands returns the arguments and flags of a program and its subcommands that appear to take a secret. It skips
+// the flags named in harmless, which only look as if they take one.
 func OfCommands(program *cobra.Command, harmless ...string) (found []string) {
 	_, arguments, _ := strings.Cut(program.Use, " ")
 	if secretArgument.MatchString(arguments) {
@@ -48,7 +48,8 @@ var leaks = []*regexp.Regexp{
 	regexp.MustCompile(`(?i)^\s*environment:.*(token|key|password|secret)`),
 }
 
-// leakWords let most lines skip the slow regexps. Every match of leaks must contain one of them.
+// leakWords is a cheap filter: a line that contains none of these words skips the slow regexps. Whatever a regexp in
+// leaks can match must therefore contain one of the words.
 var leakWords = []string{"berth-", "token", "passw", "key", "secret", "authorization"}
 
 // OfText returns the lines in text that put a secret on a command line.

@@ -31,8 +31,8 @@ const patience = 6 * time.Minute
 
 // Browser is a Chromium instance with one active tab. It isn't safe for concurrent use.
 type Browser struct {
-	tab      context.Context
-	end      func()
+	tab      context.Context // chromedp's handle for the active tab
+	end      func()          // closes all tabs and stops Chromium
 	failures failures
 }
 
@@ -42,6 +42,7 @@ type failures struct {
 	texts []string
 }
 
+// listen records a browser event if it reports a failed request.
 func (f *failures) listen(event any) {
 	e, ok := event.(*network.EventLoadingFailed)
 	if !ok || e.Canceled {
@@ -137,8 +138,8 @@ func FindProgram() (string, error) {
 // Close stops Chromium.
 func (b *Browser) Close() { b.end() }
 
-// NewTab opens an empty tab and uses it for all later steps. That avoids any confirmation that the
-// old page would ask for before it's left.
+// NewTab opens an empty tab and uses it for all later steps. Unlike navigating away, this never triggers the old
+// page's "Leave site?" prompt.
 func (b *Browser) NewTab() error {
 	tab, closeTab := chromedp.NewContext(b.tab, chromedp.WithListener(b.failures.listen))
 	end := b.end
@@ -285,7 +286,8 @@ func OnEachPage(text string) Step {
 // doesn't run again, so it may have side effects such as a click.
 func WaitFor(expression string) Step {
 	return func(ctx context.Context, target *chromedp.Target) (chromedp.Void, error) {
-		// A busy page may run a script after the request has timed out, so the page itself remembers a success.
+		// A busy page may still run a script after our attempt has timed out. To keep the next attempt from repeating
+		// the side effects, the page records success by storing this wait's random ID in window.lastWait.
 		const script = "window.lastWait === %[1]q || ((%[2]s\n) === true && !!(window.lastWait = %[1]q))"
 		once := fmt.Sprintf(script, rand.Text(), expression)
 

@@ -24,7 +24,8 @@ type browserNetwork struct {
 	proxy     net.Listener
 }
 
-// ownNetwork returns the network that all browsers in this process share.
+// ownNetwork returns the network that all browsers in this process share. The first call creates the namespace and
+// starts the proxy. The proxy listens inside the namespace, but dials from the host's network.
 var ownNetwork = sync.OnceValues(func() (n browserNetwork, err error) {
 	ready := make(chan struct{})
 	go func() {
@@ -50,7 +51,7 @@ var ownNetwork = sync.OnceValues(func() (n browserNetwork, err error) {
 	return n, nil
 })
 
-// enterNewNetwork moves the current thread into a new network namespace.
+// enterNewNetwork moves the current thread into a new network namespace, and opens the proxy's listener there.
 func enterNewNetwork() (n browserNetwork, err error) {
 	if n.namespace, err = netns.New(); err != nil {
 		return n, err

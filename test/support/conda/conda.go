@@ -14,9 +14,9 @@ import (
 // Program is the command that installs the packages. Tests should require it with need.Programs.
 const Program = "micromamba"
 
-// Prefix returns the absolute path of an environment under dir that contains packages, such as "openmpi=5", and their
-// dependencies. Only the first call downloads them. The path is baked into the installed files, so a container must
-// mount the environment at the same path.
+// Prefix installs packages, such as "openmpi=5", and their dependencies into a conda environment under dir, and returns
+// the environment's absolute path. Only the first call downloads them. The path is baked into the installed files, so a
+// container must mount the environment at the same path.
 func Prefix(ctx context.Context, dir string, packages ...string) (string, error) {
 	return installed.Once(filepath.Join(dir, "conda"), packages, func(prefix string) error {
 		args := []string{

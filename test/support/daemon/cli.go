@@ -15,7 +15,8 @@ import (
 // BerthCommand returns a berth command that connects to the daemon.
 func (d *Daemon) BerthCommand(ctx context.Context, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, Binary("berth"), args...)
-	cmd.Dir = d.Dir // outside of berth's own repository, which would scope job names
+	// berth scopes job names to the repository that it's run in, so run it outside berth's own source tree.
+	cmd.Dir = d.Dir
 	cmd.Env = append(os.Environ(), "BERTH_SOCKET="+d.Socket(), "XDG_STATE_HOME="+filepath.Join(d.Dir, "state"))
 	return cmd
 }
@@ -26,7 +27,8 @@ type Result struct {
 	Stdout, Stderr string
 }
 
-// RunWithInput runs berth with the given standard input.
+// RunWithInput runs berth with the given standard input. A nonzero exit code doesn't fail the test, but a command that
+// can't start or that times out does.
 func (d *Daemon) RunWithInput(stdin string, args ...string) Result {
 	d.T.Helper()
 	ctx, cancel := context.WithTimeout(d.T.Context(), Patience)

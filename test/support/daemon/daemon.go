@@ -29,24 +29,27 @@ const Patience = 6 * time.Minute
 
 // Daemon is a berthd process that has its own data directory and uses the shared containerd. Its
 // resources on the host are all named after it, so that tests can run in parallel.
+//
+// In berth, an instance is a user's workload, such as a notebook, and a run is one execution of a workload in a
+// container. The guard is a separate process that enforces the deadlines of runs, even while berthd is down.
 type Daemon struct {
 	T      *testing.T
-	Dir    string
-	Path   string // path of the control socket
-	HTTP   string // host:port of the API that accepts API keys
-	Args   []string
-	Name   string // used to name the daemon's resources on the host
-	Bridge string
-	Subnet string
+	Dir    string          // holds the daemon's data, socket and log
+	Path   string          // path of the control socket
+	HTTP   string          // host:port of the API that accepts API keys
+	Args   []string        // extra arguments for berthd
+	Name   string          // used to name the daemon's resources on the host
+	Bridge string          // name of the containers' network bridge
+	Subnet string          // subnet of the bridge, in CIDR notation
 	Ports  string          // range for published ports, such as 30000-30019
 	Wrap   func(*exec.Cmd) // if not nil, changes the command that starts the daemon
-	Client *client.Client
-	Cmd    *exec.Cmd
-	Ended  chan struct{} // closed when the process exits
+	Client *client.Client  // connects to the control socket; set by Start
+	Cmd    *exec.Cmd       // the latest berthd process; nil before Start and after CleanUp
+	Ended  chan struct{}   // closed when the process exits
 
 	Before Counts // host resources in use before the daemon started
 
-	gangPort      string
+	gangPort      string // UDP port for traffic between the containers of a multi-node job
 	cleanUpErrors []string
 	failed        *failedCommands
 }
@@ -84,7 +87,9 @@ func New(t *testing.T, args ...string) *Daemon {
 		}
 	})
 
-	t.Cleanup(d.CleanUp) // registered separately because it may call Fatal, and runs before the logging above
+	// Cleanups run in reverse order, so this one runs before the logging above. It's registered separately because it
+	// may call Fatal, which would skip the logging.
+	t.Cleanup(d.CleanUp)
 	return d
 }
 
@@ -136,7 +141,8 @@ func (d *Daemon) CommandLine() []string {
 	return append(args, d.Args...)
 }
 
-// Start starts the daemon without waiting for the node to be ready.
+// Start starts the daemon without waiting for the node to be ready. env holds extra environment variables, as
+// NAME=VALUE.
 func (d *Daemon) Start(env ...string) {
 	d.T.Helper()
 	var err error
@@ -245,7 +251,8 @@ func (d *Daemon) Wait() {
 	}
 }
 
-// CleanUp deletes all instances and then stops the daemon.
+// CleanUp deletes all instances, checks that their containers left nothing on the host, and then stops the daemon. It
+// runs automatically at the end of the test.
 func (d *Daemon) CleanUp() {
 	if d.Cmd == nil {
 		return
@@ -313,8 +320,8 @@ func (d *Daemon) CheckClean() {
 	}
 }
 
-// Clear removes the resources that a host keeps between runs: the bridge, its firewall rules, and
-// the guard.
+// Clear runs "berthd clear", and checks that it removed what stays on the host even when no container is running: the
+// bridge, its firewall rules, and the guard process.
 func (d *Daemon) Clear() {
 	d.T.Helper()
 	args := append([]string{"clear"}, d.CommandLine()[1:]...)
@@ -325,6 +332,7 @@ func (d *Daemon) Clear() {
 		d.T.Errorf("berthd clear left the bridge:\n%s", out)
 	}
 
+	// Removing the parent cgroup fails if a container's cgroup is still in it.
 	cgroupsV2 := Paths(d.T, "/sys/fs/cgroup"+d.Cgroups())
 	cgroupsV1 := Paths(d.T, "/sys/fs/cgroup/*"+d.Cgroups())
 	for _, dir := range append(cgroupsV2, cgroupsV1...) {
@@ -338,7 +346,7 @@ func (d *Daemon) Clear() {
 	}
 }
 
-// Prepare imports the workload image and creates the "demo" template.
+// Prepare imports the image of the test workload, and creates a template named "demo" that runs it.
 func (d *Daemon) Prepare() {
 	d.T.Helper()
 	ctx := d.T.Context()
@@ -348,7 +356,7 @@ func (d *Daemon) Prepare() {
 	d.Template("demo")
 }
 
-// Template creates a template that runs the workload with the given arguments.
+// Template creates a template that runs the image's test program, /bin/workload, with the given arguments.
 func (d *Daemon) Template(name string, args ...string) {
 	d.T.Helper()
 	if len(args) > 0 {

@@ -26,7 +26,7 @@ import (
 	"berth/test/support/tier"
 )
 
-// ImageName is the name of the workload's image.
+// ImageName is the name of the container image that tests run as their workload.
 const ImageName = "demo:latest"
 
 // host holds what all tests in a package share: the binaries, a containerd, and an archive of the
@@ -81,7 +81,7 @@ func Containerd() string { return host.containerd }
 // Archive returns the workload's image as an OCI archive.
 func Archive() []byte { return host.archive }
 
-// CgroupParent returns the parent cgroup of all containers of the package's tests.
+// CgroupParent returns the parent cgroup of every container that the package's tests start.
 func CgroupParent() string { return "/berth-" + host.suite }
 
 // clearAbandoned stops the daemons and containers of test processes that were killed before they could clean up.
@@ -129,8 +129,8 @@ func clearDir(dir string) {
 	}
 }
 
-// clearNetworks removes the bridges and firewall rules of the daemons under dir. It finds them by the bridge's alias,
-// which contains the directory of its berthd.
+// clearNetworks removes the bridges and firewall rules of the daemons under dir. It recognizes a daemon's bridge by the
+// interface alias, which is "berth " followed by the directory where that daemon keeps its network state.
 func clearNetworks(ctx context.Context, dir string) error {
 	files, _ := filepath.Glob("/sys/class/net/*/ifalias") // the pattern is valid
 	var errs []error
@@ -156,11 +156,13 @@ func clearNetworks(ctx context.Context, dir string) error {
 	return errors.Join(errs...)
 }
 
+// setUp builds the binaries, starts containerd, and creates the image archive.
 func setUp() error {
 	if err := programs.Build(host.bin, programs.All); err != nil {
 		return err
 	}
 
+	// If the tests use the race detector, rebuild berthd, the first of the programs, with the detector too.
 	if tier.IsRaceBuild() {
 		if err := programs.Build(host.bin, programs.All[:1], "-race"); err != nil {
 			return err

@@ -39,7 +39,8 @@ func (d *Daemon) Execute(name, line string) string {
 	return output
 }
 
-// Berth runs a berth command against the daemon.
+// Berth runs a berth command against the daemon, and returns its combined output. Unlike [Daemon.Run], it never fails
+// the test.
 func (d *Daemon) Berth(args ...string) (string, error) {
 	out, err := d.BerthCommand(context.Background(), args...).CombinedOutput()
 	return string(out), err
@@ -82,8 +83,8 @@ func (d *Daemon) WaitStatus(name string, want model.Status, reason string) *mode
 	return inst
 }
 
-// CreateTemplate creates a template with a one-second stop grace. The image and kind default to those that
-// [Daemon.Template] uses.
+// CreateTemplate creates a template whose containers get one second to stop before they're killed. The image defaults
+// to ImageName, and the kind to interactive.
 func (d *Daemon) CreateTemplate(t model.Template) {
 	d.T.Helper()
 	if t.Image == "" {
@@ -118,10 +119,11 @@ func (d *Daemon) CreateInstance(name, template string, change func(*model.Create
 	return inst
 }
 
-// GuardDir returns the run directory of the daemon's guard.
+// GuardDir returns the runtime directory of the daemon's guard. The guard is a separate process that stops containers
+// at their deadlines, even while berthd is down.
 func (d *Daemon) GuardDir() string { return filepath.Join(d.Dir, "run", "guard") }
 
-// Guards returns the process IDs of the daemon's guard.
+// Guards returns the PIDs of the running guard processes that belong to this daemon.
 func (d *Daemon) Guards() []int {
 	d.T.Helper()
 	all, err := filepath.Glob("/proc/[0-9]*/cmdline")

@@ -80,7 +80,8 @@ func (d *Daemon) dialContainerd() *containerd.Client {
 	return client
 }
 
-// Ctr returns a ctr command for the daemon's namespace. "make test" doesn't build ctr, so only slower tiers can use it.
+// Ctr returns a command that runs ctr, containerd's CLI, in the daemon's namespace. "make test" doesn't build ctr, so
+// only the slower test suites can use it.
 func (d *Daemon) Ctr(args ...string) *exec.Cmd {
 	return exec.Command("ctr", append([]string{"-a", host.containerd, "-n", d.Name}, args...)...)
 }
@@ -143,7 +144,7 @@ func (d *Daemon) Mounts() (n int) {
 	return n
 }
 
-// Namespaces counts the network namespaces that the daemon's runs have processes in.
+// Namespaces counts the network namespaces that are in use by processes in the daemon's containers.
 func (d *Daemon) Namespaces() int {
 	d.T.Helper()
 	seen := map[string]bool{}
@@ -169,8 +170,8 @@ func (d *Daemon) Shims() (n int) {
 	return n
 }
 
-// CgroupOf returns a run's cgroup directory, or "" if it has none. With cgroup v1, the directory
-// is in the given controller's hierarchy.
+// CgroupOf returns the cgroup directory of the container with the given run ID, or "" if there is none. With cgroup v1,
+// the directory is in the given controller's hierarchy.
 func CgroupOf(t *testing.T, controller, run string) string {
 	t.Helper()
 	for _, root := range []string{"/sys/fs/cgroup/" + controller, "/sys/fs/cgroup"} {

@@ -5,7 +5,7 @@ import (
 	"berth/model"
 )
 
-// As is like Key, but returns a client that uses the key.
+// As returns a client that acts as the given user with the given role. It creates the user's API key with [Daemon.Key].
 func (d *Daemon) As(user string, role model.Role) *client.Client {
 	d.T.Helper()
 	return d.WithKey(d.Key(user, role))

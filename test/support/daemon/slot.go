@@ -30,7 +30,8 @@ const (
 	portsPerSlot = 20
 )
 
-// claimSlot returns a free slot. The slot is free again after the test, or when this process ends.
+// claimSlot claims a free slot by locking a file named after it. The slot is free again after the test, or when this
+// process exits.
 func claimSlot(t *testing.T) slot {
 	t.Helper()
 	const dir = "/tmp/berth-test-slots"
@@ -71,6 +72,7 @@ func (s slot) isClean() bool {
 func (s slot) name() string   { return fmt.Sprintf("test%d", s) }
 func (s slot) bridge() string { return "berth" + s.name() }
 
+// subnet returns the slot's own /24 within slotNetwork.
 func (s slot) subnet() string {
 	const slotsPerBlock = 250 // each half of the /15 holds this many /24 subnets
 	base := slotNetwork().Addr().As4()
@@ -79,8 +81,9 @@ func (s slot) subnet() string {
 	return fmt.Sprintf("%d.%d.%d.0/24", base[0], second, third)
 }
 
-// slotNetwork returns the network that contains the subnets of all slots. It avoids this machine's routes, such as a
-// VPN's route to 10.0.0.0/8. No slot uses the network's first /24, because in the last candidate gangs use that one.
+// slotNetwork returns the network that contains the subnets of all slots. It picks the first candidate that doesn't
+// overlap this machine's routes, such as a VPN's route to 10.0.0.0/8. No slot uses the network's first /24, because
+// berth gives addresses in 198.18.0.0/24 to gangs (jobs that span several containers).
 var slotNetwork = sync.OnceValue(func() netip.Prefix {
 	candidates := []string{"10.212.0.0/15", "172.30.0.0/15", "198.18.0.0/15"}
 	routes := foreignRoutes()
@@ -95,9 +98,10 @@ var slotNetwork = sync.OnceValue(func() netip.Prefix {
 
 // foreignRoutes returns the networks that this machine routes, except for default routes and the bridges of slots.
 func foreignRoutes() (networks []netip.Prefix) {
-	const minBits = 8 // VPNs replace the default route with two halves
+	// A shorter prefix counts as a default route, because VPNs replace the default route with two /1 routes.
+	const minBits = 8
 
-	// If ip fails and an overlap is missed, berthd reports it.
+	// Ignore an error from ip. At worst we miss an overlap, which berthd then reports.
 	listing, _ := exec.Command("ip", "-4", "route", "show", "table", "all").Output()
 	for line := range strings.Lines(string(listing)) {
 		destination, _, _ := strings.Cut(line, " ")
@@ -109,10 +113,11 @@ func foreignRoutes() (networks []netip.Prefix) {
 	return networks
 }
 
-// gangPort returns the UDP port for gangs. Each daemon needs its own, because different clusters use the same VXLAN
-// network identifiers.
+// gangPort returns the UDP port for the VXLAN traffic within gangs. Each daemon needs its own port, because different
+// clusters use the same VXLAN network identifiers.
 func (s slot) gangPort() string { return strconv.Itoa(firstPort + int(s)) }
 
+// ports returns the slot's range for published container ports, such as "20000-20019".
 func (s slot) ports() string {
 	first := firstPort + portsPerSlot*int(s)
 	return fmt.Sprintf("%d-%d", first, first+portsPerSlot-1)

@@ -7,7 +7,8 @@ import (
 	"berth/state"
 )
 
-// State returns the current state from a snapshot, for checks of fields that the API doesn't publish.
+// State downloads a snapshot from the daemon and returns the cluster state in it. Use it to check fields that the API
+// doesn't expose.
 func (d *Daemon) State() state.View {
 	d.T.Helper()
 	var file bytes.Buffer

@@ -11,6 +11,7 @@ import (
 	"slices"
 )
 
+// mirror is a line for sources.list, without the component at the end.
 const mirror = "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] http://deb.debian.org/debian bookworm "
 
 // Download downloads packages from a component, such as "non-free", and returns the paths of the .deb files. It keeps
@@ -25,6 +26,8 @@ func DownloadWithDependencies(ctx context.Context, dir string, packages []string
 	return runApt(ctx, dir, "main", command)
 }
 
+// runApt runs "apt-get update" and then the given apt-get command, with all of apt's state under dir. It returns the
+// paths of the downloaded .deb files.
 func runApt(ctx context.Context, dir, component string, command []string) ([]string, error) {
 	sources := filepath.Join(dir, "sources.list")
 	lists := filepath.Join(dir, "lists")

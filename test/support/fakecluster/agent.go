@@ -11,15 +11,21 @@ import (
 	"berth/state"
 )
 
+// This file plays the part of a node's agent, which sends reports about the node to the cluster. An instance is a
+// user's workload, and a run is one execution of an instance on a node. Tests use the Report methods to move a run
+// through its phases without starting a container.
+
 // report sends a node's report, and then applies any state changes that have come due. If r.Node is empty, the
 // report comes from the first node.
 func (c *cluster) report(r model.Report) error {
 	r.Node = cmp.Or(r.Node, NodeID)
+	// The state's index serves as the node's clock, so that each report is newer than the one before.
 	r.Stamp = model.BootTimestamp{BootID: "boot-1", BoottimeMS: int64(c.View().Index())}
 	if err := c.propose(state.Caller{Principal: r.Node, Role: model.RoleNode}, &state.Report{Report: r}); err != nil {
 		return err
 	}
 
+	// A real leader proposes a Tick when one of the state's timers expires. Do that here if one already has.
 	due := c.View().NextTickAt()
 	if due.IsZero() || due.After(c.now()) {
 		return nil
@@ -44,8 +50,8 @@ func (c *cluster) instance(name string) *model.Instance {
 	return nil
 }
 
-// ReportPhase waits until an instance has a run on the node, and reports a phase of the run as
-// the node's agent would. A final phase also releases the run's devices.
+// ReportPhase waits until an instance has a run on the node, and reports that the run has reached the given phase. If
+// the phase is terminal, it also reports that the run's devices have been released.
 func (c *cluster) ReportPhase(ctx context.Context, name string, phase model.Phase, reason, message string) error {
 	run, err := c.liveRun(ctx, name)
 	if err != nil {
@@ -86,7 +92,7 @@ func (c *cluster) ReportPhase(ctx context.Context, name string, phase model.Phas
 		return nil
 	}
 
-	// The run has finished, so a second report releases its devices.
+	// The run has finished. A second report releases its devices, and says how much space its unmounted volume uses.
 	report = model.Report{Node: run.Node}
 	for _, d := range run.Devices {
 		report.Released = append(report.Released, model.DeviceRelease{Device: d.UUID, Run: run.ID, Epoch: run.Epoch})
@@ -117,9 +123,9 @@ func (c *cluster) liveRun(ctx context.Context, name string) (*model.Run, error) 
 	}
 }
 
-// ReportLifetime waits until an instance has a run on the node, and reports how long the run has lived, in
-// milliseconds, and how much of that time was unused. If unused includes broken time, it also reports the run's first
-// GPU as lost.
+// ReportLifetime waits until an instance has a run on the node, and reports that the run has been running for ms
+// milliseconds. unused says how much of that time its GPUs did no work. If a GPU was broken for some of the time, the
+// run's first GPU is also reported as lost.
 func (c *cluster) ReportLifetime(ctx context.Context, name string, ms int64, unused model.UnusedTime) error {
 	run, err := c.liveRun(ctx, name)
 	if err != nil {

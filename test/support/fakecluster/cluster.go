@@ -28,12 +28,14 @@ import (
 // NodeID is the ID of the first node, which is named host1.
 const NodeID = "01980000-0000-7000-8000-00000000000a"
 
-// cluster applies commands directly to a store, without a Raft log. It also plays the agent of every node.
+// cluster implements the interfaces through which the API and the scheduler reach a cluster. It applies commands (state
+// changes that would normally be Raft log entries) directly to a store. It also plays the agent of every node, by
+// sending made-up reports about the node's hardware, images and runs.
 type cluster struct {
 	store *statetest.Store
 
-	mu         sync.Mutex
-	leaderless bool
+	mu         sync.Mutex // serializes commands, and guards leaderless, address and authority
+	leaderless bool       // set by LoseLeader
 
 	clockOffset atomic.Int64 // nanoseconds added to the real time
 
@@ -112,9 +114,11 @@ func (c *cluster) bootstrap(conf Config) error {
 	})
 }
 
-// Propose applies a command, and places pending runs, as a real leader does.
+// Propose applies a command. It then does what a real leader would do in the background: it assigns pending runs to
+// nodes, and processes backups and volume moves.
 func (c *cluster) Propose(ctx context.Context, cmd state.Command, by state.Caller) (state.Result, error) {
 	res, err := c.apply(cmd, by)
+	// The follow-up work proposes its own commands as the system, and those must not trigger it again.
 	if err == nil && by.Role != model.RoleSystem {
 		err = errors.Join(c.placeRuns(ctx), c.disks.afterCommand())
 	}
@@ -150,9 +154,9 @@ func (c *cluster) now() time.Time {
 	return time.Now().Add(time.Duration(c.clockOffset.Load()))
 }
 
-// SkipToNextDay advances the cluster's clock to the first midnight UTC that is at least an hour away. Whatever the
-// real time of day, a run that starts afterward has a single ledger entry, and the real clock stays behind the
-// cluster's.
+// SkipToNextDay advances the cluster's clock to the first midnight UTC that is at least an hour away. This makes tests
+// independent of the real time of day: a run that starts afterward doesn't cross midnight, so it has a single entry in
+// the billing ledger. The hour's margin keeps the real clock behind the cluster's.
 func (c *cluster) SkipToNextDay() {
 	const day = 24 * time.Hour
 	midnight := c.now().Add(time.Hour).Truncate(day).Add(day)
@@ -166,19 +170,22 @@ func (c *cluster) LoseLeader() {
 	c.leaderless = true
 }
 
-// RenewLeases does nothing. The scheduler's loop requires it, but in this cluster only heartbeats renew leases.
+// RenewLeases does nothing. The scheduler's loop requires the method, but in this cluster only heartbeats renew leases
+// (the time for which a run is allowed to continue).
 func (c *cluster) RenewLeases(context.Context) error { return nil }
 
-// ProposePlacements applies placements immediately.
+// ProposePlacements applies the scheduler's decisions immediately, so the returned function has nothing to wait for.
 func (c *cluster) ProposePlacements(_ context.Context, placements []state.Placement) (applied func() error, err error) {
 	err = c.propose(byLeader, &state.PlaceRuns{Placements: placements})
 	return func() error { return nil }, err
 }
 
+// explain returns where the scheduler would place a run, or why it can't.
 func (c *cluster) explain(view state.View, run *model.Run) model.Placement {
 	return placement(scheduler.Explain(view, run))
 }
 
+// dryRun returns where the scheduler would place up to count copies of a run, without changing the state.
 func (c *cluster) dryRun(v state.View, run *model.Run, count int) (out []model.Placement) {
 	decisions := scheduler.NewPlanner().DryRun(v, scheduler.RequestForRun(v, run), count)
 	for _, d := range decisions {
@@ -187,6 +194,7 @@ func (c *cluster) dryRun(v state.View, run *model.Run, count int) (out []model.P
 	return out
 }
 
+// placement converts a scheduler decision to the API's type. A decision has a Reason only if the run doesn't fit.
 func placement(d scheduler.Decision) model.Placement {
 	if d.Reason != nil {
 		return model.Placement{
@@ -199,6 +207,7 @@ func placement(d scheduler.Decision) model.Placement {
 	return model.Placement{Fits: true, Node: d.Node, Devices: d.Devices, Message: "it fits"}
 }
 
+// propose is like Propose, for callers that don't need the result.
 func (c *cluster) propose(by state.Caller, cmd state.Command) error {
 	_, err := c.Propose(context.Background(), cmd, by)
 	return err
@@ -210,7 +219,7 @@ func (c *cluster) View() state.View { return c.store.View() }
 // Consistent returns the current state, which is always consistent because there is only one server.
 func (c *cluster) Consistent(context.Context) (state.View, error) { return c.View(), nil }
 
-// Missing reports that no keys are missing, because this cluster doesn't encrypt secrets.
+// Missing reports that no encryption keys are missing, because this cluster doesn't encrypt secrets.
 func (c *cluster) Missing([]string) ([]string, string) { return nil, "secret.key" }
 
 // Seal wraps a secret without encrypting it, because it never leaves the test.
@@ -295,7 +304,7 @@ func (c *cluster) ImportImage(
 		return nil, model.Errorf(model.CodeInvalid, "the archive is empty: give an OCI archive, a tar file")
 	}
 
-	// A trailing "=" means that the caller gave a scope but no name.
+	// A name may start with a scope, as in "SCOPE=NAME". If the NAME part is missing, pretend that the archive has one.
 	if name == "" || strings.HasSuffix(name, "=") {
 		name += "docker.io/library/archived:latest"
 	}
@@ -305,7 +314,8 @@ func (c *cluster) ImportImage(
 	return []model.NodeImage{image}, c.report(model.Report{Images: &images})
 }
 
-// SaveImage adds an image with a new digest. If the name contains "notes", it also reports a login file and packages.
+// SaveImage pretends to save a container as an image, and adds an image with a new digest to the node. If the name
+// contains "notes", it also reports that it left out a credentials file and found installed packages.
 func (c *cluster) SaveImage(_ context.Context, order model.SaveInstruction) (model.SavedImage, error) {
 	saved := model.SavedImage{Image: model.NodeImage{
 		Reference: order.Name,
@@ -349,7 +359,7 @@ func (c *cluster) RemoveImage(_ context.Context, reference string, _ ...string) 
 	return c.report(model.Report{Images: &images})
 }
 
-// images returns a copy of the node's images, leaving out the one whose reference is without.
+// images returns a copy of the node's images, except for the one with the given reference.
 func (c *cluster) images(without string) []model.NodeImage {
 	images := slices.Clone(c.View().Node(NodeID).Images)
 	return slices.DeleteFunc(images, func(i model.NodeImage) bool { return i.Reference == without })

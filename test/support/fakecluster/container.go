@@ -29,14 +29,17 @@ import (
 	"berth/state"
 )
 
+// This file fakes the requests that the API sends to a node's agent about a run (one execution of a workload) or its
+// container: image pulls, metrics, exec, logs and file copies.
+
 // containers holds the state of the fake agent's containers. They all share one root directory, and their processes
 // run directly on the test machine.
 type containers struct {
 	mu      sync.Mutex
-	dir     string
-	logs    map[string]string // keyed by run ID
-	changed chan struct{}     // closed and replaced whenever a log grows
-	pulling map[string]oci.PullProgress
+	dir     string                      // the shared root directory
+	logs    map[string]string           // keyed by run ID
+	changed chan struct{}               // closed and replaced whenever a log grows
+	pulling map[string]oci.PullProgress // keyed by run ID
 }
 
 func newContainers() containers {
@@ -108,7 +111,7 @@ func (c *cluster) PullImage(
 	return image, c.report(model.Report{Images: &images})
 }
 
-// Samples returns the same values for all devices. A device that a run holds has been idle for 3 hours.
+// Samples returns the same metrics for every GPU. A GPU that is assigned to a run is reported as idle for 3 hours.
 func (c *cluster) Samples(context.Context) ([]gpu.Sample, error) {
 	var samples []gpu.Sample
 	for d := range c.View().NodeDevices(NodeID) {
@@ -164,7 +167,7 @@ func (c *cluster) MetricsHistory(context.Context, string) (model.MetricsHistory,
 	}, nil
 }
 
-// RunMetrics reports that no run has results.
+// RunMetrics returns nothing, as if no job had recorded any metrics.
 func (c *cluster) RunMetrics(context.Context, jobmetrics.Request) ([]jobmetrics.Summary, error) {
 	return nil, nil
 }
@@ -178,7 +181,7 @@ func (c *cluster) Exec(ctx context.Context, _ string, spec process.ExecSpec, str
 		return 0, model.InvalidField("dir", "%q must be an absolute path", spec.Dir)
 	}
 
-	// There is no helper here, so run the "sh" that follows it directly.
+	// Real containers have berth-helper, which can wrap a command such as "sh". Here, run the wrapped command directly.
 	if spec.Command[0] == process.HelperPath {
 		spec.Command = spec.Command[1:]
 	}
@@ -212,8 +215,8 @@ func (c *cluster) Exec(ctx context.Context, _ string, spec process.ExecSpec, str
 	return 0, err
 }
 
-// runOnPipes runs a process without a terminal. Unlike Cmd.Stdin, it doesn't wait for input
-// that the process never reads.
+// runOnPipes runs a process without a terminal. It copies the input itself, because with Cmd.Stdin set, Wait would
+// block on input that the process never reads.
 func runOnPipes(cmd *exec.Cmd, streams process.ExecStreams) error {
 	cmd.Stdout = streams.Stdout
 	cmd.Stderr = streams.Stderr
@@ -323,7 +326,8 @@ func (c *cluster) Dial(ctx context.Context, _ string, port int, _ model.PortUse)
 	return conn.(*net.TCPConn), nil
 }
 
-// OpenDisk gives access to the same files as a running container.
+// OpenDisk pretends to open a stored disk for browsing. There is nothing to mount, because all file requests are served
+// from the shared root directory.
 func (c *cluster) OpenDisk(_ context.Context, disk model.StoredDisk) (string, error) {
 	return disk.Volume, nil
 }
@@ -344,7 +348,7 @@ func (c *cluster) StoreUpload(_ context.Context, prefix string, r io.Reader) (mo
 	return model.Upload{ID: fmt.Sprintf("%s%064x", prefix, done.Files), Size: done.Bytes, Node: NodeID}, err
 }
 
-// ReadBlob always fails, because the fake cluster has no images.
+// ReadBlob always fails, because the fake cluster's images have no content.
 func (c *cluster) ReadBlob(context.Context, oci.Blob, int64) (oci.BlobPart, error) {
 	return oci.BlobPart{}, model.Errorf(model.CodeNotFound, "there are no images")
 }

@@ -9,20 +9,22 @@ import (
 	"berth/state"
 )
 
-// disks is a fake disk service that neither moves nor stores data. Backups complete immediately. A move advances by a
-// quarter each time its progress is requested, so that a client sees the same steps in every test.
+// disks is a fake of the service that backs up volumes and moves them between nodes. It only updates the cluster state,
+// and never touches data. Backups complete immediately. A move advances by a quarter each time its progress is
+// requested, so that a client sees the same progress in every test.
 type disks struct {
 	model.DiskService
 	cluster *cluster
 
 	mu       sync.Mutex
-	quarters map[string]int64 // quarters of each move that are done, keyed by file
+	quarters map[string]int64 // quarters of each move that are done, keyed by the name of the destination file
 	failure  string           // error message for the next transfer, if it should fail
 }
 
 // volumeDataMiB is the amount of data on every volume.
 const volumeDataMiB = 100
 
+// Disks returns the fake disk service.
 func (c *cluster) Disks() model.DiskService { return &c.disks }
 
 // BackupStore returns nil, because the API reads no backups.
@@ -42,7 +44,8 @@ func (d *disks) takeFailure() (why string) {
 	return why
 }
 
-// ReceiveStatus advances a move by a quarter and returns its progress. The third call finishes the move.
+// ReceiveStatus advances the move into the given file by a quarter, and returns its progress. The third call finishes
+// the move.
 func (d *disks) ReceiveStatus(ctx context.Context, file string) (status model.ReceiveStatus, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -59,6 +62,7 @@ func (d *disks) ReceiveStatus(ctx context.Context, file string) (status model.Re
 	return status, errors.Join(err, d.startDueMoves())
 }
 
+// startDueMoves starts moving volumes off nodes that are being drained.
 func (d *disks) startDueMoves() (err error) {
 	for _, due := range d.cluster.View().DueMoves(d.cluster.now()) {
 		err = errors.Join(err, d.cluster.propose(byLeader, due))
@@ -66,7 +70,8 @@ func (d *disks) startDueMoves() (err error) {
 	return err
 }
 
-// afterCommand runs after a command. It completes the open backups and starts the moves that a drain requires.
+// afterCommand does a real server's background work after a state change. It completes all pending backups, and starts
+// the moves that are due.
 func (d *disks) afterCommand() (err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

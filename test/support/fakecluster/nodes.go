@@ -7,6 +7,7 @@ import (
 	"berth/state"
 )
 
+// byLeader is the caller for state changes that a real cluster's leader would make on its own.
 var byLeader = state.Caller{Principal: "leader", Role: model.RoleSystem}
 
 // SetReachable sets whether the leader is in contact with the node.
@@ -14,7 +15,7 @@ func (c *cluster) SetReachable(reachable bool) error {
 	return c.propose(byLeader, &state.SetReachable{Node: NodeID, Reachable: reachable})
 }
 
-// ReportOrphans reports the given containers as quarantined on the node.
+// ReportOrphans reports that the node has found containers from another cluster, and has quarantined them.
 func (c *cluster) ReportOrphans(containers ...string) error {
 	orphans := []model.Orphan{}
 	for _, id := range containers {
@@ -23,8 +24,9 @@ func (c *cluster) ReportOrphans(containers ...string) error {
 	return c.report(model.Report{Orphans: &orphans})
 }
 
-// AddNode adds a node, which sends no report until BootNode is called.
+// AddNode admits a new server node with a made-up join token. The node sends no report until BootNode is called.
 func (c *cluster) AddNode(name string) error {
+	// The arguments are arbitrary hex digits that keep the two IDs apart.
 	token := c.store.NewID('e')
 	node := c.store.NewID('a')
 	return errors.Join(

@@ -7,7 +7,15 @@ import (
 	"sync"
 )
 
-// requestTracker counts open requests by kind, so that a test can wait until a client is listening.
+// requestTracker counts open requests by kind, so that a test can wait until a client is listening. The kinds are:
+//
+//   - "wait INDEX": a long poll for a change after the given state index
+//   - "logs" and "exec": requests for a container's log, or to run a command in it
+//   - "events": an event stream
+//   - "": any other request
+//
+// The extra counter "listed" only goes up. It counts the ordinary GETs, such as list requests, that finished while an
+// event stream was open.
 type requestTracker struct {
 	mu      sync.Mutex
 	open    map[string]int
@@ -58,7 +66,7 @@ func (c *requestTracker) count(kind string) int {
 	return c.open[kind]
 }
 
-// waitUntil waits until ok returns true.
+// waitUntil waits until ok returns true. It calls ok with the current counts after each change, while holding c.mu.
 func (c *requestTracker) waitUntil(ctx context.Context, ok func(open map[string]int) bool) error {
 	for {
 		c.mu.Lock()

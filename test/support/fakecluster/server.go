@@ -43,16 +43,16 @@ type Server struct {
 	closePort     context.CancelFunc // stops serving port
 	servers       []*http.Server
 	requests      *requestTracker
-	port          *link.Port // nil until OpenTLS is called
-	authorityKeys *trust.Authority
+	port          *link.Port       // the TLS port; nil until OpenTLS is called
+	authorityKeys *trust.Authority // issues the nodes' certificates; nil until OpenTLS is called
 
 	maxConnections int
 
-	served sync.WaitGroup
+	served sync.WaitGroup // goroutines that Close waits for
 }
 
-// Start serves the API on two Unix sockets. Callers on socket are administrators, and callers on refused are denied
-// access.
+// Start serves the API on two Unix sockets. Every client of adminSocket is an administrator, and every client of
+// deniedSocket is denied access.
 func Start(socket, refused string, c Config) (*Server, error) {
 	s := &Server{cluster: newCluster(), requests: newRequestTracker(), maxConnections: c.MaxConnections}
 	if err := s.bootstrap(c); err != nil {
@@ -104,7 +104,7 @@ func (s *Server) ListenSocket(path string) error {
 	return s.serveSocket(context.Background(), path)
 }
 
-// serveSocket serves the API on a Unix socket. callerCtx determines who the callers are.
+// serveSocket is like serveListener, for a new Unix socket at the given path.
 func (s *Server) serveSocket(callerCtx context.Context, socket string) error {
 	l, err := net.Listen("unix", socket)
 	if err != nil {
@@ -114,7 +114,8 @@ func (s *Server) serveSocket(callerCtx context.Context, socket string) error {
 	return nil
 }
 
-// serveListener serves the API on l in the background. callerCtx determines who the callers are.
+// serveListener serves the API on l in the background. Every request inherits callerCtx, which may carry the caller's
+// identity or an authentication error. If it carries neither, callers must send an API key.
 func (s *Server) serveListener(callerCtx context.Context, l net.Listener) {
 	handler := s.requests.wrap(s.api.Handler())
 	h := s.api.Server(handler)
@@ -150,8 +151,8 @@ func (s *Server) AwaitWaiter(ctx context.Context, name string) error {
 	})
 }
 
-// AwaitEventStreams blocks until the given number of event streams are open. If listed is set, it also waits until a
-// list request has been served while a stream was open.
+// AwaitEventStreams blocks until at least the given number of event streams are open. If listed is set, it also waits
+// until a list request has been served while a stream was open.
 func (s *Server) AwaitEventStreams(ctx context.Context, streams int, listed bool) error {
 	return s.requests.waitUntil(ctx, func(open map[string]int) bool {
 		return open["events"] >= streams && (!listed || open["listed"] > 0)

@@ -69,6 +69,7 @@ func openTerminal() (master, terminal *os.File, err error) {
 		return nil, nil, err
 	}
 
+	// Look up the terminal's number under /dev/pts and unlock it, as ptsname(3) and unlockpt(3) do.
 	number, err := unix.IoctlGetInt(fd, unix.TIOCGPTN)
 	if err != nil {
 		unix.Close(fd)

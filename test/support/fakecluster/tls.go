@@ -10,9 +10,10 @@ import (
 	"berth/cluster/trust"
 )
 
-// OpenTLS also serves the API on the cluster's TLS port, which listens on the loopback address. HTTP clients are shown
-// certificate, or the node's own certificate if it is nil. OpenTLS returns the port's address and the hash of the
-// cluster's certificate authority. It must be called at most once.
+// OpenTLS also serves the API on the cluster's TLS port, which listens on the loopback address. The port accepts both
+// HTTP clients and other nodes. It presents the given certificate to HTTP clients, or the node's own certificate if
+// that argument is nil. OpenTLS returns the port's address and the hash of the cluster's certificate authority. It must
+// be called at most once.
 func (s *Server) OpenTLS(certificate *tls.Certificate) (address, authority string, err error) {
 	a, err := trust.NewAuthority(time.Now())
 	if err != nil {
@@ -36,6 +37,7 @@ func (s *Server) OpenTLS(certificate *tls.Certificate) (address, authority strin
 
 	s.mu.Lock()
 	s.address = s.port.Addr().String()
+	// The cluster's status names the authority only if it issued the certificate that HTTP clients see.
 	if certificate == nil {
 		s.authority = a.Hash()
 	}
@@ -63,8 +65,8 @@ func (s *Server) OpenTLS(certificate *tls.Certificate) (address, authority strin
 	return s.port.Addr().String(), a.Hash(), nil
 }
 
-// DialAsWorker connects to the port that OpenTLS opened, using a worker's certificate. The caller must close the
-// session.
+// DialAsWorker connects to the port that OpenTLS opened, posing as the worker node with the given ID. The caller must
+// close the session.
 func (s *Server) DialAsWorker(ctx context.Context, node string) (*link.Session, error) {
 	identity, err := issueIdentity(s.authorityKeys, trust.Peer{Node: node, Role: trust.Worker})
 	if err != nil {

@@ -1,4 +1,5 @@
-// Package gpureport lets GPU driver tests check that the cluster state accepts an inventory.
+// Package gpureport lets GPU driver tests check that the cluster state accepts an inventory, which is the list of GPUs
+// and faults that a driver finds on a node.
 package gpureport
 
 import (
@@ -11,8 +12,8 @@ import (
 	"berth/state/statetest"
 )
 
-// NewNode creates a cluster with one node, and returns a function that reports an inventory, unchanged, for that node.
-// The function returns an error if the state rejects the report.
+// NewNode creates the state of a cluster with one node. Each call of the returned function submits an inventory as that
+// node's report, and returns an error if the state rejects the report.
 func NewNode(t testing.TB) func(*gpu.Inventory) error {
 	const node = "01980000-0000-7000-8000-000000000003"
 	store := statetest.New()
@@ -43,6 +44,7 @@ func NewNode(t testing.TB) func(*gpu.Inventory) error {
 			})
 		}
 
+		// Like a real node, send only as much as fits in one report.
 		report, _, _ = model.SplitReport(report)
 		_, err := store.Propose(&state.Report{Report: report}, statetest.Node(node), at)
 		return err

@@ -37,6 +37,7 @@ type Panel struct {
 	}
 }
 
+// threshold gives a color to values from Value upward. A panel lists its thresholds in ascending order.
 type threshold struct {
 	Color string
 	Value *float64 // Value is nil for the base color, which also applies if there's no data.
@@ -70,7 +71,8 @@ func Panels(t testing.TB, path string) []Panel {
 	return panels
 }
 
-// Query returns the query that Grafana sends for the job "berth" when a chart's points are step apart.
+// Query returns the PromQL query that Grafana would send for the Prometheus job "berth". step is the time between the
+// chart's points.
 func (t Target) Query(step time.Duration) string {
 	interval := fmt.Sprintf("%.0fs", step.Seconds())
 	return strings.NewReplacer("$job", "berth", "$__interval", interval).Replace(t.Expr)

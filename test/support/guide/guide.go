@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// Example returns the fenced code block of a Markdown file that contains the text. It fails the test unless exactly
-// one block does.
+// Example returns the fenced code block that contains text, from the Markdown file at path. It fails the test unless
+// exactly one block matches.
 func Example(t *testing.T, path, text string) string {
 	t.Helper()
 	page, err := os.ReadFile(path)
@@ -28,7 +28,8 @@ func Example(t *testing.T, path, text string) string {
 	return matches[0]
 }
 
-// codeBlocks returns the contents of a page's fenced code blocks, without the indentation that they have in a list.
+// codeBlocks returns the contents of a page's fenced code blocks. If a block is indented, as it is inside a list item,
+// the indentation is removed.
 func codeBlocks(page string) []string {
 	var (
 		blocks  []string

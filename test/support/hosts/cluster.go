@@ -21,7 +21,7 @@ func (r *Rack) FormCluster(ctx context.Context, servers int) error {
 		return err
 	}
 
-	quiet := func(*Host, string) {}
+	quiet := func(*Host, string) {} // nobody needs to see the operator's commands
 	if err := r.Join(ctx, first, model.NodeServer, r.Hosts[1:servers], quiet); err != nil {
 		return err
 	}
@@ -32,8 +32,10 @@ func (r *Rack) FormCluster(ctx context.Context, servers int) error {
 	return r.WaitVoters(ctx, servers)
 }
 
-// Join adds hosts to the cluster that member belongs to, as an operator would. It creates one join token, joins and
-// starts each host, and accepts the hardware of workers. It calls tell with each command that the operator would type.
+// Join adds hosts to the cluster that member belongs to, as an operator would. It creates one join token, and then
+// joins and starts each host. Workers also need an administrator to accept the hardware that they report, so Join does
+// that too. Before each step, it calls announce with the command that the operator would type, and the host to type it
+// on.
 func (r *Rack) Join(
 	ctx context.Context, member *Host, role string, hosts []*Host, tell func(h *Host, command string),
 ) error {
@@ -71,15 +73,17 @@ func (r *Rack) Join(
 	return nil
 }
 
-// acceptHardware accepts the hardware of a worker. It fails until the worker has reported all its hardware.
+// acceptHardware runs "berth admin node accept" on h for a worker. It fails until the worker has reported all its
+// hardware.
 func (h *Host) acceptHardware(ctx context.Context, worker *Host) error {
 	n, err := h.Client().Nodes.Get(ctx, worker.Name)
 	if err != nil {
 		return err
 	}
 
-	// A worker without a driver or without containerd never becomes ready, and has nothing more to report. A worker
-	// whose containerd is still starting gives the same reason as one without, but reports its GPUs later.
+	// A ready worker has reported everything. So has one without a GPU driver or without containerd, although it never
+	// becomes ready. The reason "runtime_unavailable" alone isn't enough to tell, because a worker also gives it while
+	// its containerd is starting, before it has reported its GPUs.
 	noDriver := n.Reason == "gpu_unavailable"
 	noContainerd := worker.serverOnly && n.Reason == "runtime_unavailable"
 	if !n.Ready && !noDriver && !noContainerd {
@@ -90,7 +94,7 @@ func (h *Host) acceptHardware(ctx context.Context, worker *Host) error {
 	return err
 }
 
-// WaitReady waits until the host's berthd knows its cluster.
+// WaitReady waits until the host's berthd answers a request for information about its cluster.
 func (h *Host) WaitReady(ctx context.Context) error {
 	err := Eventually(ctx, func(ctx context.Context) error {
 		_, err := h.Client().Cluster(ctx)
@@ -122,7 +126,8 @@ func checkVoters(ctx context.Context, c *client.Client, servers int) error {
 	return nil
 }
 
-// WaitVoters waits until any of the servers reports the expected number of healthy voters.
+// WaitVoters waits until the cluster has the given number of healthy voting servers. It assumes that the servers are
+// the rack's first hosts, and is satisfied as soon as one of them reports that number.
 func (r *Rack) WaitVoters(ctx context.Context, servers int) error {
 	return Eventually(ctx, func(ctx context.Context) error {
 		var last error
@@ -150,8 +155,8 @@ func (r *Rack) WaitNodes(ctx context.Context, nodes int) error {
 	})
 }
 
-// RunOf asks the first host for an instance's latest run, and returns it with the host that it's on. The host is nil
-// if the run hasn't been placed yet.
+// RunOf returns an instance's latest run (its latest execution as a container), and the host that the run is on. The
+// host is nil if the run hasn't been scheduled yet. RunOf queries the rack's first host.
 func (r *Rack) RunOf(ctx context.Context, instance string) (*model.Run, *Host, error) {
 	c := r.Hosts[0].Client()
 	inst, err := c.Instances.Get(ctx, instance)

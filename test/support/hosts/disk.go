@@ -11,8 +11,8 @@ import (
 // filler returns the path of the file that FillDisk writes.
 func (h *Host) filler() string { return filepath.Join(h.Data(), "filler") }
 
-// FillDisk fills the host's disk. It only works on a host without containerd, since the others have no disk of their
-// own.
+// FillDisk fills the host's disk. It only works on a server-only host (see Config.ServersOnly), whose data directory is
+// a small filesystem of its own.
 func (h *Host) FillDisk() error {
 	if !h.serverOnly {
 		return errors.New("the node has no disk of its own")

@@ -16,8 +16,9 @@ import (
 	"berth/gpu/gputest"
 )
 
-// Driver is a host's NVIDIA driver. Its library is a stub whose behavior the test controls. Because the host has its
-// own mount namespace, berthd finds the driver at the usual paths.
+// Driver is a host's fake NVIDIA driver. Its libraries, NVML and CUDA, are stubs. A test controls them through files in
+// dir, which the stubs read while berthd is running. Because the host has its own mount namespace, berthd finds the
+// driver at the usual paths.
 type Driver struct {
 	dir     string   // directory with the files that are mounted into the namespace
 	host    int      // the host's index, which is part of its GPUs' UUIDs
@@ -29,7 +30,7 @@ type Driver struct {
 // driverVersion is the version of the driver on a new host.
 const driverVersion = "550.54.15"
 
-// noInstance is the MIG instance ID that NVML reports for an event that doesn't concern a MIG instance.
+// noInstance is the instance ID that NVML reports for an event that doesn't concern a MIG instance (a GPU partition).
 const noInstance = 1<<32 - 1
 
 // Control sets the driver's behavior, replacing all earlier settings. Each line has the form KEY=VALUE or
@@ -40,8 +41,8 @@ func (d *Driver) Control(lines ...string) error {
 	return d.write("control", strings.Join(all, "\n")+"\n")
 }
 
-// SendXid makes the driver report an Xid error for the GPU with the given index. It first waits until berthd has
-// consumed the previous event.
+// SendXid makes the driver report an Xid error (NVIDIA's numbered GPU fault) for the GPU with the given index. It first
+// waits until berthd has consumed the previous event, which removes the event file.
 func (d *Driver) SendXid(ctx context.Context, gpu, code int) error {
 	err := Eventually(ctx, func(context.Context) error {
 		if _, err := os.Stat(filepath.Join(d.dir, "event")); err == nil {
@@ -62,6 +63,7 @@ func (d *Driver) Log(texts ...string) error {
 	var records strings.Builder
 	for _, text := range texts {
 		d.records++
+		// The fields are the log level, sequence number, timestamp and flags.
 		fmt.Fprintf(&records, "4,%d,%d,c;%s\n", d.records, d.records, text)
 	}
 
@@ -116,7 +118,7 @@ func (d *Driver) Reboots() int {
 	return len(lines)
 }
 
-// bin returns the first directory in the host's PATH.
+// bin returns the directory for stub programs, which comes first in the host's PATH.
 func (d *Driver) bin() string { return filepath.Join(d.dir, "bin") }
 
 // cuda returns the path of the given version of the CUDA library.
@@ -124,6 +126,7 @@ func (d *Driver) cuda(version string) string {
 	return filepath.Join(d.dir, "lib", "libcuda.so."+version)
 }
 
+// writeVersion writes the file that the host sees as /proc/driver/nvidia/version.
 func (d *Driver) writeVersion() error {
 	text := "NVRM version: NVIDIA UNIX x86_64 Kernel Module  " + d.version + "  Tue Mar  5 22:23:56 UTC 2024\n"
 	return d.write("proc/nvidia/version", text)
@@ -138,13 +141,15 @@ func (d *Driver) write(name, text string) error {
 	return os.Rename(path+".new", path)
 }
 
-// newBootID changes the host's boot ID. It overwrites the file in place, because the inode is mounted.
+// newBootID changes the host's boot ID. It overwrites the file in place, because a bind mount would keep showing the
+// old file after a rename.
 func (d *Driver) newBootID() error {
 	return os.WriteFile(filepath.Join(d.dir, "boot_id"), []byte(rand.Text()+"\n"), 0o600)
 }
 
-// createDirs creates the directories that a mount namespace needs, with or without a driver. They are in memory,
-// because every call to the stub opens a file and must not wait for a disk that other tests keep busy.
+// createDirs creates the directories that the host's mount namespace needs, whether or not the host has a driver. They
+// are on a tmpfs, because the stub library opens a file on every call, and must not wait for a disk that other tests
+// keep busy.
 func (d *Driver) createDirs() error {
 	private := filepath.Join(d.dir, "private")
 	return errors.Join(
@@ -183,13 +188,16 @@ func (d *Driver) install(ctx context.Context) error {
 	return d.boot(ctx)
 }
 
+// mountDriver is the shell script that mounts the driver's files inside a new mount namespace.
+//
 //go:embed driver.sh
 var mountDriver string
 
+// mountNamespace returns the file that the host's mount namespace is bound to. nsenter uses it to enter the namespace.
 func (d *Driver) mountNamespace() string { return filepath.Join(d.dir, "private", "namespace") }
 
-// boot creates a mount namespace that contains the files of a loaded driver. No processes may be left in the previous
-// namespace.
+// boot simulates booting the host: it replaces the mount namespace with a new one that has a new boot ID and, if a
+// driver is installed, the driver's files. No processes may be left in the previous namespace.
 func (d *Driver) boot(ctx context.Context) error {
 	if err := syscall.Unmount(d.mountNamespace(), syscall.MNT_DETACH); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err

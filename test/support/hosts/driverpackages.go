@@ -11,9 +11,11 @@ import (
 //go:embed driverpackages.sh
 var mountDriverPackages string
 
-// UseDriverPackages installs NVIDIA's real driver files on a host that has a Driver. Call it before berthd starts. dir
-// contains the unpacked Debian packages. Only berthd continues to load the NVML stub.
+// UseDriverPackages installs NVIDIA's real driver files on a host that has a stub Driver. dir contains the unpacked
+// Debian packages. berthd itself still loads the stub of NVML, NVIDIA's management library. Call UseDriverPackages
+// before berthd starts.
 func (h *Host) UseDriverPackages(ctx context.Context, dir string) error {
+	// The driver's version is the suffix of libcuda's file name.
 	prefix := filepath.Join(dir, "usr/lib/x86_64-linux-gnu/nvidia/current/libcuda.so.")
 	found, _ := filepath.Glob(prefix + "*.*") // the pattern is valid
 	if len(found) != 1 {

@@ -24,21 +24,22 @@ import (
 	"berth/test/support/policyapi"
 )
 
-// Host is one of a Rack's hosts. Its methods are safe for concurrent use.
+// Host is one simulated machine in a Rack: a network namespace with its own berthd and data directory. In this package,
+// "this machine" means the real one that runs the tests. Host's methods are safe for concurrent use.
 type Host struct {
 	Name string
 	// Options are extra command-line options for this host's berthd. They take effect the next time it starts, and must
 	// not be changed while it is starting.
 	Options []string
-	// Env holds extra environment variables for this host's programs, as NAME=VALUE. The same rules apply as for
-	// Options.
+	// Env holds extra environment variables for this host's programs, as NAME=VALUE. Like Options, it must not be
+	// changed while berthd is starting.
 	Env []string
 
 	rack       *Rack
-	number     int
+	number     int  // position in the rack, counting from 1
 	serverOnly bool // the host has no containerd (Config.ServersOnly)
 	dir        string
-	driver     Driver
+	driver     Driver // also manages the mount namespace of a host that has its own disk but no driver
 
 	// moved is the IP address that Rack.Renumber assigned, or nil if the host still has its original address.
 	moved atomic.Pointer[string]
@@ -76,8 +77,7 @@ func (h *Host) namespace() string { return h.rack.name(strconv.Itoa(h.number)) }
 // port returns the name of the switch port that the host is plugged into.
 func (h *Host) port() string { return "port" + strconv.Itoa(h.number) }
 
-// create connects the host to the switch and configures a private containerd for it. Otherwise, all hosts would share
-// this machine's containerd.
+// create sets up the host's data directory, disk and driver, and connects the host to the switch.
 func (h *Host) create(ctx context.Context) error {
 	if err := os.MkdirAll(h.Data(), 0o700); err != nil {
 		return err
@@ -95,6 +95,7 @@ func (h *Host) create(ctx context.Context) error {
 		}
 	}
 
+	// Configure a private containerd. Otherwise, all hosts would share this machine's containerd.
 	containerdConfig, err := json.Marshal(map[string]any{
 		"own":           !h.serverOnly,
 		"address":       filepath.Join(h.Data(), "containerd", "containerd.sock"),
@@ -147,11 +148,12 @@ func (h *Host) command(ctx context.Context, program string, args ...string) *exe
 	return h.NetworkCommand(ctx, argv...)
 }
 
-// NetworkCommand returns a command that runs any program on this machine inside the host's namespaces.
+// NetworkCommand returns a command that runs one of this machine's programs inside the host's network namespace, and
+// inside its mount namespace if it has one.
 func (h *Host) NetworkCommand(ctx context.Context, args ...string) *exec.Cmd {
 	enter := []string{"--net=/run/netns/" + h.namespace()}
-	// Look for the file instead of asking the Config, so that this also works for a host that another test process
-	// left behind.
+	// Check for the mount namespace's file instead of relying on the Config, so that this also works when cleaning up
+	// a host that another test process left behind.
 	if _, err := os.Stat(h.driver.mountNamespace()); err == nil {
 		enter = append(enter, "--mount="+h.driver.mountNamespace())
 	}
@@ -159,6 +161,7 @@ func (h *Host) NetworkCommand(ctx context.Context, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, "nsenter", slices.Concat(enter, []string{"--"}, args)...)
 	cmd.Env = slices.Concat(os.Environ(), h.Env, []string{"STUB_DIR=" + h.driver.dir})
 
+	// A host with simulated GPUs must ignore any real driver on this machine.
 	ignoreDriver := "1"
 	if h.hasDriver() || h.rack.config.RealGPUs {
 		ignoreDriver = ""
@@ -247,7 +250,8 @@ func (h *Host) ClientWithKey(secret string) *client.Client {
 	return c
 }
 
-// serverNiceness gives server-only hosts priority over the other hosts, which compete for the same CPUs.
+// serverNiceness is the nice value of berthd on server-only hosts. It gives them priority over the other hosts, which
+// compete for the same CPUs.
 const serverNiceness = -10
 
 // Start starts the host's berthd without waiting for it to respond. It does nothing if berthd is already running.
@@ -273,7 +277,7 @@ func (h *Host) Start() error {
 		return fmt.Errorf("start %s: %w", h.Name, err)
 	}
 
-	// A real server has CPUs of its own, so raise this one's priority. If that isn't permitted, it just shares them.
+	// A real server has CPUs of its own, so raise this process's priority. If that isn't permitted, carry on without.
 	if h.serverOnly {
 		_ = syscall.Setpriority(syscall.PRIO_PGRP, cmd.Process.Pid, serverNiceness)
 	}
@@ -401,8 +405,8 @@ func (h *Host) Log() string {
 	return string(text)
 }
 
-// Containers returns the PIDs in each of the host's containers, keyed by run ID. Each list starts with the container's
-// init process. The information comes from the kernel, not from berthd.
+// Containers returns the PIDs in each of the host's containers, keyed by run ID, which is the name of the container's
+// cgroup. Each list starts with the container's init process. The information comes from the kernel, not from berthd.
 func (h *Host) Containers() map[string][]int {
 	all := map[string][]int{}
 	for _, parent := range []string{"/sys/fs/cgroup" + h.CgroupParent(), "/sys/fs/cgroup/pids" + h.CgroupParent()} {
@@ -423,10 +427,11 @@ func (h *Host) Containers() map[string][]int {
 	return all
 }
 
-// isFirstProcess reports whether a process is PID 1 in its own PID namespace. A container's lowest PID on this machine
-// may belong to a later process, because PIDs wrap around.
+// isFirstProcess reports whether a process is PID 1 in its own PID namespace. Picking a container's lowest PID wouldn't
+// work, because PIDs wrap around.
 func isFirstProcess(pid int) bool {
 	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)) // empty if the process has just exited
+	// The NSpid line lists the process's PID in each nested namespace, with the innermost last.
 	_, rest, _ := strings.Cut(string(status), "\nNSpid:")
 	ids, _, _ := strings.Cut(rest, "\n")
 	fields := strings.Fields(ids)

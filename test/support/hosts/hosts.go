@@ -38,7 +38,8 @@ type Config struct {
 	OwnDisks bool
 }
 
-// Rack is a set of hosts on one switch. Its methods are safe for concurrent use.
+// Rack is a set of simulated hosts that are connected by one virtual network switch. Its methods are safe for
+// concurrent use.
 type Rack struct {
 	Hosts []*Host
 
@@ -48,7 +49,8 @@ type Rack struct {
 }
 
 // namePrefix starts the name of everything that a Rack creates on this machine: a directory in /tmp, namespaces and
-// cgroups. The PID and a random number follow it, so that one Rack's leftovers never interfere with another.
+// cgroups. The test process's PID and a random number follow the prefix, so that one Rack's leftovers never interfere
+// with another Rack.
 const namePrefix = "berth-hosts-"
 
 // New creates n hosts, from 1 to 250, without starting berthd on them. It first removes anything that killed test
@@ -147,6 +149,7 @@ func clearAbandoned(ctx context.Context, c Config) error {
 		if err != nil {
 			continue
 		}
+		// Signal 0 only checks whether the process exists.
 		if err := syscall.Kill(pid, 0); err == nil {
 			continue // the owner is still running
 		}
@@ -211,7 +214,8 @@ func (r *Rack) Leftovers() []string {
 	return left
 }
 
-// processes returns the PIDs of all other processes that match. It calls match with each process's directory in /proc.
+// processes returns the PIDs of the processes, other than this one, for which match returns true. The argument to match
+// is the process's directory in /proc.
 func processes(match func(dir string) bool) []int {
 	dirs, _ := filepath.Glob("/proc/[0-9]*") // the pattern is valid
 	var pids []int
@@ -227,8 +231,8 @@ func processes(match func(dir string) bool) []int {
 	return pids
 }
 
-// KillProcesses kills all other processes that match, and waits for them to exit. It calls match with each process's
-// directory in /proc.
+// KillProcesses kills the processes, other than this one, for which match returns true, and waits for them to exit. The
+// argument to match is the process's directory in /proc.
 func KillProcesses(match func(dir string) bool) error {
 	deadline := time.Now().Add(cleanupTimeout)
 	for {

@@ -8,9 +8,10 @@ import (
 	"strings"
 )
 
-// LoopFiles returns the files under dir that are attached to loop devices. It skips devices that are mounted only in
-// other mount namespaces, because every new namespace, including another test's, copies all of this machine's mounts
-// and keeps their devices busy.
+// LoopFiles returns the files under dir that are attached to loop devices.
+//
+// It skips a device that is mounted only in other mount namespaces, because that isn't the caller's leak. Every new
+// namespace, including another test's, copies all of this machine's mounts, and the copies keep their devices attached.
 func LoopFiles(dir string) []string {
 	var files []string
 	loops, _ := filepath.Glob("/sys/block/loop*/loop/backing_file") // the pattern is valid
@@ -20,7 +21,7 @@ func LoopFiles(dir string) []string {
 			continue
 		}
 
-		device := "/dev/" + strings.Split(loop, "/")[3]
+		device := "/dev/" + strings.Split(loop, "/")[3] // "loopN" in /sys/block/loopN/...
 		onlyElsewhere := !isMounted(device, "/proc/self/mountinfo") && isMounted(device, "/proc/[0-9]*/mountinfo")
 		if !onlyElsewhere {
 			files = append(files, strings.TrimSpace(string(file)))

@@ -16,21 +16,24 @@ import (
 const namespaceDir = "BERTH_TEST_NAMESPACE_DIR"
 
 // RunInNamespaces restarts this test program in a new mount namespace and calls run there. flags holds the CLONE_NEW*
-// flags of any other namespaces to create. run gets an empty directory, which is deleted once the namespaces are gone.
-// The result is the exit code for TestMain.
+// flags of any other namespaces to create. run receives an empty directory, which is deleted once the namespaces are
+// gone. Call RunInNamespaces from TestMain, and use the result as the exit code.
 func RunInNamespaces(flags uintptr, run func(dir string) int) int {
 	dir := os.Getenv(namespaceDir)
 	if dir == "" {
+		// This is the original program.
 		return exitCode(restartInNamespaces(flags))
 	}
 
-	// This is the restarted program. Its copies of other tests' mounts would keep their disks busy.
+	// This is the restarted program. Its new namespace has copies of other tests' mounts, which would keep those tests'
+	// disks busy.
 	if err := errors.Join(UnmountBelow("/tmp"), UnmountBelow("/run/berth-containerd")); err != nil {
 		return exitCode(err)
 	}
 	return run(dir)
 }
 
+// restartInNamespaces runs this program again as a child process in new namespaces, and waits for it to exit.
 func restartInNamespaces(flags uintptr) error {
 	dir, err := os.MkdirTemp("", "berth-namespaces-")
 	if err != nil {
@@ -59,8 +62,8 @@ func exitCode(err error) int {
 	return 1
 }
 
-// UnmountBelow unmounts all filesystems under dir, in reverse order. It ignores mounts that disappear in the meantime,
-// which happens to a copied mount when another mount namespace deletes the mount point.
+// UnmountBelow unmounts all filesystems under dir, latest first. It ignores mounts that disappear in the meantime. A
+// mount that was copied from another mount namespace disappears when that namespace deletes the mount point.
 func UnmountBelow(dir string) error {
 	mounts, err := mountinfo.GetMounts(func(m *mountinfo.Info) (skip, stop bool) {
 		return !strings.HasPrefix(m.Mountpoint, dir+"/"), false

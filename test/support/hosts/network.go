@@ -12,7 +12,7 @@ import (
 	"syscall"
 )
 
-// gateway is the IP address of the switch.
+// gateway is the IP address of the switch, a Linux bridge that connects all of a Rack's hosts.
 const gateway = "10.78.0.254"
 
 // makeSwitch creates a network namespace with a bridge, so that the hosts stay off this machine's network.
@@ -50,8 +50,8 @@ func (h *Host) connect(ctx context.Context) error {
 		return err
 	}
 
-	// The MAC addresses are fixed, so that they survive a power cut. That goes for the port's too, because the switch
-	// takes the lowest address among its ports as its own.
+	// Both ends of the veth pair have fixed MAC addresses, so that they stay the same after a power cut. The switch's
+	// end matters too, because a bridge uses the lowest MAC address among its ports as its own.
 	addLink := fmt.Sprintf(
 		"link add %s address 02:78:00:00:00:%02x type veth peer name eth0 address 02:78:00:00:01:%02[2]x netns %s",
 		port, h.number, name)
@@ -70,6 +70,7 @@ func (h *Host) connect(ctx context.Context) error {
 // Renumber changes the hosts' IP addresses, whether or not berthd is running. Host i gets 10.78.0.N, where N is
 // numbers[i].
 func (r *Rack) Renumber(ctx context.Context, numbers ...int) error {
+	// Remove all the old addresses first, since a host may be taking over another host's address.
 	var errs []error
 	for _, h := range r.Hosts {
 		err := ipBatch(ctx, h.namespace(), "addr flush dev eth0", "neigh flush dev eth0")
@@ -88,14 +89,14 @@ func (r *Rack) Renumber(ctx context.Context, numbers ...int) error {
 	return errors.Join(errs...)
 }
 
-// Drop makes the switch lose packets from one host to another.
+// Drop is a rule that makes the switch discard packets from one host to another.
 type Drop struct {
 	From, To *Host
 	// Percent is the share of packets to drop. Zero drops all of them.
 	Percent int
 }
 
-// Between returns the drops that separate two groups of hosts in both directions.
+// Between returns the rules that separate two groups of hosts in both directions.
 func Between(some, others []*Host) []Drop {
 	var all []Drop
 	for _, a := range some {
@@ -108,9 +109,9 @@ func Between(some, others []*Host) []Drop {
 	return all
 }
 
-// DropPackets replaces all earlier drops with the given ones. With none, the network works normally again.
+// DropPackets replaces all earlier Drop rules with the given ones. Without any, the network works normally again.
 func (r *Rack) DropPackets(ctx context.Context, drops ...Drop) error {
-	// Use one rule per percentage. With one for each pair of hosts, a switch with fifty hosts would be slow.
+	// Use one nftables rule per percentage. A rule for each pair of hosts would make a switch with fifty hosts slow.
 	pairs := map[int][]string{}
 	for _, d := range drops {
 		pairs[d.Percent] = append(pairs[d.Percent], d.From.Address()+" . "+d.To.Address())
@@ -132,7 +133,7 @@ func (r *Rack) DropPackets(ctx context.Context, drops ...Drop) error {
 	return r.nft(ctx, rules+" }\n}\n")
 }
 
-// HealNetwork removes all drops.
+// HealNetwork removes all Drop rules.
 func (r *Rack) HealNetwork(ctx context.Context) error { return r.DropPackets(ctx) }
 
 // nft applies nftables rules on the switch.
@@ -146,7 +147,7 @@ func (r *Rack) nft(ctx context.Context, rules string) error {
 // packets matches a packet counter in nft's output.
 var packets = regexp.MustCompile(`packets (\d+)`)
 
-// DroppedPackets returns how many packets the current drops have discarded.
+// DroppedPackets returns how many packets the current Drop rules have discarded.
 func (r *Rack) DroppedPackets(ctx context.Context) (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -14,12 +14,17 @@ import (
 	"berth/internal/durablefile"
 )
 
+// This file simulates power failures. The host's data directory is on an ext4 filesystem of its own, which can be shut
+// down without flushing unwritten data. The host's boot ID and mount namespace are managed by h.driver, even though
+// such a host has no GPU driver.
+
 // EXT4_IOC_SHUTDOWN and EXT4_GOING_FLAGS_NOLOGFLUSH from linux/ext4.h.
 const (
 	ext4Shutdown = 0x8004587d
 	ext4NoFlush  = 2
 )
 
+// diskFile returns the path of the disk image. It's in the driver's directory, which is a tmpfs.
 func (h *Host) diskFile() string { return filepath.Join(h.driver.dir, "disk") }
 
 // createDisk puts the data directory on an ext4 filesystem of its own, which is stored in memory.
@@ -59,8 +64,8 @@ func (h *Host) BootID() string {
 	return strings.TrimSpace(string(id))
 }
 
-// CommitJournal makes the names of new files durable, but not their contents, as any program's fsync does. A power cut
-// then leaves empty files instead of missing ones.
+// CommitJournal forces ext4 to commit its journal, as an fsync by any program would. This makes the names of new files
+// durable, but not their contents, so a later power cut leaves empty files instead of missing ones.
 func (h *Host) CommitJournal() error {
 	return durablefile.Write(filepath.Join(h.Data(), "commit"), nil)
 }

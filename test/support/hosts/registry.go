@@ -31,8 +31,8 @@ type Registry struct {
 	Size      int64  // total size of the image's blobs, in bytes
 
 	address string
-	store   http.Handler
-	sent    atomic.Int64
+	store   http.Handler // in-memory registry that holds the blobs and manifests
+	sent    atomic.Int64 // bytes sent to clients
 	rate    int64        // in bytes per second, or 0 for no limit
 	link    sync.Mutex   // held while data is sent at the limited rate
 	hold    sync.RWMutex // locked while blobs are held back
@@ -47,8 +47,8 @@ func (g *Registry) HoldBlobs() (release func()) {
 // Sent returns how many bytes the registry has sent.
 func (g *Registry) Sent() int64 { return g.sent.Load() }
 
-// ServeRegistry serves the image in an OCI archive from a new registry until ctx is done. The hosts share a bandwidth
-// of rate bytes per second. They learn about the registry the next time they start.
+// ServeRegistry starts a registry that serves the image from an OCI archive until ctx is done. The hosts share a
+// bandwidth of rate bytes per second. They learn about the registry the next time they start.
 func (r *Rack) ServeRegistry(ctx context.Context, archive io.Reader, rate int64) (*Registry, error) {
 	listener, err := r.Listen()
 	if err != nil {
@@ -80,10 +80,10 @@ func (r *Rack) ServeRegistry(ctx context.Context, archive io.Reader, rate int64)
 	return g, os.WriteFile(file, config, 0o600)
 }
 
-// Listen listens on the switch's address.
+// Listen listens on a free TCP port at the address of the rack's switch, which all hosts can reach.
 //
-// The calling thread enters the switch's network namespace and then switches back. Letting the thread exit instead
-// isn't an option, because that would kill any browser that it had started with Pdeathsig.
+// The calling thread enters the switch's network namespace and then returns to its own. We can't use a throwaway thread
+// instead, because a thread's exit kills any child process, such as a browser, that it started with Pdeathsig.
 func (r *Rack) Listen() (net.Listener, error) {
 	goruntime.LockOSThread()
 	defer goruntime.UnlockOSThread()
@@ -108,7 +108,7 @@ func (r *Rack) Listen() (net.Listener, error) {
 	return listener, errors.Join(err, netns.Set(home))
 }
 
-// Push stores the image in an OCI archive under g.Reference.
+// Push uploads the image from an OCI archive to the registry, and sets g.Reference to the image's name.
 func (g *Registry) Push(archive io.Reader) error {
 	const repository = "/v2/lab/train"
 
@@ -169,6 +169,7 @@ func (g *Registry) send(method, url, contentType string, body []byte) error {
 // ServeHTTP implements http.Handler.
 func (g *Registry) ServeHTTP(w http.ResponseWriter, request *http.Request) {
 	if path.Base(path.Dir(request.URL.Path)) == "blobs" {
+		// Wait here while HoldBlobs is in effect.
 		g.hold.RLock()
 		defer g.hold.RUnlock()
 

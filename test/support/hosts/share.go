@@ -10,8 +10,9 @@ import (
 // shareOwner is the UID and GID that own a share on this machine.
 const shareOwner = 4242
 
-// AddShare gives all hosts the same writable share, as a file server would, and returns its directory on this machine.
-// The share goes into the hosts' configuration file, so AddShare works only once, and only before any berthd starts.
+// AddShare gives all hosts the same writable share, and returns its directory on this machine. A share is a directory,
+// usually from a file server, that berthd makes available to containers. AddShare can be called only once per rack. The
+// share goes into the hosts' configuration file, so call it before any berthd starts.
 func (r *Rack) AddShare(ctx context.Context, name string) (string, error) {
 	dir := filepath.Join(r.dir, "share")
 	image := filepath.Join(r.dir, "share.img")
@@ -42,7 +43,7 @@ func (r *Rack) configureShare(name, dir string, readOnly bool) error {
 	config := filepath.Join(r.dir, "berthd.toml")
 	shares, err := os.ReadFile(config)
 	if err != nil {
-		// This is the first share, so the hosts don't use the file yet.
+		// There is no file yet, so this is the first share. Tell the hosts to use the file.
 		for _, h := range r.Hosts {
 			h.Options = append(h.Options, "--config", config)
 		}

@@ -7,7 +7,7 @@ import (
 	"fmt"
 )
 
-// Uplink is a slow link between one host and the switch.
+// Uplink is the link between one host and the rack's switch, after ThrottleLink has slowed it down.
 type Uplink struct{ host *Host }
 
 // linkEnd is the network device at one end of an Uplink.
@@ -24,7 +24,8 @@ func (u Uplink) ends() []linkEnd {
 	}
 }
 
-// ThrottleLink limits the host's link in both directions. Like a modem, the link queues up to 200ms of packets.
+// ThrottleLink limits the host's link to mbit megabits per second in both directions. Like a modem, the link queues up
+// to 200ms of packets.
 func (h *Host) ThrottleLink(ctx context.Context, mbit int) (Uplink, error) {
 	u := Uplink{h}
 	for _, end := range u.ends() {
@@ -64,6 +65,7 @@ func (u Uplink) Reset(ctx context.Context) error {
 	h := u.host
 	err := u.Drop(ctx)
 
+	// The other end of a connection may be on the switch or on any host. "ss -K" kills the matching sockets.
 	namespaces := []string{h.rack.name("switch")}
 	for _, other := range h.rack.Hosts {
 		namespaces = append(namespaces, other.namespace())

@@ -44,6 +44,7 @@ func (h *Host) Usage() Usage {
 		return Usage{}
 	}
 
+	// field returns the value with the given field number. fields[0] is field number statState.
 	field := func(number int) int {
 		value, _ := strconv.Atoi(fields[number-statState]) // always a number
 		return value

@@ -7,8 +7,9 @@ import (
 	"berth/runtime"
 )
 
-// ForgeVXLAN returns a UDP payload that a host will mistake for a VXLAN packet from one rank of a gang to another. It
-// encapsulates a datagram that carries text to UDP port 9 on the network with the given VNI.
+// ForgeVXLAN returns a forged VXLAN packet, as the payload for a UDP datagram. A gang is a job whose containers, called
+// ranks, share a private VXLAN network. The packet appears to go from one rank to another on the network with the given
+// VNI (network identifier). It carries text to UDP port 9.
 func ForgeVXLAN(vni uint32, fromRank, toRank int, text string) []byte {
 	const (
 		ipHeaderSize  = 20
@@ -36,9 +37,9 @@ func ForgeVXLAN(vni uint32, fromRank, toRank int, text string) []byte {
 	}
 	be.PutUint16(ip[10:], ^uint16(sum%0xffff)) // #nosec G115 -- a remainder
 
-	vxlan := be.AppendUint32([]byte{8, 0, 0, 0}, vni<<8)
+	vxlan := be.AppendUint32([]byte{8, 0, 0, 0}, vni<<8) // 8 is the flag for a valid VNI
 	// The frame is a broadcast, so that we don't need to know the receiver's MAC address.
 	ethernet := []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 2, 0, 0, 0, 0, 1, 8, 0}
-	udp := slices.Concat([]byte{0, 9, 0, 9}, length(udpHeaderSize), []byte{0, 0})
+	udp := slices.Concat([]byte{0, 9, 0, 9}, length(udpHeaderSize), []byte{0, 0}) // ports, length, no checksum
 	return slices.Concat(vxlan, ethernet, ip, udp, []byte(text))
 }
