@@ -81,7 +81,7 @@ func New(o Options) (*Browser, error) {
 		return nil, err
 	}
 
-	own, err := ownNetwork()
+	isolated, err := ownNetwork()
 	if err != nil {
 		return nil, err
 	}
@@ -95,8 +95,9 @@ func New(o Options) (*Browser, error) {
 		chromedp.ExecPath(program),
 		chromedp.DisableGPU,
 		chromedp.WindowSize(o.Width, o.Height),
-		chromedp.ModifyCmdFunc(own.enter),
-		chromedp.ProxyServer("socks5://"+own.proxy.Addr().String()),
+		// Chromium runs in its own network namespace, so all requests, even to localhost, must go through the proxy.
+		chromedp.ModifyCmdFunc(isolated.enter),
+		chromedp.ProxyServer("socks5://"+isolated.proxy.Addr().String()),
 		chromedp.Flag("proxy-bypass-list", "<-loopback>"),
 		chromedp.Flag("hide-scrollbars", false), // tests and screenshots should show what people see
 		chromedp.Flag("disable-quic", true),
@@ -108,13 +109,13 @@ func New(o Options) (*Browser, error) {
 		flags = append(flags, chromedp.NoSandbox)
 	}
 
-	ctx, end := chromedp.NewExecAllocator(context.Background(), flags...)
+	ctx, stopChromium := chromedp.NewExecAllocator(context.Background(), flags...)
 	b := &Browser{}
 	tab, closeTab := chromedp.NewContext(ctx, chromedp.WithListener(b.failures.listen))
 	b.tab = tab
 	b.end = func() {
 		closeTab()
-		end()
+		stopChromium()
 	}
 
 	// Chromium exits when the context of the first call is done, so this call has no timeout.
@@ -142,11 +143,11 @@ func (b *Browser) Close() { b.end() }
 // page's "Leave site?" prompt.
 func (b *Browser) NewTab() error {
 	tab, closeTab := chromedp.NewContext(b.tab, chromedp.WithListener(b.failures.listen))
-	end := b.end
+	closeEarlier := b.end
 	b.tab = tab
 	b.end = func() {
 		closeTab()
-		end()
+		closeEarlier()
 	}
 	return chromedp.Do(tab)
 }

@@ -324,7 +324,8 @@ func (d *Daemon) CheckClean() {
 // bridge, its firewall rules, and the guard process.
 func (d *Daemon) Clear() {
 	d.T.Helper()
-	args := append([]string{"clear"}, d.CommandLine()[1:]...)
+	flags := d.CommandLine()[1:] // without the "run" subcommand
+	args := append([]string{"clear"}, flags...)
 	if out, err := exec.Command(Binary("berthd"), args...).CombinedOutput(); err != nil {
 		d.T.Errorf("berthd clear: %v\n%s", err, out)
 	}
@@ -424,9 +425,11 @@ func (d *Daemon) RunFailing(args ...string) string {
 // FinalError returns the error and advice that berthd printed on exit, without the log lines before them.
 func FinalError(output string) string {
 	const prefix = "\nberthd: "
-	at := strings.LastIndex("\n"+output, prefix)
-	if at < 0 {
+	// The added newline lets the prefix match on the first line too. It also shifts the index by one, so that in output
+	// the index points just past the newline.
+	start := strings.LastIndex("\n"+output, prefix)
+	if start < 0 {
 		return ""
 	}
-	return strings.TrimSpace(output[at:])
+	return strings.TrimSpace(output[start:])
 }

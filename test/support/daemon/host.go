@@ -32,9 +32,11 @@ const ImageName = "demo:latest"
 // host holds what all tests in a package share: the binaries, a containerd, and an archive of the
 // workload image.
 var host struct {
-	suite                string // the package's short name, used in directory and cgroup names
-	dir, bin, containerd string
-	archive              []byte
+	suite      string // the package's short name, used in directory and cgroup names
+	dir        string // temporary directory, named /tmp/berth-SUITE-PID-RANDOM
+	bin        string // directory with berth's binaries
+	containerd string // address of containerd
+	archive    []byte // the image as an OCI archive
 }
 
 // Main runs a package's tests and returns the exit code. suite is a short name for the package, which is used in
@@ -105,8 +107,9 @@ func clearAbandoned() {
 // clearDir stops a test process's daemons and containers, and deletes its directory. Daemons and containers are left
 // only by tests that failed before their cleanup.
 func clearDir(dir string) {
-	isOurs := func(process string) bool {
-		line, _ := os.ReadFile(filepath.Join(process, "cmdline")) // empty if the process has just exited
+	// isOurs matches berthd, and the guard process that berthd starts to enforce deadlines, if they use dir.
+	isOurs := func(procDir string) bool {
+		line, _ := os.ReadFile(filepath.Join(procDir, "cmdline")) // empty if the process has just exited
 		isDaemon := bytes.Contains(line, []byte("berthd\x00run\x00"))
 		isGuard := bytes.Contains(line, []byte("\x00guard\x00"))
 		return strings.Contains(string(line), dir+"/") && (isDaemon || isGuard)
@@ -136,14 +139,14 @@ func clearNetworks(ctx context.Context, dir string) error {
 	var errs []error
 	for _, file := range files {
 		alias, _ := os.ReadFile(file) // the interface may have been removed
-		records, isBridge := strings.CutPrefix(strings.TrimSpace(string(alias)), "berth ")
-		if !isBridge || !strings.HasPrefix(records, dir+"/") {
+		stateDir, isBridge := strings.CutPrefix(strings.TrimSpace(string(alias)), "berth ")
+		if !isBridge || !strings.HasPrefix(stateDir, dir+"/") {
 			continue
 		}
 
 		n, err := network.New(network.Config{
-			Dir:    records,
-			RunDir: filepath.Join(records, "../../run/net"),
+			Dir:    stateDir,
+			RunDir: filepath.Join(stateDir, "../../run/net"),
 			Bridge: filepath.Base(filepath.Dir(file)),
 			Subnet: slot(0).subnet(),
 		})

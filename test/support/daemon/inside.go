@@ -126,13 +126,13 @@ func (d *Daemon) GuardDir() string { return filepath.Join(d.Dir, "run", "guard")
 // Guards returns the PIDs of the running guard processes that belong to this daemon.
 func (d *Daemon) Guards() []int {
 	d.T.Helper()
-	all, err := filepath.Glob("/proc/[0-9]*/cmdline")
+	cmdlines, err := filepath.Glob("/proc/[0-9]*/cmdline")
 	if err != nil {
 		d.T.Fatal(err)
 	}
 
 	var pids []int
-	for _, path := range all {
+	for _, path := range cmdlines {
 		raw, _ := os.ReadFile(path) // empty for a zombie
 		if strings.Contains(string(raw), "\x00guard\x00") && strings.Contains(string(raw), d.GuardDir()+"\x00") {
 			pid, err := strconv.Atoi(filepath.Base(filepath.Dir(path)))

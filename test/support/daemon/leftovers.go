@@ -63,11 +63,11 @@ func (d *Daemon) Containers() int {
 	client := d.dialContainerd()
 	defer client.Close()
 
-	all, err := client.Containers(context.Background())
+	containers, err := client.Containers(context.Background())
 	if err != nil {
 		d.T.Fatal(err)
 	}
-	return len(all)
+	return len(containers)
 }
 
 func (d *Daemon) dialContainerd() *containerd.Client {
@@ -100,11 +100,11 @@ func ReadLines(t *testing.T, cmd *exec.Cmd) int {
 // Paths returns the paths that match a glob pattern.
 func Paths(t *testing.T, pattern string) []string {
 	t.Helper()
-	all, err := filepath.Glob(pattern)
+	paths, err := filepath.Glob(pattern)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return all
+	return paths
 }
 
 // Snapshots counts containerd's writable snapshots. Read-only ones belong to images and are

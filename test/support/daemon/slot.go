@@ -40,9 +40,9 @@ func claimSlot(t *testing.T) slot {
 	}
 
 	// Start at a different slot each time, because connections to the last daemon's ports may stay open for minutes.
-	next := os.Getpid() + int(daemons.Add(1))
+	start := os.Getpid() + int(daemons.Add(1))
 	for i := range slots {
-		s := slot((next + i) % slots)
+		s := slot((start + i) % slots)
 		file, err := os.OpenFile(filepath.Join(dir, strconv.Itoa(int(s))), os.O_CREATE|os.O_RDWR, 0o600)
 		if err != nil {
 			t.Fatal(err)
@@ -76,9 +76,9 @@ func (s slot) bridge() string { return "berth" + s.name() }
 func (s slot) subnet() string {
 	const slotsPerBlock = 250 // each half of the /15 holds this many /24 subnets
 	base := slotNetwork().Addr().As4()
-	second := int(base[1]) + int(s)/slotsPerBlock
-	third := 1 + int(s)%slotsPerBlock
-	return fmt.Sprintf("%d.%d.%d.0/24", base[0], second, third)
+	secondOctet := int(base[1]) + int(s)/slotsPerBlock
+	thirdOctet := 1 + int(s)%slotsPerBlock
+	return fmt.Sprintf("%d.%d.%d.0/24", base[0], secondOctet, thirdOctet)
 }
 
 // slotNetwork returns the network that contains the subnets of all slots. It picks the first candidate that doesn't

@@ -36,13 +36,13 @@ func (c *cluster) report(r model.Report) error {
 // instance returns the named instance in the default workspace, or nil if there is none. It also finds an instance
 // that is being deleted.
 func (c *cluster) instance(name string) *model.Instance {
-	v := c.View()
-	w := v.DefaultWorkspace().ID
-	if inst := v.InstanceByName(w, name); inst != nil {
+	view := c.View()
+	workspace := view.DefaultWorkspace().ID
+	if inst := view.InstanceByName(workspace, name); inst != nil {
 		return inst
 	}
 
-	for inst := range v.Instances(w, "") {
+	for inst := range view.Instances(workspace, "") {
 		if inst.Name == name {
 			return inst
 		}
@@ -58,12 +58,12 @@ func (c *cluster) ReportPhase(ctx context.Context, name string, phase model.Phas
 		return err
 	}
 
-	r := model.RunReport{Run: run.ID, Epoch: run.Epoch, Phase: phase, Reason: reason, Message: message}
+	runReport := model.RunReport{Run: run.ID, Epoch: run.Epoch, Phase: phase, Reason: reason, Message: message}
 	switch {
 	case phase == model.PhaseRunning:
 		for i, port := range run.Spec.Ports {
 			if port.IsPublished() {
-				r.Access = append(r.Access, model.AccessInfo{
+				runReport.Access = append(runReport.Access, model.AccessInfo{
 					Type:     "NODE_PORT",
 					Protocol: port.Protocol,
 					Host:     "127.0.0.1",
@@ -77,10 +77,10 @@ func (c *cluster) ReportPhase(ctx context.Context, name string, phase model.Phas
 		if phase == model.PhaseFailed {
 			code = 3
 		}
-		r.ExitCode = &code
+		runReport.ExitCode = &code
 	}
 
-	report := model.Report{Node: run.Node, Runs: []model.RunReport{r}}
+	report := model.Report{Node: run.Node, Runs: []model.RunReport{runReport}}
 	volume := c.View().AssignedVolume(run)
 	if phase == model.PhaseRunning && volume != nil {
 		report.Volumes = []model.VolumeReport{{ID: volume.ID, OnDisk: true}}

@@ -296,11 +296,11 @@ func (c *cluster) Invite(
 func (c *cluster) ImportImage(
 	_ context.Context, archive io.Reader, name string, _ ...string,
 ) ([]model.NodeImage, error) {
-	text, err := io.ReadAll(archive)
+	content, err := io.ReadAll(archive)
 	if err != nil {
 		return nil, err
 	}
-	if len(text) == 0 {
+	if len(content) == 0 {
 		return nil, model.Errorf(model.CodeInvalid, "the archive is empty: give an OCI archive, a tar file")
 	}
 
@@ -309,31 +309,31 @@ func (c *cluster) ImportImage(
 		name += "docker.io/library/archived:latest"
 	}
 
-	image := model.NodeImage{Reference: name, Digest: digest(string(text)), Size: int64(len(text))}
+	image := model.NodeImage{Reference: name, Digest: digest(string(content)), Size: int64(len(content))}
 	images := append(c.images(name), image)
 	return []model.NodeImage{image}, c.report(model.Report{Images: &images})
 }
 
 // SaveImage pretends to save a container as an image, and adds an image with a new digest to the node. If the name
 // contains "notes", it also reports that it left out a credentials file and found installed packages.
-func (c *cluster) SaveImage(_ context.Context, order model.SaveInstruction) (model.SavedImage, error) {
+func (c *cluster) SaveImage(_ context.Context, instruction model.SaveInstruction) (model.SavedImage, error) {
 	saved := model.SavedImage{Image: model.NodeImage{
-		Reference: order.Name,
-		Digest:    digest(fmt.Sprint(order.Name, c.View().Index())),
+		Reference: instruction.Name,
+		Digest:    digest(fmt.Sprint(instruction.Name, c.View().Index())),
 		Size:      4 << 20,
 	}}
-	if strings.Contains(order.Name, "notes") {
+	if strings.Contains(instruction.Name, "notes") {
 		saved.Logins = []string{"/root/.netrc"}
 		saved.Packages = []string{"venv"}
 	}
 
-	images := append(c.images(order.Name), saved.Image)
+	images := append(c.images(instruction.Name), saved.Image)
 	return saved, c.report(model.Report{Images: &images})
 }
 
 // FindSecrets reports one secret in any image whose name contains "notes".
-func (c *cluster) FindSecrets(_ context.Context, order model.SecretSearch) ([]secretscan.Finding, error) {
-	if strings.Contains(order.Image, "notes") {
+func (c *cluster) FindSecrets(_ context.Context, search model.SecretSearch) ([]secretscan.Finding, error) {
+	if strings.Contains(search.Image, "notes") {
 		return []secretscan.Finding{{Secret: "TOKEN", File: "/etc/pip.conf"}}, nil
 	}
 	return nil, nil
@@ -360,9 +360,9 @@ func (c *cluster) RemoveImage(_ context.Context, reference string, _ ...string) 
 }
 
 // images returns a copy of the node's images, except for the one with the given reference.
-func (c *cluster) images(without string) []model.NodeImage {
+func (c *cluster) images(reference string) []model.NodeImage {
 	images := slices.Clone(c.View().Node(NodeID).Images)
-	return slices.DeleteFunc(images, func(i model.NodeImage) bool { return i.Reference == without })
+	return slices.DeleteFunc(images, func(i model.NodeImage) bool { return i.Reference == reference })
 }
 
 func digest(text string) string {

@@ -115,11 +115,11 @@ func (c *cluster) PullImage(
 func (c *cluster) Samples(context.Context) ([]gpu.Sample, error) {
 	var samples []gpu.Sample
 	for d := range c.View().NodeDevices(NodeID) {
-		r := gpu.Sample{UUID: d.UUID, Values: map[gpu.Quantity]float64{gpu.Temperature: 41}}
+		sample := gpu.Sample{UUID: d.UUID, Values: map[gpu.Quantity]float64{gpu.Temperature: 41}}
 		if len(d.Holders) > 0 {
-			r.IdleSince = time.Now().Add(-3 * time.Hour)
+			sample.IdleSince = time.Now().Add(-3 * time.Hour)
 		}
-		samples = append(samples, r)
+		samples = append(samples, sample)
 	}
 	return samples, nil
 }
@@ -264,31 +264,31 @@ func (l lineTimes) Write(p []byte) (int, error) {
 }
 
 // Logs writes the text that was added with AppendLog.
-func (c *cluster) Logs(ctx context.Context, run string, spec model.LogSpec, w io.Writer) error {
+func (c *cluster) Logs(ctx context.Context, runID string, spec model.LogSpec, w io.Writer) error {
 	if spec.Timestamps {
 		w = lineTimes{w}
 	}
 
 	// offset is where the unsent part of the log starts. If the caller wants only the tail, skip the lines before it.
 	offset := 0
-	text, _ := c.logOf(run)
-	lines := strings.SplitAfter(strings.TrimSuffix(text, "\n"), "\n")
+	initial, _ := c.logOf(runID)
+	lines := strings.SplitAfter(strings.TrimSuffix(initial, "\n"), "\n")
 	if spec.Tail >= 0 && spec.Tail < len(lines) {
 		skipped := lines[:len(lines)-spec.Tail]
 		offset = len(strings.Join(skipped, ""))
 	}
 
 	for {
-		v := c.View()
-		r := v.Run(run)
-		text, changed := c.logOf(run)
+		view := c.View()
+		run := view.Run(runID)
+		text, changed := c.logOf(runID)
 		unsent := text[min(offset, len(text)):]
 		if _, err := io.WriteString(w, unsent); err != nil {
 			return err
 		}
 		offset = len(text)
 
-		if !spec.Follow || r == nil || r.Phase.IsTerminal() {
+		if !spec.Follow || run == nil || run.Phase.IsTerminal() {
 			return nil
 		}
 
@@ -301,7 +301,7 @@ func (c *cluster) Logs(ctx context.Context, run string, spec model.LogSpec, w io
 			case <-waitCtx.Done():
 			}
 		}()
-		_ = v.Wait(waitCtx, state.TopicRuns) // an error only means that waitCtx was canceled
+		_ = view.Wait(waitCtx, state.TopicRuns) // an error only means that waitCtx was canceled
 		cancel()
 		if ctx.Err() != nil {
 			return ctx.Err()
@@ -344,8 +344,8 @@ func (c *cluster) StoreUpload(_ context.Context, prefix string, r io.Reader) (mo
 		return model.Upload{}, err
 	}
 
-	done, err := archive.Unpack(plain, dir, archive.Options{Trusted: true, Skip: func(*tar.Header, string) {}})
-	return model.Upload{ID: fmt.Sprintf("%s%064x", prefix, done.Files), Size: done.Bytes, Node: NodeID}, err
+	unpacked, err := archive.Unpack(plain, dir, archive.Options{Trusted: true, Skip: func(*tar.Header, string) {}})
+	return model.Upload{ID: fmt.Sprintf("%s%064x", prefix, unpacked.Files), Size: unpacked.Bytes, Node: NodeID}, err
 }
 
 // ReadBlob always fails, because the fake cluster's images have no content.

@@ -46,15 +46,15 @@ func (c *cluster) AddNode(name string) error {
 
 // BootNode sends a report for a node that AddNode created. The node looks like the first one, but has no GPUs.
 func (c *cluster) BootNode(name string) (err error) {
-	first := *c.View().Node(NodeID)
-	first.Facts.Name = name
+	template := *c.View().Node(NodeID)
+	template.Facts.Name = name
 
 	for n := range c.View().Nodes() {
 		if n.Name == name {
 			err = c.report(model.Report{
 				Node:   n.ID,
-				Facts:  &first.Facts,
-				Images: &first.Images,
+				Facts:  &template.Facts,
+				Images: &template.Images,
 				Ready:  &model.Readiness{Ready: true},
 			})
 		}

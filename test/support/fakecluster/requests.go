@@ -45,8 +45,8 @@ func (c *requestTracker) wrap(next http.Handler) http.Handler {
 		next.ServeHTTP(w, r)
 		c.add(kind, -1)
 
-		// "listed" only goes up. It counts the ordinary GETs that finished while an event stream was open.
-		if c.count("events") > 0 && kind == "" && r.Method == http.MethodGet {
+		ordinaryGet := kind == "" && r.Method == http.MethodGet
+		if c.count("events") > 0 && ordinaryGet {
 			c.add("listed", 1)
 		}
 	})

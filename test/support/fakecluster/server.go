@@ -53,7 +53,7 @@ type Server struct {
 
 // Start serves the API on two Unix sockets. Every client of adminSocket is an administrator, and every client of
 // deniedSocket is denied access.
-func Start(socket, refused string, c Config) (*Server, error) {
+func Start(adminSocket, deniedSocket string, c Config) (*Server, error) {
 	s := &Server{cluster: newCluster(), requests: newRequestTracker(), maxConnections: c.MaxConnections}
 	if err := s.bootstrap(c); err != nil {
 		return nil, err
@@ -85,7 +85,7 @@ func Start(socket, refused string, c Config) (*Server, error) {
 	denied := model.Errorf(model.CodeDenied, "user mallory isn't allowed to use this socket").
 		Advise("%s", model.LoginAdvice("mallory"))
 	nobody := access.WithAuthError(context.Background(), denied)
-	return s, errors.Join(s.serveSocket(admin, socket), s.serveSocket(nobody, refused))
+	return s, errors.Join(s.serveSocket(admin, adminSocket), s.serveSocket(nobody, deniedSocket))
 }
 
 // Listen also serves the API on the loopback address for callers with an API key, and returns
@@ -118,12 +118,12 @@ func (s *Server) serveSocket(callerCtx context.Context, socket string) error {
 // identity or an authentication error. If it carries neither, callers must send an API key.
 func (s *Server) serveListener(callerCtx context.Context, l net.Listener) {
 	handler := s.requests.wrap(s.api.Handler())
-	h := s.api.Server(handler)
-	h.ConnContext = func(context.Context, net.Conn) context.Context { return callerCtx }
-	s.servers = append(s.servers, h)
+	httpServer := s.api.Server(handler)
+	httpServer.ConnContext = func(context.Context, net.Conn) context.Context { return callerCtx }
+	s.servers = append(s.servers, httpServer)
 
 	s.served.Go(func() {
-		_ = h.Serve(l) // always returns an error after Close
+		_ = httpServer.Serve(l) // always returns an error after Close
 	})
 }
 

@@ -15,12 +15,12 @@ import (
 // that argument is nil. OpenTLS returns the port's address and the hash of the cluster's certificate authority. It must
 // be called at most once.
 func (s *Server) OpenTLS(certificate *tls.Certificate) (address, authority string, err error) {
-	a, err := trust.NewAuthority(time.Now())
+	ca, err := trust.NewAuthority(time.Now())
 	if err != nil {
 		return "", "", err
 	}
 
-	identity, err := issueIdentity(a, trust.Peer{Node: NodeID, Role: trust.Server})
+	identity, err := issueIdentity(ca, trust.Peer{Node: NodeID, Role: trust.Server})
 	if err != nil {
 		return "", "", err
 	}
@@ -39,7 +39,7 @@ func (s *Server) OpenTLS(certificate *tls.Certificate) (address, authority strin
 	s.address = s.port.Addr().String()
 	// The cluster's status names the authority only if it issued the certificate that HTTP clients see.
 	if certificate == nil {
-		s.authority = a.Hash()
+		s.authority = ca.Hash()
 	}
 	s.mu.Unlock()
 
@@ -61,8 +61,8 @@ func (s *Server) OpenTLS(certificate *tls.Certificate) (address, authority strin
 		_ = s.port.Run(ctx, http.NotFoundHandler(), serveSession)
 	})
 
-	s.authorityKeys = a
-	return s.port.Addr().String(), a.Hash(), nil
+	s.authorityKeys = ca
+	return s.port.Addr().String(), ca.Hash(), nil
 }
 
 // DialAsWorker connects to the port that OpenTLS opened, posing as the worker node with the given ID. The caller must
@@ -78,12 +78,13 @@ func (s *Server) DialAsWorker(ctx context.Context, node string) (*link.Session, 
 	})
 }
 
-func issueIdentity(a *trust.Authority, who trust.Peer) (*trust.Identity, error) {
+// issueIdentity creates a key and a certificate for a node.
+func issueIdentity(ca *trust.Authority, who trust.Peer) (*trust.Identity, error) {
 	key, err := trust.NewKey()
 	if err != nil {
 		return nil, err
 	}
-	chain, err := a.Issue(key.Public(), who, time.Now())
+	chain, err := ca.Issue(key.Public(), who, time.Now())
 	if err != nil {
 		return nil, err
 	}

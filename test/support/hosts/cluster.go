@@ -37,20 +37,20 @@ func (r *Rack) FormCluster(ctx context.Context, servers int) error {
 // that too. Before each step, it calls announce with the command that the operator would type, and the host to type it
 // on.
 func (r *Rack) Join(
-	ctx context.Context, member *Host, role string, hosts []*Host, tell func(h *Host, command string),
+	ctx context.Context, member *Host, role string, hosts []*Host, announce func(h *Host, command string),
 ) error {
 	if len(hosts) == 0 {
 		return nil
 	}
 
-	tell(member, fmt.Sprintf("berth admin cluster token create --role %s --uses %d", role, len(hosts)))
+	announce(member, fmt.Sprintf("berth admin cluster token create --role %s --uses %d", role, len(hosts)))
 	invitation, err := member.Client().CreateJoinToken(ctx, model.CreateJoinTokenRequest{Role: role, Uses: len(hosts)})
 	if err != nil {
 		return err
 	}
 
 	for _, h := range hosts {
-		tell(h, "berthd join "+invitation.Address+" <token.txt")
+		announce(h, "berthd join "+invitation.Address+" <token.txt")
 		if _, err := h.Join(ctx, invitation.Address, invitation.Token); err != nil {
 			return err
 		}
@@ -64,7 +64,7 @@ func (r *Rack) Join(
 	}
 
 	for _, h := range hosts {
-		tell(member, "berth admin node accept "+h.Name)
+		announce(member, "berth admin node accept "+h.Name)
 		accept := func(ctx context.Context) error { return member.acceptHardware(ctx, h) }
 		if err := Eventually(ctx, accept); err != nil {
 			return fmt.Errorf("accept the hardware of %s: %w", h.Name, err)
@@ -76,7 +76,7 @@ func (r *Rack) Join(
 // acceptHardware runs "berth admin node accept" on h for a worker. It fails until the worker has reported all its
 // hardware.
 func (h *Host) acceptHardware(ctx context.Context, worker *Host) error {
-	n, err := h.Client().Nodes.Get(ctx, worker.Name)
+	node, err := h.Client().Nodes.Get(ctx, worker.Name)
 	if err != nil {
 		return err
 	}
@@ -84,10 +84,11 @@ func (h *Host) acceptHardware(ctx context.Context, worker *Host) error {
 	// A ready worker has reported everything. So has one without a GPU driver or without containerd, although it never
 	// becomes ready. The reason "runtime_unavailable" alone isn't enough to tell, because a worker also gives it while
 	// its containerd is starting, before it has reported its GPUs.
-	noDriver := n.Reason == "gpu_unavailable"
-	noContainerd := worker.serverOnly && n.Reason == "runtime_unavailable"
-	if !n.Ready && !noDriver && !noContainerd {
-		return fmt.Errorf("the node isn't ready: %s", n.Reason)
+	noDriver := node.Reason == "gpu_unavailable"
+	noContainerd := worker.serverOnly && node.Reason == "runtime_unavailable"
+	reportedAll := node.Ready || noDriver || noContainerd
+	if !reportedAll {
+		return fmt.Errorf("the node isn't ready: %s", node.Reason)
 	}
 
 	_, err = h.Berth(ctx, "admin", "node", "accept", worker.Name)
@@ -107,21 +108,21 @@ func (h *Host) WaitReady(ctx context.Context) error {
 }
 
 // checkVoters returns an error unless exactly the given number of servers are healthy voters.
-func checkVoters(ctx context.Context, c *client.Client, servers int) error {
-	all, err := c.Servers(ctx)
+func checkVoters(ctx context.Context, c *client.Client, want int) error {
+	servers, err := c.Servers(ctx)
 	if err != nil {
 		return err
 	}
 
 	voters := 0
-	for _, s := range all {
+	for _, s := range servers {
 		if s.Voter && s.Healthy {
 			voters++
 		}
 	}
 
-	if voters != servers {
-		return fmt.Errorf("%d of %d servers vote", voters, servers)
+	if voters != want {
+		return fmt.Errorf("%d of %d servers vote", voters, want)
 	}
 	return nil
 }

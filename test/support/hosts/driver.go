@@ -37,8 +37,8 @@ const noInstance = 1<<32 - 1
 // KEY@INDEX=VALUE, as described in gpu/nvml/testdata/nvml.c.
 func (d *Driver) Control(lines ...string) error {
 	d.lines = lines
-	all := append(slices.Clone(lines), "driver="+d.version, fmt.Sprint("host=", d.host))
-	return d.write("control", strings.Join(all, "\n")+"\n")
+	settings := append(slices.Clone(lines), "driver="+d.version, fmt.Sprint("host=", d.host))
+	return d.write("control", strings.Join(settings, "\n")+"\n")
 }
 
 // SendXid makes the driver report an Xid error (NVIDIA's numbered GPU fault) for the GPU with the given index. It first
@@ -114,8 +114,8 @@ func (d *Driver) InstallRepairPrograms(onReset string) error {
 // Reboots returns how many times berthd has asked the systemctl stub to reboot.
 func (d *Driver) Reboots() int {
 	// The stub appends one newline per reboot, so the file doesn't exist before the first.
-	lines, _ := os.ReadFile(filepath.Join(d.dir, "reboots"))
-	return len(lines)
+	newlines, _ := os.ReadFile(filepath.Join(d.dir, "reboots"))
+	return len(newlines)
 }
 
 // bin returns the directory for stub programs, which comes first in the host's PATH.

@@ -282,14 +282,14 @@ func (h *Host) Start() error {
 		_ = syscall.Setpriority(syscall.PRIO_PGRP, cmd.Process.Pid, serverNiceness)
 	}
 
-	ended := make(chan struct{})
+	exited := make(chan struct{})
 	go func() {
 		_ = cmd.Wait() // only the exit matters, not its status
-		close(ended)
+		close(exited)
 	}()
 
 	h.cmd = cmd
-	h.exited = ended
+	h.exited = exited
 	return nil
 }
 
@@ -318,9 +318,9 @@ const stopTimeout = 2 * time.Minute
 
 // Stop sends SIGTERM to the host's berthd and waits for it to exit.
 func (h *Host) Stop() error {
-	ended := h.signal(syscall.SIGTERM)
+	exited := h.signal(syscall.SIGTERM)
 	select {
-	case <-ended:
+	case <-exited:
 		return nil
 	case <-time.After(stopTimeout):
 		return fmt.Errorf("berthd on %s didn't end within %s", h.Name, stopTimeout)
@@ -408,7 +408,8 @@ func (h *Host) Log() string {
 // Containers returns the PIDs in each of the host's containers, keyed by run ID, which is the name of the container's
 // cgroup. Each list starts with the container's init process. The information comes from the kernel, not from berthd.
 func (h *Host) Containers() map[string][]int {
-	all := map[string][]int{}
+	pidsByRun := map[string][]int{}
+	// The first path is for cgroup v2, and the second for v1.
 	for _, parent := range []string{"/sys/fs/cgroup" + h.CgroupParent(), "/sys/fs/cgroup/pids" + h.CgroupParent()} {
 		files, _ := filepath.Glob(parent + "/*/cgroup.procs") // the pattern is valid
 		for _, file := range files {
@@ -417,14 +418,14 @@ func (h *Host) Containers() map[string][]int {
 			for _, field := range strings.Fields(string(text)) {
 				pid, _ := strconv.Atoi(field) // always a number
 				if isFirstProcess(pid) {
-					all[run] = slices.Insert(all[run], 0, pid)
+					pidsByRun[run] = slices.Insert(pidsByRun[run], 0, pid)
 				} else {
-					all[run] = append(all[run], pid)
+					pidsByRun[run] = append(pidsByRun[run], pid)
 				}
 			}
 		}
 	}
-	return all
+	return pidsByRun
 }
 
 // isFirstProcess reports whether a process is PID 1 in its own PID namespace. Picking a container's lowest PID wouldn't

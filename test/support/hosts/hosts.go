@@ -154,18 +154,18 @@ func clearAbandoned(ctx context.Context, c Config) error {
 			continue // the owner is still running
 		}
 
-		old := &Rack{config: c, dir: dir}
-		hosts, err := filepath.Glob(filepath.Join(dir, "[1-9]*"))
+		abandoned := &Rack{config: c, dir: dir}
+		hostDirs, err := filepath.Glob(filepath.Join(dir, "[1-9]*"))
 		if err != nil {
 			return err
 		}
 
-		for _, h := range hosts {
-			number, _ := strconv.Atoi(filepath.Base(h)) // host directories are named by number
-			old.Hosts = append(old.Hosts, old.host(number))
+		for _, hostDir := range hostDirs {
+			number, _ := strconv.Atoi(filepath.Base(hostDir)) // host directories are named by number
+			abandoned.Hosts = append(abandoned.Hosts, abandoned.host(number))
 		}
 
-		if err := old.Clear(ctx); err != nil {
+		if err := abandoned.Clear(ctx); err != nil {
 			return fmt.Errorf("clear what process %d has left: %w", pid, err)
 		}
 	}
@@ -184,8 +184,8 @@ func (r *Rack) Leftovers() []string {
 		"/sys/fs/cgroup/*/" + name + "-*",
 	}
 	for _, pattern := range patterns {
-		all, _ := filepath.Glob(pattern) // the pattern is valid
-		left = append(left, all...)
+		paths, _ := filepath.Glob(pattern) // the pattern is valid
+		left = append(left, paths...)
 	}
 
 	mounts, _ := os.ReadFile("/proc/self/mountinfo") // always exists

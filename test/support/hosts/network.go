@@ -98,23 +98,23 @@ type Drop struct {
 
 // Between returns the rules that separate two groups of hosts in both directions.
 func Between(some, others []*Host) []Drop {
-	var all []Drop
+	var drops []Drop
 	for _, a := range some {
 		for _, b := range others {
 			if a != b {
-				all = append(all, Drop{From: a, To: b}, Drop{From: b, To: a})
+				drops = append(drops, Drop{From: a, To: b}, Drop{From: b, To: a})
 			}
 		}
 	}
-	return all
+	return drops
 }
 
 // DropPackets replaces all earlier Drop rules with the given ones. Without any, the network works normally again.
 func (r *Rack) DropPackets(ctx context.Context, drops ...Drop) error {
 	// Use one nftables rule per percentage. A rule for each pair of hosts would make a switch with fifty hosts slow.
-	pairs := map[int][]string{}
+	pairsByPercent := map[int][]string{}
 	for _, d := range drops {
-		pairs[d.Percent] = append(pairs[d.Percent], d.From.Address()+" . "+d.To.Address())
+		pairsByPercent[d.Percent] = append(pairsByPercent[d.Percent], d.From.Address()+" . "+d.To.Address())
 	}
 
 	// Declaring the table first lets the delete succeed even if there was no table yet.
@@ -123,12 +123,12 @@ func (r *Rack) DropPackets(ctx context.Context, drops ...Drop) error {
 		"table bridge faults {\n" +
 		" chain forward {\n" +
 		"  type filter hook forward priority 0\n"
-	for percent, list := range pairs {
+	for percent, pairs := range pairsByPercent {
 		sampling := ""
 		if percent > 0 {
 			sampling = fmt.Sprintf("numgen random mod 100 < %d ", percent)
 		}
-		rules += fmt.Sprintf("  ip saddr . ip daddr { %s } %scounter drop\n", strings.Join(list, ", "), sampling)
+		rules += fmt.Sprintf("  ip saddr . ip daddr { %s } %scounter drop\n", strings.Join(pairs, ", "), sampling)
 	}
 	return r.nft(ctx, rules+" }\n}\n")
 }

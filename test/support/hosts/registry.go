@@ -88,24 +88,24 @@ func (r *Rack) Listen() (net.Listener, error) {
 	goruntime.LockOSThread()
 	defer goruntime.UnlockOSThread()
 
-	home, err := netns.Get()
+	originalNS, err := netns.Get()
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = home.Close() }()
+	defer func() { _ = originalNS.Close() }()
 
-	inside, err := netns.GetFromName(r.name("switch"))
+	switchNS, err := netns.GetFromName(r.name("switch"))
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = inside.Close() }()
+	defer func() { _ = switchNS.Close() }()
 
-	if err := netns.Set(inside); err != nil {
+	if err := netns.Set(switchNS); err != nil {
 		return nil, err
 	}
 
 	listener, err := net.Listen("tcp", gateway+":0")
-	return listener, errors.Join(err, netns.Set(home))
+	return listener, errors.Join(err, netns.Set(originalNS))
 }
 
 // Push uploads the image from an OCI archive to the registry, and sets g.Reference to the image's name.
