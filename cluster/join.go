@@ -68,7 +68,7 @@ func Join(ctx context.Context, j JoinConfig) (JoinResult, error) {
 	if err != nil {
 		return JoinResult{}, fmt.Errorf("join cluster at %s: %w", j.Server, err)
 	}
-	files.joinState.JoinedAt = j.Server
+	files.joinState.JoinAddress = j.Server
 
 	out := JoinResult{Cluster: answer.Cluster, Role: token.Role}
 	out.MovedTo, err = moveOldCluster(j.Dir)

@@ -80,7 +80,7 @@ func (j *JoinConfig) joinedIdentity(authority string) *trust.Identity {
 
 // handleJoined is the server side of FindJoinedNode.
 func (c *Cluster) handleJoined(ctx context.Context, _ struct{}) (JoinedNode, error) {
-	certificate, _ := link.JoiningHost(ctx)
+	certificate, _ := link.JoiningMachine(ctx)
 	peer, err := c.identifyNode(certificate)
 	if err != nil {
 		return JoinedNode{}, err

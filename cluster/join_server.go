@@ -67,7 +67,7 @@ func (c *Cluster) joinHandler() http.Handler {
 func (c *Cluster) handleJoin(ctx context.Context, in joinRequest) (joinAnswer, error) {
 	now := c.cfg.Now()
 	view := c.View()
-	certificate, from := link.JoiningHost(ctx)
+	certificate, from := link.JoiningMachine(ctx)
 	if view.Cluster() == nil {
 		return joinAnswer{}, model.Errorf(model.CodeUnavailable, "server is still starting").
 			Advise("Try again in a moment")

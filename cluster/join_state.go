@@ -38,8 +38,8 @@ type JoinState struct {
 	// addresses to find servers that have moved.
 	ServerAddresses []string `json:"server_addresses,omitempty"`
 
-	// JoinedAt is the server address that was passed to berthd join. It's tried along with ServerAddresses.
-	JoinedAt string `json:"joined_at,omitempty"`
+	// JoinAddress is the server address that was passed to berthd join. It's tried along with ServerAddresses.
+	JoinAddress string `json:"joined_at,omitempty"`
 
 	// RaftID is the new Raft ID that this server got after losing its log. If it's empty, the node ID is used.
 	RaftID raft.ServerID `json:"raft_id,omitempty"`

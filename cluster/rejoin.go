@@ -44,7 +44,7 @@ func Rejoin(ctx context.Context, j JoinConfig) (JoinResult, error) {
 	}
 
 	previous, _ := LoadJoinState(j.Dir) // the file may be corrupt, which is one reason to rejoin
-	files.joinState.JoinedAt = cmp.Or(j.Server, previous.JoinedAt)
+	files.joinState.JoinAddress = cmp.Or(j.Server, previous.JoinAddress)
 
 	if err := runSteps(files.rejoinSteps()); err != nil {
 		return JoinResult{}, message.Errorf("rejoin cluster: %w", err).Advise("Run the command again")

@@ -13,7 +13,7 @@ import (
 // new certificate, the servers' addresses and, if the node is a server, secret.key. The node's old certificate may have
 // expired, but the node must still be a member, and its berthd must be stopped.
 func (c *Cluster) handleRejoin(ctx context.Context, in joinRequest) (joinAnswer, error) {
-	certificate, _ := link.JoiningHost(ctx)
+	certificate, _ := link.JoiningMachine(ctx)
 	peer, err := c.identifyNode(certificate)
 	if err != nil {
 		return joinAnswer{}, err

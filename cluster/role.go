@@ -137,7 +137,7 @@ func (w *roleWatcher) fetchRole(ctx context.Context, server string) (*nodeFiles,
 		files.joinState.Address = request.Address
 	}
 
-	files.joinState.JoinedAt = current.JoinedAt
+	files.joinState.JoinAddress = current.JoinAddress
 	return files, nil
 }
 

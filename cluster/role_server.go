@@ -26,7 +26,7 @@ type roleRequest struct {
 // handleRole sends a node a certificate for the role that the state gives it, and sends a server the cluster's secret
 // keys too. If a cluster admin has requested the node's promotion, handleRole completes the promotion first.
 func (c *Cluster) handleRole(ctx context.Context, in roleRequest) (joinAnswer, error) {
-	certificate, _ := link.JoiningHost(ctx)
+	certificate, _ := link.JoiningMachine(ctx)
 	peer, err := c.identifyNode(certificate)
 	if err != nil {
 		return joinAnswer{}, err

@@ -187,7 +187,7 @@ func (js *JoinState) knownAddresses(dir string) []string {
 	// Ignore errors, because most nodes don't have this file.
 	data, _ := os.ReadFile(filepath.Join(dir, connectFile)) // #nosec G304 -- below the data directory
 
-	addresses := slices.Concat(strings.Fields(string(data)), js.ServerAddresses, strings.Fields(js.JoinedAt))
+	addresses := slices.Concat(strings.Fields(string(data)), js.ServerAddresses, strings.Fields(js.JoinAddress))
 	for _, s := range js.Servers {
 		addresses = append(addresses, s.Address)
 	}

@@ -33,8 +33,8 @@ type NodeFacts struct {
 	LogProblem     string       `json:"log_problem,omitempty" cbor:"600,keyasint,omitempty" doc:"set if log storage for finished runs is nearly full" max:"message"`
 	DiskProblem    string       `json:"disk_problem,omitempty" cbor:"220,keyasint,omitempty" doc:"set if the data directory's disk is nearly full" max:"message"`
 
-	// GPUHostPercent is the [gpu] node_percent setting in berthd.toml.
-	GPUHostPercent int64 `json:"gpu_node_percent,omitempty" cbor:"700,keyasint,omitempty" max:"percent" doc:"percentage of CPUs, memory and storage set aside for GPU runs"`
+	// GPUNodePercent is the [gpu] node_percent setting in berthd.toml.
+	GPUNodePercent int64 `json:"gpu_node_percent,omitempty" cbor:"700,keyasint,omitempty" max:"percent" doc:"percentage of CPUs, memory and storage set aside for GPU runs"`
 	// OnFault says what happens to a run when its GPU fails, unless the run has its own policy.
 	OnFault FaultPolicy `json:"gpu_on_fault,omitempty" cbor:"31,keyasint,omitempty" doc:"GPU fault policy for runs that don't set on_fault; if omitted, only restartable jobs are moved off a lost GPU"`
 	// RefusesMemberImages is set if the node has no space set aside for images that workspace members import, which is

@@ -235,7 +235,7 @@ func TestNoPreemptionForReservedGPU(t *testing.T) {
 func TestRunsOfANodeAreLimited(t *testing.T) {
 	tier.Invariant(t)
 	s := newScene(t)
-	s.node("n1", 2, func(f *model.NodeFacts) { f.GPUHostPercent = 50 })
+	s.node("n1", 2, func(f *model.NodeFacts) { f.GPUNodePercent = 50 })
 	const limit = fit.MaxRuns - 2*7 // the GPUs keep the rest
 	var last *state.CreateInstance
 	for i := range limit + 1 {

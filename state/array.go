@@ -362,7 +362,7 @@ func addEarlierRuns(in memdb.Reader, task *model.Instance) (ranks []*model.Insta
 	}
 
 	if task.IsGang() {
-		followRanks(in, task, ranks)
+		summarizeRanks(in, task, ranks)
 	}
 	return ranks
 }

@@ -273,7 +273,7 @@ func (w *world) ended(run string, n int) {
 
 func (w *world) foldAll() {
 	w.clock = w.clock.Add(30 * 24 * time.Hour)
-	for range endedRuns / maxStepsPerTick {
+	for range endedRuns / maxWorkPerTick {
 		w.applyLine("tick")
 	}
 	for _, gone := range []func(chunk []string) (Command, Caller){

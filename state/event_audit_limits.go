@@ -26,11 +26,11 @@ const (
 	auditOther auditClass = "other"
 )
 
-// These are the daily limits: how many rejected commands (singleRefusals) and accepted commands (singleChanges) get an
+// These are the daily limits: how many rejected commands (dailyRefusalRecords) and accepted commands (dailyChangeRecords) get an
 // audit record of their own. They apply per caller, class and UTC day.
 const (
-	singleRefusals = 100
-	singleChanges  = 1000
+	dailyRefusalRecords = 100
+	dailyChangeRecords  = 1000
 )
 
 // auditCount counts a caller's commands of one class on one day. Only the most recent day is stored.
@@ -94,7 +94,7 @@ func (t *entryTx) auditCountOf(class auditClass) auditCount {
 // checkAuditLimit rejects a command of class auditOther once the caller has reached the limit. Call it after applying
 // the command. Commands that revoke access always pass, so that someone with a stolen key can't block its revocation.
 func (t *entryTx) checkAuditLimit() error {
-	if t.auditClass != auditOther || t.auditCountOf(auditOther).Count < singleChanges {
+	if t.auditClass != auditOther || t.auditCountOf(auditOther).Count < dailyChangeRecords {
 		return nil
 	}
 
@@ -106,7 +106,7 @@ func (t *entryTx) checkAuditLimit() error {
 	}
 
 	return model.Errorf(model.CodeConflict,
-		"daily limit of %d changes reached (changes to your own instances don't count)", singleChanges).
+		"daily limit of %d changes reached (changes to your own instances don't count)", dailyChangeRecords).
 		Advise("Try again after midnight UTC, or ask a cluster admin")
 }
 
@@ -115,10 +115,10 @@ func (t *entryTx) checkAuditLimit() error {
 // 4000 and 8000, and count is that total.
 func (t *entryTx) countForAudit(res Result) (count uint64, recorded bool) {
 	class := t.auditClass
-	limit := uint64(singleChanges)
+	limit := uint64(dailyChangeRecords)
 	if res.Err != nil {
 		class = auditRefusal
-		limit = singleRefusals
+		limit = dailyRefusalRecords
 	}
 
 	today := t.auditCountOf(class)

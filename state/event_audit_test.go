@@ -27,13 +27,13 @@ func TestRefusalsAreCounted(t *testing.T) {
 	for _, step := range []struct {
 		times int
 		want  uint64
-	}{{singleRefusals, singleRefusals}, {singleRefusals - 1, 0}, {1, 1}, {singleRefusals, 0}, {5 * singleRefusals, 2}} {
+	}{{dailyRefusalRecords, dailyRefusalRecords}, {dailyRefusalRecords - 1, 0}, {1, 1}, {dailyRefusalRecords, 0}, {5 * dailyRefusalRecords, 2}} {
 		if n := refuse("eve", "", step.times); n != step.want {
 			t.Errorf("%d further refusals have %d records, want %d", step.times, n, step.want)
 		}
 	}
 	for r := range w.store.View().AuditsBefore(math.MaxUint64) {
-		if r.Count != 8*singleRefusals {
+		if r.Count != 8*dailyRefusalRecords {
 			t.Errorf("the latest record stands for %d refusals", r.Count)
 		}
 		break
@@ -42,11 +42,11 @@ func TestRefusalsAreCounted(t *testing.T) {
 		t.Error("a refusal of another user has no record")
 	}
 	invented := uint64(0)
-	for n := range 3 * singleRefusals {
+	for n := range 3 * dailyRefusalRecords {
 		w.play(fmt.Sprintf("issue s%d workspace workspace=w0 service", n))
 		invented += refuse(fmt.Sprint("key-s", n), "w0", 1)
 	}
-	if want := uint64(singleRefusals + 1); invented != want {
+	if want := uint64(dailyRefusalRecords + 1); invented != want {
 		t.Errorf("refusals in many names have %d records, want %d", invented, want)
 	}
 	w.clock = w.clock.Add(24 * time.Hour)
@@ -80,10 +80,10 @@ func TestChangesAreCounted(t *testing.T) {
 		}
 	}
 	stop, secret := &StopInstance{ID: "i1"}, &SetSecret{Name: "A", Workspace: "w0", Value: model.SealedSecret{Ciphertext: []byte{1}}}
-	repeat(stop, singleChanges, singleChanges, singleChanges-1) // the creation has the first record
-	repeat(stop, singleChanges, singleChanges, 1)
-	repeat(secret, singleChanges, singleChanges, singleChanges)
-	repeat(secret, singleRefusals+1, 0, singleRefusals)
+	repeat(stop, dailyChangeRecords, dailyChangeRecords, dailyChangeRecords-1) // the creation has the first record
+	repeat(stop, dailyChangeRecords, dailyChangeRecords, 1)
+	repeat(secret, dailyChangeRecords, dailyChangeRecords, dailyChangeRecords)
+	repeat(secret, dailyRefusalRecords+1, 0, dailyRefusalRecords)
 	repeat(&RevokeKey{ID: "k1"}, 2, 1, 1)
 	w.clock = w.clock.Add(24 * time.Hour)
 	repeat(secret, 1, 1, 1)

@@ -458,7 +458,7 @@ func (w *world) buildReport(l *line) Command {
 	r := model.Report{Node: l.word(0), Stamp: w.stamp(l), Shares: l.offeredShares(), GPUMemory: w.parseGPUMemory(l)}
 	if l.has("facts") {
 		r.Facts = &model.NodeFacts{Name: l.get("name", "host-"+r.Node), BootID: r.Stamp.BootID, CPUMilli: l.number("cpu", 16000),
-			GPUHostPercent: l.number("node-percent", 0),
+			GPUNodePercent: l.number("node-percent", 0),
 			MemoryMiB:      l.number("memory", 65536), StorageMiB: l.number("storage", 10000), DriverVersion: l.get("driver", ""),
 			Sharing: strings.TrimPrefix(l.get("sharing", "timeslice"), "none"), OnFault: model.FaultPolicy(l.get("on-fault", "")), GangAddress: l.gangAddress()}
 		l.addRDMA(&r)

@@ -143,7 +143,7 @@ func hostOf(node string) string {
 func (m *modelRun) introduce(t *rapid.T, node string) {
 	m.report(t, node, func(r *model.Report) {
 		r.Facts = &model.NodeFacts{Name: node, CPUMilli: 16000, MemoryMiB: 16000, StorageMiB: 8000, Sharing: sharing[hostOf(node)], OnFault: onFault[hostOf(node)],
-			GangAddress: gangAddressOf(node), GPUHostPercent: map[string]int64{"n2": 50}[hostOf(node)]}
+			GangAddress: gangAddressOf(node), GPUNodePercent: map[string]int64{"n2": 50}[hostOf(node)]}
 		r.Ready = &model.Readiness{Ready: true}
 		r.Devices = m.inventory(node)
 	})

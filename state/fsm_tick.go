@@ -20,9 +20,9 @@ type Tick struct {
 	Part int `cbor:"1,keyasint,omitempty"`
 }
 
-// maxStepsPerTick limits the work in one entry, so that other entries don't have to wait long. The next Tick does the
+// maxWorkPerTick limits the work in one entry, so that other entries don't have to wait long. The next Tick does the
 // rest.
-const maxStepsPerTick = 1000
+const maxWorkPerTick = 1000
 
 func (c *Tick) apply(t *entryTx) error {
 	timers := t.timers()
@@ -30,7 +30,7 @@ func (c *Tick) apply(t *entryTx) error {
 		timers = timers[c.Part-1 : c.Part]
 	}
 
-	for range maxStepsPerTick {
+	for range maxWorkPerTick {
 		if !stepFirstDue(timers) {
 			break
 		}
@@ -77,7 +77,7 @@ func (t *entryTx) timers() []timer {
 		newTimer(t, firstDue(runs, "due", runDueAt), t.runs.tick),
 		newTimer(t, firstDue(runs, "ending", runWarningDueAt), t.runs.warnOfMaxDuration),
 		newTimer(t, firstDue(instances, "due", instanceDueAt), t.instances.tick),
-		newTimer(t, firstDue(nodes, "due", nodeDueAt), t.nodes.enforceDrainDeadline),
+		newTimer(t, firstDue(nodes, "due", nodeDrainDueAt), t.nodes.enforceDrainDeadline),
 		// A run can fail on one node or GPU and then be restarted on another. This timer fires once the run has worked
 		// there long enough to prove that the original hardware was at fault.
 		newTimer(t, nextProof, t.runs.tickFailures),

@@ -44,9 +44,9 @@ func newRanks(inst *model.Instance) (ranks []*model.Instance) {
 	return ranks
 }
 
-// followRanks updates the fields of a gang that summarize its ranks, but doesn't store the gang. gang.Run is set to the
+// summarizeRanks updates the fields of a gang that summarize its ranks, but doesn't store the gang. gang.Run is set to the
 // run that decidingRun chooses, so it names a finished run only if all ranks have finished.
-func followRanks(in memdb.Reader, gang *model.Instance, ranks []*model.Instance) {
+func summarizeRanks(in memdb.Reader, gang *model.Instance, ranks []*model.Instance) {
 	// The gang counts as stopped if any rank is. Its cost is the sum of the ranks' costs.
 	var latestRuns []*model.Run
 	desired := model.DesiredRunning

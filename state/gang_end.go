@@ -27,7 +27,7 @@ func (t instanceRules) stopGangs() {
 
 		for other := range instances.Scan(t, "gang", cause.Group) {
 			otherRun := t.latestRun(other)
-			alreadyEnding := endsGang(otherRun) || otherRun.Phase.IsTerminal()
+			alreadyEnding := isStoppingOrUnsuccessful(otherRun) || otherRun.Phase.IsTerminal()
 			if otherRun.Attempt != cause.Attempt || alreadyEnding {
 				continue
 			}
@@ -47,10 +47,12 @@ func (t instanceRules) stopGangs() {
 }
 
 // stopsOtherRanks reports whether the other ranks of a run's gang must stop, in either of the two cases above.
-func stopsOtherRanks(run *model.Run) bool { return endsGang(run) || hasLauncherSucceeded(run) }
+func stopsOtherRanks(run *model.Run) bool {
+	return isStoppingOrUnsuccessful(run) || hasLauncherSucceeded(run)
+}
 
-// endsGang reports whether a run is stopping, or has ended without success.
-func endsGang(run *model.Run) bool {
+// isStoppingOrUnsuccessful reports whether a run is stopping, or has ended without success.
+func isStoppingOrUnsuccessful(run *model.Run) bool {
 	if run.Phase.IsTerminal() {
 		return run.Phase != model.PhaseSucceeded
 	}

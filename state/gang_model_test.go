@@ -96,7 +96,7 @@ func gangsWhole(_, v View, _ Command) error {
 	}
 	for group, all := range ranks {
 		waits := func(r *model.Run) bool { return r.Phase == model.PhasePending }
-		works := func(r *model.Run) bool { return r.Phase.IsActive() && !endsGang(r) }
+		works := func(r *model.Run) bool { return r.Phase.IsActive() && !isStoppingOrUnsuccessful(r) }
 		well := func(r *model.Run) bool { return works(r) || r.Phase == model.PhaseSucceeded }
 		switch first := all[0]; {
 		case slices.ContainsFunc(all, waits) && (len(all) != first.Size || !every(all, waits)):
@@ -126,7 +126,7 @@ func launchersEndGangs(_, v View, _ Command) error {
 		if len(ranks) == 0 || ranks[0].Rank != 0 { // the launcher is deleted
 			continue
 		}
-		if l := ranks[0]; l.Phase.IsTerminal() && !endsGang(r) || done && l.Phase != model.PhaseSucceeded {
+		if l := ranks[0]; l.Phase.IsTerminal() && !isStoppingOrUnsuccessful(r) || done && l.Phase != model.PhaseSucceeded {
 			return fmt.Errorf("run %s is %s, wanted %s (%s), and its launcher is %s", r.ID, r.Phase, r.Desired, r.StopReason, l.Phase)
 		}
 	}
@@ -144,7 +144,7 @@ func gangsFollowRanks(_, v View, _ Command) error {
 			continue
 		}
 		ranks, want := gangRanks(v, i), *i
-		followRanks(v, &want, ranks)
+		summarizeRanks(v, &want, ranks)
 		if len(ranks) != i.Size || !reflect.DeepEqual(&want, i) {
 			return fmt.Errorf("gang %s has %d ranks and is %+v, want %+v", i.ID, len(ranks), i, want)
 		}

@@ -103,7 +103,7 @@ func (m *modelRun) readyRank(t *rapid.T, run *model.Run) {
 func gangsStartTogether(before, after View, cmd Command) error {
 	_, isRestore := cmd.(*RestoreSnapshot)
 	for r := range after.AllRuns() {
-		if len(r.Ranks) == 0 || !r.Phase.IsActive() || endsGang(r) {
+		if len(r.Ranks) == 0 || !r.Phase.IsActive() || isStoppingOrUnsuccessful(r) {
 			continue
 		}
 		var all []*model.Run

@@ -48,7 +48,7 @@ func readinessOf(in memdb.Reader, run *model.Run) readiness {
 
 // awaitsGang reports whether a run is active, isn't being stopped, and is waiting for its gang to start.
 func awaitsGang(run *model.Run) bool {
-	return run.GangWait != "" && run.Phase.IsActive() && !endsGang(run)
+	return run.GangWait != "" && run.Phase.IsActive() && !isStoppingOrUnsuccessful(run)
 }
 
 // MissingRanks returns the runs that a ready rank is waiting for, in rank order. It returns nil if the run isn't ready
@@ -93,7 +93,7 @@ func (t runRules) advanceGang(run *model.Run) {
 	lacksVolume := false
 	for i := range run.Ranks {
 		rank := runs.Get(t, "id", run.Ranks[i].Run)
-		if rank != nil && endsGang(rank) {
+		if rank != nil && isStoppingOrUnsuccessful(rank) {
 			return // the gang is ending, so it will never start
 		}
 

@@ -461,7 +461,7 @@ func (t instanceRules) put(inst *model.Instance) {
 	n := *inst
 	oldStatus := n.Status
 	if n.IsGang() {
-		followRanks(t, &n, gangRanks(t, &n))
+		summarizeRanks(t, &n, gangRanks(t, &n))
 	}
 
 	// Stop keeping the instance's node and GPUs free for a restart once it no longer qualifies.

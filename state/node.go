@@ -20,7 +20,7 @@ var nodes = &memdb.Table[model.Node]{
 	Indexes: []memdb.Index[model.Node]{
 		{Name: "id", Key: func(n *model.Node) []byte { return memdb.Key(n.ID) }},
 		// The due index orders nodes by when a Tick must enforce their drain deadline.
-		{Name: "due", Key: func(n *model.Node) []byte { return dueKey(nodeDueAt(n), n.ID) }},
+		{Name: "due", Key: func(n *model.Node) []byte { return dueKey(nodeDrainDueAt(n), n.ID) }},
 		{Name: "unreachable", Key: func(n *model.Node) []byte { return memdb.KeyIf(!n.Reachable, n.ID) }},
 		// The lost index orders the nodes that have been declared lost by when a Tick must remove them.
 		{Name: "lost", Key: func(n *model.Node) []byte { return dueKey(lostNodeDueAt(n), n.ID) }},

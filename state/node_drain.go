@@ -114,8 +114,8 @@ func (c *DrainNode) apply(t *entryTx) error {
 	return nil
 }
 
-// nodeDueAt returns when a Tick must stop the runs on a draining node, or the zero time if no deadline is pending.
-func nodeDueAt(n *model.Node) time.Time {
+// nodeDrainDueAt returns when a Tick must stop the runs on a draining node, or the zero time if no deadline is pending.
+func nodeDrainDueAt(n *model.Node) time.Time {
 	if !n.Draining || n.DrainDeadlinePassed {
 		return time.Time{}
 	}

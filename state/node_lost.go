@@ -155,8 +155,8 @@ func BackupToContinueFrom(in memdb.Reader, v *model.Volume) *model.Backup {
 	return b
 }
 
-// noteReturn clears the lost flag of a node that has reported again. The caller must store n.
-func noteReturn(n *model.Node) {
+// clearLost clears the lost flag of a node that has reported again. The caller must store n.
+func clearLost(n *model.Node) {
 	// If the node hasn't been ready since the cluster was restored from a snapshot, it was fenced by a timeout rather
 	// than by an operator. Such a fence can be lifted too.
 	if n.IsLost && n.Reason == reasonRestored {

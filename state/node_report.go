@@ -140,7 +140,7 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 		n = *old
 	}
 
-	noteReturn(&n) // a node that reports is no longer lost
+	clearLost(&n) // a node that reports is no longer lost
 
 	// After a boot, whatever the node reported earlier is out of date.
 	firstReport := old == nil || old.Stamp == model.BootTimestamp{}

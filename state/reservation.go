@@ -346,9 +346,9 @@ func (t calendarRules) delete(r *model.Reservation, event, message string) {
 	t.announce(event, r, message)
 }
 
-// deleteOf deletes a user's reservations in a workspace, or all of the workspace's reservations if user is empty. It
+// deleteHeldBy deletes a user's reservations in a workspace, or all of the workspace's reservations if user is empty. It
 // returns how many it deleted.
-func (t calendarRules) deleteOf(workspace, user, why string) (count int) {
+func (t calendarRules) deleteHeldBy(workspace, user, why string) (count int) {
 	for r := range Reservations(t) {
 		if r.Workspace == workspace && (user == "" || r.User == user) {
 			t.delete(r, "deleted", "deleted because "+why)

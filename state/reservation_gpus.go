@@ -29,8 +29,8 @@ func absenceEnd(n *model.Node) time.Time {
 	return n.Since.Add(maxNodeAbsence)
 }
 
-// works reports whether a GPU and its node could serve a run, ignoring any cordon or drain. d may be nil.
-func (t calendarRules) works(d *gpu.Device) bool {
+// isWorking reports whether a GPU and its node could serve a run, ignoring any cordon or drain. d may be nil.
+func (t calendarRules) isWorking(d *gpu.Device) bool {
 	if d == nil {
 		return false
 	}
@@ -52,7 +52,7 @@ func (t calendarRules) works(d *gpu.Device) bool {
 
 // isReservable reports whether device d can be part of reservation r.
 func (t calendarRules) isReservable(r *model.Reservation, d *gpu.Device) bool {
-	if !t.works(d) || !gpu.Matches(r.GPUType, &d.Info) {
+	if !t.isWorking(d) || !gpu.Matches(r.GPUType, &d.Info) {
 		return false
 	}
 
@@ -94,7 +94,7 @@ func (t calendarRules) isInUse(r *model.Reservation, d *gpu.Device) bool {
 		return false
 	}
 
-	isBroken := func(a model.DeviceAllocation) bool { return !t.works(devices.Get(t, "id", a.UUID)) }
+	isBroken := func(a model.DeviceAllocation) bool { return !t.isWorking(devices.Get(t, "id", a.UUID)) }
 	for _, h := range d.Holders {
 		run := runs.Get(t, "id", h.Run)
 		if run == nil || !isActiveAndNotStopping(run) || !r.IsHeldBy(run.Workspace, run.User) {

@@ -77,7 +77,7 @@ var placeWarnings = []struct {
 // findNodeDrain returns the warning for a run whose node is being drained, by an operator or for a GPU repair.
 func findNodeDrain(in memdb.Reader, run *model.Run) model.Warning {
 	node := nodes.Get(in, "id", run.Node)
-	end := nodeDueAt(node)
+	end := nodeDrainDueAt(node)
 	for d := range devices.Scan(in, "repair", node.ID) {
 		// A repair can drain the node sooner than the operator's deadline.
 		if repair := d.RepairOrder; repair.IsActive() && repair.DrainsHost {
@@ -128,7 +128,7 @@ func (t *entryTx) noteWarningChange(before, after any) {
 	switch row := after.(type) {
 	case *model.Node:
 		old, _ := before.(*model.Node)
-		if old != nil && (old.Reachable != row.Reachable || !nodeDueAt(old).Equal(nodeDueAt(row))) {
+		if old != nil && (old.Reachable != row.Reachable || !nodeDrainDueAt(old).Equal(nodeDrainDueAt(row))) {
 			t.staleWarnings = append(t.staleWarnings, row.ID)
 		}
 	case *gpu.Device:

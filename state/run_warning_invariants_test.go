@@ -17,7 +17,7 @@ func drainsAnnounced(_, v View, _ Command) error {
 		}
 		var ofNode, ofGPU time.Time
 		for _, m := range WithGangs(v, []*model.Run{r}) {
-			ofNode = earliestKnown(ofNode, nodeDueAt(v.Node(m.Node)))
+			ofNode = earliestKnown(ofNode, nodeDrainDueAt(v.Node(m.Node)))
 			for d := range v.NodeDevices(m.Node) {
 				if o := d.RepairOrder; o.IsActive() && o.DrainsHost {
 					ofNode = earliestKnown(ofNode, o.Deadline)

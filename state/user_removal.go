@@ -319,7 +319,7 @@ func (r *removal) endMembership(w *model.Workspace, user string) {
 	}
 
 	r.count("web app invitation", r.instances.removeWebUser(w.ID, user))
-	r.count("reservation", r.calendar.deleteOf(w.ID, user, "the user was removed from the workspace"))
+	r.count("reservation", r.calendar.deleteHeldBy(w.ID, user, "the user was removed from the workspace"))
 	r.removeTargetsOf(user, func(n *model.NotificationTarget) bool { return n.Workspace == w.ID })
 	r.arrays.stopAllOf(w.ID, user)
 }

@@ -419,7 +419,7 @@ func (t workspaceRules) archive(old *model.Workspace) (*model.Workspace, error) 
 
 	t.stopRuns(w.ID, "workspace_archived", "the workspace was archived")
 	// Delete the workspace's reservations. An empty user matches all users.
-	t.calendar.deleteOf(w.ID, "", "the workspace was archived")
+	t.calendar.deleteHeldBy(w.ID, "", "the workspace was archived")
 	for k := range keys.Scan(t, "id") {
 		if k.Workspace == w.ID {
 			t.keys.revoke(k)

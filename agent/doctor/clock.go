@@ -29,14 +29,14 @@ const (
 // Clock is the state of the kernel's clock.
 type Clock struct {
 	Now          time.Time
-	Synchronised bool
+	Synchronized bool
 	MaxError     time.Duration // the kernel's estimate
 }
 
 // isTrusted reports whether a time service has set the clock. Without its rtcsync setting, chrony doesn't mark the
 // clock as synchronized, so a small error estimate counts too.
 func (c Clock) isTrusted() bool {
-	return c.Synchronised || (c.MaxError > 0 && c.MaxError <= maxClockError)
+	return c.Synchronized || (c.MaxError > 0 && c.MaxError <= maxClockError)
 }
 
 // Problem says why the clock can't be trusted and how to fix it, or returns the zero value if the time is plausible.

@@ -24,14 +24,14 @@ func TestImplausibleClocks(t *testing.T) {
 		{fresh, -decade, true, true}, {fresh, 0, false, false}, {fresh, decade, true, false},
 	} {
 		for hasNTP, want := range map[bool]bool{false: c.isWrong, true: c.isWrongWithNTP} {
-			if got := (Clock{Now: lastRun.Add(c.offset), Synchronised: hasNTP}).Problem(c.dir, MaxClockLag); (got.Message != "") != want {
+			if got := (Clock{Now: lastRun.Add(c.offset), Synchronized: hasNTP}).Problem(c.dir, MaxClockLag); (got.Message != "") != want {
 				t.Errorf("%+v, NTP %t: %q", c, hasNTP, got.Message)
 			}
 		}
 	}
 	const uptime = 20 * time.Second
 	for clock, want := range map[Clock]bool{
-		{Now: lastRun.Add(uptime)}: true, {Now: lastRun.Add(uptime), Synchronised: true}: false, {Now: lastRun.Add(time.Hour)}: false,
+		{Now: lastRun.Add(uptime)}: true, {Now: lastRun.Add(uptime), Synchronized: true}: false, {Now: lastRun.Add(time.Hour)}: false,
 	} {
 		if clock.LooksRestored(used, uptime) != want || clock.LooksRestored(fresh, uptime) {
 			t.Errorf("%+v: LooksRestored isn't %t", clock, want)

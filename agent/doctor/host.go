@@ -297,7 +297,7 @@ func clock() (Clock, error) {
 	}
 	return Clock{
 		Now:          time.Now(),
-		Synchronised: state != unix.TIME_ERROR && t.Status&unix.STA_UNSYNC == 0,
+		Synchronized: state != unix.TIME_ERROR && t.Status&unix.STA_UNSYNC == 0,
 		MaxError:     time.Duration(t.Maxerror) * time.Microsecond,
 	}, nil
 }

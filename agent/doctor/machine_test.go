@@ -100,7 +100,7 @@ func healthy() *machine {
 		},
 		disks:   map[string]Filesystem{"/var/lib/berth/containerd/root": ext4Disk, "": ext4Disk},
 		fsync:   time.Millisecond,
-		clock:   Clock{Synchronised: true, MaxError: 5 * time.Millisecond},
+		clock:   Clock{Synchronized: true, MaxError: 5 * time.Millisecond},
 		hello:   map[string]error{},
 		sockets: map[string]os.FileMode{"/run/berth/berth.sock": 0o660}, group: 777,
 		options: Options{DataDir: "/var/lib/berth", Socket: "/run/berth/berth.sock", Subnet: netip.MustParsePrefix("10.89.0.0/16"), Bridge: "berth0",
@@ -185,7 +185,7 @@ func (m *machine) host(t *testing.T) Host {
 		},
 		PingGRPC: func(_ context.Context, socket string) error { return m.hello[socket] },
 		Clock: func() (Clock, error) {
-			return Clock{cmp.Or(m.clock.Now, lastRun), m.clock.Synchronised, m.clock.MaxError}, nil
+			return Clock{cmp.Or(m.clock.Now, lastRun), m.clock.Synchronized, m.clock.MaxError}, nil
 		},
 	}
 }

@@ -113,7 +113,7 @@ func (p *Port) joinServer(ctx context.Context, join http.Handler) *http.Server {
 	connlimit.Watch(server) // report each connection's state to the port's limiter
 	server.SetKeepAlivesEnabled(false)
 
-	// Put the connection in the request context, for JoiningHost.
+	// Put the connection in the request context, for JoiningMachine.
 	next := server.ConnContext
 	server.ConnContext = func(ctx context.Context, conn net.Conn) context.Context {
 		return context.WithValue(next(ctx, conn), joinConnKey{}, conn)
@@ -124,9 +124,9 @@ func (p *Port) joinServer(ctx context.Context, join http.Handler) *http.Server {
 // joinConnKey is the context key for a join request's connection.
 type joinConnKey struct{}
 
-// JoiningHost returns the certificate and IP address of the machine that sent a join request. The certificate can have
+// JoiningMachine returns the certificate and IP address of the machine that sent a join request. The certificate can have
 // any issuer, but the machine has proved in the handshake that it holds the private key.
-func JoiningHost(ctx context.Context) (certificate *x509.Certificate, address string) {
+func JoiningMachine(ctx context.Context) (certificate *x509.Certificate, address string) {
 	conn := ctx.Value(joinConnKey{}).(*joinConn)
 	if from, err := netip.ParseAddrPort(conn.RemoteAddr().String()); err == nil {
 		address = from.Addr().Unmap().String()

@@ -230,7 +230,7 @@ func TestJoin(t *testing.T) {
 	c, foreign := newCluster(t), newCluster(t)
 	joining := foreign.node(trust.Server, "s9", 0).Identity()
 	join := Handle(func(ctx context.Context, in echo) (echo, error) {
-		if certificate, from := JoiningHost(ctx); !joining.Key().PublicKey.Equal(certificate.PublicKey) || from != "127.0.0.1" {
+		if certificate, from := JoiningMachine(ctx); !joining.Key().PublicKey.Equal(certificate.PublicKey) || from != "127.0.0.1" {
 			t.Errorf("the handler gets another key than that of the host, or the address %q", from)
 		}
 		if in.Text != "secret" {

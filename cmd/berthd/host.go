@@ -48,7 +48,7 @@ func nodeFacts(c config.Config) (model.NodeFacts, error) {
 		Sharing:             c.GPU.Sharing,
 		OnFault:             model.FaultPolicy(c.GPU.OnFault),
 		RefusesMemberImages: agentSettings(c).RefusesMemberImages,
-		GPUHostPercent:      c.GPU.HostPercent,
+		GPUNodePercent:      c.GPU.HostPercent,
 		ClusterVersion:      gate.Version,
 	}, nil
 }

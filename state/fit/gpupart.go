@@ -21,7 +21,7 @@ type GPUPart struct {
 	// UnifiedMiB is the node's memory if the GPUs use that memory instead of having their own, and 0 otherwise.
 	UnifiedMiB int64
 
-	// Percent is the share of the node that's set aside, from model.NodeFacts.GPUHostPercent.
+	// Percent is the share of the node that's set aside, from model.NodeFacts.GPUNodePercent.
 	Percent int64
 
 	// MinStorageMiB is the storage that stays set aside even when the disk is nearly full.
@@ -37,11 +37,11 @@ func GPUPartOf(f *model.NodeFacts, devices []*gpu.Device) GPUPart {
 	}
 
 	cards := countOfferedCards(devices)
-	if cards == 0 || f.GPUHostPercent == 0 {
+	if cards == 0 || f.GPUNodePercent == 0 {
 		return GPUPart{UnifiedMiB: unifiedMiB}
 	}
 
-	p := GPUPart{GPUs: cards, UnifiedMiB: unifiedMiB, Percent: f.GPUHostPercent}
+	p := GPUPart{GPUs: cards, UnifiedMiB: unifiedMiB, Percent: f.GPUNodePercent}
 	storageOnSmallDisk := min(p.partOf(f.StorageMiB, 0 /* perRun */), model.DefaultStorageMiB)
 	p.Total = Capacity{
 		CPUMilli:   p.partOf(f.CPUMilli, model.DefaultCPUMilli),

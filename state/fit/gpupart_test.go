@@ -39,7 +39,7 @@ func TestGrant(t *testing.T) {
 		"dedicated GPU memory":   {20, 120, 75, cards(1), model.Resources{GPUCount: 1, GPUMemoryMiB: 100 << 10}, 15000, 90},
 		"cards without runs":     {16, 64, 75, cards(1, unusable, &gpu.Device{LeftHost: true}, &gpu.Device{Unaccepted: true}), one, 12000, 48},
 	} {
-		part := GPUPartOf(&model.NodeFacts{CPUMilli: 1000 * c.cores, MemoryMiB: 1024 * c.gib, GPUHostPercent: c.percent}, c.devices)
+		part := GPUPartOf(&model.NodeFacts{CPUMilli: 1000 * c.cores, MemoryMiB: 1024 * c.gib, GPUNodePercent: c.percent}, c.devices)
 		if got := part.Grant(c.request); got.CPUMilli != c.wantMilli || got.MemoryMiB != 1024*c.wantGiB {
 			t.Errorf("%s: %d millicores and %d MiB, want %d and %d GiB", name, got.CPUMilli, got.MemoryMiB, c.wantMilli, c.wantGiB)
 		}

@@ -214,7 +214,7 @@ func (n *createFlags) fileGrants(t *model.Template) (grants []grant) {
 func (n *createFlags) addAccessAndTimes(t *model.Template, add func(kind string, names ...string)) {
 	file := &n.fromFile.request
 	typed := &n.typed
-	access := n.fromFile.access.below(n.access)
+	access := n.fromFile.access.notOverriddenBy(n.access)
 	add("access for other users", access.grants()...)
 	if typed.Models == nil {
 		add("requests for models", file.Models...)

@@ -73,14 +73,14 @@ Good to know:
 			if err != nil {
 				return err
 			}
-			to, err = completePath(c.Context(), a, cl, to)
+			to, err = resolveCopyPath(c.Context(), a, cl, to)
 			if err != nil {
 				return err
 			}
 
 			sources := make([]copySource, len(typedSources))
 			for i := range typedSources {
-				sources[i], err = completeSource(c.Context(), a, cl, typedSources[i], allFiles)
+				sources[i], err = resolveCopySource(c.Context(), a, cl, typedSources[i], allFiles)
 				if err != nil {
 					return err
 				}
@@ -225,10 +225,10 @@ func expandWildcards(env local.Env, sources []copyPath) (expanded []copyPath) {
 	return expanded
 }
 
-// completePath makes a path in an instance absolute, by resolving it against the directory from findStartDir. For a
+// resolveCopyPath makes a path in an instance absolute, by resolving it against the directory from findStartDir. For a
 // path in a backup, it also replaces the backup's name with the ID of a temporary volume that holds the backup's files.
 // A local path is returned unchanged.
-func completePath(ctx context.Context, a *cli.App, cl *client.Client, p copyPath) (_ copyPath, err error) {
+func resolveCopyPath(ctx context.Context, a *cli.App, cl *client.Client, p copyPath) (_ copyPath, err error) {
 	if namesBackup(p.instance) {
 		p.instance, err = openBackup(ctx, a, cl, p.instance)
 		if err != nil {

@@ -25,15 +25,15 @@ type copySource struct {
 	allFiles bool
 }
 
-// completeSource resolves a source argument as the user typed it, and decides what the copy will be called. allFiles
+// resolveCopySource resolves a source argument as the user typed it, and decides what the copy will be called. allFiles
 // is the value of --all-files, which is implied for the user's own instances.
-func completeSource(ctx context.Context, a *cli.App, cl *client.Client, typed copyPath,
+func resolveCopySource(ctx context.Context, a *cli.App, cl *client.Client, typed copyPath,
 	allFiles bool) (copySource, error) {
 	if typed.isLocal() {
-		return completeLocalSource(a, typed)
+		return resolveLocalCopySource(a, typed)
 	}
 
-	full, err := completePath(ctx, a, cl, typed)
+	full, err := resolveCopyPath(ctx, a, cl, typed)
 	if err != nil {
 		return copySource{}, err
 	}
@@ -60,7 +60,7 @@ func completeSource(ctx context.Context, a *cli.App, cl *client.Client, typed co
 	return source, nil
 }
 
-func completeLocalSource(a *cli.App, typed copyPath) (copySource, error) {
+func resolveLocalCopySource(a *cli.App, typed copyPath) (copySource, error) {
 	if namesContents(filepath.ToSlash(typed.path)) {
 		return copySource{copyPath: typed, name: contentsOnly}, nil
 	}

@@ -51,8 +51,8 @@ func (f *accessFlag) has(a cli.Access) bool {
 	return slices.ContainsFunc(*f, func(other cli.Access) bool { return other.What == a.What && other.Port == a.Port })
 }
 
-// below returns the values in f that still apply when higher takes priority: those whose subject isn't in higher.
-func (f *accessFlag) below(higher accessFlag) accessFlag {
+// notOverriddenBy returns the values in f that still apply when higher takes priority: those whose subject isn't in higher.
+func (f *accessFlag) notOverriddenBy(higher accessFlag) accessFlag {
 	return slices.DeleteFunc(slices.Clone(*f), higher.has)
 }
 

@@ -37,7 +37,7 @@ To list instances, use berth ps.
 				// berth cp would take this for a local path, but here it can only be an instance's name.
 				target = copyPath{instance: args[0]}
 			}
-			target, err := completePath(c.Context(), a, cl, target) // makes the path absolute
+			target, err := resolveCopyPath(c.Context(), a, cl, target) // makes the path absolute
 			if err != nil {
 				return err
 			}

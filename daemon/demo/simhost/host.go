@@ -104,7 +104,7 @@ func Boot(ctx context.Context, c Config) (*Host, error) {
 			Kernel:         "simulated",
 			Arch:           goruntime.GOARCH,
 			Runtime:        "simulated",
-			GPUHostPercent: 75,
+			GPUNodePercent: 75,
 			CPUMilli:       128_000,
 			MemoryMiB:      1 << 20,
 			StorageMiB:     storageMiB,
