@@ -62,7 +62,7 @@ var recipes = map[string]ociarchive.Options{
 			c.Entrypoint = []string{"/bin/echo", "program"}
 			c.Cmd = []string{"default"}
 		},
-		Entries: []tar.Header{{Typeflag: tar.TypeReg, Name: "bin/sh", Mode: 0o644}},
+		Entries: []tar.Header{{Typeflag: tar.TypeReg, Name: "bin/sh", Mode: 0o644}}, // an empty file replaces the shell
 	},
 	StopSignal: {
 		Config: func(c *v1.Config) {

@@ -1,4 +1,4 @@
-// Package installed keeps the packages that tests download, so that each set of them is installed only once.
+// Package installed caches the third-party packages that tests download, so that each set is installed only once.
 package installed
 
 import (
@@ -21,12 +21,12 @@ func Once(root string, packages []string, install func(dir string) error) (strin
 		return "", err
 	}
 
-	// Some packages include Go sources, which would otherwise count as part of this module.
+	// Some packages include Go source files. A go.mod file keeps the go command from treating them as part of berth.
 	if err := os.WriteFile(filepath.Join(root, "go.mod"), []byte("module installed\n"), 0o644); err != nil {
 		return "", err
 	}
 
-	// Installed files contain their own path, so a checkout that has moved needs a new directory.
+	// Installed files contain their own absolute path. Hash root too, so that a moved checkout installs them again.
 	names := strings.Join(packages, " ")
 	sum := sha256.Sum256([]byte(root + " " + names))
 	dir := filepath.Join(root, fmt.Sprintf("%.6x", sum))
@@ -40,6 +40,7 @@ func Once(root string, packages []string, install func(dir string) error) (strin
 		return "", fmt.Errorf("lock %s: %w", lock.Name(), err)
 	}
 
+	// The marker is written last, so it only exists after a successful installation.
 	marker := filepath.Join(dir, ".complete")
 	if _, err := os.Stat(marker); err == nil {
 		return dir, nil

@@ -1,4 +1,4 @@
-// Package lab starts "berthd run --demo" for tests and screenshots.
+// Package lab starts berth's demo ("berthd run --demo") for browser tests and screenshots.
 package lab
 
 import (
@@ -29,10 +29,11 @@ type Lab struct {
 	stderr bytes.Buffer
 }
 
-// welcome matches the demo's greeting. It captures the sign-in link, the exported variables, the address and the token.
+// welcome matches the greeting that the demo prints. Its groups are the sign-in link, both exported variables together,
+// the API address, and the token.
 var welcome = regexp.MustCompile(`(?s) (http://\S+/demo/\S+).*export (BERTH_ADDR=(\S+) BERTH_TOKEN=(\S+))\n`)
 
-// Start runs berthd, which must be a command that starts the demo, and waits until it has printed its addresses.
+// Start starts the berthd command, which must run the demo, and waits until the demo has printed its greeting.
 func Start(berthd *exec.Cmd) (*Lab, error) {
 	l := &Lab{berthd: berthd}
 	berthd.Stderr = &l.stderr
@@ -81,7 +82,7 @@ type Screen struct {
 	Open browser.Step // opens the screen, and waits until the screen shows its data
 }
 
-// Screens returns all screens.
+// Screens returns every screen of the web UI, each with the browser step that opens it in this demo.
 func (l *Lab) Screens(ctx context.Context) (screens []Screen, err error) {
 	// Show the costs as of a week ago, so that the month has at least a week of data.
 	weekAgo := time.Now().AddDate(0, 0, -7).Format(time.DateOnly)

@@ -35,14 +35,15 @@ func (s *Server) HoldWrites(texts ...string) (release func()) {
 	return func() { close(released) }
 }
 
-// SetDown makes all requests fail, or work again.
+// SetDown simulates an outage. While down is true, every request fails with status 503.
 func (s *Server) SetDown(down bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.down = down
 }
 
-// awaitRelease blocks while HoldWrites is holding the request. It returns an error if the request is canceled first.
+// awaitRelease blocks a write that matches HoldWrites until it is released, or returns an error if the request is
+// canceled first. For any other request, it returns immediately.
 func (s *Server) awaitRelease(r *http.Request) error {
 	s.mu.Lock()
 	held := slices.ContainsFunc(s.held, func(text string) bool { return strings.Contains(r.URL.Path, text) })
@@ -119,7 +120,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = response.Body.WriteTo(w) // the client will notice a truncated response
 }
 
-// handle handles a request whose body has already been read.
+// handle serves a request whose body has already been read.
 func (s *Server) handle(w http.ResponseWriter, r *http.Request, body []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -141,7 +142,7 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request, body []byte) {
 	case r.Method == http.MethodDelete:
 		delete(s.objects, path)
 		w.WriteHeader(http.StatusNoContent)
-	case name == "": // this also satisfies a request for the bucket's region
+	case name == "": // a request for the bucket itself; clients that ask for its region accept a listing too
 		s.list(w, bucket+"/", r.URL.Query().Get("prefix"))
 	case exists:
 		http.ServeContent(w, r, "", time.Now(), strings.NewReader(data))
@@ -151,6 +152,7 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request, body []byte) {
 	}
 }
 
+// list writes an S3 listing of the objects whose names start with prefix. bucket must end with a slash.
 func (s *Server) list(w io.Writer, bucket, prefix string) {
 	fmt.Fprint(w, "<ListBucketResult>")
 	for path, data := range s.objects {

@@ -10,17 +10,19 @@ import (
 	"time"
 )
 
-// conn is one end of a connection. Write never blocks, because crypto/tls holds a mutex during a write, and simulated
-// time stands still while any goroutine is waiting for a mutex.
+// conn is one end of an in-memory connection. It implements net.Conn, and the network's mutex guards its fields.
+//
+// Write never blocks, because crypto/tls holds a mutex during a write, and simulated time (testing/synctest) stands
+// still while any goroutine is waiting for a mutex.
 type conn struct {
 	n        *Network
 	local    netip.AddrPort
-	peer     *conn
-	inbox    []packet
-	deadline time.Time // read deadline
+	peer     *conn     // the other end
+	inbox    []packet  // unread packets from the peer, including those that are still in transit
+	deadline time.Time // read deadline, or zero if there is none
 	closed   bool
-	reset    bool          // a write has reached a closed peer
-	changed  chan struct{} // closed to wake blocked reads, or nil if none has blocked since the last wake
+	reset    bool          // a write has reached a closed peer, so further writes fail
+	changed  chan struct{} // closed to wake blocked reads; nil until a read has to wait
 }
 
 // A packet is the data from one write. A packet with nil data means that the peer has closed the connection.
@@ -57,7 +59,8 @@ func (c *conn) Write(p []byte) (int, error) {
 	case c.reset:
 		return 0, callError("write", syscall.EPIPE)
 	case c.peer.closed:
-		// As with TCP, this write succeeds. Later ones fail if the peer's reset can get back.
+		// As with TCP, this write succeeds and the peer answers with a reset, which makes later writes fail. That takes
+		// a working path in both directions.
 		c.reset = !c.n.isCut(c.path()) && !c.n.isCut(c.peer.path())
 	case len(p) > 0:
 		c.send(bytes.Clone(p))
@@ -77,9 +80,9 @@ func (c *conn) Read(p []byte) (int, error) {
 		case !c.deadline.IsZero() && !now.Before(c.deadline):
 			return 0, os.ErrDeadlineExceeded
 		case len(c.inbox) == 0 || c.n.isCut(c.peer.path()):
-			c.wait(c.deadline)
+			c.wait(c.deadline) // nothing was sent, or a partition is holding it up
 		case !c.deadline.IsZero() && c.deadline.Before(c.inbox[0].arrival):
-			c.wait(c.deadline)
+			c.wait(c.deadline) // the next packet will arrive too late
 		case now.Before(c.inbox[0].arrival):
 			c.wait(c.inbox[0].arrival)
 		case c.inbox[0].data == nil:
@@ -127,11 +130,12 @@ func (c *conn) Close() error {
 	return nil
 }
 
+// close is like Close, but the caller must hold the network's mutex.
 func (c *conn) close() {
 	if !c.closed {
 		c.closed = true
 		delete(c.n.conns, c)
-		c.send(nil)
+		c.send(nil) // the peer reads this as EOF
 		c.wake()
 	}
 }

@@ -27,24 +27,25 @@ const (
 // Path is one direction between two hosts.
 type Path struct{ From, To netip.Addr }
 
-// Network connects hosts, which are identified by IP address. All methods are safe for concurrent use.
+// Network connects simulated hosts, which are identified by IP address. Each node of a berth cluster runs on one of
+// the hosts; see Place. All methods are safe for concurrent use.
 type Network struct {
 	// Seed determines the delays. A test should derive its own random choices from it too.
 	Seed uint64
 
-	// mu also guards all listeners and connections. It is never held while waiting.
+	// mu guards the fields below, and all listeners and connections. It is never held while waiting.
 	mu        sync.Mutex
 	random    *rand.Rand
-	hosts     map[string]netip.Addr // keyed by node ID
+	hosts     map[string]netip.Addr // the host of each node, keyed by node ID
 	listeners map[netip.AddrPort]*listener
 	conns     map[*conn]bool
-	loss      map[Path]int // in percent
+	loss      map[Path]int // packet loss, in percent
 	states    map[netip.Addr]State
-	lost      int // number of packets lost so far
-	lastPort  uint16
+	lost      int    // number of packets lost so far
+	lastPort  uint16 // counter for ephemeral ports
 }
 
-// New returns an empty network.
+// New returns an empty network whose random delays and losses are derived from seed.
 func New(seed uint64) *Network {
 	return &Network{
 		Seed:      seed,
@@ -57,14 +58,15 @@ func New(seed uint64) *Network {
 	}
 }
 
-// Place puts a node on a host. Nodes that haven't been placed are on 127.0.0.1.
+// Place sets the host that a node's outgoing connections come from. The default is 127.0.0.1.
 func (n *Network) Place(node string, host netip.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.hosts[node] = host
 }
 
-// Drop loses a percentage of the packets on the given paths until Heal is called. 100 percent cuts the paths.
+// Drop makes the given paths lose a percentage of their packets until Heal is called. Lost packets arrive late, as if
+// retransmitted. At 100 percent, a path is cut and nothing gets through.
 func (n *Network) Drop(percent int, paths ...Path) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -105,7 +107,8 @@ const (
 	Off        // it has no power, so peers get no response until its state changes
 )
 
-// SetState changes the state of a host. Heal doesn't change states.
+// SetState changes the state of a host. Any state but Up closes the host's end of its connections. Heal doesn't undo
+// SetState.
 func (n *Network) SetState(host netip.Addr, s State) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -118,7 +121,8 @@ func (n *Network) SetState(host netip.Addr, s State) {
 	}
 }
 
-// delay returns how long the next packet takes on a path, not counting any wait for a cut to heal.
+// delay returns how long the next packet takes on a path, and counts any losses in n.lost. If the path is cut, the
+// delay doesn't include the time until it heals.
 func (n *Network) delay(p Path) time.Duration {
 	d := latency + time.Duration(n.random.Int64N(int64(latency)))
 	if n.isCut(p) {
@@ -175,13 +179,14 @@ func (n *Network) Listen(address string) (net.Listener, error) {
 	return n.listeners[at], nil
 }
 
-// Dial connects a node to IP:PORT. If the path is cut, it retries every second until ctx is done.
+// Dial connects the node with the given ID to IP:PORT. If the path is cut, it retries every second until ctx is done.
 func (n *Network) Dial(ctx context.Context, node, address string) (net.Conn, error) {
 	to, err := netip.ParseAddrPort(address)
 	if err != nil {
 		return nil, err
 	}
 
+	// Convert an IPv4-mapped IPv6 address to plain IPv4.
 	to = netip.AddrPortFrom(to.Addr().Unmap(), to.Port())
 
 	wait := 2 * latency // the first attempt takes a round trip
@@ -196,11 +201,12 @@ func (n *Network) Dial(ctx context.Context, node, address string) (net.Conn, err
 		if c != nil || err != nil {
 			return c, err
 		}
-		wait = time.Second
+		wait = time.Second // the attempt got no response
 	}
 }
 
-// connect makes one connection attempt. It returns nil, nil if the path is cut in either direction.
+// connect makes one connection attempt. It returns nil, nil if the attempt gets no response, because the path is cut in
+// either direction. If the dialing host isn't up itself, the attempt is refused instead.
 func (n *Network) connect(node string, to netip.AddrPort) (net.Conn, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -226,10 +232,11 @@ func (n *Network) connect(node string, to netip.AddrPort) (net.Conn, error) {
 	return near, nil
 }
 
+// listener implements net.Listener for a Network.
 type listener struct {
 	n       *Network
 	at      netip.AddrPort
-	waiting chan *conn
+	waiting chan *conn // the server's ends of the connections that haven't been accepted yet
 }
 
 func (l *listener) Addr() net.Addr { return net.TCPAddrFromAddrPort(l.at) }
@@ -245,7 +252,7 @@ func (l *listener) Close() error {
 	l.n.mu.Lock()
 	defer l.n.mu.Unlock()
 	if l.n.listeners[l.at] != l {
-		return net.ErrClosed
+		return net.ErrClosed // an earlier call to Close has unregistered l
 	}
 
 	delete(l.n.listeners, l.at)

@@ -17,17 +17,18 @@ import (
 var seedFlag = flag.Uint64("memnet.seed", 0,
 	"decides the delays, and the faults and requests of random tests, but not the order of goroutines; 0: a new seed, or 1 with -short")
 
-// Run runs a test in simulated time, with all of its nodes connected through a new network. The test can't be
-// parallel. It fails if any goroutine is still around a simulated hour after the test returns.
+// Run runs a test in simulated time (a testing/synctest bubble), with all cluster nodes connected through a new
+// Network. The test can't be parallel, because Run changes process-wide settings. The test fails if any of its
+// goroutines still exists a simulated hour after it returns.
 func Run(t *testing.T, test func(*testing.T, *Network)) {
 	// Nothing reads this variable. The point is that Setenv panics in a parallel test.
 	t.Setenv("BERTH_MEMNET", "1")
 
-	// Use one thread, because each step of the clock waits for all of them.
+	// Use one thread, because the simulated clock has to wait for every thread each time it advances.
 	oldProcs := goruntime.GOMAXPROCS(1)
 	defer goruntime.GOMAXPROCS(oldProcs)
 
-	// Collect garbage less often, because each collection scans the stacks of all hosts.
+	// Collect garbage less often, because each collection scans the goroutine stacks of every simulated host.
 	oldGCPercent := debug.SetGCPercent(400)
 	defer debug.SetGCPercent(oldGCPercent)
 
@@ -44,7 +45,7 @@ func Run(t *testing.T, test func(*testing.T, *Network)) {
 			if t.Failed() {
 				t.Logf("a similar run: -memnet.seed %d", n.Seed)
 			}
-			time.Sleep(time.Hour)
+			time.Sleep(time.Hour) // give the test's goroutines time to exit
 		})
 		test(t, n)
 	})
@@ -60,8 +61,8 @@ func chooseSeed() uint64 {
 	return rand.Uint64()
 }
 
-// watchMutexes panics if simulated time is stuck, which happens when one goroutine waits for the clock while holding a
-// mutex that another goroutine is waiting for.
+// watchMutexes starts a watchdog that runs in real time until stop is called. The watchdog panics if simulated time is
+// stuck, which happens when one goroutine waits for the clock while holding a mutex that another one is waiting for.
 func watchMutexes() (stop func()) {
 	done := make(chan struct{})
 	go func() {
@@ -75,7 +76,7 @@ func watchMutexes() (stop func()) {
 
 			stack := findStuckGoroutine()
 			if watch.isConfirmed(stack) {
-				debug.SetTraceback("all") // shows the holder too
+				debug.SetTraceback("all") // also print the goroutine that holds the mutex
 				panic("simulated time stands still, because a mutex is held during a wait:\n" + stack)
 			}
 		}
@@ -83,8 +84,9 @@ func watchMutexes() (stop func()) {
 	return func() { close(done) }
 }
 
-// stuckWatch remembers the last result of findStuckGoroutine. A single result proves nothing. Go takes a goroutine out
-// of its bubble while it assists the garbage collector, so the mutex's holder may be running unseen.
+// stuckWatch remembers the last result of findStuckGoroutine, because a single result can be a false alarm. Go takes a
+// goroutine out of its synctest bubble while the goroutine assists the garbage collector, so the mutex's holder may be
+// running without showing up in the bubble.
 type stuckWatch struct{ last string }
 
 // isConfirmed records stack, and reports whether the previous call saw the same goroutine stuck in the same place.
@@ -109,7 +111,8 @@ func findStuckGoroutine() (stuck string) {
 		case bytes.Contains(state, []byte("Mutex")):
 			stuck = string(stack)
 		case state != nil && !bytes.Contains(state, []byte("durable")):
-			// This goroutine isn't durably blocked, so the test can still make progress.
+			// This goroutine is running, or waiting for something outside the bubble (in synctest's terms, it isn't
+			// "durably blocked"), so the test can still make progress.
 			return ""
 		}
 	}

@@ -1,5 +1,8 @@
 // Package mutation builds tests with injected bugs, to prove that the tests catch them. It uses a go build overlay, so
 // the source tree isn't modified.
+//
+// Build compiles all bugs into one test binary, and Run enables one of them by name. To make that work, Build adds a
+// string variable called planted to each edited package. It holds the name of the enabled bug.
 package mutation
 
 import (
@@ -12,8 +15,8 @@ import (
 	"testing"
 )
 
-// Edit replaces Old, which must occur exactly once in File, with New. File is relative to the test's directory. The new
-// code can read the variable planted, which holds the name of the selected bug.
+// Edit injects a bug by replacing Old, which must occur exactly once in File, with New. File is relative to the test's
+// directory. New can check the variable planted to see whether its bug is enabled.
 type Edit struct{ File, Old, New string }
 
 // Build builds the tests in the current directory with the edits applied, and returns the path of the test binary.
@@ -49,11 +52,12 @@ func Build(t *testing.T, edits []Edit) (program string) {
 	return program
 }
 
-// apply returns the contents of the edited files, keyed by path. It also adds a file that declares planted to each
-// edited package, whose name must match its directory's.
+// apply returns the contents of the edited files, keyed by path. For each edited package, the result also includes a
+// new file that declares the variable planted. Each package must be named after its directory.
 func apply(t *testing.T, edits []Edit) map[string]string {
 	sources := map[string]string{}
 	for _, e := range edits {
+		// On the first edit of a file, read it and add planted.go next to it.
 		if sources[e.File] == "" {
 			text, err := os.ReadFile(e.File)
 			if err != nil {

@@ -6,8 +6,8 @@ import (
 	"berth/test/support/tier"
 )
 
-// NoGPUDriver requires a machine with no NVIDIA driver loaded. The stub driver uses NVIDIA's device numbers, so a
-// test's containers would otherwise get the real GPUs.
+// NoGPUDriver skips the test if an NVIDIA driver is loaded on this machine. The stub driver that tests use has the same
+// device numbers as NVIDIA's, so a test's containers would get access to the real GPUs.
 func NoGPUDriver[S tier.Subject](s S) {
 	_, err := os.Stat("/sys/module/nvidia")
 	That(s, os.IsNotExist(err), "an NVIDIA driver is loaded, and this test would reach the real GPUs")

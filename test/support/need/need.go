@@ -1,5 +1,7 @@
-// Package need skips tests that can't run on this machine, with a reason that says what to do. "make test" lists them
-// at the end. In the gate and "make test-full", a skip is a failure.
+// Package need skips tests that can't run on this machine, with a message that says how to fix that. "make test" lists
+// the skipped tests at the end. In the CI gate and "make test-full", a skip counts as a failure.
+//
+// Most functions take a tier.Subject: pass a testing.TB to skip one test, or a *testing.M to skip the whole package.
 package need
 
 import (
@@ -49,7 +51,8 @@ func IsRoot() bool {
 	return whyNotRoot() == ""
 }
 
-// Root requires the privileges to create namespaces, mounts, cgroups and loop devices.
+// Root skips the test unless it has the privileges to create namespaces, mounts, cgroups and loop devices. It panics if
+// the runner started the test as a unit test, because those must not need root.
 func Root(s tier.Subject) {
 	if os.Getenv(UnitVariable) != "" {
 		panic("a test that needs root isn't a unit test: give it the mark tier.Gate")
@@ -57,14 +60,14 @@ func Root(s tier.Subject) {
 	That(s, IsRoot(), whyNotRoot())
 }
 
-// Programs requires the given programs. Each name is either a path or is looked up in PATH.
+// Programs skips the test unless the given programs are installed. Each name is either a path or is looked up in PATH.
 func Programs(s tier.Subject, names ...string) {
 	for _, name := range names {
 		That(s, isInstalled(name), "the program "+name+" is missing: install it, or add its directory to PATH")
 	}
 }
 
-// SSH requires an OpenSSH client that works.
+// SSH skips the test unless there is a working OpenSSH client.
 func SSH(s tier.Subject) {
 	Programs(s, "ssh")
 
@@ -78,14 +81,15 @@ func isInstalled(program string) bool {
 	return err == nil
 }
 
-// Data requires third-party test data, and returns its directory from an environment variable.
+// Data returns the directory of third-party test data from the named environment variable. It skips the test if the
+// variable isn't set.
 func Data(t *testing.T, variable string) string {
 	dir := os.Getenv(variable)
 	That(t, dir != "", variable+" isn't set: see "+DataHelp)
 	return dir
 }
 
-// Busybox requires the static busybox that tests use to build images and root directories.
+// Busybox skips the test unless there is a static busybox, which tests use to build images and root directories.
 func Busybox(s tier.Subject) {
 	path := cmp.Or(os.Getenv("BERTH_BUSYBOX"), "/bin/busybox")
 	That(s, isStatic(path),
@@ -103,9 +107,9 @@ func isStatic(program string) bool {
 	return err == nil && len(libraries) == 0
 }
 
-// Containers requires the privileges and programs that berthd needs to run containers. It also requires the test to be
-// selected with -run. Like berthd, these tests raise kernel limits and load an AppArmor profile, which nobody expects
-// from "go test ./...".
+// Containers skips the test unless it has the privileges and programs that berthd needs to run containers. It also
+// skips the test unless -run selects it. Like berthd, these tests raise kernel limits and load an AppArmor profile,
+// and nobody expects "go test ./..." to do that.
 func Containers(s tier.Subject) {
 	tier.SkipUnlessSelected(s, "tests with containers are slow, need root and change kernel settings")
 

@@ -1,6 +1,10 @@
-// Package nextversion builds a fictional next version of berth for upgrade tests. It adds a cluster version, a setting
-// (berth admin cluster set --motto), a command with a table and a route (berth admin cluster greet), and a node fact
-// (color). It uses a go build overlay, so the source tree isn't modified.
+// Package nextversion builds a fictional next version of berth for upgrade tests. It patches the current source with a
+// go build overlay, so the source tree isn't modified. The fictional version raises the cluster version by one, and
+// adds:
+//
+//   - a cluster setting (berth admin cluster set --motto)
+//   - a command with its own state table and API route (berth admin cluster greet)
+//   - a fact that nodes report about themselves (color)
 package nextversion
 
 import (
@@ -15,7 +19,8 @@ import (
 	"berth/test/support/programs"
 )
 
-// ClusterVersion is the newest cluster version that the fictional version supports.
+// ClusterVersion is the newest cluster version that the fictional programs support. The cluster version determines
+// which fields and commands a cluster can use.
 const ClusterVersion = gate.Version + 1
 
 // addedFiles maps source directories to the file in testdata that is added to each.
@@ -30,8 +35,10 @@ var addedFiles = map[string]string{
 type insertion struct{ file, anchor, text string }
 
 var insertions = []insertion{
+	// Raise the cluster version.
 	{"internal/gate/version.go", "const Version = ", "1 + "},
 
+	// Add the motto setting.
 	{"model/cluster.go", "type Cluster struct {", gatedField("Motto")},
 	{"model/cluster.go", "type UpdateClusterRequest struct {", gatedField("Motto")},
 	{"state/cluster.go", "type UpdateCluster struct {", gatedField("Motto")},
@@ -39,21 +46,24 @@ var insertions = []insertion{
 	{"api/native/cluster.go", "req.HoldsVersion,", "Motto: req.Motto,"},
 	{"cmd/berth/tenancy/cluster.go", `so you can roll back")`, `; f.StringVar(&change.Motto, "motto", "", "motto of the cluster")`},
 
+	// Register the greet command and its route, which are defined in addedFiles.
 	{"api/server/server.go", "native.Register(r)", "; registerGreet(r)"},
 	{"cmd/berth/commands/root.go", "admin.ClusterStatusCommand(a),", "greetCommand(a),"},
 
+	// Add the color fact.
 	{"model/node_facts.go", "type NodeFacts struct {", gatedField("Color")},
 	{"cmd/berthd/host.go", "gate.Version,", `Color: "green",`},
 }
 
-// gatedField returns the declaration of a string field that is new in ClusterVersion.
+// gatedField returns the declaration of a string field whose "since" tag marks it as new in ClusterVersion.
 func gatedField(name string) string {
 	jsonName := strings.ToLower(name)
 	tag := fmt.Sprintf(`json:"%s,omitempty" cbor:"489,keyasint,omitempty" since:"%d"`, jsonName, ClusterVersion)
 	return name + " string `" + tag + "`"
 }
 
-// Build builds the fictional version's programs in bin, which must exist. It writes the overlay's files there too.
+// Build builds the fictional version's programs into the directory bin, which must exist. It writes the overlay's files
+// there too.
 func Build(bin string) error {
 	module, err := programs.ModuleDir()
 	if err != nil {

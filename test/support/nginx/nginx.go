@@ -25,8 +25,8 @@ import (
 // Proxy is an nginx server that answers to localhost and *.localhost.
 type Proxy struct {
 	URL         *url.URL
-	Secret      string
-	SecretFile  string
+	Secret      string // nginx sends this to berth in the X-Berth-Proxy-Secret header
+	SecretFile  string // path of a file that contains Secret
 	Certificate string // path of the self-signed certificate, in PEM format
 
 	t        *testing.T
@@ -56,7 +56,8 @@ func New(t *testing.T) *Proxy {
 // Address returns the proxy's IP address and port.
 func (p *Proxy) Address() string { return p.listener.Addr().String() }
 
-// Start runs nginx in front of berth's API socket until the test ends. Clients can connect immediately.
+// Start runs nginx in front of berth's API socket until the test ends. Clients can connect immediately, because New has
+// already opened the port.
 func (p *Proxy) Start(socket string) {
 	p.t.Helper()
 
@@ -82,6 +83,7 @@ func (p *Proxy) Start(socket string) {
 		main += kind + "_temp_path " + kind + ";\n"
 	}
 
+	// Start nginx, passing it the listening socket as file descriptor 3.
 	inherited, err := p.listener.File()
 	p.check(err)
 	defer inherited.Close()
@@ -107,6 +109,7 @@ func (p *Proxy) Start(socket string) {
 	})
 }
 
+// writeCertificate writes a self-signed certificate and its key to the proxy's directory, and sets p.Certificate.
 func (p *Proxy) writeCertificate() {
 	p.t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

@@ -1,5 +1,5 @@
-// Package ociarchive builds the small image used by the demo and tests: a static busybox, its command links, and
-// workload.sh. Builds from the same busybox are byte-for-byte reproducible.
+// Package ociarchive builds the small container image used by the demo and tests. The image holds a static busybox, a
+// symlink for each busybox command, and workload.sh. Builds from the same busybox are byte-for-byte reproducible.
 package ociarchive
 
 import (
@@ -74,7 +74,8 @@ func Write(w io.Writer, o Options) error {
 	return writeImage(w, o.Name, image)
 }
 
-// WriteDocker builds the image and writes it in the format of "docker save", compressed with zstd.
+// WriteDocker builds the image and writes it in the format of "docker save", compressed with zstd. Unlike Write, it
+// ignores o.Busybox and has no default for o.Name.
 func WriteDocker(w io.Writer, o Options) error {
 	o.Busybox = Busybox()
 	image, err := build(o)
@@ -114,6 +115,7 @@ func writeImage(w io.Writer, name string, image v1.Image) error {
 	return pack(w, os.DirFS(dir))
 }
 
+// build creates the busybox image that o describes.
 func build(o Options) (v1.Image, error) {
 	content, err := rootfs(o)
 	if err != nil {
@@ -163,8 +165,9 @@ func assemble(rootfs tarball.Opener, level int, c v1.Config) (v1.Image, error) {
 	return mutate.ConfigFile(image, config)
 }
 
-// WriteRootFS writes an image whose only layer is the tar file rootfs. The layer isn't compressed, because a berthd
-// built with the race detector takes minutes to decompress a large layer on a busy machine.
+// WriteRootFS writes an OCI archive of an image whose only layer is the tar file at tarPath. The layer isn't
+// compressed, because a berthd built with the race detector takes minutes to decompress a large layer on a busy
+// machine.
 func WriteRootFS(w io.Writer, name, rootfs string, c v1.Config) error {
 	open := func() (io.ReadCloser, error) { return os.Open(rootfs) }
 	image, err := assemble(open, gzip.NoCompression, c)
@@ -219,8 +222,8 @@ func rootfs(o Options) ([]byte, error) {
 	return buffer.Bytes(), err
 }
 
-// layerWriter writes the files of a layer and remembers the first error, so that callers check
-// for errors only once.
+// layerWriter writes a tar archive and remembers the first error, so that callers only have to check the result of
+// close.
 type layerWriter struct {
 	tar *tar.Writer
 	err error

@@ -36,19 +36,21 @@ type Authority struct {
 	ServerCertificate *x509.Certificate
 	// Root is the root of the certificates that the authority issues.
 	Root *x509.Certificate
-	// Records is a directory that holds one file for each TXT record, named after the record.
+	// Records is the path of a directory in which a test publishes TXT records for DNS challenges. Each file is named
+	// after a record and contains its value.
 	Records string
 	// Down makes the server abort every request while it's set.
 	Down atomic.Bool
-	// Orders counts the requests for a new order.
+	// Orders counts the ACME new-order requests, that is, the attempts to get a certificate.
 	Orders atomic.Int32
 }
 
-// Start runs an authority until the test ends. It sends HTTP challenges to the address port80.
+// Start runs an authority until the test ends. Its certificates are valid for the given duration. It sends HTTP
+// challenges to challengeAddr (127.0.0.1:PORT), which stands in for port 80.
 func Start(t *testing.T, validity time.Duration, port80 string) *Authority {
 	t.Helper()
 
-	// By default, Pebble randomly sleeps, rejects good nonces and skips challenges.
+	// By default, Pebble randomly sleeps, rejects good nonces and skips challenges. Turn all of that off.
 	env := map[string]string{"PEBBLE_VA_NOSLEEP": "1", "PEBBLE_WFE_NONCEREJECT": "0", "PEBBLE_AUTHZREUSE": "0"}
 	for name, value := range env {
 		if err := os.Setenv(name, value); err != nil { // t.Setenv would rule out parallel tests
@@ -79,7 +81,7 @@ func Start(t *testing.T, validity time.Duration, port80 string) *Authority {
 		if a.Down.Load() {
 			panic(http.ErrAbortHandler)
 		}
-		if r.URL.Path == "/order-plz" {
+		if r.URL.Path == "/order-plz" { // Pebble's new-order endpoint
 			a.Orders.Add(1)
 		}
 		handler.ServeHTTP(w, r)

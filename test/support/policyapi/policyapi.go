@@ -1,5 +1,6 @@
-// Package policyapi sends the requests that Pikarc's SDK makes when an external app asks permission to run or call a
-// language model.
+// Package policyapi is a test client for berth's policy API, which is compatible with that of Pikarc, a third-party
+// product. It sends the same requests as Pikarc's SDK. An app outside the cluster asks for permission to start a run
+// (one execution of the app), and then for each step of the run (one call to a language model).
 package policyapi
 
 import (
@@ -103,7 +104,7 @@ func (c *Client) Send(
 	return &r, nil
 }
 
-// StartRun asks for permission to run a program.
+// StartRun asks for permission to start a run on behalf of user, which may be empty.
 func (c *Client) StartRun(ctx context.Context, user string, header ...string) (*Response, error) {
 	body := map[string]any{}
 	if user != "" {
@@ -128,7 +129,7 @@ func (c *Client) StartStep(ctx context.Context, run string, estimate float64, he
 	return c.Send(ctx, http.MethodPost, "/v1/runs/"+run+"/steps", body, header...)
 }
 
-// EndStep reports a call's actual cost in USD.
+// EndStep reports a step's actual cost in USD.
 func (c *Client) EndStep(ctx context.Context, run, step string, cost float64, header ...string) (*Response, error) {
 	return c.Send(ctx, http.MethodPatch, "/v1/runs/"+run+"/steps/"+step, map[string]any{"cost_usd": cost}, header...)
 }

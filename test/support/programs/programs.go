@@ -18,8 +18,9 @@ const Tags = "netgo,osusergo,crashpoints"
 // All lists the names of berth's programs.
 var All = []string{"berthd", "berth", "berth-helper"}
 
-// Build builds the named programs into the directory bin, passing flags to "go build". It keeps a copy in build/tests.
-// The go command only relinks a program after a change, so the next test package gets the same program immediately.
+// Build builds the named programs into the directory bin, passing flags to "go build". It caches the binaries under
+// build/tests. The go command only relinks a program that has changed, so later calls from other test packages are
+// fast.
 func Build(bin string, names []string, flags ...string) error {
 	module, err := ModuleDir()
 	if err != nil {
@@ -38,7 +39,7 @@ func ModuleDir() (string, error) {
 	return strings.TrimSpace(string(module)), nil
 }
 
-// BuildFrom is like Build, but builds the module in the directory source and keeps the copy in the directory built.
+// BuildFrom is like Build, but builds the module in sourceDir and caches the binaries in cacheDir.
 func BuildFrom(source, built, bin string, names []string, flags ...string) error {
 	unlock, err := lock(built)
 	if err != nil {

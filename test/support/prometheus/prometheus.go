@@ -1,4 +1,5 @@
-// Package prometheus runs Debian's Prometheus on scrapes that a test has recorded, possibly in simulated time.
+// Package prometheus lets a test run PromQL queries on berth's metrics. The test records scrapes, possibly in simulated
+// time, and then loads the recording into a real Prometheus from Debian.
 package prometheus
 
 import (
@@ -31,7 +32,8 @@ type Recording struct {
 	text bytes.Buffer // in the OpenMetrics format
 }
 
-// Add records berth's own metrics and its start time from a scrape. An empty body means that the scrape failed.
+// Add records one scrape of the target named instance. Of the metrics in body, it keeps only berth's own and the
+// process start time. An empty body means that the scrape failed.
 func (r *Recording) Add(instance string, at time.Time, body string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -66,7 +68,7 @@ type Server struct {
 }
 
 // Start loads a recording into a Prometheus that runs until the test ends. The first call downloads Prometheus to
-// buildDir. With go test -artifacts, the database is kept, so that you can look at it.
+// buildDir. Run go test with -artifacts to keep the database for inspection.
 func Start(t *testing.T, buildDir string, recording *Recording) *Server {
 	t.Helper()
 	bin := install(t, buildDir)
@@ -82,8 +84,8 @@ func Start(t *testing.T, buildDir string, recording *Recording) *Server {
 		t.Fatalf("backfill: %v\n%s", err, out)
 	}
 
-	// A live Prometheus ends a series at the first scrape that lacks it. Backfilled data has no such markers, but
-	// looking back by only one scrape has the same effect.
+	// A live Prometheus marks a series as stale as soon as it is missing from a scrape. Backfilled data has no such
+	// markers, but a lookback delta of one scrape interval has the same effect.
 	address := ports.Reserve(t)
 	cmd := exec.CommandContext(t.Context(), filepath.Join(bin, "prometheus"),
 		"--config.file="+os.DevNull,
@@ -96,14 +98,14 @@ func Start(t *testing.T, buildDir string, recording *Recording) *Server {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = cmd.Wait() }) // The end of the test's context kills it.
+	t.Cleanup(func() { _ = cmd.Wait() }) // t.Context is canceled before cleanup, which kills the process
 
 	server := &Server{url: "http://" + address}
 	server.awaitReady(t)
 	return server
 }
 
-// install returns the directory that contains prometheus and promtool.
+// install downloads and unpacks Prometheus if necessary, and returns the directory with prometheus and promtool.
 func install(t *testing.T, buildDir string) string {
 	t.Helper()
 	need.Programs(t, "apt-get", "dpkg-deb")

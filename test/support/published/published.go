@@ -1,4 +1,5 @@
-// Package published locates other products' API specs for tests. They aren't in this repository; see
+// Package published locates the API specs that other products have published, for compatibility tests. The specs aren't
+// in this repository. The environment variable BERTH_SPECS names their directory; see
 // docs/internals/testing.md#external-test-data.
 package published
 
@@ -24,7 +25,7 @@ func Path(t *testing.T, name string) string {
 	return path
 }
 
-// Copy copies the named spec to a file.
+// Copy copies the named spec to the file dst. It skips or fails the test as Path does.
 func Copy(t *testing.T, name, to string) {
 	t.Helper()
 	document, err := os.ReadFile(Path(t, name))

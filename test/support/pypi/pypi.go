@@ -19,7 +19,7 @@ func Bin(t *testing.T, dir string, packages ...string) string {
 	t.Helper()
 	need.Programs(t, conda.Program)
 
-	// Debian 12 has Python 3.11, which is too old for some clients.
+	// Get Python from conda, because Debian 12 has Python 3.11, which is too old for some of the packages under test.
 	python, err := conda.Prefix(t.Context(), dir, "python=3.12")
 	if err != nil {
 		t.Fatal(err)

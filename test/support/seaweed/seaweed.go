@@ -29,7 +29,7 @@ const (
 const (
 	bucket = "lab"
 
-	// identities is the format of the server's s3.json. It takes the access key and the secret key.
+	// identities is a format string for the server's s3.json. Its arguments are the access key and the secret key.
 	identities = `{"identities": [{"name": "test", "actions": ["Admin"], "credentials": [{"accessKey": %q, "secretKey": %q}]}]}`
 )
 
@@ -77,8 +77,8 @@ func Start(t *testing.T, buildDir string) (url string, stop func()) {
 	return "http://" + address + "/" + bucket, stop
 }
 
-// serverArguments returns the arguments that make weed serve S3 on address. It reserves the other ports that weed
-// needs.
+// serverArguments returns the arguments that make weed, the SeaweedFS binary, serve S3 on address. It also reserves
+// ports for SeaweedFS's internal services.
 func serverArguments(t *testing.T, address string) []string {
 	portOf := func(address string) string { return strings.TrimPrefix(address, "127.0.0.1:") }
 	args := []string{
@@ -99,7 +99,7 @@ func serverArguments(t *testing.T, address string) []string {
 		port := portOf(ports.Reserve(t))
 		args = append(args, "-"+flag+"="+port)
 
-		// SeaweedFS also creates sockets in /tmp, and has no flag to move them.
+		// SeaweedFS also creates sockets in /tmp and has no flag to move them, so remove them after the test.
 		socket := "/tmp/seaweedfs-" + strings.Replace(flag, ".port.", "-", 1) + "-" + port + ".sock"
 		t.Cleanup(func() { os.RemoveAll(socket) })
 	}

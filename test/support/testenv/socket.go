@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// SocketDir is like t.TempDir, but its path is short enough for sockets. Linux limits their paths to 107 bytes, which a
-// long TMPDIR and the name of a test can exceed.
+// SocketDir is like t.TempDir, but returns a path that is short enough for Unix sockets. Linux limits a socket's path
+// to 107 bytes, and t.TempDir can exceed that if TMPDIR or the test's name is long.
 func SocketDir(t testing.TB) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("/tmp", "berth-sockets-")

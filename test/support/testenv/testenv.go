@@ -26,10 +26,11 @@ func Isolate() {
 		}
 	}
 
+	// Ignore any real GPU driver, and the user's preference for output without colors.
 	check(os.Setenv(simulated.IgnoreDriverVariable, "1"))
 	check(os.Unsetenv("NO_COLOR"))
 
-	// Downloads may need the proxy, but curl must not use it to reach the tests' own servers.
+	// Downloads may need the machine's HTTP proxy, but curl must not use it to reach the tests' own servers.
 	direct := "localhost,.localhost,127.0.0.1,::1"
 	existing := cmp.Or(os.Getenv("no_proxy"), os.Getenv("NO_PROXY"))
 	if existing == "*" {

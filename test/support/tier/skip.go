@@ -17,8 +17,8 @@ func Skip(s Subject, reason string) {
 }
 
 // SkipUnlessSelected skips tests that "go test ./..." shouldn't run, because they take minutes or change the machine.
-// It does nothing in a benchmark, or if the -run flag is set, as it always is under the runner. The skip message gives
-// the reason and the command that runs the test.
+// It does nothing in a benchmark, or if the -run flag is set. test/tools/runner always sets that flag. The skip message
+// gives the reason and the command that runs the test.
 func SkipUnlessSelected(s Subject, reason string) {
 	if !flag.Parsed() {
 		flag.Parse()
@@ -35,6 +35,8 @@ func SkipUnlessSelected(s Subject, reason string) {
 	})
 }
 
+// skip skips one test, or every test in the package if s is a *testing.M. message returns the skip message for the test
+// with the given name.
 func skip(s Subject, message func(name string) string) {
 	m, wholePackage := s.(*testing.M)
 	if !wholePackage {
@@ -43,6 +45,7 @@ func skip(s Subject, message func(name string) string) {
 		return
 	}
 
+	// Replace the body of every test with a skip.
 	tests := testsOf(m)
 	for i := range tests {
 		tests[i].F = func(t *testing.T) { t.Skip(message(t.Name())) }
@@ -50,9 +53,9 @@ func skip(s Subject, message func(name string) string) {
 	os.Exit(m.Run())
 }
 
-// testsOf returns the slice that m.Run takes its tests from. Package testing has no way to skip a whole package, and
-// the usual substitute, exiting early, hides the tests even from "go test -v". So this reads a private field.
-// test/tools/runner.TestPlainGoTest fails if a Go release changes it.
+// testsOf returns m's own list of tests, so changing an element changes what m.Run runs. It reads a private field,
+// because package testing has no way to skip a whole package. The usual workaround, exiting early, hides the tests even
+// from "go test -v". test/tools/runner.TestPlainGoTest fails if a Go release changes the field.
 func testsOf(m *testing.M) []testing.InternalTest {
 	field := reflect.ValueOf(m).Elem().FieldByName("tests")
 	readable := reflect.NewAt(field.Type(), field.Addr().UnsafePointer())

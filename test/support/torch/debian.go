@@ -13,7 +13,8 @@ import (
 	"berth/test/support/debian"
 )
 
-// unpackPackages unpacks the packages and their dependencies to root.
+// unpackPackages downloads the image's Debian packages and their dependencies to workDir, and extracts them into root,
+// which it creates.
 func unpackPackages(ctx context.Context, work, root string) error {
 	debs, err := debian.DownloadWithDependencies(ctx, work, packages)
 	if err != nil {
@@ -41,6 +42,7 @@ func unpackPackages(ctx context.Context, work, root string) error {
 	return errors.Join(errs...)
 }
 
+// isUnused reports whether the image can leave out a package, given the path of its .deb file.
 func isUnused(deb string) bool {
 	name, _, _ := strings.Cut(filepath.Base(deb), "_")
 	return slices.Contains(unusedPackages, name)

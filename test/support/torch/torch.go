@@ -1,6 +1,8 @@
 // Package torch builds an image with PyTorch (gloo, no CUDA), Open MPI, mpi4py and an SSH client from Debian 12
-// packages. It only unpacks them, so it installs nothing on the host and needs no mount namespace, which would keep
-// other tests' volumes busy. It requires root and a Debian mirror.
+// packages. It requires root and a Debian mirror.
+//
+// The packages are only unpacked, not installed. That leaves the host unchanged and avoids creating a mount namespace,
+// which would keep other tests' volumes busy.
 package torch
 
 import (
@@ -29,6 +31,7 @@ const Name = "torch:latest"
 //go:embed torch.go debian.go tree.go
 var source embed.FS
 
+// packages are the Debian packages to unpack, along with their dependencies.
 var packages = []string{
 	"python3-torch", "libblas3", "liblapack3", "openmpi-bin", "python3-mpi4py", "openssh-client",
 	"base-files", "bash", "dash", "coreutils", "grep", "sed", "hostname",
@@ -99,6 +102,7 @@ func Archive(ctx context.Context, dir string) (string, error) {
 	return archive, nil
 }
 
+// build builds the image and writes it to the path archive.
 func build(ctx context.Context, archive string) error {
 	if err := os.MkdirAll(filepath.Dir(archive), 0o755); err != nil {
 		return err
@@ -127,6 +131,7 @@ func build(ctx context.Context, archive string) error {
 		return err
 	}
 
+	// Write under a temporary name, so that Archive never finds a partial file.
 	file, err := os.Create(archive + ".new")
 	if err != nil {
 		return err

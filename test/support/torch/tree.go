@@ -18,13 +18,14 @@ var libraryDirs = []string{"lib/x86_64-linux-gnu", "usr/lib/x86_64-linux-gnu", "
 // unusedDirs names the directories of tests and C headers, which the image leaves out.
 var unusedDirs = []string{"test", "tests", "include"}
 
-// tree builds a root filesystem by hard-linking selected files from another one.
+// tree builds the image's root filesystem by hard-linking selected files from the unpacked Debian packages.
 type tree struct {
 	from, to string
 	added    map[string]bool
 }
 
-// linkContents links everything in contents, and everything that it depends on, from unpacked into image.
+// linkContents hard-links the files that match the patterns in contents, and everything that they depend on, from the
+// directory unpacked into the directory image.
 func linkContents(unpacked, image string) error {
 	t := tree{from: unpacked, to: image, added: map[string]bool{}}
 	for _, pattern := range contents {
@@ -39,8 +40,8 @@ func linkContents(unpacked, image string) error {
 	return nil
 }
 
-// add adds files along with their libraries, symlinks along with their targets, and directories along with their
-// entries. The names are relative to the root. Names that don't exist are ignored.
+// add adds the named files to the image, and recursively everything that they need (see neededBy). The names are
+// relative to the root. Names that don't exist are ignored, because neededBy lists every place a library could be.
 func (t tree) add(names ...string) error {
 	for _, name := range names {
 		if t.added[name] || slices.Contains(unusedDirs, path.Base(name)) {
@@ -65,6 +66,7 @@ func (t tree) add(names ...string) error {
 	return nil
 }
 
+// link hard-links a single file into the image. For a directory, it creates an empty one.
 func (t tree) link(name string, isDir bool) error {
 	to := filepath.Join(t.to, name)
 	if isDir {
@@ -73,7 +75,8 @@ func (t tree) link(name string, isDir bool) error {
 	return errors.Join(os.MkdirAll(filepath.Dir(to), 0o755), os.Link(filepath.Join(t.from, name), to))
 }
 
-// neededBy returns the entries of a directory, the target of a link, or the possible paths of a program's libraries.
+// neededBy returns what the image must include along with name: the entries of a directory, the target of a symlink, or
+// every possible path of the shared libraries that an ELF file loads.
 func (t tree) neededBy(name string, mode fs.FileMode) (needed []string, err error) {
 	file := filepath.Join(t.from, name)
 	switch mode.Type() {

@@ -12,13 +12,17 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// history records every response that the clients have received.
+// history records the operations that the clients have completed, so that Porcupine can check afterward that they were
+// linearizable: that some sequential order, consistent with their timing, explains every response.
+//
+// Each operation acts on one object. The object "slots" is a workspace's limit on concurrent runs, which is modeled as
+// a semaphore. All other objects are registers.
 type history struct {
 	start time.Time
 
 	mu         sync.Mutex
 	operations map[string][]porcupine.Operation // keyed by object, each of which must be linearizable
-	runs       []string                         // IDs of the external runs that were admitted
+	runs       []string                         // IDs of the runs that the policy API admitted
 	refused    map[string]int                   // number of refusals, keyed by reason
 	retried    int                              // number of attempts that were retried on another server
 }
@@ -26,7 +30,7 @@ type history struct {
 // now returns the nanoseconds since the history began.
 func (h *history) now() int64 { return int64(time.Since(h.start)) }
 
-// add records an operation that has just returned. called is the value of now when it started.
+// add records an operation that has just returned. calledAt is the result of h.now when the operation started.
 func (h *history) add(object string, client int, called int64, in, out any) {
 	returned := h.now()
 	h.mu.Lock()
@@ -45,7 +49,7 @@ func (h *history) add(object string, client int, called int64, in, out any) {
 	})
 }
 
-// admitted records that an external run was admitted.
+// admitted records that the policy API admitted a run.
 func (h *history) admitted(run string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -81,10 +85,10 @@ func (h *history) String() string {
 		total, len(h.runs), h.refused, h.retried)
 }
 
-// write is the input of a write to a register. A read has no input.
+// write is the input of an operation that writes a string to a register. A read's input is nil.
 type write string
 
-// register models a string that clients write and read.
+// register models a string that clients write and read. A read must return the last value written.
 var register = porcupine.Model{
 	Init: func() any { return "" },
 	Step: func(state, input, output any) (bool, any) {
@@ -102,7 +106,8 @@ const (
 	give = "give"
 )
 
-// semaphore models a fixed number of slots. A request for one may be denied only if they are all taken.
+// semaphore models a fixed number of slots. Its state is the number of slots taken. The output of a take says whether
+// it was granted, and it may be denied only if all slots are taken.
 var semaphore = porcupine.Model{
 	Init: func() any { return 0 },
 	Step: func(state, input, output any) (bool, any) {
@@ -110,10 +115,10 @@ var semaphore = porcupine.Model{
 		switch {
 		case input == give:
 			return true, taken - 1
-		case output == true:
+		case output == true: // a take that was granted
 			return taken < slots, taken + 1
 		}
-		return taken == slots, taken
+		return taken == slots, taken // a take that was denied
 	},
 	DescribeOperation: describe,
 }
@@ -142,7 +147,8 @@ func (h *history) check(t testing.TB) {
 	}
 }
 
-// explain logs the end of the longest valid order that was found, and the first operations that don't fit into it.
+// explain logs the end of the longest valid order that Porcupine found, and the first operations that don't fit into
+// that order. Each of partialOrders is a list of indexes into operations.
 func explain(t testing.TB, all []porcupine.Operation, found [][]int) {
 	longest := slices.MaxFunc(found, func(a, b []int) int { return len(a) - len(b) })
 	placed := map[int]bool{}

@@ -1,5 +1,10 @@
 // Package traffic generates client load during fault injection, on real or simulated clusters. It checks that no
 // acknowledged write is lost and no limit is exceeded.
+//
+// Each kind of load has its own workspace (a team's space, with its own limits). The clients write and read the
+// descriptions of the "register" workspaces, compete for the few concurrent runs allowed in "slots", and spend the
+// budget of "money". A run is an external app's session in the policy API, and a step is a paid call within a run.
+// WaitWrite writes to the workspace "probe".
 package traffic
 
 import (
@@ -20,17 +25,17 @@ import (
 
 const (
 	clients        = 8
-	slots          = 3         // limit on concurrent runs in the "slots" workspace
-	budget         = 2_500_000 // daily budget of the "money" workspace, in micro-USD
-	stepEstimate   = 1         // estimated cost of a step in the "money" workspace, in USD
-	pause          = 50 * time.Millisecond
-	attemptTimeout = 2 * time.Second // how long a client waits for one server before trying another
+	slots          = 3                     // limit on concurrent runs in the "slots" workspace
+	budget         = 2_500_000             // daily budget of the "money" workspace, in micro-USD
+	stepEstimate   = 1                     // estimated cost of a step in the "money" workspace, in USD
+	pause          = 50 * time.Millisecond // how long a client waits between operations
+	attemptTimeout = 2 * time.Second       // how long a client waits for one server before trying another
 )
 
 // registers are the workspaces whose descriptions the clients write and read.
 var registers = []string{"register-1", "register-2", "register-3"}
 
-// Server provides clients with root access to one server.
+// Server is one server of the cluster. Its methods return API clients that have root access to it.
 type Server interface {
 	Client() *client.Client
 	PolicyClient() *policyapi.Client
@@ -47,7 +52,7 @@ type Traffic struct {
 // New prepares a running cluster for the clients. It creates their workspaces, and a template "demo" that uses the
 // image demo:latest. The seed determines which requests they send.
 func New[S Server](t testing.TB, servers []S, seed uint64) *Traffic {
-	tier.Invariant(t)
+	tier.Invariant(t) // never retry a failure as if it were a flake
 	tr := &Traffic{t: t, seed: seed, history: history{start: time.Now()}}
 	for _, s := range servers {
 		tr.servers = append(tr.servers, s)
@@ -82,7 +87,8 @@ func createObjects(ctx context.Context, c *client.Client) error {
 	return err
 }
 
-// Run runs the clients until ctx is done and each has finished its current operation.
+// Run runs the clients until ctx is done and each has finished its current operation. One extra client keeps creating
+// and deleting GPU instances.
 func (tr *Traffic) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	for i := range clients {
@@ -128,7 +134,7 @@ func (tr *Traffic) checkNothingLost() {
 	}
 }
 
-// WaitWrite returns how long it takes until any server acknowledges a new write.
+// WaitWrite keeps sending a write to all servers until one acknowledges it, and returns how long that took.
 func (tr *Traffic) WaitWrite() (time.Duration, error) {
 	start := time.Now()
 	ctx, cancel := context.WithTimeout(tr.t.Context(), retryTimeout)
@@ -167,8 +173,8 @@ func (tr *Traffic) ReadEverywhere(ctx context.Context) error {
 	return nil
 }
 
-// CreateSleeper creates an instance that holds one GPU and sleeps for d, and returns its ID. The name determines which
-// servers are asked.
+// CreateSleeper creates an instance that holds one GPU and sleeps for d, and returns its ID. The instance's name also
+// seeds the random choice of servers that receive the request.
 func (tr *Traffic) CreateSleeper(name string, kind model.RunKind, d time.Duration) (string, error) {
 	hash := crc32.ChecksumIEEE([]byte(name))
 	u := tr.user(int(hash))

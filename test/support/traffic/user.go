@@ -14,18 +14,22 @@ import (
 	"berth/test/support/policyapi"
 )
 
-// user is one client. It finishes every operation that it starts, even after its context is done, because an operation
-// with an unknown outcome proves nothing.
+// user is one simulated client. It sends random requests to random servers, and records the outcomes in the history
+// for the linearizability check. It finishes every operation that it starts, even after its context is done, because
+// the check can't use an operation with an unknown outcome.
+//
+// A register is a workspace whose description the user writes and reads. A slot is one of the few concurrent runs
+// (sessions in the policy API) that the workspace "slots" allows.
 type user struct {
 	*Traffic
-	number int
+	number int // identifies the client in the history
 	random *mathrand.Rand
-	writes int
+	writes int // number of register writes so far, which makes each value unique
 
 	// unanswered counts the attempts that got no answer.
 	unanswered int
-	// doubtful holds the start times of slot requests that were denied after an unanswered attempt, which may still
-	// succeed. It is keyed by the run's user name.
+	// doubtful holds the slot requests that were denied on a retry, although the earlier, unanswered attempt may still
+	// succeed. It maps each request's unique user name to its start time. See settle.
 	doubtful map[string]int64
 }
 
@@ -73,7 +77,7 @@ func (u *user) write() {
 	u.history.add(name, u.number, called, write(text), nil)
 }
 
-// read reads all registers. It makes only one attempt, because a failed read proves nothing.
+// read reads all registers. It makes only one attempt, because a failed read has no effect to record.
 func (u *user) read() {
 	ctx, cancel := context.WithTimeout(context.Background(), attemptTimeout)
 	defer cancel()
@@ -92,7 +96,7 @@ func (u *user) read() {
 	}
 }
 
-// useSlot tries to take a slot. If it gets one, it holds it briefly and gives it back.
+// useSlot tries to take a slot by starting a run. If that succeeds, it holds the slot briefly and gives it back.
 func (u *user) useSlot() {
 	u.settle()
 
@@ -103,7 +107,7 @@ func (u *user) useSlot() {
 	if denial == model.CodeConcurrency {
 		u.history.add("slots", u.number, called, take, false)
 		if u.unanswered > unansweredBefore {
-			u.doubtful[name] = called
+			u.doubtful[name] = called // an earlier attempt may still get the slot
 		}
 		return
 	}
@@ -124,8 +128,8 @@ func (u *user) free(run string) {
 	u.history.add("slots", u.number, called, give, nil)
 }
 
-// settle frees slots that were granted late. A denial isn't stored for retries, so an earlier
-// attempt, delayed by a paused server, may succeed after a later attempt was denied.
+// settle frees the slots that were granted after the user had seen a denial. Servers don't store a denial under its
+// idempotency key, so an earlier attempt that a paused server delayed can succeed after the retry was denied.
 func (u *user) settle() {
 	if len(u.doubtful) == 0 {
 		return
@@ -162,7 +166,7 @@ func (u *user) settle() {
 	}
 }
 
-// spend reserves money for a step of an external run and checks the budget.
+// spend starts a run with one paid step in the "money" workspace, and then checks that no budget is exceeded.
 func (u *user) spend() {
 	run, denial := u.start("money", "")
 	switch denial {
@@ -191,7 +195,8 @@ func (u *user) spend() {
 	}
 }
 
-// start requests an external run, retrying until a server admits or denies it.
+// start asks the policy API to start a run for userName, retrying until a server admits or denies it. It returns either
+// the run's ID or the reason for the denial.
 func (u *user) start(workspace, name string) (run string, denial model.Code) {
 	key := rand.Text()
 	r, err := retry(u, func(ctx context.Context, server Server) (*policyapi.Response, error) {
@@ -210,7 +215,7 @@ func (u *user) start(workspace, name string) (run string, denial model.Code) {
 	return r.ID, ""
 }
 
-// useStep starts and ends a step, unless the budget denies it.
+// useStep starts a step (a paid call within a run) and reports its cost, unless the budget denies the step.
 func (u *user) useStep(run string) {
 	key := rand.Text()
 	step, err := retry(u, func(ctx context.Context, server Server) (*policyapi.Response, error) {
@@ -227,7 +232,7 @@ func (u *user) useStep(run string) {
 
 	time.Sleep(pause)
 
-	const cost = stepEstimate / 1000.0
+	const cost = stepEstimate / 1000.0 // the actual cost in USD, far below the estimate that was reserved
 	key = rand.Text()
 	_, err = retry(u, func(ctx context.Context, server Server) (*policyapi.Response, error) {
 		return server.PolicyClient().EndStep(ctx, run, step.ID, cost, "Idempotency-Key", key)
@@ -286,11 +291,12 @@ func (u *user) unexpected(what string, err error) {
 	}
 }
 
-// useGPUs keeps creating and deleting instances until ctx is done, so that more are created than there are GPUs.
+// useGPUs keeps creating and deleting GPU instances until ctx is done. Over time it creates more instances than there
+// are GPUs, so GPUs have to be reused.
 func (tr *Traffic) useGPUs(ctx context.Context) {
 	const maxLive = 3
 
-	u := tr.user(clients)
+	u := tr.user(clients) // the other users are numbered 0 to clients-1
 	var live []string
 	for n := 0; ctx.Err() == nil; n++ {
 		created, err := retry(u, func(ctx context.Context, server Server) (*model.Instance, error) {
