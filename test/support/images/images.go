@@ -33,8 +33,8 @@ echo "init runs"
 "$@" & wait $!
 `
 
-// save is a script that saves its work on SIGTERM. The redirection hides the shell's message about the killed sleep.
-const save = `#!/bin/sh
+// saveScript pretends to save its work on SIGTERM. The redirection hides the shell's message about the killed sleep.
+const saveScript = `#!/bin/sh
 trap 'echo saving; sleep 0.2; echo saved; exit 5' TERM
 echo working
 while :; do sleep 0.05; done 2>/dev/null
@@ -109,7 +109,7 @@ func plain(c *v1.Config) {
 // SIGTERM.
 func Archive(name string) ([]byte, error) {
 	recipe := recipes[name]
-	files := map[string][]byte{"bin/save": []byte(save)}
+	files := map[string][]byte{"bin/save": []byte(saveScript)}
 	maps.Copy(files, recipe.Files)
 	recipe.Name = name
 	recipe.Files = files

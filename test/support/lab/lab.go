@@ -45,26 +45,27 @@ func Start(berthd *exec.Cmd) (*Lab, error) {
 		return nil, err
 	}
 
-	text := ""
+	output := ""
 	lines := bufio.NewScanner(stdout)
 	for lines.Scan() {
-		text += lines.Text() + "\n"
-		m := welcome.FindStringSubmatch(text)
+		output += lines.Text() + "\n"
+		m := welcome.FindStringSubmatch(output)
 		if m == nil {
 			continue
 		}
+		signInLink, variables, addr, token := m[1], m[2], m[3], m[4]
 
-		l.SignIn, err = url.Parse(m[1])
+		l.SignIn, err = url.Parse(signInLink)
 		if err != nil {
 			return l, err
 		}
-		l.Env = strings.Fields(m[2])
-		l.Client, err = client.New(client.Options{Addr: m[3], Token: m[4]})
+		l.Env = strings.Fields(variables)
+		l.Client, err = client.New(client.Options{Addr: addr, Token: token})
 		return l, err
 	}
 
 	err = berthd.Wait()
-	return nil, fmt.Errorf("the demo has ended (%v) without an address: %s%s", err, text, &l.stderr)
+	return nil, fmt.Errorf("the demo has ended (%v) without an address: %s%s", err, output, &l.stderr)
 }
 
 // Stop stops the demo as Ctrl-C does. It returns an error if the demo logged anything.
@@ -87,8 +88,12 @@ func (l *Lab) Screens(ctx context.Context) (screens []Screen, err error) {
 	// Show the costs as of a week ago, so that the month has at least a week of data.
 	weekAgo := time.Now().AddDate(0, 0, -7).Format(time.DateOnly)
 
-	// If instance is set, its ID is appended to path. text appears on the screen once the data has loaded.
-	pages := []struct{ name, path, instance, text string }{
+	pages := []struct {
+		name     string
+		path     string // relative to /ui/
+		instance string // if set, the name of the instance whose ID is appended to path
+		text     string // appears on the screen once the data has loaded
+	}{
 		{"timeline", "", "", "pretrain-13b"},
 		{"instances", "instances", "", "scratch"},
 		{"instance", "instances/", "scratch", "H100"},
@@ -102,23 +107,23 @@ func (l *Lab) Screens(ctx context.Context) (screens []Screen, err error) {
 		{"create", "create", "", "Jupyter"},
 	}
 
-	for _, s := range pages {
-		if s.instance != "" {
-			inst, err := l.Client.Instances.Get(ctx, s.instance)
+	for _, page := range pages {
+		if page.instance != "" {
+			inst, err := l.Client.Instances.Get(ctx, page.instance)
 			if err != nil {
 				return nil, err
 			}
-			s.path += inst.ID
+			page.path += inst.ID
 		}
 
-		path, query, _ := strings.Cut(s.path, "?")
+		path, query, _ := strings.Cut(page.path, "?")
 		address := &url.URL{Scheme: l.SignIn.Scheme, Host: l.SignIn.Host, Path: "/ui/" + path, RawQuery: query}
 		open := chromedp.Steps(
 			browser.Open(address),
-			browser.SeeText(s.text),
+			browser.SeeText(page.text),
 			browser.WaitFor(`!document.querySelector('.bone')`), // no loading placeholders are left
 		)
-		screens = append(screens, Screen{Name: s.name, Open: open})
+		screens = append(screens, Screen{Name: page.name, Open: open})
 	}
 	return screens, nil
 }

@@ -20,17 +20,17 @@ type Server struct {
 
 	down bool // all requests fail
 
-	held     []string      // writes to paths that contain any of these are held
-	released chan struct{} // closed when the held writes can continue
+	heldSubstrings []string      // a write blocks if its path contains any of these; see HoldWrites
+	released       chan struct{} // closed when the blocked writes can continue
 }
 
 // HoldWrites simulates a slow link. Until release is called, it blocks writes to objects whose BUCKET/NAME contains
 // any of the given strings.
-func (s *Server) HoldWrites(texts ...string) (release func()) {
+func (s *Server) HoldWrites(substrings ...string) (release func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	released := make(chan struct{})
-	s.held = texts
+	s.heldSubstrings = substrings
 	s.released = released
 	return func() { close(released) }
 }
@@ -46,7 +46,7 @@ func (s *Server) SetDown(down bool) {
 // canceled first. For any other request, it returns immediately.
 func (s *Server) awaitRelease(r *http.Request) error {
 	s.mu.Lock()
-	held := slices.ContainsFunc(s.held, func(text string) bool { return strings.Contains(r.URL.Path, text) })
+	held := slices.ContainsFunc(s.heldSubstrings, func(sub string) bool { return strings.Contains(r.URL.Path, sub) })
 	released := s.released
 	s.mu.Unlock()
 	if !held || r.Method != http.MethodPut {

@@ -31,7 +31,10 @@ type packet struct {
 	arrival time.Time
 }
 
-// path returns the path that c's writes take.
+// isEOF reports whether the packet marks the end of the stream.
+func (p packet) isEOF() bool { return p.data == nil }
+
+// path returns the direction from c to its peer.
 func (c *conn) path() Path { return Path{c.local.Addr(), c.peer.local.Addr()} }
 
 // wake makes blocked reads check the connection again.
@@ -84,8 +87,8 @@ func (c *conn) Read(p []byte) (int, error) {
 		case !c.deadline.IsZero() && c.deadline.Before(c.inbox[0].arrival):
 			c.wait(c.deadline) // the next packet will arrive too late
 		case now.Before(c.inbox[0].arrival):
-			c.wait(c.inbox[0].arrival)
-		case c.inbox[0].data == nil:
+			c.wait(c.inbox[0].arrival) // the next packet is still in transit
+		case c.inbox[0].isEOF():
 			return 0, io.EOF
 		default:
 			n := copy(p, c.inbox[0].data)

@@ -224,12 +224,12 @@ func (n *Network) connect(node string, to netip.AddrPort) (net.Conn, error) {
 		return nil, callError("connect", syscall.ECONNREFUSED)
 	}
 
-	near := &conn{n: n, local: n.freePort(from)}
-	near.peer = &conn{n: n, local: to, peer: near}
-	n.conns[near] = true
-	n.conns[near.peer] = true
-	l.waiting <- near.peer
-	return near, nil
+	client := &conn{n: n, local: n.freePort(from)}
+	client.peer = &conn{n: n, local: to, peer: client}
+	n.conns[client] = true
+	n.conns[client.peer] = true
+	l.waiting <- client.peer
+	return client, nil
 }
 
 // listener implements net.Listener for a Network.

@@ -77,10 +77,10 @@ func (p *Proxy) Start(socket string) {
 	// The main configuration includes that file, and keeps all of nginx's own files in the proxy's directory.
 	account, err := user.Current()
 	p.check(err)
-	main := "user " + account.Username +
+	mainConfig := "user " + account.Username +
 		" nogroup; daemon off; pid nginx.pid; error_log error.log; events {}\nhttp { include berth.conf;\n"
 	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
-		main += kind + "_temp_path " + kind + ";\n"
+		mainConfig += kind + "_temp_path " + kind + ";\n"
 	}
 
 	// Start nginx, passing it the listening socket as file descriptor 3.
@@ -88,9 +88,9 @@ func (p *Proxy) Start(socket string) {
 	p.check(err)
 	defer inherited.Close()
 
-	config := p.write("nginx.conf", main+"}\n")
-	cmd := exec.Command("nginx", "-p", p.dir, "-e", "error.log", "-c", config)
-	cmd.Env = []string{"NGINX=3;"} // lists the file descriptors of the inherited sockets
+	configPath := p.write("nginx.conf", mainConfig+"}\n")
+	cmd := exec.Command("nginx", "-p", p.dir, "-e", "error.log", "-c", configPath)
+	cmd.Env = []string{"NGINX=3;"} // tells nginx which file descriptors are inherited sockets
 	cmd.ExtraFiles = []*os.File{inherited}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
 	p.check(cmd.Start())

@@ -138,8 +138,8 @@ func build(o Options) (v1.Image, error) {
 }
 
 // assemble creates an image with a single layer, compressed at the given gzip level.
-func assemble(rootfs tarball.Opener, level int, c v1.Config) (v1.Image, error) {
-	layer, err := tarball.LayerFromOpener(rootfs,
+func assemble(openLayer tarball.Opener, level int, c v1.Config) (v1.Image, error) {
+	layer, err := tarball.LayerFromOpener(openLayer,
 		tarball.WithMediaType(types.OCILayer),
 		tarball.WithCompressionLevel(level),
 	)
@@ -168,11 +168,11 @@ func assemble(rootfs tarball.Opener, level int, c v1.Config) (v1.Image, error) {
 // WriteRootFS writes an OCI archive of an image whose only layer is the tar file at tarPath. The layer isn't
 // compressed, because a berthd built with the race detector takes minutes to decompress a large layer on a busy
 // machine.
-func WriteRootFS(w io.Writer, name, rootfs string, c v1.Config) error {
-	open := func() (io.ReadCloser, error) { return os.Open(rootfs) }
+func WriteRootFS(w io.Writer, name, tarPath string, c v1.Config) error {
+	open := func() (io.ReadCloser, error) { return os.Open(tarPath) }
 	image, err := assemble(open, gzip.NoCompression, c)
 	if err != nil {
-		return fmt.Errorf("read %s: %w", rootfs, err)
+		return fmt.Errorf("read %s: %w", tarPath, err)
 	}
 	return writeImage(w, name, image)
 }

@@ -47,7 +47,7 @@ type Authority struct {
 
 // Start runs an authority until the test ends. Its certificates are valid for the given duration. It sends HTTP
 // challenges to challengeAddr (127.0.0.1:PORT), which stands in for port 80.
-func Start(t *testing.T, validity time.Duration, port80 string) *Authority {
+func Start(t *testing.T, validity time.Duration, challengeAddr string) *Authority {
 	t.Helper()
 
 	// By default, Pebble randomly sleeps, rejects good nonces and skips challenges. Turn all of that off.
@@ -70,11 +70,21 @@ func Start(t *testing.T, validity time.Duration, port80 string) *Authority {
 		t.Fatal(err)
 	}
 
+	// Assemble Pebble's three parts: the issuer, the challenge validator and the web front end.
+	const (
+		noOCSP         = ""
+		alternateRoots = 0
+		chainLength    = 1
+		tlsPort        = 0
+		strict         = false
+		requireEAB     = true // external account binding
+		retryAfter     = 0
+	)
 	profiles := map[string]ca.Profile{"default": {ValidityPeriod: uint64(validity.Seconds())}}
-	issuer := ca.New(quiet, store, "", "ecdsa", 0, 1, profiles)
-	httpPort := int(netip.MustParseAddrPort(port80).Port())
-	validator := va.New(quiet, httpPort, 0, false, dnsListener.Addr().String(), store)
-	front := wfe.New(quiet, store, validator, issuer, []string{"pebble"}, false, true, 0, 0)
+	issuer := ca.New(quiet, store, noOCSP, "ecdsa", alternateRoots, chainLength, profiles)
+	httpPort := int(netip.MustParseAddrPort(challengeAddr).Port())
+	validator := va.New(quiet, httpPort, tlsPort, strict, dnsListener.Addr().String(), store)
+	front := wfe.New(quiet, store, validator, issuer, []string{"pebble"}, strict, requireEAB, retryAfter, retryAfter)
 	handler := front.Handler()
 
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -61,12 +61,12 @@ type Response struct {
 func (c *Client) Send(
 	ctx context.Context, method, path string, body map[string]any, header ...string,
 ) (*Response, error) {
-	text, err := json.Marshal(body)
+	payload, err := json.Marshal(body)
 	if err != nil {
 		return nil, err
 	}
 
-	req, err := http.NewRequestWithContext(ctx, method, c.url+path, bytes.NewReader(text))
+	req, err := http.NewRequestWithContext(ctx, method, c.url+path, bytes.NewReader(payload))
 	if err != nil {
 		return nil, err
 	}
@@ -99,7 +99,7 @@ func (c *Client) Send(
 		if res.StatusCode == http.StatusServiceUnavailable {
 			code = model.CodeUnavailable
 		}
-		return nil, model.Errorf(code, "%s %s %.200s: %s: %s", method, path, text, res.Status, r.Detail)
+		return nil, model.Errorf(code, "%s %s %.200s: %s: %s", method, path, payload, res.Status, r.Detail)
 	}
 	return &r, nil
 }

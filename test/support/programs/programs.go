@@ -26,8 +26,8 @@ func Build(bin string, names []string, flags ...string) error {
 	if err != nil {
 		return err
 	}
-	built := filepath.Join(module, "build", "tests", "go-build"+strings.Join(flags, ""))
-	return BuildFrom(module, built, bin, names, flags...)
+	cacheDir := filepath.Join(module, "build", "tests", "go-build"+strings.Join(flags, ""))
+	return BuildFrom(module, cacheDir, bin, names, flags...)
 }
 
 // ModuleDir returns the root directory of berth's source.
@@ -40,25 +40,25 @@ func ModuleDir() (string, error) {
 }
 
 // BuildFrom is like Build, but builds the module in sourceDir and caches the binaries in cacheDir.
-func BuildFrom(source, built, bin string, names []string, flags ...string) error {
-	unlock, err := lock(built)
+func BuildFrom(sourceDir, cacheDir, bin string, names []string, flags ...string) error {
+	unlock, err := lock(cacheDir)
 	if err != nil {
 		return err
 	}
 	defer unlock()
 
-	build := []string{"build", "-buildvcs=false", "-ldflags=-s -w", "-tags=" + Tags, "-o", built + "/"}
-	build = append(build, flags...)
-	install := []string{"-D", "-t", bin}
+	buildArgs := []string{"build", "-buildvcs=false", "-ldflags=-s -w", "-tags=" + Tags, "-o", cacheDir + "/"}
+	buildArgs = append(buildArgs, flags...)
+	installArgs := []string{"-D", "-t", bin}
 	for _, name := range names {
-		build = append(build, "berth/cmd/"+name)
-		install = append(install, filepath.Join(built, name))
+		buildArgs = append(buildArgs, "berth/cmd/"+name)
+		installArgs = append(installArgs, filepath.Join(cacheDir, name))
 	}
 
-	// Copy with install(1). If this process wrote the files itself while another goroutine was starting a program, they
-	// could briefly be busy (ETXTBSY).
-	for _, cmd := range []*exec.Cmd{exec.Command("go", build...), exec.Command("install", install...)} {
-		cmd.Dir = source
+	// Build into the cache, and then copy to bin with install(1). If this process wrote the copies itself, a child
+	// forked by another goroutine could briefly inherit the open files, and running them would fail with ETXTBSY.
+	for _, cmd := range []*exec.Cmd{exec.Command("go", buildArgs...), exec.Command("install", installArgs...)} {
+		cmd.Dir = sourceDir
 		if out, err := cmd.CombinedOutput(); err != nil {
 			return fmt.Errorf("build %s: %w\n%s", strings.Join(names, ", "), err, out)
 		}

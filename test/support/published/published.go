@@ -26,13 +26,13 @@ func Path(t *testing.T, name string) string {
 }
 
 // Copy copies the named spec to the file dst. It skips or fails the test as Path does.
-func Copy(t *testing.T, name, to string) {
+func Copy(t *testing.T, name, dst string) {
 	t.Helper()
 	document, err := os.ReadFile(Path(t, name))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(to, document, 0o600); err != nil {
+	if err := os.WriteFile(dst, document, 0o600); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -31,15 +31,15 @@ func Isolate() {
 	check(os.Unsetenv("NO_COLOR"))
 
 	// Downloads may need the machine's HTTP proxy, but curl must not use it to reach the tests' own servers.
-	direct := "localhost,.localhost,127.0.0.1,::1"
+	noProxy := "localhost,.localhost,127.0.0.1,::1"
 	existing := cmp.Or(os.Getenv("no_proxy"), os.Getenv("NO_PROXY"))
 	if existing == "*" {
-		direct = existing
+		noProxy = existing
 	} else if existing != "" {
-		direct += "," + existing
+		noProxy += "," + existing
 	}
-	check(os.Setenv("no_proxy", direct))
-	check(os.Setenv("NO_PROXY", direct))
+	check(os.Setenv("no_proxy", noProxy))
+	check(os.Setenv("NO_PROXY", noProxy))
 
 	syscall.Umask(0o022)
 }

@@ -15,8 +15,8 @@ import (
 
 // unpackPackages downloads the image's Debian packages and their dependencies to workDir, and extracts them into root,
 // which it creates.
-func unpackPackages(ctx context.Context, work, root string) error {
-	debs, err := debian.DownloadWithDependencies(ctx, work, packages)
+func unpackPackages(ctx context.Context, workDir, root string) error {
+	debs, err := debian.DownloadWithDependencies(ctx, workDir, packages)
 	if err != nil {
 		return err
 	}

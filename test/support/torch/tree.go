@@ -20,8 +20,9 @@ var unusedDirs = []string{"test", "tests", "include"}
 
 // tree builds the image's root filesystem by hard-linking selected files from the unpacked Debian packages.
 type tree struct {
-	from, to string
-	added    map[string]bool
+	from  string          // the root of the unpacked packages
+	to    string          // the root of the image
+	added map[string]bool // the names added so far, relative to both roots
 }
 
 // linkContents hard-links the files that match the patterns in contents, and everything that they depend on, from the

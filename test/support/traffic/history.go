@@ -31,7 +31,7 @@ type history struct {
 func (h *history) now() int64 { return int64(time.Since(h.start)) }
 
 // add records an operation that has just returned. calledAt is the result of h.now when the operation started.
-func (h *history) add(object string, client int, called int64, in, out any) {
+func (h *history) add(object string, client int, calledAt int64, in, out any) {
 	returned := h.now()
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -42,7 +42,7 @@ func (h *history) add(object string, client int, called int64, in, out any) {
 
 	h.operations[object] = append(h.operations[object], porcupine.Operation{
 		ClientId: client,
-		Call:     called,
+		Call:     calledAt,
 		Return:   returned,
 		Input:    in,
 		Output:   out,
@@ -136,28 +136,28 @@ func (h *history) check(t testing.TB) {
 			model = semaphore
 		}
 
-		all := h.operations[object]
-		result, info := porcupine.CheckOperationsVerbose(model, all, checkTimeout)
+		operations := h.operations[object]
+		result, info := porcupine.CheckOperationsVerbose(model, operations, checkTimeout)
 		if result == porcupine.Ok {
 			continue
 		}
 
-		t.Errorf("%s: there is no order in which its %d operations make sense: %s", object, len(all), result)
-		explain(t, all, info.PartialLinearizations()[0])
+		t.Errorf("%s: there is no order in which its %d operations make sense: %s", object, len(operations), result)
+		explain(t, operations, info.PartialLinearizations()[0])
 	}
 }
 
 // explain logs the end of the longest valid order that Porcupine found, and the first operations that don't fit into
 // that order. Each of partialOrders is a list of indexes into operations.
-func explain(t testing.TB, all []porcupine.Operation, found [][]int) {
-	longest := slices.MaxFunc(found, func(a, b []int) int { return len(a) - len(b) })
+func explain(t testing.TB, operations []porcupine.Operation, partialOrders [][]int) {
+	longest := slices.MaxFunc(partialOrders, func(a, b []int) int { return len(a) - len(b) })
 	placed := map[int]bool{}
 	for _, i := range longest {
 		placed[i] = true
 	}
 
 	show := func(what string, i int) {
-		o := all[i]
+		o := operations[i]
 		t.Logf("%s: client %d from %d to %d ms: %s",
 			what, o.ClientId, o.Call/1e6, o.Return/1e6, describe(o.Input, o.Output))
 	}
@@ -171,15 +171,15 @@ func explain(t testing.TB, all []porcupine.Operation, found [][]int) {
 		show("in order", i)
 	}
 
-	var left []int
-	for i := range all {
+	var unplaced []int
+	for i := range operations {
 		if !placed[i] {
-			left = append(left, i)
+			unplaced = append(unplaced, i)
 		}
 	}
 
-	slices.SortFunc(left, func(a, b int) int { return cmp.Compare(all[a].Return, all[b].Return) })
-	for _, i := range left[:min(maxShown, len(left))] {
+	slices.SortFunc(unplaced, func(a, b int) int { return cmp.Compare(operations[a].Return, operations[b].Return) })
+	for _, i := range unplaced[:min(maxShown, len(unplaced))] {
 		show("left out", i)
 	}
 }

@@ -197,10 +197,10 @@ func (u *user) spend() {
 
 // start asks the policy API to start a run for userName, retrying until a server admits or denies it. It returns either
 // the run's ID or the reason for the denial.
-func (u *user) start(workspace, name string) (run string, denial model.Code) {
+func (u *user) start(workspace, userName string) (run string, denial model.Code) {
 	key := rand.Text()
 	r, err := retry(u, func(ctx context.Context, server Server) (*policyapi.Response, error) {
-		return server.PolicyClient().StartRun(ctx, name, "Idempotency-Key", key, "X-Berth-Workspace", workspace)
+		return server.PolicyClient().StartRun(ctx, userName, "Idempotency-Key", key, "X-Berth-Workspace", workspace)
 	})
 	if err != nil {
 		u.t.Errorf("start a run in %s: %v", workspace, err)
