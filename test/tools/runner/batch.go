@@ -21,12 +21,12 @@ import (
 // batch is a set of tests that run with the same settings.
 type batch struct {
 	name           string
-	selects        func(test) bool
-	flags, env     []string // passed to the test binaries
-	packagesAtOnce int      // how many packages run in parallel; defaults to 1
-	race           bool
-	useMinimalEnv  bool
-	rootless       bool // drop root privileges, so that no test can silently depend on them
+	selects        func(test) bool // reports whether a test belongs to the batch
+	flags, env     []string        // passed to the test binaries
+	packagesAtOnce int             // how many packages run in parallel; defaults to 1
+	race           bool            // build with the race detector
+	useMinimalEnv  bool            // give the tests an empty home directory and only the variables that minimalEnv keeps
+	rootless       bool            // drop root privileges, so that no test can silently depend on them
 }
 
 // runBatch runs a batch's tests. It builds all packages before it runs any, so that no test competes with the compiler.
@@ -42,7 +42,8 @@ func (r *runner) runBatch(b batch) {
 		return
 	}
 
-	// Start large packages first, so that none is left running alone at the end. A script counts as ten tests.
+	// Start large packages first, so that none is left running alone at the end. A testscript file (.txtar) counts as
+	// ten tests.
 	size := func(pkg string) int {
 		scripts, _ := filepath.Glob(filepath.Join(r.dir, pkg, "testdata/*/*.txtar")) // the pattern is valid
 		return len(names[pkg]) + 10*len(scripts)
@@ -100,7 +101,7 @@ func (r *runner) namesByPackage(b batch) map[string][]string {
 	return names
 }
 
-// dropCached removes the packages that have already passed with the same inputs from names, and counts their tests as
+// dropCached deletes a package from names if it has already passed with the same inputs, and counts its tests as
 // passed.
 func (r *runner) dropCached(b batch, names map[string][]string) {
 	all := len(names)
@@ -119,17 +120,18 @@ func (r *runner) dropCached(b batch, names map[string][]string) {
 // runPackage runs the named tests of a package. It prints the output of any failures, and a status line.
 func (r *runner) runPackage(b batch, built binaries, pkg string, names []string) result {
 	dir := filepath.Join(r.dir, pkg)
-	accessLog := built.paths[pkg] + ".log"
+	accessLog := built.paths[pkg] + ".log" // lists the files that the tests use, for the cache
 
-	// Unset GOTMPDIR, which t.TempDir prefers. Its path may be too long for sockets, or inaccessible to a test that has
-	// dropped root.
+	// Run the binary through env(1) to adjust its environment. Unset GOTMPDIR, because t.TempDir would prefer it to
+	// TMPDIR, and it may be too long for socket paths or inaccessible to a test that has dropped root.
 	args := append([]string{"env", "-u", "GOGC", "-u", "GOTMPDIR", "PWD=" + dir}, b.env...)
 	if temp, ok := makeMemoryDir(pkg); ok {
 		defer os.RemoveAll(temp)
 		args = append(args, "TMPDIR="+temp)
 	}
 	if b.rootless {
-		// A high GOGC saves CPU time. Other batches don't get it, because their daemons must run as in production.
+		// Only unit tests are rootless. A high GOGC saves them CPU time. Other batches keep the default, because their
+		// daemons must run as they do in production.
 		args = append(args, "GOGC=400", need.UnitVariable+"=1")
 		if r.canGiveUpRoot() {
 			args = append(args, strings.Fields(withoutRoot)...)
@@ -171,12 +173,13 @@ func (r *runner) convertToEvents(built binaries, e execution) execution {
 	return e
 }
 
-// withoutRoot is a command prefix that runs a program as a user who has no capabilities but owns root's files.
+// withoutRoot is a command prefix that runs a program in a user namespace where root is mapped to UID 1000. The program
+// has no capabilities, but can still access root's files.
 const withoutRoot = "unshare --map-user=1000 --map-group=1000"
 
-// canGiveUpRoot reports whether this process is root and can run tests under withoutRoot. That doesn't work if user
-// namespaces are unavailable, if the source or Go is in another user's directory, or if UID 1000 has no name, which ssh
-// requires.
+// canGiveUpRoot reports whether this process is root and can run tests under withoutRoot. The prefix doesn't work if
+// user namespaces are unavailable, or if the source tree or the go command is in another user's directory. UID 1000
+// must also have an account, because ssh requires one.
 func (r *runner) canGiveUpRoot() bool {
 	if os.Geteuid() != 0 {
 		return false
@@ -187,14 +190,14 @@ func (r *runner) canGiveUpRoot() bool {
 }
 
 // makeMemoryDir creates an in-memory directory for a package's temporary files, if possible. On a busy disk, a single
-// write can take longer than a cluster's election timeout.
+// write can take longer than a test cluster's Raft election timeout.
 func makeMemoryDir(pkg string) (dir string, ok bool) {
 	const (
 		memory       = "/dev/shm"
 		minFreeBytes = 2 << 30
 	)
 
-	// Packages that may start containers need a real disk.
+	// Packages that might start containers need a real disk. The simulated clusters of simrack don't start any.
 	top, _, _ := strings.Cut(pkg, "/")
 	mayStartContainers := top == "runtime" || (top == "test" && pkg != simrack)
 	if mayStartContainers {

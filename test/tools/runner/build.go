@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// binaries are the test binaries of a batch.
+// binaries holds the compiled test binaries for one batch of packages.
 type binaries struct {
 	dir       string            // temporary directory that holds them all
 	paths     map[string]string // keyed by package, for the packages that built
@@ -18,7 +18,7 @@ type binaries struct {
 }
 
 // build compiles and links the packages' tests, and records a failure if any of them doesn't build. The caller must
-// remove the directory.
+// remove the temporary directory, which is the dir field of the result.
 func (r *runner) build(b batch, packages []string) binaries {
 	dir, err := os.MkdirTemp(filepath.Join(r.dir, "build"), "test-binaries-")
 	built := binaries{dir: dir, paths: map[string]string{}, test2json: filepath.Join(dir, "test2json")}
@@ -40,14 +40,15 @@ func (r *runner) build(b batch, packages []string) binaries {
 }
 
 // buildGroup builds the packages' test binaries in dir and adds them to paths. It uses a single go command, because
-// starting one takes longer than most packages' tests.
+// the go command takes longer to start than most packages' tests take to run.
 func (r *runner) buildGroup(b batch, packages []string, dir string, paths map[string]string) {
-	goEnv := strings.Fields(os.Getenv("GO_ENV")) // set by the Makefile
+	goEnv := strings.Fields(os.Getenv("GO_ENV")) // NAME=value pairs for the go command, set by the Makefile
 	race := fmt.Sprint("-race=", b.race)
 	goTest := []string{"go", "test", "-c", "-vet=off", "-ldflags=-s -w", race, "-o", dir + "/"}
 	args := slices.Concat([]string{"env"}, goEnv, goTest, asPatterns(packages))
 	e := r.runLogged("build", r.command(args...))
 
+	// A package has built if its binary exists.
 	var broken []string
 	for _, pkg := range packages {
 		binary := filepath.Join(dir, path.Base(pkg)+".test")

@@ -13,22 +13,24 @@ import (
 // cacheDir holds one file for each package that passed in "make test".
 const cacheDir = "build/test-cache"
 
-// cache remembers which packages passed, and with which inputs. A nil cache remembers nothing.
+// cache remembers which packages passed, and with which inputs, so that "make test" can skip them until an input
+// changes. The inputs are a package's sources, the files that its tests accessed, the toolchain, the user ID and the
+// environment. A nil cache remembers nothing.
 //
-// Go's own test cache won't do: it misses changes to the programs that a test builds and to the files that child
+// Go's own test cache isn't enough: it misses changes to the programs that a test builds and to the files that child
 // processes read.
 type cache struct {
-	root     string
-	settings string // the inputs other than files, which all packages share
-	tree     *tree
-	sources  sources
+	root     string  // the module's root directory
+	settings string  // the inputs other than files, which all packages share
+	tree     *tree   // a snapshot of the module's files, taken before the tests run
+	sources  sources // the module's packages and their imports
 }
 
 // cacheEntry records a package's last passing run.
 type cacheEntry struct {
 	Accessed []string // paths that the tests opened, relative to the module
-	Checksum string
-	Passed   int
+	Checksum string   // covers all of the package's inputs
+	Passed   int      // number of tests that passed
 }
 
 // openCache opens the cache, and takes a snapshot of the source tree before the tests run.
@@ -54,8 +56,8 @@ func (r *runner) openCache() (*cache, error) {
 	return c, os.MkdirAll(filepath.Join(r.dir, cacheDir), 0o755)
 }
 
-// describeEnv returns the variables in env. Each one that points to external test data, such as BERTH_SPECS, is
-// followed by that data's checksum.
+// describeEnv returns the environment in a form that can be hashed. It lists the variables in env, and adds a checksum
+// of the data after each variable that points to external test data, such as BERTH_SPECS.
 func describeEnv(env []string) (lines []string) {
 	for _, variable := range env {
 		lines = append(lines, variable)
@@ -99,7 +101,7 @@ func (c *cache) store(b batch, pkg string, found result, accessLog string) {
 		return
 	}
 	if c.tree.wasEdited(c.paths(pkg, accessed)) {
-		return // we can't tell which version the tests saw
+		return // an input changed during the run, so we can't tell which version the tests saw
 	}
 
 	entry := cacheEntry{Accessed: accessed, Checksum: c.checksum(pkg, accessed), Passed: found.Passed}
@@ -115,7 +117,7 @@ func (c *cache) file(b batch, pkg string) string {
 	return filepath.Join(c.root, cacheDir, url.PathEscape(b.name+"/"+pkg)+".json")
 }
 
-// paths returns all paths that a package's result depends on, given those that its tests accessed.
+// paths returns all paths that a package's result depends on: its sources, and the paths that its tests accessed.
 func (c *cache) paths(pkg string, accessed []string) []string {
 	return append(c.sources.paths(pkg), accessed...)
 }

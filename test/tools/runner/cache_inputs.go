@@ -9,20 +9,24 @@ import (
 	"strings"
 )
 
+// The runner's cache skips a package whose inputs haven't changed since it last passed. This file finds the inputs
+// other than source code: environment variables, and the files that the tests read.
+
 // testVariable matches the environment variables that tests get in "make test": those for berth, the user's account,
 // the Go and C toolchains, and downloads. TMPDIR is left out, because socket paths under it may be too long.
 var testVariable = regexp.MustCompile(`^(BERTH_\w+|RAPID_\w+|PATH|HOME|USER|TZ|` +
 	`C?GO\w+|CC|PKG_CONFIG\w*|LD_LIBRARY_PATH|SSL_CERT_\w+|(?i:\w+_proxy))=`)
 
-// minimalEnv returns the variables that tests need, sorted. The cache can't tell which variables a child process
-// reads, so tests get only these, and all of them count as inputs.
+// minimalEnv returns the variables in env that match testVariable, sorted. The cache can't tell which variables a child
+// process reads, so tests get only this small set, and the whole set counts as an input.
 func minimalEnv(env []string) []string {
 	sorted := slices.Sorted(slices.Values(env))
 	return slices.DeleteFunc(sorted, func(v string) bool { return !testVariable.MatchString(v) })
 }
 
-// readAccessLog returns the paths in the module that a test binary used. Package testing writes this log for Go's test
-// cache, with one line per call: "open PATH", "stat PATH", "chdir PATH" or "getenv NAME".
+// readAccessLog reads the log that a test binary wrote for -test.testlogfile, and returns the paths it used inside the
+// module at root. Package testing writes this log for Go's test cache, with one line per call: "open PATH",
+// "stat PATH", "chdir PATH" or "getenv NAME".
 func readAccessLog(file, root, pkg string) (paths []string, err error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
@@ -34,7 +38,7 @@ func readAccessLog(file, root, pkg string) (paths []string, err error) {
 		return nil, errors.New("unknown test log format")
 	}
 
-	dir := filepath.Join(root, pkg)
+	dir := filepath.Join(root, pkg) // the test's working directory, which chdir changes
 	for line := range strings.Lines(lines) {
 		call, name, _ := strings.Cut(strings.TrimSuffix(line, "\n"), " ")
 		if call == "getenv" {
@@ -57,8 +61,8 @@ func readAccessLog(file, root, pkg string) (paths []string, err error) {
 // parentPath matches a relative path to something outside a package, such as ../../docs/examples.
 var parentPath = regexp.MustCompile(`\.\./(\.\./)*\.?\w[\w./-]*`)
 
-// namedPaths returns the paths outside a package that its test code spells out. The access log misses them if they're
-// read by a child process, or before the first test starts.
+// namedPaths returns the paths outside a package that appear literally in its test code. The access log misses such a
+// path if a child process reads it, or if it is read before the first test starts.
 func namedPaths(root, pkg, testCode string) (paths []string) {
 	// Turn separate arguments to filepath.Join into a single path.
 	joined := strings.ReplaceAll(testCode, `..", "`, "../")

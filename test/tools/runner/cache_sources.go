@@ -12,6 +12,9 @@ import (
 	"strings"
 )
 
+// The runner's cache skips a package whose inputs haven't changed since it last passed. This file works out which
+// source files are among those inputs, from the import graph and by searching the test code.
+
 // buildsProgram matches test code that calls "go build" or "go run", or the go command with computed arguments.
 var buildsProgram = regexp.MustCompile(`"go", ("build"|"run"|\w)`)
 
@@ -27,8 +30,9 @@ type sources struct {
 	packages map[string]listedPackage
 }
 
-// listedPackage is part of the output of "go list". listSources rewrites Imports and TestImports to directories in
-// this module. File names are relative to the package.
+// listedPackage holds the fields that the cache needs from "go list -json". listSources rewrites Imports and
+// TestImports to directories in this module, and merges XTestImports into TestImports. File names are relative to the
+// package.
 type listedPackage struct {
 	ImportPath, Name                                                      string
 	Module                                                                struct{ Path string }
@@ -37,8 +41,9 @@ type listedPackage struct {
 	TestGoFiles, XTestGoFiles                                             []string
 }
 
+// listSources runs "go list" to find the module's packages.
 func (r *runner) listSources() (sources, error) {
-	// Naming the fields spares go from hashing every library to find out what's stale.
+	// Ask only for the fields we need. Otherwise go list hashes every library to find out which packages are stale.
 	listing, err := r.output("go", "list", "-e", "-json="+fieldNames[listedPackage](), "./...")
 	if err != nil {
 		return sources{}, err
@@ -97,7 +102,8 @@ func (s sources) withImports(dirs ...string) []string {
 }
 
 // paths returns the inputs that are known before a package's tests run: its directory, the paths that its test code
-// names, and the sources of its test binary. If it builds programs, it also depends on the sources of all of them.
+// names, and the sources of its test binary. If the tests build any program, the sources of every program in the module
+// count too.
 func (s sources) paths(pkg string) []string {
 	direct := append([]string{pkg}, s.packages[pkg].TestImports...)
 	used := s.withImports(direct...)
@@ -123,7 +129,7 @@ func (s sources) paths(pkg string) []string {
 	return paths
 }
 
-// readTestCode returns the source of a package's tests, and of the test helpers among the packages it uses.
+// readTestCode returns the concatenated source of a package's tests and of the test helper packages listed in used.
 func (s sources) readTestCode(pkg string, used []string) string {
 	files := inDir(pkg, s.packages[pkg].TestGoFiles, s.packages[pkg].XTestGoFiles)
 	for _, dir := range used {
@@ -134,12 +140,13 @@ func (s sources) readTestCode(pkg string, used []string) string {
 
 	var code strings.Builder
 	for _, file := range files {
-		source, _ := os.ReadFile(path.Join(s.root, file)) // the cache notices a missing file
+		source, _ := os.ReadFile(path.Join(s.root, file)) // a missing file changes the checksum anyway
 		code.Write(source)
 	}
 	return code.String()
 }
 
+// isTestSupport reports whether the package in dir is a test helper.
 func isTestSupport(dir string) bool {
 	return strings.HasPrefix(dir, "test/") || strings.HasSuffix(dir, "test")
 }

@@ -11,14 +11,15 @@ import (
 	"slices"
 )
 
-// tree is a snapshot of the module's files, without those that are built or downloaded.
+// tree is a snapshot of the files under a directory, usually the module's root, without those that are built or
+// downloaded. The runner's cache uses it to tell whether a package's inputs have changed.
 type tree struct {
 	root  string
 	files []treeFile
 }
 
 type treeFile struct {
-	name     string // relative to the module
+	name     string // relative to the tree's root
 	info     fs.FileInfo
 	checksum string
 }
@@ -29,7 +30,8 @@ func readTree(root string) (*tree, error) {
 	return t, err
 }
 
-// add adds a file or directory to the snapshot. It follows symlinks, except those that lead back to one of its parents.
+// add adds a file or directory to the snapshot. parents are the directories that contain it. add follows symlinks,
+// except those that lead back to one of the parents.
 func (t *tree) add(name string, parents []fs.FileInfo) error {
 	file := filepath.Join(t.root, name)
 	info, err := os.Stat(file)
@@ -63,7 +65,7 @@ func isGenerated(name string) bool {
 	return name == ".git" || name == "bin" || name == "build" || path.Base(name) == "node_modules"
 }
 
-// checksum covers the names, modes and contents of the files at or below paths.
+// checksum returns a hash of the names, modes and contents of the files at or below paths.
 func (t *tree) checksum(paths []string) string {
 	sum := sha256.New()
 	for _, f := range t.filesAt(paths) {

@@ -16,11 +16,12 @@ import (
 	"strings"
 )
 
-// Values of test.tier. It can also be the name of an area.
+// A test's tier says when it runs. A test chooses its tier with a mark, which is a call such as tier.Gate(t) in its
+// body. Besides these values, a tier can be the name of an area, which is one part of "make test-full".
 const (
-	unit     = "unit"
-	mainPath = "main-path"
-	gate     = "gate"
+	unit     = "unit"      // runs in "make test"; the default for a test without a mark
+	mainPath = "main-path" // runs in "make test", although it uses real containers, servers or child processes
+	gate     = "gate"      // runs in CI, after "make test"
 )
 
 // test is a test function, a fuzz target or an example.
@@ -31,6 +32,7 @@ type test struct {
 	random bool // its file generates random cases, or does more work without -short
 }
 
+// testName matches the names that "go test" runs: a prefix that isn't followed by a lowercase letter.
 var testName = regexp.MustCompile(`^(Test|Fuzz|Example)($|\P{Ll})`)
 
 // findTests finds all of a module's tests, and reads their marks (see package tier) from the source. An invalid mark is
@@ -91,6 +93,7 @@ func readTests(module fs.FS, name string) (found []test, err error) {
 		return nil, err
 	}
 
+	// rapid is the library for property-based tests.
 	random := bytes.Contains(source, []byte("rapid.")) || bytes.Contains(source, []byte("testing.Short()"))
 	for _, declaration := range file.Decls {
 		var body []ast.Stmt
@@ -100,7 +103,7 @@ func readTests(module fs.FS, name string) (found []test, err error) {
 			body = function.Body.List
 		}
 
-		// Check other declarations too, so that a mark in a helper is reported.
+		// For anything but a test, body is empty, so readMark reports a mark in a helper as an error.
 		tier, err := readMark(declaration, body)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", positions.Position(declaration.Pos()), err)
@@ -113,8 +116,8 @@ func readTests(module fs.FS, name string) (found []test, err error) {
 	return found, nil
 }
 
-// readMark returns the tier that a declaration is marked with, if any. There can be only one mark, and it must be one
-// of the statements in body.
+// readMark returns the tier that a declaration is marked with, or "" if it has no mark. body holds the top-level
+// statements of a test function. A second mark, or a mark anywhere but in body, is an error.
 func readMark(declaration ast.Decl, body []ast.Stmt) (tier string, err error) {
 	for node := range ast.Preorder(declaration) {
 		statement, ok := node.(*ast.ExprStmt)

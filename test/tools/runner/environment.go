@@ -20,7 +20,7 @@ func isolate() {
 // makeHome creates an empty home directory, so that tests neither read nor change the user's settings for git, berth
 // and other programs. It also returns the variables that point tests at it. The caller must remove the directory.
 func (r *runner) makeHome() (dir string, env []string, err error) {
-	// Go should keep using its settings and caches, which default to places in the real home directory.
+	// Go's settings and caches default to places in the real home directory. Pin them, so that tests keep using them.
 	names := []string{"GOROOT", "GOENV", "GOPATH", "GOCACHE", "GOMODCACHE"}
 	output, err := r.output(append([]string{"go", "env"}, names...)...)
 	if err != nil {
@@ -35,7 +35,8 @@ func (r *runner) makeHome() (dir string, env []string, err error) {
 		env = append(env, name+"="+values[i])
 	}
 
-	// The go in PATH may belong to a version manager that needs the real home directory.
+	// Put the real go binary first in PATH. The one there now may be a version manager's wrapper, which needs the real
+	// home directory.
 	goroot := values[0]
 	env = append(env, "PATH="+goroot+"/bin:"+os.Getenv("PATH"))
 

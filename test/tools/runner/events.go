@@ -16,7 +16,7 @@ type record struct {
 // parseEvents returns the package's record, and the tests' records in the order they started. Lines that aren't events,
 // such as messages from the go command, count as the package's output.
 func parseEvents(events string) (pkg *record, tests []*record) {
-	byName := map[string]*record{"": {}}
+	byName := map[string]*record{"": {}} // events for the package itself have no test name
 	for line := range strings.Lines(events) {
 		var event struct{ Action, Test, Output string }
 		if err := json.Unmarshal([]byte(line), &event); err != nil {
@@ -29,6 +29,7 @@ func parseEvents(events string) (pkg *record, tests []*record) {
 			// With -count, a test runs repeatedly. Reuse the record of a pass, so that the test counts only once.
 			*earlier = record{name: event.Test}
 		case earlier == nil || event.Action == "run":
+			// This is a new test, or a rerun of one that didn't pass, whose earlier record must be kept.
 			byName[event.Test] = &record{name: event.Test}
 			tests = append(tests, byName[event.Test])
 		}
@@ -38,7 +39,7 @@ func parseEvents(events string) (pkg *record, tests []*record) {
 		case "pass", "fail", "skip":
 			r.end = event.Action
 		default:
-			if !strings.HasPrefix(event.Output, "=== ") {
+			if !strings.HasPrefix(event.Output, "=== ") { // drop progress lines such as "=== RUN"
 				r.output.WriteString(event.Output)
 			}
 		}
@@ -88,7 +89,8 @@ func readEvents(module fs.FS, pkg string, names []string, e execution) (found re
 		}
 	}
 
-	// The package itself has failed if its process failed and ordinary test failures don't explain that.
+	// The package itself has failed if its process failed for more than an ordinary test failure: no test failed, a
+	// test never finished, or the package's own output shows a panic or a data race.
 	output := outside.output.String()
 	packageFailed := e.err != nil && (len(found.Failed) == 0 || crashed || crash.MatchString(output))
 
@@ -116,6 +118,7 @@ type verdict struct {
 	incomplete   bool     // the test or a subtest didn't finish
 }
 
+// judgeTest returns the verdict for the named top-level test.
 func judgeTest(name string, records []*record) (v verdict) {
 	for _, r := range records {
 		top, _, _ := strings.Cut(r.name, "/")

@@ -52,8 +52,8 @@ func excerpt(output string, moreCauses ...func(line string) bool) []string {
 	return lines
 }
 
-// isErrorMessage reports whether a line starts a message that didn't come from t.Log. The output looks the same either
-// way, so it has to check the source.
+// isErrorMessage reports whether a line of output starts a message from t.Error or t.Fatal, as opposed to t.Log. Their
+// output looks the same, so it checks the line of source code that the message points to.
 func isErrorMessage(module fs.FS, pkg, line string) bool {
 	place := message.FindStringSubmatch(line)
 	if place == nil {

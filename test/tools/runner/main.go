@@ -1,11 +1,15 @@
-// Command runner runs the tests of a tier, and ends with a summary of what failed and why. The Makefile calls it from
-// the module's root directory. docs/internals/testing.md describes the tiers.
+// Command runner runs berth's tests, and ends with a summary of what failed and why. The Makefile calls it from the
+// module's root directory.
+//
+// Each test belongs to a tier, which says when it runs. "make test" runs the unit tests and the main path, which is the
+// few tests with real containers or servers. CI then runs the gate. The slow tests of "make test-full" are divided into
+// named areas. See docs/internals/testing.md for details.
 //
 //	runner unit            runs the unit tests
 //	runner test FILE       runs the unit tests and the main path, and saves the result in FILE
 //	runner gate [FILE]     checks the result of "runner test" in FILE, and then runs the gate's tests
 //	runner full [AREA…]    runs the given areas, or all of them
-//	runner torture [AREA…] is like full, with larger sizes and more areas
+//	runner torture [AREA…] is like full, with larger test sizes and more areas
 //	runner list            prints each test with its tier or area
 package main
 
@@ -66,7 +70,7 @@ func (r *runner) execute(args []string) (err error) {
 		r.runBatch(gateBatch(mainPath))
 		err = r.save(args[0])
 	case command == "gate" && len(args) == 0:
-		err = r.runGate("")
+		err = r.runGate("") // no earlier result to check
 	case command == "gate" && len(args) == 1:
 		err = r.runGate(args[0])
 	case command == "full":

@@ -8,12 +8,16 @@ import (
 	"time"
 )
 
+// This file defines what each of the runner's commands runs. "make test" runs the unit and main-path tiers. The gate is
+// the set of checks that CI runs after that. "make test-full" runs the slow tests, which are divided into named areas.
+
 // inTiers returns a filter that selects the tests in the given tiers or areas.
 func inTiers(tiers ...string) func(test) bool {
 	return func(t test) bool { return slices.Contains(tiers, t.tier) }
 }
 
-// gateBatch returns the batch for a tier of "make test" or the gate. It uses small sizes and fixed seeds.
+// gateBatch returns the batch that runs one tier: unit, mainPath or gate. All three use small test sizes (-short) and
+// fixed random seeds.
 func gateBatch(tier string) batch {
 	// The timeout applies to each package. When it expires, Go prints where the test is stuck.
 	timeout := "-test.timeout=6m"
@@ -54,8 +58,10 @@ func (r *runner) runUnitTests() {
 // simrack is the package that tests whole clusters in simulated time.
 const simrack = "test/simrack"
 
+// isSmallRack reports whether t is one of the simulated-cluster tests that are small enough to be unit tests.
 func isSmallRack(t test) bool { return t.pkg == simrack && t.tier == unit }
 
+// gateSteps are the steps of the gate, in order.
 var gateSteps = []step{
 	script(`files=$(gofmt -l $(go list -f '{{.ImportPath}}/*.go' ./... | sed 's,^berth/,,')) && [[ -z $files ]] || ! echo "run make fmt:" $files`),
 	script("env $GO_ENV go vet ./..."),
@@ -89,8 +95,8 @@ func (r *runner) runGate(testResult string) error {
 	return nil
 }
 
-// passesGate applies the gate's rules to the result so far, and reports whether it passes. Skipped tests count as
-// failures, and failed tests may be retried.
+// passesGate reports whether the result so far passes the gate. It first turns skipped tests into failures, and reruns
+// failed tests that could be flaky.
 func (r *runner) passesGate() bool {
 	r.failLeftOut()
 	r.repeatFailed()
@@ -107,10 +113,12 @@ type area struct {
 // A step runs a script or a batch of tests, and records the outcome in the runner.
 type step func(*runner)
 
+// script returns a step that runs a line of bash.
 func script(line string) step {
 	return func(r *runner) { r.runScript(line) }
 }
 
+// tests returns a step that runs a batch of tests.
 func tests(b batch) step {
 	return func(r *runner) { r.runBatch(b) }
 }
@@ -119,6 +127,7 @@ func tests(b batch) step {
 // which would keep the volumes of running tests busy.
 var jupyterImage = script("make jupyter-image")
 
+// areas are the parts of "make test-full", in the order they run.
 var areas = []area{
 	{name: "hosts", after: []step{
 		tests(batch{
@@ -187,8 +196,8 @@ var areas = []area{
 	}},
 }
 
-// isForRaceDetector selects the tests to run with the race detector. It leaves out the tests of "make test-full" in
-// which the detector would see little of berthd's code.
+// isForRaceDetector reports whether to run a test with the race detector. It leaves out the slow tests that exercise
+// little of berthd's own code, since the detector would have little to check.
 func isForRaceDetector(t test) bool {
 	if inTiers(unit, mainPath, gate, "ui", "clients")(t) || t.pkg == "cluster" {
 		return true
@@ -196,7 +205,7 @@ func isForRaceDetector(t test) bool {
 	return t.pkg == "test/e2e" && t.tier != "python" && t.tier != "services"
 }
 
-// tortureAreas adds two more areas, each of which takes an hour.
+// tortureAreas are the areas of "make torture": all the usual ones, and two more that take an hour each.
 var tortureAreas = slices.Concat(areas, []area{
 	{name: "vm-cluster", after: []step{script("make prepare-vm deb jupyter-image && go run ./test/vm -cluster")}},
 	{name: "fleet", after: []step{
@@ -246,7 +255,7 @@ func (r *runner) runArea(a area) {
 	passedBefore := r.Passed
 	failedBefore := len(r.Failed)
 
-	// A source archive has no commit, so the script falls back to "unknown" instead of failing.
+	// Look up the commit for the summary. A source archive has none, so fall back to "unknown" instead of failing.
 	commit, _ := r.command("sh", "-c", "git describe --always --dirty || echo unknown").Output()
 
 	marked := tests(batch{name: a.name, selects: inTiers(a.name)})

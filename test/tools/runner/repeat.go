@@ -9,14 +9,18 @@ import (
 	"berth/test/support/tier"
 )
 
+// The gate (the checks that CI runs) gives a failed test a second chance, unless the failure points to a serious bug. A
+// test that passes when repeated is flaky, or in the summary's words, has failed "by chance".
+
 // maxByChance is how many flaky failures one run of the gate tolerates.
 const maxByChance = 3
 
-// invariantPackages matches the packages that are responsible for writes, GPU holders and money. Their tests don't
-// depend on real time, so every failure counts as a broken invariant.
+// invariantPackages matches the packages that are responsible for storing writes, assigning GPUs and billing. Their
+// tests don't depend on real time, so a failure there is never treated as a flake.
 var invariantPackages = regexp.MustCompile(`^((state|scheduler)(/.*)?|agent|cluster/leader|cluster/raftstore)$`)
 
-// neverByChance matches the output of a failure that shows a bug in berth, however rarely it happens.
+// neverByChance matches the output of failures that show a bug in berth, however rarely they happen: a panic, a data
+// race, a failed property test (rapid), or a failed test that has called tier.Invariant.
 var neverByChance = regexp.MustCompile(
 	crash.String() + `|\[rapid\] (failed|panic|flaky)|` + regexp.QuoteMeta(tier.InvariantMessage))
 

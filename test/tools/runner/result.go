@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// result is the outcome of tests and scripts.
+// result is the combined outcome of the tests and scripts that have run. "runner test" saves it as JSON for "runner
+// gate" to check.
 type result struct {
 	Passed   int // number of tests and subtests that passed
 	Cached   int // how many of Passed came from the cache
@@ -21,12 +22,13 @@ type result struct {
 
 // problem is a test, a package or a script that hasn't passed.
 type problem struct {
-	Where         string // the package or script
-	Test          string // empty unless the problem is with a single test
-	Why           []string
-	MayBeByChance bool // the failure could be a flake, so the gate may retry the test
+	Where         string   // the package or script
+	Test          string   // empty unless the problem is with a single test
+	Why           []string // the lines that explain the failure, or the reason for the skip
+	MayBeByChance bool     // the failure could be a flake, so CI may retry the test
 }
 
+// add merges the result of one package into r.
 func (r *result) add(other result) {
 	r.Passed += other.Passed
 	r.Failed = append(r.Failed, other.Failed...)
@@ -48,6 +50,7 @@ func (r *result) addNote(format string, args ...any) {
 	r.Notes = append(r.Notes, fmt.Sprintf(format, args...))
 }
 
+// status returns the label for a package's status line.
 func (r *result) status() string {
 	switch {
 	case len(r.Failed) > 0:
@@ -58,7 +61,7 @@ func (r *result) status() string {
 	return "ok"
 }
 
-// failLeftOut turns all skipped tests into failures.
+// failLeftOut turns all skipped tests into failures. It's for CI and "make test-full", where every test must run.
 func (r *result) failLeftOut() {
 	for _, p := range r.LeftOut {
 		p.Why = []string{"it must run here, but was left out: " + p.Why[0]}
@@ -79,6 +82,7 @@ func (r *runner) save(file string) error {
 	return os.WriteFile(file, text, 0o644)
 }
 
+// load reads a result that save has written.
 func (r *runner) load(file string) error {
 	text, err := os.ReadFile(file)
 	if err != nil {

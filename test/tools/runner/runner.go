@@ -23,8 +23,8 @@ type runner struct {
 	ctx   context.Context
 	dir   string   // the module's root, absolute and without symlinks
 	env   []string // the environment of every command
-	tests []test
-	cache *cache
+	tests []test   // every test in the module
+	cache *cache   // the packages that have passed before; nil if caching is off
 	start time.Time
 
 	mu  sync.Mutex // guards the fields below while a batch runs

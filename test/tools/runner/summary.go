@@ -8,10 +8,11 @@ import (
 	"time"
 )
 
-// maxSummaryLines keeps the summary, plus the messages from make and .ci/run, within the last 40 lines. That may be all
-// of a CI log that a reader gets to see.
+// maxSummaryLines limits the summary so that it fits in the last 40 lines of output, along with the messages from make
+// and .ci/run. Someone who reads a CI log may only be shown those lines.
 const maxSummaryLines = 35
 
+// printSummary prints the failed and flaky tests, followed by a footer with the skipped tests, notes and totals.
 func (r *runner) printSummary() {
 	if r.ctx.Err() != nil {
 		r.Failed = append(r.Failed, problem{Where: "interrupted", Why: []string{"the remaining tests didn't run"}})
@@ -48,7 +49,8 @@ func describe(label string, problems []problem) (blocks [][]string) {
 	return blocks
 }
 
-// shorten gives each block an equal share of maxLines. If some blocks don't fit, the last line lists their titles.
+// shorten fits the blocks from describe into maxLines by truncating each to an equal share. If there are too many
+// blocks to show them all, the last line lists the titles of the rest.
 func shorten(blocks [][]string, maxLines int) (lines []string) {
 	const minBlockLines = 3
 	available := maxLines - 1 // reserve a line for the titles
