@@ -80,11 +80,11 @@ func (r *runner) runBatch(b batch) {
 
 		running.Go(func() {
 			defer func() { <-slots }()
-			found := r.runPackage(b, built, pkg, names[pkg])
+			pkgResult := r.runPackage(b, built, pkg, names[pkg])
 
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			r.add(found)
+			r.add(pkgResult)
 		})
 	}
 	running.Wait()
@@ -104,7 +104,7 @@ func (r *runner) namesByPackage(b batch) map[string][]string {
 // dropCached deletes a package from names if it has already passed with the same inputs, and counts its tests as
 // passed.
 func (r *runner) dropCached(b batch, names map[string][]string) {
-	all := len(names)
+	total := len(names)
 	for pkg := range names {
 		if passed, ok := r.cache.lookup(b, pkg); ok {
 			r.Passed += passed
@@ -112,8 +112,8 @@ func (r *runner) dropCached(b batch, names map[string][]string) {
 			delete(names, pkg)
 		}
 	}
-	if len(names) < all {
-		fmt.Fprintf(r.out, "cached   %s\n", countPackages(all-len(names)))
+	if len(names) < total {
+		fmt.Fprintf(r.out, "cached   %s\n", countPackages(total-len(names)))
 	}
 }
 
@@ -151,16 +151,16 @@ func (r *runner) runPackage(b batch, built binaries, pkg string, names []string)
 		cmd.Env = minimalEnv(cmd.Env)
 	}
 
-	e := r.runLogged(b.name+"-"+pkg, cmd)
-	e = r.convertToEvents(built, e)
-	found, failedOutput := readEvents(os.DirFS(r.dir), pkg, names, e)
-	r.cache.store(b, pkg, found, accessLog)
+	run := r.runLogged(b.name+"-"+pkg, cmd)
+	run = r.convertToEvents(built, run)
+	pkgResult, failedOutput := readEvents(os.DirFS(r.dir), pkg, names, run)
+	r.cache.store(b, pkg, pkgResult, accessLog)
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	fmt.Fprint(r.out, failedOutput)
-	r.printStatus(found.status(), pkg, e)
-	return found
+	r.printStatus(pkgResult.status(), pkg, run)
+	return pkgResult
 }
 
 // convertToEvents replaces a test binary's output with what "go test -json" would print.

@@ -90,21 +90,21 @@ func (c *cache) lookup(b batch, pkg string) (passed int, ok bool) {
 
 // store remembers a package if all its tests ran and passed, and otherwise forgets it. accessLog is the file that the
 // test binary wrote for -test.testlogfile. Errors are ignored, since the package then just runs again.
-func (c *cache) store(b batch, pkg string, found result, accessLog string) {
+func (c *cache) store(b batch, pkg string, outcome result, accessLog string) {
 	if c == nil {
 		return
 	}
 
 	_ = os.Remove(c.file(b, pkg))
 	accessed, err := readAccessLog(accessLog, c.root, pkg)
-	if err != nil || len(found.Failed) > 0 || len(found.LeftOut) > 0 {
+	if err != nil || len(outcome.Failed) > 0 || len(outcome.LeftOut) > 0 {
 		return
 	}
 	if c.tree.wasEdited(c.paths(pkg, accessed)) {
 		return // an input changed during the run, so we can't tell which version the tests saw
 	}
 
-	entry := cacheEntry{Accessed: accessed, Checksum: c.checksum(pkg, accessed), Passed: found.Passed}
+	entry := cacheEntry{Accessed: accessed, Checksum: c.checksum(pkg, accessed), Passed: outcome.Passed}
 	text, err := json.Marshal(entry)
 	if err != nil {
 		return

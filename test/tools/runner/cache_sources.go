@@ -49,7 +49,7 @@ func (r *runner) listSources() (sources, error) {
 		return sources{}, err
 	}
 
-	all := sources{root: r.dir, packages: map[string]listedPackage{}}
+	module := sources{root: r.dir, packages: map[string]listedPackage{}}
 	decoder := json.NewDecoder(strings.NewReader(listing))
 	for decoder.More() {
 		var p listedPackage
@@ -60,9 +60,9 @@ func (r *runner) listSources() (sources, error) {
 		prefix := p.Module.Path + "/"
 		p.Imports = ownImports(prefix, p.Imports)
 		p.TestImports = ownImports(prefix, append(p.TestImports, p.XTestImports...))
-		all.packages[strings.TrimPrefix(p.ImportPath, prefix)] = p
+		module.packages[strings.TrimPrefix(p.ImportPath, prefix)] = p
 	}
-	return all, nil
+	return module, nil
 }
 
 // fieldNames returns the names of a struct's fields, separated by commas.

@@ -39,8 +39,8 @@ func (t *tree) add(name string, parents []fs.FileInfo) error {
 		return nil // a dangling symlink, for example
 	}
 
-	loops := slices.ContainsFunc(parents, func(p fs.FileInfo) bool { return os.SameFile(p, info) })
-	if isGenerated(name) || loops {
+	isLoop := slices.ContainsFunc(parents, func(p fs.FileInfo) bool { return os.SameFile(p, info) })
+	if isGenerated(name) || isLoop {
 		return nil
 	}
 
@@ -97,7 +97,7 @@ func (t *tree) filesAt(paths []string) (found []treeFile) {
 // wasEdited reports whether a file at or below paths has been written or removed since the snapshot.
 func (t *tree) wasEdited(paths []string) bool {
 	return slices.ContainsFunc(t.filesAt(paths), func(f treeFile) bool {
-		now, err := os.Stat(filepath.Join(t.root, f.name))
-		return err != nil || !now.ModTime().Equal(f.info.ModTime())
+		current, err := os.Stat(filepath.Join(t.root, f.name))
+		return err != nil || !current.ModTime().Equal(f.info.ModTime())
 	})
 }

@@ -37,7 +37,7 @@ var testName = regexp.MustCompile(`^(Test|Fuzz|Example)($|\P{Ll})`)
 
 // findTests finds all of a module's tests, and reads their marks (see package tier) from the source. An invalid mark is
 // an error.
-func findTests(module fs.FS) (all []test, err error) {
+func findTests(module fs.FS) (tests []test, err error) {
 	err = fs.WalkDir(module, ".", func(name string, entry fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
@@ -49,23 +49,23 @@ func findTests(module fs.FS) (all []test, err error) {
 		}
 
 		found, err := readTests(module, name)
-		all = append(all, found...)
+		tests = append(tests, found...)
 		return err
 	})
 
 	// A test without a mark takes its tier from TestMain. If that has none either, it's a unit test.
-	isMain := func(t test) bool { return t.name == "TestMain" }
+	isTestMain := func(t test) bool { return t.name == "TestMain" }
 	packageTiers := map[string]string{}
-	for _, t := range all {
-		if isMain(t) {
+	for _, t := range tests {
+		if isTestMain(t) {
 			packageTiers[t.pkg] = t.tier
 		}
 	}
 
-	for i, t := range all {
-		all[i].tier = cmp.Or(t.tier, packageTiers[t.pkg], unit)
+	for i, t := range tests {
+		tests[i].tier = cmp.Or(t.tier, packageTiers[t.pkg], unit)
 	}
-	return slices.DeleteFunc(all, isMain), err
+	return slices.DeleteFunc(tests, isTestMain), err
 }
 
 // shouldSkipDir reports whether findTests should skip a directory, because it holds none of the module's packages.
@@ -125,11 +125,11 @@ func readMark(declaration ast.Decl, body []ast.Stmt) (tier string, err error) {
 			continue
 		}
 
-		named, err := tierOfCall(statement.X)
+		markTier, err := tierOfCall(statement.X)
 		if err != nil {
 			return "", err
 		}
-		if named == "" {
+		if markTier == "" {
 			continue
 		}
 
@@ -137,7 +137,7 @@ func readMark(declaration ast.Decl, body []ast.Stmt) (tier string, err error) {
 			return "", errors.New(
 				"write one mark directly in the body of the test function, not in a helper, a subtest or a condition")
 		}
-		tier = named
+		tier = markTier
 	}
 	return tier, nil
 }

@@ -51,8 +51,8 @@ func parseEvents(events string) (pkg *record, tests []*record) {
 func (r *record) skipReason() string {
 	reason := "no reason given"
 	for line := range strings.Lines(r.output.String()) {
-		if place := message.FindString(line); place != "" {
-			reason = strings.TrimSpace(strings.TrimPrefix(line, place))
+		if fileAndLine := message.FindString(line); fileAndLine != "" {
+			reason = strings.TrimSpace(strings.TrimPrefix(line, fileAndLine))
 		}
 	}
 	return reason
@@ -61,37 +61,38 @@ func (r *record) skipReason() string {
 // readEvents evaluates the output of "go test -json" for the named tests. It returns the result, and the output of
 // everything that failed. A test that didn't start counts as a failure too.
 func readEvents(module fs.FS, pkg string, names []string, e execution) (found result, failedOutput string) {
-	outside, records := parseEvents(e.output)
+	pkgRecord, records := parseEvents(e.output)
 	found.CPU = e.cpu
 
 	var missing []string
 	crashed := false
 	for _, name := range names {
-		t := judgeTest(name, records)
-		if !t.started {
+		v := judgeTest(name, records)
+		if !v.started {
 			missing = append(missing, name)
 		}
 
-		found.Passed += t.passed
-		for _, reason := range t.leftOut {
+		found.Passed += v.passed
+		for _, reason := range v.skipReasons {
 			found.LeftOut = append(found.LeftOut, problem{Where: pkg, Test: name, Why: []string{reason}})
 		}
 
-		if t.failedOutput != "" {
+		if v.failedOutput != "" {
+			couldBeFlake := !v.incomplete && !neverByChance.MatchString(v.failedOutput)
 			found.Failed = append(found.Failed, problem{
 				Where:         pkg,
 				Test:          name,
-				Why:           explainTest(module, pkg, t.failedOutput),
-				MayBeByChance: !t.incomplete && !neverByChance.MatchString(t.failedOutput),
+				Why:           explainTest(module, pkg, v.failedOutput),
+				MayBeByChance: couldBeFlake,
 			})
-			failedOutput += t.failedOutput
-			crashed = crashed || t.incomplete
+			failedOutput += v.failedOutput
+			crashed = crashed || v.incomplete
 		}
 	}
 
 	// The package itself has failed if its process failed for more than an ordinary test failure: no test failed, a
 	// test never finished, or the package's own output shows a panic or a data race.
-	output := outside.output.String()
+	output := pkgRecord.output.String()
 	packageFailed := e.err != nil && (len(found.Failed) == 0 || crashed || crash.MatchString(output))
 
 	switch {
@@ -113,7 +114,7 @@ func readEvents(module fs.FS, pkg string, names []string, e execution) (found re
 type verdict struct {
 	started      bool
 	passed       int
-	leftOut      []string // the reason for each skip
+	skipReasons  []string // one for each skipped test or subtest
 	failedOutput string   // empty if nothing failed
 	incomplete   bool     // the test or a subtest didn't finish
 }
@@ -131,7 +132,7 @@ func judgeTest(name string, records []*record) (v verdict) {
 		case "pass":
 			v.passed++
 		case "skip":
-			v.leftOut = append(v.leftOut, r.skipReason())
+			v.skipReasons = append(v.skipReasons, r.skipReason())
 		case "":
 			v.failedOutput += r.output.String() + r.name + " didn't end\n"
 			v.incomplete = true

@@ -55,13 +55,16 @@ func excerpt(output string, moreCauses ...func(line string) bool) []string {
 // isErrorMessage reports whether a line of output starts a message from t.Error or t.Fatal, as opposed to t.Log. Their
 // output looks the same, so it checks the line of source code that the message points to.
 func isErrorMessage(module fs.FS, pkg, line string) bool {
-	place := message.FindStringSubmatch(line)
-	if place == nil {
+	match := message.FindStringSubmatch(line)
+	if match == nil {
 		return false
 	}
 
-	source, _ := fs.ReadFile(module, path.Join(pkg, place[1])) // empty if the file belongs to another package
-	number, _ := strconv.Atoi(place[2])                        // the pattern only matches digits
+	source, _ := fs.ReadFile(module, path.Join(pkg, match[1])) // empty if the file belongs to another package
+	lineNumber, _ := strconv.Atoi(match[2])                    // the pattern only matches digits
 	lines := strings.Split("\n"+string(source), "\n")          // padded, because line numbers start at 1
-	return number >= len(lines) || !logCall.MatchString(lines[number])
+	if lineNumber >= len(lines) {
+		return true // without the source, assume that it's an error
+	}
+	return !logCall.MatchString(lines[lineNumber])
 }

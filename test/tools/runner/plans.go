@@ -223,9 +223,9 @@ func (r *runner) fuzz() {
 	}
 }
 
-func findArea(all []area, name string) (area, error) {
+func findArea(available []area, name string) (area, error) {
 	var names []string
-	for _, a := range all {
+	for _, a := range available {
 		if a.name == name {
 			return a, nil
 		}
@@ -235,14 +235,14 @@ func findArea(all []area, name string) (area, error) {
 }
 
 // runAreas runs the named areas, or all of them if names is empty. It adds a line to the summary for each.
-func (r *runner) runAreas(all []area, names []string) error {
+func (r *runner) runAreas(available []area, names []string) error {
 	for _, name := range names {
-		if _, err := findArea(all, name); err != nil {
+		if _, err := findArea(available, name); err != nil {
 			return err
 		}
 	}
 
-	for _, a := range all {
+	for _, a := range available {
 		if len(names) == 0 || slices.Contains(names, a.name) {
 			r.runArea(a)
 		}

@@ -27,8 +27,8 @@ var neverByChance = regexp.MustCompile(
 // repeatFailed reruns the failed tests, and moves those that now pass to ByChance. It reruns nothing if the gate would
 // fail anyway.
 func (r *runner) repeatFailed() {
-	isFinal := func(p problem) bool { return !p.MayBeByChance || invariantPackages.MatchString(p.Where) }
-	if slices.ContainsFunc(r.Failed, isFinal) {
+	cannotRetry := func(p problem) bool { return !p.MayBeByChance || invariantPackages.MatchString(p.Where) }
+	if slices.ContainsFunc(r.Failed, cannotRetry) {
 		r.addNote("not repeated: a race, a panic, an invariant, an attack, a skip and a failure outside of a test get no second chance")
 		return
 	}
@@ -64,10 +64,10 @@ func (r *runner) passesAgain(p problem) bool {
 	alone := []string{p.Test}
 	wholePackage := r.namesByPackage(b)[p.Where]
 	for _, names := range [][]string{alone, wholePackage} {
-		again := r.runPackage(b, built, p.Where, names)
-		again.failLeftOut()
-		if len(again.Failed) > 0 {
-			r.addNewFailures(again.Failed)
+		rerun := r.runPackage(b, built, p.Where, names)
+		rerun.failLeftOut() // a skip doesn't count as a pass
+		if len(rerun.Failed) > 0 {
+			r.addNewFailures(rerun.Failed)
 			r.addNote("%s was repeated, and its package failed again", p.Test)
 			return false
 		}
