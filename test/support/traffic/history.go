@@ -49,8 +49,8 @@ func (h *history) add(object string, client int, calledAt int64, in, out any) {
 	})
 }
 
-// admitted records that the policy API admitted a run.
-func (h *history) admitted(run string) {
+// addAdmittedRun records that the policy API admitted a run.
+func (h *history) addAdmittedRun(run string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.runs = append(h.runs, run)
@@ -66,8 +66,8 @@ func (h *history) countRefusal(refusal string) {
 	h.refused[refusal]++
 }
 
-// retry records that an attempt is being retried on another server.
-func (h *history) retry() {
+// countRetry records that an attempt is being retried on another server.
+func (h *history) countRetry() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.retried++

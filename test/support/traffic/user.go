@@ -29,7 +29,7 @@ type user struct {
 	// unanswered counts the attempts that got no answer.
 	unanswered int
 	// doubtful holds the slot requests that were denied on a retry, although the earlier, unanswered attempt may still
-	// succeed. It maps each request's unique user name to its start time. See settle.
+	// succeed. It maps each request's unique user name to its start time. See freeLateSlots.
 	doubtful map[string]int64
 }
 
@@ -57,7 +57,7 @@ func (u *user) work(ctx context.Context) {
 		}
 		time.Sleep(pause)
 	}
-	u.settle()
+	u.freeLateSlots()
 }
 
 // write writes a unique value to a random register.
@@ -85,7 +85,7 @@ func (u *user) read() {
 	called := u.history.now()
 	page, err := u.anyServer().Client().Workspaces.List(ctx, client.ListOptions{Consistency: "consistent"})
 	if err != nil {
-		u.unexpected("read", err)
+		u.failUnlessUnanswered("read", err)
 		return
 	}
 
@@ -98,12 +98,12 @@ func (u *user) read() {
 
 // useSlot tries to take a slot by starting a run. If that succeeds, it holds the slot briefly and gives it back.
 func (u *user) useSlot() {
-	u.settle()
+	u.freeLateSlots()
 
 	called := u.history.now()
 	unansweredBefore := u.unanswered
 	name := fmt.Sprintf("user-%d-at-%d", u.number, called)
-	run, denial := u.start("slots", name)
+	run, denial := u.startRun("slots", name)
 	if denial == model.CodeConcurrency {
 		u.history.add("slots", u.number, called, take, false)
 		if u.unanswered > unansweredBefore {
@@ -118,19 +118,19 @@ func (u *user) useSlot() {
 
 	u.history.add("slots", u.number, called, take, true)
 	time.Sleep(pause)
-	u.free(run)
+	u.freeSlot(run)
 }
 
-// free gives a slot back by ending the run that holds it.
-func (u *user) free(run string) {
+// freeSlot gives a slot back by ending the run that holds it.
+func (u *user) freeSlot(run string) {
 	called := u.history.now()
-	u.end(run)
+	u.endRun(run)
 	u.history.add("slots", u.number, called, give, nil)
 }
 
-// settle frees the slots that were granted after the user had seen a denial. Servers don't store a denial under its
-// idempotency key, so an earlier attempt that a paused server delayed can succeed after the retry was denied.
-func (u *user) settle() {
+// freeLateSlots frees the slots that were granted after the user had seen a denial. Servers don't store a denial under
+// its idempotency key, so an earlier attempt that a paused server delayed can succeed after the retry was denied.
+func (u *user) freeLateSlots() {
 	if len(u.doubtful) == 0 {
 		return
 	}
@@ -144,7 +144,7 @@ func (u *user) settle() {
 		Consistency: "consistent",
 	})
 	if err != nil {
-		u.unexpected("list runs", err)
+		u.failUnlessUnanswered("list runs", err)
 		return
 	}
 
@@ -153,7 +153,7 @@ func (u *user) settle() {
 			delete(u.doubtful, run.User)
 			u.history.add("slots", u.number, called, take, true)
 			u.history.countRefusal("denied, and given later")
-			u.free(run.ID)
+			u.freeSlot(run.ID)
 		}
 	}
 
@@ -168,10 +168,10 @@ func (u *user) settle() {
 
 // spend starts a run with one paid step in the "money" workspace, and then checks that no budget is exceeded.
 func (u *user) spend() {
-	run, denial := u.start("money", "")
+	run, denial := u.startRun("money", "")
 	switch denial {
 	case "":
-		defer u.end(run)
+		defer u.endRun(run)
 		u.useStep(run)
 	case model.CodeWorkspaceBudget:
 		// Running out of money is expected.
@@ -184,7 +184,7 @@ func (u *user) spend() {
 
 	usage, err := u.anyServer().Client().WorkspaceUsage(ctx, "money")
 	if err != nil {
-		u.unexpected("read what was spent", err)
+		u.failUnlessUnanswered("read what was spent", err)
 		return
 	}
 
@@ -195,9 +195,9 @@ func (u *user) spend() {
 	}
 }
 
-// start asks the policy API to start a run for userName, retrying until a server admits or denies it. It returns either
-// the run's ID or the reason for the denial.
-func (u *user) start(workspace, userName string) (run string, denial model.Code) {
+// startRun asks the policy API to start a run for userName, retrying until a server admits or denies it. It returns
+// either the run's ID or the reason for the denial.
+func (u *user) startRun(workspace, userName string) (run string, denial model.Code) {
 	key := rand.Text()
 	r, err := retry(u, func(ctx context.Context, server Server) (*policyapi.Response, error) {
 		return server.PolicyClient().StartRun(ctx, userName, "Idempotency-Key", key, "X-Berth-Workspace", workspace)
@@ -211,7 +211,7 @@ func (u *user) start(workspace, userName string) (run string, denial model.Code)
 		return "", r.Decision.Reason
 	}
 
-	u.history.admitted(r.ID)
+	u.history.addAdmittedRun(r.ID)
 	return r.ID, ""
 }
 
@@ -242,8 +242,8 @@ func (u *user) useStep(run string) {
 	}
 }
 
-// end reports that an external run has completed.
-func (u *user) end(run string) {
+// endRun reports that an external run has completed.
+func (u *user) endRun(run string) {
 	_, err := retry(u, func(ctx context.Context, server Server) (*policyapi.Response, error) {
 		return server.PolicyClient().EndRun(ctx, run)
 	})
@@ -273,7 +273,7 @@ func retry[T any](u *user, do func(context.Context, Server) (T, error)) (T, erro
 		}
 
 		u.unanswered++
-		u.history.retry()
+		u.history.countRetry()
 		time.Sleep(pause)
 	}
 }
@@ -284,8 +284,8 @@ func isUnanswered(err error) bool {
 	return !errors.As(err, &apiErr) || apiErr.Code == model.CodeUnavailable
 }
 
-// unexpected fails the test, unless err only means that the request got no answer.
-func (u *user) unexpected(what string, err error) {
+// failUnlessUnanswered fails the test, unless err only means that the request got no answer.
+func (u *user) failUnlessUnanswered(what string, err error) {
 	if !isUnanswered(err) {
 		u.t.Errorf("%s: %v", what, err)
 	}
