@@ -133,7 +133,7 @@ func (r *runner) runPackage(b batch, built binaries, pkg string, names []string)
 		// Only unit tests are rootless. A high GOGC saves them CPU time. Other batches keep the default, because their
 		// daemons must run as they do in production.
 		args = append(args, "GOGC=400", need.UnitVariable+"=1")
-		if r.canGiveUpRoot() {
+		if r.canDropRoot() {
 			args = append(args, strings.Fields(withoutRoot)...)
 		}
 	}
@@ -177,10 +177,10 @@ func (r *runner) convertToEvents(built binaries, e execution) execution {
 // has no capabilities, but can still access root's files.
 const withoutRoot = "unshare --map-user=1000 --map-group=1000"
 
-// canGiveUpRoot reports whether this process is root and can run tests under withoutRoot. The prefix doesn't work if
+// canDropRoot reports whether this process is root and can run tests under withoutRoot. The prefix doesn't work if
 // user namespaces are unavailable, or if the source tree or the go command is in another user's directory. UID 1000
 // must also have an account, because ssh requires one.
-func (r *runner) canGiveUpRoot() bool {
+func (r *runner) canDropRoot() bool {
 	if os.Geteuid() != 0 {
 		return false
 	}

@@ -51,7 +51,7 @@ func parseEvents(events string) (pkg *record, tests []*record) {
 func (r *record) skipReason() string {
 	reason := "no reason given"
 	for line := range strings.Lines(r.output.String()) {
-		if fileAndLine := message.FindString(line); fileAndLine != "" {
+		if fileAndLine := messagePrefix.FindString(line); fileAndLine != "" {
 			reason = strings.TrimSpace(strings.TrimPrefix(line, fileAndLine))
 		}
 	}
@@ -78,7 +78,7 @@ func readEvents(module fs.FS, pkg string, names []string, e execution) (found re
 		}
 
 		if v.failedOutput != "" {
-			couldBeFlake := !v.incomplete && !neverByChance.MatchString(v.failedOutput)
+			couldBeFlake := !v.incomplete && !neverFlaky.MatchString(v.failedOutput)
 			found.Failed = append(found.Failed, problem{
 				Where:         pkg,
 				Test:          name,
@@ -93,7 +93,7 @@ func readEvents(module fs.FS, pkg string, names []string, e execution) (found re
 	// The package itself has failed if its process failed for more than an ordinary test failure: no test failed, a
 	// test never finished, or the package's own output shows a panic or a data race.
 	output := pkgRecord.output.String()
-	packageFailed := e.err != nil && (len(found.Failed) == 0 || crashed || crash.MatchString(output))
+	packageFailed := e.err != nil && (len(found.Failed) == 0 || crashed || crashReport.MatchString(output))
 
 	switch {
 	case packageFailed:

@@ -13,12 +13,12 @@ import (
 const maxWhyLines = 10
 
 var (
-	// crash matches the report of a data race or a panic, even inside a daemon's log.
-	crash = regexp.MustCompile(`WARNING: DATA RACE|race detected|\bpanic(:|=| serving)|fatal error: `)
+	// crashReport matches the report of a data race or a panic, even inside a daemon's log.
+	crashReport = regexp.MustCompile(`WARNING: DATA RACE|race detected|\bpanic(:|=| serving)|fatal error: `)
 	// toolFailure matches the first line of a failure report from testscript, goleak or Node.js.
 	toolFailure = regexp.MustCompile(`^\s*(FAIL: |goleak: |found unexpected goroutines|not ok |✖ failing tests)`)
-	// message matches the first line of a test's message, such as "    main_test.go:12: timeout".
-	message = regexp.MustCompile(`^\s+(\S+\.go):(\d+): `)
+	// messagePrefix matches the first line of a test's message, such as "    main_test.go:12: timeout".
+	messagePrefix = regexp.MustCompile(`^\s+(\S+\.go):(\d+): `)
 	// logCall matches source code that calls t.Log or t.Logf.
 	logCall = regexp.MustCompile(`\.Logf?\(`)
 )
@@ -39,7 +39,7 @@ func explainExit(output string, err error) []string {
 func excerpt(output string, moreCauses ...func(line string) bool) []string {
 	lines := strings.FieldsFunc(output, func(r rune) bool { return r == '\n' })
 
-	causes := append([]func(string) bool{crash.MatchString, toolFailure.MatchString}, moreCauses...)
+	causes := append([]func(string) bool{crashReport.MatchString, toolFailure.MatchString}, moreCauses...)
 	for _, isCause := range causes {
 		if i := slices.IndexFunc(lines, isCause); i >= 0 {
 			return lines[i:min(i+maxWhyLines, len(lines))]
@@ -55,7 +55,7 @@ func excerpt(output string, moreCauses ...func(line string) bool) []string {
 // isErrorMessage reports whether a line of output starts a message from t.Error or t.Fatal, as opposed to t.Log. Their
 // output looks the same, so it checks the line of source code that the message points to.
 func isErrorMessage(module fs.FS, pkg, line string) bool {
-	match := message.FindStringSubmatch(line)
+	match := messagePrefix.FindStringSubmatch(line)
 	if match == nil {
 		return false
 	}

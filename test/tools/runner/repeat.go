@@ -12,17 +12,17 @@ import (
 // The gate (the checks that CI runs) gives a failed test a second chance, unless the failure points to a serious bug. A
 // test that passes when repeated is flaky, or in the summary's words, has failed "by chance".
 
-// maxByChance is how many flaky failures one run of the gate tolerates.
-const maxByChance = 3
+// maxFlakes is how many flaky failures one run of the gate tolerates.
+const maxFlakes = 3
 
 // invariantPackages matches the packages that are responsible for storing writes, assigning GPUs and billing. Their
 // tests don't depend on real time, so a failure there is never treated as a flake.
 var invariantPackages = regexp.MustCompile(`^((state|scheduler)(/.*)?|agent|cluster/leader|cluster/raftstore)$`)
 
-// neverByChance matches the output of failures that show a bug in berth, however rarely they happen: a panic, a data
+// neverFlaky matches the output of failures that show a bug in berth, however rarely they happen: a panic, a data
 // race, a failed property test (rapid), or a failed test that has called tier.Invariant.
-var neverByChance = regexp.MustCompile(
-	crash.String() + `|\[rapid\] (failed|panic|flaky)|` + regexp.QuoteMeta(tier.InvariantMessage))
+var neverFlaky = regexp.MustCompile(
+	crashReport.String() + `|\[rapid\] (failed|panic|flaky)|` + regexp.QuoteMeta(tier.InvariantMessage))
 
 // repeatFailed reruns the failed tests, and moves those that now pass to ByChance. It reruns nothing if the gate would
 // fail anyway.
@@ -32,8 +32,8 @@ func (r *runner) repeatFailed() {
 		r.addNote("not repeated: a race, a panic, an invariant, an attack, a skip and a failure outside of a test get no second chance")
 		return
 	}
-	if len(r.Failed)+len(r.ByChance) > maxByChance {
-		r.addNote("not repeated: more than %d tests have failed", maxByChance)
+	if len(r.Failed)+len(r.ByChance) > maxFlakes {
+		r.addNote("not repeated: more than %d tests have failed", maxFlakes)
 		return
 	}
 
