@@ -33,8 +33,8 @@ func IsOveruse(reason string) bool {
 }
 
 // ForOveruse returns the overuse warning, or nil if there is none. A run has at most one.
-func (all Warnings) ForOveruse() *Warning {
-	return cmp.Or(all.Of(ReasonOverGPUFraction), all.Of(ReasonOverMemoryLimit))
+func (ws Warnings) ForOveruse() *Warning {
+	return cmp.Or(ws.Of(ReasonOverGPUFraction), ws.Of(ReasonOverMemoryLimit))
 }
 
 const (

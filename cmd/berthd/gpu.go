@@ -74,7 +74,7 @@ func withoutGPUMemory(totalMiB int64) int64 {
 // nvmlChildName is the name of the command that nvmlChildCommand returns.
 const nvmlChildName = "nvml-child"
 
-// nvmlChildCommand returns the hidden command that calls NVML, NVIDIA's management library. berthd runs the command as
+// nvmlChildCommand returns the hidden command that calls the GPU driver's library. berthd runs the command as
 // a child process because the library can hang or crash, and talks to it over standard input and output.
 func nvmlChildCommand() *cobra.Command {
 	return &cobra.Command{

@@ -110,7 +110,7 @@ func (f *Fake) Fail(err error) {
 	f.err = err
 }
 
-// Hang(true) makes all reads block until their context is done. Hang(false) makes later reads work again.
+// Hang makes all reads block until their context is done. If hangs is false, later reads work again.
 func (f *Fake) Hang(hangs bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

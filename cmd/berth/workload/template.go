@@ -174,7 +174,7 @@ func secretArgument(t *model.Template) string {
 			if variable.Type != model.VarSecret || !strings.Contains(env.Value, "${"+variable.Name+"}") {
 				continue
 			}
-			// Match an option followed by the variable, as in --token $NAME or --token="${NAME}".
+			// Match an option whose value is the variable, with or without "=", quotes and braces.
 			option := regexp.MustCompile(`(^|\s)-[-\w]+[= ]?"?\$+\{?` + regexp.QuoteMeta(env.Name) + `\b`)
 			if slices.ContainsFunc(t.Command, option.MatchString) {
 				return env.Name
