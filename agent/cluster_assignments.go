@@ -15,7 +15,7 @@ import (
 // describes one run (one execution of a container) on this node. It's built up from the model.AssignmentViews that the
 // cluster sends, each of which is either a full snapshot or the changes since the previous one.
 type clusterView struct {
-	// received is true once the cluster has sent a view. It's cleared when the agent restarts.
+	// received is true once the cluster has sent a view to this process.
 	received    bool
 	at          gpu.Epoch // the view's position in the Raft log
 	clusterID   string

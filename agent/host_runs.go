@@ -123,7 +123,6 @@ func (n nodeRuns) CheckRunning(ctx context.Context, run string) error {
 		return model.Errorf(model.CodeConflict, "run has already finished").
 			Advise("Start the instance again")
 	}
-
 	return model.Errorf(model.CodeConflict, "run is %s", assignment.Phase).
 		Advise("Try again once it's running")
 }

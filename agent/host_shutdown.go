@@ -79,9 +79,8 @@ func (r *runner) stopForShutdown(ctx context.Context, limit time.Duration) error
 	killAt := min(in.killAt(), in.now+limit)
 	grace := max(0, killAt-in.now)
 
-	// Register the kill time with the guard, the separate process that enforces deadlines. That replaces the run's
-	// existing deadline, at which the guard would send a SIGTERM of its own. A second SIGTERM makes some programs
-	// abort.
+	// The guard, the separate process that enforces deadlines, would send a SIGTERM of its own at the run's existing
+	// deadline, and a second SIGTERM makes some programs abort. So replace that deadline with the kill time.
 	termSentByGuard := r.setGraceDeadline(ctx, in)
 
 	waitCtx, cancel := context.WithTimeout(ctx, grace)

@@ -142,8 +142,9 @@ func (r *runner) newGuardDeadline(deadline checkpoint.Deadline) (guard.Deadline,
 	return d, nil
 }
 
-// handleGuardError schedules a retry after the guard failed to store a deadline. If the run hasn't started, it fails
-// after startTimeout. If it has, the agent retries forever, and the old deadline stays in force.
+// handleGuardError schedules a retry after the guard failed to store a deadline. A run that hasn't started fails if the
+// retries go on for startTimeout. For a run that has started, the agent retries forever, and the old deadline stays in
+// force.
 func (r *runner) handleGuardError(in input, err error) {
 	a := r.agent
 	p := &r.progress
@@ -197,6 +198,7 @@ func (r *runner) queryGuard(ctx context.Context, in input) {
 	p.guard.retryAt = 0
 	p.guard.entry = entry
 
+	// If the guard has no entry, or one with an earlier deadline, it needs to be sent the stored deadline.
 	stored, _ := p.lifecycle.Deadline()
 	p.guard.deadlineUnknown = entry == nil || entry.Kill < stored.Kill
 	if entry == nil {
@@ -204,7 +206,7 @@ func (r *runner) queryGuard(ctx context.Context, in input) {
 	}
 
 	if !in.isRunning() {
-		// If the guard killed the run, Emptied is when its last process disappeared.
+		// If the guard killed the run, Emptied is when its last process disappeared. Keep the earliest known exit time.
 		if entry.Emptied != 0 && (p.exitedMS == 0 || entry.Emptied < p.exitedMS) {
 			p.exitedMS = entry.Emptied
 		}

@@ -145,7 +145,7 @@ func (r *runner) toBootClock(at time.Time) time.Duration {
 	return min(now, now-time.Since(at))
 }
 
-// livedMS returns the run's lifetime, rounded down.
+// livedMS returns the run's lifetime as of in, rounded down.
 func (in *input) livedMS() int64 {
 	p := &in.progress
 	lifecycle := &p.lifecycle

@@ -81,7 +81,7 @@ func (a *Agent) addStartupTime(elapsed time.Duration) {
 		s.pulledMiB = max(s.pulledMiB, imageMiB+inputsMiB)
 		s.elapsed += elapsed
 
-		// Store the billable part of the startup time where heartbeats pick it up, next to the idle and broken time.
+		// Heartbeats read the billable part of the startup time from here.
 		r.process.unused.StartupMS = max(0, s.elapsed-model.FreeStartupTime).Milliseconds()
 	}
 }

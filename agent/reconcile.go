@@ -39,8 +39,8 @@ func (a *Agent) reconcile(ctx context.Context) {
 		return
 	}
 
-	a.reportFirstOrphans()
-	a.reportUnsettled()
+	a.reportFirstOrphans() // containers without an assignment
+	a.reportUnsettled()    // how long runs lasted that the cluster ended without a final report
 
 	// Unblock the requests in WaitUntilSynced, unless an earlier call already has.
 	select {

@@ -88,7 +88,7 @@ func decideEnd(in input) *model.RunReport {
 		return newEndReport(a, model.PhaseFailed, model.ReasonExitUnknown,
 			"container disappeared; exit status unknown")
 	}
-	return nil
+	return nil // the container can still be created
 }
 
 // exitReport derives a run's final report from the exit status of its process.

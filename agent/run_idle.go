@@ -36,6 +36,7 @@ func (a *Agent) reportIdleRuns(gpuSamples []gpu.Sample) {
 		run := assignment.Run
 		sample := a.measureIdleRun(assignment.Assignment, byGPU)
 		if assignment.Spec.IsService() {
+			// Services have rules of their own, which replace the result above.
 			sample = a.measureIdleService(assignment.Assignment, gpuSamples)
 		}
 		idleRuns[run] = sample

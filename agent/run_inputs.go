@@ -146,7 +146,7 @@ func (p *preparer) unpackInputs(ctx context.Context, dir string, owner runtime.U
 	}()
 
 	unpackErr := unpackAs(owner, dir, reader)
-	stillFetching := len(fetchDone) == 0
+	stillFetching := len(fetchDone) == 0 // the result is sent before the pipe is closed
 	if unpackErr != nil && stillFetching {
 		// The fetch is still going, so it can't have caused the error. Abort it.
 		cancel()
@@ -159,7 +159,8 @@ func (p *preparer) unpackInputs(ctx context.Context, dir string, owner runtime.U
 		_, _ = io.Copy(io.Discard, reader)
 	}
 
-	// A failed fetch also breaks the unpacking, so prefer the fetch's error.
+	// A failed fetch also breaks the unpacking, so prefer the fetch's error. If limitedWriter caused that error, return
+	// its reason directly.
 	fetchErr := <-fetchDone
 	switch {
 	case received.Load() > limited.limit:

@@ -102,10 +102,9 @@ func (r *runner) prepareResources(ctx context.Context, in input) error {
 	timeout := prepareTimeout + time.Duration(copyMiB)*resume.MaxTimePerMiB
 
 	// The outer function runs in the background. The one that it returns runs afterward, on the runner's goroutine.
-	// The concurrent steps fill in different fields of resources.
 	image := r.progress.image
 	r.startTask(ctx, &r.prepareTask, timeout, func(ctx context.Context) func(input) {
-		var resources containerspec.Resources
+		var resources containerspec.Resources // the concurrent steps fill in different fields
 		var volumeFailure *failure
 		var mounting sync.WaitGroup
 		mounting.Go(func() {
@@ -177,7 +176,7 @@ func worstFailure(failures []*failure) *failure {
 // handlePrepareError retries, requeues or fails the run, depending on the cause of f.
 func (r *runner) handlePrepareError(in input, f *failure) {
 	switch {
-	case errors.Is(f.err, errNoImageUser) && runtime.IsUnavailable(f.err):
+	case errors.Is(f.err, errNoImageUser) && runtime.IsUnavailable(f.err): // the runtime couldn't be asked for the user
 		r.retryRuntime(in, f.err)
 	case errors.Is(f.err, errNoImageUser) && errors.Is(f.err, runtime.ErrNotFound):
 		r.progress.image = "" // the image was removed, so find or pull it again

@@ -43,7 +43,7 @@ func (r *runner) unmountDisk(ctx context.Context, in input) {
 	a := r.agent
 	id := r.progress.mountedDisk
 
-	// If another run is already using the volume, leave it mounted.
+	// If another run holds the volume's lock, it's already using the volume, so leave it mounted.
 	holder := a.locks.TryLock(r.run, locks.Volume(id))
 	gotLock := holder == ""
 	if gotLock {
@@ -121,8 +121,8 @@ func (r *runner) releaseDevices(ctx context.Context, in input) {
 	a.cfg.Crash(crashBeforeRelease)
 	releases := r.heldDevices(in)
 
-	// If the run ever started a process, CheckUnused also requires the GPUs' memory to be free. If the run has no
-	// assignment from the cluster, the agent can't tell, so it assumes that a process did start.
+	// If the run may have started a process, CheckUnused also requires the GPUs' memory to be free. Without an
+	// assignment from the cluster, the agent can't rule that out.
 	hasRun := in.assignment == nil || r.progress.lifecycle.StartedMS != 0 || in.isRestarting()
 	err := a.devices.CheckUnused(ctx, r.run, releases, hasRun)
 	if errors.Is(err, gpu.ErrResetting) {

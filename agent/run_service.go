@@ -84,9 +84,10 @@ func (a *Agent) AwaitsRequests(device string) bool {
 // measureIdleService returns how long a service has been idle, or nil if it's active. A service is active while it has
 // open requests or keeps an unshared GPU busy.
 //
-// Unlike for other runs, busy CPUs don't count, because some model servers spin while they wait. A GPU doesn't count
-// either if its load is unknown or may come from another run. Requests alone show reliably enough whether a service is
-// needed.
+// Requests alone show reliably enough whether a service is needed, so doubtful signs of activity are ignored:
+//   - busy CPUs, because some model servers spin while they wait
+//   - a GPU whose load is unknown
+//   - a shared GPU, whose load may come from another run
 func (a *Agent) measureIdleService(assignment *model.Assignment, gpuSamples []gpu.Sample) *model.IdleSample {
 	for _, sample := range gpuSamples {
 		_, known := sample.Values[gpu.Utilization]

@@ -62,8 +62,8 @@ func (r *runner) reserveDevices(in input) error {
 	return nil
 }
 
-// askGoAhead asks the leader whether the run may start. For a container without an assignment, the same call asks
-// whether its run is over. The answer is valid for model.GoAheadWindow from when the request was sent.
+// askGoAhead asks the leader whether the run may start. It's also used for an orphan, a container without an
+// assignment, to ask whether its run is over. The answer is valid for model.GoAheadWindow after the request was sent.
 func (r *runner) askGoAhead(ctx context.Context, in input) {
 	a := r.agent
 	if in.assignment != nil {
@@ -84,8 +84,7 @@ func (r *runner) askGoAhead(ctx context.Context, in input) {
 	a.count(&a.stats.GoAheads)
 	r.progress.goAhead = &answer
 
-	// The runner can move on if the run may start, or if it has no assignment and is over. Otherwise, back off and ask
-	// again.
+	// The runner can move on if the run may start, or if it's an orphan that has ended. Otherwise, back off and retry.
 	orphanEnded := in.assignment == nil && answer.Ended
 	if answer.Start || orphanEnded {
 		r.failures = 0

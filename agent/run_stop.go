@@ -176,8 +176,9 @@ func (r *runner) deleteContainer(ctx context.Context, next action, in input) err
 		return err
 	}
 
-	// Send the final report now if the process has exited. If the container looks unstarted, first try to delete it: it
-	// may actually be starting, after a call to Start that timed out, and only the attempt to delete it can tell.
+	// Send the final report now if the process has exited. A container that looks unstarted may actually be starting,
+	// after a call to Start that timed out, and only an attempt to delete it can tell. So its report waits until a
+	// deletion has been tried.
 	canReport := r.container.State == runtime.StateExited || r.progress.stop.deleteFailed
 	if canReport && next.end != nil && in.owesEndReport() {
 		r.reportEndAndFaults(ctx, next.end, in)
@@ -279,8 +280,8 @@ func (r *runner) syncOutput(ctx context.Context) {
 	}
 }
 
-// deleteTimeout is how long deleting a container may keep failing before its GPUs count as stuck. It's longer than the
-// retry period of a volume move, because once a run is stuck, jobs give up waiting for the volume that it holds.
+// deleteTimeout is how long deleting a container may keep failing before its GPUs count as stuck. Jobs give up waiting
+// for a stuck run's volume, so the timeout is long enough for a move of that volume to be retried first.
 const deleteTimeout = 10 * time.Minute
 
 // handleDeleteError reports why the container can't be deleted, and schedules a retry. The run keeps its devices until

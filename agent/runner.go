@@ -48,8 +48,8 @@ type runner struct {
 	secrets map[string]model.Secret
 	// reportedEnd is the run's final report, once it has been queued.
 	reportedEnd *model.RunReport
-	// gangStop is the final report with which to stop the run because another run in its gang, the group that it
-	// started with, has ended while the node is offline. It's set by stopEndedGangs.
+	// gangStop is set (by stopEndedGangs) when another run in this run's gang, the group that it started with, ends
+	// while the node is offline. This run must then stop too, with gangStop as its final report.
 	gangStop *model.RunReport
 
 	process processInfo // how long the process has run, for heartbeats
@@ -269,7 +269,7 @@ func (r *runner) setContainer(c *runtime.Container) {
 
 	r.agent.mu.Lock()
 	r.containerState = state
-	r.logComplete = r.logComplete && state == runtime.StateExited
+	r.logComplete = r.logComplete && state == runtime.StateExited // only an exited container's log can be complete
 	r.hasRun = r.hasRun || state == runtime.StateRunning || state == runtime.StateExited
 	r.agent.mu.Unlock()
 

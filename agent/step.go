@@ -19,6 +19,7 @@ import (
 //   - A gang is a group of runs that start together, such as a training job that spans several nodes.
 //   - An orphan is a container without an assignment.
 //   - A local restart is when an offline node replaces a run's exited container by itself.
+//   - A go-ahead is the leader's permission to start a run. It's only valid for a short time.
 
 // input is everything that step depends on.
 type input struct {
@@ -89,6 +90,7 @@ type action struct {
 // step returns the next action for one run. It's a pure function that works from any state, including whatever a
 // crashed agent left behind.
 func step(in input) action {
+	// First, the reasons not to act yet.
 	p := &in.progress
 	switch {
 	case in.now < p.retryAt && !in.isOverdue(): // backing off after a failure, and no deadline has passed
@@ -189,8 +191,7 @@ func stepRunning(in input) action {
 		return action{do: doWriteNotice}
 	case in.needsProbe() && !in.probing:
 		return action{do: doProbe}
-	case mustAskGuard:
-		// A call to the guard is due, but the agent is backing off after a failed one.
+	case mustAskGuard: // wake up when the backoff is over
 		return action{do: doNothing, until: earliest(p.guard.retryAt, in.nextDeadline())}
 	}
 	return action{do: doNothing, until: in.nextDeadline()}

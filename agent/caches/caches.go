@@ -145,12 +145,12 @@ func (s *Store) mount(ctx context.Context, id string, needMiB int64) (dir string
 		existing = list[i]
 	}
 
-	// Aim for twice the free space that's needed, and insist on a quarter more. With less than that, one job's first
-	// download would lock concurrent jobs out of the cache.
+	// Aim for 2 times needMiB of free space, and insist on 1.25 times. With less than that, one job's first download
+	// would lock concurrent jobs out of the cache.
 	minFreeMiB := needMiB + needMiB/4
 	wantFreeMiB := 2 * needMiB
 
-	// A cache can only be resized while no run is using it.
+	// A cache can only be resized while no run is using it. It never shrinks.
 	sizeMiB := existing.SizeMiB
 	busy := s.isInUse(id)
 	if busy {
@@ -196,7 +196,8 @@ func (s *Store) allocate(ctx context.Context, id string, minMiB, maxMiB int64) (
 		return "", 0, errors.Join(errNoSpace, err)
 	}
 
-	// Volumes that the scheduler has already placed come first, and the cache gets what's left.
+	// Ask the cluster for the space. Volumes that the scheduler has already placed come first, so it may answer that
+	// excessMiB of it isn't available.
 	excessMiB, err := s.claim(ctx, s.inUseMiB(u.all)+sizeMiB)
 	if err != nil {
 		return "", 0, err

@@ -37,6 +37,8 @@ func (s *Store) measure(ctx context.Context) (usage, error) {
 	}
 
 	u := usage{all: all}
+	// The spare space is what's free and not promised to runs' volumes, plus what the caches occupy. A cache that's in
+	// use can still grow, so it counts against the budget with its full size.
 	spareMiB := freeMiB - promisedMiB
 	var inUseMiB int64
 	for _, v := range all {
@@ -165,8 +167,9 @@ func (s *Store) collect(ctx context.Context) {
 		if err != nil {
 			return
 		}
+		// Ask the scheduler to set aside only the space of the caches in use. There's no need to wait for its answer.
 		neededMiB := s.offeredMiB(s.inUseMiB(list))
-		s.tryHold(s.instructions.Load(), neededMiB) // shrink the claim, without waiting for confirmation
+		s.tryHold(s.instructions.Load(), neededMiB)
 	})
 
 	s.trim(ctx, 0)

@@ -11,8 +11,13 @@ import (
 // which only informs operators. The driver never says that the error is over, so both are stored with a driver load ID,
 // and are discarded when a reboot or driver reload changes that ID.
 //
-// Newer drivers recommend a recovery action, such as a reset, a few seconds after an event. Until then, the event's
-// fault is undecided. Decide drops the fault in favor of the action, or confirms the fault if no action came.
+// Newer drivers recommend a recovery action, such as a reset, a few seconds after an event. On those drivers, the fault
+// in DeviceHealth.Event goes through two stages:
+//  1. SetEvent stores it as undecided. Its severity is lowered to gpu.Worn, so current runs continue but no new ones
+//     start, and its real severity is kept in DeviceHealth.Undecided.
+//  2. Decide drops the fault if an action came, and otherwise restores its real severity.
+//
+// DeviceHealth.FinalEvent holds a second fault, one that stands whatever the driver recommends.
 
 // eventSource is the key in DeviceHealth.Notices for notices that come from driver events.
 const eventSource = "event"
@@ -28,7 +33,7 @@ func (h *DeviceHealth) setDriverLoadID(driverLoadID string) {
 	h.DriverLoadID = driverLoadID
 }
 
-// SetFinalEvent stores a fault that Decide never clears, unless an earlier such fault is at least as severe.
+// SetFinalEvent stores fault in h.FinalEvent, unless the fault that's already there is at least as severe.
 func (h *DeviceHealth) SetFinalEvent(fault gpu.Fault, driverLoadID string) {
 	h.setDriverLoadID(driverLoadID)
 	if fault.Severity.IsWorseThan(h.FinalEvent.Severity) {
@@ -66,7 +71,7 @@ func (f *File) EventLoads() map[string]string {
 // clearEvent removes all faults and notices that came from events.
 func (h *DeviceHealth) clearEvent() {
 	h.FinalEvent = gpu.Fault{}
-	h.SetNotices(eventSource)
+	h.SetNotices(eventSource) // with no notices, this removes them
 	h.clearEventFault()
 }
 
@@ -81,14 +86,15 @@ func (h *DeviceHealth) clearEventFault() {
 }
 
 // SetEvent stores the fault from an event that happened at atMS on the boot clock, unless an earlier event's fault is
-// at least as severe. Set hasAction if the driver recommends recovery actions for this GPU. The fault then has the
-// milder severity gpu.Worn until Decide is called, so current runs continue but no new ones start.
+// at least as severe. If expectsAction is set, the driver recommends recovery actions for this GPU, so the fault stays
+// undecided until Decide is called.
 func (h *DeviceHealth) SetEvent(fault gpu.Fault, driverLoadID string, atMS int64, hasAction bool) {
 	h.setDriverLoadID(driverLoadID)
 
 	currentSeverity := cmp.Or(h.Undecided, h.Event.Severity) // Undecided holds the real severity while it's set
 	if !fault.Severity.IsWorseThan(currentSeverity) {
-		// Keep the earlier fault, but give the driver time to assess the new event too.
+		// Keep the earlier fault. If it's still undecided and the new event is of a different kind, restart the wait,
+		// so that the driver has time to assess the new event too.
 		if hasAction && h.Undecided != "" && h.Event.Reason != fault.Reason {
 			h.EventMS = atMS
 		}
@@ -104,9 +110,9 @@ func (h *DeviceHealth) SetEvent(fault gpu.Fault, driverLoadID string, atMS int64
 	}
 }
 
-// Decide settles a fault that SetEvent left undecided. If the driver has recommended a recovery action (hasAction),
-// Decide removes Event, because the action alone determines the device's health. Otherwise it restores Event's original
-// severity. It does nothing if the event happened after untilMS on the boot clock.
+// Decide settles h.Event. If the driver has recommended a recovery action (hasAction), Decide removes the fault,
+// because the action alone determines the device's health. Otherwise an undecided fault gets its real severity back.
+// An event after untilMS on the boot clock is too recent to settle, and is left alone.
 func (h *DeviceHealth) Decide(hasAction bool, untilMS int64) {
 	if h.Event == (gpu.Fault{}) || h.EventMS > untilMS {
 		return

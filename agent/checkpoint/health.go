@@ -78,21 +78,22 @@ func (h *DeviceHealth) SetNotices(source string, notices ...gpu.Notice) {
 	}
 }
 
-// Clear applies an operator's `berth admin device clear`. It removes the faults from events and health checks, and
-// accepts the current memory usage and any drift from the expected state as normal. epoch is the command's Raft log
-// position. If that command has already been applied, Clear does nothing and returns false.
+// Clear applies an operator's `berth admin device clear`. It always removes the faults from events and health checks,
+// and accepts the current memory usage as normal. If nothing more serious was wrong, it also accepts degraded
+// performance as normal. epoch is the command's Raft log position. If that command has already been applied, Clear does
+// nothing and returns false.
 func (h *DeviceHealth) Clear(epoch gpu.Epoch) (isNew bool) {
 	if !h.Cleared.Less(epoch) {
 		return false
 	}
 
-	// An operator who clears one problem doesn't mean to declare all the others normal, so each command handles only
-	// the first of these stages that applies:
+	// An operator who clears one problem doesn't mean to declare all the others normal. So a command is taken to be
+	// about only the first of these problems that the device has:
 	//
-	//  1. Clear faults and event notices.
-	//  2. Accept that the host blocks copies between GPUs (package devices does this).
-	//  3. Accept a low speed.
-	//  4. Accept lowered settings and NVLinks that are down.
+	//  1. Faults or event notices.
+	//  2. The host blocks copies between GPUs (PeerNotices). Package devices accepts that.
+	//  3. A low speed.
+	//  4. Low values, meaning lowered settings and NVLinks that are down.
 	hasFault := cmp.Or(h.Driver, h.FinalEvent, h.Event, h.Sample, h.Foreign, h.HealthCheck) != gpu.Fault{}
 	earlierStageApplies := hasFault || len(h.Notices[eventSource]) > 0 || len(h.Notices[PeerNotices]) > 0 // 1 or 2
 	acceptSpeed := !earlierStageApplies && h.HasTestNotice(gpu.ReasonSlow)

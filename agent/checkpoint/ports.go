@@ -17,7 +17,7 @@ var ErrNoPorts = errors.New("all ports are in use")
 // instance keeps its ports while it's stopped. When the range runs out, the stopped instance that started least
 // recently loses its ports.
 type hostPorts struct {
-	// LastStart orders instances by their latest start. It's the value that the counter data.PortStarts had then.
+	// LastStart orders instances by their latest start. Each start increments data.PortStarts and copies it here.
 	LastStart uint64 `json:"used"`
 	// ByName maps port names to host ports.
 	ByName map[string]int `json:"by"`
@@ -59,7 +59,7 @@ func (f *File) AllocatePorts(
 
 	owner := portsOwner(a)
 	previous := f.data.Ports[owner]
-	next := f.data
+	next := f.data // a working copy, so that running out of ports changes nothing
 	next.Ports = maps.Clone(f.data.Ports)
 	next.PortStarts++
 

@@ -141,6 +141,7 @@ func (s *Store) fetch(ctx context.Context, disk Disk, u Upload) (*os.File, error
 	}
 	defer unlock()
 
+	// acquire returns the item that this function scores highest, or a new, empty one if every score is 0.
 	it, isNew, err := s.acquire(disk.ID, func(it *item) int {
 		if it.upload == u.ID {
 			return exactMatch
@@ -154,7 +155,8 @@ func (s *Store) fetch(ctx context.Context, disk Disk, u Upload) (*os.File, error
 		return os.Open(it.content())
 	}
 
-	// The node has no copy yet. A download is never required, so it can't exceed the store's limit.
+	// The node has no copy yet. Only items that an existing disk depends on are "required", and so allowed to exceed the
+	// store's limit. A download is always for a new job.
 	if err := s.resize(it, u.Size, false /* required */); err != nil {
 		return nil, errors.Join(err, s.remove(it))
 	}
@@ -183,8 +185,8 @@ func download(path string, u Upload) error {
 // request describes the tree that a disk needs.
 type request struct {
 	disk string
-	// uploader is set for a new job. It's empty if the disk has used these files before, in which case the tree must
-	// have exactly the given stamp.
+	// uploader is set for a new job. It's empty for a restarted job, whose disk has used these files before. The tree
+	// must then have exactly the given stamp.
 	uploader string
 	job      string
 	stamp    stamp // the files' owner and modification time
@@ -238,7 +240,7 @@ func (s *Store) checkOut(ctx context.Context, file *os.File, r request) (*tree, 
 }
 
 // rate scores how well an item suits a request: exactMatch if it can be used as is, 0 if it's of no use, and otherwise
-// the number of segments that wouldn't have to be unpacked again. The caller must hold s.mu.
+// the number of the archive's segments (parts) that wouldn't have to be unpacked again. The caller must hold s.mu.
 func (s *Store) rate(it *item, a *archive, r request) int {
 	t := it.tree
 	if t == nil {

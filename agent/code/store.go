@@ -39,7 +39,8 @@ type Config struct {
 }
 
 // Store is a node's cache of uploaded code. It holds archives, as they were uploaded, and trees, which are unpacked
-// archives. Their users are disks, the volumes of jobs. All methods are safe for concurrent use.
+// archives. It keeps track of which disks (the volumes of jobs) use each one. An item that no disk uses is idle, and
+// only idle items are evicted. All methods are safe for concurrent use.
 type Store struct {
 	cfg      Config
 	maxBytes int64
@@ -138,11 +139,14 @@ func (s *Store) lock(ctx context.Context, key string) (unlock func(), err error)
 // exactMatch is the rating of an item that can be used as is.
 const exactMatch = math.MaxInt
 
-// acquire picks an item for a disk, and adds the disk to its users. It picks the item that rate scores highest, or a
-// new, empty one if all scores are 0. rate is called with s.mu held.
+// acquire picks an item for a disk, and adds the disk to its users. It scores each ready item with rate, which is
+// called with s.mu held. The highest score decides the result:
+//   - exactMatch: that item, to be used as is.
+//   - Any other positive score: that item, for the caller to overwrite.
+//   - 0: a new, empty item.
 //
-// Unless the score is exactMatch, the item is private: nobody else can acquire it, and the caller must fill it in and
-// then either publish or remove it.
+// In the last two cases the item is private: nobody else can acquire it, and the caller must fill it in and then either
+// publish or remove it.
 func (s *Store) acquire(disk string, rate func(*item) int) (best *item, private bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -159,7 +163,6 @@ func (s *Store) acquire(disk string, rate func(*item) int) (best *item, private 
 		}
 	}
 
-	// Record the disk as a user. isIdle comes first because it also drops the users that are done.
 	s.items[best] = true
 	if s.isIdle(best) || !slices.Contains(best.users, disk) {
 		mkdirErr := os.MkdirAll(best.usersDir(), 0o700)
@@ -246,7 +249,8 @@ func (s *Store) hasDiskSpace(bytes int64) bool {
 	return free-bytes >= headroom && disk.Ffree >= disk.Files/keepFreeDivisor
 }
 
-// supportsLayers reports whether dir is on a filesystem that's known to work as an ID-mapped lower layer.
+// supportsLayers reports whether dir is on a filesystem that's known to work as an overlayfs lower layer, when mounted
+// with ID mapping.
 func supportsLayers(dir string) bool {
 	var disk unix.Statfs_t
 	if err := unix.Statfs(dir, &disk); err != nil {

@@ -304,6 +304,7 @@ func (u *unpacker) stampAll(names []string) error {
 			return fmt.Errorf("unpack %.100q: %w", name, err)
 		}
 
+		// An entry that was kept still points to the same segment as in the old tree.
 		rewritten := u.old.entries[name].segment != u.entries[name].segment
 		if rewritten || ownerChanged {
 			if err := u.stamp.chown(u.top, name); err != nil {

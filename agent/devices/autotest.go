@@ -125,14 +125,14 @@ func (t *tester) planRetest(device string, h *checkpoint.DeviceHealth) []string 
 		return nil
 	}
 
-	peers := t.m.filterListed(h.Test.FailedPeers)
+	peers := t.m.filterListed(h.Test.FailedPeers) // only those that the node still has
 	if len(peers) == 0 {
 		return []string{device}
 	}
 	if i := slices.IndexFunc(peers, t.isIdle); i >= 0 {
 		return []string{device, peers[i]}
 	}
-	return nil
+	return nil // wait until one of the peers is idle
 }
 
 // giveUp pauses automatic tests after one that couldn't run. Runs may use the devices in the meantime, because the
@@ -210,7 +210,8 @@ func (t *tester) refresh(device string) {
 }
 
 // withTests wraps a function that changes a device's health. The wrapper also requests a test if a fault has cleared or
-// the cluster has asked for one, and updates AwaitedTest. The caller must hold t.mu until the wrapper has run.
+// the cluster has asked for one, and updates AwaitedTest, the fault that keeps runs off a device until it's tested. The
+// caller must hold t.mu until the wrapper has run.
 func (t *tester) withTests(device string, change func(*checkpoint.DeviceHealth)) func(*checkpoint.DeviceHealth) {
 	facts := t.factsOf(device)
 	order, hasOrder := t.orders[device]
@@ -227,6 +228,7 @@ func (t *tester) withTests(device string, change func(*checkpoint.DeviceHealth))
 			h.RequestTest()
 		}
 
+		// A device that's waiting for a test shows as being checked, unless it has a real fault to show.
 		h.AwaitedTest = gpu.Fault{}
 		if facts.state(h).delaysRuns() && h.WorstFault() == (gpu.Fault{}) {
 			h.AwaitedTest = checkingFault

@@ -10,8 +10,14 @@ import (
 
 // On many hosts, PCIe ACS or an IOMMU breaks the direct GPU-to-GPU copies that the driver offers, even though the cards
 // are fine. Such a pair of GPUs is called blocked. A blocked pair isn't faulty: runs that use it are told to copy
-// through host memory instead, a path that each GPU's own test has already checked. A pair stays blocked until it
-// passes a test.
+// through host memory instead, a path that each GPU's own test has already checked.
+//
+// Each pair's history (see historyOf) puts it in one of three states:
+//
+//   - Works: it passed its latest test.
+//   - IsBlocked: it failed, and either the failures point to the host (isHostAtFault) or an operator has accepted them
+//     (acceptFailedCopies). It stays blocked until it passes a test.
+//   - Neither: it hasn't been tested, or it failed and a card or a link may be broken.
 
 // gpuPair holds the UUIDs of two GPUs.
 type gpuPair struct{ a, b string }
@@ -109,9 +115,9 @@ func (m *Manager) storePairs(results map[string]gpu.HealthCheck) {
 	}
 }
 
-// findFailedPairs returns the pairs that failed a test and aren't already blocked. If there are any, it adds the pairs
-// that are still failing from earlier tests. Without those, a broken card could be mistaken for a problem with the
-// host.
+// findFailedPairs returns the pairs that failed in results and aren't already blocked. If there are any, it appends the
+// pairs that are still failing from earlier tests. Without those, a broken card could be mistaken for a problem with
+// the host.
 func (m *Manager) findFailedPairs(results map[string]gpu.HealthCheck) []gpuPair {
 	var failed, earlier []gpuPair
 	for _, p := range pairsOf(m.wholeGPUs()) {
@@ -198,8 +204,9 @@ func (m *Manager) setBlockedNotice(device string) {
 // removeBlockedNotice removes the notice about blocked copies from every GPU.
 func (m *Manager) removeBlockedNotice() { m.setBlockedNotice("") }
 
-// acceptFailedCopies does the part of `berth admin device clear` that involves other GPUs. before is the device's
-// health before the command.
+// acceptFailedCopies does the part of `berth admin device clear` that involves other GPUs. Clearing a fault about
+// failed copies accepts them as the host's doing, so their pairs become blocked. before is the device's health before
+// the command.
 func (m *Manager) acceptFailedCopies(device string, before checkpoint.DeviceHealth) {
 	switch before.WorstFault().Reason {
 	case "", gpu.ReasonChecking:
@@ -207,7 +214,7 @@ func (m *Manager) acceptFailedCopies(device string, before checkpoint.DeviceHeal
 		m.removeBlockedNotice()
 
 	case gpu.ReasonPeerCopiesFail:
-		// Accept only pairs that fail on both sides. If the test has blamed one of the cards, that card is broken.
+		// Block only pairs that fail on both sides. A failure on one side means that the test blamed that card.
 		involved := append([]string{device}, before.Test.FailedPeers...)
 		for _, p := range pairsOf(involved) {
 			failsOnA := p.a == device || m.hasFailedWith(p.a, p.b) // device's own failures were just cleared

@@ -160,7 +160,7 @@ func (m *Manager) ClearFaults(cleared map[string]gpu.Epoch) {
 		m.updateHealth(device, func(h *checkpoint.DeviceHealth) { isNew = h.Clear(at) })
 		if isNew {
 			hasNewCommand = true
-			m.acceptFailedCopies(device, before)
+			m.acceptFailedCopies(device, before) // the command also covers failed copies to and from other GPUs
 		}
 	}
 

@@ -123,7 +123,7 @@ func (m *Manager) storeEventFault(event gpu.Event) {
 	if hasAction && !event.IsFinal { // the fault would be undecided, so ignore repeats
 		key := deviceReason{event.UUID, event.Fault.Reason}
 		if at, ok := m.events.undecidedAt[key]; ok && now-at < undecidedInterval {
-			return
+			return // a repeat of a recent event
 		}
 		m.events.undecidedAt[key] = now
 	}
@@ -131,7 +131,7 @@ func (m *Manager) storeEventFault(event gpu.Event) {
 	for _, device := range m.withMIGDevices(event.UUID) {
 		fault := event.Fault.WithClearCommand(device)
 		m.updateHealth(device, func(h *checkpoint.DeviceHealth) {
-			if event.IsFinal { // the cause is outside the device, so no recovery action can fix it
+			if event.IsFinal {
 				h.SetFinalEvent(fault, load)
 				return
 			}

@@ -154,7 +154,7 @@ func (m *Manager) judgeSetting(
 
 	if s.isIntended != nil && s.isIntended(d, samples[d.UUID]) {
 		if value < h.Expected[s.name].Normal {
-			h.Test.Best = checkpoint.Speeds{} // the GPU is slower on purpose
+			h.Test.Best = checkpoint.Speeds{} // the GPU is slower on purpose, so forget its best test results
 		}
 		h.SetExpectation(s.name, checkpoint.Expectation{Normal: value})
 		return false
@@ -172,6 +172,7 @@ func (m *Manager) judgeSetting(
 		}
 
 		// Start from the median of comparable GPUs, so that one GPU with an unusually low or high value doesn't skew it.
+		// A GPU that can't be compared with others starts from its own value.
 		compareWithOthers := !s.variesByGPU && !d.IsWorkstationCard()
 		values := valuesOfModel(inventory, d.Model, func(uuid string) (float64, bool) {
 			v, ok := samples[uuid].Values[s.quantity]

@@ -30,7 +30,7 @@ func (m *Manager) ReportFaults(ctx context.Context, end *model.RunReport, device
 	ctx, cancel := context.WithTimeout(ctx, faultReportTimeout)
 	defer cancel()
 
-	// On a shared GPU, another run may have taken the memory since the last measurement.
+	// If the run had only part of a GPU, check whether another run has taken its memory since the last measurement.
 	if devices[0].Milli < gpu.MilliPerDevice {
 		m.CheckOveruse(ctx)
 	}
@@ -109,8 +109,8 @@ func (m *Manager) TestAfterEnd(ctx context.Context, end *model.RunReport, a *mod
 	}
 }
 
-// noteWorkingRun resets the retest backoff of devices on which a run has worked. It doesn't cut short a delay that has
-// already started.
+// noteWorkingRun is called when a run has worked on devices. It resets their retest backoff, the growing delay before a
+// device is tested again, unless such a delay has already started.
 func (t *tester) noteWorkingRun(devices []model.DeviceAllocation) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -148,7 +148,8 @@ func (t *tester) testAfterFailure(ctx context.Context, a *model.Assignment) {
 		t.m.updateHealth(d.UUID, (*checkpoint.DeviceHealth).RequestTest)
 	}
 
-	// Once the run has left the devices, the test can start. Wait for its result, unless the run won't be retried.
+	// The test can start once the run's processes and memory are gone from the devices. Wait for its result, unless the
+	// run won't be retried.
 	if unused := t.awaitUnused(ctx, a.Run, releases); unused {
 		t.addEndedRun(a)
 		retry.Poll(ctx, retry.MinBackoff, testResultTimeout, func() bool {

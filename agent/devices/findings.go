@@ -19,12 +19,19 @@ import (
 type findings map[string]*finding
 
 // finding is a problem seen in samples: either a fault, which keeps new runs off the GPU, or a notice, which doesn't.
+// It's in one of three states:
+//
+//   - Unreported (reported is zero): it hasn't been confirmed yet, or it has cleared.
+//   - Reported: it's confirmed, and samples keep showing it.
+//   - Held (reported, and held is set): it's flapping, and went missing from a sample. Its report stays the same, even
+//     if it reappears, until it clears or stops counting as flapping.
+//
+// For example, a notice that comes and goes is reported and cleared twice. After its third appearance, it's held until
+// it has been absent for five minutes (findingHold).
 type finding struct {
 	isNotice bool
-	// reported is what's currently being reported. It's zero before the finding is confirmed and after it clears.
-	reported gpu.Fault
-	// held is set if the finding is still reported even though a sample didn't show it.
-	held bool
+	reported gpu.Fault // what's currently being reported
+	held     bool
 	// samples counts how many of the latest samples in a row have shown the finding.
 	samples int
 	// since and lastSeen are the times of the first and last of those samples.
@@ -50,7 +57,8 @@ const flapNote = "This problem is intermittent and will clear if it doesn't recu
 // bootMoment converts a time on the boot clock for package flap, which only compares times.
 func bootMoment(now time.Duration) time.Time { return time.Unix(0, 0).Add(now) }
 
-// fabricStartTime is how long after a boot it's normal for the NVSwitch fabric not to be ready.
+// fabricStartTime is how long after a boot it's normal for the fabric (the NVSwitches that connect a host's GPUs) not
+// to be ready.
 const fabricStartTime = 5 * time.Minute
 
 // fabricStarting is reported instead of gpu.ReasonFabricDown while the fabric may simply not be ready yet.
@@ -94,7 +102,7 @@ func (fs findings) add(sample *gpu.Sample, now time.Duration, urgent bool) {
 	}
 
 	// Update the findings that the sample doesn't show. A sample carries only one fault, so an unconfirmed fault may be
-	// hiding a milder one that's still there.
+	// hiding a milder one (of severity gpu.Worn) that's still there. Don't count such a fault as absent.
 	hasUnconfirmedFault := sample.Fault != gpu.Fault{} && fs[sample.Fault.Reason].reported == gpu.Fault{}
 	for reason, f := range fs {
 		mayBeHidden := hasUnconfirmedFault && !f.isNotice && f.reported.Severity == gpu.Worn
@@ -131,7 +139,6 @@ func (f *finding) markSeen(value gpu.Fault, now time.Duration, urgent bool) {
 	if value.Reason == gpu.ReasonFabricDown && f.mayFabricBeStarting(now) {
 		value = fabricStarting
 	}
-
 	// A held finding keeps its report, unless that report only says that the fabric is starting.
 	f.held = f.held && f.isFlapping()
 	if !f.held || f.reported == fabricStarting {
@@ -139,8 +146,7 @@ func (f *finding) markSeen(value gpu.Fault, now time.Duration, urgent bool) {
 	}
 }
 
-// mayFabricBeStarting reports whether it's too early to treat a fabric that's down as a fault, because the host has
-// just booted or the finding is new and unconfirmed.
+// mayFabricBeStarting reports whether it's too early to treat a fabric that's down as a fault.
 func (f *finding) mayFabricBeStarting(now time.Duration) bool {
 	isNew := f.reported.Reason != gpu.ReasonFabricDown && !f.isConfirmed(false /* quick */) && !f.isFlapping()
 	return now < fabricStartTime || isNew
@@ -149,7 +155,7 @@ func (f *finding) mayFabricBeStarting(now time.Duration) bool {
 // markAbsent updates the finding after a sample that doesn't show it.
 func (f *finding) markAbsent(now time.Duration) {
 	f.samples = 0
-	f.held = f.history.Observe(f.rule(), bootMoment(now), false /* isSeen */)
+	f.held = f.history.Observe(f.rule(), bootMoment(now), false /* isSeen */) // true until the hold time has passed
 	if !f.held {
 		f.reported = gpu.Fault{}
 	}

@@ -43,8 +43,9 @@ func (m *Manager) UnansweredFor(device string) time.Duration { return m.cfg.GPU.
 // IsBroken reports whether a device can't do any work: it's broken, it's a MIG device on a broken GPU, or the driver no
 // longer lists it.
 //
-// Time on a broken device isn't billed. So if a run may start on faulty GPUs (acceptsFaults), only a lost or
-// unresponsive device counts as broken. Otherwise the run could work for free on a GPU with an old fault.
+// acceptsFaults is true if the device's run is allowed to start on faulty GPUs. Then a fault only counts if the device
+// is lost or unresponsive. Time on a broken device isn't billed, so the run could otherwise work for free on a GPU with
+// an old fault.
 func (m *Manager) IsBroken(device string, acceptsFaults bool) bool {
 	health := m.host.Checkpoint.Health(device).Report(device)
 	unreachable := gpu.Fault{Reason: health.Reason}.IsUnreachable()

@@ -20,7 +20,8 @@ var linkErrorRates = map[gpu.Quantity]float64{
 }
 
 // linkErrors holds the last two samples of one GPU's NVLink error counters; earlier is the older one. An increase is
-// measured between those two, and counts only if the current sample confirms it.
+// measured between those two, and counts only if the current sample confirms it. For example, the readings 0, 5, 5 show
+// five errors, while 0, 5, 0 is a spike and shows none.
 type linkErrors struct {
 	earlier, previous counterSample
 	history           flap.History

@@ -18,13 +18,18 @@ const linkStartTime = 5 * time.Minute
 // run isn't given the GPU.
 var linksProperty = property{name: "nvlinks", confirmations: 1}
 
-// linkState tracks the node's NVLinks since the agent started. It's guarded by expectedState.mu.
+// linkState tracks whether the node's NVLinks are still starting, in which case a link that's down isn't an error yet.
+// It's guarded by expectedState.mu.
+//
+// The links can only be starting within linkStartTime of the driver being loaded. They count as starting from the first
+// check that finds them all down until the first that finds them all up. After that, any link that's down is an error.
 type linkState struct {
 	// driverLoadID changes when the host reboots or the driver is reloaded.
 	driverLoadID string
-	// loadedAt is when the driver was loaded, on the boot clock. It's zero if that was before the agent started.
+	// loadedAt is when the driver was loaded, on the boot clock. It's zero if that was before the agent started. It
+	// keeps moving forward while no link is up and no GPU can run anything.
 	loadedAt time.Duration
-	// starting is set if all links were down within linkStartTime of loadedAt, and haven't all come up since.
+	// starting is set while the links count as starting.
 	starting bool
 	// haveBeenUp is set once all links have been up under the current driver load.
 	haveBeenUp bool
@@ -161,5 +166,5 @@ func (m *Manager) areLinksStarting(inventory *gpu.Inventory, now time.Duration) 
 	case !anyUp:
 		s.starting = true
 	}
-	return s.starting
+	return s.starting // unchanged if only some links are up
 }

@@ -122,7 +122,8 @@ func findRunOf(cgroup string, runs []*model.Assignment) (run *model.Assignment) 
 	return run
 }
 
-// findOverusedFraction returns a fault if another run on a new run's GPU is using more than its fraction.
+// findOverusedFraction returns a fault if assignment, a run that's about to start, shares a GPU with another run that's
+// using more than its fraction. As a side effect, it reports overuse like CheckOveruse.
 func (m *Manager) findOverusedFraction(
 	ctx context.Context, inventory *gpu.Inventory, processes []gpu.Process, assignment *model.Assignment,
 ) gpu.Fault {

@@ -29,7 +29,7 @@ func (m *Manager) reportProgramError(event gpu.Event) {
 
 	for _, run := range holders {
 		assignment := m.host.Runs.TakeProgramError(run)
-		if assignment == nil { // for example, the run is stopping, or an error was reported recently
+		if assignment == nil { // nothing to report: for example, the run is stopping, or had an error recently
 			continue
 		}
 
@@ -60,7 +60,8 @@ const (
 	repetitionWindow = 24 * time.Hour
 )
 
-// failedProgram records a user's latest run with an error that faulty hardware could also have caused.
+// failedProgram sums up one user's runs that had the same error on the same device. The error is one that faulty
+// hardware could also have caused.
 type failedProgram struct {
 	user, run string
 	runs      int           // how many of the user's runs have had the error since the last test was requested

@@ -17,7 +17,7 @@ import (
 // useTimeout limits how long a check of the processes and memory on a device waits for the driver.
 const useTimeout = 5 * time.Second
 
-// CheckUnused checks that a finished run has left its devices, which releases lists. It returns an error if the driver
+// CheckUnused checks that a finished run no longer uses the devices in releases. It returns an error if the driver
 // still shows one of the run's processes on them, or doesn't answer. If the run's process ever started (hasRun), the
 // devices' memory must be free too.
 func (m *Manager) CheckUnused(ctx context.Context, run string, releases []model.DeviceRelease, hasRun bool) error {
@@ -66,8 +66,9 @@ type FaultError struct{ message.Text }
 
 func (e FaultError) Error() string { return e.Message }
 
-// findLeakedMemory returns a fault if the last run on a device leaked memory. It skips the check while another run or a
-// process outside of berth is using the device. If the driver didn't answer, it uses the previous measurement.
+// findLeakedMemory returns a fault if the last run on a device leaked memory. It skips the check if the device's memory
+// use is unknown, or while another run or a process outside of berth is using the device. If the driver didn't answer,
+// it uses the previous measurement.
 func (m *Manager) findLeakedMemory(inventory *gpu.Inventory, device string, use deviceUse) (fault gpu.Fault) {
 	if use.memory == memoryUnknown || use.foreign != "" || len(m.host.Checkpoint.DeviceHolders(device)) > 1 {
 		return gpu.Fault{}

@@ -242,6 +242,7 @@ func (r *repairer) tryTest(
 		return gpu.RepairResult{Failure: "driver doesn't list the GPU", MayNeedReboot: true}, final
 	}
 
+	// The driver or the samples may still show a fault. There's no point in waiting for a broken or worn GPU to recover.
 	if fault := m.host.Checkpoint.Health(device).FaultWithoutTest(); fault != (gpu.Fault{}) {
 		result.Failure = "GPU is still faulty: " + fault.Brief()
 		result.MayNeedReboot = fault.Repair != "" || fault.Severity.IsBroken()
@@ -270,6 +271,7 @@ func (r *repairer) tryTest(
 		}
 	}
 
+	// If no part of the GPU can be tested, the step succeeds without a test.
 	if len(underRepair) == 0 {
 		return result, true
 	}
@@ -306,6 +308,7 @@ func (r *repairer) runTest(ctx context.Context, underRepair, toTest []string) (r
 		case check.Failure != "":
 			return gpu.RepairResult{Failure: "health check failed: " + check.Failure, MayNeedReboot: true}, true
 		case m.host.Checkpoint.Health(uuid).HealthCheck != gpu.Fault{}:
+			// This check passed, yet the fault from an earlier one remains, so the check didn't cover what had failed.
 			return gpu.RepairResult{
 				Failure: "can't retest failed peer-to-peer copies while the other GPU is busy or faulty",
 			}, true

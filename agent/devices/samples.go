@@ -75,8 +75,8 @@ func (m *Manager) CheckSamples(ctx context.Context, inventory *gpu.Inventory) er
 	}
 	round := j.started.Add(1)
 
-	// The driver needs a few seconds after an event to recommend a recovery action, so these samples are conclusive
-	// only for events up to settledMS.
+	// After a GPU error, the driver needs a few seconds to recommend a recovery action, such as a reset. So these
+	// samples are conclusive only for errors up to settledMS, in milliseconds since boot.
 	settledMS := (m.host.Boottime() - recoveryActionDelay).Milliseconds()
 	list, err := m.cfg.GPU.Samples(ctx)
 	if err != nil {
@@ -93,7 +93,7 @@ func (m *Manager) CheckSamples(ctx context.Context, inventory *gpu.Inventory) er
 		}
 	}
 
-	// Store them. MIG devices share their GPU's fault, but not its notices.
+	// Store them. A MIG device (a partition of a GPU, which has a Parent) shares its GPU's fault, but not its notices.
 	for _, d := range inventory.Devices {
 		sample, sampled := samples[inventory.GPUOf(d.UUID)]
 		_, hasAction := sample.Values[gpu.RecoveryAction]
@@ -161,6 +161,7 @@ func (m *Manager) checkFreshSamples(ctx context.Context, inventory *gpu.Inventor
 	m.judge.waitingRuns.Add(1)
 	defer m.judge.waitingRuns.Add(-1)
 
+	// An NVSwitch fabric that's still starting after a boot is normal, so don't wait for that to be confirmed.
 	isFault := func(f *finding) bool { return !f.isNotice && f.reported != fabricStarting }
 	isInDoubt := func(d gpu.Info) bool {
 		m.judge.mu.Lock()

@@ -35,7 +35,6 @@ func (m *Manager) CheckBeforeStart(ctx context.Context, assignment *model.Assign
 		m.checkFreshSamples(ctx, &inventory, assignment.HasDevice)
 	}
 
-	// Check each device for a driver fault, then for foreign processes or leaked memory, and then for any other fault.
 	load := m.driverLoadID()
 	for i := range inventory.Devices {
 		d := &inventory.Devices[i]
@@ -43,9 +42,11 @@ func (m *Manager) CheckBeforeStart(ctx context.Context, assignment *model.Assign
 			continue
 		}
 
+		// A device's first fault wins. Start with what the driver reports.
 		fault := inventory.Faults[d.UUID]
 		m.updateHealth(d.UUID, func(h *checkpoint.DeviceHealth) { h.SetDriver(fault, load) })
 
+		// Next, look for processes outside of berth and for leaked memory, if the device's use was read above.
 		if fault == (gpu.Fault{}) && uses != nil {
 			use := uses[d.UUID]
 			if len(m.host.Checkpoint.DeviceHolders(d.UUID)) != 1 { // the memory in use may belong to other runs
@@ -53,6 +54,8 @@ func (m *Manager) CheckBeforeStart(ctx context.Context, assignment *model.Assign
 			}
 			fault = m.updateForeignFault(d, inventory.GPUIndex(d.UUID), use)
 		}
+
+		// Last, look at any other fault on record.
 		if fault == (gpu.Fault{}) {
 			fault = m.findHardwareFault(assignment, d.UUID)
 		}

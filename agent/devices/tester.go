@@ -42,7 +42,7 @@ type tester struct {
 	// orders holds the cluster's requests for tests, keyed by device.
 	orders map[string]delayedOrder
 	// endedRuns holds the failed runs whose processes have exited, so a test can use their devices before they're
-	// released. Each run maps to one of its devices, which is used to tell when the release has happened.
+	// released. It maps each run to one of its devices. Once that device is released, so are the others.
 	endedRuns map[string]string
 	// retests holds each device's delay before its next retest. A successful run resets it.
 	retests map[string]backoff
@@ -123,7 +123,8 @@ func (t *tester) testDevices(
 		return nil, err
 	}
 
-	// If copies between two GPUs failed, work out whether the host or one of the GPUs is at fault.
+	// If copies between two GPUs (peers) failed, work out whether the host or one of the GPUs is at fault. These calls
+	// update results, so that a GPU that isn't to blame doesn't fail.
 	t.findFaultyPeer(ctx, reserved, results)
 	t.m.excuseBlockedCopies(results)
 	t.excusePeers(results)

@@ -32,11 +32,11 @@ func (t *tester) storeResult(device string, results map[string]gpu.HealthCheck, 
 	canClearFault := len(failedPeers) == 0 || retestedFailedPeer
 
 	t.m.updateHealth(device, func(h *checkpoint.DeviceHealth) {
-		// Mark the device as tested. If another test was requested during this one, the request has overwritten
-		// testInProgress, and must stay in place.
+		// A device counts as tested while Test.DriverLoadID is the current ID. If another test was requested during
+		// this one, the request has cleared the field. Leave it that way, so that the device is tested again.
 		if h.Test.DriverLoadID == testInProgress {
 			h.Test.DriverLoadID = t.driverLoadID
-			result.Order = h.Test.Order
+			result.Order = h.Test.Order // tells the cluster which of its test requests this result answers
 		}
 
 		// End the retest delay, but keep its count, so that the next one is longer.
@@ -140,6 +140,7 @@ func (t *tester) findFaultyPeer(ctx context.Context, devices []string, results m
 		idle := t.isIdle(d.UUID)
 		t.mu.Unlock()
 
+		// The third GPU must be idle, whole (not a MIG slice) and free of faults.
 		usable := idle && d.Parent == "" && t.m.host.Checkpoint.Health(d.UUID).WorstFault() == gpu.Fault{}
 		if !usable {
 			continue

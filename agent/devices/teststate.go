@@ -12,8 +12,8 @@ import (
 //
 //	testDone → testDue → testRunning → testDone
 //
-// A reboot, a driver reload and DeviceHealth.RequestTest each make a test due. The state is computed rather than
-// stored, so it's still correct after a crash.
+// A reboot, a driver reload and DeviceHealth.RequestTest each make a test due. testBlocked interrupts the cycle for as
+// long as its cause lasts. The state is computed rather than stored, so it's still correct after a crash.
 type testState int
 
 const (
@@ -80,8 +80,8 @@ func (t *tester) isReserved(device string) bool {
 	return slices.Contains(t.m.host.Checkpoint.DeviceHolders(device), healthcheck.ContainerID)
 }
 
-// isFree reports whether no run can have a process on a device, its parent GPU or its MIG devices. Sibling MIG devices
-// don't matter, because they're isolated from each other. The caller must hold t.mu.
+// isFree reports whether all runs have ended on a device, its parent GPU and its MIG devices (the slices of a GPU).
+// Sibling MIG devices don't matter, because they're isolated from each other. The caller must hold t.mu.
 func (t *tester) isFree(d *gpu.Info) bool {
 	related := append(t.m.withMIGDevices(d.UUID), d.Parent)
 	for _, device := range related {
@@ -94,8 +94,8 @@ func (t *tester) isFree(d *gpu.Info) bool {
 	return true
 }
 
-// isIdle reports whether an automatic test can use a device without delaying a run that has been placed on it. The
-// caller must hold t.mu.
+// isIdle reports whether an automatic test can start on a device, and no run has been placed there that the test would
+// delay. The caller must hold t.mu.
 func (t *tester) isIdle(device string) bool {
 	state := t.stateOf(device)
 	return state != testBlocked && state != testRunning && t.m.host.Runs.PlacedOn(device) == ""

@@ -69,7 +69,7 @@ func (m *Manager) largeDesktopMiB(device string) int64 {
 func (m *Manager) hasDesktop(device string) bool { return m.host.Checkpoint.Health(device).HasDesktop }
 
 // isMemoryOfDesktop reports whether a desktop or an attached display explains a device's memory usage. use describes
-// the device now, while m.hasDesktop gives the result of the last periodic check.
+// the device now.
 func (m *Manager) isMemoryOfDesktop(device string, use deviceUse) bool {
 	// If the desktop seems to have just vanished, it's still exiting, or a slow driver didn't list its processes.
 	if m.hasDesktop(device) && !use.hasDesktop {

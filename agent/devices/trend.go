@@ -43,12 +43,13 @@ func (t *trend) add(value float64, now time.Duration) {
 }
 
 // judge compares the latest value with e.Normal, the value that's normal for this GPU, and returns e updated with the
-// outcome. A confirmed low value sets e.IsLow, which callers show as a fault or notice.
+// outcome. It sets e.IsLow, which callers show as a fault or notice, once p.confirmations equal low values have arrived
+// in a row. It clears e.IsLow once the value has been back to normal for lowValueHold.
 func (t *trend) judge(e checkpoint.Expectation, p *property, now time.Duration) checkpoint.Expectation {
 	steady := t.samples >= steadySamples && now-t.since >= steadyTime
 	low := t.value < e.Normal*(1-p.tolerance)
 
-	// The value becomes the new normal if it's higher and steady, or if an operator has accepted it.
+	// The value becomes the new normal if it's higher and steady, or if it's low and an operator has accepted that.
 	improved := t.value > e.Normal && steady && !e.IsLow
 	if improved || (low && e.IsAccepted) {
 		t.lows = flap.History{}
@@ -59,7 +60,7 @@ func (t *trend) judge(e checkpoint.Expectation, p *property, now time.Duration) 
 		t.lows = flap.History{}
 	}
 	confirmed := t.samples >= p.confirmations
-	reportable := low && (e.IsLow || confirmed)
+	reportable := low && (e.IsLow || confirmed) // a value that is already reported as low needs no confirmation
 	lowRecently := t.lows.Observe(lowValueHold, bootMoment(now), reportable)
 
 	switch {
@@ -71,7 +72,8 @@ func (t *trend) judge(e checkpoint.Expectation, p *property, now time.Duration) 
 		return e
 	}
 
-	// e.Low appears in a message, so change it only rarely.
+	// e.Low is the value that the message shows. To keep the message from changing with every sample, update it only
+	// for the first report, for a confirmed further drop, or for a steady value.
 	worsened := confirmed && t.value < e.Low
 	if !e.IsLow || worsened || steady {
 		e.Low = t.value

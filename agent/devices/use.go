@@ -30,16 +30,18 @@ type deviceUse struct {
 	hasDisplay bool // a display is attached
 }
 
-// memoryState says how far deviceUse.memoryMiB can be trusted.
+// memoryState says how far deviceUse.memoryMiB can be trusted to reveal a leak, which is memory that stays in use
+// although no process accounts for it.
 type memoryState int
 
 const (
+	// readDeviceUse, which looks at a single moment, returns one of these states.
 	memoryUnknown    memoryState = iota // it wasn't measured, or may include a run's memory
 	memoryUnanswered                    // the driver call failed or took too long
 	memoryOfDesktop                     // a desktop makes it fluctuate, so it can't reveal a leak
 	memoryMeasured                      // it's a valid measurement
 
-	// The periodic check, FindForeignUse, narrows each idle device down to one of these states.
+	// compareIdleMemory, which also looks at the previous check, replaces an idle device's state with one of these.
 	memorySteady   // it was measured, and the previous check didn't find a different amount
 	memoryDoubtful // it wasn't measured or is changing, so the device keeps its current health
 )
@@ -65,7 +67,6 @@ func (m *Manager) FindForeignUse(ctx context.Context) error {
 	m.idleMu.Lock()
 	defer m.idleMu.Unlock()
 
-	// Compare each idle device's memory with the previous check. Only an amount that holds steady counts as a leak.
 	previousMiB := m.idleMemory
 	m.idleMemory = map[string]int64{}
 	for i := range inventory.Devices {
@@ -136,7 +137,7 @@ func (m *Manager) withProcess(use deviceUse, p gpu.Process, process Process) dev
 	case tolerated:
 		use.toleratedMiB += p.UsedMiB
 		use.memoryMiB = max(0, use.memoryMiB-p.UsedMiB) // processes can share memory
-	case use.foreign == "":
+	case use.foreign == "": // the process is foreign, and the first such one on this device
 		// Leave out numbers that change over time, because every change to the message is reported to the cluster.
 		use.foreign = fmt.Sprintf("process %d (%s)", p.PID, process.Command)
 	}
@@ -181,7 +182,7 @@ func (m *Manager) readUsedMemory(ctx context.Context, inventory *gpu.Inventory) 
 }
 
 // hasOwnMemory reports whether a device's memory usage reflects only its own processes. It doesn't for a GPU with MIG
-// devices, whose usage includes theirs.
+// devices, whose usage includes theirs. Unusable and simulated devices don't count either.
 func hasOwnMemory(inventory *gpu.Inventory, d *gpu.Info) bool {
 	hasSlices := slices.ContainsFunc(inventory.Devices, func(other gpu.Info) bool { return other.Parent == d.UUID })
 	return !hasSlices && d.Unusable == "" && !d.Simulated
@@ -217,7 +218,8 @@ func (m *Manager) updateForeignFault(d *gpu.Info, index int, use deviceUse) (fau
 	return fault
 }
 
-// recordLeakedMemory stores the measurement in h, and reports whether an earlier process has leaked memory.
+// recordLeakedMemory reports whether an earlier process has leaked memory. It passes a valid measurement to h.Memory,
+// which learns the device's normal idle amount and compares the measurement with it.
 func (u deviceUse) recordLeakedMemory(h *checkpoint.DeviceHealth, driverLoadID string) bool {
 	switch u.memory {
 	case memoryMeasured, memorySteady:

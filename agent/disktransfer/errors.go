@@ -67,8 +67,8 @@ func readUntilDone(ctx context.Context, from io.Reader) io.Reader {
 	return out
 }
 
-// streamWriter writes to the server's connection, and refuses to write once ctx is done. A container that was paused
-// for a backup resumes at that point and may change the volume, so the backup must never look complete.
+// streamWriter writes to the server's connection, and refuses to write once ctx is done. Canceling ctx resumes any
+// container that was paused for a backup. Data read after that could be inconsistent, so it must not be sent.
 type streamWriter struct {
 	ctx context.Context
 	to  io.Writer

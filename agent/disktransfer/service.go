@@ -57,7 +57,8 @@ type Service struct {
 	stopped   bool
 }
 
-// transferKey identifies a transfer. id is SendInstruction.ID for a send, and ReceiveInstruction.File for a receive.
+// transferKey identifies a transfer. id is SendInstruction.ID for a send. For a receive, it's ReceiveInstruction.File,
+// which is the incoming volume's ID on this node.
 type transferKey struct {
 	id     string
 	isSend bool

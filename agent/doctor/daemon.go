@@ -113,7 +113,7 @@ func (e *checker) readStopReason() string {
 // checkDaemon asks berthd for its status, and reports on the daemon, its node, and the problems that it has found.
 func (e *checker) checkDaemon(ctx context.Context) {
 	var d Daemon
-	err := fs.ErrNotExist
+	err := fs.ErrNotExist // the outcome if there's no socket to ask
 	hasSocket := e.exists(e.Socket)
 	if hasSocket {
 		ctx, cancel := context.WithTimeout(ctx, probeTimeout)

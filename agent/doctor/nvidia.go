@@ -42,8 +42,8 @@ func (e *checker) checkGPUs(ctx context.Context) {
 	e.ok("nvidia-driver", "NVIDIA driver %s is loaded", version)
 	e.checkDriverLibraries(version)
 
-	// These checks open every GPU, so berthd skips them. There they would make GPU resets fail, and would pile up if
-	// the driver hung.
+	// These checks open every GPU, so they're skipped when running inside berthd, where they would make GPU resets fail
+	// and would pile up if the driver hung.
 	if !e.inDaemon {
 		e.checkGPUHealth(ctx) // also creates the device nodes, which many hosts lack after a boot
 		e.checkPersistence(ctx)

@@ -187,9 +187,9 @@ func (s *Server) tryRemove(c *container) error {
 		deleteErr = s.deleteContainer(ctx, c.id)
 	}
 
-	// Released reports the volume's changes to the cluster, and during shutdown that report would be lost. Leave the
-	// volume mounted, so that berthd finds it after the restart and sends the report then. If the deletion failed,
-	// berthd also removes the container at that point.
+	// During shutdown, stop here and leave the volume mounted. The call to Released below reports the volume's changes
+	// to the cluster, and that report would be lost. After the restart, berthd finds the volume and sends the report.
+	// It also removes the container if deleteErr isn't nil.
 	if s.isStopping() {
 		return nil
 	}

@@ -63,8 +63,9 @@ func (s *Server) postponedDisk(id string) *model.StoredDisk {
 // ReadResults calls read with the results of a disk that Open has opened. The results come from the pack if there is
 // one, and otherwise from the mounted disk.
 //
-// If ReadResults returns resultfiles.ErrNeedsContainer, the caller must fall back to Use. That's always the case if id
-// belongs to a run's container rather than a file container, or if path is outside the results.
+// resultfiles.ErrNeedsContainer means that the caller must fall back to Use, which reads the files through a running
+// container. That's always the case if id belongs to a run's container rather than a file container, or if path is
+// outside the results.
 func (s *Server) ReadResults(
 	ctx context.Context, id, path string, read func(context.Context, *resultfiles.Tree) error,
 ) error {

@@ -106,6 +106,10 @@ type Server struct {
 
 // A container is an open disk. Its volume is mounted right away, but the runtime's container is started only if a
 // request needs it.
+//
+// Server.serve takes it through three stages, and closes a channel after each: mounted, started and gone. Calling end
+// makes serve skip ahead to the removal, but it still closes all three. So after waiting for mounted or started, check
+// ctx to see whether that stage succeeded.
 type container struct {
 	id   string
 	disk model.StoredDisk
@@ -273,9 +277,7 @@ func (s *Server) startContainer(disk model.StoredDisk) *container {
 }
 
 // ensureCapacity checks the limits before a container is started for disk, and returns nil, nil if the container fits.
-// If a limit has been reached, it closes the least recently used container of the same user or workspace, or returns
-// an error if they're all busy. If retryAfter isn't nil, the caller should wait for that channel to be closed and try
-// again. The caller must hold s.mu.
+// Otherwise it tries to make room, with the same results as evict. The caller must hold s.mu.
 func (s *Server) ensureCapacity(disk *model.StoredDisk) (retryAfter <-chan struct{}, err error) {
 	// Check the user's limit first. If the user is under it, check the workspace's limit instead.
 	count, unused := s.containersOf(disk, sameUser)

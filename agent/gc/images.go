@@ -31,8 +31,10 @@ type ImagePolicy struct {
 }
 
 // removeUnusedImages removes unused images if the image disk is too full. That's normally safe, because a run that
-// needs a removed image pulls it again. But the registry may no longer have the images whose digests are in pinned, so
-// those are removed only if there's nothing else to remove and the lack of space is blocking work (urgent).
+// needs a removed image pulls it again.
+//
+// pinned lists the digests of images that the registry may no longer have. Those are removed only if there's nothing
+// else to remove and urgent is set, which means that the lack of space is blocking work.
 func (c *Collector) removeUnusedImages(ctx context.Context, pinned []string, urgent bool) {
 	c.images.Policy = c.limits.Load().images
 	if c.images.Policy.High == 0 {
@@ -268,7 +270,7 @@ func (c *imageCollector) RunOnce(
 			full = true
 			high = max(min(c.Policy.Low, high), 1)
 
-			// Delete unneeded layers first, since that may free enough space without removing any image.
+			// Delete unneeded layers first and measure again, since that may free enough space by itself.
 			pullsErr := c.Store.RemoveUnfinishedPulls(ctx)
 			discardErr := c.Store.DiscardLayers(ctx)
 			layersErr = errors.Join(pullsErr, discardErr)

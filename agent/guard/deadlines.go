@@ -38,6 +38,9 @@ const (
 
 // deadlineTable stores and enforces deadlines. It has one entry per run, which holds the deadline and records when
 // signals were sent. Each entry has its own goroutine, so that a hung disk or process doesn't delay the others.
+//
+// Each entry also has a file. A new deadline is written there before it takes effect, while other changes to the entry
+// are written afterward, by saveLoop.
 type deadlineTable struct {
 	bootID    string
 	now       func() int64 // returns milliseconds since boot
@@ -138,8 +141,11 @@ func (t *deadlineTable) setDeadline(d *Deadline, allowEarlier bool) error {
 	return t.commit(d, allowEarlier, &next)
 }
 
-// commit puts a saved deadline in force. stored is the entry that was just written to disk. The old deadline may have
-// passed during that write, so commit computes the entry again, and schedules another write if it has changed.
+// commit puts a deadline in force after setDeadline has written the entry stored to disk.
+//
+// t.mu wasn't held during that write, so the old deadline may have passed and signals may have been sent. commit
+// therefore computes the entry again. If that rejects d, the old entry stays in force, and commit returns the error.
+// In either case, it schedules another write if the file differs from the entry in force.
 func (t *deadlineTable) commit(d *Deadline, allowEarlier bool, stored *Entry) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -166,8 +172,8 @@ func (t *deadlineTable) commit(d *Deadline, allowEarlier bool, stored *Entry) er
 	return err
 }
 
-// entryWith returns what the run's entry would be with the new deadline, without changing the table. The caller
-// must hold t.mu.
+// entryWith returns what the run's entry would be with the new deadline, without changing the table. If it rejects the
+// deadline for a run that has an entry, it returns that entry along with the error. The caller must hold t.mu.
 func (t *deadlineTable) entryWith(d *Deadline, allowEarlier bool) (Entry, error) {
 	if r := t.timers[d.Run]; r != nil {
 		return ReplaceDeadline(&r.entry, d, allowEarlier, t.now())

@@ -18,7 +18,7 @@ import (
 
 // Errors that Client and Server return. Test for them with errors.Is.
 var (
-	// ErrEarlier means that the guard already has a later deadline for the run, which only Stop can replace.
+	// ErrEarlier means that the deadline is earlier than the run's current one. Only Stop can shorten a deadline.
 	ErrEarlier = errors.New("a later deadline is already set")
 	// ErrOtherBoot means that the deadline's times refer to a different boot's clock.
 	ErrOtherBoot = errors.New("deadline is from a different boot")
@@ -28,7 +28,7 @@ var (
 	ErrInvalid = errors.New("invalid")
 	// ErrUnavailable means that the guard didn't respond. It may or may not have stored the deadline.
 	ErrUnavailable = errors.New("berth-guard isn't responding")
-	// ErrBusy means that the guard can't quit, because it still has entries.
+	// ErrBusy means that the guard can't quit, because it still has stored deadlines.
 	ErrBusy = errors.New("berth-guard still has active deadlines")
 	// ErrLocked means that another guard is using the directory.
 	ErrLocked = errors.New("directory is locked by another berth-guard")

@@ -17,7 +17,10 @@ const (
 const endedRetentionMS = 24 * 3600 * 1000
 
 // step returns the action that's due for an entry. A run is sent SIGTERM at e.Term, if set, and SIGKILL from e.Kill
-// on. If nothing is due, step returns actNone and how long to wait. All times are in milliseconds on the boot clock.
+// on. If nothing is due, step returns actNone and how long to wait.
+//
+// Term and Kill are planned times. Termed, Killed and Emptied record when SIGTERM was sent, when SIGKILL was first
+// sent, and when the last process was gone, and are 0 until then. All times are in milliseconds on the boot clock.
 func step(e *Entry, now int64) (due action, wait int64) {
 	if isEnded(e, now) {
 		if e.Emptied != 0 && now >= e.Emptied+endedRetentionMS {
@@ -42,8 +45,8 @@ func isEnded(e *Entry, now int64) bool { return e.Killed != 0 || now >= e.Kill }
 // ReplaceDeadline returns a run's entry with its deadline changed to d. If the old deadline has already passed, or
 // there's an error, the entry is returned unchanged.
 //
-// stop is true for Client.Stop, which accepts any time. Otherwise, it's an error to move the deadline earlier, or to
-// extend one that has already passed.
+// stop is true when the run is being stopped (Client.Stop), and then there's never an error. Otherwise, it's an error
+// to move the deadline earlier, or to extend one that has already passed.
 func ReplaceDeadline(old *Entry, d *Deadline, stop bool, now int64) (Entry, error) {
 	if d.Kill < old.Kill && !stop {
 		return *old, fmt.Errorf("%w for run %s (current %d, requested %d)", ErrEarlier, d.Run, old.Kill, d.Kill)

@@ -176,7 +176,7 @@ func (d *Disk) freezeContainers(ctx context.Context) {
 		freeze := level == diskExhausted || (level == diskFull && !mustStop)
 
 		// Don't thaw a container that's already thawed, or that a backup has paused. Freezing, in contrast, is repeated
-		// every time, because the berth-guard process thaws containers shortly after a backup's pause.
+		// every time: a while after a backup's pause, the berth-guard process thaws the container in case berthd died.
 		if !freeze && (d.thawed[id] || d.pauseOf(id) != nil) {
 			continue
 		}

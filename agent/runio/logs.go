@@ -63,15 +63,13 @@ func (s *Server) follow(ctx context.Context, run string, log *logReader) error {
 	for {
 		// Check the run's state before reading, so that the read is sure to include its last output.
 		ended := s.cfg.Runs.HasEnded(run)
-		complete := ended && !s.cfg.Runs.HasLogWriter(run)
+		complete := ended && !s.cfg.Runs.HasLogWriter(run) // the process that writes the log has exited too
 
 		n, err := log.copyNew()
 		if err != nil || ctx.Err() != nil {
 			return s.logError(ctx, errors.Join(err, ctx.Err()))
 		}
 
-		// Stop once the run has ended and there's nothing new to read. If the process that writes the log hasn't
-		// exited yet, allow it DrainTime to write more.
 		if n > 0 || !ended {
 			lastActive = time.Now()
 		} else if complete || time.Since(lastActive) > logwriter.DrainTime {

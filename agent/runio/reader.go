@@ -229,8 +229,8 @@ func (r *logReader) isRotated() (bool, error) {
 	return !os.SameFile(openInfo, currentInfo), nil
 }
 
-// tailStart returns the offset of the last lines of file, where lines says how many. If the file is too short, missing
-// is the number of lines still needed. If lines is negative, which means all lines, missing is negative too.
+// tailStart returns the offset at which the last n lines of file start, where n is the argument lines. If the file has
+// fewer, start is 0 and missing is how many it lacks. A negative n means all lines, and makes missing negative too.
 func tailStart(file *os.File, lines int) (start int64, missing int, err error) {
 	if file == nil || lines < 0 {
 		return 0, lines, nil
@@ -284,7 +284,8 @@ func findLine(file *os.File, begin, end int64, index int) (lines int, offset int
 			lines++
 		}
 
-		// The range may begin in the middle of a record. There's no telling whether that first record ends a line.
+		// The next record starts a line if this one ends a line. But the range may begin in the middle of its first
+		// record. That record can't be parsed, so it's treated as not ending a line.
 		wholeRecord := begin == 0 || offset > begin
 		atLineStart = wholeRecord && !crilog.Parse(record).IsPartial
 		offset += int64(len(record))

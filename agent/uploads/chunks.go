@@ -14,6 +14,9 @@ import (
 
 // A client uploads a directory as an archive that's split into chunks, and can skip the chunks that the server already
 // has from earlier uploads. A series is the set of archives that were uploaded under the same directory name.
+//
+// An uploader is identified by the prefix of its archives' names, which ends in "-". A spare is an archive that no
+// instance needs anymore. Its name has sparePrefix in front of that.
 
 // offeredArchives is how many of a directory's latest uploads a new upload can reuse. Store.Add searches twice as many,
 // because other uploads may finish between the calls to Chunks and Add.
@@ -41,8 +44,7 @@ type archiveSearch struct {
 	index  chunked.Index
 }
 
-// latestArchives starts a search of the uploader's archives, including spares (archives that no instance needs
-// anymore). The caller must close the search.
+// latestArchives starts a search of the uploader's archives, including spares. The caller must close the search.
 func (s *Store) latestArchives(uploader string, limit int) *archiveSearch {
 	var own []fs.FileInfo
 	entries, _ := os.ReadDir(s.dir) // after an error, the client just sends more data

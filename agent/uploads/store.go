@@ -32,8 +32,8 @@ const (
 	unfinishedPrefix = ".new-"
 	// minSize is the minimum size that an archive counts as toward the quotas, in bytes.
 	minSize = 4 << 20
-	// minAge is how long an unused archive is kept before it becomes a spare. That gives its user time to create an
-	// instance with it.
+	// minAge is how long an unused archive is kept before it becomes a spare (see Store). That gives its user time to
+	// create an instance with it.
 	minAge = time.Hour
 	// checkBytes is how many bytes are written between checks of the quotas and the disk's free space.
 	checkBytes = 16 << 20
@@ -75,8 +75,8 @@ func Open(dir string) (*Store, error) {
 // uploader followed by the archive's checksum, so uploading the same files again takes no extra space. Each user's
 // uploads are stored one at a time.
 //
-// The archive can omit chunks that Chunks listed, and Add copies those from earlier archives. If one has been deleted
-// in the meantime, the error has CodeNotFound.
+// Archives are split into chunks (see package chunked). The client can omit the chunks that Store.Chunks listed, and
+// Add copies those from earlier archives. If one has been deleted in the meantime, the error has CodeNotFound.
 func (s *Store) Add(ctx context.Context, uploader string, archive io.Reader) (id string, size int64, err error) {
 	stored, _ := s.users.LoadOrStore(uploader, semaphore.NewWeighted(1))
 	slot := stored.(*semaphore.Weighted)
