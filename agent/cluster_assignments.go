@@ -116,19 +116,7 @@ func (a *Agent) acceptView(view model.AssignmentView) bool {
 		next[view.Upsert[i].Run] = &view.Upsert[i]
 	}
 
-	// Each run has a runner goroutine. Wake the ones that the view affects.
-	for run, r := range a.runners {
-		newKillRequest := slices.Contains(view.KillOrphans, run) && !slices.Contains(a.view.orphansToKill, run)
-		if newKillRequest {
-			retry.Notify(r.wake)
-		}
-		if next[run] != a.view.assignments[run] {
-			if intentOf(next[run]) != intentOf(a.view.assignments[run]) {
-				r.retryNow = true
-			}
-			retry.Notify(r.wake)
-		}
-	}
+	a.wakeAffectedRunners(next, view.KillOrphans)
 
 	a.view.assignments = next
 	a.view.clusterID = view.Cluster
@@ -138,8 +126,43 @@ func (a *Agent) acceptView(view model.AssignmentView) bool {
 	a.view.neededUploads = view.Uploads
 	a.view.acceptCommand = view.AcceptCommand
 	a.setTransferInstructions(&view.NodeInstructions)
+	a.storeCollectorLists(&view)
 
-	// Wake the garbage collector if it has something new to delete.
+	if a.needsHeartbeat(&view) {
+		retry.Notify(a.heartbeatNow)
+	}
+
+	a.view.unsettledRuns = view.UnsettledRuns
+
+	// Drop the finished runs that the cluster won't ask about again from the agent's on-disk state.
+	a.checkpoint.RetainRuns(func(run string) bool {
+		return next[run] != nil || slices.Contains(view.UnsettledRuns, run)
+	})
+	return true
+}
+
+// wakeAffectedRunners wakes the runner (the goroutine that manages a run) of each run that a new view affects. next and
+// orphansToKill come from the new view, while a.view is still the old one. The caller must hold a.mu.
+func (a *Agent) wakeAffectedRunners(next map[string]*model.Assignment, orphansToKill []string) {
+	for run, r := range a.runners {
+		newKillRequest := slices.Contains(orphansToKill, run) && !slices.Contains(a.view.orphansToKill, run)
+		if newKillRequest {
+			retry.Notify(r.wake)
+		}
+
+		before, after := a.view.assignments[run], next[run]
+		if after != before {
+			if intentOf(after) != intentOf(before) {
+				r.retryNow = true
+			}
+			retry.Notify(r.wake)
+		}
+	}
+}
+
+// storeCollectorLists copies the lists of what to delete and what to keep into a.view, and wakes the garbage collector
+// if it has something new to do. The caller must hold a.mu.
+func (a *Agent) storeCollectorLists(view *model.AssignmentView) {
 	if !slices.Equal(a.view.volumesToDelete, view.PurgeVolumes) || view.Snapshot {
 		a.view.volumesToDelete = view.PurgeVolumes
 		for _, volume := range view.PurgeVolumes {
@@ -165,26 +188,16 @@ func (a *Agent) acceptView(view model.AssignmentView) bool {
 		a.view.withdrawnImages = view.WithdrawnImages
 		a.collector.Wake()
 	}
-
-	if a.needsHeartbeat(&view) {
-		retry.Notify(a.heartbeatNow)
-	}
-
-	a.view.unsettledRuns = view.UnsettledRuns
-
-	// Drop the finished runs that the cluster won't ask about again from the agent's on-disk state.
-	a.checkpoint.RetainRuns(func(run string) bool {
-		return next[run] != nil || slices.Contains(view.UnsettledRuns, run)
-	})
-	return true
 }
 
 // runIntent holds the parts of an assignment that tell the agent what to do. When they change, a run that's backing
 // off is retried immediately. Any other change to an assignment only echoes the agent's own reports.
 type runIntent struct {
-	assigned, ended, unreleased bool
-	desired                     model.RunDesired
-	leaseBootID                 string // identifies the boot clock that the lease's expiry is measured on
+	assigned    bool
+	ended       bool
+	unreleased  bool // the run has ended, and the cluster is waiting for the node to release its devices
+	desired     model.RunDesired
+	leaseBootID string // identifies the boot clock that the lease's expiry is measured on
 }
 
 func intentOf(a *model.Assignment) runIntent {

@@ -110,16 +110,20 @@ func (n nodeRuns) CheckRunning(ctx context.Context, run string) error {
 		}
 	}
 
-	switch {
-	case assignment == nil && state == "":
-		return model.Errorf(model.CodeNotFound, "run %s not found on node %s", run, a.cfg.Facts.Name)
-	case state == runtime.StateRunning && a.disk.IsFull():
-		return model.Errorf(model.CodeUnavailable,
-			"container is frozen because node %s is out of disk space", a.cfg.Facts.Name).
-			Advise("It will resume once space has been freed")
-	case state == runtime.StateRunning:
+	if state == runtime.StateRunning {
+		if a.disk.IsFull() {
+			return model.Errorf(model.CodeUnavailable,
+				"container is frozen because node %s is out of disk space", a.cfg.Facts.Name).
+				Advise("It will resume once space has been freed")
+		}
 		return a.disk.WaitUntilResumed(ctx, run) // no command can start in a paused container
-	case state == runtime.StateExited || assignment == nil || assignment.Phase.IsTerminal():
+	}
+
+	// The container isn't running: the run is unknown, has finished, or hasn't started yet.
+	if assignment == nil && state == "" {
+		return model.Errorf(model.CodeNotFound, "run %s not found on node %s", run, a.cfg.Facts.Name)
+	}
+	if state == runtime.StateExited || assignment == nil || assignment.Phase.IsTerminal() {
 		return model.Errorf(model.CodeConflict, "run has already finished").
 			Advise("Start the instance again")
 	}
@@ -154,7 +158,9 @@ func (n nodeRuns) HasEnded(run string) bool {
 	// Nothing is running now, so the run has ended unless it's still waiting for its first container.
 	assignment := a.view.assignments[run]
 	r := a.runners[run]
-	return assignment == nil || assignment.Phase.IsTerminal() || r == nil || r.hasRun
+	unfinished := assignment != nil && !assignment.Phase.IsTerminal()
+	waitsToStart := unfinished && r != nil && !r.hasRun
+	return !waitsToStart
 }
 
 // HasLogWriter reports whether more output may still be written to the run's log.

@@ -68,15 +68,20 @@ func (in *input) maxDurationDeadline() checkpoint.Deadline {
 	startedMS := cmp.Or(stored.FirstStartedMS, stored.StartedMS)
 	kill := startedMS + limitMS
 	if startedMS == 0 {
-		// The process hasn't started, so the kill time is only an estimate. Each new estimate has to be sent to the
-		// guard, so keep the previous one unless a slow start would now leave the run less than its full time.
-		kill = stored.Max.Kill
-		killAfterSlowestStart := in.nowMS() + actionTimeout.Milliseconds() + limitMS
-		if kill < killAfterSlowestStart {
-			kill = in.nowMS() + startSlack.Milliseconds() + limitMS
-		}
+		kill = in.estimateMaxDurationKill(limitMS)
 	}
 	return checkpoint.Deadline{Term: kill - spec.MaxDurationGrace().Milliseconds(), Kill: kill}
+}
+
+// estimateMaxDurationKill returns the kill time for a run whose process hasn't started yet. Each new estimate has to be
+// sent to the guard, so it keeps the previous one as long as even the slowest start would leave the run its full time.
+func (in *input) estimateMaxDurationKill(limitMS int64) int64 {
+	previous := in.progress.lifecycle.Max.Kill
+	killAfterSlowestStart := in.nowMS() + actionTimeout.Milliseconds() + limitMS
+	if previous >= killAfterSlowestStart {
+		return previous
+	}
+	return in.nowMS() + startSlack.Milliseconds() + limitMS
 }
 
 // awaitsLease reports whether the run can't start yet, because its lease hasn't been granted or is about to expire.

@@ -73,30 +73,40 @@ func (r *runner) publishProcess() {
 
 	if sameBoot && lifecycle.StartedMS != 0 {
 		next.startedMS = lifecycle.StartedMS
-		next.pid = r.process.pid
-		next.startTicks = r.process.startTicks
-		switch {
-		case r.container == nil || r.container.Pid == 0:
-			// The process has exited. If the exit time is known, it gives the exact lifetime.
-			next.pid = 0
-			if r.progress.exitedMS != 0 {
-				lived := max(0, r.progress.exitedMS-lifecycle.StartedMS)
-				next.addLifetime(lived, a.gpuUseOf(r.run)) // updates the idle and broken time
-				next.livedMS = lived                       // may be lower than the last measurement
-			}
-		case r.container.Pid != r.process.pid:
-			// This is a new process, so note its start time to recognize it later.
-			ticks, err := a.cfg.ProcessStart(r.container.Pid)
-			next.pid = r.container.Pid
-			next.startTicks = ticks
-			if err != nil {
-				next.pid = 0 // it has already exited
-			}
-		}
+		r.observeProcess(&next)
 	}
 
 	r.process = next
 	lifecycle.Unused = next.unused
+}
+
+// observeProcess fills in next with the current state of the run's process, which started at next.startedMS. r.process
+// still holds the previous state. The caller must hold Agent.mu.
+func (r *runner) observeProcess(next *processInfo) {
+	a := r.agent
+	next.pid = r.process.pid
+	next.startTicks = r.process.startTicks
+
+	if exited := r.container == nil || r.container.Pid == 0; exited {
+		next.pid = 0
+		if r.progress.exitedMS != 0 {
+			// The exit time gives the exact lifetime, which replaces the last measurement even if that was higher.
+			lived := max(0, r.progress.exitedMS-next.startedMS)
+			next.addLifetime(lived, a.gpuUseOf(r.run)) // updates the idle and broken time
+			next.livedMS = lived
+		}
+		return
+	}
+
+	if r.container.Pid != r.process.pid {
+		// This is a new process, so note its start time to recognize it later.
+		ticks, err := a.cfg.ProcessStart(r.container.Pid)
+		next.pid = r.container.Pid
+		next.startTicks = ticks
+		if err != nil {
+			next.pid = 0 // it has already exited
+		}
+	}
 }
 
 // saveLifetimes saves the runs' lifetimes to disk. A failure is only logged, because the saved values only matter for

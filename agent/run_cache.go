@@ -70,21 +70,24 @@ func (p *preparer) mountCache(ctx context.Context, resources *containerspec.Reso
 
 // noteCacheProblem adds any trouble with the run's cache to the status message that its user will see.
 func (r *runner) noteCacheProblem(created runtime.Created) {
-	mounted := r.progress.resources.Cache != ""
-	mountProblem := r.progress.resources.CacheProblem
-
-	whyUnusable := mountProblem
-	if mounted {
-		// A problem that didn't prevent the mount is only a warning.
-		if mountProblem != "" {
-			r.progress.runningNotes += "; " + mountProblem
-		}
-		// The runtime may still have been unable to use the mounted cache.
-		whyUnusable = created.CacheProblem
+	resources := r.progress.resources
+	if resources.Cache == "" { // not mounted
+		r.noteUnusableCache(resources.CacheProblem)
+		return
 	}
 
-	if whyUnusable != "" {
-		r.runLog().Info("starting without a cache", "reason", whyUnusable)
-		r.progress.runningNotes += "; ~/.cache won't be kept: " + whyUnusable
+	// A problem that didn't prevent the mount is only a warning.
+	if resources.CacheProblem != "" {
+		r.progress.runningNotes += "; " + resources.CacheProblem
+	}
+	// The runtime may still have been unable to use the mounted cache.
+	r.noteUnusableCache(created.CacheProblem)
+}
+
+// noteUnusableCache tells the user why the run starts without its cache. It does nothing if why is empty.
+func (r *runner) noteUnusableCache(why string) {
+	if why != "" {
+		r.runLog().Info("starting without a cache", "reason", why)
+		r.progress.runningNotes += "; ~/.cache won't be kept: " + why
 	}
 }

@@ -66,25 +66,34 @@ func (in *input) hasExitStatus() bool {
 
 // decideEnd chooses the phase, reason and message of the final report. It returns nil if there's nothing to report.
 func decideEnd(in input) *model.RunReport {
-	a := in.assignment
-	switch {
-	case in.progress.end != nil:
+	if in.progress.end != nil {
 		return in.progress.end // the agent has already decided
-	case a == nil || a.Phase.IsTerminal():
-		return nil // the cluster already considers the run finished
-	case in.wasEndedBeforeStart():
-		return nil // the container will be created again
-	case in.isRestarting() && !in.isTooLateToCreate():
-		return nil // the run continues in a new container
-	case in.container != nil && in.container.State == runtime.StateExited:
-		return exitReport(&in, in.container.Exit)
-	case a.Desired == model.RunDesiredStopped:
-		return newEndReport(a, model.PhaseStopped, stopReason(a), cmp.Or(a.StopMessage, "stopped"))
+	}
 
-	// In the last two cases, the run had already started, but its container is missing.
-	case in.isTooLateToCreate() && in.wasEndedByGuard():
-		return in.expiryReport()
-	case in.isTooLateToCreate():
+	a := in.assignment
+	if a == nil || a.Phase.IsTerminal() {
+		return nil // the cluster already considers the run finished
+	}
+
+	// The run goes on in a new container if the guard killed the old one before its process started, or if a local
+	// restart is under way and can still complete.
+	if in.wasEndedBeforeStart() || (in.isRestarting() && !in.isTooLateToCreate()) {
+		return nil
+	}
+
+	if in.container != nil && in.container.State == runtime.StateExited {
+		return exitReport(&in, in.container.Exit)
+	}
+
+	// From here on, there's no exit status to go by.
+	if a.Desired == model.RunDesiredStopped {
+		return newEndReport(a, model.PhaseStopped, stopReason(a), cmp.Or(a.StopMessage, "stopped"))
+	}
+	if in.isTooLateToCreate() {
+		// The run had already started, but its container is missing.
+		if in.wasEndedByGuard() {
+			return in.expiryReport()
+		}
 		return newEndReport(a, model.PhaseFailed, model.ReasonExitUnknown,
 			"container disappeared; exit status unknown")
 	}
@@ -96,9 +105,7 @@ func exitReport(in *input, exit runtime.Exit) *model.RunReport {
 	a := in.assignment
 	lifetime := milliseconds(in.processAgeMS())
 
-	// The kernel killed a process for lack of memory, but the main process survived to exit with an error of its own.
-	childOOM := exit.OOM && exit.Known && exit.Code != sigkillExitCode && exit.Code != 0
-
+	// If berth ended the run, that's the reason to report, whatever the exit status.
 	var end *model.RunReport
 	switch {
 	case a.Desired == model.RunDesiredStopped:
@@ -108,41 +115,60 @@ func exitReport(in *input, exit runtime.Exit) *model.RunReport {
 		}
 	case in.wasEndedByGuard():
 		end = in.expiryReport()
-	case childOOM:
-		end = newEndReport(a, model.PhaseFailed, model.ReasonChildOOM, fmt.Sprintf(
-			"out of memory (limit %s): a child process was killed, "+
-				"then the run exited with code %d after %s. Request more with --memory",
-			words.Size(a.Resources.MemoryMiB), exit.Code, words.Duration(lifetime)))
-	case exit.OOM && (exit.Code != 0 || !exit.Known): // the main process was killed for lack of memory
-		end = newEndReport(a, model.PhaseFailed, model.ReasonOOM, fmt.Sprintf(
-			"out of memory (limit %s) after %s. Request more with --memory",
-			words.Size(a.Resources.MemoryMiB), words.Duration(lifetime)))
-	case !exit.Known:
-		end = newEndReport(a, model.PhaseFailed, model.ReasonExitUnknown,
-			"exit status unknown; the node or container runtime may have restarted")
-	case exit.PidsExceeded && exit.Code != 0:
-		end = newEndReport(a, model.PhaseFailed, model.ReasonPidsLimit, fmt.Sprintf(
-			"hit the process and thread limit (%d) and exited with code %d after %s. Raise it with --pids-limit",
-			a.Spec.MaxPids(a.Resources.CPUMilli), exit.Code, words.Duration(lifetime)))
-	case exit.Disk != runtime.DiskHasSpace && exit.Code != 0:
-		end = newEndReport(a, model.PhaseFailed, model.ReasonStorageFull, fmt.Sprintf(
-			"exit code %d after %s: %s", exit.Code, words.Duration(lifetime), pressure.DescribeDisk(a, exit.Disk)))
-	case exit.Code == 0:
-		end = newEndReport(a, model.PhaseSucceeded, model.ReasonExited, fmt.Sprintf(
-			"exit code 0 after %s", words.Duration(lifetime)))
-		if exit.PidsExceeded {
-			end.Message += fmt.Sprintf("; hit the process and thread limit (%d)", a.Spec.MaxPids(a.Resources.CPUMilli))
-		}
-		if exit.OOM {
-			limit := words.Size(a.Resources.MemoryMiB)
-			end.Message += fmt.Sprintf("; a child process ran out of memory (limit %s)", limit)
-		}
+	case exit.Known && exit.Code == 0:
+		end = successfulExitReport(a, exit, lifetime)
 	default:
-		end = newEndReport(a, model.PhaseFailed, model.ReasonExited, exitMessage(a, exit.Code, lifetime))
+		end = failedExitReport(a, exit, lifetime)
 	}
 
 	end.OOM = exit.OOM
 	return end
+}
+
+// successfulExitReport returns the report for a process that exited with code 0. It mentions any limits that the run
+// hit along the way.
+func successfulExitReport(a *model.Assignment, exit runtime.Exit, lifetime time.Duration) *model.RunReport {
+	message := fmt.Sprintf("exit code 0 after %s", words.Duration(lifetime))
+	if exit.PidsExceeded {
+		message += fmt.Sprintf("; hit the process and thread limit (%d)", a.Spec.MaxPids(a.Resources.CPUMilli))
+	}
+	if exit.OOM {
+		message += fmt.Sprintf("; a child process ran out of memory (limit %s)", words.Size(a.Resources.MemoryMiB))
+	}
+	return newEndReport(a, model.PhaseSucceeded, model.ReasonExited, message)
+}
+
+// failedExitReport returns the report for a process whose exit code is nonzero or unknown. If there are several
+// possible causes, it blames the first one below.
+func failedExitReport(a *model.Assignment, exit runtime.Exit, lifetime time.Duration) *model.RunReport {
+	if exit.OOM {
+		// The kernel killed some process for lack of memory. If the main process exited with a code of its own, the
+		// victim was one of its children.
+		mainSurvived := exit.Known && exit.Code != sigkillExitCode
+		if mainSurvived {
+			return newEndReport(a, model.PhaseFailed, model.ReasonChildOOM, fmt.Sprintf(
+				"out of memory (limit %s): a child process was killed, "+
+					"then the run exited with code %d after %s. Request more with --memory",
+				words.Size(a.Resources.MemoryMiB), exit.Code, words.Duration(lifetime)))
+		}
+		return newEndReport(a, model.PhaseFailed, model.ReasonOOM, fmt.Sprintf(
+			"out of memory (limit %s) after %s. Request more with --memory",
+			words.Size(a.Resources.MemoryMiB), words.Duration(lifetime)))
+	}
+	if !exit.Known {
+		return newEndReport(a, model.PhaseFailed, model.ReasonExitUnknown,
+			"exit status unknown; the node or container runtime may have restarted")
+	}
+	if exit.PidsExceeded {
+		return newEndReport(a, model.PhaseFailed, model.ReasonPidsLimit, fmt.Sprintf(
+			"hit the process and thread limit (%d) and exited with code %d after %s. Raise it with --pids-limit",
+			a.Spec.MaxPids(a.Resources.CPUMilli), exit.Code, words.Duration(lifetime)))
+	}
+	if exit.Disk != runtime.DiskHasSpace {
+		return newEndReport(a, model.PhaseFailed, model.ReasonStorageFull, fmt.Sprintf(
+			"exit code %d after %s: %s", exit.Code, words.Duration(lifetime), pressure.DescribeDisk(a, exit.Disk)))
+	}
+	return newEndReport(a, model.PhaseFailed, model.ReasonExited, exitMessage(a, exit.Code, lifetime))
 }
 
 func newEndReport(a *model.Assignment, phase model.Phase, reason, message string) *model.RunReport {

@@ -73,7 +73,8 @@ func (p *preparer) tryAttach(ctx context.Context, hostPorts map[string]int) (run
 // changed, which can happen while berthd restarts. It does that by reporting the run as running again, since every such
 // report includes the ports' current address.
 func (r *runner) reportMovedAddress(in *input) {
-	if in.assignment == nil || in.phase() != model.PhaseRunning || !in.isRunning() || in.mustStop() {
+	keepsRunning := in.assignment != nil && in.phase() == model.PhaseRunning && in.isRunning() && !in.mustStop()
+	if !keepsRunning {
 		return
 	}
 	alreadyReported := r.progress.phase != ""

@@ -41,18 +41,21 @@ func stepOrphan(in input) action {
 	}
 
 	restoredSincePlacement := placement.Epoch.Incarnation < answer.At.Incarnation
-	switch {
-	case restoredSincePlacement && in.container.State == runtime.StateExited:
+	if restoredSincePlacement {
 		// An exited container has no work to preserve, and keeping it would tie up its GPUs and its volume.
-		return stepStop(in)
-	case restoredSincePlacement:
+		if in.container.State == runtime.StateExited {
+			return stepStop(in)
+		}
 		return in.quarantineOrphan("earlier_incarnation")
-	case !answer.Known:
-		return in.quarantineOrphan("unknown_run")
-	case !answer.Ended:
-		return action{do: doAskGoAhead} // the run is still active, so keep asking until it's assigned or over
 	}
-	return stepStop(in)
+
+	if !answer.Known {
+		return in.quarantineOrphan("unknown_run")
+	}
+	if answer.Ended {
+		return stepStop(in)
+	}
+	return action{do: doAskGoAhead} // the run is still active, so keep asking until it's assigned or over
 }
 
 // quarantineOrphan returns the action that quarantines the container, unless it's already quarantined for that reason.

@@ -34,34 +34,12 @@ type preparer struct {
 // prepareResources locks the run's resources, allocates its host ports, and starts a task that mounts the volume and
 // attaches the network in parallel. It returns an error only if the checkpoint can't be written.
 func (r *runner) prepareResources(ctx context.Context, in input) error {
+	if !r.lockResources(in) {
+		return nil
+	}
+
 	a := r.agent
 	assignment := in.assignment
-
-	a.mu.Lock()
-	r.waitingForLock = true // set before TryLock, so that no unlock is missed
-	a.mu.Unlock()
-
-	// TryLock returns the ID of whoever holds one of the locks, or "" if it got them all.
-	holder := a.locks.TryLock(r.run, locksOf(assignment)...)
-
-	// The holder may be a file container, a helper that lets users copy files from a stopped instance's volume. If so,
-	// stop it, because the run takes priority. Close does nothing for any other holder.
-	wasFileContainer := a.files.Close(holder, errInstanceStarting)
-	if wasFileContainer {
-		r.progress.retryAt = a.cfg.Boottime() + retry.MinBackoff // unlocking the volume triggers an earlier retry
-		return nil
-	}
-
-	if holder != "" {
-		r.reportDelay(in, reasonInUse, fmt.Sprintf("waiting for %s to release the volume or ports", holder))
-		r.retryLater("prepare", fmt.Errorf("in use by %s", holder))
-		return nil
-	}
-
-	a.mu.Lock()
-	r.waitingForLock = false
-	a.mu.Unlock()
-
 	p := &preparer{
 		agent:      a,
 		run:        r.run,
@@ -121,6 +99,36 @@ func (r *runner) prepareResources(ctx context.Context, in input) error {
 		}
 	})
 	return nil
+}
+
+// lockResources tries to lock the run's volume and ports, and reports whether it did. If not, it schedules a retry.
+func (r *runner) lockResources(in input) bool {
+	a := r.agent
+	a.mu.Lock()
+	r.waitingForLock = true // an unlock only wakes runners that have this set, so set it before TryLock
+	a.mu.Unlock()
+
+	// TryLock returns the ID of whoever holds one of the locks, or "" if it got them all.
+	holder := a.locks.TryLock(r.run, locksOf(in.assignment)...)
+
+	// The holder may be a file container, a helper that lets users copy files from a stopped instance's volume. If so,
+	// stop it, because the run takes priority. Close does nothing for any other holder.
+	wasFileContainer := a.files.Close(holder, errInstanceStarting)
+	if wasFileContainer {
+		r.progress.retryAt = a.cfg.Boottime() + retry.MinBackoff // unlocking the volume triggers an earlier retry
+		return false
+	}
+
+	if holder != "" {
+		r.reportDelay(in, reasonInUse, fmt.Sprintf("waiting for %s to release the volume or ports", holder))
+		r.retryLater("prepare", fmt.Errorf("in use by %s", holder))
+		return false
+	}
+
+	a.mu.Lock()
+	r.waitingForLock = false
+	a.mu.Unlock()
+	return true
 }
 
 // prepareDisk mounts the run's disk, and puts its uploaded files and its inputs on it.

@@ -44,8 +44,8 @@ func (r *runner) unmountDisk(ctx context.Context, in input) {
 	id := r.progress.mountedDisk
 
 	// If another run holds the volume's lock, it's already using the volume, so leave it mounted.
-	holder := a.locks.TryLock(r.run, locks.Volume(id))
-	gotLock := holder == ""
+	otherHolder := a.locks.TryLock(r.run, locks.Volume(id))
+	gotLock := otherHolder == ""
 	if gotLock {
 		ctx, cancel := context.WithTimeout(ctx, prepareTimeout)
 		defer cancel()
@@ -123,8 +123,8 @@ func (r *runner) releaseDevices(ctx context.Context, in input) {
 
 	// If the run may have started a process, CheckUnused also requires the GPUs' memory to be free. Without an
 	// assignment from the cluster, the agent can't rule that out.
-	hasRun := in.assignment == nil || r.progress.lifecycle.StartedMS != 0 || in.isRestarting()
-	err := a.devices.CheckUnused(ctx, r.run, releases, hasRun)
+	mayHaveStarted := in.assignment == nil || r.progress.lifecycle.StartedMS != 0 || in.isRestarting()
+	err := a.devices.CheckUnused(ctx, r.run, releases, mayHaveStarted)
 	if errors.Is(err, gpu.ErrResetting) {
 		r.retryLater("release devices", err) // a reset in progress doesn't mean that the devices are stuck
 		return

@@ -55,24 +55,36 @@ func (a *Agent) LocalRuns(ctx context.Context) (list []model.LocalRun) {
 // localPhase works out a run's phase without the cluster. It returns an empty phase if the runtime isn't responding and
 // the checkpoint alone isn't enough to tell.
 func (a *Agent) localPhase(ctx context.Context, run string) (phase model.Phase, message string) {
-	c, err := a.cfg.Runtime.Inspect(ctx, run) // err is checked below, after the cases that don't need the runtime
-	end := a.checkpoint.End(run)              // the run's final report, or nil if its outcome isn't decided
-	switch {
-	case c.State == runtime.StateRunning && end != nil:
-		return model.PhaseStopping, end.Message
-	case c.State == runtime.StateRunning:
+	c, inspectErr := a.cfg.Runtime.Inspect(ctx, run)
+	end := a.checkpoint.End(run) // the run's final report, or nil if its outcome isn't decided
+
+	if c.State == runtime.StateRunning {
+		if end != nil {
+			return model.PhaseStopping, end.Message
+		}
 		return model.PhaseRunning, ""
-	case end != nil:
+	}
+
+	// The checkpoint can tell that a run has ended even if Inspect failed.
+	if end != nil {
 		return end.Phase, end.Message
-	case a.checkpoint.Lifecycle(run, a.cfg.BootID).BootID != a.cfg.BootID: // the run dates from an earlier boot
+	}
+	fromEarlierBoot := a.checkpoint.Lifecycle(run, a.cfg.BootID).BootID != a.cfg.BootID
+	if fromEarlierBoot {
 		return model.PhaseLost, "the node rebooted"
-	case err != nil && !errors.Is(err, runtime.ErrNotFound):
+	}
+
+	// From here on, only the runtime can tell.
+	if inspectErr != nil && !errors.Is(inspectErr, runtime.ErrNotFound) {
 		return "", "the container runtime isn't responding"
-	case c.State != runtime.StateExited:
+	}
+	if c.State != runtime.StateExited { // the container doesn't exist or hasn't started
 		return model.PhaseStarting, ""
-	case !c.Exit.Known:
+	}
+	if !c.Exit.Known {
 		return model.PhaseFailed, "exit status unknown"
-	case c.Exit.Code == 0:
+	}
+	if c.Exit.Code == 0 {
 		return model.PhaseSucceeded, "exit code 0"
 	}
 	return model.PhaseFailed, fmt.Sprintf("exit code %d", c.Exit.Code)

@@ -99,6 +99,10 @@ func step(in input) action {
 		return action{do: doNothing}
 	case in.containerStale && !in.isRunning(): // wait for the runtime, unless there may be a process to stop
 		return action{do: doNothing}
+	}
+
+	// Otherwise, compare what the cluster wants with what exists.
+	switch {
 	case in.assignment == nil && in.container == nil:
 		return stepCleanUp(in)
 	case in.assignment == nil:
@@ -178,14 +182,15 @@ func stepCreated(in input) action {
 func stepRunning(in input) action {
 	p := &in.progress
 	mustAskGuard := in.needsGuardQuery() || in.needsDeadlineUpdate()
+	canCallGuard := in.now >= p.guard.retryAt // false while backing off after a failed call
 	switch {
-	case !p.exitWatched && !in.containerStale:
+	case in.needsExitWatch():
 		return action{do: doAdopt}
 	case in.isDeadlineReached():
 		return action{do: doExpire}
-	case in.needsGuardQuery() && in.now >= p.guard.retryAt:
+	case in.needsGuardQuery() && canCallGuard:
 		return action{do: doQueryGuard}
-	case in.needsDeadlineUpdate() && in.now >= p.guard.retryAt:
+	case in.needsDeadlineUpdate() && canCallGuard:
 		return action{do: doSetDeadline}
 	case p.noticeText != warningNotice(in.assignment) || p.keysText != keysText(in.assignment):
 		return action{do: doWriteNotice}
@@ -196,6 +201,10 @@ func stepRunning(in input) action {
 	}
 	return action{do: doNothing, until: in.nextDeadline()}
 }
+
+// needsExitWatch reports whether the agent should start waiting for a running container's process to exit. It can't
+// while the runtime isn't responding.
+func (in *input) needsExitWatch() bool { return !in.progress.exitWatched && !in.containerStale }
 
 // stepAwaitLease handles a run that's ready to start, but is waiting for the cluster to grant it a lease. It reports
 // the wait once.
@@ -252,34 +261,59 @@ var gracefulReasons = map[string]bool{
 // stepStop handles a container that must be removed. If the run is entitled to a grace period, it's sent SIGTERM first.
 // Otherwise it's killed immediately. An unavailable runtime neither extends the grace period nor delays SIGKILL.
 func stepStop(in input) action {
-	p := &in.progress
-	graceful := in.hasGracePeriod()
-	graceEnd := in.killAt()
-	inGracePeriod := in.now < graceEnd
-	// SIGTERM is always tried once. If that fails, it's retried until it succeeds or the grace period is over.
-	termAttempted := p.stop.graceStart != 0
-	needsTerm := !termAttempted || (inGracePeriod && !p.stop.termSent)
-	survivedKill := p.stop.killedAt != 0 && in.now >= p.stop.killedAt+killTimeout
-
-	switch {
-	case in.container.State == runtime.StateExited && in.assignment != nil:
+	if in.container.State == runtime.StateExited && in.assignment != nil {
 		return stepEnded(in)
-	case in.container.State != runtime.StateRunning:
-		return action{do: doDelete, end: endReport(in)}
-	case survivedKill && !p.stuckReported:
-		return action{do: doReportStuck}
-	case !p.exitWatched && !in.containerStale:
-		return action{do: doAdopt}
-	case graceful && in.isDraining():
-		return action{do: doNothing, until: in.now + drainPollInterval}
-	case graceful && needsTerm:
-		return action{do: doTerm}
-	case graceful && inGracePeriod:
-		return action{do: doNothing, until: graceEnd}
-	case in.now >= p.stop.nextKillAt:
-		return action{do: doKill}
 	}
-	return action{do: doNothing, until: p.stop.nextKillAt}
+	if in.container.State != runtime.StateRunning {
+		return action{do: doDelete, end: endReport(in)}
+	}
+
+	// The process is still running.
+	p := &in.progress
+	survivedKill := p.stop.killedAt != 0 && in.now >= p.stop.killedAt+killTimeout
+	if survivedKill && !p.stuckReported {
+		return action{do: doReportStuck}
+	}
+	if in.needsExitWatch() {
+		return action{do: doAdopt}
+	}
+
+	if in.hasGracePeriod() {
+		return stepStopGracefully(in)
+	}
+	return stepSendKill(in)
+}
+
+// stepStopGracefully takes a running container through the stages of a graceful stop: let a service finish its open
+// requests, send SIGTERM, wait out the grace period, and send SIGKILL.
+func stepStopGracefully(in input) action {
+	if in.isDraining() {
+		return action{do: doNothing, until: in.now + drainPollInterval}
+	}
+
+	// SIGTERM is always tried once, even if there's no time left.
+	stop := &in.progress.stop
+	termAttempted := stop.graceStart != 0
+	if !termAttempted {
+		return action{do: doTerm}
+	}
+
+	graceEnd := in.killAt()
+	if in.now >= graceEnd {
+		return stepSendKill(in)
+	}
+	if !stop.termSent { // the earlier attempts failed
+		return action{do: doTerm}
+	}
+	return action{do: doNothing, until: graceEnd}
+}
+
+// stepSendKill sends SIGKILL, or waits until it's time to send it again.
+func stepSendKill(in input) action {
+	if nextKillAt := in.progress.stop.nextKillAt; in.now < nextKillAt {
+		return action{do: doNothing, until: nextKillAt}
+	}
+	return action{do: doKill}
 }
 
 // hasGracePeriod reports whether a container that must stop is given time to exit on its own after SIGTERM. There's no

@@ -60,14 +60,16 @@ func (s *Store) claim(ctx context.Context, totalMiB int64) (excessMiB int64, err
 func (s *Store) tryHold(instructions *model.CacheInstructions, mib int64) bool {
 	// Change heldMiB only once the scheduler has confirmed its current value. With several changes in flight, the
 	// confirmation of an earlier claim for the same size could be mistaken for this one's.
-	if !s.heldMiB.CompareAndSwap(instructions.CountedMiB, mib) {
-		return false
+	confirmedMiB := instructions.CountedMiB
+	if !s.heldMiB.CompareAndSwap(confirmedMiB, mib) {
+		return false // the last change is still waiting for confirmation
 	}
-	if instructions.CountedMiB != mib {
-		s.cfg.Changed() // report the new amount to the scheduler
-		return false
+	if confirmedMiB == mib {
+		return true
 	}
-	return true
+
+	s.cfg.Changed() // report the new amount to the scheduler
+	return false
 }
 
 // holdMounted claims the space of the caches that are already mounted. Otherwise a restarted agent's first report would

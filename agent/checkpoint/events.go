@@ -88,14 +88,14 @@ func (h *DeviceHealth) clearEventFault() {
 // SetEvent stores the fault from an event that happened at atMS on the boot clock, unless an earlier event's fault is
 // at least as severe. If expectsAction is set, the driver recommends recovery actions for this GPU, so the fault stays
 // undecided until Decide is called.
-func (h *DeviceHealth) SetEvent(fault gpu.Fault, driverLoadID string, atMS int64, hasAction bool) {
+func (h *DeviceHealth) SetEvent(fault gpu.Fault, driverLoadID string, atMS int64, expectsAction bool) {
 	h.setDriverLoadID(driverLoadID)
 
 	currentSeverity := cmp.Or(h.Undecided, h.Event.Severity) // Undecided holds the real severity while it's set
 	if !fault.Severity.IsWorseThan(currentSeverity) {
 		// Keep the earlier fault. If it's still undecided and the new event is of a different kind, restart the wait,
 		// so that the driver has time to assess the new event too.
-		if hasAction && h.Undecided != "" && h.Event.Reason != fault.Reason {
+		if expectsAction && h.Undecided != "" && h.Event.Reason != fault.Reason {
 			h.EventMS = atMS
 		}
 		return
@@ -104,7 +104,7 @@ func (h *DeviceHealth) SetEvent(fault gpu.Fault, driverLoadID string, atMS int64
 	h.Event = fault
 	h.EventMS = atMS
 	h.Undecided = ""
-	if hasAction {
+	if expectsAction {
 		h.Undecided = fault.Severity
 		h.Event.Severity = gpu.Worn
 	}

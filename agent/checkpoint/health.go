@@ -95,9 +95,14 @@ func (h *DeviceHealth) Clear(epoch gpu.Epoch) (isNew bool) {
 	//  3. A low speed.
 	//  4. Low values, meaning lowered settings and NVLinks that are down.
 	hasFault := cmp.Or(h.Driver, h.FinalEvent, h.Event, h.Sample, h.Foreign, h.HealthCheck) != gpu.Fault{}
-	earlierStageApplies := hasFault || len(h.Notices[eventSource]) > 0 || len(h.Notices[PeerNotices]) > 0 // 1 or 2
-	acceptSpeed := !earlierStageApplies && h.HasTestNotice(gpu.ReasonSlow)
-	acceptLowValues := !earlierStageApplies && !acceptSpeed
+	hasEventNotices := len(h.Notices[eventSource]) > 0
+	copiesBlocked := len(h.Notices[PeerNotices]) > 0
+
+	var acceptSpeed, acceptLowValues bool
+	if !hasFault && !hasEventNotices && !copiesBlocked {
+		acceptSpeed = h.HasTestNotice(gpu.ReasonSlow)
+		acceptLowValues = !acceptSpeed
+	}
 	if acceptSpeed {
 		h.Test.Best = Speeds{}
 		h.Test.IsSpeedAccepted = true

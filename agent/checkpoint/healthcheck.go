@@ -71,7 +71,8 @@ func (h DeviceHealth) HasHardwareFault() bool {
 	h.HealthCheck = gpu.Fault{}
 	h.AwaitedTest = gpu.Fault{}
 	fault := h.WorstFault()
-	return fault != gpu.Fault{} && fault.Severity != gpu.SingleGPUOnly
+	hasFault := fault != gpu.Fault{}
+	return hasFault && fault.Severity != gpu.SingleGPUOnly // SingleGPUOnly still allows runs that use one GPU
 }
 
 // ReserveForTest reserves a whole device for the test container. It returns false if a run holds the device, ignoring

@@ -93,7 +93,8 @@ func (f *File) AllocatePorts(
 	next.Ports[owner] = hostPorts{LastStart: next.PortStarts, ByName: ports, Address: within.Address}
 
 	// If only the counters have changed, they can wait for the next write.
-	if maps.Equal(ports, previous.ByName) && (within.Address == previous.Address || len(ports) == 0) {
+	addressChanged := len(ports) > 0 && within.Address != previous.Address
+	if maps.Equal(ports, previous.ByName) && !addressChanged {
 		f.data = next
 		return ports, nil
 	}
@@ -122,20 +123,27 @@ func (d *data) pickPort(owner string, within PortRange, inUse func(owner string)
 		}
 
 		// The range is full. Free the ports of the stopped instance that started least recently, and try again.
-		oldest := ""
-		for other, ports := range d.Ports {
-			if other == owner || inUse(other) {
-				continue
-			}
-			if oldest == "" || ports.LastStart < d.Ports[oldest].LastStart {
-				oldest = other
-			}
-		}
+		oldest := d.oldestStoppedPortsOwner(owner, inUse)
 		if oldest == "" {
 			return 0, fmt.Errorf("port range %d-%d: %w", within.First, within.Last, ErrNoPorts)
 		}
 		delete(d.Ports, oldest)
 	}
+}
+
+// oldestStoppedPortsOwner returns the key in d.Ports of the stopped instance that started least recently, other than
+// except. It returns "" if there is none.
+func (d *data) oldestStoppedPortsOwner(except string, inUse func(owner string) bool) string {
+	oldest := ""
+	for owner, ports := range d.Ports {
+		if owner == except || inUse(owner) {
+			continue
+		}
+		if oldest == "" || ports.LastStart < d.Ports[oldest].LastStart {
+			oldest = owner
+		}
+	}
+	return oldest
 }
 
 // MovePorts changes the address of each instance's ports to the one that replace returns.

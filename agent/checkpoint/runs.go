@@ -41,10 +41,12 @@ type Lifecycle struct {
 func (l *Lifecycle) Deadline() (Deadline, string) {
 	hasLease := l.Lease.Kill != 0
 	hasMax := l.Max.Kill != 0
-	switch {
-	case !hasLease && !hasMax:
+	if !hasLease && !hasMax {
 		return Deadline{}, ""
-	case !hasMax || (hasLease && l.Lease.Kill <= l.Max.Kill):
+	}
+
+	leaseEndsFirst := hasLease && (!hasMax || l.Lease.Kill <= l.Max.Kill)
+	if leaseEndsFirst {
 		return l.Lease, model.ReasonLeaseExpired
 	}
 	return l.Max, model.ReasonMaxDuration

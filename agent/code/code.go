@@ -256,14 +256,23 @@ func (s *Store) rate(it *item, a *archive, r request) int {
 		return 0
 	}
 
-	switch {
-	case it.uploader != r.uploader: // new jobs never get another uploader's tree
+	// A new job never gets another uploader's tree.
+	if it.uploader != r.uploader {
 		return 0
-	case sameFiles && it.job == r.job: // another task of the same array
+	}
+
+	// The tasks of an array share one tree.
+	if sameFiles && it.job == r.job {
 		return exactMatch
-	case s.isIdle(it): // can be updated in place
+	}
+
+	// A tree that no disk is using can be updated in place, whatever files it has.
+	if s.isIdle(it) {
 		return t.countShared(a)
-	case sameFiles && s.isLatest(it): // in use, but can be shared
+	}
+
+	// A tree that's in use can't be changed, so it can only be shared as it is.
+	if sameFiles && s.isLatest(it) {
 		return exactMatch
 	}
 	return 0

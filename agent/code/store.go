@@ -164,7 +164,10 @@ func (s *Store) acquire(disk string, rate func(*item) int) (best *item, private 
 	}
 
 	s.items[best] = true
-	if s.isIdle(best) || !slices.Contains(best.users, disk) {
+
+	// Record the disk as a user.
+	s.dropFinishedUsers(best)
+	if !slices.Contains(best.users, disk) {
 		mkdirErr := os.MkdirAll(best.usersDir(), 0o700)
 		writeErr := os.WriteFile(filepath.Join(best.usersDir(), disk), nil, 0o600)
 		if err := errors.Join(mkdirErr, writeErr); err != nil {
@@ -173,9 +176,10 @@ func (s *Store) acquire(disk string, rate func(*item) int) (best *item, private 
 		best.users = append(best.users, disk)
 	}
 
-	best.ready = bestRating == exactMatch
+	private = bestRating != exactMatch
+	best.ready = !private
 	best.lastUse = time.Now()
-	return best, !best.ready, nil
+	return best, private, nil
 }
 
 // publish makes a private item available to others.
@@ -188,6 +192,12 @@ func (s *Store) publish(it *item, c contents) {
 
 // isIdle drops the users that are done with an item, and reports whether none are left. The caller holds s.mu.
 func (s *Store) isIdle(it *item) bool {
+	s.dropFinishedUsers(it)
+	return len(it.users) == 0
+}
+
+// dropFinishedUsers removes the disks that no container is using anymore from an item's users. The caller holds s.mu.
+func (s *Store) dropFinishedUsers(it *item) {
 	it.users = slices.DeleteFunc(it.users, func(disk string) bool {
 		if s.cfg.IsLocked(disk) {
 			return false
@@ -195,7 +205,6 @@ func (s *Store) isIdle(it *item) bool {
 		_ = os.Remove(filepath.Join(it.usersDir(), disk)) // a stale record only delays the cleanup
 		return true
 	})
-	return len(it.users) == 0
 }
 
 // resize makes space for a private item to grow to the given size, evicting idle items if needed. Set required if an

@@ -206,13 +206,16 @@ func (u *unpacker) addEntry(s *segment) error {
 	input := &io.LimitedReader{R: u.from, N: maxHeaders}
 	content := tar.NewReader(input)
 	h, err := content.Next()
-	headersTooLong := input.N == 0
-	switch {
-	case headersTooLong || (err != nil && !errors.Is(err, io.EOF)):
-		return fmt.Errorf("%w: invalid header", ErrUnshareable)
-	case err != nil:
+	if headersTooLong := input.N == 0; headersTooLong {
+		return errInvalidHeader()
+	}
+	if errors.Is(err, io.EOF) {
 		return err
-	case h.Size < 0 || h.Size > maxTreeBytes:
+	}
+	if err != nil {
+		return errInvalidHeader()
+	}
+	if h.Size < 0 || h.Size > maxTreeBytes {
 		return fmt.Errorf("%w: too large", ErrUnshareable)
 	}
 	input.N = h.Size
@@ -237,6 +240,8 @@ func (u *unpacker) addEntry(s *segment) error {
 	_, err = io.ReadFull(u.from, u.buffer[:padding])
 	return err
 }
+
+func errInvalidHeader() error { return fmt.Errorf("%w: invalid header", ErrUnshareable) }
 
 // create writes an entry to the directory, replacing whatever the old tree had at that path.
 func (u *unpacker) create(e entry, h *tar.Header, content io.Reader) error {

@@ -110,16 +110,15 @@ func gangEnv(a *model.Assignment) map[string]string {
 // only rank 0 runs the command, such as mpirun. The other ranks run neither the command nor the image's entrypoint.
 func setGangCommand(spec *runtime.Spec, a *model.Assignment) {
 	prelude := []string{"gang", "--port", sshPortOf(a)} // arguments for berth-helper
-	switch {
-	case !a.Gang.HasLauncher:
-		// Every rank runs the command.
-	case a.Gang.Rank == 0:
-		prelude = append(prelude, "--launcher")
-	default:
-		note := "serving SSH until the command in " + a.Gang.Ranks[0].Name + " exits"
-		spec.Entrypoint = []string{runtime.HelperPath}
-		spec.Args = []string{"pause", note}
-		spec.Init = new(true)
+	if a.Gang.HasLauncher {
+		if a.Gang.Rank == 0 {
+			prelude = append(prelude, "--launcher")
+		} else {
+			note := "serving SSH until the command in " + a.Gang.Ranks[0].Name + " exits"
+			spec.Entrypoint = []string{runtime.HelperPath}
+			spec.Args = []string{"pause", note}
+			spec.Init = new(true)
+		}
 	}
 	prependPrelude(spec, prelude)
 }

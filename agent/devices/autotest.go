@@ -78,7 +78,7 @@ func (t *tester) testNext(ctx context.Context) bool {
 
 // chooseDevices returns every device that's due for a requested test. If there are none, it returns the devices for one
 // retest.
-func (t *tester) chooseDevices() (requested []string) {
+func (t *tester) chooseDevices() []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
@@ -86,7 +86,7 @@ func (t *tester) chooseDevices() (requested []string) {
 		return nil
 	}
 
-	var retest []string
+	var requested, retest []string
 	for _, d := range t.m.inventory.Load().Devices {
 		health := t.m.host.Checkpoint.Health(d.UUID)
 		if t.stateOf(d.UUID).delaysRuns() {
@@ -111,7 +111,8 @@ func (t *tester) chooseDevices() (requested []string) {
 // the devices to test. That's normally the device alone, so that no other GPU affects the result. If copies to another
 // GPU failed, it's the two of them. The caller must hold t.mu.
 func (t *tester) planRetest(device string, h *checkpoint.DeviceHealth) []string {
-	if h.HealthCheck == (gpu.Fault{}) && len(h.Notices[checkpoint.TestNotices]) == 0 {
+	foundProblem := h.HealthCheck != (gpu.Fault{}) || len(h.Notices[checkpoint.TestNotices]) > 0
+	if !foundProblem {
 		return nil
 	}
 
@@ -223,7 +224,8 @@ func (t *tester) withTests(device string, change func(*checkpoint.DeviceHealth))
 		}
 
 		// A test order is the cluster's request for a test. Apply each one once, after its delay has passed.
-		if hasOrder && order.epoch != h.Test.Order && order.at <= t.m.host.Boottime() {
+		isNewOrder := hasOrder && order.epoch != h.Test.Order
+		if isNewOrder && order.at <= t.m.host.Boottime() {
 			h.Test.Order = order.epoch
 			h.RequestTest()
 		}

@@ -107,7 +107,8 @@ func (m *Manager) storePairs(results map[string]gpu.HealthCheck) {
 			for peer := range results {
 				works := slices.Contains(r.WorkingPeers, peer)
 				failed := gpuPair{uuid, peer}.hasFailedIn(results)
-				if works || (failed && !h.Test.Peers[peer].IsBlocked) {
+				staysBlocked := failed && h.Test.Peers[peer].IsBlocked
+				if works || (failed && !staysBlocked) {
 					h.Test.SetPeer(peer, checkpoint.Peer{Works: works, IsStaged: slices.Contains(r.StagedPeers, peer)})
 				}
 			}

@@ -91,8 +91,13 @@ func (m *Manager) handleEvent(event gpu.Event) {
 // isRepairedSinceStart reports whether a device had a fault from an event when the agent started, and that fault has
 // since cleared. Replayed events belong to the cleared fault, so they must not bring it back.
 func (m *Manager) isRepairedSinceStart(device string) bool {
+	hadFaultAtStart := m.events.loadsAtStart[device] == m.driverLoadID()
+	if !hadFaultAtStart {
+		return false
+	}
+
 	// The checkpoint drops a device's DriverLoadID once everything that came from events has cleared.
-	return m.events.loadsAtStart[device] == m.driverLoadID() && m.host.Checkpoint.Health(device).DriverLoadID == ""
+	return m.host.Checkpoint.Health(device).DriverLoadID == ""
 }
 
 // mayHaveHadDesktop reports whether a desktop may have been using the GPU at the time of an event. Old events arrive
@@ -119,8 +124,10 @@ func (m *Manager) storeEventFault(event gpu.Event) {
 
 	load := m.driverLoadID()
 	now := m.host.Boottime()
-	hasAction := m.hasRecoveryAction(event.UUID)
-	if hasAction && !event.IsFinal { // the fault would be undecided, so ignore repeats
+	// The fault starts out undecided if the driver will recommend a recovery action for it. A final event gets no
+	// recommendation that matters, because its cause is outside the device.
+	recommendsActions := m.hasRecoveryAction(event.UUID)
+	if recommendsActions && !event.IsFinal {
 		key := deviceReason{event.UUID, event.Fault.Reason}
 		if at, ok := m.events.undecidedAt[key]; ok && now-at < undecidedInterval {
 			return // a repeat of a recent event
@@ -128,15 +135,16 @@ func (m *Manager) storeEventFault(event gpu.Event) {
 		m.events.undecidedAt[key] = now
 	}
 
+	// Old events arrive before the first sample shows whether the driver recommends actions, so assume that it does.
+	undecided := recommendsActions || event.IsOld
 	for _, device := range m.withMIGDevices(event.UUID) {
 		fault := event.Fault.WithClearCommand(device)
 		m.updateHealth(device, func(h *checkpoint.DeviceHealth) {
 			if event.IsFinal {
 				h.SetFinalEvent(fault, load)
-				return
+			} else {
+				h.SetEvent(fault, load, now.Milliseconds(), undecided)
 			}
-			// Old events arrive before the first sample, so it isn't known yet whether there's a recovery action.
-			h.SetEvent(fault, load, now.Milliseconds(), hasAction || event.IsOld)
 		})
 	}
 }

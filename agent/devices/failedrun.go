@@ -153,7 +153,8 @@ func (t *tester) testAfterFailure(ctx context.Context, a *model.Assignment) {
 	if unused := t.awaitUnused(ctx, a.Run, releases); unused {
 		t.addEndedRun(a)
 		retry.Poll(ctx, retry.MinBackoff, testResultTimeout, func() bool {
-			return t.m.AwaitsTest(a.Devices) == "" || a.IsNeverRetried
+			tested := t.m.AwaitsTest(a.Devices) == ""
+			return tested || a.IsNeverRetried
 		})
 	}
 

@@ -40,6 +40,8 @@ type finding struct {
 	history flap.History
 }
 
+func (f *finding) isReported() bool { return f.reported != gpu.Fault{} }
+
 // A finding that needs confirmation (gpu.NeedsConfirmation) must appear in confirmSamples samples in a row, spanning at
 // least confirmTime. While a run is waiting to start, quickConfirmTime is enough to confirm a fault.
 const (
@@ -103,7 +105,7 @@ func (fs findings) add(sample *gpu.Sample, now time.Duration, urgent bool) {
 
 	// Update the findings that the sample doesn't show. A sample carries only one fault, so an unconfirmed fault may be
 	// hiding a milder one (of severity gpu.Worn) that's still there. Don't count such a fault as absent.
-	hasUnconfirmedFault := sample.Fault != gpu.Fault{} && fs[sample.Fault.Reason].reported == gpu.Fault{}
+	hasUnconfirmedFault := sample.Fault != gpu.Fault{} && !fs[sample.Fault.Reason].isReported()
 	for reason, f := range fs {
 		mayBeHidden := hasUnconfirmedFault && !f.isNotice && f.reported.Severity == gpu.Worn
 		if _, ok := seen[reason]; !ok && !mayBeHidden {
@@ -120,27 +122,31 @@ func (f *finding) markSeen(value gpu.Fault, now time.Duration, urgent bool) {
 	}
 	f.lastSeen = now
 
-	reported := f.reported != gpu.Fault{}
 	quick := urgent && !f.isNotice
-	if !reported && gpu.NeedsConfirmation(value.Reason) && !f.isConfirmed(quick) {
+	awaitsConfirmation := !f.isReported() && gpu.NeedsConfirmation(value.Reason) && !f.isConfirmed(quick)
+	if awaitsConfirmation {
 		return
 	}
 
 	f.history.Observe(f.rule(), bootMoment(now), true /* isSeen */)
 
-	// A change in the finding's details counts toward flapping, just like a reappearance.
-	if reported && value != f.reported && value.Reason != gpu.ReasonFabricDown {
-		if f.isFlapping() { // keep the old report, so that the changes don't flood the log
-			return
+	if value.Reason == gpu.ReasonFabricDown {
+		// The report can switch between value and fabricStarting, which doesn't count toward flapping.
+		if f.mayFabricBeStarting(now) {
+			value = fabricStarting
+		}
+	} else if f.isReported() && value != f.reported {
+		// The details have changed, which counts toward flapping just like a reappearance.
+		if f.isFlapping() {
+			return // keep the old report, so that the changes don't flood the log
 		}
 		f.history.StartEpisode(bootMoment(now))
 	}
 
-	if value.Reason == gpu.ReasonFabricDown && f.mayFabricBeStarting(now) {
-		value = fabricStarting
+	if !f.isFlapping() {
+		f.held = false
 	}
 	// A held finding keeps its report, unless that report only says that the fabric is starting.
-	f.held = f.held && f.isFlapping()
 	if !f.held || f.reported == fabricStarting {
 		f.reported = value
 	}
@@ -148,8 +154,11 @@ func (f *finding) markSeen(value gpu.Fault, now time.Duration, urgent bool) {
 
 // mayFabricBeStarting reports whether it's too early to treat a fabric that's down as a fault.
 func (f *finding) mayFabricBeStarting(now time.Duration) bool {
-	isNew := f.reported.Reason != gpu.ReasonFabricDown && !f.isConfirmed(false /* quick */) && !f.isFlapping()
-	return now < fabricStartTime || isNew
+	if now < fabricStartTime {
+		return true // the host has just booted
+	}
+	knownToBeDown := f.reported.Reason == gpu.ReasonFabricDown || f.isConfirmed(false /* quick */) || f.isFlapping()
+	return !knownToBeDown
 }
 
 // markAbsent updates the finding after a sample that doesn't show it.
@@ -185,11 +194,11 @@ func (f *finding) isFlapping() bool { return f.history.Hold(f.rule()) > 0 }
 func (fs findings) result() (worst gpu.Fault, notices []gpu.Notice) {
 	for _, reason := range slices.Sorted(maps.Keys(fs)) {
 		f := fs[reason]
-		value := f.reported
-		if value == (gpu.Fault{}) {
+		if !f.isReported() {
 			continue
 		}
 
+		value := f.reported
 		if f.held {
 			value.Text = value.Advise("%s%s", flapNote, words.Duration(f.history.Hold(f.rule())))
 		}
@@ -206,7 +215,7 @@ func (fs findings) result() (worst gpu.Fault, notices []gpu.Notice) {
 // hasUnconfirmed reports whether the latest sample shows a finding that matches isWanted and still needs confirmation.
 func (fs findings) hasUnconfirmed(isWanted func(*finding) bool) bool {
 	for _, f := range fs {
-		unconfirmed := f.reported == gpu.Fault{} || f.reported == fabricStarting
+		unconfirmed := !f.isReported() || f.reported == fabricStarting
 		if f.samples > 0 && unconfirmed && isWanted(f) {
 			return true
 		}

@@ -49,7 +49,8 @@ func (m *Manager) UnansweredFor(device string) time.Duration { return m.cfg.GPU.
 func (m *Manager) IsBroken(device string, acceptsFaults bool) bool {
 	health := m.host.Checkpoint.Health(device).Report(device)
 	unreachable := gpu.Fault{Reason: health.Reason}.IsUnreachable()
-	if health.Severity.IsBroken() && (!acceptsFaults || unreachable) {
+	faultCounts := !acceptsFaults || unreachable
+	if health.Severity.IsBroken() && faultCounts {
 		return true
 	}
 

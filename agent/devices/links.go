@@ -45,38 +45,48 @@ func (m *Manager) checkLinks(inventory *gpu.Inventory) {
 	starting := m.areLinksStarting(inventory, now)
 	for i := range inventory.Devices {
 		d := &inventory.Devices[i]
-
-		// NVLinks has no entry for a GPU whose links don't matter, because it's the node's only GPU or is in MIG mode.
-		links, linksMatter := inventory.NVLinks[d.UUID]
-		m.updateHealth(d.UUID, func(h *checkpoint.DeviceHealth) {
-			expected := expectedLinks(h, d, inventory)
-			if h.Links.Reason == gpu.ReasonLinksStarting { // set again below if it still applies
-				h.Links = gpu.Fault{}
-			}
-
-			switch {
-			case links.IsUnknown || h.Driver != gpu.Fault{}:
-				// There's no reliable reading, so keep the last result.
-			case !linksMatter:
-				h.Links = gpu.Fault{}
-			case starting && float64(links.Up) < expected.Normal:
-				h.Links = gpu.Fault{
-					Reason:   gpu.ReasonLinksStarting,
-					Severity: gpu.SingleGPUOnly,
-					Text:     message.New("NVLinks are still coming up, which can take a few minutes after the driver loads"),
-				}
-			default:
-				recent := m.expected.trendOf(d.UUID, &linksProperty)
-				recent.add(float64(links.Up), now)
-				expected = recent.judge(expected, &linksProperty, now)
-				// Don't store a first expectation of zero links, so that the next check infers it again.
-				if _, known := h.Expected[linksProperty.name]; known || expected.Normal > 0 {
-					h.SetExpectation(linksProperty.name, expected)
-				}
-				h.Links = linkFault(d.UUID, expected, links.Advice)
-			}
-		})
+		m.updateHealth(d.UUID, func(h *checkpoint.DeviceHealth) { m.checkLinksOf(d, h, inventory, starting, now) })
 	}
+}
+
+// checkLinksOf updates the link fault and the expected number of links in h, which is the health of GPU d. starting is
+// the result of areLinksStarting. The caller must hold m.expected.mu.
+func (m *Manager) checkLinksOf(
+	d *gpu.Info, h *checkpoint.DeviceHealth, inventory *gpu.Inventory, starting bool, now time.Duration,
+) {
+	// NVLinks has no entry for a GPU whose links don't matter, because it's the node's only GPU or is in MIG mode.
+	links, linksMatter := inventory.NVLinks[d.UUID]
+	expected := expectedLinks(h, d, inventory)
+	if h.Links.Reason == gpu.ReasonLinksStarting { // set again below if it still applies
+		h.Links = gpu.Fault{}
+	}
+
+	hasDriverFault := h.Driver != gpu.Fault{}
+	if links.IsUnknown || hasDriverFault {
+		return // there's no reliable reading, so keep the last result
+	}
+	if !linksMatter {
+		h.Links = gpu.Fault{}
+		return
+	}
+	if starting && float64(links.Up) < expected.Normal {
+		h.Links = gpu.Fault{
+			Reason:   gpu.ReasonLinksStarting,
+			Severity: gpu.SingleGPUOnly,
+			Text:     message.New("NVLinks are still coming up, which can take a few minutes after the driver loads"),
+		}
+		return
+	}
+
+	recent := m.expected.trendOf(d.UUID, &linksProperty)
+	recent.add(float64(links.Up), now)
+	expected = recent.judge(expected, &linksProperty, now) // sets IsLow if too few links are up
+
+	// Don't store a first expectation of zero links, so that the next check infers it again.
+	if _, known := h.Expected[linksProperty.name]; known || expected.Normal > 0 {
+		h.SetExpectation(linksProperty.name, expected)
+	}
+	h.Links = linkFault(d.UUID, expected, links.Advice)
 }
 
 // expectedLinks returns how many NVLinks a GPU should have up. For a GPU that the agent hasn't seen before, it infers
@@ -160,10 +170,11 @@ func (m *Manager) areLinksStarting(inventory *gpu.Inventory, now time.Duration) 
 	if anyUp && !anyMissing {
 		s.haveBeenUp = true
 	}
-	switch {
-	case s.haveBeenUp || now >= s.loadedAt+linkStartTime:
+
+	mayBeStarting := !s.haveBeenUp && now < s.loadedAt+linkStartTime
+	if !mayBeStarting {
 		s.starting = false
-	case !anyUp:
+	} else if !anyUp {
 		s.starting = true
 	}
 	return s.starting // unchanged if only some links are up

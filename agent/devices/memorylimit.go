@@ -74,7 +74,8 @@ func (m *Manager) reportOveruse(
 		}
 
 		used.OveruseMS = m.host.Runs.CountOveruse(a.Run, warning)
-		if warning != nil || model.Warnings(a.Warnings).ForOveruse() != nil {
+		hasEarlierWarning := model.Warnings(a.Warnings).ForOveruse() != nil
+		if warning != nil || hasEarlierWarning {
 			reports = append(reports, used)
 		}
 		if warning != nil && warning.Reason == model.ReasonOverGPUFraction {

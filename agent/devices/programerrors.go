@@ -33,8 +33,8 @@ func (m *Manager) reportProgramError(event gpu.Event) {
 			continue
 		}
 
-		// IfRepeated is set for errors that faulty hardware can cause too.
-		if len(holders) == 1 && event.IfRepeated != (gpu.Notice{}) {
+		hardwareMayBeCause := event.IfRepeated != (gpu.Notice{}) // only such errors have a notice for repetitions
+		if len(holders) == 1 && hardwareMayBeCause {
 			m.checkRepeatedErrors(event, assignment)
 		}
 
@@ -63,9 +63,10 @@ const (
 // failedProgram sums up one user's runs that had the same error on the same device. The error is one that faulty
 // hardware could also have caused.
 type failedProgram struct {
-	user, run string
-	runs      int           // how many of the user's runs have had the error since the last test was requested
-	at        time.Duration // on the boot clock
+	user string
+	run  string        // the user's latest run with the error
+	runs int           // how many of the user's runs have had the error since the last test was requested
+	at   time.Duration // when the latest error happened, on the boot clock
 }
 
 // checkRepeatedErrors handles an error in a run that has the device to itself. If several runs have had the error, it

@@ -70,7 +70,8 @@ func (e FaultError) Error() string { return e.Message }
 // use is unknown, or while another run or a process outside of berth is using the device. If the driver didn't answer,
 // it uses the previous measurement.
 func (m *Manager) findLeakedMemory(inventory *gpu.Inventory, device string, use deviceUse) (fault gpu.Fault) {
-	if use.memory == memoryUnknown || use.foreign != "" || len(m.host.Checkpoint.DeviceHolders(device)) > 1 {
+	usedOutsideBerth := use.foreign != ""
+	if use.memory == memoryUnknown || usedOutsideBerth || len(m.host.Checkpoint.DeviceHolders(device)) > 1 {
 		return gpu.Fault{}
 	}
 

@@ -252,28 +252,30 @@ func (r *repairer) tryTest(
 
 	// Collect the order's testable devices in toTest. underRepair is the subset that belongs to the GPU being repaired.
 	var underRepair, toTest []string
+	whyUntested := ""
 	for _, d := range inventory.Devices {
 		parent := inventory.GPUOf(d.UUID)
 		if !slices.Contains(gpus, parent) {
 			continue
 		}
+		if d.Simulated {
+			whyUntested = "GPU is simulated"
+			continue
+		}
+		if d.Unusable != "" || m.cfg.HealthChecker == nil {
+			whyUntested = cmp.Or(d.Unusable, "GPU health checks aren't available on this node")
+			continue
+		}
 
-		switch {
-		case d.Simulated:
-			result.Untested = "GPU is simulated"
-		case d.Unusable != "" || m.cfg.HealthChecker == nil:
-			result.Untested = cmp.Or(d.Unusable, "GPU health checks aren't available on this node")
-		case parent == device:
+		toTest = append(toTest, d.UUID)
+		if parent == device {
 			underRepair = append(underRepair, d.UUID)
-			toTest = append(toTest, d.UUID)
-		default:
-			toTest = append(toTest, d.UUID)
 		}
 	}
 
 	// If no part of the GPU can be tested, the step succeeds without a test.
 	if len(underRepair) == 0 {
-		return result, true
+		return gpu.RepairResult{Untested: whyUntested}, true
 	}
 	return r.runTest(ctx, underRepair, toTest)
 }

@@ -83,8 +83,13 @@ func (m *Manager) CheckSamples(ctx context.Context, inventory *gpu.Inventory) er
 		return fmt.Errorf("read GPU metrics: %w", err)
 	}
 	j.judged = round
+	m.applySamples(inventory, list, settledMS)
+	return nil
+}
 
-	// Replace each whole GPU's raw findings with stable ones.
+// applySamples updates the health of every device from one round of samples. See CheckSamples for settledMS.
+func (m *Manager) applySamples(inventory *gpu.Inventory, list []gpu.Sample, settledMS int64) {
+	// Replace the problems that each whole GPU shows in this one sample with those that count across samples.
 	samples := map[string]gpu.Sample{}
 	for _, sample := range list {
 		if isWholeGPU := inventory.GPUOf(sample.UUID) == sample.UUID; isWholeGPU {
@@ -109,7 +114,6 @@ func (m *Manager) CheckSamples(ctx context.Context, inventory *gpu.Inventory) er
 	}
 
 	m.checkSettings(inventory, samples)
-	return nil
 }
 
 // judgeSample adds a sample to a GPU's findings, and returns the resulting stable fault and notices.

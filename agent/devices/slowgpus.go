@@ -117,14 +117,18 @@ func (t *tester) usualSpeed(d *gpu.Info, kind int, results map[string]gpu.Health
 	}
 	slices.Sort(speeds)
 
-	switch {
-	case kind == computeSpeed && len(speeds) > 0:
+	if kind == computeSpeed {
+		if len(speeds) == 0 {
+			return 0
+		}
 		return speeds[len(speeds)/2] // the median
-	case len(speeds) > 1:
-		// Even a healthy host's slots differ in width and generation, so compare copies with the slowest of several.
-		return speeds[0]
 	}
-	return 0
+
+	// Even a healthy host's slots differ in width and generation, so compare a copy speed with the slowest of several.
+	if len(speeds) < 2 {
+		return 0
+	}
+	return speeds[0]
 }
 
 // areComparable reports whether two healthy GPUs should be equally fast at the given kind of work.

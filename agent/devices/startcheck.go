@@ -49,8 +49,9 @@ func (m *Manager) CheckBeforeStart(ctx context.Context, assignment *model.Assign
 		// Next, look for processes outside of berth and for leaked memory, if the device's use was read above.
 		if fault == (gpu.Fault{}) && uses != nil {
 			use := uses[d.UUID]
-			if len(m.host.Checkpoint.DeviceHolders(d.UUID)) != 1 { // the memory in use may belong to other runs
-				use.memory = memoryUnknown
+			isOnlyHolder := len(m.host.Checkpoint.DeviceHolders(d.UUID)) == 1
+			if !isOnlyHolder {
+				use.memory = memoryUnknown // the memory in use may belong to other runs
 			}
 			fault = m.updateForeignFault(d, inventory.GPUIndex(d.UUID), use)
 		}
@@ -76,11 +77,15 @@ func (m *Manager) findHardwareFault(assignment *model.Assignment, device string)
 		return fault
 	}
 
+	if fault.Severity == "" { // not a hardware or driver fault
+		return gpu.Fault{}
+	}
+
 	// A run with one GPU can ignore faults that only affect multi-GPU work. Any run can ignore faults if both its own
 	// policy and the node's allow faulty GPUs.
 	singleGPU := len(assignment.Devices) == 1 && assignment.Gang == nil // a gang spans several containers
 	unaffected := fault.Severity == gpu.SingleGPUOnly && singleGPU
-	if fault.Severity == "" || unaffected || m.host.OnFault.AcceptsFaults(assignment.Spec.OnFault) {
+	if unaffected || m.host.OnFault.AcceptsFaults(assignment.Spec.OnFault) {
 		return gpu.Fault{}
 	}
 	return fault

@@ -21,15 +21,9 @@ func (t *tester) storeResult(device string, results map[string]gpu.HealthCheck, 
 	result := results[device]
 	fault := t.faultOf(device, results)
 
-	// If copies to some peers failed earlier, only a test that includes one of those peers can show that they work
-	// again. Passing without one doesn't clear the fault.
-	failedPeers := t.m.filterListed(t.m.host.Checkpoint.Health(device).Test.FailedPeers)
-	retestedFailedPeer := slices.ContainsFunc(failedPeers, func(peer string) bool {
-		r, tested := results[peer]
-		// A peer that failed its own check never got as far as the copies.
-		return tested && (r.Failure == "" || len(r.FailedPeers) > 0)
-	})
-	canClearFault := len(failedPeers) == 0 || retestedFailedPeer
+	// A new fault replaces the stored one. A pass clears the stored one only if the test would have found it again.
+	coversStoredFault := t.coversEarlierCopyFailures(device, results)
+	replacesStoredFault := fault != (gpu.Fault{}) || coversStoredFault
 
 	t.m.updateHealth(device, func(h *checkpoint.DeviceHealth) {
 		// A device counts as tested while Test.DriverLoadID is the current ID. If another test was requested during
@@ -47,7 +41,7 @@ func (t *tester) storeResult(device string, results map[string]gpu.HealthCheck, 
 			return
 		}
 
-		if fault != (gpu.Fault{}) || canClearFault {
+		if replacesStoredFault {
 			h.HealthCheck = fault
 			h.Test.FailedPeers = result.FailedPeers
 			h.Test.HasFailedUnderLoad = fault.Severity.IsBroken() && result.LoadSeconds > 0
@@ -70,6 +64,22 @@ func (t *tester) storeResult(device string, results map[string]gpu.HealthCheck, 
 	report := t.m.host.Checkpoint.Health(device).Report(device)
 	report.HealthCheck = &result
 	t.m.host.Reports.Add(model.Report{Health: []model.DeviceHealth{report}})
+}
+
+// coversEarlierCopyFailures reports whether a test retried the copies that failed in the device's earlier tests. One of
+// the peers that they failed with is enough. It also returns true if there's nothing to retry, because no copies failed
+// or those peers are gone.
+func (t *tester) coversEarlierCopyFailures(device string, results map[string]gpu.HealthCheck) bool {
+	failedPeers := t.m.filterListed(t.m.host.Checkpoint.Health(device).Test.FailedPeers)
+	if len(failedPeers) == 0 {
+		return true
+	}
+
+	return slices.ContainsFunc(failedPeers, func(peer string) bool {
+		r, tested := results[peer]
+		failedBeforeCopies := r.Failure != "" && len(r.FailedPeers) == 0
+		return tested && !failedBeforeCopies
+	})
 }
 
 // faultOf returns the fault that a device's test result shows, or the zero Fault if it passed.
@@ -131,8 +141,11 @@ func (t *tester) findFaultyPeer(ctx context.Context, devices []string, results m
 	}
 	pair := gpuPair{devices[0], devices[1]}
 	bothFailed := len(results[pair.a].FailedPeers) > 0 && len(results[pair.b].FailedPeers) > 0
-	if !bothFailed || t.m.historyOf(pair).IsBlocked {
+	if !bothFailed {
 		return
+	}
+	if t.m.historyOf(pair).IsBlocked {
+		return // the host is known to be the cause, or an operator has accepted the failure
 	}
 
 	for _, d := range t.m.inventory.Load().Devices {
@@ -161,12 +174,21 @@ func (t *tester) findFaultyPeer(ctx context.Context, devices []string, results m
 // excusePeers removes a GPU's failed copies from results if the other GPUs are to blame. That's the case if this GPU
 // had no failed copies in earlier tests, while every peer that it just failed with already had some.
 func (t *tester) excusePeers(results map[string]gpu.HealthCheck) {
-	hasCleanRecord := func(uuid string) bool { return len(t.m.host.Checkpoint.Health(uuid).Test.FailedPeers) == 0 }
+	failedBefore := func(uuid string) bool { return len(t.m.host.Checkpoint.Health(uuid).Test.FailedPeers) > 0 }
+	allFailedBefore := func(peers []string) bool {
+		for _, peer := range peers {
+			if !failedBefore(peer) {
+				return false
+			}
+		}
+		return true
+	}
+
 	for uuid, result := range results {
 		if len(result.FailedPeers) == 0 {
 			continue
 		}
-		if hasCleanRecord(uuid) && !slices.ContainsFunc(result.FailedPeers, hasCleanRecord) {
+		if !failedBefore(uuid) && allFailedBefore(result.FailedPeers) {
 			result.Failure = ""
 			result.FailedPeers = nil
 			results[uuid] = result

@@ -43,17 +43,21 @@ type testFacts struct {
 }
 
 func (f testFacts) state(h *checkpoint.DeviceHealth) testState {
-	switch {
-	case f.reserved:
+	if f.reserved {
 		return testRunning
-	case !f.available:
-		return testBlocked
-	case h.HasHardwareFault() || h.Foreign != gpu.Fault{} || h.Test.HasFailedUnderLoad:
-		return testBlocked
-	case h.Test.DriverLoadID == f.driverLoadID:
-		return testDone
 	}
-	return testDue
+
+	usedOutsideBerth := h.Foreign != gpu.Fault{}
+	faultOutlastsTest := h.HasHardwareFault() || usedOutsideBerth || h.Test.HasFailedUnderLoad
+	if !f.available || faultOutlastsTest {
+		return testBlocked
+	}
+
+	// RequestTest clears the stored ID, so a request looks like a test from another driver load.
+	if h.Test.DriverLoadID != f.driverLoadID {
+		return testDue
+	}
+	return testDone
 }
 
 // stateOf returns a device's current state. The caller must hold t.mu.
@@ -98,5 +102,6 @@ func (t *tester) isFree(d *gpu.Info) bool {
 // delay. The caller must hold t.mu.
 func (t *tester) isIdle(device string) bool {
 	state := t.stateOf(device)
-	return state != testBlocked && state != testRunning && t.m.host.Runs.PlacedOn(device) == ""
+	canStart := state == testDone || state == testDue
+	return canStart && t.m.host.Runs.PlacedOn(device) == ""
 }

@@ -31,7 +31,8 @@ func (m *Manager) isTolerated(p gpu.Process, process Process) bool {
 
 	// A compute process that would crowd out a run doesn't count as a desktop, even if it has a window, as a simulation
 	// might.
-	if p.IsCompute && (p.UsedMiB > m.largeDesktopMiB(p.UUID) || m.isExclusive(p.UUID)) {
+	crowdsOutRuns := p.IsCompute && (p.UsedMiB > m.largeDesktopMiB(p.UUID) || m.isExclusive(p.UUID))
+	if crowdsOutRuns {
 		return false
 	}
 	return p.IsGraphics || isNamed(process, gpu.HostPrograms())
@@ -72,7 +73,8 @@ func (m *Manager) hasDesktop(device string) bool { return m.host.Checkpoint.Heal
 // the device now.
 func (m *Manager) isMemoryOfDesktop(device string, use deviceUse) bool {
 	// If the desktop seems to have just vanished, it's still exiting, or a slow driver didn't list its processes.
-	if m.hasDesktop(device) && !use.hasDesktop {
+	hadDesktop := m.hasDesktop(device) // at the last periodic check
+	if hadDesktop && !use.hasDesktop {
 		return true
 	}
 	if !use.hasDesktop && !use.hasDisplay {
@@ -84,7 +86,8 @@ func (m *Manager) isMemoryOfDesktop(device string, use deviceUse) bool {
 	if use.hasDisplay {
 		limit = max(limit, m.largeDesktopMiB(device))
 	}
-	return use.memory == memoryUnknown || (use.memory == memoryMeasured && use.memoryMiB <= limit)
+	withinLimit := use.memory == memoryMeasured && use.memoryMiB <= limit
+	return withinLimit || use.memory == memoryUnknown
 }
 
 // unusualInName matches the characters to mask when showing a process name, which can contain arbitrary bytes.

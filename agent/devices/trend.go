@@ -51,7 +51,8 @@ func (t *trend) judge(e checkpoint.Expectation, p *property, now time.Duration) 
 
 	// The value becomes the new normal if it's higher and steady, or if it's low and an operator has accepted that.
 	improved := t.value > e.Normal && steady && !e.IsLow
-	if improved || (low && e.IsAccepted) {
+	accepted := low && e.IsAccepted
+	if improved || accepted {
 		t.lows = flap.History{}
 		return checkpoint.Expectation{Normal: t.value}
 	}
@@ -63,13 +64,14 @@ func (t *trend) judge(e checkpoint.Expectation, p *property, now time.Duration) 
 	reportable := low && (e.IsLow || confirmed) // a value that is already reported as low needs no confirmation
 	lowRecently := t.lows.Observe(lowValueHold, bootMoment(now), reportable)
 
-	switch {
-	case !low && e.IsLow && lowRecently: // back to normal, but not yet for lowValueHold
-		return e
-	case !low:
+	if !low {
+		if e.IsLow && lowRecently {
+			return e // back to normal, but not yet for lowValueHold
+		}
 		return checkpoint.Expectation{Normal: e.Normal}
-	case !reportable: // too few low values so far
-		return e
+	}
+	if !reportable {
+		return e // too few low values so far
 	}
 
 	// e.Low is the value that the message shows. To keep the message from changing with every sample, update it only

@@ -72,30 +72,39 @@ func (m *Manager) FindForeignUse(ctx context.Context) error {
 	for i := range inventory.Devices {
 		d := &inventory.Devices[i]
 		use := uses[d.UUID]
-		before, wasMeasured := previousMiB[d.UUID]
-		if wasMeasured { // keep the last measurement, unless a new one replaces it below
-			m.idleMemory[d.UUID] = before
-		}
-
-		switch {
-		case use.memory == memoryOfDesktop:
-			// There's nothing to compare.
-		case m.host.Checkpoint.IsDeviceHeld(d.UUID) || !hasOwnMemory(inventory, d):
-			use.memory = memoryUnknown
-		case use.memory != memoryMeasured:
-			use.memory = memoryDoubtful
-		case wasMeasured && !checkpoint.IsSameMemory(before, use.memoryMiB):
-			use.memory = memoryDoubtful
-			m.idleMemory[d.UUID] = use.memoryMiB
-		default:
-			use.memory = memorySteady
-			m.idleMemory[d.UUID] = use.memoryMiB
-		}
-
+		use.memory = m.compareIdleMemory(inventory, d, use, previousMiB)
 		m.storeTolerated(d.UUID, use)
 		m.updateForeignFault(d, inventory.GPUIndex(d.UUID), use)
 	}
 	return nil
+}
+
+// compareIdleMemory returns d's memory state in light of previousMiB, which holds the earlier measurements by UUID.
+// Only an amount that holds steady counts as a leak. It also stores d's latest valid measurement in m.idleMemory, for
+// the next check. The caller must hold m.idleMu.
+func (m *Manager) compareIdleMemory(
+	inventory *gpu.Inventory, d *gpu.Info, use deviceUse, previousMiB map[string]int64,
+) memoryState {
+	before, wasMeasured := previousMiB[d.UUID]
+	if wasMeasured { // keep the last measurement, unless a new one replaces it below
+		m.idleMemory[d.UUID] = before
+	}
+
+	if use.memory == memoryOfDesktop {
+		return memoryOfDesktop // the amount fluctuates, so there's nothing to compare
+	}
+	if m.host.Checkpoint.IsDeviceHeld(d.UUID) || !hasOwnMemory(inventory, d) {
+		return memoryUnknown // the amount may include a run's memory, or another device's
+	}
+	if use.memory != memoryMeasured {
+		return memoryDoubtful
+	}
+
+	m.idleMemory[d.UUID] = use.memoryMiB
+	if wasMeasured && !checkpoint.IsSameMemory(before, use.memoryMiB) {
+		return memoryDoubtful
+	}
+	return memorySteady
 }
 
 // readDeviceUse returns the use of each device, keyed by UUID. If the driver doesn't answer, their memory state is

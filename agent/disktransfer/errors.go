@@ -33,12 +33,15 @@ func (s *Service) toAPIError(ctx context.Context, err error) error {
 		return apiErr
 	}
 
+	if ctx.Err() != nil || isTemporary(err) {
+		return s.unavailable(err)
+	}
+	if errors.Is(err, runtime.ErrNoSpace) {
+		return model.Errorf(model.CodeConflict, "not enough disk space for the volume on node %s: %v", s.cfg.Node, err)
+	}
+
 	code := model.CodeInternal
 	switch {
-	case ctx.Err() != nil || isTemporary(err):
-		return s.unavailable(err)
-	case errors.Is(err, runtime.ErrNoSpace):
-		return model.Errorf(model.CodeConflict, "not enough disk space for the volume on node %s: %v", s.cfg.Node, err)
 	case errors.Is(err, runtime.ErrNotFound):
 		code = model.CodeNotFound
 	case errors.Is(err, runtime.ErrCorrupt) || errors.Is(err, chunks.ErrInvalid):

@@ -121,38 +121,10 @@ func (e *checker) checkDaemon(ctx context.Context) {
 		d, err = e.Daemon(ctx)
 	}
 
-	// The first five cases cover the ways in which berthd can be unreachable. The rest interpret its answer.
-	switch {
-	case !hasSocket && e.UID != 0:
-		e.warn("berthd", runAsRootFix, "berthd isn't running, or you don't have access to %s", e.Socket)
-	case err != nil && e.UID != 0:
-		e.warn("berthd", runAsRootFix, "can't connect to berthd at %s: %v", e.Socket, err)
-	case err != nil && e.readStopReason() != "":
-		e.fail("berthd", "", "berthd can't start: %s", e.readStopReason())
-	case !hasSocket:
-		e.warn("berthd", "systemctl start berthd, or start it manually",
-			"berthd isn't running: %s doesn't exist", e.Socket)
-	case err != nil:
-		e.fail("berthd", "check systemctl status berthd and journalctl -u berthd -e",
-			"berthd isn't responding at %s: %v", e.Socket, err)
-	case d.IsWorker && d.Message != "": // the worker can't reach a server
-		e.fail("berthd", "check the log: journalctl -u berthd -e", "berthd %s is running, but %s", d.Version, d.Message)
-	case d.AcceptCommand != "":
-		e.warn("berthd", "run '"+d.AcceptCommand+"' on a server",
-			"berthd %s is running, but this node's new or changed hardware is unschedulable until a cluster admin accepts it",
-			d.Version)
-	case d.IsWorker:
-		e.ok("berthd",
-			"berthd %s is running and connected to a server (for node status, run berth admin node ls on a server)",
-			d.Version)
-	case d.Node == "":
-		e.warn("berthd", "berth events",
-			"berthd %s is running, but its node hasn't registered with the cluster yet", d.Version)
-	case !d.Ready:
-		e.fail("berthd", "berth admin node get "+d.Node, "berthd %s is running, but node %s isn't ready (%s): %s",
-			d.Version, d.Node, words.Reason(d.Reason), d.Message)
-	default:
-		e.ok("berthd", "berthd %s is running and node %s is ready", d.Version, d.Node)
+	if err != nil {
+		e.explainUnreachableDaemon(hasSocket, err)
+	} else {
+		e.checkDaemonAnswer(d)
 	}
 
 	// Report the other problems that berthd has found. d is empty if berthd didn't answer.
@@ -166,6 +138,55 @@ func (e *checker) checkDaemon(ctx context.Context) {
 		case s.Note != "":
 			e.ok("share-"+s.Name, "%s: %s", s.Path, s.Note)
 		}
+	}
+}
+
+// explainUnreachableDaemon records why berthd didn't answer. err is the error from asking it.
+func (e *checker) explainUnreachableDaemon(hasSocket bool, err error) {
+	// Without root, the cause may just be a lack of permission.
+	if e.UID != 0 {
+		if hasSocket {
+			e.warn("berthd", runAsRootFix, "can't connect to berthd at %s: %v", e.Socket, err)
+		} else {
+			e.warn("berthd", runAsRootFix, "berthd isn't running, or you don't have access to %s", e.Socket)
+		}
+		return
+	}
+
+	if e.readStopReason() != "" {
+		e.fail("berthd", "", "berthd can't start: %s", e.readStopReason())
+		return
+	}
+	if !hasSocket {
+		e.warn("berthd", "systemctl start berthd, or start it manually",
+			"berthd isn't running: %s doesn't exist", e.Socket)
+		return
+	}
+	e.fail("berthd", "check systemctl status berthd and journalctl -u berthd -e",
+		"berthd isn't responding at %s: %v", e.Socket, err)
+}
+
+// checkDaemonAnswer records the first problem in berthd's status, or that there's none.
+func (e *checker) checkDaemonAnswer(d Daemon) {
+	switch {
+	case d.IsWorker && d.Message != "": // the worker can't reach a server
+		e.fail("berthd", "check the log: journalctl -u berthd -e", "berthd %s is running, but %s", d.Version, d.Message)
+	case d.AcceptCommand != "":
+		e.warn("berthd", "run '"+d.AcceptCommand+"' on a server",
+			"berthd %s is running, but this node's new or changed hardware is unschedulable until a cluster admin accepts it",
+			d.Version)
+	case d.IsWorker: // a worker doesn't know its node's status, so the remaining cases are for servers
+		e.ok("berthd",
+			"berthd %s is running and connected to a server (for node status, run berth admin node ls on a server)",
+			d.Version)
+	case d.Node == "":
+		e.warn("berthd", "berth events",
+			"berthd %s is running, but its node hasn't registered with the cluster yet", d.Version)
+	case !d.Ready:
+		e.fail("berthd", "berth admin node get "+d.Node, "berthd %s is running, but node %s isn't ready (%s): %s",
+			d.Version, d.Node, words.Reason(d.Reason), d.Message)
+	default:
+		e.ok("berthd", "berthd %s is running and node %s is ready", d.Version, d.Node)
 	}
 }
 

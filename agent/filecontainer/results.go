@@ -39,10 +39,11 @@ var errTooManyReads = model.Errorf(model.CodeTooManyRequests,
 func (s *Server) postpone(ctx context.Context, disk model.StoredDisk) bool {
 	id := ID(disk.Volume)
 
-	// If a run still holds the volume, it may be about to write the pack, so wait briefly. There's no point in waiting
-	// if the lock belongs to the volume's own file container.
-	retry.Poll(ctx, packInterval, packWait, func() bool {
-		return !s.cfg.Locks.IsLocked(locks.Volume(disk.Volume)) || s.IsOpen(id) || s.cfg.Packs.Has(disk.Volume)
+	// A run that still holds the volume's lock may be about to write the pack, so wait briefly.
+	retry.Poll(ctx, packInterval, packWait, func() (done bool) {
+		// If the volume's file container is open, the lock is that container's and not a run's.
+		heldByRun := s.cfg.Locks.IsLocked(locks.Volume(disk.Volume)) && !s.IsOpen(id)
+		return !heldByRun || s.cfg.Packs.Has(disk.Volume)
 	})
 	if !s.cfg.Packs.Has(disk.Volume) {
 		return false
@@ -92,23 +93,29 @@ func (s *Server) ReadResults(
 		return err
 	}
 
-	return s.request(ctx, c, func(ctx context.Context) error {
-		if c.needsStart.Load() { // the container may be changing the files
-			return resultfiles.ErrNeedsContainer
-		}
+	return s.request(ctx, c, func(ctx context.Context) error { return c.readMountedResults(ctx, read) })
+}
 
-		tree, err := c.results()
-		if err != nil {
-			// The container will copy what it can and report what it can't.
-			return resultfiles.ErrNeedsContainer
-		}
+// readMountedResults calls read with the results on c's mounted disk, or returns resultfiles.ErrNeedsContainer.
+func (c *container) readMountedResults(ctx context.Context, read func(context.Context, *resultfiles.Tree) error) error {
+	// Another request has asked for the container to start, and may be changing the files through it.
+	if c.needsStart.Load() {
+		return resultfiles.ErrNeedsContainer
+	}
 
-		err = read(ctx, tree)
-		if !errors.Is(err, resultfiles.ErrNeedsContainer) {
-			c.unanswered.Add(-1) // the caller is done, and won't follow up with Use
-		}
-		return explainRead(ctx, err)
-	})
+	tree, err := c.results()
+	if err != nil {
+		// The container will copy what it can and report what it can't.
+		return resultfiles.ErrNeedsContainer
+	}
+
+	// c.unanswered counts the callers that opened the disk and may still send a request. This caller is done, unless it
+	// has to follow up with Use.
+	err = read(ctx, tree)
+	if !errors.Is(err, resultfiles.ErrNeedsContainer) {
+		c.unanswered.Add(-1)
+	}
+	return explainRead(ctx, err)
 }
 
 // scanOnce returns the function for c.results. Its first call waits for c's disk to be mounted and indexes the results.

@@ -279,19 +279,23 @@ func (s *Server) startContainer(disk model.StoredDisk) *container {
 // ensureCapacity checks the limits before a container is started for disk, and returns nil, nil if the container fits.
 // Otherwise it tries to make room, with the same results as evict. The caller must hold s.mu.
 func (s *Server) ensureCapacity(disk *model.StoredDisk) (retryAfter <-chan struct{}, err error) {
-	// Check the user's limit first. If the user is under it, check the workspace's limit instead.
-	count, unused := s.containersOf(disk, sameUser)
-	limit := maxPerUser
-	scope := "per user"
-	if count < limit {
-		count, unused = s.containersOf(disk, sameWorkspace)
-		limit = maxPerWorkspace
-		scope = "per workspace"
+	userCount, unusedOfUser := s.containersOf(disk, sameUser)
+	if userCount >= maxPerUser {
+		return s.evict(unusedOfUser, maxPerUser, "per user")
 	}
 
-	if count < limit && len(s.containers) < maxContainers {
-		return nil, nil
+	// Even if it's the node that is full, only one of the workspace's own containers can be closed to make room.
+	workspaceCount, unusedOfWorkspace := s.containersOf(disk, sameWorkspace)
+	if workspaceCount >= maxPerWorkspace || len(s.containers) >= maxContainers {
+		return s.evict(unusedOfWorkspace, maxPerWorkspace, "per workspace")
 	}
+	return nil, nil
+}
+
+// evict makes room for a new container by closing unused, unless it's too early for that. Either way, the caller should
+// try again once retryAfter is closed. A nil unused means that all candidates are busy, and evict then returns an error
+// that names the limit and its scope. The caller must hold s.mu.
+func (s *Server) evict(unused *container, limit int, scope string) (retryAfter <-chan struct{}, err error) {
 	if unused == nil {
 		return nil, model.Errorf(model.CodeTooManyRequests,
 			"node %s is already copying files for too many stopped instances (max %d %s)", s.cfg.Node, limit, scope).

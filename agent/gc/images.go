@@ -146,11 +146,32 @@ func imagesToRemove(images []imageUse, disk runtime.DiskUse, keep []string, high
 	}
 
 	full := percent(disk) > float64(high)
-	low = min(low, high)
-	if !full {
-		low = 100 // any disk usage is acceptable, so only maxUnusedImages applies
+	targetPercent := 100 // any disk usage is acceptable, so only maxUnusedImages applies
+	if full {
+		targetPercent = min(low, high)
 	}
 
+	// Stop only between digests, and count each digest's size once.
+	candidates := removableImages(images, keep, full)
+	var remove []string
+	previousDigest := ""
+	for i, image := range candidates {
+		if image.Digest != previousDigest {
+			remaining := len(candidates) - i
+			if percent(disk) <= float64(targetPercent) && remaining <= maxUnusedImages {
+				break
+			}
+			disk.Used = max(disk.Used-image.Size, 0)
+		}
+		remove = append(remove, image.Reference)
+		previousDigest = image.Digest
+	}
+	return remove
+}
+
+// removableImages returns the images that imagesToRemove can pick, in the order to remove them: least recently used
+// first if the disk is full, and otherwise smallest first. References with the same digest are adjacent.
+func removableImages(images []imageUse, keep []string, full bool) []imageUse {
 	protected := map[string]bool{} // keyed by digest
 	for _, image := range images {
 		imported := image.Pulled.IsZero()
@@ -181,22 +202,7 @@ func imagesToRemove(images []imageUse, disk runtime.DiskUse, keep []string, high
 			strings.Compare(a.Reference, b.Reference),
 		)
 	})
-
-	// References with the same digest are now adjacent. Stop only between digests, and count each digest's size once.
-	var remove []string
-	previousDigest := ""
-	for i, image := range candidates {
-		if image.Digest != previousDigest {
-			remaining := len(candidates) - i
-			if percent(disk) <= float64(low) && remaining <= maxUnusedImages {
-				break
-			}
-			disk.Used = max(disk.Used-image.Size, 0)
-		}
-		remove = append(remove, image.Reference)
-		previousDigest = image.Digest
-	}
-	return remove
+	return candidates
 }
 
 // percent returns how full the disk is, from 0 to 100.
@@ -255,32 +261,26 @@ func (c *imageCollector) RunOnce(
 	uses := c.recordUse(images, now, inUse)
 
 	// Remove one image at a time, and measure the disk again after each.
-	high := c.Policy.High
-	full := false       // whether usage has exceeded Policy.High during this call
-	var layersErr error // reported at the end, so that images are still removed
+	threshold := c.Policy.High // images are removed while the disk is fuller than this percentage
+	full := false              // whether usage has exceeded Policy.High during this call
+	var layersErr error        // reported at the end, so that images are still removed
 	for {
 		disk, err := c.Store.ImageDisk(ctx)
 		if err != nil {
 			return removed, fmt.Errorf("read image disk usage: %w", err)
 		}
 
-		if !full && high > 0 && percent(disk) > float64(high) {
-			// From here on, keep going until usage is down to Policy.Low, by making that the threshold. It has to be
-			// at least 1, because 0 would turn removal off.
+		if !full && threshold > 0 && percent(disk) > float64(threshold) {
+			// From here on, keep going until usage is down to Policy.Low. A threshold of 0 would turn removal off.
 			full = true
-			high = max(min(c.Policy.Low, high), 1)
+			threshold = max(min(c.Policy.Low, threshold), 1)
 
 			// Delete unneeded layers first and measure again, since that may free enough space by itself.
-			pullsErr := c.Store.RemoveUnfinishedPulls(ctx)
-			discardErr := c.Store.DiscardLayers(ctx)
-			layersErr = errors.Join(pullsErr, discardErr)
-			if layersErr != nil {
-				layersErr = fmt.Errorf("remove unused layers: %w", layersErr)
-			}
+			layersErr = c.removeUnneededLayers(ctx)
 			continue
 		}
 
-		remove := imagesToRemove(uses, disk, c.Policy.Keep, high, c.Policy.Low)
+		remove := imagesToRemove(uses, disk, c.Policy.Keep, threshold, c.Policy.Low)
 		if len(remove) == 0 {
 			return removed, layersErr
 		}
@@ -288,17 +288,29 @@ func (c *imageCollector) RunOnce(
 		reference := remove[0]
 		at := slices.IndexFunc(uses, func(u imageUse) bool { return u.Reference == reference })
 		err = c.Store.RemoveImage(ctx, reference)
-		switch {
-		case err == nil:
-			removed = append(removed, reference)
-		case errors.Is(err, runtime.ErrInUse): // a container has just started using it
+		if errors.Is(err, runtime.ErrInUse) { // a container has just started using it
 			uses[at].InUse = true
 			continue
-		case !errors.Is(err, runtime.ErrNotFound):
+		}
+		if err != nil && !errors.Is(err, runtime.ErrNotFound) {
 			return removed, fmt.Errorf("remove image %s: %w", reference, err)
+		}
+
+		if err == nil {
+			removed = append(removed, reference)
 		}
 		uses = slices.Delete(uses, at, at+1) // the image was removed, or was already gone
 	}
+}
+
+// removeUnneededLayers frees space without removing any image, by deleting unfinished pulls and compressed layers.
+func (c *imageCollector) removeUnneededLayers(ctx context.Context) error {
+	pullsErr := c.Store.RemoveUnfinishedPulls(ctx)
+	discardErr := c.Store.DiscardLayers(ctx)
+	if err := errors.Join(pullsErr, discardErr); err != nil {
+		return fmt.Errorf("remove unused layers: %w", err)
+	}
+	return nil
 }
 
 // recordUse updates c.lastUsed, dropping the images that no longer exist. It returns an imageUse for each image.

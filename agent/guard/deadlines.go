@@ -150,13 +150,11 @@ func (t *deadlineTable) commit(d *Deadline, allowEarlier bool, stored *Entry) er
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	// If the deadline is rejected now, next is the old entry. Carry on despite the error, because the file holds the
-	// rejected deadline and has to be rewritten.
-	next, err := t.entryWith(d, allowEarlier)
+	next, rejection := t.entryWith(d, allowEarlier)
 	r := t.timers[d.Run]
 	if r == nil {
 		t.startTimer(next)
-		return err
+		return rejection
 	}
 
 	r.entry = next
@@ -169,7 +167,7 @@ func (t *deadlineTable) commit(d *Deadline, allowEarlier bool, stored *Entry) er
 	}
 
 	retry.Notify(r.changed)
-	return err
+	return rejection
 }
 
 // entryWith returns what the run's entry would be with the new deadline, without changing the table. If it rejects the

@@ -49,15 +49,21 @@ const (
 //	exhausted  0.5            1
 func (l diskLevel) next(s DiskSpace) diskLevel {
 	mark := diskMark(s)
+	// isAtLeast reports whether the disk is now at the given level or a worse one.
+	isAtLeast := func(level diskLevel, enteredBelow, leftAt int64) bool {
+		if l >= level {
+			return s.Free < leftAt
+		}
+		return s.Free < enteredBelow
+	}
+
 	switch {
-	case s.Free < mark/2:
+	case isAtLeast(diskExhausted, mark/2, mark):
 		return diskExhausted
-	case s.Free < mark: // at least full
-		return max(l, diskFull)
-	case s.Free < 2*mark: // low or full
-		return min(max(l, diskLow), diskFull)
-	case s.Free < 3*mark: // low at worst
-		return min(l, diskLow)
+	case isAtLeast(diskFull, mark, 2*mark):
+		return diskFull
+	case isAtLeast(diskLow, 2*mark, 3*mark):
+		return diskLow
 	}
 	return diskOK
 }

@@ -71,21 +71,7 @@ func (q *Queue) Run(ctx context.Context, send func(context.Context, model.Report
 			continue
 		}
 
-		err := send(ctx, batch)
-		switch {
-		case err == nil:
-			refused.note(&batch, false /* refused */)
-		case IsRefusal(err):
-			refused.note(&batch, true /* refused */)
-			err = sendParts(ctx, replaceRefused(batch), &refused, send)
-		}
-
-		// The cluster marks a node as not ready when it rejects a report, so resend the node's readiness afterward.
-		if err == nil {
-			if ready := refused.takeReadiness(); ready != nil {
-				err = sendParts(ctx, []model.Report{{Ready: ready}}, &refused, send)
-			}
-		}
+		err := sendBatch(ctx, batch, &refused, send)
 
 		q.mu.Lock()
 		if err != nil {
@@ -95,6 +81,30 @@ func (q *Queue) Run(ctx context.Context, send func(context.Context, model.Report
 		}
 		q.mu.Unlock()
 	}
+}
+
+// sendBatch makes one attempt to send a batch, and falls back to sending its parts if the cluster rejects it. refused
+// keeps track of such rejections across calls. An error means that the whole batch must be sent again.
+func sendBatch(
+	ctx context.Context, batch model.Report, refused *refusals, send func(context.Context, model.Report) error,
+) error {
+	err := send(ctx, batch)
+	switch {
+	case err == nil:
+		refused.note(&batch, false /* refused */)
+	case IsRefusal(err):
+		refused.note(&batch, true /* refused */)
+		err = sendParts(ctx, replaceRefused(batch), refused, send)
+	}
+	if err != nil {
+		return err
+	}
+
+	// The cluster marks a node as not ready when it rejects a report, so resend the node's readiness afterward.
+	if ready := refused.takeReadiness(); ready != nil {
+		return sendParts(ctx, []model.Report{{Ready: ready}}, refused, send)
+	}
+	return nil
 }
 
 // sendParts sends reports one at a time, retrying each until the cluster records or rejects it. A rejected report is

@@ -72,7 +72,12 @@ func (s *Server) follow(ctx context.Context, run string, log *logReader) error {
 
 		if n > 0 || !ended {
 			lastActive = time.Now()
-		} else if complete || time.Since(lastActive) > logwriter.DrainTime {
+		}
+
+		// Stop once the run has ended and there's nothing new to read. If the log isn't complete yet, allow its writer
+		// DrainTime to write more.
+		caughtUp := ended && n <= 0
+		if caughtUp && (complete || time.Since(lastActive) > logwriter.DrainTime) {
 			return nil
 		}
 

@@ -16,9 +16,6 @@ import (
 // tailWindow is how many bytes are read at a time from the end of a log. It's larger than any one record.
 const tailWindow = 64 << 10
 
-// countOnly is the index to pass to findLine to count lines without looking for one.
-const countOnly = -1
-
 // logReader copies one run's output from its log. `berth-helper log` writes the log to a file of limited size, and
 // keeps one older, rotated file. The log doesn't have to exist yet.
 //
@@ -75,7 +72,7 @@ func (r *logReader) copyFrom(file *os.File, offset int64) error {
 	}
 
 	if r.out.showNumbers {
-		skipped, _, err := findLine(file, 0, offset, countOnly)
+		skipped, err := countLinesBetween(file, 0, offset)
 		if err != nil {
 			return err
 		}
@@ -247,7 +244,7 @@ func tailStart(file *os.File, lines int) (start int64, missing int, err error) {
 	// Search larger and larger windows at the end of the file, until one has enough lines or covers the whole file.
 	for window := int64(tailWindow); ; window *= 4 {
 		begin := max(0, end-window)
-		found, _, err := findLine(file, begin, end, countOnly)
+		found, err := countLinesBetween(file, begin, end)
 		if err != nil {
 			return 0, 0, err
 		}
@@ -256,14 +253,22 @@ func tailStart(file *os.File, lines int) (start int64, missing int, err error) {
 			return 0, lines - found, nil
 		}
 		if found >= lines {
-			_, start, err = findLine(file, begin, end, found-lines)
+			surplus := found - lines
+			_, start, err = findLine(file, begin, end, surplus)
 			return start, 0, err
 		}
 	}
 }
 
-// findLine scans the lines that start between the offsets begin and end, and returns the offset of the one with the
-// given zero-based index. If index is countOnly, it scans them all and returns how many there are.
+// countLinesBetween returns the number of lines that start between the offsets begin and end.
+func countLinesBetween(file *os.File, begin, end int64) (int, error) {
+	const noSuchIndex = -1 // makes findLine scan all lines
+	lines, _, err := findLine(file, begin, end, noSuchIndex)
+	return lines, err
+}
+
+// findLine scans the lines that start between the offsets begin and end, and stops at the one with the given zero-based
+// index, or at the end if there is no such line. It returns how many lines it passed, and the offset where it stopped.
 func findLine(file *os.File, begin, end int64, index int) (lines int, offset int64, err error) {
 	records := bufio.NewReaderSize(io.NewSectionReader(file, begin, end-begin), tailWindow)
 	atLineStart := begin == 0

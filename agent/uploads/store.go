@@ -174,32 +174,46 @@ func (s *Store) copyArchive(w io.Writer, archive io.Reader, group string, quota 
 			return size, err
 		}
 
-		n, err := io.CopyN(w, archive, checkBytes)
+		n, copyErr := io.CopyN(w, archive, checkBytes)
 		size += n
 
 		// Check the size limits before io.EOF, so that they also apply to the last piece of the archive.
-		switch {
-		case size > model.MaxUploadBytes:
-			return size, model.Errorf(model.CodeInvalid,
-				"upload is too large (max %s compressed)", words.Bytes(model.MaxUploadBytes)).
-				Advise("To copy large data: `berth cp DIRECTORY INSTANCE:`")
-		case size > quota:
-			return size, model.Errorf(model.CodeConflict,
-				"upload storage limit reached (%s per user)", words.Bytes(model.MaxUserUploadBytes)).
-				Advise("To free up space, delete some of your unfinished jobs or any instances you never started")
-		case groupUsed > model.MaxGroupUploadBytes:
-			return size, model.Errorf(model.CodeConflict,
-				"upload storage limit reached (%s across all workspaces created by the same user)",
-				words.Bytes(model.MaxGroupUploadBytes)).
-				Advise("To free up space, delete unfinished jobs or any instances that never started")
-		case errors.Is(err, io.EOF):
-			return size, nil
-		case err != nil:
+		if err := checkSizeLimits(size, quota, groupUsed); err != nil {
 			return size, err
-		case disk.Bavail < disk.Blocks/minFreeDivisor:
+		}
+		if errors.Is(copyErr, io.EOF) {
+			return size, nil
+		}
+		if copyErr != nil {
+			return size, copyErr
+		}
+
+		// Free space only matters if there's more to copy.
+		if disk.Bavail < disk.Blocks/minFreeDivisor {
 			return size, model.Errorf(model.CodeConflict, "not enough disk space on the server for the upload")
 		}
 	}
+}
+
+// checkSizeLimits returns an error if an upload of size bytes is too large in itself or for its user's remaining quota,
+// or if the groupUsed bytes stored by the user's group are too many.
+func checkSizeLimits(size, quota, groupUsed int64) error {
+	switch {
+	case size > model.MaxUploadBytes:
+		return model.Errorf(model.CodeInvalid,
+			"upload is too large (max %s compressed)", words.Bytes(model.MaxUploadBytes)).
+			Advise("To copy large data: `berth cp DIRECTORY INSTANCE:`")
+	case size > quota:
+		return model.Errorf(model.CodeConflict,
+			"upload storage limit reached (%s per user)", words.Bytes(model.MaxUserUploadBytes)).
+			Advise("To free up space, delete some of your unfinished jobs or any instances you never started")
+	case groupUsed > model.MaxGroupUploadBytes:
+		return model.Errorf(model.CodeConflict,
+			"upload storage limit reached (%s across all workspaces created by the same user)",
+			words.Bytes(model.MaxGroupUploadBytes)).
+			Advise("To free up space, delete unfinished jobs or any instances that never started")
+	}
+	return nil
 }
 
 // usedBy returns the total size of the archives whose IDs start with owner, which is an uploader or a group of
