@@ -116,11 +116,12 @@ func (v *View) Lookup(workspaceID string) state.Lookup {
 // NeedsID reports whether the caller must refer to an instance by ID. Job names are scoped to a repository, so a name
 // from another repository can be ambiguous or lead to a different instance.
 func (v *View) NeedsID(inst *model.Instance) bool {
-	if inst.LocalFolder.Scope == v.NameScope {
+	if inst.LocalFolder.Scope == v.NameScope { // the caller is in the instance's repository
 		return false
 	}
 
-	// Every task of an array may have submitted a job with this name, so avoid a lookup that would read all those jobs.
+	// For a job that one of the caller's instances submitted, assume so without looking. Every task of an array may
+	// have submitted a job with this name, and the lookup would read them all.
 	submittedByInstance := inst.Parent != ""
 	if submittedByInstance && v.NameScope != "" && inst.Owner == v.Caller.User {
 		return true

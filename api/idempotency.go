@@ -120,7 +120,7 @@ func (b *hashedBody) Read(p []byte) (int, error) {
 	defer b.mu.Unlock()
 
 	n, err := b.ReadCloser.Read(p)
-	// Don't touch the hash after the end of the body, because idempotency.finish then reads the hash without the lock.
+	// Skip even an empty write. Once the body has ended, idempotency.finish reads the hash without holding the lock.
 	if n > 0 {
 		_, _ = b.hash.Write(p[:n])
 	}
@@ -191,8 +191,8 @@ func (v *View) proposeWithAnswer(ctx context.Context, i *idempotency, cmd state.
 		return res, answer, err
 	}
 	if res.Answer == "" {
-		// No stored answer came back, so this is the original request. That holds even if the command reached the
-		// leader twice, because the result of such a duplicate doesn't include the answer either.
+		// Only a client's retry gets a stored answer back, so this is the original request. (If the original command
+		// reaches the leader twice, the duplicate's result has no answer either.)
 		return res, answer, nil
 	}
 
@@ -263,7 +263,7 @@ func Once[I, O any](handle func(context.Context, *View, *I) (*O, error)) func(co
 			return out, nil
 		}
 
-		// The answer decodes to nil if the stored response expired after the check above.
+		// If the stored response expired just after v.Outcome found it, a retry gets its own nil response back.
 		var original *O
 		if err := json.Unmarshal(answer, &original); err != nil || original == nil {
 			return nil, model.Errorf(model.CodeIdempotencyKeyReused, "this Idempotency-Key has expired").

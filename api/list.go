@@ -94,7 +94,8 @@ func (l LongList[T]) Page(v *View, in *Paging) (*PageResponse[T], error) {
 		return nil, err
 	}
 
-	// The cursor holds the row count and the last key on the previous page. Both are empty on the first page.
+	// The cursor holds the total number of rows and the last key on the previous page, separated by a space. The first
+	// page has no cursor, so it starts with an empty key and a total of 0.
 	count, after, _ := strings.Cut(position, " ")
 	resp := &PageResponse[T]{Meta: v.Meta(), Body: Page[T]{Items: []*T{}}}
 	resp.Total, _ = strconv.Atoi(count)

@@ -23,6 +23,7 @@ func NewNativeRoutes(register func(*Router)) *Routes {
 	r := newRouter("berth", func(c *huma.Config) {
 		c.RejectUnknownQueryParameters = true
 		c.Components.Schemas = openapi.NewRegistry()
+		// Make every response body match the OpenAPI document, for example by sending [] instead of null.
 		c.Transformers = append(c.Transformers, func(_ huma.Context, _ string, body any) (any, error) {
 			return openapi.ForClients(body), nil
 		})
@@ -37,7 +38,7 @@ func NewNativeRoutes(register func(*Router)) *Routes {
 	describeOptions(schemas)
 	describeLimits(schemas)
 	describeInstanceUpdate(schemas)
-	openapi.AcceptResponses(r.OpenAPI())
+	openapi.AcceptResponses(r.OpenAPI()) // lets clients send an edited GET response back with PUT or PATCH
 
 	r.routes.documentPath = "/openapi.json"
 	r.routes.document = sync.OnceValue(func() *huma.OpenAPI { return openapi.Publish(r.OpenAPI()) })

@@ -53,9 +53,12 @@ func (v *View) ReplayedResult(ctx context.Context) (*state.Result, error) {
 	return &res, nil
 }
 
-// ProposeDeletion proposes a command that deletes an object. findErr is the error from looking the object up, and
-// command is called only if findErr is nil. If an earlier request with the same Idempotency-Key already deleted the
-// object, ProposeDeletion succeeds despite findErr.
+// ProposeDeletion proposes a command that deletes an object. The caller looks the object up first, and passes the
+// lookup's error as findErr without checking it. There are three cases:
+//   - An earlier request had the same Idempotency-Key. Its outcome is returned, and findErr is ignored, since that
+//     request may be the reason why the object is gone.
+//   - The lookup failed. findErr is returned.
+//   - The object was found. Only now is command called.
 //
 // The lookup must come first because a failed lookup syncs the view with the leader. Only then is the view guaranteed
 // to include the earlier request's result.

@@ -11,9 +11,12 @@ import (
 )
 
 // PrivateValues returns the secret values to scan for before a user's files are shared with others, keyed by secret
-// name. These are the current and previous values of the user's own secrets, an instance's secret variables, and any
-// credentials in the instance's environment, env. The workspace's shared secrets aren't included, because every member
-// can use them.
+// name. The values come from:
+//   - the user's own secrets, both current and previous values;
+//   - variables, which holds an instance's secret variables;
+//   - any credentials in env, the instance's environment.
+//
+// The workspace's shared secrets aren't included, because every member can use them.
 func (v *View) PrivateValues(workspace, user string, variables map[string]model.SealedSecret,
 	env []process.EnvVar) (map[string][]string, error) {
 	sealed := map[string][]model.SealedSecret{}

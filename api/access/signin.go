@@ -57,7 +57,7 @@ func (g *Gate) Register(mux *http.ServeMux) {
 		mux.HandleFunc("GET /workspace/{slug}/{$}", toWorkspace)
 	}
 
-	if g.api.Cluster == nil {
+	if g.api.Cluster == nil { // this node is a worker
 		return
 	}
 

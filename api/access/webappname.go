@@ -218,9 +218,9 @@ func (g *Gate) WebAppLabel(v state.View, inst *model.Instance, port *model.Port)
 	return idLabel(inst, port)
 }
 
-// idLabel returns the hostname label that uses the instance's ID. Browsers log in only under this label, never under
-// the instance's name. Open pages and service workers can use any later login on their hostname, and another user's
-// instance can reuse a name, but never an ID.
+// idLabel returns the hostname label that uses the instance's ID. Browsers log in only under this label. A name isn't
+// safe for that: another user's instance can reuse it, and pages or service workers left over from the first instance
+// could then use the login that was meant for the second. IDs are never reused.
 func idLabel(inst *model.Instance, port *model.Port) string {
 	if port.Name == webAppPort(inst, "").Name {
 		return inst.ID

@@ -58,8 +58,7 @@ func (g *Gate) serveWebApp(w http.ResponseWriter, r *http.Request, n webAppName)
 		return err
 	}
 
-	// A web app's logout link also ends the visitor's berth session. Only a visitor who logged in with a browser has a
-	// session ID. If sessionOf fails, the ID is empty, so the error can be ignored.
+	// A service is an instance that sleeps until a request arrives on one particular port.
 	_, s, _ := sessionOf(r.Context())
 	if s.ID != "" && isLogout(r) && !inst.Spec.Serves(*port) {
 		if err := g.endSession(r, callerOf(r), s); err != nil {
@@ -175,8 +174,8 @@ func (g *Gate) refuseVisitor(w http.ResponseWriter, r *http.Request, n webAppNam
 	default:
 		m := message{Title: "Web app unavailable", Text: model.ErrorOf(err).Message, Link: g.berthOrigin(r) + uiPath}
 
-		// If the instance might still start, make the browser retry. Don't retry if a budget or a limit is blocking the
-		// start, because a forgotten tab would then wake the service unattended, such as when a budget resets.
+		// If the instance might still start, make the browser reload. Other errors, such as a budget or a limit
+		// that blocks the start, get no reload: a forgotten tab would wake the service as soon as the budget resets.
 		if status == http.StatusServiceUnavailable || model.CodeOf(err) == model.CodeConflict {
 			m.Next = localPath(r.URL.RequestURI())
 		}

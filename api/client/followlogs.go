@@ -13,6 +13,9 @@ import (
 
 // The server can resume a log only from a timestamp, and several lines can share one. So the client always asks for
 // timestamps, resumes from the last one, and drops the lines and bytes that it receives twice.
+//
+// For example, if the connection breaks 10 bytes into the second line with timestamp T, the next one starts again at
+// the first line with T. The client drops that line and 10 bytes of the second, and writes everything after that.
 
 // FollowLogs writes an instance's output to w until the run finishes. If the connection breaks, it tries to
 // reconnect for up to reconnectTime and resumes where the output left off.

@@ -113,7 +113,8 @@ func FetchAuthority(ctx context.Context, o Options) (hash string, err error) {
 		return "", conn.Close()
 	}
 
-	// A server that uses the cluster's own CA presents two certificates: its own and the CA's.
+	// Only offer a CA if the user hasn't configured one. A server that uses the cluster's own CA presents two
+	// certificates: its own and the CA's.
 	var unverified *tls.CertificateVerificationError
 	if errors.As(err, &unverified) && o.CAFile == "" && o.CAHash == "" {
 		chain := unverified.UnverifiedCertificates

@@ -61,6 +61,7 @@ func (c *Client) Wait(
 			return last, nil
 		}
 
+		// lastResponse is zero until the first response, so a failure of the first request isn't retried.
 		brieflyDown := model.CodeOf(err) == model.CodeUnavailable && time.Since(lastResponse) < reconnectTime
 		canReconnect := brieflyDown && time.Until(deadline) > 0
 		if canReconnect && retry.Sleep(ctx, reconnectPause, nil) {

@@ -47,9 +47,9 @@ type blobLister struct {
 
 // list returns the blob of a document (an index or a manifest), followed by all the blobs that the document refers to.
 //
-// An index has a manifest for each platform, but the node may lack some platforms' blobs. list therefore recurses into
-// an index's manifests with optional set. It then checks that the node has each blob, and fails with CodeNotFound if
-// one is missing, so that the platform is skipped.
+// An index has a manifest for each platform, but the node may lack some platforms' blobs. So each of those manifests is
+// optional: it's left out unless the node has all of its blobs. With optional set, list checks for every layer and
+// config, and fails with CodeNotFound if one is missing.
 func (l *blobLister) list(ctx context.Context, document digest.Digest, optional bool) ([]model.ImageBlob, error) {
 	text, err := l.readDocument(ctx, document)
 	if err != nil {
@@ -80,7 +80,7 @@ func (l *blobLister) list(ctx context.Context, document digest.Digest, optional 
 
 	for _, part := range append(content.Layers, content.Config) {
 		if part.Size <= 0 || part.Digest.Validate() != nil {
-			continue
+			continue // not a usable blob, such as the empty Config of an index
 		}
 		if optional {
 			// Reading from the end checks that the blob exists without transferring any data.

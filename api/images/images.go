@@ -88,6 +88,7 @@ func getImage(_ context.Context, v *api.View, in *imageInput) (*model.ImageOnNod
 		}
 	}
 
+	// The first scope that has an image with this name wins.
 	for _, scope := range scopes {
 		for _, image := range named {
 			if image.Workspace == scope.Workspace && image.Owner == scope.Owner {

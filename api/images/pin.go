@@ -72,6 +72,7 @@ func resolve(ctx context.Context, v *api.View, scopes []oci.Scope, image string,
 			image, strings.Join(digests, ", "))
 	}
 
+	// No node can resolve the name, so ask the registry.
 	source, err := Source(v, image)
 	if err != nil {
 		return "", err
@@ -87,7 +88,6 @@ func resolve(ctx context.Context, v *api.View, scopes []oci.Scope, image string,
 		if digest := latestDigest(v, scopes, image); digest != "" {
 			return digest, nil
 		}
-		// Failing that, use the image that a server pulled earlier.
 		if digests := digestsOnServers(v, reference, true /* pulled */); len(digests) == 1 {
 			return digests[0], nil
 		}
@@ -299,8 +299,8 @@ func isAvailable(v *api.View, scopes []oci.Scope, spec *model.RunSpec) bool {
 
 	for n := range v.Nodes() {
 		for _, image := range n.Images {
-			// An image whose name was taken over by a newer version doesn't count. The state has no name for it (see
-			// above), so it's about to be deleted.
+			// An image that a newer version has replaced doesn't count. IsImportedImage found no record that keeps it,
+			// so it's about to be deleted.
 			if image.Digest == digest && isInScope(v, scopes, image) && !oci.IsReplaced(image.Reference, digest) {
 				return true
 			}

@@ -70,7 +70,7 @@ func pullImage(ctx context.Context, v *api.View, in *pullInput) (*huma.StreamRes
 			Advise("Start a node that has it, or import it again")
 	}
 
-	source.Scope = v.ImportScope(source.Digest, owner)
+	source.Scope = v.ImportScope(source.Digest, owner) // zero unless the image was imported for a member or workspace
 	pull := func(ctx context.Context, resp *stream.Response) error {
 		pullOnNodes(ctx, v, nodes, source, owner, json.NewEncoder(resp))
 		return ctx.Err()

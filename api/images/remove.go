@@ -20,15 +20,15 @@ type removeImageInput struct {
 // removeImage removes an image from the selected nodes. If no other node has an image with that name, it also deletes
 // the name from the state.
 //
-// If the request names no node, a cluster-wide image is removed from this node only (node), and a member's or
-// workspace's image is removed from all nodes (nodes).
+// If the request names no node, a cluster-wide image is removed only from the node that received the request, while a
+// member's or workspace's image is removed from all nodes.
 func removeImage(ctx context.Context, v *api.View, in *removeImageInput) (*struct{}, error) {
-	node, agent, err := findImageAgent(v, in.Node)
+	node, agent, err := findImageAgent(v, in.Node) // the node for a cluster-wide image
 	if err != nil {
 		return nil, err
 	}
 
-	nodes, err := v.SelectNodes(in.Node)
+	nodes, err := v.SelectNodes(in.Node) // the nodes for any other image
 	if err != nil {
 		return nil, err
 	}
@@ -58,6 +58,8 @@ func removeImage(ctx context.Context, v *api.View, in *removeImageInput) (*struc
 		if _, err := v.Propose(ctx, deletion); err != nil {
 			return nil, err
 		}
+
+		// Deleting the name may be all there was to do, so don't ask a node to remove an image that it doesn't have.
 		holders = slices.DeleteFunc(holders, func(n *model.Node) bool { return !hasReference(n, stored) })
 	}
 	return nil, removeFromNodes(ctx, v, holders, stored)

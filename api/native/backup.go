@@ -109,6 +109,7 @@ func getBackup(_ context.Context, v *api.View, in *backupInput) (*model.Backup, 
 }
 
 func removeBackup(ctx context.Context, v *api.View, in *BackupTarget) (*struct{}, error) {
+	// ProposeDeletion returns findErr, unless this request is a retry of one that has already deleted the backup.
 	b, findErr := in.Find(v)
 	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command { return &state.RemoveBackup{ID: b.ID} })
 }

@@ -78,15 +78,18 @@ func findWithdrawnBackups(v *api.View, ref, workspaceRef string) (found []*model
 }
 
 // findOwnVolumes returns the volumes that ref names, and the instance if ref names an existing one. Several users may
-// have used the same name, but the volumes all have one owner: the instance's owner if the caller can change that
-// instance, or else the owner in an OWNER/NAME ref, or else the caller.
+// have used the same name, but the volumes all have one owner, who is the first of these that applies:
+//   - the owner of the volume, if ref is a volume's ID;
+//   - the instance's owner, if the caller can change that instance;
+//   - OWNER, if ref has the form OWNER/NAME;
+//   - the caller.
 func findOwnVolumes(v *api.View, ref, workspaceRef string) ([]*model.Volume, *model.Instance, error) {
 	if volume := visibleVolume(v, ref); volume != nil {
 		return []*model.Volume{volume}, nil, v.CheckOwner(volume)
 	}
 
-	// If ref names an instance that the caller can change, use its volumes. Otherwise keep err, to return at the end if
-	// nothing else matches.
+	// If ref names an instance that the caller can change, use its volumes. Otherwise, instanceErr says why not, and is
+	// returned if nothing else matches.
 	inst, err := v.FindInstance(ref, workspaceRef)
 	if err == nil {
 		err = v.CheckOwner(inst)
@@ -121,7 +124,6 @@ func findOwnVolumes(v *api.View, ref, workspaceRef string) ([]*model.Volume, *mo
 		return own, nil, v.CheckOwner(own[0])
 	}
 
-	// An admin may have meant another user's volume, so point them to it.
 	if inst == nil {
 		others := v.VolumesNamed(w.ID, ref, model.CanonicalID(ref))
 		if len(others) > 0 && others[0].Owner != v.Caller.User && v.CheckOwner(others[0]) == nil {

@@ -112,7 +112,7 @@ func findLog(v *api.View, run *model.Run, spec model.LogSpec) (outputWriter, err
 			return nil, model.Errorf(model.CodeNotFound,
 				"logs unavailable: the run's node was removed and they weren't backed up")
 		}
-		return fromNode, agentErr
+		return fromNode, agentErr // with no backup, failing to reach the node is final
 	}
 
 	fromBackup := func(ctx context.Context, w io.Writer) error {

@@ -136,13 +136,14 @@ func usageQuery(v *api.View, in *DateRange) (q model.UsageQuery, err error) {
 	scopedByURL := v.Chosen != ""
 	if v.IsClusterAdmin() && !scopedByURL {
 		if ref == "" || ref == "*" {
-			return q, nil
+			return q, nil // a query without a filter covers all workspaces
 		}
 		w := cmp.Or(v.Workspace(ref), v.WorkspaceBySlug(ref), deletedWorkspace(v, ref))
 		if w != nil {
 			q.Workspace = w.ID
 			return q, nil
 		}
+		// Nothing matched, so go on to the ordinary lookup, which can explain what went wrong.
 	}
 
 	if ref == "*" {
@@ -154,7 +155,7 @@ func usageQuery(v *api.View, in *DateRange) (q model.UsageQuery, err error) {
 		return q, nil
 	}
 
-	w, err := v.FindWorkspace(ref)
+	w, err := v.FindWorkspace(ref) // an empty ref means the caller's own workspace
 	if err != nil {
 		return q, err
 	}

@@ -101,7 +101,7 @@ func addRank(gang, rank *model.Instance) {
 }
 
 // combinedPrice returns the total price of the ranks' active runs, or nil if none has a price. The rate is the sum
-// over all ranks, and the other fields come from the rank whose budget runs out first.
+// over all ranks. The other fields come from the rank whose budget runs out first.
 func combinedPrice(ranks []*model.Instance) (sum *model.RunPrice) {
 	var rate int64
 	for _, rank := range ranks {

@@ -127,6 +127,7 @@ func clearDevice(ctx context.Context, v *api.View, d *gpu.Device, _ *DeviceTarge
 }
 
 func forgetDevice(ctx context.Context, v *api.View, in *DeviceTarget) (*struct{}, error) {
+	// Leave findErr to ProposeDeletion, which only builds the command if the GPU was found.
 	d, findErr := in.Find(v)
 	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command { return &state.ForgetDevice{UUID: d.UUID} })
 }

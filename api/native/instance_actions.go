@@ -119,8 +119,8 @@ func onInstance(command CommandBuilder) func(context.Context, *api.View, *Instan
 func changeInstance(
 	ctx context.Context, v *api.View, in *InstanceTarget, command CommandBuilder,
 ) (*model.Instance, error) {
-	// Call Find before the replay check, because Find refreshes a stale view, which may lack the first request's
-	// result. But check findErr afterward, because the first request may have deleted the instance.
+	// The order matters. Find goes first because it refreshes a stale view, which may lack the first request's result.
+	// But its error only counts if this isn't a replay, because the first request may have deleted the instance.
 	inst, findErr := in.Find(v)
 	if replayed, err := replayedInstance(ctx, v, &model.Instance{}); replayed != nil || err != nil {
 		return replayed, err

@@ -185,9 +185,8 @@ func chooseOverrides(t *model.Template, req *model.CreateInstanceRequest) *model
 // chooseImage returns the image digest for a new instance. from is the ID of the volume or backup that the instance
 // starts from, if any.
 //
-// An instance that starts from existing files uses the image version that those files were last used with. An instance
-// that's created from inside another one uses its parent's version. But if that earlier image has a different name, or
-// pull is set, the name is resolved to its current digest instead.
+// If the instance continues from an earlier image with the same name, it gets that image's version where possible.
+// Otherwise, or if pull is set, the name is resolved to its current digest.
 func chooseImage(ctx context.Context, v *api.View, w *model.Workspace, image, from string, pull bool) (string, error) {
 	var earlier model.RunSpec
 	if backup := v.Backup(from); backup != nil {

@@ -167,7 +167,7 @@ func isStopping(v *api.View, inst *model.Instance) bool {
 	return volume != nil && volume.OnDisk
 }
 
-// findFilesOnDisk locates the files of an instance that has no active run, though it may have one queued.
+// findFilesOnDisk locates the files of an instance that has no container, though it may have a run waiting to start.
 func findFilesOnDisk(v *api.View, inst *model.Instance) (*instanceFiles, error) {
 	volume := v.Volume(inst.Volume)
 	if volume != nil && (volume.MayHaveData() || volume.Incoming != nil) {
@@ -241,10 +241,10 @@ func lastKnownRun(v *api.View, volume *model.Volume) *model.Run {
 		run.Kind = inst.Kind
 		run.Spec = inst.Spec
 	} else if backup == nil {
-		backup = state.LastBackup(v.View, volume.ID)
+		backup = state.LastBackup(v.View, volume.ID) // only a backup is left to say how the volume was used
 	}
 
-	// A backup records the image and the data directory that its files were used with.
+	// A backup records the image and the data directory that its files were used with, and takes precedence.
 	if backup != nil && backup.Origin.VolumePath != "" {
 		run.Kind = backup.Origin.Kind
 		run.Spec.Image = backup.Origin.Image

@@ -65,7 +65,7 @@ func listInstances(_ context.Context, v *api.View, in *listInstancesInput) (*api
 	if in.mayHaveEndedJobs() && in.MaxEnded == 0 {
 		isListed := matches
 		if in.MaxWaiting > 0 {
-			// A queued job is only listed if it's among the newest max_waiting, which selectLive picks.
+			// List a pending job only if selectLive picks it, because that's where max_waiting is applied.
 			live := in.selectLive(v, workspaces, matches)
 			isListed = func(i *model.Instance) bool {
 				return matches(i) && (!i.IsPendingJob() || slices.Contains(live, i))
@@ -125,6 +125,7 @@ func (in *listInstancesInput) matchesCount(c *model.StatusCount, caller string) 
 	if in.Mine && c.Owner != caller {
 		return false
 	}
+	// A stopped job matches both its job status, such as SUCCEEDED, and its instance status, STOPPED.
 	hasStatus := matchesFilter(in.Status, c.Status) || in.Status == string(c.InstanceStatus())
 	return hasStatus && matchesFilter(in.Kind, string(c.Kind)) && matchesFilter(in.Owner, c.Owner)
 }
@@ -148,12 +149,13 @@ func (in *listInstancesInput) count(v *api.View, workspaces []*model.Workspace) 
 }
 
 // selectLive returns the matching instances other than finished jobs, in no particular order. It includes at most
-// max_waiting queued jobs.
+// max_waiting queued jobs. A pending job is either queued, or placed on a node and about to run.
 func (in *listInstancesInput) selectLive(
 	v *api.View, workspaces []*model.Workspace, matches func(*model.Instance) bool,
 ) (rows []*model.Instance) {
 	var waiting []*model.Instance
 	for _, w := range workspaces {
+		// Start with the instances that aren't pending jobs.
 		rows = slices.AppendSeq(rows, api.Filter(v.UnqueuedInstances(w.ID), matches))
 
 		// A job that has been placed on a node is pending until it runs, but it's no longer queued, so it doesn't count
@@ -173,7 +175,7 @@ func (in *listInstancesInput) selectLive(
 			}
 		}
 
-		// PendingJobs yields the newest jobs first.
+		// The other pending jobs are queued. PendingJobs yields the newest jobs first.
 		var newest []*model.Instance
 		for job := range v.PendingJobs(w.ID) {
 			if placed[job.ID] || !matches(job) {

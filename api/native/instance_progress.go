@@ -84,8 +84,9 @@ func addMissingRanks(v *api.View, inst *model.Instance) {
 	}
 }
 
-// isPinging reports whether a missing rank is itself ready, and is only waiting for its pings to get through. It relies
-// on state.MissingRanks returning nothing for a rank that isn't ready.
+// isPinging reports whether a missing rank is itself ready, and is only waiting for its pings to get through.
+// state.MissingRanks lists the ranks that a ready rank is waiting for, and returns nothing for a rank that isn't ready.
+// So a nonempty list means that rank is ready.
 func isPinging(v *api.View, rank *model.Run) bool {
 	return len(state.MissingRanks(v.View, rank)) > 0
 }

@@ -170,6 +170,7 @@ func addPublicPorts(v *api.View, inst *model.Instance) {
 
 // addRemedy adds advice on how to restart an instance whose run hit a limit, such as the memory limit.
 func addRemedy(v *api.View, inst *model.Instance) {
+	// The remedy is about the run's reason, so it only applies while the instance shows that reason.
 	run := v.Run(inst.Run)
 	if run == nil || inst.Reason != run.Reason {
 		return
@@ -187,7 +188,7 @@ func addRemedy(v *api.View, inst *model.Instance) {
 	facts := state.FactsFor(v.View, node, &job.Resources)
 	remedy := job.RemedyFor(run, facts, v.Workspace(run.Workspace))
 
-	// Only show the advice to a caller who can follow it. A priority above 0 requires a cluster admin.
+	// Only show the advice to a caller who can follow it.
 	if remedy != nil && v.CheckOwner(inst) == nil && (inst.Priority <= 0 || v.IsClusterAdmin()) {
 		inst.Remedy = remedy
 	}

@@ -84,7 +84,7 @@ func waitForInstance(ctx context.Context, v *api.View, inst *model.Instance, in 
 func checkPhase(inst *model.Instance, phase string) (bool, error) {
 	switch model.Desired(phase) {
 	case model.DesiredDeleted:
-		return false, nil // a deleted instance would no longer be in the state
+		return false, nil // the instance still exists; waitForInstance notices when it's gone
 	case model.DesiredStopped:
 		if inst.Status == model.StatusStopped {
 			return true, nil
@@ -98,6 +98,7 @@ func checkPhase(inst *model.Instance, phase string) (bool, error) {
 		}
 	}
 
+	// The phase hasn't been reached. Keep waiting, unless the instance has failed or is being deleted.
 	if inst.Reason == model.ReasonDependencyFailed {
 		return false, model.Errorf(model.CodeConflict, "instance %s: %s", inst.Name, inst.Message)
 	}

@@ -244,6 +244,7 @@ func nextJobName(v *api.View, job *model.Instance) string {
 		return isUsed(name) || (job.Size > 0 && isUsed(name+"-0"))
 	}
 
+	// A gang or a task first tries a name without a new number.
 	base := strings.ReplaceAll(job.Name, "_", "-")
 	if job.IsGang() {
 		base += "-again" // NAME-2 could be one of its ranks
@@ -252,7 +253,7 @@ func nextJobName(v *api.View, job *model.Instance) string {
 		return base
 	}
 
-	// If NAME exists, the copy of NAME-2 is NAME-3 rather than NAME-2-2.
+	// For any other job, the copy of NAME-2 is NAME-3 rather than NAME-2-2, provided that NAME exists.
 	stem, numbered := strings.CutSuffix(strings.TrimRight(base, "0123456789"), "-")
 	if numbered && job.Name == base && isTaken(stem) {
 		base = stem

@@ -105,7 +105,7 @@ func addResults(ctx context.Context, v *api.View, bundle *archive.Bundle, dir st
 
 		name := path.Join(dir, c.folder)
 		if c.expendable {
-			// The job finished without this volume, so its dependents can run without it too.
+			// The volume is unavailable, but the job finished without it, so its dependents can run without it too.
 			bundle.Skip(name, "the volume from an earlier attempt is unavailable")
 			continue
 		}

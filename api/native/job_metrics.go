@@ -126,7 +126,8 @@ func fetchMetricsFromNodes(ctx context.Context, v *api.View, reports []*jobmetri
 
 		agent, err := v.Service.Cluster.Node(id)
 		requests.Go(func() {
-			// Ask in batches. After the first error, mark the remaining runs as missing without asking again.
+			// Ask in batches. After the first error, which may be the failure to connect, mark the remaining runs as
+			// missing without asking again.
 			runIDs := slices.Sorted(maps.Keys(byRun))
 			for runs := range slices.Chunk(runIDs, jobmetrics.MaxRuns) {
 				if err == nil {

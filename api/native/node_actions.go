@@ -157,6 +157,7 @@ func adoptOrphan(ctx context.Context, v *api.View, in *orphanInput) (*model.Node
 }
 
 func removeNode(ctx context.Context, v *api.View, in *removeNodeInput) (*struct{}, error) {
+	// ProposeDeletion checks findErr, and only builds the command if the node was found.
 	n, findErr := in.Find(v)
 	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command {
 		return &state.RemoveNode{Node: n.ID, LoseVolumes: in.LoseVolumes}
@@ -164,7 +165,7 @@ func removeNode(ctx context.Context, v *api.View, in *removeNodeInput) (*struct{
 }
 
 func restoreNode(ctx context.Context, v *api.View, in *restoreNodeInput) (*struct{}, error) {
-	// The node may already have been removed from the cluster.
+	// Prefer a current member of the cluster, but accept a node that has already been removed.
 	id := v.RemovedNodeID(in.ID)
 	if n, err := in.Find(v); err == nil {
 		id = n.ID

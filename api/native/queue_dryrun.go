@@ -21,6 +21,7 @@ func planPlacement(v *api.View, run *model.Run, w *model.Workspace, count int) m
 		addPrice(v, run, &answers[i])
 	}
 
+	// For a single run that fits now, check all limits at the place that it would get.
 	if p := &answers[0]; count == 1 && p.Fits {
 		place := &state.Suggestion{Node: p.Node, Devices: p.Devices}
 		if denial := v.CheckAdmission(run, place, v.Now()); denial != nil {
@@ -28,8 +29,8 @@ func planPlacement(v *api.View, run *model.Run, w *model.Workspace, count int) m
 		}
 	}
 
-	// The admission check above only happens for a single run that fits now. Concurrency limits don't depend on the
-	// node, so check them in the other cases too.
+	// Concurrency limits don't depend on the place, so they can also be checked for several runs, or for one that has
+	// to wait.
 	out := summarizePlacements(answers, count)
 	if out.Denied == "" {
 		denial := v.CheckAdmission(run, nil, v.Now())
@@ -149,8 +150,8 @@ func addPrice(v *api.View, run *model.Run, p *model.Placement) {
 	}
 }
 
-// summarizePlacements combines a dry run's placements for count runs into one. Every answer but the last must be for a
-// run that fits.
+// summarizePlacements combines a dry run's placements for count runs into one. A dry run stops at the first run that
+// doesn't fit, so the last answer says whether all of them do.
 func summarizePlacements(answers []model.Placement, count int) model.Placement {
 	out := answers[len(answers)-1]
 	if out.Price != nil && !out.Fits {

@@ -63,8 +63,8 @@ func addPlacement(ctx context.Context, v *api.View, why *model.Explanation, run 
 		why.Queue = v.Forecaster.QueueEntry(v.View, v.Now(), run, runNamer(v))
 	}
 
-	// v.Explain ignores the other queued runs, so its start time can't be trusted. If the queue forecast has a node for
-	// the run, use the forecast's place and start time. Otherwise, show no start time.
+	// v.Explain ignores the other queued runs, so its start time can't be trusted. If the run has to wait and the queue
+	// forecast has a node for it, use the forecast's place and start time. Otherwise, show no start time.
 	p := v.Explain(v.WithTime(v.Now()), run)
 	if q := why.Queue; q != nil && q.Node != "" && !p.Fits {
 		p.Expected = &model.ExpectedPlace{Place: model.Place{Node: q.Node, Devices: q.Devices}, StartsBy: q.StartsAt}
@@ -101,6 +101,7 @@ func describeGangNetwork(v *api.View, run *model.Run) *model.GangNetwork {
 			shown.Address = rank.Address
 		}
 
+		// The node's facts only apply while it still has the address that the rank was placed with.
 		node := v.Node(rank.Node)
 		if multiNode && node != nil && node.Facts.GangAddress == rank.Address {
 			shown.Interface = node.Facts.GangInterface

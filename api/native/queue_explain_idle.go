@@ -75,7 +75,7 @@ func describeIdleGPUs(run *model.Run, sample *model.RunSample, now time.Time) st
 func describeIdleStop(run *model.Run, idle *model.IdleSample) string {
 	stop := idle.UnusedSince.Add(time.Duration(run.Spec.IdleTimeout) * time.Second)
 	if warning := run.Warnings.Of(model.ReasonIdle); warning != nil {
-		stop = warning.EndsAt
+		stop = warning.EndsAt // the stop has already been announced for this time
 	}
 
 	switch {

@@ -124,7 +124,7 @@ func warnAboutReservations(v *api.View, s *model.Overview) {
 			More:     "berth admin reservation get " + r.Name,
 		}
 
-		problem := cmp.Or(r.Problem, presentReservation(v, r).Note)
+		problem := cmp.Or(r.Problem, presentReservation(v, r).Note) // Note names an obstacle, such as a low budget
 		switch {
 		case problem != "":
 			warn(s, about, message.New("reservation %s (%s): %s", r.Name, r.Period(), problem))
@@ -220,7 +220,7 @@ func newCreateReservation(v *api.View, in *createReservationInput) (*state.Creat
 }
 
 // findHolderWorkspace returns the workspace that a new reservation belongs to, which is the one that ref names. If ref
-// is empty, it returns the user's only workspace, or else the default one.
+// is empty and user belongs to just one workspace, it returns that one. Failing that, it returns the default workspace.
 func findHolderWorkspace(v *api.View, ref, user string) (*model.Workspace, error) {
 	if ref != "" || user == "" {
 		return v.FindWorkspace(ref)
@@ -337,6 +337,8 @@ func newUpdateReservation(
 }
 
 func deleteReservation(ctx context.Context, v *api.View, in *ReservationTarget) (*struct{}, error) {
+	// Don't fail yet if the reservation is missing: this may be a retry of a request that already deleted it.
+	// ProposeDeletion succeeds in that case, and otherwise returns findErr. It builds the command only if r was found.
 	r, findErr := in.Find(v)
 	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command { return &state.DeleteReservation{ID: r.ID} })
 }

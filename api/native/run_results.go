@@ -117,6 +117,7 @@ func withoutSecrets(v *api.View, volume *model.Volume, write outputWriter) outpu
 // chooseResults decides whether to read a volume's results from its node or from their backup. last is the most recent
 // run on the volume.
 func chooseResults(v *api.View, volume *model.Volume, last *model.Run) (*results, error) {
+	// nodeErr is fatal only if the backup can't be used instead. fromNode must not be called unless nodeErr is nil.
 	files, nodeErr := findResultsOnNode(v, volume, last)
 	if nodeErr == nil && files.disk != nil && volume.Owner != v.Caller.User {
 		files.disk.Reader = v.Caller.User // count the download toward the caller's limits instead of the owner's
@@ -146,7 +147,7 @@ func chooseResults(v *api.View, volume *model.Volume, last *model.Run) (*results
 // recent run, is still running, and otherwise from the volume itself.
 func findResultsOnNode(v *api.View, volume *model.Volume, last *model.Run) (*instanceFiles, error) {
 	if !last.Phase.IsActive() || volume.Incoming != nil {
-		return findStoredFiles(v, volume, last)
+		return findStoredFiles(v, volume, last) // fails if a move or restore (Incoming) is in progress
 	}
 	// The run has claimed the volume, but its container hasn't started yet.
 	if last.Phase.CanBecome(model.PhaseRunning) {

@@ -153,6 +153,7 @@ func moveVolume(ctx context.Context, v *api.View, in *moveVolumeInput) (*model.V
 	// If the move has already failed, return an error. Clients would otherwise see no move in progress, and assume that
 	// it succeeded.
 	if after := v.Volume(volume.ID); after != nil && after.Incoming == nil {
+		// A failure that was already there before the proposal belongs to an earlier move.
 		if failure := after.MoveFailure; failure != nil && failure != volume.MoveFailure {
 			return nil, model.Errorf(model.CodeConflict,
 				"can't move the volume for %s: %s", after.Name, failure.Message)
@@ -205,6 +206,7 @@ func keepVolume(ctx context.Context, v *api.View, volume *model.Volume, in *keep
 }
 
 func removeVolume(ctx context.Context, v *api.View, in *removeVolumeInput) (*struct{}, error) {
+	// ProposeDeletion checks findErr, unless the request is a repeat of one that already deleted the volume.
 	volume, findErr := in.Find(v)
 	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command {
 		return &state.RemoveVolume{ID: volume.ID, Purge: in.Purge}
@@ -311,7 +313,7 @@ func volumesOfOneOwner(v *api.View, w *model.Workspace, ref string) ([]*model.Vo
 		return volumesOfOneScope(v, ref, own)
 	}
 
-	// Only other users have volumes with this name. Some callers can leave out the owner, as long as there's just one.
+	// ref has no owner, and only other users have volumes with this name. Root can use those, if one user owns them all.
 	severalOwners := slices.ContainsFunc(named, func(volume *model.Volume) bool {
 		return volume.Owner != named[0].Owner
 	})
@@ -338,6 +340,7 @@ func volumesOfOneScope(v *api.View, ref string, volumes []*model.Volume) ([]*mod
 		})
 	}
 
+	// If the name resolves to an existing job, use that job's scope.
 	inst, lookupErr := v.Lookup(first.Workspace).Find(v.View, model.OwnedRef(first.Owner, first.Name))
 	switch {
 	case inst != nil: // the name resolves to an existing job

@@ -84,6 +84,7 @@ func updateWorkspace(
 	}
 
 	req := &in.Body
+	// The API has names for two defaults, "node" and "owner", that are stored as empty strings.
 	onFault := (*model.FaultPolicy)(req.OnFault)
 	if model.TextOf(req.OnFault) == "node" {
 		onFault = new(model.FaultPolicy) // an empty policy defers to each node's setting
@@ -149,6 +150,7 @@ type deleteWorkspaceInput struct {
 }
 
 func deleteWorkspace(ctx context.Context, v *api.View, in *deleteWorkspaceInput) (*struct{}, error) {
+	// ProposeDeletion checks findErr, and only builds the command if the workspace was found.
 	w, findErr := in.Find(v)
 	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command {
 		return &state.DeleteWorkspace{ID: w.ID, LoseVolumes: in.LoseVolumes}

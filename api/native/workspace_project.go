@@ -154,6 +154,7 @@ func updateProject(ctx context.Context, v *api.View, p *model.Project, in *updat
 }
 
 func deleteProject(ctx context.Context, v *api.View, in *ProjectTarget) (*struct{}, error) {
+	// ProposeDeletion handles findErr, and only calls the function if the project was found.
 	p, findErr := in.Find(v)
 	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command { return &state.DeleteProject{ID: p.ID} })
 }

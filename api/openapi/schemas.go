@@ -79,7 +79,8 @@ const (
 func newSchemaSet(doc *huma.OpenAPI) *schemaSet {
 	s := &schemaSet{registered: doc.Components.Schemas, published: NewRegistry(), responses: map[string]*huma.Schema{}}
 
-	// Collect the schemas that internal fields and requests refer to, so that the last loop below skips them.
+	// The last loop below publishes leftover schemas as responses. It must skip those that belong to internal fields or
+	// to requests, so the first two loops collect them.
 	skipped := map[string]bool{}
 	for name, schema := range s.registered.Map() {
 		t := deref(s.registered.TypeFromRef(refPrefix + name))
@@ -90,9 +91,10 @@ func newSchemaSet(doc *huma.OpenAPI) *schemaSet {
 		}
 	}
 
-	// Publish the schemas of all response bodies. convert publishes every object that a schema refers to.
 	for _, op := range operationsOf(doc) {
 		s.findReferences(requestSchema(op), skipped)
+
+		// Publish the schemas of the response bodies. convert publishes every object that a schema refers to.
 		for _, r := range op.Responses {
 			for _, body := range r.Content {
 				s.convert(body.Schema, nil, inResponse)
@@ -128,7 +130,6 @@ func (s *schemaSet) findReferences(schema *huma.Schema, found map[string]bool) {
 func (s *schemaSet) convert(from *huma.Schema, t reflect.Type, d direction) *huma.Schema {
 	to := *from
 	t = deref(t)
-
 	switch {
 	case to.Ref != "":
 		to.Ref = s.publishObject(to.Ref, d)
@@ -148,6 +149,7 @@ func (s *schemaSet) convert(from *huma.Schema, t reflect.Type, d direction) *hum
 			to.Extensions = map[string]any{"propertyNames": &huma.Schema{Ref: s.publishEnum(t.Key())}}
 		}
 	case Values(t) != nil && (to.Enum == nil || slices.Equal(to.Enum, enumOf(t))):
+		// The value is an enum, and huma's schema doesn't list different values. Refer to the enum's named schema.
 		to.Ref = s.publishEnum(t)
 		to.Type = ""
 		to.Enum = nil

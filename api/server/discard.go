@@ -75,6 +75,14 @@ func (a *API) copyLargeBody(dst io.Writer, w http.ResponseWriter, r *http.Reques
 // fieldFilter is a writer that collects a JSON object, and empties each string, array or object that is the value of
 // a discarded field. It only tracks strings and brackets, and leaves validating the result to the parser.
 // encoding/json can't do this job, because its decoder buffers each string in full.
+//
+// For example, if "log" is discarded, {"log": [1, 2], "n": 3} becomes {"log": [], "n": 3}. The filter gets there in
+// four steps:
+//
+//  1. The quote that closes "log" sets nameMatches.
+//  2. The colon shows that the string was a field's name, and sets discardsNext.
+//  3. The opening bracket is kept, and replaces discardsNext with skipping.
+//  4. Bytes are dropped up to the closing bracket, which is kept and clears skipping.
 type fieldFilter struct {
 	discard []string // names of top-level fields
 	kept    []byte   // at most api.MaxBody bytes
@@ -84,7 +92,7 @@ type fieldFilter struct {
 	escaped  bool // the previous byte was a backslash that starts an escape sequence
 
 	stringStart  int  // offset in kept of the latest string's contents
-	nameMatches  bool // the latest string is the name of a discarded field
+	nameMatches  bool // the latest string equals one of the names in discard
 	discardsNext bool // the next value belongs to a discarded field
 	skipping     bool // a discarded value is open
 }

@@ -76,8 +76,8 @@ func (a *API) withRequest(mux *http.ServeMux, unknownPath string) http.Handler {
 
 		if pattern == "" {
 			problem := unknownRouteProblem(mux, recorder, r, unknownPath)
-			// Setting Unknown tells the client that this berthd may be too old. Don't set it on a worker, where Cluster
-			// is nil, because workers lack most routes in every version.
+			// Setting Unknown tells the client that this berthd may be too old. Don't set it on a worker, because
+			// workers lack most routes in every version.
 			if a.Cluster != nil {
 				problem.Unknown = &api.Unknown{}
 			}
@@ -116,7 +116,7 @@ func routeOf(pattern string) string {
 }
 
 // isCompletion reports whether a request announces the end of something that an earlier request started. Such requests
-// have their own rate limit. The dialect may be nil.
+// have their own rate limit, so that a client at the normal limit can still release resources. The dialect may be nil.
 func isCompletion(mux *http.ServeMux, r *http.Request, dialect *api.Dialect) bool {
 	if dialect == nil {
 		return false

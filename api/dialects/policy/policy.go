@@ -24,6 +24,7 @@ func Dialect() *api.Dialect {
 		Register:      register,
 		ErrorResponse: errorResponse,
 		PlainSchemas:  []string{"KillSwitchChange"},
+		// Errors name the native API's fields, so translate those to this dialect's.
 		FieldNames: strings.NewReplacer(
 			"_budget_micro_usd", "_budget_usd",
 			"user_daily_budget:", "user_daily_budget_usd:",
@@ -38,6 +39,7 @@ func Dialect() *api.Dialect {
 			"POST /v1/runs/{id}/steps":            payloadFields,
 			"PATCH /v1/runs/{id}/steps/{step_id}": payloadFields,
 		},
+		// These routes have their own rate limit, so that an app that hit the normal one can still end its work.
 		Completions: []string{"POST /v1/runs/{id}/end", "PATCH /v1/runs/{id}/steps/{step_id}"},
 	}
 }

@@ -78,7 +78,8 @@ func scale(n json.Number, decimals int, limit int64) (scaled int64, ok bool) {
 	// is out of range. Both are the right result here.
 	shift, _ := strconv.ParseInt(exponent, 10, 32)
 
-	// length is the number of digits in the result.
+	// length is the number of digits before the decimal point after scaling. For 12.345 with 2 decimals, digits is
+	// "12345" and length is 4, which gives 1234.5 before rounding. A negative length means a value below 0.1.
 	length := len(digits) + decimals - len(fraction) + int(shift)
 	if digits == "" || length < 0 {
 		return 0, true
