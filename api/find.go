@@ -48,20 +48,23 @@ func (v *View) FindInstance(ref, workspaceRef string) (*model.Instance, error) {
 		return nil, model.Errorf(model.CodeNotFound, "this instance has no job named %q", ref).
 			Advise("For your other instances and jobs, run the command outside")
 	}
-	if inst != nil {
-		return inst, nil
+	if inst == nil {
+		return nil, v.explainMissingInstance(ref, workspaceRef)
 	}
+	return inst, nil
+}
 
-	// Nothing matched. The rest only chooses the most helpful error.
+// explainMissingInstance returns the most helpful error for a ref that FindInstance didn't find.
+func (v *View) explainMissingInstance(ref, workspaceRef string) error {
 	w, err := v.FindWorkspaceOfName("instance", ref, workspaceRef)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	if _, refusal := v.Lookup(w.ID).Find(v.View, ref); refusal != nil {
-		return nil, refusal
+	if _, refusal := v.Lookup(w.ID).Find(v.View, ref); refusal != nil { // for example, the name is ambiguous
+		return refusal
 	}
 	if named := v.InstancesNamed(w.ID, ref); len(named) > 0 {
-		return nil, state.ColleagueNameError(ref, named)
+		return state.ColleagueNameError(ref, named)
 	}
 
 	// ref may be a misspelled array task, such as sweep[3].
@@ -71,19 +74,19 @@ func (v *View) FindInstance(ref, workspaceRef string) (*model.Instance, error) {
 	}
 	if array := v.findByName(w.ID, arrayName); array != nil && array.JobArray != nil {
 		firstTask := model.TaskRef(array.Name, array.JobArray.Layout().Number(0))
-		return nil, model.Errorf(model.CodeNotFound, "task %[2]q not found in array %[1]s", array.Name, ref).
+		return model.Errorf(model.CodeNotFound, "task %[2]q not found in array %[1]s", array.Name, ref).
 			Advise("Task names look like %s. To list them: `berth ps -a --array %s`", firstTask, array.Name)
 	}
 
 	// The instance may be in one of the caller's other workspaces.
 	for other := range v.VisibleWorkspaces() {
 		if v.findByName(other.ID, ref) != nil {
-			return nil, model.Errorf(model.CodeNotFound, "instance or job %q not found in workspace %s", ref, w.Slug).
+			return model.Errorf(model.CodeNotFound, "instance or job %q not found in workspace %s", ref, w.Slug).
 				Advise("It's in workspace %s, so add -w %[1]s", other.Slug)
 		}
 	}
 
-	return nil, model.Errorf(model.CodeNotFound, "instance or job %q not found in workspace %s", ref, w.Slug).
+	return model.Errorf(model.CodeNotFound, "instance or job %q not found in workspace %s", ref, w.Slug).
 		Advise("To list instances and jobs: `berth ps -a`")
 }
 
@@ -92,8 +95,11 @@ func (v *View) FindInstance(ref, workspaceRef string) (*model.Instance, error) {
 func (v *View) findByName(workspaceID, ref string) *model.Instance {
 	owner, name := model.SplitOwnedRef(ref)
 	inst, refusal := v.Lookup(workspaceID).Find(v.View, ref)
-	if inst != nil || refusal != nil || owner != "" {
+	if inst != nil {
 		return inst
+	}
+	if refusal != nil || owner != "" {
+		return nil // don't guess if the lookup refused the name (as ambiguous, say), or if ref names the owner
 	}
 
 	// The caller has no instance with this name, so try a colleague's if that's allowed.
@@ -123,15 +129,14 @@ func (v *View) NeedsID(inst *model.Instance) bool {
 	// For a job that one of the caller's instances submitted, assume so without looking. Every task of an array may
 	// have submitted a job with this name, and the lookup would read them all.
 	submittedByInstance := inst.Parent != ""
-	if submittedByInstance && v.NameScope != "" && inst.Owner == v.Caller.User {
+	callerInRepository := v.NameScope != ""
+	if submittedByInstance && callerInRepository && inst.Owner == v.Caller.User {
 		return true
 	}
 
 	found, refusal := v.Lookup(inst.Workspace).Find(v.View, model.OwnedRef(inst.Owner, inst.JobName()))
-	if refusal != nil {
-		return true
-	}
-	return found != nil && found.ID != inst.JobID()
+	leadsElsewhere := found != nil && found.ID != inst.JobID()
+	return refusal != nil || leadsElsewhere
 }
 
 // CanOmitOwner reports whether the caller can refer to another user's instance by its bare name, if that name is

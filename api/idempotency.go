@@ -240,27 +240,23 @@ func Once[I, O any](handle func(context.Context, *View, *I) (*O, error)) func(co
 
 		v.MarkSecret() // a stored response may contain a secret
 
-		var out *O // stays nil for a retry
-		if _, repeated := v.Outcome(state.IdempotencyKey{Scope: i.scope}); !repeated {
+		var fresh *O // handle's response; stays nil for a retry
+		if _, isRetry := v.Outcome(state.IdempotencyKey{Scope: i.scope}); !isRetry {
 			var err error
-			out, err = handle(ctx, v, in)
+			fresh, err = handle(ctx, v, in)
 			if err != nil {
 				return nil, err
 			}
 		}
 
-		// Store the response, or get the one that's already stored.
-		answer, err := json.Marshal(out)
-		if err == nil {
-			_, answer, err = v.proposeWithAnswer(ctx, i, &state.StoreAnswer{}, answer)
-		}
+		answer, err := v.storeOrLoadAnswer(ctx, i, fresh)
 		if err != nil {
-			if out == nil { // a retry, so there's no response to fall back on
+			if fresh == nil { // a retry, so there's no response to fall back on
 				return nil, err
 			}
 			// The effect has already happened, and an error would make the client repeat it.
 			v.Log.Warn("failed to store response for Idempotency-Key", "request_id", RequestOf(ctx).ID, "error", err)
-			return out, nil
+			return fresh, nil
 		}
 
 		// If the stored response expired just after v.Outcome found it, a retry gets its own nil response back.
@@ -271,4 +267,15 @@ func Once[I, O any](handle func(context.Context, *View, *I) (*O, error)) func(co
 		}
 		return original, nil
 	}
+}
+
+// storeOrLoadAnswer stores response as the request's answer, unless an earlier request has already stored one. It
+// returns whichever answer ends up stored, as JSON.
+func (v *View) storeOrLoadAnswer(ctx context.Context, i *idempotency, response any) ([]byte, error) {
+	encoded, err := json.Marshal(response)
+	if err != nil {
+		return nil, err
+	}
+	_, answer, err := v.proposeWithAnswer(ctx, i, &state.StoreAnswer{}, encoded)
+	return answer, err
 }

@@ -63,19 +63,23 @@ func withPrecondition[I, O any](
 			return nil, err
 		}
 
-		switch {
-		case match == nil && noneMatch == nil:
-			// The request has no precondition.
-		case conditional:
-			req.precondition = &state.Precondition{Match: match, NoneMatch: noneMatch}
-		case noneMatch == nil && match.Any && req.Method != http.MethodPut:
-			// "If-Match: *" only requires that the object exists. Every method but PUT already fails if it doesn't.
-		default:
-			return nil, model.Errorf(model.CodeVersionMismatch,
-				"%s %s doesn't support conditional requests", req.Method, req.Path).
-				Advise("Nothing was changed. Retry without If-Match and If-None-Match")
+		if match == nil && noneMatch == nil {
+			return handle(ctx, v, in)
 		}
-		return handle(ctx, v, in)
+		if conditional {
+			req.precondition = &state.Precondition{Match: match, NoneMatch: noneMatch}
+			return handle(ctx, v, in)
+		}
+
+		// The operation can't check a precondition. "If-Match: *" needs no check, though: it only requires that the
+		// object exists, and every method but PUT already fails if it doesn't.
+		onlyRequiresObject := noneMatch == nil && match.Any
+		if onlyRequiresObject && req.Method != http.MethodPut {
+			return handle(ctx, v, in)
+		}
+		return nil, model.Errorf(model.CodeVersionMismatch,
+			"%s %s doesn't support conditional requests", req.Method, req.Path).
+			Advise("Nothing was changed. Retry without If-Match and If-None-Match")
 	}
 }
 

@@ -21,30 +21,36 @@ func (g *Gate) Authenticate(r *http.Request) context.Context {
 		return ctx
 	}
 
-	var (
-		caller Principal
-		s      session
-		err    error
-	)
-	text := credential(r.Header)
-	switch {
-	case text != "":
-		caller, s, err = g.authenticateCredential(r, text)
-	case hasIdentity(ctx):
+	if text := credential(r.Header); text != "" {
+		caller, s, err := g.authenticateCredential(r, text)
+		if err != nil {
+			return WithAuthError(ctx, err)
+		}
+		return admitWithinKeyLimits(r, caller, s)
+	}
+
+	if hasIdentity(ctx) {
 		if err := checkSocketRequest(r); err != nil {
 			return WithAuthError(ctx, err)
 		}
-		return ctx
-	case usesSession(r):
-		caller, s, err = g.authenticateSession(r)
-	default:
-		return ctx
-	}
-	if err != nil {
-		return WithAuthError(ctx, err)
+		return ctx // it already holds the caller, or the error from identifying them
 	}
 
-	// Some API keys are only good for certain requests.
+	if usesSession(r) {
+		caller, s, err := g.authenticateSession(r)
+		if err != nil {
+			return WithAuthError(ctx, err)
+		}
+		return admitWithinKeyLimits(r, caller, s)
+	}
+
+	return ctx // the request is anonymous
+}
+
+// admitWithinKeyLimits returns the request's context with the caller and their session added to it. Some API keys are
+// only good for certain requests, so if the caller's key doesn't allow this one, it adds an error instead.
+func admitWithinKeyLimits(r *http.Request, caller Principal, s session) context.Context {
+	ctx := r.Context()
 	if err := checkReadOnly(r, caller); err != nil {
 		return WithAuthError(ctx, err)
 	}

@@ -27,7 +27,8 @@ var serviceNames = strings.Fields(`admin api autoconfig autodiscover console das
 // would trust the app as if berth or the operator ran it. A label that uses an instance's ID is never reserved, so
 // every web app has a URL.
 func (g *Gate) isReservedLabel(v state.View, n webAppName) bool {
-	if n.workspace == "" && v.Instance(n.instance) != nil { // n.instance is an ID
+	usesInstanceID := n.workspace == "" && v.Instance(n.instance) != nil
+	if usesInstanceID {
 		return false
 	}
 

@@ -135,5 +135,6 @@ func (p Principal) hasLostRun(v state.View) bool {
 		return false
 	}
 	_, level := v.RunCaller(p.Run)
-	return model.LesserAPI(level, p.level) != p.level
+	stillHasAccess := model.LesserAPI(level, p.level) == p.level // the current level is at least the original one
+	return !stillHasAccess
 }

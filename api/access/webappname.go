@@ -109,7 +109,8 @@ func (g *Gate) publicHost(r *http.Request) string {
 
 // hasLocalWebApps reports whether the caller reaches web apps through subdomains of localhost.
 func (g *Gate) hasLocalWebApps(ctx context.Context) bool {
-	return g.config.PublicURL.Host == "" && g.config.LocalURL.Host != "" && ctx.Value(remoteKey{}) == nil
+	onlyLocalURL := g.config.PublicURL.Host == "" && g.config.LocalURL.Host != ""
+	return onlyLocalURL && ctx.Value(remoteKey{}) == nil // remoteKey marks a request from another machine
 }
 
 // portSuffix returns the ":PORT" part of the request's Host header, or "" if there is none.

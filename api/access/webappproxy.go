@@ -59,8 +59,12 @@ func (g *Gate) serveWebApp(w http.ResponseWriter, r *http.Request, n webAppName)
 	}
 
 	// A service is an instance that sleeps until a request arrives on one particular port.
-	_, s, _ := sessionOf(r.Context())
-	if s.ID != "" && isLogout(r) && !inst.Spec.Serves(*port) {
+	isServiceRequest := inst.Spec.Serves(*port)
+
+	// A web app's logout link also ends the visitor's berth session, if they logged in with a browser and so have one.
+	_, s, _ := sessionOf(r.Context()) // on error, s.ID is empty
+	hasSession := s.ID != ""
+	if hasSession && isLogout(r) && !isServiceRequest {
 		if err := g.endSession(r, callerOf(r), s); err != nil {
 			return err
 		}
@@ -73,8 +77,7 @@ func (g *Gate) serveWebApp(w http.ResponseWriter, r *http.Request, n webAppName)
 			"root-scoped service workers aren't allowed because they would also control future instances with this name")
 	}
 
-	// Requests to a service take a different path, because they can wake the service.
-	if inst.Spec.Serves(*port) {
+	if isServiceRequest { // handled separately, because it can wake the service
 		return g.callService(w, r, inst, "")
 	}
 
@@ -176,7 +179,8 @@ func (g *Gate) refuseVisitor(w http.ResponseWriter, r *http.Request, n webAppNam
 
 		// If the instance might still start, make the browser reload. Other errors, such as a budget or a limit
 		// that blocks the start, get no reload: a forgotten tab would wake the service as soon as the budget resets.
-		if status == http.StatusServiceUnavailable || model.CodeOf(err) == model.CodeConflict {
+		mightStillStart := status == http.StatusServiceUnavailable || model.CodeOf(err) == model.CodeConflict
+		if mightStillStart {
 			m.Next = localPath(r.URL.RequestURI())
 		}
 		writePage(w, status, m)
@@ -250,7 +254,8 @@ func (g *Gate) webAppProxy(r *http.Request, host string, port *model.Port,
 
 // leavesWebApp reports whether a redirect to location could lead away from the web app that r was sent to.
 func (g *Gate) leavesWebApp(r *http.Request, location string) bool {
-	if localPath(location) == location {
+	isLocal := localPath(location) == location // localPath replaces anything but a safe path on this host with "/"
+	if isLocal {
 		return false
 	}
 	label, _, _ := strings.Cut(r.Host, ".")

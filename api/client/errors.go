@@ -47,46 +47,73 @@ func (c *Client) connectionError(ctx context.Context, err error) error {
 	}
 
 	address := c.options.displayAddress()
-	defaultSocket := c.options.Socket == DefaultSocket || c.options.Socket == DefaultAPISocket
+	if certErr := explainCertificateError(address, err); certErr != nil {
+		return certErr
+	}
+	if c.options.Addr != "" {
+		return unreachableDaemonError(address, err, "Check the address, and that berthd is running there")
+	}
+	return c.socketError(address, err)
+}
 
-	// A case either returns its own error, or chooses the hint for the generic error after the switch.
-	hint := "To check berthd: systemctl status berthd"
-	var unverified *tls.CertificateVerificationError
-	switch {
-	case errors.Is(err, errAuthorityChanged):
+// explainCertificateError explains why the server's certificate was rejected. It returns nil if err is about something
+// else.
+func explainCertificateError(address string, err error) error {
+	if errors.Is(err, errAuthorityChanged) {
 		return model.Errorf(model.CodeUnauthorized,
 			"unexpected certificate from %s: %v", address, err).
 			Advise("No credentials or data were sent. If the cluster was reinstalled or has a new certificate, use the login " +
 				"command that '`berth status`' prints on a server. Otherwise, someone may be intercepting the connection")
-	case errors.As(err, &unverified) && isOutsideValidity(unverified.Err):
+	}
+
+	var unverified *tls.CertificateVerificationError
+	if !errors.As(err, &unverified) {
+		return nil
+	}
+
+	switch {
+	case isOutsideValidity(unverified.Err):
 		return model.Errorf(model.CodeUnauthorized,
 			"certificate for %s is expired or not yet valid: %v", address, unverified.Err).
 			Advise("If this machine's clock is correct, ask an admin to renew the certificate " +
 				"('`berth status`' on a server shows its path)")
-	case errors.As(err, &unverified) && errors.As(unverified.Err, new(x509.HostnameError)):
+	case errors.As(unverified.Err, new(x509.HostnameError)):
 		return model.Errorf(model.CodeUnauthorized,
 			"can't verify the certificate for %s: %v", address, unverified.Err).
 			Advise("Use a hostname that's on the certificate. For the correct login command, run '`berth status`' on a server")
-	case errors.As(err, &unverified):
+	default:
 		return model.Errorf(model.CodeUnauthorized,
 			"can't verify the certificate for %s: %v", address, unverified.Err).
 			Advise("Use the login command that '`berth status`' prints on a server, or specify "+
 				"the CA: `berth login %s --ca-file FILE`", address)
-	case c.options.Addr != "":
-		hint = "Check the address, and that berthd is running there"
-	// The remaining cases are about Unix sockets.
-	case !CanRunDaemon && defaultSocket:
+	}
+}
+
+// socketError explains a failure to connect to a Unix socket.
+func (c *Client) socketError(address string, err error) error {
+	// Where berthd can't run, nothing listens on the default sockets. The user needs a remote cluster.
+	defaultSocket := c.options.Socket == DefaultSocket || c.options.Socket == DefaultAPISocket
+	if !CanRunDaemon && defaultSocket {
 		return model.Errorf(model.CodeUnavailable, "not logged in to a cluster").
 			Advise("To log in: `berth login ADDRESS`")
-	case errors.Is(err, os.ErrPermission):
+	}
+	if errors.Is(err, os.ErrPermission) {
 		return model.Errorf(model.CodeDenied,
 			"permission denied on berthd's control socket %s, which grants root access", address).
 			Advise("%s", model.LoginAdvice(userName()))
+	}
+
+	hint := "To check berthd: systemctl status berthd"
+	switch {
 	case errors.Is(err, os.ErrNotExist):
 		hint = "If berthd should be running here, check systemctl status berthd. For a remote cluster, run berth login ADDRESS"
 	case errors.Is(err, syscall.ECONNREFUSED):
 		hint = "Is berthd running? Check with systemctl status berthd"
 	}
+	return unreachableDaemonError(address, err, hint)
+}
+
+func unreachableDaemonError(address string, err error, hint string) error {
 	return model.Errorf(model.CodeUnavailable, "can't reach berthd at %s: %v", address, err).Advise("%s", hint)
 }
 

@@ -50,10 +50,11 @@ func (c *Client) FollowEvents(ctx context.Context, f EventFilter) iter.Seq2[mode
 				lastConnected = time.Now()
 			}
 
-			// A nil error means that the stream simply ended.
+			// Reconnect if the stream simply ended, or if the daemon went away a short time ago. If it was never
+			// reached, lastConnected is the zero time, which is too long ago.
+			streamEnded := err == nil
 			brieflyDown := model.CodeOf(err) == model.CodeUnavailable && time.Since(lastConnected) <= reconnectTime
-			reconnect := err == nil || brieflyDown
-			if reconnect && ctx.Err() == nil {
+			if (streamEnded || brieflyDown) && ctx.Err() == nil {
 				if retry.Sleep(ctx, reconnectPause, nil) {
 					continue
 				}

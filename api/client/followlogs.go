@@ -111,20 +111,7 @@ func (l *resumableLog) Write(p []byte) (int, error) {
 			end = i + 1
 			l.inLine = false
 		}
-
-		// Put the timestamp back at the start of a line, unless an earlier connection already wrote it.
-		repeated := l.repeatedBytes()
-		if l.showTimes && l.at.bytes == 0 && repeated == 0 {
-			out.WriteString(l.at.time + " ")
-		}
-
-		// Write only the part that an earlier connection didn't deliver.
-		l.at.bytes += end
-		newBytes := min(end, l.at.bytes-repeated)
-		if newBytes > 0 {
-			out.Write(rest[end-newBytes : end])
-			l.resume = logPosition{}
-		}
+		l.writeLinePiece(&out, rest[:end])
 		rest = rest[end:]
 	}
 
@@ -132,6 +119,24 @@ func (l *resumableLog) Write(p []byte) (int, error) {
 		return 0, err
 	}
 	return len(p), nil
+}
+
+// writeLinePiece handles the next piece of the current line. It writes to out only what earlier connections didn't
+// deliver.
+func (l *resumableLog) writeLinePiece(out *bytes.Buffer, piece []byte) {
+	repeated := l.repeatedBytes()
+
+	// Put the timestamp back at the start of a line, unless an earlier connection already wrote it.
+	if l.showTimes && l.at.bytes == 0 && repeated == 0 {
+		out.WriteString(l.at.time + " ")
+	}
+
+	l.at.bytes += len(piece)
+	newBytes := min(len(piece), l.at.bytes-repeated) // the new bytes, if any, are at the end of the piece
+	if newBytes > 0 {
+		out.Write(piece[len(piece)-newBytes:])
+		l.resume = logPosition{} // this connection has caught up
+	}
 }
 
 // startLine moves to the next line, once its whole timestamp is in l.prefix.
@@ -149,11 +154,16 @@ func (l *resumableLog) startLine() {
 
 // repeatedBytes returns how many bytes of the current line were already received on earlier connections.
 func (l *resumableLog) repeatedBytes() int {
+	atResumeTime := l.resume.time != "" && l.at.time == l.resume.time
+	if !atResumeTime {
+		return 0 // the server repeats only the lines with the timestamp that we resumed from
+	}
+
 	switch {
-	case l.resume.time == "" || l.at.time != l.resume.time || l.at.line > l.resume.line:
-		return 0
 	case l.at.line < l.resume.line:
 		return math.MaxInt // the whole line
+	case l.at.line == l.resume.line:
+		return l.resume.bytes // the connection broke in or right after this line
 	}
-	return l.resume.bytes
+	return 0
 }

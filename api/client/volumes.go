@@ -121,14 +121,14 @@ func (c Collection[T]) poll(ctx context.Context, ref string, progress func(*T), 
 	pause := 10 * time.Millisecond
 	for {
 		object, err := c.Get(ctx, ref)
-		switch {
-		case model.CodeOf(err) == model.CodeUnavailable && time.Since(lastResponse) < reconnectTime:
-			// The daemon may be restarting, so try again.
-		case err != nil:
+		daemonMayBeRestarting := model.CodeOf(err) == model.CodeUnavailable && time.Since(lastResponse) < reconnectTime
+		if err != nil && !daemonMayBeRestarting {
 			return nil, err
-		case isDone(object):
-			return object, nil
-		default:
+		}
+		if err == nil {
+			if isDone(object) {
+				return object, nil
+			}
 			lastResponse = time.Now()
 			if progress != nil {
 				progress(object)

@@ -57,8 +57,9 @@ func (l *blobLister) list(ctx context.Context, document digest.Digest, optional 
 	}
 
 	var content struct {
-		Manifests, Layers []ocispec.Descriptor
-		Config            ocispec.Descriptor
+		Manifests []ocispec.Descriptor // only in an index
+		Layers    []ocispec.Descriptor // only in a manifest
+		Config    ocispec.Descriptor   // only in a manifest
 	}
 	if err := json.Unmarshal(text, &content); err != nil {
 		return nil, model.Errorf(model.CodeInvalid, "manifest %s: %v", document, err)
@@ -72,7 +73,10 @@ func (l *blobLister) list(ctx context.Context, document digest.Digest, optional 
 	blobs := []model.ImageBlob{{Digest: document.String(), Bytes: int64(len(text))}}
 	for _, manifest := range content.Manifests {
 		platformBlobs, err := l.list(ctx, manifest.Digest, true /* optional */)
-		if err != nil && model.CodeOf(err) != model.CodeNotFound {
+		if model.CodeOf(err) == model.CodeNotFound {
+			continue // the node doesn't have this platform
+		}
+		if err != nil {
 			return nil, err
 		}
 		blobs = append(blobs, platformBlobs...)

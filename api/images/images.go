@@ -62,19 +62,9 @@ func getImage(_ context.Context, v *api.View, in *imageInput) (*model.ImageOnNod
 		return nil, err
 	}
 
-	// Choose the scopes to search. A scope is a namespace for image names: a member's, a workspace's, or the cluster's
-	// (the zero value). The first scope that has an image with this name wins.
-	var scopes []oci.Scope
-	w, err := v.FindWorkspace(in.Ref())
-	switch {
-	case err == nil && in.Owner != "":
-		scopes = []oci.Scope{{Workspace: w.ID, Owner: in.Owner}}
-	case err == nil:
-		scopes = scopesOf(w.ID, v.Caller.User)
-	case in.Ref() != "" || in.Owner != "": // the request needs a workspace, but the lookup failed
+	scopes, err := scopesForImageInput(v, in)
+	if err != nil {
 		return nil, err
-	default:
-		scopes = []oci.Scope{{}} // callers without a workspace see the cluster's images
 	}
 
 	// A name that doesn't parse can still match exactly.
@@ -99,6 +89,24 @@ func getImage(_ context.Context, v *api.View, in *imageInput) (*model.ImageOnNod
 
 	return nil, model.Errorf(model.CodeNotFound, "image %q not found", in.Reference).
 		Advise("To list images and their owners: `berth image ls`")
+}
+
+// scopesForImageInput returns the scopes in which to look for the requested image, in order. A scope is a namespace for
+// image names: a member's, a workspace's, or the cluster's (the zero value).
+func scopesForImageInput(v *api.View, in *imageInput) ([]oci.Scope, error) {
+	w, err := v.FindWorkspace(in.Ref())
+	if err != nil {
+		needsWorkspace := in.Ref() != "" || in.Owner != "" // the request names a workspace, or a member of one
+		if needsWorkspace {
+			return nil, err
+		}
+		return []oci.Scope{{}}, nil // callers without a workspace see the cluster's images
+	}
+
+	if in.Owner != "" {
+		return []oci.Scope{{Workspace: w.ID, Owner: in.Owner}}, nil
+	}
+	return scopesOf(w.ID, v.Caller.User), nil
 }
 
 // imageKey returns the key that images are sorted and paginated by.

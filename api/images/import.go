@@ -121,7 +121,8 @@ func nameImages(ctx context.Context, v *api.View, agent model.NodeService, scope
 
 	// After CodeUnavailable the proposal may still have been applied, so the images have to stay.
 	rejected := err != nil && model.CodeOf(err) != model.CodeUnavailable
-	if rejected && scope != (oci.Scope{}) {
+	clusterWide := scope == (oci.Scope{})
+	if rejected && !clusterWide {
 		for _, image := range images {
 			_ = agent.RemoveImage(ctx, image.Reference) // the original error matters more
 		}

@@ -79,12 +79,15 @@ func resolve(ctx context.Context, v *api.View, scopes []oci.Scope, image string,
 	}
 
 	digest, err = resolveDigest(ctx, v, source)
-	switch {
-	case err == nil:
+	if err == nil {
 		return digest, nil
-	case ctx.Err() != nil:
+	}
+	if ctx.Err() != nil {
 		return "", ctx.Err()
-	case allowStale && model.CodeOf(err) == model.CodeUnavailable:
+	}
+
+	if allowStale && model.CodeOf(err) == model.CodeUnavailable {
+		// The registry is unreachable. Use the digest of the owner's latest run, or else one that a server has pulled.
 		if digest := latestDigest(v, scopes, image); digest != "" {
 			return digest, nil
 		}
@@ -307,8 +310,12 @@ func isAvailable(v *api.View, scopes []oci.Scope, spec *model.RunSpec) bool {
 		}
 	}
 
-	// Assume that a registry has the image, unless nodes have the digest elsewhere or the name refers to a local image.
-	return !isKnownDigest(v, digest) && findLocal(v, scopes, spec.Image) == ""
+	if isKnownDigest(v, digest) {
+		return false // nodes have it, but only in other scopes or as a replaced image
+	}
+
+	// No node has the image. Assume that a registry does, unless the name refers to a saved or imported image.
+	return findLocal(v, scopes, spec.Image) == ""
 }
 
 // findLocal is like findDigest, but takes a reference that hasn't been parsed yet.
@@ -331,9 +338,14 @@ func CheckKept(v *api.View, inst *model.Instance) error {
 	}
 
 	scopes := scopesOf(inst.Workspace, inst.Owner)
-	currentDigest := findLocal(v, scopes, inst.Spec.Image)
-	if currentDigest == "" || isAvailable(v, scopes, &inst.Spec) || v.WithdrawnImage(inst.Spec.ImageDigest) != nil {
+	if findLocal(v, scopes, inst.Spec.Image) == "" {
+		return nil // no saved or imported image has the name now, so nothing has replaced the job's version
+	}
+	if isAvailable(v, scopes, &inst.Spec) {
 		return nil
+	}
+	if v.WithdrawnImage(inst.Spec.ImageDigest) != nil {
+		return nil // the image is unavailable because it was withdrawn, not because it was replaced
 	}
 
 	return model.Errorf(model.CodeConflict,

@@ -94,10 +94,7 @@ func save(ctx context.Context, v *api.View, c Container, reference oci.Reference
 			return saved.Image, err
 		}
 
-		// A saved image must have a new digest. By reporting a known digest, an untrusted worker node could point the
-		// name at another user's image. The exception is a setup image, which can be saved again under the same name.
-		digest := saved.Image.Digest
-		if isKnownDigest(v, digest) && (setup == nil || hasOtherName(v, digest, instruction.Name)) {
+		if reusesDigest(v, saved.Image.Digest, instruction.Name, setup != nil) {
 			return saved.Image, model.Errorf(model.CodeInternal,
 				"node %s returned an existing image instead of the newly saved one", c.Node.Name)
 		}
@@ -107,6 +104,19 @@ func save(ctx context.Context, v *api.View, c Container, reference oci.Reference
 		}
 		return saved.Image, nil
 	})
+}
+
+// reusesDigest reports whether the digest that a node returned for a newly saved image belongs to an existing image. An
+// untrusted worker node could return such a digest to point the stored name at another user's image.
+func reusesDigest(v *api.View, digest, stored string, isSetupImage bool) bool {
+	if !isKnownDigest(v, digest) {
+		return false
+	}
+	if isSetupImage {
+		// A setup image can be saved again under the same name, so only other names count.
+		return hasOtherName(v, digest, stored)
+	}
+	return true
 }
 
 // parseNewName parses the name of an image that's being saved or published.

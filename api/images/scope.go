@@ -82,8 +82,8 @@ func checkWorkspaceLimit(v *api.View, n *model.Node, workspace string) error {
 // It looks for a cluster-wide image on n only, and for other images on all of nodes.
 func removalScope(v *api.View, n *model.Node, nodes []*model.Node, in *removeImageInput) (oci.Scope, error) {
 	reference := in.Reference
-	owner := in.Owner
-	if v.IsClusterAdmin() && owner == "" && hasReference(n, reference) {
+	namesOwner := in.Owner != ""
+	if v.IsClusterAdmin() && !namesOwner && hasReference(n, reference) {
 		return oci.Scope{}, nil
 	}
 
@@ -92,9 +92,10 @@ func removalScope(v *api.View, n *model.Node, nodes []*model.Node, in *removeIma
 		return oci.Scope{}, err
 	}
 
-	scopes := []oci.Scope{{Workspace: w.ID, Owner: strings.TrimPrefix(owner, model.FormerUserPrefix)}}
-	if owner == "" {
-		scopes = []oci.Scope{{Workspace: w.ID, Owner: v.Caller.User}, {Workspace: w.ID}}
+	scopes := []oci.Scope{{Workspace: w.ID, Owner: v.Caller.User}, {Workspace: w.ID}}
+	if namesOwner {
+		// A removed user's images are listed with FormerUserPrefix before the owner, but their scope has no prefix.
+		scopes = []oci.Scope{{Workspace: w.ID, Owner: strings.TrimPrefix(in.Owner, model.FormerUserPrefix)}}
 	}
 
 	for _, scope := range scopes {
@@ -103,23 +104,25 @@ func removalScope(v *api.View, n *model.Node, nodes []*model.Node, in *removeIma
 			continue
 		}
 
-		name := v.ImageName(stored)
-		if name == nil {
-			name = &model.ImageName{Workspace: scope.Workspace, Owner: scope.Owner}
+		// The state records who owns the image. Without a record, go by the scope.
+		record := v.ImageName(stored)
+		if record == nil {
+			record = &model.ImageName{Workspace: scope.Workspace, Owner: scope.Owner}
 		}
-		if owner == "" && name.Owner != scope.Owner {
+		if !namesOwner && record.Owner != scope.Owner {
 			continue // it belongs to a removed user who had the caller's name
 		}
 
 		// Members can remove the images that they published to the workspace.
-		if scope.Owner == "" && v.IsPublisherOf(v.Caller.User, w.ID, reference) {
+		workspaceWide := scope.Owner == ""
+		if workspaceWide && v.IsPublisherOf(v.Caller.User, w.ID, reference) {
 			return scope, nil
 		}
-		return scope, v.CheckOwner(name)
+		return scope, v.CheckOwner(record)
 	}
 
 	// Nothing matched, so assume that a cluster admin means a cluster-wide image.
-	if v.IsClusterAdmin() && owner == "" {
+	if v.IsClusterAdmin() && !namesOwner {
 		return oci.Scope{}, nil
 	}
 

@@ -73,7 +73,8 @@ func (t *Transfer) Store(ctx context.Context, v *api.View) error {
 func (t *Transfer) Discard(ctx context.Context, v *api.View, cause error) {
 	name := t.to.StoredName(t.plan.Name)
 	outcomeUnknown := ctx.Err() != nil || model.CodeOf(cause) == model.CodeUnavailable
-	if t.agent == nil || outcomeUnknown || v.Service.Cluster.View().ImageName(name) != nil {
+	wasLocated := t.agent != nil // otherwise Store never reached a node
+	if !wasLocated || outcomeUnknown || v.Service.Cluster.View().ImageName(name) != nil {
 		return
 	}
 	_ = t.agent.RemoveImage(ctx, name) // the node may never have stored it

@@ -43,22 +43,30 @@ func prepareBucket(ctx context.Context, v *api.View, in *model.UpdateClusterRequ
 	if in.Bucket != nil {
 		req = *in.Bucket
 	}
-	sameBucket := req == unchanged
 
-	switch {
-	case req.URL == "" && in.TakesOverBucket:
-		return nil, model.Errorf(model.CodeConflict, "no bucket to take over").Advise("Specify one with --bucket")
-	case req.URL == "":
-		return &model.Bucket{}, nil
-	case sameBucket && !in.TakesOverBucket:
-		return nil, nil
-	case v.IsDemo:
+	if req.URL == "" {
+		if in.TakesOverBucket {
+			return nil, model.Errorf(model.CodeConflict, "no bucket to take over").Advise("Specify one with --bucket")
+		}
+		return &model.Bucket{}, nil // remove the bucket
+	}
+	if req == unchanged && !in.TakesOverBucket {
+		return nil, nil // keep the bucket
+	}
+	if v.IsDemo {
 		return nil, model.Errorf(model.CodeConflict, "backups aren't available in demo mode").
 			Advise("Start berthd without --demo")
 	}
 
-	// From here on, sameBucket means that the request takes over the configured bucket or directory.
-	if sameBucket && configured.IsDirectory() {
+	if req == unchanged {
+		return takeOverConfiguredBucket(ctx, v, configured)
+	}
+	return testAndSealBucket(ctx, v, req, in.TakesOverBucket)
+}
+
+// takeOverConfiguredBucket takes over the bucket or directory that's already in the cluster's settings.
+func takeOverConfiguredBucket(ctx context.Context, v *api.View, configured *model.Bucket) (*model.Bucket, error) {
+	if configured.IsDirectory() {
 		// UnlessHung gives up if the directory's file system doesn't respond.
 		var bucket *model.Bucket
 		err := backupstore.UnlessHung(ctx, configured.URL, func() (err error) {
@@ -71,17 +79,20 @@ func prepareBucket(ctx context.Context, v *api.View, in *model.UpdateClusterRequ
 		return bucket, nil
 	}
 
-	// Taking over the configured bucket uses the stored keys.
-	if sameBucket {
-		secret, err := v.Service.Cluster.Open(configured.SecretKey)
-		if err != nil {
-			return nil, err
-		}
-		req.AccessKey = configured.AccessKey
-		req.SecretKey = secret.Reveal()
+	// The request has no keys, so decrypt and use the stored ones.
+	secret, err := v.Service.Cluster.Open(configured.SecretKey)
+	if err != nil {
+		return nil, err
 	}
+	req := model.BucketRequest{URL: configured.URL, AccessKey: configured.AccessKey, SecretKey: secret.Reveal()}
+	return testAndSealBucket(ctx, v, req, true /* takesOver */)
+}
 
-	claim, err := testBucket(ctx, v.Cluster(), req, in.TakesOverBucket)
+// testAndSealBucket tests a bucket, and returns it with the cluster's claim and an encrypted (sealed) secret key.
+func testAndSealBucket(ctx context.Context, v *api.View, req model.BucketRequest, takesOver bool) (
+	*model.Bucket, error,
+) {
+	claim, err := testBucket(ctx, v.Cluster(), req, takesOver)
 	if err != nil {
 		return nil, err
 	}

@@ -90,11 +90,11 @@ func findOwnVolumes(v *api.View, ref, workspaceRef string) ([]*model.Volume, *mo
 
 	// If ref names an instance that the caller can change, use its volumes. Otherwise, instanceErr says why not, and is
 	// returned if nothing else matches.
-	inst, err := v.FindInstance(ref, workspaceRef)
-	if err == nil {
-		err = v.CheckOwner(inst)
+	inst, instanceErr := v.FindInstance(ref, workspaceRef)
+	if instanceErr == nil {
+		instanceErr = v.CheckOwner(inst)
 	}
-	if err == nil {
+	if instanceErr == nil {
 		if inst.HasParts() { // an array or a multi-container job, which has no volume of its own
 			return nil, nil, inst.NoVolumeError()
 		}
@@ -105,7 +105,7 @@ func findOwnVolumes(v *api.View, ref, workspaceRef string) ([]*model.Volume, *mo
 
 	w := v.VisibleWorkspace(workspaceRef)
 	if w == nil {
-		return nil, nil, err
+		return nil, nil, instanceErr
 	}
 
 	// The instance may have been deleted and left its volumes behind. Build a stand-in to search for them.
@@ -125,17 +125,30 @@ func findOwnVolumes(v *api.View, ref, workspaceRef string) ([]*model.Volume, *mo
 	}
 
 	if inst == nil {
-		others := v.VolumesNamed(w.ID, ref, model.CanonicalID(ref))
-		if len(others) > 0 && others[0].Owner != v.Caller.User && v.CheckOwner(others[0]) == nil {
-			other := others[0]
-			return nil, nil, model.Errorf(model.CodeNotFound,
-				"you don't have an instance or job named %q, but user %s does (it may have been deleted)",
-				ref, other.Owner).
-				Advise("Include the owner: `berth volume backups %s`",
-					model.ShellWord(model.OwnedRef(other.Owner, other.Name)))
+		if hint := adviseNamingVolumeOwner(v, w.ID, ref); hint != nil {
+			return nil, nil, hint
 		}
 	}
-	return nil, nil, err
+	return nil, nil, instanceErr
+}
+
+// adviseNamingVolumeOwner returns an error that suggests OWNER/NAME if ref names another user's volume that the caller
+// can change, as an admin can. Otherwise it returns nil.
+func adviseNamingVolumeOwner(v *api.View, workspaceID, ref string) error {
+	others := v.VolumesNamed(workspaceID, ref, model.CanonicalID(ref))
+	if len(others) == 0 {
+		return nil
+	}
+
+	other := others[0]
+	if other.Owner == v.Caller.User || v.CheckOwner(other) != nil {
+		return nil
+	}
+	return model.Errorf(model.CodeNotFound,
+		"you don't have an instance or job named %q, but user %s does (it may have been deleted)",
+		ref, other.Owner).
+		Advise("Include the owner: `berth volume backups %s`",
+			model.ShellWord(model.OwnedRef(other.Owner, other.Name)))
 }
 
 // volumesOf returns an instance's volumes, and those of its owner's earlier instances with the same name. It leaves out
@@ -182,30 +195,34 @@ func findBackup(v *api.View, ref, workspaceRef, when string) (*model.Backup, err
 		ref = inst.Name
 	}
 
-	// Prefer backups of attached volumes. A volume gets one last backup after it's detached. That backup looks recent,
-	// but by then the instance was no longer using the volume.
-	attached := func(b *model.Backup) bool { return !b.IsOfDetached }
-	reachable := func(b *model.Backup) bool { return !b.IsUnreachable }
-
-	wanted := "usable backup" // for the error message
-	if when == model.LatestBackup {
-		backups = preferBackups(backups, attached)
-		backups = preferBackups(backups, reachable)
-	} else if until, err := model.ParseTime("when", when); err == nil {
-		backups = slices.DeleteFunc(backups, func(b *model.Backup) bool { return b.CreatedAt.After(until) })
-		backups = preferBackups(backups, attached)
-		wanted += " as of " + words.Time(until)
-	} else {
-		// The value isn't a time, so it's an ID, and no backup matched it above.
-		backups = nil
-		wanted = "backup with that ID"
-	}
-
+	backups, wanted := narrowBackupsByWhen(backups, when)
 	if len(backups) == 0 {
 		return nil, model.Errorf(model.CodeNotFound, "%s has no %s", ref, wanted).
 			Advise("To list backups: `berth volume backups %s`", ref)
 	}
 	return backups[len(backups)-1], nil
+}
+
+// narrowBackupsByWhen returns the backups that suit findBackup's when parameter, which matched none of their IDs.
+// wanted describes what it looked for, for the error message if there are none.
+func narrowBackupsByWhen(backups []*model.Backup, when string) (suitable []*model.Backup, wanted string) {
+	// Prefer backups of attached volumes. A volume gets one last backup after it's detached. That backup looks recent,
+	// but by then the instance was no longer using the volume.
+	attached := func(b *model.Backup) bool { return !b.IsOfDetached }
+	reachable := func(b *model.Backup) bool { return !b.IsUnreachable }
+
+	wanted = "usable backup"
+	if when == model.LatestBackup {
+		backups = preferBackups(backups, attached)
+		return preferBackups(backups, reachable), wanted
+	}
+
+	until, err := model.ParseTime("when", when)
+	if err != nil {
+		return nil, "backup with that ID" // it isn't a time, so it's an unknown ID
+	}
+	backups = slices.DeleteFunc(backups, func(b *model.Backup) bool { return b.CreatedAt.After(until) })
+	return preferBackups(backups, attached), wanted + " as of " + words.Time(until)
 }
 
 // preferBackups returns the preferred backups, or all backups if none is preferred.

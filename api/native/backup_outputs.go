@@ -79,10 +79,11 @@ func withFallback(v *api.View, node *model.Node, fromNode, fromBackup outputWrit
 		}()
 
 		err := fromNode(nodeCtx, watched)
-		if err == nil || watched.hasData.Load() || ctx.Err() != nil {
-			return err
+		failedBeforeSending := err != nil && !watched.hasData.Load()
+		if failedBeforeSending && ctx.Err() == nil {
+			return fromBackup(ctx, w)
 		}
-		return fromBackup(ctx, w)
+		return err
 	}
 }
 

@@ -131,9 +131,10 @@ func usageQuery(v *api.View, in *DateRange) (q model.UsageQuery, err error) {
 		return q, model.InvalidField("until", "%s is before the start date (%s)", q.Until, q.Since)
 	}
 
-	// Cluster admins can also query deleted workspaces, unless the URL limits the request to one workspace.
-	ref := in.Ref()
+	ref := in.Ref() // the workspace that the request names: an ID, a slug, "*" or ""
 	scopedByURL := v.Chosen != ""
+
+	// Cluster admins can also query deleted workspaces, unless the URL limits the request to one workspace.
 	if v.IsClusterAdmin() && !scopedByURL {
 		if ref == "" || ref == "*" {
 			return q, nil // a query without a filter covers all workspaces

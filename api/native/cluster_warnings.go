@@ -33,12 +33,15 @@ func aboutNode(n *model.Node, severity model.Severity, code, reason string) mode
 // warnAboutNode adds the warnings about a node's state in the cluster, and then those about its host. A lost node gets
 // only one warning.
 func warnAboutNode(s *model.Overview, n *model.Node) {
-	switch {
-	case !n.Reachable && n.IsLost:
+	if !n.Reachable && n.IsLost {
 		warn(s, aboutNode(n, model.SeverityInfo, "node_lost", ""),
 			message.New("node %s is lost: %s", n.Name, n.RunsMessage))
 		return
-	case !n.Reachable && !n.FencedAt.IsZero():
+	}
+
+	fenced := !n.FencedAt.IsZero() // an operator has confirmed that nothing is still running on the node
+	switch {
+	case !n.Reachable && fenced:
 		warn(s, aboutNode(n, model.SeverityError, "node_unreachable", "fenced"),
 			message.New("node %s is unreachable: %s", n.Name, n.RunsMessage))
 	case !n.Reachable:
@@ -143,18 +146,18 @@ func warnAboutNewServer(v *api.View, s *model.Overview, n *model.Node) {
 // warnAboutWorkspace adds a workspace's warnings: its kill switch, rejected cost reports, expiring jobs, and
 // limits that are nearly reached or have no effect.
 func warnAboutWorkspace(v *api.View, s *model.Overview, w *model.Workspace) {
-	// This is the warning for the limit gaps at the end. The others copy it and set their own code.
-	about := model.StatusWarning{
-		Severity: model.SeverityWarning,
-		Code:     "limit_without_effect",
-		Kind:     "workspace",
-		ID:       w.ID,
-		Name:     w.Slug,
+	about := func(code string) model.StatusWarning {
+		return model.StatusWarning{
+			Severity: model.SeverityWarning,
+			Code:     code,
+			Kind:     "workspace",
+			ID:       w.ID,
+			Name:     w.Slug,
+		}
 	}
 
 	if w.KillSwitch && !w.IsArchived() {
-		killSwitch := about
-		killSwitch.Code = "kill_switch"
+		killSwitch := about("kill_switch")
 		killSwitch.More = "berth workspace kill-switch off " + w.Slug
 		warn(s, killSwitch, message.New("kill switch is on in workspace %s, so no runs can start", w.Slug).
 			Advise("To turn it off: `%s`", killSwitch.More))
@@ -162,8 +165,7 @@ func warnAboutWorkspace(v *api.View, s *model.Overview, w *model.Workspace) {
 
 	denials := v.Costs(v.Now()).Denials(w.ID, model.DayOf(v.Now()))
 	if n := denials[model.CodeCostTooHigh]; n > 0 && v.CanManage(w.ID) {
-		refused := about
-		refused.Code = "costs_refused"
+		refused := about("costs_refused")
 		refused.More = "berth events"
 		warn(s, refused,
 			message.New("workspace %s: rejected %s from external runs today because the cost was too high",
@@ -176,7 +178,7 @@ func warnAboutWorkspace(v *api.View, s *model.Overview, w *model.Workspace) {
 
 	// Each gap explains why a limit can't be enforced on some active runs.
 	for _, gap := range v.Costs(v.Now()).LimitGaps(w.ID) {
-		warn(s, about, message.New("workspace %s: %s", w.Slug, gap))
+		warn(s, about("limit_without_effect"), message.New("workspace %s: %s", w.Slug, gap))
 	}
 }
 

@@ -168,8 +168,9 @@ func testTarget(ctx context.Context, v *api.View, in *targetInput) (*model.Notif
 }
 
 func removeTarget(ctx context.Context, v *api.View, in *targetInput) (*struct{}, error) {
-	t, err := findTarget(v, in.Target)
-	return nil, v.ProposeDeletion(ctx, err, func() state.Command { return &state.RemoveTarget{ID: t.ID} })
+	// ProposeDeletion returns findErr, unless this request is a retry of one that already removed the target.
+	t, findErr := findTarget(v, in.Target)
+	return nil, v.ProposeDeletion(ctx, findErr, func() state.Command { return &state.RemoveTarget{ID: t.ID} })
 }
 
 // warnAboutTargets warns the caller about any of their own targets that aren't receiving notifications.

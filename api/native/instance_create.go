@@ -182,26 +182,35 @@ func chooseOverrides(t *model.Template, req *model.CreateInstanceRequest) *model
 	return overrides.WithoutSecrets(t)
 }
 
+// earlierImageSpec returns the image that a new instance continues from, in the Image and ImageDigest of a RunSpec. It
+// returns the zero RunSpec if there is none. The arguments are those of chooseImage.
+func earlierImageSpec(v *api.View, image, from string) model.RunSpec {
+	// An instance that starts from existing files continues from the image that they were last used with.
+	if backup := v.Backup(from); backup != nil {
+		return model.RunSpec{Image: backup.Origin.Image, ImageDigest: backup.Origin.ImageDigest}
+	}
+	if volume := v.Volume(from); volume != nil {
+		if run := lastRunOn(v, volume); run != nil {
+			return run.Spec
+		}
+		return lastKnownRun(v, volume).Spec
+	}
+
+	// An instance that's created from inside another one continues from that parent's image, unless the parent has
+	// itself saved an image under the requested name.
+	if parent := v.Run(v.Caller.Run); parent != nil && !images.IsSavedByCaller(v, image) {
+		return parent.Spec
+	}
+	return model.RunSpec{}
+}
+
 // chooseImage returns the image digest for a new instance. from is the ID of the volume or backup that the instance
 // starts from, if any.
 //
 // If the instance continues from an earlier image with the same name, it gets that image's version where possible.
 // Otherwise, or if pull is set, the name is resolved to its current digest.
 func chooseImage(ctx context.Context, v *api.View, w *model.Workspace, image, from string, pull bool) (string, error) {
-	var earlier model.RunSpec
-	if backup := v.Backup(from); backup != nil {
-		earlier.Image = backup.Origin.Image
-		earlier.ImageDigest = backup.Origin.ImageDigest
-	} else if volume := v.Volume(from); volume != nil {
-		run := lastRunOn(v, volume)
-		if run == nil {
-			run = lastKnownRun(v, volume)
-		}
-		earlier = run.Spec
-	} else if parent := v.Run(v.Caller.Run); parent != nil && !images.IsSavedByCaller(v, image) {
-		earlier = parent.Spec
-	}
-
+	earlier := earlierImageSpec(v, image, from)
 	if pull || !oci.IsSameName(earlier.Image, image) {
 		return images.Pin(ctx, v, w.ID, v.Caller.User, image)
 	}

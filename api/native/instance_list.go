@@ -68,7 +68,13 @@ func listInstances(_ context.Context, v *api.View, in *listInstancesInput) (*api
 			// List a pending job only if selectLive picks it, because that's where max_waiting is applied.
 			live := in.selectLive(v, workspaces, matches)
 			isListed = func(i *model.Instance) bool {
-				return matches(i) && (!i.IsPendingJob() || slices.Contains(live, i))
+				if !matches(i) {
+					return false
+				}
+				if i.IsPendingJob() {
+					return slices.Contains(live, i)
+				}
+				return true
 			}
 		}
 
@@ -158,22 +164,8 @@ func (in *listInstancesInput) selectLive(
 		// Start with the instances that aren't pending jobs.
 		rows = slices.AppendSeq(rows, api.Filter(v.UnqueuedInstances(w.ID), matches))
 
-		// A job that has been placed on a node is pending until it runs, but it's no longer queued, so it doesn't count
-		// toward max_waiting. The same goes for the array or gang that the job is part of.
-		placed := map[string]bool{}
-		for run := range v.ActiveRuns(w.ID) {
-			ids := []string{run.Instance}
-			if run.Group != "" && run.Group != run.Instance { // Group is the ID of a rank's gang
-				ids = append(ids, run.Group)
-			}
-			for _, id := range ids {
-				job := v.View.Instance(id)
-				if job != nil && job.IsPendingJob() && matches(job) && !placed[id] {
-					rows = append(rows, job)
-					placed[id] = true
-				}
-			}
-		}
+		placedJobs, placed := selectPlacedPendingJobs(v, w, matches)
+		rows = append(rows, placedJobs...)
 
 		// The other pending jobs are queued. PendingJobs yields the newest jobs first.
 		var newest []*model.Instance
@@ -189,6 +181,28 @@ func (in *listInstancesInput) selectLive(
 		waiting = append(waiting, newest...)
 	}
 	return append(rows, newestJobs(waiting, in.MaxWaiting)...)
+}
+
+// selectPlacedPendingJobs returns a workspace's matching jobs that have been placed on a node but aren't running yet,
+// along with the set of their IDs. A gang counts as placed if one of its ranks is.
+func selectPlacedPendingJobs(
+	v *api.View, w *model.Workspace, matches func(*model.Instance) bool,
+) (jobs []*model.Instance, placed map[string]bool) {
+	placed = map[string]bool{}
+	for run := range v.ActiveRuns(w.ID) {
+		ids := []string{run.Instance}
+		if run.Group != "" && run.Group != run.Instance { // Group is the ID of a rank's gang
+			ids = append(ids, run.Group)
+		}
+		for _, id := range ids {
+			job := v.View.Instance(id)
+			if job != nil && job.IsPendingJob() && matches(job) && !placed[id] {
+				jobs = append(jobs, job)
+				placed[id] = true
+			}
+		}
+	}
+	return jobs, placed
 }
 
 // selectEndedJobs returns up to max_ended of a workspace's matching finished jobs.

@@ -68,9 +68,9 @@ func addMissingRanks(v *api.View, inst *model.Instance) {
 	}
 
 	inst.Reason = model.ReasonWaitingForGang
-	notReady := func(rank *model.Run) bool { return !isPinging(v, rank) }
-	if run.GangWait == model.GangAwaitsPings && !slices.ContainsFunc(missing, notReady) {
-		// Every missing rank is ready, and is only waiting for its pings.
+	stillPreparing := func(rank *model.Run) bool { return !isPinging(v, rank) }
+	onlyPingsLeft := run.GangWait == model.GangAwaitsPings && !slices.ContainsFunc(missing, stillPreparing)
+	if onlyPingsLeft {
 		inst.Message = fmt.Sprintf("all %d ranks ready; checking connectivity", run.Size)
 		return
 	}

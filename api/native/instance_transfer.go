@@ -69,9 +69,9 @@ func transferInstance(ctx context.Context, v *api.View, in *transferInstanceInpu
 // transferCommand builds the command that transfers an instance. It renders the template again with new random secrets,
 // so that neither owner knows the other's.
 func transferCommand(v *api.View, inst *model.Instance, to string) (_ *state.TransferInstance, err error) {
-	secrets := map[string]model.Secret{}
+	oldSecrets := map[string]model.Secret{}
 	for name, sealed := range inst.Secrets {
-		secrets[name], err = v.Service.Cluster.Open(sealed)
+		oldSecrets[name], err = v.Service.Cluster.Open(sealed)
 		if err != nil {
 			return nil, err
 		}
@@ -88,9 +88,10 @@ func transferCommand(v *api.View, inst *model.Instance, to string) (_ *state.Tra
 	if template == nil { // the template has been deleted
 		template = &model.Template{}
 	}
-	cmd.Variables, cmd.Env, secrets = template.RenderForNewOwner(inst, secrets, rand.Text)
+	var newSecrets map[string]model.Secret
+	cmd.Variables, cmd.Env, newSecrets = template.RenderForNewOwner(inst, oldSecrets, rand.Text)
 
-	for name, secret := range secrets {
+	for name, secret := range newSecrets {
 		cmd.Secrets[name], err = v.Service.Cluster.Seal(secret)
 		if err != nil {
 			return nil, err

@@ -179,17 +179,24 @@ func addRemedy(v *api.View, inst *model.Instance) {
 	if node == nil {
 		return
 	}
+
+	// A run that hasn't ended has to be restarted, which an array's task or a gang's rank can't be on its own.
+	needsRestart := !run.Phase.IsTerminal()
 	canRestart := !inst.IsPart() && inst.Spec.Stoppable
-	if !run.Phase.IsTerminal() && !canRestart {
+	if needsRestart && !canRestart {
 		return
 	}
 
 	job := state.JobOf(v, inst)
 	facts := state.FactsFor(v.View, node, &job.Resources)
 	remedy := job.RemedyFor(run, facts, v.Workspace(run.Workspace))
+	if remedy == nil {
+		return
+	}
 
 	// Only show the advice to a caller who can follow it.
-	if remedy != nil && v.CheckOwner(inst) == nil && (inst.Priority <= 0 || v.IsClusterAdmin()) {
+	needsAdmin := inst.Priority > 0
+	if v.CheckOwner(inst) == nil && (!needsAdmin || v.IsClusterAdmin()) {
 		inst.Remedy = remedy
 	}
 }

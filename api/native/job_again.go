@@ -249,13 +249,14 @@ func nextJobName(v *api.View, job *model.Instance) string {
 	if job.IsGang() {
 		base += "-again" // NAME-2 could be one of its ranks
 	}
-	if base != job.Name && !isTaken(base) && len(base) <= maxBaseName {
+	isGangOrTask := base != job.Name
+	if isGangOrTask && !isTaken(base) && len(base) <= maxBaseName {
 		return base
 	}
 
 	// For any other job, the copy of NAME-2 is NAME-3 rather than NAME-2-2, provided that NAME exists.
 	stem, numbered := strings.CutSuffix(strings.TrimRight(base, "0123456789"), "-")
-	if numbered && job.Name == base && isTaken(stem) {
+	if !isGangOrTask && numbered && isTaken(stem) {
 		base = stem
 	}
 

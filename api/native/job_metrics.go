@@ -124,10 +124,11 @@ func fetchMetricsFromNodes(ctx context.Context, v *api.View, reports []*jobmetri
 			problem = "node " + node.Name + " isn't responding; metrics are unavailable until it's back"
 		}
 
-		agent, err := v.Service.Cluster.Node(id)
+		agent, connectErr := v.Service.Cluster.Node(id)
 		requests.Go(func() {
 			// Ask in batches. After the first error, which may be the failure to connect, mark the remaining runs as
 			// missing without asking again.
+			err := connectErr
 			runIDs := slices.Sorted(maps.Keys(byRun))
 			for runs := range slices.Chunk(runIDs, jobmetrics.MaxRuns) {
 				if err == nil {

@@ -122,30 +122,40 @@ func copiesOfParts(
 	for i := range jobs {
 		job := &jobs[i]
 
-		// Find the run with the latest results. For a task that hasn't started, run keeps its zero value.
-		run := &model.Run{}
-		hasFiles := false
+		// Take the job's report, if it has one, from the front of the list.
+		var report *jobmetrics.Report
 		if len(reports) > 0 && reports[0].Instance == job.ID {
-			run = v.Run(reports[0].Run)
-			hasFiles = !reports[0].IsEmpty()
-			reports = reports[1:]
-		} else if own := volumes[job.ID]; len(own) > 0 {
-			// After a job is transferred to another user, its runs are gone and only its volumes are left. findResults
-			// accepts a volume's ID in place of a run's, so make up a run with that ID.
-			id := cmp.Or(job.Volume, own[len(own)-1].ID)
-			run = &model.Run{ID: id, Volume: id}
-			hasFiles = true
+			report, reports = reports[0], reports[1:]
 		}
 
+		run, mayHaveResults := latestResultsRun(v, job, report, volumes[job.ID])
 		copies = append(copies, copiesOfOtherVolumes(v, job, job.PartNumber(), volumes[job.ID], run.Volume)...)
-
-		// An empty report doesn't prove that the volume is empty. The node deletes a finished run's report along with
-		// its log, and has no report for a later attempt until that attempt starts.
-		if hasFiles || run.Phase.IsTerminal() || run.Attempt > 1 {
+		if mayHaveResults {
 			copies = append(copies, newResultCopy(v, job.Name, job.PartNumber(), run.ID))
 		}
 	}
 	return copies
+}
+
+// latestResultsRun returns the run whose volume holds a task's or rank's latest results, and whether there may be any.
+// report is the job's metrics report, or nil if it has none. If the job hasn't started, the run is the zero value.
+func latestResultsRun(
+	v *api.View, job *model.Instance, report *jobmetrics.Report, volumes []*model.Volume,
+) (run *model.Run, mayHaveResults bool) {
+	if report != nil {
+		// An empty report doesn't prove that the volume is empty. The node deletes a finished run's report along with
+		// its log, and has no report for a later attempt until that attempt starts.
+		run = v.Run(report.Run)
+		return run, !report.IsEmpty() || run.Phase.IsTerminal() || run.Attempt > 1
+	}
+
+	if len(volumes) > 0 {
+		// After a job is transferred to another user, its runs are gone and only its volumes are left. findResults
+		// accepts a volume's ID in place of a run's, so make up a run with that ID.
+		id := cmp.Or(job.Volume, volumes[len(volumes)-1].ID)
+		return &model.Run{ID: id, Volume: id}, true
+	}
+	return &model.Run{}, false
 }
 
 // findResultsOfJob locates the results of a job without tasks or ranks. It returns two things:
@@ -169,11 +179,12 @@ func findResultsOfJob(v *api.View, job *model.Instance) (runID string, others []
 func getSingleJobResults(
 	ctx context.Context, v *api.View, job *model.Instance, in *jobResultsInput,
 ) (*huma.StreamResponse, error) {
-	runID, copies := findResultsOfJob(v, job)
+	runID, others := findResultsOfJob(v, job)
 	latest := newResultCopy(v, job.Name, "" /* folder */, runID)
 
-	// If there are no other volumes and there's nothing to report in problems.txt, send the latest results unwrapped.
-	if len(copies) == 0 {
+	// With only one volume, a problem fails the request, and the results are sent as they are. Outdated results are the
+	// exception: they go in a bundle, so that its problems.txt can say so.
+	if len(others) == 0 {
 		if runID == "" {
 			return nil, model.Errorf(model.CodeConflict, "%s has no results: it hasn't started yet", job.Name)
 		}
@@ -185,7 +196,7 @@ func getSingleJobResults(
 		}
 	}
 
-	copies = append(copies, latest)
+	copies := append(others, latest)
 	return streamJobResults(ctx, v, in, job.ID, func(ctx context.Context, w io.Writer) error {
 		return writeResults(ctx, archive.NewBundle(w, job.Name+"-results"), copies)
 	})

@@ -167,12 +167,13 @@ func removeNode(ctx context.Context, v *api.View, in *removeNodeInput) (*struct{
 func restoreNode(ctx context.Context, v *api.View, in *restoreNodeInput) (*struct{}, error) {
 	// Prefer a current member of the cluster, but accept a node that has already been removed.
 	id := v.RemovedNodeID(in.ID)
-	if n, err := in.Find(v); err == nil {
+	n, err := in.Find(v)
+	if err == nil {
 		id = n.ID
 	} else if id == "" {
 		return nil, err
 	}
 
-	_, err := v.Propose(ctx, &state.RestoreNode{Node: id, TrustBackups: in.Body.TrustBackups})
+	_, err = v.Propose(ctx, &state.RestoreNode{Node: id, TrustBackups: in.Body.TrustBackups})
 	return nil, err
 }

@@ -66,7 +66,9 @@ func addPlacement(ctx context.Context, v *api.View, why *model.Explanation, run 
 	// v.Explain ignores the other queued runs, so its start time can't be trusted. If the run has to wait and the queue
 	// forecast has a node for it, use the forecast's place and start time. Otherwise, show no start time.
 	p := v.Explain(v.WithTime(v.Now()), run)
-	if q := why.Queue; q != nil && q.Node != "" && !p.Fits {
+	q := why.Queue
+	hasForecast := q != nil && q.Node != ""
+	if hasForecast && !p.Fits {
 		p.Expected = &model.ExpectedPlace{Place: model.Place{Node: q.Node, Devices: q.Devices}, StartsBy: q.StartsAt}
 	} else if p.Expected != nil {
 		p.Expected.StartsBy = time.Time{}

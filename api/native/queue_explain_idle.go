@@ -78,6 +78,11 @@ func describeIdleStop(run *model.Run, idle *model.IdleSample) string {
 		stop = warning.EndsAt // the stop has already been announced for this time
 	}
 
+	// IsIdleInBusyGang means that related work keeps the run alive. Despite the name, it's also set for runs that
+	// aren't in a gang (a job with several containers, or ranks).
+	hasBusyRelatives := run.IsIdleInBusyGang
+	inGang := run.Group != ""
+
 	switch {
 	case run.Spec.IdleTimeout == 0:
 		return "no idle timeout is set"
@@ -87,10 +92,9 @@ func describeIdleStop(run *model.Run, idle *model.IdleSample) string {
 		return "won't be stopped while it has network activity, such as a shell or web app in use"
 	case idle.Use == model.UseOfWrites:
 		return "won't be stopped while it's writing files or log lines"
-	case run.IsIdleInBusyGang && run.Group == "":
-		// The run isn't in a gang (a job with several containers, or ranks), but the flag also covers this case.
+	case hasBusyRelatives && !inGang:
 		return "won't be stopped while jobs that it submitted are queued or running"
-	case run.IsIdleInBusyGang:
+	case hasBusyRelatives && inGang:
 		return "won't be stopped while another rank in its gang, or a job that it submitted, is active"
 	case !run.KeptUntil.Before(stop):
 		return "idle stop postponed until " + words.Time(run.KeptUntil)

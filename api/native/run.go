@@ -163,7 +163,8 @@ func presentRun(v *api.View, run *model.Run) *model.Run {
 	shown.Borrowed = state.IsBorrowed(v.View, run)
 
 	inst := v.Instance(run.Instance)
-	if v.CheckOwner(run) != nil && (inst == nil || v.CheckOwner(inst) != nil) {
+	canSeeCommand := v.CheckOwner(run) == nil || (inst != nil && v.CheckOwner(inst) == nil)
+	if !canSeeCommand {
 		shown.Spec = run.Spec.ForMembers()
 	}
 	return &shown

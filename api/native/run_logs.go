@@ -157,21 +157,26 @@ func findRunWithLogs(v *api.View, inst *model.Instance, in *logsInput) (run *mod
 		}
 	}
 
-	switch {
-	case in.Run != "" && (run == nil || run.Instance != inst.ID):
+	if in.Run != "" && (run == nil || run.Instance != inst.ID) {
 		return nil, model.Errorf(model.CodeNotFound, "instance %s has no run %q", inst.Name, in.Run).
 			Advise("To list its runs: `berth get %s -o wide`", inst.Name)
-	case run == nil && inst.Array != "":
-		return nil, model.Errorf(model.CodeConflict, "job %s has no logs: %s", inst.Name, inst.Message)
-	case run == nil:
+	}
+
+	if run == nil {
+		if inst.Array != "" { // a task of a job array
+			return nil, model.Errorf(model.CodeConflict, "job %s has no logs: %s", inst.Name, inst.Message)
+		}
 		return nil, model.Errorf(model.CodeConflict, "instance %s has no logs: it was never started", inst.Name)
-	case run.Node == "" && run.Replaces != "":
-		return nil, model.Errorf(model.CodeConflict,
-			"run %d of %s has no logs (%s): %s", run.Attempt, inst.Name, run.Phase, run.Message).
-			Advise("To see the previous run's logs: `berth logs %s --previous`", inst.Name)
-	case run.Node == "":
-		return nil, model.Errorf(model.CodeConflict,
+	}
+
+	// A run has no log until it's placed on a node.
+	if run.Node == "" {
+		noLogs := model.Errorf(model.CodeConflict,
 			"run %d of %s has no logs (%s): %s", run.Attempt, inst.Name, run.Phase, run.Message)
+		if run.Replaces != "" {
+			return nil, noLogs.Advise("To see the previous run's logs: `berth logs %s --previous`", inst.Name)
+		}
+		return nil, noLogs
 	}
 	return run, CheckOutputRetained(run)
 }

@@ -52,24 +52,35 @@ var (
 	errNoVolume = model.Errorf(model.CodeNotFound, "no results: the run has no volume, or its volume was deleted")
 )
 
+// findResultsRun returns the run with the given ID. A volume has the same ID as its first run, and can outlive it. If
+// only the volume is left, findResultsRun returns a placeholder run that points to it.
+func findResultsRun(v *api.View, id string) (*model.Run, error) {
+	run, runErr := v.FindRun(id)
+	if runErr == nil {
+		return run, nil
+	}
+
+	volume := v.Volume(id)
+	if volume == nil || !v.CanSee(volume.Workspace) {
+		return nil, runErr
+	}
+
+	// Only a job's volume has results. The exception is a volume that was rediscovered after a cluster restore, which
+	// can have a backup of its results but no job.
+	hasResults := state.IsVolumeOfJob(v.View, volume) || v.SavedResults(volume) != nil
+	if !hasResults {
+		return nil, runErr
+	}
+	return &model.Run{Kind: model.KindJob, Volume: id}, nil
+}
+
 // findResults locates the $BERTH_RESULTS directory on a run's volume, which is shared by all attempts that used the
 // volume. id is the run's ID, or the volume's if the run is gone. Permissions are checked against the volume rather
 // than the instance, which may have been deleted.
 func findResults(v *api.View, id string) (*results, error) {
-	run, err := v.FindRun(id)
+	run, err := findResultsRun(v, id)
 	if err != nil {
-		// A volume has the same ID as its first run, and can outlive it.
-		volume := v.Volume(id)
-		if volume == nil || !v.CanSee(volume.Workspace) {
-			return nil, err
-		}
-
-		// Only a job's volume has results. The exception is a volume that was rediscovered after a cluster restore,
-		// which can have a backup of its results but no job.
-		if !state.IsVolumeOfJob(v.View, volume) && v.SavedResults(volume) == nil {
-			return nil, err
-		}
-		run = &model.Run{Kind: model.KindJob, Volume: id}
+		return nil, err
 	}
 
 	volume := v.Volume(run.Volume)
@@ -88,7 +99,7 @@ func findResults(v *api.View, id string) (*results, error) {
 	if err != nil {
 		return nil, err
 	}
-	if v.CheckOwner(volume) != nil {
+	if isOwner := v.CheckOwner(volume) == nil; !isOwner {
 		found.write = withoutSecrets(v, volume, found.write)
 	}
 	return found, nil
@@ -127,8 +138,8 @@ func chooseResults(v *api.View, volume *model.Volume, last *model.Run) (*results
 	// Use only the node if there's no backup, or if the backup is outdated and the volume is still available.
 	saved := v.SavedResults(volume)
 	node := v.Node(volume.Node)
-	unavailable := node == nil || !node.Reachable || volume.IsLost()
-	if saved == nil || (saved.IsOutdated && !unavailable) {
+	volumeAvailable := node != nil && node.Reachable && !volume.IsLost()
+	if saved == nil || (saved.IsOutdated && volumeAvailable) {
 		if nodeErr != nil {
 			return nil, nodeErr
 		}

@@ -85,21 +85,7 @@ func listVolumes(_ context.Context, v *api.View, in *listVolumesInput) (*api.Pag
 		}
 	}
 
-	matches := func(volume *model.Volume) bool {
-		insideContainer := v.Caller.Run != ""
-		if insideContainer && v.CheckOwner(volume) != nil {
-			return false // such a caller only sees the volumes that it controls
-		}
-		if in.Detached && !volume.Detached {
-			return false
-		}
-		// Without a filter by instance, list every volume except those of an array's tasks.
-		if in.Instance == "" && volume.Array == "" {
-			return true
-		}
-		isTemporary := volume.ShowsBackup != "" // the volume only exists to browse a backup
-		return in.Instance == volume.Instance && !isTemporary
-	}
+	matches := func(volume *model.Volume) bool { return isVolumeListed(v, in, volume) }
 
 	list := api.LongList[model.Volume]{
 		Name: "volumes",
@@ -110,6 +96,27 @@ func listVolumes(_ context.Context, v *api.View, in *listVolumesInput) (*api.Pag
 		Show: func(volume *model.Volume) *model.Volume { return presentVolume(v, volume) },
 	}
 	return list.Page(v, &in.Paging)
+}
+
+// isVolumeListed reports whether a volume belongs in the list that the caller asked for.
+func isVolumeListed(v *api.View, in *listVolumesInput, volume *model.Volume) bool {
+	insideContainer := v.Caller.Run != ""
+	if insideContainer && v.CheckOwner(volume) != nil {
+		return false // such a caller only sees the volumes that it controls
+	}
+	if in.Detached && !volume.Detached {
+		return false
+	}
+
+	isTemporary := volume.ShowsBackup != "" // the volume only exists to browse a backup
+	if in.Instance != "" {
+		return volume.Instance == in.Instance && !isTemporary
+	}
+	if volume.Array != "" {
+		// As long as the volume names an array task as its instance, only a filter by that task lists it.
+		return volume.Instance == "" && !isTemporary
+	}
+	return true
 }
 
 func getVolume(_ context.Context, v *api.View, in *volumeInput) (*model.Volume, error) {
@@ -239,40 +246,52 @@ func findVolume(v *api.View, ref, workspaceRef string, prefersDetached bool) (*m
 		return nil, err
 	}
 
-	var attached *model.Volume
-	var detached []*model.Volume
-	for _, volume := range named {
-		if volume.ShowsBackup != "" {
-			continue // a temporary volume for browsing a backup is only found by ID
-		}
-		if volume.Detached {
-			detached = append(detached, volume)
-		} else {
-			attached = volume
-		}
-	}
-
-	// A deleted volume lingers while its backups are kept. Consider it only if no other volume has the name.
-	undeleted := slices.DeleteFunc(slices.Clone(detached), (*model.Volume).KeepsBackups)
-	if attached != nil || len(undeleted) > 0 {
-		detached = undeleted
-	}
-
-	switch {
-	case attached != nil && (!prefersDetached || len(detached) == 0):
+	attached, detached := splitVolumesByAttachment(named)
+	if attached != nil && !prefersDetached {
 		return attached, nil
-	case len(detached) == 1:
-		return detached[0], nil
-	case len(detached) > 1:
+	}
+	if len(detached) > 1 {
 		return nil, ambiguousVolumeError(ref, detached)
 	}
+	if len(detached) == 1 {
+		return detached[0], nil
+	}
+	if attached != nil {
+		return attached, nil
+	}
 
+	// No volume has the name. Explain that if it's the name of an array or a gang, whose volumes belong to its parts.
 	if job, err := v.FindInstance(ref, workspaceRef); err == nil && job.HasParts() {
 		return nil, job.NoVolumeError()
 	}
 
 	return nil, model.Errorf(model.CodeNotFound, "volume %q not found in workspace %s", ref, w.Slug).
 		Advise("To list volumes: `berth volume ls`")
+}
+
+// splitVolumesByAttachment divides volumes that share a name into the attached one, if any, and the detached ones. It
+// leaves out those that the name shouldn't find.
+func splitVolumesByAttachment(named []*model.Volume) (attached *model.Volume, detached []*model.Volume) {
+	var deleted []*model.Volume // these linger while their backups are kept
+	for _, volume := range named {
+		if volume.ShowsBackup != "" {
+			continue // a temporary volume for browsing a backup is only found by ID
+		}
+		switch {
+		case !volume.Detached:
+			attached = volume
+		case volume.KeepsBackups():
+			deleted = append(deleted, volume)
+		default:
+			detached = append(detached, volume)
+		}
+	}
+
+	// Deleted volumes count only if no other volume has the name.
+	if attached == nil && len(detached) == 0 {
+		return nil, deleted
+	}
+	return attached, detached
 }
 
 // ambiguousVolumeError returns an error that lists the detached volumes sharing a name. They must be sorted oldest
@@ -306,11 +325,12 @@ func volumesOfOneOwner(v *api.View, w *model.Workspace, ref string) ([]*model.Vo
 
 	// A name means the caller's own volumes, unless ref specifies an owner. An instance ID matches any owner.
 	wantedOwner := cmp.Or(owner, v.Caller.User)
-	own := slices.DeleteFunc(slices.Clone(named), func(volume *model.Volume) bool {
+	wanted := slices.DeleteFunc(slices.Clone(named), func(volume *model.Volume) bool {
 		return volume.Name == name && volume.Owner != wantedOwner
 	})
-	if len(own) > 0 || len(named) == 0 || owner != "" {
-		return volumesOfOneScope(v, ref, own)
+	onlyOthersHaveName := len(wanted) == 0 && len(named) > 0
+	if owner != "" || !onlyOthersHaveName {
+		return volumesOfOneScope(v, ref, wanted)
 	}
 
 	// ref has no owner, and only other users have volumes with this name. Root can use those, if one user owns them all.
@@ -342,14 +362,20 @@ func volumesOfOneScope(v *api.View, ref string, volumes []*model.Volume) ([]*mod
 
 	// If the name resolves to an existing job, use that job's scope.
 	inst, lookupErr := v.Lookup(first.Workspace).Find(v.View, model.OwnedRef(first.Owner, first.Name))
-	switch {
-	case inst != nil: // the name resolves to an existing job
+	if inst != nil {
 		return inScope(inst.JobScope()), nil
-	case v.NameScope != "" && len(inScope(v.NameScope)) > 0: // the caller's repository had such a job
-		return inScope(v.NameScope), nil
-	case v.NameScope != "" && first.Owner == v.Caller.User: // fall back to volumes that belong to no repository
-		return inScope(""), nil
-	case lookupErr != nil:
+	}
+
+	// Next, try the repository that the caller is in. That takes precedence over an error from the lookup.
+	if callerScope := v.NameScope; callerScope != "" {
+		if local := inScope(callerScope); len(local) > 0 {
+			return local, nil
+		}
+		if first.Owner == v.Caller.User {
+			return inScope(""), nil // fall back to the caller's volumes that belong to no repository
+		}
+	}
+	if lookupErr != nil {
 		return nil, lookupErr
 	}
 

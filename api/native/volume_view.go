@@ -137,7 +137,8 @@ func warnAboutBackups(v *api.View, s *model.Overview, w *model.Workspace, allLat
 		if risk.Workspace != w.ID {
 			continue
 		}
-		if risk.Owner != v.Caller.User && !v.IsClusterAdmin() && !v.CanManage(w.ID) {
+		concernsCaller := risk.Owner == v.Caller.User || v.IsClusterAdmin() || v.CanManage(w.ID)
+		if !concernsCaller {
 			continue
 		}
 

@@ -22,47 +22,34 @@ func isInternal(f reflect.StructField) bool { return f.Tag.Get("api") == "-" }
 
 // normalize returns v without nil slices, nil maps and internal fields, and reports whether the result is a copy.
 func normalize(v reflect.Value) (reflect.Value, bool) {
-	kind := v.Kind()
-	switch {
-	case kind == reflect.Struct:
-		return normalizeParts(v, visitedFields(v.Type()), reflect.Value.Field)
-	case kind == reflect.Pointer && !v.IsNil():
+	switch v.Kind() {
+	case reflect.Struct:
+		return normalizeStruct(v)
+	case reflect.Slice:
+		return normalizeSlice(v)
+	case reflect.Map:
+		return normalizeMap(v)
+	case reflect.Pointer:
+		if v.IsNil() {
+			return v, false
+		}
 		if target, isCopy := normalize(v.Elem()); isCopy {
 			return target.Addr(), true // shallowCopy returns addressable structs
 		}
-	case kind == reflect.Map && v.IsNil():
-		return reflect.MakeMap(v.Type()), true
-	case kind == reflect.Map && mayChange(v.Type().Elem()):
-		filled := reflect.MakeMapWithSize(v.Type(), v.Len())
-		for key, value := range v.Seq2() {
-			value, _ = normalize(value)
-			filled.SetMapIndex(key, value)
-		}
-		return filled, true
-	case kind == reflect.Slice && v.IsNil():
-		return reflect.MakeSlice(v.Type(), 0, 0), true
-	case kind == reflect.Slice && mayChange(v.Type().Elem()):
-		indexes := make([]int, v.Len())
-		for i := range indexes {
-			indexes[i] = i
-		}
-		return normalizeParts(v, indexes, reflect.Value.Index)
 	}
 	return v, false
 }
 
-// normalizeParts normalizes the given fields of a struct or elements of a slice, copying v before the first change.
-// part is reflect.Value.Field for a struct, and reflect.Value.Index for a slice.
-func normalizeParts(
-	v reflect.Value, indexes []int, part func(reflect.Value, int) reflect.Value,
-) (_ reflect.Value, isCopy bool) {
-	for _, i := range indexes {
-		if v.Kind() == reflect.Struct && v.Field(i).IsZero() && canBeAbsent(v.Type().Field(i)) {
+// normalizeStruct is normalize for a struct. It copies v before the first change.
+func normalizeStruct(v reflect.Value) (_ reflect.Value, isCopy bool) {
+	for _, i := range visitedFields(v.Type()) {
+		field := v.Type().Field(i)
+		if v.Field(i).IsZero() && canBeAbsent(field) {
 			continue // encoding/json omits the field anyway
 		}
 
-		filled, changed := normalize(part(v, i))
-		if v.Kind() == reflect.Struct && isInternal(v.Type().Field(i)) {
+		filled, changed := normalize(v.Field(i))
+		if isInternal(field) {
 			filled = reflect.Zero(filled.Type())
 			changed = true
 		}
@@ -74,9 +61,50 @@ func normalizeParts(
 			v = shallowCopy(v)
 			isCopy = true
 		}
-		part(v, i).Set(filled)
+		v.Field(i).Set(filled)
 	}
 	return v, isCopy
+}
+
+// normalizeSlice is normalize for a slice. It copies v before the first change.
+func normalizeSlice(v reflect.Value) (_ reflect.Value, isCopy bool) {
+	if v.IsNil() {
+		return reflect.MakeSlice(v.Type(), 0, 0), true
+	}
+	if !mayChange(v.Type().Elem()) {
+		return v, false
+	}
+
+	for i := range v.Len() {
+		filled, changed := normalize(v.Index(i))
+		if !changed {
+			continue
+		}
+
+		if !isCopy {
+			v = shallowCopy(v)
+			isCopy = true
+		}
+		v.Index(i).Set(filled)
+	}
+	return v, isCopy
+}
+
+// normalizeMap is normalize for a map. If the values are of a type that may change, it always makes a copy.
+func normalizeMap(v reflect.Value) (_ reflect.Value, isCopy bool) {
+	if v.IsNil() {
+		return reflect.MakeMap(v.Type()), true
+	}
+	if !mayChange(v.Type().Elem()) {
+		return v, false
+	}
+
+	filled := reflect.MakeMapWithSize(v.Type(), v.Len())
+	for key, value := range v.Seq2() {
+		value, _ = normalize(value)
+		filled.SetMapIndex(key, value)
+	}
+	return filled, true
 }
 
 func shallowCopy(v reflect.Value) reflect.Value {

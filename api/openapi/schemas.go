@@ -129,12 +129,16 @@ func (s *schemaSet) findReferences(schema *huma.Schema, found map[string]bool) {
 // convert returns the published form of a schema. t is the value's Go type, or nil if that's unknown.
 func (s *schemaSet) convert(from *huma.Schema, t reflect.Type, d direction) *huma.Schema {
 	to := *from
+	if to.Ref != "" {
+		to.Ref = s.publishObject(to.Ref, d)
+		return &to
+	}
+	if t == nil {
+		return &to
+	}
+
 	t = deref(t)
 	switch {
-	case to.Ref != "":
-		to.Ref = s.publishObject(to.Ref, d)
-	case t == nil:
-		// The remaining cases depend on the type.
 	case t == reflect.TypeFor[json.RawMessage]():
 		to.Type = huma.TypeObject
 		to.AdditionalProperties = true
@@ -175,27 +179,37 @@ func (s *schemaSet) publishEnum(t reflect.Type) string {
 // publishObject publishes the schema of a struct, and returns a reference to it. If the struct has different rules in
 // requests and responses, the request schema's name ends in "Input".
 func (s *schemaSet) publishObject(ref string, d direction) string {
+	if d == inResponse {
+		return s.publishResponseObject(ref)
+	}
+	return s.publishRequestObject(ref)
+}
+
+func (s *schemaSet) publishResponseObject(ref string) string {
 	name := strings.TrimPrefix(ref, refPrefix)
-	response := s.responses[name]
-	if d == inResponse && response != nil {
-		return ref
+	if s.responses[name] != nil {
+		return ref // already published
 	}
 
-	object := s.convertObject(ref, d)
-	switch {
-	case d == inResponse:
-		s.responses[name] = object
-	case reflect.DeepEqual(object, response): // requests can share the response's schema
-		return ref
-	case response != nil: // the response's schema is different, and already has the name
+	object := s.convertObject(ref, inResponse)
+	s.responses[name] = object
+	s.published.Map()[name] = object
+	return refPrefix + name
+}
+
+func (s *schemaSet) publishRequestObject(ref string) string {
+	name := strings.TrimPrefix(ref, refPrefix)
+	response := s.responses[name]
+	object := s.convertObject(ref, inRequest)
+	if reflect.DeepEqual(object, response) {
+		return ref // requests can share the response's schema
+	}
+	if response != nil { // the response's schema is different, and already has the name
 		name += "Input"
 	}
 
 	// Only requests forbid unknown properties, because clients must accept responses from later versions.
-	if d == inRequest {
-		object.AdditionalProperties = false
-	}
-
+	object.AdditionalProperties = false
 	s.published.Map()[name] = object
 	return refPrefix + name
 }
@@ -209,18 +223,25 @@ func (s *schemaSet) convertObject(ref string, d direction) *huma.Schema {
 	for _, name := range slices.Sorted(maps.Keys(from.Properties)) {
 		p := from.Properties[name]
 		f := fields[name]
-		response, fromResponse := p.Extensions[responseKey].(*huma.Schema)
-		switch {
-		case isInternal(f):
-			// Clients never see the field.
-		case fromResponse:
+		if isInternal(f) {
+			continue // clients never see the field
+		}
+
+		// AcceptResponses adds a response's properties to a request, so that clients can send back what they read. Such
+		// a property has no Go field, only an extension that points to the response's schema.
+		if response, ok := p.Extensions[responseKey].(*huma.Schema); ok {
 			to.Properties[name] = s.readOnlyProperty(response, name)
-		case isInLayer(f, t):
-			to.Properties[name] = s.convertField(p, f, d)
-			to.Properties[name].Description = cmp.Or(p.Description, commonDescriptions[name])
-			if isRequired(f, d) {
-				to.Required = append(to.Required, name)
-			}
+			continue
+		}
+
+		if !isInLayer(f, t) {
+			continue // an instance option that this struct embeds but doesn't allow
+		}
+
+		to.Properties[name] = s.convertField(p, f, d)
+		to.Properties[name].Description = cmp.Or(p.Description, commonDescriptions[name])
+		if isRequired(f, d) {
+			to.Required = append(to.Required, name)
 		}
 	}
 	return to

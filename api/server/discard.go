@@ -125,24 +125,34 @@ func (f *fieldFilter) keep(c byte) {
 	wasInString := f.inString
 	f.track(c)
 
-	switch {
-	case wasInString:
-		if !f.inString {
-			// The string just closed. It may be a field's name.
-			f.nameMatches = slices.Contains(f.discard, string(f.kept[f.stringStart:]))
-		}
-	case c == ' ' || c == '\t' || c == '\r' || c == '\n':
-		// Whitespace can separate a name, its colon and its value.
-	case f.discardsNext && (c == '"' || c == '[' || c == '{'):
-		f.discardsNext = false
-		f.skipping = true
-	case c == '"':
-		f.stringStart = len(f.kept) + 1
-	default:
-		f.discardsNext = c == ':' && f.depth == 1 && f.nameMatches
+	if !wasInString {
+		f.noteSyntax(c)
+	} else if closesString := !f.inString; closesString {
+		f.nameMatches = slices.Contains(f.discard, string(f.kept[f.stringStart:]))
+	}
+	f.kept = append(f.kept, c)
+}
+
+// noteSyntax handles a byte that's outside any string, or that opens one. The byte isn't in f.kept yet.
+func (f *fieldFilter) noteSyntax(c byte) {
+	if c == ' ' || c == '\t' || c == '\r' || c == '\n' {
+		return // whitespace can separate a name, its colon and its value
 	}
 
-	f.kept = append(f.kept, c)
+	canBeEmptied := c == '"' || c == '[' || c == '{' // unlike a number, true, false or null
+	if f.discardsNext && canBeEmptied {
+		f.discardsNext = false
+		f.skipping = true
+		return
+	}
+
+	if c == '"' {
+		f.stringStart = len(f.kept) + 1 // just after this quote
+		return
+	}
+
+	followsTopLevelName := c == ':' && f.depth == 1
+	f.discardsNext = followsTopLevelName && f.nameMatches
 }
 
 // track updates depth, inString and escaped for the next byte of JSON.

@@ -68,7 +68,9 @@ func (a *API) withRequest(mux *http.ServeMux, unknownPath string) http.Handler {
 		recorder.done = a.Observe(route, r.Method, isStream)
 
 		// Reject anonymous callers before reading the body, so that they don't even see validation errors.
-		needsCaller := a.Cluster != nil && (req.Dialect != nil || strings.HasPrefix(route, api.BasePath))
+		isWorker := a.Cluster == nil // only servers have the cluster's state
+		isAPIRequest := req.Dialect != nil || strings.HasPrefix(route, api.BasePath)
+		needsCaller := isAPIRequest && !isWorker
 		if needsCaller && callerErr != nil {
 			api.WriteError(recorder, r, callerErr)
 			return
@@ -78,7 +80,7 @@ func (a *API) withRequest(mux *http.ServeMux, unknownPath string) http.Handler {
 			problem := unknownRouteProblem(mux, recorder, r, unknownPath)
 			// Setting Unknown tells the client that this berthd may be too old. Don't set it on a worker, because
 			// workers lack most routes in every version.
-			if a.Cluster != nil {
+			if !isWorker {
 				problem.Unknown = &api.Unknown{}
 			}
 			api.WriteError(recorder, r, problem)
