@@ -22,7 +22,7 @@ const (
 	claimLifetime = 2 * time.Second
 )
 
-// ErrNotOwner reports that a cluster may only read its bucket.
+// ErrNotOwner reports that a cluster can read its bucket, but isn't allowed to modify it.
 var ErrNotOwner = errors.New("bucket is owned by another cluster")
 
 // ReadClaim returns the claim of the cluster that owns a store, or the zero value if the store has no owner.

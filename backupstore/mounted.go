@@ -83,8 +83,8 @@ func CheckClaimed(dir string) error {
 }
 
 // mountedDir wraps a Dir so that calls fail if the directory hangs, or if its claim is missing because the disk isn't
-// mounted. Put checks the claim before it writes. The other methods check it afterward, so that an unmount during the
-// call can't make objects look lost.
+// mounted. Put checks the claim before it writes. Delete, Sync and a failed Get check it afterward, so that an unmount
+// during the call can't make objects look lost. List checks it both before and afterward.
 type mountedDir struct{ dir *Dir }
 
 func (m mountedDir) Put(ctx context.Context, name string, data []byte) error {

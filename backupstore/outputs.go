@@ -248,7 +248,8 @@ func (o *Output) Check(ctx context.Context) error {
 		return nil
 	}
 
-	// Read the sample, and any part that's missing from the listing, so that a faulty listing can't fail a good backup.
+	// Read the sample. Also read any part that's missing from the listing, instead of declaring it lost, because the
+	// listing itself may be faulty.
 	sample := mathrand.IntN(o.Parts)
 	for number := range o.Parts {
 		if number != sample && listed[number] {

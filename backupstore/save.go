@@ -160,8 +160,8 @@ func (s *saver) addOwnChunk(id objectID) error {
 // receiveDisk runs the sender and stores its chunks. The first error stops everything.
 func (s *saver) receiveDisk(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
-	base, baseWriter := io.Pipe()
-	stream, streamWriter := io.Pipe()
+	base, baseWriter := io.Pipe()     // checksums, from this function to the sender
+	stream, streamWriter := io.Pipe() // records, from the sender to this function
 	context.AfterFunc(ctx, func() { streamWriter.CloseWithError(context.Cause(ctx)) })
 
 	// Tell the sender which chunks the store already has.

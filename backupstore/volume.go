@@ -13,8 +13,8 @@ import (
 	"berth/model"
 )
 
-// A volume is backed up in 1 MiB chunks, which its backups share. Each backup has a list of the chunks that it needs.
-// The objects under volumes/VOLUME are:
+// A volume is backed up in 1 MiB chunks, which its backups share. Each backup has a list with one entry for each chunk
+// that it needs. The list is stored as several parts and a head. The objects under volumes/VOLUME are:
 //
 //	chunks/BACKUP/ID       a chunk, in the directory of the backup that uploaded it
 //	lists/BACKUP/begun     a marker that's written before the backup's first chunk
