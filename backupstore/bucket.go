@@ -163,12 +163,11 @@ func (b *Bucket) List(ctx context.Context, dir string, visit func(name string, b
 func (b *Bucket) listObjects(ctx context.Context, prefix string) iter.Seq[minio.ObjectInfo] {
 	return func(yield func(minio.ObjectInfo) bool) {
 		options := minio.ListObjectsOptions{Prefix: prefix, Recursive: true}
-		for interrupted := true; interrupted; {
-			interrupted = false
+	retry:
+		for {
 			for object := range b.client.ListObjectsIter(ctx, b.name, options) {
-				interrupted = b.link.shouldRetry(ctx, object.Err)
-				if interrupted {
-					break
+				if b.link.shouldRetry(ctx, object.Err) {
+					continue retry
 				}
 
 				options.StartAfter = object.Key
@@ -176,6 +175,7 @@ func (b *Bucket) listObjects(ctx context.Context, prefix string) iter.Seq[minio.
 					return
 				}
 			}
+			return
 		}
 	}
 }

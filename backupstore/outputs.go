@@ -107,8 +107,15 @@ func (o *Outputs) Save(ctx context.Context, request OutputRequest) (StoredOutput
 		return s.putErr
 	})
 	head.Parts = parts
-	if parts == 0 && (err != nil || request.Metrics == nil) {
-		return StoredOutput{}, err // nothing was stored, so there's nothing to clean up
+	if parts == 0 {
+		// Nothing was written, so there's nothing to clean up.
+		if err != nil {
+			return StoredOutput{}, err
+		}
+		// An empty stream still gets a head if there are metrics to store.
+		if request.Metrics == nil {
+			return StoredOutput{}, nil
+		}
 	}
 
 	if s.putErr != nil {

@@ -116,13 +116,14 @@ func (s *saver) readBase(ctx context.Context) error {
 			s.index.set(e.id, e.storedBy, false) // findStoredChunks checks whether it exists
 		}
 	})
-	if err != nil && model.CodeOf(err) != model.CodeUnavailable {
-		// The base is unusable, so make a full backup instead.
-		s.sums = &chunks.List{}
-		s.index = newChunkIndex()
-		return ctx.Err()
+	if err == nil || model.CodeOf(err) == model.CodeUnavailable {
+		return err
 	}
-	return err
+
+	// The store is available, but the base is unusable. Discard what was read, and make a full backup instead.
+	s.sums = &chunks.List{}
+	s.index = newChunkIndex()
+	return ctx.Err()
 }
 
 // findStoredChunks lists the store to learn which chunks exist, including those that earlier attempts uploaded. It
