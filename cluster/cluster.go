@@ -330,7 +330,7 @@ const fatalWait = time.Second
 // call Raft, which may never answer after such an error: Raft's main goroutine may have exited, or this server may
 // remain the leader with an unreadable log.
 func (c *Cluster) waitUnlessFatal(done <-chan struct{}) {
-	if finished := waitFor(c.fatal, done, nil); !finished {
+	if finished := waitFor(c.fatal, done, nil); !finished { // c.fatal is a context that ends with a fatal error
 		waitFor(context.Background(), done, time.After(fatalWait))
 	}
 }

@@ -91,7 +91,7 @@ type simulated struct {
 }
 
 // Timers holds the timeouts and intervals between servers. Fields that are zero get their defaults.
-// Config.RaftMultiplier scales the defaults of the timeouts, Heartbeat through DiskTimeout.
+// Config.RaftMultiplier scales the defaults of the first five fields, which are the timeouts.
 type Timers struct {
 	// Heartbeat is how long a follower goes without hearing from a leader before it starts an election. The default
 	// is 200ms.

@@ -53,7 +53,7 @@ func (p *PanicLog) Record(what string, value any) {
 func (p *PanicLog) Warning() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	at := p.loggedAt[p.latest]
+	at := p.loggedAt[p.latest] // the zero time if nothing has panicked
 	if time.Since(at) > panicWarningTime {
 		return ""
 	}

@@ -61,8 +61,8 @@ func Join(ctx context.Context, j JoinConfig) (JoinResult, error) {
 		return JoinResult{}, fmt.Errorf("join cluster at %s: %w", j.Server, err)
 	}
 
-	// The node was in this cluster before if its current certificate is from the cluster's certificate authority. A
-	// returning server starts without its old log, so it needs a new Raft ID.
+	// The node was in this cluster before if its current certificate is from the cluster's certificate authority.
+	// newNodeFiles needs to know, because a returning server starts without its old log and must get a new Raft ID.
 	wasJoined := trust.AuthorityHash(identity.Authority()) == token.Authority
 	files, err := j.newNodeFiles(identity, &answer, wasJoined)
 	if err != nil {

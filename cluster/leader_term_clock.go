@@ -40,8 +40,8 @@ const (
 	jumpCheckInterval = time.Minute // how often the term's clock is compared with the wall clock
 	minClockJump      = time.Minute // smaller differences are ignored
 
-	// jumpConfirmations is how many checks in a row must see a jump, so that a wall clock that's only briefly wrong, or
-	// a server with a wrong clock that only briefly leads, has no effect.
+	// jumpConfirmations is how many check intervals a jump must last, so that a wall clock that's only briefly wrong,
+	// or a server with a wrong clock that only briefly leads, has no effect.
 	jumpConfirmations = 5
 )
 

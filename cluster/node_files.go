@@ -16,7 +16,7 @@ type nodeFiles struct {
 	movedTo   string          // where a rejoin keeps the old files; set by copyJoinState
 }
 
-// newNodeFiles calls the function of the same name, and adds the address that this node will advertise.
+// newNodeFiles is like the package-level newNodeFiles, but also sets the address that this node will advertise.
 func (j *JoinConfig) newNodeFiles(old *trust.Identity, answer *joinAnswer, wasJoined bool) (*nodeFiles, error) {
 	files, err := newNodeFiles(j.Dir, old, answer, wasJoined)
 	if err != nil {

@@ -31,8 +31,10 @@ type proposedOutcome struct {
 	Lost      string       `json:"lost,omitempty"`       // if set, why the outcome is unknown
 }
 
-// forward sends a command from a follower to the leader, and waits until this server has applied the entry. An error
-// in the outcome may allow a retry, while a returned error is final.
+// forward sends a command from a follower to the leader, and waits until this server has applied the entry.
+//
+// It can fail in two ways. If it sets outcome.err, the caller decides whether to retry. If it returns an error, the
+// failure is final.
 func (p *proposer) forward(ctx context.Context, leader route, cmd state.Command, caller state.Caller) (outcome, error) {
 	entry, err := p.encode(cmd, caller, time.Time{}) // the leader sets the timestamp
 	if err != nil {

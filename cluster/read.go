@@ -19,6 +19,9 @@ const currentTimeout = time.Second
 // asks the leader for its applied index and waits for that entry. A leader uses its own state once it's settled,
 // meaning that it has applied all entries from earlier terms.
 //
+// A route is a snapshot of who the leader is. Its client is set only if the leader is another server that this one can
+// reach, and its changed channel signals that the route is out of date.
+//
 // There are two strengths of read. Current is cheap, and falls back to a stale view. Consistent makes the leader verify
 // that it hasn't been replaced, and fails if there's no such proof.
 type reader struct {
@@ -60,7 +63,8 @@ func newReader(c *Cluster) *reader {
 func (r *reader) Current(ctx context.Context) state.View {
 	r.waitForReplay(ctx)
 
-	// A settled leader is already current, and a server that can't reach a leader has nobody to ask.
+	// Waiting helps only if there's another server to ask, or if this server is a leader that will soon be settled. A
+	// settled leader is already current, and a server that can't reach a leader has nobody to ask.
 	route := r.leader.route()
 	if route.client == nil && !r.isUnsettledLeader(&route) {
 		return r.fsm.view()

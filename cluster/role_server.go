@@ -32,7 +32,8 @@ func (c *Cluster) handleRole(ctx context.Context, in roleRequest) (joinAnswer, e
 		return joinAnswer{}, err
 	}
 
-	// Check against the local state first. Consistent writes a log entry, so a worker could otherwise fill the log.
+	// Check twice, first against the local state. c.Consistent writes a log entry to get an up-to-date view, so without
+	// the first check a worker could fill the log with requests that are bound to be rejected.
 	key := trust.KeyHash(certificate.PublicKey)
 	if err := checkRoleRequest(c.View(), peer, key); err != nil {
 		return joinAnswer{}, err

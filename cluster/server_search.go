@@ -38,7 +38,7 @@ const connectAdvice = "If the server addresses changed, run berthd connect ADDRE
 //
 // Every node has a list of the cluster's servers. When a listed server can't be reached, or there's no leader, the
 // search probes every address that the node knows with a TLS handshake. It records which server answered where in the
-// mesh's address book, and the mesh then dials the new address.
+// mesh's address book, and the mesh (this node's connections to servers) then dials the new address.
 type serverSearch struct {
 	mesh        *mesh
 	joinState   *savedJoinState

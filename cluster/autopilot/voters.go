@@ -27,7 +27,8 @@ const deadAfter = time.Minute
 type Server struct {
 	// ID is the server's Raft ID.
 	ID string
-	// Address is the address in the replicated state, or empty if the server was removed from the cluster.
+	// Address is the address in the replicated state, or empty if the server was removed from the cluster. If
+	// IsReplaced is set, it's a placeholder.
 	Address string
 	// RaftAddress is the address in the Raft configuration, or empty if the server isn't in it.
 	RaftAddress string
@@ -178,6 +179,7 @@ func replaceLeavingLeader(ranked []Server, stabilizationTime time.Duration) Chan
 		return Change{}
 	}
 
+	// Hand over to the best healthy server that's staying. If that's a non-voter, it needs a vote first.
 	for _, s := range ranked {
 		if s.IsLeaving || !s.isInCluster() || !s.isInRaft() || s.HealthyFor == 0 {
 			continue
@@ -196,6 +198,8 @@ func replaceLeavingLeader(ranked []Server, stabilizationTime time.Duration) Chan
 func balanceVotes(ranked []Server, stabilizationTime time.Duration) Change {
 	chosen := chooseVoters(ranked, stabilizationTime)
 	isChosen := func(s *Server) bool { return chosen[s.ID] }
+
+	// Keep an odd number of voters as it is, unless the chosen ones would tolerate more failures.
 	improves := faultTolerance(ranked, isChosen) > faultTolerance(ranked, isVoter)
 	if !improves && countVoters(ranked)%2 == 1 {
 		return Change{}

@@ -105,6 +105,7 @@ func (s *Store) addSample(node string, next *sample) {
 	minuteOfDay := int(minute.Sub(day.Start()) / time.Minute)
 	for index, percent := range next.percent {
 		cells := s.cellsOf(laneKey{node, index}, day, false) // create a new day with one-minute cells
+		// Scale the minute to the day's number of cells, in case the day already exists with longer cells.
 		cell := &cells[minuteOfDay*len(cells)/minutesPerDay]
 		if next.minute[index] == nil {
 			// The cell may already hold a load from before a restart. Weight that load by the number of samples that

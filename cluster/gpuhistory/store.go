@@ -148,9 +148,8 @@ func (s *Store) merge(r record) bool {
 	return false
 }
 
-// mergeRun stores a run. The state forgets a deleted instance's name and a destroyed MIG slice's GPU, so those fields
-// are carried over from the stored version of the run. Like the other merge methods, it reports whether the history
-// changed.
+// mergeRun stores a run, and reports whether the history changed. It first fills in r from the stored version of the
+// run, because the state forgets a deleted instance's name and a destroyed MIG slice's GPU.
 func (s *Store) mergeRun(r *Run) bool {
 	stored := s.runs[r.Run]
 	if stored != nil {
@@ -214,8 +213,7 @@ func (s *Store) mergeIdle(span Idle) bool {
 // shortestDowntime is how long a node must be down for the outage to be kept. Restarting berthd takes less.
 const shortestDowntime = time.Minute
 
-// mergeOutage stores an outage. If two finished outages overlap, the earlier start and the earlier end win, because a
-// server that was down notices both too late.
+// mergeOutage stores an outage, which is ongoing if its Until is zero.
 func (s *Store) mergeOutage(o Outage) bool {
 	key := o.key()
 	ongoing, hasOngoing := s.ongoing[key]

@@ -96,6 +96,7 @@ func (m *leaseManager) expireLeases(ctx context.Context, now time.Duration) (nex
 				next = 0 // the entry is full, so come back for the rest right away
 			default:
 				cmd.Runs = append(cmd.Runs, state.ExpiredLease{Run: run.ID, Grant: g.number})
+				// Postpone the grant in m.grants, so that it's only proposed again if the run survives this command.
 				grants[run.ID] = grant{number: g.number, expiresAt: now + unreachableAfter}
 				next = min(next, unreachableAfter)
 			}

@@ -100,11 +100,11 @@ type (
 	publishRequest struct {
 		Reference string   `json:"reference"`
 		Name      string   `json:"name"`
-		Needed    []string `json:"needed"`
+		Needed    []string `json:"needed"` // digests of images to keep even if they lose their name
 	}
 	removeRequest struct {
 		Reference string   `json:"reference"`
-		Needed    []string `json:"needed"`
+		Needed    []string `json:"needed"` // as in publishRequest
 	}
 	blobRequest struct {
 		Blob   oci.Blob `json:"blob"`

@@ -28,7 +28,7 @@ type nodeConn struct {
 }
 
 // Limits for each worker. A connection carries many streams, one per request. Every stream can take up 256 KiB of this
-// server's memory, or more if its flow control window grows. maxGrownWindows limits that growth.
+// server's memory, or more if its flow control window grows, which maxGrownWindows limits separately.
 const (
 	maxWorkerConns   = 4    // a worker needs only one, but dead connections linger for a few seconds
 	maxWorkerStreams = 1024 // concurrent requests; any more have to wait

@@ -29,6 +29,7 @@ func (s *Server) Assignments(ctx context.Context, after gpu.Epoch) (model.Assign
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
+	// Changes alone will do only if the node has the last response that was sent, which s.sent and s.runs describe.
 	complete := s.runs == nil || after != s.sent.At
 	for {
 		view := s.cluster.View()
@@ -90,7 +91,8 @@ func (s *Server) buildView(
 
 	runs := sentRuns{}
 	for run := range view.NodeRuns(s.node) {
-		// Skip runs that haven't changed since they were last sent.
+		// Skip runs that haven't changed since they were last sent. sentRuns maps a run's ID to its owner's SSH keys,
+		// because a change to those doesn't show in lastChange.
 		keys := ownerKeys(view, run)
 		sentKeys, sent := s.runs[run.ID]
 		sameKeys := sent && sentKeys == keys

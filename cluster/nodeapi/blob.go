@@ -45,6 +45,10 @@ type neededImage struct {
 //
 // An empty part means that another node will have the next bytes later. CodeNotFound means that no node can send the
 // blob, so the caller should ask the registry.
+//
+// Most images come from a registry, whose permission a node needs in order to use them. For those, other nodes are only
+// a shortcut, and the part has NeedsRegistry set. For the others (see isUsableWithoutRegistry), there's no registry to
+// fall back on, so ReadBlob is more patient with the other nodes.
 func (s *Server) ReadBlob(ctx context.Context, request model.BlobRequest) (oci.BlobPart, error) {
 	view := s.cluster.View()
 	image, err := s.findNeededImage(view, &request)
@@ -55,7 +59,6 @@ func (s *Server) ReadBlob(ctx context.Context, request model.BlobRequest) (oci.B
 	needsRegistry := !isUsableWithoutRegistry(view, image)
 	sources := s.blobSources(view, image)
 	if position := request.Source; position > 0 {
-		// The node asked for one particular source, counting from 1. That's allowed only if no registry is needed.
 		if needsRegistry || position > len(sources) {
 			sources = nil
 		} else {
@@ -63,6 +66,7 @@ func (s *Server) ReadBlob(ctx context.Context, request model.BlobRequest) (oci.B
 		}
 	}
 
+	// If the node can turn to a registry, don't let other nodes hold it up for long.
 	if needsRegistry {
 		limited, cancel := context.WithTimeoutCause(ctx, maxBlobWait,
 			model.Errorf(model.CodeConflict, "no data from other nodes for %s", words.Duration(maxBlobWait)))

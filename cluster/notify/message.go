@@ -85,6 +85,7 @@ func nextMessage(
 			record.Through = queued.Place
 			continue
 		}
+		// Drops are only reported ahead of a notification that the user will get, since the report says more follow.
 		if t.Dropped > 0 && canReportDrops {
 			return droppedMessage(view, t, queued, now), &state.RecordDelivery{Target: t.ID, Dropped: t.Dropped}
 		}

@@ -199,9 +199,9 @@ func (c *courier) delay(t *model.NotificationTarget) (delay time.Duration) {
 	return delay
 }
 
-// isLimited reports whether the next attempt counts against the rate limit. Test messages always do. Webhooks don't,
-// because each event needs its own request. Nor do retries, so that a failing target can't use up the limit that it
-// shares with other targets.
+// isLimited reports whether the next attempt counts against the rate limit. Test messages always count. Otherwise,
+// webhooks are exempt, because each event needs its own request. So are retries, so that a failing target can't use up
+// the limit that it shares with other targets.
 func (c *courier) isLimited(t *model.NotificationTarget) bool {
 	if t.PendingTest != 0 {
 		return true
@@ -244,6 +244,7 @@ func (c *courier) deliver(ctx context.Context, view state.View, t *model.Notific
 	}
 }
 
+// noteFailure makes the delay before the next attempt count from now.
 func (c *courier) noteFailure() {
 	c.failedAt = time.Now()
 	if c.failingSince.IsZero() {

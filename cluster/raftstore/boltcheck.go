@@ -182,7 +182,8 @@ func (b *boltFile) checkElements(id uint64, page []byte) error {
 	end := pageHeader * (1 + count)
 	for at := pageHeader; at <= pageHeader*count; at += pageHeader {
 		// A branch element has a position and key size (4 bytes each), and a child page ID (8 bytes). A leaf element
-		// has flags, a position, a key size and a value size (4 bytes each).
+		// has flags, a position, a key size and a value size (4 bytes each). The position is the distance from the
+		// element's header to its key.
 		var position, keySize, valueSize int
 		if kind == leafPage {
 			position = uint32At(at + 4)
@@ -226,7 +227,7 @@ func (b *boltFile) checkElements(id uint64, page []byte) error {
 func (b *boltFile) checkBucket(value []byte) error {
 	root := binary.NativeEndian.Uint64(value)
 	if root == 0 {
-		// A small bucket has no pages of its own. It's stored inline, in the value.
+		// A small bucket has no pages of its own. Its only page is stored in the value, with the ID 0.
 		return b.checkElements(0, value[pageHeader:])
 	}
 	return b.checkPage(root)

@@ -55,7 +55,7 @@ func WatchBucket(ctx context.Context, cluster Cluster) {
 			err = propose(ctx, cluster, &state.RereadBucket{})
 		}
 
-		// There's no need to report the error, because the Writer already reports a failing bucket.
+		// A remaining error only marks the bucket as down. The code that writes to the bucket already reports failures.
 		err = noteLostBucket(ctx, cluster, view, err)
 		wasDown = err != nil
 	}

@@ -101,7 +101,8 @@ func (o *Options) startRecovery(ctx context.Context, draft *cluster.Draft, snaps
 		Recovery: model.Recovery{WaitSeconds: max(1, int64(o.Wait.Seconds())), TrustsBackups: o.TrustBackups},
 	}
 
-	// The state identifies each backup store by a target: a node ID, or bucketTarget. Work out the source's target.
+	// The state identifies each backup store by a target: a node ID, or bucketTarget. The source keeps the target that
+	// the snapshot recorded for it, except in two cases.
 	target := snapshot.Target
 	switch {
 	case !o.Source.IsBucket() && isSameFile(o.Source.Place, o.BackupsDir):

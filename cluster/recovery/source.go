@@ -71,8 +71,7 @@ func (s Source) ChooseSnapshot(ctx context.Context, keys backupstore.Keys, id st
 	}
 	candidates := found.Items
 
-	// The claim identifies the store's owner. Its error is checked after the loop, because a snapshot that's requested
-	// by ID can be used even if the claim is unreadable.
+	// The claim identifies the store's owner. A snapshot that's requested by ID doesn't need it to be readable.
 	claim, err := backupstore.ReadClaim(ctx, s)
 	for _, snapshot := range candidates {
 		if snapshot.ID == id {

@@ -18,7 +18,8 @@ import (
 // The pause after a snapshot depends on what has changed since. Where possible, it's a multiple of how long the
 // snapshot took, so that a large state doesn't keep the leader busy.
 const (
-	// After an urgent change, such as one that reduces someone's access (see state.View.UrgentIndex).
+	// After an urgent change, such as one that reduces someone's access (see state.View.UrgentIndex). This pause is
+	// capped at minRoutinePause.
 	urgentPauseFactor = 4
 
 	// After any other change that matters.
@@ -140,7 +141,8 @@ func (w *Writer) writeAll(
 	}
 	writes.Wait()
 
-	// One stored copy is enough to record the snapshot in the state.
+	// One stored copy is enough to record the snapshot in the state. An empty directory means that nothing was stored,
+	// because another cluster has taken over the bucket.
 	firstOK := slices.Index(errs, nil)
 	if firstOK >= 0 && dirs[firstOK] != "" {
 		record := &state.RecordSnapshot{At: view.At()}

@@ -99,14 +99,13 @@ func (p *dispatcher) dispatch(ctx context.Context, tasks []task, wake context.Ca
 		delete(obsolete, t.taskKey)
 	}
 
-	// A running task counts against the concurrency limits until it returns, even if it's canceled. A finished task is
-	// remembered until repeatAt, which keeps it from being restarted sooner.
 	used := usage{}
 	for key, e := range p.started {
 		if obsolete[key] != nil {
 			e.cancel()
 		}
 
+		// A running task counts against the concurrency limits until it returns, even if it's canceled.
 		if e.isRunning() {
 			used.add(e.task)
 		} else if obsolete[key] != nil || time.Now().After(e.repeatAt) {

@@ -25,8 +25,8 @@ type scope struct {
 	kind    kind
 	subject model.SubjectKind // the kind of data that the tasks transfer
 
-	// end1 and end2 are node IDs, or empty for the bucket. They're also empty if the scope isn't restricted to them, in
-	// which case limit tells the scopes apart.
+	// end1 and end2 are node IDs, or empty for the bucket. An end that the scope doesn't use is empty too. So the scope
+	// of all tasks and the scope of the bucket's tasks differ only in limit, which is part of the key.
 	end1, end2 string
 
 	limit int // the most tasks that can run at once

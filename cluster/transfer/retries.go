@@ -47,8 +47,9 @@ func (d *Driver) runTask(ctx context.Context, t task) time.Duration {
 	return repeatPause
 }
 
-// repeatAttempts makes attempts at a task until one succeeds, fails permanently or runs out of time. It returns the
-// Raft command that records the success, or else the last error. Only CodeUnavailable errors are retried.
+// repeatAttempts makes attempts at a task until one succeeds, and returns the Raft command that records the success.
+// Only CodeUnavailable errors are retried. It gives up if the attempts keep failing without progress for stallTimeout,
+// or if the task runs out of time.
 func (d *Driver) repeatAttempts(ctx context.Context, t task) (state.Command, error) {
 	limit := baseTaskTimeout + time.Duration(t.dataMiB)*resume.MaxTimePerMiB
 	timedOut := fmt.Errorf("%s timed out after %s", describeTask(d.Cluster.View(), t), words.Duration(limit))
@@ -66,7 +67,7 @@ func (d *Driver) repeatAttempts(ctx context.Context, t task) (state.Command, err
 		// that has taken over its task.
 		view, err := d.Cluster.Consistent(ctx)
 		if err != nil {
-			failures = 0
+			failures = 0 // time without a leader doesn't count toward stallTimeout
 			retry.Sleep(ctx, retry.Backoff(failures), nil)
 			continue
 		}

@@ -37,6 +37,9 @@ func (d *Driver) proposeDueMoves(ctx context.Context) {
 }
 
 // proposeDueBackups starts and deletes backups as they come due. It runs until ctx is done.
+//
+// Most scans are incremental: they look only at what has changed. Full scans are slower, so they have a pause of their
+// own, which is separate from the one in proposeDue.
 func (d *Driver) proposeDueBackups(ctx context.Context) {
 	hasChanged := func(scanned, _ state.View) bool {
 		return scanned.Changed(state.TopicRuns, state.TopicVolumes, state.TopicBackups, state.TopicNodes,

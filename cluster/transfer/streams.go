@@ -11,6 +11,8 @@ import (
 
 // streamFormat is the backup format for everything except volumes: logs, job results, uploads and image blobs. It
 // stores the data as a single stream, which a server can read without mounting anything.
+//
+// The embedded attempt is one try at a transfer task. Its blame method attributes an error to one end of the transfer.
 type streamFormat struct{ *attempt }
 
 // open opens an existing backup for reading.
@@ -65,7 +67,7 @@ func (f streamFormat) openSource(ctx context.Context) (original, error) {
 	if err != nil {
 		return original{}, err
 	}
-	openOriginal := originals[f.subject.Kind]
+	openOriginal := originals[f.subject.Kind] // each kind of data has its own way to be read from a node
 	return openOriginal(f.attempt, ctx, node)
 }
 
