@@ -235,15 +235,7 @@ func (c *Cluster) startRaft() error {
 		return err
 	})
 	if err != nil {
-		// Assume that the files are corrupt, unless a fatal error gives another cause, such as a full disk.
-		if fatal := c.fatal.Get(); fatal != nil {
-			if !errors.Is(fatal, raftstore.ErrUntrusted) {
-				return fatal
-			}
-			err = fatal
-		}
-		err = fmt.Errorf("start Raft from %s: %w", c.stores.Dir(), err)
-		return c.joinState.withAdvice(raftstore.Untrusted(err))
+		return c.explainRaftStartError(err)
 	}
 
 	c.leader = &leaderClient{nodeID: c.cfg.NodeID, raft: c.raft, mesh: c.network.mesh}
@@ -258,6 +250,20 @@ func (c *Cluster) startRaft() error {
 	}
 	c.reader = newReader(c)
 	return nil
+}
+
+// explainRaftStartError returns the error to report when Raft fails to start with err. It blames the files in the data
+// directory (raftstore.Untrusted), unless a fatal error gives another cause, such as a full disk.
+func (c *Cluster) explainRaftStartError(err error) error {
+	if fatal := c.fatal.Get(); fatal != nil {
+		blamesFiles := errors.Is(fatal, raftstore.ErrUntrusted)
+		if !blamesFiles {
+			return fatal
+		}
+		err = fatal
+	}
+	err = fmt.Errorf("start Raft from %s: %w", c.stores.Dir(), err)
+	return c.joinState.withAdvice(raftstore.Untrusted(err))
 }
 
 // observeNewEvents passes the events of future log entries to Config.OnEvents. It must be called before Raft starts.

@@ -52,11 +52,12 @@ const (
 // for the whole term. If earlier entries had later timestamps, the state's time would even stand still until the new
 // ones caught up, because an ordinary entry can't turn it back.
 func (t termClock) waitForClockJump(ctx context.Context) time.Duration {
-	for checks := 0; ; checks++ {
+	// The intervals are counted from the last check that saw no jump, or else from the first check.
+	for intervals := 0; ; intervals++ {
 		jump := t.wall().Sub(t.entryTime())
 		if jump < minClockJump {
-			checks = 0 // start counting again
-		} else if checks == jumpConfirmations {
+			intervals = 0
+		} else if intervals == jumpConfirmations {
 			return jump
 		}
 		if !retry.Sleep(ctx, jumpCheckInterval, nil) {

@@ -66,7 +66,8 @@ func (r *reader) Current(ctx context.Context) state.View {
 	// Waiting helps only if there's another server to ask, or if this server is a leader that will soon be settled. A
 	// settled leader is already current, and a server that can't reach a leader has nobody to ask.
 	route := r.leader.route()
-	if route.client == nil && !r.isUnsettledLeader(&route) {
+	worthWaiting := route.client != nil || r.isUnsettledLeader(&route)
+	if !worthWaiting {
 		return r.fsm.view()
 	}
 
@@ -147,16 +148,7 @@ func (r *reader) Consistent(ctx context.Context) (state.View, error) {
 func (r *reader) leadersView(ctx context.Context, queries *indexQueries) (state.View, error) {
 	timeout := time.After(leaderTimeout)
 	for {
-		route := r.leader.route()
-		var err error
-		switch {
-		case route.client != nil: // another server is the leader
-			err = r.catchUp(ctx, route, queries)
-		case queries.verified:
-			err = r.waitVerified(ctx, route.changed, timeout)
-		case !r.isSettledLeader(&route):
-			err = errLeaderChanged // no leader is ready yet, so retry below
-		}
+		err := r.tryToMatchLeader(ctx, queries, timeout)
 		if err == nil {
 			return r.fsm.view(), nil
 		}
@@ -169,6 +161,23 @@ func (r *reader) leadersView(ctx context.Context, queries *indexQueries) (state.
 			return state.View{}, err
 		}
 	}
+}
+
+// tryToMatchLeader is one attempt of leadersView. If it returns nil, this server's state is as fresh as the leader's.
+func (r *reader) tryToMatchLeader(ctx context.Context, queries *indexQueries, timeout <-chan time.Time) error {
+	route := r.leader.route()
+	if route.client != nil { // another server is the leader
+		return r.catchUp(ctx, route, queries)
+	}
+
+	// There's no other server to ask, so the read can succeed only if this one is the leader.
+	if queries.verified {
+		return r.waitVerified(ctx, route.changed, timeout)
+	}
+	if r.isSettledLeader(&route) {
+		return nil
+	}
+	return errLeaderChanged // no leader is ready yet, so the caller should retry
 }
 
 // waitVerified waits for this server to prove its leadership. A proof from before the call doesn't count.

@@ -92,10 +92,11 @@ func (w *roleWatcher) fetchRole(ctx context.Context, server string) (*nodeFiles,
 	own := w.mesh.link.Identity()
 	current := w.joinState.get()
 
-	address, err := w.serverAddress()
+	// If this node can't be a server, still ask, and tell the server why it can't.
+	address, addressErr := w.serverAddress()
 	request := roleRequest{joinRequest: joinRequest{Address: address, Version: state.Version, Now: time.Now()}}
-	if err != nil {
-		request.Problem = err.Error()
+	if addressErr != nil {
+		request.Problem = addressErr.Error()
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, roleTimeout)

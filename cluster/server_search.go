@@ -117,8 +117,9 @@ func (s *serverSearch) searchOnce(ctx context.Context) (found bool) {
 
 		// Skip this node itself and servers that are already connected. Unlisted servers matter only while there's no
 		// leader.
+		isSelf := p.Node == own.Peer().Node
 		_, isListed := listed[p.Node]
-		wanted := p.Node != own.Peer().Node && (isListed || s.lacksLeader())
+		wanted := !isSelf && (isListed || s.lacksLeader())
 		connected := book.copyInUse()[p.Node] != ""
 		if !wanted || connected {
 			continue

@@ -55,6 +55,9 @@ type Server struct {
 func (s *Server) isInCluster() bool { return s.Address != "" }
 func (s *Server) isInRaft() bool    { return s.RaftAddress != "" }
 
+// isLiveVoter reports whether s is a voter that's answering, or has been silent for less than deadAfter.
+func (s *Server) isLiveVoter() bool { return s.IsVoter && s.SilentFor < deadAfter }
+
 // Change is a single change to the Raft configuration or leadership. The zero value changes nothing.
 type Change struct {
 	Kind    ChangeKind
@@ -86,39 +89,61 @@ func NextChange(servers []Server, stabilizationTime time.Duration) Change {
 		return Change{} // no change can be committed
 	}
 
-	servers = slices.Clone(servers)
-	slices.SortFunc(servers, compareRank)
+	ranked := slices.Clone(servers)
+	slices.SortFunc(ranked, compareRank)
 
-	// Handle replaced IDs first. The server's new ID needs the same address, and Raft allows each address only once.
+	if change := retireReplacedIDs(ranked); change.Kind != NoChange {
+		return change
+	}
+	for _, s := range ranked {
+		if change := followCluster(ranked, &s, stabilizationTime); change.Kind != NoChange {
+			return change
+		}
+	}
+	if change := replaceLeavingLeader(ranked, stabilizationTime); change.Kind != NoChange {
+		return change
+	}
+	return balanceVotes(ranked, stabilizationTime)
+}
+
+// retireReplacedIDs returns the next step toward freeing the address of a replaced ID. The server's new ID needs that
+// address, and Raft allows each address only once.
+func retireReplacedIDs(servers []Server) Change {
 	for _, s := range servers {
-		switch {
-		case s.IsReplaced && !s.IsVoter:
+		if !s.IsReplaced {
+			continue
+		}
+		if !s.IsVoter {
 			return Change{Remove, s.ID, s.RaftAddress}
-		case s.IsReplaced && s.Address != s.RaftAddress:
+		}
+		// The old ID keeps its vote until another server is ready for it, and waits at a placeholder address.
+		if s.Address != s.RaftAddress {
 			return Change{UpdateAddress, s.ID, s.Address}
 		}
 	}
+	return Change{}
+}
 
-	// Make the members and addresses in the Raft configuration match the replicated state.
-	for _, s := range servers {
-		address := uniqueAddress(servers, &s)
-		mustLeaveRaft := s.isInRaft() && (!s.isInCluster() || s.IsLeaving)
-		switch {
-		case mustLeaveRaft && canRemove(servers, &s):
-			if change := removeOrReplace(servers, &s, stabilizationTime); change.Kind != NoChange {
-				return change
-			}
-		case s.isInCluster() && !s.isInRaft() && s.SilentFor == 0 && !s.IsLeaving:
+// followCluster returns the next step toward making the membership and address of s in Raft match the replicated state.
+// ranked must be sorted by compareRank.
+func followCluster(ranked []Server, s *Server, stabilizationTime time.Duration) Change {
+	belongsInRaft := s.isInCluster() && !s.IsLeaving
+	address := uniqueAddress(ranked, s)
+
+	if !s.isInRaft() {
+		if belongsInRaft && s.SilentFor == 0 {
 			return Change{AddNonvoter, s.ID, address}
-		case s.isInCluster() && s.isInRaft() && address != s.RaftAddress:
-			return Change{UpdateAddress, s.ID, address}
 		}
+		return Change{}
 	}
 
-	if change := replaceLeavingLeader(servers, stabilizationTime); change.Kind != NoChange {
-		return change
+	if !belongsInRaft && canRemove(ranked, s) {
+		return removeOrReplace(ranked, s, stabilizationTime)
 	}
-	return balanceVotes(servers, stabilizationTime)
+	if s.isInCluster() && address != s.RaftAddress {
+		return Change{UpdateAddress, s.ID, address}
+	}
+	return Change{}
 }
 
 // canRemove reports whether the cluster would keep its leader and its quorum without s.
@@ -135,8 +160,9 @@ func canRemove(servers []Server, s *Server) bool {
 func removeOrReplace(ranked []Server, s *Server, stabilizationTime time.Duration) Change {
 	successorIndex := slices.IndexFunc(ranked, mayVoteSoon)
 	workingVoter := s.IsVoter && s.isInCluster() && s.SilentFor <= 0
-	hasSpareVoter := countVoters(ranked)%2 == 0 // as is the case once a successor has been promoted
-	if successorIndex < 0 || !workingVoter || hasSpareVoter {
+	successorVotes := countVoters(ranked)%2 == 0 // promoting a successor makes the usually odd count even
+	waitsForSuccessor := workingVoter && successorIndex >= 0 && !successorVotes
+	if !waitsForSuccessor {
 		return Change{Remove, s.ID, s.RaftAddress}
 	}
 
@@ -181,7 +207,8 @@ func replaceLeavingLeader(ranked []Server, stabilizationTime time.Duration) Chan
 
 	// Hand over to the best healthy server that's staying. If that's a non-voter, it needs a vote first.
 	for _, s := range ranked {
-		if s.IsLeaving || !s.isInCluster() || !s.isInRaft() || s.HealthyFor == 0 {
+		canLead := s.isInCluster() && s.isInRaft() && !s.IsLeaving && s.HealthyFor != 0
+		if !canLead {
 			continue
 		}
 		if s.IsVoter {
@@ -241,7 +268,7 @@ func compareRank(a, b Server) int {
 		switch {
 		case s.IsLeader:
 			return 0
-		case s.IsVoter && s.SilentFor < deadAfter:
+		case s.isLiveVoter():
 			return 1
 		case !s.IsVoter:
 			return 2
@@ -259,9 +286,8 @@ func compareRank(a, b Server) int {
 func chooseVoters(ranked []Server, stabilizationTime time.Duration) map[string]bool {
 	var candidates []string
 	for _, s := range ranked {
-		liveVoter := s.IsVoter && s.SilentFor < deadAfter
 		stable := s.HealthyFor >= stabilizationTime
-		if s.isInCluster() && s.isInRaft() && (liveVoter || stable) {
+		if s.isInCluster() && s.isInRaft() && (s.isLiveVoter() || stable) {
 			candidates = append(candidates, s.ID)
 		}
 	}

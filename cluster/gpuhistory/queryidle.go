@@ -43,18 +43,15 @@ func (b *builder) withIdleSpans(stored *Run) *Run {
 
 // idleSpansOf returns all of a run's idle spans. GPUs that were idle at the same time share a span.
 func (b *builder) idleSpansOf(r *Run) (spans []timeline.IdleSpan) {
-	latest := b.store.samples[r.Node]
 	end := cmp.Or(r.Until, b.now)
 	for _, idle := range b.store.idle[r.Run] {
-		until := earlier(idle.Until, end) // the time up to which the span is priced
-		shownUntil := until               // the same, but zero if the span is in progress
-		idleNow := r.Until.IsZero() && latest.isFresh(b.now) && latest.idle[runLane{r.Run, idle.GPU}]
-		if idleNow && idle.Until.After(latest.at.Add(-maxClockError)) {
-			// The GPU is idle now, and this span reaches the latest sample, so it's still in progress.
-			until = b.now
-			shownUntil = time.Time{}
+		pricedUntil := earlier(idle.Until, end)
+		shownUntil := pricedUntil
+		if b.isStillIdle(r, idle) {
+			pricedUntil = b.now
+			shownUntil = time.Time{} // in progress
 		}
-		if !until.After(idle.From) {
+		if !pricedUntil.After(idle.From) {
 			continue
 		}
 
@@ -72,10 +69,18 @@ func (b *builder) idleSpansOf(r *Run) (spans []timeline.IdleSpan) {
 		span.Rate += rate
 
 		// As in the ledger, the first minute (ShortestIdleTime) counts as a normal pause rather than idle cost.
-		billed := until.Sub(idle.From) - gpu.ShortestIdleTime
+		billed := pricedUntil.Sub(idle.From) - gpu.ShortestIdleTime
 		span.Cost += model.Cost(rate, billed.Milliseconds())
 	}
 	return spans
+}
+
+// isStillIdle reports whether one GPU's idle period is still in progress: the run is active, its node's latest sample
+// is fresh and shows the GPU as idle, and the period extends to that sample.
+func (b *builder) isStillIdle(r *Run, idle Idle) bool {
+	latest := b.store.samples[r.Node]
+	idleNow := r.Until.IsZero() && latest.isFresh(b.now) && latest.idle[runLane{r.Run, idle.GPU}]
+	return idleNow && idle.Until.After(latest.at.Add(-maxClockError))
 }
 
 // isSameTime reports whether two times are close enough to come from the same sample.

@@ -228,16 +228,23 @@ func (s *Store) mergeOutage(o Outage) bool {
 		delete(s.ongoing, key)
 	}
 
-	// Discard an outage that's too short to keep.
+	changedFinished := s.mergeFinishedOutage(key, o)
+	return endsOngoing || changedFinished
+}
+
+// mergeFinishedOutage adds an outage to s.outages, unless it's too short to keep. If it overlaps a stored outage, the
+// earlier start and the earlier end win, because a server that was down notices both too late.
+func (s *Store) mergeFinishedOutage(key outageKey, o Outage) bool {
 	briefDowntime := o.Kind == timeline.Down && o.Until.Sub(o.From) < shortestDowntime
 	if briefDowntime || !o.Until.After(o.From) {
-		return endsOngoing
+		return false
 	}
 
 	for i := range s.outages[key] {
 		stored := &s.outages[key][i]
-		if stored.From.Before(o.Until) && o.From.Before(stored.Until) {
-			changed := endsOngoing || o.From.Before(stored.From) || o.Until.Before(stored.Until)
+		overlaps := stored.From.Before(o.Until) && o.From.Before(stored.Until)
+		if overlaps {
+			changed := o.From.Before(stored.From) || o.Until.Before(stored.Until)
 			stored.From = earlier(stored.From, o.From)
 			stored.Until = earlier(stored.Until, o.Until)
 			return changed

@@ -169,14 +169,7 @@ func excessRuns(view state.View, cutoff time.Time) (excess []string) {
 // expiredAudits returns the next batch of audit records to delete: those older than cutoff, and the oldest ones if
 // the state has more than maxRecords. The state always keeps the latest record, however old it is.
 func expiredAudits(view state.View, cutoff time.Time, maxRecords uint64) (expired []*model.AuditRecord) {
-	// Records numbered up to lastExcess are over the limit. The loop reads only the latest record.
-	var lastExcess uint64
-	for latest := range view.AuditsBefore(math.MaxUint64) {
-		if latest.Number > maxRecords {
-			lastExcess = latest.Number - maxRecords
-		}
-		break
-	}
+	lastExcess := lastAuditOverLimit(view, maxRecords)
 
 	// Each record is added only once the next one is seen, so the latest record is never added.
 	var previous *model.AuditRecord
@@ -192,6 +185,18 @@ func expiredAudits(view state.View, cutoff time.Time, maxRecords uint64) (expire
 		}
 	}
 	return expired
+}
+
+// lastAuditOverLimit returns the number of the newest audit record that has to go for only maxRecords to remain, or 0
+// if there is none.
+func lastAuditOverLimit(view state.View, maxRecords uint64) uint64 {
+	for latest := range view.AuditsBefore(math.MaxUint64) { // newest first
+		if latest.Number > maxRecords {
+			return latest.Number - maxRecords
+		}
+		break
+	}
+	return 0
 }
 
 // appendRows appends rows to the file at path as JSON lines. key is the file's configuration key, for error messages.

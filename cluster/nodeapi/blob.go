@@ -58,6 +58,9 @@ func (s *Server) ReadBlob(ctx context.Context, request model.BlobRequest) (oci.B
 
 	needsRegistry := !isUsableWithoutRegistry(view, image)
 	sources := s.blobSources(view, image)
+
+	// The node may ask for one particular source, counting from 1, but only if no registry is needed.
+	acceptsAnySource := request.Source == 0
 	if position := request.Source; position > 0 {
 		if needsRegistry || position > len(sources) {
 			sources = nil
@@ -76,7 +79,8 @@ func (s *Server) ReadBlob(ctx context.Context, request model.BlobRequest) (oci.B
 
 	// With neither a registry nor a backup to fall back on, the last source is worth waiting for.
 	backedUp := view.FindBackedUpImage(image.owner, image.spec.ImageDigest)
-	if len(sources) > 0 && !needsRegistry && backedUp == nil {
+	hasFallback := needsRegistry || backedUp != nil
+	if len(sources) > 0 && !hasFallback {
 		sources[len(sources)-1].lastResort = true
 	}
 
@@ -88,7 +92,7 @@ func (s *Server) ReadBlob(ctx context.Context, request model.BlobRequest) (oci.B
 
 	// If there's no registry to fall back on and a source may be about to reconnect, return an empty part so that the
 	// node tries again later.
-	canWait := !needsRegistry && request.Source == 0
+	canWait := !needsRegistry && acceptsAnySource
 	if err != nil && canWait && s.isSourceInterrupted(view, image, request.Digest) {
 		return oci.BlobPart{}, nil
 	}

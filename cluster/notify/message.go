@@ -104,7 +104,11 @@ func nextMessage(
 		record.Dropped = t.Dropped
 		return send.Message{}, record
 	}
+	return combinedMessage(view, t, events), record
+}
 
+// combinedMessage returns a single message for one or more events.
+func combinedMessage(view state.View, t *model.NotificationTarget, events []*model.Event) send.Message {
 	m := messageOf(view, events[0])
 	if t.Service != send.Webhook {
 		// The ID must be unique, because mail clients hide a message whose ID they've already seen.
@@ -119,7 +123,7 @@ func nextMessage(
 		}
 		m.Text = strings.TrimSpace(m.Text)
 	}
-	return m, record
+	return m
 }
 
 // droppedMessage returns a message that says how many notifications were dropped because the queue was full. oldest is

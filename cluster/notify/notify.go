@@ -214,33 +214,44 @@ func (c *courier) deliver(ctx context.Context, view state.View, t *model.Notific
 	canReportDrops := !c.reportedDrops
 	message, record := nextMessage(view, t, canReportDrops, time.Now())
 
-	var sendErr error
+	// IsDiscarded means that there's nothing to send, because the user is no longer allowed to read the queued
+	// notifications. The record then only removes them from the queue.
 	if !record.IsDiscarded {
-		sendErr = c.send(ctx, t, message)
+		err := c.send(ctx, t, message)
 		if ctx.Err() != nil {
 			return
 		}
-		c.countAttempt(t.Service, sendErr)
-	}
-
-	if sendErr != nil {
-		record.Error = sendErr.Error()
-		c.noteFailure()
-		isTest := record.Test != 0
-		if record.Error == t.LastError && !isTest {
-			return // this error is already recorded
+		c.countAttempt(t.Service, err)
+		if err != nil {
+			c.recordFailure(ctx, t, record, err)
+			return
 		}
-		c.Log.Warn("failed to deliver notification",
-			"target", t.ID, "user", t.User, "service", t.Service, "error", sendErr)
 	}
 
 	if _, err := c.cluster.Propose(ctx, record, state.Caller{Role: model.RoleSystem}); err != nil {
 		c.noteFailure() // the message is still queued, so back off before sending it again
 		return
 	}
-	if sendErr == nil {
-		c.failingSince = time.Time{}
-		c.reportedDrops = record.Dropped > 0
+	c.failingSince = time.Time{}
+	c.reportedDrops = record.Dropped > 0
+}
+
+// recordFailure backs off after a failed attempt to send, and stores the error in the state.
+func (c *courier) recordFailure(
+	ctx context.Context, t *model.NotificationTarget, record *state.RecordDelivery, sendErr error,
+) {
+	record.Error = sendErr.Error()
+	c.noteFailure()
+
+	isTest := record.Test != 0
+	if record.Error == t.LastError && !isTest {
+		return // this error is already recorded
+	}
+
+	c.Log.Warn("failed to deliver notification",
+		"target", t.ID, "user", t.User, "service", t.Service, "error", sendErr)
+	if _, err := c.cluster.Propose(ctx, record, state.Caller{Role: model.RoleSystem}); err != nil {
+		c.noteFailure()
 	}
 }
 

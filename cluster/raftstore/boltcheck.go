@@ -89,6 +89,21 @@ type boltFile struct {
 	checked  map[uint64]bool // the IDs of the pages visited so far
 }
 
+// The file is an array of pages. The first two are meta pages, which point to the root of a tree. In that tree, each
+// element of a branch page points to a child page, and each element of a leaf page holds a key and a value. A value can
+// be a bucket, which is another tree. Branch and leaf pages are laid out like this:
+//
+//	page header | one header per element | each element's key and value, without gaps
+const (
+	pageHeader    = 16 // size in bytes of a page header
+	elementHeader = 16 // size in bytes of an element's header
+	bucketHeader  = 16 // size in bytes of a bucket's header, which starts with the ID of its root page
+
+	branchPage  = 1 // page kind
+	leafPage    = 2 // page kind
+	bucketEntry = 1 // flags of a leaf element whose value is a bucket
+)
+
 // Offsets in a page header, which starts with the page's ID.
 const (
 	headerKind     = 8
@@ -150,14 +165,6 @@ func checkPages(path string) error {
 	return b.checkPage(root)
 }
 
-// Constants of bbolt's file format.
-const (
-	pageHeader  = 16 // size in bytes of a page header, and also of each element header
-	branchPage  = 1  // page kind
-	leafPage    = 2  // page kind
-	bucketEntry = 1  // flags of a leaf element whose value is a bucket
-)
-
 // checkPage verifies a page and every page below it.
 func (b *boltFile) checkPage(id uint64) error {
 	if id >= uint64(len(b.content)/b.pageSize) { // #nosec G115 -- not negative
@@ -177,10 +184,11 @@ func (b *boltFile) checkElements(id uint64, page []byte) error {
 	kind := binary.NativeEndian.Uint16(page[headerKind:])
 	count := int(binary.NativeEndian.Uint16(page[headerCount:]))
 
-	// at is the offset of the current element's header, and end is where the data checked so far ends. The first key
-	// follows the page header and the element headers.
-	end := pageHeader * (1 + count)
-	for at := pageHeader; at <= pageHeader*count; at += pageHeader {
+	// end is where the data checked so far ends. The first key follows the page header and the element headers.
+	end := pageHeader + count*elementHeader
+	for i := range count {
+		at := pageHeader + i*elementHeader // the offset of this element's header
+
 		// A branch element has a position and key size (4 bytes each), and a child page ID (8 bytes). A leaf element
 		// has flags, a position, a key size and a value size (4 bytes each). The position is the distance from the
 		// element's header to its key.
@@ -204,7 +212,7 @@ func (b *boltFile) checkElements(id uint64, page []byte) error {
 			}
 		} else {
 			value := page[end+keySize:]
-			if uint32At(at) == bucketEntry {
+			if flags := uint32At(at); flags == bucketEntry {
 				if err := b.checkBucket(value); err != nil {
 					return err
 				}
@@ -228,7 +236,7 @@ func (b *boltFile) checkBucket(value []byte) error {
 	root := binary.NativeEndian.Uint64(value)
 	if root == 0 {
 		// A small bucket has no pages of its own. Its only page is stored in the value, with the ID 0.
-		return b.checkElements(0, value[pageHeader:])
+		return b.checkElements(0, value[bucketHeader:])
 	}
 	return b.checkPage(root)
 }

@@ -104,13 +104,13 @@ func (o *Options) startRecovery(ctx context.Context, draft *cluster.Draft, snaps
 	// The state identifies each backup store by a target: a node ID, or bucketTarget. The source keeps the target that
 	// the snapshot recorded for it, except in two cases.
 	target := snapshot.Target
-	switch {
-	case !o.Source.IsBucket() && isSameFile(o.Source.Place, o.BackupsDir):
-		// The source is this node's own store.
+	isOwnStore := !o.Source.IsBucket() && isSameFile(o.Source.Place, o.BackupsDir)
+	if isOwnStore {
+		// The store is now on this node, whichever node had it before.
 		cmd.MovedStore = &snapshot.Target
 		target = draft.NodeID
-	case o.Source.HasOwner():
-		// The source is a bucket or a backup directory.
+	} else if o.Source.HasOwner() {
+		// The source is a bucket, or a backup directory that takes the place of one.
 		bucket, err := o.describeBucket(ctx, draft)
 		if err != nil {
 			return err

@@ -72,25 +72,29 @@ func (s Source) ChooseSnapshot(ctx context.Context, keys backupstore.Keys, id st
 	candidates := found.Items
 
 	// The claim identifies the store's owner. A snapshot that's requested by ID doesn't need it to be readable.
-	claim, err := backupstore.ReadClaim(ctx, s)
+	claim, claimErr := backupstore.ReadClaim(ctx, s)
 	for _, snapshot := range candidates {
 		if snapshot.ID == id {
 			return snapshot, nil
 		}
 	}
-	if err != nil {
-		return none, err
+	if claimErr != nil {
+		return none, claimErr
 	}
 
-	switch {
-	case len(candidates) == 0 && len(found.Unreadable) == 0:
-		return none, fmt.Errorf("no snapshots found in %s", s.Place)
-	case len(candidates) == 0:
+	if len(candidates) == 0 {
+		if len(found.Unreadable) == 0 {
+			return none, fmt.Errorf("no snapshots found in %s", s.Place)
+		}
 		return none, fmt.Errorf("can't decrypt any snapshot in %s: the key is for a different cluster or the snapshots are corrupt (%v)",
 			s.Place, found.Unreadable[0])
-	case id != "":
+	}
+	if id != "" {
 		return none, message.Errorf("snapshot %q not found", id).Advise(advice, s.Place)
-	case len(found.Unreadable) > 0:
+	}
+
+	// No ID was given, so choose the newest snapshot, unless there's doubt about which one that is.
+	if len(found.Unreadable) > 0 {
 		const format = "a snapshot in %s is corrupt and may be the latest (%v)"
 		return none, message.Errorf(format, s.Place, found.Unreadable[0]).Advise(advice, s.Place)
 	}

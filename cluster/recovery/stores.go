@@ -123,40 +123,57 @@ func readHead(
 // unreachable node, it stays unread for now.
 func readUnreadStore(ctx context.Context, cluster Cluster, target string) error {
 	view := cluster.View()
-	bucket := view.Cluster().Bucket
-	node := view.Node(target)
-
-	isBucket := node == nil && target == bucketTarget && bucket != nil
-	if node == nil && !isBucket {
-		// The node or bucket has been removed, so there's nothing to read.
-		return propose(ctx, cluster, &state.EndStoreRead{Target: target})
-	}
-	if node != nil {
+	if node := view.Node(target); node != nil {
 		if !node.Reachable {
 			return nil
 		}
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, nodeReadTimeout)
+		ctx, cancel := context.WithTimeout(ctx, nodeReadTimeout)
 		defer cancel()
+		return readUnreadNodeStore(ctx, cluster, view, target)
+	}
+	if target == bucketTarget && view.Cluster().Bucket != nil {
+		return readUnreadBucket(ctx, cluster, view)
 	}
 
-	store, err := backupstore.OpenStore(cluster, bucket, target)
+	// The node or bucket has been removed, so there's nothing to read.
+	return propose(ctx, cluster, &state.EndStoreRead{Target: target})
+}
+
+// readUnreadNodeStore is readUnreadStore for the store on a reachable node.
+func readUnreadNodeStore(ctx context.Context, cluster Cluster, view state.View, node string) error {
+	store, err := backupstore.OpenStore(cluster, view.Cluster().Bucket, node)
+	if err == nil {
+		err = readStore(ctx, cluster, store, node)
+	}
 	if err != nil {
 		return noteLostBucket(ctx, cluster, view, err)
 	}
-	if isBucket && !bucket.IsReadOnly {
-		// Complete any takeover first, so that the previous owner can't change anything after the scan.
+	return propose(ctx, cluster, &state.EndStoreRead{Target: node})
+}
+
+// readUnreadBucket is readUnreadStore for the cluster's bucket.
+//
+// Only one copy of a cluster owns the bucket and may write to it, and a takeover changes which. If an error shows that
+// another copy has taken over, noteLostBucket records that in the state.
+func readUnreadBucket(ctx context.Context, cluster Cluster, view state.View) error {
+	bucket := view.Cluster().Bucket
+	store, err := backupstore.OpenStore(cluster, bucket, bucketTarget)
+	if err != nil {
+		return noteLostBucket(ctx, cluster, view, err)
+	}
+	if !bucket.IsReadOnly {
+		// Complete any takeover of ours first, so that the previous owner can't change anything after the scan.
 		if err := store.Sync(ctx); err != nil {
 			return noteLostBucket(ctx, cluster, view, err)
 		}
 	}
-	if err := readStore(ctx, cluster, store, target); err != nil {
+	if err := readStore(ctx, cluster, store, bucketTarget); err != nil {
 		return noteLostBucket(ctx, cluster, view, err)
 	}
 
 	// If the bucket's settings changed during the scan, there may have been a takeover, so it must be read again.
-	if isBucket && cluster.View().Cluster().Bucket != bucket {
+	if cluster.View().Cluster().Bucket != bucket {
 		return nil
 	}
-	return propose(ctx, cluster, &state.EndStoreRead{Target: target})
+	return propose(ctx, cluster, &state.EndStoreRead{Target: bucketTarget})
 }

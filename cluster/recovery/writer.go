@@ -159,11 +159,11 @@ func (w *Writer) writeAll(
 		if errs[i] == nil {
 			continue
 		}
-		complete = false
 		disconnected := target != bucketTarget && model.CodeOf(errs[i]) == model.CodeUnavailable
 		if !disconnected {
 			return false, errs[i]
 		}
+		complete = false
 	}
 	return complete, nil
 }

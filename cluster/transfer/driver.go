@@ -5,7 +5,6 @@ package transfer
 import (
 	"context"
 	"log/slog"
-	"maps"
 	"sync"
 	"time"
 
@@ -94,21 +93,26 @@ func (p *dispatcher) dispatch(ctx context.Context, tasks []task, wake context.Ca
 	defer p.mu.Unlock()
 	p.wake = wake
 
-	obsolete := maps.Clone(p.started)
+	required := map[taskKey]bool{}
 	for _, t := range tasks {
-		delete(obsolete, t.taskKey)
+		required[t.taskKey] = true
 	}
 
 	used := usage{}
 	for key, e := range p.started {
-		if obsolete[key] != nil {
+		obsolete := !required[key]
+		if obsolete {
 			e.cancel()
 		}
 
 		// A running task counts against the concurrency limits until it returns, even if it's canceled.
 		if e.isRunning() {
 			used.add(e.task)
-		} else if obsolete[key] != nil || time.Now().After(e.repeatAt) {
+			continue
+		}
+
+		// A finished task that's still required stays in p.started until repeatAt, so that it isn't restarted sooner.
+		if obsolete || time.Now().After(e.repeatAt) {
 			delete(p.started, key)
 		}
 	}

@@ -114,40 +114,56 @@ func (a *attempt) openBlob(ctx context.Context, _ model.NodeService) (original, 
 	}
 
 	blob := holders[0]
-	var node model.NodeService // reused between parts, because Cluster.Node fails during an outage
+	reader := &blobPartReader{attempt: a, holders: holders}
 	read := func(offset int64) ([]byte, error) {
 		if offset >= blob.Bytes {
 			return nil, nil
 		}
-
-		for {
-			if node == nil {
-				var err error
-				node, err = a.cluster.Node(holders[0].Node.ID)
-				if err != nil {
-					return nil, err
-				}
-			}
-
-			part, err := node.ReadBlob(ctx, holders[0].Blob, offset)
-			switch {
-			case model.CodeOf(err) == model.CodeNotFound && len(holders) > 1:
-				// Try the next node.
-				holders = holders[1:]
-				node = nil
-			case errors.Is(err, link.ErrBroken), errors.Is(err, link.ErrNotSent):
-				return nil, err
-			case model.CodeOf(err) == model.CodeUnavailable:
-				// The node is busy, so ask it again after a pause.
-				if !retry.Sleep(ctx, busyPause, nil) {
-					return part.Data, err
-				}
-			default:
-				return part.Data, err
-			}
-		}
+		return reader.readPart(ctx, offset)
 	}
 	return original{send: func(w io.Writer) error { return sendVerified(w, digest.Digest(blob.Digest), read) }}, nil
+}
+
+// blobPartReader reads an image blob, part by part, from the nodes that have its image.
+type blobPartReader struct {
+	attempt *attempt
+	// holders lists the nodes left to try, starting with the current one. It's never empty.
+	holders []state.BlobHolder
+	// node is the connection to holders[0], or nil if there's none yet. It's reused between parts, because Cluster.Node
+	// fails during an outage.
+	node model.NodeService
+}
+
+// readPart returns the part of the blob that starts at offset. It waits for a node that's busy, and moves on to the
+// next node if the current one doesn't have the blob.
+func (r *blobPartReader) readPart(ctx context.Context, offset int64) ([]byte, error) {
+	for {
+		if r.node == nil {
+			var err error
+			r.node, err = r.attempt.cluster.Node(r.holders[0].Node.ID)
+			if err != nil {
+				return nil, err
+			}
+		}
+
+		part, err := r.node.ReadBlob(ctx, r.holders[0].Blob, offset)
+		if model.CodeOf(err) == model.CodeNotFound && len(r.holders) > 1 {
+			r.holders = r.holders[1:]
+			r.node = nil
+			continue
+		}
+
+		// Rule out a failed connection first, so that it isn't mistaken for a busy node.
+		if errors.Is(err, link.ErrBroken) || errors.Is(err, link.ErrNotSent) {
+			return nil, err
+		}
+		if busy := model.CodeOf(err) == model.CodeUnavailable; !busy {
+			return part.Data, err
+		}
+		if !retry.Sleep(ctx, busyPause, nil) {
+			return part.Data, err // ctx is done
+		}
+	}
 }
 
 // sendVerified copies the parts returned by read to w, stopping at the first empty one. It fails if the content doesn't

@@ -60,7 +60,7 @@ func (d *Driver) repeatAttempts(ctx context.Context, t task) (state.Command, err
 		failures     int // failed attempts since the last progress
 		failingSince time.Time
 		received     chunks.List // shared by the attempts, so that a backup can resume
-		furthest     int64       // the most bytes that any attempt has sent; stays 0 for a volume
+		bytesToBeat  int64       // an attempt makes progress if it sends at least a chunk more than this
 	)
 	for ctx.Err() == nil {
 		// Confirm contact with the leader before each attempt. A server that's cut off must not interrupt the server
@@ -78,13 +78,13 @@ func (d *Driver) repeatAttempts(ctx context.Context, t task) (state.Command, err
 			return success, err
 		}
 
-		// A volume resumes where it left off, so any chunk sent is progress. Other data starts over with each attempt,
-		// so it has to get further than before.
-		if a.sentBytes >= furthest+chunks.Size {
+		if madeProgress := a.sentBytes >= bytesToBeat+chunks.Size; madeProgress {
 			failures = 0
 		}
-		if !t.subject.IsDisk() {
-			furthest = max(furthest, a.sentBytes)
+		// A volume resumes where it left off, so any chunk sent is progress. Other data starts over with each attempt,
+		// so the next attempt has to get further than all earlier ones.
+		if startsOver := !t.subject.IsDisk(); startsOver {
+			bytesToBeat = max(bytesToBeat, a.sentBytes)
 		}
 
 		if failures == 0 {

@@ -50,16 +50,7 @@ func (d *Driver) proposeDueBackups(ctx context.Context) {
 	var fullScanAt time.Time
 	var fullScanTook time.Duration
 	d.proposeDue(ctx, hasChanged, func(view state.View, now time.Time) (_ []state.Command, selfThrottled bool) {
-		// Work out the pause between full scans. Unless a full scan is almost free, a busy cluster doesn't run one more
-		// often than an idle cluster does.
-		idlePause := min(rarePausePerScanTime*fullScanTook, maxScanPause)
-		pause := max(pausePerScanTime*fullScanTook, idlePause)
-		if scan.HaveTargetsChanged(view, now) {
-			// An incremental scan could miss something now, so the next full scan is urgent.
-			pause = urgentPausePerScanTime * fullScanTook
-		}
-
-		// Between full scans, look only at what has changed.
+		pause := pauseBetweenFullScans(fullScanTook, scan.HaveTargetsChanged(view, now))
 		if time.Since(fullScanAt) < pause {
 			return scan.Changed(view, now), false
 		}
@@ -69,6 +60,20 @@ func (d *Driver) proposeDueBackups(ctx context.Context) {
 		fullScanTook = time.Since(fullScanAt)
 		return due, true
 	})
+}
+
+// pauseBetweenFullScans returns how long to wait after a full backup scan that took the given time. targetsChanged says
+// whether the nodes or the bucket that store backups have changed since that scan.
+func pauseBetweenFullScans(took time.Duration, targetsChanged bool) time.Duration {
+	if targetsChanged {
+		// An incremental scan could miss something now, so the next full scan is urgent.
+		return urgentPausePerScanTime * took
+	}
+
+	// Aim for 0.1% of a core, but scan at least every maxScanPause, as long as that takes no more than 1% of a core.
+	preferred := min(rarePausePerScanTime*took, maxScanPause)
+	shortestAllowed := pausePerScanTime * took
+	return max(preferred, shortestAllowed)
 }
 
 // proposeDue calls scan periodically while this server is the leader, and proposes the commands it returns. It scans

@@ -130,8 +130,8 @@ func findBackupTasks(view state.View, now time.Time) (tasks []task) {
 // writeTask returns the task that writes an open (unfinished) backup. It returns false if there's nothing to read from
 // right now.
 func writeTask(view state.View, b *model.Backup, now time.Time) (task, bool) {
-	src := state.FindSource(view, b.Subject, now)
-	read := view.Backup(b.From)
+	src := state.FindSource(view, b.Subject, now) // the original volume, log or other data
+	toCopy := view.Backup(b.From)                 // b.From is set if b is a copy of another backup
 	if src == nil {
 		return task{}, false
 	}
@@ -140,25 +140,27 @@ func writeTask(view state.View, b *model.Backup, now time.Time) (task, bool) {
 		taskKey:      taskKey{kindBackup, b.ID},
 		subject:      b.Subject,
 		backup:       b,
-		backupToRead: read,
+		backupToRead: toCopy,
 		from:         src.Node,
 		to:           b.Target,
 		dataMiB:      src.SizeMiB,
 		since:        b.CreatedAt,
 	}
 
-	switch {
-	case read != nil: // copy an existing backup
-		t.from = read.Target
-		t.dataMiB = max(src.SizeMiB, read.DataMiB)
+	if toCopy != nil {
+		t.from = toCopy.Target
+		t.dataMiB = max(src.SizeMiB, toCopy.DataMiB)
 		return t, true
-	case b.ReadsDisk(): // read the volume on its node
-		return t, true
-	case b.From != "": // the backup to copy is gone
+	}
+	if b.From != "" { // the backup to copy is gone
 		return task{}, false
 	}
 
-	// Read the original from its node, if that's possible now or the node has only just disconnected.
+	// The task reads the original from its node. For a volume, there are no further conditions.
+	if b.ReadsDisk() {
+		return t, true
+	}
+	// Other data must be readable now, unless its node has only just disconnected.
 	return t, src.IsReadable() || state.IsBrieflyAway(view.Node(src.Node), now)
 }
 
