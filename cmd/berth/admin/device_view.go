@@ -122,8 +122,6 @@ func deviceMessages(d *gpu.Device) (messages []string) {
 
 // problemCause returns the text of the PROBLEM column. It's like deviceMessages, but returns one line without advice.
 func problemCause(d *gpu.Device) string {
-	// An ordinary drain is described by drainSummary. A drain for a repair is described by the problem's own message,
-	// as is any problem other than a drain.
 	problem := d.MultiGPUProblem()
 	inRepair := problem.Reason == gpu.ReasonDrained && d.RepairDrain() != ""
 	hasOtherProblem := problem.Reason != gpu.ReasonDrained && problem.Message != ""

@@ -23,7 +23,7 @@ type NameResolver struct {
 	ctx context.Context
 	cl  *client.Client
 
-	// These caches are nil until they're first needed.
+	// Each of these caches is nil until it's first needed.
 	nodes      map[string]string       // names, keyed by node ID
 	workspaces map[string]string       // slugs, keyed by workspace ID
 	instances  map[string]string       // names, keyed by both instance ID and the ID of its latest run
@@ -50,11 +50,10 @@ type NameResolver struct {
 	// the instances map.
 	ambiguous map[string]*model.Instance
 
-	// onlyRecentJobs is set if older jobs may be missing from the instances map.
-	onlyRecentJobs bool
-
-	// singleRequests counts the calls to findOlderJob.
-	singleRequests int
+	// There can be very many jobs, so the instances map starts with only the recent ones. Older jobs are fetched one
+	// by one as they're needed, and after maxSingleRequests of those, all at once.
+	onlyRecentJobs bool // older jobs may be missing from the instances map
+	singleRequests int  // how many older jobs have been looked up
 }
 
 // NewNameResolver returns a resolver that uses ctx for all its requests. It never refreshes what it has fetched, so
@@ -209,6 +208,7 @@ func (n *NameResolver) findOlderJob(id string) {
 	}
 
 	n.instances[id] = "" // don't look for it again if the requests fail
+	// If id is a run's, switch to its job's ID.
 	if run, err := n.cl.Runs.Get(n.ctx, id); err == nil {
 		id = run.Instance
 	}

@@ -68,7 +68,7 @@ func wasClonedHere(gitDir string) bool {
 		return false
 	}
 	created, changed := kernelTimes(config)
-	if created.IsZero() {
+	if created.IsZero() { // the creation time is unknown
 		created = changed.Add(-maxGitDelay)
 	}
 	if info.ModTime().Before(created) || info.ModTime().After(changed) {

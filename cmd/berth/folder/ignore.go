@@ -168,6 +168,7 @@ func (r *ignoreRules) addRules(m *gitignore.Matcher, file, scope string) {
 		err = fmt.Errorf("can't tell which files to ignore: %w", err)
 	}
 
+	// A .berthignore that tries to include .git is an error.
 	if at := includesGit.FindIndex(text); at != nil && m == r.berthIgnore {
 		line := 1 + bytes.Count(text[:at[0]], []byte("\n"))
 		err = message.Errorf("%s:%d: can't upload .git, which may contain credentials and deleted secrets", file, line).
@@ -178,7 +179,8 @@ func (r *ignoreRules) addRules(m *gitignore.Matcher, file, scope string) {
 	m.AddPatterns([]byte(r.fold(string(text))), r.key(scope))
 }
 
-// isIgnored reports whether a file is left out of the upload. It must be called for a directory before its contents.
+// isIgnored reports whether a file is left out of the upload, by the numbered rules at ignoreRules. It must be called
+// for a directory before its contents, because that's when it reads the directory's ignore files.
 func (r *ignoreRules) isIgnored(file string, isDir bool) bool {
 	name := r.key(file)
 	if isDir {
@@ -205,8 +207,7 @@ func (r *ignoreRules) isIgnored(file string, isDir bool) bool {
 		return true
 	}
 
-	// Rule 5: credentials, unless they're tracked or an untracked .berthignore includes them. Negate is set if the
-	// matching pattern starts with "!".
+	// Rule 5: credentials, unless they're tracked or an untracked .berthignore includes them.
 	namedLikeCredentials := !isDir && credentialFile.MatchString(filepath.Base(file))
 	mayHaveCredentials := namedLikeCredentials || r.isHomeDotfile(file)
 	if mayHaveCredentials && !tracked && !r.localIgnore.MatchDetail(name).Negate {

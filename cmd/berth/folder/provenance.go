@@ -124,8 +124,8 @@ func (c *comparison) compare(root, dir string) (commit, branch string, err error
 }
 
 const (
-	// maxUnwatchedFiles limits how many files compareIndex hashes because git status skips them. The limit keeps git's
-	// command line short. If there are more such files, the upload counts as dirty.
+	// maxUnwatchedFiles limits how many files compareUnwatched hashes, to keep git's command line short. If there are
+	// more, the upload counts as dirty.
 	maxUnwatchedFiles = 100
 
 	// submoduleMode is the file mode of a submodule in git's index.
@@ -139,7 +139,7 @@ func (c *comparison) compareIndex(git func(...string) (string, error), root, dir
 		return err
 	}
 
-	// git status skips files that are marked assume-unchanged or skip-worktree. Collect them, to hash them below.
+	// A file is "unwatched" if it's marked assume-unchanged or skip-worktree, which makes git status skip it.
 	var unwatched, hashes []string
 
 	for line := range strings.SplitSeq(index, "\x00") {
@@ -162,6 +162,7 @@ func (c *comparison) compareIndex(git func(...string) (string, error), root, dir
 		case mode == submoduleMode && !isRepository(file):
 			c.EmptySubmodules = append(c.EmptySubmodules, e.Name)
 		case mode == submoduleMode && e.Info.IsDir():
+			// The submodule is checked out, so compare it as a repository of its own.
 			if _, _, err := c.compare(file, file); err != nil {
 				return err
 			}

@@ -64,12 +64,16 @@ func FindProject(env local.Env, dir string) *Folder {
 		return f
 	}
 
-	// The state directory isn't available. A clone can still be identified by its URL, so continue without a state
-	// directory or a seed.
+	// Find failed because berth's local state directory isn't available. A clone can still be identified by its URL, so
+	// continue without that state.
 	return newFolder(env, resolveFrom(project, "."), "", "")
 }
 
-// identifyProject returns Folder.Scope and Folder.Repository for a directory. folderID returns Folder.ID for a path.
+// identifyProject returns the two IDs of the project that contains dir. scope (Folder.Scope) is the same in all clones
+// of a repository. repository (Folder.Repository) gives access to the cache, and equals scope unless the origin URL
+// could have been forged.
+//
+// state is the directory where berth keeps its local state. folderID returns the local ID (Folder.ID) of a path.
 func identifyProject(dir, state string, folderID func(string) string) (scope, repository string) {
 	project := cmp.Or(findAbove(dir, SettingsFile, ".git"), dir)
 	root := findAbove(project, ".git")
@@ -107,9 +111,9 @@ func identifyProject(dir, state string, folderID func(string) string) (scope, re
 	// If the origin URL could have been forged, mix a local ID into repository, so that the directory doesn't share the
 	// cache of that URL's other clones.
 	switch {
-	case !isCheckoutOf(root, gitDir):
+	case !isCheckoutOf(root, gitDir): // root only points to gitDir, and anyone can write such a pointer
 		return scope, idOf(folderID(root) + "\x00" + origin)
-	case origin != "" && !isOwnClone(gitDir, state, folderID(gitDir)):
+	case origin != "" && !isOwnClone(gitDir, state, folderID(gitDir)): // gitDir may have come from an archive
 		return scope, idOf(folderID(gitDir) + "\x00" + origin)
 	}
 	return scope, scope

@@ -24,7 +24,6 @@ func (s *Selection) skipResults(manifests []string, rules *ignoreRules) {
 	// These sets hold the directories that contain a skipped entry, and those that contain a kept entry.
 	hasSkipped := map[string]bool{}
 	hasKept := map[string]bool{}
-
 	for _, manifest := range manifests {
 		dir := filepath.Dir(manifest)
 		hasSkipped[dir] = true // the manifest itself is never uploaded

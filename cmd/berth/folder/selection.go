@@ -141,7 +141,7 @@ func (s *Selection) IsExcluded(archivePath string) bool {
 	return false
 }
 
-// addSource adds a directory or a file to the selection.
+// addSource adds a directory or a file to the selection. isIgnored reports whether to leave out a local path.
 func (s *Selection) addSource(source archive.Source, isIgnored func(file string, isDir bool) bool) {
 	// Skip what's already selected, because a followed directory can contain an earlier source.
 	source.IsIgnored = func(rel string, isDir bool) bool {
@@ -183,6 +183,8 @@ func (s *Selection) addLink(link Entry, followed []string) {
 		return
 	}
 
+	// The link's text leads to one place on this machine, and to another in the archive. If the text is relative and
+	// both places hold the same file, the link needs no change.
 	name := s.archivePaths[link.File]
 	rawTarget, _ := os.Readlink(link.File) // shouldn't fail, because the link was just resolved
 	rawTarget = filepath.ToSlash(rawTarget)
@@ -230,8 +232,10 @@ var linkCache = regexp.MustCompile(`^(.+)/files/md5/|^(.+/annex)/objects/`)
 // contain more than the user wants to upload.
 func (s *Selection) placeOf(target string) string {
 	if cache := linkCache.FindStringSubmatch(filepath.ToSlash(target)); cache != nil {
-		return filepath.FromSlash(cache[1] + cache[2])
+		return filepath.FromSlash(cache[1] + cache[2]) // one of the two groups is empty
 	}
+
+	// Climb to the outermost directory that's inside the uploaded one but left out of the upload.
 	for isInside(s.Sources[0].Path, filepath.Dir(target)) && !s.isSelected(filepath.Dir(target)) {
 		target = filepath.Dir(target)
 	}

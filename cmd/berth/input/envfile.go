@@ -44,10 +44,10 @@ const (
 	// maxValueLines limits how many lines a quoted value can span.
 	maxValueLines = 1000
 
-	// maxUnsetNames limits how many names lookUp reports as unset in one statement. Beyond that, it reports them as set
-	// but empty. The reason is that for an unset name, Compose's parser falls back on an earlier variable in the same
-	// statement, and lookUp can't count those bytes against maxEnvFile. Without this limit, a single line could expand
-	// exponentially.
+	// maxUnsetNames keeps a single statement from expanding exponentially. When lookUp reports a name as unset,
+	// Compose's parser falls back on an earlier variable in the same statement, and lookUp never sees those bytes to
+	// count them against maxEnvFile. So after this many unset names in a statement, lookUp reports the rest as set but
+	// empty.
 	maxUnsetNames = 12
 )
 

@@ -103,8 +103,11 @@ func parseClock(hour, minute, second, amPM string) (clock time.Duration, ok bool
 }
 
 // findDays returns the days that a word ("today", "tomorrow" or a weekday) and a date could refer to, each as midnight
-// UTC. Either can be empty. For a weekday, or if both are empty, it returns the first two occurrences, starting on the
-// day of after. Otherwise, it returns a single day, or nil if the input is invalid.
+// UTC. Either can be empty. It returns:
+//
+//   - one day for a date, "today" or "tomorrow"
+//   - the next two matching days, counting from the day of after, for a weekday alone or if both are empty
+//   - nil if the input is invalid
 func findDays(word, date string, now, after time.Time) []time.Time {
 	dayOf := func(at time.Time) time.Time { return time.Date(at.Year(), at.Month(), at.Day(), 0, 0, 0, 0, time.UTC) }
 	matchesWeekday := func(day time.Time) bool {

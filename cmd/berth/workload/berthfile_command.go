@@ -69,11 +69,13 @@ var (
 	// start a new command.
 	lastCommand = regexp.MustCompile(`(?:[<>|]&|&>|\|\s*\n|[^;&\n])*$`)
 
-	// outputFilters matches the trailing stages of a pipeline if they only process output, as in "| tee log".
+	// outputFilters matches the trailing stages of a pipeline if they only process output, as in "| tee log". Group 1
+	// is the last character of the command before them, so replacing a match with "$1" removes just the filters.
 	outputFilters = regexp.MustCompile(
 		`([^|\s])(\s*\|&?\s*(tee|grep|sed|awk|cat|ts|tail|head|tr|cut|sort|gzip|jq)([ \t]([<>]&|[^|;&\n])*)?)+$`)
 
-	// dropsArguments matches commands that would reject or silently ignore appended arguments.
+	// dropsArguments matches commands that would reject or silently ignore appended arguments. In order, they are: an
+	// empty command, a pipeline, a (subshell) or {group}, one of the listed shell words, and "sh -c SCRIPT".
 	dropsArguments = regexp.MustCompile(
 		`^$|[|]|^[({]|^(done|fi|esac|wait|exit)(\s|$)|\b(ba|da|z)?sh\s+(-\S+\s+)*-[a-z]*c\s`)
 

@@ -143,7 +143,7 @@ func (n *createFlags) fileGrants(t *model.Template) (grants []grant) {
 	file := &n.fromFile.request
 	typed := &n.typed
 
-	// add appends a grant, merging in any earlier grant of the same kind.
+	// add appends a grant, unless it has no names. An earlier grant of the same kind is merged into the new one.
 	add := func(kind string, names ...string) {
 		if i := slices.IndexFunc(grants, func(g grant) bool { return g.kind == kind }); i >= 0 {
 			names = slices.Concat(grants[i].names, names)
@@ -324,7 +324,8 @@ func (n *createFlags) openPorts(t *model.Template) (ports []string) {
 }
 
 // jobCostGrants returns the settings in berth.yaml that make a job expensive, as a single grant. Jobs start without a
-// price confirmation, so the user approves this combination once instead.
+// price confirmation, so the user approves this combination once instead. No approval is needed with --yes, or when the
+// session isn't interactive.
 func (n *createFlags) jobCostGrants(a *cli.App, planned *model.Instance) []grant {
 	file := &n.fromFile
 	typed := &n.typed

@@ -189,7 +189,8 @@ type fileSettings struct {
 	settings []input.Setting
 }
 
-// useFile fills in n.fromFile from the file's top-level settings and those of t, which may be nil.
+// useFile fills in n.fromFile from the file's top-level settings and those of t, which may be nil. Below, from holds
+// what the file says, while n's own fields hold what the command line says.
 func (n *createFlags) useFile(a *cli.App, kind model.RunKind, t *task) (err error) {
 	from := &n.fromFile.requestFlags
 	dir := n.file.folder
@@ -198,8 +199,6 @@ func (n *createFlags) useFile(a *cli.App, kind model.RunKind, t *task) (err erro
 		return err
 	}
 
-	// Jobs don't inherit top-level settings that are meant for an instance. In particular, a notebook's lifetime
-	// must not delete a long-running job.
 	if kind == model.KindJob {
 		from.lifetime = nil
 		if from.request.Serve != nil {
@@ -228,16 +227,18 @@ func (n *createFlags) useFile(a *cli.App, kind model.RunKind, t *task) (err erro
 	from.variables = withoutNames(from.variables, n.variables)
 	from.env.variables = withoutNames(from.env.variables, n.env.variables)
 
-	// The upload and the env files named in berth.yaml must be inside its directory.
+	// complete reads the env files, which must be inside the directory of berth.yaml.
 	from.env.confinedTo = dir
 	if err := from.complete(a); err != nil {
-		// complete can fail because of a zero lifetime, an env file or a variable. Point to the responsible setting.
+		// complete can fail because of a zero lifetime, an env file or a variable. blame prefixes the error with the
+		// locations of the named settings.
 		if from.lifetime != nil && *from.lifetime == 0 {
 			return n.blame(err, "lifetime")
 		}
 		return n.blame(err, "env-file", "var")
 	}
 
+	// The file's upload applies unless the command line has one, and must be inside the file's directory too.
 	if n.upload.dir == "" {
 		n.upload.dir = from.upload.dir
 		n.upload.confinedTo = dir

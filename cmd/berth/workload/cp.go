@@ -170,6 +170,7 @@ var pathInBackup = regexp.MustCompile(
 
 // parseCopyPath parses INSTANCE:PATH or a local path.
 func parseCopyPath(env local.Env, text string) copyPath {
+	// The pattern also matches nb@1.5h alone, but without a colon that's a local file.
 	if m := pathInBackup.FindStringSubmatch(text); m != nil && strings.Contains(text, ":") {
 		return copyPath{instance: m[1], path: filepath.ToSlash(m[2])}
 	}
@@ -409,7 +410,7 @@ func remoteDestination(ctx context.Context, cl *client.Client, to copyPath, base
 		return "", "", err
 	}
 	if _, err := cl.Instances.Get(ctx, to.instance); err != nil && volumeWithID(ctx, cl, to.instance) == nil {
-		return "", "", err
+		return "", "", err // it's the instance or volume that can't be found
 	}
 
 	// The path isn't a directory, so it's the name of the copy.

@@ -154,6 +154,7 @@ func (n *createFlags) completeRequest(ctx context.Context, a *cli.App, cl *clien
 			return err
 		}
 	} else if len(command) == 1 {
+		// A single string from berth.yaml is a script. Rewrite it to stop at the first failure.
 		command = []string{strictScript(command[0])}
 	}
 
@@ -161,8 +162,8 @@ func (n *createFlags) completeRequest(ctx context.Context, a *cli.App, cl *clien
 	return n.blameTemplate(err)
 }
 
-// hasSetup reports whether to use the setup in berth.yaml, which installs dependencies and saves the result as an image
-// that may replace the request's. The setup doesn't apply if --image already names such an image.
+// hasSetup reports whether to use the setup in berth.yaml. A setup installs dependencies and saves the result as an
+// image. It doesn't apply if --image already names an image that a setup saved.
 func (n *createFlags) hasSetup() bool {
 	return n.file != nil && n.file.setup != nil && !setupcache.IsImage(n.typed.Image)
 }

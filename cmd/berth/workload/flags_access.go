@@ -51,7 +51,7 @@ func (f *accessFlag) has(a cli.Access) bool {
 	return slices.ContainsFunc(*f, func(other cli.Access) bool { return other.What == a.What && other.Port == a.Port })
 }
 
-// notOverriddenBy returns the values in f that still apply when higher takes priority: those whose subject isn't in higher.
+// notOverriddenBy returns the values in f whose subject isn't in higher, which takes priority.
 func (f *accessFlag) notOverriddenBy(higher accessFlag) accessFlag {
 	return slices.DeleteFunc(slices.Clone(*f), higher.has)
 }
@@ -101,8 +101,10 @@ func (f *accessFlag) applyToChange(change *model.UpdateInstanceRequest) error {
 }
 
 // withPortAccess returns a copy of ports with a applied, which makes one port public or private. a.Port is the port's
-// name, its number, or a full definition such as web:8080. A port that isn't in the list is added, provided that it's
-// being made public or a.Port is a full definition.
+// name, its number, or a full definition such as web:8080, which replaces the listed one.
+//
+// An entry in ports can be a name without a number. Its only purpose is to publish a port that's defined elsewhere,
+// such as in a template, so it's dropped if it isn't public.
 func withPortAccess(ports []model.Port, a cli.Access) ([]model.Port, error) {
 	port, err := parsePortReference(a.Port)
 	if err != nil {
@@ -141,7 +143,7 @@ func withPortAccess(ports []model.Port, a cli.Access) ([]model.Port, error) {
 func (f *accessFlag) grants() (texts []string) {
 	for _, a := range *f {
 		switch {
-		case a.Users != nil:
+		case a.Users != nil: // web=USER,...
 			texts = append(texts, cli.AccessGrants(model.WebOwner, a.Users, model.ResultsOwner, nil)...)
 		case a.Who != cli.WhoOwner:
 			subject := strings.TrimSuffix(a.What+":"+a.Port, ":")

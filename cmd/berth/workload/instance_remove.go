@@ -37,9 +37,8 @@ func deleteInstance(a *cli.App) actionFunc {
 			return nil, err
 		}
 
-		// In a script, deleting an array requires --yes, because it always deletes the tasks' results. Other volumes
-		// follow their storage policy. Without a terminal, ConfirmEffects just returns the error that asks for --yes.
-		// On a terminal, confirmAction has already asked.
+		// Deleting an array always deletes its tasks' results, so it needs confirmation. On a terminal, confirmAction
+		// has already asked. In a script, ConfirmEffects can't ask, and returns an error that says to add --yes.
 		if before.JobArray != nil && !a.Yes && !a.IsInteractive() {
 			return nil, a.ConfirmEffects([]string{"this deletes the results of all tasks in " + before.Name}, "Delete?")
 		}

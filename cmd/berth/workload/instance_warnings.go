@@ -9,8 +9,10 @@ import (
 )
 
 // berth stops a run or deletes an instance on its own for reasons such as its max duration, its lifetime, a budget or
-// idle GPUs. Ahead of that, the server adds a model.Warning that says when it will happen and how to prevent it. A
-// warning can carry two commands: Command is part of its message, and Fix is one that would keep the run going.
+// idle GPUs. Ahead of that, the server adds a model.Warning that says when it will happen and how to prevent it.
+//
+// A warning's Fix is a command that would keep the run going. Its Command is whichever command its message already
+// suggests, if any. The two can be the same.
 
 // warningSections describes each warning, along with a command that fixes it. Each string is passed through qualify,
 // which adds what its commands need to work for this user, such as the workspace or owner.

@@ -94,8 +94,8 @@ func (j *jobCanceler) run(ctx context.Context, cl *client.Client, timeout time.D
 		return nil
 	}
 
-	// outcome replaces err if we time out or try to cancel a job. It leaves out err's advice, which would wrongly say
-	// that the job keeps running.
+	// outcome is the error to return if we time out or try to cancel a job. It leaves out err's advice, which would
+	// wrongly say that the job keeps running.
 	outcome := model.Errorf(model.CodeOf(err), "%s", message.Of(err).Brief())
 	if errors.Is(limited.Err(), context.DeadlineExceeded) {
 		outcome = model.Errorf(model.CodeUnavailable, "timed out after %s", words.Duration(timeout))

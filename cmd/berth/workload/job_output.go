@@ -32,10 +32,11 @@ type jobOutput struct {
 	firstAttempt int
 	firstRange   client.LogOptions
 
-	// async makes show follow runs in the background instead of waiting for their output to end.
+	// async makes show follow runs in the background instead of waiting for their output to end. It's always set for a
+	// gang or an array, because more of their runs may start in the meantime.
 	async bool
 
-	// attempt is the attempt whose output is being shown, or 0 if there is none yet.
+	// attempt is the highest attempt that has been followed in the background, or 0 if there is none yet.
 	attempt int
 
 	// stopFollowing has an entry for every run that has been followed so far, keyed by run ID.
@@ -94,8 +95,8 @@ func startedRuns(
 	return runs, err
 }
 
-// show writes the output of runs that haven't been shown yet. The ranks of a gang are always followed in the
-// background, because more ranks may start in the meantime.
+// show writes the output of runs that haven't been shown yet. For an array, the first call starts a poller that keeps
+// doing that, and later calls do nothing.
 func (o *jobOutput) show(ctx context.Context) {
 	if o.job.JobArray == nil {
 		o.followNewRuns(ctx)

@@ -148,7 +148,8 @@ func findJobAndVolume(ctx context.Context, cl *client.Client, job string) (insta
 
 // fetchResults downloads a job's results to a directory, or to stdout if to is "-". runs must come from
 // findRunsWithResults, so runs[0] is on the latest volume. Failing to read an earlier volume is only a warning, since
-// that volume's node may never come back.
+// that volume's node may never come back. Failing to read the latest volume is an error, unless it simply has no
+// results and an earlier volume does.
 func fetchResults(
 	ctx context.Context, a *cli.App, cl *client.Client, job string, runs []model.Run, to string, allFiles bool,
 ) error {
@@ -222,7 +223,8 @@ func noteResultsRetention(ctx context.Context, a *cli.App, cl *client.Client, ru
 	}
 	text := volumeRetentionText(volume)
 
-	// If the volume is deleted along with its job, the job's retention is what matters.
+	// If the volume is deleted along with its job, the job's retention is what matters. That's the case while it's
+	// attached to the job, and after that for as long as volume.Job names the job.
 	job, err := cl.Instances.Get(ctx, cmp.Or(volume.Array, volume.Instance))
 	keptWithJob := volume.Job != "" || !volume.Detached
 	if err == nil && keptWithJob {

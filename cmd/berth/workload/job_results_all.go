@@ -124,7 +124,8 @@ func fetchPartResults(
 		return fetchResults(ctx, a, cl, part.Name, runs, filepath.Join(to, part.PartNumber()), allFiles)
 	}
 
-	// A task's volume is deleted if it's empty when the task ends. That can happen during the copy, so retry once.
+	// A task's volume is deleted if it's empty when the task ends. If that happens during the copy, the copy fails with
+	// a conflict, so retry once.
 	err = copyResults()
 	if model.CodeOf(err) == model.CodeConflict {
 		err = copyResults()

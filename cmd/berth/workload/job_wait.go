@@ -139,7 +139,7 @@ func jobExitError(j *model.Instance) error {
 		return &cli.ProcessExitError{Code: *r.ExitCode}
 	case r.Phase == model.PhaseLost:
 		return &model.Error{Code: model.CodeUnavailable, Text: message.Plain(text)}
-	case r.Phase == model.PhaseFailed && !r.StartedAt.IsZero():
+	case r.Phase == model.PhaseFailed && !r.StartedAt.IsZero(): // it failed after its process had started
 		return errors.New(text)
 	}
 	return &model.Error{Code: model.CodeConflict, Text: message.Plain(text)}

@@ -124,7 +124,7 @@ func keptLines(n *cli.NameResolver, i *model.Instance, r model.KeepRequest) (lin
 		lines = append(lines, "will be stopped if it's idle for "+words.Seconds(run.Spec.IdleTimeout))
 	}
 
-	// When will it be deleted? r.Until is zero unless the user gave --for or --until.
+	// When will it be deleted? A task or rank is deleted with its job, so there's nothing to report for it.
 	switch {
 	case i.IsPart(): // a task or rank is deleted with its job, so there's nothing to report
 	case i.Kind == model.KindJob:

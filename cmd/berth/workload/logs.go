@@ -71,7 +71,8 @@ func printLogs(ctx context.Context, a *cli.App, cl *client.Client, ref string, o
 		return err
 	}
 
-	// A node that can't speak for the cluster, such as when there is no leader, may only know about its own runs.
+	// If the node can't get answers from the cluster, such as when there is no leader, view.Why gives the reason. Unless
+	// the node still has the cluster's last known state, it then only knows about its own runs.
 	speaksForCluster := view.Why == ""
 	if !speaksForCluster && !view.HasClusterState {
 		return printLocalLogs(ctx, a, cl, view, ref, o)
@@ -82,7 +83,8 @@ func printLogs(ctx context.Context, a *cli.App, cl *client.Client, ref string, o
 		return err
 	}
 
-	// Following a job across attempts means waiting for it to end, which a node without a leader would never learn.
+	// Following a job across attempts means waiting for it to end, which a node without a leader would never learn. So
+	// such a node follows only the current run, unless the job has parts and thus no single run to follow.
 	followsLatest := o.Follow && !o.Previous && o.Run == ""
 	if followsLatest && (speaksForCluster || inst.HasParts()) {
 		// A rank is followed until its whole gang ends. inst.Group is the gang's ID.

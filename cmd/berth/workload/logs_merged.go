@@ -38,7 +38,8 @@ func taskNumber(r *model.Run) int {
 	return number
 }
 
-// latestAttempts returns the latest attempt of each task, keyed by task number.
+// latestAttempts returns the latest attempt of each task, keyed by task number. A gang that isn't part of an array
+// counts as task 0. job.Attempts covers a latest attempt that is missing from runs because it hasn't started.
 func latestAttempts(job *model.Instance, runs []model.Run) map[int]int {
 	latest := map[int]int{}
 	for i := range runs {

@@ -261,7 +261,8 @@ func (r *runFlags) mergeGroups() error {
 	r.array.mergeInto(&r.request)
 	err := checkArray(r.request.JobArray)
 
-	// Blame berth.yaml only if its settings are invalid even without the flags.
+	// Blame berth.yaml only if its settings are invalid even without the flags. If the flags have corrected them,
+	// mergedErr is nil, and so is the result of blame.
 	if checkArray(r.fromFile.array.applyTo(nil)) != nil {
 		return r.blame(err, "array", "sweep")
 	}
@@ -336,7 +337,7 @@ func (r *runFlags) submit(ctx context.Context, a *cli.App, cl *client.Client) er
 	}
 
 	// Run berth.yaml's setup commands, unless their result is cached. This looks up the image, so it must come after
-	// the user's approval. It also comes before the upload.
+	// the user's approval.
 	if r.file != nil {
 		planned, err := r.tryRequest(ctx, cl, r.request, true /* findsImage */)
 		if err != nil {

@@ -14,22 +14,25 @@ import (
 const enablePipefail = "command set -o pipefail 2>/dev/null || true; "
 
 var (
-	// condition matches commands that are used as tests, such as grep, where a nonzero status just means "no".
+	// condition matches commands that are used as tests, where a nonzero status just means "no": arithmetic in (( )),
+	// a negation, [ and [[, programs such as test and grep, and a lone variable such as $verbose.
 	condition = regexp.MustCompile(
 		`^(\(\(|(!|\[\[?|test|command -v|which|type|hash|[efp]?grep|cmp)\s|"?\$\{?\w+\}?"?$)`)
 
 	// jump matches commands that leave a loop, a function or the script.
 	jump = regexp.MustCompile(`^(break|continue|return|exit)($|[\s;])`)
 
-	// endlessWriter and partialReader match the two ends of a pipe whose writer is expected to fail when the reader
-	// exits.
+	// endlessWriter matches the one command that writes until its pipe is closed, and then fails.
 	endlessWriter = regexp.MustCompile(`^yes($|\s)`)
+
+	// partialReader matches commands that can exit before the end of their input, which makes the pipe's writer fail:
+	// head, grep with -q or -m, awk with exit, and sed with q.
 	partialReader = regexp.MustCompile(
 		`^(head($|\s)|[ef]?grep\s(.*\s)?(-\w*[qm]|--quiet|--max-count)|awk\s.*\bexit\b|sed\s.*[\d/; ]q\b)`)
 )
 
-// strictScript rewrites a script that runs with set -e so that it also stops if a fails in "a && b" or "a | b". Line
-// numbers don't change.
+// strictScript rewrites a script that runs with set -e, so that it also stops if the first command in "a && b" or
+// "a | b" fails. Line numbers don't change.
 func strictScript(script string) string {
 	file, err := syntax.NewParser().Parse(strings.NewReader(script), "")
 	if err != nil {
@@ -66,7 +69,8 @@ func (e *scriptEditor) text(n syntax.Node) string {
 	return e.script[n.Pos().Offset():min(int(n.End().Offset()), len(e.script))] // #nosec G115 -- an offset in a string
 }
 
-// visit is the callback for syntax.Walk. It reports whether to descend into node's children.
+// visit is the callback for syntax.Walk. It passes each sequence of statements to checkLists, along with the position
+// of the keyword that closes it, and each pipe to checkPipe. It reports whether to descend into node's children.
 func (e *scriptEditor) visit(node syntax.Node) bool {
 	switch n := node.(type) {
 	case *syntax.File:
@@ -98,9 +102,9 @@ func (e *scriptEditor) visit(node syntax.Node) bool {
 	return true
 }
 
-// checkLists adds "(exit $?)" after each "a && b", so that set -e sees its status. The text is inserted right before
-// whatever comes next, which keeps it out of comments and heredocs. end is the position of the keyword that closes the
-// statements, if there is one.
+// checkLists adds "(exit $?)" after each statement of the form "a && b", which shells call a list, so that set -e sees
+// its status. The text is inserted right before whatever comes next, which keeps it out of comments and heredocs. end
+// is the position of the keyword that closes the statements, if there is one.
 func (e *scriptEditor) checkLists(statements []*syntax.Stmt, end syntax.Pos) {
 	for i, s := range statements {
 		list, ok := s.Cmd.(*syntax.BinaryCmd)

@@ -48,7 +48,8 @@ func (n *createFlags) useSubdirectory(a *cli.App, command []string) error {
 	a.PrintNote("The command starts in subdirectory %s", dir)
 	n.request.CommandDir = dir
 
-	// Resolve --results against the subdirectory too. Leave "." and absolute paths for the server to refuse.
+	// Resolve --results against the subdirectory too, if it's set (Clean turns "" into "."). Leave "." and absolute
+	// paths for the server to refuse.
 	results := n.typed.ResultsDir
 	if path.Clean(results) != "." && !path.IsAbs(results) {
 		n.request.ResultsDir = path.Join(dir, results)

@@ -72,7 +72,7 @@ func syncCommand(a *cli.App) *cobra.Command {
 				policy = archive.Force
 			}
 
-			// Check before looking at err, because even a failed sync may have changed files that the setup depends on.
+			// Even a failed sync may have changed files that the setup depends on, so warn before returning err.
 			done, err := typed.sync(c.Context(), a, cl, inst.ID, policy)
 			noteStaleSetup(c.Context(), a, cl, inst, slices.Concat(done.Updated, done.Deleted))
 			if err != nil {
@@ -262,7 +262,7 @@ func (t *transfer) sync(
 	// Excluded and unreadable files look as if they were deleted locally, but the instance must keep its copies.
 	changes := archive.Diff(baseBefore, current, policy)
 	changes.Deleted = slices.DeleteFunc(changes.Deleted, files.IsExcluded)
-	if t.fileIncomplete {
+	if t.fileIncomplete { // some files were unreadable or changing, so delete nothing
 		changes.Deleted = nil
 	}
 

@@ -16,8 +16,12 @@ import (
 // the setup (berth.yaml's install commands) and the upload all happen before the deletion, so the old instance is
 // untouched if any of them fails.
 //
-// In this file, old is the instance to replace, or nil if there is none. "Kept" settings are those that carry over from
-// its earlier flags. A plan is the result of a dry run.
+// In this file:
+//   - old is the instance to replace, or nil if there is none.
+//   - u.file is berth.yaml, or nil if there is none.
+//   - u.typed holds only what the command line set, and u.request is the complete request.
+//   - "Kept" settings are those that carry over from old's earlier flags.
+//   - A plan is the result of a dry run. With findsImage, the dry run also looks up the image.
 
 // create creates the instance and waits until it's running. If old isn't nil, the new instance replaces it and takes
 // over its volume.
@@ -32,6 +36,7 @@ func (u *upFlags) create(ctx context.Context, a *cli.App, cl *client.Client, old
 		return err
 	}
 
+	// Only a new instance with no berth.yaml and no upload can be created without any preparation.
 	needsPlan := u.dryRun || u.file != nil || old != nil || u.upload.dir != ""
 	if needsPlan {
 		planned, err := u.plan(ctx, a.Env, cl, old, u.dryRun /* findsImage */)
@@ -140,7 +145,6 @@ func (u *upFlags) prepare(ctx context.Context, a *cli.App, cl *client.Client, ol
 			return err
 		}
 	}
-
 	if err := u.useSetup(ctx, a, cl, &plan.Spec); err != nil {
 		return err
 	}
@@ -204,9 +208,10 @@ func (u *upFlags) createWithFreeName(ctx context.Context, a *cli.App, cl *client
 // maxNameAttempts limits how many times createWithFreeName retries with another name.
 const maxNameAttempts = 20
 
-// volumeToKeep returns the ID of the volume that an instance's replacement takes over, or after a restore, the ID of
-// the backup. It returns "" if the instance is starting and its node hasn't created the volume yet, because such a
-// volume is deleted when the run ends.
+// volumeToKeep returns the ID of the volume that an instance's replacement takes over, with two exceptions:
+//   - If the instance's volume has yet to be restored from a backup, it returns the ID of that backup.
+//   - If the instance is starting and its node hasn't created the volume yet, it returns "", because such a volume is
+//     deleted when the run ends.
 func volumeToKeep(ctx context.Context, cl *client.Client, inst *model.Instance) string {
 	if inst.FromBackup != "" {
 		return inst.FromBackup
@@ -229,7 +234,7 @@ func (u *upFlags) keepVolumeSize(
 		return changes, nil
 	}
 
-	// After a restore, volume holds the ID of a backup (see volumeToKeep). Use the volume that was backed up.
+	// volume may hold the ID of a backup (see volumeToKeep). In that case, use the volume that was backed up.
 	if backup, err := cl.Backups.Get(ctx, volume); err == nil {
 		volume = backup.Subject.ID
 	}

@@ -107,7 +107,7 @@ func (u *upFlags) pickFreeName(ctx context.Context, a *cli.App, cl *client.Clien
 	// Don't name an instance after a task in berth.yaml, because berth run gives that name to the task's job.
 	reservedForTask := u.typed.Name == "" && u.file.findTask(u.name) != nil
 	if taken == nil && !reservedForTask {
-		return nil, nil
+		return nil, nil // the preferred name is free
 	}
 
 	// Describe the name's current holder, for the messages below.
@@ -122,7 +122,7 @@ func (u *upFlags) pickFreeName(ctx context.Context, a *cli.App, cl *client.Clien
 			u.upLine(taken.Name, "--recreate")
 	}
 
-	// Never change a name that the user typed.
+	// Never change a name that the user typed. Such a name isn't reservedForTask, so taken isn't nil.
 	if u.typed.Name != "" {
 		if taken.Kind != model.KindInteractive {
 			return nil, nil // the server renames a finished job to free its name

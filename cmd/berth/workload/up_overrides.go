@@ -79,7 +79,8 @@ func (u *upFlags) mergeFlags(a *cli.App, old *model.Instance) error {
 		u.useOverrides(overrides, old)
 	}
 
-	// Merge in berth.yaml, and then apply --access to the ports from all sources.
+	// Merge in berth.yaml, and then apply --access to the ports from all sources. Merging adds the ports that only
+	// --access names, so first note which ones are defined without it.
 	definedPorts := slices.Concat(u.fromFile.request.Ports, u.request.Ports)
 	if err := u.mergeLayers(a, model.KindInteractive); err != nil {
 		return err
@@ -189,8 +190,8 @@ func (u *upFlags) useOverrides(overrides *model.Overrides, old *model.Instance) 
 		}
 	}
 
-	// Count the earlier flags as typed, so that the user isn't asked to approve them. The user must still approve any
-	// code that berth.yaml chooses to run with the secrets in those flags.
+	// Count the earlier flags as typed, because only settings from berth.yaml need the user's approval. But note whether
+	// those flags hold secrets: the user must still approve any code that berth.yaml would run with them.
 	typedName := u.typed.Name
 	u.typed = *r
 	u.typed.Name = typedName
@@ -208,6 +209,7 @@ func (u *upFlags) recordPortAccess(overrides *model.Overrides, definedPorts []mo
 			continue
 		}
 
+		// The flag refers to a port by name or number. Use the request's definition of that port, if it has one.
 		port, _ := parsePortReference(access.Port) // already validated when the flag was parsed
 		index := slices.IndexFunc(u.request.Ports, func(p model.Port) bool {
 			return p.Name == port.Name || p.Number == access.Port

@@ -18,9 +18,13 @@ import (
 // for a new instance. A sync sends only the local changes to a directory that's already on the instance's volume, and
 // leaves changes made in the instance alone. The origin records which local directory an instance's files came from.
 
-// sendFiles uploads the directory for berth up. old is the instance that's being replaced, or nil. Its volume may
-// already contain the directory, along with changes that people made there. An upload would overwrite those, so in that
-// case sendFiles syncs instead, unless --upload is on the command line.
+// sendFiles gets the local directory to a new instance. old is the instance that's being replaced, or nil.
+//
+// It normally uploads the directory. But old's volume may already contain it, along with changes that people made
+// there, which an upload would overwrite. So when replacing an instance, it matters what names the directory:
+//   - --upload on this command line: upload it regardless.
+//   - berth.yaml: sync it if it's already on the volume, and upload it otherwise.
+//   - only the --upload that old was created with: reuse the copy on the volume.
 func (u *upFlags) sendFiles(ctx context.Context, a *cli.App, cl *client.Client, old *model.Instance) error {
 	u.upload.synced = true // prepare the instance for later syncs
 
@@ -52,9 +56,10 @@ func (u *upFlags) sendFiles(ctx context.Context, a *cli.App, cl *client.Client, 
 	u.syncBeforeStart(ctx, a, cl, old)
 
 	u.upload.origin = folder.LoadOrigin(a.Env, old.ID)
+	// followedByFile is berth.yaml's follow-links: the directories that symlinks are followed into.
 	if u.upload.origin != nil && len(u.upload.followedByFile) > 0 {
-		// The user approved berth.yaml's follow-links only for the new instance, so the sync above didn't follow them.
-		// Sync again once the new instance exists.
+		// The user approved those only for the new instance, so the sync above didn't follow the links. Sync again once
+		// the new instance exists.
 		u.upload.origin.Followed = append(u.upload.origin.Followed, u.upload.followedByFile...)
 		u.needsSync = true
 	}
@@ -92,7 +97,7 @@ func (u *upFlags) chooseKeptUpload(a *cli.App, old *model.Instance) error {
 	if u.hasSetup() { // berth.yaml's setup commands need a local copy of the files
 		return u.missingUploadError(old)
 	}
-	u.upload.dir = ""
+	u.upload.dir = "" // makes sendFiles reuse the earlier upload
 	return nil
 }
 
