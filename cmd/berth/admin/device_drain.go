@@ -78,21 +78,23 @@ func (f *deviceDrainFlags) completeRequest(now time.Time) error {
 	deadlineSeconds := int64(f.timeForRuns().Seconds())
 	f.request.DeadlineSeconds = &deadlineSeconds
 
-	switch {
-	case f.until != "":
+	if f.until != "" {
 		until, err := quantity.ParseMoment(f.until, now, now)
 		if err != nil {
 			return cli.Usagef("--until: %v", err)
 		}
 		f.request.Until = until
-	case f.length == nil:
-		// The drain lasts indefinitely.
-	case *f.length < time.Second || *f.length > model.MaxDrainDuration:
+		return nil
+	}
+
+	if f.length == nil {
+		return nil // with neither --until nor --for, the drain lasts indefinitely
+	}
+	if *f.length < time.Second || *f.length > model.MaxDrainDuration {
 		return cli.Usagef("--for must be between 1s and %s", words.Duration(model.MaxDrainDuration)).
 			Advise("Omit it to drain the GPU indefinitely")
-	default:
-		f.request.DurationSeconds = int64(f.length.Seconds())
 	}
+	f.request.DurationSeconds = int64(f.length.Seconds())
 	return nil
 }
 

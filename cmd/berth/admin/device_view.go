@@ -123,15 +123,19 @@ func deviceMessages(d *gpu.Device) (messages []string) {
 // problemCause returns the text of the PROBLEM column. It's like deviceMessages, but returns one line without advice.
 func problemCause(d *gpu.Device) string {
 	problem := d.MultiGPUProblem()
-	inRepair := problem.Reason == gpu.ReasonDrained && d.RepairDrain() != ""
-	hasOtherProblem := problem.Reason != gpu.ReasonDrained && problem.Message != ""
+	problemIsDrain := problem.Reason == gpu.ReasonDrained
 
 	var causes []string
-	if inRepair || hasOtherProblem {
+	if problemIsDrain && d.RepairDrain() != "" {
+		// The device is drained for a repair, which the problem's own message describes.
 		causes = append(causes, problem.Brief())
-	}
-	if d.IsDrained() && !inRepair {
-		causes = append(causes, drainSummary(d))
+	} else {
+		if !problemIsDrain && problem.Message != "" {
+			causes = append(causes, problem.Brief())
+		}
+		if d.IsDrained() {
+			causes = append(causes, drainSummary(d))
+		}
 	}
 	for _, notice := range d.Notices {
 		causes = append(causes, notice.Brief())

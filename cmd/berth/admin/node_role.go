@@ -65,16 +65,19 @@ func changeRole(ctx context.Context, a *cli.App, cl *client.Client, ref, role st
 			continue
 		}
 
-		switch {
-		case current.RoleProblem != "":
+		if current.RoleProblem != "" { // only set by a failed promotion
 			return nil, fmt.Errorf("can't promote node %s to server: %s", n.Name, current.RoleProblem)
-		case current.Role == role:
-			// A demotion is now complete. A promotion also needs the leader to have heard from the new server.
-			if role == model.NodeWorker || isHealthyServer(ctx, cl, n.ID) {
-				return current, nil
+		}
+		if current.Role != role {
+			if current.NextRole == "" {
+				return nil, fmt.Errorf("role change was canceled: node %s is still a %s", n.Name, current.Role)
 			}
-		case current.NextRole == "":
-			return nil, fmt.Errorf("role change was canceled: node %s is still a %s", n.Name, current.Role)
+			continue // the change is still in progress
+		}
+
+		// A demotion is now complete. A promotion also needs the leader to have heard from the new server.
+		if role == model.NodeWorker || isHealthyServer(ctx, cl, n.ID) {
+			return current, nil
 		}
 	}
 

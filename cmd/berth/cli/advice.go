@@ -138,30 +138,35 @@ func (a *App) completeCommands(text string) string {
 		if filepath.Base(sudoProgram) == "berth" {
 			words = []string{"sudo", "berth"}
 		}
-
-		add := func(flag, value string) {
-			if value != "" {
-				words = append(words, flag, LocalQuote(value))
-			}
-		}
-
-		add("--socket", a.Socket)
-		add("--addr", a.Addr)
-		add("--context", a.contextName)
-
-		// BERTH_CONTEXT only applies if nothing else selects the daemon.
-		explicitDaemon := cmp.Or(a.Socket, a.Addr, a.contextName, a.Env.Get("BERTH_SOCKET"), a.Env.Get("BERTH_ADDR"))
-		if explicitDaemon == "" {
-			add("--context", a.Env.Get("BERTH_CONTEXT"))
-		}
-
-		// A run token means that berth is running inside one of its own containers, which has only one workspace.
-		insideRun := model.IsRunToken(a.Env.Get("BERTH_TOKEN"))
-		if scope == ScopeWorkspace && !hasWorkspace && !insideRun {
-			add("-w", cmp.Or(a.workspace, a.Env.Get("BERTH_WORKSPACE")))
-		}
-		return strings.Join(words, " ")
+		return strings.Join(append(words, a.flagsForAdvice(scope, hasWorkspace)...), " ")
 	})
+}
+
+// flagsForAdvice returns the flags that point a suggested command at this invocation's daemon and, if the command needs
+// one, its workspace. hasWorkspace is true if the command already has a -w flag.
+func (a *App) flagsForAdvice(scope Scope, hasWorkspace bool) (words []string) {
+	add := func(flag, value string) {
+		if value != "" {
+			words = append(words, flag, LocalQuote(value))
+		}
+	}
+
+	add("--socket", a.Socket)
+	add("--addr", a.Addr)
+	add("--context", a.contextName)
+
+	// BERTH_CONTEXT only applies if nothing else selects the daemon.
+	explicitDaemon := cmp.Or(a.Socket, a.Addr, a.contextName, a.Env.Get("BERTH_SOCKET"), a.Env.Get("BERTH_ADDR"))
+	if explicitDaemon == "" {
+		add("--context", a.Env.Get("BERTH_CONTEXT"))
+	}
+
+	// A run token means that berth is running inside one of its own containers, which has only one workspace.
+	insideRun := model.IsRunToken(a.Env.Get("BERTH_TOKEN"))
+	if scope == ScopeWorkspace && !hasWorkspace && !insideRun {
+		add("-w", cmp.Or(a.workspace, a.Env.Get("BERTH_WORKSPACE")))
+	}
+	return words
 }
 
 // SetSubject records the job that the rest of the output is about. If the job's name would resolve to a different job,

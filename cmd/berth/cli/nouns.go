@@ -59,8 +59,9 @@ func (a *App) checkNoun(c *cobra.Command, args []string) error {
 	}
 
 	usage := argumentsOf(c)
-	precedesNames := len(args) > 1 && len(usage) == 1 && strings.Contains(usage[0], "...")
-	meansList := c.Name() == "get" && c.Parent() == c.Root() && strings.HasSuffix(args[0], "s")
+	takesNameList := len(usage) == 1 && strings.Contains(usage[0], "...") // as in "berth rm NAME..."
+	precedesNames := len(args) > 1 && takesNameList
+	meansList := c.Name() == "get" && c.Parent() == c.Root() && strings.HasSuffix(args[0], "s") // "berth get pods"
 	if !precedesNames && !meansList {
 		return nil
 	}

@@ -21,36 +21,40 @@ func explainOlderDaemon(c *cobra.Command, err error) error {
 		return err
 	}
 
-	// unknown.Fields lists the request fields that the daemon rejected, and unknown.Values lists the ones where only
-	// the value was unknown. Find the flags that set the others, which the daemon doesn't know at all.
-	var flags []string
+	clientVersion := c.Root().Version
+	unsupported := func(what string) error {
+		return model.Errorf(model.CodeConflict, "berthd %s doesn't support %s", unknown.Version, what).
+			Advise("Upgrade berthd to %s to match this client", clientVersion)
+	}
+
+	// This client accepted the flags, so they aren't typos.
+	if flags := flagsUnknownToDaemon(c, unknown); len(flags) > 0 {
+		return unsupported(strings.Join(flags, " and "))
+	}
+	if unknown.Version == clientVersion {
+		return err // the daemon isn't older, so there is nothing to explain
+	}
+	if len(unknown.Fields) == 0 { // the daemon doesn't know the route itself
+		return unsupported("this command")
+	}
+
+	// An unknown value, or an unknown field in a file, could be a typo. So keep the daemon's error, which err wraps,
+	// and only add a hint to it.
+	const format = " (berthd is version %s and this client is %s; you may need to upgrade berthd)"
+	unknown.Err.Message += fmt.Sprintf(format, unknown.Version, clientVersion)
+	return err
+}
+
+// flagsUnknownToDaemon returns the flags on the command line that set request fields that the daemon doesn't know.
+func flagsUnknownToDaemon(c *cobra.Command, unknown *client.UnknownError) (flags []string) {
 	for _, field := range unknown.Fields {
 		flag := flagOfField(c, field)
-		if flag != "" && !slices.Contains(unknown.Values, field) {
+		onlyValueIsUnknown := slices.Contains(unknown.Values, field)
+		if flag != "" && !onlyValueIsUnknown {
 			flags = append(flags, flag)
 		}
 	}
-
-	clientVersion := c.Root().Version
-	var unsupported string
-	switch {
-	case len(flags) > 0:
-		// This client accepted the flags, so they aren't typos.
-		unsupported = strings.Join(flags, " and ")
-	case unknown.Version == clientVersion:
-		// The daemon isn't older, so there is nothing to explain.
-		return err
-	case len(unknown.Fields) == 0:
-		unsupported = "this command"
-	default:
-		// An unknown value, or an unknown field in a file, could be a typo, so keep the daemon's error.
-		const format = " (berthd is version %s and this client is %s; you may need to upgrade berthd)"
-		unknown.Err.Message += fmt.Sprintf(format, unknown.Version, clientVersion)
-		return err
-	}
-
-	return model.Errorf(model.CodeConflict, "berthd %s doesn't support %s", unknown.Version, unsupported).
-		Advise("Upgrade berthd to %s to match this client", clientVersion)
+	return flags
 }
 
 // flagOfField guesses which flag on the command line set a request field, such as --idle-timeout for
@@ -62,18 +66,18 @@ func flagOfField(c *cobra.Command, path string) string {
 	field = strings.ReplaceAll(field, "_", "-")
 
 	// An exact match wins. Failing that, the longest similar name does.
-	best := ""
+	var exact, longestSimilar string
 	c.Flags().Visit(func(f *pflag.Flag) {
-		if best == "--"+field {
-			return
-		}
-
 		flag := "--" + f.Name
 		similar := strings.HasPrefix(field, f.Name) || strings.HasSuffix(f.Name, field)
-		better := f.Name == field || len(flag) > len(best)
-		if similar && better {
-			best = flag
+		if f.Name == field {
+			exact = flag
+		} else if similar && len(flag) > len(longestSimilar) {
+			longestSimilar = flag
 		}
 	})
-	return best
+	if exact != "" {
+		return exact
+	}
+	return longestSimilar
 }

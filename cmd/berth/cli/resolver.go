@@ -139,7 +139,8 @@ func splitPartID(id string) (job, suffix string) {
 // InstanceOfRun returns the name of a run's instance, followed by "(deleted)" if the instance no longer exists.
 func (n *NameResolver) InstanceOfRun(r *model.Run) string {
 	name := n.Instance(r.Instance)
-	if resolved := name != r.Instance; resolved || name == "" {
+	found := name != r.Instance // Instance returns the ID if it finds no name
+	if found || name == "" {
 		return name
 	}
 	return strings.TrimSpace(n.pastName(r.Instance) + " (deleted)")

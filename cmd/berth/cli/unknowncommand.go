@@ -174,20 +174,7 @@ func takesNextArgument(flag string) bool {
 
 // suggestCommand returns the advice to give when words[0] isn't a subcommand of group.
 func suggestCommand(group *cobra.Command, words []string) string {
-	// Look for a hint, starting with the most specific key: the group's path and up to two unknown words. Each cmp.Or
-	// below keeps a hint that has already been found.
-	path := strings.Fields(group.CommandPath())[1:]
-	typed := slices.Concat(path, words[:min(2, len(words))])
-	hint := CommandHints[strings.Join(typed, " ")]
-	if typed[0] == "job" && len(typed) > 1 { // e.g. "berth job stop" for "berth stop"
-		hint = cmp.Or(hint, CommandHints[typed[0]+" "+typed[1]], findElsewhere(group.Root(), typed[1]))
-	}
-	upToFirstUnknown := strings.Join(typed[:len(path)+1], " ")
-	hint = cmp.Or(hint, CommandHints[upToFirstUnknown])
-	if !group.HasParent() {
-		hint = cmp.Or(hint, SlurmCommands[words[0]], findElsewhere(group, words[0]))
-	}
-	if hint != "" {
+	if hint := findCommandHint(group, words); hint != "" {
 		return "Use " + hint
 	}
 
@@ -205,6 +192,31 @@ func suggestCommand(group *cobra.Command, words []string) string {
 		}
 	}
 	return "Available commands: " + strings.Join(names, ", ")
+}
+
+// findCommandHint returns what to use instead of words[0], which isn't a subcommand of group, or "" if there is no
+// hint. It tries the most specific lookups first, and each cmp.Or keeps a hint that has already been found.
+func findCommandHint(group *cobra.Command, words []string) string {
+	// Try the group's path, without "berth", followed by up to two of the unknown words.
+	path := strings.Fields(group.CommandPath())[1:]
+	typed := slices.Concat(path, words[:min(2, len(words))])
+	hint := CommandHints[strings.Join(typed, " ")]
+
+	// "berth job VERB" may have a hint of its own, or stand for another command, as "berth job stop" does for
+	// "berth stop".
+	if typed[0] == "job" && len(typed) > 1 {
+		hint = cmp.Or(hint, CommandHints[typed[0]+" "+typed[1]], findElsewhere(group.Root(), typed[1]))
+	}
+
+	// Try the path followed by only the first unknown word.
+	upToFirstUnknown := strings.Join(typed[:len(path)+1], " ")
+	hint = cmp.Or(hint, CommandHints[upToFirstUnknown])
+
+	// A word right after "berth" may be a Slurm command, or one that belongs under "berth admin".
+	if !group.HasParent() {
+		hint = cmp.Or(hint, SlurmCommands[words[0]], findElsewhere(group, words[0]))
+	}
+	return hint
 }
 
 // findElsewhere looks for a command called name directly under "berth" or "berth admin". It returns the command's

@@ -60,8 +60,13 @@ var firstCheckout = regexp.MustCompile(`^0+ [^\t\n]*> (\d+) [-+]\d+\t?(\w*)`)
 // wasClonedHere reports whether git created gitDir on this machine, as opposed to gitDir having been unpacked or
 // copied. It relies on timestamps that only the kernel can set.
 func wasClonedHere(gitDir string) bool {
-	// Tools that unpack or copy files often restore their modification times. That makes the config file appear to
-	// have been modified before it was created.
+	return hasUntouchedConfigTimes(gitDir) && reflogStartsHere(gitDir)
+}
+
+// hasUntouchedConfigTimes reports whether the modification time of gitDir's config file lies between the file's
+// creation and its last status change. Tools that unpack or copy files often restore their modification times, which
+// makes a file appear to have been modified before it was created.
+func hasUntouchedConfigTimes(gitDir string) bool {
 	config := filepath.Join(gitDir, "config")
 	info, err := os.Lstat(config)
 	if err != nil || !info.Mode().IsRegular() {
@@ -71,22 +76,28 @@ func wasClonedHere(gitDir string) bool {
 	if created.IsZero() { // the creation time is unknown
 		created = changed.Add(-maxGitDelay)
 	}
-	if info.ModTime().Before(created) || info.ModTime().After(changed) {
-		return false
-	}
+	return !info.ModTime().Before(created) && !info.ModTime().After(changed)
+}
 
-	// The reflog must start with a checkout. A commit doesn't count, because people commit what they've unpacked.
+// reflogStartsHere reports whether gitDir's reflog, git's history of HEAD, starts with a checkout on this machine.
+func reflogStartsHere(gitDir string) bool {
 	logs := filepath.Join(gitDir, "logs")
 	reflog := filepath.Join(logs, "HEAD")
 	entry := firstCheckout.FindStringSubmatch(readSmallFile(reflog))
-	if entry == nil || entry[2] == "commit" || resolveFrom(logs, "HEAD") != reflog {
+	if entry == nil {
+		return false
+	}
+
+	// A commit doesn't count, because people commit what they've unpacked. Neither does a reflog behind a symlink.
+	timestamp, action := entry[1], entry[2]
+	if action == "commit" || resolveFrom(logs, "HEAD") != reflog {
 		return false
 	}
 
 	// That checkout must date from when the logs directory appeared. To forge this, an archive's author would have to
 	// predict the moment of unpacking.
-	seconds, _ := strconv.ParseInt(entry[1], 10, 40) // an overflow gives a time that matches no file
+	seconds, _ := strconv.ParseInt(timestamp, 10, 40) // an overflow gives a time that matches no file
 	checkedOut := time.Unix(seconds, 0)
-	created, changed = kernelTimes(logs)
+	created, changed := kernelTimes(logs)
 	return created.Sub(checkedOut).Abs() < maxGitDelay || changed.Sub(checkedOut).Abs() < maxGitDelay
 }

@@ -104,7 +104,10 @@ func (r *ignoreRules) enter(dir string) {
 		repo = r.openRepository(dir)
 	}
 	r.repositories[dir] = repo
-	r.addRules(repo.matcher, filepath.Join(dir, ".gitignore"), dir[len(repo.root):])
+
+	// A repository's matcher works with paths relative to its root. The other two matchers work with absolute paths.
+	dirInRepo := dir[len(repo.root):]
+	r.addRules(repo.matcher, filepath.Join(dir, ".gitignore"), dirInRepo)
 
 	file := filepath.Join(dir, ".berthignore")
 	r.addRules(r.berthIgnore, file, dir)
@@ -196,21 +199,17 @@ func (r *ignoreRules) isIgnored(file string, isDir bool) bool {
 	// Rules 3 and 4: whatever git ignores, unless it's tracked or a .berthignore includes it with "!".
 	repo := r.repositories[filepath.Dir(file)]
 	tracked := repo.tracked[r.key(file)]
-	included := berthRule.Matched || tracked
+	includedByBerth := berthRule.Matched // a pattern that matches but doesn't ignore starts with "!"
+	included := includedByBerth || tracked
 	if !included && r.isIgnoredByGit(repo, file, isDir) && !r.isInIncludedDir(file, repo) {
-		if repo.indexErr != nil && !repo.hasWarned {
-			r.warnings = append(r.warnings, fmt.Sprintf(
-				"skipping all files that match .gitignore, even committed ones, because git can't list the files in %s: %v",
-				repo.root, repo.indexErr))
-			repo.hasWarned = true
-		}
+		r.warnOfUnreadableIndex(repo)
 		return true
 	}
 
 	// Rule 5: credentials, unless they're tracked or an untracked .berthignore includes them.
 	namedLikeCredentials := !isDir && credentialFile.MatchString(filepath.Base(file))
 	mayHaveCredentials := namedLikeCredentials || r.isHomeDotfile(file)
-	if mayHaveCredentials && !tracked && !r.localIgnore.MatchDetail(name).Negate {
+	if mayHaveCredentials && !tracked && !r.isIncludedByUntrackedRule(name) {
 		r.credentials = append(r.credentials, file)
 		return true
 	}
@@ -219,6 +218,23 @@ func (r *ignoreRules) isIgnored(file string, isDir bool) bool {
 		r.enter(file)
 	}
 	return false
+}
+
+// warnOfUnreadableIndex adds a warning, once per repository, if git couldn't list the repository's tracked files.
+func (r *ignoreRules) warnOfUnreadableIndex(repo *repository) {
+	if repo.indexErr == nil || repo.hasWarned {
+		return
+	}
+	r.warnings = append(r.warnings, fmt.Sprintf(
+		"skipping all files that match .gitignore, even committed ones, because git can't list the files in %s: %v",
+		repo.root, repo.indexErr))
+	repo.hasWarned = true
+}
+
+// isIncludedByUntrackedRule reports whether an untracked .berthignore includes a path with a "!" pattern. name is the
+// path's key, followed by a slash if it's a directory.
+func (r *ignoreRules) isIncludedByUntrackedRule(name string) bool {
+	return r.localIgnore.MatchDetail(name).Negate
 }
 
 // credentialFile matches names that are hardly ever used for anything but credentials.
@@ -232,7 +248,7 @@ func (r *ignoreRules) isHomeDotfile(file string) bool {
 		return false
 	}
 	for dir := filepath.Dir(file); len(dir) > len(r.home); dir = filepath.Dir(dir) {
-		if r.localIgnore.MatchDetail(r.key(dir) + "/").Negate {
+		if r.isIncludedByUntrackedRule(r.key(dir) + "/") {
 			return false
 		}
 	}
@@ -242,7 +258,8 @@ func (r *ignoreRules) isHomeDotfile(file string) bool {
 // isInIncludedDir reports whether a file is inside a directory that git ignores but that a .berthignore includes.
 func (r *ignoreRules) isInIncludedDir(file string, repo *repository) bool {
 	for dir := filepath.Dir(file); len(dir) > len(repo.root); dir = filepath.Dir(dir) {
-		if r.berthIgnore.MatchDetail(r.key(dir)+"/").Negate && r.isIgnoredByGit(repo, dir, true) {
+		includedByBerth := r.berthIgnore.MatchDetail(r.key(dir) + "/").Negate // set by a "!" pattern
+		if includedByBerth && r.isIgnoredByGit(repo, dir, true) {
 			return true
 		}
 	}

@@ -107,8 +107,11 @@ func (c *comparison) compare(root, dir string) (commit, branch string, err error
 	// Headers look like "# branch.head main". Every other line is a changed file.
 	for line := range strings.Lines(status) {
 		fields := strings.Fields(line)
-		if len(fields) < 3 || fields[2] == "(initial)" || fields[2] == "(detached)" {
+		if len(fields) < 3 {
 			continue
+		}
+		if fields[2] == "(initial)" || fields[2] == "(detached)" {
+			continue // git's placeholders for no commit and no branch
 		}
 
 		switch {
@@ -147,7 +150,8 @@ func (c *comparison) compareIndex(git func(...string) (string, error), root, dir
 		metadata, name, _ := strings.Cut(line, "\t")
 		fields := strings.Fields(metadata)
 		file := filepath.Join(root, name)
-		if len(fields) != 4 || !filepath.IsLocal(name) || len(file) <= len(dir) {
+		belowDir := filepath.IsLocal(name) && len(file) > len(dir) // git may also list dir itself
+		if len(fields) != 4 || !belowDir {
 			continue
 		}
 		tag := fields[0]
@@ -177,7 +181,12 @@ func (c *comparison) compareIndex(git func(...string) (string, error), root, dir
 			}
 		}
 	}
+	return c.compareUnwatched(git, unwatched, hashes)
+}
 
+// compareUnwatched marks the upload as dirty if any of the unwatched files has changed. hashes holds what git's index
+// has recorded for those files, in the same order.
+func (c *comparison) compareUnwatched(git func(...string) (string, error), unwatched, hashes []string) error {
 	if len(unwatched) > maxUnwatchedFiles {
 		c.IsDirty = true
 	}

@@ -76,22 +76,14 @@ func FindProject(env local.Env, dir string) *Folder {
 // state is the directory where berth keeps its local state. folderID returns the local ID (Folder.ID) of a path.
 func identifyProject(dir, state string, folderID func(string) string) (scope, repository string) {
 	project := cmp.Or(findAbove(dir, SettingsFile, ".git"), dir)
-	root := findAbove(project, ".git")
-	if root == "" {
+	nearestCheckout := findAbove(project, ".git")
+	if nearestCheckout == "" {
 		return folderID(project), folderID(project)
 	}
 
-	gitDir := commonGitDir(root)
-
 	// Treat a submodule as part of its outer repository, which chooses the submodule's URL and commit. The submodule's
 	// own URL proves nothing, because Git hosting services also serve a fork's commits from the original's URL.
-	for outer := root; outer != "" && outer != filepath.Dir(outer); {
-		outer = findAbove(filepath.Dir(outer), ".git")
-		if outer != "" && gitDir != commonGitDir(outer) && isInside(commonGitDir(outer), gitDir) {
-			root = outer
-			gitDir = commonGitDir(outer)
-		}
-	}
+	root, gitDir := outermostSuperproject(nearestCheckout)
 
 	// One repository can hold several projects, so the IDs include the project's path within it.
 	subdir, _ := filepath.Rel(root, project) // can't fail, because both are absolute
@@ -117,6 +109,25 @@ func identifyProject(dir, state string, folderID func(string) string) (scope, re
 		return scope, idOf(folderID(gitDir) + "\x00" + origin)
 	}
 	return scope, scope
+}
+
+// outermostSuperproject returns the root and the git directory of the outermost repository that has checkout as a
+// submodule, directly or not. If checkout isn't a submodule, it returns checkout and its own git directory.
+func outermostSuperproject(checkout string) (root, gitDir string) {
+	root, gitDir = checkout, commonGitDir(checkout)
+	for outer := checkout; outer != filepath.Dir(outer); {
+		outer = findAbove(filepath.Dir(outer), ".git")
+		if outer == "" {
+			break
+		}
+
+		// git keeps a submodule's git directory inside that of the outer repository.
+		outerGitDir := commonGitDir(outer)
+		if gitDir != outerGitDir && isInside(outerGitDir, gitDir) {
+			root, gitDir = outer, outerGitDir
+		}
+	}
+	return root, gitDir
 }
 
 // commonGitDir returns the git directory that all worktrees of the checkout at root share.

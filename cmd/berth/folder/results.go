@@ -18,36 +18,27 @@ func (s *Selection) skipResults(manifests []string, rules *ignoreRules) {
 		return
 	}
 
-	type result struct{ file, version string }
-	listed := map[result]bool{}
+	listed := readListedResults(manifests)
 
 	// These sets hold the directories that contain a skipped entry, and those that contain a kept entry.
 	hasSkipped := map[string]bool{}
 	hasKept := map[string]bool{}
 	for _, manifest := range manifests {
-		dir := filepath.Dir(manifest)
-		hasSkipped[dir] = true // the manifest itself is never uploaded
-
-		root, err := os.OpenRoot(dir)
-		if err != nil {
-			continue // without the manifest, the results are uploaded like any other file
-		}
-		for name, version := range archive.LoadManifest(root, filepath.Base(manifest)) {
-			listed[result{filepath.Join(dir, name), version}] = true
-		}
-		root.Close()
+		hasSkipped[filepath.Dir(manifest)] = true // the manifest itself is never uploaded
 	}
 
 	// Go backward, so that each directory is visited after its contents. A directory is skipped if something in it was
 	// skipped and nothing was kept.
 	var skipped []Entry
 	for _, e := range slices.Backward(s.Entries) {
-		isResult := hasSkipped[e.File] || listed[result{e.File, archive.ResultVersion(e.Info)}]
-		if !isResult || hasKept[e.File] || rules.isRequested(e.File, e.Info.IsDir()) {
-			hasKept[filepath.Dir(e.File)] = true
+		fromDownload := hasSkipped[e.File] || listed[listedResult{e.File, archive.ResultVersion(e.Info)}]
+		skip := fromDownload && !hasKept[e.File] && !rules.isRequested(e.File, e.Info.IsDir())
+		parent := filepath.Dir(e.File)
+		if !skip {
+			hasKept[parent] = true
 			continue
 		}
-		hasSkipped[filepath.Dir(e.File)] = true
+		hasSkipped[parent] = true
 		skipped = append(skipped, e)
 		delete(s.archivePaths, e.File)
 	}
@@ -62,6 +53,26 @@ func (s *Selection) skipResults(manifests []string, rules *ignoreRules) {
 			s.Results = append(s.Results, e.Name)
 		}
 	}
+}
+
+// listedResult is a downloaded file and the version that its manifest lists. A changed file has a different version.
+type listedResult struct{ file, version string }
+
+// readListedResults returns the set of results in the manifests at the given paths.
+func readListedResults(manifests []string) map[listedResult]bool {
+	listed := map[listedResult]bool{}
+	for _, manifest := range manifests {
+		dir := filepath.Dir(manifest)
+		root, err := os.OpenRoot(dir)
+		if err != nil {
+			continue // without the manifest, the results are uploaded like any other file
+		}
+		for name, version := range archive.LoadManifest(root, filepath.Base(manifest)) {
+			listed[listedResult{filepath.Join(dir, name), version}] = true
+		}
+		root.Close()
+	}
+	return listed
 }
 
 // isRequested reports whether the user has explicitly asked to upload a file: either git tracks it, or a "!" pattern in

@@ -71,19 +71,7 @@ func Select(env local.Env, dir archive.Source, followed []string) *Selection {
 		return s.ignored[file]
 	})
 
-	// Warn if git ignores a file that the project's setup command would use, such as a lock file, unless a .berthignore
-	// ignores the file too.
-	for _, name := range setupcache.ProjectFiles() {
-		file := filepath.Join(dir.Path, name)
-		if !s.ignored[file] || rules.berthIgnore.MatchPath(rules.key(file), false) {
-			continue
-		}
-		if !slices.Contains(rules.credentials, file) {
-			rules.warnings = append(rules.warnings, fmt.Sprintf(
-				"warning: skipping %s, which git ignores. In .berthignore, add !%[1]s to upload it, or %[1]s to hide this warning",
-				name))
-		}
-	}
+	warnOfIgnoredProjectFiles(dir.Path, s.ignored, rules)
 
 	for _, file := range rules.credentials {
 		name, _ := filepath.Rel(dir.Path, file) // never fails for a file below dir
@@ -107,6 +95,22 @@ func Select(env local.Env, dir archive.Source, followed []string) *Selection {
 		return e.Info.Mode().Type() == fs.ModeSymlink && !s.isSelected(e.File)
 	})
 	return s
+}
+
+// warnOfIgnoredProjectFiles adds a warning to rules for each file in dir that the project's setup command would use,
+// such as a lock file, but that's left out only because git ignores it. ignored holds the skipped local paths.
+func warnOfIgnoredProjectFiles(dir string, ignored map[string]bool, rules *ignoreRules) {
+	for _, name := range setupcache.ProjectFiles() {
+		file := filepath.Join(dir, name)
+		onlyByGit := ignored[file] &&
+			!rules.berthIgnore.MatchPath(rules.key(file), false) &&
+			!slices.Contains(rules.credentials, file)
+		if onlyByGit {
+			rules.warnings = append(rules.warnings, fmt.Sprintf(
+				"warning: skipping %s, which git ignores. In .berthignore, add !%[1]s to upload it, or %[1]s to hide this warning",
+				name))
+		}
+	}
 }
 
 // isSelected reports whether the file at a local path is part of the upload.

@@ -98,12 +98,13 @@ func (d *Document) syntaxError(text []byte, err error) error {
 
 	// The library omits the line number for the first line, and for an unknown alias.
 	line := cmp.Or(m[1], "1")
-	if alias := unknownAlias.FindStringSubmatch(m[2]); alias != nil {
+	problem := m[2]
+	if alias := unknownAlias.FindStringSubmatch(problem); alias != nil {
 		before, _, _ := strings.Cut(string(text), "*"+alias[1])
 		line = strconv.Itoa(strings.Count(before, "\n") + 1)
 	}
 
-	return message.Errorf("%s:%s: invalid YAML: %s", d.name, line, m[2]).
+	return message.Errorf("%s:%s: invalid YAML: %s", d.name, line, problem).
 		Advise(`Check the indentation and brackets, start comments with #, and quote values that contain ": " or start with a symbol`)
 }
 

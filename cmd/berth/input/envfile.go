@@ -142,7 +142,8 @@ func (p *envParser) addWarnings(place, text string, values map[string]string) {
 
 	unset := slices.DeleteFunc(p.unset, func(name string) bool { return hasDefault[name] })
 	names := strings.Join(slices.Sorted(maps.Keys(values)), ", ")
-	result := strings.Join(slices.Collect(maps.Values(values)), " ")
+	parsed := strings.Join(slices.Collect(maps.Values(values)), " ")
+	lostDollar := strings.Contains(parsed, "$") && strings.Count(parsed, "$$") < strings.Count(text, "$$")
 	warn := func(format string, args ...any) {
 		p.Warnings = append(p.Warnings, place+": "+fmt.Sprintf(format, args...))
 	}
@@ -152,7 +153,7 @@ func (p *envParser) addWarnings(place, text string, values map[string]string) {
 		warn("%s isn't set on this machine, so it won't be passed to the container", unset[0])
 	case len(unset) > 0:
 		warn("%s refers to an unset $variable, which expands to nothing. %s", names, dollarAdvice)
-	case strings.Contains(result, "$") && strings.Count(result, "$$") < strings.Count(text, "$$"):
+	case lostDollar:
 		warn("$$ in %s is read as a single $. %s", names, dollarAdvice)
 	}
 }
@@ -160,10 +161,11 @@ func (p *envParser) addWarnings(place, text string, values map[string]string) {
 // lookUp returns the value of a variable that the file refers to. This machine's environment takes precedence.
 func (p *envParser) lookUp(name string) (value string, isSet bool) {
 	value, isSet = p.env.Lookup(name)
+	if isSet && !slices.Contains(p.HostVariables, name) {
+		p.HostVariables = append(p.HostVariables, name)
+	}
 	if !isSet {
 		value, isSet = p.earlier[name]
-	} else if !slices.Contains(p.HostVariables, name) {
-		p.HostVariables = append(p.HostVariables, name)
 	}
 
 	if !isSet {

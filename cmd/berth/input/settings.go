@@ -174,20 +174,16 @@ func (s Setting) Items() (texts []string, err error) {
 // jsonText returns a value as compact JSON. Numbers stay as they're written.
 func jsonText(n *yaml.Node) string {
 	var items []string
-	if n.Kind == yaml.SequenceNode {
+	switch {
+	case n.Kind == yaml.SequenceNode:
 		for _, item := range n.Content {
 			items = append(items, jsonText(item))
 		}
-	} else {
+		return "[" + strings.Join(items, ",") + "]"
+	case n.Kind == yaml.MappingNode:
 		for pair := range slices.Chunk(n.Content, 2) {
 			items = append(items, strconv.Quote(pair[0].Value)+":"+jsonText(pair[1]))
 		}
-	}
-
-	switch {
-	case n.Kind == yaml.SequenceNode:
-		return "[" + strings.Join(items, ",") + "]"
-	case n.Kind == yaml.MappingNode:
 		return "{" + strings.Join(items, ",") + "}"
 	case n.Kind == yaml.AliasNode && n.Alias.Kind == yaml.ScalarNode:
 		return jsonText(n.Alias)

@@ -114,17 +114,21 @@ func findDays(word, date string, now, after time.Time) []time.Time {
 		return len(word) >= 3 && strings.HasPrefix(strings.ToLower(day.Weekday().String()), word)
 	}
 
-	day, err := time.Parse(time.DateOnly, date)
-	switch {
-	case err == nil && (word == "" || matchesWeekday(day)):
+	if date != "" {
+		day, err := time.Parse(time.DateOnly, date)
+		contradictsDate := word != "" && !matchesWeekday(day)
+		if err != nil || contradictsDate {
+			return nil
+		}
 		return []time.Time{day}
-	case date != "": // the date is invalid, or the word doesn't match it
-		return nil
-	case word == "today":
+	}
+
+	switch word {
+	case "today":
 		return []time.Time{dayOf(now)}
-	case word == "tomorrow":
+	case "tomorrow":
 		return []time.Time{dayOf(now).AddDate(0, 0, 1)}
-	case word == "":
+	case "":
 		return []time.Time{dayOf(after), dayOf(after).AddDate(0, 0, 1)}
 	}
 

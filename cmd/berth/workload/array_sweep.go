@@ -29,20 +29,26 @@ func splitValues(list string) (values []string) {
 	depth := 0 // number of open brackets
 	for at := 0; at < len(list); at++ {
 		c := list[at]
-		switch {
-		case strings.HasPrefix(list[at:], `\,`):
-			at++ // drop the backslash and keep the comma
-		case c == ',' && depth == 0:
+		if strings.HasPrefix(list[at:], `\,`) {
+			value = append(value, ',')
+			at++ // the escape is two bytes long
+			continue
+		}
+		if c == ',' && depth == 0 {
 			values = append(values, strings.TrimSpace(string(value)))
 			value = nil
 			continue
-		case strings.IndexByte("([{", c) >= 0 && strings.ContainsAny(list[at:], ")]}"):
-			// An opening bracket only counts if a closing one follows.
-			depth++
-		case strings.IndexByte(")]}", c) >= 0 && depth > 0:
-			depth--
 		}
-		value = append(value, list[at])
+
+		value = append(value, c)
+		switch c {
+		case '(', '[', '{':
+			if strings.ContainsAny(list[at:], ")]}") { // an opening bracket only counts if a closing one follows
+				depth++
+			}
+		case ')', ']', '}':
+			depth = max(0, depth-1)
+		}
 	}
 	return append(values, strings.TrimSpace(string(value)))
 }

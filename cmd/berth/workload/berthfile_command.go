@@ -40,18 +40,24 @@ func readCommand(s input.Setting, allowArgv bool) ([]string, error) {
 
 	// A list that starts with a single word could be either one command or several.
 	hasSpace := func(item string) bool { return strings.ContainsAny(item, " \n") }
-	isFlag := func(item string) bool { return strings.HasPrefix(item, "-") }
-	if allowArgv && len(items) > 1 && !hasSpace(items[0]) {
-		if launcher.MatchString(path.Base(items[0])) || slices.ContainsFunc(items, isFlag) {
-			return items, nil
-		}
-		if !slices.ContainsFunc(items, hasSpace) {
-			return nil, s.Errorf("can't tell whether this list is one command or several").
-				Advise(`Write "command: %s" for one, or "commands: [%s]" for several`,
-					shellLine(items), strings.Join(items, ", "))
-		}
+	couldBeArgv := allowArgv && len(items) > 1 && !hasSpace(items[0])
+	if !couldBeArgv {
+		return []string{joinCommands(items)}, nil
 	}
-	return []string{joinCommands(items)}, nil
+
+	// It's one command if it starts with a launcher or has a flag, as in [python, train.py] or [make, -j4].
+	isFlag := func(item string) bool { return strings.HasPrefix(item, "-") }
+	if launcher.MatchString(path.Base(items[0])) || slices.ContainsFunc(items, isFlag) {
+		return items, nil
+	}
+
+	// It's several if a later item has its own arguments, as in [make, make test].
+	if slices.ContainsFunc(items, hasSpace) {
+		return []string{joinCommands(items)}, nil
+	}
+	return nil, s.Errorf("can't tell whether this list is one command or several").
+		Advise(`Write "command: %s" for one, or "commands: [%s]" for several`,
+			shellLine(items), strings.Join(items, ", "))
 }
 
 // joinCommands returns a script that stops at the first command that fails. The failures that set -e ignores are
@@ -101,17 +107,27 @@ func appendArguments(t *task, args []string) ([]string, error) {
 		return []string{"set -- " + quoted + "\n" + script}, nil
 	}
 
-	// Find where the last command ends, not counting filters such as "| tee log". Masking preserves offsets, so
-	// len(code) is the position in script at which to insert the arguments.
+	end, ok := endOfMainCommand(script)
+	if !ok {
+		return nil, cli.Usagef("%s: can't tell where the arguments go in task %s", t.place, t.name).
+			Advise(`Mark the spot with "$@", as in: python train.py "$@" && echo done`)
+	}
+	return []string{script[:end] + " " + quoted + script[end:]}, nil
+}
+
+// endOfMainCommand returns the offset at which a script's last command ends, not counting filters such as "| tee log".
+// ok is false if arguments inserted there might not reach the script's main program.
+func endOfMainCommand(script string) (end int, ok bool) {
+	// Masking preserves offsets, and only the end is cut off, so len(code) is an offset in script too.
 	code := strings.TrimRight(maskShell(script), " \t\n;")
 	code = outputFilters.ReplaceAllString(code, "$1")
 	last := strings.TrimSpace(lastCommand.FindString(code))
 
 	hasHeredoc := strings.Contains(code, "<<")
-	endsWithHousekeeping := housekeeping.MatchString(last) && last != strings.TrimSpace(code)
+	isOnlyCommand := last == strings.TrimSpace(code)
+	endsWithHousekeeping := housekeeping.MatchString(last) && !isOnlyCommand
 	if dropsArguments.MatchString(last) || hasHeredoc || endsWithHousekeeping {
-		return nil, cli.Usagef("%s: can't tell where the arguments go in task %s", t.place, t.name).
-			Advise(`Mark the spot with "$@", as in: python train.py "$@" && echo done`)
+		return 0, false
 	}
-	return []string{script[:len(code)] + " " + quoted + script[len(code):]}, nil
+	return len(code), true
 }

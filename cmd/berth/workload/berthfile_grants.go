@@ -53,18 +53,9 @@ func (n *createFlags) obtainGrants(ctx context.Context, a *cli.App, cl *client.C
 		return false, err
 	}
 
-	wanted := n.fileGrants(t)
+	wanted := append(n.fileGrants(t), extra...)
 	granted := n.file.folder.Granted(image)
-	var unapproved []grant
-	for _, g := range append(wanted, extra...) {
-		g.names = slices.DeleteFunc(slices.Clone(g.names), func(name string) bool {
-			return slices.Contains(granted, g.entry(name))
-		})
-		if len(g.names) > 0 {
-			unapproved = append(unapproved, g)
-		}
-	}
-
+	unapproved := unapprovedGrants(wanted, granted)
 	if len(unapproved) == 0 {
 		return false, nil
 	}
@@ -89,6 +80,20 @@ func (n *createFlags) obtainGrants(ctx context.Context, a *cli.App, cl *client.C
 	return !n.trust, n.file.folder.Grant(image, granted)
 }
 
+// unapprovedGrants returns wanted without the names that the user has already approved, and without the grants that
+// this leaves empty. granted holds the approvals, in the form that grant.entry returns.
+func unapprovedGrants(wanted []grant, granted []string) (unapproved []grant) {
+	for _, g := range wanted {
+		g.names = slices.DeleteFunc(slices.Clone(g.names), func(name string) bool {
+			return slices.Contains(granted, g.entry(name))
+		})
+		if len(g.names) > 0 {
+			unapproved = append(unapproved, g)
+		}
+	}
+	return unapproved
+}
+
 // showGrants prints the grants that need approval. approvedBefore says that the user has already approved others for
 // this image.
 func (n *createFlags) showGrants(a *cli.App, image string, unapproved []grant, approvedBefore bool) error {
@@ -99,30 +104,41 @@ func (n *createFlags) showGrants(a *cli.App, image string, unapproved []grant, a
 
 	a.PrintNote("%s %s for image %s:", filepath.Base(n.file.path), request, image)
 	for _, g := range unapproved {
-		text := strings.Join(g.names, ", ")
-		switch {
-		case g.kind == filesGrant:
-			summary, err := n.upload.summarize(a.Env)
-			if err != nil {
-				return err
-			}
-			text = summary
-		case g.kind == setupGrant || g.kind == taskGrant:
-			// Commands are listed first, so even a long one can't scroll the other grants off the screen.
-			a.PrintNote("  %s:", g.kind)
-			for line := range strings.SplitSeq(text, "\n") {
-				a.PrintNote("    | %s", line)
-			}
-			continue
-		case g.kind == envFileGrant:
-			text = summarizeNames(g.names)
-		case len(text) > maxGrantText:
-			// A list this long would scroll the other grants off the screen.
+		if err := n.showGrant(a, g); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// showGrant prints one grant. It must not scroll the grants above it off the screen, so it summarizes or rejects long
+// lists. Commands are printed in full, because fileGrants puts them first.
+func (n *createFlags) showGrant(a *cli.App, g grant) error {
+	text := strings.Join(g.names, ", ")
+	if g.kind == setupGrant || g.kind == taskGrant {
+		a.PrintNote("  %s:", g.kind)
+		for line := range strings.SplitSeq(text, "\n") {
+			a.PrintNote("    | %s", line)
+		}
+		return nil
+	}
+
+	switch g.kind {
+	case filesGrant:
+		summary, err := n.upload.summarize(a.Env)
+		if err != nil {
+			return err
+		}
+		text = summary
+	case envFileGrant:
+		text = summarizeNames(g.names)
+	default:
+		if len(text) > maxGrantText {
 			return cli.Usagef("%s lists too many entries to show for approval (%s)", n.file.path, g.kind).
 				Advise("Remove some entries, or pass them as flags")
 		}
-		a.PrintNote("  %s: %s", g.kind, text)
 	}
+	a.PrintNote("  %s: %s", g.kind, text)
 	return nil
 }
 
@@ -201,7 +217,8 @@ func (n *createFlags) fileGrants(t *model.Template) (grants []grant) {
 	}
 
 	// If the file decides what runs, its code gets the secrets and shares that were meant for the template's program.
-	if n.file.setup != nil || n.fromFile.command != nil || !onlyTemplate {
+	fileDecidesCode := n.file.setup != nil || n.fromFile.command != nil || !onlyTemplate
+	if fileDecidesCode {
 		add("secrets", output.Map(t.Secrets, secretName)...)
 		add("shares", output.Map(t.Shares, shareName)...)
 	}
@@ -248,25 +265,32 @@ func (n *createFlags) addAccessAndTimes(t *model.Template, add func(kind string,
 func (n *createFlags) programChoices() (choices []string, onlyTemplate bool) {
 	file := &n.fromFile.request
 	typed := &n.typed
-	add := func(setting, value string, overridden bool) {
-		if value != "" && !overridden {
+	add := func(setting, value string) {
+		if value != "" {
 			choices = append(choices, setting+" "+value)
 		}
 	}
 
-	add("image", file.Image, typed.Image != "")
-	countBefore := len(choices)
-	add("template", file.Template.Name, typed.Template.Name != "")
-	templateChoices := len(choices) - countBefore // 0 or 1
-
-	add("entrypoint", shellLine(file.Entrypoint), typed.Entrypoint != nil)
+	// Settings that the command line overrides don't count.
+	if typed.Image == "" {
+		add("image", file.Image)
+	}
+	choosesTemplate := file.Template.Name != "" && typed.Template.Name == ""
+	if choosesTemplate {
+		add("template", file.Template.Name)
+	}
+	if typed.Entrypoint == nil {
+		add("entrypoint", shellLine(file.Entrypoint))
+	}
 	for _, text := range n.fromFile.variables {
-		add("var", variableName(text), false /* overridden */)
+		add("var", variableName(text))
 	}
 	for _, text := range n.fromFile.env.variables {
-		add("env", variableName(text), false /* overridden */)
+		add("env", variableName(text))
 	}
-	return choices, len(choices) == templateChoices
+
+	onlyTemplate = len(choices) == 0 || (choosesTemplate && len(choices) == 1)
+	return choices, onlyTemplate
 }
 
 // flagsPassPrivateData reports whether the command line gives the container anything that may be private.

@@ -44,8 +44,7 @@ func (at level) flags(r *requestFlags) *pflag.FlagSet {
 
 	allowed := pflag.NewFlagSet("", pflag.ContinueOnError)
 	c.Flags().VisitAll(func(f *pflag.Flag) {
-		allowedInTask := at == taskLevel && f.Name != "name"
-		if at == sharedLevel || allowedInTask || slices.Contains(setupSettings, f.Name) {
+		if at.allowsFlag(f.Name) {
 			allowed.AddFlag(f)
 		}
 	})
@@ -56,7 +55,19 @@ func (at level) flags(r *requestFlags) *pflag.FlagSet {
 	return allowed
 }
 
-// apply stores a task's settings in r.
+// allowsFlag reports whether a command-line flag can be used as a setting at this level.
+func (at level) allowsFlag(name string) bool {
+	switch at {
+	case sharedLevel:
+		return true
+	case taskLevel:
+		return name != "name"
+	default:
+		return slices.Contains(setupSettings, name)
+	}
+}
+
+// apply stores t's settings in r. Despite its type, t can also be the top level or the setup, as t.level says.
 func (f *berthFile) apply(t *task, r *requestFlags) error {
 	flags := t.level.flags(r)
 	for _, s := range t.settings {
@@ -118,17 +129,7 @@ func (at level) hintFor(name string) string {
 
 // setFlag passes a setting's values to its flag, as if they had been given on the command line.
 func (f *berthFile) setFlag(flag *pflag.Flag, s input.Setting) error {
-	values, err := s.Values()
-	if s.IsObject() {
-		switch {
-		case flag.Name == accessKey:
-			values, err = accessValues(s)
-		case flag.Name == "var" || flag.Name == "secret":
-			values, err = namedValues(s)
-		case !isList(flag):
-			return withHelp(s.Errorf("expected a single value, not a mapping"), flag)
-		}
-	}
+	values, err := berthFileFlagValues(flag, s)
 	if err != nil {
 		return err
 	}
@@ -152,6 +153,21 @@ func (f *berthFile) setFlag(flag *pflag.Flag, s input.Setting) error {
 		}
 	}
 	return nil
+}
+
+// berthFileFlagValues converts a setting to values for its flag. A few settings can also be written as a mapping.
+func berthFileFlagValues(flag *pflag.Flag, s input.Setting) ([]string, error) {
+	if s.IsObject() {
+		switch {
+		case flag.Name == accessKey:
+			return accessValues(s)
+		case flag.Name == "var" || flag.Name == "secret":
+			return namedValues(s)
+		case !isList(flag):
+			return nil, withHelp(s.Errorf("expected a single value, not a mapping"), flag)
+		}
+	}
+	return s.Values()
 }
 
 // accessValues converts the access mapping to WHAT=WHO values for --access. WHO can be a list of users.
@@ -200,12 +216,7 @@ func (n *createFlags) useFile(a *cli.App, kind model.RunKind, t *task) (err erro
 	}
 
 	if kind == model.KindJob {
-		from.lifetime = nil
-		if from.request.Serve != nil {
-			from.request.Serve = nil
-			from.request.Models = nil
-			from.request.IdleTimeout = nil
-		}
+		from.dropInstanceOnlySettings()
 	}
 
 	if t != nil {
@@ -245,7 +256,18 @@ func (n *createFlags) useFile(a *cli.App, kind model.RunKind, t *task) (err erro
 	}
 
 	n.upload.followedByFile, err = checkFollowed(a.Env, dir, from.upload.followed)
-	return n.blame(err, "follow-links")
+	return n.blame(err, "follow-links") // nil if err is nil
+}
+
+// dropInstanceOnlySettings clears the top-level settings that are meant for an instance, so that a job doesn't inherit
+// them. In particular, a notebook's lifetime must not delete a long-running job.
+func (r *requestFlags) dropInstanceOnlySettings() {
+	r.lifetime = nil
+	if r.request.Serve != nil {
+		r.request.Serve = nil
+		r.request.Models = nil
+		r.request.IdleTimeout = nil
+	}
 }
 
 // override applies a task's own settings on top of the file's shared settings.

@@ -163,10 +163,20 @@ func parseCopyPaths(env local.Env, args []string) (sources []copyPath, to copyPa
 	return sources, to, nil
 }
 
+// These patterns match the forms of WHEN in NAME@WHEN:PATH that contain a colon or a dot.
+const (
+	whenDatePattern     = `(?:[\w -]*[t ])?`            // an optional day, followed by T or a space
+	whenClockPattern    = `\d\d?(?::\d\d){1,2}`         // 14:30 or 14:30:05
+	whenSuffixPattern   = `(?:[+-]\d\d:\d\d| ?[a-z]+)?` // an optional offset or word, such as +02:00 or UTC
+	whenFractionPattern = `\d+\.\d+[hm]`                // 1.5h
+
+	whenTimePattern = whenDatePattern + whenClockPattern + whenSuffixPattern
+)
+
 // pathInBackup matches NAME@WHEN:PATH where WHEN itself contains a colon or a dot, as in nb@14:30:train.py or
 // nb@1.5h:train.py. Group 1 is NAME@WHEN, and group 2 is PATH.
 var pathInBackup = regexp.MustCompile(
-	`(?is)^([\w-]+@(?:(?:[\w -]*[t ])?\d\d?(?::\d\d){1,2}(?:[+-]\d\d:\d\d| ?[a-z]+)?|\d+\.\d+[hm]))(?::(.*))?$`)
+	`(?is)^([\w-]+@(?:` + whenTimePattern + `|` + whenFractionPattern + `))(?::(.*))?$`)
 
 // parseCopyPath parses INSTANCE:PATH or a local path.
 func parseCopyPath(env local.Env, text string) copyPath {
@@ -302,15 +312,21 @@ func copyFromInstance(ctx context.Context, a *cli.App, cl *client.Client, from c
 // The returned name is empty when copying a container's whole filesystem. Symlinks in the path that the user typed
 // are followed.
 func localDestination(env local.Env, to, base string) (dir, name string, err error) {
-	info, err := os.Stat(env.Path(to))
-	switch {
-	case err == nil && info.IsDir():
+	info, statErr := os.Stat(env.Path(to))
+	exists := statErr == nil
+	if exists && info.IsDir() {
 		return to, strings.TrimPrefix(base, "/"), nil
-	case err == nil && !info.Mode().IsRegular():
+	}
+	if exists && !info.Mode().IsRegular() {
 		return "", "", message.Errorf("%s isn't a regular file or directory", to).Advise("To write to stdout, use -")
-	case strings.HasSuffix(filepath.ToSlash(to), "/") || base == "/":
+	}
+
+	// The path is a regular file or doesn't exist yet, so it's the name of the copy.
+	mustBeDir := strings.HasSuffix(filepath.ToSlash(to), "/") || base == "/"
+	if mustBeDir {
 		return "", "", fmt.Errorf("%s isn't a directory", to)
-	case err == nil: // an existing file, or a link to one
+	}
+	if exists {
 		resolved, err := platform.ResolveLinks(env.Path(to))
 		if err != nil {
 			return "", "", fmt.Errorf("copy to %s: %w", to, err)

@@ -147,9 +147,9 @@ func (n *createFlags) completeRequest(ctx context.Context, a *cli.App, cl *clien
 		return err
 	}
 
-	// A command from the command line starts in the uploaded copy of the current directory. A script from berth.yaml
-	// is rewritten to stop at the first failure.
-	if n.fromFile.command == nil {
+	commandIsTyped := n.fromFile.command == nil
+	if commandIsTyped {
+		// The command starts in the uploaded copy of the current directory.
 		if err := n.useSubdirectory(a, command); err != nil {
 			return err
 		}

@@ -110,32 +110,35 @@ func withPortAccess(ports []model.Port, a cli.Access) ([]model.Port, error) {
 	if err != nil {
 		return nil, err
 	}
+	port.Publish = a.Who == cli.WhoPublic
+	makePrivate := !port.Publish
+	isDefinition := strings.ContainsAny(a.Port, ":/") // more than a bare name or number
 
 	ports = slices.Clone(ports)
-	port.Publish = a.Who == cli.WhoPublic
 	at := slices.IndexFunc(ports, func(p model.Port) bool { return p.Name == port.Name || p.Number == a.Port })
-	listed := at >= 0
-	isDefinition := strings.ContainsAny(a.Port, ":/") // more than a bare name or number
-	switch {
-	case !listed && port.Number == "" && !port.Publish:
-		return nil, cli.Usagef("can't make port %s private: port number required", a.Port).
-			Advise("To override a template's port, use --access port:%s:NUMBER=owner", a.Port)
-	case !listed && (port.Publish || isDefinition):
+	if listed := at >= 0; listed {
+		if isDefinition {
+			ports[at] = port
+		} else {
+			ports[at].Publish = port.Publish
+		}
+		if makePrivate && ports[at].Protocol == "SSH" {
+			return nil, cli.Usagef(
+				"can't make port %s private: SSH ports are always published and require a key", a.Port)
+		}
+	} else {
+		// Add the port. A name or a number is enough to publish it, but making it private takes a full definition.
+		if makePrivate && port.Number == "" {
+			return nil, cli.Usagef("can't make port %s private: port number required", a.Port).
+				Advise("To override a template's port, use --access port:%s:NUMBER=owner", a.Port)
+		}
+		if makePrivate && !isDefinition {
+			return nil, cli.Usagef("can't make port %s private: no such port", a.Port).
+				Advise("To override a template's port, use --access port:NAME:%s=owner", a.Port)
+		}
 		ports = append(ports, port)
-	case !listed:
-		return nil, cli.Usagef("can't make port %s private: no such port", a.Port).
-			Advise("To override a template's port, use --access port:NAME:%s=owner", a.Port)
-	case isDefinition:
-		ports[at] = port
-	default:
-		ports[at].Publish = port.Publish
 	}
 
-	if listed && !port.Publish && ports[at].Protocol == "SSH" {
-		return nil, cli.Usagef("can't make port %s private: SSH ports are always published and require a key", a.Port)
-	}
-
-	// An entry without a number only serves to publish a port that's defined elsewhere, so drop it if it's private.
 	return slices.DeleteFunc(ports, func(p model.Port) bool { return p.Number == "" && !p.Publish }), nil
 }
 

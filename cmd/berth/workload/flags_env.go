@@ -77,15 +77,12 @@ func (e *envFlags) read(a *cli.App) (env []process.EnvVar, err error) {
 
 		// A bare NAME takes its value from this machine's environment.
 		if !hasValue {
-			value, hasValue = a.Env.Lookup(name)
-			if !hasValue {
-				// Don't warn about a required variable, because checkRequired will report it as an error.
-				required := slices.ContainsFunc(e.required, func(s input.Setting) bool { return s.Name == name })
-				if !required {
-					a.PrintNote("warning: skipping --env %s: not set in your environment", name)
-				}
+			localValue, isSet := a.Env.Lookup(name)
+			if !isSet {
+				e.warnUnset(a, name)
 				continue
 			}
+			value = localValue
 			e.fromLocalEnv = append(e.fromLocalEnv, name)
 		}
 
@@ -93,6 +90,15 @@ func (e *envFlags) read(a *cli.App) (env []process.EnvVar, err error) {
 		env = append(env, process.EnvVar{Name: name, Value: value, Expand: expand})
 	}
 	return env, nil
+}
+
+// warnUnset warns that a variable is skipped because it isn't set on this machine. It says nothing about a required
+// variable, because checkRequired will report that as an error.
+func (e *envFlags) warnUnset(a *cli.App, name string) {
+	required := slices.ContainsFunc(e.required, func(s input.Setting) bool { return s.Name == name })
+	if !required {
+		a.PrintNote("warning: skipping --env %s: not set in your environment", name)
+	}
 }
 
 // readFile reads an --env-file, and tells the user which local variables it uses and which of them aren't set.

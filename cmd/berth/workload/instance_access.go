@@ -30,21 +30,27 @@ func endpointText(e model.Endpoint) string {
 // accessLines tells the user how to reach an instance. For a running instance, it lists the endpoints and the command
 // to open a shell. For a pending one, it lists the commands to use later. A caller who isn't allowed to see the
 // instance's secrets gets only the addresses.
-func accessLines(ctx context.Context, cl *client.Client, inst *model.Instance) (lines []string) {
-	switch {
-	case inst.Desired != model.DesiredRunning || inst.Kind == model.KindJob:
+func accessLines(ctx context.Context, cl *client.Client, inst *model.Instance) []string {
+	if inst.Desired != model.DesiredRunning || inst.Kind == model.KindJob {
 		return nil
-	case inst.IsService && inst.Status != model.StatusFailed:
-		// A service's URLs are shown even if it isn't running yet.
-	case inst.Status == model.StatusPending:
+	}
+
+	// A service's URLs are shown even while it's pending or asleep.
+	isUsableService := inst.IsService && inst.Status != model.StatusFailed
+	if isUsableService || inst.Status == model.StatusRunning {
+		return reachableAccessLines(ctx, cl, inst)
+	}
+	if inst.Status == model.StatusPending {
 		return []string{
 			"To open a shell once it's running: berth exec " + inst.Name,
 			"To see its URLs: berth get " + inst.Name,
 		}
-	case inst.Status != model.StatusRunning:
-		return nil
 	}
+	return nil
+}
 
+// reachableAccessLines returns the accessLines of a running instance or a service.
+func reachableAccessLines(ctx context.Context, cl *client.Client, inst *model.Instance) (lines []string) {
 	access, err := cl.InstanceAccess(ctx, inst.ID)
 	if err != nil { // fall back to the published addresses, which contain no secrets
 		return output.Map(inst.Access, func(i model.AccessInfo) string { return withName(i.Name, accessURL(i)) })

@@ -25,9 +25,10 @@ func findInstanceOrVolume(ctx context.Context, cl *client.Client, ref string) (i
 	inst, err := cl.Instances.Get(ctx, ref)
 	if model.CodeOf(err) == model.CodeNotFound {
 		v, volumeErr := cl.Volumes.Get(ctx, ref)
-		if model.CodeOf(volumeErr) != model.CodeNotFound {
-			return instanceOrVolume{volume: v}, volumeErr
+		if model.CodeOf(volumeErr) == model.CodeNotFound {
+			return instanceOrVolume{}, err // neither exists, so report the missing instance
 		}
+		return instanceOrVolume{volume: v}, volumeErr
 	}
 	if err != nil {
 		return instanceOrVolume{}, err

@@ -159,29 +159,40 @@ func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.
 		a.PrintLine("  %s", line)
 	}
 
-	if run == nil || !run.Phase.IsActive() {
-		return nil
+	if run != nil && run.Phase.IsActive() {
+		printImmediateChanges(a, c, inst)
+		printNextStartChanges(a, n, inst)
 	}
+	return nil
+}
 
-	// The rest is about an active run. First, list the flags that take effect without a restart. Leave out --env and
-	// --env-file, whose values may be secret.
+// printImmediateChanges lists the flags given to c that take effect on inst's active run without a restart.
+func printImmediateChanges(a *cli.App, c *cobra.Command, inst *model.Instance) {
 	var immediate []string
 	a.VisitTypedFlags(c, func(flag *pflag.Flag, value string) {
 		deferred := slices.ContainsFunc(inst.NextStart, func(ch model.Change) bool { return ch.Flag == flag.Name })
 		if flag.Name == accessKey {
 			deferred = strings.HasPrefix(value, cli.AccessPort+":") // only access to a port needs a restart
 		}
-		if !deferred && !strings.HasPrefix(flag.Name, "env") {
+		mayBeSecret := strings.HasPrefix(flag.Name, "env") // --env and --env-file
+		if !deferred && !mayBeSecret {
 			immediate = append(immediate, flag.Name+" "+value)
 		}
 	})
-	if len(immediate) > 0 && inst.MayBeRunningOn != "" { // the run's node is unreachable
-		a.PrintLine("  once node %s is back: %s", inst.MayBeRunningOn, strings.Join(immediate, ", "))
-	} else if len(immediate) > 0 {
-		a.PrintLine("  applied now: %s", strings.Join(immediate, ", "))
+	if len(immediate) == 0 {
+		return
 	}
 
-	// Then list the changes that have to wait for the next start.
+	if inst.MayBeRunningOn != "" { // the run's node is unreachable
+		a.PrintLine("  once node %s is back: %s", inst.MayBeRunningOn, strings.Join(immediate, ", "))
+	} else {
+		a.PrintLine("  applied now: %s", strings.Join(immediate, ", "))
+	}
+}
+
+// printNextStartChanges lists the changes that have to wait for inst's next start, and warns about each port that stays
+// public until then.
+func printNextStartChanges(a *cli.App, n *cli.NameResolver, inst *model.Instance) {
 	if later := nextStartText(inst); later != "" {
 		a.PrintLine("  at next start: %s", n.About(inst, later))
 	}
@@ -191,7 +202,6 @@ func printChange(a *cli.App, c *cobra.Command, n *cli.NameResolver, inst *model.
 			a.PrintLine("%s", n.About(inst, warning))
 		}
 	}
-	return nil
 }
 
 func maxParallelText(a *model.Array) string {

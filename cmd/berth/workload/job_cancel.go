@@ -97,14 +97,15 @@ func (j *jobCanceler) run(ctx context.Context, cl *client.Client, timeout time.D
 	// outcome is the error to return if we time out or try to cancel a job. It leaves out err's advice, which would
 	// wrongly say that the job keeps running.
 	outcome := model.Errorf(model.CodeOf(err), "%s", message.Of(err).Brief())
-	if errors.Is(limited.Err(), context.DeadlineExceeded) {
+	timedOut := errors.Is(limited.Err(), context.DeadlineExceeded)
+	if timedOut {
 		outcome = model.Errorf(model.CodeUnavailable, "timed out after %s", words.Duration(timeout))
-		err = outcome
 	}
 
 	cleanup, stop := context.WithTimeout(context.WithoutCancel(ctx), cancelTimeout)
 	defer stop()
 
+	triedToCancel := false
 	for _, job := range j.jobs {
 		current, getErr := cl.Instances.Get(cleanup, job.ID)
 		deleted := model.CodeOf(getErr) == model.CodeNotFound
@@ -119,7 +120,11 @@ func (j *jobCanceler) run(ctx context.Context, cl *client.Client, timeout time.D
 		} else {
 			outcome = outcome.Advise("Canceled job %s", job.Name)
 		}
-		err = outcome
+		triedToCancel = true
+	}
+
+	if timedOut || triedToCancel {
+		return outcome
 	}
 	return err
 }

@@ -146,7 +146,9 @@ func (o *jobOutput) listRuns(ctx context.Context) ([]model.Run, error) {
 		return nil, err
 	}
 
-	if o.firstAttempts == nil && o.firstAttempt > 0 {
+	// On the first poll, note each task's latest attempt, unless all attempts are to be shown.
+	startsAtLatest := o.firstAttempt > 0
+	if startsAtLatest && o.firstAttempts == nil {
 		o.firstAttempts = latestAttempts(array, runs)
 	}
 
@@ -203,29 +205,8 @@ func (o *jobOutput) follow(ctx context.Context, r *model.Run) {
 		return
 	}
 
-	// Announce a new attempt. Outside of an array, let the previous attempt's output finish first.
-	if o.job.JobArray != nil {
-		if r.Rank == 0 && r.Attempt > max(1, o.firstAttemptOf(r)) {
-			o.a.PrintNote("%s: starting attempt %d", model.TaskRef(o.job.Name, taskNumber(r)), r.Attempt)
-		}
-	} else if o.attempt != 0 && o.attempt < r.Attempt {
-		o.drain()
-		o.a.PrintNote("%s: starting attempt %d", o.job.Name, r.Attempt)
-	}
-	o.attempt = max(o.attempt, r.Attempt)
-
-	// Retry after errors, because the run's node may come back.
-	var warning sync.Once
-	options.ShouldRetry = func(err error) bool {
-		if o.draining.Load() {
-			return false
-		}
-		if o.job.JobArray != nil && r.Phase.IsTerminal() {
-			return false // free this stream's slot in o.followers for other tasks
-		}
-		warning.Do(func() { o.warn(ctx, "logs (retrying)", err) })
-		return true
-	}
+	o.announceAttempt(r)
+	options.ShouldRetry = o.retryPolicy(ctx, r)
 
 	if o.lines == nil { // a single container, whose lines need no prefix
 		o.followers.add(func() { o.warn(ctx, "logs", o.copyLogs(ctx, r.Instance, options)) })
@@ -242,6 +223,37 @@ func (o *jobOutput) follow(ctx context.Context, r *model.Run) {
 		}
 		o.warn(ctx, "logs for "+o.lines.Noun+" "+part, err)
 	})
+}
+
+// announceAttempt prints a note if r begins a new attempt, other than the first one shown. It also updates o.attempt.
+func (o *jobOutput) announceAttempt(r *model.Run) {
+	if o.job.JobArray != nil {
+		// Each task has its own attempts. Only rank 0 announces them, so that a gang gets one note.
+		firstShown := max(1, o.firstAttemptOf(r))
+		if r.Rank == 0 && r.Attempt > firstShown {
+			o.a.PrintNote("%s: starting attempt %d", model.TaskRef(o.job.Name, taskNumber(r)), r.Attempt)
+		}
+	} else if o.attempt != 0 && r.Attempt > o.attempt {
+		o.drain() // let the previous attempt's output finish first
+		o.a.PrintNote("%s: starting attempt %d", o.job.Name, r.Attempt)
+	}
+	o.attempt = max(o.attempt, r.Attempt)
+}
+
+// retryPolicy returns the function that decides whether to reconnect to r's output after an error. It normally says
+// yes, because the run's node may come back, and warns the user the first time.
+func (o *jobOutput) retryPolicy(ctx context.Context, r *model.Run) func(error) bool {
+	var warning sync.Once
+	return func(err error) bool {
+		if o.draining.Load() {
+			return false // the run has ended, and drain is waiting for this stream
+		}
+		if o.job.JobArray != nil && r.Phase.IsTerminal() {
+			return false // free this stream's slot in o.followers for other tasks
+		}
+		warning.Do(func() { o.warn(ctx, "logs (retrying)", err) })
+		return true
+	}
 }
 
 // copyLogs streams a run's output to stdout. If the output doesn't end with a newline, it prints one, so that berth's

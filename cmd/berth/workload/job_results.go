@@ -226,7 +226,7 @@ func noteResultsRetention(ctx context.Context, a *cli.App, cl *client.Client, ru
 	// If the volume is deleted along with its job, the job's retention is what matters. That's the case while it's
 	// attached to the job, and after that for as long as volume.Job names the job.
 	job, err := cl.Instances.Get(ctx, cmp.Or(volume.Array, volume.Instance))
-	keptWithJob := volume.Job != "" || !volume.Detached
+	keptWithJob := !volume.Detached || volume.Job != ""
 	if err == nil && keptWithJob {
 		text = cmp.Or(jobRetentionText(job), text)
 	}

@@ -96,21 +96,13 @@ func listContainers(
 func fetchPartResults(
 	ctx context.Context, a *cli.App, cl *client.Client, part *model.Instance, to string, allFiles bool,
 ) (hasResults bool, err error) {
-	run := part.LatestRun
-
-	// A lost run counts as started, because its node may have failed between starting the run and reporting that.
-	latestStarted := run != nil && (run.ExitCode != nil || !run.StartedAt.IsZero() || run.Phase == model.PhaseLost)
-	neverStarted := part.Attempts == 0 || (part.Attempts == 1 && run != nil && !latestStarted)
-
-	// A task that was transferred to another user has files but no run.
-	mayHaveFiles := part.Volume != "" || part.JobStatus() == model.JobSucceeded
-	if neverStarted && !mayHaveFiles {
+	if !partMayHaveResults(part) {
 		return false, nil
 	}
 
 	// In the usual case of one attempt that started, there's no need to look up the runs.
 	runs := []model.Run{{ID: part.Run, Volume: part.Volume}}
-	if part.Attempts > 1 || !latestStarted {
+	if part.Attempts > 1 || !latestRunMayHaveStarted(part) {
 		runs, err = findRunsWithResults(ctx, cl, part.ID, "")
 		if model.CodeOf(err) == model.CodeConflict { // no attempt has started
 			return false, nil
@@ -134,6 +126,26 @@ func fetchPartResults(
 		return false, nil
 	}
 	return err == nil, err
+}
+
+// partMayHaveResults reports whether it's worth asking the server for the results of a task or rank.
+func partMayHaveResults(part *model.Instance) bool {
+	// These don't depend on attempts, because a task that was transferred to another user has files but no run.
+	if part.Volume != "" || part.JobStatus() == model.JobSucceeded {
+		return true
+	}
+
+	if part.Attempts == 1 && part.LatestRun != nil {
+		return latestRunMayHaveStarted(part) // this is the only attempt
+	}
+	return part.Attempts != 0
+}
+
+// latestRunMayHaveStarted reports whether part has a latest run that started or was lost. A lost run counts because its
+// node may have failed between starting the run and reporting that.
+func latestRunMayHaveStarted(part *model.Instance) bool {
+	run := part.LatestRun
+	return run != nil && (run.ExitCode != nil || !run.StartedAt.IsZero() || run.Phase == model.PhaseLost)
 }
 
 // preparePartResultsDir sets up dir for the results of an array or gang. It moves any other job's results aside, and

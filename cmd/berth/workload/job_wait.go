@@ -53,17 +53,18 @@ func waitForJob(ctx context.Context, a *cli.App, cl *client.Client, job *model.I
 	})
 	p.Clear()
 
-	switch {
-	case ctx.Err() != nil:
+	if ctx.Err() != nil {
 		return message.Errorf("interrupted").Advise(advice, job.Name)
-	case waiting.Err() != nil:
+	}
+	if waiting.Err() != nil {
 		return model.Errorf(model.CodeUnavailable, "timed out after %s", words.Duration(w.timeout)).
 			Advise(advice, job.Name)
-	case model.CodeOf(err) == model.CodeUnavailable:
+	}
+	if model.CodeOf(err) == model.CodeUnavailable {
 		return message.Errorf("%w", err).Advise(advice, job.Name)
-	case model.CodeOf(err) == model.CodeConflict:
-		// The job has failed, which printJobEnd reports below.
-	case err != nil:
+	}
+	jobFailed := model.CodeOf(err) == model.CodeConflict // printJobEnd reports this below
+	if err != nil && !jobFailed {
 		return err
 	}
 
@@ -115,12 +116,13 @@ func jobExitError(j *model.Instance) error {
 	}
 
 	r := j.LatestRun
-	if j.Array != "" { // j is a task in an array
+	if isArrayTask := j.Array != ""; isArrayTask {
 		if j.JobStatus() == model.JobSucceeded {
 			return nil
 		}
-		// The task never ran, or it was canceled after its latest run had already ended some other way.
-		if r == nil || (j.Desired == model.DesiredStopped && r.Phase != model.PhaseStopped) {
+		// A run says nothing about how the task ended if the task was canceled only after that run was over.
+		canceledAfterRun := r != nil && j.Desired == model.DesiredStopped && r.Phase != model.PhaseStopped
+		if r == nil || canceledAfterRun {
 			return model.Errorf(model.CodeConflict, "%s", stateText(j))
 		}
 	}

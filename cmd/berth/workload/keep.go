@@ -125,19 +125,23 @@ func keptLines(n *cli.NameResolver, i *model.Instance, r model.KeepRequest) (lin
 	}
 
 	// When will it be deleted? A task or rank is deleted with its job, so there's nothing to report for it.
-	switch {
-	case i.IsPart(): // a task or rank is deleted with its job, so there's nothing to report
-	case i.Kind == model.KindJob:
-		lines = append(lines, "will be kept "+jobRetentionText(i))
-	case !i.ToBeDeletedAt.IsZero():
-		lines = append(lines, "will be kept until "+output.Time(i.ToBeDeletedAt))
-	case len(lines) == 0 || r.Until.IsZero():
-		lines = append(lines, "will be kept until you delete it")
+	gaveTime := !r.Until.IsZero() // the user gave --for or --until
+	if !i.IsPart() {
+		// In this case the time was about the idle stop, so it isn't worth adding that no deletion is scheduled.
+		onlyAboutIdleStop := gaveTime && len(lines) > 0
+		switch {
+		case i.Kind == model.KindJob:
+			lines = append(lines, "will be kept "+jobRetentionText(i))
+		case !i.ToBeDeletedAt.IsZero():
+			lines = append(lines, "will be kept until "+output.Time(i.ToBeDeletedAt))
+		case !onlyAboutIdleStop:
+			lines = append(lines, "will be kept until you delete it")
+		}
 	}
 
 	// berth keep doesn't extend the max duration, so point that out if the run will reach it first.
 	end := run.LatestEnd()
-	endsSooner := !end.IsZero() && (r.Until.IsZero() || end.Before(r.Until))
+	endsSooner := !end.IsZero() && (!gaveTime || end.Before(r.Until))
 	if endsSooner && !r.Undo {
 		lines = append(lines, "will still reach its max duration "+output.Remaining(end)+
 			" (to extend it: berth set "+i.JobName()+" --max-duration DURATION)")

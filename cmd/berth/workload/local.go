@@ -36,30 +36,36 @@ func listWithLocalView(
 	}
 
 	filtered := slices.ContainsFunc([]string{"mine", "array", "status", "kind"}, c.Flags().Changed)
-	switch {
-	case view.HasClusterState:
-		a.PrintNote("note: %s, so this list may be out of date", view.Why)
-		if err := listCluster(); err != nil {
-			return err
+	if !view.HasClusterState {
+		if filtered {
+			return model.Errorf(model.CodeUnavailable, "can't filter the list: %s", view.Why).
+				Advise("To see this node's runs: `berth ps`")
 		}
-
-		// Add a second table only to unfiltered, one-time output that's meant for a person.
-		if !canTruncateList(a, c) || filtered || len(view.Runs) == 0 {
-			return nil
-		}
-		a.PrintNote("Currently on %s:", view.Node)
-	case filtered:
-		return model.Errorf(model.CodeUnavailable, "can't filter the list: %s", view.Why).
-			Advise("To see this node's runs: `berth ps`")
-	default:
 		a.PrintNote("note: showing only the runs on %s (%s)", view.Node, view.Why)
+		return showLocalRuns(c.Context(), a, cl, w)
 	}
 
+	a.PrintNote("note: %s, so this list may be out of date", view.Why)
+	if err := listCluster(); err != nil {
+		return err
+	}
+
+	// Add a second table only to unfiltered, one-time output that's meant for a person.
+	isOneTimeTable := canTruncateList(a, c)
+	if !isOneTimeTable || filtered || len(view.Runs) == 0 {
+		return nil
+	}
+	a.PrintNote("Currently on %s:", view.Node)
+	return showLocalRuns(c.Context(), a, cl, w)
+}
+
+// showLocalRuns prints the runs in the node's local view.
+func showLocalRuns(ctx context.Context, a *cli.App, cl *client.Client, w *cli.WatchFlags) error {
 	fetch := func(ctx context.Context, cl *client.Client) ([]model.LocalRun, error) {
 		current, err := cl.LocalView(ctx)
 		return current.Runs, err
 	}
-	return cli.ShowList(c.Context(), a, cl, w, fetch, localRunView)
+	return cli.ShowList(ctx, a, cl, w, fetch, localRunView)
 }
 
 func localRunView(*cli.NameResolver) output.View[model.LocalRun] {

@@ -95,8 +95,9 @@ func queueLines(ctx context.Context, cl *client.Client, i *model.Instance) []str
 
 	e := why.Queue
 	when := expectedStartText(e)
-	if e.UnknownBecause != "" && e.UnknownBecause == i.Message { // the status above these lines already says why
-		when = startCell(e)
+	statusSaysWhy := e.UnknownBecause != "" && e.UnknownBecause == i.Message
+	if statusSaysWhy {
+		when = startCell(e) // the short form, which doesn't repeat why the start time is unknown
 	}
 
 	start := fmt.Sprintf("queue position %d, expected start %s", e.Position, when)
@@ -124,7 +125,8 @@ type waitNotes struct {
 func (w *waitNotes) next(i *model.Instance) []string {
 	activeArray := i.JobArray != nil && i.IsCurrent() // its tasks may be queued
 	mayWait := isQueued(i) || activeArray
-	if w.disabled || !mayWait || w.count > maxWaitNotes {
+	isFinished := w.count > maxWaitNotes // the note that suggests berth queue is the last one
+	if w.disabled || !mayWait || isFinished {
 		return nil
 	}
 
@@ -134,10 +136,10 @@ func (w *waitNotes) next(i *model.Instance) []string {
 	}
 
 	w.count++
-	if w.count > maxWaitNotes {
-		return []string{"To see all expected start times: berth queue"}
+	if w.count <= maxWaitNotes {
+		return []string{fmt.Sprintf("%s: queue position %d, expected start %s", e.Name, e.Position, startCell(e))}
 	}
-	return []string{fmt.Sprintf("%s: queue position %d, expected start %s", e.Name, e.Position, startCell(e))}
+	return []string{"To see all expected start times: berth queue"}
 }
 
 // isQueued reports whether an instance's run is still pending after the scheduler has tried to place it. A run has

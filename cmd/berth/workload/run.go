@@ -259,14 +259,15 @@ func (r *runFlags) mergeGroups() error {
 
 	r.fromFile.array.mergeInto(&r.request)
 	r.array.mergeInto(&r.request)
-	err := checkArray(r.request.JobArray)
+	mergedErr := checkArray(r.request.JobArray)
 
 	// Blame berth.yaml only if its settings are invalid even without the flags. If the flags have corrected them,
 	// mergedErr is nil, and so is the result of blame.
-	if checkArray(r.fromFile.array.applyTo(nil)) != nil {
-		return r.blame(err, "array", "sweep")
+	fileIsInvalid := checkArray(r.fromFile.array.applyTo(nil)) != nil
+	if fileIsInvalid {
+		return r.blame(mergedErr, "array", "sweep")
 	}
-	return err
+	return mergedErr
 }
 
 // checkTemplate refuses to run an interactive template's program, such as a notebook, as a job.

@@ -134,10 +134,17 @@ func (e *scriptEditor) checkLists(statements []*syntax.Stmt, end syntax.Pos) {
 
 // isCondition reports whether s is a test, so that a nonzero status means "no" rather than an error.
 func (e *scriptEditor) isCondition(s *syntax.Stmt) bool {
-	if pair, ok := s.Cmd.(*syntax.BinaryCmd); ok && !s.Negated {
-		return e.isCondition(pair.Y) || (pair.Op == syntax.AndStmt && e.isCondition(pair.X))
+	pair, isPair := s.Cmd.(*syntax.BinaryCmd)
+	if !isPair || s.Negated {
+		return condition.MatchString(e.text(s))
 	}
-	return condition.MatchString(e.text(s))
+
+	// s is "a && b", "a || b" or "a | b". Each of them can end with the status of b.
+	if e.isCondition(pair.Y) {
+		return true
+	}
+	// "a && b" can also fail with the status of a.
+	return pair.Op == syntax.AndStmt && e.isCondition(pair.X)
 }
 
 // checkPipe handles a pipe, "writer | reader". Normally it turns on pipefail. But a writer is expected to fail if it

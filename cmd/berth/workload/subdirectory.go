@@ -40,8 +40,9 @@ func (n *createFlags) useSubdirectory(a *cli.App, command []string) error {
 	}
 
 	// An entrypoint from berth.yaml expects to start at the upload's root, so stay there and only check the arguments.
-	hasEntrypoint := strings.Join(n.request.Entrypoint, "") != ""
-	if hasEntrypoint && n.typed.Entrypoint == nil {
+	hasEntrypoint := strings.Join(n.request.Entrypoint, "") != "" // [""] only clears the image's entrypoint
+	setOnCommandLine := n.typed.Entrypoint != nil
+	if hasEntrypoint && !setOnCommandLine {
 		return n.upload.checkArguments(a.Env, command)
 	}
 

@@ -120,18 +120,7 @@ func findInstanceToSync(ctx context.Context, env local.Env, cl *client.Client, a
 		return nil, err
 	}
 
-	// Keep only the instances that were created from the current directory, or whose uploaded directory contains it.
-	own = slices.DeleteFunc(own, func(inst model.Instance) bool {
-		if inst.LocalFolder.ID == here.ID {
-			return false
-		}
-		origin := folder.LoadOrigin(env, inst.ID)
-		if origin == nil {
-			return true
-		}
-		uploaded := &folder.Folder{Path: origin.Dir}
-		return !uploaded.Contains(here.Path)
-	})
+	own = slices.DeleteFunc(own, func(inst model.Instance) bool { return !isInstanceOfFolder(env, &inst, here) })
 
 	switch {
 	case len(own) == 0:
@@ -142,6 +131,42 @@ func findInstanceToSync(ctx context.Context, env local.Env, cl *client.Client, a
 			Advise("To choose one: `berth sync %s`", names[0])
 	}
 	return &own[0], nil
+}
+
+// isInstanceOfFolder reports whether inst was created from the directory here, or was uploaded from a directory that
+// contains it.
+func isInstanceOfFolder(env local.Env, inst *model.Instance, here *folder.Folder) bool {
+	if inst.LocalFolder.ID == here.ID {
+		return true
+	}
+	origin := folder.LoadOrigin(env, inst.ID)
+	if origin == nil {
+		return false
+	}
+	uploaded := &folder.Folder{Path: origin.Dir}
+	return uploaded.Contains(here.Path)
+}
+
+// syncSource returns the settings for the directory to sync from. That's the directory given on the command line, or
+// else the origin of the instance with the given ID. A directory that berth.yaml names is ignored.
+func (u *uploadFlags) syncSource(env local.Env, id, startDir string) uploadFlags {
+	from := uploadFlags{followed: u.followed, name: path.Base(startDir), allowAnyName: u.allowAnyName}
+	if !u.isFromFile() {
+		from.dir = u.dir
+	}
+
+	origin := folder.LoadOrigin(env, id)
+	if origin == nil {
+		return from
+	}
+	from.dir = cmp.Or(from.dir, origin.Dir)
+	from.followedByFile = origin.Followed
+
+	// The origin is known to be the right directory, so it can have a different name than the one in the instance.
+	if dir, _ := resolvePath(env, from.dir); dir == origin.Dir { // checkSync reports a path that doesn't resolve
+		from.allowAnyName = true
+	}
+	return from
 }
 
 // sync sends local changes to an instance and prints them, except for conflicts. Unlike an upload that berth.yaml asks
@@ -155,21 +180,7 @@ func (u *uploadFlags) sync(
 		return done, err
 	}
 
-	// Work out what to sync from, ignoring any directory that berth.yaml names.
-	from := uploadFlags{followed: u.followed, name: path.Base(inst.StartDir), allowAnyName: u.allowAnyName}
-	if !u.isFromFile() {
-		from.dir = u.dir
-	}
-
-	// Default to the origin. It's known to be the right directory, so its name doesn't have to match the instance's.
-	if origin := folder.LoadOrigin(a.Env, id); origin != nil {
-		from.dir = cmp.Or(from.dir, origin.Dir)
-		from.followedByFile = origin.Followed
-		if dir, _ := resolvePath(a.Env, from.dir); dir == origin.Dir {
-			from.allowAnyName = true
-		}
-	}
-
+	from := u.syncSource(a.Env, id, inst.StartDir)
 	if err := from.checkSync(ctx, a.Env, cl, inst); err != nil {
 		return done, err
 	}

@@ -134,21 +134,27 @@ func (u *upFlags) prepare(ctx context.Context, a *cli.App, cl *client.Client, ol
 		}
 	}
 
-	// Make sure that the image exists before deleting the old instance or uploading anything.
-	if old != nil {
-		if _, err := u.plan(ctx, a.Env, cl, old, true /* findsImage */); err != nil {
-			return err
-		}
-	} else if u.file != nil {
-		_, err := u.plan(ctx, a.Env, cl, nil, true /* findsImage */)
-		if err != nil && model.CodeOf(err) != model.CodeExists { // createWithFreeName handles a name that's taken
-			return err
-		}
+	if err := u.checkImageExists(ctx, a, cl, old); err != nil {
+		return err
 	}
 	if err := u.useSetup(ctx, a, cl, &plan.Spec); err != nil {
 		return err
 	}
 	return u.sendFiles(ctx, a, cl, old)
+}
+
+// checkImageExists looks up the image, so that a missing one is noticed before old is deleted or anything is uploaded.
+// It skips the check for a new instance that has no berth.yaml.
+func (u *upFlags) checkImageExists(ctx context.Context, a *cli.App, cl *client.Client, old *model.Instance) error {
+	if old == nil && u.file == nil {
+		return nil
+	}
+
+	_, err := u.plan(ctx, a.Env, cl, old, true /* findsImage */)
+	if old == nil && model.CodeOf(err) == model.CodeExists {
+		return nil // the new instance's name is taken, which createWithFreeName handles
+	}
+	return err
 }
 
 // confirm asks a single question that covers both creating the instance and giving the image access to the local files,

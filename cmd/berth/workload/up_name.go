@@ -104,26 +104,18 @@ func (u *upFlags) pickFreeName(ctx context.Context, a *cli.App, cl *client.Clien
 		return nil, err
 	}
 
+	nameWasTyped := u.typed.Name != ""
+
 	// Don't name an instance after a task in berth.yaml, because berth run gives that name to the task's job.
-	reservedForTask := u.typed.Name == "" && u.file.findTask(u.name) != nil
+	reservedForTask := !nameWasTyped && u.file.findTask(u.name) != nil
 	if taken == nil && !reservedForTask {
 		return nil, nil // the preferred name is free
 	}
 
-	// Describe the name's current holder, for the messages below.
-	holder := "a job"
-	advice := ""
-	if taken != nil && taken.Kind == model.KindInteractive {
-		holder = "an instance created without a " + berthFileName
-		if taken.LocalFolder.ID != "" {
-			holder = "the instance for directory " + taken.LocalFolder.Path
-		}
-		advice = "To recreate that instance for this directory and keep its files: " +
-			u.upLine(taken.Name, "--recreate")
-	}
+	holder, advice := u.describeNameHolder(taken)
 
 	// Never change a name that the user typed. Such a name isn't reservedForTask, so taken isn't nil.
-	if u.typed.Name != "" {
+	if nameWasTyped {
 		if taken.Kind != model.KindInteractive {
 			return nil, nil // the server renames a finished job to free its name
 		}
@@ -136,18 +128,8 @@ func (u *upFlags) pickFreeName(ctx context.Context, a *cli.App, cl *client.Clien
 			Advise("%s", advice)
 	}
 
-	// Try NAME-2, NAME-3 and so on.
-	for n := 2; ; n++ {
-		suffix := "-" + strconv.Itoa(n)
-		base := u.name[:min(len(u.name), model.MaxInstanceName-len(suffix))]
-		u.request.Name = base + suffix
-		other, err := findOwn(ctx, cl, u.request.Name)
-		if err != nil {
-			return nil, err
-		}
-		if other == nil {
-			break
-		}
+	if err := u.setNumberedName(ctx, cl); err != nil {
+		return nil, err
 	}
 
 	note := message.New("Using the name %s because %s is taken by %s", u.request.Name, u.name, holder).
@@ -156,4 +138,35 @@ func (u *upFlags) pickFreeName(ctx context.Context, a *cli.App, cl *client.Clien
 		a.PrintNote("%s", line)
 	}
 	return nil, nil
+}
+
+// describeNameHolder says what has the preferred name and, if that's an instance, how to take it over. taken is nil if
+// the name is only reserved for a task's job.
+func (u *upFlags) describeNameHolder(taken *model.Instance) (holder, advice string) {
+	if taken == nil || taken.Kind != model.KindInteractive {
+		return "a job", ""
+	}
+
+	holder = "an instance created without a " + berthFileName
+	if taken.LocalFolder.ID != "" {
+		holder = "the instance for directory " + taken.LocalFolder.Path
+	}
+	advice = "To recreate that instance for this directory and keep its files: " + u.upLine(taken.Name, "--recreate")
+	return holder, advice
+}
+
+// setNumberedName sets the request's name to the first of NAME-2, NAME-3 and so on that's free.
+func (u *upFlags) setNumberedName(ctx context.Context, cl *client.Client) error {
+	for n := 2; ; n++ {
+		suffix := "-" + strconv.Itoa(n)
+		base := u.name[:min(len(u.name), model.MaxInstanceName-len(suffix))]
+		u.request.Name = base + suffix
+		other, err := findOwn(ctx, cl, u.request.Name)
+		if err != nil {
+			return err
+		}
+		if other == nil {
+			return nil
+		}
+	}
 }

@@ -148,11 +148,13 @@ func (u *upFlags) earlierOverrides(old *model.Instance, typed *model.Overrides) 
 	if typed.Variables[imageVariable] != "" {
 		kept.Spec.Image = ""
 	}
-	if len(typed.Spec.Command) > 0 || typed.Variables[model.CommandVariable] != "" {
+	hasTypedCommand := len(typed.Spec.Command) > 0
+	if hasTypedCommand || typed.Variables[model.CommandVariable] != "" {
 		kept.Spec.Command = nil
 		kept.Spec.CommandDir = ""
 	}
-	if len(typed.Spec.Command) > 0 || len(kept.Spec.Command) > 0 {
+	keepsCommand := len(kept.Spec.Command) > 0
+	if hasTypedCommand || keepsCommand {
 		delete(kept.Variables, model.CommandVariable)
 	}
 	return &kept

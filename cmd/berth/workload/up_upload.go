@@ -28,15 +28,21 @@ import (
 func (u *upFlags) sendFiles(ctx context.Context, a *cli.App, cl *client.Client, old *model.Instance) error {
 	u.upload.synced = true // prepare the instance for later syncs
 
-	// With no directory to upload now, a WorkDir can only be left from an earlier --upload.
-	if old != nil && u.upload.dir == "" && u.request.WorkDir != "" {
-		return u.keepUpload(ctx, a, cl, old)
+	if old != nil {
+		// With no directory to upload now, a WorkDir can only be left from an earlier --upload.
+		if u.upload.dir == "" && u.request.WorkDir != "" {
+			return u.keepUpload(ctx, a, cl, old)
+		}
+		if u.upload.isFromFile() {
+			return u.syncOrUpload(ctx, a, cl, old)
+		}
 	}
-	if old == nil || !u.upload.isFromFile() {
-		return u.upload.send(ctx, a, cl, &u.request)
-	}
+	return u.upload.send(ctx, a, cl, &u.request)
+}
 
-	// berth.yaml names the directory. Upload it unless an earlier run has already put it on the volume.
+// syncOrUpload syncs the directory that berth.yaml names if an earlier run has already put it on old's volume, and
+// uploads it otherwise.
+func (u *upFlags) syncOrUpload(ctx context.Context, a *cli.App, cl *client.Client, old *model.Instance) error {
 	dirName, err := u.upload.nameOnDisk(a.Env)
 	if err != nil {
 		return err
