@@ -49,7 +49,6 @@ func runGuard(args []string) error {
 	default:
 		err = runGuardServer(a)
 	}
-
 	if err != nil {
 		return fmt.Errorf("berth-helper guard: %w", err)
 	}

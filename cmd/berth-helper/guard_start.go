@@ -44,6 +44,7 @@ func startGuard(a guardArgs) error {
 			return startErr
 		}
 
+		// This updates status and err, so the loop ends if a guard responded to the last poll.
 		retry.Poll(ctx, guardPollInterval, guardStartTimeout, func() bool {
 			status, err = client.Status(ctx)
 			if err != nil {
