@@ -40,19 +40,24 @@ func runGuard(args []string) error {
 	flags.BoolVar(&a.detached, "detached", false, "")
 
 	err := flags.Parse(args)
-	switch {
-	case err != nil: // returned below
-	case !filepath.IsAbs(a.dir) || !filepath.IsAbs(a.socket) || flags.NArg() > 0:
-		err = errors.New("--dir and --socket are required and must be absolute paths (the only other flag is --daemon)")
-	case a.daemon:
-		err = startGuard(a)
-	default:
-		err = runGuardServer(a)
+	if err == nil {
+		err = a.run(flags.Args())
 	}
 	if err != nil {
 		return fmt.Errorf("berth-helper guard: %w", err)
 	}
 	return nil
+}
+
+// run validates the flags, and then starts or runs the guard. extra holds any arguments after the flags.
+func (a guardArgs) run(extra []string) error {
+	if !filepath.IsAbs(a.dir) || !filepath.IsAbs(a.socket) || len(extra) > 0 {
+		return errors.New("--dir and --socket are required and must be absolute paths (the only other flag is --daemon)")
+	}
+	if a.daemon {
+		return startGuard(a)
+	}
+	return runGuardServer(a)
 }
 
 // guardLogMax is the size limit in bytes for a background guard's log. One rotated log of the same size may also exist.

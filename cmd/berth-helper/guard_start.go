@@ -33,7 +33,8 @@ func startGuard(a guardArgs) error {
 
 	for attempt := 0; err != nil && attempt < 2; attempt++ {
 		holder := guard.LockHolder(a.dir) // a PID, or 0 if the directory isn't locked
-		if holder > 1 && attempt > 0 {    // never kill init
+		canKillHolder := holder > 1       // PID 1 is init
+		if attempt > 0 && canKillHolder {
 			fmt.Printf("killing unresponsive guard for %s (pid %d)\n", a.dir, holder)
 			_ = unix.Kill(holder, unix.SIGKILL) // it may have just exited
 			retry.Poll(ctx, guardPollInterval, guardStartTimeout, func() bool { return guard.LockHolder(a.dir) == 0 })
