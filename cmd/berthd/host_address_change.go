@@ -22,6 +22,7 @@ func (p *components) watchAddress(ctx context.Context) error {
 		return nil
 	}
 
+	// The host's address is the source address of its outgoing connections. It's "" if there is none.
 	source := &sourceAddress{config: p.config}
 	last := findSourceAddress(source.destinations(), "")
 	tick := time.Tick(addressCheckInterval)
@@ -36,8 +37,7 @@ func (p *components) watchAddress(ctx context.Context) error {
 			continue
 		}
 
-		// The host has lost its address, or never had one. Wait until it has a new one. A server also can't start
-		// without an address to advertise, which may require a default route, so wait for that too.
+		// The host has lost its address, or never had one. Wait until it has a new one.
 		current := findSourceAddress(source.destinations(), "")
 		isServer := p.daemon.Server != nil
 		_, advertiseErr := cluster.AdvertiseAddress(p.config.TLSAdvertise, &net.TCPAddr{})

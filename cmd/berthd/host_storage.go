@@ -64,8 +64,8 @@ func hostReserveMiB(c config.Config) int64 {
 
 // offer returns the node's current offer in MiB. It's rounded down so that small fluctuations don't change it.
 func (s storage) offer() (int64, error) {
-	// Measure even if the storage is thin and the result isn't used. The volumes keep track of changes in memory until
-	// the next measurement, so those would otherwise pile up.
+	// Measure even if the storage is thin, although the result isn't used then. s.volumes remembers every change until
+	// the next measurement, so without one its memory use would keep growing.
 	available, err := s.available()
 	if s.thin {
 		return s.fullOfferMiB, nil

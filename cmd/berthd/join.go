@@ -201,7 +201,8 @@ func joinStoppedNode(cmd *cobra.Command, c config.Config, token string) (joined 
 	join := cluster.Rejoin
 	sameCluster := true
 	if token != "" {
-		sameCluster, _ = checkCanJoin(c) // checkOwnClusterEmpty reports the same error
+		// Ignore the error here, because checkOwnClusterEmpty calls checkCanJoin too and returns it.
+		sameCluster, _ = checkCanJoin(c)
 		if err := checkOwnClusterEmpty(cmd.Context(), c, newLog(c, cmd.ErrOrStderr())); err != nil {
 			return joined, err
 		}

@@ -17,9 +17,9 @@ import (
 
 // serveWithRestarts runs the daemon, and restarts it when the node's role, address or clock changes.
 //
-// Under systemd, it returns nil and lets systemd start a new process, because the watchdog could kill this one during a
-// slow restart. It restarts within the same process, with the configuration it has in memory, if there is no systemd or
-// if the config file has become invalid, so that a new process would fail.
+// Under systemd, it restarts by returning nil, so that systemd starts a new process. The watchdog could kill this one
+// during a slow restart. In two cases it restarts within this process instead, with the configuration it has in memory:
+// if there is no systemd, and if the config file has become invalid, which would make a new process fail.
 func serveWithRestarts(ctx context.Context, live *liveConfig, log *slog.Logger) error {
 	cancelNotify := context.AfterFunc(ctx, func() { sdNotify(log, systemd.SdNotifyStopping) })
 	defer cancelNotify()
