@@ -121,17 +121,20 @@ func (p *components) watchClock(ctx context.Context) error {
 		clock := readClock()
 		problem := clock.Problem(p.config.DataDir, maxLag).Message
 		wrong := problem != ""
-		switch {
-		case !wrong:
+		if wrong {
+			isServer := p.daemon.Server != nil
+			if isServer {
+				return fmt.Errorf("%s: %w", problem, cluster.ErrRestart)
+			}
+			if !wasWrong {
+				p.log.Error("this node may be unable to connect until its clock is set", "problem", problem)
+			}
+		} else {
 			_ = clock.Record(p.config.DataDir) // other checks report a failing disk
 
 			// The clock has been right once, so assume from now on that a step back is a deliberate correction, and
 			// allow a much larger one.
 			maxLag = doctor.MaxClockGap
-		case p.daemon.Server != nil:
-			return fmt.Errorf("%s: %w", problem, cluster.ErrRestart)
-		case !wasWrong:
-			p.log.Error("this node may be unable to connect until its clock is set", "problem", problem)
 		}
 
 		// Show the problem in "systemctl status", or clear it once it's gone.

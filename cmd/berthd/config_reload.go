@@ -117,13 +117,13 @@ func (l *liveConfig) loadNext() (next config.Config, changedKeys, restartKeys []
 	next = l.current()
 	loadedKeys := config.AllKeys(&loaded)
 	for i, k := range config.AllKeys(&next) {
-		switch {
-		case hasSameValue(k.Value, loadedKeys[i].Value):
-			// The key is unchanged.
-		case k.Reloadable:
+		if hasSameValue(k.Value, loadedKeys[i].Value) {
+			continue
+		}
+		if k.Reloadable {
 			k.Value.Set(loadedKeys[i].Value)
 			changedKeys = append(changedKeys, k.Path)
-		default:
+		} else {
 			restartKeys = append(restartKeys, k.Path)
 		}
 	}

@@ -53,35 +53,6 @@ func (s *sourceAddress) forGangs() string {
 	return s.find()
 }
 
-// publishAddress chooses the address on which this node publishes container ports, as "docker run --publish" does.
-type publishAddress struct {
-	sourceAddress
-	hasOtherNodes func() bool
-}
-
-// get returns network.publish_address if it's set. Otherwise it returns the address at which other nodes reach this
-// one, or 127.0.0.1 if this is the only node or the nodes talk over the loopback interface.
-func (p *publishAddress) get() string {
-	if p.config.Network.PublishAddress != "" {
-		return p.config.Network.PublishAddress
-	}
-
-	// Find an address that nodes use to talk to each other: this node's own, or else a server's.
-	joinState, _ := cluster.LoadJoinState(p.config.DataDir) // berthd wouldn't have started with a corrupt file
-	clusterAddress := joinState.Address
-	if clusterAddress == "" && len(joinState.Servers) > 0 {
-		clusterAddress = joinState.Servers[0].Address
-	}
-
-	host, _, _ := net.SplitHostPort(clusterAddress) // empty if no address is known
-	overLoopback := host == "localhost" || net.ParseIP(host).IsLoopback()
-	onlyNode := !joinState.Joined && !p.hasOtherNodes()
-	if onlyNode || overLoopback {
-		return "127.0.0.1"
-	}
-	return p.find()
-}
-
 // destinations returns the addresses to pass to findSourceAddress, in order of preference: this node's address as
 // other nodes know it, the servers' addresses, and an address behind the default route.
 func (s *sourceAddress) destinations() []string {
@@ -132,6 +103,35 @@ func findSourceAddress(destinations []string, previous string) string {
 		}
 	}
 	return ""
+}
+
+// publishAddress chooses the address on which this node publishes container ports, as "docker run --publish" does.
+type publishAddress struct {
+	sourceAddress
+	hasOtherNodes func() bool
+}
+
+// get returns network.publish_address if it's set. Otherwise it returns the address at which other nodes reach this
+// one, or 127.0.0.1 if this is the only node or the nodes talk over the loopback interface.
+func (p *publishAddress) get() string {
+	if p.config.Network.PublishAddress != "" {
+		return p.config.Network.PublishAddress
+	}
+
+	// Find an address that nodes use to talk to each other: this node's own, or else a server's.
+	joinState, _ := cluster.LoadJoinState(p.config.DataDir) // berthd wouldn't have started with a corrupt file
+	clusterAddress := joinState.Address
+	if clusterAddress == "" && len(joinState.Servers) > 0 {
+		clusterAddress = joinState.Servers[0].Address
+	}
+
+	host, _, _ := net.SplitHostPort(clusterAddress) // empty if no address is known
+	overLoopback := host == "localhost" || net.ParseIP(host).IsLoopback()
+	onlyNode := !joinState.Joined && !p.hasOtherNodes()
+	if onlyNode || overLoopback {
+		return "127.0.0.1"
+	}
+	return p.find()
 }
 
 // hasAddress reports whether the IP address is assigned to one of this host's interfaces.

@@ -41,7 +41,11 @@ func (p *components) watchAddress(ctx context.Context) error {
 		current := findSourceAddress(source.destinations(), "")
 		isServer := p.daemon.Server != nil
 		_, advertiseErr := cluster.AdvertiseAddress(p.config.TLSAdvertise, &net.TCPAddr{})
-		if current == "" || (isServer && advertiseErr != nil) {
+		if current == "" {
+			continue
+		}
+		if isServer && advertiseErr != nil {
+			// A server can't start without an address to advertise, which may require a default route. Wait for that.
 			continue
 		}
 
