@@ -45,14 +45,24 @@ func (c *Config) validateACME() error {
 		}
 	}
 
+	if len(a.Names) > 0 {
+		if err := c.validateEnabledACME(); err != nil {
+			return err
+		}
+	} else if a.CAFile != "" || a.Email != "" || a.EABFile != "" || a.DNSCommand != "" {
+		return errors.New("config: [acme] requires names, e.g. [\"gpu.example.org\"]")
+	}
+	return validateListenPort("acme.http_listen", a.HTTPListen)
+}
+
+// validateEnabledACME checks the settings that only matter once acme.names is set.
+func (c *Config) validateEnabledACME() error {
+	a := &c.ACME
+
 	// The web UI is served at tls.domain and web apps at its subdomains, so the certificates must cover both.
 	domain := c.TLS.Domain
 	coversDomain := slices.Contains(a.Names, domain) && slices.Contains(a.Names, "*."+domain)
 	switch {
-	case len(a.Names) == 0: // ACME is disabled
-		if a.CAFile != "" || a.Email != "" || a.EABFile != "" || a.DNSCommand != "" {
-			return errors.New("config: [acme] requires names, e.g. [\"gpu.example.org\"]")
-		}
 	case !c.TLS.API:
 		return errors.New("config: acme.names requires tls.api = true")
 	case c.TLS.Certificate != "":
@@ -66,7 +76,7 @@ func (c *Config) validateACME() error {
 	case a.DNSCommand == "" && a.HTTPListen == "":
 		return errors.New("config: acme.names requires acme.http_listen (e.g. :80) or acme.dns_command")
 	}
-	return validateListenPort("acme.http_listen", a.HTTPListen)
+	return nil
 }
 
 // Load reads the files that the settings refer to and returns the configuration for package acme.

@@ -85,18 +85,20 @@ func (c *container) logText(age time.Duration, number int) string {
 // Logs implements [model.NodeService]. It writes the run's output so far. With spec.Follow, it then checks for new
 // lines every second until the run finishes.
 func (h *Host) Logs(ctx context.Context, run string, spec model.LogSpec, w io.Writer) error {
-	next := -1 // the index of the next line to write, or -1 before the first write
+	isFirstWrite := true
+	next := 0 // the index of the next line to write
 	for {
 		c, hasStarted := h.container(run)
 		if hasStarted {
 			lines := c.logAt(h.Now())
 			// The first write starts spec.Tail lines from the end. A negative Tail asks for all lines.
-			if next < 0 && spec.Tail >= 0 {
+			if isFirstWrite && spec.Tail >= 0 {
 				next = len(lines) - spec.Tail
 			}
 			if _, err := w.Write(c.formatLog(lines, next, spec)); err != nil {
 				return err
 			}
+			isFirstWrite = false
 			next = len(lines)
 		}
 

@@ -153,13 +153,14 @@ func (h *Host) MetricsHistory(_ context.Context, id string) (model.MetricsHistor
 	}
 
 	for at := from; !at.After(now); at = at.Add(interval) {
-		switch {
-		case !isRun:
-			appendValues(history.Values, h.measureGPU(containers, gpuIndex, at).Values)
-		case at.Before(c.started):
-			continue
-		default:
+		if isRun && at.Before(c.started) {
+			continue // a run's history begins when its container starts
+		}
+
+		if isRun {
 			appendValues(history.Values, measureContainer(&c, at))
+		} else {
+			appendValues(history.Values, h.measureGPU(containers, gpuIndex, at).Values)
 		}
 
 		for i, index := range runGPUs {
