@@ -63,9 +63,10 @@ func (s Severity) IsWorseThan(other Severity) bool {
 	return slices.Index(mildestFirst, s) > slices.Index(mildestFirst, other)
 }
 
-// Outranks reports whether f affects runs more than other does. The worse severity normally wins. The exception is
-// when neither fault means that the device is broken, and only one of them stops all programs. That fault wins,
-// because the setting on_fault = "observe" lets runs ignore the other one.
+// Outranks reports whether f affects runs more than other does. The worse severity normally wins.
+//
+// Among faults that don't mean a broken device, one that stops all programs (such as ReasonFabricDown) beats one that
+// doesn't. That's because the setting on_fault = "observe" lets runs ignore the second kind.
 func (f Fault) Outranks(other Fault) bool {
 	eitherBroken := f.Severity.IsBroken() || other.Severity.IsBroken()
 	if !eitherBroken && f.StopsAllPrograms() != other.StopsAllPrograms() {

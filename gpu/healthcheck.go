@@ -22,7 +22,7 @@ type HealthCheck struct {
 	Note string `json:"note,omitempty" cbor:"8,keyasint,omitempty" max:"message"`
 	// Compute is the speed of the test kernel in multiplications per second, or 0 if not measured.
 	Compute int64 `json:"multiplications_per_second,omitempty" cbor:"401,keyasint,omitempty"`
-	// IsInconclusive reports that Failure is a problem with the test itself, so programs may still work on the device.
+	// IsInconclusive reports that Failure is a problem with the test itself, so the device might be fine.
 	IsInconclusive bool `json:"inconclusive,omitempty" cbor:"402,keyasint,omitempty" doc:"whether the check itself failed to run; the GPU remains schedulable"`
 
 	// FailedPeers lists the UUIDs of the GPUs that this device can't copy to, even though it works on its own.

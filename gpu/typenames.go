@@ -86,6 +86,7 @@ func matchName(name, deviceType string) bool {
 			hasDetail = true
 		}
 	}
+
 	onlyProductLines := !hasModel && !hasDetail
 	return hasModel || onlyProductLines
 }

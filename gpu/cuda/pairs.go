@@ -41,6 +41,7 @@ func (c *Config) checkPeerCopies(ctx context.Context, results map[string]gpu.Hea
 	}
 
 	speeds, pairs, groupErr := c.copyBetween(ctx, gpus...)
+	// An inconclusive error is a failure of the health check itself, and says nothing about the GPUs.
 	groupFailed := groupErr != nil && !isInconclusive(groupErr)
 	if groupFailed {
 		pairs = c.testPairs(ctx, gpus)

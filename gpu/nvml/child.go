@@ -157,7 +157,7 @@ func (c *child) handle(r response) {
 	isAnswer := r.Step == nil
 
 	// A GPU has answered once the request finishes or moves on from that GPU. Another step on the same GPU proves
-	// nothing, because the child resends a step even if the step's first NVML call hangs.
+	// nothing, because the child can announce a step again even though the step's first NVML call is hanging.
 	leftGPU := previous.GPU != noGPU && (isAnswer || r.Step.GPU != previous.GPU)
 	if leftGPU {
 		c.gpuAnswered.Store(true)

@@ -77,8 +77,8 @@ func (d *Driver) registerCall() error {
 var errReplaced = errors.New("NVML helper process was replaced")
 
 // request sends one request to the child, starting a child if none is running. If the child hangs or crashes while
-// calling a GPU, request retries with a new child that skips that GPU. Along with the result, it returns the child that
-// it tried last, or nil if none was available.
+// calling a GPU, failChild replaces it with one that skips that GPU, and request tries again. Along with the result, it
+// returns the child that it tried last, or nil if none was available.
 func (d *Driver) request(method string, args any) (*child, json.RawMessage, error) {
 	for {
 		c, err := d.currentChild()
@@ -188,7 +188,7 @@ func (d *Driver) failChild(c *child, reason error, index int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	if c.failure() != nil {
+	if c.failure() != nil { // c has already been killed
 		return
 	}
 	if c != d.child {

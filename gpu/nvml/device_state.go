@@ -19,6 +19,7 @@ type deviceState struct {
 	latest inventoryReply // the child's latest list, which omits unresponsive GPUs
 	listed bool           // whether latest has been set
 
+	// knownDevices provides Known, the full list: the devices in latest, plus the ones that were added back.
 	knownDevices
 	saved []byte // what was last written to Config.KnownFile
 
@@ -155,7 +156,6 @@ func (s *deviceState) update(reply *inventoryReply) (renumbered bool) {
 	}
 	s.Known = known
 	s.SwitchPorts = s.SwitchPorts.with(reply.SwitchPorts)
-
 	for _, info := range reply.Inventory.Devices {
 		s.seen[info.UUID] = true
 	}
@@ -236,7 +236,7 @@ func (s *deviceState) inventory(driverVersion string) gpu.Inventory {
 	return inventory
 }
 
-// faultOf returns why a known device doesn't work, or the zero Fault if it does.
+// faultOf returns why a known device doesn't work, or the zero Fault if it does. The first matching case wins.
 func (s *deviceState) faultOf(info *gpu.Info) gpu.Fault {
 	index := s.indexOf(info)
 	f := s.failed[index]

@@ -11,6 +11,9 @@ import (
 // berthd calls NVML in a child process. If the child fails while calling a GPU, only that GPU is blamed. This file
 // decides when to blame the whole driver instead. The result is a driver fault, an error state that every GPU shows.
 // The fault clears once a child can list the devices again.
+//
+// There are two kinds of driver fault. If the driver is "broken", users' programs can't use it either. Otherwise, the
+// only known problem is that new processes can't load NVML, as happens after the driver's files are upgraded.
 
 var (
 	// errNoAnswer is wrapped by the error for a child that hangs.
@@ -32,7 +35,8 @@ type driverFailures struct {
 	lastKill time.Time
 	// recovered is when the latest driver fault cleared.
 	recovered time.Time
-	// crashLoop is set if the hangs or crashes resumed within failureWindow of recovering.
+	// crashLoop is set if the hangs or crashes resumed within failureWindow of recovering. It makes the fault slower to
+	// clear (see clearDriverFault).
 	crashLoop bool
 	// hungGPUs is the number of GPUs that have hung in a row since the devices were last listed.
 	hungGPUs int
@@ -63,6 +67,7 @@ func (d *Driver) countFailure() int {
 // judgeChildFailure decides whether to set a driver fault after a child has failed outside of a GPU call.
 // d.mu must be held.
 func (d *Driver) judgeChildFailure(c *child, reason error) {
+	// Only hangs and crashes count against the driver. The child may instead have been killed, or failed to load NVML.
 	hung := errors.Is(reason, errNoAnswer)
 	recentFailures := 0 // stays 0 if the child was killed, or couldn't load NVML
 	if hung || errors.Is(reason, errCrashed) {
@@ -76,8 +81,7 @@ func (d *Driver) judgeChildFailure(c *child, reason error) {
 
 	d.failures.crashLoop = recentFailures > 0 && (d.failures.crashLoop || d.hasJustRecovered())
 
-	// A hang or repeated crashes mean that users' programs can't use the driver either.
-	broken := hung || recentFailures > 1
+	broken := hung || recentFailures > 1 // a single crash isn't enough evidence
 	d.devices.setDriverFault(withKernelLogAdvice(reason.Error()), broken)
 }
 
@@ -111,13 +115,14 @@ func (d *Driver) judgeListError(c *child, err error) {
 	}
 
 	if !errors.Is(err, gpu.ErrUnresponsive) {
-		// NVML itself returned the error.
+		// NVML itself returned the error. The driver counts as broken once that happens repeatedly.
 		broken := d.countFailure() > 1
 		d.devices.setDriverFault(message.Plain(err.Error()), broken)
 		return
 	}
 
-	// If a hung child is still around well after it was killed, it's stuck in the kernel, and no new child will start.
+	// A child that hangs is killed. If it's still the current child well after that failure, it's stuck in the kernel,
+	// and no new child will start.
 	currentChildHung := c != nil && c == d.child && errors.Is(err, errNoAnswer)
 	if currentChildHung && time.Since(d.failures.last) >= d.cfg.CallTimeout {
 		d.devices.setDriverFault(withKernelLogAdvice(c.failure().Error()), true /* broken */)
@@ -149,11 +154,7 @@ func (d *Driver) clearDriverFault(c *child) {
 	}
 }
 
-// setDriverFault records why the driver can't list the devices.
-//
-// broken means that users' programs can't use the driver either, so every device is reported as lost. Pass false if the
-// only problem is that new processes can't load NVML, as happens after the driver's files are upgraded. If the driver
-// is already marked as broken, marking it again keeps the first message.
+// setDriverFault records why the driver can't list the devices. If broken is true, every device is reported as lost.
 func (s *deviceState) setDriverFault(text message.Text, broken bool) {
 	switch {
 	case !broken:

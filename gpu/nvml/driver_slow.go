@@ -129,8 +129,9 @@ func (d *Driver) callSlowDriver(ctx context.Context, method string, wait time.Du
 	return json.Unmarshal(answer.result, reply)
 }
 
-// refreshAnswer sends a request in the background, unless one for the same method is already in progress. done is
-// closed when the request finishes, and isNew reports whether this call started it.
+// refreshAnswer sends a request in the background, unless one for the same method is already in progress or the Driver
+// is closed. done is closed when the request finishes, and is nil if there is no request. isNew reports whether this
+// call started it.
 func (d *Driver) refreshAnswer(method string) (answer *cachedAnswer, done <-chan struct{}, isNew bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

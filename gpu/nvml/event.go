@@ -43,7 +43,7 @@ func (d *Driver) Events(ctx context.Context, handle func(gpu.Event)) error {
 		log.commit() // saves the log position, so that these events aren't repeated after a restart
 
 		source := batches
-		batchesThisTick++
+		batchesThisTick++ // counts the batch that the select below may receive
 		if batchesThisTick > maxBatchesPerTick {
 			source = nil // take no more batches until the next tick
 		}

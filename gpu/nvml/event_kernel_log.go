@@ -56,7 +56,7 @@ func (s *logSource) read(host *hostDevices) (events []gpu.Event) {
 		s.warnOnce("kernel log overflowed, so GPU errors may have been missed. Run dmesg to see what's filling it")
 	}
 
-	s.needsCommit = batch.IsOld || len(batch.Reports) > 0
+	s.needsCommit = batch.IsOld || len(batch.Reports) > 0 // an old batch was written before the log was opened
 	now := time.Now()
 	for _, report := range batch.Reports {
 		found := host.eventsOf(report)
@@ -148,7 +148,7 @@ func (h *hostDevices) eventsOf(report kernellog.Report) (events []gpu.Event) {
 		UUID:        info.UUID,
 		Kind:        gpu.EventError,
 		Code:        report.Code,
-		IsDuplicate: report.Kind == kernellog.OffTheBus,
+		IsDuplicate: report.Kind == kernellog.OffTheBus, // the driver may also log the same loss as Xid 79
 	}
 	faults.JudgeEvent(&event, info.Index)
 	faults.JudgeDetails(&event, report.Details, info.Index, info.Capability)
@@ -180,6 +180,8 @@ func (h *hostDevices) eventsOf(report kernellog.Report) (events []gpu.Event) {
 func (h *hostDevices) eventsOfSwitch(report kernellog.Report) (events []gpu.Event) {
 	uuidAtPort := h.switchPorts[portName(report.Address, report.Port)]
 	oneGPU := h.GPUIndex(uuidAtPort) >= 0 && !faults.IsFatalToFabric(report.Code)
+
+	// If no GPU's port is known, assume that they're all connected to a switch.
 	portsKnown := slices.ContainsFunc(h.Devices, func(d gpu.Info) bool { return h.switchPorts.hasGPU(d.UUID) })
 
 	for _, d := range h.Devices {

@@ -30,8 +30,8 @@ func (d *Driver) Inventory(ctx context.Context) (gpu.Inventory, error) {
 	return inventory, nil
 }
 
-// listDevices returns all devices that the driver lists now or has listed before. If the driver takes longer than
-// CallTimeout, listDevices returns the previous list and lets the listing continue in the background.
+// listDevices returns all devices that the driver lists now or has listed before. If the driver doesn't answer within
+// answerWait, listDevices returns the previous list and lets the listing continue in the background.
 func (d *Driver) listDevices(ctx context.Context) (gpu.Inventory, error) {
 	listed, err := d.startListing()
 	if err != nil {
@@ -89,8 +89,8 @@ func (d *Driver) startListing() (<-chan struct{}, error) {
 	return listed, nil
 }
 
-// updateDevices asks the NVML child process for the device list, and stores it. It also starts any probes of failed
-// GPUs that are due.
+// updateDevices gets the device list from the child, the separate process that calls NVML, and stores it. It also
+// starts any probes of failed GPUs that are due.
 func (d *Driver) updateDevices() {
 	select {
 	case d.callSlot <- struct{}{}:
@@ -107,8 +107,8 @@ func (d *Driver) updateDevices() {
 	}
 }
 
-// requestList makes one attempt to update the device list. It returns true if the GPUs' indexes may have shifted while
-// the child was skipping failed GPUs by index. A new child must then list the devices again.
+// requestList makes one attempt to update the device list. renumbered is true if it has to be called again. The child
+// skips failed GPUs by index, so if the indexes may have shifted, a new child has to list the devices.
 func (d *Driver) requestList() (renumbered bool) {
 	c, result, err := d.request(methodInventory, nil)
 	var reply inventoryReply

@@ -27,9 +27,9 @@ func (s *server) links(list *deviceList, p *progress) (links []gpu.Link, states 
 		counts[i] = s.nvlinksOf(d)
 	}
 
-	// A virtual machine may have been given GPUs without the switches or peers at the other end of their links. If all
-	// links are down in a virtual machine, don't count them as down. The node's agent still notices links that used to
-	// be up.
+	// A virtual machine may have been given GPUs without the switches or peers at the other end of their links. So if
+	// no link is up there, the links are unconnected rather than broken, and aren't reported as down. The node's agent
+	// still notices links that used to be up.
 	//
 	// Many hypervisors hide from the driver, so also assume a virtual machine if there are fewer GPUs than on the
 	// smallest GPU board.

@@ -66,8 +66,8 @@ func linkStates(gpus []*device, counts []nvlinkCounts, total int) map[string]gpu
 		return nil // partitioning a GPU (MIG mode) turns off its links, so its peers' links to it are down too
 	}
 
-	// In a mesh, the GPUs are linked directly, without switches. On a whole board, at least one GPU has all of its
-	// links up. If none does, the host has only part of the board.
+	// In a mesh, each GPU is linked directly to several others, without switches. If no GPU in a mesh has all of its
+	// links up, the host has only part of the mesh.
 	mesh := slices.ContainsFunc(counts, func(c nvlinkCounts) bool { return len(c.direct) > 1 })
 	anyFullyUp := slices.ContainsFunc(counts, func(c nvlinkCounts) bool { return c.up > 0 && c.down == 0 })
 	wholeBoard := hasSwitches || len(gpus) >= smallestBoard
@@ -93,8 +93,8 @@ func linkStates(gpus []*device, counts []nvlinkCounts, total int) map[string]gpu
 		}
 	}
 
-	// Without switches, every neighbor of a GPU that's cut off loses some links too. The neighbors can still reach each
-	// other, so report their state as unknown rather than faulty.
+	// In a mesh, every neighbor of a GPU that's cut off loses some links too. The neighbors can still reach each other,
+	// so report their state as unknown rather than faulty.
 	for i, d := range gpus {
 		if anyCutOff && len(counts[i].direct) > 1 {
 			state := states[d.info.UUID]

@@ -38,6 +38,13 @@ const holdTime = 30 * time.Second
 var noticeHold = flap.Rule{FirstHold: 10 * time.Minute}
 
 // series tracks the recent samples of one quantity on one device.
+//
+// For example, suppose that 40 is believed, and that 90 is far enough from it to be a jump. With a sample every second:
+//
+//	samples: 40 90 41 90 91
+//	reports: 40 40 41 41 91
+//
+// The first 90 is a spike and is forgotten. The second is held back too, but then 91 confirms it.
 type series struct {
 	// believed is the latest sample that passed the filter.
 	believed sample

@@ -18,6 +18,10 @@ import (
 //   - A description is impossible if it contains such nonsense, and valid otherwise.
 //   - A cause is a phrase that says what's wrong, such as "a duplicate UUID". A valid description has an empty cause.
 //   - A value is believed once it has passed the filter.
+//
+// There are three records of what came before. f.listed is the filter's previous result. f.identities holds the UUID
+// and minor number of each GPU that has had a valid description, keyed by index. The known devices come from the
+// caller, and are the only record that survives a restart.
 
 // Limits on an inventory.
 const (
@@ -249,7 +253,7 @@ func isPossibleSize(memoryMiB int64) bool { return 0 < memoryMiB && memoryMiB <=
 func (f *Filter) substitute(groups []group, causes []string, at int, known []gpu.Info) group {
 	d := groups[at].devices[0]
 
-	// A UUID is free if it's valid, and no group with a valid description uses it.
+	// A UUID is free if it's well formed, and no group with a valid description uses it.
 	isFree := func(uuid string) bool {
 		for i, g := range groups {
 			if causes[i] == "" && findDevice(g.devices, uuid) != nil {

@@ -9,18 +9,20 @@ import (
 )
 
 // A faulty driver can report impossible values. This file removes them from the links between GPUs, after the GPUs
-// themselves have been filtered. A GPU is believed if it's still in the list at that point. A believed GPU is replaced
-// if the driver's description of it was impossible, and the filter substituted another.
+// themselves have been filtered. f.listed holds the filter's previous result.
 //
-// Both functions take a map, replaced, whose keys are the UUIDs of all believed GPUs, and whose values say whether each
-// was replaced. f.listed holds the filter's previous result.
+// Both functions learn what happened to each GPU from a map named replaced, which is keyed by UUID:
+//   - no entry: the filter dropped the GPU.
+//   - false: the GPU is "believed", which means that it's still in the list.
+//   - true: the GPU is believed, but also "replaced": the driver's description of it was impossible, so the filter
+//     substituted another.
 
 // filterLinks returns one link for each pair of believed GPUs, sorted by UUID. A replaced GPU keeps its earlier links.
 func (f *Filter) filterLinks(links []gpu.Link, replaced map[string]bool) []gpu.Link {
 	type pair struct{ a, b string }
 	byPair := map[pair]gpu.Link{}
 
-	// The previous links come first, so that new ones overwrite them.
+	// The previous links come first, so that new ones overwrite them, unless a GPU was replaced.
 	for _, l := range slices.Concat(f.listed.Links, links) {
 		replacedA, believedA := replaced[l.A]
 		replacedB, believedB := replaced[l.B]

@@ -21,7 +21,7 @@ type Log struct {
 	reader   *reader
 	parser   parser
 	position Position
-	next     uint64 // sequence number of the first record that Read hasn't returned
+	next     uint64 // sequence number of the first record that Read hasn't returned, or endOfLog
 	hasRead  bool   // whether a Read has succeeded
 }
 
