@@ -149,14 +149,15 @@ func (d *Device) DeriveState() State {
 	}
 
 	state := Free
+	if len(d.Holders) > 0 {
+		state = Held
+	}
 	for _, h := range d.Holders {
-		switch {
-		case h.Stuck:
+		if h.Stuck {
 			return Stuck
-		case h.Releasing:
+		}
+		if h.Releasing {
 			state = Releasing
-		case state == Free:
-			state = Held
 		}
 	}
 	return state

@@ -70,11 +70,11 @@ func matchName(name, deviceType string) bool {
 	}
 
 	modelStart := modelIndex(deviceType)
-	hasModel := NamesMIG(name) // a MIG name is treated as if it included the model
-	hasDetail := false         // whether a word matches something after the model
+	hasModel := false  // whether a word matches the model
+	hasDetail := false // whether a word matches something after the model
 
-	name = strings.ReplaceAll(name, "-GB", "GB") // people write "80 GB"
-	for word := range strings.SplitSeq(name, "-") {
+	words := strings.ReplaceAll(name, "-GB", "GB") // people write "80 GB"
+	for word := range strings.SplitSeq(words, "-") {
 		start, end := findWord(deviceType, word)
 		if end == 0 {
 			return false // the word isn't in deviceType
@@ -88,7 +88,7 @@ func matchName(name, deviceType string) bool {
 	}
 
 	onlyProductLines := !hasModel && !hasDetail
-	return hasModel || onlyProductLines
+	return NamesMIG(name) || hasModel || onlyProductLines
 }
 
 // modelIndex returns the offset of the model in deviceType. The model is the first word after the product lines.

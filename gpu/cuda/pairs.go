@@ -60,15 +60,16 @@ func (c *Config) checkPeerCopies(ctx context.Context, results map[string]gpu.Hea
 		switch {
 		case groupErr == nil:
 			result.ToPeer = speeds[i]
-		case isInconclusive(groupErr):
+		case !groupFailed: // the test was inconclusive
 			result.Note = appendNote(result.Note, "couldn't test GPU-to-GPU copies: "+groupErr.Error())
-		case len(failedPeers) > 0:
-			result.FailedPeers = failedPeers
-			firstFailure := pairs[newPair(uuid, failedPeers[0])]
-			result.Failure = strings.ReplaceAll(firstFailure.err.Error(), "\n", " ")
 		case anyPairFailed:
-			// Other GPUs explain why the group failed, so there's nothing to report for this one.
-		default:
+			// The failed pairs explain why the group failed, so report a failure only for their GPUs.
+			if len(failedPeers) > 0 {
+				result.FailedPeers = failedPeers
+				firstFailure := pairs[newPair(uuid, failedPeers[0])]
+				result.Failure = strings.ReplaceAll(firstFailure.err.Error(), "\n", " ")
+			}
+		default: // the group failed, but no pair did
 			result.Note = appendNote(result.Note,
 				"GPU-to-GPU copies work for each pair, but fail when all GPUs are tested together: "+groupErr.Error())
 		}

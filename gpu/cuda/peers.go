@@ -43,8 +43,8 @@ func testPeers(send func(message)) ([]int64, error) {
 			}
 
 			step := message{Step: "copying", Timeout: smallCopyTimeout}
-			staged := from.connect(devices[j])
-			if staged {
+			// A pair that doesn't support direct copies has them staged in host memory. Tell the parent about it.
+			if staged := from.connect(devices[j]); staged {
 				step.Staged = [][2]int{{i, j}}
 			}
 			send(step)

@@ -147,28 +147,37 @@ func (s *deviceState) update(reply *inventoryReply) (renumbered bool) {
 		s.markFailed(index, f.fault(index))
 	}
 
-	// Keep the devices that are no longer listed, but may still be installed.
-	known := slices.Clone(reply.Inventory.Devices)
-	for _, info := range s.Known {
-		if !containsDevice(known, info.UUID) && s.mayBeInstalled(&info) {
-			known = append(known, info)
-		}
-	}
-	s.Known = known
+	s.Known = s.withUnlistedDevices(reply.Inventory.Devices)
 	s.SwitchPorts = s.SwitchPorts.with(reply.SwitchPorts)
 	for _, info := range reply.Inventory.Devices {
 		s.seen[info.UUID] = true
 	}
+	s.sortKnown()
+	return false
+}
 
-	// Sort by GPU index. The sort is stable, so MIG devices stay after their GPU.
+// withUnlistedDevices returns a copy of listed, followed by the known devices that it omits but that may still be
+// installed.
+func (s *deviceState) withUnlistedDevices(listed []gpu.Info) []gpu.Info {
+	all := slices.Clone(listed)
+	for _, info := range s.Known {
+		if !containsDevice(all, info.UUID) && s.mayBeInstalled(&info) {
+			all = append(all, info)
+		}
+	}
+	return all
+}
+
+// sortKnown sorts s.Known by GPU index. The sort is stable, so MIG devices stay after their GPU.
+func (s *deviceState) sortKnown() {
+	// Look up the indexes first, because indexOf reads the slice that's being sorted.
 	gpuIndexes := map[string]int{}
-	for i := range known {
-		gpuIndexes[known[i].UUID] = s.indexOf(&known[i])
+	for i := range s.Known {
+		gpuIndexes[s.Known[i].UUID] = s.indexOf(&s.Known[i])
 	}
 	slices.SortStableFunc(s.Known, func(a, b gpu.Info) int {
 		return cmp.Compare(gpuIndexes[a.UUID], gpuIndexes[b.UUID])
 	})
-	return false
 }
 
 // mayBeInstalled reports whether a device that's missing from the latest list may still be installed. A GPU that has

@@ -69,8 +69,9 @@ func (d *Driver) countFailure() int {
 func (d *Driver) judgeChildFailure(c *child, reason error) {
 	// Only hangs and crashes count against the driver. The child may instead have been killed, or failed to load NVML.
 	hung := errors.Is(reason, errNoAnswer)
-	recentFailures := 0 // stays 0 if the child was killed, or couldn't load NVML
-	if hung || errors.Is(reason, errCrashed) {
+	hungOrCrashed := hung || errors.Is(reason, errCrashed)
+	recentFailures := 0
+	if hungOrCrashed {
 		recentFailures = d.countFailure()
 	}
 
@@ -79,7 +80,12 @@ func (d *Driver) judgeChildFailure(c *child, reason error) {
 		return
 	}
 
-	d.failures.crashLoop = recentFailures > 0 && (d.failures.crashLoop || d.hasJustRecovered())
+	// A hang or crash soon after a recovery starts a crash loop. Any other kind of failure ends the loop.
+	if !hungOrCrashed {
+		d.failures.crashLoop = false
+	} else if d.hasJustRecovered() {
+		d.failures.crashLoop = true
+	}
 
 	broken := hung || recentFailures > 1 // a single crash isn't enough evidence
 	d.devices.setDriverFault(withKernelLogAdvice(reason.Error()), broken)
@@ -101,8 +107,8 @@ func (d *Driver) countHungGPU(c *child, reason error) {
 // because they may share a failed PCIe switch. d.mu must be held.
 func (d *Driver) judgeHungGPUs() {
 	c := d.child
-	nextLate := c != nil && !c.gpuAnswered.Load() && time.Since(c.started) > 3*d.cfg.CallTimeout
-	if d.failures.hungGPUs >= maxHungGPUs && nextLate {
+	nextGPUIsLate := c != nil && !c.gpuAnswered.Load() && time.Since(c.started) > 3*d.cfg.CallTimeout
+	if d.failures.hungGPUs >= maxHungGPUs && nextGPUIsLate {
 		d.devices.setDriverFault(withKernelLogAdvice("multiple GPUs stopped responding"), true /* broken */)
 	}
 }
@@ -156,19 +162,22 @@ func (d *Driver) clearDriverFault(c *child) {
 
 // setDriverFault records why the driver can't list the devices. If broken is true, every device is reported as lost.
 func (s *deviceState) setDriverFault(text message.Text, broken bool) {
-	switch {
-	case !broken:
+	if !broken {
 		s.driverFault = gpu.Fault{Reason: "driver_failed", Text: text}
 		s.hangStart = time.Time{}
-	case !s.driverFault.Severity.IsBroken():
-		s.driverFault = gpu.Fault{
-			Reason:   gpu.ReasonDriverUnresponsive,
-			Severity: gpu.Broken,
-			Repair:   gpu.RepairReboot,
-			Text:     text.Prefix("GPU driver failed: "),
-		}
-		for _, info := range s.Known {
-			s.events = append(s.events, gpu.Event{UUID: info.UUID, Kind: gpu.EventLost, At: time.Now()})
-		}
+		return
+	}
+	if s.driverFault.Severity.IsBroken() {
+		return // keep the first message
+	}
+
+	s.driverFault = gpu.Fault{
+		Reason:   gpu.ReasonDriverUnresponsive,
+		Severity: gpu.Broken,
+		Repair:   gpu.RepairReboot,
+		Text:     text.Prefix("GPU driver failed: "),
+	}
+	for _, info := range s.Known {
+		s.events = append(s.events, gpu.Event{UUID: info.UUID, Kind: gpu.EventLost, At: time.Now()})
 	}
 }

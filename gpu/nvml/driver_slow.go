@@ -30,6 +30,9 @@ type slowness struct {
 	listingStart time.Time
 }
 
+// answeredLateRecently reports whether there has been a late answer within slowPeriod.
+func (s *slowness) answeredLateRecently() bool { return time.Since(s.last) < slowPeriod }
+
 // cachedAnswer is the latest answer to one method while the driver is slow.
 type cachedAnswer struct {
 	result json.RawMessage
@@ -44,8 +47,9 @@ func (d *Driver) isSlow() bool {
 	if d.devices.hasDriverFault() {
 		return false
 	}
-	startingLate := !d.devices.listed && d.listing != nil && time.Since(d.slow.listingStart) > slowStart
-	return startingLate || time.Since(d.slow.last) < slowPeriod
+	firstListingRuns := !d.devices.listed && d.listing != nil
+	startingLate := firstListingRuns && time.Since(d.slow.listingStart) > slowStart
+	return startingLate || d.slow.answeredLateRecently()
 }
 
 // noteDuration marks the driver as slow if one step of a request took too long. Steps that load NVML (noGPU) or
@@ -62,7 +66,7 @@ func (d *Driver) noteDuration(s step, took time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	if time.Since(d.slow.last) >= slowPeriod {
+	if !d.slow.answeredLateRecently() { // a new slow period begins
 		d.cfg.Log.Warn("GPU driver is responding slowly", "index", s.GPU, "took", took.Round(time.Millisecond))
 		d.slow.longest = 0
 	}
@@ -77,7 +81,7 @@ func (d *Driver) hangTimeout() time.Duration {
 	defer d.mu.Unlock()
 
 	// A driver that has answered late gets more time, so that another late answer isn't mistaken for a hang.
-	if time.Since(d.slow.last) < slowPeriod {
+	if d.slow.answeredLateRecently() {
 		timeout := max(d.cfg.HangTimeout, 3*d.slow.longest)
 		return min(timeout, 4*d.cfg.HangTimeout)
 	}

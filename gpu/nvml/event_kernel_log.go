@@ -153,25 +153,35 @@ func (h *hostDevices) eventsOf(report kernellog.Report) (events []gpu.Event) {
 	faults.JudgeEvent(&event, info.Index)
 	faults.JudgeDetails(&event, report.Details, info.Index, info.Capability)
 
-	// If the GPU is partitioned, find the MIG devices that the report names. A MIG device is one compute instance within
-	// a GPU instance. A report that names only a GPU instance affects all of that instance's devices, unless the error
-	// is a hardware fault. In that case no MIG device matches, and the event goes to the whole GPU.
-	wholeGPUInstance := report.ComputeInstance == kernellog.None && event.Fault == gpu.Fault{}
+	partitions := h.migDevicesHitBy(report, info.UUID, event.Fault != gpu.Fault{})
+	if len(partitions) == 0 {
+		return []gpu.Event{event} // the event is for the whole GPU
+	}
+	for _, uuid := range partitions {
+		event.UUID = uuid
+		events = append(events, event)
+	}
+	return events
+}
+
+// migDevicesHitBy returns the UUIDs of the MIG devices on a GPU that a report is confined to. It returns none if the
+// report concerns the whole GPU.
+//
+// MIG partitions a GPU into GPU instances, and those into compute instances. Each compute instance is a MIG device.
+// A report that names both levels affects that one device. A report that names only a GPU instance affects all of the
+// devices in it, or the whole GPU if the error is a hardware fault (isFault).
+func (h *hostDevices) migDevicesHitBy(report kernellog.Report, gpuUUID string, isFault bool) (uuids []string) {
+	wholeGPUInstance := report.ComputeInstance == kernellog.None && !isFault
 	for _, d := range h.Devices {
 		instance, ok := h.migInstances[d.UUID]
-		if !ok || d.Parent != info.UUID || instance.GPUInstance != report.GPUInstance {
+		if !ok || d.Parent != gpuUUID || instance.GPUInstance != report.GPUInstance {
 			continue
 		}
 		if wholeGPUInstance || instance.ComputeInstance == report.ComputeInstance {
-			event.UUID = d.UUID
-			events = append(events, event)
+			uuids = append(uuids, d.UUID)
 		}
 	}
-
-	if len(events) == 0 {
-		return []gpu.Event{event}
-	}
-	return events
+	return uuids
 }
 
 // eventsOfSwitch returns the events for a fatal NVSwitch error. Usually the error affects only the GPU on the failed

@@ -119,17 +119,14 @@ func (d *Driver) requestList() (renumbered bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	switch {
-	case errors.Is(err, gpu.ErrResetting):
-		// Keep the previous list during a reset.
-	case err != nil:
+	if err != nil && !errors.Is(err, gpu.ErrResetting) { // during a reset, just keep the previous list
 		d.judgeListError(c, err)
-	case c != d.child:
-		// The child has been replaced, so its answer is out of date.
-	default:
+	}
+
+	// If c, the child that answered, has since been replaced, its answer is out of date.
+	if err == nil && c == d.child {
 		c.listed = true
-		renumbered = d.devices.update(&reply)
-		if renumbered {
+		if renumbered = d.devices.update(&reply); renumbered {
 			d.replaceChild()
 			return true
 		}

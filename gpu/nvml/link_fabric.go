@@ -21,28 +21,39 @@ const firstRegisteringCapability = 9
 // readFabric stores the state of a GPU's fabric in v. It stores nothing for a GPU without switches.
 func (s *server) readFabric(d *device, v values) {
 	info := s.fabricInfo(d)
-	status := nvml.Return(info.Status) // #nosec G115 -- the library's own code
-	switch {
-	case info.State == nvml.GPU_FABRIC_STATE_NOT_SUPPORTED:
-		// GPUs before Hopper report no fabric state, so check instead whether the fabric manager is running. CUDA starts
-		// on them only if it is. A newer GPU without a fabric state has no switches.
-		capability, err := strconv.ParseFloat(d.info.Capability, 64)
-		if err != nil || capability >= firstRegisteringCapability {
-			return
-		}
-		manager := s.cache.fabricManager.check(s.settings.Root)
-		if manager.needed {
-			running := manager.process != ""
-			v[gpu.FabricReady] = boolValue(running)
-		}
-	case d.migEnabled:
-		// MIG mode turns the NVLinks off, so there's nothing to report.
-	case info.State == nvml.GPU_FABRIC_STATE_NOT_STARTED || info.State == nvml.GPU_FABRIC_STATE_IN_PROGRESS:
+	if info.State == nvml.GPU_FABRIC_STATE_NOT_SUPPORTED {
+		s.readFabricBeforeHopper(d, v)
+		return
+	}
+	if d.migEnabled {
+		return // MIG mode turns the NVLinks off, so there's nothing to report
+	}
+
+	switch info.State {
+	case nvml.GPU_FABRIC_STATE_NOT_STARTED, nvml.GPU_FABRIC_STATE_IN_PROGRESS:
 		v[gpu.FabricReady] = 0
-	case info.State == nvml.GPU_FABRIC_STATE_COMPLETED && status != nvml.ERROR_NOT_SUPPORTED:
-		v[gpu.FabricReady] = 1
-		v[gpu.FabricError] = float64(info.Status)
-		v[gpu.FabricHealth] = float64(info.HealthMask)
+	case nvml.GPU_FABRIC_STATE_COMPLETED:
+		status := nvml.Return(info.Status) // #nosec G115 -- the library's own code
+		if status != nvml.ERROR_NOT_SUPPORTED {
+			v[gpu.FabricReady] = 1
+			v[gpu.FabricError] = float64(info.Status)
+			v[gpu.FabricHealth] = float64(info.HealthMask)
+		}
+	}
+}
+
+// readFabricBeforeHopper is readFabric for a GPU that reports no fabric state, as GPUs before Hopper never do. CUDA
+// starts on them only if the fabric manager is running, so it checks that instead.
+func (s *server) readFabricBeforeHopper(d *device, v values) {
+	capability, err := strconv.ParseFloat(d.info.Capability, 64)
+	if err != nil || capability >= firstRegisteringCapability {
+		return // a newer GPU without a fabric state has no switches
+	}
+
+	manager := s.cache.fabricManager.check(s.settings.Root)
+	if manager.needed {
+		running := manager.process != ""
+		v[gpu.FabricReady] = boolValue(running)
 	}
 }
 

@@ -68,8 +68,11 @@ func linkStates(gpus []*device, counts []nvlinkCounts, total int) map[string]gpu
 
 	// In a mesh, each GPU is linked directly to several others, without switches. If no GPU in a mesh has all of its
 	// links up, the host has only part of the mesh.
-	mesh := slices.ContainsFunc(counts, func(c nvlinkCounts) bool { return len(c.direct) > 1 })
+	isMesh := slices.ContainsFunc(counts, func(c nvlinkCounts) bool { return len(c.direct) > 1 })
 	anyFullyUp := slices.ContainsFunc(counts, func(c nvlinkCounts) bool { return c.up > 0 && c.down == 0 })
+	isPartialMesh := isMesh && !anyFullyUp
+
+	// Assume that the host has the other end of every link if it has switches, or enough GPUs for a board.
 	wholeBoard := hasSwitches || len(gpus) >= smallestBoard
 
 	states := map[string]gpu.NVLinks{}
@@ -82,7 +85,7 @@ func linkStates(gpus []*device, counts []nvlinkCounts, total int) map[string]gpu
 		c := &counts[i]
 		state := gpu.NVLinks{
 			Up:           c.up,
-			IsPartOfMesh: mesh && !anyFullyUp,
+			IsPartOfMesh: isPartialMesh,
 			IsUnknown:    c.hasError,
 			Advice:       faults.LinkAdvice(d.gpu),
 			Required:     requiredLinks(d.info.Model, c, wholeBoard),
@@ -96,7 +99,8 @@ func linkStates(gpus []*device, counts []nvlinkCounts, total int) map[string]gpu
 	// In a mesh, every neighbor of a GPU that's cut off loses some links too. The neighbors can still reach each other,
 	// so report their state as unknown rather than faulty.
 	for i, d := range gpus {
-		if anyCutOff && len(counts[i].direct) > 1 {
+		isInMesh := len(counts[i].direct) > 1
+		if anyCutOff && isInMesh {
 			state := states[d.info.UUID]
 			state.IsUnknown = true
 			states[d.info.UUID] = state

@@ -64,28 +64,34 @@ type sample struct {
 // add records a new sample, and returns the value to report for it. possible says whether the sample's value is
 // possible at all. add returns false if there is no recent believed value to report.
 func (s *series) add(next sample, l limits, possible bool) (float64, bool) {
-	isJump := !s.believed.at.IsZero() && l.isJump(s.believed.value, next.value)
-	confirmsJump := !s.jumped.at.IsZero() && l.confirms(s.believed.value, s.jumped.value, next.value)
-	jumpAccepted := confirmsJump && next.at.Sub(s.jumped.at) >= time.Second
-
-	switch {
-	case !possible:
-		if s.impossibleSince.IsZero() {
-			s.impossibleSince = next.at
-		}
-	case !isJump || jumpAccepted:
-		// Believe the sample, and forget any pending jump or impossible values.
-		*s = series{believed: next, notice: s.notice}
-	default:
-		// Hold the jump back until a sample at least a second later confirms it.
-		if !confirmsJump {
-			s.jumped = next
-		}
+	if possible {
 		s.impossibleSince = time.Time{}
+		s.believeOrHold(next, l)
+	} else if s.impossibleSince.IsZero() {
+		s.impossibleSince = next.at
 	}
 
 	recent := !s.believed.at.IsZero() && next.at.Sub(s.believed.at) < holdTime
 	return s.believed.value, recent
+}
+
+// believeOrHold believes a possible sample, unless it's a jump. A jump is held back until a sample at least a second
+// later confirms it.
+func (s *series) believeOrHold(next sample, l limits) {
+	isJump := !s.believed.at.IsZero() && l.isJump(s.believed.value, next.value)
+	if isJump {
+		confirmsHeldJump := !s.jumped.at.IsZero() && l.confirms(s.believed.value, s.jumped.value, next.value)
+		if !confirmsHeldJump {
+			s.jumped = next // a new jump, which needs its own confirmation
+			return
+		}
+		if next.at.Sub(s.jumped.at) < time.Second {
+			return // too soon to count as a confirmation
+		}
+	}
+
+	s.believed = next
+	s.jumped = sample{}
 }
 
 // updateNotice reports whether the quantity should have a notice after its latest sample.

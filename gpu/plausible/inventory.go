@@ -272,18 +272,22 @@ func (f *Filter) substitute(groups []group, causes []string, at int, known []gpu
 	}
 
 	// Otherwise, look the GPU up among the known devices, by UUID if that can be trusted, and by index if not.
+	trustsUUID := isFree(d.UUID)
 	previous := findDevice(known, d.UUID)
-	if !isFree(d.UUID) {
+	if !trustsUUID {
 		previous = findGPU(known, d.Index)
 	}
-	switch {
-	case previous != nil && previous.Parent == "" && isFree(previous.UUID):
+
+	// The match is only usable if it's a whole GPU, not a MIG device, and its own UUID is free.
+	isKnown := previous != nil && previous.Parent == "" && isFree(previous.UUID)
+	if !isKnown && !trustsUUID {
+		return group{} // nothing identifies the GPU
+	}
+	if isKnown {
 		d.UUID = previous.UUID
 		d.Model = previous.Model
 		d.Type = previous.Type
 		d.MemoryMiB = previous.MemoryMiB
-	case !isFree(d.UUID):
-		return group{}
 	}
 
 	// Replace whatever is still impossible with a placeholder.

@@ -52,21 +52,21 @@ func (f *Filter) filterLinks(links []gpu.Link, replaced map[string]bool) []gpu.L
 func (f *Filter) filterNVLinks(
 	states map[string]gpu.NVLinks, replaced, disputed map[string]bool,
 ) map[string]gpu.NVLinks {
-	var believed map[string]gpu.NVLinks
-	for uuid := range replaced {
+	var result map[string]gpu.NVLinks // stays nil if there are no states
+	for uuid, wasReplaced := range replaced {
 		state, ok := states[uuid]
 		impossible := state.Up < 0 || state.Up > maxNVLinks
-		if replaced[uuid] || disputed[uuid] || impossible {
+		if wasReplaced || disputed[uuid] || impossible {
 			state, ok = f.listed.NVLinks[uuid]
 		}
 		if !ok {
 			continue
 		}
 
-		if believed == nil {
-			believed = map[string]gpu.NVLinks{}
+		if result == nil {
+			result = map[string]gpu.NVLinks{}
 		}
-		believed[uuid] = state
+		result[uuid] = state
 	}
-	return believed
+	return result
 }

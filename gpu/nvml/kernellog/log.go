@@ -14,6 +14,10 @@ const (
 	maxFirstRecords = 1 << 20
 )
 
+// endOfLog is a special sequence number that stands for the end of the log, wherever that is at the first Read after
+// Open. Position.SkipExisting stores it.
+const endOfLog = 1<<64 - 1
+
 // Log reads the NVIDIA driver's error reports from the kernel log. The log consists of records, one per message, each
 // with a sequence number. Log saves its position in a file, so it returns each report only once, even across restarts
 // of this process.
@@ -98,9 +102,6 @@ type Position struct {
 	Path   string // if empty, nothing is stored
 	BootID string // stored too, because sequence numbers start over at each boot
 }
-
-// endOfLog is a special position that lies after all of the records that exist at the next Open.
-const endOfLog = 1<<64 - 1
 
 // SkipExisting makes the next Open during this boot skip all records written up to that point. Use it when errors are
 // being reported some other way. Replaying them later could mark GPUs as faulty after an operator has repaired them.
