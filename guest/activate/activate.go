@@ -67,8 +67,7 @@ func exists(dir, name string) bool {
 }
 
 // restore returns the variables that bring back the container's environment, keeping any additions to PATH. container
-// holds the variables that the container started with, and now holds the current ones. If a different environment is
-// active now, restore only replaces it if force is set.
+// holds the variables that the container started with, and now holds the current ones. For force, see shouldActivate.
 func restore(container, now variables, force bool) variables {
 	containerBin := container.customPython()
 	activeBin := now.customPython()
@@ -94,6 +93,8 @@ func restore(container, now variables, force bool) variables {
 			result[name] = container[name]
 		}
 	}
+
+	// The exception is added system directories, which go last.
 	added := without(now.path(), original)
 	path := slices.Concat(original[:insertAt], without(added, systemDirs), original[insertAt:])
 

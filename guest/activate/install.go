@@ -40,7 +40,7 @@ func Install() error {
 		_ = os.Setenv("JUPYTER_PATH", strings.TrimSuffix(jupyterPath, ":")) // only fails for invalid input
 	}
 
-	container := current()
+	container := current() // read the variables again, because JUPYTER_PATH may have changed
 	err := writeFiles(container)
 	if err != nil && container.customPython() != "" {
 		return err

@@ -106,7 +106,12 @@ func Run(args Args) int {
 	return code
 }
 
-// containerInit is PID 1 of a container.
+// containerInit is PID 1 of a container. The container runs until one of two things makes it stop:
+//
+//   - Init receives SIGTERM. It creates plan, and waits for all processes to exit, however long that takes.
+//   - The command exits, which sets status. If it leaves processes behind, init creates plan and sets killAt.
+//
+// If seesAll is false, there's never a plan. Init forwards the stop signal to the command, and exits when it does.
 type containerInit struct {
 	command int         // the command's PID
 	stop    unix.Signal // the container's stop signal, which is sent in place of SIGTERM
@@ -120,7 +125,7 @@ type containerInit struct {
 	// handlerStatus is the exit status of the last program that exited after handling the stop signal.
 	handlerStatus *unix.WaitStatus
 
-	// plan is nil until the container starts stopping.
+	// plan decides which process gets which signal next. It's nil until the container starts stopping.
 	plan *stopPlan
 
 	// killAt is when init stops waiting for the processes that the command left behind. It's zero after SIGTERM,

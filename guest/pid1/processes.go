@@ -87,10 +87,6 @@ func readProcess(pid int, stop unix.Signal) (process, error) {
 }
 
 // readSignals fills in p's signal fields from the masks in status, which is the content of /proc/PID/status.
-//
-// A blocked signal counts as handled, because programs that use sigwait or signalfd block the signals that they wait
-// for. There are two exceptions, which only block signals for a moment: a shell, which blocks SIGTERM while it starts
-// a program, and a process between fork and exec, which blocks even SIGSEGV.
 func (p *process) readSignals(status string, stop unix.Signal) {
 	masks := map[string]uint64{}
 	for line := range strings.Lines(status) {

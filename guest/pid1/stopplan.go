@@ -9,15 +9,19 @@ import (
 // stopPlan decides which processes of a stopping container are sent which signal, and when. The goal is to let programs
 // save their work. Init calls next repeatedly, until all processes have exited.
 //
-// The stop signal is SIGTERM, unless the container has a custom one. There are three steps:
+// The stop signal is SIGTERM, unless the container has a custom one. In this file, a "program" is a process with a
+// handler for the stop signal or, failing that, for SIGTERM. process.handled says which, and is 0 for other processes.
+// There are three steps:
 //
-//  1. Each program that has a handler is sent the stop signal once. Its descendants aren't, because a launcher such as
-//     torchrun forwards the signal, and a program that's saving its work still needs its children. Its ancestors, such
-//     as the shell in "train; next", are suspended. All other processes keep running, since they may be the other end
-//     of a pipe. A launcher that only handles SIGTERM can't forward a custom stop signal, so in that case its
-//     descendants are signaled first.
-//  2. A shell can only run its trap after its foreground job has exited, so a job without a handler is sent SIGTERM.
-//  3. Once all of those programs and shells have exited, the remaining processes are sent SIGTERM.
+//  1. The topmost programs are sent their signal, once. Their descendants normally aren't, because a launcher such as
+//     torchrun forwards the signal, and a program that's saving its work still needs its children. Their ancestors are
+//     suspended. All other processes keep running, since they may be the other end of a pipe. See signalTree.
+//  2. Once only shells are left of those programs, the shells' foreground jobs are sent SIGTERM. That's because a
+//     shell can only run its handler (a trap) after its foreground job has exited.
+//  3. Once the shells have exited too, the remaining processes are sent SIGTERM.
+//
+// For example, in sh -c "train; next", only train has a handler. Step 1 signals train, and suspends sh so that it can't
+// start next. Step 2 has nothing to do. When train has exited, step 3 terminates sh.
 //
 // In steps 2 and 3, SIGTERM is delayed by pipeGrace for a process that reads from a pipe. The pipe may still hold a
 // program's last output, as in "train | tee log", and such a process usually exits by itself at EOF.
@@ -27,7 +31,7 @@ type stopPlan struct {
 	foregroundJobs startTimes      // foreground jobs of the shells in signaled
 	terminated     startTimes      // processes that were sent SIGTERM in step 2 or 3
 
-	// programsEnded is when step 1 finished, or zero while its programs are still running.
+	// programsEnded is when step 1 finished, or zero until then.
 	programsEnded time.Time
 }
 
@@ -96,7 +100,7 @@ func (s *stopPlan) next(live []process, now time.Time) []pendingSignal {
 		s.programsEnded = now
 	}
 
-	// Do step 2, and then step 3 once no shell is left to run its trap.
+	// Step 2.
 	terminatedJobs := r.terminateJobs(live)
 	if !terminatedJobs && !shellsRunning {
 		r.terminate(r.children[rootParent])
