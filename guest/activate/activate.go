@@ -70,9 +70,7 @@ func exists(dir, name string) bool {
 // holds the variables that the container started with, and now holds the current ones. For force, see shouldActivate.
 func restore(container, now variables, force bool) variables {
 	containerBin := container.customPython()
-	activeBin := now.customPython()
-	otherActive := activeBin != containerBin && isEnvironment(activeBin)
-	mustActivate := containerBin != "" && (!otherActive || (force && isEnvironment(containerBin)))
+	mustActivate := shouldActivate(containerBin, now.customPython(), force)
 
 	result := maps.Clone(now)
 	if now["JUPYTER_PATH"] == "" {
@@ -96,12 +94,25 @@ func restore(container, now variables, force bool) variables {
 
 	// The exception is added system directories, which go last.
 	added := without(now.path(), original)
-	path := slices.Concat(original[:insertAt], without(added, systemDirs), original[insertAt:])
-
-	// Added system directories go last.
-	path = append(path, without(added, path)...)
+	addedCustom := without(added, systemDirs)
+	addedSystem := without(added, addedCustom)
+	path := slices.Concat(original[:insertAt], addedCustom, original[insertAt:], addedSystem)
 	result["PATH"] = strings.Join(path, ":")
 	return result
+}
+
+// shouldActivate reports whether to activate the container's Python. containerBin and activeBin are the results of
+// customPython when the container started and now. force allows replacing another environment that's active now.
+func shouldActivate(containerBin, activeBin string, force bool) bool {
+	otherActive := activeBin != containerBin && isEnvironment(activeBin)
+	if containerBin == "" {
+		return false // the container has no Python of its own
+	}
+	if otherActive {
+		// Even with force, only an environment replaces an environment. A standalone Python doesn't.
+		return force && isEnvironment(containerBin)
+	}
+	return true
 }
 
 // without returns a copy of dirs that leaves out everything in others.

@@ -51,19 +51,23 @@ func Install() error {
 // needsKernel reports whether Jupyter needs berth's kernelspec, which uses the Python in PATH. Jupyter's default kernel
 // uses Jupyter's own Python, which may be a different one.
 func (v variables) needsKernel() bool {
-	python := v.dirOf("python3")
-	if python == "" {
+	pythonDir := v.dirOf("python3")
+	if pythonDir == "" {
 		return false
 	}
+	isSystemPython := pythonDir == "/usr/bin"
 
 	programs := []string{"jupyter-lab", "jupyter-notebook", "jupyter-nbconvert", "jupyter-execute", "papermill"}
 	return slices.ContainsFunc(programs, func(program string) bool {
-		dir := v.dirOf(program)
-		if dir == "" {
+		programDir := v.dirOf(program)
+		if programDir == "" {
 			return false
 		}
-		otherPython := python != dir && python != "/usr/bin"
-		return otherPython || v.expectsEnvironment()
+		if programDir != pythonDir && !isSystemPython {
+			return true // PATH selects a Python environment, and Jupyter is installed outside of it
+		}
+		// An environment that's created later will bring another Python.
+		return v.expectsEnvironment()
 	})
 }
 

@@ -157,22 +157,30 @@ func (c *containerInit) run(signals <-chan os.Signal) int {
 
 // handle acts on a signal that init received, or forwards it to the command.
 func (c *containerInit) handle(s unix.Signal) {
-	switch {
-	case s == unix.SIGCHLD:
+	switch s {
+	case unix.SIGCHLD:
 		reap(c.recordExit)
-	case s == unix.SIGURG || s == unix.SIGPIPE:
+	case unix.SIGURG, unix.SIGPIPE:
 		// Don't forward these. The Go runtime sends SIGURG to its own process, and the kernel sends SIGPIPE when
 		// nobody is reading init's output.
-	case s == unix.SIGTERM && c.seesAll:
+	case unix.SIGTERM:
+		if !c.seesAll {
+			c.forward(c.stop)
+			return
+		}
 		if c.plan == nil {
 			notifyTerminals(noticePath, terminals)
 			c.plan = newStopPlan()
 		}
 		c.killAt = time.Time{} // the agent's deadline replaces leftoverGrace
-	case c.status == nil: // the command is still running
-		if s == unix.SIGTERM {
-			s = c.stop
-		}
+	default:
+		c.forward(s)
+	}
+}
+
+// forward sends a signal to the command if it's still running.
+func (c *containerInit) forward(s unix.Signal) {
+	if c.status == nil {
 		_ = unix.Kill(c.command, s) // fails if the command just exited, in which case SIGCHLD follows
 	}
 }

@@ -97,7 +97,12 @@ func (p *process) readSignals(status string, stop unix.Signal) {
 
 	has := func(mask uint64, s unix.Signal) bool { return mask&(1<<(s-1)) != 0 }
 	handled := masks["SigCgt"]
-	if !p.isShell && !has(masks["SigBlk"], unix.SIGSEGV) {
+
+	// A blocked signal counts as handled too, because programs that use sigwait or signalfd block the signals that they
+	// wait for. But two kinds of process only block signals for a moment: a shell while it starts a program, and a
+	// process between fork and exec, which is recognizable because it blocks even SIGSEGV.
+	blocksBriefly := p.isShell || has(masks["SigBlk"], unix.SIGSEGV)
+	if !blocksBriefly {
 		handled |= masks["SigBlk"]
 	}
 

@@ -76,23 +76,12 @@ func (s *stopPlan) isSignaled(p *process) bool {
 // next returns the signals that are due. live is all of the container's processes except zombies.
 func (s *stopPlan) next(live []process, now time.Time) []pendingSignal {
 	r := &stopRound{stopPlan: s, now: now, children: childrenByParent(live)}
-	r.signalPrograms(r.children[rootParent]) // step 1
+	roots := r.children[rootParent]
 
-	var programsRunning, shellsRunning bool
-	for i := range live {
-		p := &live[i]
-		if !s.isSignaled(p) {
-			continue
-		}
-		if p.isShell {
-			shellsRunning = true
-		} else {
-			programsRunning = true
-		}
-	}
-
-	// Stay in step 1 while programs are still saving their work.
-	if programsRunning {
+	// Step 1, which lasts while programs other than shells are still saving their work.
+	r.signalTrees(roots)
+	nonShellsRunning, shellsRunning := s.signaledRunning(live)
+	if nonShellsRunning {
 		s.programsEnded = time.Time{}
 		return r.pending
 	}
@@ -102,10 +91,29 @@ func (s *stopPlan) next(live []process, now time.Time) []pendingSignal {
 
 	// Step 2.
 	terminatedJobs := r.terminateJobs(live)
-	if !terminatedJobs && !shellsRunning {
-		r.terminate(r.children[rootParent])
+	if terminatedJobs || shellsRunning {
+		return r.pending // give the shells time to run their traps
 	}
+
+	// Step 3.
+	r.terminate(roots)
 	return r.pending
+}
+
+// signaledRunning reports which kinds of the processes signaled in step 1 are still running: non-shells and shells.
+func (s *stopPlan) signaledRunning(live []process) (nonShells, shells bool) {
+	for i := range live {
+		p := &live[i]
+		if !s.isSignaled(p) {
+			continue
+		}
+		if p.isShell {
+			shells = true
+		} else {
+			nonShells = true
+		}
+	}
+	return nonShells, shells
 }
 
 // childrenByParent groups processes by their parent's PID. Those whose parent isn't in live go under rootParent. Their
@@ -142,41 +150,48 @@ func (r *stopRound) send(p *process, signals ...unix.Signal) {
 	}
 }
 
-// signalPrograms calls signalFirst for each process, and reports whether a program with a handler is still running.
-func (r *stopRound) signalPrograms(list []*process) (running bool) {
+// signalTrees calls signalTree for each process, and reports whether any of the trees still has a running program.
+func (r *stopRound) signalTrees(list []*process) (running bool) {
 	for _, p := range list {
-		running = r.signalFirst(p) || running
+		running = r.signalTree(p) || running
 	}
 	return running
 }
 
-// signalFirst carries out step 1 for the process tree at p. It signals p if p has a handler, and otherwise the topmost
-// descendants that have one. It reports whether any such program is still running.
-func (r *stopRound) signalFirst(p *process) (running bool) {
+// signalTree carries out step 1 for the process tree at p. It signals p if p is a program, and otherwise the topmost
+// programs below p. It reports whether any of them is still running.
+func (r *stopRound) signalTree(p *process) (running bool) {
 	if r.isSignaled(p) {
 		return true
 	}
 
-	if p.handled != 0 && !p.hostsSessions() {
-		// Some descendants must be stopped before p. Signal p only after they have exited.
-		waiting := r.signalPastLauncher(p)
-		if !waiting {
-			waiting = r.signalTerminals(p)
-		}
-		if !waiting {
-			r.signal(p)
-		}
+	// A host of sessions is passed over even if it has a handler, since its exit would kill the programs below it.
+	isProgram := p.handled != 0
+	if isProgram && !p.hostsSessions() {
+		r.signalAfterDescendants(p)
 		return true
 	}
 
 	// Suspend p while its descendants save their work, so that it doesn't go on to its next command.
-	running = r.signalPrograms(r.children[p.pid])
-	killedBySIGTERM := p.handled == 0 && !p.ignoresTerm
+	running = r.signalTrees(r.children[p.pid])
+	killedBySIGTERM := !isProgram && !p.ignoresTerm
 	if running && killedBySIGTERM && !r.suspended.has(p) {
 		r.suspended.add(p)
 		r.send(p, unix.SIGSTOP)
 	}
 	return running
+}
+
+// signalAfterDescendants signals the program p, unless it has descendants that must exit first. In that case it signals
+// those instead, and p gets its turn in a later round.
+func (r *stopRound) signalAfterDescendants(p *process) {
+	if running := r.signalPastLauncher(p); running {
+		return
+	}
+	if running := r.signalTerminals(p); running {
+		return
+	}
+	r.signal(p)
 }
 
 // signalPastLauncher handles a process p that can't forward the custom stop signal, because it has no handler for it.
@@ -187,7 +202,7 @@ func (r *stopRound) signalPastLauncher(p *process) (running bool) {
 	}
 	for _, child := range r.children[p.pid] {
 		if child.handlesCustomSignal() {
-			running = r.signalFirst(child) || running
+			running = r.signalTree(child) || running
 		} else {
 			running = r.signalPastLauncher(child) || running
 		}
@@ -207,7 +222,7 @@ func (p *process) hostsSessions() bool { return (p.isShell && p.HasTerminal) || 
 func (r *stopRound) signalTerminals(p *process) (running bool) {
 	for _, child := range r.children[p.pid] {
 		if child.leadsTerminal() {
-			running = r.signalFirst(child) || running
+			running = r.signalTree(child) || running
 		} else {
 			running = r.signalTerminals(child) || running
 		}
@@ -226,7 +241,7 @@ func (r *stopRound) signal(p *process) {
 	for _, child := range r.children[p.pid] {
 		if !child.isBackground {
 			r.foregroundJobs.add(child)
-			r.signalFirst(child)
+			r.signalTree(child)
 		}
 	}
 }
