@@ -14,7 +14,8 @@ import (
 )
 
 // This file is the receiving side. A chunk is a gzip member whose header holds the hash of its content, and that hash
-// is its ID. A reference is a header without a body, which stands for a chunk that the receiver already has.
+// is its ID. A reference is a header without a body, which stands for a chunk that the receiver already has. Each
+// header also names a series, which is a group of files that are likely to share chunks.
 
 // The reader from Expand can return these errors.
 var (
@@ -32,7 +33,8 @@ const (
 // Index locates chunks, by ID, in files that Expand has produced.
 type Index map[string]*io.SectionReader
 
-// Add indexes a file and reports whether it belongs to the series. Files added earlier take precedence.
+// Add indexes the chunks of a file, and reports whether the file belongs to the series. A chunk that's already in the
+// index keeps its location.
 func (x Index) Add(file io.ReaderAt, series Series) bool {
 	data := make([]byte, headerSize)
 	offset := int64(0)

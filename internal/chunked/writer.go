@@ -91,8 +91,10 @@ func (w *Writer) Write(p []byte) (written int, err error) {
 // scan returns how many bytes of p belong to the current chunk, and whether they complete it.
 func (w *Writer) scan(p []byte) (n int, isBoundary bool) {
 	p = p[:min(len(p), maxChunk-len(w.chunk))]
+
+	// Look for a boundary, but not within the chunk's first minChunk bytes, and not inside a small record.
 	rolling := w.rolling
-	start := max(0, minChunk-len(w.chunk)) // the rolling hash never ends a chunk before minChunk
+	start := max(0, minChunk-len(w.chunk))
 	for i := start; i < len(p) && !w.inSmallRecord; i++ {
 		rolling = rolling<<1 + w.gear[p[i]]
 		if rolling>>(64-boundaryBits) == 0 {

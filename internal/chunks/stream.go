@@ -12,10 +12,11 @@ import (
 //
 // The stream starts with the image's chunk count (8 bytes, big-endian). Each record after that is an entry (a chunk's
 // index and hash), followed by the chunk's data unless it's all zeros. A later record for the same chunk replaces an
-// earlier one. The last entry holds the Sum of the resulting list, so the receiver can detect a missing record or a
-// sender that assumed a different base.
+// earlier one. The last entry has the index endIndex and holds the Sum of the resulting list, so the receiver can
+// detect a missing record or a sender that assumed a different base.
 
-// These entries are signals that carry no chunk. Although they use endIndex, they don't end the stream.
+// These entries are signals that carry no chunk. They also have the index endIndex, but their special Sum values tell
+// them apart from the last entry.
 var (
 	keepAliveEntry = entry{Index: endIndex}
 	capturedEntry  = entry{Index: endIndex, Sum: Sum{1}}
@@ -53,8 +54,8 @@ func (w *Writer) Put(index int64, sum Sum, data []byte) error {
 // KeepAlive tells the receiver that the sender is still working, even though it has had nothing to send for a while.
 func (w *Writer) KeepAlive() error { return keepAliveEntry.write(w.to) }
 
-// Captured tells the receiver that the stream represents the image as of now. The remaining records come from a copy,
-// so the image may change while they're sent.
+// Captured tells the receiver that the stream represents the image as it is now. The sender reads the remaining chunks
+// from a copy, so later changes to the image don't affect them.
 func (w *Writer) Captured() error { return capturedEntry.write(w.to) }
 
 // Finish tells the receiver that it now has the whole image.

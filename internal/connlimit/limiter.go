@@ -26,8 +26,15 @@ const (
 )
 
 // Limiter limits the connections to a port. Every connection is anonymous until Conn.SetClient is called. At the limit,
-// a new connection evicts the one that has been idle longest. A client that holds a quarter of all connections can only
-// evict its own, and an anonymous client never evicts an authenticated one. All methods are safe for concurrent use.
+// a new connection evicts the one that has been idle longest. A client that has used up its own share can only evict
+// its own connections, and an anonymous client never evicts an authenticated one.
+//
+// A client goes by a list of names, from the broadest to the narrowest, and its connections count toward all of them.
+// The first name's share is a quarter of the limit, and each later name gets half as much as the one before. With a
+// limit of 800 and the names [workspace, user], the workspace can have 200 connections, and the user 100. An anonymous
+// client has just one name (see NameOfAddress).
+//
+// All methods are safe for concurrent use.
 type Limiter struct {
 	mu            sync.Mutex
 	anonymous     pool
@@ -120,7 +127,7 @@ func (l *Limiter) exchange(c *Conn, target *pool, clients []string) (evicted *Co
 	if !ok {
 		return nil, false
 	}
-	if evicted == c { // c is only changing clients, so it must stay open
+	if evicted == c { // c has taken its own old slot, under other names, so it must stay open
 		evicted = nil
 	}
 
@@ -158,8 +165,9 @@ func (p *pool) count(clients []string, delta int) {
 	}
 }
 
-// freeSlots makes sure that a client can take needed more slots. If it has to evict an idle connection, it returns that
-// connection, and the caller must close it. ok is false if every connection that could be evicted is busy.
+// freeSlots makes room for the client with the given names to take needed more slots. If it has to evict an idle
+// connection, it returns that connection, and the caller must close it. ok is false if every connection that could be
+// evicted is busy.
 func (p *pool) freeSlots(clients []string, needed int) (evicted *Conn, ok bool) {
 	if p.max == 0 {
 		return nil, true

@@ -52,8 +52,8 @@ func (t Text) Prefix(format string, args ...any) Text {
 
 // Advise appends advice, which is written as a sentence without the final period. Terminals show it on its own line.
 func (t Text) Advise(format string, args ...any) Text {
-	// Backquotes in the arguments must not mark a command. Formatting a second time, with spaces in place of the
-	// format's backquotes, reveals which ones came from the format.
+	// Split the advice at the format's backquotes, but not at any in the arguments. To tell them apart, format it a
+	// second time with spaces in place of the format's backquotes. The two results differ at exactly those positions.
 	marked := fmt.Sprintf(format, args...)
 	unmarked := fmt.Sprintf(strings.ReplaceAll(format, "`", " "), args...)
 

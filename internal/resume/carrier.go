@@ -14,6 +14,9 @@ import (
 // A Conn survives outages by running over a series of network connections, called wires. A carrier exchanges frames
 // with the peer over one wire. Each side keeps the bytes it has sent until the peer reports that its application has
 // read them, so the next carrier can resend whatever was lost. The window limits how many bytes can be unread.
+//
+// The Conn keeps those sent bytes in its out queue, and the received but unread bytes in its in queue. A queue's start
+// and end are offsets in the whole stream, so in.end counts all bytes received, and in.start all bytes read.
 
 // header starts each frame. A carrier's first frame, the greeting, has no data and tells the peer where to continue.
 type header struct {
@@ -227,9 +230,10 @@ func readFrame(r io.Reader, buffer []byte) (h header, data []byte, err error) {
 // apply validates a frame from the untrusted peer and applies it to the Conn. The caller must hold conn.mu.
 func (k *carrier) apply(h header, data []byte) error {
 	c := k.conn
+	// The greeting says where to continue: after the last byte that the peer received over an earlier wire.
 	sent := k.sent
 	if !k.greeted {
-		sent = h.Received // the greeting says where to continue
+		sent = h.Received
 	}
 
 	// The peer can't take back an acknowledgment, or claim bytes that were never sent.

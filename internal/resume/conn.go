@@ -41,8 +41,11 @@ type Config struct {
 }
 
 // Conn is a connection that survives network outages. It runs over one network connection, or wire, at a time, and a
-// carrier moves the bytes over each wire. The application reads and writes one end of an in-memory pipe, while the
-// collect and deliver goroutines copy between the pipe's other end and the out and in queues.
+// carrier moves the bytes over each wire. The application reads and writes one end of an in-memory pipe. The collect
+// and deliver goroutines copy between the pipe's other end and two queues:
+//
+//	application -> pipe -> collect -> out -> carrier -> wire
+//	application <- pipe <- deliver <- in  <- carrier <- wire
 type Conn struct {
 	net.Conn          // the application's end of a pipe, which provides deadlines
 	pipe     net.Conn // the other end
@@ -57,7 +60,7 @@ type Conn struct {
 	out queue
 	// in holds the bytes that were received but not yet read.
 	in                 queue
-	closed, peerClosed bool
+	closed, peerClosed bool // whether this end and the peer have called Close
 	// outComplete is set once everything that was written before Close has been added to out.
 	outComplete bool
 }
@@ -171,6 +174,7 @@ func (c *Conn) collect() {
 	defer c.update(func() { c.outComplete = true })
 
 	buffer := make([]byte, blockSize)
+	// Once either end has closed, the window no longer applies, so that the rest of the pipe can be drained.
 	canRead := func() bool { return c.out.size() <= window-blockSize || c.closed || c.peerClosed }
 	for c.await(c.ctx, canRead) {
 		n, err := c.pipe.Read(buffer)

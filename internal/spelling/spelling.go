@@ -21,7 +21,7 @@ func Nearest(name string, known []string) string {
 		}
 
 		distance := editDistance(short, long)
-		// An abbreviation, such as env for environment, is always close enough.
+		// An abbreviation, such as env for environment, counts as maxDistance wrong letters at most.
 		if len(short) >= minAbbreviation && strings.HasPrefix(long, short) {
 			distance = min(distance, maxDistance)
 		}
@@ -48,7 +48,7 @@ func editDistance(a, b string) int {
 	}
 
 	for i := range len(a) {
-		diagonal := row[0]
+		diagonal := row[0] // the previous row's value in column j
 		row[0] = i + 1
 		for j := range len(b) {
 			replaceCost := diagonal
