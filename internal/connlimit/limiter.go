@@ -173,16 +173,7 @@ func (p *pool) freeSlots(clients []string, needed int) (evicted *Conn, ok bool) 
 		return nil, true
 	}
 
-	// clients lists the names of one client, such as its workspace and then its user. Each name is allowed half as many
-	// connections as the one before it.
-	atLimit := "" // the last name that has reached its limit, or empty if none has
-	limit := p.max / clientDivisor
-	for _, client := range clients {
-		if p.clients[client]+needed > max(1, limit) {
-			atLimit = client
-		}
-		limit /= 2
-	}
+	atLimit := p.nameAtLimit(clients, needed)
 	if atLimit == "" && p.size+needed <= p.max {
 		return nil, true
 	}
@@ -199,6 +190,19 @@ func (p *pool) freeSlots(clients []string, needed int) (evicted *Conn, ok bool) 
 		}
 	}
 	return nil, false
+}
+
+// nameAtLimit returns the narrowest of a client's names whose share (see Limiter) has no room for needed more slots. It
+// returns "" if they all have room.
+func (p *pool) nameAtLimit(names []string, needed int) (atLimit string) {
+	share := p.max / clientDivisor
+	for _, name := range names {
+		if p.clients[name]+needed > max(1, share) {
+			atLimit = name
+		}
+		share /= 2
+	}
+	return atLimit
 }
 
 func (p *pool) add(c *Conn, clients []string) {

@@ -51,12 +51,15 @@ func editDistance(a, b string) int {
 		diagonal := row[0] // the previous row's value in column j
 		row[0] = i + 1
 		for j := range len(b) {
+			above := row[j+1] // still from the previous row
+			left := row[j]
+
 			replaceCost := diagonal
 			if a[i] != b[j] {
 				replaceCost++
 			}
-			diagonal = row[j+1]
-			row[j+1] = min(replaceCost, row[j]+1, diagonal+1)
+			row[j+1] = min(replaceCost, left+1, above+1)
+			diagonal = above
 		}
 	}
 	return row[len(b)]
