@@ -27,7 +27,8 @@ const markerPrefix = "berthvalue"
 
 var marker = regexp.MustCompile(markerPrefix + `(\d+)_`)
 
-// findShellContexts returns the context of each placeholder in a script.
+// findShellContexts returns the context of each placeholder in a script: how it's quoted, and what else affects the way
+// that its value must be escaped.
 func findShellContexts(script string, found []sweepPlaceholder) []shellContext {
 	if len(found) == 0 {
 		return nil
@@ -43,7 +44,8 @@ func findShellContexts(script string, found []sweepPlaceholder) []shellContext {
 			context.quoting = fallback.quotingAt(p.start)
 		}
 
-		// Force quotes right before < or >, where the shell would read a bare number as a file descriptor.
+		// Right before < or >, the shell would read a bare number as a file descriptor. Treating the placeholder as an
+		// operand forces quotes around its value.
 		rest := script[p.end:]
 		if context.quoting == unquoted && (strings.HasPrefix(rest, "<") || strings.HasPrefix(rest, ">")) {
 			context.quoting = operand
@@ -97,7 +99,7 @@ func (f *contextFinder) visit(node syntax.Node, c shellContext) {
 		switch {
 		case n.Dollar:
 			c.quoting = dollarQuoted
-		case c.quoting != quotedDefault: // In a quoted default, apostrophes are ordinary characters.
+		case c.quoting != quotedDefault: // In a quoted default, as in "${x:-'a'}", apostrophes are ordinary characters.
 			c.quoting = singleQuoted
 		}
 		f.record(n.Value, c)
@@ -165,6 +167,7 @@ func (f *contextFinder) visitRedirect(n *syntax.Redirect, c shellContext) {
 
 // record sets the context of each marker in a piece of literal text.
 func (f *contextFinder) record(text string, c shellContext) {
+	// Where the parser sees no quotes, a \" may have opened some (see contextFinder.escapedQuotes).
 	countsQuotes := f.inQuotedBackquotes && (c.quoting == unquoted || c.quoting == operand)
 	for {
 		// Find the next marker. before is the text up to that marker, or all remaining text if there is none.

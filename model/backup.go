@@ -78,7 +78,8 @@ type Backup struct {
 	IsWithdrawn bool `json:"-" cbor:"15,keyasint,omitempty"`
 	// VolumeName is the volume's name before the transfer, which Owner uses to find a withdrawn backup.
 	VolumeName string `json:"-" cbor:"210,keyasint,omitempty"`
-	// ExpiresAt is when a withdrawn backup is deleted. It's zero if the volume had no newer backup at the transfer.
+	// ExpiresAt is when a withdrawn backup is deleted. It's zero if this was the volume's newest backup at the time of
+	// the transfer.
 	ExpiresAt time.Time `json:"-" cbor:"211,keyasint,omitzero"`
 
 	// IsFromWorker is set if the volume was on a worker. Servers only mount such a volume if

@@ -184,7 +184,7 @@ func (o *Overrides) textSize() int {
 		return 0
 	}
 
-	size := textSize(reflect.ValueOf(o))
+	size := textSize(reflect.ValueOf(o)) // covers everything but maps
 	for _, valuesByName := range []map[string]string{o.Variables, o.PortAccess} {
 		for name, value := range valuesByName {
 			size += len(name) + len(value)

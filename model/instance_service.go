@@ -68,7 +68,8 @@ func (r *Run) LeavesServiceAsleep() bool {
 	case PhaseStopped:
 		return true
 	case PhaseFailed:
-		// Running out of time doesn't count as the service's own failure.
+		// Two timeouts don't count as the service's own failure: waiting too long to start, and reaching the max
+		// duration after it got as far as running.
 		ranTooLong := r.Reason == ReasonMaxDuration && !r.Times.Running.IsZero()
 		return r.Reason == ReasonStartTimeout || ranTooLong
 	default:

@@ -64,7 +64,7 @@ func (i *Instance) DescribeStatus(run *RunSummary) string {
 	}
 
 	if i.Message == "" || i.Message == MessageRunning || i.Message == MessageReady {
-		return text
+		return text // the message adds nothing
 	}
 
 	stopRequested := i.Reason == ReasonStopRequested || text == "is stopping"

@@ -19,12 +19,17 @@ const (
 	MaxUploadChunk = 1 << 20
 )
 
-// An upload ID has the form UPLOADER-DIGEST, in hex. UPLOADER is made of hashes that identify the group of workspaces
-// that share a limit, then the user, so each size limit applies to the uploads with a common prefix. These are the
-// lengths, in hex digits.
+// An upload ID has the form UPLOADER-DIGEST, in hex. UPLOADER has three parts of 8 digits, so that each size limit
+// applies to the uploads with a common prefix:
+//
+//	GROUP    identifies the workspaces that share MaxGroupUploadBytes
+//	ACCOUNT  identifies a user in one workspace, whose uploads share MaxUserUploadBytes
+//	SOURCE   distinguishes the user's own uploads from those made inside each of their instances
+//
+// These are the lengths, in hex digits.
 const (
-	uploadGroupLen   = 8  // prefix of UPLOADER that UploadGroup returns
-	uploadAccountLen = 16 // prefix of UPLOADER that UploadAccount returns
+	uploadGroupLen   = 8  // GROUP, which UploadGroup returns
+	uploadAccountLen = 16 // GROUP and ACCOUNT, which UploadAccount returns
 	uploaderLen      = 24
 	uploadDigestLen  = 64
 )
@@ -48,6 +53,7 @@ type UploadChunks struct {
 func UploaderID(limitOwner, workspace, user string) string {
 	groupHash := sha256.Sum256([]byte(limitOwner))
 	userHash := sha256.Sum256([]byte(workspace + "\x00" + user))
+	// The user's hash supplies both ACCOUNT and SOURCE.
 	return hex.EncodeToString(groupHash[:4]) + hex.EncodeToString(userHash[:8]) + "-"
 }
 

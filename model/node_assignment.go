@@ -143,7 +143,7 @@ type TrimInstruction struct {
 	DeletesData bool `json:"deletes_data,omitempty"`
 }
 
-// AssignedVolume is the volume of an assigned run. Messages to and from nodes identify a volume by its FileID.
+// AssignedVolume is the volume of an assigned run. ID identifies the volume's file on the node (see Volume.FileID).
 type AssignedVolume struct {
 	ID      string `json:"id"`
 	SizeMiB int64  `json:"size_mib"`

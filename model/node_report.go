@@ -97,8 +97,8 @@ type RunReport struct {
 	Access   []AccessInfo `json:"access_information,omitempty" cbor:"8,keyasint,omitempty" max:"ports"`
 	// LivedMS is how long the process had been running as of Report.Stamp.
 	LivedMS int64 `json:"lived_ms,omitempty" cbor:"9,keyasint,omitempty"`
-	// Unused says for how much of LivedMS the run's GPUs were broken or idle. It also holds the startup time, which
-	// comes before LivedMS.
+	// Unused holds the time in which the run made no use of its GPUs: the parts of LivedMS when they were broken or
+	// idle, and the startup time before LivedMS began.
 	Unused UnusedTime `json:"unused,omitzero" cbor:"15,keyasint,omitzero"`
 	// HasNoVolume reports that the run ended before the node created its new volume.
 	HasNoVolume bool `json:"has_no_volume,omitempty" cbor:"16,keyasint,omitempty"`

@@ -241,6 +241,7 @@ func (r Report) WithinLimits() Report {
 	}
 
 	trimmed.eachPart(func(_ string, v reflect.Value, limit int) {
+		// A slice without a "max" tag, such as a list of changes, has a limit of 0 here and is left alone.
 		switch {
 		case v.Kind() == reflect.Slice && limit > 0 && v.Len() > limit:
 			v.Set(v.Slice3(0, limit, limit))

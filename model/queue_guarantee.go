@@ -57,6 +57,7 @@ func (r *Resources) CanStopAll(victims []*Run) bool {
 		largest = max(largest, milli)
 	}
 
-	// The last victim is allowed to push the total past the request, so leave the largest one out of the comparison.
+	// Each victim must be needed: without the largest one, the rest have to fall short of the request. With it, the
+	// total can exceed the request.
 	return sum-largest < r.GPUMilli()
 }

@@ -22,9 +22,7 @@ func (i *Instance) RemedyFor(run *Run, node *NodeFacts, w *Workspace) *Remedy {
 		return nil
 	}
 
-	// double builds the remedy for one limit. field and flagName are the limit's names in the API and on the command
-	// line, noun follows the amount in messages, and format renders the flag's value. hit is the limit that the run
-	// had. current is the instance's limit, which the owner may have raised since.
+	// double returns the remedy that doubles a limit, or nil if the limit can't be raised.
 	double := func(field, flagName, noun string, hit, current, maximum int64, format func(int64) string) *Remedy {
 		value := max(current, min(2*hit, maximum))
 		if value <= hit {

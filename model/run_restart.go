@@ -105,8 +105,8 @@ const ReasonCrashLoop = "crash_loop"
 type CrashLoop struct {
 	Count  int       `cbor:"1,keyasint"`
 	LastAt time.Time `cbor:"2,keyasint"`
-	// PreemptingSince is set only for a job array. It's when other runs were first preempted for one of the array's
-	// tasks, since the last time that a long-running task ended.
+	// PreemptingSince is set only for a job array. It's when the array first preempted other runs for one of its tasks.
+	// It starts over whenever a long-running task ends.
 	PreemptingSince time.Time `cbor:"3,keyasint,omitzero"`
 }
 

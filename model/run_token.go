@@ -20,7 +20,8 @@ const (
 
 // LesserAPI returns the more restrictive of two API levels. As in a RunSpec, "" stands for APINone.
 func LesserAPI(a, b string) string {
-	// b is the answer if a is the highest level or b is the lowest.
+	// From lowest to highest, the levels are "", APIServices and APIJobs. b is the lesser one if a is the highest or b
+	// is the lowest. In all other cases, a is no higher than b.
 	if a == APIJobs || b == "" {
 		return b
 	}

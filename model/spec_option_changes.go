@@ -21,9 +21,9 @@ type Change struct {
 	Wants any    `json:"wants,omitempty"`
 }
 
-// ChangesTo returns the options that differ between have and want, which must point to values of the same type. Options
-// without a flag are ignored. layer points to the struct that carries the tags for those fields, such as a
-// ResourceRequest when comparing Resources.
+// ChangesTo returns the options that differ between have and want, which must point to structs of the same type.
+// Options without a flag are ignored. layer points to a struct with the same fields in the same order, and only its
+// tags are used. For example, Resources are compared using the tags of ResourceRequest.
 func ChangesTo(have, want, layer any) []Change {
 	return changes(reflect.ValueOf(have).Elem(), reflect.ValueOf(want).Elem(), reflect.TypeOf(layer).Elem())
 }
@@ -78,7 +78,7 @@ func (i *Instance) ChangesTo(next *Instance) []Change {
 	diffs = slices.Concat(
 		diffs,
 		ChangesTo(&have, &want, &ResourceRequest{}),
-		ChangesTo(&i.Spec, &next.Spec, &i.Spec),
+		ChangesTo(&i.Spec, &next.Spec, &i.Spec), // RunSpec and Policies carry their own tags
 		ChangesTo(&i.Policies, &next.Policies, &i.Policies),
 		[]Change{
 			{Flag: "restart", Has: i.DescribeRestart(), Wants: next.DescribeRestart()},
@@ -90,7 +90,8 @@ func (i *Instance) ChangesTo(next *Instance) []Change {
 		},
 	)
 
-	// Some settings were added above without comparing them, so drop the ones that are unchanged.
+	// The Change literals above were added without comparing their values, so drop the ones that are unchanged. A list
+	// item's Change has no values to compare, but is always a real difference.
 	return slices.DeleteFunc(diffs, func(c Change) bool { return c.Has == c.Wants && c.Item == "" })
 }
 

@@ -32,6 +32,8 @@ func overlay(dst, layer reflect.Value) {
 			continue
 		}
 
+		// A layer holds some options through pointers so that nil can mean unset, where the final options hold plain
+		// values. So a pointer in from doesn't imply a pointer in to.
 		bothPointers := from.Kind() == reflect.Pointer && to.Kind() == reflect.Pointer
 		switch {
 		case from.Kind() == reflect.Struct && layerTypes[from.Type()] != nil:

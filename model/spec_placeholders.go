@@ -81,7 +81,11 @@ func nameIn(match string) string {
 // replaces with Expand.
 //
 // A variable's value could itself look like a reference to a secret. To tell the two apart, the real references are
-// first rewritten to start with secretMark.
+// first rewritten to start with secretMark. For example, if key is a secret and the value of note is "${key}":
+//
+//	text:             ${key} ${note}
+//	after expandAll:  <secretMark>{key} ${key}
+//	result:           ${key} $${key}
 func expandForNode(text string, values map[string]string, secrets map[string]Secret) string {
 	marked := maps.Clone(values)
 	for name := range secrets {

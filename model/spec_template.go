@@ -60,6 +60,8 @@ func (t *Template) Validate() error {
 	if err := t.checkLayer("template"); err != nil { // rejects options that templates can't set
 		return err
 	}
+
+	// Reject duplicate entries.
 	if err := checkKeys("env", t.Env); err != nil {
 		return err
 	}
@@ -69,6 +71,7 @@ func (t *Template) Validate() error {
 	if err := checkKeys("shares", t.Shares); err != nil {
 		return err
 	}
+
 	if err := validateText("description", t.Description, MaxText); err != nil {
 		return err
 	}

@@ -135,7 +135,7 @@ func (s *Spec) variableUses() (uses []variableUse) {
 			uses = append(uses, variableUse{
 				name:          name,
 				field:         field,
-				allowsSecrets: forNode && field != "probe.http_path",
+				allowsSecrets: forNode && field != "probe.http_path", // others can read a probe's path
 			})
 		}
 		return text

@@ -47,11 +47,12 @@ type Volume struct {
 	// TrimIndex identifies the pending TrimInstruction, which asks the node to free space on the volume. It's 0 if none
 	// is pending.
 	TrimIndex uint64 `json:"-" cbor:"602,keyasint,omitempty"`
-	// AwaitsMember is set if the volume belongs to a finished task (member) of an array. If that task is started again,
-	// it reuses the volume.
+	// AwaitsMember is set while the volume is detached because its task (one member of an array of jobs) has finished.
+	// The volume is waiting for that task: if the task is started again, it gets the volume back.
 	AwaitsMember bool `json:"-" cbor:"601,keyasint,omitempty"`
 
-	// File is the name of the volume's file on its node after a move. If it's empty, the file is named after ID.
+	// File is the name that the volume's latest move gave to its file on the node. If the volume has no such name, the
+	// file is named after ID.
 	File        string           `json:"-" cbor:"20,keyasint,omitempty"`
 	Incoming    *Move            `json:"incoming,omitempty" cbor:"21,keyasint,omitempty" doc:"move or restore in progress"`
 	MoveFailure *TransferFailure `json:"move_failure,omitempty" cbor:"22,keyasint,omitempty"`

@@ -45,8 +45,8 @@ func (c *CeilingChanges) UnmarshalJSON(b []byte) error {
 		return json.Unmarshal(b, &c.LimitTable)
 	}
 
-	// Set with a nil Value is an explicit null, which removes a ceiling. Limits that can't have a ceiling are left
-	// absent.
+	// Turn the null into an explicit null for each ceiling: an Optional that is Set but has no Value. The entries for
+	// limits that can't have a ceiling stay unset.
 	for _, l := range Limits {
 		*LimitIn(&c.LimitTable, l) = Optional[int64]{Set: l.HasCeiling()}
 	}

@@ -156,9 +156,9 @@ func errorFor(ctx context.Context, err error) *model.Error {
 
 var errClientGone = errors.New("client disconnected")
 
-// withSession returns a context that's canceled when ctx is done or the session ends. From then on, all reads and
-// writes on the session fail, so that a client that isn't reading can't hold up a shutdown. Calling the returned
-// function cancels the context without interrupting the session.
+// withSession returns a context that's canceled when ctx is done or the session ends. Either event also interrupts the
+// session: all its reads and writes fail, so that a client that isn't reading can't hold up a shutdown. Calling the
+// returned function cancels the context too, but leaves the session usable.
 func (s *Session) withSession(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {

@@ -25,7 +25,13 @@ var extraWindows atomic.Int64
 
 const maxExtraWindows = 128 << 20
 
-// receiveWindow buffers up to size unread bytes of a channel. The session fills it, and a single reader drains it.
+// receiveWindow buffers up to size unread bytes of a channel. The session appends to it with fill, and a single reader
+// drains it with next and advance.
+//
+// The bytes are kept in a queue of blocks, all of which are full except the last. With a blockSize of 4, start = 2,
+// end = 1 and unread = 7 would look like this:
+//
+//	[. . a b] [c d e f] [g . . .]
 type receiveWindow struct {
 	mu             sync.Mutex
 	wake           sync.Cond // signaled when bytes arrive or the window is closed
