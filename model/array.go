@@ -2,7 +2,6 @@ package model
 
 import (
 	"bytes"
-	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -225,23 +224,29 @@ func (i *Instance) ArrayStatus() (s Status, reason, message string) {
 	}
 
 	// Every task has ended.
-	nothingFailed := a.StopReason != ReasonTaskRefused && a.Counts.Failed == 0
-	onlyInterrupted := a.StopReason == "" && a.Counts.Failed == 0 && a.Interruption != ""
-	switch {
-	case a.Counts.Succeeded == a.Counts.Total:
+	if a.Counts.Succeeded == a.Counts.Total {
 		return StatusStopped, ReasonExited, a.Counts.String()
-	case onlyInterrupted:
-		return StatusStopped, a.Interruption, message + ". To rerun the canceled tasks: berth start " + i.Name
-	case a.StopReason == ReasonStopRequested || nothingFailed:
-		// An array that a user stopped doesn't count as failed, even if some of its tasks failed.
-		return StatusStopped, cmp.Or(a.StopReason, ReasonStopRequested), message
-	case a.StopReason != "":
-		return StatusFailed, a.StopReason, message
 	}
 
-	return StatusFailed, ReasonTasksFailed, fmt.Sprintf(
-		"%s. To list the failed tasks: berth ps -a --array %s --status FAILED (to retry them: berth start %[2]s)",
-		message, i.Name)
+	// If the array as a whole was stopped, it reports why. A user's stop is never a failure, even if some tasks failed.
+	if a.StopReason != "" {
+		somethingFailed := a.Counts.Failed > 0 || a.StopReason == ReasonTaskRefused
+		if somethingFailed && a.StopReason != ReasonStopRequested {
+			return StatusFailed, a.StopReason, message
+		}
+		return StatusStopped, a.StopReason, message
+	}
+
+	// The array ran to its end, but some of its tasks failed or were canceled.
+	if a.Counts.Failed > 0 {
+		return StatusFailed, ReasonTasksFailed, fmt.Sprintf(
+			"%s. To list the failed tasks: berth ps -a --array %s --status FAILED (to retry them: berth start %[2]s)",
+			message, i.Name)
+	}
+	if a.Interruption != "" {
+		return StatusStopped, a.Interruption, message + ". To rerun the canceled tasks: berth start " + i.Name
+	}
+	return StatusStopped, ReasonStopRequested, message // the owner canceled them
 }
 
 // textSize returns the size in bytes of the array's variable-length fields, or 0 if a is nil.

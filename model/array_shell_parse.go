@@ -92,6 +92,21 @@ func (f *contextFinder) parse(script string, found []sweepPlaceholder) {
 
 // visit records the contexts of the markers in node, which is itself in context c.
 func (f *contextFinder) visit(node syntax.Node, c shellContext) {
+	// These nodes need their own traversal.
+	switch n := node.(type) {
+	case *syntax.ExtGlob:
+		return // The parser doesn't look for quotes in extended globs, so leave them to quoteScanner.
+	case *syntax.CmdSubst:
+		if n.Backquotes {
+			f.visitBackquotes(n, c)
+			return
+		}
+	case *syntax.Redirect:
+		f.visitRedirect(n, c)
+		return
+	}
+
+	// Any other node holds text to record, or may change the quoting for its children.
 	switch n := node.(type) {
 	case *syntax.Lit:
 		f.record(n.Value, c)
@@ -111,16 +126,6 @@ func (f *contextFinder) visit(node syntax.Node, c shellContext) {
 		c.quoting = operand
 	case *syntax.ArithmExp, *syntax.ArithmCmd, *syntax.CStyleLoop:
 		c.quoting = arithmetic
-	case *syntax.ExtGlob:
-		return // The parser doesn't look for quotes in extended globs, so leave them to quoteScanner.
-	case *syntax.CmdSubst:
-		if n.Backquotes {
-			f.visitBackquotes(n, c)
-			return
-		}
-	case *syntax.Redirect:
-		f.visitRedirect(n, c)
-		return
 	case *syntax.ParamExp:
 		c.quoting = expansionQuoting(n, c.quoting)
 	}

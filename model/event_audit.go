@@ -68,32 +68,50 @@ func (v *AuditVerifier) Verify(r *AuditRecord) error {
 	// Chaining the record to its own hash gives a digest that covers every field, including Hash.
 	digest := sha256.Sum256([]byte(r.ChainHash(r.Hash)))
 
-	switch {
-	case r.Number == 0:
+	if r.Number == 0 {
 		return fmt.Errorf("audit record has no sequence number: it was inserted or modified")
+	}
+
+	switch {
 	case v.first == nil:
 		// The first record's hash can only be checked if it's the start of the chain.
 		if r.Number == 1 && r.Hash != r.ChainHash("") {
 			return fmt.Errorf("audit record 1 was modified after it was written")
 		}
 		v.first = r
-	case r.Number < v.first.Number:
-		return fmt.Errorf("audit record %d follows record %d: it was inserted, or earlier records were removed",
-			r.Number, v.latest.Number)
 	case r.Number <= v.latest.Number:
-		// A repeated record must be identical to the original.
-		if digest != v.digests[r.Number-v.first.Number] {
-			return fmt.Errorf("two different audit records are numbered %d: one was inserted or modified", r.Number)
+		return v.checkRepeat(r, digest) // a repeat isn't counted again
+	default:
+		if err := v.checkFollowsLatest(r); err != nil {
+			return err
 		}
-		return nil
-	case r.Number != v.latest.Number+1:
-		return fmt.Errorf("audit records are missing between %d and %d", v.latest.Number, r.Number)
-	case r.Hash != r.ChainHash(v.latest.Hash):
-		return fmt.Errorf("audit record %d or the one before it was modified after it was written", r.Number)
 	}
 
 	v.latest = r
 	v.digests = append(v.digests, digest)
+	return nil
+}
+
+// checkRepeat checks that r, whose number isn't past the latest, is identical to a record that was accepted before.
+func (v *AuditVerifier) checkRepeat(r *AuditRecord, digest [sha256.Size]byte) error {
+	if r.Number < v.first.Number {
+		return fmt.Errorf("audit record %d follows record %d: it was inserted, or earlier records were removed",
+			r.Number, v.latest.Number)
+	}
+	if digest != v.digests[r.Number-v.first.Number] {
+		return fmt.Errorf("two different audit records are numbered %d: one was inserted or modified", r.Number)
+	}
+	return nil
+}
+
+// checkFollowsLatest checks that r continues the chain from the latest record.
+func (v *AuditVerifier) checkFollowsLatest(r *AuditRecord) error {
+	if r.Number != v.latest.Number+1 {
+		return fmt.Errorf("audit records are missing between %d and %d", v.latest.Number, r.Number)
+	}
+	if r.Hash != r.ChainHash(v.latest.Hash) {
+		return fmt.Errorf("audit record %d or the one before it was modified after it was written", r.Number)
+	}
 	return nil
 }
 

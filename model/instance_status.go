@@ -43,26 +43,11 @@ func (i *Instance) Text() message.Text { return message.Split(i.Message, i.Advic
 // DescribeStatus returns the status and message as a phrase to follow the instance's name, such as "is running" or
 // "failed: exit code 3". run is the latest run, and may be nil.
 func (i *Instance) DescribeStatus(run *RunSummary) string {
-	text := "is " + strings.ToLower(i.JobStatus())
-	switch {
-	case i.Status == StatusFailed:
-		text = "failed"
-	case i.Status == StatusDeleted && i.Message == MessageGone:
+	if i.Status == StatusDeleted && i.Message == MessageGone {
 		return "was deleted"
-	case i.Status == StatusDeleted:
-		text = "is being deleted"
-	case i.JobStatus() == JobSucceeded:
-		text = "succeeded"
-	case i.JobStatus() == JobCancelled:
-		text = "was canceled"
-	case i.Status == StatusPending && (run == nil || run.Phase == PhasePending):
-		text = "is pending"
-	case i.Status == StatusPending:
-		text = "is starting"
-	case i.Status == StatusRunning && i.Desired == DesiredStopped:
-		text = "is stopping"
 	}
 
+	text := i.bareStatusPhrase(run)
 	if i.Message == "" || i.Message == MessageRunning || i.Message == MessageReady {
 		return text // the message adds nothing
 	}
@@ -74,16 +59,52 @@ func (i *Instance) DescribeStatus(run *RunSummary) string {
 	return text + ": " + i.Message
 }
 
+// bareStatusPhrase returns the phrase of DescribeStatus without the message.
+func (i *Instance) bareStatusPhrase(run *RunSummary) string {
+	switch i.Status {
+	case StatusFailed:
+		return "failed"
+	case StatusDeleted:
+		return "is being deleted"
+	}
+
+	// JobStatus is like Status, but also says how a stopped job ended, and whether a stopped service is sleeping.
+	jobStatus := i.JobStatus()
+	switch jobStatus {
+	case JobSucceeded:
+		return "succeeded"
+	case JobCancelled:
+		return "was canceled"
+	}
+
+	if i.Status == StatusPending {
+		if run == nil || run.Phase == PhasePending {
+			return "is pending"
+		}
+		return "is starting"
+	}
+	if i.Status == StatusRunning && i.Desired == DesiredStopped {
+		return "is stopping"
+	}
+	return "is " + strings.ToLower(jobStatus)
+}
+
 // CheckContainer returns an error if the instance doesn't currently have a container. run is its latest run, or nil.
 func (i *Instance) CheckContainer(run *Run) error {
-	switch {
-	case i.JobArray != nil:
-		return i.NoContainerError("berth shell %s")
-	case i.Status != StatusPending && (run == nil || run.Phase.IsTerminal()):
+	if i.JobArray != nil {
+		return i.NoContainerError("berth shell %s") // only an array's tasks have containers
+	}
+
+	// A pending instance is about to get a container, even if it has no run or its latest one has ended.
+	hasNoLiveRun := run == nil || run.Phase.IsTerminal()
+	if hasNoLiveRun && i.Status != StatusPending {
 		status := i.DescribeStatus(run.Summary())
 		return Errorf(CodeConflict, "instance %s %s", i.Name, status).
 			Advise("To start it: `berth start %s`", i.Name)
-	case run == nil || run.Phase.CanBecome(PhaseStarting): // The run hasn't reached PhaseStarting yet.
+	}
+
+	hasYetToStart := run == nil || run.Phase.CanBecome(PhaseStarting)
+	if hasYetToStart {
 		status := i.DescribeStatus(run.Summary())
 		return Errorf(CodeConflict, "instance %s has no container yet because it %s", i.Name, status).
 			Advise("To wait for it: `berth wait %s`", i.Name)

@@ -39,13 +39,15 @@ func (t *Template) RenderForNewOwner(
 		}
 	}
 
-	// Any secret that used to have a value must get a new one, even if the template doesn't require it.
-	for name, secret := range oldSecrets {
-		if secret.Reveal() != "" {
-			secret = NewSecret(random())
+	// Carry over the old secrets' names, but never their values. A secret that had a value must get a new one, even if
+	// the template doesn't require it.
+	for name, oldSecret := range oldSecrets {
+		replacement := oldSecret // an empty secret stays empty
+		if oldSecret.Reveal() != "" {
+			replacement = NewSecret(random())
 		}
-		if secrets[name].Reveal() == "" {
-			secrets[name] = secret
+		if secrets[name].Reveal() == "" { // the loop above didn't give it a value
+			secrets[name] = replacement
 		}
 	}
 

@@ -110,7 +110,8 @@ func (r *PreemptRule) Requeues(inst *Instance) bool {
 	}
 
 	// An interactive instance is still requeued if it opted in to preemption, or is meant to keep running.
-	return inst.Preemptible || !inst.Spec.Stoppable || inst.RestartPolicy.Mode == RestartAlways
+	meantToKeepRunning := !inst.Spec.Stoppable || inst.RestartPolicy.Mode == RestartAlways
+	return inst.Preemptible || meantToKeepRunning
 }
 
 // ActivePreemptReason returns why a pending run is preempting other runs, or 0 if it isn't.

@@ -180,10 +180,10 @@ func (i *Instance) IsLostJobRun(run *Run) bool { return i.HasFailover() && run.P
 // restarts is the count so far, and ranLong says whether the process lasted for RestartCountResetAfter. A long run
 // resets the count, except for a job. Otherwise, a job that always fails after a few hours would spend money forever.
 func CountRestart(kind RunKind, restarts int, ranLong bool) (count int, delay time.Duration) {
-	switch {
-	case !ranLong:
+	if !ranLong {
 		return restarts + 1, RestartDelay(restarts + 1)
-	case kind == KindJob:
+	}
+	if kind == KindJob {
 		return restarts + 1, MinRestartDelay
 	}
 	return 1, MinRestartDelay

@@ -59,14 +59,7 @@ func changes(have, want reflect.Value, layer reflect.Type) (diffs []Change) {
 func (i *Instance) ChangesTo(next *Instance) []Change {
 	diffs := []Change{{Flag: "template", Has: i.Template.Name, Wants: next.Template.Name}}
 	if i.Template.Name == next.Template.Name {
-		for _, name := range slices.Sorted(maps.Keys(next.Template.Variables)) {
-			has := i.Template.Variables[name]
-			wants := next.Template.Variables[name]
-			// Skip a variable that holds the image, because that's reported below as a change to the image option.
-			if wants != has && wants != next.Spec.Image {
-				diffs = append(diffs, Change{Flag: "var", Item: name, Has: has, Wants: wants})
-			}
-		}
+		diffs = append(diffs, i.templateVariableChangesTo(next)...)
 	}
 
 	// Normalize the GPU fractions, because both 0 and 1000 mean a whole GPU.
@@ -93,6 +86,19 @@ func (i *Instance) ChangesTo(next *Instance) []Change {
 	// The Change literals above were added without comparing their values, so drop the ones that are unchanged. A list
 	// item's Change has no values to compare, but is always a real difference.
 	return slices.DeleteFunc(diffs, func(c Change) bool { return c.Has == c.Wants && c.Item == "" })
+}
+
+// templateVariableChangesTo returns the template variables to which next gives a different value. It skips a variable
+// that holds the image, because ChangesTo reports that as a change to the image option.
+func (i *Instance) templateVariableChangesTo(next *Instance) (diffs []Change) {
+	for _, name := range slices.Sorted(maps.Keys(next.Template.Variables)) {
+		has := i.Template.Variables[name]
+		wants := next.Template.Variables[name]
+		if wants != has && wants != next.Spec.Image {
+			diffs = append(diffs, Change{Flag: "var", Item: name, Has: has, Wants: wants})
+		}
+	}
+	return diffs
 }
 
 // lifetime formats the time from the instance's creation to its scheduled deletion, rounded to the minute. It returns

@@ -25,6 +25,7 @@ func overlay(dst, layer reflect.Value) {
 		removeReplaced(dst.Addr().Interface(), spec)
 	}
 
+	dstIsFinal := dst.Type() != layer.Type() // otherwise dst is a lower layer
 	for i, option := range layerTypes[layer.Type()] {
 		to := dst.Field(i)
 		from := layer.Field(i)
@@ -48,8 +49,8 @@ func overlay(dst, layer reflect.Value) {
 		case from.Kind() == reflect.Pointer && !bothPointers:
 			// An optional value is going into the final options, such as an *int64 into an int64.
 			setFinalOption(to, from.Elem(), option.Zero)
-		case from.Kind() == reflect.String && dst.Type() != layer.Type():
-			// The structs' types differ, so dst holds the final options and the string may need converting.
+		case from.Kind() == reflect.String && dstIsFinal:
+			// The string may be the word that resets the option, such as "any".
 			setFinalOption(to, from, option.Zero)
 		case from.Kind() == reflect.Slice && hasKeys(from.Type()):
 			to.Set(mergeLists(to, from))
@@ -157,29 +158,37 @@ func mergeLists(lower, layer reflect.Value) reflect.Value {
 		indexByKey[key] = i
 	}
 
-	// Ports without a number are handled in a second pass, once the ports that they refer to have been added.
-	for _, publishPass := range []bool{false, true} {
-		for _, item := range layer.Seq2() {
-			port, isPort := item.Interface().(Port)
-			onlyPublishes := isPort && port.Number == ""
-			if onlyPublishes != publishPass {
-				continue
-			}
+	add := func(item reflect.Value) {
+		key, _ := keyOf(item.Interface())
+		index, exists := indexByKey[key]
+		switch {
+		case !exists:
+			indexByKey[key] = merged.Len()
+			merged = reflect.Append(merged, item)
+		case isPortWithoutNumber(item):
+			merged.Index(index).FieldByName("Publish").SetBool(true)
+		default:
+			merged.Index(index).Set(item)
+		}
+	}
 
-			key, _ := keyOf(item.Interface())
-			index, exists := indexByKey[key]
-			switch {
-			case !exists:
-				indexByKey[key] = merged.Len()
-				merged = reflect.Append(merged, item)
-			case onlyPublishes:
-				merged.Index(index).FieldByName("Publish").SetBool(true)
-			default:
-				merged.Index(index).Set(item)
-			}
+	// Ports without a number go last, so that the ports that they refer to have been added by then.
+	for _, item := range layer.Seq2() {
+		if !isPortWithoutNumber(item) {
+			add(item)
+		}
+	}
+	for _, item := range layer.Seq2() {
+		if isPortWithoutNumber(item) {
+			add(item)
 		}
 	}
 	return merged
+}
+
+func isPortWithoutNumber(item reflect.Value) bool {
+	port, isPort := item.Interface().(Port)
+	return isPort && port.Number == ""
 }
 
 // mergeMaps returns a new map with the entries from both lower and layer. If both have a key, layer's value wins.

@@ -62,23 +62,24 @@ func Open(r io.Reader) (*Reader, error) {
 		return nil, Errorf("not a berth snapshot (starts with %.20q)", start)
 	}
 
-	// Read the file type, header and checksum lines. Check the format first, since it determines what follows.
-	var lines [3][]byte
-	for i := range lines {
-		line, err := s.readLine()
-		if err != nil {
-			return nil, err
-		}
-		lines[i] = line
-		if i == 0 && string(line) != FileType+format+"\n" {
-			return nil, Errorf("unsupported format %.60q (expected format %s)", line, format).
-				Advise("Upgrade berth, or try another copy of the file")
-		}
+	// Check the format before reading on, since it determines what follows.
+	typeLine, err := s.readLine()
+	if err != nil {
+		return nil, err
+	}
+	if string(typeLine) != FileType+format+"\n" {
+		return nil, Errorf("unsupported format %.60q (expected format %s)", typeLine, format).
+			Advise("Upgrade berth, or try another copy of the file")
 	}
 
-	typeLine := lines[0]
-	headerLine := lines[1]
-	checksumLine := lines[2]
+	headerLine, err := s.readLine()
+	if err != nil {
+		return nil, err
+	}
+	checksumLine, err := s.readLine()
+	if err != nil {
+		return nil, err
+	}
 
 	sum := sha256.Sum256(bytes.Join([][]byte{typeLine, headerLine}, nil))
 	if string(checksumLine) != hex.EncodeToString(sum[:])+"\n" {

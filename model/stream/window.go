@@ -12,10 +12,12 @@ import (
 // left. The receiver buffers those bytes in a receiveWindow. As they're read, it sends the sender credit, which is
 // permission to send that many more bytes, in a WindowUpdate frame.
 
-// block is a pooled buffer. It holds either unread bytes, or a frame's channel byte and up to blockSize of payload.
-type block [1 + blockSize]byte
-
+// blockSize is how many bytes of a channel's data a block holds.
 const blockSize = 64 << 10
+
+// block is a pooled buffer. A receiveWindow keeps unread bytes in the first blockSize bytes. The extra byte lets a
+// block also hold a frame: the channel byte, followed by the payload.
+type block [1 + blockSize]byte
 
 var blockPool = sync.Pool{New: func() any { return new(block) }}
 
@@ -106,12 +108,7 @@ func (w *receiveWindow) stopFilling() {
 // freeBlocks returns fully read blocks to the pool, so that an idle channel uses no memory. w.mu must be held.
 func (w *receiveWindow) freeBlocks() {
 	for len(w.blocks) > 0 {
-		inUse := w.start < blockSize
-		if len(w.blocks) == 1 {
-			// The last block may be only partly full, and fill may still be writing to it.
-			inUse = w.filling || w.unread > 0
-		}
-		if inUse {
+		if w.isFirstBlockInUse() {
 			return
 		}
 
@@ -121,6 +118,14 @@ func (w *receiveWindow) freeBlocks() {
 	}
 	w.blocks = nil
 	w.end = 0
+}
+
+// isFirstBlockInUse reports whether the reader or fill still needs the first block. w.mu must be held.
+func (w *receiveWindow) isFirstBlockInUse() bool {
+	if isAlsoLast := len(w.blocks) == 1; isAlsoLast {
+		return w.filling || w.unread > 0
+	}
+	return w.start < blockSize // the block is full, and the reader hasn't reached its end
 }
 
 // next waits for unread bytes and returns those in the first block. The slice is valid until advance is called.
