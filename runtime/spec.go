@@ -7,8 +7,8 @@ import (
 	"berth/model/process"
 )
 
-// Spec describes a container. User input never ends up in devices, mounts, hooks, annotations, sysctls or the name of
-// the runtime.
+// Spec describes a container. The runtime trusts the host paths and devices in it, so the caller must not let users
+// choose those. Spec deliberately has no way to set OCI hooks, annotations, sysctls or the name of the OCI runtime.
 type Spec struct {
 	// ID consists of up to 76 letters, digits, dashes, underscores and dots.
 	ID string
@@ -62,15 +62,18 @@ type Spec struct {
 	// SysFS is the host directory where the sysfs of NetNS is mounted.
 	SysFS string
 
-	// Disk is the directory of a mounted volume. The container's changes to its root filesystem are stored there, under
-	// DiskRoot, and carry over to the next container with the same Disk and image. The sources of Mounts may be under
-	// Disk. If Disk is empty, the changes are stored on the image disk and deleted with the container.
+	// Disk is the directory of a mounted volume, whose layout is given by DiskData and the constants next to it. The
+	// container's changes to its root filesystem are stored in the DiskRoot subdirectory, and carry over to the next
+	// container with the same Disk and image. If Disk is empty, the changes are stored on the image disk and deleted
+	// with the container.
+	//
+	// The runtime doesn't mount the DiskData subdirectory by itself. The caller does that, with an entry in Mounts.
 	Disk string
 	// Root says what to do with the changes that earlier containers left on Disk.
 	Root RootPolicy
-	// Code is an optional directory with the user's uploaded code, which other containers may also be using. Its files
-	// appear wherever DiskData is mounted, and any changes to them are stored in DiskData. Code must contain the same
-	// files for every container with the same Disk.
+	// Code is an optional directory with the user's uploaded code, which other containers may also be using. The mount
+	// of DiskData becomes an overlay: it also shows the files in Code, and stores any changes to them in DiskData. Code
+	// must contain the same files for every container with the same Disk.
 	Code string
 	// Cache is the directory of an optional mounted volume that other containers may be using. Containers with the same
 	// user share $HOME/.cache through it. Entries that a container already has in $HOME/.cache stay private.

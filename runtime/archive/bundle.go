@@ -99,7 +99,7 @@ func (b *Bundle) copyEntries(dir string, in *tar.Reader) (paddedFile string, err
 		return path.Join(dir, relPath)
 	}
 
-	previous := ""
+	previous := "" // name of the preceding entry
 	for b.err == nil {
 		header, err := in.Next()
 		if errors.Is(err, io.EOF) {
@@ -135,7 +135,7 @@ func (b *Bundle) copyEntries(dir string, in *tar.Reader) (paddedFile string, err
 		case tar.TypeReg, tar.TypeDir, tar.TypeSymlink:
 			// These need no further changes.
 		default:
-			continue
+			continue // leave out every other type of entry
 		}
 
 		b.err = b.out.WriteHeader(entry)

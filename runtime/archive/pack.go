@@ -73,7 +73,7 @@ var ErrChanged = errors.New("changed while it was being read")
 
 // PackCode packs a user's source code. It's like Pack but omits modification times, so the same files always produce
 // the same archive. As in a git checkout, each file's modification time is the time it's unpacked. If sync isn't nil,
-// the archive carries that sync's changes to the first source's directory.
+// the archive is an update to an earlier copy of the first source's directory, with the changes that sync describes.
 func PackCode(w io.Writer, report func(error), sync *Sync, sources ...Source) (Stats, error) {
 	p := &packer{report: report, packingCode: true, sync: sync}
 	return p.pack(w, sources)

@@ -166,6 +166,8 @@ const (
 
 // appendResultList copies an archive from r to w, and inserts a list of its entries before the end-of-archive marker.
 func appendResultList(w io.Writer, r io.Reader) error {
+	// Everything that the tar reader consumes is passed on to w, except that the last endMarkerSize bytes are held
+	// back. When the reader reaches the end, those bytes are the marker, which the list can then replace.
 	held := &holdingWriter{w: w}
 	in := tar.NewReader(io.TeeReader(r, held))
 
@@ -194,7 +196,7 @@ func appendResultList(w io.Writer, r io.Reader) error {
 		if entry.ModTime.After(newest) {
 			newest = entry.ModTime
 		}
-		held.contentEnd = held.total + entry.Size
+		held.contentEnd = held.total + entry.Size // so far, only the entry's header has been read
 	}
 
 	// If the archive is incomplete or has nothing to list, pass the rest through unchanged.

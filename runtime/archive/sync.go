@@ -93,8 +93,10 @@ func (s *Sync) Outcome(before, after Manifest) (o Outcome) {
 
 	for _, name := range names {
 		_, relPath, _ := strings.Cut(name, "/")
+
+		// The destination records each change that it accepts in its base, so a conflict shows up in one of two ways.
+		// Either the path's entry is the same as before, or a new path didn't end up with the version that was sent.
 		baseUnchanged := after[name] == before[name]
-		// The path is new, and the base didn't end up with the version that was sent.
 		notCreated := before[name] == "" && strings.TrimPrefix(after[name], nativeMark) != s.Changed[name]
 		latestVersion := cmp.Or(after[name], before[name])
 

@@ -22,8 +22,9 @@ import (
 
 // Options configures Unpack.
 type Options struct {
-	// Name is a new name for the unpacked file or directory ("the copy"). The archive must then contain a single file,
-	// or a single directory with everything else under it. If Name is empty, all entries keep their names.
+	// Name is a new name for the unpacked file or directory, which this package calls "the copy". The archive must then
+	// contain a single file, or a single directory with everything else under it. If Name is empty, all entries keep
+	// their names.
 	Name string
 	// Trusted means that the archive comes from the directory's owner, so all names and links are unpacked as is.
 	Trusted bool
@@ -82,8 +83,8 @@ func Unpack(r io.Reader, dir string, o Options) (Stats, error) {
 		err = u.addCopy()
 	}
 
-	// A sync keeps a manifest of the files it has received, called the base. Save it even after an error, because some
-	// files may already have been replaced.
+	// After a sync (see unpacker.sync), save the base, which is the manifest of the files received so far. Save it even
+	// after an error, because some files may already have been replaced.
 	if u.sync != nil {
 		saveErr := u.sync.saveBase()
 		err = cmp.Or(err, saveErr)
@@ -91,7 +92,12 @@ func Unpack(r io.Reader, dir string, o Options) (Stats, error) {
 	return u.stats, err
 }
 
-// unpacker unpacks an archive's entries under root.
+// unpacker unpacks an archive's entries under root. It works in one of three modes (see add):
+//
+//   - A sync updates files that an earlier archive delivered, and can delete them. A global header in a trusted archive
+//     starts it (see sync.go).
+//   - A download of job results, chosen by Options.OnBackup, records each file in a ResultList.
+//   - Otherwise, each entry is simply created.
 type unpacker struct {
 	Options
 	root    *os.Root
@@ -109,7 +115,7 @@ type unpacker struct {
 	checked string
 
 	started time.Time
-	sync    *syncer     // nil unless the archive is a sync (see sync.go)
+	sync    *syncer     // nil unless the archive is a sync
 	content hash.Hash   // hashes the current file during a sync
 	results *ResultList // nil unless OnBackup is set
 }
@@ -263,7 +269,7 @@ func (u *unpacker) forEachEntry(add func(name string, entry *tar.Header) error) 
 	}
 }
 
-// add unpacks or skips one entry.
+// add unpacks one entry. If that fails with a refusal, it reports the entry to Options.Skip and returns nil.
 func (u *unpacker) add(name string, entry *tar.Header) (err error) {
 	// PackCode sets modification times to the Unix epoch, which stands for the time of unpacking.
 	if u.Trusted && entry.ModTime.Unix() == 0 {

@@ -70,11 +70,13 @@ func (r *Runtime) mountCache(
 // findHiddenCache returns the host path, with symlinks resolved, of the directory that mounting the cache at target
 // will hide.
 func (r *Runtime) findHiddenCache(c *creation, root, target string, oci *specs.Spec) (string, error) {
-	// If target is inside a data directory, the hidden directory is there rather than in the root filesystem.
+	// If target is inside a data directory, a mount that starts out with the image's files (FromImage), the hidden
+	// directory is there rather than in the root filesystem.
 	for _, m := range c.spec.Mounts {
 		if m.FromImage && isBelow(target, m.Target) {
 			dataDir := r.mountSource(c.spec, m.Source, c.ids)
 			subPath := strings.TrimPrefix(target, path.Clean(m.Target))
+			// The path resolves to itself only if it has no symlinks.
 			if resolved, err := tenantfiles.Resolve(dataDir, subPath); err != nil || resolved != subPath {
 				return "", errCacheLocation
 			}
@@ -96,7 +98,7 @@ func (r *Runtime) findHiddenCache(c *creation, root, target string, oci *specs.S
 func (r *Runtime) stageCache(c *creation, hidden, staged string) error {
 	firstHostID := int(c.ids.first) // the host ID of the container's root user
 	user := c.details.user
-	tree := cacheTree{uid: firstHostID + int(user.UID), gid: firstHostID + int(user.GID)}
+	tree := cacheTree{uid: firstHostID + int(user.UID), gid: firstHostID + int(user.GID)} // the cache's owner
 
 	// Some images start as root and then switch to the user who owns the home directory. Give the cache to that user.
 	if user.UID == 0 {
@@ -112,6 +114,8 @@ func (r *Runtime) stageCache(c *creation, hidden, staged string) error {
 	if err := os.Mkdir(hidden, 0o700); err == nil {
 		_ = os.Lchown(hidden, tree.uid, tree.gid)
 	}
+
+	// The mount point may still be missing, but if it exists, it must be a directory.
 	info, err := os.Lstat(hidden)
 	if ignoreNotExist(err) != nil {
 		return errCacheLocation
@@ -121,13 +125,13 @@ func (r *Runtime) stageCache(c *creation, hidden, staged string) error {
 	}
 
 	// Each user gets a separate directory. One user couldn't change another's files, and tools like pip ignore a cache
-	// that they don't own.
+	// that they don't own. The name has two IDs, as the container sees them: its user's and the cache owner's.
 	source := filepath.Join(c.spec.Cache, fmt.Sprintf("user-%d-%d", user.UID, tree.uid-firstHostID))
 	if err := errors.Join(os.MkdirAll(source, 0o700), os.MkdirAll(staged, 0o700)); err != nil {
 		return err
 	}
 
-	if c.ids.isUsed() {
+	if c.ids.isUsed() { // the container has a user namespace, so the mount has to map the files' owners
 		err = r.mapDisk(source, staged, c.ids)
 	} else {
 		err = unix.Mount(source, staged, "", unix.MS_BIND, "")

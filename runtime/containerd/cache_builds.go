@@ -37,8 +37,7 @@ var buildDirs = []struct {
 }
 
 // divertBuilds adds variables to env that keep buildDirs out of the shared cache. target is the cache's mount point in
-// the container, and hidden is the host path of the image's own ~/.cache. A directory is left alone if the user has
-// relocated it, or if it exists in hidden, because entries from the image are already private to the container.
+// the container. imageCache is the host path of the image's own ~/.cache, which that mount hides.
 func divertBuilds(env []string, target, hidden string) []string {
 	isElsewhere := func(variable string) bool {
 		value := envValue(env, variable)

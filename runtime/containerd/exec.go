@@ -199,6 +199,7 @@ func (e *execution) run(ctx context.Context, streams process.ExecStreams) (int, 
 
 	code, err := e.wait(ctx)
 	if err == nil {
+		// The process has exited, but the exec still fails if its remaining output can't be copied.
 		e.pipes.markExited()
 		select {
 		case <-drained:
@@ -228,10 +229,11 @@ func (e *execution) wait(ctx context.Context) (int, error) {
 	}
 
 	e.kill(context.WithoutCancel(ctx))
-	if ctx.Err() == nil {
+	if ctx.Err() == nil { // containerd failed
 		return 0, e.explainError(ctx, err)
 	}
 
+	// ctx was canceled.
 	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), killTimeout)
 	defer cancel()
 	_, _ = service.Wait(bounded, request) // give containerd time to notice the exit

@@ -198,9 +198,13 @@ func discard(output *os.File) {
 	}
 }
 
-// copyStream copies an output to w. It returns at EOF, or once the process has exited and the pipe has been silent for
-// quietTime. If the caller doesn't want any more output, it returns after quietTime regardless, because another process
-// might write forever. It only returns errors from w.
+// copyStream copies an output to w. It returns when one of these happens:
+//   - The output reaches EOF.
+//   - The process has exited, and the pipe has been silent for quietTime.
+//   - The process has exited, and the caller has wanted no more output for quietTime. The pipe needn't be silent,
+//     because another process might write forever.
+//
+// It only returns errors from w.
 func (p *pipes) copyStream(w io.Writer, output *os.File) error {
 	buffer := make([]byte, pipeBuffer)
 	var discardUntil time.Time // zero as long as the caller wants the output
@@ -211,7 +215,6 @@ func (p *pipes) copyStream(w io.Writer, output *os.File) error {
 			_ = output.SetReadDeadline(now.Add(quietTime))
 		}
 
-		// Nobody wants the output of the exited process, so give up after quietTime even if more keeps arriving.
 		if exited && p.discarding.Load() {
 			if discardUntil.IsZero() {
 				discardUntil = now.Add(quietTime)

@@ -104,7 +104,8 @@ func execProcess(encoded []byte, spec process.ExecSpec) (*specs.Process, error) 
 		p.Env = addDriverPath(p.Env)
 	}
 
-	// Make an interactive bash activate the container's environment, unless PROMPT_COMMAND is already set.
+	// Make an interactive bash activate the container's environment. In mergeEnv, later values win, so this and TERM
+	// below are only defaults. An existing PROMPT_COMMAND is kept.
 	if len(p.Args) > 0 && path.Base(p.Args[0]) == "bash" {
 		p.Env = mergeEnv([]string{process.ActivateAtPrompt}, p.Env)
 	}

@@ -24,8 +24,8 @@ func (c Config) tempMountsDir() string { return filepath.Join(c.RunDir, "images"
 // removeStaleMounts removes the temporary mounts that a killed berthd left behind, which would keep a container's disk
 // busy.
 func (c Config) removeStaleMounts() error {
-	// A staged ~/.cache has nested mounts whose paths containers control, so it isn't safe to unmount those by path.
-	// Detaching the cache's own mount removes them too.
+	// Start with the temporary mounts of users' ~/.cache directories. They have nested mounts whose paths containers
+	// control, so it isn't safe to unmount those by path. Detaching the cache's own mount removes them too.
 	caches, _ := filepath.Glob(filepath.Join(c.tempMountsDir(), "cache-*"))
 	for _, dir := range caches {
 		if err := removeMount(dir); err != nil {

@@ -29,8 +29,8 @@ type imageDetails struct {
 	// parent is the key of the snapshot that contains all of the image's layers, on top of which containers' snapshots
 	// are created. The key is the layers' chain ID.
 	parent string
-	// resolvedHome is the HOME variable from the image's configuration, with symlinks resolved. If the image doesn't
-	// set HOME, the home field is used instead. resolvedHome is empty if there is no usable path.
+	// resolvedHome is the image's HOME variable, or else the home field, with symlinks resolved. It's empty if there is
+	// no usable path.
 	resolvedHome string
 }
 

@@ -53,7 +53,7 @@ func openIsolation(cfg Config) (i isolation, err error) {
 		}
 	}
 
-	i.ids, i.weakness, err = openIDTable(cfg)
+	i.ids, i.weakness, err = openIDTable(cfg) // an error is returned below, after raising the limits
 	if err := raiseKernelLimits("/proc/sys"); err != nil {
 		cfg.Log.Warn(
 			"failed to raise kernel limits; one container can exhaust this node's inotify watches, PTYs, PIDs or AIO contexts",

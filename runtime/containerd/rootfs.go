@@ -16,7 +16,7 @@ import (
 // disk (a mounted volume), the root layer is stored there and outlives the container. Otherwise containerd stores it.
 //
 // A "view" (creation.view) is a container that only inspects a disk. It sees the disk's root layer read-only and
-// without the image, and runc creates its mount points in a writable snapshot.
+// without the image. It still gets a writable snapshot from containerd, where runc can create its mount points.
 
 // rootFS prepares a container's root filesystem, and returns the mount to pass to mountRoot.
 func (r *Runtime) rootFS(ctx context.Context, c *creation) (files mount.Mount, err error) {

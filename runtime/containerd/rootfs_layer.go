@@ -21,6 +21,9 @@ import (
 // The layer outlives its container, so it records its "base": the image and user that it was written on top of. For
 // the next container, a runtime.RootPolicy decides whether the layer is reused, deleted, or "set aside", which means
 // that its files move to a directory where the user can still get at them.
+//
+// A layer is replaced by renaming it away from DiskRoot, and then calling completeRootLayer. The new name decides what
+// happens to its files: in DiskOldRoot they're set aside, and in scratchDir they're deleted.
 
 // scratchDir is where a root layer is built or deleted, so that a crash leaves either a complete layer or none.
 const scratchDir = ".new-root"
@@ -88,9 +91,9 @@ func (r *Runtime) prepareRootLayer(ctx context.Context, c *creation) error {
 
 	case runtime.RootDelete:
 		// Only delete a layer that was written entirely under this policy. Any other layer may hold files that a user
-		// expects to keep, so it's set aside instead.
+		// expects to keep.
 		if disposable && pristine {
-			return nil
+			return nil // there's nothing in it to delete
 		}
 		if disposable {
 			destination = filepath.Join(disk, scratchDir)

@@ -34,6 +34,7 @@ func checkMountPoints(root string, spec *specs.Spec) error {
 		}
 
 		if slices.Contains(kernelDirs, target) {
+			// This is the kernel filesystem's own mount, which only has to end up where it's expected.
 			if resolved, err := tenantfiles.Resolve(root, target); err != nil || resolved != target {
 				return fmt.Errorf("%w: %s in the container must be a directory, not a symlink",
 					runtime.ErrInvalid, target)
@@ -41,7 +42,7 @@ func checkMountPoints(root string, spec *specs.Spec) error {
 			continue
 		}
 
-		// The path must not lead through an earlier mount.
+		// The path must not lead to or through an earlier mount. If it does, Resolve returns a MountError.
 		resolved, err := tenantfiles.Resolve(root, target, occupied...)
 		if reached, ok := errors.AsType[*tenantfiles.MountError](err); ok {
 			return newMountPointError(target, reached.Mount, reached.Mount)
@@ -76,6 +77,7 @@ func findMissingMountPoints(root string, spec *specs.Spec) (missing []string) {
 			continue
 		}
 
+		// Walk up until we reach a directory that exists or is already listed.
 		for !slices.Contains(missing, name) && !exists(path.Join(root, name)) {
 			missing = append(missing, name)
 			name = path.Dir(name)

@@ -11,10 +11,12 @@ import (
 	"berth/runtime"
 )
 
-// A view is a container for inspecting a disk (runtime.RootInspect) that was last used with a different image. Its root
-// filesystem shows only the disk's root layer, which holds the changes that earlier containers made to that image. The
-// layer is a lower directory of the overlay, so nothing can change it. runc creates its mount points in a snapshot
-// that's deleted with the container.
+// A disk's root layer holds the changes that earlier containers made to their image's files. It only makes sense on
+// top of that image. So a container that inspects the disk (runtime.RootInspect) with a different image becomes a
+// "view": its root filesystem shows only the root layer, without any image below it.
+//
+// A view can't change the layer, which is a lower directory of its overlay. Writes, such as the mount points that runc
+// creates, go to a snapshot that's deleted with the container.
 
 // chooseView decides whether the container is a view, and if so adjusts its mounts and user. A view runs as the user
 // that the layer recorded, who owns the files on the disk.
@@ -24,8 +26,8 @@ func (c *creation) chooseView() {
 		return
 	}
 
-	// A normal root filesystem won't do if the layer belongs to another image, or if an interrupted replacement has
-	// left some of the files in the old layer.
+	// A view is needed if the layer belongs to another image. It's also needed if replacing the layer was interrupted,
+	// which leaves some of the files in the old layer (DiskOldRoot).
 	base := readLayerBase(filepath.Join(disk, runtime.DiskRoot))
 	c.view = base != c.details.layerBase() || exists(filepath.Join(disk, runtime.DiskOldRoot))
 	if !c.view {

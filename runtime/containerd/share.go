@@ -48,7 +48,7 @@ func openShare(dir string) (*os.File, error) {
 // so every file that a container writes belongs to the owner, and never to the host's root user.
 //
 // isMapped is false if the filesystem doesn't support ID mapping or the owner is root. A writable mount is then only
-// allowed if the file server treats all users as the owner, which the caller must verify with checkSquash.
+// allowed if the file server treats all users as the owner, which the caller must verify with checkWriters.
 func (r *Runtime) cloneShare(dir *os.File, readOnly bool, user runtime.User) (tree int, isMapped bool, err error) {
 	var stat unix.Stat_t
 	if err := unix.Fstat(int(dir.Fd()), &stat); err != nil {

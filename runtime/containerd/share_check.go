@@ -127,8 +127,8 @@ func (r *Runtime) checkWritableShare(mounted *mountinfo.Info, stat *unix.Stat_t)
 }
 
 // checkWriters checks that containers act as the owner of a writable share, and can't reach any host sockets in it. If
-// the share isn't mapped, the file server must treat all users as the owner. If useCache is true, an earlier
-// successful test of the server is enough.
+// the share isn't mapped, it must be on a file server that "squashes" users, which means that it treats them all as the
+// owner. checkSquash tests that by writing to the share. If useCache is true, an earlier successful test is enough.
 func (r *Runtime) checkWriters(dir *os.File, mapped, useCache bool) error {
 	if err := r.checkNoSockets(dir, mapped); err != nil {
 		return err
@@ -164,7 +164,7 @@ func (r *Runtime) checkNoSockets(dir *os.File, mapped bool) error {
 
 	sharePrefix := filepath.Clean(dir.Name()) + "/"
 	for _, match := range boundPath.FindAllStringSubmatch(string(sockets), -1) {
-		// Skip sockets that aren't in the share.
+		// Skip sockets that aren't in the share. Their paths are still absolute after the trim, or start with "..".
 		name := strings.TrimPrefix(filepath.Clean(match[1]), sharePrefix)
 		if !filepath.IsLocal(name) {
 			continue

@@ -214,6 +214,7 @@ func waitForExisting(ctx context.Context, pid int, address string, timeout time.
 	waiting, stop := context.WithCancel(ctx)
 	defer stop()
 
+	// Wait for both outcomes at once. Whichever wait ends first cancels the other, which then returns an error.
 	exitResult := make(chan error, 1)
 	go func() {
 		exitResult <- signalAndWait(waiting, pid, 0) // signal 0 does nothing, so this only waits
@@ -232,7 +233,7 @@ func waitForExisting(ctx context.Context, pid int, address string, timeout time.
 	case ctx.Err() != nil:
 		return false, context.Cause(ctx)
 	}
-	return false, signalAndWait(ctx, pid, unix.SIGKILL)
+	return false, signalAndWait(ctx, pid, unix.SIGKILL) // it's hung
 }
 
 // stateParent contains the state directory of each containerd that berth starts.

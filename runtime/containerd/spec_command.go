@@ -50,8 +50,8 @@ func commandOf(spec runtime.Spec, image ocispec.ImageConfig) []string {
 	return slices.Concat(entrypoint, args)
 }
 
-// hasOwnInit reports whether the container's command must run as PID 1. spec.Init, if set, says whether to use
-// berth-helper as the init instead. Otherwise the answer depends on whether the command is a known init.
+// hasOwnInit reports whether the container's command must run as PID 1. By default, that's so if it's a known init.
+// spec.Init overrides the default: true puts berth-helper at PID 1, and false puts the command there.
 func hasOwnInit(spec runtime.Spec, command []string) bool {
 	if spec.Init != nil {
 		return !*spec.Init

@@ -19,6 +19,8 @@ var envReference = regexp.MustCompile(`(\$?)\$(?:(\w+)|\{(\w+)(?::([-+])((?:[^{}
 // expandEnv returns spec.Env with references such as $NAME expanded, but only in the variables that spec.ExpandEnv
 // names. A reference resolves to the variable in spec.Env. If there is none, or the reference is circular, it resolves
 // to the variable in base, the environment that spec.Env overrides. Inserted values are never expanded again.
+//
+// For example, if base has PATH=/bin, then PATH=/app:$PATH in spec.Env becomes PATH=/app:/bin.
 func expandEnv(base []string, spec runtime.Spec) ([]string, error) {
 	e := expansion{values: map[string]string{}, pending: map[string]string{}}
 	for _, variable := range base {

@@ -22,7 +22,7 @@ const (
 // suspect is a script or program that a command runs, and that may have caused it to fail.
 type suspect struct {
 	name string // as written in the command
-	dir  string // the shell's working directory after any cd; if relative, to the command's initial directory
+	dir  string // the shell's working directory after any cd, either absolute or relative to where the command started
 	use  use
 }
 
@@ -41,8 +41,7 @@ func Explain(command []string, code int) string {
 // HasSuspects reports whether Explain would read any file.
 func HasSuspects(command []string, code int) bool { return len(suspectsOf(command, code)) > 0 }
 
-// suspectsOf returns the files in command that may have caused the exit code. A script that a shell reads is always a
-// suspect, because shells keep going after errors.
+// suspectsOf returns the files in command that may have caused the exit code.
 func suspectsOf(command []string, code int) []suspect {
 	notStarted := code == ExitCannotRun || code == ExitNotFound || code == exitRuncFailed
 	failed := code > 0 && code < ExitCannotRun // an ordinary error, not a signal or a failure to start
@@ -53,7 +52,7 @@ func suspectsOf(command []string, code int) []suspect {
 	})
 
 	// The command may be an entrypoint that failed to start its first argument. exitRuncFailed doesn't count here: runc
-	// starts only the entrypoint itself, and many programs exit with 255, such as Python after sys.exit(-1).
+	// starts only the entrypoint itself, and many programs exit with the same code, such as Python after sys.exit(-1).
 	looksLikeEntrypoint := len(command) > 1 && strings.Contains(command[1], "/") && !IsShell(command[0])
 	if looksLikeEntrypoint && notStarted && code != exitRuncFailed {
 		found = append(found, suspect{name: command[1], use: executedByShell})

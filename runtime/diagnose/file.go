@@ -49,6 +49,7 @@ func (s suspect) check() string {
 		return ""
 	}
 	if notInPath {
+		// The file is in the working directory, so that's the one the user meant.
 		return fmt.Sprintf("%s isn't in PATH. Use %s instead", s.name, quote("./"+s.name))
 	}
 

@@ -31,8 +31,10 @@ type CappedFile struct {
 	dropped int64 // bytes of output lost since the last successful write
 	dropErr error // the most recent write error
 
-	hasRateNote bool // whether the current file already contains rateNote
-	rateNoteDue bool // whether to write rateNote at the end of the current line
+	// The rate note (rateNote) says that the container is being throttled for writing too much. It appears at most once
+	// per file and never splits a line, so it may have to wait for the current line to end.
+	hasRateNote bool // whether the current file already contains it
+	rateNoteDue bool // whether it's waiting to be written
 }
 
 // Write logs p as stderr output. It always succeeds.
@@ -79,8 +81,7 @@ func (c *CappedFile) writeDropNote() bool {
 	return true
 }
 
-// writeRateNote adds a note that the container is being throttled for writing too much. The note appears once per file,
-// after the current line ends.
+// writeRateNote adds the rate note, unless the current file has it. In the middle of a line, it only marks it as due.
 func (c *CappedFile) writeRateNote() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -171,7 +172,8 @@ func (c *CappedFile) open() {
 		return
 	}
 
-	// Mark the log as open until Close. If this fails, NoteKilledWriter just won't add its note.
+	// Mark the log as open until Close, so that NoteKilledWriter can tell if the writer was killed. If this fails,
+	// NoteKilledWriter just won't add its note.
 	_ = unix.Setxattr(c.Path, openAttribute, nil, 0)
 
 	c.file = file

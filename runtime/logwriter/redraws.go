@@ -29,7 +29,16 @@ const (
 // have overwritten, such as the earlier states of a progress bar.
 //
 // The filter follows the cursor as a terminal would, and cuts the text into spans wherever the cursor moves. Each span
-// that survives becomes a line of its own, without cursor movements. DESIGN.md explains the rules.
+// goes through three stages:
+//
+//  1. Open: it's at the cursor, and receives text (see print).
+//  2. Closed: the cursor has moved. The span waits in pending, because a later span on its row may still redraw it.
+//  3. Done: it was removed (see closeSpan), or written as a line of its own, without cursor movements.
+//
+// For example, "\r10%\r20%\n" has two spans on one row. The line feed closes "20%", which turns out to be a redraw of
+// "10%". So "10%" is removed, and only "20%" is written.
+//
+// A span can skip the second stage: when pending fills up, its oldest spans are written even if they're still open.
 type redrawFilter struct {
 	out     *bufio.Writer // keeps the first write error for Flush
 	midLine bool          // whether the last record in out is a partial line
@@ -50,11 +59,15 @@ type span struct {
 	stream string
 	text   []byte
 
-	continues   bool // continues a line from the previous file, or from a span that grew too long
-	afterReturn bool // started right after a carriage return
-	endsLine    bool // was followed by a line feed
-	split       bool // grew too long, and continues in the stream's next span
-	done        bool // has been written or removed
+	// How the span began.
+	continues   bool // it continues a line from the previous file, or from a span that was split
+	afterReturn bool // right after a carriage return
+
+	// How the span ended.
+	endsLine bool // with a line feed
+	split    bool // it couldn't take more text, so its line continues in the stream's next span
+
+	done bool // it has been written or removed
 }
 
 // screen tracks the cursor position and visible rows of one stream, stdout or stderr.
@@ -67,10 +80,12 @@ type screen struct {
 	replaced *span // the span that was on the row before open
 	last     *span // the most recent span, or nil once the cursor has left its row
 
-	continues  bool   // the cursor hasn't moved since the start of the file, or since a split
-	returned   bool   // the cursor has returned to the start of the row
-	backspaces int    // how far the cursor has moved back since the last text
-	sequence   []byte // an escape sequence that isn't complete yet
+	// These fields say how the cursor got to where it is, and so how the next span begins. openSpan resets them.
+	continues  bool // it hasn't moved since the start of the file, or since a split
+	returned   bool // it has returned to the start of the row
+	backspaces int  // how far it has moved back since the last text
+
+	sequence []byte // an escape sequence that isn't complete yet
 }
 
 func newRedrawFilter(out *bufio.Writer, midLine bool) *redrawFilter {
@@ -215,7 +230,7 @@ func (f *redrawFilter) closeSpan(s *screen) {
 	s.open = nil
 	s.replaced = nil
 	s.continues = false
-	if next == nil || previous == nil || previous.done {
+	if next == nil || previous == nil || previous.done { // nothing that's still pending was overwritten
 		return
 	}
 
@@ -239,7 +254,7 @@ func (f *redrawFilter) closeSpan(s *screen) {
 // share a stream, a progress bar can land on another process's line, so being overwritten isn't enough.
 func isRedraw(previous, next *span) bool {
 	switch {
-	case previous.split:
+	case previous.split: // it's only part of a line
 		return false
 	case previous.afterReturn && !previous.endsLine && next.afterReturn:
 		// Only a progress bar starts at a carriage return and doesn't end its line.

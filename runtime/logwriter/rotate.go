@@ -21,6 +21,9 @@ import (
 // A log consists of two files. The writer appends to the current file. When that's full, rotation merges it into the
 // rotated file, which holds the older output. If the rotated file would grow too large, its middle is replaced with a
 // one-line gap note. What stays is the head (the beginning of the log) and the tail (the latest output).
+//
+// Both files are sequences of records (see crilog). A record has a time, a stream and some text. A partial record is
+// one whose line continues in a later record.
 
 // RotatedSuffix is added to the path of a log to get the file with its older output.
 const RotatedSuffix = ".1"
@@ -300,8 +303,8 @@ func dropMiddle(log *os.File, limit int64) error {
 		return err
 	}
 
-	// Find where the tail starts. Dropping an extra noteSpace bytes leaves space for the note, so the tail only ever
-	// moves toward the start of the file and can be copied in place.
+	// Drop the excess, and noteSpace more bytes to make space for the note. That way the tail only ever moves toward
+	// the start of the file, and can be copied in place.
 	const noteSpace = 256
 	minTailStart := head.end + (size - limit) + noteSpace
 	tailStart := head.end

@@ -50,6 +50,8 @@ func (p *parser) parseLines(text []byte, lastChunk bool) {
 				continue
 			}
 		}
+
+		// The value at start is incomplete or invalid, and p.at is where parsing stopped.
 		if p.at >= len(text) && lastChunk {
 			p.truncated = true
 			return
@@ -60,7 +62,8 @@ func (p *parser) parseLines(text []byte, lastChunk bool) {
 			p.firstBadLine = p.lineOfError(start)
 		}
 
-		// Skip to the next object. Back up one byte first, because its opening brace may be what caused the error.
+		// Skip to the next line that starts with a brace. That brace may be what caused the error, so the search
+		// begins one byte earlier, where its newline would be.
 		errorAt := min(p.at, len(text))
 		from := max(start, errorAt-1)
 		next := bytes.Index(text[from:], []byte("\n{"))
@@ -176,7 +179,7 @@ func (p *parser) parseList(depth int, keep bool) bool {
 		return true
 	}
 
-	var numbers *series
+	var numbers *series // nil until the list's first number
 	for p.skipSpace() && depth <= maxDepth {
 		var ok bool
 		c := p.text[p.at]

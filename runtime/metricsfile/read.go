@@ -157,7 +157,8 @@ func (r *reader) readSamples(size, tailSize int64) error {
 			end = size
 		}
 
-		// Account for the values in the unread gap before this sample.
+		// Account for the values in the unread gap before this sample. skip takes the factor by which the gap lengthens
+		// the part of the file that has been covered so far.
 		if i > 0 {
 			gapStart := (i-1)*distance + sampleSize
 			gapEnd := i * distance

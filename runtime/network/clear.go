@@ -59,7 +59,7 @@ func (n *Networks) removeBridges(ctx context.Context) error {
 
 	for _, bridge := range links {
 		if n.checkOwner(bridge) != nil {
-			continue
+			continue // not a bridge, or not ours
 		}
 
 		// A bridge's interface alias names its owner, but a crash can leave the alias unset. Remove a bridge without an

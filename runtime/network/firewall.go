@@ -23,14 +23,14 @@ import (
 type firewall struct {
 	bridge string
 
-	// applied is the text of the current rules, and listed is what "nft list" printed for them. If a later listing
+	// applied is the text of the rules that this process last loaded, or empty if it isn't known what the kernel has.
 	// differs, another program has changed the rules.
 	applied, listed string
 
 	// inUse is true if this process has loaded rules and hasn't removed them, even if a later load failed.
 	inUse bool
 
-	// generation is the kernel's ruleset generation right after the rules were applied, or 0 if it's unknown.
+	// generation is the result of rulesetGeneration right after the rules were applied, or 0 if it's unknown.
 	generation uint32
 
 	// counts caches the result of countsConnections. It's nil until the kernel has been probed.
@@ -141,7 +141,7 @@ func (f *firewall) repair(ctx context.Context, text string) (missing []string, e
 	switch {
 	case before == "":
 		return []string{"nftables table inet " + f.tableName()}, nil
-	case sameRules && before != after:
+	case sameRules && before != after: // loading the same rules again undid another program's change
 		return []string{"rules in nftables table inet " + f.tableName()}, nil
 	}
 

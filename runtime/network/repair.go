@@ -63,7 +63,8 @@ func (n *Networks) Repair(ctx context.Context) ([]string, error) {
 	return slices.Concat(fixedRules, fixedChains, fixedHost, fixedLinks), err
 }
 
-// reconnect repairs the interfaces of each container that has lost its connection to the bridge or to its gang.
+// reconnect repairs the interfaces of each container that has lost its connection to the bridge or to its gang. It
+// returns a description of each repair.
 func (n *Networks) reconnect(
 	ctx context.Context, bridge netlink.Link, records map[string]record,
 ) (missing []string, err error) {
@@ -79,7 +80,7 @@ func (n *Networks) reconnect(
 	var errs []error // a failure in one network doesn't stop the others from being repaired
 	for id, r := range records {
 		if !isNetNS(n.nsPath(id)) || !n.isAssignable(r.Address) {
-			continue
+			continue // can't be repaired
 		}
 		hostSideIntact := ports[n.linkName(id)] && hasARPEntry[r.Address]
 		if hostSideIntact && n.isInsideIntact(r, records) {

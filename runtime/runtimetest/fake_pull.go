@@ -213,8 +213,8 @@ func fetchFromPeers(ctx context.Context, source runtime.ImageSource) (blobs, err
 	return fetched, nil
 }
 
-// lookUp looks an image up in the simulated registries. Unlike find, it never asks other nodes. The caller must hold
-// f.mu.
+// lookUp looks an image up in the simulated registries: by digest if source has one, and otherwise by name. Unlike
+// find, it never asks other nodes. The caller must hold f.mu.
 func (f *Fake) lookUp(source runtime.ImageSource) (remote, error) {
 	name, pinnedDigest, _ := strings.Cut(source.Reference, "@")
 	if source.Digest != "" {

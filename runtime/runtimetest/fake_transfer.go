@@ -16,7 +16,7 @@ import (
 
 // A volume moves between nodes as a disk image that's split into 1 MiB chunks. The receiver lists the chunks that it
 // already has (the base), and the sender sends only those that differ. The disk image of a fake volume is a tar archive
-// of its files, padded with zeros.
+// of its files, padded with zeros. The chunks of a volume that hasn't fully arrived yet are called a part.
 
 // Send implements runtime.Volumes. For a mounted volume, it calls pause and then resumes right away. A test can stop
 // Send between the two with Block("Pause").
@@ -74,7 +74,8 @@ func (f *FakeVolumes) pauseBriefly(ctx context.Context, pause runtime.Pause) err
 	return f.enter(ctx, "Pause")
 }
 
-// checkUnused returns ErrInUse if the volume has been removed, or if its use counter no longer equals uses.
+// checkUnused returns ErrInUse if the volume has been removed or used (mounted, for example) since its counter of uses
+// had the given value.
 func (f *FakeVolumes) checkUnused(id string, uses int) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()

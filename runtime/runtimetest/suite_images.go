@@ -48,6 +48,7 @@ func (s *suite) images(t *testing.T) {
 	pad := func(index []byte) []byte { return append(index, bytes.Repeat([]byte(" "), 2<<20)...) }
 	damage := func(blob []byte) []byte { return append([]byte("?"), blob[1:]...) }
 	notFirstLayer := func(h *tar.Header) bool { return !strings.HasPrefix(h.Name, "1") }
+	// rewrite keeps the entries for which its function returns true.
 	invalid := map[string][]byte{
 		"not a tar":        []byte("this is no archive"),
 		"empty":            {},
@@ -164,8 +165,8 @@ func (s *suite) saveAndPublish(t *testing.T) {
 		t.Errorf("PublishImage: %+v, %v", image, err)
 	}
 
-	// If an image's digest is passed as still needed, RemoveImage only renames the image. That works even while a
-	// container uses it.
+	// RemoveImage's optional arguments are the digests of images that are still needed. It keeps such an image under a
+	// new name (oci.ReplacedName) instead of deleting it. That works even while a container uses the image.
 	spec.Image = published
 	s.mustCreate(t, spec)
 	if err := s.Runtime.RemoveImage(t.Context(), published, saved[1].Digest); err != nil {
@@ -173,7 +174,8 @@ func (s *suite) saveAndPublish(t *testing.T) {
 	}
 	wantError(t, "second RemoveImage", s.Runtime.RemoveImage(t.Context(), published), runtime.ErrNotFound)
 
-	// Give the name to a different image. The container doesn't use that image, so it can be removed.
+	// Publish the first save under the name that was just freed. The second save displaced it, so it's now stored under
+	// a ReplacedName. The container uses the second save, so it doesn't prevent removing this one.
 	firstSave := oci.ReplacedName(private, saved[0].Digest)
 	if _, err := s.Runtime.PublishImage(t.Context(), firstSave, published); err != nil {
 		t.Errorf("PublishImage: %v", err)

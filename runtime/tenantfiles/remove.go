@@ -158,8 +158,8 @@ func openDir(parent *os.File, name string) (*os.File, error) {
 // forEachName calls do with the name of each entry in dir. It stops early if ctx is done or do fails.
 func forEachName(ctx context.Context, dir *os.File, do func(name string) error) error {
 	for {
-		// The check below isn't enough. A damaged directory may list no names and still never count as empty, so our
-		// callers would retry forever.
+		// Check ctx even if there are no names. A damaged directory may list none and still never count as empty, so
+		// our callers would retry forever.
 		if err := ctx.Err(); err != nil {
 			return err
 		}

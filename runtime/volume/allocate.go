@@ -110,8 +110,8 @@ func deallocateUnwritten(image *os.File) error {
 	}
 }
 
-// ignoreHoleErrors returns nil for two expected errors: ENXIO, which means that the offset is at the
-// end of the file, and EOPNOTSUPP, which means that the host's filesystem can't punch holes.
+// ignoreHoleErrors returns nil for two expected errors: ENXIO, which means that the offset is at the end of the file,
+// and EOPNOTSUPP, which means that the host's filesystem can't punch holes or preallocate.
 func ignoreHoleErrors(err error) error {
 	if errors.Is(err, unix.ENXIO) || errors.Is(err, unix.EOPNOTSUPP) {
 		return nil

@@ -25,7 +25,7 @@ func (s *Store) ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.
 		return oci.BlobPart{}, s.client.WrapError(err, "look up blob %.80q", blob.Digest)
 	}
 
-	// found has no digest if the blob isn't in a stored image. In that case, try the pulls in progress.
+	// found has no digest if the blob isn't in a stored image. In that case, try the image's pull in progress, if any.
 	unfinished := s.findUnfinished(blob)
 	if found.Digest == "" && unfinished != nil {
 		found = unfinished.parts[digest.Digest(blob.Digest)]

@@ -89,12 +89,12 @@ func (s *Store) newDiskSpace(ctx context.Context) (*diskSpace, error) {
 	return space, space.check(0)
 }
 
-// keepFree returns how many bytes images must leave free on a disk of the given size. The result lies between two of
-// the agent's thresholds:
-//   - It's more than 2 GiB, or a tenth of a small disk. With less free space, the agent may refuse or freeze
-//     containers.
-//   - It's less than 15 percent of the disk, because the agent usually doesn't remove unused images until free space
-//     drops that low.
+// keepFree returns how many bytes images must leave free on a disk of the given size. The result lies between two
+// thresholds of free space that the node's agent acts on:
+//   - The lower one is 2 GiB (on a small disk, 10 percent). Below it, the agent may refuse or freeze containers, so a
+//     pull must stop sooner.
+//   - The upper one is 15 percent. The agent usually removes unused images only below it, so a pull must be allowed to
+//     get that far.
 func keepFree(size int64) int64 { return min(maxKeepFree, size/8) }
 
 // unpackedBy returns the total size and file count of the layers unpacked under ctx's lease. If it can't tell, it
@@ -237,6 +237,7 @@ func (m *diskSpace) checkUnpacked(bytes, files int64) error {
 		return nil
 	}
 
+	// The drop exceeds a limit, but others share the disk, so measure how much this image itself uses.
 	used := snapshots.Usage{Size: bytes, Inodes: files}
 	if m.unpacked != nil {
 		used = m.unpacked()

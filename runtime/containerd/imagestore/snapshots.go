@@ -15,8 +15,8 @@ import (
 // CreateSnapshot calls create, which must create a snapshot on top of parent, the snapshot of the image's top layer.
 //
 // If parent doesn't exist, as when another tool stored the image, CreateSnapshot unpacks the layers and calls create
-// again. If the layers' blobs are missing too, it returns runtime.ErrNotFound. If the image was pulled, it then also
-// deletes the image, so that the next pull fetches the layers.
+// again. If the layers' blobs are missing too, it returns runtime.ErrNotFound. In that case, an image that came from a
+// registry is also deleted, so that the next pull fetches the layers.
 func (s *Store) CreateSnapshot(
 	ctx context.Context, image images.Image, parent string, create func() ([]mount.Mount, error),
 ) ([]mount.Mount, error) {

@@ -49,8 +49,8 @@ func (s *Store) unpackLayers(ctx context.Context, image images.Image, applier di
 		return err
 	}
 
-	// Allow one layer per CPU, and at least two. Leave one of MaxParallelUnpacks for the largest layer, which
-	// layerOrder exempts from this limit.
+	// layerOrder starts the largest layer right away, and the others in order. Unpack one of those others per CPU, and
+	// at least two, but leave one of MaxParallelUnpacks for the largest layer.
 	unpacks := min(MaxParallelUnpacks-1, max(2, goruntime.NumCPU()))
 	order := &layerOrder{
 		Applier:    applier,
@@ -74,7 +74,9 @@ func (s *Store) unpackLayers(ctx context.Context, image images.Image, applier di
 		return err
 	}
 
-	// The manifest is already chosen, so present the image to the unpacker as a manifest even if it's an index.
+	// images.Dispatch walks the image from start, and asks handler for each descriptor's children. image.Target may be
+	// an index of several platforms' manifests, but the manifest is already chosen. So start claims to be a manifest,
+	// and handler answers with the chosen one's config and layers.
 	handler := images.HandlerFunc(func(ctx context.Context, d ocispec.Descriptor) ([]ocispec.Descriptor, error) {
 		switch {
 		case images.IsManifestType(d.MediaType):
@@ -192,6 +194,8 @@ func (s *Store) unpackError(ctx, watched context.Context, image images.Image, er
 	case ctx.Err() != nil || connection.IsUnavailable(err):
 		return s.client.WrapError(err, "unpack image %s", image.Name)
 	}
+
+	// Nothing else explains the failure, so blame the image.
 	return fmt.Errorf("%w: can't unpack layers: %w", runtime.ErrInvalid, err)
 }
 

@@ -163,7 +163,8 @@ func (s *Store) unpackForWorkspace(
 
 		found[i].Labels = map[string]string{labelSpace: strconv.FormatInt(size, 10)}
 		if image.Labels[labelPublisher] != "" {
-			// This is a second name for a member's own image, whose space is already counted.
+			// PublishImage sets this label when it gives a member's own image a second name. The image's space is
+			// already counted under its first name.
 			found[i].Labels[labelPublisher] = scope
 			size = 0
 		}

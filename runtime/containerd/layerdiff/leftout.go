@@ -29,7 +29,7 @@ var homeCredentials = []string{
 // holdsCredentials reports whether a path is known to hold credentials or command history. home is the home
 // directory of the container's user.
 func holdsCredentials(name, home string) bool {
-	// BuiltDir holds copies of files under their original absolute paths, so judge a copy by its original path.
+	// The setup cache keeps copies of files at BuiltDir plus their original path, so judge a copy by its original path.
 	name = strings.TrimPrefix(name, setupcache.BuiltDir)
 	dir, base := path.Split(name)
 

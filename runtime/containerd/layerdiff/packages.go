@@ -29,7 +29,7 @@ func findPackages() (found []string) {
 			continue
 		}
 
-		depth := strings.Count(dir, "/") + 1
+		depth := strings.Count(dir, "/") + 1 // the number of elements in dir's path
 		if dir != ".cache" && depth < maxSearchDepth {
 			count := min(len(subdirs), maxSearchedDirs-len(queue))
 			queue = append(queue, subdirs[:count]...)

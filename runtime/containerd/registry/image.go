@@ -121,7 +121,8 @@ func (m *Image) tryEndpoints(ctx context.Context, try func(*endpoint) error) err
 			continue
 		}
 
-		// After a network error, keep retrying this endpoint, unless a later one is reachable.
+		// After a network error, keep retrying this endpoint, unless a later one is reachable. AwaitRetry pauses, and
+		// returns false when it's time to give up.
 		err := try(e)
 		for e.isInterrupted(err) && e.progress.AwaitRetry(ctx) && !m.hasWorkingFallback(ctx, e) {
 			err = try(e)

@@ -61,7 +61,7 @@ type peers struct {
 	// needsRegistry is set when the other nodes have the image, but the registry must confirm access to it.
 	needsRegistry atomic.Bool
 
-	speed speedTest
+	speed speedTest // compares the speed of the other nodes with that of the registry
 }
 
 // anyPeer is the value of peers.source that reads from any node.
@@ -83,7 +83,7 @@ func (m *Image) addPeers(ctx context.Context, read runtime.BlobReader) (err erro
 		if source == anyPeer {
 			m.peers = p
 		} else {
-			e.after = m.endpoints[0]
+			e.after = m.endpoints[0] // a fallback for the endpoint that reads from any node
 		}
 		m.endpoints = append(m.endpoints, e)
 	}
@@ -132,8 +132,8 @@ func (t *peers) RoundTrip(request *http.Request) (*http.Response, error) {
 		}
 	}
 
-	// Resolve sends a HEAD request. If the registry has to check access to the image, answer 404, so that Resolve
-	// moves on to the registry.
+	// containerd starts a pull by resolving the image's name with a HEAD request. If the registry has to check access
+	// to the image, answer 404, so that containerd moves on to the registry.
 	if head && part.NeedsRegistry && !t.registryDown.Load() {
 		t.needsRegistry.Store(true)
 		response.StatusCode = http.StatusNotFound
@@ -247,8 +247,7 @@ func (b *peerBody) next() ([]byte, error) {
 	return part.Data, nil
 }
 
-// readPart reads part of a blob, waiting if the other nodes are still downloading it themselves. It doesn't wait for
-// a document that the registry has, because documents are small enough to get from there.
+// readPart reads part of a blob, waiting if the other nodes are still downloading it themselves.
 func (t *peers) readPart(ctx context.Context, name string, offset int64, isDocument bool) (oci.BlobPart, error) {
 	start := time.Now()
 	for {

@@ -96,8 +96,9 @@ func (c *connections) dial(ctx context.Context, network, target string) (net.Con
 
 // canReach reports whether the pull may connect to an IP address. target is the host:port that the request named.
 //
-// A trusted registry can have any address, and can redirect to private ones, such as its storage backend. Other pulls
-// can only reach public addresses and configured hosts, so that users can't probe the node's networks.
+// The registries, mirrors and proxies that the operator has configured can have any address. So can a trusted registry,
+// which can also redirect to private addresses, such as its storage backend. Everything else must have a public address
+// that isn't on the deny list, so that users can't probe the node's networks.
 func (c *connections) canReach(target string, address netip.Addr) bool {
 	if c.configured[target] {
 		return true

@@ -98,8 +98,8 @@ func (t *transfer) stageRestWhilePaused(ctx context.Context) error {
 	})
 }
 
-// readUntilUnchanged alternates between finding newly written chunks and calling readDue, until no chunks are due. One
-// pass isn't enough, because the kernel keeps writing even while the containers are paused.
+// readUntilUnchanged alternates between marking newly written chunks as due (collect) and calling readDue, until no
+// chunks are due. One pass isn't enough, because the kernel keeps writing even while the containers are paused.
 func (t *transfer) readUntilUnchanged(ctx context.Context, readDue func(context.Context) error) error {
 	if err := t.sync(); err != nil {
 		return err

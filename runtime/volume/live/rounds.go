@@ -12,10 +12,16 @@ import (
 	"berth/internal/chunks"
 )
 
-// This file holds the main loop of a live backup. The disk is read in 1 MiB chunks while the workload (the "writer")
-// keeps changing it, and the tracker marks each chunk that's written. Each round moves the marked chunks to the set of
-// "due" chunks, and copies those to the "stage", a temporary file on the local disk. Once few chunks are due, the
-// containers are paused to read the rest. Finally, the staged chunks are sent.
+// This file holds the main loop of a live backup, which reads a disk in 1 MiB chunks while the workload (the "writer")
+// keeps changing it. A changed chunk goes through these states:
+//  1. Marked: the tracker has seen a write to it.
+//  2. Due: a round has collected the mark, so the chunk has to be read.
+//  3. Staged: it has been copied to the "stage", a temporary file on the local disk. If the stage is full, the chunk
+//     is sent right away instead.
+//  4. Sent to the receiver.
+//
+// Another write marks the chunk again. Rounds repeat until few chunks are due. Then the containers are paused to read
+// the rest, and finally the staged chunks are sent.
 
 const (
 	// maxRounds is the number of rounds after which a backup gives up on catching up with the writer.
@@ -37,7 +43,8 @@ const (
 	roundsBeforeLongPause = 5
 )
 
-// errNextRound ends a round that has run out of time, memory or staging space.
+// errNextRound ends a round that has run out of time, memory or staging space. stageChunk also returns it to say that
+// the stage is full, which doesn't end the round if the caller can send the chunk instead.
 var errNextRound = errors.New("backup needs another pass")
 
 // transfer is the state of one Send.
@@ -60,7 +67,8 @@ type transfer struct {
 	longestPause  time.Duration
 }
 
-// send does the work of Send. The caller must own the disk's history h (see takeOver).
+// send does the work of Send. base lists the chunks that the receiver already has. h holds the disk's tracker, and the
+// checksum of its last completed backup. The caller must own h (see takeOver).
 func (c *Copier) send(ctx context.Context, disk Disk, h *history, base *chunks.List, to io.Writer) error {
 	if err := h.track(disk.Mount); err != nil {
 		return err
@@ -92,6 +100,7 @@ func (c *Copier) send(ctx context.Context, disk Disk, h *history, base *chunks.L
 		due:       make(chunkSet, image.Chunks),
 	}
 
+	// Wait for a turn, since c.sends limits the number of concurrent backups.
 	if err := t.withKeepAlive(func() error { return c.sends.Acquire(ctx, 1) }); err != nil {
 		return err
 	}
@@ -169,7 +178,7 @@ func (t *transfer) readRound(ctx context.Context) error {
 		}
 	}
 
-	if t.overflowed {
+	if t.overflowed { // the previous round filled the stage
 		if err := t.freeStage(); err != nil {
 			return err
 		}
@@ -187,8 +196,8 @@ func (t *transfer) readRound(ctx context.Context) error {
 	return errNextRound
 }
 
-// freeStage sends the staged chunks that have stopped changing, to make space for those that haven't. It returns
-// errNoStaging instead if another round over the network could bring the traffic above three times the volume's data.
+// freeStage sends the staged chunks that have stopped changing, to make space for those that haven't. It gives up with
+// errNoStaging if the backup has already used too much of the network.
 func (t *transfer) freeStage() error {
 	// Estimate the size of the volume's data. Each chunk is 1 MiB.
 	dataMiB := t.stage.usedMiB()
@@ -196,7 +205,7 @@ func (t *transfer) freeStage() error {
 		dataMiB++
 	}
 
-	// Another round could send all of the data once more, so stop once we've sent twice that amount.
+	// Keep the traffic within three times the data. Another round could send all of it once more, so stop at twice.
 	if t.sentMiB >= 2*dataMiB && t.sentMiB > 0 {
 		return errNoStaging
 	}
