@@ -275,31 +275,36 @@ func (p *packer) leaveOutIrregular(file string) error {
 // only accesses the entry through dir. base is the entry's name in dir, file is its path for messages, and name is its
 // path in the archive. add only returns an error if writing the archive fails.
 func (p *packer) add(dir *os.Root, entry fs.DirEntry, base, file, name string) error {
-	if !entry.Type().IsRegular() {
-		info, err := dir.Lstat(base)
+	if entry.Type().IsRegular() {
+		return p.addFileIn(dir, base, file, name)
+	}
+
+	info, err := dir.Lstat(base)
+	if err != nil {
+		return p.leaveOut(withPath(err, file))
+	}
+
+	switch info.Mode().Type() {
+	case 0: // another process has replaced the entry with a regular file
+		return p.addFileIn(dir, base, file, name)
+	case fs.ModeDir, fs.ModeDir | fs.ModeIrregular: // Go reports OneDrive's directories and the like as irregular
+		return p.writeHeader(tar.TypeDir, info, nil, name+"/", "")
+	case fs.ModeSymlink:
+		target, err := dir.Readlink(base)
 		if err != nil {
 			return p.leaveOut(withPath(err, file))
 		}
-
-		switch info.Mode().Type() {
-		case 0: // a regular file
-			// Another process has replaced the entry with a regular file, which is added after the switch.
-		case fs.ModeDir, fs.ModeDir | fs.ModeIrregular: // Go reports OneDrive's directories and the like as irregular
-			return p.writeHeader(tar.TypeDir, info, nil, name+"/", "")
-		case fs.ModeSymlink:
-			target, err := dir.Readlink(base)
-			if err != nil {
-				return p.leaveOut(withPath(err, file))
-			}
-			target = cmp.Or(p.source.LinkTargets[name], p.source.portableTarget(file, target))
-			return p.writeHeader(tar.TypeSymlink, info, nil, name, filepath.ToSlash(target))
-		case fs.ModeIrregular:
-			return p.leaveOutIrregular(file)
-		default:
-			return nil // a device, pipe or socket
-		}
+		target = cmp.Or(p.source.LinkTargets[name], p.source.portableTarget(file, target))
+		return p.writeHeader(tar.TypeSymlink, info, nil, name, filepath.ToSlash(target))
+	case fs.ModeIrregular:
+		return p.leaveOutIrregular(file)
+	default:
+		return nil // a device, pipe or socket
 	}
+}
 
+// addFileIn opens and adds a regular file. Its arguments are those of add.
+func (p *packer) addFileIn(dir *os.Root, base, file, name string) error {
 	f, err := dir.OpenFile(base, platform.ReadFlags, 0)
 	return p.addFile(f, err, file, name)
 }
@@ -312,35 +317,39 @@ func (s *Source) portableTarget(link, target string) string {
 		return target
 	}
 
-	// Translate the target to a path on the host.
-	full := target
-	if rest, ok := strings.CutPrefix(target+"/", path.Clean(s.ContainerPath)+"/"); ok {
-		full = s.Path + "/" + rest
-	} else if !path.IsAbs(target) {
-		full = filepath.Dir(link) + "/" + target
-	}
-
-	// Symlinks and bind mounts can give the source directory other paths, so compare the target's ancestors to it by
-	// identity instead of by name.
-	parent, base := path.Split(strings.TrimRight(full, "/"))
-	parent, err := platform.ResolveLinks(parent)
+	// Resolve the symlinks in the target's directory, but not the target itself.
+	parent, base := path.Split(strings.TrimRight(s.targetOnHost(link, target), "/"))
+	resolvedParent, err := platform.ResolveLinks(parent)
 	if err != nil {
 		return target
 	}
+	resolvedTarget := filepath.Join(resolvedParent, base)
+
+	// Look for the source directory among the target's ancestors. Symlinks and bind mounts can give it other paths, so
+	// compare by identity instead of by name.
 	top, err := s.Root.Stat(".")
 	if err != nil {
 		return target
 	}
-
-	full = filepath.Join(parent, base)
-	for dir := full; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+	for dir := resolvedTarget; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		if info, err := os.Stat(dir); err == nil && os.SameFile(info, top) {
 			linkDir := filepath.Dir(filepath.Join(dir, relPath))
-			relative, _ := filepath.Rel(linkDir, full) // can't fail, because both are under dir
+			relative, _ := filepath.Rel(linkDir, resolvedTarget) // can't fail, because both are under dir
 			return relative
 		}
 	}
 	return target
+}
+
+// targetOnHost translates the target of a symlink, as the container sees it, to a path on the host.
+func (s *Source) targetOnHost(link, target string) string {
+	if rest, ok := strings.CutPrefix(target+"/", path.Clean(s.ContainerPath)+"/"); ok {
+		return s.Path + "/" + rest
+	}
+	if path.IsAbs(target) {
+		return target
+	}
+	return filepath.Dir(link) + "/" + target
 }
 
 // wasWritten reports whether a file's size or modification time changed between two stats.

@@ -65,27 +65,35 @@ func (l *ResultList) WriteFile(name string, content []byte) error {
 // content, add makes a backup first. create must not write to an existing file in place, because the backup may be a
 // hard link to that file.
 func (l *ResultList) add(name string, create func() error) error {
-	// A backup is listed like a result, but it holds the user's content.
-	isBackup := backupSuffix.MatchString(name)
-
-	prefix := ""
 	existing, err := l.root.Lstat(name)
-	switch {
-	case err != nil:
-		// There's nothing to replace.
-	case !isBackup && l.files[name] == ResultVersion(existing):
-		// This is an unchanged result from an earlier download, so it needs no backup.
-	case !isFileOrSymlink(existing):
-		// No backup is needed: an existing directory is kept, and create refuses to replace a device or a pipe.
-		return create()
-	case l.files[name] == replacedMark+ResultVersion(existing):
-		// An earlier download already backed up the user's file, and its replacement is unchanged.
-		prefix = replacedMark
-	default:
-		// The user wrote or edited this file.
-		return l.replaceUsersFile(name, create)
+	if err != nil {
+		return l.createAndRecord(name, "", create) // there's nothing to replace
 	}
 
+	// An unchanged result from an earlier download needs no backup. An earlier backup is listed just like a result,
+	// but doesn't count as one, because it holds the user's content.
+	listed, current := l.files[name], ResultVersion(existing)
+	isBackup := backupSuffix.MatchString(name)
+	if listed == current && !isBackup {
+		return l.createAndRecord(name, "", create)
+	}
+
+	// Only files and symlinks get replaced: create keeps an existing directory, and fails for a device or a pipe.
+	if !isFileOrSymlink(existing) {
+		return create()
+	}
+
+	// An earlier download already backed up the user's file, and its replacement is unchanged.
+	if listed == replacedMark+current {
+		return l.createAndRecord(name, replacedMark, create)
+	}
+
+	// The user wrote or edited this file.
+	return l.replaceUsersFile(name, create)
+}
+
+// createAndRecord calls create and, if that succeeds, records the file.
+func (l *ResultList) createAndRecord(name, prefix string, create func() error) error {
 	if err := create(); err != nil {
 		return err
 	}

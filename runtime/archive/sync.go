@@ -98,13 +98,17 @@ func (s *Sync) Outcome(before, after Manifest) (o Outcome) {
 		// Either the path's entry is the same as before, or a new path didn't end up with the version that was sent.
 		baseUnchanged := after[name] == before[name]
 		notCreated := before[name] == "" && strings.TrimPrefix(after[name], nativeMark) != s.Changed[name]
-		latestVersion := cmp.Or(after[name], before[name])
+		if baseUnchanged || notCreated {
+			o.Conflicts = append(o.Conflicts, cmp.Or(relPath, "."))
+			continue
+		}
+
+		isDir := cmp.Or(after[name], before[name]) == dirVersion
+		if isDir {
+			continue
+		}
 
 		switch {
-		case baseUnchanged || notCreated:
-			o.Conflicts = append(o.Conflicts, cmp.Or(relPath, "."))
-		case latestVersion == dirVersion:
-			// Directories aren't listed.
 		case after[name] != "":
 			o.Updated = append(o.Updated, relPath)
 		case strings.HasPrefix(before[name], nativeMark):
@@ -223,24 +227,26 @@ func (s *syncer) install(staged, name, version string) error {
 	s.ensureNewer(staged, name)
 
 	current := s.versionOf(name)
-	switch {
-	case current == version:
+	if current == version {
 		// The destination already has this content. If it didn't come from a sync, mark it so that no sync deletes it.
 		native := s.base[name] == "" || strings.HasPrefix(s.base[name], nativeMark)
 		if native && version != dirVersion {
 			version = nativeMark + version
 		}
 		_ = s.remove(staged) // a leftover is harmless
-	case !s.canReplace(name, current):
-		// The file was changed at the destination, so keep that version.
-		return s.remove(staged)
-	default:
-		done, err := s.replace(staged, name, current, version)
-		if !done {
-			return err
-		}
+		s.base[name] = version
+		return nil
 	}
 
+	if !s.canReplace(name, current) {
+		// The file was changed at the destination, so keep that version.
+		return s.remove(staged)
+	}
+
+	replaced, err := s.replace(staged, name, current, version)
+	if !replaced {
+		return err
+	}
 	s.base[name] = version
 	return nil
 }

@@ -28,20 +28,26 @@ func (s *syncer) replace(staged, name, current, version string) (done bool, err 
 	s.u.closeDir()
 	s.u.checked = ""
 
-	// Only an existing file is swapped with another file. For a new path or a directory, delete whatever is there and
-	// rename instead.
-	if current == "" || current == dirVersion || version == dirVersion {
-		if current != "" {
-			if discarded := s.discard(name, current); !discarded {
-				return false, s.remove(staged)
-			}
-		}
-		if err := renameIfFree(root, staged, name); err != nil {
-			return false, s.abandon(staged, err)
-		}
-		return true, nil
+	onlyFiles := current != dirVersion && version != dirVersion
+	if current != "" && onlyFiles {
+		return s.swapFiles(staged, name, current, version)
 	}
 
+	// The path is new, or a directory is involved. Delete whatever is there, and then rename.
+	if current != "" {
+		if discarded := s.discard(name, current); !discarded {
+			return false, s.remove(staged)
+		}
+	}
+	if err := renameIfFree(root, staged, name); err != nil {
+		return false, s.abandon(staged, err)
+	}
+	return true, nil
+}
+
+// swapFiles does the work of replace when both the old and the new entry are files.
+func (s *syncer) swapFiles(staged, name, current, version string) (done bool, err error) {
+	root := s.u.root
 	if err := exchange(root, staged, name); err != nil {
 		return false, s.abandon(staged, err)
 	}

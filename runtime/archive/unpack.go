@@ -208,22 +208,28 @@ func (u *unpacker) checkEnd() error {
 
 // next returns the next entry, or nil at the end of the archive. It applies global headers instead of returning them.
 func (u *unpacker) next() (entry *tar.Header, err error) {
-	entry = u.ahead
-	u.ahead = nil
-	for entry == nil || entry.Typeflag == tar.TypeXGlobalHeader {
-		if entry != nil {
-			u.applyRecords(entry.PAXRecords)
-		}
-
-		entry, err = u.entries.Next()
+	for {
+		entry, err = u.readHeader()
 		if errors.Is(err, io.EOF) {
 			return nil, nil
 		}
 		if err != nil {
 			return nil, fmt.Errorf("read archive: %w", err)
 		}
+		if entry.Typeflag != tar.TypeXGlobalHeader {
+			return entry, nil
+		}
+		u.applyRecords(entry.PAXRecords)
 	}
-	return entry, nil
+}
+
+// readHeader returns the header that finalSize has read ahead, or else the next one in the archive.
+func (u *unpacker) readHeader() (*tar.Header, error) {
+	if header := u.ahead; header != nil {
+		u.ahead = nil
+		return header, nil
+	}
+	return u.entries.Next()
 }
 
 // finalSize returns the real size of the file that was just read. If a file shrinks while it's being packed, Pack pads
@@ -396,7 +402,8 @@ func (u *unpacker) makeDir(dir string, mode fs.FileMode) error {
 	}
 
 	info, err := u.root.Lstat(dir)
-	if err == nil {
+	exists := err == nil
+	if exists {
 		// Windows junctions show up as irregular files.
 		fileType := info.Mode().Type()
 		if fileType == fs.ModeSymlink || fileType == fs.ModeIrregular {
@@ -405,7 +412,8 @@ func (u *unpacker) makeDir(dir string, mode fs.FileMode) error {
 		}
 	}
 
-	if err != nil || !info.IsDir() {
+	// If a file is in the way, Mkdir provides the error.
+	if !exists || !info.IsDir() {
 		if err := u.root.Mkdir(dir, mode.Perm()|0o700); err != nil {
 			return err
 		}

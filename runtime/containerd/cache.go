@@ -126,7 +126,8 @@ func (r *Runtime) stageCache(c *creation, hidden, staged string) error {
 
 	// Each user gets a separate directory. One user couldn't change another's files, and tools like pip ignore a cache
 	// that they don't own. The name has two IDs, as the container sees them: its user's and the cache owner's.
-	source := filepath.Join(c.spec.Cache, fmt.Sprintf("user-%d-%d", user.UID, tree.uid-firstHostID))
+	ownerUID := tree.uid - firstHostID
+	source := filepath.Join(c.spec.Cache, fmt.Sprintf("user-%d-%d", user.UID, ownerUID))
 	if err := errors.Join(os.MkdirAll(source, 0o700), os.MkdirAll(staged, 0o700)); err != nil {
 		return err
 	}

@@ -38,7 +38,8 @@ var buildDirs = []struct {
 
 // divertBuilds adds variables to env that keep buildDirs out of the shared cache. target is the cache's mount point in
 // the container. imageCache is the host path of the image's own ~/.cache, which that mount hides.
-func divertBuilds(env []string, target, hidden string) []string {
+func divertBuilds(env []string, target, imageCache string) []string {
+	imageHome := filepath.Dir(imageCache)
 	isElsewhere := func(variable string) bool {
 		value := envValue(env, variable)
 		return value != "" && !isWithin(path.Clean(value), target)
@@ -46,9 +47,14 @@ func divertBuilds(env []string, target, hidden string) []string {
 
 	var defaults []string
 	for _, dir := range buildDirs {
-		configured := dir.config != "" && hasContent(filepath.Dir(hidden), dir.config)
-		if configured || hasContent(hidden, dir.name) || slices.ContainsFunc(dir.movedBy, isElsewhere) {
-			continue
+		if dir.config != "" && hasContent(imageHome, dir.config) {
+			continue // the image's config file may set a location, which berth must not override
+		}
+		if hasContent(imageCache, dir.name) {
+			continue // entries from the image are already private to the container
+		}
+		if slices.ContainsFunc(dir.movedBy, isElsewhere) {
+			continue // the user has already moved the directory out of the shared cache
 		}
 		defaults = append(defaults, dir.variable+"=/tmp/berth-"+dir.name)
 	}

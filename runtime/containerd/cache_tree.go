@@ -92,31 +92,42 @@ func (t *cacheTree) showImage(dir int, hidden, relDir string) error {
 	}
 
 	for _, name := range names {
-		entry := path.Join(relDir, name)
-		source := filepath.Join(hidden, entry)
-		info, err := os.Lstat(source)
-		switch {
-		case err != nil:
-			// Reported below.
-		case entry == "huggingface/hub/.locks", strings.HasSuffix(name, ".lock") && info.Size() == 0:
-			// Skip the image's lock files, because all jobs must lock the same ones.
-		case !info.IsDir():
-			// Use a dangling link as the mount point. Jobs with other images see it as a missing file that they can
-			// create, whereas an empty file would look corrupt.
-			t.addLink(dir, name, ".cached-"+name)
-			err = bindEntry(source, dir, name)
-		case slices.Contains(mergedCacheDirs, entry) || !hasEntries(source):
-			// Merge the directory entry by entry, so that the cache's contents stay visible.
-			err = t.withDir(dir, name, func(inner int) error { return t.showImage(inner, hidden, entry) })
-		default:
-			// The image's directory replaces the cache's as a whole.
-			err = t.withDir(dir, name, func(inner int) error { return bindEntry(source, inner, "") })
-		}
-		if err != nil {
+		if err := t.showEntry(dir, hidden, relDir, name); err != nil {
 			return fmt.Errorf("can't add the image's %.80q: %w", name, err)
 		}
 	}
 	return nil
+}
+
+// showEntry does the work of showImage for the one entry called name.
+func (t *cacheTree) showEntry(dir int, hidden, relDir, name string) error {
+	entry := path.Join(relDir, name)
+	source := filepath.Join(hidden, entry)
+	info, err := os.Lstat(source)
+	if err != nil {
+		return err
+	}
+
+	// Skip the image's lock files, because all jobs must lock the same ones.
+	isLockFile := strings.HasSuffix(name, ".lock") && info.Size() == 0
+	if isLockFile || entry == "huggingface/hub/.locks" {
+		return nil
+	}
+
+	// A file needs a mount point, so add a dangling link. Jobs with other images see it as a missing file that they can
+	// create, whereas an empty file would look corrupt.
+	if !info.IsDir() {
+		t.addLink(dir, name, ".cached-"+name)
+		return bindEntry(source, dir, name)
+	}
+
+	// Merge a directory entry by entry if that's safe, so that the cache's contents stay visible.
+	if slices.Contains(mergedCacheDirs, entry) || !hasEntries(source) {
+		return t.withDir(dir, name, func(inner int) error { return t.showImage(inner, hidden, entry) })
+	}
+
+	// Any other directory replaces the cache's as a whole.
+	return t.withDir(dir, name, func(inner int) error { return bindEntry(source, inner, "") })
 }
 
 // bindEntry mounts source on an entry in dir, or on dir itself if name is empty. If the source or the entry is a

@@ -203,13 +203,14 @@ func (e *execution) run(ctx context.Context, streams process.ExecStreams) (int, 
 		e.pipes.markExited()
 		select {
 		case <-drained:
-			// The last write to a stream may have failed after the process exited.
-			if context.Cause(ctx) == nil {
-				return code, nil
-			}
 		case <-ctx.Done():
 		}
-		err = fmt.Errorf("exec in container %s: %w", e.dir.container, context.Cause(ctx))
+
+		cause := context.Cause(ctx) // set if a stream has failed or the caller has canceled
+		if cause == nil {
+			return code, nil
+		}
+		err = fmt.Errorf("exec in container %s: %w", e.dir.container, cause)
 	}
 
 	// The exec has failed, so throw away the remaining output.

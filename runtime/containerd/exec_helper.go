@@ -106,37 +106,45 @@ func (r *Runtime) explainFailure(
 	ctx context.Context, record containers.Container, p *specs.Process, streams process.ExecStreams,
 	code int, err error,
 ) error {
+	// runProcess returns ErrInvalid if runc couldn't start the command.
+	if errors.Is(err, runtime.ErrInvalid) {
+		if explanation := r.diagnoseExitCode(ctx, record, p, diagnose.ExitCannotRun); explanation != "" {
+			return fmt.Errorf("%w; %s", err, explanation)
+		}
+		return err
+	}
+	if err != nil {
+		return err // the command isn't at fault
+	}
+
 	out := streams.Stderr
 	lineEnd := "\n"
 	if p.Terminal {
 		out = streams.Stdout
 		lineEnd = "\r\n"
 	}
-
-	switch {
-	case errors.Is(err, runtime.ErrInvalid): // runc couldn't start the command
-		code = diagnose.ExitCannotRun
-	case err != nil: // the command isn't at fault
-		return err
-	case out == nil: // there's nowhere to write an explanation
-		return nil
+	if out == nil {
+		return nil // there's nowhere to write an explanation
 	}
 
-	// Only run the helper if the command names a file that could have caused this exit code.
-	if !diagnose.HasSuspects(p.Args, code) {
-		return err
-	}
-
-	// The explanation is optional, so if the helper fails, return the process's result unchanged.
-	args := append([]string{"diagnose", strconv.Itoa(code)}, p.Args...)
-	explanation, _, _ := r.askHelper(ctx, record, *p, args...)
+	explanation := r.diagnoseExitCode(ctx, record, p, code)
 	if explanation == "" {
-		return err
-	}
-
-	if err != nil {
-		return fmt.Errorf("%w; %s", err, explanation)
+		return nil
 	}
 	_, err = io.WriteString(out, "berth: "+explanation+lineEnd)
 	return err
+}
+
+// diagnoseExitCode returns berth-helper's explanation of why p ended with code, or "" if it has none.
+func (r *Runtime) diagnoseExitCode(
+	ctx context.Context, record containers.Container, p *specs.Process, code int,
+) string {
+	// Only run the helper if the command names a file that could have caused this exit code.
+	if !diagnose.HasSuspects(p.Args, code) {
+		return ""
+	}
+
+	args := append([]string{"diagnose", strconv.Itoa(code)}, p.Args...)
+	explanation, _, _ := r.askHelper(ctx, record, *p, args...) // the explanation is optional, so ignore failures
+	return explanation
 }

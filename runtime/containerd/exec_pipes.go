@@ -231,20 +231,24 @@ func (p *pipes) copyStream(w io.Writer, output *os.File) error {
 			}
 		}
 
-		// A timeout normally means that the process has exited and the pipe has gone quiet. But keep reading if
-		// markExited interrupted a read that began before the exit, or if data arrived at the last moment.
-		timedOut := errors.Is(err, os.ErrDeadlineExceeded)
-		if timedOut && (!exited || unreadBytes(output) > 0) {
+		if err == nil {
 			continue
 		}
-
-		if err != nil {
-			// Without EOF, some process still has the write end open.
-			if !errors.Is(err, io.EOF) {
-				p.heldOpen.Store(true)
-			}
+		if errors.Is(err, io.EOF) {
 			return nil
 		}
+		if errors.Is(err, os.ErrDeadlineExceeded) {
+			if !exited {
+				continue // markExited interrupted a read that began before the exit
+			}
+			if unreadBytes(output) > 0 {
+				continue // data arrived at the last moment
+			}
+		}
+
+		// The output ended without EOF, so some process still has the write end open.
+		p.heldOpen.Store(true)
+		return nil
 	}
 }
 

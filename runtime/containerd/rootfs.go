@@ -24,12 +24,13 @@ func (r *Runtime) rootFS(ctx context.Context, c *creation) (files mount.Mount, e
 	parent := c.details.parent // the snapshot that contains all of the image's layers
 	snapshotter := r.client.SnapshotService(imagestore.Snapshotter)
 	c.layers, err = r.CreateSnapshot(ctx, c.image, parent, func() ([]mount.Mount, error) {
-		switch {
-		case spec.Disk != "" && !c.view:
-			// The writable layer is on the disk, so a read-only snapshot is enough. containerd calls that a View, which
-			// is unrelated to c.view.
+		if rootLayerOnDisk := spec.Disk != "" && !c.view; rootLayerOnDisk {
+			// A read-only snapshot is enough. containerd calls that a View, which is unrelated to c.view.
 			return snapshotter.View(ctx, spec.ID, parent)
-		case c.ids.isUsed(): // the container has a user namespace
+		}
+
+		// Prepare creates a writable snapshot.
+		if c.ids.isUsed() { // the container has a user namespace
 			return snapshotter.Prepare(ctx, spec.ID, parent, snapshots.WithLabels(c.ids.snapshotLabels()))
 		}
 		return snapshotter.Prepare(ctx, spec.ID, parent)
@@ -38,13 +39,16 @@ func (r *Runtime) rootFS(ctx context.Context, c *creation) (files mount.Mount, e
 		return files, err
 	}
 
-	mappedDisk := r.diskPath(spec, c.ids) // the same as spec.Disk if there's no user namespace
-	switch {
-	case spec.Disk == "":
+	// With a user namespace, the container reaches its disk through a second mount that maps the files' owners, which
+	// mapDisk creates below. Without one, mappedDisk is the same as spec.Disk.
+	mappedDisk := r.diskPath(spec, c.ids)
+	if spec.Disk == "" {
 		return c.layers[0], nil // an overlayfs snapshot consists of a single mount
-	case c.view:
+	}
+
+	if c.view {
 		files = viewOf(c.layers[0], spec.Disk, mappedDisk)
-	default:
+	} else {
 		if err := r.prepareRootLayer(ctx, c); err != nil {
 			return files, fmt.Errorf("prepare root layer: %w", err)
 		}

@@ -68,9 +68,14 @@ func (r *Runtime) prepareRootLayer(ctx context.Context, c *creation) error {
 	disposable := exists(disposableMarker) // only containers with RootDelete have used the layer
 	pristine := sameBase && !hasEntries(filepath.Join(current, runtime.LayerUpper))
 
-	// Each case returns early if the layer can be reused. Otherwise the layer moves to destination and is replaced.
-	// completeRootLayer preserves the files of a layer in DiskOldRoot, and deletes a layer in scratchDir.
-	destination := filepath.Join(disk, runtime.DiskOldRoot)
+	replaceLayer := func(moveTo string) error {
+		if err := os.Rename(current, filepath.Join(disk, moveTo)); err != nil {
+			return err
+		}
+		return r.completeRootLayer(ctx, c)
+	}
+
+	// Reuse or delete the layer if the policy allows it.
 	switch c.spec.Root {
 	case runtime.RootInspect:
 		// Inspecting a disk must not change it.
@@ -96,14 +101,12 @@ func (r *Runtime) prepareRootLayer(ctx context.Context, c *creation) error {
 			return nil // there's nothing in it to delete
 		}
 		if disposable {
-			destination = filepath.Join(disk, scratchDir)
+			return replaceLayer(scratchDir)
 		}
 	}
 
-	if err := os.Rename(current, destination); err != nil {
-		return err
-	}
-	return r.completeRootLayer(ctx, c)
+	// In all other cases, set the layer aside.
+	return replaceLayer(runtime.DiskOldRoot)
 }
 
 // completeRootLayer brings the disk into a usable state from any point in a layer replacement. It deletes whatever is

@@ -91,7 +91,9 @@ func (r *Runtime) cloneShare(dir *os.File, readOnly bool, user runtime.User) (tr
 	// Not every kernel supports the socket filter. Without it, protect the sockets in a read-only share by leaving the
 	// group unmapped. The kernel refuses all writes to files with an unmapped group, and connecting to a socket counts
 	// as a write.
-	if _, err := r.socketFilter(); err != nil && readOnly {
+	_, filterErr := r.socketFilter()
+	hasSocketFilter := filterErr == nil
+	if readOnly && !hasSocketFilter {
 		gid = unusedID
 	}
 
@@ -125,14 +127,15 @@ func (r *Runtime) filterSockets(record containers.Container) error {
 	}
 
 	filter, err := r.socketFilter()
-	switch {
-	case err == nil:
-		cgroupPath := r.recordedCgroupPath(record)
-		return filter.Attach(r.cgroups.UnifiedDir(cgroupPath))
-	case socketfilter.IsTemporary(err):
-		return fmt.Errorf("load share socket filter: %w", err)
+	if err != nil {
+		if socketfilter.IsTemporary(err) {
+			return fmt.Errorf("load share socket filter: %w", err)
+		}
+		return nil // the host doesn't support the filter
 	}
-	return nil
+
+	cgroupPath := r.recordedCgroupPath(record)
+	return filter.Attach(r.cgroups.UnifiedDir(cgroupPath))
 }
 
 // sharePath returns where runc finds a share while it creates a container. i is the share's index in Spec.Mounts.

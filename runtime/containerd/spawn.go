@@ -221,14 +221,14 @@ func waitForExisting(ctx context.Context, pid int, address string, timeout time.
 		stop()
 	}()
 
-	serveErr := waitUntilServing(waiting, address, timeout)
+	responded := waitUntilServing(waiting, address, timeout) == nil
 	stop()
-	exitErr := <-exitResult
+	exited := <-exitResult == nil
 
 	switch {
-	case serveErr == nil:
+	case responded:
 		return true, nil
-	case exitErr == nil:
+	case exited:
 		return false, nil
 	case ctx.Err() != nil:
 		return false, context.Cause(ctx)

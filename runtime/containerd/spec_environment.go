@@ -58,18 +58,40 @@ func environment(image *imageDetails, spec runtime.Spec) ([]string, error) {
 	// the same PATH is requested now, the image's PATH already includes it, and applying it again could hide a Python
 	// environment that the setup activated. So keep the image's PATH, and only append directories that are new, which
 	// happens if $PWD has changed.
-	requestedPath := envValue(spec.Env, "PATH")
-	if requestedPath != "" && requestedPath == envValue(imageEnv, setupcache.PathVariable) {
-		dirs := strings.Split(envValue(imageEnv, "PATH"), ":")
-		for dir := range strings.SplitSeq(envValue(requested, "PATH"), ":") {
-			if !slices.Contains(dirs, dir) {
-				dirs = append(dirs, dir)
-			}
-		}
-		env = mergeEnv(env, []string{"PATH=" + strings.Join(dirs, ":")})
+	unexpandedPath := envValue(spec.Env, "PATH")
+	pathAtSetup := envValue(imageEnv, setupcache.PathVariable)
+	if unexpandedPath != "" && unexpandedPath == pathAtSetup {
+		searchPath := extendSearchPath(envValue(imageEnv, "PATH"), envValue(requested, "PATH"))
+		env = mergeEnv(env, []string{"PATH=" + searchPath})
 	}
 
-	// If the spec names a conda or virtual environment, activate it by adding its bin directory to the front of PATH.
+	env = activatePythonEnvs(env, requested)
+
+	if spec.HasClient {
+		env = mergeEnv(env, []string{"PATH=" + envValue(env, "PATH") + ":" + path.Dir(runtime.ClientPath)})
+	}
+
+	env = slices.DeleteFunc(env, func(variable string) bool {
+		name, _, _ := strings.Cut(variable, "=")
+		return gpu.IsRuntimeVariable(name)
+	})
+	return env, nil
+}
+
+// extendSearchPath appends to base the directories in extra that it doesn't have yet. Both are colon-separated lists.
+func extendSearchPath(base, extra string) string {
+	dirs := strings.Split(base, ":")
+	for dir := range strings.SplitSeq(extra, ":") {
+		if !slices.Contains(dirs, dir) {
+			dirs = append(dirs, dir)
+		}
+	}
+	return strings.Join(dirs, ":")
+}
+
+// activatePythonEnvs activates any conda or virtual environment that the requested variables name. It returns env with
+// the environment's bin directory at the front of PATH, unless PATH already has it.
+func activatePythonEnvs(env, requested []string) []string {
 	for _, name := range []string{"CONDA_PREFIX", "VIRTUAL_ENV"} {
 		prefix := envValue(requested, name)
 		if prefix == "" {
@@ -82,16 +104,7 @@ func environment(image *imageDetails, spec runtime.Spec) ([]string, error) {
 			env = mergeEnv(env, []string{"PATH=" + bin + ":" + searchPath})
 		}
 	}
-
-	if spec.HasClient {
-		env = mergeEnv(env, []string{"PATH=" + envValue(env, "PATH") + ":" + path.Dir(runtime.ClientPath)})
-	}
-
-	env = slices.DeleteFunc(env, func(variable string) bool {
-		name, _, _ := strings.Cut(variable, "=")
-		return gpu.IsRuntimeVariable(name)
-	})
-	return env, nil
+	return env
 }
 
 // workDir returns a container's working directory as an absolute path.

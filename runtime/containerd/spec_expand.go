@@ -78,35 +78,44 @@ var noEntryRemover = strings.NewReplacer(":"+noEntry, "", noEntry+":", "", noEnt
 // expand replaces the references in text. owner is the name of the variable whose value contains text.
 func (e *expansion) expand(owner, text string) string {
 	return envReference.ReplaceAllStringFunc(text, func(reference string) string {
-		match := envReference.FindStringSubmatch(reference)
-		escaped := match[1] != ""
-		name := match[2] + match[3] // only one is set, depending on whether there are braces
-		operator := match[4]
-		alternative := match[5]
-
-		// Unlike a shell, leave a plain reference to an unset variable as it is, because it's more likely part of a
-		// password or a pattern. It's still expanded if a variable refers to itself, or one search path to another.
-		value, isSet := e.lookUp(name)
-		extendsOwner := name == owner || (process.IsSearchPath(name) && process.IsSearchPath(owner))
-		if !isSet && operator == "" && !extendsOwner {
-			return reference
-		}
-		if escaped {
-			return reference[1:]
-		}
-
-		useAlternative := (operator == "-" && value == "") || (operator == "+" && value != "")
-		if useAlternative {
-			value = e.expand(owner, alternative)
-		}
-
-		e.inserted += len(value)
-		if e.inserted > maxExpansion {
-			return "" // expandEnv reports the error
-		}
-		if value == "" && operator != "+" && process.IsSearchPath(name) {
-			return noEntry
-		}
-		return value
+		return e.resolve(owner, reference)
 	})
+}
+
+// resolve returns the text that replaces one match of envReference in the value of the variable owner.
+func (e *expansion) resolve(owner, reference string) string {
+	match := envReference.FindStringSubmatch(reference)
+	escaped := match[1] != ""
+	name := match[2] + match[3] // only one is set, depending on whether there are braces
+	operator := match[4]        // "-" in ${NAME:-text}, "+" in ${NAME:+text}, and otherwise empty
+	alternative := match[5]     // the text after the operator
+
+	// Unlike a shell, leave a plain reference to an unset variable as it is, because it's more likely part of a
+	// password or a pattern. The exception is a variable that extends itself, or a search path that extends another.
+	value, isSet := e.lookUp(name)
+	isPlainAndUnset := operator == "" && !isSet
+	isExtension := name == owner || (process.IsSearchPath(name) && process.IsSearchPath(owner))
+	if isPlainAndUnset && !isExtension {
+		return reference
+	}
+	if escaped {
+		return reference[1:] // $$NAME becomes $NAME
+	}
+
+	// As in a shell, "-" uses the alternative for an empty variable, and "+" uses it for any other.
+	useAlternative := (operator == "-" && value == "") || (operator == "+" && value != "")
+	if useAlternative {
+		value = e.expand(owner, alternative)
+	}
+
+	e.inserted += len(value)
+	if e.inserted > maxExpansion {
+		return "" // expandEnv reports the error
+	}
+
+	// A reference with "+" needs no placeholder, because it brings its own separator, as in "/app${PATH:+:$PATH}".
+	if value == "" && operator != "+" && process.IsSearchPath(name) {
+		return noEntry
+	}
+	return value
 }

@@ -43,19 +43,29 @@ func HasSuspects(command []string, code int) bool { return len(suspectsOf(comman
 
 // suspectsOf returns the files in command that may have caused the exit code.
 func suspectsOf(command []string, code int) []suspect {
-	notStarted := code == ExitCannotRun || code == ExitNotFound || code == exitRuncFailed
-	failed := code > 0 && code < ExitCannotRun // an ordinary error, not a signal or a failure to start
-	found := slices.DeleteFunc(filesOf(command, "", executed), func(s suspect) bool {
-		namedByPath := strings.Contains(s.name, "/")
-		possibleCause := s.use == readByShell || notStarted || (failed && namedByPath)
-		return !possibleCause
+	found := slices.DeleteFunc(filesOf(command, "" /* dir */, executed), func(s suspect) bool {
+		return !s.couldCause(code)
 	})
 
 	// The command may be an entrypoint that failed to start its first argument. exitRuncFailed doesn't count here: runc
 	// starts only the entrypoint itself, and many programs exit with the same code, such as Python after sys.exit(-1).
 	looksLikeEntrypoint := len(command) > 1 && strings.Contains(command[1], "/") && !IsShell(command[0])
-	if looksLikeEntrypoint && notStarted && code != exitRuncFailed {
+	if looksLikeEntrypoint && (code == ExitCannotRun || code == ExitNotFound) {
 		found = append(found, suspect{name: command[1], use: executedByShell})
 	}
 	return found[:min(len(found), maxSuspects)]
+}
+
+// couldCause reports whether a defect in the file could have made the command exit with code.
+func (s suspect) couldCause(code int) bool {
+	if s.use == readByShell {
+		return true // shells keep going after errors, so any exit code is possible
+	}
+	if code == ExitCannotRun || code == ExitNotFound || code == exitRuncFailed {
+		return true // some program couldn't be started
+	}
+
+	ordinaryError := code > 0 && code < ExitCannotRun // as opposed to success or a signal
+	namedByPath := strings.Contains(s.name, "/")      // as opposed to a program that's looked up in PATH
+	return ordinaryError && namedByPath
 }

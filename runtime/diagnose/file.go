@@ -29,19 +29,9 @@ var architectures = map[elf.Machine]string{
 // check returns a message for the user that says why s, a script or program named in a failed command, can't run. It
 // returns "" if it finds no cause or the file doesn't exist.
 func (s suspect) check() string {
-	// Find the file. A bare name that's executed is looked up in PATH.
-	name := resolve(s.dir, s.name)
-	notInPath := false
-	if s.use != readByShell && !strings.Contains(s.name, "/") {
-		found, err := exec.LookPath(s.name)
-		switch {
-		case err == nil:
-			name = found
-		case path.Ext(name) == "": // possibly a shell builtin
-			return ""
-		default:
-			notInPath = true // check below whether the user meant a file in the working directory
-		}
+	name, notInPath := s.locate()
+	if notInPath && path.Ext(name) == "" {
+		return "" // possibly a shell builtin
 	}
 
 	info, err := os.Stat(name)
@@ -71,6 +61,21 @@ func (s suspect) check() string {
 		return checkProgram(name, file)
 	}
 	return s.checkScript(name, string(head))
+}
+
+// locate returns the path of the suspect's file. A bare name that's executed is looked up in PATH. If that fails,
+// notInPath is true. In that case, and for all other names, the path is resolved against the working directory.
+func (s suspect) locate() (name string, notInPath bool) {
+	name = resolve(s.dir, s.name)
+	if s.use == readByShell || strings.Contains(s.name, "/") {
+		return name, false
+	}
+
+	found, err := exec.LookPath(s.name)
+	if err != nil {
+		return name, true
+	}
+	return found, false
 }
 
 // hasWindowsLineEnds reports whether the script that starts with head has CRLF line endings that break it. They only
@@ -113,18 +118,22 @@ func exists(program string) bool {
 // checkScript returns a message that says why an executable file that isn't an ELF binary can't run, or "".
 func (s suspect) checkScript(name, head string) string {
 	interpreter := interpreterOf(head)
-	hasBOM := strings.HasPrefix(head, "\ufeff") // a byte order mark hides a #! line from the kernel
-
-	switch {
-	case interpreter != "" && !exists(interpreter):
+	if interpreter != "" {
+		if exists(interpreter) {
+			return ""
+		}
 		return fmt.Sprintf("%s needs interpreter %s, which isn't in the image. Change the #! line or use another image",
 			name, interpreter)
-	case interpreter != "":
-		return "" // the #! line is fine
-	case strings.Contains(head, "\x00"):
+	}
+	if strings.Contains(head, "\x00") {
 		return name + " isn't a Linux executable (it may be for macOS or Windows). Rebuild it for Linux"
-	case s.use == executed || path.Ext(name) == ".py" || hasBOM:
-		// Without a #! line, the kernel refuses the file. A shell runs it as a shell script, which is wrong for Python.
+	}
+
+	// The file is a script without a #! line, so the kernel refuses it. If a shell started it, the shell then runs it
+	// as a shell script. That's wrong for Python, and for a script whose #! line is hidden by a byte order mark.
+	noShellFallback := s.use == executed
+	hasBOM := strings.HasPrefix(head, "\ufeff")
+	if noShellFallback || path.Ext(name) == ".py" || hasBOM {
 		return name + " doesn't start with a shebang. Put #!/bin/sh or #!/usr/bin/env python3 at the very start of the file"
 	}
 	return ""

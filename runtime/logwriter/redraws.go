@@ -76,9 +76,13 @@ type screen struct {
 	rows   []*span // the last span on each row, or nil
 	row    int     // the cursor's index in rows
 
-	open     *span // the span that receives the next text, or nil if the cursor has just moved
-	replaced *span // the span that was on the row before open
-	last     *span // the most recent span, or nil once the cursor has left its row
+	// last is the newest span on the cursor's row, or nil if there has been none since the cursor came to that row.
+	// Backspaces erase from its end.
+	last *span
+	// open is the same span as last while it's receiving text, and nil once the cursor has moved.
+	open *span
+	// replaced is the span that open is being written over, if any. closeSpan decides whether to remove it.
+	replaced *span
 
 	// These fields say how the cursor got to where it is, and so how the next span begins. openSpan resets them.
 	continues  bool // it hasn't moved since the start of the file, or since a split
@@ -107,36 +111,42 @@ func (f *redrawFilter) add(record crilog.Record) {
 		f.screens[stream] = s
 	}
 
-	text := record.Text
-	for len(text) > 0 {
-		c := text[0]
-		consumed := 1
-		switch {
-		case len(s.sequence) > 0 && c >= ' ':
-			f.addToSequence(s, c)
-		case len(s.sequence) > 0:
-			// A control character interrupts the escape sequence. Handle the character on the next iteration.
-			f.printSequence(s)
-			consumed = 0
-		case c == escape:
-			s.sequence = append(s.sequence, c)
-		case c == '\n':
-			f.lineFeed(s)
-		case c == '\r':
-			f.carriageReturn(s)
-		case c == '\b':
-			f.closeSpan(s)
-			s.backspaces++
-		default:
-			// Plain text runs up to the next control character.
-			consumed = bytes.IndexAny(text, "\x1b\n\r\b")
-			if consumed < 0 {
-				consumed = len(text)
-			}
-			f.print(s, text[:consumed])
-		}
-		text = text[consumed:]
+	for text := record.Text; len(text) > 0; {
+		text = text[f.consume(s, text):]
 	}
+}
+
+// consume processes the start of text, which is one byte or a stretch of plain text, and returns its length.
+func (f *redrawFilter) consume(s *screen, text []byte) int {
+	c := text[0]
+	if len(s.sequence) > 0 {
+		if c >= ' ' {
+			f.addToSequence(s, c)
+			return 1
+		}
+		f.printSequence(s) // c is a control character, which interrupts the sequence
+	}
+
+	switch c {
+	case escape:
+		s.sequence = append(s.sequence, c)
+	case '\n':
+		f.lineFeed(s)
+	case '\r':
+		f.carriageReturn(s)
+	case '\b':
+		f.closeSpan(s)
+		s.backspaces++
+	default:
+		// Plain text runs up to the next of the characters above.
+		n := bytes.IndexAny(text, "\x1b\n\r\b")
+		if n < 0 {
+			n = len(text)
+		}
+		f.print(s, text[:n])
+		return n
+	}
+	return 1
 }
 
 // addToSequence adds a byte to an escape sequence, and interprets the sequence once it's complete (ECMA-48).
@@ -185,12 +195,7 @@ func (f *redrawFilter) print(s *screen, text []byte) {
 	afterBackspaces := s.open == nil && !s.returned && s.backspaces > 0
 	if afterBackspaces && s.last != nil && !s.last.done {
 		// The text overwrites the end of the last span, as in "10%\b\b\b11%".
-		s.open = s.last
-		for ; s.backspaces > 0 && len(s.open.text) > 0; s.backspaces-- {
-			_, size := utf8.DecodeLastRune(s.open.text)
-			s.open.text = s.open.text[:len(s.open.text)-size]
-		}
-		s.backspaces = 0
+		s.reopenLast()
 		f.removed++
 	}
 
@@ -204,6 +209,16 @@ func (f *redrawFilter) print(s *screen, text []byte) {
 		f.openSpan(s)
 	}
 	s.open.text = append(s.open.text, text...)
+}
+
+// reopenLast makes the last span the open one again, and erases one character from its end for each backspace.
+func (s *screen) reopenLast() {
+	s.open = s.last
+	for ; s.backspaces > 0 && len(s.open.text) > 0; s.backspaces-- {
+		_, size := utf8.DecodeLastRune(s.open.text)
+		s.open.text = s.open.text[:len(s.open.text)-size]
+	}
+	s.backspaces = 0
 }
 
 // openSpan starts a new span on the cursor's row.

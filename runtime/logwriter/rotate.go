@@ -43,23 +43,12 @@ const gapFormat = "berth: warning: log size limit reached; dropped %d lines (%d 
 // Open opens both of a log's files, and makes sure that no rotation happens in between. It returns nil for a file that
 // doesn't exist.
 func Open(path string) (rotated, current *os.File, err error) {
-	for {
-		current, err = openIfExists(path)
-		if err != nil {
-			return nil, nil, err
-		}
-		if current == nil {
-			break
-		}
-
-		lock(current, unix.LOCK_SH)
-		if isAtPath(current, path) {
-			defer lock(current, unix.LOCK_UN)
-			break
-		}
-
-		// The file was rotated before we got the lock, so try again.
-		_ = current.Close() // it was only opened for reading
+	current, err = openCurrentLocked(path)
+	if err != nil {
+		return nil, nil, err
+	}
+	if current != nil {
+		defer lock(current, unix.LOCK_UN)
 	}
 
 	rotated, err = openIfExists(path + RotatedSuffix)
@@ -68,6 +57,25 @@ func Open(path string) (rotated, current *os.File, err error) {
 		return nil, nil, err
 	}
 	return rotated, current, nil
+}
+
+// openCurrentLocked opens a log's current file and takes a shared lock on it, which holds off rotation. It returns nil
+// if the file doesn't exist.
+func openCurrentLocked(path string) (*os.File, error) {
+	for {
+		current, err := openIfExists(path)
+		if err != nil || current == nil {
+			return nil, err
+		}
+
+		lock(current, unix.LOCK_SH)
+		if isAtPath(current, path) {
+			return current, nil
+		}
+
+		// The file was rotated before we got the lock, so try again.
+		_ = current.Close() // it was only opened for reading
+	}
 }
 
 func openIfExists(path string) (*os.File, error) {
@@ -307,25 +315,9 @@ func dropMiddle(log *os.File, limit int64) error {
 	// the start of the file, and can be copied in place.
 	const noteSpace = 256
 	minTailStart := head.end + (size - limit) + noteSpace
-	tailStart := head.end
-	var dropped gap
-	var readErr error
-	for end, record := range records(log, head.end, size, &readErr) {
-		if earlier, ok := parseGap(record); ok && tailStart == head.end {
-			dropped = earlier // carry over the totals from earlier rotations
-		} else {
-			dropped.add(record)
-		}
-		tailStart = end
-
-		// The tail starts with a whole line, unless the line is very long.
-		atLineEnd := end >= minTailStart && !record.IsPartial
-		if atLineEnd || end >= minTailStart+logChunkSize {
-			break
-		}
-	}
-	if readErr != nil {
-		return readErr
+	tailStart, dropped, err := findTail(log, head.end, minTailStart, size)
+	if err != nil {
+		return err
 	}
 
 	// Write the note after the head, on a line of its own.
@@ -347,6 +339,30 @@ func dropMiddle(log *os.File, limit int64) error {
 	return log.Truncate(noteEnd + moved)
 }
 
+// findTail returns the offset at which a log's tail starts, which is the first start of a line at or after minStart. It
+// also describes the output between headEnd and that offset, which is about to be dropped.
+func findTail(log *os.File, headEnd, minStart, size int64) (start int64, dropped gap, err error) {
+	start = headEnd
+	var readErr error
+	for end, record := range records(log, headEnd, size, &readErr) {
+		// If an earlier rotation left a note, it comes right after the head. Carry over its totals.
+		followsHead := start == headEnd
+		if earlier, isNote := parseGap(record); isNote && followsHead {
+			dropped = earlier
+		} else {
+			dropped.add(record)
+		}
+		start = end
+
+		foundLineStart := start >= minStart && !record.IsPartial
+		lineTooLong := start >= minStart+logChunkSize // give up, and start the tail within the line
+		if foundLineStart || lineTooLong {
+			break
+		}
+	}
+	return start, dropped, readErr
+}
+
 // logHead is the beginning of a log, which is never dropped.
 type logHead struct {
 	end  int64         // offset just past the last record
@@ -356,7 +372,8 @@ type logHead struct {
 // findHead returns the part of a log before the gap note from an earlier rotation. If there's no note, it returns the
 // lines that fit in limit bytes.
 func findHead(log *os.File, size, limit int64) (logHead, error) {
-	var head, wholeLines logHead
+	var head logHead       // all the records accepted so far
+	var wholeLines logHead // the same, but without an unfinished line at the end
 	var readErr error
 	for end, record := range records(log, 0, size, &readErr) {
 		if _, ok := parseGap(record); ok {
@@ -379,8 +396,9 @@ func findHead(log *os.File, size, limit int64) (logHead, error) {
 		return logHead{}, readErr
 	}
 
-	// The head ends with a whole line, unless the line is very long.
-	if head.end-wholeLines.end < logChunkSize {
+	// Leave out an unfinished last line, unless it's very long.
+	unfinishedBytes := head.end - wholeLines.end
+	if unfinishedBytes < logChunkSize {
 		return wholeLines, nil
 	}
 	return head, nil

@@ -45,10 +45,8 @@ func (p *parser) parseLines(text []byte, lastChunk bool) {
 	for p.skipSpace() {
 		start := p.at
 		p.name = p.name[:0]
-		if text[start] == '{' || text[start] == '[' {
-			if p.parseRecords(0) {
-				continue
-			}
+		if (text[start] == '{' || text[start] == '[') && p.parseRecords(0) {
+			continue
 		}
 
 		// The value at start is incomplete or invalid, and p.at is where parsing stopped.
@@ -182,12 +180,11 @@ func (p *parser) parseList(depth int, keep bool) bool {
 	var numbers *series // nil until the list's first number
 	for p.skipSpace() && depth <= maxDepth {
 		var ok bool
-		c := p.text[p.at]
-		switch {
-		case c == '{' && keep:
-			ok = p.parseRecords(depth + 1)
-		case c == '{' || c == '[' || !keep:
+		switch c := p.text[p.at]; {
+		case !keep || c == '[':
 			ok = p.parseValue(depth+1, nil, nil) // skip the element
+		case c == '{':
+			ok = p.parseRecords(depth + 1)
 		default:
 			var v value
 			v, ok = p.parseScalar()

@@ -107,10 +107,11 @@ func (r *reader) readRange(offset, end int64) error {
 		lastChunk := n < len(r.buffer) || offset+int64(n) == end
 
 		// The chunk's final object may be incomplete, so leave that object for the next chunk.
-		cut := bytes.LastIndex(text, objectStart)
+		lastObject := bytes.LastIndex(text, objectStart)
+		canSplit := lastObject >= 0
 		if !lastChunk {
-			if cut >= 0 {
-				text = text[:cut+1]
+			if canSplit {
+				text = text[:lastObject+1] // keep the newline
 			} else {
 				r.hasHugeObject = true
 			}
@@ -129,7 +130,7 @@ func (r *reader) readRange(offset, end int64) error {
 		}
 
 		offset = next
-		atObject = cut >= 0
+		atObject = canSplit
 	}
 	return nil
 }

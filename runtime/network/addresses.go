@@ -20,19 +20,9 @@ func (n *Networks) freeAddress(records map[string]record, overlaps []usedNetwork
 		used[r.Address] = true
 	}
 
-	// After a restart or a subnet change, continue from the highest address in use.
-	last := n.lastAddress
-	if !last.IsValid() {
-		for address := range used {
-			if n.subnet.Contains(address) && (!last.IsValid() || last.Less(address)) {
-				last = address
-			}
-		}
-	}
-
 	first := n.gateway.Next()
 	start := first
-	if last.IsValid() && n.isAssignable(last.Next()) {
+	if last := n.lastAssignedAddress(used); last.IsValid() && n.isAssignable(last.Next()) {
 		start = last.Next()
 	}
 
@@ -57,6 +47,22 @@ func (n *Networks) freeAddress(records map[string]record, overlaps []usedNetwork
 				Advise("Configure a larger network.subnet")
 		}
 	}
+}
+
+// lastAssignedAddress returns the address that freeAddress assigned last. After a restart or a subnet change, that's
+// unknown, so it returns the subnet's highest used address instead, or the zero Addr if none is used.
+func (n *Networks) lastAssignedAddress(used map[netip.Addr]bool) netip.Addr {
+	if n.lastAddress.IsValid() {
+		return n.lastAddress
+	}
+
+	var highest netip.Addr
+	for address := range used {
+		if n.subnet.Contains(address) && (!highest.IsValid() || highest.Less(address)) {
+			highest = address
+		}
+	}
+	return highest
 }
 
 // isAssignable reports whether address can be given to a container. That's any address in the subnet except the network

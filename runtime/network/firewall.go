@@ -24,8 +24,11 @@ type firewall struct {
 	bridge string
 
 	// applied is the text of the rules that this process last loaded, or empty if it isn't known what the kernel has.
+	applied string
+
+	// listed is what "nft list" printed for those rules, or empty until repair has listed them. If a later listing
 	// differs, another program has changed the rules.
-	applied, listed string
+	listed string
 
 	// inUse is true if this process has loaded rules and hasn't removed them, even if a later load failed.
 	inUse bool
@@ -72,12 +75,15 @@ func isMissingModule(err error) bool {
 // accounts for a tenth of a job's startup time.
 func (f *firewall) apply(ctx context.Context, text string) error {
 	before := rulesetGeneration()
-	if text != f.applied {
+	sameRules := text == f.applied
+	untouched := before != 0 && before == f.generation // no program has changed nftables since the last load
+	if sameRules && untouched {
+		return nil
+	}
+	if !sameRules {
+		// Forget the old rules now, in case loading the new ones fails.
 		f.applied = ""
 		f.listed = ""
-	} else if before != 0 && before == f.generation {
-		// The rules are the same, and no program has changed nftables since they were loaded.
-		return nil
 	}
 
 	if _, err := run(ctx, text, "nft", "-f", "-"); err != nil {
@@ -122,8 +128,9 @@ func rulesetGeneration() uint32 {
 // describes what another program removed or changed.
 func (f *firewall) repair(ctx context.Context, text string) (missing []string, err error) {
 	before := f.list(ctx)
+	tableExisted := before != ""
 	sameRules := text == f.applied
-	if sameRules && before != "" && before == f.listed {
+	if sameRules && tableExisted && before == f.listed {
 		return nil, nil
 	}
 
@@ -139,7 +146,7 @@ func (f *firewall) repair(ctx context.Context, text string) (missing []string, e
 	f.listed = after
 
 	switch {
-	case before == "":
+	case !tableExisted:
 		return []string{"nftables table inet " + f.tableName()}, nil
 	case sameRules && before != after: // loading the same rules again undid another program's change
 		return []string{"rules in nftables table inet " + f.tableName()}, nil

@@ -174,12 +174,13 @@ func readReplies(conn net.PacketConn, targets []pingTarget) []pingTarget {
 		i := slices.IndexFunc(targets, func(target pingTarget) bool {
 			return sender.IP.Equal(runtime.RankAddress(target.rank).AsSlice())
 		})
-		switch {
-		case i < 0:
-			// The sender is no longer a target, because it has already sent a full-size reply.
-		case size > icmpHeaderBytes:
+		if i < 0 {
+			continue // the sender is no longer a target, because it has already sent a full-size reply
+		}
+
+		if isFullSize := size > icmpHeaderBytes; isFullSize {
 			targets = slices.Delete(targets, i, i+1)
-		default:
+		} else {
 			targets[i].smallReplies++
 		}
 	}

@@ -45,8 +45,11 @@ func (n *Networks) Repair(ctx context.Context) ([]string, error) {
 		return nil, err
 	}
 	fixedRules, err := n.firewall.repair(ctx, text)
-	if err != nil || idle {
+	if err != nil {
 		return fixedRules, err
+	}
+	if idle {
+		return fixedRules, nil // the rest only matters to containers
 	}
 
 	fixedChains, err := n.ensureChains(ctx, records)
@@ -67,7 +70,7 @@ func (n *Networks) Repair(ctx context.Context) ([]string, error) {
 // returns a description of each repair.
 func (n *Networks) reconnect(
 	ctx context.Context, bridge netlink.Link, records map[string]record,
-) (missing []string, err error) {
+) (fixed []string, err error) {
 	ports, err := intactPorts(bridge)
 	if err != nil {
 		return nil, err
@@ -91,9 +94,9 @@ func (n *Networks) reconnect(
 			errs = append(errs, fmt.Errorf("network %s: %w", id, err))
 			continue
 		}
-		missing = append(missing, "interface for "+id)
+		fixed = append(fixed, "interface for "+id)
 	}
-	return missing, errors.Join(errs...)
+	return fixed, errors.Join(errs...)
 }
 
 // intactPorts returns the names of the bridge's healthy ports. Such a port is up, has its packet filter (see gate.go),

@@ -264,7 +264,8 @@ func (n *Networks) checkRouteTo(address netip.Addr, bridge netlink.Link) error {
 	}
 
 	conflict := usedNetwork{prefix: prefix, route: &route}
-	if prefix.Bits() < minNetworkBits {
+	isDefaultRoute := prefix.Bits() < minNetworkBits // in a table other than main, as VPNs set up
+	if isDefaultRoute {
 		return message.Errorf("container traffic is being routed to %s: %w", conflict, runtime.ErrUnavailable).
 			Advise("Exclude %s from the VPN, or allow local network access in its settings", n.subnet)
 	}

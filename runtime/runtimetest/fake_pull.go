@@ -235,14 +235,15 @@ func (f *Fake) lookUp(source runtime.ImageSource) (remote, error) {
 			reachable = true
 		}
 
+		sameName := reference == name
 		sameDigest := pinnedDigest != "" && offered.digest == pinnedDigest
-		if reference != name && !sameDigest {
-			continue
-		}
-		if offered.Username != source.Username || offered.Password != source.Password {
+
+		// The login is checked even if only the name matches and the digest doesn't.
+		wrongLogin := offered.Username != source.Username || offered.Password != source.Password
+		if (sameName || sameDigest) && wrongLogin {
 			return remote{}, fmt.Errorf("%w: registry %s rejected the credentials", runtime.ErrDenied, host)
 		}
-		if pinnedDigest == "" || sameDigest {
+		if sameDigest || (sameName && pinnedDigest == "") {
 			return offered, nil
 		}
 	}

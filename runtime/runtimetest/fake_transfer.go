@@ -92,13 +92,14 @@ func (f *FakeVolumes) pack(id string, canPause bool) ([]byte, fakeVolume, error)
 	defer f.mu.Unlock()
 
 	v := f.volumes[id]
-	dir := f.unmountedPath(id)
-	switch {
-	case v == nil:
+	if v == nil {
 		return nil, fakeVolume{}, fmt.Errorf("volume %s: %w", id, runtime.ErrNotFound)
-	case v.mounted && canPause:
+	}
+
+	dir := f.unmountedPath(id)
+	if v.mounted && canPause {
 		dir = f.path(id)
-	case v.mounted || v.holders > 0:
+	} else if v.mounted || v.holders > 0 {
 		return nil, *v, fmt.Errorf("volume %s: %w", id, runtime.ErrInUse)
 	}
 

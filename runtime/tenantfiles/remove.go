@@ -40,14 +40,14 @@ func removeFor(ctx context.Context, limit time.Duration, parent *os.File, name s
 
 	for {
 		err := removeEmpty(parent, name)
+		if err == nil {
+			return nil
+		}
 		if errors.Is(err, unix.ENOTEMPTY) {
 			err = emptyTree(bounded, parent, name)
 			if err == nil {
 				continue // now try to remove the directory itself again
 			}
-		}
-		if err == nil {
-			return nil
 		}
 
 		// Running into our own time limit isn't a failure, so report it differently from the caller's cancellation.

@@ -126,11 +126,10 @@ func (p *pull) namePulledImage(ctx context.Context, image images.Image) (runtime
 	}
 
 	takenByImport := err == nil && !isPulled(current)
-	if takenByImport && current.Target.Digest == image.Target.Digest {
-		return p.describeImage(ctx, current)
-	}
-
 	if takenByImport {
+		if current.Target.Digest == image.Target.Digest {
+			return p.describeImage(ctx, current) // the same image, so it stays an imported one
+		}
 		image.Name, err = oci.DigestName(image.Name, image.Target.Digest.String())
 	} else {
 		err = p.keepPulled(ctx, image)

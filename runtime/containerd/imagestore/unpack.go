@@ -178,20 +178,23 @@ func (s *Store) unpackWithLimits(ctx context.Context, image images.Image) error 
 // unpackError explains why an image couldn't be unpacked. watched is the child of ctx that was used for unpacking. If
 // a limit was exceeded, context.Cause(watched) says which one.
 func (s *Store) unpackError(ctx, watched context.Context, image images.Image, err error) error {
-	explained := errors.Is(err, runtime.ErrNoSpace) ||
+	if limitExceeded := watched.Err() != nil && ctx.Err() == nil; limitExceeded {
+		return context.Cause(watched)
+	}
+
+	alreadyExplained := errors.Is(err, runtime.ErrNoSpace) ||
 		errors.Is(err, runtime.ErrInvalid) ||
 		errors.Is(err, runtime.ErrNotFound)
-
-	switch {
-	case watched.Err() != nil && ctx.Err() == nil:
-		return context.Cause(watched)
-	case explained:
+	if alreadyExplained {
 		return err
-	case ctx.Err() == nil && connection.IsDiskFull(err):
+	}
+
+	if ctx.Err() == nil && connection.IsDiskFull(err) {
 		s.cfg.Log.Warn("failed to unpack image: disk is full", "image", image.Name, "error", err)
 		return message.Errorf("%w: image disk is full", runtime.ErrNoSpace).
 			Advise("To remove an image: `berth image rm IMAGE`")
-	case ctx.Err() != nil || connection.IsUnavailable(err):
+	}
+	if interrupted := ctx.Err() != nil || connection.IsUnavailable(err); interrupted {
 		return s.client.WrapError(err, "unpack image %s", image.Name)
 	}
 

@@ -126,7 +126,7 @@ func (s *Store) unpackForWorkspace(
 	defer releaseSlot()
 
 	// Old versions that are still in use stay on the node, so they count along with the new images.
-	kept, total, err := s.findNeededOldVersions(ctx, found, needed)
+	kept, keptBytes, err := s.findNeededOldVersions(ctx, found, needed)
 	if err != nil {
 		return nil, err
 	}
@@ -155,6 +155,7 @@ func (s *Store) unpackForWorkspace(
 	}
 
 	// Now that the images are unpacked, record their real sizes and check the total against the limit.
+	total := keptBytes
 	for i, image := range found {
 		size, err := s.spaceOf(ctx, image)
 		if err != nil {

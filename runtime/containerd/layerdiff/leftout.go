@@ -41,12 +41,12 @@ func holdsCredentials(name, home string) bool {
 
 	// The remaining paths only count inside a home directory.
 	return slices.ContainsFunc(homeCredentials, func(credential string) bool {
-		dir, matches := strings.CutSuffix(name, credential)
-		if !matches || !strings.HasSuffix(dir, "/") {
+		parent, matches := strings.CutSuffix(name, credential)
+		if !matches || !strings.HasSuffix(parent, "/") {
 			return false
 		}
-		dir = path.Clean(dir)
-		return dir == path.Clean(home) || dir == "/root" || path.Dir(dir) == "/home"
+		parent = path.Clean(parent)
+		return parent == path.Clean(home) || parent == "/root" || path.Dir(parent) == "/home"
 	})
 }
 

@@ -57,8 +57,8 @@ func (c *Client) Open(ctx context.Context, source runtime.ImageSource) (*Image, 
 	// published the image, the name doesn't even refer to a real registry.
 	registry := parsed.Registry()
 	hasPeers := source.Peers != nil && source.Digest != ""
-	workspaceCopy := hasPeers && scoped
-	if !c.allows(registry) && !workspaceCopy {
+	canCopyPrivateImage := hasPeers && scoped
+	if !c.allows(registry) && !canCopyPrivateImage {
 		return nil, &runtime.PullError{
 			Kind:   runtime.ErrDenied,
 			Reason: "registry " + registry + " isn't allowed on this node",
@@ -150,8 +150,9 @@ func (m *Image) tryEndpoints(ctx context.Context, try func(*endpoint) error) err
 		// A mirror that lacks this blob may still have others, but any other failure rules the mirror out.
 		e.broken.Store(!errors.Is(failure, runtime.ErrNotFound))
 
-		// Mention the failure, unless it's only that other nodes lack the image, which is normal.
-		if e.address.host != peerHost || e.broken.Load() {
+		// It's normal for other nodes to lack the image, so that isn't worth mentioning.
+		peersLackImage := e.address.host == peerHost && !e.broken.Load()
+		if !peersLackImage {
 			notes = append(notes, failure.Reason)
 		}
 	}

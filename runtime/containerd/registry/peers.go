@@ -226,9 +226,9 @@ func (b *peerBody) Read(p []byte) (int, error) {
 // next returns the blob's next part. It normally comes from another node, but during a speed test it comes from the
 // registry.
 func (b *peerBody) next() ([]byte, error) {
-	data, err := b.peers.speed.compare(b)
-	if err != nil || len(data) > 0 {
-		return data, err
+	fromRegistry, err := b.peers.speed.compare(b) // empty unless the speed test has read this part
+	if err != nil || len(fromRegistry) > 0 {
+		return fromRegistry, err
 	}
 
 	const isDocument = false // RoundTrip reads documents
@@ -257,12 +257,14 @@ func (t *peers) readPart(ctx context.Context, name string, offset int64, isDocum
 			return part, err
 		}
 
-		if isDocument && part.NeedsRegistry {
-			return part, runtime.ErrNotFound
+		// The other nodes don't have this part yet. Whether to wait depends on whether the registry can step in.
+		registryHasIt := part.NeedsRegistry // false for an imported image
+		if isDocument && registryHasIt {
+			return part, runtime.ErrNotFound // documents are small enough to get from the registry
 		}
 
 		limit := maxImportSilence
-		if part.NeedsRegistry {
+		if registryHasIt {
 			limit = maxPeerSilence
 		}
 		if time.Since(start) >= limit {

@@ -31,6 +31,10 @@ const (
 var (
 	errNoTLS    = errors.New("without TLS") // wrapped with the host name in front
 	errRedirect = errors.New("too many redirects, or a redirect that would send credentials to another host")
+
+	// errForbidden reports that a pull isn't allowed to connect to an address. It doesn't include the address, and
+	// users see the same message as for a failed DNS lookup, so that they can't learn what's on the node's networks.
+	errForbidden = errors.New("address not allowed for this pull")
 )
 
 // connections holds one pull's HTTP connections, and decides which addresses the pull may reach.
@@ -215,10 +219,6 @@ func (t limitedTransport) RoundTrip(request *http.Request) (*http.Response, erro
 	response.Body = http.MaxBytesReader(nil, response.Body, imagearchive.MaxDocument)
 	return response, nil
 }
-
-// errForbidden reports that a pull isn't allowed to connect to an address. It doesn't include the address, and users
-// see the same message as for a failed DNS lookup, so that they can't learn what exists on the node's networks.
-var errForbidden = errors.New("address not allowed for this pull")
 
 // isPrivate reports whether an address isn't public, or is on one of this host's own networks.
 func isPrivate(ip netip.Addr) bool {

@@ -123,7 +123,7 @@ func (t *transfer) holdDue(held *heldChunks) error {
 	// A chunk that's both held and due reuses its buffer, so it counts only once.
 	needed := t.due.count()
 	for index := range held.data {
-		if t.due[index] == 0 {
+		if isDue := t.due[index] != 0; !isDue {
 			needed++
 		}
 	}

@@ -182,9 +182,10 @@ func (t *transfer) readRound(ctx context.Context) error {
 		if err := t.freeStage(); err != nil {
 			return err
 		}
+		t.overflowed = false
 	}
 
-	t.overflowed = false
+	// Copy the due chunks while the writer keeps running. This sets t.overflowed again if the stage fills up.
 	if err := t.readDue(ctx, t.stageOrSend); err != nil {
 		return err
 	}
@@ -210,15 +211,15 @@ func (t *transfer) freeStage() error {
 		return errNoStaging
 	}
 
-	unchanged := func(index int64) bool { return t.due[index] == 0 }
-	return t.sendStaged(unchanged)
+	notDueAgain := func(index int64) bool { return t.due[index] == 0 }
+	return t.sendStaged(notDueAgain)
 }
 
 // readDue passes the due chunks to put. A chunk stays due unless put succeeds.
 func (t *transfer) readDue(ctx context.Context, put func(index int64, sum chunks.Sum, data []byte) error) error {
 	// Leave chunks that have been written again to the next round, which has to read them anyway. Otherwise, a slow
 	// round would chase the writer through the whole disk.
-	unchanged := func(yield func(int64) bool) {
+	dueAndUnmarked := func(yield func(int64) bool) {
 		for index := range t.due.all {
 			if !t.tracker.isMarked(index) && !yield(index) {
 				return
@@ -226,7 +227,7 @@ func (t *transfer) readDue(ctx context.Context, put func(index int64, sum chunks
 		}
 	}
 
-	return t.image.Scan(ctx, unchanged, func(index int64, sum chunks.Sum, data []byte) error {
+	return t.image.Scan(ctx, dueAndUnmarked, func(index int64, sum chunks.Sum, data []byte) error {
 		if err := put(index, sum, data); err != nil {
 			return err
 		}
@@ -267,11 +268,11 @@ func (t *transfer) stageOrSend(index int64, sum chunks.Sum, data []byte) error {
 	default:
 	}
 
-	// Send the chunk only if stageChunk returns errNextRound, which means that the stage is full.
-	if err := t.stageChunk(index, sum, data); !errors.Is(err, errNextRound) {
-		return err
+	err := t.stageChunk(index, sum, data)
+	if stageIsFull := errors.Is(err, errNextRound); stageIsFull {
+		return t.sendChunk(index, sum, data)
 	}
-	return t.sendChunk(index, sum, data)
+	return err
 }
 
 // sendStaged sends the selected chunks of the stage, and removes them from it.
@@ -310,10 +311,11 @@ func (t *transfer) syncAndCollect(ctx context.Context) error {
 
 	quietCtx, cancel := context.WithTimeoutCause(ctx, quietWait, errNextRound)
 	defer cancel()
-	if err := t.collect(quietCtx); !errors.Is(err, errNextRound) {
-		return err
+	err := t.collect(quietCtx)
+	if timedOut := errors.Is(err, errNextRound); timedOut {
+		return t.whilePaused(ctx, t.pauseLimit(), t.collect)
 	}
-	return t.whilePaused(ctx, t.pauseLimit(), t.collect)
+	return err
 }
 
 // collect adds the marked chunks to t.due, and waits until their writes have reached the image. If the tracker has

@@ -15,14 +15,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// tracker.unseen must hold a new value for confirmTime, and for confirmReadings readings in a row, before waitForWrites
-// accepts it. The value can be off for an instant, when a request has been issued but is neither in flight nor
-// complete.
-const (
-	confirmTime     = 100 * time.Millisecond
-	confirmReadings = 20
-)
-
 // tracker uses a BPF program to mark the chunks (1 MiB pieces) of a device that are written or discarded.
 //
 // The kernel may skip a BPF program, which would leave a written chunk unmarked. To detect that, the program also
@@ -127,42 +119,56 @@ func (t *tracker) isMarked(index int64) bool {
 // waitForWrites waits for a moment when every issued write has reached the image. It reports missed if the device and
 // the program have counted different writes since the last such moment, in which case the marks can't be trusted.
 func (t *tracker) waitForWrites(ctx context.Context) (missed bool, err error) {
-	// candidate is a possible new value for t.unseen. readings counts how many times in a row we've seen it, and since
-	// is when we first did.
-	var (
-		candidate int64
-		readings  int64
-		since     time.Time
-	)
-
+	var candidate unseenCandidate
 	for ctx.Err() == nil {
 		unseen, writing, err := t.readCounters()
 		if err != nil {
 			return false, err
 		}
 
-		switch {
-		case writing:
-			// The counts can't be compared yet.
-		case t.unseen != nil && unseen == *t.unseen:
-			return false, nil // the usual case: both have counted the same writes
-		case readings == 0 || unseen != candidate:
-			// This is a new value, so start confirming it.
-			candidate = unseen
-			readings = 1
-			since = time.Now()
-		case readings < confirmReadings || time.Since(since) < confirmTime:
-			readings++
-		default:
-			// The new value is confirmed. Unless it's our first measurement, the program has missed something.
-			missed = t.unseen != nil
-			t.unseen = &unseen
-			return missed, nil
+		// The counts can only be compared while no write is under way.
+		if !writing {
+			measuredBefore := t.unseen != nil
+			if measuredBefore && unseen == *t.unseen {
+				return false, nil // the usual case: both have counted the same writes
+			}
+			if confirmed := candidate.observe(unseen); confirmed {
+				// Unless this is our first measurement, the program has missed something.
+				t.unseen = &unseen
+				return measuredBefore, nil
+			}
 		}
 
 		time.Sleep(time.Millisecond)
 	}
 	return false, context.Cause(ctx)
+}
+
+// An unseenCandidate is confirmed once it has lasted for confirmTime, and for confirmReadings readings in a row.
+const (
+	confirmTime     = 100 * time.Millisecond
+	confirmReadings = 20
+)
+
+// unseenCandidate is a possible new value for tracker.unseen. It needs confirming, because a reading can be off for an
+// instant, when a request has been issued but is neither in flight nor complete.
+type unseenCandidate struct {
+	value    int64
+	readings int64     // how many readings in a row have shown value
+	since    time.Time // when the first of them was taken
+}
+
+// observe adds a reading, and reports whether its value is now confirmed. A different value starts the count over.
+func (c *unseenCandidate) observe(value int64) (confirmed bool) {
+	if c.readings == 0 || value != c.value {
+		*c = unseenCandidate{value: value, readings: 1, since: time.Now()}
+		return false
+	}
+	if c.readings < confirmReadings || time.Since(c.since) < confirmTime {
+		c.readings++
+		return false
+	}
+	return true
 }
 
 // readCounters returns the number of sectors that the device has completed minus the number that the program has
