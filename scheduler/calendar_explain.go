@@ -19,7 +19,7 @@ import (
 // explainReservation returns a reason that names the reservation the run is waiting for, or nil if the run is waiting
 // for something else.
 func (r *round) explainReservation(d *demand) *Reason {
-	// Would the run start now if there were no reservations?
+	// Would the run start now if there were no reservations? Test the nodes as they are, with their runs.
 	if n, res := r.findObstacle(d, (*nodeState).clone); res != nil {
 		startsWithoutIt := d.request.Gang == "" // a run in a gang also depends on the gang's other runs
 		return describeObstacle(n, res, r.now.Add(d.request.delay), startsWithoutIt)
@@ -102,8 +102,8 @@ func (r *round) findObstacle(
 		trial := copyOf(&r.nodes[i])
 		full := *trial.calendar.Calendar
 
-		// Find how many of the node's reservations (its bookings), in order of their start, it takes to keep the run
-		// from fitting.
+		// Give the node only its first n reservations (its bookings, in order of their start), and find the smallest n
+		// at which the run stops fitting. The last of those n is the obstacle.
 		count := sort.Search(len(full.Bookings)+1, func(n int) bool {
 			trial.calendar.Calendar = &fit.Calendar{Total: full.Total, Bookings: full.Bookings[:n], Runs: full.Runs}
 			return !d.fitsOn(&trial)
@@ -161,6 +161,7 @@ var advisedDurations = []struct {
 func adviseDuration(left time.Duration) (text string, validFor time.Duration) {
 	for _, row := range advisedDurations {
 		for _, n := range row.counts {
+			// Term.End adds time for startup. Only the length matters here, so any placement time will do.
 			term := fit.Term{MaxDuration: time.Duration(n) * row.unit}
 			placed := time.Unix(0, 0) // any time will do
 			timeToReact := min(term.MaxDuration/2, time.Minute)

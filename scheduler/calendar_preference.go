@@ -33,7 +33,8 @@ func findUnbroken(nodes []nodeState, scores *score.Scorer, d *demand) (best *nod
 
 	slices.SortFunc(starts, time.Time.Compare)
 
-	// Require the run to outlast one reservation start after another, and keep the last place that works.
+	// Try ever later dates: for each reservation's start, look for a place where the run can stay past that time. Keep
+	// the last place found.
 	request := *d.request
 	longer := *d
 	longer.request = &request
@@ -72,7 +73,7 @@ func (c *nodeCalendar) preferenceFor(o *fit.Occupant, uuid string) (p preference
 		}
 
 		switch {
-		case !b.Reaches(o.End, c.now):
+		case !b.Reaches(o.End, c.now): // the run ends before the reservation starts
 			p = max(p, preferGap)
 		case b.IsHeldBy(o) && b.Covers(c.now):
 			return preferOwnActive
@@ -147,9 +148,10 @@ func (r *round) placeReservationHolders(waiting []*model.Run) {
 				continue
 			}
 
+			// If another rank of its gang has already been handled, the decision for this run has been made too.
 			_, gangDecided := r.gangDecisions[run.ID]
 			if !gangDecided && !r.fitsOnOwnGPUs(run) {
-				break
+				break // go on to the next reservation
 			}
 
 			request := requestAt(r.view, run, r.now)

@@ -56,7 +56,7 @@ func newSuggestion(d Decision) state.Suggestion {
 func newDecision(d *demand, on *nodeState, chosen []int) Decision {
 	out := Decision{Run: d.request.Run, Node: on.info.ID}
 
-	// A single run that stays on the node with its volume has no transfer to wait for.
+	// A run that stays on the node with its volume has no transfer to wait for, unless it must wait for its gang's.
 	if on.info.ID != d.request.Node || d.request.IsGangRank {
 		out.Delay = d.request.delay
 	}

@@ -89,7 +89,6 @@ func (d *demand) candidateOn(n *nodeState) candidate {
 		return c
 	}
 
-	// A GPU that has a matching MIG slice is skipped, because the slice is counted in its place.
 	d.freeDevices = d.freeDevices[:0]
 	for i := range n.devices {
 		info := &n.info.Devices[i]
@@ -110,6 +109,8 @@ func (d *demand) candidateOn(n *nodeState) candidate {
 			continue
 		}
 
+		// A run can't use both a GPU and its MIG slice, so a GPU with a matching slice isn't counted. The loop counts
+		// the slice in its place.
 		if !c.hasMatchingSlice(i, anySlice) {
 			c.matching++
 			if d.hasMultiGPUFault(n, i) {
@@ -117,6 +118,7 @@ func (d *demand) candidateOn(n *nodeState) candidate {
 			}
 		}
 
+		// Among the free devices, only a slice that's free too takes its GPU's place.
 		if d.canUseDevice(n, i) && !c.hasMatchingSlice(i, freeSlice) {
 			d.freeDevices = append(d.freeDevices, i)
 		}

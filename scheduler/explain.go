@@ -49,6 +49,7 @@ func explainBusy(nodes []nodeState, d *demand) *Reason {
 			// The node passes every filter, so its free resources must be reserved for other waiting runs.
 			f = reservedFilter
 		}
+
 		at := slices.Index(allFilters, f)
 
 		// Filters that compare amounts get a single description later, once the largest amount is known.
@@ -71,7 +72,6 @@ func explainBusy(nodes []nodeState, d *demand) *Reason {
 		}
 	}
 
-	// Write one sentence for each group of nodes.
 	var parts []string
 	for at, f := range allFilters {
 		for _, label := range slices.Sorted(maps.Keys(failing[at])) {
@@ -176,7 +176,7 @@ func describeLack(f *filter, c candidate, free int64, several bool) string {
 
 	if f != gpuFilter {
 		has, needs := formatPair(f, free, f.requested(c))
-		if free <= 0 {
+		if free <= 0 { // say "no memory" rather than give an amount
 			has = f.noun
 			only = "no"
 		}

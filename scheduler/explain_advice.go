@@ -19,9 +19,8 @@ type change struct {
 	apply func(*model.Run)
 }
 
-// advise returns changes that would make o.queue[at] start earlier. expected is the run's start without any change, or
-// zero if that's unknown. Each change is tested by simulating the queue. For each kind of change, advise returns the
-// smallest one that starts the run now, or else the smallest one that helps at all.
+// advise returns changes that would make o.queue[at] start earlier, at most one of each kind. expected is the run's
+// start without any change, or zero if that's unknown.
 func (o *outlook) advise(at int, expected time.Time) (all []model.Advice) {
 	now := o.present.now
 	work := 0 // effort spent on all simulations so far, which maxWork limits

@@ -11,9 +11,9 @@ import (
 // owners are told who is waiting. Nothing here stops a run. hold_gap.go decides which runs are expected to finish soon.
 
 // findBlockers returns the runs that must finish before request fits, on the node that is likely to free up first.
-// Resources that are reserved for waiting runs count as free. The result is empty if no run is in the way, or if the
-// request wouldn't fit even after other runs have finished.
+// The result is empty if no run is in the way, or if the request wouldn't fit even after other runs have finished.
 func (r *round) findBlockers(request *Request) []*allocation {
+	// Resources that are reserved for waiting runs count as free, so take all reserved places off their nodes for now.
 	lifted := r.lift(func(*reservedPlace) bool { return true })
 	defer r.impose(lifted...)
 
@@ -21,7 +21,7 @@ func (r *round) findBlockers(request *Request) []*allocation {
 		return r.findGangBlockers(r.view.Gang(request.Gang))
 	}
 
-	d := newDemand(r.decideMove(request))
+	d := newDemand(r.decideMove(request)) // decideMove settles whether the run must stay on its volume's node
 	var best *earliestStart
 	for i := range r.nodes {
 		n := &r.nodes[i]
@@ -44,6 +44,7 @@ func (r *round) findBlockers(request *Request) []*allocation {
 // findGangBlockers returns the runs that must finish before all of a gang's runs (its ranks) fit at once. It prefers
 // nodes whose blockers are all expected to finish soon.
 func (r *round) findGangBlockers(ranks []*model.Run) (all []*allocation) {
+	// A slot is a node and a start for one rank. The ranks' nodes must be connected to each other.
 	slots := r.connectedSlots(ranks, r.onlySoon(r.earliestStartOn))
 	if slots == nil {
 		slots = r.connectedSlots(ranks, r.earliestStartOn)
@@ -86,6 +87,7 @@ func (r *round) blockersToTell(run *model.Run, request *Request, d *Decision) (i
 		return nil
 	}
 
+	// Look up each distinct request only once.
 	key := request.fitKey()
 	key.Gang = request.Gang
 	if r.blockedRequests[key] {

@@ -72,8 +72,9 @@ func (c candidate) competesForGPUs(device int) bool {
 	return c.node.hasSlices || c.demand.matches(&c.node.info.Devices[device].Info)
 }
 
-// describeDrainsInTheWay describes the drained GPUs, which are those that have been taken out of service, on the first
-// node where the run would fit if the node were idle and nothing were drained. It returns "" if there is no such node.
+// describeDrainsInTheWay finds the first node that could fit the run but has drained GPUs, which are GPUs that were
+// taken out of service, and describes those GPUs. A node could fit the run if it would when idle and with nothing
+// drained. The result is "" if there is no such node.
 func describeDrainsInTheWay(nodes []nodeState, d *demand) string {
 	isDrained := func(dev device) bool { return dev.status&fit.DeviceDrained != 0 }
 	for i := range nodes {

@@ -62,7 +62,8 @@ func explainImpossible(nodes []nodeState, d *demand, name string) *Reason {
 		candidates[i] = d.candidateOn(&nodes[i])
 	}
 
-	// Narrow the candidates down one filter at a time. The filter that would leave none is the reason.
+	// Each filter checks one requirement of the run. Narrow the candidate nodes down one filter at a time. The filter
+	// that would leave none is the reason.
 	for _, f := range []*filter{shareFilter, kindFilter, gpuSharingFilter, cpuFilter, memoryFilter, storageFilter} {
 		if slices.ContainsFunc(candidates, f.canEverPass) {
 			candidates = slices.DeleteFunc(candidates, func(c candidate) bool { return !f.canEverPass(c) })
@@ -109,6 +110,7 @@ func explainCapacity(nodes []nodeState, d *demand, name string, f *filter, candi
 		}
 	}
 
+	// The resource is CPU, memory or storage. The candidates are just the nodes with enough GPUs, so say so.
 	among := ""
 	if d.count > 0 {
 		among = fmt.Sprintf(" with %d %s", d.count, kindText(d, d.count))

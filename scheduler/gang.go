@@ -19,7 +19,7 @@ func (r *round) placeRank(request *Request) Decision {
 		return decision
 	}
 
-	// Apply the reserved places that only block this user's runs.
+	// Some reserved places block only one user's runs. Put this user's into effect while the gang is placed.
 	liftOwnPlaces := r.imposeOwnPlaces(request.User)
 	defer liftOwnPlaces()
 

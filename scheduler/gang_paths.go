@@ -10,11 +10,14 @@ import (
 // nodes know nothing about the network, so this file wraps each of them in searchConnected.
 
 // searchConnected repeats search until it finds nodes that can all reach each other. When two nodes conflict, it
-// retries without the first, and then without the second. If every attempt fails, it returns the first conflict,
-// preferring one between nodes that have addresses, and the caller must ignore what the last attempt found. It returns
-// nil on success, and also if the search failed without any conflict.
+// retries without the first, and then without the second.
+//
+// If it returns nil, the result of the last search stands: either that search succeeded, or the first search failed
+// for a reason other than the network. If it returns a conflict, the caller must ignore the last search's result.
 func (r *round) searchConnected(search gangSearch) (unsolved *fit.GangConflict) {
 	attempts := 0
+
+	// try runs the search, recursing to get around each conflict, and reports whether it succeeded.
 	var try func() bool
 	try = func() bool {
 		attempts++
@@ -24,6 +27,7 @@ func (r *round) searchConnected(search gangSearch) (unsolved *fit.GangConflict) 
 			return found
 		}
 
+		// Remember the first conflict between nodes that have addresses, or failing that, the first of any kind.
 		if unsolved == nil || (!unsolved.A.HasAddress() && conflict.A.HasAddress()) {
 			unsolved = conflict
 		}
@@ -89,7 +93,8 @@ func (r *round) placeConnected(ranks []*model.Run, decisions []Decision) (failur
 	conflict := r.searchConnected(func() (nodes []string, found bool) {
 		failure = r.placeRanks(ranks, decisions)
 
-		// Only report the nodes if the state has refused them as unreachable. Otherwise, there is no conflict to find.
+		// placeRanks fails with CodeGangUnreachable if the nodes it chose can't reach each other. After any other
+		// result, there's no conflict to find.
 		if failure.reason != nil && failure.reason.Code == CodeGangUnreachable {
 			for i := range decisions {
 				nodes = append(nodes, decisions[i].Node)

@@ -16,14 +16,17 @@ import (
 // rank. The slots on each node then become one reserved place, which is the part of that node that is kept free.
 
 // reserveGang tries to reserve places for all ranks of a gang, and reports whether it did. Only one gang at a time can
-// have reserved places. fitting is the number of ranks that fit now. reserveGang updates the reasons in decisions to
-// say when the gang will start at the latest, or which limit it would exceed.
+// have reserved places. fitting is the number of ranks that fit now.
+//
+// decisions has an entry for each rank, with the reason why the gang can't start now. reserveGang updates the reasons
+// to say when the gang will start at the latest, or which limit it would exceed.
 func (r *round) reserveGang(ranks []*model.Run, decisions []Decision, fitting int) bool {
 	isForGang := func(res *reservedPlace) bool { return res.isGang }
 	if r.gangsChecked >= maxGangsChecked || slices.ContainsFunc(r.reservedPlaces, isForGang) {
 		return false
 	}
 
+	// Find slots on nodes that can reach each other, and where all the runs in the way are expected to finish soon.
 	slots := r.connectedSlots(ranks, r.onlySoon(r.earliestStartOn))
 	if slots == nil {
 		r.gangsChecked++
@@ -96,8 +99,8 @@ func (r *round) explainGangPlaces(code Code, reservedPlaces []*reservedPlace, si
 	}
 }
 
-// placesForSlots returns one reserved place for each node that has slots. The ranks start together, so every place's
-// start is the latest start of any slot. If the start of any slot is unknown, so is that of every place.
+// placesForSlots returns one reserved place for each node that has slots. The ranks start together, so all the places
+// get the same start.
 func (r *round) placesForSlots(slots []gangSlot) (reservedPlaces []*reservedPlace) {
 	var start time.Time
 	known := true
@@ -109,7 +112,7 @@ func (r *round) placesForSlots(slots []gangSlot) (reservedPlaces []*reservedPlac
 		}
 
 		if placeAt(reservedPlaces, s.node) != nil {
-			continue // a node's last slot already covers all of its ranks
+			continue
 		}
 
 		e := *s.earliest // copy it, because the node caches the original

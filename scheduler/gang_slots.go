@@ -8,6 +8,9 @@ import (
 // A gang is a group of runs, called ranks, that start together. This file finds where and when all ranks of a waiting
 // gang could start. For each node, it computes the earliest start of one rank, of two ranks, and so on. Each result is
 // a slot, and the gang takes the earliest slots.
+//
+// For example, if node A fits one rank now and a second at 3:00, and node B fits one at 2:00, there are three slots. A
+// gang of two takes A's first slot and B's slot.
 
 // gangSlot is space for one more rank on a node, on top of the ranks in that node's earlier slots.
 type gangSlot struct {
@@ -146,7 +149,8 @@ func earliestSlots(nodes [][]gangSlot, n int) (slots []gangSlot) {
 		return slots[:n]
 	}
 
-	// Too few slots have a known start. Use as few nodes as possible, preferring those that are missing the least.
+	// Too few slots have a known start. Use as few nodes as possible instead: first those with the most slots, and
+	// among equals, those that lack the fewest resources for their last slot.
 	slices.SortStableFunc(nodes, func(a, b []gangSlot) int {
 		missingA := a[len(a)-1].missing()
 		missingB := b[len(b)-1].missing()

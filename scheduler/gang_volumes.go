@@ -16,7 +16,7 @@ import (
 // all delayed by the longest transfer.
 func (r *round) rankRequests(ranks []*model.Run) []Request {
 	requests := make([]Request, len(ranks))
-	decided := make([]*Request, len(ranks))
+	decided := make([]*Request, len(ranks)) // each request, either bound to its home or delayed by a transfer
 	var delay time.Duration
 	for i, rank := range ranks {
 		requests[i] = requestAt(r.view, rank, r.now)
@@ -47,7 +47,7 @@ func compareChoices(a, b *Request) int {
 	return cmp.Or(
 		trueFirst(a.isBound(), b.isBound()),
 		trueFirst(a.volume.needsWorker, b.volume.needsWorker),
-		cmp.Compare(b.Node, a.Node),
+		cmp.Compare(b.Node, a.Node), // descending, which puts ranks without a home last
 	)
 }
 

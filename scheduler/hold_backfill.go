@@ -38,8 +38,9 @@ func (r *round) impose(all ...*reservedPlace) {
 // liftForBackfill lifts the reserved places that a run with a time limit may use: those whose waiting run starts after
 // the limit expires, or at an unknown time.
 //
-// It lifts nothing for a preemptible run while a reserved place is blocking a run with a higher priority. The blocked
-// run would preempt the backfill as soon as the place moved to another node.
+// Nothing is lifted for a preemptible run whose priority is below r.blockedPriority, the highest priority among the
+// runs that only a reserved place keeps waiting. Such a waiting run would preempt this one as soon as the place moved
+// to another node.
 func (r *round) liftForBackfill(request *Request) (lifted []*reservedPlace) {
 	if run := r.runOf(request); run != nil && run.Preemptible && run.Priority < r.blockedPriority {
 		return nil
@@ -47,7 +48,8 @@ func (r *round) liftForBackfill(request *Request) (lifted []*reservedPlace) {
 	return r.lift(func(res *reservedPlace) bool { return request.endsBefore(res.earliest.start, r.now) })
 }
 
-// backfill tries to place a run on the reserved places that it may use. ok is false if it fits on none of them.
+// backfill tries to place a run on the reserved places that it may use. ok is false if it fits on none of them. A run
+// that fits can still be told to wait, in which case ok is true and decision.Reason says why.
 func (r *round) backfill(d *demand) (decision Decision, ok bool) {
 	lifted := r.liftForBackfill(d.request)
 	if lifted == nil {

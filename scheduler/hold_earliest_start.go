@@ -11,6 +11,8 @@ import (
 // This file finds when a waiting run could start on a busy node. It removes the node's runs one at a time from a copy
 // of the node until the waiting run fits. The scheduler uses the result to keep resources free for the waiting run, and
 // to list the runs in its way (its blockers).
+//
+// A node's CPUs, memory and storage are divided into the GPU part, which is set aside for GPU runs, and "the rest".
 
 // earliestStart describes the earliest start of a run on a node.
 type earliestStart struct {
@@ -23,7 +25,7 @@ type earliestStart struct {
 
 	// needs is what the run needs on this node.
 	needs fit.Capacity
-	// needsOfRest is the part of needs that exceeds the CPUs, memory and storage that come with the run's GPUs.
+	// needsOfRest is how much of needs comes out of the rest rather than the GPU part.
 	needsOfRest fit.Capacity
 	// free is the part of the run's needs that is free now.
 	free freeResources
@@ -31,8 +33,7 @@ type earliestStart struct {
 	freeOrLent freeResources
 	// remaining is the capacity that will still be free once the run has started.
 	remaining fit.Capacity
-	// usesRestOnly is true for a CPU-only run on a node with GPUs. remaining then excludes the capacity that the node
-	// sets aside for GPU runs.
+	// usesRestOnly is true for a CPU-only run on a node that has a GPU part. remaining then excludes the GPU part.
 	usesRestOnly bool
 
 	// blockers are the runs that must finish on their own first.
@@ -83,7 +84,7 @@ func (r *round) forecastOf(n *nodeState) *releaseForecast {
 
 	allocations := r.allocationsOn(n)
 
-	// Resources that are kept for a restart count as used.
+	// A place that is kept for an instance to restart in counts like a run.
 	for _, k := range r.keptPlaces {
 		if k.nodeIndex == n.index {
 			allocations = append(allocations, k.allocation)
@@ -98,6 +99,7 @@ func (r *round) forecastOf(n *nodeState) *releaseForecast {
 		}
 	}
 
+	// The runs that are most worth waiting for come first (see neededWait). Ties go to the earliest known end.
 	slices.SortStableFunc(allocations, func(a, b allocation) int {
 		return cmp.Or(
 			cmp.Compare(a.neededWait(r.now), b.neededWait(r.now)),
@@ -150,10 +152,12 @@ func (n *nodeState) findEarliestStart(d *demand) *earliestStart {
 			continue
 		}
 
-		start := lastEnd(ended)
+		// The run fits now that the runs in ended are gone.
+		start := lastEnd(ended) // zero if one of them has no known end
 		blockers := findNeededBlockers(later.clone(), d, ended)
 		e := n.newEarliestStart(&later, d)
-		if start.IsZero() { // one of the runs has no known end
+		if start.IsZero() {
+			// The runs may finish in another order, so the devices that were just chosen are only a guess.
 			e = n.startAtUnknownTime(d, e.expected)
 		}
 
@@ -209,6 +213,7 @@ func (n *nodeState) newEarliestStart(later *nodeState, d *demand) *earliestStart
 		}
 	}
 
+	// Reserve all the devices that are free by then, or choose among them if there are more than the run needs.
 	c := d.candidateOn(later)
 	e.reserved = slices.Clone(c.freeDevices)
 	if len(c.freeDevices) > d.count {

@@ -9,18 +9,23 @@ import (
 )
 
 // A reserved place keeps part of a node idle for a waiting run until the runs in its way (its blockers) have finished.
-// A place is therefore only reserved while every blocker is expected to finish soon. "Soon" depends on the waiting
-// run's gap, which is half the time that it has waited. A blocker is expected to finish soon if
+// A place is therefore only reserved while every blocker is expected to finish soon. What counts as soon depends on the
+// waiting run's gap, a time span that's half as long as the run has waited. A blocker is expected to finish soon if
 //
 //   - its end is known and at most maxKnownWait away,
-//   - its total running time is known and fits in the gap, or
-//   - its end is unknown and it has run for less than the gap so far.
+//   - its end is known and its total running time fits in the gap, or
+//   - its end is unknown and it has run for less than the gap so far. Here the gap is kept between minGap and maxGap.
 //
-// For example, after a 4-hour wait, a place is reserved behind jobs that have run for less than 2 hours. A blocker that
-// started before the wait began is always older than the gap (except during minGap), so nothing sits idle next to such
-// a blocker if it never finishes. If jobs keep finishing and others replace them, the gap grows until it's longer than
-// any of those jobs. The place is then reserved and the node empties. The gap doesn't depend on any stored state, so
-// resubmitting a run gains nothing.
+// For example, after a 4-hour wait, a place is reserved behind jobs that have run for less than 2 hours.
+//
+// This has three consequences:
+//
+//   - Resources don't sit idle next to an old job that never finishes. A blocker that started before the wait began is
+//     older than the gap, once it's older than minGap.
+//   - A stream of short jobs can't keep a run waiting forever. The gap grows until it's longer than any of those jobs.
+//     The place is then reserved and the node empties.
+//   - Resubmitting a run gains nothing, because the gap doesn't depend on any stored state.
+
 const (
 	// maxKnownWait is long enough for a max duration of one day plus startup time.
 	maxKnownWait = 25 * time.Hour
@@ -63,7 +68,7 @@ func (a *allocation) outgrowsGapAt(waitsSince time.Time) time.Time {
 	began := a.run.Times.Assigned
 	gap := minGap
 	if a.run.Kind == model.KindJob {
-		// The job's age grows faster than the gap. They are equal at age = (began - waitsSince + age) / waitPerGap.
+		// The job's age grows faster than the gap, and catches up with it when age = (headStart + age) / waitPerGap.
 		gap = max(gap, min(began.Sub(waitsSince)/(waitPerGap-1), maxGap))
 	}
 	return began.Add(gap)

@@ -55,6 +55,7 @@ func (r *limitHeadroom) waitForHeadroom(request *Request) *Reason {
 		key.gangSize = r.runOf(request).Size
 	}
 
+	// Runs with the same key have the same shortfall, so only the first of them in the queue tries to keep headroom.
 	shortfall, known := r.shortfalls[key]
 	if !known {
 		run := r.runOf(request)
@@ -68,6 +69,8 @@ func (r *limitHeadroom) waitForHeadroom(request *Request) *Reason {
 	if shortfall == nil {
 		return nil
 	}
+
+	// The shortfall includes the run's whole gang, whereas CheckAdmission checks only this run.
 	if denial := r.view.CheckAdmission(r.runOf(request), nil, r.now); denial != nil {
 		return &Reason{Code: Code(denial.Code), Message: denial.Message}
 	}
@@ -158,8 +161,8 @@ func (r *limitHeadroom) checkKept(request *Request) *Reason {
 	return nil
 }
 
-// isBackfill reports whether the run is using headroom that is kept for another run, which it may only do because it
-// has a time limit.
+// isBackfill reports whether the run borrows headroom that is kept for another run. It's only allowed to because its
+// time limit makes it finish first.
 func (r *limitHeadroom) isBackfill(request Request) bool {
 	request.TimeLimit = 0 // would the run be refused without a time limit?
 	return r.checkKept(&request) != nil

@@ -53,8 +53,10 @@ func (r *round) keptPlaceOf(run *model.Run) *keptPlace {
 }
 
 // placeRestart puts a restarting run back on its kept place, along with any runs that start together with it (the ranks
-// of its gang). ok is false unless they all have kept places. If the decision is to wait for any reason other than
-// ReasonWaitingForKeptPlace, the state gives up the places, and the next round treats the runs like any others.
+// of its gang). ok is false unless they all have kept places.
+//
+// The decision may be to wait. With ReasonWaitingForKeptPlace, the places stay kept. With any other reason, the cluster
+// state gives them up, and the next round treats the runs like any others.
 func (r *round) placeRestart(request *Request) (decision Decision, ok bool) {
 	if len(r.keptPlaces) == 0 || r.runOf(request) == nil {
 		return decision, false
@@ -101,6 +103,7 @@ func (r *round) fillKeptPlace(k *keptPlace, d *demand) Decision {
 			trial.freeRest = n.freeRest
 		}
 	}
+
 	trial.free = trial.free.AtLeastZero()
 	trial.freeRest = trial.freeRest.AtLeastZero()
 	trial.release(&k.allocation)

@@ -3,25 +3,25 @@ package scheduler
 import "slices"
 
 // A reserved place keeps part of a node free for a waiting run until the runs in its way (its blockers) have finished.
-// It normally keeps out all runs that are further back in the queue. An "own place" is a reserved place that only keeps
-// out the other runs of the same user. The scheduler imposes it (puts it into effect) just before placing one of those
-// runs, and lifts it afterward.
+// It normally keeps out all runs that are further back in the queue. That's unfair if a user waits for their own run:
+// they could start one small run, queue a large run behind it, and keep the rest of the node idle. Such a place is
+// therefore an "own place", which only keeps out that user's other runs. Once the user's blockers have finished, the
+// run gets an ordinary reserved place.
+//
+// The scheduler imposes a user's own places (puts them into effect) just before it places one of that user's runs, and
+// lifts them afterward. In between, they're stored in round.ownPlaces.
 
 // markOwnPlace marks new reserved places as own places if one of their blockers belongs to the waiting user. Otherwise,
 // a user could start one small run, queue a large run behind it, and keep the rest of the node idle. Once the user's
 // runs have finished, the place blocks everyone.
 //
-// goesFirst reports whether the waiting run moves ahead of runs that have no reserved place:
-//   - With an ordinary reserved place, it always does.
-//   - Among users with own places, only the first in the queue does. The exception is a run that just replaces one of
-//     the same size, because a series of identical jobs would then hand its GPUs from one job to the next.
-//   - A run that already goes first keeps doing so. Going first can earn a run a better place. If the better place then
-//     cost the run its position, runs would swap places every round, and every swap is a Raft log entry.
+// goesFirst reports whether the waiting run moves ahead of the runs that have no reserved place. Later rounds see the
+// answer as Request.HasReservedPlace.
 func (r *round) markOwnPlace(user string, reservedPlaces ...*reservedPlace) (goesFirst bool) {
 	isOwnRun := func(a *allocation) bool { return a.run.User == user && !isEnding(a.run) }
 	waitsForOwnRun := func(res *reservedPlace) bool { return slices.ContainsFunc(res.earliest.blockers, isOwnRun) }
 	if len(r.ownPlaces) >= maxOwnPlaces || !slices.ContainsFunc(reservedPlaces, waitsForOwnRun) {
-		return true
+		return true // the places stay ordinary, and a run with an ordinary place always goes first
 	}
 
 	for _, res := range reservedPlaces {
@@ -29,9 +29,11 @@ func (r *round) markOwnPlace(user string, reservedPlaces ...*reservedPlace) (goe
 	}
 
 	if _, known := r.ownPlaces[user]; !known {
-		r.ownPlaces[user] = nil // imposeOwnPlaces stores the places when it lifts them
+		r.ownPlaces[user] = nil // just count the user for now; imposeOwnPlaces stores the places when it lifts them
 	}
 
+	// A run that already goes first keeps doing so. Going first can earn a run a better place. If the better place then
+	// cost the run its position, runs would swap places every round, and every swap is a Raft log entry.
 	if reservedPlaces[0].request.HasReservedPlace {
 		return true
 	}
@@ -41,9 +43,9 @@ func (r *round) markOwnPlace(user string, reservedPlaces ...*reservedPlace) (goe
 // ignorePreemptibleOnOwnPlace recomputes e, a waiting run's earliest start on node n, without the runs that have
 // started on its own place and that it can preempt. It returns e itself if there are no such runs.
 //
-// An own place lets other users' runs in. If one of those runs is preemptible and made the place move to another node,
-// the user's next small run would preempt that run, and the place would move back. This would repeat for every GPU that
-// frees up.
+// This keeps an own place from bouncing between nodes. The place lets other users' runs in. If a preemptible one
+// counted as a blocker, it could make the place move to another node. The user's next small run would then preempt it,
+// and the place would move back. This would repeat for every GPU that frees up.
 func (r *round) ignorePreemptibleOnOwnPlace(n *nodeState, d *demand, e *earliestStart) *earliestStart {
 	request := d.request
 	isOwn := func(a *allocation) bool { return a.run.User == request.User && !isEnding(a.run) }
@@ -55,6 +57,7 @@ func (r *round) ignorePreemptibleOnOwnPlace(n *nodeState, d *demand, e *earliest
 		return e
 	}
 
+	// Make a copy of the node without the preemptible runs.
 	trial := n.clone()
 	var remaining []allocation
 	for _, a := range r.forecastOf(n).allocations {

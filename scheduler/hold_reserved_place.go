@@ -27,7 +27,7 @@ type reservedPlace struct {
 	// spare is what will still be free on the node once the waiting run has started. Runs with no known end may use it.
 	spare fit.Capacity
 
-	// isOwn is true if the place only blocks the same user's runs, because that user's runs are in the way.
+	// isOwn is true if the run is waiting for its own user's runs. The place then only blocks that user's other runs.
 	isOwn  bool
 	isGang bool
 }
@@ -91,7 +91,7 @@ func (r *round) findPlaceToReserve(d *demand) *reservedPlace {
 	if len(r.reservedPlaces) >= maxReservedPlaces(len(r.nodes)) {
 		return nil
 	}
-	if r.failedSearches >= maxFailedSearches && !d.request.HasReservedPlace {
+	if r.failedSearches >= maxFailedSearches && !d.request.HasReservedPlace { // a run that had a place may keep it
 		return nil
 	}
 
@@ -109,7 +109,7 @@ func (r *round) findPlaceToReserve(d *demand) *reservedPlace {
 			continue
 		}
 
-		e = r.ignorePreemptibleOnOwnPlace(n, d, e)
+		e = r.ignorePreemptibleOnOwnPlace(n, d, e) // keeps an own place (isOwn) from moving back and forth
 		if best == nil || r.isLikelySooner(e, best, d.request) {
 			bestNode = i
 			best = e
@@ -121,6 +121,7 @@ func (r *round) findPlaceToReserve(d *demand) *reservedPlace {
 		}
 	}
 
+	// Starting anywhere else means moving the volume, so home can win even if it's later.
 	if home != nil && r.isWorthStaying(home, best, d.request) {
 		bestNode = homeNode
 		best = home
@@ -166,7 +167,8 @@ func (r *round) applyReservedPlace(res *reservedPlace) {
 	r.markChanged(&r.nodes[res.nodeIndex])
 }
 
-// findBlockingPlace returns a reserved place that is all that keeps the run off its node, or nil if there is none.
+// findBlockingPlace returns a reserved place without which the run would fit on that node, or nil if there is none.
+// Among several, it picks the one with the highest node index.
 func (r *round) findBlockingPlace(d *demand) (blocking *reservedPlace) {
 	for _, res := range r.reservedPlaces {
 		if d.fitsOn(&res.unreserved) && (blocking == nil || res.nodeIndex > blocking.nodeIndex) {

@@ -27,7 +27,8 @@ type Loop struct {
 	Log     *slog.Logger
 	Now     func() time.Time
 
-	// nextFullRead is when a round next has to read the whole queue. Until then, rounds only read its front.
+	// nextFullRead is when a round next has to read the whole queue. Until then, rounds only read its front: the oldest
+	// few runs of each group of identical ones. Such a run may "stand for" the unread runs behind it.
 	nextFullRead time.Time
 }
 
@@ -100,10 +101,15 @@ func isSamePlacement(a, b state.Placement) bool {
 // maxPause limits the pause between two rounds, because the pause delays the start of new runs.
 const maxPause = 100 * time.Millisecond
 
-// RunOnce runs one round and returns what it proposed. It writes the first log entries while it's still placing later
-// runs. Updated reasons for the runs that keep waiting come last. If the round proposes anything else, it only includes
-// as many reasons as fit in the last entry.
+// RunOnce runs one round and returns what it proposed, which is, in this order:
+//  1. the runs that have waited so long that they become overdue, and move to the front of the queue;
+//  2. the planner's suggestions that name a node;
+//  3. updated reasons for the runs that keep waiting.
+//
+// It writes the first log entries while it's still placing later runs.
 func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (proposed []state.Placement, err error) {
+	// Reasons are collected along the way, and proposed last. An unchanged reason is only worth proposing if the runs
+	// that block this one are due a notice about it.
 	var reasons []state.Placement
 	addReason := func(run *model.Run, s state.Suggestion) {
 		if len(reasons) >= maxRoundReasons {
@@ -115,19 +121,18 @@ func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (pro
 	}
 
 	pending := l.readQueue(view, now)
-	eligible := pending.Eligible(view, now, addReason)
+	eligible := pending.Eligible(view, now, addReason) // calls addReason for runs that it leaves out
 	waiting := queue.Sort(view, eligible)
 
 	// Propose entries in the background. The channel can hold all of them, so that Suggest never waits for the log.
 	entries := make(chan []state.Placement, (len(waiting)+maxRoundReasons)/maxEntryPlacements+1)
 	var proposing errgroup.Group
 	proposing.Go(func() error { return l.proposeEntries(ctx, view.Costs(now), entries) })
-	defer func() { // deferred so that it also runs if the planner panics
+	defer func() { // sets the returned error; deferred so that it also runs if the planner panics
 		close(entries)
 		err = proposing.Wait()
 	}()
 
-	// Report the overdue runs first, and then the planner's suggestions.
 	builder := entryBuilder{entries: entries}
 	for _, run := range pending.Overdue(view, now) {
 		builder.add(state.Placement{
@@ -155,7 +160,7 @@ func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (pro
 		}
 	}
 
-	// Add the reasons, and send off the last entry.
+	// A round that proposes anything else only includes as many reasons as fit in its last entry.
 	if len(builder.all) > 0 {
 		spaceInEntry := max(0, maxEntryPlacements-len(builder.entry))
 		reasons = reasons[:min(len(reasons), spaceInEntry)]

@@ -20,7 +20,7 @@ var wakeTopics = []state.Topic{
 // waitForChange blocks until another round (a pass over the queue) might be able to place a waiting run. view is the
 // state that the last round saw. waitForChange only returns an error if ctx is canceled.
 func (l *Loop) waitForChange(ctx context.Context, view state.View, now time.Time) error {
-	if view.Changed(wakeTopics...) { // avoid calling timeUntilDue, which reads the queue
+	if view.Changed(wakeTopics...) { // a round is due already, so skip timeUntilDue, which reads the queue
 		return ctx.Err()
 	}
 
@@ -66,14 +66,14 @@ func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
 		}
 	}
 
-	// The max duration that messages suggest has to shrink as a reservation gets closer.
+	// Messages may advise a max duration that fits before a reservation. Wake up when that advice has to shrink.
 	considerAdvice(view, now, consider)
 
 	for _, r := range queue.Front(view).Runs {
 		switch {
 		case r.Reason == model.ReasonRestartBackoff:
 			consider(r.NotBefore.Sub(now))
-		case r.Reason == string(CodeWaitingForOtherPlace):
+		case r.Reason == string(CodeWaitingForOtherPlace): // the run avoids the places where it has failed, for a while
 			consider(timeUntilRetry(view.FailedPlaces(r), now))
 		case r.Reason == string(CodeWaitingForBorrowedGPUs):
 			consider(recheckInterval) // a run that was told to give the GPUs back may fail to stop
@@ -85,7 +85,7 @@ func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
 		case model.Code(r.Reason).IsAdmission(): // a limit or a budget keeps the run waiting
 			tomorrow := model.DayOf(now) + 1
 			consider(tomorrow.Start().Sub(now))
-		case r.Spec.VolumePath != "":
+		case r.Spec.VolumePath != "": // whatever the reason, a failed move of the run's volume may be retried
 			if v := state.VolumeOf(view, r); v != nil && v.MoveFailure.RetryAt().After(now) {
 				consider(v.MoveFailure.RetryAt().Sub(now))
 			}

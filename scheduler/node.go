@@ -15,11 +15,14 @@ import (
 //
 // A device is a GPU or a MIG slice, which is a hardware partition of a GPU. Runs can share a device, so its use is
 // counted in thousandths ("milli").
+//
+// A node can set aside part of its capacity for GPU runs: its "GPU part" (NodeInfo.GPUPart). Whatever lies outside that
+// part is the "rest".
 type nodeState struct {
 	info        *NodeInfo
 	index       int // position in the slice of nodes
 	free        fit.Capacity
-	freeRest    fit.Capacity // free capacity, excluding what is set aside for GPU runs (NodeInfo.GPUPart)
+	freeRest    fit.Capacity // how much of the rest is free
 	runs        int          // number of active runs
 	devices     []device
 	excluded    bool // the current search for a gang's nodes skips this one
@@ -147,7 +150,9 @@ func (n *nodeState) isPartlyFree(i int) bool { return n.canHold(i, 1) }
 func (n *nodeState) check(d *demand) fit.Problems {
 	node := fit.Node{Status: n.info.Status, SharesGPUs: n.info.AllowsSharing, Free: n.freeFor(d), Runs: n.runs}
 	node.Runs += n.info.GPUPart.KeptRuns(&d.request.Resources) // part of the run limit is set aside for GPU runs
-	if n.excluded {                                            // make the search skip the node
+
+	// To make the search skip an excluded node, pretend that it's cordoned.
+	if n.excluded {
 		node.Status |= fit.NodeCordoned
 	}
 
@@ -156,7 +161,8 @@ func (n *nodeState) check(d *demand) fit.Problems {
 	problems |= d.request.Image.check(n.info)
 	problems |= n.calendar.check(d)
 
-	// Request.Nodes is the rule for which nodes the run may use. It's only ever ignored to explain why a run waits.
+	// Request.Nodes is the rule for which nodes the run may use. ignoresRule is set only while explaining why a run
+	// waits, and never while placing it.
 	if d.ignoresRule {
 		return problems &^ fit.RuleProblems
 	}
@@ -206,7 +212,7 @@ func (n *nodeState) clone() nodeState {
 func (n *nodeState) afterHealthChecks() nodeState {
 	later := n.clone()
 	for i := range later.devices {
-		if n.info.Devices[i].IsBeingTested() {
+		if n.info.Devices[i].IsBeingTested() { // a device that's being tested shows as releasing
 			later.devices[i].status &^= fit.DeviceReleasing
 		}
 	}
@@ -258,8 +264,8 @@ func (n *nodeState) withoutRuns(demand *demand) nodeState {
 
 	info.Devices = nil
 	for i, d := range n.info.Devices {
-		if d.IsBeingTested() { // a health check is temporary, like a run
-			d.Reason = ""
+		if d.IsBeingTested() {
+			d.Reason = "" // Reason is what marks the health check, which is temporary, like a run
 		}
 		d.Holders = nil
 		if !demand.hasMultiGPUFault(n, i) {

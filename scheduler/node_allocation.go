@@ -41,9 +41,11 @@ func latestEnd(view state.View, r *model.Run) time.Time {
 		return displaced
 	}
 
-	// Otherwise, take the earliest of the run's time limit, the end of its budget, and the deletion of its instance.
-	end := r.LatestEnd()
+	// Otherwise, take the earliest of the run's time limit, the end of its budget, the deletion of its instance, and
+	// the reservation.
+	end := r.LatestEnd() // when r reaches its max duration; zero if it has none or isn't running yet
 	if limit := timeLimit(&r.Spec); end.IsZero() && limit > 0 {
+		// The run is still starting, so count from its placement, and allow for moving its volume to the node.
 		end = r.Times.Assigned.Add(timeToMove(view, r) + limit)
 	}
 	if w := r.Warnings.Of(model.ReasonAnyBudget); w != nil {
@@ -132,7 +134,7 @@ func newAllocation(
 	view state.View, n *nodeState, pending *model.Run, devices []model.DeviceAllocation,
 	at time.Time, delay time.Duration,
 ) allocation {
-	needs := n.info.GPUPart.Grant(pending.Resources)
+	needs := n.info.GPUPart.Grant(pending.Resources) // fills in the node's defaults for CPU and memory
 
 	run := *pending
 	run.Resources = needs
@@ -159,10 +161,10 @@ func newAllocation(
 	return a
 }
 
-// release frees the resources of a run.
+// release frees the resources of a run in n, the scheduler's copy of the node.
 func (n *nodeState) release(a *allocation) {
 	n.free = n.free.Plus(a.usage)
-	n.freeRest = n.freeRest.Plus(a.usage).Minus(a.fromGPUPart)
+	n.freeRest = n.freeRest.Plus(a.usage).Minus(a.fromGPUPart) // freeRest excludes what is set aside for GPU runs
 	if a.run.Phase.IsActive() {
 		n.runs--
 	}

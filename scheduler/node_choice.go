@@ -12,9 +12,9 @@ import (
 // requests, with bestFit as a simple fallback. Package topology then picks the GPUs within the node.
 
 // findCheapest returns the node where the run leaves the most usable capacity for future runs, and the indexes of its
-// devices there. best is nil if the run fits nowhere. If the run can use GPUs that belong to a reservation, those win
-// regardless of cost. bestFit picks the node if there are no statistics yet, or if the run must stay with its volume.
+// devices there. best is nil if the run fits nowhere.
 func findCheapest(nodes []nodeState, scores *score.Scorer, d *demand) (best *nodeState, chosen []int) {
+	// If the run can use GPUs that belong to a reservation, those win regardless of cost.
 	best, chosen, _ = findPreferred(nodes, d)
 	if best != nil {
 		return best, chosen

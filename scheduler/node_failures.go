@@ -20,16 +20,18 @@ type avoidance int
 
 const (
 	avoidNothing avoidance = iota
-	// avoidGPUs skips GPUs on which the instance's earlier runs have failed. If the run won't be retried, it also skips
-	// GPUs on which several runs in a row have failed. A run that will be retried may use those, because retrying it
-	// elsewhere shows whether the GPU is at fault.
+	// avoidGPUs skips two kinds of GPUs:
+	//   - Those on which the instance's earlier runs have failed.
+	//   - Those on which several runs in a row have failed, unless this run would be retried after a failure
+	//     (Request.HasRetry). Such a run may use them, because retrying it elsewhere shows whether the GPU is at fault.
 	avoidGPUs
 	// avoidNodes is like avoidGPUs, but applies the same rules to whole nodes too.
 	avoidNodes
 )
 
 // findBest returns the best node for a run and the indexes of its devices there. best is nil if the run fits nowhere.
-// Nodes and GPUs where runs have failed are a last resort, but still beat a node where a job would lose its volume.
+// Nodes and GPUs where runs have failed are used only if the run fits nowhere else. But keeping the run's volume comes
+// first: a worker node where runs have failed beats a node where the run would lose its volume.
 func findBest(nodes []nodeState, scores *score.Scorer, d *demand) (best *nodeState, chosen []int) {
 	// If the run can only keep its volume on a worker node, try the workers first.
 	if d.request.volume.prefersWorker {
@@ -41,6 +43,8 @@ func findBest(nodes []nodeState, scores *score.Scorer, d *demand) (best *nodeSta
 		}
 	}
 
+	// Start with a search that ignores where runs have failed. "Unbroken" isn't about failures: findUnbroken prefers
+	// places where no reservation will interrupt the run.
 	best, chosen = findUnbroken(nodes, scores, d)
 	if best == nil || !d.haveRunsFailed(best, chosen) {
 		return best, chosen
@@ -104,8 +108,8 @@ func (d *demand) checkFailures(n *nodeState) fit.Problems {
 }
 
 // waitForOtherPlace returns a reason if a restarting run should wait even though it fits on the chosen devices of node
-// n. The run waits if its instance has just failed there, and if it would fit on another node or GPU once other runs
-// have finished.
+// n. The run waits only if both of these hold: its instance has just failed there, and it would fit on another node or
+// GPU once other runs have finished.
 func (r *round) waitForOtherPlace(d *demand, n *nodeState, chosen []int) *Reason {
 	// A run that is preempting others takes its place regardless, so that they weren't stopped for nothing.
 	failed := d.request.Failed
@@ -113,13 +117,13 @@ func (r *round) waitForOtherPlace(d *demand, n *nodeState, chosen []int) *Reason
 		return nil
 	}
 
-	// Find how long to avoid the node, for a CPU-only run, or else the chosen devices.
+	// Find how long to avoid the place. For a CPU-only run, that's the node. For a GPU run, it's the chosen device with
+	// the longest wait.
 	where := "node " + n.info.Name
 	var until time.Time
 	if len(chosen) == 0 {
 		until = failed.WaitUntil[n.info.ID]
 	}
-
 	for _, i := range chosen {
 		if at := failed.WaitUntil[n.info.Devices[i].UUID]; at.After(until) {
 			where = n.deviceName(i)
@@ -143,7 +147,7 @@ func (r *round) waitForOtherPlace(d *demand, n *nodeState, chosen []int) *Reason
 // failed.
 func (r *round) fitsElsewhere(d *demand) bool {
 	d.avoids = avoidGPUs
-	if d.count == 0 {
+	if d.count == 0 { // a CPU-only run
 		d.avoids = avoidNodes
 	}
 	defer func() { d.avoids = avoidNothing }()

@@ -12,16 +12,22 @@ import (
 )
 
 // filter is one condition that a node must meet to take a run. It's checked against a candidate, which pairs a node
-// with the run's demand. Resource filters compare amounts, so that messages can say how much is missing.
+// with the run's demand. A filter answers two questions, each from the first of the listed fields that it sets:
+//
+//	Does the node meet the condition now (passes)?  problems, available, isPossible
+//	Would it if it were idle (canEverPass)?         capacity, isPossible; the answer is yes if neither is set
+//
+// For example, cpuFilter answers the first from problems and the second from capacity. It still sets available, so that
+// messages can say how much is missing.
 type filter struct {
 	// code is the reason code for runs that wait because of this filter.
 	code Code
-	// problems lists the problems that make a node fail. If it's 0, passes compares the amounts or calls isPossible.
+	// problems is a set of flags. A candidate that has any of them fails.
 	problems fit.Problems
 	// describe says why a node fails, in a phrase that starts with "has" or "is", such as "is cordoned". If it's nil,
 	// describeLack is used.
 	describe func(c candidate) string
-	// isPossible reports whether the node could ever meet a condition that isn't an amount. If it's nil, any node can.
+	// isPossible reports whether the node could ever meet a condition that isn't an amount.
 	isPossible func(c candidate) bool
 
 	// The remaining fields are only set for filters that compare amounts. GPU filters don't set format, noun or flag.
@@ -93,7 +99,8 @@ var schedulableFilter = &filter{
 	},
 }
 
-// kindFilter rejects nodes that have too few devices of the requested kind, even counting busy ones.
+// kindFilter rejects nodes that have too few devices of the requested kind (candidate.matching), even counting busy
+// ones.
 var kindFilter = &filter{
 	code:      CodeWaitingForGPU,
 	requested: func(c candidate) int64 { return int64(c.demand.count) },
@@ -116,7 +123,8 @@ var kindFilter = &filter{
 	},
 }
 
-// gpuSharingFilter rejects nodes that only hand out whole GPUs if the run wants a fraction of one.
+// gpuSharingFilter rejects nodes that only hand out whole GPUs if the run wants a fraction of one. As in capacityOf, a
+// node isn't ruled out for good before its first report.
 var gpuSharingFilter = &filter{
 	code:       CodeSharingOff,
 	problems:   fit.SharingOff,
@@ -189,8 +197,8 @@ var fullFilter = &filter{
 	describe: func(candidate) string { return fmt.Sprintf("is at the per-node run limit (%d)", fit.MaxRuns) },
 }
 
-// reservedFilter describes nodes where the run would fit if nothing were reserved for other waiting runs. It isn't in
-// filters, because only explainBusy looks at nodes on which the reserved resources count as free.
+// reservedFilter describes nodes where the run would fit if nothing were reserved for other waiting runs. It has no
+// condition and isn't in filters: explainBusy finds such nodes itself.
 var reservedFilter = &filter{
 	code:     CodeWaitingForTurn,
 	describe: func(candidate) string { return "has free resources that are reserved for another run" },

@@ -10,6 +10,10 @@ import (
 // Part of each node's CPUs, memory and storage is set aside for runs that use its GPUs. That's the "GPU part"
 // (fit.GPUPart), and the remaining capacity is "the rest". A run's default size depends on the node's GPU part, and
 // CPU-only runs can only use the rest.
+//
+// A nodeState tracks two amounts: free covers the whole node, and freeRest covers only the rest. Suppose that a node
+// has 64 CPUs, of which 12 come with each of its 4 GPUs. On the idle node, free is 64 and freeRest is 16. A run with
+// 1 GPU and 14 CPUs takes 12 from the GPU part and 2 from the rest, which leaves free at 50 and freeRest at 14.
 
 // grant returns the resources that the run receives on a node with the given GPU part. If the request doesn't specify
 // CPUs or memory, grant fills in the node's defaults.
@@ -22,7 +26,7 @@ func (d *demand) grant(part fit.GPUPart) *model.Resources {
 		return d.lastGrant
 	}
 
-	// A request may combine several runs (ranks) of a group that starts together. The defaults apply to each rank.
+	// A request may cover several ranks of a gang, which are runs that start together. The defaults apply to each rank.
 	ranks := 1 + d.request.addedRanks
 	perRank := part.Grant(model.Resources{
 		GPUCount:    r.GPUCount / ranks,
@@ -76,7 +80,8 @@ func (n *nodeState) take(amount, fromGPUPart fit.Capacity) {
 	n.freeRest = n.freeRest.Minus(amount).Plus(fromGPUPart)
 }
 
-// holdBack keeps capacity free for the waiting run whose future start is e. spare is what other runs may still use.
+// holdBack keeps capacity free for a waiting run, by hiding it from freeFor. e describes the run's future start on
+// this node. spare is what other runs may still use.
 func (n *nodeState) holdBack(e *earliestStart, spare fit.Capacity) {
 	if e.usesRestOnly {
 		// A CPU-only run never takes anything from the GPU part, not even while it's waiting.
@@ -87,6 +92,7 @@ func (n *nodeState) holdBack(e *earliestStart, spare fit.Capacity) {
 		return
 	}
 
+	// Any other run holds back all the free capacity that isn't spare, and claims what it will need from the rest.
 	n.heldBack = n.free.Minus(spare).AtLeastZero()
 	n.free = n.free.Minus(n.heldBack)
 	n.freeRest = n.freeRest.Minus(e.needsOfRest)

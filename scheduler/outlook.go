@@ -18,14 +18,15 @@ import (
 // the scheduler's future rounds, or passes over the queue (outlook_simulation.go). The user who asks may not be allowed
 // to see every workspace. Runs in such workspaces are "hidden", and appear without names.
 
-// outlook predicts the starts of the waiting runs.
+// outlook predicts the starts of the waiting runs. It holds two simulations: present stays at the current time and
+// shows what's in a run's way now, and future runs ahead to find the start times.
 type outlook struct {
 	present    *simulation         // the starting point, with no queue and no steps taken
 	queue      []*model.Run        // the sorted queue, or only its beginning if it's long
 	rest       func() []*model.Run // returns the runs that follow queue
 	future     *simulation         // advanced on demand, only as far as an entry needs
 	mu         *sync.Mutex         // guards future, which copies of the outlook share
-	finalRound *round              // a round on the nodes of future, created on first use
+	finalRound *round              // a round on future's nodes once future has run to its end; nil until needed
 	nameOf     RunNamer            // specific to the user who asks
 	causes     map[Request]string  // cached results of explainUnknownStart
 }
@@ -265,6 +266,7 @@ func (o *outlook) explainUnknownStart(run *model.Run) string {
 		o.finalRound = o.future.newRound()
 	}
 
+	// Requests that fit on the same nodes have the same cause, so look it up only once.
 	key := w.request.fitKey()
 	key.Gang = w.request.Gang
 	if _, known := o.causes[key]; !known {
@@ -349,7 +351,7 @@ func (o *outlook) listBlockers(at int) (list []model.Blocker) {
 		r.placeNext(&earlierRequest)
 	}
 
-	// Apply the reserved places that only block this user's runs.
+	// Some reserved places only keep out the runs of one user. Put this user's into effect.
 	liftOwnPlaces := r.imposeOwnPlaces(request.User)
 	defer liftOwnPlaces()
 

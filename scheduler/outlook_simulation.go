@@ -15,6 +15,9 @@ import (
 // pass over the queue), and the clock then jumps to the next time that something changes. The simulation assumes that
 // every run uses its full time limit and that no new runs arrive. It uses the real code for each round, so all the
 // rules apply, including backfill, preemption and reserved places.
+//
+// A "reserved place" is room that a round keeps free for a waiting run. A "reservation" is different: it books GPUs for
+// a user in advance, on a node's calendar.
 type simulation struct {
 	view  state.View
 	now   time.Time
@@ -35,7 +38,7 @@ type simulation struct {
 	lastRound *round                   // the round from the latest step
 	next      time.Time                // time of the next step, or zero if nothing else will change
 	work      int                      // effort spent so far, which maxWork limits
-	version   int                      // incremented on every step, placement and reserved place; see equalRuns
+	version   int                      // incremented whenever earlier refusals may stop applying; see equalRuns
 }
 
 // waitingRun is a run in a simulation's queue.
@@ -47,8 +50,11 @@ type waitingRun struct {
 	group   *equalRuns
 }
 
-// equalRuns is shared by the waiting runs in a queue group (state.QueueGroupOf) that fit on the same nodes. Once one of
-// them is refused, those that have waited no longer are refused too, until the round places or reserves something.
+// equalRuns lets a round skip runs that are sure to be refused. It's shared by the waiting runs in a queue group
+// (state.QueueGroupOf) that fit on the same nodes, and remembers the group's latest refusal.
+//
+// That refusal is valid while version equals simulation.version, which changes with every step, and whenever the round
+// places or reserves something.
 type equalRuns struct {
 	refused *waitingRun // the run that was refused most recently
 	reason  *Reason
@@ -127,10 +133,10 @@ func (s *simulation) newRound() *round {
 	return r
 }
 
-// run takes steps until isDone returns true for the time of the next step, or nothing else changes. complete is false
-// if it had to stop early because of maxWork. Calling it again continues where it left off.
+// run takes steps until the queue is empty, nothing else will change, or isDone returns true for the time of the next
+// step. complete is false if it had to stop early because of maxWork. Calling it again continues where it left off.
 func (s *simulation) run(isDone func(next time.Time) bool) (complete bool) {
-	if s.lastRound == nil {
+	if s.lastRound == nil { // this is the first call
 		s.next = s.step()
 	}
 
@@ -195,7 +201,7 @@ func (s *simulation) step() (next time.Time) {
 
 	s.version++
 	for i, w := range s.waiting {
-		retryAt := w.request.volume.retryAt
+		retryAt := w.request.volume.retryAt // zero unless a move of the run's volume has failed
 		if retryAt.After(s.now) {
 			next = earlierTime(next, retryAt)
 		} else if !retryAt.IsZero() {
@@ -232,7 +238,6 @@ func (s *simulation) step() (next time.Time) {
 			stillWaiting = append(stillWaiting, w)
 		}
 	}
-
 	s.waiting = stillWaiting
 	return earlierTime(next, s.nextChange())
 }
@@ -260,10 +265,10 @@ func (s *simulation) decide(r *round, w *waitingRun) Decision {
 	return d
 }
 
-// nextChange returns the next time that a run ends, a reserved place lapses, a reservation starts or ends, or a GPU
-// drain expires. It returns the zero time if none of those will happen.
+// nextChange returns the next time that a run becomes preemptible, a run ends, a reserved place lapses, a GPU drain
+// expires, or a reservation starts or ends. It returns the zero time if none of those will happen.
 func (s *simulation) nextChange() (next time.Time) {
-	next = s.lastRound.preemptions.sparedUntil
+	next = s.lastRound.preemptions.sparedUntil // when a run that the round had to spare can be preempted
 	for _, onNode := range s.runs {
 		for i := range onNode {
 			next = earlierTime(next, onNode[i].endsBy)
@@ -347,7 +352,7 @@ func (s *simulation) end(isOver func(*allocation) bool) (endedAny bool) {
 			early := !a.hasEnd() || a.endsBy.After(s.now)
 			s.ended = append(s.ended, endedRun{allocation: a, stopped: early})
 			endedAny = true
-			if a.run.Phase.IsActive() {
+			if a.run.Phase.IsActive() { // the run is active in the real state, and not just in the simulation
 				addTotals(s.totals, a.run.Workspace, a.run.User, &a.run.Resources, -1)
 			}
 		}

@@ -68,9 +68,9 @@ func (p *Planner) Suggest(
 				placed++
 				placedByArray[run.Array]++
 
-				// Only ArrayWindow tasks of an array are queued at a time, and the next ones join once this log entry
-				// is applied. Don't go on to lower priorities until then, because those runs would take the next
-				// tasks' GPUs and be preempted right away.
+				// Only ArrayWindow tasks of an array are queued at a time, and the next ones join once this round's
+				// placements are applied. So after placing a whole window, don't go on to lower priorities: those runs
+				// would take the next tasks' GPUs and be preempted right away.
 				if run.Array != "" && placedByArray[run.Array] == state.ArrayWindow*max(1, run.Size) {
 					lowestPriority = max(lowestPriority, run.Priority)
 				}
@@ -146,15 +146,15 @@ func (p *Planner) CanMove(view state.View, run *model.Run) bool {
 		byRequest[anywhere.fitKey()]++
 
 		if state.FailsOver(view, rank) {
-			continue
+			continue // the rank can leave its volume behind
 		}
 
 		restricted := anywhere.fitKey()
 		switch {
-		case request.isBound():
+		case request.isBound(): // the volume can't leave its node
 			restricted.Node = request.Node
 			byRequest[restricted]++
-		case request.volume.needsWorker:
+		case request.volume.needsWorker: // servers refuse the volume
 			restricted.volume.needsWorker = true
 			byRequest[restricted]++
 		}

@@ -30,7 +30,7 @@ type claim struct {
 // canStop reports whether the claim allows run to be preempted.
 func (c claim) canStop(run *model.Run) bool {
 	reason := c.preemptReason.Against(run, c.waiting)
-	if reason == 0 {
+	if reason == 0 { // the claim's reason doesn't apply to this run
 		return false
 	}
 	if reason == model.PreemptOwnArray && !c.overLimit { // this reason only serves to get under a limit
@@ -65,7 +65,7 @@ type preemptions struct {
 	spared         map[claimShape][]*model.Run // victims that a crash-looping run may not preempt yet
 	sparedUntil    time.Time                   // the earliest time that a spared victim can be preempted
 	awaitingBudget []*model.Run                // runs that are waiting for their victims to free up budget
-	needless       int                         // number of searches that turned out to need no victims
+	needless       int                         // number of searches that needed no victims (see findPlans)
 }
 
 func newPreemptions() preemptions {
@@ -113,18 +113,25 @@ func (r *round) startsSoon(request *Request) bool {
 	return !end.IsZero() && end.Sub(r.now) <= maxWaitWithoutPreemption
 }
 
-// maxNeedlessSearches limits how many of a round's searches may find only runs that are finishing anyway.
+// maxNeedlessSearches limits how many of a round's searches may find only runs that are finishing anyway. Beyond the
+// limit, such a search counts as failed, so that it isn't repeated for identical claims.
 const maxNeedlessSearches = 8
 
-// findPlans returns a preemption plan for each rank, or nil if the claim doesn't help.
+// findPlans returns a preemption plan for each rank, or nil if the claim doesn't help. It records the outcome under the
+// claim's shape, so that identical claims can skip a search that has failed.
 func (r *round) findPlans(ranks []Request, c claim) []*preemptionPlan {
 	plans := r.planConnectedPreemption(ranks, c)
 	shape := r.shapeOf(&ranks[0], len(ranks), c)
+
+	// The victims must also make room under the concurrency limits. Those limits don't apply to a run that is confined
+	// to the GPUs of its own reservations.
 	dryRun := c.waiting.ID == ""
-	if plans != nil && !dryRun && !ranks[0].calendarInput.confined { // limits don't apply to a confined run
+	if plans != nil && !dryRun && !ranks[0].calendarInput.confined {
 		plans = r.withLimitVictims(ranks, plans, c)
 	}
 
+	// Plans have no victims if the runs in the way are finishing anyway. Such plans are needless, unless the run is
+	// waiting for the victims of an earlier round, or has yet to choose victims that free up budget.
 	hasVictims := slices.ContainsFunc(plans, func(p *preemptionPlan) bool { return len(p.victims) > 0 })
 	needless := plans != nil && !hasVictims && !shape.alreadyPreempting && !c.overBudget
 	if needless && c.preemptReason.Rule().FollowsQueue {
@@ -282,8 +289,7 @@ func (r *round) isWorthSearching(request *Request, size int, c claim) bool {
 		return false
 	}
 
-	// If the claim's reason respects the queue order, it can't take the part of a GPU limit that is kept for an earlier
-	// run.
+	// A run that has to respect the queue order can't take headroom under a GPU limit that is kept for an earlier run.
 	return !c.preemptReason.Rule().FollowsQueue || r.headroom.checkKept(request) == nil
 }
 
@@ -338,7 +344,8 @@ func (r *round) checkPreemptionAdmission(places []Decision) *Reason {
 }
 
 // awaitVictims returns a decision for each preempting run to wait until its victims are gone. The decisions only name
-// the victims if the state has work to do: warning them, stopping them, or updating the waiting run.
+// the victims, in Preparation, if the cluster state has to change: to warn the victims, to stop them, or to update the
+// waiting run.
 func (r *round) awaitVictims(places []Decision, plans []*preemptionPlan, c claim) []Decision {
 	victims := victimsOf(plans)
 	end, warned := state.PreemptionEnd(c.preemptReason, victims, r.now)

@@ -13,8 +13,9 @@ import (
 // isBudgetDenial reports whether a budget is the reason. r may be nil.
 func (r *Reason) isBudgetDenial() bool { return r != nil && model.Code(r.Code).IsAboutBudget() }
 
-// preemptForBudget is like preempt for a run that fits but is denied by a budget. ranks holds the run's request, or
-// one request for each run of a gang that starts together.
+// preemptForBudget looks for victims for a run that fits but is denied by a budget. ranks holds the run's request, or
+// one request for each run of a gang that starts together. It returns nil if the run isn't allowed to preempt, or if
+// preempting wouldn't help.
 func (r *round) preemptForBudget(ranks []Request) []Decision {
 	c := claim{preemptReason: model.PreemptForPriority, waiting: r.claimantOf(&ranks[0]), overBudget: true}
 	if !r.isWorthSearching(&ranks[0], len(ranks), c) {
@@ -23,12 +24,14 @@ func (r *round) preemptForBudget(ranks []Request) []Decision {
 
 	decisions := r.preemptFor(ranks, c)
 	if decisions == nil {
+		// Don't repeat the search for equivalent runs in this round.
 		r.preemptions.failed[r.shapeOf(&ranks[0], len(ranks), c)] = true
 	}
 	return decisions
 }
 
-// addBudgetVictims adds victims to the first plan until they free up enough budget, and reports whether that worked.
+// addBudgetVictims adds victims until they free up enough budget for the waiting run to start at places, and reports
+// whether that worked. There is one plan for each rank. The new victims can be on any node, and all go into plans[0].
 func (r *round) addBudgetVictims(plans []*preemptionPlan, places []Decision, c claim) bool {
 	ranks := placementsOf(places)
 	isEnough := func(leaving []*allocation) bool { return r.view.IsAdmittedWithout(ranks, runsOf(leaving), r.now) }
@@ -36,7 +39,8 @@ func (r *round) addBudgetVictims(plans []*preemptionPlan, places []Decision, c c
 		return false
 	}
 
-	// Needing no victims only counts as success if the run is already preempting.
+	// If there are no victims, the money comes from runs that are already stopping. That only counts as success if the
+	// waiting run is already preempting, which means that it's waiting for earlier victims to stop.
 	return len(victimsOf(plans)) > 0 || c.waiting.IsPreempting()
 }
 

@@ -10,10 +10,10 @@ import (
 
 // A run that is held back by a limit on concurrent runs or GPUs can preempt other runs under that limit, for any of the
 // preemption reasons. Those runs, the victims, can be on any node. If the run is part of a gang, all of the gang's runs
-// (its ranks) must get under the limit together.
+// (its ranks) must get under the limit together. The unused part of a limit is its headroom.
 
-// preemptUnderLimit returns the decision for a run that a limit holds back and that may preempt other runs. ok is false
-// for all other runs.
+// preemptUnderLimit returns the decision for a run that a limit holds back and that is entitled to preempt: either to
+// stop victims or, if there aren't enough, to wait. ok is false if the run should be scheduled in the ordinary way.
 func (r *round) preemptUnderLimit(request *Request) (decision Decision, ok bool) {
 	decision, ok = r.gangDecisions[request.Run]
 	if ok { // already decided, along with another rank
@@ -26,7 +26,8 @@ func (r *round) preemptUnderLimit(request *Request) (decision Decision, ok bool)
 	}
 
 	ranks := r.view.StartsWith(run)
-	if request.calendarInput.confined && r.fitsOnOwnGPUs(run) { // limits don't apply there
+	// Limits don't apply on the GPUs of the run's own reservations, so a run that fits there needs no victims.
+	if request.calendarInput.confined && r.fitsOnOwnGPUs(run) {
 		return decision, false
 	}
 
@@ -65,7 +66,7 @@ func (r *round) waitUnderLimit(request *Request, run *model.Run) (decision Decis
 		return decision, false
 	}
 
-	// Try to keep the unused part of the limit (the headroom) for this run. The reason is already known.
+	// Try to keep the headroom for this run. The result is ignored, because denial already says why the run waits.
 	r.headroom.waitForHeadroom(request)
 
 	// Count an interactive run toward its user's own limits, so that the user's jobs leave that headroom free.
@@ -75,7 +76,7 @@ func (r *round) waitUnderLimit(request *Request, run *model.Run) (decision Decis
 			totals.Add(&run.Resources, 1)
 			r.placed[scope] = totals
 		}
-		clear(r.limitReasons)
+		clear(r.limitReasons) // these cached results depend on r.placed
 	}
 	return Decision{Run: run.ID, Reason: &Reason{Code: Code(denial.Code), Message: denial.Message}}, true
 }
@@ -96,8 +97,8 @@ func (r *round) exceedsLimits(
 	return r.view.WouldExceedLimits(ranks[0].Workspace, ranks[0].User, &ranks[0].Resources, totals)
 }
 
-// withLimitVictims returns plans whose victims also free up enough headroom under the limits, or nil if there are no
-// such plans.
+// withLimitVictims takes plans (one per rank) whose victims make room on the nodes, and returns plans whose victims
+// also free up enough headroom under the limits. It returns nil if there are no such plans.
 func (r *round) withLimitVictims(ranks []Request, plans []*preemptionPlan, c claim) []*preemptionPlan {
 	planned := len(plans[0].victims)
 	if !r.addLimitVictims(plans, c) {
@@ -132,6 +133,7 @@ func (r *round) addLimitVictims(plans []*preemptionPlan, c claim) bool {
 // addVictims adds victims from any node to the first plan until canStart returns true, and reports whether that worked.
 // It never picks a run that is on the GPUs of its own reservation, because such a run would restart immediately.
 func (r *round) addVictims(plans []*preemptionPlan, c claim, canStart func(leaving []*allocation) bool) bool {
+	// Sort the active runs into those that will stop anyway, and those that could become victims.
 	planned := victimsOf(plans)
 	var leaving, candidates []*allocation
 	for i := range r.nodes {

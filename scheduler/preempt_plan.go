@@ -129,6 +129,7 @@ func (r *round) planOnNode(n *nodeState, d *demand, c claim, leaving map[string]
 	offLimits := d.request.volume.fitsOnOtherNode || yieldsToPlace
 	forGuarantee := c.preemptReason == model.PreemptForGuarantee
 
+	// Runs that are ending free their resources anyway. The candidates are the other runs that may be stopped.
 	var ending, candidates []*allocation
 	for _, a := range r.allocationsOn(n) {
 		switch {
@@ -144,9 +145,10 @@ func (r *round) planOnNode(n *nodeState, d *demand, c claim, leaving map[string]
 	without := func(victims []*allocation) *nodeState { return n.without(ending, withGangs(candidates, victims)) }
 	fits := func(victims []*allocation) bool { return d.fitsOn(without(victims)) }
 	if !fits(candidates) {
-		return nil
+		return nil // even stopping every candidate isn't enough
 	}
 
+	// A guarantee limits the number of victims, so that a request for one GPU and all cores can't empty a node.
 	victims := c.chooseVictims(r.now, candidates, fits)
 	if forGuarantee && !n.info.GPUPart.CanPreemptFrom(&d.request.Resources, runsOf(victims)) {
 		return nil
@@ -154,7 +156,7 @@ func (r *round) planOnNode(n *nodeState, d *demand, c claim, leaving map[string]
 
 	cost := c.costOf(r.now, victims...)
 	if d.request.Node != n.info.ID {
-		cost.moves = 1
+		cost.moves = 1 // the waiting run's volume isn't on this node
 	}
 
 	afterStops := d.candidateOn(without(victims))

@@ -36,10 +36,10 @@ type Request struct {
 	// IsGangRank is true if the run is in a gang. Unlike Gang, it's part of fitKey.
 	IsGangRank bool
 
-	Nodes       fit.NodeRule // which nodes the run may use
-	Shares      fit.Shares   // shared directories that the run mounts
-	Image       importedImage
-	ImageDigest string // breaks ties in favor of nodes that have this image
+	Nodes       fit.NodeRule  // which nodes the run may use
+	Shares      fit.Shares    // shared directories that the run mounts
+	Image       importedImage // zero if every node can get the image
+	ImageDigest string        // breaks ties in favor of nodes that have this image
 	OnFault     model.FaultPolicy
 
 	// Failed lists where the instance's earlier runs have failed, or is nil if none has.
@@ -48,8 +48,8 @@ type Request struct {
 	// have failed, because retrying it elsewhere shows whether that node or GPU is at fault.
 	HasRetry bool
 
-	calendarInput calendarInput
-	volume        volumeInput
+	calendarInput calendarInput // the run's properties that matter to GPU reservations
+	volume        volumeInput   // where the run's volume may go
 
 	// delay is the time from placement until the volumes of the run and its gang have arrived. decideMove sets it.
 	delay time.Duration
@@ -93,7 +93,9 @@ func requestAt(view state.View, run *model.Run, now time.Time) Request {
 	}
 
 	r = r.withVolume(view, inst, now)
-	if r.Node != "" && state.VolumeOf(view, run) == nil { // a restarting job is leaving its volume behind
+
+	// If the instance's volume is on a node but the run doesn't need it, a restarting job is leaving it behind.
+	if r.Node != "" && state.VolumeOf(view, run) == nil {
 		return r.withFailover()
 	}
 	return r
@@ -162,7 +164,7 @@ func RequestForNewInstance(view state.View, c *state.CreateInstance) Request {
 	}
 	r = r.withSpec(view, &c.Spec, "")
 
-	// c.Volume can name either a volume or a backup.
+	// withVolume looks at an instance, so make a stand-in. c.Volume can name a volume or a backup, so set both fields.
 	inst := &model.Instance{Volume: c.Volume, FromBackup: c.Volume}
 	return r.withVolume(view, inst, view.At())
 }

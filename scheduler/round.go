@@ -12,10 +12,21 @@ import (
 )
 
 // round is one pass over the queue. It places requests one at a time, where a place is a node and the devices that the
-// run gets there. For the first few requests that don't fit, it reserves a place, which means keeping resources free
-// until the run fits. A round reads a single snapshot of the state, and only modifies its own copies of the nodes.
+// run gets there. A round reads a single snapshot of the state, and only modifies its own copies of the nodes.
 //
-// A request goes through placeNext, placeWithinLimits, place and findPlace. Dry runs and explanations enter at place.
+// Three things can set resources aside:
+//   - A reserved place keeps resources free until a waiting run fits. The round makes one for each of the first few
+//     requests that don't fit.
+//   - A kept place is where a restarting run was before, and can go back to.
+//   - A reservation is made by an admin, and is listed in the calendar.
+//
+// A request goes through these steps, any of which can return the decision:
+//  1. placeNext reuses decisions that were made ahead of the queue, and handles restarts.
+//  2. placeWithinLimits applies limits and budgets.
+//  3. place hands a gang (runs, called ranks, that start together) to placeRank, and a single run to findPlace.
+//  4. findPlace searches the nodes.
+//
+// Dry runs and explanations enter at place.
 type round struct {
 	view   state.View
 	now    time.Time
@@ -124,11 +135,13 @@ func (r *round) placeNext(request *Request) Decision {
 
 	decision := r.placeWithinLimits(request)
 	if decision.Node != "" {
+		// A backfill borrows what is kept for a waiting run. That can also be headroom under a GPU limit.
 		decision.IsBackfill = decision.IsBackfill || r.headroom.isBackfill(*request)
 		r.started[decision.Node] = append(r.started[decision.Node], decision)
 	}
 
-	// If the run has to wait, add what else its owner should know to the reason.
+	// If the run has to wait, extend the reason with what narrows its choices: being confined to the GPUs of its own
+	// reservation, or having a volume that can't move.
 	decision = withConfinement(request, decision)
 	return r.withMoveObstacle(request, decision)
 }
@@ -188,7 +201,7 @@ func (r *round) place(request *Request) Decision {
 		return r.placeRank(request)
 	}
 
-	request = r.decideOwnMove(request)
+	request = r.decideOwnMove(request) // decides whether the run stays on the node that has its volume
 	decision := r.findPlace(request)
 	r.addRunAhead(request, &decision)
 
@@ -234,6 +247,7 @@ func (r *round) findPlace(request *Request) Decision {
 
 	d := newDemand(request)
 	if decision, ok := r.placeOnFree(d); ok {
+		// The run fits. If only a budget stands in its way, it may be able to free up money by preempting other runs.
 		if decision.Reason.isBudgetDenial() {
 			if decisions := r.preemptForBudget([]Request{*request}); decisions != nil {
 				return decisions[0]
@@ -273,7 +287,8 @@ func (r *round) findPlace(request *Request) Decision {
 	return decision
 }
 
-// placeOnFree places a run on resources that are neither used nor reserved. ok is false if the run fits on no node.
+// placeOnFree places a run on resources that are neither used nor reserved. ok reports whether the run fits on some
+// node. Even then, the decision can be to wait, such as when a budget denies the run.
 func (r *round) placeOnFree(d *demand) (decision Decision, ok bool) {
 	n, chosen := findBest(r.nodes, r.scores, d)
 	if n == nil {
@@ -308,6 +323,7 @@ func addTotals(all map[state.RunScope]state.RunTotals, workspace, user string, e
 
 // checkLimits returns a reason if the run would exceed a limit once the runs placed in this round are counted.
 func (r *round) checkLimits(request *Request) *Reason {
+	// Limits don't apply to a run that is confined to the GPUs of its own reservation.
 	if len(r.placed) == 0 || request.calendarInput.confined {
 		return nil
 	}
@@ -379,6 +395,8 @@ func (r *round) allocate(n *nodeState, d *demand, chosen []int) {
 	res.unreserved.allocate(d, chosen)
 	res.spare = res.spare.Minus(d.addsTo(n))
 	if res.earliest.usesRestOnly {
+		// Here, spare never included the capacity that the node sets aside for GPU runs (its GPU part), so whatever
+		// this run takes from that part doesn't reduce it.
 		res.spare = res.spare.Plus(d.fromGPUPart(n))
 	}
 	r.applyReservedPlace(res)

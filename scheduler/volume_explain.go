@@ -9,8 +9,8 @@ import (
 	"berth/state/fit"
 )
 
-// A run's volume is stored on one node, its home. This file explains waits that are caused by the volume: the home
-// can't take the run, or the volume can't move to a node that could.
+// A run's volume is stored on one node, its home (Request.Node). This file explains waits that are caused by the
+// volume: the home can't take the run, or the volume can't move to a node that could.
 
 // explainVolume returns the reason for a run that is waiting for the node that stores its volume. It returns nil if the
 // run is only waiting for resources, or can use other nodes.
@@ -44,8 +44,8 @@ func explainVolume(nodes []nodeState, d *demand) *Reason {
 	}
 }
 
-// describeHome says why a run can't start on the node that stores its volume. It returns "" if the node is just busy
-// and no other node is free.
+// describeHome says why a run can't start on c's node, which stores its volume. It returns "" if the node is just busy
+// and the run wouldn't fit on another node either, because the volume isn't to blame for that wait.
 func (c candidate) describeHome() string {
 	// First look for a condition that the node could never meet, even if it were idle.
 	for _, f := range filters {

@@ -24,8 +24,8 @@ const (
 // maxHomeWait returns the longest extra wait that the run accepts in order to start at home.
 func (r *Request) maxHomeWait() time.Duration { return waitPerMove * r.volume.transferTime }
 
-// decideOwnMove is like decideMove for a single run. It also takes into account the resources that are reserved only
-// against that user's runs (hold_own_place.go).
+// decideOwnMove is decideMove for a run that isn't in a gang. While it decides, the user's "own places" are in effect.
+// These are resources that are reserved only against that user's runs (hold_own_place.go).
 func (r *round) decideOwnMove(request *Request) *Request {
 	if request.volume.canMove {
 		liftOwnPlaces := r.imposeOwnPlaces(request.User)
@@ -34,9 +34,10 @@ func (r *round) decideOwnMove(request *Request) *Request {
 	return r.decideMove(request)
 }
 
-// decideMove decides whether a run stays at home. It returns a request that is either bound to the home or delayed by
-// the transfer. If the run is part of a gang, whose runs (ranks) start together, ranks holds the results for the
-// earlier ranks.
+// decideMove decides whether a run stays at home. If it stays, the returned request is bound to the home, so that no
+// other node can take it. If it's free to move, the returned request is delayed by the time to transfer the volume.
+//
+// If the run is part of a gang, whose runs (ranks) start together, ranks holds the results for the earlier ranks.
 func (r *round) decideMove(request *Request, ranks ...*Request) *Request {
 	if request.volume.transferTime == 0 {
 		return request
@@ -95,7 +96,7 @@ func (r *round) isRestarting(n *nodeState) bool {
 // as free if this run will finish before they're needed.
 func (r *round) fitsAtHome(home *nodeState, d *demand, ranks []*Request) bool {
 	if res := r.reservedPlaceOn(home); res != nil && d.request.endsBefore(res.earliest.start, r.now) {
-		home = &res.unreserved
+		home = &res.unreserved // the node as it would be without the reserved place
 	}
 	return d.fitsBehind(ranks, home)
 }
@@ -108,6 +109,7 @@ func (r *round) fitsAtHomeBy(end time.Time, home *nodeState, d *demand, ranks []
 		home = &res.unreserved // the run that holds the place is in runsAhead, and must not count twice
 	}
 
+	// Build a copy of the node as it will be at end, without the health checks, drains and runs that are over by then.
 	later := home.afterHealthChecks()
 	later.calendar.now = end
 	later.endDrains(end)
@@ -146,14 +148,14 @@ func (r *round) addRunAhead(request *Request, d *Decision) {
 	}
 }
 
-// isWorthStaying reports whether the run should wait for the start at home, instead of moving its volume in order to
-// start on the other node.
+// isWorthStaying reports whether the run should wait at home, instead of moving its volume to another node. home and
+// other describe its earliest start in each place, and the runs that must finish first (blockers).
 func (r *round) isWorthStaying(home, other *earliestStart, request *Request) bool {
 	if home.start.IsZero() || other.start.IsZero() || !allEndSoon(home.blockers, request, r.now) {
 		return !r.isLikelySooner(other, home, request)
 	}
 
-	// other.start is in the past if the other node is already free.
+	// Count the extra wait from other.start, or from now if the other node is already free.
 	extraWait := min(home.start.Sub(other.start), home.start.Sub(r.now))
 	return extraWait <= request.maxHomeWait()
 }

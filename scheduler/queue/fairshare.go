@@ -8,15 +8,27 @@ import (
 	"berth/state"
 )
 
-// fairShare orders the queue by letting users take turns, where a turn is the next position in the queue. A user's
-// score measures their recent GPU time and the resources that they hold. Within a group, the user with the lowest score
-// is next. Groups compete using the account score of their next user. Each turn adds the run's resources to the scores,
-// so the runs of different users alternate.
+// fairShare orders the queue by letting users take turns, where a turn is the next position in the queue. A score
+// measures recent GPU time and the resources held now, and the lowest score goes first. Each turn adds the run's
+// resources to the scores, so the runs of different users alternate.
 //
-// A person's usage follows them into every workspace and includes their service keys (state.PersonOf). A member is
-// confirmed if a cluster admin or the identity provider added them to the workspace. Confirmed members have their own
-// account, so only their own score counts. A group's other users also share one account, so that nobody can get more
-// turns by adding users or creating workspaces.
+// Users compete in groups. A group is a workspace, or all the workspaces that one user (its creator) has created. Each
+// turn is decided in two rounds:
+//
+//  1. Each group puts forward its user with the lowest score.
+//  2. Of those users, the one with the lowest groupScore gets the turn.
+//
+// Usage is tallied in accounts. A person's account follows them into every workspace, and includes their service keys
+// (state.PersonOf). What else counts against a user depends on whether they are confirmed, meaning that a cluster admin
+// or the identity provider added them to a workspace that wasn't created by a user:
+//
+//   - A confirmed user is scored by their person's account in both rounds.
+//   - A group's unconfirmed users also share an account, so that nobody can get more turns by adding users or creating
+//     workspaces. They are scored by their own usage in round 1, and by the shared account (or by their person's
+//     account, if that's higher) in round 2. If the group has a creator, the shared account is the creator's account.
+//
+// For example, Ann creates a workspace and adds Bob. Bob's runs there count in both his account and Ann's, so they
+// lower Ann's standing in all her other workspaces. Within the new workspace, only what each of them ran is compared.
 type fairShare struct {
 	view     state.View
 	capacity state.ResourceTotals // the cluster's total capacity
@@ -40,11 +52,12 @@ type user struct {
 	turnKey
 	scope state.RunScope
 
-	// use is what counts within the group. It points to person.use for a confirmed member, and to person.own otherwise.
+	// use is the usage that's scored within the group. It points to person.use if the user is confirmed, and to
+	// person.own otherwise.
 	use *use
 
-	person  *account
-	account *account // the same as person, or the account shared by the group's unconfirmed users
+	person  *account // the account that follows this person into every workspace
+	account *account // person if the user is confirmed, and otherwise the group's shared account
 	group   *group
 	first   turn // the first turn that the user got
 
@@ -52,7 +65,8 @@ type user struct {
 	// because a person is waiting for each of them.
 	interactive, jobs []*model.Run
 
-	// ages holds the indexes of those runs among the runs of all users, oldest first.
+	// ages has one entry per waiting run: its index in the list given to takeTurns, so lower is older. The first entry
+	// breaks ties between equal scores.
 	ages []int
 }
 
@@ -76,13 +90,13 @@ type turn struct {
 	score, accountScore float64
 }
 
-// account tracks the usage that counts against other groups. It belongs either to a person, in which case it includes
-// the workspaces that they created, or to all unconfirmed users of a workspace.
+// account is a tally of usage. It's a person's account, a group's shared account, or both at once if the person is the
+// group's creator.
 type account struct {
-	use
-	own     use     // the usage of members only
-	members []*user // the same person in each of their workspaces
-	group   *group  // the group of the account's unconfirmed users, or nil if there are none
+	use             // the person's usage, plus that of the unconfirmed users who share the account
+	own     use     // the person's usage alone
+	members []*user // the person in each of their workspaces
+	group   *group  // the group whose unconfirmed users share the account, or nil if there is none
 }
 
 // group is a workspace, or all workspaces that one user has created.
@@ -121,7 +135,7 @@ func (f *fairShare) userOf(workspace, name string) *user {
 		return u
 	}
 
-	// The owner identifies the group: the workspace's creator if a user created it, and otherwise the workspace.
+	// The owner is the key of the group and of its shared account. A creator's key is also that of their own account.
 	owner := state.RunScope{Workspace: workspace}
 	if w := f.view.Workspace(workspace); w != nil && w.CreatedBy != "" {
 		owner = state.RunScope{User: w.CreatedBy}
@@ -146,6 +160,7 @@ func (f *fairShare) userOf(workspace, name string) *user {
 		u.use = &u.person.use
 	} else {
 		if !state.IsIndividual(f.view, name) {
+			// The name may stand for different people in other workspaces, so don't share their usage.
 			u.person = &account{}
 		}
 		u.account = getOrCreate(f.accounts, owner)

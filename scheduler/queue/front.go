@@ -13,7 +13,8 @@ import (
 type Pending struct {
 	Runs []*model.Run // oldest first
 
-	// standIns is the set of runs that stand in for younger, identical runs that were left out.
+	// standIns marks the last run that was read from each group of identical runs, if the rest of the group was left
+	// out. That run stands in for the unread ones.
 	standIns map[*model.Run]bool
 }
 
@@ -29,7 +30,10 @@ func Whole(view state.View) Pending { return Pending{Runs: slices.Collect(view.P
 
 // Front returns the pending runs that could start next. Of a user's runs with the same request and the same reason for
 // waiting, it returns only the oldest few. Its cost therefore depends on the number of distinct requests, not on the
-// length of the queue. If many identical runs are new, it returns all runs, because each needs a place or a reason.
+// length of the queue.
+//
+// The exception is if that would leave out new runs, which haven't been placed or given a reason for waiting yet. Each
+// of those needs a decision, so Front then returns all runs.
 func Front(view state.View) Pending {
 	front := frontOf(view, groupDepth)
 	hidesNewRuns := func(r *model.Run) bool {
@@ -73,7 +77,8 @@ func (p Pending) StandsForUnread(run *model.Run) bool { return p.standIns[run] }
 // Beginning returns at least the first count runs of the sorted queue, or all of it if it's shorter. isWhole reports
 // whether the result is the entire queue.
 func Beginning(view state.View, now time.Time, count int) (sorted []*model.Run, isWhole bool) {
-	// The order is only reliable up to the first run that stands in for unread ones. Read deeper until that's enough.
+	// Unread runs could belong anywhere after the run that stands in for them, so the order is only reliable up to the
+	// first stand-in. Read more of each group until the reliable part has count runs.
 	for depth := 2 * groupDepth; ; depth *= 4 {
 		front := frontOf(view, depth)
 		sorted = Sort(view, front.Eligible(view, now, nil))

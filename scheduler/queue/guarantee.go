@@ -8,17 +8,18 @@ import (
 	"berth/state"
 )
 
-// A workspace's guarantee is a number of GPUs that it owns. This file moves runs that fit in the guarantee forward in
-// the queue, along with runs that are already preempting others for a guarantee or because they were overtaken.
+// A workspace's guarantee is a number of GPUs that it owns. This file moves two kinds of waiting runs forward in the
+// queue: those that fit in their workspace's guarantee, and those that are already preempting other runs, either to
+// claim a guarantee or because other runs overtook them.
 
-// guaranteeRank says how far forward a waiting run moves. A higher rank goes first.
+// guaranteeRank says how far forward a waiting run moves. A higher rank goes first, and a run with rank 0 doesn't move.
 type guaranteeRank int
 
 const (
 	// withinGuarantee goes ahead of other runs with the same priority.
 	withinGuarantee guaranteeRank = iota + 1
-	// preemptsForGPUs goes ahead of all priorities. Otherwise, another run would take the place that runs were stopped
-	// to free up.
+	// preemptsForGPUs goes ahead of all priorities. Otherwise, another run would take the GPUs that the preemption
+	// frees.
 	preemptsForGPUs
 )
 
@@ -73,7 +74,7 @@ func rankByGuarantee(view state.View, sorted []*model.Run) map[*model.Run]guaran
 			left[r.Workspace] = state.GuaranteeLeft(view, r.Workspace)
 		}
 
-		needs := r.Resources.GPUMilli() * int64(max(1, r.Size))
+		needs := r.Resources.GPUMilli() * int64(max(1, r.Size)) // Size is the number of runs in a gang
 		if needs > left[r.Workspace] {
 			continue
 		}

@@ -101,7 +101,8 @@ func mayMakeRoom(view state.View, run *model.Run, denial *model.Error) bool {
 	return reason == ""
 }
 
-// Overdue returns the runs that become overdue now. Only each person's oldest run is considered.
+// Overdue returns the runs that become overdue now, which means that they've waited long enough to take precedence over
+// fair share. Of each person's runs that have waited that long, only the oldest is considered.
 func (p Pending) Overdue(view state.View, now time.Time) (runs []*model.Run) {
 	decided := map[string]bool{}
 	for _, r := range p.Runs {

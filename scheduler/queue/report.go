@@ -27,14 +27,14 @@ func Report(view state.View, now time.Time, includes func(workspace string) bool
 		waiting[f.userOf(r.Workspace, r.User)]++
 	}
 
-	// Build the rows before sorting, which raises a user's score with each turn.
+	// Build the rows first. Sorting hands out places in the queue (turns) one by one, and each raises the user's score.
 	rows := map[*user]*model.FairShareUser{}
 	for _, u := range f.users {
 		rows[u] = f.newRow(u, waiting[u])
 	}
 
 	// Find each user's first run in the queue.
-	var inTurn []*user
+	var inTurn []*user // the users with a queued run, in the order of their first runs
 	eligible := Whole(view).Eligible(view, now, nil)
 	for i, r := range f.sort(eligible) {
 		u := f.userOf(r.Workspace, r.User)
@@ -96,7 +96,7 @@ func (f *fairShare) newRow(u *user, waiting int) *model.FairShareUser {
 // compareRows puts users with a queued run first, by position, and then everyone else, by score.
 func compareRows(a, b *model.FairShareUser) int {
 	if (a.Position == 0) != (b.Position == 0) {
-		return cmp.Compare(b.Position, a.Position)
+		return cmp.Compare(b.Position, a.Position) // reversed, so that position 0 (no queued run) comes last
 	}
 	return cmp.Or(
 		cmp.Compare(a.Position, b.Position),
@@ -121,6 +121,7 @@ func (f *fairShare) explainTurn(inTurn []*user, i int) string {
 }
 
 // explainOrder says why a's first run is ahead of b's. before is the explanation for a, and behind is the one for b.
+// It gives the first reason that applies, and falls back on the scores.
 func (f *fairShare) explainOrder(a, b *user) (before, behind string) {
 	first := a.first
 	second := b.first
@@ -150,6 +151,7 @@ func (f *fairShare) explainOrder(a, b *user) (before, behind string) {
 		return "this group's turn", "behind a user in the same group"
 	}
 
+	// Say "group score" if the score that decided isn't the user's own.
 	before = "lowest score"
 	behind = "higher score"
 	if first.score != a.first.score {

@@ -11,8 +11,8 @@ import (
 // Sort returns runs in the order in which they're placed. The input must be sorted oldest first, and Sort may reuse it.
 //
 // Runs are ordered by priority, then by whether they fit in their workspace's guaranteed GPUs, and then by fair share,
-// where the user with the least GPU usage goes first. Among one user's runs, interactive ones come first, and then
-// older ones. The ranks of a gang stay together. Sort takes O(n log n) time, since there may be 100,000 runs.
+// older ones. The runs of a gang, which must start together, stay together. Sort takes O(n log n) time, since there may
+// be 100,000 runs.
 func Sort(view state.View, runs []*model.Run) []*model.Run {
 	f := newFairShare(view)
 
@@ -46,7 +46,7 @@ func (f *fairShare) sort(runs []*model.Run) []*model.Run {
 	return groupGangs(runs)
 }
 
-// groupGangs moves the ranks of each gang up to directly behind the first of them.
+// groupGangs moves the runs of each gang up to directly behind the first of them. Run.Group identifies the gang.
 func groupGangs(runs []*model.Run) []*model.Run {
 	if !slices.ContainsFunc(runs, func(r *model.Run) bool { return r.Group != "" }) {
 		return runs
@@ -71,9 +71,13 @@ func groupGangs(runs []*model.Run) []*model.Run {
 	return grouped
 }
 
-// comparePriority orders runs by priority. Within a priority, overdue runs come first, followed by runs with a reserved
-// place. Otherwise, users with lower scores would take the reserved resources, and the run would wait forever. Among
-// runs with a reserved place, one that has preempted others comes first, so that they weren't stopped for nothing.
+// comparePriority orders runs by priority, highest first. Within a priority, the order is:
+//
+//  1. Overdue runs, which have waited long enough to jump the queue. The one that became overdue first leads.
+//  2. Runs that have a reserved place (resources kept free for them) and are preempting other runs for it. If another
+//     run took that place, the preempted runs would have been stopped for nothing.
+//  3. Other runs with a reserved place. If fair share could put anyone ahead of them, they might wait forever.
+//  4. All other runs.
 func comparePriority(a, b *model.Run) int {
 	switch {
 	case a.Priority != b.Priority:

@@ -69,12 +69,13 @@ func decay(day model.Day, now time.Time) float64 {
 }
 
 // readUse loads each user's GPU time from the ledger, and the resources of their active runs. Its cost doesn't grow
-// with the age of the ledger.
+// with the age of the ledger. It also subtracts the GPUs of lasting runs from f.attainable, the GPUs on each node that
+// a pending run can hope to get soon.
 func (f *fairShare) readUse(now time.Time) {
 	first := max(0, model.DayOf(now)-historyDays)
 	for w := range f.view.Workspaces("") { // includes deleted workspaces, whose usage still counts for their creator
 		for sum := range billing.UsageSums.ScanFrom(f.view, "id", w.ID, billing.DayKey(first)) {
-			if sum.Workspace != w.ID {
+			if sum.Workspace != w.ID { // the scan has reached the next workspace
 				break
 			}
 			if sum.GPUMS > 0 {
@@ -100,9 +101,9 @@ func (f *fairShare) readUse(now time.Time) {
 	}
 }
 
-// activeUse returns an active run's resources, and its GPU time that isn't in the ledger's sums yet. Runs are only
-// charged once a minute, so the time since the last charge comes from the clock. While a run has a broken GPU, neither
-// its resources nor its time count.
+// activeUse returns an active run's resources, and its GPU time that isn't in the ledger's sums yet. That time has two
+// parts: what has been charged to the meter's open entry, and the time since the last charge, which happens once a
+// minute. While a run has a broken GPU, only the first part counts, and its resources don't.
 func (f *fairShare) activeUse(run *model.Run, meter *billing.Meter, now time.Time) use {
 	gpuMilli := float64(meter.GPUMilli) * f.gpuFraction(meter.GPUType)
 	ms := float64(meter.OpenEntry.MS) * decay(meter.OpenEntry.Day, now)

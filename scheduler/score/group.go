@@ -18,7 +18,7 @@ type nodeGroups struct {
 // nodeClass holds the properties that all nodes in a group share. Storage aside, a run fits on either all of them or
 // none, and costs the same on each.
 type nodeClass struct {
-	summary
+	summary       // the node's free CPU, memory and GPUs
 	allowsSharing bool
 
 	// uniqueNode puts a node in a group of its own when its summary isn't enough to tell which runs fit, as with MIG
@@ -145,7 +145,8 @@ func (s *Scorer) classOf(nodes Nodes, node int) *nodeClass {
 		}
 	}
 
-	// A summary only covers maxPartlyFree partly used GPUs, and only distinguishes maxKinds kinds of GPU.
+	// A summary only covers maxPartlyFree partly used GPUs. It also distinguishes only maxKinds kinds of GPU, so the
+	// last kind may stand for several.
 	if held > maxPartlyFree || class.kind == maxKinds-1 {
 		class.uniqueNode = node + 1
 	}

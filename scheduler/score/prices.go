@@ -2,8 +2,11 @@ package score
 
 import "math"
 
-// A place is enough capacity on a node for one run of a given shape. Its price is a score, not money: it says how much
-// losing the place would hurt future runs. The weights come from experiments (scheduler/experiments.md).
+// A shape is a kind of request that future runs are expected to make, such as two GPUs of a certain type. Its frequency
+// says how common it is. A place is enough capacity on a node for one run of a given shape. Its price is a score, not
+// money: it says how much losing the place would hurt future runs.
+//
+// The weights come from experiments (scheduler/experiments.md).
 const (
 	scarcity    = 10_000 // weight of prices relative to unused GPU capacity (Scorer.waste)
 	steepness   = 1.25   // exponent that controls how fast a price rises as places become scarce
@@ -32,10 +35,11 @@ func (s *Scorer) setPrices() {
 	}
 }
 
-// setExclusiveDemand computes, for each kind of device, the fraction that will be needed by runs that accept no other
-// kind.
+// setExclusiveDemand computes, for each kind of device, the fraction that will be needed by runs that accept only some
+// kinds. It assumes that demand fills the whole cluster. For example, if H100s are half of the devices and runs that
+// insist on them are a quarter of the demand, the fraction for H100s is 0.5.
 func (s *Scorer) setExclusiveDemand() {
-	var devices [maxKinds]float64
+	var devices [maxKinds]float64 // the number of devices of each kind
 	allDevices := 0.0
 	allDemand := 0.0
 	for _, g := range s.groups.all {
@@ -44,6 +48,7 @@ func (s *Scorer) setExclusiveDemand() {
 		allDevices += n
 	}
 
+	// Add up the exclusive demand on one device of each kind.
 	s.exclusiveDemand = [maxKinds]float64{}
 	for i := range s.shapes {
 		if p := &s.shapes[i]; p.count > 0 {
@@ -52,6 +57,7 @@ func (s *Scorer) setExclusiveDemand() {
 		}
 	}
 
+	// Divide it by the average demand on one device, which is allDemand/allDevices.
 	for kind := range s.exclusiveDemand {
 		if allDemand > 0 {
 			s.exclusiveDemand[kind] = min(1, s.exclusiveDemand[kind]*allDevices/allDemand)
@@ -59,7 +65,7 @@ func (s *Scorer) setExclusiveDemand() {
 	}
 }
 
-// addExclusiveDemand spreads shape p's demand over the kinds of device that it accepts. A shape that accepts all
+// addExclusiveDemand spreads shape p's demand evenly over the devices that it accepts. A shape that accepts all
 // devices, or none, has no exclusive demand.
 func (s *Scorer) addExclusiveDemand(p *shape, devices *[maxKinds]float64, allDevices float64) {
 	accepted := 0.0

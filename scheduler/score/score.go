@@ -1,5 +1,12 @@
 // Package score picks the node where a run takes the least usable capacity from future runs. Costs and prices here
 // measure GPU capacity, not dollars. See docs/internals/scheduling.md.
+//
+// Future runs are assumed to resemble earlier ones (the "mix"). A node's "value" to them has two parts:
+//   - Its "waste" lowers the value. That's the GPU capacity left unused after filling the node with simulated runs.
+//   - Its "places" raise the value. A place is room for one multi-GPU run, and each size of run has its own "price".
+//
+// The "cost" of a run on a node is mainly how much the run lowers that value. Values are computed from a "summary" of
+// the node's free CPUs, memory and GPUs, so nodes with the same summary share the result.
 package score
 
 import (
@@ -53,7 +60,7 @@ type Scorer struct {
 	sequences  [sequenceCount][sequenceLength]uint16 // simulated sequences of future requests, as indexes into shapes
 	shapeKinds int                                   // len(kinds) at the time of the last load
 
-	kinds   map[fit.Hardware]int16 // assigns a number to each kind of device seen so far
+	kinds   map[fit.Hardware]int16 // numbers each kind of device (a distinct fit.Hardware) seen so far
 	samples []gpu.Device           // one device of each kind
 
 	// Every placement changes the prices slightly, but refresh only recomputes them every few placements.
@@ -72,14 +79,14 @@ type Scorer struct {
 // pricedShape is a shape that needs several GPUs, along with the price of a place for it.
 type pricedShape struct {
 	shape
-	price float64 // per unit of countPlaces, in thousandths of a GPU
+	price float64 // in thousandths of a GPU, per unit that countPlaces returns (1/onePlace of a place)
 }
 
 const (
 	// To estimate waste, a node is filled with sequenceCount sequences of sequenceLength simulated requests each.
 	sequenceCount  = 16
 	sequenceLength = 64
-	// Prices are recomputed after every (number of nodes / nodesPerChoice) choices.
+	// Prices are recomputed after every (number of nodes / nodesPerChoice) calls to Prepare.
 	nodesPerChoice = 16
 	// maxSummaries limits the size of Scorer.wastes.
 	maxSummaries = 1 << 16
@@ -98,7 +105,7 @@ func (s *Scorer) Prepare(nodes Nodes) bool {
 
 	s.updateGroups(nodes)
 
-	// A Mix allocates new entries whenever they change.
+	// A Mix allocates a new slice whenever its entries change, so comparing addresses detects a change.
 	newMix := len(s.entries) == 0 || &s.entries[0] != &s.Mix.entries[0]
 	s.choices++
 	if newMix || s.choices > nodes.Len()/nodesPerChoice {
@@ -132,7 +139,8 @@ func (s *Scorer) Cheapest(nodes Nodes, r *model.Resources) int {
 		if !g.mayFit(&wanted) {
 			continue
 		}
-		// The summary of a unique node, such as one with mixed GPUs, doesn't show whether the run fits.
+		// A node whose summary doesn't show whether the run fits, such as one with mixed GPUs, is in a group of its
+		// own. Check the node itself, because a cost can only be computed for a run that fits.
 		if g.uniqueNode > 0 && g.firstFitting(nodes) < 0 {
 			continue
 		}
@@ -143,12 +151,14 @@ func (s *Scorer) Cheapest(nodes Nodes, r *model.Resources) int {
 			cached.round = s.priceRound
 		}
 
+		// Skip the search for a fitting node if none in the group could beat the best so far. If the group's first
+		// node loses a tie, so do the others.
 		cost := cached.cost
 		if cost > lowest {
 			continue
 		}
 		if cost == lowest && !nodes.Less(g.nodes[0], best) {
-			continue // if the group's first node loses the tie, so do the others
+			continue
 		}
 
 		n := g.firstFitting(nodes)

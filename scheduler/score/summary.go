@@ -8,7 +8,8 @@ import (
 )
 
 // summary is the part of a node's state that costs depend on. Similar nodes have equal summaries, so their cost is only
-// computed once. All devices are assumed to be of the same kind as the first.
+// computed once. All devices are assumed to be of the same kind as the first. Runs can share a GPU, by each taking a
+// fraction of it that is measured in thousandths ("milli").
 type summary struct {
 	cpu, memory int64 // free capacity
 	kind        int16
@@ -72,7 +73,8 @@ func (n *summary) fits(p *shape) bool {
 		return false
 	}
 
-	// The fractions that don't get an idle GPU must fit on partly used ones.
+	// The fractions that don't get an idle GPU must fit on partly used ones, one on each. partlyFree is sorted, so it's
+	// enough to check the last of the devices that they would use.
 	missing := p.count - n.idleDevices
 	return p.count <= maxPartlyFree && n.partlyFree[missing-1] >= p.milli
 }
@@ -137,8 +139,8 @@ func (n *summary) freeMilli() int {
 // onePlace is the value that countPlaces returns for exactly one run.
 const onePlace = 1 << 10
 
-// countPlaces returns how many runs of a multi-GPU shape fit on the node at once, multiplied by onePlace. A node that
-// is k GPUs short of fitting one run counts as 1/2^k of a run, so that the score rewards letting a node empty out.
+// countPlaces returns how many runs of a multi-GPU shape fit on the node at once, multiplied by onePlace. If none fits,
+// it returns a fraction of onePlace.
 func (n *summary) countPlaces(p *shape) int64 {
 	if n.fits(p) {
 		gpuShares := int64(n.idleDevices) * int64(gpu.MilliPerDevice/p.milli)
@@ -159,7 +161,7 @@ func (n *summary) countPlaces(p *shape) int64 {
 	}
 
 	if n.devices < p.count || !p.acceptsKind(n.kind) {
-		return 0
+		return 0 // the run wouldn't fit even if the node were empty
 	}
 
 	// Being short of some fraction of the CPUs or memory counts like being short of that fraction of the GPUs.

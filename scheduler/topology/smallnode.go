@@ -8,13 +8,14 @@ import (
 // maxSmallNode is the most devices that a smallNode can have. At this size, its tables fit on the stack.
 const maxSmallNode = 8
 
-// smallNode chooses GPUs by weighing two scores: the links (NVLink, PCIe) between the chosen GPUs, and the links
-// between the GPUs that are left for the next run. Sets of devices are bit masks.
+// smallNode chooses GPUs by weighing two scores. The link score rates the links (NVLink, PCIe) between the chosen GPUs.
+// The future score rates the links between the GPUs that are left for the next run. Sets of devices are bit masks, in
+// which bit i stands for device i.
 type smallNode struct {
 	free        uint
 	runs        []uint                 // each run's devices, which free up together
-	linkScore   [1 << maxSmallNode]int // total link score, indexed by set
-	futureScore [1 << maxSmallNode]int // link score of the best pair plus the best four, indexed by set
+	linkScore   [1 << maxSmallNode]int // for each set, the sum of the scores of all its pairs
+	futureScore [1 << maxSmallNode]int // for each set, the linkScore of its best pair plus that of its best four
 }
 
 const (
@@ -53,10 +54,12 @@ func newSmallNode(node *Node) (s smallNode) {
 	return s
 }
 
-// fillTables computes the scores of every set from those of the sets with one device fewer. pairScore holds the link
-// scores between n devices.
+// fillTables computes the scores of every set of the n devices. pairScore[a*n+b] is the score of the link between
+// devices a and b. Sets are visited in numeric order, so a set's subsets are always done before it.
 func (s *smallNode) fillTables(pairScore []int, n int) {
+	// For each set, the highest link score among its subsets of two and of four devices, or 0 if it's too small.
 	var bestPair, bestFour [1 << maxSmallNode]int
+
 	for set := uint(1); set < 1<<n; set++ {
 		first := bits.TrailingZeros(set)
 		rest := set & (set - 1) // without the first device

@@ -28,6 +28,7 @@ const maxExhaustiveDevices = 16
 // ChooseWhole picks count free devices for a run that needs whole GPUs, and returns them in ascending order. count must
 // be less than len(n.Free).
 func (n *Node) ChooseWhole(count int) []int {
+	// On a small node, we can afford to also weigh what each choice leaves for the next run.
 	isMIGSlice := func(d gpu.Device) bool { return d.Parent != "" }
 	if len(n.Devices) <= maxSmallNode && !slices.ContainsFunc(n.Devices, isMIGSlice) {
 		small := newSmallNode(n)
@@ -115,7 +116,8 @@ func newLinks(node *Node, devices []int) *links {
 // alignmentScore is higher for two devices on the same NUMA node, and for two devices whose indexes fall in the same
 // pair, group of four or group of eight. High-scoring sets leave whole groups intact for later runs.
 func alignmentScore(a, b *gpu.Device) int {
-	// When paired with GPU 0, GPU 1 scores 3, GPUs 2 and 3 score 2, and GPUs 4 to 7 score 1.
+	// The highest bit in which the indexes differ gives the smallest group that contains both. When paired with GPU 0,
+	// GPU 1 scores 3, GPUs 2 and 3 score 2, and GPUs 4 to 7 score 1.
 	score := max(0, 4-bits.Len(uint(a.Index^b.Index)))
 	if a.NUMANode == b.NUMANode {
 		score += 4
@@ -142,16 +144,17 @@ func (l *links) addedScore(set []int, p int) int {
 	return score
 }
 
-// rating measures how good a set of devices is. If two sets have equal link scores, the one with the smaller sum of
-// device scores leaves better links behind: if T is the link score of all free devices, the rest scores
-// T - deviceScores + linkScore.
+// rating measures how good a set of devices is.
 type rating struct{ linkScore, deviceScores int }
 
 // isBetterThan compares the real links first, and uses alignment only to break ties.
 func (r rating) isBetterThan(o rating) bool {
 	return cmp.Or(
+		// Dividing by scoreUnit drops the alignment scores, and leaves the real links.
 		cmp.Compare(r.linkScore/scoreUnit, o.linkScore/scoreUnit),
 		cmp.Compare(o.deviceScores/scoreUnit, r.deviceScores/scoreUnit),
+
+		// The same two comparisons, with alignment.
 		cmp.Compare(r.linkScore, o.linkScore),
 		cmp.Compare(o.deviceScores, r.deviceScores),
 	) > 0
