@@ -26,12 +26,14 @@ func (r *round) explainReservation(d *demand) *Reason {
 	}
 
 	// Otherwise, blame a reservation only if reservations would keep the run off every node, even idle ones.
-	n, res := r.findObstacle(d, func(n *nodeState) nodeState { return n.withoutRuns(d) })
+	asIdle := func(n *nodeState) nodeState { return n.withoutRuns(d) }
+	n, res := r.findObstacle(d, asIdle)
 	if res == nil {
 		return nil
 	}
 	fitsWhenIdle := func(n nodeState) bool {
-		return n.info.Status == 0 && d.fitsOn(new(n.withoutRuns(d)))
+		acceptsRuns := n.info.Status == 0 // Status holds the problems that keep all new runs off the node
+		return acceptsRuns && d.fitsOn(new(n.withoutRuns(d)))
 	}
 	if slices.ContainsFunc(r.nodes, fitsWhenIdle) {
 		return nil
@@ -51,10 +53,11 @@ func (r *round) explainOwnReservation(request *Request) *Reason {
 			if !b.IsHeldBy(n.calendar.occupant(d)) {
 				continue
 			}
-			if d.count == 0 || d.count > len(b.Host.GPUs) || !n.isBlockedByRunsOnly(d) {
+			largeEnough := d.count > 0 && d.count <= len(b.Host.GPUs)
+			if !largeEnough || !n.isBlockedByRunsOnly(d) {
 				continue
 			}
-			if !b.From.After(r.now) {
+			if hasStarted := !b.From.After(r.now); hasStarted {
 				return nil
 			}
 			if first == nil || b.From.Before(first.From) {
@@ -108,7 +111,9 @@ func (r *round) findObstacle(
 			trial.calendar.Calendar = &fit.Calendar{Total: full.Total, Bookings: full.Bookings[:n], Runs: full.Runs}
 			return !d.fitsOn(&trial)
 		})
-		if count == 0 || count > len(full.Bookings) {
+		neverFits := count == 0
+		alwaysFits := count > len(full.Bookings)
+		if neverFits || alwaysFits {
 			continue // reservations make no difference on this node
 		}
 
@@ -163,9 +168,10 @@ func adviseDuration(left time.Duration) (text string, validFor time.Duration) {
 		for _, n := range row.counts {
 			// Term.End adds time for startup. Only the length matters here, so any placement time will do.
 			term := fit.Term{MaxDuration: time.Duration(n) * row.unit}
-			placed := time.Unix(0, 0) // any time will do
+			placed := time.Unix(0, 0)
+			timeOnNode := term.End(placed).Sub(placed)
 			timeToReact := min(term.MaxDuration/2, time.Minute)
-			needed := term.End(placed).Sub(placed) + timeToReact
+			needed := timeOnNode + timeToReact
 			if needed < left {
 				return fmt.Sprintf("%d%s", n, row.symbol), left - needed
 			}

@@ -39,13 +39,14 @@ func newSuggestion(d Decision) state.Suggestion {
 	s := d.Preparation
 	s.Reason = string(d.Reason.Code)
 	s.Message = d.Reason.shortText()
-	switch {
-	case s.Node != "":
-		// The run is preempting others, and d.Preparation already has the right kind.
-	case d.Reason.Final() && d.Reason.Code != CodeNoMatchingNode: // relabeling nodes must not fail a waiting run
-		s.Kind = state.SuggestFail
-	default:
+	// If the run is preempting others, d.Preparation already has the right kind.
+	if isPreempting := s.Node != ""; !isPreempting {
 		s.Kind = state.SuggestWait
+		// A final reason fails the run. The exception is CodeNoMatchingNode, because relabeling nodes must not fail a
+		// waiting run.
+		if d.Reason.Final() && d.Reason.Code != CodeNoMatchingNode {
+			s.Kind = state.SuggestFail
+		}
 	}
 
 	s.PlaceReserved = d.HasReservedPlace
@@ -57,7 +58,8 @@ func newDecision(d *demand, on *nodeState, chosen []int) Decision {
 	out := Decision{Run: d.request.Run, Node: on.info.ID}
 
 	// A run that stays on the node with its volume has no transfer to wait for, unless it must wait for its gang's.
-	if on.info.ID != d.request.Node || d.request.IsGangRank {
+	staysWithVolume := on.info.ID == d.request.Node
+	if !staysWithVolume || d.request.IsGangRank {
 		out.Delay = d.request.delay
 	}
 

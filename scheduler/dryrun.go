@@ -87,8 +87,11 @@ func Explain(view state.View, run *model.Run) Decision {
 	request := RequestForRun(view, run)
 	d := r.place(&request)
 	d = r.withMoveObstacle(&request, d)
-	if d.Reason != nil || view.Workspace(run.Workspace) == nil {
+	if d.Reason != nil {
 		return d
+	}
+	if view.Workspace(run.Workspace) == nil {
+		return d // without a workspace, there's no admission to check
 	}
 
 	// The run fits, but a limit or budget may still deny it on this node and these devices.

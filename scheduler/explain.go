@@ -34,14 +34,10 @@ func explain(nodes []nodeState, d *demand) *Reason {
 // from the node that is closest to fitting, which is the one that gets furthest through the list of filters.
 func explainBusy(nodes []nodeState, d *demand) *Reason {
 	allFilters := append(slices.Clone(filters), reservedFilter)
+	failures := make([]filterFailures, len(allFilters)) // one for each filter
+
 	closest := schedulableFilter // the filter that stops the node that is closest to fitting
 	closestAt := -1              // index of closest in allFilters
-
-	// These slices have one element per filter.
-	failing := make([]map[string][]string, len(allFilters)) // names of the failing nodes, keyed by description
-	mostFree := make([]int64, len(allFilters))              // the most that any failing node has free
-	mostFreeNode := make([]candidate, len(allFilters))      // the node that has that amount
-
 	for i := range nodes {
 		c := d.candidateOn(&nodes[i])
 		f := firstFailedFilter(c)
@@ -51,21 +47,7 @@ func explainBusy(nodes []nodeState, d *demand) *Reason {
 		}
 
 		at := slices.Index(allFilters, f)
-
-		// Filters that compare amounts get a single description later, once the largest amount is known.
-		label := ""
-		if f.describe != nil {
-			label = f.describe(c)
-		} else if free := max(0, f.available(c)); free >= mostFree[at] {
-			mostFree[at] = free
-			mostFreeNode[at] = c
-		}
-
-		if failing[at] == nil {
-			failing[at] = map[string][]string{}
-		}
-		failing[at][label] = append(failing[at][label], c.node.info.Name)
-
+		failures[at].add(f, c)
 		if at > closestAt && canEverFit(c) {
 			closest = f
 			closestAt = at
@@ -74,13 +56,7 @@ func explainBusy(nodes []nodeState, d *demand) *Reason {
 
 	var parts []string
 	for at, f := range allFilters {
-		for _, label := range slices.Sorted(maps.Keys(failing[at])) {
-			names := failing[at][label]
-			if label == "" { // the filter compares amounts
-				label = describeLack(f, mostFreeNode[at], mostFree[at], len(names) > 1)
-			}
-			parts = append(parts, sentenceAbout(names, label))
-		}
+		parts = failures[at].appendSentences(parts, f)
 	}
 
 	message := strings.Join(parts, "; ")
@@ -91,6 +67,45 @@ func explainBusy(nodes []nodeState, d *demand) *Reason {
 		message += describeDrainsInTheWay(nodes, d)
 	}
 	return &Reason{Code: closest.code, Message: message, Summary: summaryOf(closest, d)}
+}
+
+// filterFailures collects the nodes that fail one filter. There are two kinds of filters. One with a describe function
+// describes each node, and nodes with the same description form a group. One without it compares amounts, and all of
+// its nodes form a single group, which is described by the node that has the most free.
+type filterFailures struct {
+	names map[string][]string // node names by description, which is "" if the filter compares amounts
+
+	// These are only set if the filter compares amounts.
+	mostFree     int64     // the most that any of the nodes has free
+	mostFreeNode candidate // the node that has that amount
+}
+
+// add records that c's node fails filter f.
+func (g *filterFailures) add(f *filter, c candidate) {
+	description := ""
+	if f.describe != nil {
+		description = f.describe(c)
+	} else if free := max(0, f.available(c)); free >= g.mostFree {
+		g.mostFree = free
+		g.mostFreeNode = c
+	}
+
+	if g.names == nil {
+		g.names = map[string][]string{}
+	}
+	g.names[description] = append(g.names[description], c.node.info.Name)
+}
+
+// appendSentences appends one sentence for each group of nodes that fail filter f.
+func (g *filterFailures) appendSentences(sentences []string, f *filter) []string {
+	for _, description := range slices.Sorted(maps.Keys(g.names)) {
+		names := g.names[description]
+		if description == "" {
+			description = describeLack(f, g.mostFreeNode, g.mostFree, len(names) > 1)
+		}
+		sentences = append(sentences, sentenceAbout(names, description))
+	}
+	return sentences
 }
 
 // summaryOf returns the one-line summary for a run that is waiting because of filter f.
@@ -169,18 +184,18 @@ func sentenceAbout(names []string, description string) string {
 // describe function. Of those nodes, c has the most free, and free is that amount.
 func describeLack(f *filter, c candidate, free int64, several bool) string {
 	d := c.demand
-	only := "only"
+	quantifier := "only"
 	if several {
-		only = "at most"
+		quantifier = "at most"
 	}
 
 	if f != gpuFilter {
 		has, needs := formatPair(f, free, f.requested(c))
 		if free <= 0 { // say "no memory" rather than give an amount
 			has = f.noun
-			only = "no"
+			quantifier = "no"
 		}
-		return fmt.Sprintf("has %s %s free%s (needs %s)", only, has, c.cpuOnlyText(), needs)
+		return fmt.Sprintf("has %s %s free%s (needs %s)", quantifier, has, c.cpuOnlyText(), needs)
 	}
 
 	kind := kindText(d, max(1, int(free)))
@@ -192,7 +207,7 @@ func describeLack(f *filter, c candidate, free int64, several bool) string {
 
 	switch {
 	case free > 0:
-		return fmt.Sprintf("has %s %d %s (needs %d)", only, free, kind, d.count)
+		return fmt.Sprintf("has %s %d %s (needs %d)", quantifier, free, kind, d.count)
 	case d.count > 1:
 		return fmt.Sprintf("has no %s (needs %d)", kind, d.count)
 	}

@@ -22,70 +22,82 @@ type change struct {
 // advise returns changes that would make o.queue[at] start earlier, at most one of each kind. expected is the run's
 // start without any change, or zero if that's unknown.
 func (o *outlook) advise(at int, expected time.Time) (all []model.Advice) {
-	now := o.present.now
-	work := 0 // effort spent on all simulations so far, which maxWork limits
-
-	// startWith applies a change and simulates the queue up to the time before, or without a deadline if before is
-	// zero. It returns the run's new start, or the zero time if the change doesn't help.
-	startWith := func(c change, before time.Time) time.Time {
-		run := o.queue[at]
-		queue := slices.Clone(o.simulatedQueue())
-		for i, other := range queue {
-			sameJob := run.JobID() != "" && other.JobID() == run.JobID() // all runs of a job change together
-			if other == run || sameJob {
-				queue[i] = new(*other)
-				c.apply(queue[i])
-			}
-		}
-
-		s := o.present.withQueue(queue)
-		s.work = work
-		s.run(func(next time.Time) bool {
-			started := !s.starts[run.ID].IsZero()
-			tooLate := !before.IsZero() && !next.Before(before)
-			return started || tooLate
-		})
-		work = s.work
-
-		if start := s.starts[run.ID]; expected.IsZero() || start.Before(expected) {
-			return start
-		}
-		// The change doesn't help. For example, a smaller run may wait just as long for another workspace to give GPUs
-		// back.
-		return time.Time{}
-	}
-
-	for _, changes := range possibleChanges(o.queue[at], o.present.nodes) {
-		smaller := changes[:len(changes)-1]
-		largest := changes[len(changes)-1]
-
-		// Try the largest change first. If it doesn't help, the smaller ones aren't tried.
-		best := startWith(largest, expected)
-		if best.IsZero() {
+	search := adviceSearch{outlook: o, run: o.queue[at], expected: expected}
+	for _, changes := range possibleChanges(search.run, o.present.nodes) {
+		advice, helps := search.pick(changes)
+		if !helps {
 			continue
 		}
-
-		// If the largest change starts the run now, a smaller one has to do the same.
-		before := expected
-		if best.Equal(now) {
-			before = now
-		}
-
-		advice := model.Advice{Flags: largest.flags, StartsAt: best.UTC()}
-		for _, c := range smaller {
-			if start := startWith(c, before); !start.IsZero() {
-				advice = model.Advice{Flags: c.flags, StartsAt: start.UTC()}
-				break
-			}
-		}
-
-		// In the result, the zero time means that the run would start now.
-		if advice.StartsAt.Equal(now) {
-			advice.StartsAt = time.Time{}
+		if advice.StartsAt.Equal(o.present.now) {
+			advice.StartsAt = time.Time{} // which is how model.Advice says "now"
 		}
 		all = append(all, advice)
 	}
 	return all
+}
+
+// adviceSearch tests changes to one waiting run, by simulating the queue with each of them.
+type adviceSearch struct {
+	outlook  *outlook
+	run      *model.Run
+	expected time.Time // the run's start without any change, or zero if that's unknown
+	work     int       // effort spent on all simulations so far, which maxWork limits
+}
+
+// pick chooses among changes of one kind, which are sorted smallest first. It returns the smallest one that starts the
+// run now, or else the smallest one that helps at all.
+func (a *adviceSearch) pick(changes []change) (advice model.Advice, helps bool) {
+	smaller := changes[:len(changes)-1]
+	largest := changes[len(changes)-1]
+
+	// Try the largest change first. If it doesn't help, the smaller ones aren't tried.
+	best := a.startWith(largest, a.expected)
+	if best.IsZero() {
+		return model.Advice{}, false
+	}
+
+	// If the largest change starts the run now, a smaller one has to do the same, so don't simulate any further.
+	horizon := a.expected
+	if now := a.outlook.present.now; best.Equal(now) {
+		horizon = now
+	}
+
+	for _, c := range smaller {
+		if start := a.startWith(c, horizon); !start.IsZero() {
+			return model.Advice{Flags: c.flags, StartsAt: start.UTC()}, true
+		}
+	}
+	return model.Advice{Flags: largest.flags, StartsAt: best.UTC()}, true
+}
+
+// startWith returns when the run would start with the change c, or the zero time if c doesn't help. It always simulates
+// the present moment, and goes on until just before horizon. A zero horizon means no limit.
+func (a *adviceSearch) startWith(c change, horizon time.Time) time.Time {
+	queue := slices.Clone(a.outlook.simulatedQueue())
+	for i, other := range queue {
+		sameJob := a.run.JobID() != "" && other.JobID() == a.run.JobID() // all runs of a job change together
+		if other == a.run || sameJob {
+			queue[i] = new(*other)
+			c.apply(queue[i])
+		}
+	}
+
+	s := a.outlook.present.withQueue(queue)
+	s.work = a.work
+	s.run(func(next time.Time) (isDone bool) {
+		started := !s.starts[a.run.ID].IsZero()
+		tooLate := !horizon.IsZero() && !next.Before(horizon)
+		return started || tooLate
+	})
+	a.work = s.work
+
+	start := s.starts[a.run.ID] // zero if the run didn't start in the simulation
+	if a.expected.IsZero() || start.Before(a.expected) {
+		return start
+	}
+	// The run starts no sooner. For example, a smaller run may wait just as long for another workspace to give GPUs
+	// back.
+	return time.Time{}
 }
 
 const (

@@ -76,6 +76,9 @@ func (r *round) countLongRunning(blockers []*allocation, request *Request) (n in
 	return n
 }
 
+// shortfallWaits lists the codes that mean a run is waiting for other runs to finish.
+var shortfallWaits = []Code{CodeWaitingForGPU, CodeWaitingForCPU, CodeWaitingForMemory, CodeWaitingForStorage}
+
 // maxBlockedRequests limits the number of distinct requests for which a round looks up blockers.
 const maxBlockedRequests = 16
 
@@ -111,6 +114,3 @@ func (r *round) blockersToTell(run *model.Run, request *Request, d *Decision) (i
 	slices.Sort(ids)
 	return ids[:min(len(ids), state.MaxBlockers)]
 }
-
-// shortfallWaits lists the codes that mean a run is waiting for other runs to finish.
-var shortfallWaits = []Code{CodeWaitingForGPU, CodeWaitingForCPU, CodeWaitingForMemory, CodeWaitingForStorage}

@@ -28,9 +28,7 @@ func (c candidate) describeGPUs() string {
 			tested++
 		case info.IsOverused():
 			overused++
-		case info.Unusable != "" || info.Missing || info.Unaccepted || info.IsDrained():
-			// The device is out of service, but doesn't count as broken.
-		case n.devices[i].status&^fit.DeviceReleasing != 0: // any problem other than being released by a finished run
+		case isBrokenGPU(info, &n.devices[i]):
 			broken++
 		}
 	}
@@ -55,6 +53,14 @@ func (c candidate) describeGPUs() string {
 		text += " (" + strings.Join(remarks, ", ") + ")"
 	}
 	return text
+}
+
+// isBrokenGPU reports whether a device that's supposed to be in service has a problem. Being released by a finished run
+// doesn't count as one.
+func isBrokenGPU(info *gpu.Device, dev *device) bool {
+	outOfService := info.Unusable != "" || info.Missing || info.Unaccepted || info.IsDrained()
+	problems := dev.status &^ fit.DeviceReleasing
+	return !outOfService && problems != 0
 }
 
 // describeGPURequest describes the requested GPUs, such as "2 GPUs", "4 H100" or "25% of 1 GPU".

@@ -48,8 +48,13 @@ func explainImpossibleRuns(nodes []nodeState, d *demand, runs int) *Reason {
 	if len(nodes) == 0 {
 		return nil // the run waits for a node to join
 	}
-	if reason := explainOnAllowedNodes(nodes, d, explainImpossible); reason != nil || runs == 1 {
+
+	// The runs can't all fit. Either a single run is too large, or there are too many of them.
+	if reason := explainOnAllowedNodes(nodes, d, explainImpossible); reason != nil {
 		return reason
+	}
+	if runs == 1 {
+		return nil
 	}
 	return gangTooLarge(nodes, d, runs)
 }
@@ -95,14 +100,15 @@ func explainCapacity(nodes []nodeState, d *demand, name string, f *filter, candi
 	})
 	largest := f.capacityOf(c)
 
-	switch {
-	case f == kindFilter && largest == 0:
-		text := fmt.Sprintf("no node has %s; %s", kindText(d, 0), inventory(nodes, name))
-		if needsMissingSlice(nodes, d) {
-			text += ". Request another GPU type, or ask an admin to create a MIG slice with this profile"
+	// kindFilter's resource is the GPUs of the requested kind.
+	if f == kindFilter {
+		if largest == 0 {
+			text := fmt.Sprintf("no node has %s; %s", kindText(d, 0), inventory(nodes, name))
+			if needsMissingSlice(nodes, d) {
+				text += ". Request another GPU type, or ask an admin to create a MIG slice with this profile"
+			}
+			return &Reason{Code: CodeKindAbsent, Message: text}
 		}
-		return &Reason{Code: CodeKindAbsent, Message: text}
-	case f == kindFilter:
 		return &Reason{
 			Code: CodeCountImpossible,
 			Message: fmt.Sprintf("no node has %d %s (max %d per node); %s",

@@ -12,9 +12,13 @@ import (
 // shareFilter rejects nodes on which one of the run's shares is missing or unavailable. A share (model.Share) is a
 // shared directory that a node offers for runs to mount.
 var shareFilter = &filter{
-	code:       CodeWaitingForShare,
-	problems:   fit.ShareMissing | fit.ShareUnavailable,
-	isPossible: func(c candidate) bool { return c.problems&fit.ShareMissing == 0 || !c.node.info.HasReportedDevices },
+	code:     CodeWaitingForShare,
+	problems: fit.ShareMissing | fit.ShareUnavailable,
+	isPossible: func(c candidate) bool {
+		// A share only counts as missing for good once the node has sent its first report.
+		hasShares := c.problems&fit.ShareMissing == 0
+		return hasShares || !c.node.info.HasReportedDevices
+	},
 	describe: func(c candidate) string {
 		problem, dir := c.demand.request.Shares.Check(c.node.info.Shares)
 		if problem == fit.ShareMissing {

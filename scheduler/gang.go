@@ -48,29 +48,34 @@ func (r *round) placeOrReserveGang(request *Request) []Decision {
 		failure = r.placeGang(ranks, decisions)
 	}
 
-	preempting := r.preemptForGang(ranks, failure)
-	switch {
-	case preempting != nil && !preempting[0].HasReservedPlace: // a limit or a crash loop rules out preempting
+	// countGang counts the gang toward the limits for the rest of the round. Call it once the gang has places, whether
+	// to start now or reserved.
+	countGang := func() { r.countPlaced(ranks[0].Workspace, ranks[0].User, &ranks[0].Resources, len(ranks)) }
+
+	if preempting := r.preemptForGang(ranks, failure); preempting != nil {
+		// The gang has reserved places while the preempted runs stop. It has none if a limit or a crash loop has ruled
+		// out preempting them.
+		if preempting[0].HasReservedPlace {
+			countGang()
+		}
 		return preempting
-	case preempting != nil: // the gang waits for the preempted runs to stop
-		decisions = preempting
-	case failure.reason != nil: // the gang waits for other runs to finish
-		for i, rank := range ranks {
-			decisions[i] = Decision{Run: rank.ID, Reason: failure.reason}
-		}
-
-		if failure.fitting == len(ranks) || failure.reason.Final() { // reserved places wouldn't help
-			return decisions
-		}
-
-		reserved := r.reserveGang(ranks, decisions, failure.fitting)
-		if !reserved {
-			return decisions
-		}
 	}
 
-	// The gang has places, now or reserved, so it counts toward the limits for the rest of the round.
-	r.countPlaced(ranks[0].Workspace, ranks[0].User, &ranks[0].Resources, len(ranks))
+	if failure.reason == nil { // the gang starts now
+		countGang()
+		return decisions
+	}
+
+	// The gang waits for other runs to finish. Reserved places only help if it lacks capacity and can fit eventually.
+	for i, rank := range ranks {
+		decisions[i] = Decision{Run: rank.ID, Reason: failure.reason}
+	}
+	if failure.fitting == len(ranks) || failure.reason.Final() {
+		return decisions
+	}
+	if reserved := r.reserveGang(ranks, decisions, failure.fitting); reserved {
+		countGang()
+	}
 	return decisions
 }
 
@@ -136,10 +141,12 @@ func (r *round) placeGang(ranks []*model.Run, decisions []Decision) gangFailure 
 		return failure
 	}
 
-	switch {
-	case failure.fitting == len(ranks): // the obstacle is something like a limit, which depends on the owner
+	lacksCapacity := failure.fitting != len(ranks)
+	if !lacksCapacity {
+		// The obstacle is something like a limit, so the failure only applies to gangs with the same owner.
 		r.gangFailures[withOwner] = failure
-	case !slices.ContainsFunc(ranks, r.hasFiles): // without volumes, all ranks make the same request
+	} else if !slices.ContainsFunc(ranks, r.hasFiles) {
+		// Without volumes, all ranks make the same request, so the failure applies to any gang of this shape.
 		r.gangFailures[shape] = failure
 	}
 	return failure

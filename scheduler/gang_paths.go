@@ -9,6 +9,13 @@ import (
 // conflict if they can't exchange that traffic, for example because one has no address. The functions that search for
 // nodes know nothing about the network, so this file wraps each of them in searchConnected.
 
+// gangSearch looks for nodes for a gang's ranks. It returns the IDs of the nodes that must be able to reach each other,
+// and leaves its full result in a variable of the function that created it.
+type gangSearch func() (nodes []string, found bool)
+
+// maxPathAttempts limits how many times searchConnected runs a search.
+const maxPathAttempts = 32
+
 // searchConnected repeats search until it finds nodes that can all reach each other. When two nodes conflict, it
 // retries without the first, and then without the second.
 //
@@ -45,12 +52,6 @@ func (r *round) searchConnected(search gangSearch) (unsolved *fit.GangConflict) 
 	}
 	return unsolved
 }
-
-// maxPathAttempts limits how many times searchConnected runs a search.
-const maxPathAttempts = 32
-
-// gangSearch looks for nodes for a gang's ranks. It returns the IDs of the nodes that must be able to reach each other.
-type gangSearch func() (nodes []string, found bool)
 
 // findConflict returns a conflict between two of the given nodes, or nil if there is none.
 func (r *round) findConflict(ids []string) *fit.GangConflict {

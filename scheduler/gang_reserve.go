@@ -15,6 +15,10 @@ import (
 // resources free on several nodes until they all do. gang_slots.go finds a slot (a node and an earliest start) for each
 // rank. The slots on each node then become one reserved place, which is the part of that node that is kept free.
 
+// maxGangsChecked limits the number of gangs for which a round tries to reserve places, because each attempt is slow in
+// a large cluster. An attempt that a limit or budget refuses isn't counted.
+const maxGangsChecked = 8
+
 // reserveGang tries to reserve places for all ranks of a gang, and reports whether it did. Only one gang at a time can
 // have reserved places. fitting is the number of ranks that fit now.
 //
@@ -54,8 +58,9 @@ func (r *round) reserveGang(ranks []*model.Run, decisions []Decision, fitting in
 	}
 
 	r.gangsChecked++
-	reason := r.explainGangPlaces(decisions[0].Reason.Code, reservedPlaces, len(ranks), fitting)
-	if cause := decisions[0].Reason; cause.Code == CodeGangUnreachable {
+	cause := decisions[0].Reason
+	reason := r.explainGangPlaces(cause.Code, reservedPlaces, len(ranks), fitting)
+	if cause.Code == CodeGangUnreachable {
 		reason.Message += "; " + cause.Message
 		reason.Summary = cause.shortText()
 	}
@@ -70,10 +75,6 @@ func (r *round) reserveGang(ranks []*model.Run, decisions []Decision, fitting in
 	r.impose(reservedPlaces...)
 	return true
 }
-
-// maxGangsChecked limits the number of gangs for which a round tries to reserve places, because each attempt is slow in
-// a large cluster.
-const maxGangsChecked = 8
 
 // explainGangPlaces returns a reason that names the reserved nodes and the latest start.
 func (r *round) explainGangPlaces(code Code, reservedPlaces []*reservedPlace, size, fitting int) *Reason {
@@ -102,20 +103,17 @@ func (r *round) explainGangPlaces(code Code, reservedPlaces []*reservedPlace, si
 // placesForSlots returns one reserved place for each node that has slots. The ranks start together, so all the places
 // get the same start.
 func (r *round) placesForSlots(slots []gangSlot) (reservedPlaces []*reservedPlace) {
-	var start time.Time
-	known := true
+	start := commonStartOfSlots(slots)
+
+	// A node's last slot covers all of its ranks, so go backward and use the first slot that turns up for each node.
 	for i := range slices.Backward(slots) {
 		s := &slots[i]
-		known = known && !s.earliest.start.IsZero()
-		if s.earliest.start.After(start) {
-			start = s.earliest.start
-		}
-
 		if placeAt(reservedPlaces, s.node) != nil {
 			continue
 		}
 
 		e := *s.earliest // copy it, because the node caches the original
+		e.start = start
 		s.earliest = &e
 		reservedPlaces = append(reservedPlaces, &reservedPlace{
 			request:    s.demand.request,
@@ -128,13 +126,19 @@ func (r *round) placesForSlots(slots []gangSlot) (reservedPlaces []*reservedPlac
 		})
 	}
 
-	if !known {
-		start = time.Time{}
-	}
-	for _, res := range reservedPlaces {
-		res.earliest.start = start
-	}
-
 	slices.SortFunc(reservedPlaces, func(a, b *reservedPlace) int { return cmp.Compare(a.nodeIndex, b.nodeIndex) })
 	return reservedPlaces
+}
+
+// commonStartOfSlots returns the latest start of any slot, or zero (unknown) if any slot's start is unknown.
+func commonStartOfSlots(slots []gangSlot) (start time.Time) {
+	for _, s := range slices.Backward(slots) {
+		if s.earliest.start.IsZero() {
+			return time.Time{}
+		}
+		if s.earliest.start.After(start) {
+			start = s.earliest.start
+		}
+	}
+	return start
 }

@@ -56,40 +56,46 @@ func (r *round) onlySoon(startOn startFinder) startFinder {
 
 // slotsForRequests returns the earliest slot for each rank's request, or nil if there aren't enough slots.
 func (r *round) slotsForRequests(requests []Request, startOn startFinder) (all []gangSlot) {
-	order := placementOrder(requests)
-	for len(order) > 0 {
+	remaining := placementOrder(requests) // indexes of the ranks that have no slot yet
+	for len(remaining) > 0 {
 		// Take the next batch of ranks whose volumes allow the same nodes.
-		batch := 1
-		for batch < len(order) && compareChoices(&requests[order[batch]], &requests[order[0]]) == 0 {
-			batch++
+		size := 1
+		for size < len(remaining) && compareChoices(&requests[remaining[size]], &requests[remaining[0]]) == 0 {
+			size++
 		}
-
-		var sums []*demand // sums[i] is the combined demand of the first i+1 ranks
-		for i, rank := range order[:batch] {
-			request := requests[rank]
-			if i > 0 {
-				request = sumRequests(sums[i-1].request, &request)
-			}
-			sums = append(sums, newDemand(&request))
-		}
+		batch := remaining[:size]
+		remaining = remaining[size:]
 
 		// Skip the nodes that earlier batches have used, because sums doesn't include their ranks.
+		sums := cumulativeRankDemands(requests, batch)
 		nodes := slices.DeleteFunc(r.slotsByNode(sums, startOn), func(onNode []gangSlot) bool {
 			return slices.ContainsFunc(all, func(s gangSlot) bool { return s.node == onNode[0].node })
 		})
 
-		found := earliestSlots(nodes, batch)
+		found := earliestSlots(nodes, len(batch))
 		if found == nil {
 			return nil
 		}
 
 		for i := range found {
-			found[i].rank = order[i]
+			found[i].rank = batch[i]
 		}
 		all = append(all, found...)
-		order = order[batch:]
 	}
 	return all
+}
+
+// cumulativeRankDemands returns the demand of the first of ranks, of the first two together, and so on. ranks holds
+// indexes into requests.
+func cumulativeRankDemands(requests []Request, ranks []int) (sums []*demand) {
+	for i, rank := range ranks {
+		request := requests[rank]
+		if i > 0 {
+			request = sumRequests(sums[i-1].request, &request)
+		}
+		sums = append(sums, newDemand(&request))
+	}
+	return sums
 }
 
 // sumRequests combines two requests into one that needs the resources of both.
@@ -135,18 +141,20 @@ func (r *round) slotsByNode(sums []*demand, startOn startFinder) (all [][]gangSl
 }
 
 // earliestSlots returns the n slots that start first, or nil if there aren't n slots. nodes holds each node's slots.
-func earliestSlots(nodes [][]gangSlot, n int) (slots []gangSlot) {
+func earliestSlots(nodes [][]gangSlot, n int) []gangSlot {
+	var withKnownStart []gangSlot
 	for _, onNode := range nodes {
 		for _, s := range onNode {
 			if !s.earliest.start.IsZero() {
-				slots = append(slots, s)
+				withKnownStart = append(withKnownStart, s)
 			}
 		}
 	}
 
-	if len(slots) >= n {
-		slices.SortStableFunc(slots, func(a, b gangSlot) int { return a.earliest.start.Compare(b.earliest.start) })
-		return slots[:n]
+	if len(withKnownStart) >= n {
+		byStart := func(a, b gangSlot) int { return a.earliest.start.Compare(b.earliest.start) }
+		slices.SortStableFunc(withKnownStart, byStart)
+		return withKnownStart[:n]
 	}
 
 	// Too few slots have a known start. Use as few nodes as possible instead: first those with the most slots, and
@@ -157,7 +165,7 @@ func earliestSlots(nodes [][]gangSlot, n int) (slots []gangSlot) {
 		return cmp.Or(cmp.Compare(len(b), len(a)), missingA.compare(missingB))
 	})
 
-	slots = slots[:0]
+	slots := withKnownStart[:0] // start over, reusing the memory
 	for _, onNode := range nodes {
 		take := min(len(onNode), n-len(slots))
 		slots = append(slots, onNode[:take]...)

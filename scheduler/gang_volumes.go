@@ -20,7 +20,8 @@ func (r *round) rankRequests(ranks []*model.Run) []Request {
 	var delay time.Duration
 	for i, rank := range ranks {
 		requests[i] = requestAt(r.view, rank, r.now)
-		decided[i] = r.decideMove(&requests[i], decided[:i]...)
+		earlierRanks := decided[:i] // those that stay at home compete with this rank for room there
+		decided[i] = r.decideMove(&requests[i], earlierRanks...)
 		delay = max(delay, decided[i].delay)
 	}
 
@@ -60,36 +61,54 @@ func (r *round) hasFiles(run *model.Run) bool {
 // slotsForRanks returns the earliest slots for all ranks. It compares moving the ranks' volumes with leaving them where
 // they are, and picks the better option.
 func (r *round) slotsForRanks(ranks []*model.Run, startOn startFinder) []gangSlot {
-	// Build two sets of requests: one that lets volumes move wherever possible, and one that keeps them at home.
-	moving := r.rankRequests(ranks)
-	staying := slices.Clone(moving)
-	var slowest Request // the rank whose volume takes longest to move
-	for i, request := range moving {
-		staying[i] = request.boundToNode()
-		if request.volume.canMove && request.maxHomeWait() > slowest.maxHomeWait() {
-			slowest = request
-		}
+	requests := r.rankRequests(ranks)
+	movingSlots := r.slotsForRequests(r.withRanksFreeToMove(ranks, requests), startOn)
 
-		if !request.volume.fitsOnOtherNode && state.CanFollowGang(r.view, ranks[i]) {
+	slowest := slowestMovableRank(requests)
+	if !slowest.volume.canMove { // no volume can move, so there is nothing to compare
+		return movingSlots
+	}
+
+	staying := make([]Request, len(requests))
+	for i, request := range requests {
+		staying[i] = request.boundToNode()
+	}
+	homeSlots := r.slotsForRequests(staying, startOn)
+	if movingSlots == nil {
+		return homeSlots
+	}
+	if homeSlots != nil && r.isWorthStaying(r.startOfAll(homeSlots), r.startOfAll(movingSlots), &slowest) {
+		return homeSlots
+	}
+	return movingSlots
+}
+
+// withRanksFreeToMove returns a copy of the ranks' requests in which every rank that is able to leave its home may
+// start on any node.
+func (r *round) withRanksFreeToMove(ranks []*model.Run, requests []Request) []Request {
+	moving := slices.Clone(requests)
+	for i, request := range requests {
+		// When one rank gives up its volume to restart elsewhere, the others may do the same. That doesn't apply to a
+		// rank that is waiting for its home although it would fit on another node.
+		mayGiveUpVolume := !request.volume.fitsOnOtherNode && state.CanFollowGang(r.view, ranks[i])
+		if mayGiveUpVolume {
 			moving[i] = request.withFailover()
 		} else if request.volume.canMove {
 			moving[i] = request.withoutNode()
 		}
 	}
+	return moving
+}
 
-	slots := r.slotsForRequests(moving, startOn)
-	if !slowest.volume.canMove { // no volume can move, so there is nothing to compare
-		return slots
+// slowestMovableRank returns the request whose volume takes longest to move, and which is therefore willing to wait
+// longest for its home. It returns the zero Request if no volume can move.
+func slowestMovableRank(requests []Request) (slowest Request) {
+	for _, request := range requests {
+		if request.volume.canMove && request.maxHomeWait() > slowest.maxHomeWait() {
+			slowest = request
+		}
 	}
-
-	home := r.slotsForRequests(staying, startOn)
-	if slots == nil {
-		return home
-	}
-	if home != nil && r.isWorthStaying(r.startOfAll(home), r.startOfAll(slots), &slowest) {
-		return home
-	}
-	return slots
+	return slowest
 }
 
 // startOfAll summarizes slots as a single start: when all ranks can start, and how many of their GPUs are free now.

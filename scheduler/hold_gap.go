@@ -43,16 +43,20 @@ const (
 func (a *allocation) neededWait(now time.Time) time.Duration {
 	began := a.run.Times.Assigned
 	age := now.Sub(began)
-	switch {
-	case a.hasEnd() && a.endsBy.Sub(now) <= maxKnownWait:
-		return 0
-	case a.hasEnd():
+	if a.hasEnd() {
+		if a.endsBy.Sub(now) <= maxKnownWait {
+			return 0
+		}
 		runningTime := min(a.endsBy.Sub(began), math.MaxInt64/waitPerGap) // capped to avoid overflow
 		return waitPerGap * runningTime
-	case age < minGap:
+	}
+
+	// The end is unknown, so the gap must be longer than the blocker's age.
+	if age < minGap {
 		return 0
-	case age < maxGap && a.run.Kind == model.KindJob:
-		return waitPerGap*age + 1 // the gap must be strictly longer than the job's age
+	}
+	if age < maxGap && a.run.Kind == model.KindJob {
+		return waitPerGap*age + time.Nanosecond
 	}
 	return math.MaxInt64
 }
@@ -69,7 +73,9 @@ func (a *allocation) outgrowsGapAt(waitsSince time.Time) time.Time {
 	gap := minGap
 	if a.run.Kind == model.KindJob {
 		// The job's age grows faster than the gap, and catches up with it when age = (headStart + age) / waitPerGap.
-		gap = max(gap, min(began.Sub(waitsSince)/(waitPerGap-1), maxGap))
+		headStart := began.Sub(waitsSince) // how long the run had already waited when the job began
+		catchUpAge := headStart / (waitPerGap - 1)
+		gap = max(gap, min(catchUpAge, maxGap))
 	}
 	return began.Add(gap)
 }

@@ -40,13 +40,19 @@ type keptHeadroom struct {
 	start time.Time
 }
 
+// isExemptFromGPULimits reports whether a run takes no headroom: it uses no GPUs, or it's confined to the GPUs of its
+// own reservations, where the limits don't apply.
+func isExemptFromGPULimits(request *Request) bool {
+	return request.Resources.GPUCount == 0 || request.calendarInput.confined
+}
+
 // waitForHeadroom handles a run that needs more GPUs than a limit has left. It tries to keep the remaining headroom for
 // the run, and returns the limit as the reason to wait.
 //
 // It returns nil if the limit allows the run by itself, even if the run is part of a gang (a group of runs that start
 // together) that exceeds the limit as a whole. In that case, placeRank finds the reason.
 func (r *limitHeadroom) waitForHeadroom(request *Request) *Reason {
-	if request.Resources.GPUCount == 0 || request.calendarInput.confined {
+	if isExemptFromGPULimits(request) {
 		return nil
 	}
 
@@ -79,8 +85,8 @@ func (r *limitHeadroom) waitForHeadroom(request *Request) *Reason {
 
 // keepHeadroom keeps the headroom under a limit for run, if run can be expected to start soon.
 func (r *limitHeadroom) keepHeadroom(run *model.Run, request *Request, shortfall *state.GPUShortfall) {
-	kept := slices.ContainsFunc(r.kept, func(k keptHeadroom) bool { return k.workspace == shortfall.Workspace })
-	if kept || r.tries >= maxHeadroomTries {
+	alreadyKept := slices.ContainsFunc(r.kept, func(k keptHeadroom) bool { return k.workspace == shortfall.Workspace })
+	if alreadyKept || r.tries >= maxHeadroomTries {
 		return
 	}
 	r.tries++
@@ -142,7 +148,7 @@ func (r *limitHeadroom) hasPlaceSoon(run *model.Run) bool {
 
 // checkKept returns a reason if the run would take headroom that is kept for a run ahead of it in the queue.
 func (r *limitHeadroom) checkKept(request *Request) *Reason {
-	if request.Resources.GPUCount == 0 || request.calendarInput.confined {
+	if isExemptFromGPULimits(request) {
 		return nil
 	}
 

@@ -59,17 +59,18 @@ func (r *round) keptPlaceOf(run *model.Run) *keptPlace {
 // state gives them up, and the next round treats the runs like any others.
 func (r *round) placeRestart(request *Request) (decision Decision, ok bool) {
 	if len(r.keptPlaces) == 0 || r.runOf(request) == nil {
-		return decision, false
+		return Decision{}, false
 	}
 
-	decision, ok = r.restartDecisions[request.Run]
-	if ok {
-		return decision, true
+	// All ranks are decided when the first of them gets here.
+	if earlier, decided := r.restartDecisions[request.Run]; decided {
+		return earlier, true
 	}
 
 	ranks := r.view.StartsWith(r.runOf(request))
-	if slices.ContainsFunc(ranks, func(rank *model.Run) bool { return r.keptPlaceOf(rank) == nil }) {
-		return decision, false
+	lacksPlace := func(rank *model.Run) bool { return r.keptPlaceOf(rank) == nil }
+	if slices.ContainsFunc(ranks, lacksPlace) {
+		return Decision{}, false
 	}
 
 	for _, rank := range ranks {
@@ -87,18 +88,20 @@ func (r *round) placeRestart(request *Request) (decision Decision, ok bool) {
 	return r.restartDecisions[request.Run], true
 }
 
-// fillKeptPlace gives a kept place to a run. If the run needs more CPUs, memory or storage than before, the extra must
-// be free. Resources that are reserved for a waiting run count as free only if that run is waiting for the kept place
-// to free up anyway.
-func (r *round) fillKeptPlace(k *keptPlace, d *demand) Decision {
+// nodeSeenFromKeptPlace returns a copy of k's node as the restarting run sees it, with the kept place released.
+//
+// The node may also have a reserved place, which holds resources for a waiting run. The reserved CPUs, memory and
+// storage count as free only if the waiting run has to wait for the kept place to free up anyway.
+func (r *round) nodeSeenFromKeptPlace(k *keptPlace) nodeState {
 	n := &r.nodes[k.nodeIndex]
-
-	// Build the node as this run sees it.
 	trial := n.clone()
-	isKept := func(a *allocation) bool { return a.run == k.run }
-	if res := r.reservedPlaceOn(n); res != nil {
-		trial = res.unreserved.clone()
-		if !slices.ContainsFunc(res.earliest.blockers, isKept) {
+	if reserved := r.reservedPlaceOn(n); reserved != nil {
+		trial = reserved.unreserved.clone()
+
+		isKept := func(a *allocation) bool { return a.run == k.run }
+		waitsForKeptPlace := slices.ContainsFunc(reserved.earliest.blockers, isKept)
+		if !waitsForKeptPlace {
+			// Go back to n's free capacity, which excludes what is reserved.
 			trial.free = n.free
 			trial.freeRest = n.freeRest
 		}
@@ -107,6 +110,14 @@ func (r *round) fillKeptPlace(k *keptPlace, d *demand) Decision {
 	trial.free = trial.free.AtLeastZero()
 	trial.freeRest = trial.freeRest.AtLeastZero()
 	trial.release(&k.allocation)
+	return trial
+}
+
+// fillKeptPlace gives a kept place to the run whose demand is d, or returns a decision to wait. If the run needs more
+// CPUs, memory or storage than before, the extra must be free.
+func (r *round) fillKeptPlace(k *keptPlace, d *demand) Decision {
+	n := &r.nodes[k.nodeIndex]
+	trial := r.nodeSeenFromKeptPlace(k)
 
 	// The run may only use the devices that it had before.
 	free := d.candidateOn(&trial).freeDevices

@@ -11,9 +11,11 @@ import "slices"
 // The scheduler imposes a user's own places (puts them into effect) just before it places one of that user's runs, and
 // lifts them afterward. In between, they're stored in round.ownPlaces.
 
-// markOwnPlace marks new reserved places as own places if one of their blockers belongs to the waiting user. Otherwise,
-// a user could start one small run, queue a large run behind it, and keep the rest of the node idle. Once the user's
-// runs have finished, the place blocks everyone.
+// maxOwnPlaces limits the number of users for whom a round keeps own places. Each user costs a search of every node.
+const maxOwnPlaces = 32
+
+// markOwnPlace takes the new reserved places of one of user's runs or gangs. If that user also owns one of the
+// blockers, it marks them all as own places.
 //
 // goesFirst reports whether the waiting run moves ahead of the runs that have no reserved place. Later rounds see the
 // answer as Request.HasReservedPlace.
@@ -37,7 +39,16 @@ func (r *round) markOwnPlace(user string, reservedPlaces ...*reservedPlace) (goe
 	if reservedPlaces[0].request.HasReservedPlace {
 		return true
 	}
-	return len(r.ownPlaces) == 1 && !reservedPlaces[0].replacesEqualRun()
+
+	// Of the users with own places, only the earliest in the queue goes first.
+	otherUserIsAhead := len(r.ownPlaces) > 1
+	if otherUserIsAhead {
+		return false
+	}
+
+	// A run that just replaces one of the same size doesn't go first. If it did, a series of identical jobs would hand
+	// its GPUs from one job to the next.
+	return !reservedPlaces[0].replacesEqualRun()
 }
 
 // ignorePreemptibleOnOwnPlace recomputes e, a waiting run's earliest start on node n, without the runs that have
@@ -53,7 +64,8 @@ func (r *round) ignorePreemptibleOnOwnPlace(n *nodeState, d *demand, e *earliest
 		startedLater := !request.WaitsSince.IsZero() && !a.run.Times.Assigned.Before(request.WaitsSince)
 		return startedLater && a.run.IsPreemptibleBy(request.Workspace, request.Priority)
 	}
-	if !slices.ContainsFunc(e.blockers, isOwn) || !slices.ContainsFunc(e.blockers, canPreempt) {
+	waitsForOwnRun := slices.ContainsFunc(e.blockers, isOwn)
+	if !waitsForOwnRun || !slices.ContainsFunc(e.blockers, canPreempt) {
 		return e
 	}
 
@@ -79,9 +91,6 @@ func (r *round) ignorePreemptibleOnOwnPlace(n *nodeState, d *demand, e *earliest
 	recomputed.free = e.free
 	return recomputed
 }
-
-// maxOwnPlaces limits the number of users for whom a round keeps own places. Each user costs a search of every node.
-const maxOwnPlaces = 32
 
 // replacesEqualRun reports whether the waiting run's only blocker has the same number of GPUs. If so, all the GPUs free
 // up at once, and smaller runs can't pick them off one by one.

@@ -43,12 +43,13 @@ func (r *round) reserve(d *demand, reason *Reason) (decision Decision, ok bool) 
 		return decision, false
 	}
 
-	decision = r.admit(newDecision(d, &res.unreserved, res.earliest.expected))
-	if decision.Reason != nil {
-		return decision, true
+	// Check the limits as if the run were starting at the place.
+	placed := r.admit(newDecision(d, &res.unreserved, res.earliest.expected))
+	if exceedsLimit := placed.Reason != nil; exceedsLimit {
+		return placed, true
 	}
 
-	expected := &model.ExpectedPlace{Place: model.Place{Node: decision.Node, Devices: decision.Devices}}
+	expected := &model.ExpectedPlace{Place: model.Place{Node: placed.Node, Devices: placed.Devices}}
 	if !allEndSoon(res.earliest.blockers, d.request, r.now) {
 		r.failedSearches++
 		return Decision{Expected: expected}, false
@@ -58,20 +59,17 @@ func (r *round) reserve(d *demand, reason *Reason) (decision Decision, ok bool) 
 	if start := res.earliest.start; start.After(r.now) {
 		expected.StartsBy = start
 	}
-	if res.holdsNoGPU(d) { // nothing sits idle for the run, so it keeps its reason and its position in the queue
-		return Decision{Run: decision.Run, Reason: reason, Expected: expected}, true
+
+	waiting := Decision{Run: placed.Run, Reason: reason, Expected: expected}
+	if res.holdsNoGPU(d) {
+		return waiting, true // nothing sits idle for the run, so it keeps its reason and its position in the queue
 	}
 
-	goesFirst := r.markOwnPlace(d.request.User, res)
-	waiting := Decision{
-		Run:              decision.Run,
-		HasReservedPlace: goesFirst,
-		Reason:           res.reason(d, r.now),
-		Expected:         expected,
-	}
-
-	if d.request.volume.fitsOnOtherNode { // keep the reason that offers to move the volume
-		waiting.Reason = reason
+	// HasReservedPlace moves the run ahead in the queue. markOwnPlace decides that, and also sets res.isOwn.
+	waiting.HasReservedPlace = r.markOwnPlace(d.request.User, res)
+	waiting.Reason = res.reason(d, r.now)
+	if d.request.volume.fitsOnOtherNode {
+		waiting.Reason = reason // the original reason offers to move the volume, which is more useful
 	}
 	return waiting, true
 }
@@ -100,7 +98,8 @@ func (r *round) findPlaceToReserve(d *demand) *reservedPlace {
 	var best, home *earliestStart
 	for i := range r.nodes {
 		n := &r.nodes[i]
-		if r.reservedPlaceOn(n) != nil || !n.isBlockedByRunsOnly(d) {
+		alreadyReserved := r.reservedPlaceOn(n) != nil // a node has at most one place
+		if alreadyReserved || !n.isBlockedByRunsOnly(d) {
 			continue
 		}
 
@@ -182,7 +181,9 @@ func (r *round) findBlockingPlace(d *demand) (blocking *reservedPlace) {
 // get is fully in use.
 func (res *reservedPlace) holdsNoGPU(d *demand) bool {
 	e := res.earliest
-	return d.count == 1 && e.free.devices == 0 && !res.unreserved.isPartlyFree(e.expected[0])
+	needsOneGPU := d.count == 1
+	noneFree := e.free.devices == 0
+	return needsOneGPU && noneFree && !res.unreserved.isPartlyFree(e.expected[0])
 }
 
 // reasonForOthers returns the reason for another run that has to wait because of this place. It doesn't name the run

@@ -144,19 +144,21 @@ func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (pro
 
 	placedAny := false
 	for run, s := range l.Planner.Suggest(view, now, waiting) {
-		switch {
-		case s.Node != "":
-			builder.add(state.Placement{Run: run.ID, Revision: run.Revision, Suggestion: s}, run.Group)
-			placedAny = placedAny || s.Kind == state.SuggestPlace
-		case placedAny && run.Reason == string(model.CodeConcurrency) && s.Reason == string(CodeWaitingForTurn):
-			// Keep the concurrency limit as the run's reason, because the next round would only set it again. Flipping
-			// back and forth would add two events for every waiting run after every start.
-		default:
-			addReason(run, s)
+		if s.Node == "" {
+			// After a start, don't replace "concurrency limit" with "waiting for its turn", because the next round
+			// would only change it back. That would add two events for every waiting run after every start.
+			wouldFlipBack := placedAny &&
+				run.Reason == string(model.CodeConcurrency) && s.Reason == string(CodeWaitingForTurn)
+			if !wouldFlipBack {
+				addReason(run, s)
+			}
+			continue
 		}
 
-		if s.Node != "" && pending.StandsForUnread(run) {
-			break // only the front of the queue was read, and similar runs behind this one may be next in line
+		builder.add(state.Placement{Run: run.ID, Revision: run.Revision, Suggestion: s}, run.Group)
+		placedAny = placedAny || s.Kind == state.SuggestPlace
+		if pending.StandsForUnread(run) {
+			break // the unread runs behind this one may be next in line
 		}
 	}
 
@@ -178,7 +180,8 @@ func (l *Loop) RunOnce(ctx context.Context, view state.View, now time.Time) (pro
 
 // readQueue returns the pending runs for a round: usually the front of the queue, and now and then all of it.
 func (l *Loop) readQueue(view state.View, now time.Time) queue.Pending {
-	if now.Before(l.nextFullRead) && l.nextFullRead.Sub(now) <= fullReadInterval {
+	clockWentBack := l.nextFullRead.Sub(now) > fullReadInterval
+	if now.Before(l.nextFullRead) && !clockWentBack {
 		return queue.Front(view)
 	}
 	l.nextFullRead = now.Add(fullReadInterval)

@@ -54,14 +54,14 @@ const recheckInterval = 20 * time.Second
 // timeUntilDue returns how long it will be until a waiting run might get a place without any change to the state. That
 // can happen when a reserved place lapses, a delayed restart is due, borrowed GPUs must be given back, a failed volume
 // move may be retried, or budgets reset at the end of the UTC day. ok is false if nothing is due.
-func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
-	// consider lowers d to left, if that's sooner.
+func timeUntilDue(view state.View, now time.Time) (soonest time.Duration, ok bool) {
+	// consider takes note of something that's due after left.
 	consider := func(left time.Duration) {
 		if left <= 0 {
 			left = overdueRetryDelay
 		}
-		if !ok || left < d {
-			d = left
+		if !ok || left < soonest {
+			soonest = left
 			ok = true
 		}
 	}
@@ -91,7 +91,7 @@ func timeUntilDue(view state.View, now time.Time) (d time.Duration, ok bool) {
 			}
 		}
 	}
-	return d, ok
+	return soonest, ok
 }
 
 // needsRechecks reports whether run is waiting for something that has to be checked every recheckInterval.

@@ -76,7 +76,8 @@ func newNode(info *NodeInfo) nodeState {
 		devices:  make([]device, len(info.Devices)),
 		calendar: info.calendar,
 	}
-	n.freeRest = n.free.Minus(info.GPUPart.Total).Plus(info.UsedOfGPUPart)
+	freeOfGPUPart := info.GPUPart.Total.Minus(info.UsedOfGPUPart)
+	n.freeRest = n.free.Minus(freeOfGPUPart)
 
 	for i := range n.devices {
 		d := &n.devices[i]

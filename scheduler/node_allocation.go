@@ -97,15 +97,19 @@ func laterTime(a, b time.Time) time.Time {
 // longer than the longest grace period.
 const maxStopTime = 15 * time.Minute
 
+// isStuckEnding reports whether r has been stopping, or finished, for longer than maxStopTime.
+func isStuckEnding(r *model.Run, now time.Time) bool {
+	stoppingOrFinished := !r.Phase.CanBecome(model.PhaseStopping)
+	return stoppingOrFinished && now.Sub(r.Since) > maxStopTime
+}
+
 // allocationsOn returns an allocation for each run that the state has on node n.
 func allocationsOn(view state.View, n *nodeState, now time.Time) []allocation {
 	var allocations []allocation
 	for r := range view.NodeRuns(n.info.ID) {
 		a := allocation{run: r, endsBy: latestEnd(view, r)}
-		alreadyStopping := !r.Phase.CanBecome(model.PhaseStopping) // or finished
-		stuck := alreadyStopping && now.Sub(r.Since) > maxStopTime
-		if stuck {
-			a.endsBy = time.Time{}
+		if isStuckEnding(r, now) {
+			a.endsBy = time.Time{} // there's no telling when it will let go
 		}
 
 		if r.Phase.IsActive() {
@@ -144,11 +148,13 @@ func newAllocation(
 	run.Times.Assigned = at
 	run.Times.Running = at.Add(delay)
 
+	ownEnd := latestEnd(view, &run)
+	displaced := n.calendar.findStop(&run, at) // when someone else's reservation takes one of its GPUs
 	a := allocation{
 		run:         &run,
 		usage:       fit.Capacity{CPUMilli: needs.CPUMilli, MemoryMiB: needs.MemoryMiB},
 		fromGPUPart: n.info.GPUPart.UsedBy(&needs),
-		endsBy:      earlierTime(latestEnd(view, &run), n.calendar.findStop(&run, at)),
+		endsBy:      earlierTime(ownEnd, displaced),
 	}
 	if run.Spec.VolumePath == "" { // a volume outlives the run, so its storage isn't freed
 		a.usage.StorageMiB = needs.StorageMiB

@@ -21,11 +21,13 @@ func findCheapest(nodes []nodeState, scores *score.Scorer, d *demand) (best *nod
 	}
 
 	scored := scoredNodes{nodes, d}
-	canScore := scores.Prepare(scored)
-	if !canScore || d.request.isBound() {
+	canScore := scores.Prepare(scored) // false if there are no statistics yet, or if there is only one node
+	mustStayWithVolume := d.request.isBound()
+	if !canScore || mustStayWithVolume {
 		best = bestFit(nodes, d)
-	} else if i := scores.Cheapest(scored, &d.request.Resources); i >= 0 {
-		best = &nodes[scored.preferImage(i, scores)]
+	} else if cheapest := scores.Cheapest(scored, &d.request.Resources); cheapest >= 0 {
+		// Among equally cheap nodes, take one that already has the run's image.
+		best = &nodes[scored.preferImage(cheapest, scores)]
 	}
 
 	if best == nil {

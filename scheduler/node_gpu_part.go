@@ -56,12 +56,17 @@ func (n *nodeState) withholdsFrom(d *demand) bool { return d.count == 0 && n.inf
 
 // freeFor returns the free capacity that the run may use.
 func (n *nodeState) freeFor(d *demand) fit.Capacity {
-	switch {
-	case n.withholdsFrom(d):
-		return n.free.Plus(n.heldBack).Min(n.freeRest)
-	case n.restReserved:
+	if n.withholdsFrom(d) {
+		// holdBack has already taken a waiting GPU run's share of the rest out of freeRest. That's the only share that
+		// matters to a CPU-only run, so ignore what it took out of free.
+		freeBeforeHold := n.free.Plus(n.heldBack)
+		return freeBeforeHold.Min(n.freeRest)
+	}
+
+	if n.restReserved {
 		// A CPU-only run is waiting, so this run may only use its share of the GPU part and what remains of the rest.
-		return n.free.Min(n.freeRest.AtLeastZero().Plus(d.fromGPUPart(n)))
+		allowed := n.freeRest.AtLeastZero().Plus(d.fromGPUPart(n))
+		return n.free.Min(allowed)
 	}
 	return n.free
 }

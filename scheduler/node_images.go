@@ -30,7 +30,10 @@ func importedImageOf(view state.View, workspace, owner string, spec *model.RunSp
 	}
 
 	copyable := view.CanCopyImage(oci.Scope{Workspace: workspace, Owner: owner}, spec)
-	if copyable && view.IsImportedImage(spec.ImageDigest, "", "") { // imported for the whole cluster
+
+	// Nodes can only refuse members' images, so every node can copy one that was imported for the whole cluster.
+	const noWorkspace, anyOwner = "", ""
+	if copyable && view.IsImportedImage(spec.ImageDigest, noWorkspace, anyOwner) {
 		return importedImage{}
 	}
 	return importedImage{name: spec.Image, digest: spec.ImageDigest, workspace: workspace, copyable: copyable}
@@ -38,7 +41,9 @@ func importedImageOf(view state.View, workspace, owner string, spec *model.RunSp
 
 // check returns fit.ImageMissing if node doesn't have the image and can't get it. Other workspaces' images don't count.
 func (i *importedImage) check(node *NodeInfo) fit.Problems {
-	if i.digest == "" || (i.copyable && !node.RefusesMemberImages) {
+	availableEverywhere := i.digest == "" // i is the zero value
+	nodeCanCopy := i.copyable && !node.RefusesMemberImages
+	if availableEverywhere || nodeCanCopy {
 		return 0
 	}
 
@@ -46,7 +51,7 @@ func (i *importedImage) check(node *NodeInfo) fit.Problems {
 		if node.Images[n].Digest != i.digest {
 			continue
 		}
-		if owner := oci.WorkspaceOf(node.Images[n].Reference); owner == "" || owner == i.workspace {
+		if workspace := oci.WorkspaceOf(node.Images[n].Reference); workspace == "" || workspace == i.workspace {
 			return 0
 		}
 	}

@@ -197,22 +197,28 @@ func (o *outlook) entryOf(run *model.Run, position int) *model.QueueEntry {
 		}
 	}
 
-	switch {
-	case !e.StartsAt.IsZero():
-		e.Why = o.explainStart(run)
-		if delay := o.future.places[run.ID].delay; delay > 0 {
-			e.Why += ", plus about " + describeTransfer(delay) + " to transfer its files"
-		}
-	case position == 0:
-		e.UnknownBecause = "not queued yet: " + run.Message
-	case !o.simulateUntilStart(run, position):
-		e.UnknownBecause = "too many runs ahead to estimate"
-	default:
-		e.UnknownBecause = o.explainUnknownStart(run)
+	if e.StartsAt.IsZero() {
+		e.UnknownBecause = o.whyNoStartTime(run, position)
+		e.Why = e.UnknownBecause
+		return e
 	}
 
-	e.Why = cmp.Or(e.Why, e.UnknownBecause)
+	e.Why = o.explainStart(run)
+	if delay := o.future.places[run.ID].delay; delay > 0 {
+		e.Why += ", plus about " + describeTransfer(delay) + " to transfer its files"
+	}
 	return e
+}
+
+// whyNoStartTime says why a run has no expected start time. The caller must hold o.mu.
+func (o *outlook) whyNoStartTime(run *model.Run, position int) string {
+	if position == 0 {
+		return "not queued yet: " + run.Message
+	}
+	if complete := o.simulateUntilStart(run, position); !complete {
+		return "too many runs ahead to estimate"
+	}
+	return o.explainUnknownStart(run)
 }
 
 // hiddenEntryOf returns the part of a run's entry that anyone may see.
@@ -258,7 +264,7 @@ func (o *outlook) hiddenEntryOf(run *model.Run, position int) *model.QueueEntry 
 func (o *outlook) explainUnknownStart(run *model.Run) string {
 	at := slices.IndexFunc(o.future.waiting, func(w *waitingRun) bool { return w.run.ID == run.ID })
 	w := o.future.waiting[at]
-	if !slices.Contains(shortfallWaits, w.reason.Code) {
+	if waitsForRuns := slices.Contains(shortfallWaits, w.reason.Code); !waitsForRuns {
 		return w.reason.shortText()
 	}
 
@@ -305,7 +311,7 @@ func (o *outlook) describeEndless(blockers []*allocation) string {
 	if name, owner := o.nameOf(longest); name != "" {
 		who = fmt.Sprintf("%s (%s)", name, owner)
 	}
-	if !o.future.starts[longest.ID].IsZero() {
+	if startsInSimulation := !o.future.starts[longest.ID].IsZero(); startsInSimulation {
 		who += ", which starts first,"
 	}
 

@@ -61,6 +61,17 @@ type equalRuns struct {
 	version int // simulation.version at the time of the refusal
 }
 
+// refusalAppliesTo reports whether the group's latest refusal also applies to w, one of its runs. version is the
+// current simulation.version. A run that has a reserved place, or has waited longer than the refused one, may fare
+// better.
+func (g *equalRuns) refusalAppliesTo(w *waitingRun, version int) bool {
+	if g.version != version || w.request.HasReservedPlace {
+		return false
+	}
+	hasWaitedLonger := w.request.WaitsSince.Before(g.refused.request.WaitsSince)
+	return !hasWaitedLonger
+}
+
 const (
 	// maxWork limits how long a simulation takes. One unit is the cost of looking at a waiting run, which is about a
 	// microsecond. The limit is enough for a queue of 400 identical runs on a few nodes.
@@ -223,7 +234,13 @@ func (s *simulation) step() (next time.Time) {
 		next = s.now
 	}
 
-	// Start the runs that got a place, and keep the rest in the queue.
+	s.startPlacedRuns(decisions)
+	return earlierTime(next, s.nextChange())
+}
+
+// startPlacedRuns starts the runs that got a place, and keeps the rest in the queue. decisions has an entry for each
+// run in s.waiting.
+func (s *simulation) startPlacedRuns(decisions []Decision) {
 	stillWaiting := s.waiting[:0]
 	for i, w := range s.waiting {
 		d := &decisions[i]
@@ -239,27 +256,31 @@ func (s *simulation) step() (next time.Time) {
 		}
 	}
 	s.waiting = stillWaiting
-	return earlierTime(next, s.nextChange())
 }
 
 // decide is like round.placeNext, with a shortcut for identical runs. Without it, a simulation would take time
 // quadratic in the length of the queue.
 func (s *simulation) decide(r *round, w *waitingRun) Decision {
-	g := w.group
-	justRefused := g.version == s.version
-	if justRefused && !w.request.HasReservedPlace && !w.request.WaitsSince.Before(g.refused.request.WaitsSince) {
-		d := Decision{Run: w.run.ID, Reason: g.reason}
+	if w.group.refusalAppliesTo(w, s.version) {
+		d := Decision{Run: w.run.ID, Reason: w.group.reason}
 		r.addRunAhead(&w.request, &d)
 		return d
 	}
 
 	r.cachedRun = w.stored // saves the round a lookup
 	d := r.placeNext(&w.request)
-	switch {
-	case d.Node != "" || d.HasReservedPlace || d.Expected != nil || d.Preparation.Node != "":
+	isPlacedOrPreempting := d.Node != "" || d.Preparation.Node != ""
+	hasFuturePlace := d.HasReservedPlace || d.Expected != nil
+	if isPlacedOrPreempting || hasFuturePlace {
 		s.version++ // the nodes may have changed, so earlier refusals no longer apply
-	case slices.Contains(resourceWaits, d.Reason.Code) && !w.request.volume.canMove && len(r.calendar.nodes) == 0:
-		// Without volume moves or reservations, the same refusal applies to the rest of the group.
+		return d
+	}
+
+	// The run was refused. If that was for lack of resources, the rest of its group will be refused too, unless a
+	// volume move or a reservation makes a difference between the runs.
+	lacksResources := slices.Contains(resourceWaits, d.Reason.Code)
+	runsMayDiffer := w.request.volume.canMove || len(r.calendar.nodes) > 0
+	if lacksResources && !runsMayDiffer {
 		*w.group = equalRuns{refused: w, reason: d.Reason, version: s.version}
 	}
 	return d
@@ -276,9 +297,9 @@ func (s *simulation) nextChange() (next time.Time) {
 	}
 
 	// A reserved place lapses when one of the runs in its way has run too long to be expected to finish soon.
-	places := slices.Collect(maps.Values(s.lastRound.ownPlaces))
-	places = append(places, s.lastRound.reservedPlaces)
-	for _, res := range slices.Concat(places...) {
+	placeLists := slices.Collect(maps.Values(s.lastRound.ownPlaces)) // these only block one user's runs
+	placeLists = append(placeLists, s.lastRound.reservedPlaces)
+	for _, res := range slices.Concat(placeLists...) {
 		for _, a := range res.earliest.blockers {
 			if !a.hasEnd() {
 				next = earlierTime(next, a.outgrowsGapAt(res.request.WaitsSince))

@@ -53,13 +53,15 @@ func (p *Planner) Suggest(
 		r.placeReservationHolders(waiting)
 
 		placed := 0
-		placedByArray := map[string]int{} // runs placed so far, keyed by job array
-		lowestPriority := model.MinPriority
+		placedByArray := map[string]int{}   // runs placed so far, keyed by job array
+		priorityCutoff := model.MinPriority // the round ends at the first run with a lower priority
 		for i, run := range waiting {
-			// Never stop in the middle of a gang, which is a group of runs that start together.
-			done := placed >= maxRoundPlacements || run.Priority < lowestPriority
-			if done && (run.Group == "" || run.Group != waiting[i-1].Group) {
-				return
+			if placed >= maxRoundPlacements || run.Priority < priorityCutoff {
+				// Never stop in the middle of a gang, which is a group of runs that start together.
+				midGang := run.Group != "" && run.Group == waiting[i-1].Group
+				if !midGang {
+					return
+				}
 			}
 
 			request := requestAt(view, run, now)
@@ -71,8 +73,9 @@ func (p *Planner) Suggest(
 				// Only ArrayWindow tasks of an array are queued at a time, and the next ones join once this round's
 				// placements are applied. So after placing a whole window, don't go on to lower priorities: those runs
 				// would take the next tasks' GPUs and be preempted right away.
-				if run.Array != "" && placedByArray[run.Array] == state.ArrayWindow*max(1, run.Size) {
-					lowestPriority = max(lowestPriority, run.Priority)
+				runsPerTask := max(1, run.Size) // more than 1 if each task is a gang
+				if run.Array != "" && placedByArray[run.Array] == state.ArrayWindow*runsPerTask {
+					priorityCutoff = max(priorityCutoff, run.Priority)
 				}
 			}
 
@@ -135,9 +138,36 @@ func countRequests(view state.View) *score.Mix {
 // nodes that aren't accepting runs don't count. Neither do nodes that can't get a run's volume, unless the run may fail
 // over without it.
 func (p *Planner) CanMove(view state.View, run *model.Run) bool {
-	// Count how many of the gang's runs (ranks) make each request. Ranks only differ in their volumes. Every rank
-	// counts toward the unrestricted request, and a rank whose volume limits its nodes also counts toward a restricted
-	// one.
+	byRequest := countRanksByRequest(view, run)
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	// Each request must fit on the idle nodes once for every rank that makes it.
+	p.cache.update(view, &p.scores)
+	for request, unplaced := range byRequest {
+		d := newDemand(&request)
+		for i := 0; i < len(p.cache.nodes) && unplaced > 0; i++ {
+			n := &p.cache.nodes[i]
+			acceptsRuns := n.info.Status == 0
+			if acceptsRuns && d.volumeAllows(n) {
+				idle := n.withoutRuns(d)
+				unplaced -= d.maxRunsOn(&idle)
+			}
+		}
+
+		if unplaced > 0 {
+			return false
+		}
+	}
+	return true
+}
+
+// countRanksByRequest counts how many of the runs (ranks) in run's gang make each request. Ranks only differ in their
+// volumes. Every rank counts toward the request that can go on any node. A rank whose volume limits its nodes counts a
+// second time, toward a request with that limit. For example, four ranks of which one is tied to node A give
+// {any node: 4, node A: 1}.
+func countRanksByRequest(view state.View, run *model.Run) map[Request]int {
 	byRequest := map[Request]int{}
 	for _, rank := range view.StartsWith(run) {
 		request := RequestForRun(view, rank)
@@ -159,25 +189,5 @@ func (p *Planner) CanMove(view state.View, run *model.Run) bool {
 			byRequest[restricted]++
 		}
 	}
-
-	p.mu.Lock()
-	defer p.mu.Unlock()
-
-	// Each request must fit that many times on the idle nodes.
-	p.cache.update(view, &p.scores)
-	for request, count := range byRequest {
-		d := newDemand(&request)
-		for i := 0; i < len(p.cache.nodes) && count > 0; i++ {
-			n := &p.cache.nodes[i]
-			if n.info.Status == 0 && d.volumeAllows(n) {
-				idle := n.withoutRuns(d)
-				count -= d.maxRunsOn(&idle)
-			}
-		}
-
-		if count > 0 {
-			return false
-		}
-	}
-	return true
+	return byRequest
 }

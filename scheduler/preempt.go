@@ -129,19 +129,23 @@ func (r *round) findPlans(ranks []Request, c claim) []*preemptionPlan {
 	if plans != nil && !dryRun && !ranks[0].calendarInput.confined {
 		plans = r.withLimitVictims(ranks, plans, c)
 	}
+	if plans == nil {
+		r.preemptions.failed[shape] = true
+		return nil
+	}
 
 	// Plans have no victims if the runs in the way are finishing anyway. Such plans are needless, unless the run is
 	// waiting for the victims of an earlier round, or has yet to choose victims that free up budget.
 	hasVictims := slices.ContainsFunc(plans, func(p *preemptionPlan) bool { return len(p.victims) > 0 })
-	needless := plans != nil && !hasVictims && !shape.alreadyPreempting && !c.overBudget
-	if needless && c.preemptReason.Rule().FollowsQueue {
-		// No run has to be stopped, so this one waits in line like any other.
+	needsPlans := hasVictims || shape.alreadyPreempting || c.overBudget
+	if !needsPlans && c.preemptReason.Rule().FollowsQueue {
+		// The reason doesn't let the run jump the queue, so it waits in line like any other.
 		r.preemptions.needless++
 		r.preemptions.failed[shape] = r.preemptions.needless > maxNeedlessSearches
 		return nil
 	}
 
-	r.preemptions.failed[shape] = plans == nil
+	r.preemptions.failed[shape] = false
 	return plans
 }
 
@@ -196,20 +200,27 @@ func (r *round) preemptFor(ranks []Request, c claim) []Decision {
 		return waits
 	}
 
-	switch {
-	case freesBudget:
+	if freesBudget {
 		r.preemptions.awaitingBudget = append(r.preemptions.awaitingBudget, c.waiting)
-	case c.overBudget: // the whole point was to free up budget, and that didn't work
+		return r.commitPreemption(decisions, plans, c)
+	}
+	if c.overBudget { // the whole point was to free up budget, and that didn't work
 		return nil
-	case denial != nil && model.Code(denial.Code) != model.CodeConcurrency:
-		// The run couldn't start even without the victims, so leave them alone.
+	}
+
+	// Stopping the victims can get the run under a concurrency limit. Any other denial would remain, so give up.
+	if denial != nil && model.Code(denial.Code) != model.CodeConcurrency {
 		for i := range decisions {
 			decisions[i] = Decision{Run: decisions[i].Run, Reason: denial}
 		}
 		return decisions
 	}
+	return r.commitPreemption(decisions, plans, c)
+}
 
-	// Hold the places, and record the victims so that later runs know that they're leaving.
+// commitPreemption holds the places that the plans will free, and records the victims so that later runs know that
+// they're leaving. It returns a decision for each rank to wait for its victims.
+func (r *round) commitPreemption(places []Decision, plans []*preemptionPlan, c claim) []Decision {
 	for _, p := range plans {
 		r.allocate(&r.nodes[p.node], p.demand, p.devices)
 		r.nodes[p.node].updateTotals() // the victims may still hold the devices
@@ -221,7 +232,7 @@ func (r *round) preemptFor(ranks []Request, c claim) []Decision {
 	}
 
 	r.preemptions.count++
-	return r.awaitVictims(decisions, plans, c)
+	return r.awaitVictims(places, plans, c)
 }
 
 // preemptForGang is like preempt for a gang that placeGang couldn't place.
@@ -338,7 +349,7 @@ func (r *round) shapeOf(request *Request, size int, c claim) claimShape {
 // checkPreemptionAdmission returns the limit or budget that would deny a run or gang at the given places, if any.
 func (r *round) checkPreemptionAdmission(places []Decision) *Reason {
 	if len(places) > 1 {
-		return r.checkGangAdmission(places, true)
+		return r.checkGangAdmission(places, true /* later */)
 	}
 	return r.admit(places[0]).Reason
 }

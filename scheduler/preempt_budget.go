@@ -48,12 +48,12 @@ func (r *round) addBudgetVictims(plans []*preemptionPlan, places []Decision, c c
 // budget. Otherwise, preemptible runs would take the money freed by the first victims while the rest are still
 // stopping.
 func (r *round) checkClaimedBudget(request *Request) *Reason {
-	isOutranked := func(waiting *model.Run) bool {
-		run := r.claimantOf(request)
-		outranked := run.Preemptible && run.HoldingPriority() < waiting.Priority
+	mustYieldTo := func(preemptor *model.Run) bool {
+		run := r.claimantOf(request) // the run that made the request
+		outranked := run.Preemptible && run.HoldingPriority() < preemptor.Priority
 		return outranked && r.view.Costs(r.now).HasBudget(run.Workspace, run.User)
 	}
-	if !slices.ContainsFunc(r.preemptions.awaitingBudget, isOutranked) {
+	if !slices.ContainsFunc(r.preemptions.awaitingBudget, mustYieldTo) {
 		return nil
 	}
 	return &Reason{Code: CodeWaitingForTurn, Message: "waiting for a higher-priority run to get its budget"}

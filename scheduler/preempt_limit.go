@@ -30,14 +30,7 @@ func (r *round) preemptUnderLimit(request *Request) (decision Decision, ok bool)
 	if request.calendarInput.confined && r.fitsOnOwnGPUs(run) {
 		return decision, false
 	}
-
-	// Only preempt if the active runs alone put the run over a limit, or if it has already started preempting.
-	if !run.IsPreempting() && !r.exceedsLimits(ranks, nil, nil) {
-		return decision, false
-	}
-
-	// The run must also be over the limit once this round's placements are counted.
-	if !r.exceedsLimits(ranks, r.placed, nil) {
+	if !r.needsLimitVictims(run, ranks) {
 		return decision, false
 	}
 
@@ -56,6 +49,14 @@ func (r *round) preemptUnderLimit(request *Request) (decision Decision, ok bool)
 		r.countPlaced(run.Workspace, run.User, &run.Resources, len(ranks))
 	}
 	return r.gangDecisions[run.ID], true
+}
+
+// needsLimitVictims reports whether run, whose gang is ranks, has to stop other runs to get under a limit. It must be
+// over the limit once this round's placements are counted. To begin preempting, it must also be over the limit with the
+// active runs alone.
+func (r *round) needsLimitVictims(run *model.Run, ranks []*model.Run) bool {
+	mayPreempt := run.IsPreempting() || r.exceedsLimits(ranks, nil /* placed */, nil /* leaving */)
+	return mayPreempt && r.exceedsLimits(ranks, r.placed, nil /* leaving */)
 }
 
 // waitUnderLimit returns the decision for a run that can't find enough victims to get under a limit. ok is false if no
@@ -105,17 +106,18 @@ func (r *round) withLimitVictims(ranks []Request, plans []*preemptionPlan, c cla
 		return nil
 	}
 
-	// Stopping the added victims may also free up a node for the run. If so, the original victims can keep running.
-	added := plans[0].victims[planned:]
-	if len(added) > 0 && len(victimsOf(plans)) > len(added) {
-		c = c.only(state.WithGangs(r.view, runsOf(added)))
-		fewer := r.planConnectedPreemption(ranks, c)
-		if fewer == nil {
-			return plans
-		}
-		if r.addLimitVictims(fewer, c) {
-			return fewer
-		}
+	limitVictims := plans[0].victims[planned:] // the ones just added
+	hasBothKinds := len(limitVictims) > 0 && len(victimsOf(plans)) > len(limitVictims)
+	if !hasBothKinds {
+		return plans
+	}
+
+	// Stopping the limit's victims may also free up a node, in which case the original victims can keep running. To
+	// find out, plan again with only the limit's victims to choose from.
+	narrowed := c.only(state.WithGangs(r.view, runsOf(limitVictims)))
+	fewer := r.planConnectedPreemption(ranks, narrowed)
+	if fewer != nil && r.addLimitVictims(fewer, narrowed) {
+		return fewer
 	}
 	return plans
 }

@@ -68,39 +68,7 @@ func (r *round) planPreemption(ranks []Request, c claim) []*preemptionPlan {
 func (r *round) planRanks(ranks []Request, c claim) (plans []*preemptionPlan) {
 	leaving := map[string]bool{} // IDs of the earlier ranks' victims
 	for i := range ranks {
-		request := ranks[i]
-		run := r.view.Run(request.Run)
-		firstSearch := run == nil || !run.IsPreempting()
-		if firstSearch && c.preemptReason == model.PreemptOvertakers {
-			// Only use nodes where no reservation will stop the run again soon.
-			request.calendarInput.unbrokenUntil = r.now.Add(minStayAfterPreempting)
-		}
-
-		d := newDemand(&request)
-		var best *preemptionPlan
-		for at := range r.nodes {
-			if !r.nodes[at].isBlockedByRunsOnly(d) {
-				continue
-			}
-
-			n := r.nodes[at].clone()
-			if firstSearch { // check reservations against the time when the victims will be gone
-				n.calendar.start = r.now.Add(c.preemptReason.Rule().WarningTime + maxStopTime)
-			}
-
-			// Account for the earlier ranks that are planned on this node.
-			for _, p := range plans {
-				if p.node == at {
-					n.allocate(p.demand, p.devices)
-				}
-			}
-
-			plan := r.planOnNode(&n, d, c, leaving)
-			if plan != nil && (best == nil || plan.cost.compare(best.cost) < 0) {
-				best = plan
-			}
-		}
-
+		best := r.planOneRank(ranks[i], c, plans, leaving)
 		if best == nil {
 			return nil
 		}
@@ -111,6 +79,48 @@ func (r *round) planRanks(ranks []Request, c claim) (plans []*preemptionPlan) {
 		plans = append(plans, best)
 	}
 	return plans
+}
+
+// planOneRank returns the cheapest plan for one rank on any node, or nil if there is none. earlier holds the plans for
+// the ranks before it, and leaving holds the IDs of their victims.
+func (r *round) planOneRank(
+	request Request, c claim, earlier []*preemptionPlan, leaving map[string]bool,
+) *preemptionPlan {
+	// A run that's already waiting for its victims to stop is planned again. Only its first plan has to allow for
+	// upcoming reservations (model.Reservation) in the two ways below.
+	run := r.view.Run(request.Run) // nil in a dry run
+	firstPlan := run == nil || !run.IsPreempting()
+	if firstPlan && c.preemptReason == model.PreemptOvertakers {
+		// The victims are runs that overtook this one in the queue. Stopping them is only worth it on a node where no
+		// reservation will stop this run again soon.
+		request.calendarInput.unbrokenUntil = r.now.Add(minStayAfterPreempting)
+	}
+
+	d := newDemand(&request)
+	var best *preemptionPlan
+	for at := range r.nodes {
+		if !r.nodes[at].isBlockedByRunsOnly(d) {
+			continue // the run wouldn't fit even if the node were empty
+		}
+
+		n := r.nodes[at].clone()
+		if firstPlan { // check reservations against the time when the victims will be gone
+			n.calendar.start = r.now.Add(c.preemptReason.Rule().WarningTime + maxStopTime)
+		}
+
+		// Account for the earlier ranks that are planned on this node.
+		for _, p := range earlier {
+			if p.node == at {
+				n.allocate(p.demand, p.devices)
+			}
+		}
+
+		plan := r.planOnNode(&n, d, c, leaving)
+		if plan != nil && (best == nil || plan.cost.compare(best.cost) < 0) {
+			best = plan
+		}
+	}
+	return best
 }
 
 // isLeaving reports whether a run is stopping or is already another run's victim. A stopping run with no expected end
@@ -132,18 +142,21 @@ func (r *round) planOnNode(n *nodeState, d *demand, c claim, leaving map[string]
 	// Runs that are ending free their resources anyway. The candidates are the other runs that may be stopped.
 	var ending, candidates []*allocation
 	for _, a := range r.allocationsOn(n) {
-		switch {
-		case r.isLeaving(&a) || leaving[a.run.ID]:
+		if r.isLeaving(&a) || leaving[a.run.ID] {
 			ending = append(ending, &a)
-		case forGuarantee && a.run.Resources.GPUCount <= 0:
-			// A run that claims its workspace's guaranteed GPUs only preempts runs that use GPUs.
-		case !offLimits && c.canStop(a.run):
+			continue
+		}
+		if forGuarantee && a.run.Resources.GPUCount <= 0 {
+			continue // a run that claims its workspace's guaranteed GPUs only preempts runs that use GPUs
+		}
+		if !offLimits && c.canStop(a.run) {
 			candidates = append(candidates, &a)
 		}
 	}
 
-	without := func(victims []*allocation) *nodeState { return n.without(ending, withGangs(candidates, victims)) }
-	fits := func(victims []*allocation) bool { return d.fitsOn(without(victims)) }
+	// nodeAfter returns the node as it will be once the ending runs, the victims and the victims' gangs are gone.
+	nodeAfter := func(victims []*allocation) *nodeState { return n.without(ending, withGangs(candidates, victims)) }
+	fits := func(victims []*allocation) bool { return d.fitsOn(nodeAfter(victims)) }
 	if !fits(candidates) {
 		return nil // even stopping every candidate isn't enough
 	}
@@ -159,7 +172,7 @@ func (r *round) planOnNode(n *nodeState, d *demand, c claim, leaving map[string]
 		cost.moves = 1 // the waiting run's volume isn't on this node
 	}
 
-	afterStops := d.candidateOn(without(victims))
+	afterStops := d.candidateOn(nodeAfter(victims))
 	return &preemptionPlan{
 		demand:  d,
 		node:    n.index,

@@ -105,8 +105,9 @@ func (c claim) chooseVictims(
 	})
 	if len(byCost) > maxComparedVictims {
 		// Only consider the cheapest runs, and only as many as are needed.
-		needed := sort.Search(len(byCost), func(n int) bool { return isEnough(byCost[len(byCost)-n:]) })
-		byCost = byCost[len(byCost)-needed:]
+		cheapest := func(n int) []*allocation { return byCost[len(byCost)-n:] }
+		needed := sort.Search(len(byCost), func(n int) bool { return isEnough(cheapest(n)) })
+		byCost = cheapest(needed)
 	}
 
 	bySize := slices.SortedStableFunc(slices.Values(byCost), func(a, b *allocation) int {

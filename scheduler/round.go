@@ -204,14 +204,21 @@ func (r *round) place(request *Request) Decision {
 	request = r.decideOwnMove(request) // decides whether the run stays on the node that has its volume
 	decision := r.findPlace(request)
 	r.addRunAhead(request, &decision)
+	return r.withReservationReason(request, decision)
+}
 
-	// The rest only refines the reason for a waiting run in a cluster with reservations.
-	if len(r.calendar.nodes) == 0 || decision.Reason == nil || decision.Preparation.Node != "" {
+// withReservationReason replaces a waiting run's reason with one that names an admin's reservation, if that's what the
+// run is waiting for. It returns any other decision unchanged.
+func (r *round) withReservationReason(request *Request, decision Decision) Decision {
+	isPreempting := decision.Preparation.Node != ""
+	if len(r.calendar.nodes) == 0 || decision.Reason == nil || isPreempting {
 		return decision
 	}
 
-	// A run that is only waiting in line would fit now, so no reservation can be the cause.
-	if code := decision.Reason.Code; code != CodeWaitingForReservation && !slices.Contains(shortfallWaits, code) {
+	// Only a run that lacks resources can be held up by a reservation. One that is just waiting in line would fit now.
+	code := decision.Reason.Code
+	lacksResources := code == CodeWaitingForReservation || slices.Contains(shortfallWaits, code)
+	if !lacksResources {
 		return decision
 	}
 

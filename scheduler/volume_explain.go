@@ -77,7 +77,8 @@ func (c candidate) describeHome() string {
 // describeMoveObstacle says what keeps a run's volume from moving to nodes that the run could otherwise use. It returns
 // "" if nothing does.
 func describeMoveObstacle(nodes []nodeState, request *Request) string {
-	if !request.volume.retryAt.IsZero() {
+	moveFailed := !request.volume.retryAt.IsZero()
+	if moveFailed {
 		return request.volume.whyBound
 	}
 	if !request.volume.needsWorker {

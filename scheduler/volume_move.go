@@ -105,8 +105,13 @@ func (r *round) fitsAtHome(home *nodeState, d *demand, ranks []*Request) bool {
 // it in the queue go first.
 func (r *round) fitsAtHomeBy(end time.Time, home *nodeState, d *demand, ranks []*Request) bool {
 	allocations := r.forecastOf(home).allocations
-	if res := r.reservedPlaceOn(home); res != nil && !res.earliest.start.IsZero() && !res.earliest.start.After(end) {
-		home = &res.unreserved // the run that holds the place is in runsAhead, and must not count twice
+	if res := r.reservedPlaceOn(home); res != nil {
+		// If the waiting run that holds the place starts by end, it counts as one of runsAhead below. Look at the node
+		// without its reserved place, so that it doesn't count twice.
+		holderStart := res.earliest.start // zero if unknown
+		if !holderStart.IsZero() && !holderStart.After(end) {
+			home = &res.unreserved
+		}
 	}
 
 	// Build a copy of the node as it will be at end, without the health checks, drains and runs that are over by then.
@@ -129,8 +134,11 @@ func (d *demand) fitsBehind(others []*Request, n *nodeState) bool {
 		n = new(n.clone())
 	}
 
-	for i := 0; i < len(others) && d.fitsOn(n); i++ {
-		c := newDemand(others[i]).candidateOn(n)
+	for _, other := range others {
+		if !d.fitsOn(n) {
+			break // placing more requests won't help
+		}
+		c := newDemand(other).candidateOn(n)
 		if firstFailedFilter(c) == nil {
 			n.allocate(c.demand, c.freeDevices[:c.demand.count])
 		}
@@ -151,7 +159,10 @@ func (r *round) addRunAhead(request *Request, d *Decision) {
 // isWorthStaying reports whether the run should wait at home, instead of moving its volume to another node. home and
 // other describe its earliest start in each place, and the runs that must finish first (blockers).
 func (r *round) isWorthStaying(home, other *earliestStart, request *Request) bool {
-	if home.start.IsZero() || other.start.IsZero() || !allEndSoon(home.blockers, request, r.now) {
+	startsKnown := !home.start.IsZero() && !other.start.IsZero()
+	canCompareTimes := startsKnown && allEndSoon(home.blockers, request, r.now)
+	if !canCompareTimes {
+		// Go by the blockers instead, and stay unless the other node looks better.
 		return !r.isLikelySooner(other, home, request)
 	}
 

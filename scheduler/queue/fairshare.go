@@ -154,7 +154,8 @@ func (f *fairShare) userOf(workspace, name string) *user {
 	}
 
 	member := f.view.Member(workspace, name)
-	confirmed := member != nil && member.IsConfirmed && owner.User == ""
+	hasCreator := owner.User != ""
+	confirmed := member != nil && member.IsConfirmed && !hasCreator
 	if confirmed {
 		u.account = u.person
 		u.use = &u.person.use
@@ -183,9 +184,9 @@ func getOrCreate[T any](all map[state.RunScope]*T, key state.RunScope) *T {
 // add adds usage to both the user's person and their account.
 func (u *user) add(more use) {
 	u.person.own.add(more)
-	u.person.add(more)
+	u.person.use.add(more)
 	if u.account != u.person {
-		u.account.add(more)
+		u.account.use.add(more)
 	}
 }
 

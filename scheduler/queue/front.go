@@ -83,12 +83,12 @@ func Beginning(view state.View, now time.Time, count int) (sorted []*model.Run, 
 		front := frontOf(view, depth)
 		sorted = Sort(view, front.Eligible(view, now, nil))
 
-		last := slices.IndexFunc(sorted, front.StandsForUnread)
-		if last < 0 {
+		firstStandIn := slices.IndexFunc(sorted, front.StandsForUnread)
+		if firstStandIn < 0 {
 			return sorted, true
 		}
-		if last+1 >= count {
-			return sorted[:last+1], false
+		if reliable := sorted[:firstStandIn+1]; len(reliable) >= count {
+			return reliable, false
 		}
 	}
 }

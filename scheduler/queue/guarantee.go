@@ -32,10 +32,17 @@ func preferGuaranteed(view state.View, sorted []*model.Run) map[*model.Run]guara
 
 	ranks := rankByGuarantee(view, sorted)
 	slices.SortStableFunc(sorted, func(a, b *model.Run) int {
-		switch {
-		case ranks[a] == preemptsForGPUs && ranks[b] == preemptsForGPUs:
+		aPreempts := ranks[a] == preemptsForGPUs
+		bPreempts := ranks[b] == preemptsForGPUs
+		if aPreempts && bPreempts {
 			return cmp.Or(cmp.Compare(b.Resources.GPUMilli(), a.Resources.GPUMilli()), cmp.Compare(a.ID, b.ID))
-		case ranks[a] != preemptsForGPUs && ranks[b] != preemptsForGPUs && a.Priority != b.Priority:
+		}
+		if aPreempts || bPreempts {
+			return cmp.Compare(ranks[b], ranks[a]) // the preempting run wins, whatever its priority
+		}
+
+		// A guarantee only breaks ties within a priority.
+		if a.Priority != b.Priority {
 			return cmp.Compare(b.Priority, a.Priority)
 		}
 		return cmp.Compare(ranks[b], ranks[a])

@@ -22,6 +22,20 @@ type admissionKey struct {
 	gpuMemoryMiB       int64
 }
 
+func admissionKeyOf(r *model.Run) admissionKey {
+	return admissionKey{
+		workspace:       r.Workspace,
+		user:            r.User,
+		budget:          r.BudgetID(),
+		gpuMilli:        state.ResourceTotalsOf(&r.Resources).GPUMilli,
+		gangSize:        r.Size,
+		countedForMonth: r.CountedForMonth,
+		gpuType:         r.Resources.GPUType,
+		gpuVendor:       r.Resources.GPUVendor,
+		gpuMemoryMiB:    r.Resources.GPUMemoryMiB,
+	}
+}
+
 // Eligible returns the runs that may be placed now, oldest first. It omits restarts that aren't due yet, and runs that
 // are blocked by a limit or a volume. If report isn't nil, it's called with each blocked run and the reason.
 //
@@ -34,60 +48,58 @@ func (p Pending) Eligible(
 	view state.View, now time.Time, report func(*model.Run, state.Suggestion),
 ) (runs []*model.Run) {
 	denials := map[admissionKey]*model.Error{}
-
-	// In a long queue, most runs have the same key as the previous run, and can reuse its denial without a lookup.
 	var lastKey admissionKey
-	var denial *model.Error
+	var lastDenial *model.Error
+
+	// checkAdmission returns why limits or budgets deny r, or nil if they admit it. It only does the check for the
+	// first run with each key, and reports whether r is that run.
+	checkAdmission := func(r *model.Run) (denial *model.Error, isFirst bool) {
+		key := admissionKeyOf(r)
+		if key == lastKey { // true for most runs in a long queue, and cheaper than the map
+			return lastDenial, false
+		}
+
+		denial, known := denials[key]
+		if !known {
+			denial = view.CheckAdmission(r, nil, now)
+			denials[key] = denial
+		}
+		lastKey, lastDenial = key, denial
+		return denial, !known
+	}
+
+	reportWait := func(r *model.Run, reason, message string) {
+		if report != nil {
+			report(r, state.Suggestion{Kind: state.SuggestWait, Reason: reason, Message: message})
+		}
+	}
 
 	for _, r := range p.Runs {
 		if r.NotBefore.After(now) {
 			continue
 		}
 
-		key := admissionKey{
-			workspace:       r.Workspace,
-			user:            r.User,
-			budget:          r.BudgetID(),
-			gpuMilli:        state.ResourceTotalsOf(&r.Resources).GPUMilli,
-			gangSize:        r.Size,
-			countedForMonth: r.CountedForMonth,
-			gpuType:         r.Resources.GPUType,
-			gpuVendor:       r.Resources.GPUVendor,
-			gpuMemoryMiB:    r.Resources.GPUMemoryMiB,
-		}
-
-		hasShortfall := false
-		if key != lastKey {
-			var known bool
-			denial, known = denials[key]
-			if !known {
-				denial = view.CheckAdmission(r, nil, now)
-				denials[key] = denial
-				overLimit := denial != nil && denial.Code == model.CodeConcurrency
-				hasShortfall = overLimit && state.FindGPUShortfall(view, r) != nil
+		denial, isFirst := checkAdmission(r)
+		if denial == nil {
+			if reason, message := state.VolumeBlocker(view, r); reason != "" {
+				reportWait(r, reason, message)
+			} else {
+				runs = append(runs, r)
 			}
-			lastKey = key
+			continue
 		}
 
-		var reason, message string
-		if denial != nil {
-			reason = string(denial.Code)
-			message = denial.Message
-		} else {
-			reason, message = state.VolumeBlocker(view, r)
-		}
-
+		// The run is denied, so it's only returned if one of the two exceptions applies.
+		overLimit := denial.Code == model.CodeConcurrency
+		hasShortfall := overLimit && isFirst && state.FindGPUShortfall(view, r) != nil
 		if mayMakeRoom(view, r, denial) {
 			runs = append(runs, r)
 			continue
 		}
-
-		if reason == "" || hasShortfall {
+		if hasShortfall {
 			runs = append(runs, r)
 		}
-		if reason != "" && report != nil {
-			report(r, state.Suggestion{Kind: state.SuggestWait, Reason: reason, Message: message})
-		}
+		reportWait(r, string(denial.Code), denial.Message)
 	}
 	return runs
 }

@@ -123,41 +123,48 @@ func (f *fairShare) explainTurn(inTurn []*user, i int) string {
 // explainOrder says why a's first run is ahead of b's. before is the explanation for a, and behind is the one for b.
 // It gives the first reason that applies, and falls back on the scores.
 func (f *fairShare) explainOrder(a, b *user) (before, behind string) {
-	first := a.first
-	second := b.first
-
-	// Between groups, the account's score decides instead of the user's own. Several users can share an account, so
-	// that nobody gets more turns by inventing users.
-	if a.group != b.group {
-		first.score = first.accountScore
-		second.score = second.accountScore
-	}
-
-	samePriority := first.run.Priority == second.run.Priority
+	first := a.first.run
+	second := b.first.run
+	samePriority := first.Priority == second.Priority
 	switch {
-	case first.run.IsPreempting() && !first.run.Guaranteed:
+	case first.IsPreempting() && !first.Guaranteed:
 		return "preempting other runs", "behind a run that is preempting others"
-	case first.run.Guaranteed || (samePriority && f.ranks[first.run] > f.ranks[second.run]):
+	case first.Guaranteed || (samePriority && f.ranks[first] > f.ranks[second]): // f.ranks orders runs by guarantee
 		return "within the workspace's GPU guarantee", "behind a run with guaranteed GPUs"
 	case !samePriority:
 		return "higher priority", "lower priority"
-	case !first.run.OverdueSince.IsZero():
+	case !first.OverdueSince.IsZero():
 		return "overdue", "behind an overdue run"
-	case claimOf(first.run) != claimOf(second.run):
+	case claimOf(first) != claimOf(second):
 		return "resources are reserved for it", "behind a run with reserved resources"
-	case first.score == second.score:
+	}
+	return explainOrderByScore(a, b)
+}
+
+// explainOrderByScore is explainOrder for two users whose runs are otherwise equal. It uses the scores that the users
+// had at their first turns.
+func explainOrderByScore(a, b *user) (before, behind string) {
+	// Between groups, the account's score decides instead of the user's own. Several users can share an account, so
+	// that nobody gets more turns by inventing users.
+	scoreA, scoreB := a.first.score, b.first.score
+	if a.group != b.group {
+		scoreA, scoreB = a.first.accountScore, b.first.accountScore
+	}
+
+	switch {
+	case scoreA == scoreB:
 		return "same score, older run", "same score, newer run"
-	case first.score > second.score:
+	case scoreA > scoreB: // a is ahead in spite of its score
 		return "this group's turn", "behind a user in the same group"
 	}
 
 	// Say "group score" if the score that decided isn't the user's own.
 	before = "lowest score"
 	behind = "higher score"
-	if first.score != a.first.score {
+	if scoreA != a.first.score {
 		before = "lowest group score"
 	}
-	if second.score != b.first.score {
+	if scoreB != b.first.score {
 		behind = "higher group score"
 	}
 	return before, behind

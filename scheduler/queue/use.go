@@ -129,7 +129,8 @@ func (f *fairShare) requestedUse(run *model.Run) use {
 	held := state.ResourceTotalsOf(run.Resources.AtLeast())
 	gpuMilli := float64(held.GPUMilli) * f.gpuFraction(run.Resources.GPUType)
 	held.GPUMilli = int64(math.Round(gpuMilli))
-	if held.GPUMilli > f.largestMilli && !run.PlaceReserved {
+	mayWaitForDays := held.GPUMilli > f.largestMilli
+	if mayWaitForDays && !run.PlaceReserved {
 		return use{}
 	}
 	return use{held: held}

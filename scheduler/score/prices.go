@@ -41,7 +41,6 @@ func (s *Scorer) setPrices() {
 func (s *Scorer) setExclusiveDemand() {
 	var devices [maxKinds]float64 // the number of devices of each kind
 	allDevices := 0.0
-	allDemand := 0.0
 	for _, g := range s.groups.all {
 		n := float64(len(g.nodes) * int(g.devices))
 		devices[g.kind] += n
@@ -50,6 +49,7 @@ func (s *Scorer) setExclusiveDemand() {
 
 	// Add up the exclusive demand on one device of each kind.
 	s.exclusiveDemand = [maxKinds]float64{}
+	allDemand := 0.0
 	for i := range s.shapes {
 		if p := &s.shapes[i]; p.count > 0 {
 			allDemand += p.frequency * p.gpuMilli()

@@ -108,7 +108,8 @@ func (s *Scorer) Prepare(nodes Nodes) bool {
 	// A Mix allocates a new slice whenever its entries change, so comparing addresses detects a change.
 	newMix := len(s.entries) == 0 || &s.entries[0] != &s.Mix.entries[0]
 	s.choices++
-	if newMix || s.choices > nodes.Len()/nodesPerChoice {
+	pricesAreStale := s.choices > nodes.Len()/nodesPerChoice
+	if newMix || pricesAreStale {
 		s.refresh(newMix)
 	}
 	return true
@@ -116,7 +117,8 @@ func (s *Scorer) Prepare(nodes Nodes) bool {
 
 // refresh recomputes the prices, after reloading the mix if necessary.
 func (s *Scorer) refresh(newMix bool) {
-	if newMix || len(s.kinds) > s.shapeKinds || len(s.wastes) > maxSummaries {
+	newKinds := len(s.kinds) > s.shapeKinds // each shape records which kinds it accepts
+	if newMix || newKinds || len(s.wastes) > maxSummaries {
 		s.loadMix()
 		s.wastes = map[summary]float64{}
 	}

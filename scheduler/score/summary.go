@@ -142,24 +142,31 @@ const onePlace = 1 << 10
 // countPlaces returns how many runs of a multi-GPU shape fit on the node at once, multiplied by onePlace. If none fits,
 // it returns a fraction of onePlace.
 func (n *summary) countPlaces(p *shape) int64 {
-	if n.fits(p) {
-		gpuShares := int64(n.idleDevices) * int64(gpu.MilliPerDevice/p.milli)
-		if !p.wantsWholeGPUs() {
-			for _, free := range n.partlyFree {
-				gpuShares += int64(free / p.milli)
-			}
-		}
-
-		runs := gpuShares / int64(p.count)
-		if p.cpu > 0 {
-			runs = min(runs, n.cpu/p.cpu)
-		}
-		if p.memory > 0 {
-			runs = min(runs, n.memory/p.memory)
-		}
-		return runs * onePlace
+	if !n.fits(p) {
+		return n.partialPlace(p)
 	}
 
+	// A share is p.milli thousandths of one GPU, and each run needs p.count shares.
+	gpuShares := int64(n.idleDevices) * int64(gpu.MilliPerDevice/p.milli)
+	if !p.wantsWholeGPUs() {
+		for _, free := range n.partlyFree {
+			gpuShares += int64(free / p.milli)
+		}
+	}
+
+	runs := gpuShares / int64(p.count)
+	if p.cpu > 0 {
+		runs = min(runs, n.cpu/p.cpu)
+	}
+	if p.memory > 0 {
+		runs = min(runs, n.memory/p.memory)
+	}
+	return runs * onePlace
+}
+
+// partialPlace is countPlaces for a shape that doesn't fit now. A node that is k GPUs short of fitting one run counts
+// as 1/2^k of a run, so that the score rewards letting a node empty out.
+func (n *summary) partialPlace(p *shape) int64 {
 	if n.devices < p.count || !p.acceptsKind(n.kind) {
 		return 0 // the run wouldn't fit even if the node were empty
 	}

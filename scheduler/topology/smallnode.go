@@ -62,9 +62,12 @@ func (s *smallNode) fillTables(pairScore []int, n int) {
 
 	for set := uint(1); set < 1<<n; set++ {
 		first := bits.TrailingZeros(set)
-		rest := set & (set - 1) // without the first device
+		rest := set &^ (1 << first)
+
+		// Start with the scores of the set without its first device.
 		s.linkScore[set] = s.linkScore[rest]
 		bestPair[set] = bestPair[rest]
+		bestFour[set] = bestFour[rest]
 
 		// Visit each device in rest by repeatedly clearing the lowest bit.
 		for others := rest; others > 0; others &= others - 1 {
@@ -73,11 +76,11 @@ func (s *smallNode) fillTables(pairScore []int, n int) {
 			s.linkScore[set] += link
 			bestPair[set] = max(bestPair[set], link)
 
-			withoutOther := set &^ (others & -others)
+			// In a set of five or more, the best four leave out some device. It may be this one.
+			withoutOther := set &^ (1 << other)
 			bestFour[set] = max(bestFour[set], bestFour[withoutOther])
 		}
 
-		bestFour[set] = max(bestFour[set], bestFour[rest])
 		if bits.OnesCount(set) == 4 {
 			bestFour[set] = s.linkScore[set]
 		}
@@ -95,7 +98,7 @@ func (s *smallNode) choose(n int) []int {
 	}
 
 	var chosen uint
-	var highest, restScore int
+	var chosenValue, chosenRestScore int
 	for set := s.free; set > 0; set = (set - 1) & s.free { // visits every subset of the free devices
 		if bits.OnesCount(set) != n {
 			continue
@@ -103,11 +106,11 @@ func (s *smallNode) choose(n int) []int {
 
 		rest := s.free &^ set
 		value := weight*s.linkScore[set] + s.expectedFuture(rest, s.runs)
-		winsTie := value == highest && s.linkScore[rest] >= restScore
-		if chosen == 0 || value > highest || winsTie {
+		winsTie := value == chosenValue && s.linkScore[rest] >= chosenRestScore
+		if chosen == 0 || value > chosenValue || winsTie {
 			chosen = set
-			highest = value
-			restScore = s.linkScore[rest]
+			chosenValue = value
+			chosenRestScore = s.linkScore[rest]
 		}
 	}
 

@@ -57,7 +57,9 @@ func (n *Node) ChooseForGPUFraction(count int) []int {
 	}
 
 	slices.SortStableFunc(positions, func(a, b int) int {
-		return cmp.Or(cmp.Compare(held[b], held[a]), cmp.Compare(l.deviceScore[a], l.deviceScore[b]))
+		fullestFirst := cmp.Compare(held[b], held[a])
+		worstLinksFirst := cmp.Compare(l.deviceScore[a], l.deviceScore[b])
+		return cmp.Or(fullestFirst, worstLinksFirst)
 	})
 	return l.devicesAt(positions[:count])
 }
@@ -107,8 +109,10 @@ func newLinks(node *Node, devices []int) *links {
 		}
 	}
 
-	for i, score := range l.pairScore {
-		l.deviceScore[i/n] += score
+	for a := range n {
+		for b := range n {
+			l.deviceScore[a] += l.pairScore[a*n+b]
+		}
 	}
 	return l
 }
@@ -145,7 +149,14 @@ func (l *links) addedScore(set []int, p int) int {
 }
 
 // rating measures how good a set of devices is.
-type rating struct{ linkScore, deviceScores int }
+type rating struct {
+	// linkScore is the sum of the pair scores within the set. Higher is better.
+	linkScore int
+
+	// deviceScores is the sum of the set's device scores, so it also counts the links to the other free devices.
+	// Between sets with the same linkScore, lower is better: taking that set breaks up fewer good links.
+	deviceScores int
+}
 
 // isBetterThan compares the real links first, and uses alignment only to break ties.
 func (r rating) isBetterThan(o rating) bool {
