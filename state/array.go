@@ -46,9 +46,8 @@ func (t arrayRules) noteInstance(inst *model.Instance) {
 
 // updateAll updates the arrays that the current log entry has touched.
 func (t arrayRules) updateAll() {
-	// t.grown lists the new rows that are checked against the quota on state size when the command finishes. The tasks
-	// added below must not make the command fail, so they're removed from that list at the end of this function.
-	// addTask checks the quota itself.
+	// t.grown lists the new rows that are checked against the quota on state size when the command finishes. Tasks
+	// added here must not fail the command, so the last line cuts them off the list. addTask checks their quota itself.
 	grownByCommand := len(t.grown)
 
 	for len(t.staleArrays) > 0 {
@@ -94,9 +93,9 @@ func (t arrayRules) update(old *model.Instance) {
 	u.withdrawSurplusTasks()
 	u.removeEndedTasks()
 
-	// checkBudget reads ShortestMS (the duration of the shortest successful task) from the array's stored row, not from
-	// u. If the value has just changed, that row is out of date, so skip the check. The array is updated again the next
-	// time the budget denies a task.
+	// checkBudget reads ShortestMS (the duration of the shortest successful task) from the array's row in the table,
+	// not from u. If removeEndedTasks has just changed the value, that row is out of date, so skip the check. It's only
+	// postponed: the next time the budget denies a task, the array is updated again.
 	rowIsCurrent := u.ShortestMS == old.JobArray.ShortestMS
 	if rowIsCurrent {
 		u.checkBudget()
@@ -108,8 +107,9 @@ func (t arrayRules) update(old *model.Instance) {
 		u.removeEndedTasks()
 	}
 
-	// Refresh u.Counts. If the array has now finished and a task ran out of money, report the budget as the reason.
+	// Recompute u.Counts, the number of tasks in each state.
 	u.Count(u.countTasks().active)
+	// If the array has now finished and a task ran out of money, report the budget as the reason.
 	if u.HasEnded() && u.outOfMoney && u.StopReason == "" {
 		u.stopForBudget()
 	}
@@ -329,14 +329,15 @@ func (u *arrayUpdate) addTask(position int, runID string) error {
 	}
 
 	u.States[position] = model.TaskStored
-	ranks := addEarlierRuns(u, task)
+	ranks := addEarlierRuns(u, task) // a task that isn't a gang is its own only rank
 	if task.IsGang() {
 		u.instances.put(task)
 		defer u.instances.put(task) // once the ranks exist, a second write derives the task's status from them
 	}
 
 	for _, m := range ranks {
-		m.Attempts = task.Attempts // the ranks' old runs may have expired at different times
+		// A rank's own count is unreliable, because the ranks' old runs may have expired at different times.
+		m.Attempts = task.Attempts
 
 		// Embed the task's position in the run's ID (see idOrderAt).
 		id := u.derivedID()
@@ -367,13 +368,14 @@ func addEarlierRuns(in memdb.Reader, task *model.Instance) (ranks []*model.Insta
 	return ranks
 }
 
-// stopTasks cancels waiting and queued tasks. Active tasks are stopped only if the array itself was stopped.
+// stopTasks cancels waiting and queued tasks. Active tasks are stopped too if a command stopped the array, but are left
+// to finish if the array merely can't start any more tasks.
 func (u *arrayUpdate) stopTasks() {
 	u.States = bytes.ReplaceAll(u.States, []byte{model.TaskWaiting}, []byte{model.TaskCancelled})
 
 	for task := range storedTasks(u, u.inst.ID) {
 		if task.Desired != model.DesiredRunning {
-			continue
+			continue // already stopping
 		}
 		if u.inst.Desired != model.DesiredRunning || u.latestRun(task).Phase == model.PhasePending {
 			u.instances.stop(task, u.StopReason, "array ended: "+u.StopMessage)

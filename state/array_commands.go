@@ -9,8 +9,11 @@ import (
 )
 
 // The instance commands also start, stop and change arrays (jobs with many numbered tasks) and their tasks. A task that
-// is neither queued nor on a node is "unstored": it has no row, only a byte in Array.States. The functions here write
-// the desired state, and arrayRules.updateAll carries it out after the command.
+// is neither queued nor on a node is "unstored": it has no row, only a byte in Array.States. That byte is TaskWaiting
+// until the task is queued, TaskStored while it has a row, and then TaskSucceeded, TaskFailed or TaskCancelled.
+//
+// The functions here only write the desired state, usually through an arrayUpdate, which is an editable copy of an
+// array. arrayRules.updateAll carries it out after the command.
 
 // start starts a new array, or reruns an array's failed and canceled tasks. If every task succeeded but the array's
 // inputs (the results of the jobs that it depends on) are stale, all of its tasks run again.
@@ -44,8 +47,8 @@ func (u *arrayUpdate) resume() error {
 			Advise("Run `berth wait %s` and try again", u.inst.Name)
 	}
 
-	// Point the array at the newest jobs that it depends on, and make it wait for them if necessary. keepsTasks is true
-	// if only part of the array is going to run again.
+	// Point the array at the newest jobs that it depends on, and make it wait for them if necessary. In a partial
+	// rerun, some tasks keep what they computed from the old inputs.
 	keepsTasks := slices.Contains(u.States, model.TaskSucceeded) || slices.Contains(u.States, model.TaskStored)
 	u.inst = u.dependencies.renew(u.inst, keepsTasks)
 	if err := u.dependencies.holdArray(u.inst); err != nil {

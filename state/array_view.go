@@ -11,13 +11,13 @@ import (
 )
 
 // An array is one job with many numbered tasks. Only tasks that are queued or on a node have rows. The others are
-// reconstructed for readers from the array, the task's byte in Array.States, and its past runs. A job or task that runs
-// on several nodes is a gang, and has one instance, called a rank, for each node.
+// "unstored", and are reconstructed for readers from the array, the task's byte in Array.States, and its past runs. A
+// job or task that runs on several nodes is a gang, and has one instance, called a rank, for each node.
 
 // InstanceOrTask returns the instance with the given ID, or nil. It also finds tasks without a row, and their ranks.
 func InstanceOrTask(in memdb.Reader, id string) *model.Instance {
 	array, position := findUnstored(in, id)
-	if array == nil {
+	if array == nil { // id doesn't refer to an unstored task or one of its ranks
 		return instances.Get(in, "id", id)
 	}
 
@@ -160,6 +160,6 @@ func ArrayPrice(in memdb.Reader, array *model.Instance) *model.ArrayPrice {
 	return &model.ArrayPrice{
 		TaskRate:  rate,
 		HourOfAll: costOfAll(time.Hour),
-		MaxCost:   costOfAll(time.Duration(seconds) * time.Second),
+		MaxCost:   costOfAll(time.Duration(seconds) * time.Second), // 0 if there is no max duration
 	}
 }

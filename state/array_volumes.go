@@ -11,6 +11,8 @@ import (
 // A finished array task has no row in the instances table. Its volume is detached and kept until the array is deleted,
 // and is reattached if the task starts again. To save disk space in the meantime, the node "trims" the volume by
 // deleting the task's changes to the image's files.
+//
+// Volume.AwaitsMember marks a detached volume that its task (a member of the array) will reuse.
 
 // keepForTask detaches a finished task's volume and tells its node to trim it.
 func (t volumeRules) keepForTask(array, task *model.Instance, succeeded bool) {
@@ -68,7 +70,7 @@ func (t volumeRules) returnToTask(task *model.Instance, run *model.Run) {
 
 	// If an earlier attempt unpacked the user's upload, unpacking it again would overwrite the task's changes. So
 	// remove the upload from the specs of the task and the run. Save it in task.Code, in case the task needs a new
-	// volume later.
+	// volume later. An attempt has unpacked the upload if its container got as far as running or exiting.
 	hasUnpacked := func(r *model.Run) bool {
 		return r.Volume == v.ID && (!r.Times.Running.IsZero() || r.ExitCode != nil)
 	}

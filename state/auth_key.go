@@ -74,7 +74,7 @@ func (c *CreateKey) apply(t *entryTx) error {
 		key.User = serviceUser(c.ID)
 	}
 
-	// A cluster admin may not be a member of the workspace, so a services-only key that they create for their own use
+	// A cluster admin might not be a member of the workspace, so a services-only key that they create for their own use
 	// has the member role built in.
 	adminsOwnKey := key.User == t.env.Principal && t.env.isClusterAdmin()
 	key.ActsAsMember = c.ServicesOnly && c.Kind == model.KeyWorkspace && adminsOwnKey

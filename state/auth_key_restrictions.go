@@ -14,7 +14,7 @@ import (
 // confine applies the caller's restrictions to a new credential. Every command that creates a credential must call it.
 // what names the credential in messages, such as "the API key".
 //
-// If the credential would expire after the caller's, its expiry is moved up. If it has no AllowedIPs, it inherits the
+// If the credential would expire after the caller's, it gets the caller's expiry. With no AllowedIPs, it inherits the
 // caller's. Both changes are reported in Result.Notice. Addresses outside the caller's AllowedIPs are an error.
 func (t keyRules) confine(what string, r *model.Restrictions) error {
 	caller := t.callerRestrictions()

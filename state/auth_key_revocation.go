@@ -93,6 +93,8 @@ func (t keyRules) describeRevocation(root *model.Key, apiKeys, sshKeys, joinToke
 		sentences = append(sentences, "Removed "+removed+" (to set up a new one: berth notify add)")
 	}
 
+	// Walk the family again, this time leaving out only the caller's own key. The revocation has already happened, so
+	// any key that's still valid was spared for lack of permission.
 	candidates := memdb.Filter(keys.Scan(t, "id"), func(k *model.Key) bool { return k.ID != t.env.Key })
 	descendants := root.Family(candidates)[1:] // the first element is root itself
 	stillValid := memdb.Count(slices.Values(descendants), func(k *model.Key) bool { return k.Status(t.at) == "valid" })

@@ -100,7 +100,8 @@ func (t *entryTx) checkRunCaller(cmd Command) error {
 	return model.InsideError("do this")
 }
 
-// checkParent is checkOwner for a run token, which can only access objects that its own instance created.
+// checkParent is checkOwner for a run token, which can only access objects that its own instance created: child jobs,
+// the volumes that hold their results, and saved images.
 func checkParent(in memdb.Reader, by Caller, x model.Owned) error {
 	parent := ""
 	switch x := x.(type) {

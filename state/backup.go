@@ -174,7 +174,7 @@ func (c *EndBackup) apply(t *entryTx) error {
 	if open == nil || open.Phase != model.BackupOpen {
 		return nil
 	}
-	source := FindSource(t, open.Subject, t.at)
+	source := FindSource(t, open.Subject, t.at) // nil if the subject is gone
 
 	// A backup that was written successfully still fails if it turned out too large for its target.
 	failure := c.Error

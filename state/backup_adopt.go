@@ -249,7 +249,10 @@ func isSamePerson(a, b string) bool {
 }
 
 // adopt adds a volume that was created after the snapshot. saved says what was backed up: the whole volume, or only its
-// results. If the snapshot contains the volume's instance, the instance switches to this volume.
+// results. If the snapshot contains the volume's instance, the instance switches to this volume where possible.
+//
+// A "found" volume is one that the state had no row for. addFound adds it on its own. putFound only stores the row,
+// and returnFound then gives the volume back to its instance.
 func (t volumeRules) adopt(v *model.Volume, saved model.Subject) {
 	found := model.Volume{
 		ID:        v.ID,

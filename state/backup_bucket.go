@@ -41,8 +41,9 @@ func (*RereadBucket) apply(t *entryTx) error {
 		return nil
 	}
 
-	// Unless a recovery is under way, the state hasn't lost anything, so any backup that's in the bucket but has no row
-	// was deleted on purpose. Setting Since to now makes AdoptBackup treat such backups as leftovers.
+	// Recovery.UnreadStores lists the backup stores that the leader still has to compare with the state. If there are
+	// none, no recovery is under way and the state hasn't lost anything. Any backup that's in the bucket but has no row
+	// was then deleted on purpose, and setting Since to now makes AdoptBackup treat it as a leftover.
 	if len(cluster.Recovery.UnreadStores) == 0 {
 		cluster.Recovery.Since = t.at
 	}
@@ -50,7 +51,7 @@ func (*RereadBucket) apply(t *entryTx) error {
 	cluster.Recovery.UnreadStores = append(otherStores, bucketBackupTarget)
 	clusters.Put(t, &cluster)
 
-	// The last snapshot may be gone from the bucket too, so ask for a new one.
+	// The latest snapshot of the state may be gone from the bucket too, so forget it and ask for a new one right away.
 	t.position.SnapshotAt = 0
 	t.position.SnapshotInBucket = ""
 	t.position.UrgentIndex = t.index

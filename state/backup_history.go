@@ -10,7 +10,7 @@ import (
 
 // This file decides which old backups of an instance's volume are deleted. There are three classes:
 //
-//   - The last backup of each day is kept for a week.
+//   - The last backup of each day, the "daily" backup, is kept for a week.
 //   - The day's other backups are "extras", and only the newest few are kept. An extra is "periodic" if it was
 //     triggered by the backup interval, and not by a request or a stop. Periodic extras are deleted first when space is
 //     short, so that a short interval doesn't push out older backups.
@@ -93,8 +93,9 @@ func isSpaceShort(in memdb.Reader, b, newest *model.Backup) bool {
 		isTargetOutOfSpace(in, b.Target)
 }
 
-// isFirstBackupToEvict reports whether b is the backup to delete to free up its owner's quota. That's the case if no
-// periodic extra is about to be deleted, and the owner has no larger volume with a backup to spare on the same target.
+// isFirstBackupToEvict reports whether b is the backup to delete to free up its owner's quota. It looks at all of the
+// owner's backups in b's target. b has to wait if one of them is being deleted or is about to be, or if another volume
+// takes more space there and has a backup to spare.
 func isFirstBackupToEvict(in memdb.Reader, b *model.Backup, now time.Time) bool {
 	storedMiB := map[string]int64{} // keyed by volume ID
 	hasSpare := map[string]bool{}   // keyed by volume ID

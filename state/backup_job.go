@@ -75,8 +75,7 @@ func findResumeSet(in memdb.Reader, gangVolumes []*model.Volume) []*model.Backup
 		})
 	}
 
-	// For each backup of the first volume, look for the rest of its set. The backups in a set were started by the same
-	// entry, so they have the same creation time.
+	// Every set includes a backup of the first volume, so try each of those.
 	for _, anchor := range candidates[0] {
 		isInSet := func(b *model.Backup) bool { return b.CreatedAt.Equal(anchor.CreatedAt) }
 
@@ -119,7 +118,8 @@ func (p *backupPlanner) planGang(rank *model.Instance) gangPlan {
 			break
 		}
 
-		// A set is due if any rank's backup is, or if the latest backups didn't form a usable set.
+		// A set is due if any rank's backup is. It's also due if the latest backups didn't form a usable set, which
+		// shows in a backup that is newer than the set that the gang would resume from.
 		skewed := last != nil && (set == nil || set[0].CreatedAt.Before(last.CreatedAt))
 		retrySkewed := skewed && p.now.Sub(last.CreatedAt) >= skewedSetRetry
 		plan.due = plan.due || retrySkewed || isDueBy(backupDueAt(p.in, s), p.now)
@@ -152,9 +152,7 @@ func isJobBackupExpired(in memdb.Reader, b *model.Backup, v *model.Volume) bool 
 		return false
 	}
 
-	// From here on, b is an older backup. A volume is detached for one of two reasons. If it's waiting for its array
-	// task to start again (AwaitsMember), b can be deleted. Otherwise the job has left the volume behind and may have
-	// resumed from b, so b is kept.
+	// From here on, b is an older backup.
 	if v.Detached {
 		return v.AwaitsMember
 	}
@@ -185,10 +183,11 @@ func isTargetOutOfSpace(in memdb.Reader, target string) bool {
 	return memdb.First(backupFailures.Scan(in, "no room", target)) != nil
 }
 
-// resumeSetOf returns the backups that a restarting run and the rest of its gang must resume from, because the run has
-// to change nodes and its volume can't be moved. It returns nil if the run keeps its volume, or if there is no set, in
-// which case the job starts over.
+// resumeSetOf returns the set of backups that a restarting run and the rest of its gang must resume from. That's
+// necessary if the run has to change nodes, but can't take its volume along. It returns nil if the run can keep its
+// volume. It also returns nil if there is no set, in which case the job starts over.
 func resumeSetOf(in memdb.Reader, run *model.Run) []*model.Backup {
+	// A run leaves its node if it has a reason to fail over, or if it's a rank that is waiting for a lost node.
 	canLeaveNode := failoverReason(in, run) != "" || (run.Group != "" && awaitsLostNode(in, run))
 	if !canLeaveNode {
 		return nil

@@ -26,15 +26,17 @@ func (resultsKind) source(in memdb.Reader, id string, _ time.Time) *Source {
 		return nil
 	}
 
-	// If an interactive instance has taken over the job's volume, the volume is backed up as a whole. The backup of the
-	// results is then only kept until there's a newer backup of the whole volume.
+	// Once an interactive instance has taken over the job's volume, the volume is backed up as a whole. The results
+	// then stop being a subject, as soon as they have no backup that's newer than the whole volume's.
 	if isInteractive(in, v) && !hasOnlyBackupOfResults(in, v) {
 		return nil
 	}
 
 	s := sourceOfVolume(in, v)
 	s.SizeMiB = v.SizeMiB
-	s.slots = 1 + v.PromisedMiB()/mibPerSlot
+	s.slots = 1 + v.PromisedMiB()/mibPerSlot // larger results take more of the backup queue's capacity
+
+	// Keep the first reason why the results can't be read now.
 	if s.IsReadable() {
 		s.whyUnreadable = whyVolumeIsBusy(in, v)
 	}
@@ -45,6 +47,8 @@ func (resultsKind) source(in memdb.Reader, id string, _ time.Time) *Source {
 	return s
 }
 
+// dueAt makes the results due as soon as the job's volume is idle. It returns the zero time if they don't need a backup
+// or can't get one now.
 func (resultsKind) dueAt(in memdb.Reader, s *Source, last *model.Backup) time.Time {
 	upToDate := last != nil && !last.IsOutdated
 	if upToDate || backupSettings(in).Interval() == 0 {
@@ -118,7 +122,7 @@ func (v View) SavedResults(volume *model.Volume) *model.Backup {
 	}
 
 	// A withdrawn backup is from before the volume was transferred to its current owner. That owner can only read it if
-	// the volume itself was lost.
+	// the volume itself was lost, and isn't being deleted.
 	if b.IsWithdrawn && (!isLostOrFenced(v, volume) || volume.Purging) {
 		return nil
 	}

@@ -72,8 +72,8 @@ type uploadKind struct{}
 
 func (uploadKind) name() model.SubjectKind { return model.SubjectUpload }
 
-// source describes where an upload is stored. It prefers a copy on a reachable server, since a user may have sent the
-// same archive to several servers.
+// source describes where an upload is stored. Several instances may need the same archive, each with a copy on a
+// different server. source picks the first copy that's on a reachable server, or else the first copy of all.
 func (uploadKind) source(in memdb.Reader, id string, _ time.Time) (s *Source) {
 	for inst := range instances.Scan(in, "upload", id) {
 		upload := neededUpload(inst)
@@ -100,7 +100,7 @@ func (uploadKind) source(in memdb.Reader, id string, _ time.Time) (s *Source) {
 	return s
 }
 
-// dueAt asks for a backup even if automatic backups are off, because a queued job must survive the loss of one server.
+// dueAt asks for one backup, even if automatic backups are off, because a queued job must survive the loss of a server.
 func (uploadKind) dueAt(_ memdb.Reader, s *Source, last *model.Backup) time.Time {
 	if last != nil {
 		return time.Time{}

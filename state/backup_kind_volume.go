@@ -59,6 +59,8 @@ func sourceOfVolume(in memdb.Reader, v *model.Volume) *Source {
 	}
 }
 
+// dueAt returns when a volume's next backup is due, or the zero time if it needs none. last is its latest backup, or
+// nil if it has none.
 func (volumeKind) dueAt(in memdb.Reader, s *Source, last *model.Backup) time.Time {
 	v := volumes.Get(in, "id", s.ID)
 	interval := backupSettings(in).Interval()
@@ -166,7 +168,8 @@ func HasChangedSince(v *model.Volume, b *model.Backup) bool {
 	return mayBeInUse(v) || v.IdleSince.After(b.CreatedAt)
 }
 
-// Backups returns the backups of a volume that its owner can see, in all phases, oldest first.
+// Backups returns a volume's backups in all phases, oldest first. It leaves out withdrawn backups, which stayed with
+// the previous owner when the volume was transferred.
 func (v View) Backups(volume string) iter.Seq[*model.Backup] {
 	all := backupRowsOf(v, model.VolumeSubject(volume))
 	return memdb.Filter(all, func(b *model.Backup) bool { return !b.IsWithdrawn })
@@ -213,8 +216,8 @@ func (c *BackUpVolume) apply(t *entryTx) error {
 		return err
 	}
 
-	// If a backup in progress is already reading the volume itself (it has no From), return that one. It now counts as
-	// requested, so it's kept longer than a periodic backup.
+	// A backup is "open" while it's being written. If an open one is already reading the volume itself (it has no
+	// From), return that one. It now counts as requested, so it's kept longer than a periodic backup.
 	if open := openBackupOf(t, v.Subject()); open != nil && open.From == "" {
 		if open.IsPeriodic {
 			requested := *open

@@ -83,7 +83,8 @@ func quotaOf(in memdb.Reader, b *model.Backup, node *model.Node) (quota, used in
 		}
 	}
 
-	// Only volumes keep a history of backups. Any other backup replaces the earlier ones, so don't count those.
+	// Only volumes (disks) keep a history of backups. Any other backup replaces its earlier ones, which frees their
+	// space.
 	for old := range backupsOf(in, b.Subject) {
 		if !b.Subject.IsDisk() && old.Target == node.ID && old.Owner == b.Owner {
 			own.add(old, -1)

@@ -128,6 +128,7 @@ func AdviseRestore(in memdb.Reader, v *model.Volume) string {
 	b := newestBackup(in, v.Subject(), func(b *model.Backup) bool {
 		return b.IsUsable() && (b.Target != v.Node || v.IsLost())
 	})
+	// If the volume has no usable backup on any node, try the backup that it was restored from.
 	if b == nil && LastBackup(in, v.ID) == nil {
 		b = BackupToContinueFrom(in, v)
 	}

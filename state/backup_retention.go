@@ -40,7 +40,7 @@ func (t volumeRules) protectBackups(v *model.Volume) {
 func (t volumeRules) updateBackupProtection(v *model.Volume) {
 	old := volumes.Get(t, "id", v.ID)
 	if old == nil {
-		old = v
+		old = v // the volume is new, so this write changes neither its policy nor Purging
 	}
 
 	// With the "delete" policy, the volume is deleted later without a request, so protect its backups now.
@@ -107,7 +107,7 @@ func (t volumeRules) keepOnlyBackups(v *model.Volume) {
 func (t volumeRules) dropBackups(v *model.Volume, why string) {
 	unprotected := *v
 	unprotected.BackupsKeptUntil = time.Time{}
-	if v.KeepsBackups() {
+	if v.KeepsBackups() { // the volume is already deleted, and only its backups remain
 		t.put(&unprotected)
 		t.addEventOf("volume.purging", &unprotected, "", "deleting backups of "+unprotected.Name+": "+why)
 	} else if !v.Purging {

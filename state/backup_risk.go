@@ -14,7 +14,8 @@ import (
 // something that gets backed up, such as a volume or a log, and its "original" is the live data on its node. A "target"
 // stores backups, and is a node or the bucket.
 
-// Risk is a subject that depends on one node, because it has no up-to-date backup anywhere else.
+// Risk is a subject that depends on one node: it has data there, and no up-to-date backup anywhere else. A subject also
+// depends on a node while an instance is about to start from its backup there.
 type Risk struct {
 	*Source
 	// IsOnlyCopy is set if losing the node would lose the subject.
@@ -168,7 +169,7 @@ type backupLocation struct {
 func (p *backupPlanner) locate(subject model.Subject, node string) backupLocation {
 	var found backupLocation
 	var newest *model.Backup
-	for b := range backupsOf(p.in, subject) {
+	for b := range backupsOf(p.in, subject) { // oldest first
 		if b.Target == node && !found.awaited {
 			found.awaited = memdb.First(instances.Scan(p.in, "backup", b.ID)) != nil
 		}
@@ -179,7 +180,7 @@ func (p *backupPlanner) locate(subject model.Subject, node string) backupLocatio
 			continue
 		}
 
-		// Copies of a backup have the same creation time, so a different time means newer data.
+		// Copies of a backup have the same creation time. A different time means newer data, so start over.
 		if newest == nil || !newest.CreatedAt.Equal(b.CreatedAt) {
 			newest = b
 			found.isHere = false

@@ -73,7 +73,8 @@ func fingerprintTargets(v View, now time.Time) string {
 		bucketURL = settings.Bucket.URL
 	}
 
-	// After a store is read, the rows of backups that it no longer has are dropped, so those may need replacing.
+	// Once one of these stores has been read, the rows of the backups that it no longer has are dropped. Their subjects
+	// may then need new backups.
 	var unreadStores []string
 	if cluster := v.Cluster(); cluster != nil {
 		unreadStores = cluster.Recovery.UnreadStores
@@ -100,7 +101,8 @@ func (s *BackupScan) scan(v View, now time.Time, subjects iter.Seq[model.Subject
 		return nil
 	}
 
-	// Find the unsettled subjects, and put those that have been due the longest first.
+	// Find the unsettled subjects, and put those that have been due the longest first. A subject's source describes its
+	// original data, and is nil if the subject is gone.
 	dueAt := map[model.Subject]time.Time{}
 	for _, subject := range slices.AppendSeq(previouslyUnsettled, subjects) {
 		source := FindSource(v, subject, now)
@@ -122,7 +124,7 @@ func (s *BackupScan) scan(v View, now time.Time, subjects iter.Seq[model.Subject
 	for _, subject := range s.unsettled {
 		source := FindSource(v, subject, now)
 		next, obsolete := planner.plan(subject, source)
-		staleFailure := source == nil && BackupFailure(v, subject) != nil
+		staleFailure := source == nil && BackupFailure(v, subject) != nil // left over from a deleted subject
 		if next != nil || len(obsolete) > 0 || staleFailure {
 			due.Subjects = append(due.Subjects, subject)
 		}
@@ -150,7 +152,8 @@ func (p *backupPlanner) isSettled(subject model.Subject, source *Source) bool {
 		return false
 	}
 
-	// All of a volume's backups expire eventually, except for the last one.
+	// All of a volume's backups expire eventually, except for the last one. So a volume is settled only if it has no
+	// other backup.
 	if subject.IsDisk() {
 		if count == 0 {
 			return true

@@ -187,7 +187,7 @@ func (p *backupPlanner) findMissing(s *Source) (next *model.Backup, why string) 
 	from := p.findBackupToCopy(s)
 	due := p.isDue(s)
 
-	// Copy an existing backup if reading the original isn't due, isn't possible, or would yield the same data.
+	// Copy an existing backup, unless a new one is due, can be read from the original, and would hold newer data.
 	if from != nil && (!due || !s.IsReadable() || p.isUpToDate(from, s)) {
 		return p.planBackup(s, from)
 	}
@@ -210,6 +210,7 @@ func (p *backupPlanner) isDue(s *Source) bool {
 	return isDueBy(backupDueAt(p.in, s), p.now)
 }
 
+// isDueBy reports whether the time at has come. The zero time never comes.
 func isDueBy(at, now time.Time) bool { return !at.IsZero() && !now.Before(at) }
 
 // backupDueAt returns when a subject's original next has to be backed up, or the zero time if it doesn't.
@@ -351,6 +352,7 @@ func backupMayFit(in memdb.Reader, b *model.Backup, target string) bool {
 		return true
 	}
 
+	// The backups of jobs and model services are "secondary": they only get space that's free.
 	hasSpace := SpaceForBackup(in, b, target) > 0
 	if isSecondary(b) {
 		return hasSpace && !isTargetOutOfSpace(in, target)
@@ -359,7 +361,7 @@ func backupMayFit(in memdb.Reader, b *model.Backup, target string) bool {
 		return true
 	}
 
-	// An instance's volume can displace the backups of jobs and model services.
+	// Any other volume's backup can displace secondary ones.
 	evictable := memdb.Filter(backups.Scan(in, "disks", target), isSecondary)
 	return memdb.First(evictable) != nil
 }
@@ -407,7 +409,7 @@ func (p *backupPlanner) chooseTarget(next *model.Backup, s *Source) (target, why
 	// For a volume, prefer the target of the last backup, because only the changes have to be sent there.
 	if last := newestBackup(p.in, s.Subject, isComplete); last != nil && s.IsDisk() {
 		if i := slices.Index(targets, last.Target); i > 0 {
-			targets = slices.Concat(targets[i:i+1], targets[:i], targets[i+1:])
+			targets = slices.Concat(targets[i:i+1], targets[:i], targets[i+1:]) // move it to the front
 		}
 	}
 

@@ -85,8 +85,8 @@ func isWithdrawnBackupExpired(in memdb.Reader, b *model.Backup, now time.Time) b
 		return true
 	}
 
-	// When the quota is nearly full, the volumes that the user still owns matter more than one that they gave away. The
-	// oldest backup is deleted first.
+	// When the quota is nearly full, the volumes that the user still owns matter more than one that they gave away. So
+	// delete a withdrawn backup early, but only if it's their oldest of this volume on this backup target.
 	isOlder := func(x *model.Backup) bool { return x.Owner == b.Owner && x.Target == b.Target && x.Number < b.Number }
 	return isQuotaNearlyFull(in, b) && newestBackup(in, b.Subject, isOlder) == nil
 }

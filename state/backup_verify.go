@@ -36,7 +36,8 @@ func checkKey(b *model.Backup) []byte {
 // BackupsToCheck returns the intact backups that are due for a check between now and now+window. The schedule only
 // depends on creation times, so a restart doesn't skip any checks.
 //
-// The window is in the future, because a window in the past would include every backup that was just created.
+// The window is in the future, because a window in the past would include every backup that was just created: a
+// backup's offset is that of its creation time.
 func (v View) BackupsToCheck(now time.Time, window time.Duration) (due []*model.Backup) {
 	for _, kind := range SubjectKinds() {
 		interval := checkInterval(model.Subject{Kind: kind})

@@ -15,7 +15,9 @@ import (
 // for the time since the latest charge.
 //
 // In this file, a run's "lifetime" is its billable time so far, in milliseconds. That's the time since its process
-// started (LivedMS), plus the billable part of its startup, minus any time on a broken GPU.
+// started (LivedMS), plus the billable part of its startup, minus any time on a broken GPU. If the run took over an
+// existing process, the age that the process had then (AgeAtAdoptionMS) isn't billed either. The fields named Unused
+// hold the times when the run did no work: starting up, idle, or on a broken GPU.
 
 // ChargeRuns charges active runs for the times in their nodes' latest heartbeats, without renewing any leases.
 // Heartbeats aren't in the Raft log, so without this command a run on a lost node would only be charged up to its last

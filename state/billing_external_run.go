@@ -59,7 +59,7 @@ func (c *StartExternal) apply(t *entryTx) error {
 	t.result.Object = run.ID
 	t.result.Run = run.ID
 
-	t.claimBooks(run) // called for its side effect: admit then applies the restrictions in claimOf to the budgets
+	t.claimBooks(run) // limits how much of each shared budget admit lets the run use (see claimOf)
 	denial := t.admit(admissionRequest{
 		workspace:     w,
 		user:          run.User,
@@ -167,10 +167,12 @@ func alreadyFinishedError(run *model.Run) error {
 // claimOf returns the restrictions on how much of the workspace's and the cluster's limits the caller's external runs
 // can claim.
 //
-// berth can't verify that an external run exists, so such runs can only take half of the capacity that other runs
-// aren't using. In a workspace, that half applies to each ordinary member. In the cluster, it applies to all external
-// runs together. billing.Claim applies the same rule to money. Workspace owners and admins are exempt for their
-// workspace's limits, and cluster admins for all limits.
+// berth can't verify that an external run exists, so external runs may take only half of the capacity that other runs
+// aren't using. For example, if the limit is 10 runs and 4 other runs are active, there can be 3 external runs.
+//   - Under a workspace's limits, this applies to each member separately. Its owners and admins are exempt.
+//   - Under the cluster's limits, it applies to all external runs together.
+//
+// Cluster admins are exempt from both. billing.Claim applies the same rule to money.
 func (t *entryTx) claimOf(run *model.Run) billing.Claim {
 	role := roleOf(t, t.env.Caller, run.Workspace)
 	return billing.Claim{
@@ -216,8 +218,8 @@ func (t *entryTx) checkExternalRuns(run *model.Run, w *model.Workspace) *model.E
 	return nil
 }
 
-// halfError returns the error for exceeding the half that claimOf allows. who already has own external runs, and left
-// is the number of free slots.
+// halfError returns the error for exceeding the half that claimOf allows. held is the number of external runs that
+// holder already has, and left is the number of free slots.
 func halfError(code model.Code, who string, own, left int64, remedy string) *model.Error {
 	return model.Errorf(code, "external run limit reached: %s already has %d, with only %s left",
 		who, own, words.Count(left, "run slot")).

@@ -10,7 +10,8 @@ import (
 )
 
 // An external run is work outside the cluster that uses berth's budgets. A step is a part of that work that costs
-// money, such as an LLM call. The client asks for permission before each step, and reports its cost afterward.
+// money, such as an LLM call. The client asks for permission before each step, and reports its cost afterward. In
+// between, the step is "open". The run's meter, which is the record of its charges, lists the open steps.
 
 // StartStep asks for permission to run a step of an external run. The estimated cost is reserved until EndStep, but for
 // no longer than model.StepReservation.
@@ -34,7 +35,7 @@ func (c *StartStep) apply(t *entryTx) error {
 	}
 
 	w := t.workspace(run.Workspace)
-	t.deniedWorkspace = w.ID
+	t.deniedWorkspace = w.ID // any denial from here on is attributed to this workspace
 	if denial := checkBlocked(t, w, run.User); denial != nil {
 		return denial
 	}
@@ -78,8 +79,8 @@ func (t runRules) setStepsExpiry(run *model.Run, at time.Time) {
 	t.put(&updated)
 }
 
-// closeMeter closes the meter (the record of charges) of a run that ended at endedAt, with lifetime milliseconds of
-// billable time. It updates the cost in run, which the caller must store.
+// closeMeter closes the meter of a run that ended at endedAt, with lifetime milliseconds of billable time. It updates
+// the cost in run, which the caller must store.
 //
 // The steps of an external run can still be in progress when the run ends. So a meter with open steps stays until
 // they're all reported, but at most for model.StepReservation. EndStep and Tick call closeMeter again.
@@ -158,12 +159,11 @@ func (c *EndStep) apply(t *entryTx) error {
 	return nil
 }
 
-// checkReportedCost rejects a cost that's far above the estimate, or that takes more than half of what's left in a
-// shared budget. After a rejection, the step stays open, so that its cost can be reported again.
-//
-// berth can't verify reported costs, so both limits apply to ordinary members. Workspace owners and admins are only
-// limited by the cluster's budgets, and cluster admins aren't limited at all.
+// checkReportedCost rejects a cost that's too high for the caller to report, since berth can't verify it. After a
+// rejection, the step stays open, so that its cost can be reported again.
 func (t *entryTx) checkReportedCost(run *model.Run, s *billing.Step, cost int64) error {
+	// A step can take at most half of what's left in a shared budget. Workspace owners and admins are exempt for their
+	// workspace's budgets, and cluster admins for all budgets.
 	limit := t.claimBooks(run).MaxCost(s)
 	if ordinaryMember := t.claimOf(run).HalfOfWorkspace; ordinaryMember {
 		limit = min(limit, model.MaxReportedCost(s.Estimate()))

@@ -34,8 +34,9 @@ func (c *FoldHistory) apply(t *entryTx) error {
 	return nil
 }
 
-// isFoldable reports whether FoldHistory can delete a run. The run must have finished, its node must have released the
-// devices and deleted the log, and no step can still be reported. A run with an expiry time is left for Tick to delete.
+// isFoldable reports whether FoldHistory can delete a run. The run must have finished, and its node must have released
+// the devices and deleted the log. The time for reporting its steps (paid calls by an outside program) must be over. A
+// run with an expiry time is left for Tick to delete.
 func isFoldable(r *model.Run) bool {
 	finished := r.Phase.IsTerminal() && !r.Unreleased
 	hasTimer := !r.ExpiresAt.IsZero() || !r.StepsExpireAt.IsZero()

@@ -82,9 +82,11 @@ func (c *ExpireLeases) apply(t *entryTx) error {
 
 // ExpirableLease returns a run's lease if the leader can declare the run lost when it expires, and nil otherwise.
 //
-// The node must have confirmed that it will enforce the deadline. Otherwise the run could still be alive. A job may
-// also have finished before the deadline, which only its node knows. So the cluster waits for a job's node, unless the
-// job is being stopped or is set to restart on another node after a delay (FailoverMS).
+// That takes two things:
+//   - The node has confirmed that it will enforce the deadline. Otherwise the run could still be alive.
+//   - The cluster doesn't need to know how the run ended. A job may have finished before the deadline, which only its
+//     node knows. So the cluster waits for a job's node, unless the job is being stopped or is set to restart on
+//     another node after a delay (FailoverMS).
 func (v View) ExpirableLease(run string) *model.Lease {
 	m := billing.Meters.Get(v, run)
 	if m == nil || m.Node == "" || !m.DeadlineConfirmed {
@@ -100,7 +102,7 @@ func (v View) ExpirableLease(run string) *model.Lease {
 // its max duration. It returns the zero time if neither is certain. It also works for an unsettled run, which the
 // cluster has ended while its node was unreachable.
 func (v View) OfflineDeadline(run *model.Run) (end time.Time) {
-	if !run.IsEndPostponed {
+	if !run.IsEndPostponed { // an end that was postponed once may be postponed again
 		end = run.LatestEnd()
 	}
 

@@ -27,7 +27,8 @@ func (m Costs) WithSpending(w *model.Workspace) *model.Workspace {
 // Spending returns the costs and the forecast for the given workspaces, as user sees them. queue must list the queued
 // runs of all workspaces.
 func (m Costs) Spending(workspaces []*model.Workspace, user string, queue []*model.QueueEntry) *model.Spending {
-	// Active runs cost money from now on. Each has a meter, which tracks the time that it has been charged for.
+	// Active runs cost money from now on. Each has a meter, which tracks the time that it has been charged for. A run
+	// with a broken GPU isn't charged (see UnchargedGPU), so it's left out.
 	var expenses []billing.Expense
 	for meter := range billing.Meters.All(m) {
 		run := m.Run(meter.Run)

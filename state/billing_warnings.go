@@ -24,7 +24,7 @@ import (
 func (m Costs) BudgetWarning(run *model.Run, by Caller) *model.Warning {
 	shortfalls := m.ShortfallsOf(run.ID)
 	denial := run.Warnings.Of(model.ReasonAnyBudget)
-	if len(shortfalls) == 0 {
+	if len(shortfalls) == 0 { // there is no forecast, but a renewal may have been denied already
 		if denial == nil {
 			return nil
 		}
@@ -70,6 +70,8 @@ func (m Costs) adviseRaise(w *model.Workspace, rate int64, shortfalls []billing.
 			continue
 		}
 
+		// Find the setting that holds this budget, and the ceiling up to which the workspace may raise it (nil if a
+		// cluster admin hasn't set one).
 		i := slices.IndexFunc(model.Limits, func(l *model.Limit) bool { return l.Flag == s.Flag })
 		limit := model.Limits[i]
 

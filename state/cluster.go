@@ -102,7 +102,6 @@ func (c *UpdateCluster) apply(t *entryTx) error {
 		return err
 	}
 
-	// Bucket is the cluster's backup store, which is either an object storage bucket or a directory.
 	if c.Bucket != nil {
 		// A new store has no snapshot of the state yet, so ask for one right away.
 		t.position.UrgentIndex = t.index

@@ -153,8 +153,8 @@ func (v View) isPristine() bool {
 
 // replaceState switches the rest of this entry over to the restored database.
 func (t restorer) replaceState(db *database, txn *memdb.Txn) {
-	saved := meta.Get(txn, "id", metaKey)
-	replaced := t.cluster()
+	saved := meta.Get(txn, "id", metaKey) // the index and time at which the snapshot was taken
+	replaced := t.cluster()               // read before the switch, so this is the present cluster
 	restoreAssignedTimes(txn)
 	t.Txn = txn
 	t.replacement = db
@@ -178,7 +178,7 @@ func (t restorer) replaceState(db *database, txn *memdb.Txn) {
 	incarnation := nextIncarnation(replaced, &restored)
 	restored.Version = max(restored.Version, replaced.Version)
 	restored.RaftGroup = replaced.RaftGroup
-	restored.HoldsVersion = replaced.HoldsVersion // an admin who holds the version must still be able to downgrade
+	restored.HoldsVersion = replaced.HoldsVersion // if an admin has frozen the version to allow a downgrade, keep it so
 
 	// Multi-node jobs placed after the snapshot may still be using their VXLAN IDs, so the counter must not go back.
 	restored.VNICounter = max(restored.VNICounter, replaced.VNICounter)
@@ -270,8 +270,8 @@ func (t restorer) restoreVolumeOwners(present View) {
 		volume.Policy = "retain"
 		volume.Incoming = nil
 
-		// The volume may belong to a job array that isn't in the snapshot. Unlink it from the array, because volume
-		// listings hide the volumes of arrays.
+		// The volume may be held for a task of a job array that isn't in the snapshot. Unlink it from the array and the
+		// task (AwaitsMember), because volume listings hide the volumes of arrays.
 		volume.Array = ""
 		volume.AwaitsMember = false
 		t.volumes.put(&volume)

@@ -150,9 +150,11 @@ func (t restorer) mergeInstance(present View, old *model.Instance) {
 		return !slices.Contains(current.WebUsers, user)
 	})
 
-	// Time limits: the longer one wins. A priority above 0 was approved for the snapshot's limits, which may be
-	// shorter, so lower it to the current priority (but not below 0).
+	// A priority above 0 was approved for the snapshot's time limits, which may be about to get longer. So lower it to
+	// the current priority, but not below 0.
 	merged.Priority = min(merged.Priority, max(0, current.Priority))
+
+	// Time limits: the longer one wins.
 	merged.Spec.MaxDuration = longerLimit(merged.Spec.MaxDuration, current.Spec.MaxDuration)
 	merged.Spec.StopGrace = max(merged.Spec.StopGrace, current.Spec.StopGrace)
 	merged.Spec.IdleTimeout = longerLimit(merged.Spec.IdleTimeout, current.Spec.IdleTimeout)

@@ -43,7 +43,8 @@ var notificationQueue = memdb.NewTable("notification_queue", func(q *QueuedNotif
 // queueNotifications decides which of the entry's events are worth a notification, and queues those for the targets
 // that subscribe to them.
 func (t *entryTx) queueNotifications() {
-	// Set Event.Notification on the events that deserve one. A restore has its own, narrower rule.
+	// Set Event.Notification on the events that deserve one. After a restore from a snapshot, only the owners of lost
+	// work are notified.
 	restored := t.replacement != nil
 	if restored {
 		t.restorer.announceLostWork(t.replaced)
@@ -96,8 +97,8 @@ func (t *entryTx) enqueue(target model.NotificationTarget, q *QueuedNotification
 	t.putTarget(&target)
 }
 
-// MayReceive reports whether a target may be notified of an event at the given time. That's allowed if the credential
-// that added the target could still read the event, or if the event is about the user's own loss of access.
+// MayReceive reports whether a target may be notified of an event at the given time. The notification must be meant for
+// the target's user, and the credential that added the target must still be able to read the event.
 func (v View) MayReceive(target *model.NotificationTarget, e *model.Event, at time.Time) bool {
 	by := Caller{Principal: target.User, Role: model.RoleMember, Workspace: target.Workspace}
 	addressed := target.IsAdmin || e.Notification.User == target.User
@@ -108,7 +109,7 @@ func (v View) MayReceive(target *model.NotificationTarget, e *model.Event, at ti
 		return false
 	}
 
-	// These events can remove a user from a workspace. MayRead would then hide the event from the user it's about.
+	// As an exception, users hear about their own removal from a workspace, although they can no longer read the event.
 	removesAccess := e.Type == eventRolledBack || e.Type == "member.removed"
 	inScope := target.Workspace == "" || target.Workspace == e.Workspace
 	if removesAccess && inScope && e.Notification.User == target.User {

@@ -27,8 +27,9 @@ func (s *Store) ApplyInTerm(index, term uint64, entry []byte) (Result, error) {
 	return s.applyOne(Entry{index, term, entry}, 0)
 }
 
-// applyOne applies and commits one entry. offset is added to the entry's index, and is 0 for entries from the Raft log.
-// Store.Recover applies an entry that isn't in the log by passing the index of the last log entry and an offset of 1.
+// applyOne applies and commits one entry. offset is 0 for an entry from the Raft log. Store.Recover applies an entry
+// that isn't in the log: it passes the index of the last log entry and an offset of 1, so that the entry comes after
+// that one instead of counting as already applied.
 func (s *Store) applyOne(e Entry, offset uint64) (Result, error) {
 	b := batch{db: s.db.Load(), hooks: s.hooks}
 	b.txn = b.db.Begin()
@@ -96,13 +97,15 @@ func (b *batch) apply(e Entry, offset uint64) (Result, error) {
 		return Result{}, fmt.Errorf("apply index %d: %w", e.Index, err)
 	}
 
+	// The position is the state's record of the last applied entry: its index and its time.
 	before := positionOf(b.txn)
 	if e.Index+offset <= before.logIndex() { // already applied
 		b.at = time.UnixMicro(before.At).UTC()
 		return Result{Index: before.Index}, nil
 	}
 
-	// Indexes in the state never decrease, so after a restore or recovery they can be ahead of the Raft log's.
+	// The state numbers an entry as its Raft index plus LogOffset. The offset starts at 0. A restore or recovery can
+	// raise it, so that the state's indexes never decrease.
 	logOffset := before.LogOffset + offset
 	after := before
 	after.Index = e.Index + logOffset

@@ -239,6 +239,7 @@ func ownerName(in memdb.Reader, owner string) string {
 
 // updateSpace updates the totals after a write. before is nil for a new row, and after is nil for a deleted one. If the
 // row has grown, or has moved from the history quota to another one, updateSpace returns its new usage for checkSpace.
+// Otherwise it returns the zero value.
 func updateSpace(txn *memdb.Txn, before, after any) (grown spaceUse) {
 	from := spaceUseOf(before)
 	to := spaceUseOf(after)

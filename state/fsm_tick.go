@@ -173,10 +173,11 @@ func (t runRules) tick(r *model.Run) {
 		// The client of an external run didn't renew it.
 		t.end(r, model.PhaseLost, model.ReasonLeaseExpired, "expired: not renewed in time")
 	case !r.StepsExpireAt.IsZero():
-		// The run has finished, but the cost of some steps was never reported.
+		// The cost of some steps was never reported.
 		t.settleSteps(r)
 	case r.Kind == model.KindExternal:
-		// This external run was never allowed to start. No count or total includes it, so it can simply be deleted.
+		// With no steps left, an external run is only due if its start was denied. No count or total includes such a
+		// run, so it can simply be deleted.
 		runs.Delete(t, r)
 	default:
 		t.expireLog(r)

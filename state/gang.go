@@ -44,8 +44,8 @@ func newRanks(inst *model.Instance) (ranks []*model.Instance) {
 	return ranks
 }
 
-// summarizeRanks updates the fields of a gang that summarize its ranks, but doesn't store the gang. gang.Run is set to the
-// run that decidingRun chooses, so it names a finished run only if all ranks have finished.
+// summarizeRanks updates the fields of a gang that summarize its ranks, but doesn't store the gang. gang.Run is set to
+// the run that decidingRun chooses, so it names a finished run only if all ranks have finished.
 func summarizeRanks(in memdb.Reader, gang *model.Instance, ranks []*model.Instance) {
 	// The gang counts as stopped if any rank is. Its cost is the sum of the ranks' costs.
 	var latestRuns []*model.Run
@@ -99,8 +99,8 @@ func (t instanceRules) updateGang(id string) {
 		}
 	}
 
-	// put recomputes the gang's summary of its ranks. Skip that unless this entry really wrote a rank: the gang may be
-	// on the work list because of a placement that was then rolled back.
+	// put recomputes the gang's summary of its ranks. Skip that unless this log entry really wrote a rank: updateGang
+	// is also called after a placement that was rolled back.
 	ranks := gangRanks(t, gang)
 	writtenNow := func(rank *model.Instance) bool { return rank.ModifyIndex == t.index }
 	if slices.ContainsFunc(ranks, writtenNow) {

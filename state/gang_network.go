@@ -85,8 +85,9 @@ func (t placer) takeVNIs(count int) (vnis []uint32) {
 }
 
 // vnisPerIncarnation is how many VNIs are skipped for each increment of Cluster.Incarnation, the counter that a restore
-// or recovery raises. If log entries are lost, the gangs that they placed may still be running and using their VNIs. In
-// that case the incarnation jumps by 1000 (incarnationGap), which skips about a million VNIs.
+// or recovery raises. A restore or recovery can lose log entries, while the gangs that those entries placed are still
+// running and using their VNIs. In that case the incarnation jumps by 1000 (incarnationGap), which skips about a
+// million VNIs.
 const vnisPerIncarnation = 1024
 
 // checkGangPaths returns why the suggested nodes can't carry a gang's traffic between them. The reason is empty if no

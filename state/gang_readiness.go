@@ -9,12 +9,16 @@ import (
 	"berth/state/memdb"
 )
 
-// A gang is a job whose containers, called ranks, must start their processes together. The ranks first wait until all
-// containers exist, and then until they can all ping each other. Run.GangWait holds the current stage, and is the same
-// on every rank. The nodes report their progress, and the last report clears GangWait, which lets the ranks start.
+// A gang is a job whose containers, called ranks, must start their processes together. Until then, they wait in stages.
+// Run.GangWait holds the current stage, and is the same on every rank:
 //
-// The wait never starts over, so a rank that's delayed by a crash or leader change doesn't wait for ranks that are
-// already running.
+//	GangAwaitsVolumes     some rank's volume is still moving to its node
+//	GangAwaitsContainers  some rank has no container yet
+//	GangAwaitsPings       all containers exist, but some rank can't ping the others yet
+//	""                    the wait is over, and the ranks can start
+//
+// The nodes' reports move the gang along. Once the wait is over, it never begins again. That way, a rank that's delayed
+// by a crash or leader change doesn't wait for ranks that are already running.
 
 // readiness is how far a rank has come toward starting.
 type readiness int

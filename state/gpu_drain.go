@@ -224,8 +224,9 @@ func (t deviceRules) enforceDeadlines(d *gpu.Device) {
 		}
 
 		if drain.IsRateLimited && len(active) > 0 {
+			// The limit counts every GPU that these runs hold, not just d.
 			emptied := emptiedGPUs(t, active...)
-			postponedUntil := newEvictionLimit(t, t.at).allowedAt(emptied)
+			postponedUntil := newEvictionLimit(t, t.at).allowedAt(emptied) // zero if the runs may be stopped now
 			if !postponedUntil.IsZero() {
 				drain.Deadline = postponedUntil
 				continue

@@ -30,8 +30,7 @@ func (t restarter) restartAfterGPUFailure(inst *model.Instance, ended *model.Run
 		counts.gpuFailures++
 	}
 
-	// A run that berth evicted (stopped in order to move it off the GPU) always restarts. A run that failed on its own
-	// is left to the normal policy if it's past maxGPUFailures, or if its fault policy lets it use a faulty GPU again.
+	// A run that berth evicted (stopped in order to move it off the GPU) always restarts.
 	evicted := ended.StopReason == model.ReasonGPUFailed
 	node := nodes.Get(t, "id", ended.Node)
 	avoidsFaultyGPU := node != nil && !node.Facts.OnFault.AcceptsFaults(ended.Spec.OnFault)

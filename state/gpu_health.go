@@ -53,11 +53,8 @@ func (t deviceRules) setHealth(node string, report *model.DeviceHealth) {
 	updated.Repair = report.Repair
 	updated.CanClear = report.CanClear
 
-	// A node reports a device as unhealthy while it's being tested. That alone isn't a fault, so the device is stored
-	// as healthy. A device that already had a fault stays unhealthy until the test is over.
-	//
-	// The stored device therefore had a fault if it's unhealthy during a test, or for a reason that isn't routine. (A
-	// routine reason is a normal wait, such as for a test.)
+	// A node reports a device as unhealthy while it's being tested. That alone isn't a fault, so store the device as
+	// healthy. A device that already had a fault stays unhealthy until the test is over.
 	hadFault := old.Health != gpu.Healthy && (old.IsBeingTested() || !gpu.IsRoutine(old.Reason))
 	if updated.IsBeingTested() && !hadFault {
 		updated.Health = gpu.Healthy
@@ -78,7 +75,7 @@ func (t deviceRules) setHealth(node string, report *model.DeviceHealth) {
 	t.put(&updated)
 	t.setBrokenReasons(&updated) // tells billing why the device's runs aren't being charged, if it's broken
 
-	// Announce a new fault or the recovery from one, but not the start or end of a routine wait.
+	// Announce a new fault or the recovery from one, but not a routine wait, such as for a test.
 	healthy := report.Health == gpu.Healthy
 	if !gpu.IsRoutine(report.Reason) && (hadFault || !healthy) {
 		message := t.name(&updated) + ": " + report.Message

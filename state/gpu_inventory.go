@@ -25,8 +25,8 @@ func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
 	for _, info := range inv.Devices {
 		listed[info.UUID] = true
 
-		// A new device on a worker node is unschedulable until someone, normally a cluster admin, accepts it. revokeGPU
-		// withdraws that acceptance when a GPU leaves its node.
+		// Start from the record for a device that's new to this node. On a worker, such a device is unschedulable until
+		// someone, normally a cluster admin, accepts it.
 		device := gpu.Device{
 			Info:       info,
 			Node:       node.ID,
@@ -51,7 +51,7 @@ func (t deviceRules) setInventory(node *model.Node, inv *gpu.Inventory) {
 			moved = append(moved, info.UUID)
 			movedFrom = old.Node
 			device.Drains = old.Drains // moving a GPU doesn't fix it, so it stays drained
-			t.nodes.revokeGPU(old)
+			t.nodes.revokeGPU(old)     // withdraws its acceptance on the previous node
 			added[info.PCIBusID] = info.UUID
 		default: // still registered on another node
 			foreign = append(foreign, info.UUID)
@@ -106,7 +106,7 @@ func (t deviceRules) listNames(uuids []string) string {
 // markMissing marks the node's devices that its driver no longer lists. added holds the UUIDs of the node's new GPUs,
 // keyed by PCI address, and is used to recognize replacements.
 func (t deviceRules) markMissing(node *model.Node, listed map[string]bool, added map[string]string) {
-	var missing []*gpu.Device
+	var missing []*gpu.Device // the devices to announce as newly missing
 	var names []string
 	for d := range devices.Scan(t, "node", node.ID) {
 		if listed[d.UUID] {
@@ -124,7 +124,7 @@ func (t deviceRules) markMissing(node *model.Node, listed map[string]bool, added
 		updated.Missing = true
 		updated.LeftHost = removed
 
-		// A new GPU at the same PCI address is this GPU's replacement. MIG slices, which have a Parent, have none.
+		// A new GPU at the same PCI address is this GPU's replacement. MIG slices are never replaced.
 		if removed && d.Parent == "" && d.PCIBusID != "" {
 			updated.ReplacedBy = added[d.PCIBusID]
 		}

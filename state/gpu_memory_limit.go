@@ -35,6 +35,7 @@ func (t runRules) applyGPUMemory(node string, report *model.RunGPUMemory) {
 		return
 	}
 
+	// The fraction is the share of the GPU's memory that was allocated to the run.
 	overFraction := run.Devices[0].IsExceededBy(report.UsedMiB, &d.Info)
 	t.devices.setOverFraction(d, run.ID, overFraction)
 	if overFraction {

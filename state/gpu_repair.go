@@ -152,7 +152,7 @@ func (t deviceRules) applyRepairResult(node, uuid string, result *gpu.RepairResu
 		return
 	}
 
-	// Ignore a result from an earlier repair or step.
+	// Ignore the result unless the node is carrying out a step, and the result is for that step of this very repair.
 	current := d.RepairOrder
 	if !current.IsForNode() || current.Epoch != result.Epoch || current.Step != result.Step {
 		return
@@ -289,7 +289,7 @@ func (t deviceRules) whyNoReboot(node *model.Node, order *gpu.RepairOrder) strin
 
 	// Servers reboot one at a time, and only if the others still have a quorum.
 	isRebooting := func(d *gpu.Device) bool { return d.RepairOrder.IsRebootInProgress() }
-	servers := 1
+	servers := 1 // this one
 	unreachable := []string{}
 	for other := range nodes.Scan(t, "id") {
 		if !isServer(other) || other.ID == node.ID {

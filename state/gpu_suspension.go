@@ -11,7 +11,7 @@ import (
 
 // In this file, a "place" is a device or a node. A place is suspended, so that no new runs start there, when runs fail
 // on it but work elsewhere. A suspended device has RunsFailSince set. A suspended node is cordoned (closed to new
-// runs), and has a CordonReason, which an operator's cordon lacks.
+// runs) and has a CordonReason. Operators can cordon nodes too, but that leaves CordonReason empty.
 //
 // The suspension ends when a GPU passes the health check that its node runs after suspensionTime, when the node
 // reboots, or when an operator lifts it. gpu_suspension_evidence.go collects the failures that this file acts on.
@@ -110,7 +110,7 @@ func hasWorkingRun(in memdb.Reader, p runPlace, at time.Time) bool {
 	return false
 }
 
-// failedRuns returns the runs that failed on a place, leaving out the failures that isProven rejects.
+// failedRuns returns the runs behind those failures on a place for which isProven returns true.
 func failedRuns(in memdb.Reader, p runPlace, isProven func(*gpu.RunFailure) bool) (failed []*model.Run) {
 	for _, f := range p.failures() {
 		if run := runs.Get(in, "id", f.Run); run != nil && isProven(&f) {
@@ -120,10 +120,10 @@ func failedRuns(in memdb.Reader, p runPlace, isProven func(*gpu.RunFailure) bool
 	return failed
 }
 
-// areIndependent reports whether the failed runs come from enough different people to count as evidence, so that one
-// person can't get a place suspended. failed must not be empty.
+// areIndependent reports whether the failed runs are varied enough to count as evidence against p. They must come from
+// different people, so that one person can't get a place suspended. If p is a node, they also must not all share one
+// device, because that device could be the cause. failed must not be empty.
 func areIndependent(in memdb.Reader, p runPlace, failed []*model.Run) bool {
-	// Runs that all used the same device say nothing about the node.
 	usedByAll := func(a model.DeviceAllocation) bool {
 		for _, run := range failed {
 			if !usesDevice(run, a.UUID) {

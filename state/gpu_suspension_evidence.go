@@ -16,7 +16,11 @@ import (
 //
 // Each quick failure is therefore added to its place's list, and is marked as proven when a comparable run works
 // somewhere else. A run that works on the place itself clears the list. gpu_suspension.go decides when there are enough
-// proven failures to suspend the place, which keeps new runs off it.
+// proven failures to suspend the place, which keeps new runs off it. Before that, a place with several failures in a
+// row, proven or not, is "suspicious".
+//
+// For example, three of a user's runs fail quickly on one GPU, which makes it suspicious. Another run by that user,
+// with the same image, keeps running on another GPU. That proves the failures, if its timing passes provesFaultOf.
 
 // runPlace is a device or node that runs can fail on.
 type runPlace struct {
@@ -167,7 +171,7 @@ func addFailure(in memdb.Reader, failures gpu.RunFailures, run *model.Run) gpu.R
 	person := personBehind(in, run)
 	personsFailures := 1 // counting the new one
 
-	// Build the list newest first, leaving one slot for the first failure.
+	// Build the list newest first.
 	kept := gpu.RunFailures{{Run: run.ID}}
 	for i, f := range slices.Backward(failures) {
 		failed := runs.Get(in, "id", f.Run)
@@ -196,7 +200,8 @@ func personBehind(in memdb.Reader, run *model.Run) string {
 		return w.CreatedBy
 	}
 
-	// In a workspace that a cluster admin created, all service users without a sponsor count as one person.
+	// A cluster admin created the workspace. PersonOf maps a service user to the person who sponsors its key. Those
+	// without a sponsor all count as one person.
 	person := PersonOf(in, run.User)
 	if isServiceUser(in, person) {
 		return "workspace " + run.Workspace
@@ -204,7 +209,7 @@ func personBehind(in memdb.Reader, run *model.Run) string {
 	return person
 }
 
-// noteWorkingRun applies markFailures to a place, stores the result if it has changed, and returns the updated place.
+// noteWorkingRun marks the place's failures that workingRun proves, and returns the updated place.
 func (t runRules) noteWorkingRun(p runPlace, workingRun *model.Run) runPlace {
 	marked := markFailures(t, p, workingRun)
 	if slices.Equal(marked, p.failures()) {
@@ -228,7 +233,8 @@ func markFailures(in memdb.Reader, p runPlace, workingRun *model.Run) gpu.RunFai
 	return failures
 }
 
-// noteWorkingRuns calls noteWorkingRun for each of the place's comparisonRuns that has worked so far.
+// noteWorkingRuns looks for runs that have already worked elsewhere, marks the place's failures that they prove, and
+// returns the updated place.
 func (t runRules) noteWorkingRuns(p runPlace) runPlace {
 	for _, run := range comparisonRuns(t, p) {
 		if hasWorked(run, t.at) {
@@ -314,8 +320,8 @@ func provesFaultOf(in memdb.Reader, p runPlace, working, failed *model.Run) bool
 	return firstFailed == nil || !started.Before(firstFailed.Times.Assigned)
 }
 
-// nextProof returns the next suspicious place that will have a failure proven, and when. That happens once a comparable
-// run elsewhere has run for gpu.QuickFailureTime. The time is zero if there's no such run.
+// nextProof returns the suspicious place whose failures are next in line to be proven by a run that's still running,
+// and when that run will have lasted gpu.QuickFailureTime. The time is zero if there's no such run.
 func nextProof(in memdb.Reader) (place runPlace, at time.Time) {
 	for _, p := range suspiciousPlaces(in) {
 		for _, run := range comparisonRuns(in, p) {

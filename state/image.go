@@ -53,8 +53,8 @@ func (c *SetImageNames) apply(t *entryTx) error {
 }
 
 // SetWorkspaceImageNames maps image names to digests within a workspace. If Owner is set, the names apply only to that
-// member's instances, so that a member can't choose the images that others run. The only workspace-wide names that an
-// ordinary member can set are those of the images they publish, or share with the workspace (see IsPublisherOf).
+// member's instances, so that a member can't choose the images that others run. An ordinary member can only set a
+// workspace-wide name by "publishing" an image, under one of the names set aside for them (see IsPublisherOf).
 type SetWorkspaceImageNames struct {
 	Workspace string       `cbor:"1,keyasint"`
 	Owner     string       `cbor:"2,keyasint,omitempty"` // empty for the whole workspace

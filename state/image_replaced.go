@@ -83,8 +83,10 @@ func publisherOf(name *model.ImageName) string {
 }
 
 // removeImageName deletes a name, but never takes an image away from an instance or a volume backup that needs it. It
-// either keeps the image under its oci.ReplacedName or returns an error, which undoes the deletion. Colleagues can't
-// prevent the removal of a published image, because it counts toward its publisher's quota.
+// either keeps the image under its oci.ReplacedName or returns an error, which undoes the deletion.
+//
+// An instance that needs the image blocks the removal. The exception is a published image that only the publisher's
+// colleagues use. They can't block it, because the image counts toward the publisher's quota.
 func (t *entryTx) removeImageName(name *model.ImageName) error {
 	_, shown := oci.CutScope(name.Reference)
 	publisher := publisherOf(name)
@@ -161,10 +163,9 @@ func isImageNeededIn(in memdb.Reader, scope oci.Scope, digest string) bool {
 // NeededImages returns the digests of the images on a node that belong to scope's workspace, and that instances or
 // backups in scope still need. These images are kept even if an import takes over their names.
 //
-// The result also decides who is charged. An old version of a published image counts toward its publisher's quota only
-// if it's in the result for the publisher's scope. For a member's scope, the result therefore also includes old
-// versions that nobody needs but that the node hasn't deleted yet. Otherwise a member could get free space by delaying
-// their deletion.
+// The result also decides who is charged: an old version of a published image counts toward its publisher's quota only
+// if it's in the result for the publisher's scope. So if scope is a member's, the result also includes the images that
+// isLeftOverImage describes. Otherwise a member could get free space by delaying their deletion.
 func NeededImages(in memdb.Reader, node *model.Node, scope oci.Scope) (digests []string) {
 	if scope.Workspace == "" {
 		return nil
@@ -194,8 +195,9 @@ func ImagesToKeep(in memdb.Reader, node *model.Node, stored string) (digests []s
 			continue
 		}
 
+		// The image has a substitute name only if keepReplacedImage found that an instance or backup needs it.
 		kept := imageNames.Get(in, "id", oci.ReplacedName(stored, image.Digest))
-		if kept == nil || kept.Workspace == "" {
+		if kept == nil || kept.Workspace == "" { // not needed, or not a workspace's name
 			continue
 		}
 		if memdb.First(ImageUsers(in, kept)) != nil || !IsImageBackedUp(in, kept) {
@@ -256,7 +258,8 @@ func (v View) isObsolete(image model.NodeImage) bool {
 		return false
 	}
 
-	// A node renames an image before the state learns of the import, so the original name protects the image too.
+	// A replaced image is obsolete once no name protects it. Its substitute name does. So does its original name,
+	// because a node renames an image before the state learns of the import.
 	protects := func(n *model.ImageName) bool { return oci.ReplacedName(n.Reference, n.Digest) == image.Reference }
 	return memdb.Count(imageNames.Scan(v, "digest", image.Digest), protects) == 0
 }

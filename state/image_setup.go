@@ -55,8 +55,8 @@ func (t *entryTx) expireSetupImage(name *model.ImageName) {
 	}
 }
 
-// isExpiredSetupImage reports whether a node's image is a setup image whose name has been deleted. A new setup image
-// has no name yet either, but doesn't count as expired, because the job that's building it still exists.
+// isExpiredSetupImage reports whether a node's image is a setup image whose name has been deleted. A setup image that's
+// still being built has no name either. It's told apart by the job that builds it, which still exists.
 func (v View) isExpiredSetupImage(image model.NodeImage) bool {
 	_, name := oci.CutScope(image.Reference)
 	if !setupcache.IsImage(name) {

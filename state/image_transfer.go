@@ -7,10 +7,13 @@ import (
 	"berth/model/oci"
 )
 
-// ImageTransfer describes how the new owner of an instance or a volume gains access to its image. The zero value means
-// that the image isn't private to the previous owner, so nothing changes.
+// ImageTransfer describes how the new owner of an instance or a volume gains access to its image. There are three
+// cases:
+//   - Neither field is set: the image isn't private to the previous owner, so nothing changes.
+//   - Only Name is set: the new owner can already use the image under that name.
+//   - Both are set: the new owner needs a private name of their own, Name.
 type ImageTransfer struct {
-	// From is the previous owner's name for the image, or nil if the new owner can already use it.
+	// From is the previous owner's private name for the image.
 	From *model.ImageName
 	// Name is the reference under which the new owner uses the image.
 	Name string

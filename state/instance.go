@@ -23,8 +23,8 @@ var instances = &memdb.Table[model.Instance]{
 	Indexes: []memdb.Index[model.Instance]{
 		{Name: "id", Key: func(i *model.Instance) []byte { return memdb.Key(i.ID) }},
 		{Name: "workspace", Key: func(i *model.Instance) []byte { return memdb.Key(i.Workspace, i.ID) }},
-		// Instances other than finished jobs, for UnqueuedInstances and PendingJobs. Pending jobs have their own
-		// prefix.
+		// For PendingJobs and UnqueuedInstances. A key's second part is "pending" for a pending job, and empty for any
+		// other instance. Finished jobs are left out, except for array tasks.
 		{Name: "unended", Key: func(i *model.Instance) []byte {
 			if i.IsPendingJob() {
 				return memdb.Key(i.Workspace, string(model.StatusPending), i.ID)
@@ -111,7 +111,7 @@ func (c *StartInstance) apply(t *entryTx) error {
 		return nil
 	}
 
-	// c.start has detached all volumes except those of an array's waiting tasks, so handle those now.
+	// c.start leaves the volumes of an array's waiting tasks attached, so replace those now.
 	inst := InstanceOrTask(t, c.ID)
 	array := instances.Get(t, "id", cmp.Or(inst.Array, inst.ID))
 	if array != nil && array.JobArray != nil {
@@ -213,8 +213,8 @@ func withDigest(inst *model.Instance, digest string) *model.Instance {
 // already reserved it stays, because an earlier caller is waiting for that run. Budgets and concurrency limits aren't
 // checked until the run is placed, because the end of the current run may change them.
 func (t instanceRules) promiseNextRun(inst *model.Instance, run, digest string) error {
-	// If the user or workspace is blocked from starting runs, reject the request. Jobs are the exception, because they
-	// can wait in the queue until the block is lifted. In an archived workspace, even jobs are rejected.
+	// If the user or workspace is blocked from starting runs, reject the request, unless it's for a job that can wait
+	// in the queue until the block is lifted.
 	denial := checkBlocked(t, t.workspace(inst.Workspace), t.env.Principal)
 	if denial != nil && (inst.Kind != model.KindJob || denial.Code == model.CodeWorkspaceArchived) {
 		t.deniedWorkspace = inst.Workspace
@@ -230,6 +230,7 @@ func (t instanceRules) promiseNextRun(inst *model.Instance, run, digest string) 
 		return t.view().checkImage(updated)
 	}
 
+	// Point the instance's dependencies at the newest jobs.
 	const keepsTasks = false // the whole instance runs again
 	updated = t.dependencies.renew(updated, keepsTasks)
 	if err := t.instances.checkStartable(updated); err != nil {

@@ -200,7 +200,7 @@ func (c *CreateInstance) start(t *entryTx, inst *model.Instance) error {
 		if err := checkNewID("instance", rank.ID, instances.Get(t, "id", rank.ID)); err != nil {
 			return err
 		}
-		rank.IsNamesake = t.instances.isNamesake(rank) // whether it's denied the URL based on its name
+		rank.IsNamesake = t.instances.isNamesake(rank) // a namesake doesn't get a URL based on its name
 		t.instances.put(rank)
 		if err := t.runs.start(rank, c.Ranks[rank.Rank]); err != nil {
 			return err

@@ -36,7 +36,7 @@ func (c *DeleteInstance) apply(t *entryTx) error {
 	if c.IsFinal {
 		t.instances.purgeDeletableVolumes(inst, why)
 	}
-	t.instances.delete(instances.Get(t, "id", c.ID), why)
+	t.instances.delete(instances.Get(t, "id", c.ID), why) // read it again, because the purge may have changed it
 	return nil
 }
 

@@ -38,7 +38,6 @@ func (c *KeepInstance) apply(t *entryTx) error {
 		return err
 	}
 
-	// First postpone the idle stop, if there can be one. A task or rank has no deletion of its own to postpone.
 	timedRuns := t.runsWithIdleTimeout(StoredContainers(t, inst))
 	hasDeletion := !inst.IsPart() && (inst.Kind == model.KindJob || !inst.ToBeDeletedAt.IsZero())
 	switch {
@@ -56,7 +55,6 @@ func (c *KeepInstance) apply(t *entryTx) error {
 		return model.Errorf(model.CodeConflict, "instance %s isn't running", inst.Name).
 			Advise("To start it: `berth start %s`", inst.Name)
 	}
-
 	if !inst.IsPart() {
 		c.postponeDeletion(t, instances.Get(t, "id", c.ID))
 	}
@@ -115,7 +113,10 @@ func (c *KeepInstance) keepRuns(t *entryTx, inst *model.Instance, timedRuns []*m
 	if until.After(latest) && !c.Undo {
 		text := fmt.Sprintf("%s can only stay idle until %s because %s",
 			inst.TaskName(), words.ExactTime(latest), limit)
-		canShorten := c.Until.IsZero() && latest.After(t.at) // only the default time is shortened to fit
+
+		// A time beyond the limit is an error, except in two cases, where it's shortened to fit: the time may be meant
+		// for the deletion, or it's only the default and the limit still leaves some time.
+		canShorten := c.Until.IsZero() && latest.After(t.at)
 		if !hasDeletion && !canShorten {
 			return model.InvalidField("until", "%s", text)
 		}
@@ -252,7 +253,8 @@ func (c *KeepVolume) retention(v *model.Volume, now time.Time) (policy string, p
 		return "retain", time.Time{}
 	}
 
-	// Extend the policy and the deletion time to cover Until, but never shorten either.
+	// Extend the policy and the deletion time to cover Until, but never shorten either. isLaterEnd treats the zero time
+	// as "never", so a volume that's kept forever stays that way.
 	policy = v.Policy
 	byPolicy, immediate := model.PurgeTime(v.Policy, now)
 	if immediate || isLaterEnd(c.Until, byPolicy) {

@@ -141,7 +141,7 @@ func (t instanceRules) freeName(inst *model.Instance, name string) (number int, 
 // retireName renames a finished job to NAME-vNUMBER and returns the number.
 func (t instanceRules) retireName(old *model.Instance) (number int) {
 	name := old.Name
-	number = old.EarlierJobs + 1
+	number = old.EarlierJobs + 1 // EarlierJobs is the version number that old's predecessor got, or 0
 	for findNameConflict(t, old, versionedName(name, number)) != nil {
 		number++
 	}

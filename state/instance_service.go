@@ -76,8 +76,13 @@ func (t runRules) applyServiceIdle(run *model.Run, idle bool) {
 	t.setUnusedSince(run, since)
 }
 
-// setUnusedSince records when a service was last used. The zero time means that it's in use now. Unlike other idle
-// runs, a service isn't warned before it's stopped, because nothing is lost when it sleeps.
+// setUnusedSince records when a service was last used. The zero time means that it's in use now. A service also counts
+// as in use while jobs that it submitted are busy.
+//
+// It borrows two fields that are named for other kinds of idle runs. A service has no gang, and it gets no idle
+// warning, because nothing is lost when it sleeps.
+//   - IdleWarningTerm is the Raft term of this update, which lets putToSleep notice a change of leader.
+//   - IsIdleInBusyGang means that only its busy jobs keep the service in use.
 func (t runRules) setUnusedSince(run *model.Run, since time.Time) {
 	updated := *run
 	updated.UnusedSince = since
@@ -101,8 +106,8 @@ func (t runRules) putToSleep(run *model.Run) {
 		return
 	}
 
-	// If the leader has changed since the node reported the service idle, a newer report may have been lost. Move the
-	// last use so that the timeout expires a minute from now.
+	// If the leader has changed since the node reported the service idle, a newer report may have been lost. Give the
+	// node another minute, by moving the last use so that the timeout expires then.
 	if run.IdleWarningTerm != t.term {
 		timeout := time.Duration(run.Spec.IdleTimeout) * time.Second
 		t.setUnusedSince(run, t.at.Add(time.Minute-timeout))
@@ -123,6 +128,7 @@ func describeSleep(run *model.Run) string {
 
 // MightStartSoon reports whether a queued service might start within minutes, even without an estimated start time.
 // That's the case if another run on its node is stopping, or is a service that can be preempted as soon as it's idle.
+// It's never the case for a service that's waiting for budget, which free resources won't help.
 func (v View) MightStartSoon(waiting *model.Run) bool {
 	// Look at the node where the service last ran, or at all nodes if it has never been placed.
 	last := v.Run(waiting.Replaces)
@@ -139,7 +145,6 @@ func (v View) MightStartSoon(waiting *model.Run) bool {
 		endsSoon := preemptibleService || r.Desired == model.RunDesiredStopped
 		wouldHelp := len(r.Devices) > 0 || waiting.Resources.GPUCount == 0
 		if endsSoon && wouldHelp && v.Node(r.Node).Reachable {
-			// Free resources won't help a service that's waiting for money.
 			return !model.Code(waiting.Reason).IsAboutBudget()
 		}
 	}

@@ -26,7 +26,7 @@ func routedNames(inst *model.Instance) (names []string) {
 		return nil
 	}
 
-	if !inst.IsNamesake {
+	if !inst.IsNamesake { // a namesake's name leads to another user's instance, which had it first
 		names = append(names, addressKey(inst.Name))
 	}
 	for _, name := range inst.Spec.Models {

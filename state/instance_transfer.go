@@ -119,9 +119,8 @@ func (c *TransferInstance) replace(t *entryTx, old, successor *model.Instance) {
 	t.instances.put(successor)
 }
 
-// followOwnershipTransfer makes the instances that depend on a transferred job depend on its replacement, newID. The
-// replacement has never run, so switching would undo a dependency that's already met. Nothing is switched if the job
-// succeeded. Otherwise, a waiting dependent stays with the old job if that job's outcome meets its condition.
+// followOwnershipTransfer makes the instances that depend on a transferred job depend on its replacement, newID. It
+// skips dependencies that are already met, because the replacement has never run and so wouldn't meet them.
 func (t dependencyRules) followOwnershipTransfer(job *model.Instance, newID string) {
 	id := job.ID
 	if judgeDependency(t, model.Dependency{ID: id, Condition: model.AfterOK}).State == model.DependencyMet {
@@ -133,7 +132,7 @@ func (t dependencyRules) followOwnershipTransfer(job *model.Instance, newID stri
 		dependent.After = slices.Clone(dependent.After)
 		d := &dependent.After[indexOfDependency(dependent.After, id)]
 		if dependent.AwaitsDependencies() && judgeDependency(t, *d).State == model.DependencyMet {
-			continue
+			continue // the job didn't succeed, but its outcome is what this dependent is waiting for
 		}
 
 		d.ID = newID

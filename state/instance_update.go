@@ -71,11 +71,11 @@ func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 	updated := c.merge(old, w)
 	changed := old.ChangedFields(updated)
 
-	// Setting the failover time to its current value still turns a default into an explicit choice. If that's the only
-	// change, store it now, because the function returns early when changed is empty.
+	// Setting the failover time to its current value turns a default into an explicit choice, although changed doesn't
+	// list it. If changed is empty, the function returns before it stores the instance, so store that choice now.
 	updated.HasDefaultFailover = old.HasDefaultFailover && c.Policies.FailoverAfter == nil
 	if updated.HasDefaultFailover != old.HasDefaultFailover && len(changed) == 0 {
-		t.instances.putWithParts(old, updated)
+		t.instances.putWithParts(old, updated) // the parts are a job's tasks or ranks
 	}
 
 	if err := t.instances.checkChangeable(old, updated, changed); err != nil {
@@ -295,8 +295,6 @@ func (c *UpdateInstance) checkIdleTimeout(old, updated *model.Instance) error {
 
 // checkChangeable rejects changes that don't apply to the instance, or that the caller isn't allowed to make.
 func (t instanceRules) checkChangeable(old, updated *model.Instance, changed []model.InstanceField) error {
-	// Admins can change other people's instances, but only the owner can widen an instance's access or change its
-	// secrets.
 	for _, field := range changed {
 		switch {
 		case !field.CanChange:
@@ -455,8 +453,10 @@ func (c *UpdateInstance) changeRuns(t *entryTx, gang []*model.Instance) error {
 
 		updated := old.WithSettingsOf(inst)
 		updated.HasBudget = inst.Budget != nil
+
+		// The run only takes the instance's max duration if this update sets it and nothing blocks it. That way, an
+		// unrelated update can't apply a max duration that was blocked earlier.
 		if blocker != "" || c.Spec.MaxDuration == nil {
-			// An unrelated update must not apply a max duration that was blocked earlier.
 			updated.Spec.MaxDuration = old.Spec.MaxDuration
 		}
 		if updated.Resources.GPUCount > 0 && inst.Resources.GPUCount == 0 && c.Spec.IdleTimeout == nil {

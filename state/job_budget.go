@@ -16,8 +16,8 @@ func (t runRules) isOutOfBudget(run *model.Run) bool {
 	return run.Phase == model.PhasePending && run.Reason == string(model.CodeJobBudget) && t.exceedsBudget(run)
 }
 
-// exceedsBudget reports whether the job's budget can't pay for the run, now or later. It returns false while any money
-// is reserved for the job's other runs, because they may not spend all of it.
+// exceedsBudget reports whether the job's budget will never be able to pay for the run. That's the case if the budget
+// is too small right now, and none of it is reserved for the job's other runs, which might leave some of it unspent.
 func (t runRules) exceedsBudget(run *model.Run) bool {
 	// Price the run. In a gang, Size ranks start together, so the budget must cover the other ranks too.
 	req := newAdmissionRequest(t, run, t.findAffordablePlace(run), t.at)

@@ -14,8 +14,10 @@ import (
 // all dependencies are met (Run.AwaitsDependencies). An array creates no tasks until then (Array.WaitReason).
 //
 // A failed dependency doesn't end the wait. The dependent's reason becomes dependency_failed, but it can still start if
-// the failed job is rerun. The results of the jobs that it waits for are its inputs. A queued run leaves the queue
-// again whenever those become unavailable.
+// the failed job is rerun.
+//
+// A dependent's inputs are the results of the jobs that it waits for. If an input becomes unavailable while the
+// dependent's run is in the queue, the run leaves the queue again.
 
 // dependencyLink points from a job to one of its dependents. Every write of an instance updates the links. They aren't
 // stored in snapshots, so a restore rebuilds them.
@@ -25,11 +27,12 @@ var dependencyLinks = memdb.NewTable("dependency_links", func(l *dependencyLink)
 	return memdb.Key(l.Job, l.Dependent)
 })
 
-// linkKey returns the dependencyLink.Job for d. That's the job's ID, unless d tracks a deleted job by its name.
+// linkKey returns the dependencyLink.Job for d: the job's ID, or its freedName if d tracks a deleted job by name.
 func linkKey(d model.Dependency) string { return cmp.Or(d.FreedName, d.ID) }
 
 // freedName returns the key under which dependents track a deleted job, so that a new job with the same name can take
-// its place (Dependency.FreedName). It includes the repository, because job names are only unique within one.
+// its place (Dependency.FreedName). It includes the repository that the job was submitted from (LocalFolder.Scope),
+// because job names are only unique within one.
 func freedName(job *model.Instance) string {
 	return strings.Join([]string{job.Workspace, job.Owner, job.LocalFolder.Scope, job.Name}, "/")
 }
@@ -95,12 +98,13 @@ func resolveDependencies(
 	return resolved, nil
 }
 
-// keepOrFindDependency resolves one requested dependency. If the dependent already has it, it is returned as is. That
-// lets a client send back a list it has read, even if a job in the list has since been deleted.
+// keepOrFindDependency resolves r, a requested dependency. If r has the ID of an existing dependency, and doesn't name
+// a different job, the existing one is returned as is. That lets a client send back a list it has read, even if a job
+// in the list has since been deleted.
 func keepOrFindDependency(in memdb.Reader, dependent *model.Instance, r model.Dependency) (model.Dependency, error) {
 	if at := indexOfDependency(dependent.After, r.ID); at >= 0 {
 		existing := dependent.After[at]
-		if r.Job == "" || r.Job == judgeDependency(in, existing).Job {
+		if r.Job == "" || r.Job == judgeDependency(in, existing).Job { // the job's current name
 			return existing, nil
 		}
 	}
@@ -123,6 +127,7 @@ func findDependency(in memdb.Reader, dependent *model.Instance, ref string) (mod
 			Advise("To wait for the whole array, use --after %.120s", strings.TrimSuffix(ref, name)+array)
 	}
 
+	// Try ref as an ID first, and then as a name.
 	inst := instances.Get(in, "id", ref)
 	if inst == nil || inst.Workspace != workspace || inst.Desired == model.DesiredDeleted {
 		lookup := Lookup{
@@ -140,6 +145,7 @@ func findDependency(in memdb.Reader, dependent *model.Instance, ref string) (mod
 	}
 
 	if inst == nil {
+		// The name may belong to another user's job, which needs a qualified name.
 		if named := instancesNamed(in, workspace, ref); len(named) > 0 {
 			return model.Dependency{}, model.InvalidField("after", "%s", ColleagueNameError(ref, named).Message)
 		}
@@ -172,7 +178,7 @@ func BindDependencies(in memdb.Reader, inst *model.Instance, requested []model.D
 	switch {
 	case failed.problem == "": // the job is itself blocked by a failed dependency
 		return "", refusal.Advise("To see why: `berth get %s`", failed.job.Name)
-	case failed.command != "":
+	case failed.command != "": // there is a command that fixes the job
 		remedy := withUniqueName(in, failed.job, failed.remedy(inst.Owner))
 		return "", refusal.Advise("Use --after %s:any to accept any outcome, or first %s", failed.Job, remedy)
 	}
@@ -226,8 +232,8 @@ func (t dependencyRules) holdArray(inst *model.Instance) error {
 // hold keeps a new run out of the queue if its instance has unmet dependencies. The caller must write the run.
 func (t dependencyRules) hold(inst *model.Instance, run *model.Run) {
 	if reason, why := explainDependencies(t, inst); reason != "" {
-		// Use the waiting reason even if a dependency has failed. dependencyRules.update sets the failed reason after
-		// the command, and that change is what triggers the event.
+		// Use the waiting reason even if a dependency has failed. dependencyRules.update changes it to the failed
+		// reason after the current command, and only emits the instance.never_starts event when it makes that change.
 		run.AwaitsDependencies = true
 		run.Reason = model.ReasonWaitingForDependency
 		run.Message = why.Message
@@ -284,7 +290,7 @@ func (t dependencyRules) leaveQueue(inst *model.Instance) error {
 		return err
 	}
 
-	// As in hold, use the waiting reason even if a dependency has failed, and leave it to update to report that.
+	// Use the waiting reason even if a dependency has failed, so that dependencyRules.update reports the failure.
 	t.setWait(run, model.ReasonWaitingForDependency, why)
 	return nil
 }

@@ -14,9 +14,10 @@ import (
 // If the node is out of service, a job's automatic restart leaves the volume behind and starts elsewhere with a new
 // one. The volume isn't replaced until the run is placed on another node, so a job that finds no other node keeps it.
 //
-// In this file, a "restart" is a run that the restart policy created. A "rerun" is either a restart or a run that a
-// user started again. A node is "fenced" once an operator has confirmed that it's off, and "lost" if its disk isn't
-// expected back either. A gang is a job with several ranks that run together, each with its own volume.
+// In this file, a "restart" is a run that the restart policy created. A "rerun" is broader: it also covers a run that a
+// user started again, and any run of a gang. A gang is a job with several ranks that run together, each with its own
+// volume. A node is "fenced" once an operator has confirmed that it's off, and "lost" if its disk isn't expected back
+// either.
 
 // failoverReason returns why a pending run may leave its volume behind, as a phrase about the volume's node, such as
 // "is fenced". It returns "" if the run must wait for that node.
@@ -49,7 +50,7 @@ func failoverReason(in memdb.Reader, run *model.Run) string {
 		return "lost the volume"
 	case node.Draining || node.Cordoned:
 		return "isn't accepting new runs"
-	case !canRunOn(in, run, node):
+	case !canRunOn(in, run, node): // the run's node selector or its workspace's pools rule the node out
 		return NodeRuleOf(in, run.Workspace, &run.Resources).Describe(fit.SettingsOf(node))
 	case timedOut && node.Reachable:
 		return "isn't ready"
@@ -76,9 +77,8 @@ func awaitsNextMove(in memdb.Reader, run *model.Run, v *model.Volume) bool {
 	return whySourceIsUnusable(in, v) == "" && hasMoveTarget(in, v)
 }
 
-// isPendingJobRestart reports whether run is a pending job run that the restart policy created. CountedForMonth serves
-// as the marker. Restarts are created with it set, to exempt them from the monthly run limit, and no other pending run
-// has it set.
+// isPendingJobRestart reports whether run is a pending job run that the restart policy created. Among pending runs,
+// only restarts have CountedForMonth set, because they're exempt from the monthly run limit.
 func isPendingJobRestart(run *model.Run) bool {
 	return run.Kind == model.KindJob && run.Phase == model.PhasePending && run.CountedForMonth
 }
@@ -149,9 +149,10 @@ func (t runRules) tickFailover(run *model.Run) {
 	t.put(&updated)
 }
 
-// lacksWorkingGPUs reports whether one of the previous run's GPUs is broken or drained, and the node has too few others
-// for this run and any other ranks with volumes there. It returns false if the previous run was lost, as in a reboot,
-// because missing GPUs may still reappear.
+// lacksWorkingGPUs reports whether a GPU problem keeps run from restarting on node. That takes all of the following:
+//   - The previous run wasn't lost. After a loss, as in a reboot, missing GPUs may still reappear.
+//   - One of the previous run's GPUs is broken or drained.
+//   - The node has too few other GPUs for this run and any other ranks with volumes there.
 func lacksWorkingGPUs(in memdb.Reader, run *model.Run, node *model.Node) bool {
 	previous := runs.Get(in, "id", run.Replaces)
 	if previous == nil || previous.Phase == model.PhaseLost {

@@ -26,10 +26,12 @@ func hasResultsFor(in memdb.Reader, id, user string) bool {
 	return job != nil && job.CanHaveResults() && IsOpenTo(in, user, job)
 }
 
-// judgeInput adds to a dependency's verdict whether owner, who owns the dependent, can read the job's results, and the
-// directory that they appear in. The directory is called name, which is the job's name when the dependency was
-// requested, because the dependent's command line refers to it. earlier holds the verdicts for the preceding
-// dependencies.
+// judgeInput completes v, the verdict on a dependency, with what depends on the job's results. It sets IsClosed if they
+// are private and Input if they are readable, and fails a dependency that needs results it can't get.
+//
+// owner is the dependent's owner. name is what the job was called when the dependency was requested. The input
+// directory keeps that name, because the dependent's command line refers to it. earlier holds the verdicts for the
+// preceding dependencies.
 func judgeInput(in memdb.Reader, v verdict, name, owner string, earlier []verdict) verdict {
 	job := instances.Get(in, "id", v.ID)
 	v.IsClosed = job != nil && job.CanHaveResults() && job.Owner != owner && job.ResultsAccess != model.ResultsMembers
@@ -51,7 +53,7 @@ func judgeInput(in memdb.Reader, v verdict, name, owner string, earlier []verdic
 	switch {
 	case v.AreResultsLost:
 		v.State = model.DependencyFailed
-		v.job = nil
+		v.job = nil // there's no job left to name, and no command that would help
 		v.problem = "was deleted or transferred along with its results"
 		v.command = ""
 	case v.IsClosed:

@@ -64,8 +64,8 @@ func hasReadInputs(in memdb.Reader, inst *model.Instance) bool {
 	})
 }
 
-// carryOverUse sets IsUsed and IsStale in a requested dependency, based on what the dependent has already read.
-// Changing --after doesn't change that.
+// carryOverUse sets IsUsed and IsStale in d, a dependency that a user is requesting with --after. They reflect what the
+// dependent has already read, so that changing --after can't make old inputs look fresh.
 func carryOverUse(in memdb.Reader, dependent *model.Instance, d *model.Dependency) {
 	if at := indexOfDependency(dependent.After, d.ID); at >= 0 {
 		// If the job has been replaced, the user is choosing the older one on purpose, so it isn't stale.
@@ -115,7 +115,8 @@ func whyResultsAreStale(in memdb.Reader, dependent *model.Instance, d model.Depe
 // must write that copy. It sets a notice if any inputs remain stale. keepsTasks is true if only part of an array is
 // rerun, so that the other tasks keep what they computed from the old inputs.
 func (t dependencyRules) renew(inst *model.Instance, keepsTasks bool) *model.Instance {
-	// A gang's dependencies are stored in its own row. Renew them once, along with rank 0.
+	// If inst is a rank of a gang (a set of jobs that start together), the dependencies are stored in the gang's row.
+	// Renew them only once, along with rank 0.
 	gang := gangOf(t, inst)
 	if gang != inst && inst.Rank == 0 && len(gang.After) > 0 {
 		const keepsGangTasks = false // all ranks run again
@@ -139,6 +140,7 @@ func (t dependencyRules) renew(inst *model.Instance, keepsTasks bool) *model.Ins
 		}
 	}
 
+	// There is only one notice, so each of the following replaces any earlier one.
 	for _, d := range updated.After {
 		if why := whyResultsAreStale(t, &updated, d); why != "" {
 			t.result.Notice = why
@@ -159,8 +161,7 @@ func (t dependencyRules) followReplacement(dependent *model.Instance, d *model.D
 		return false
 	}
 
-	// Find the new job in the same repository as the old one. If the old one was deleted, the dependent's own
-	// repository qualifies too.
+	// Find the new job. Names are only unique within a source repository (LocalFolder.Scope), so look in the old job's.
 	owner, name := model.SplitOwnedRef(d.ReplacedBy)
 	old := instances.Get(t, "id", d.ID)
 	named := instancesOf(t, dependent.Workspace, owner, name)
@@ -168,6 +169,7 @@ func (t dependencyRules) followReplacement(dependent *model.Instance, d *model.D
 		if old != nil {
 			return job.LocalFolder.Scope == old.LocalFolder.Scope
 		}
+		// The old job was deleted, but FreedName includes its repository. The dependent's repository qualifies too.
 		return freedName(job) == d.FreedName || job.LocalFolder.Scope == dependent.LocalFolder.Scope
 	})
 	if at < 0 {
@@ -176,7 +178,7 @@ func (t dependencyRules) followReplacement(dependent *model.Instance, d *model.D
 
 	next, err := findDependency(t, dependent, named[at].ID)
 	if err != nil {
-		return false // keep the old job
+		return false
 	}
 	duplicate := indexOfDependency(dependent.After, next.ID) >= 0
 	if duplicate || t.checkNoCycle(dependent, []model.Dependency{next}) != nil {
@@ -232,7 +234,6 @@ func (t dependencyRules) followNewJob(job *model.Instance) {
 		d := &dependent.After[indexOfDependency(dependent.After, link.Job)]
 		d.ReplacedBy = model.OwnedRef(job.Owner, job.Name)
 
-		// Dependents that haven't started switch to the new job right away.
 		hasYetToRead := !d.IsUsed && d.NeedsResults && !dependent.IsEndedJob()
 		followed := false
 		if dependent.AwaitsDependencies() || hasYetToRead {

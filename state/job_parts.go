@@ -93,7 +93,8 @@ func (t instanceRules) noteInstance(before, after *model.Instance) {
 		t.staleGangs.add(cmp.Or(inst.Group, inst.ID))
 	}
 
-	// A job that's waiting for its own budget may have to be stopped, because that budget never refills.
+	// A job that's waiting for its own budget may have to be stopped, because that budget never refills. Parts and
+	// arrays don't go in this queue.
 	blockedByBudget := inst.IsPendingJob() && inst.Reason == string(model.CodeJobBudget)
 	if blockedByBudget && !inst.IsPart() && inst.JobArray == nil {
 		t.unfundedJobs.add(inst.ID)
@@ -103,7 +104,7 @@ func (t instanceRules) noteInstance(before, after *model.Instance) {
 }
 
 // updateJobs brings gangs, arrays and dependents (instances that wait for other jobs) up to date after a command. Each
-// can change the others, so it loops until no work is left.
+// can change the others, so it loops until no work is left, always taking work from the first queue that has any.
 func (t instanceRules) updateJobs() {
 	for {
 		t.stopGangs()

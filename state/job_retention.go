@@ -14,9 +14,14 @@ import (
 )
 
 // A finished job is deleted, along with its volumes, logs and results, after its workspace's retention period. The
-// job's model.Expiry records when it finished, when to warn its owner, and when to delete it. Commands don't have to
-// maintain the expiry, because updateAll derives it from the job's status after every command. The Tick command then
-// sends the warning and, later, deletes the job. Sending the warning clears WarnAt, after which ExpiresSoon is true.
+// job's model.Expiry tracks that in three stages:
+//
+//	not finished  the Expiry is zero
+//	finished      EndedAt is set, and so are WarnAt and ExpiresAt unless the job is exempt
+//	warned        WarnAt has been cleared, which makes ExpiresSoon true
+//
+// Commands don't have to maintain the expiry, because updateAll derives it from the job's status after every command.
+// The Tick command sends the warning at WarnAt, and deletes the job at ExpiresAt.
 
 // noteInstance queues a written or deleted job for updateAll if its expiry may need to change.
 func (t retentionRules) noteInstance(inst *model.Instance) {
@@ -85,7 +90,7 @@ func (t retentionRules) put(job *model.Instance, e model.Expiry) {
 }
 
 // followWorkspace applies a workspace's new retention period to its finished jobs, and returns a notice for the caller.
-// If the period is shortened, no deletion moves closer than model.PurgeWarning from now, which leaves time to correct a
+// A shorter period never moves a deletion to less than model.PurgeWarning from now, which leaves time to correct a
 // mistake.
 func (t retentionRules) followWorkspace(id string) (notice string) {
 	t.volumes.shortenProtection(t.workspace(id))
@@ -152,6 +157,7 @@ func (t retentionRules) tick(job *model.Instance) {
 	case !warned:
 		t.warn(job)
 	case t.dependencies.isNeededByOwner(job):
+		// Check again later. WarnAt stays clear, so the owner isn't warned a second time.
 		t.put(job, model.Expiry{EndedAt: job.EndedAt, ExpiresAt: t.at.Add(inputRetention)})
 	default:
 		t.expire(job, model.ReasonExpired, "deleted along with its files (retention period expired)")
@@ -190,6 +196,7 @@ func (t retentionRules) warn(first *model.Instance) {
 func (v View) ExpiringJobs(workspaceID string) iter.Seq2[*model.Instance, string] {
 	byOwner := func(job *model.Instance) []byte { return memdb.Key(job.Workspace, job.Owner) }
 	return func(yield func(*model.Instance, string) bool) {
+		// The "warned" index holds the jobs whose owners have been warned. ScanHeads yields the first for each owner.
 		for first := range memdb.ScanHeads(instances, v, "warned", 1, byOwner, workspaceID) {
 			names, count := firstExpiringJobs(v, workspaceID, first.Owner)
 			if !yield(first, describeExpiry(names, count, first.ExpiresAt)) {

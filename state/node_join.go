@@ -276,7 +276,7 @@ func (c *IdentifyNode) apply(t *entryTx) error {
 	}
 
 	t.result.Object = c.Node
-	if old == nil {
+	if old == nil { // start from a node without a name or role, so that the comparison below finds a change
 		old = &model.Node{
 			ID:        c.Node,
 			Reachable: true,

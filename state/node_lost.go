@@ -157,8 +157,8 @@ func BackupToContinueFrom(in memdb.Reader, v *model.Volume) *model.Backup {
 
 // clearLost clears the lost flag of a node that has reported again. The caller must store n.
 func clearLost(n *model.Node) {
-	// If the node hasn't been ready since the cluster was restored from a snapshot, it was fenced by a timeout rather
-	// than by an operator. Such a fence can be lifted too.
+	// Reporting normally doesn't lift an operator's fence. The exception is a node that hadn't reported since the
+	// cluster was restored from a snapshot (reasonRestored), because that node was fenced by a timeout instead.
 	if n.IsLost && n.Reason == reasonRestored {
 		n.FencedAt = time.Time{}
 	}
@@ -178,8 +178,8 @@ func (t nodeRules) removeLost(n *model.Node) {
 	t.addEventOf("node.removed", n, "", "lost node "+n.Name+" removed from the cluster")
 }
 
-// isReplacedBy reports whether a joining node with this ID and name replaces the node lost. If so, the new node may
-// have the same GPUs.
+// isReplacedBy reports whether a joining node with this ID and name takes the place of an existing node, which must be
+// lost, unreachable and have the same name. The replacement is allowed to have the lost node's GPUs.
 func isReplacedBy(lost *model.Node, id, name string) bool {
 	return lost.IsLost && !lost.Reachable && lost.ID != id && strings.EqualFold(lost.Name, name)
 }

@@ -79,9 +79,6 @@ func (t nodeRules) reviewOffers(n *model.Node, r *model.Report) {
 		reported.Shares = n.Shares
 	}
 
-	// The hardware that a worker joins with is accepted automatically. The worker reports it in parts, such as the GPUs
-	// and the shared directories, and could withhold a part in order to slip in other hardware later. So each part is
-	// accepted this way only once, within JoiningTime, and only until the worker is ready.
 	policy := t.cluster().AutoAccept
 	stillJoining := !t.at.After(n.CreatedAt.Add(model.JoiningTime))
 	var partsToAccept model.ReportParts
@@ -93,14 +90,13 @@ func (t nodeRules) reviewOffers(n *model.Node, r *model.Report) {
 		reported.Unreported = 0
 	}
 
-	// From here on, n.Offers is up to date. Announce how it differs from previous.
 	n = t.storeOffers(n, reported, partsToAccept)
 	newlyAccepted := fit.NewAccepted(previous.Accepted).Uncovered(n.Offers.Accepted)
 	if len(newlyAccepted) > 0 {
 		t.addAcceptedEvent(n, "on join", newlyAccepted)
 	}
 
-	// Offers that were already waiting have been announced before. fit.Accepted serves as a plain set of offers here.
+	// Offers that were already waiting have been announced before.
 	wasWaiting := fit.NewAccepted(previous.Waiting).Covers
 	newlyWaiting := slices.DeleteFunc(slices.Clone(n.Offers.Waiting), wasWaiting)
 	switch {

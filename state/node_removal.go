@@ -124,10 +124,10 @@ func (t volumeRules) drop(v *model.Volume, node *model.Node) {
 
 	if v.MayHaveData() && t.isKeptAsLost(v) {
 		lost := *v
-		lost.AwaitsMember = false // if the volume's array task starts again, it needs a new volume
+		lost.AwaitsMember = false // stop holding the volume for its array task, which needs a new one to start again
 		lost.TrimIndex = 0        // cancel any request for the node to free space on the volume
 		if lost.AwaitsNode {
-			// The node isn't coming back, so the retention period starts now.
+			// The volume's retention was on hold until the node came back. It never will, so the period starts now.
 			lost.AwaitsNode = false
 			lost.PurgeAt, _ = model.PurgeTime(lost.Policy, t.at)
 		}

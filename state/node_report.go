@@ -12,6 +12,9 @@ import (
 //
 // Reports can arrive out of order. They are ordered by Report.Stamp, which holds the node's boot ID and the time since
 // that boot. A report is "late" if a newer one from the same boot has already been applied.
+//
+// A node's messages can suggest commands for an operator to run. They aren't trusted, so they go through
+// withSafeCommand or healthWithSafeCommands before they're stored.
 
 // maxPastBoots is how many of a node's earlier boot IDs are stored, so that reports from those boots can be rejected.
 const maxPastBoots = 8

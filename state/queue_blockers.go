@@ -51,7 +51,7 @@ func (t placer) setBlockers(id string, blockers []string) {
 		updated.Notice = notice
 		t.runs.put(&updated)
 
-		// Don't notify the owner again if the notice only names a different waiting run.
+		// nextNotice keeps the old user and time if it's too soon to notify the owner again.
 		if old := blocker.Notice; old != nil && old.User == notice.User && old.At.Equal(notice.At) {
 			continue
 		}
@@ -70,8 +70,8 @@ func (t placer) setBlockers(id string, blockers []string) {
 	}
 }
 
-// nextNotice returns the notice that blocker should now have about the run waiting, or nil if its notice doesn't need
-// to change. blocker may be nil.
+// nextNotice returns a new notice that tells blocker about the waiting run, or nil if blocker's notice doesn't need to
+// change. blocker may be nil.
 func nextNotice(in memdb.Reader, blocker, waiting *model.Run, now time.Time) *model.Notice {
 	if blocker == nil || !blocker.Phase.IsActive() {
 		return nil

@@ -34,10 +34,13 @@ const (
 // freeHoldAfter returns the Run.FreeHoldMS for the run that replaces old: the total free time in the series of restarts
 // so far, minus the total charged time.
 func freeHoldAfter(old *model.Run) int64 {
+	// The old run's free time is however long it held the place without being charged, within fixed bounds.
 	held := old.Times.Ended.Sub(old.Times.Assigned)
 	free := held - time.Duration(old.ChargedMS)*time.Millisecond
 	free = max(free, minFreeHold)
 	free = min(free, model.FreeStartupTime)
+
+	// Its free time adds to the balance from earlier restarts, and its charged time pays the balance down.
 	return max(0, old.FreeHoldMS+free.Milliseconds()-old.ChargedMS)
 }
 
@@ -79,7 +82,7 @@ func (t instanceRules) whyPlaceIsLost(inst *model.Instance, run *model.Run) stri
 	}
 
 	w := t.workspace(inst.Workspace)
-	inst = inst.WithTimeLimits(w)
+	inst = inst.WithTimeLimits(w) // the settings that the next run will get
 	node := nodes.Get(t, "id", run.Node)
 	limit := w.Limits.MaxDuration
 	switch {
@@ -116,7 +119,7 @@ func (t instanceRules) whyPlaceIsLost(inst *model.Instance, run *model.Run) stri
 // next.
 func hasCapacityToGrow(in memdb.Reader, node *model.Node, run *model.Run, next model.Resources) bool {
 	free := fit.NodeCapacity(&node.Facts).Minus(UsedCapacity(in, node))
-	free = free.Plus(fit.CapacityOf(&run.Resources))
+	free = free.Plus(fit.CapacityOf(&run.Resources)) // the restart frees what the run has now
 
 	// A run without GPUs can't use the CPU and memory set aside for GPUs, including the GPUs that it's giving up.
 	if next.GPUCount == 0 {
@@ -134,16 +137,14 @@ func needsMoreGPUs(inst *model.Instance, run *model.Run) bool {
 
 // stillKeepsPlace reports whether an instance should still have KeptPlace set. inst is the version that is about to be
 // written, and latest is its latest run.
-//
-// An instance loses its place when its next run is placed or canceled, or waits for anything but the release of its
-// GPUs and volume. It also loses the place if it needs more GPUs or its max duration changes, because whyPlaceIsLost
-// checked only the old settings.
 func (t instanceRules) stillKeepsPlace(inst *model.Instance, latest *model.Run) bool {
 	kept := runs.Get(t, "id", inst.KeptPlace)
 	stored := instances.Get(t, "id", inst.ID)
 	if kept == nil || stored == nil {
 		return false
 	}
+
+	// whyPlaceIsLost checked only the settings at the time of the restart, so later changes can forfeit the place.
 	if needsMoreGPUs(inst, kept) || inst.Spec.MaxDuration != stored.Spec.MaxDuration {
 		return false
 	}
@@ -151,10 +152,12 @@ func (t instanceRules) stillKeepsPlace(inst *model.Instance, latest *model.Run) 
 	if inst.NextRun != "" { // the next run is still only promised
 		return true
 	}
-	if latest.Phase != model.PhasePending {
+	if latest.Phase != model.PhasePending { // the next run has been placed or canceled
 		return false
 	}
-	switch latest.Reason { // reasonVolume means that the run is waiting for its volume
+
+	// The next run keeps the place only while it waits for the scheduler, or for its GPUs and volume to be released.
+	switch latest.Reason {
 	case model.ReasonWaitingForPlacement, model.ReasonWaitingForKeptPlace, reasonVolume:
 		return true
 	}

@@ -18,7 +18,7 @@ import (
 // CanBecomeOverdue reports whether a pending run can become overdue now.
 //
 // Overdue runs take precedence over fair share, so each user gets at most one per model.OverdueAfter. If the user's
-// previous overdue run has started and has at least as many GPUs as this one, that period counts from when the previous
+// previous overdue run has started and has at least as many GPUs as this one, the wait counts from when the previous
 // run ends. Otherwise a series of large jobs could hold a node forever.
 func CanBecomeOverdue(in memdb.Reader, run *model.Run, now time.Time) bool {
 	if !HasWaitedLong(run, now) {
@@ -141,7 +141,8 @@ func (t placer) noteOvertaking(placed *model.Run) {
 		return
 	}
 
-	// HasOvertaken depends on OvertookAt, so set the field first, and clear it again if no run was overtaken.
+	// HasOvertaken depends on OvertookAt, so set the field first. Clear it again if no run was overtaken, or if placed
+	// uses only its own reserved GPUs.
 	placed.OvertookAt = earliestKnown(placed.OverdueSince, t.at)
 	isOvertaken := func(waiting *model.Run) bool {
 		return placed.HasOvertaken(waiting) && isLarger(waiting, placed) && competesWith(t, placed, waiting)
@@ -162,7 +163,7 @@ func competesWith(in memdb.Reader, run, waiting *model.Run) bool {
 	var needs RunTotals
 	needs.Add(&waiting.Resources, int64(max(1, waiting.Size)))
 
-	blockedByOtherLimit := false
+	blockedByOtherLimit := false // by a limit that doesn't apply to run
 	w := workspaces.Get(in, "id", waiting.Workspace)
 	for _, limit := range activeLimitsOf(in, w, waiting.User) {
 		// Work out the usage if the waiting run started and all the runs that overtook it were preempted.

@@ -113,8 +113,8 @@ func (t placer) admitAndApply(run *model.Run, s *Suggestion) {
 	request := newAdmissionRequest(t, run, s, t.at)
 	denial := t.admit(request)
 
-	// If a run is held back because it keeps crashing, don't replace that reason with a concurrency limit. A run that
-	// waits for a limit may preempt other runs under the limit, and a crashing run must not.
+	// A denial normally becomes the run's waiting reason. The exception is a concurrency limit on a run that is already
+	// waiting because it keeps crashing: a run that waits for a limit may preempt others, and a crashing run must not.
 	crashLooping := s.Kind == SuggestWait && s.Reason == model.ReasonCrashLoop
 	keepsCrashLoopReason := crashLooping && denial != nil && denial.Code == model.CodeConcurrency
 	if denial != nil && !keepsCrashLoopReason {
@@ -261,11 +261,11 @@ func (t placer) checkNode(node *model.Node, run *model.Run, volume *model.Volume
 		StorageMiB: addedStorage(t, run, volume),
 	}
 
-	// Each GPU comes with a share of the node's CPUs and memory, and the shares set aside for other GPUs count as used.
-	// An adopted run is exempt from this rule, because its container is already on the node.
+	// Runs without GPUs must leave room for runs with GPUs, so the CPUs and memory that the node sets aside for its
+	// GPUs count as used. A run that adopts an existing container is exempt, because it's already on the node.
 	adopted := run.Epoch != (gpu.Epoch{}) // no other run has an epoch before it is placed
 	inst := instances.Get(t, "id", run.Instance)
-	beforeRestart := runs.Get(t, "id", inst.KeptPlace) // nil unless the instance is restarting in place
+	beforeRestart := runs.Get(t, "id", inst.KeptPlace) // the previous run if this is a restart in place, or else nil
 	usedBy := "runs"
 	if kept := keptFrom(t, node, needs, beforeRestart); kept != (fit.Capacity{}) && !adopted {
 		used = used.Plus(kept)
@@ -278,7 +278,8 @@ func (t placer) checkNode(node *model.Node, run *model.Run, volume *model.Volume
 		Runs:       CountNodeRuns(t, node.ID),
 		Free:       fit.NodeCapacity(facts).Minus(used),
 	}
-	// Likewise, part of the node's limit on the number of runs is set aside for runs with GPUs.
+	// A node holds at most fit.MaxRuns runs, and some of those slots are set aside for runs with GPUs. To a run without
+	// GPUs, they count as taken.
 	if needs.GPUCount == 0 && !adopted {
 		candidate.Runs += gpuPartOf(t, node).KeptRuns(needs)
 	}

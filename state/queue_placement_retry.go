@@ -116,11 +116,10 @@ func (f *FailedPlaces) add(in memdb.Reader, run *model.Run) {
 }
 
 // waitUntil returns the time until which the restart of failedRun avoids a node or device, given the failures recorded
-// there. The wait is model.MaxRestartDelay per failure, counted from the latest one. It is bounded because the
-// workload itself may be at fault. A successful run in that place clears its failures, which ends the wait.
+// there. It returns the zero time unless the place is suspect, which takes a failure of another job or task there too.
 //
-// The place is suspect only if another job or task failed there too, either at about the same time as failedRun or as
-// part of a longer series. If the place isn't suspect, waitUntil returns the zero time.
+// The wait is model.MaxRestartDelay per failure, counted from the latest one. It is bounded because the workload itself
+// may be at fault. A successful run in that place clears its failures, which ends the wait.
 func waitUntil(in memdb.Reader, failures gpu.RunFailures, failedRun *model.Run) time.Time {
 	implicatesPlace := func(f gpu.RunFailure) bool {
 		other := runs.Get(in, "id", f.Run)

@@ -36,8 +36,10 @@ func MightPreemptForLimit(in memdb.Reader, waiting *model.Run) bool {
 }
 
 // HasPreemptReason is a cheap test of whether a search for victims could succeed for the given reason. limited says
-// whether the waiting run is held back by a limit. If it isn't, HasPreemptReason ignores the possibility of starting a
-// new preemption for a guarantee, and the caller must check for that with GuaranteeLeft.
+// whether the waiting run is held back by a limit.
+//
+// If limited is false, it never reports that a new preemption for a guarantee could start. The caller must check for
+// that itself, with GuaranteeLeft.
 func HasPreemptReason(in memdb.Reader, waiting *model.Run, reason model.PreemptReason, limited bool) bool {
 	// hasVictimIn reports whether the named index lists a run that waiting can preempt for this reason.
 	hasVictimIn := func(index string) bool {
@@ -129,6 +131,8 @@ func (t placer) preempt(ranks []Placement) {
 	for _, victim := range victims {
 		inst := instances.Get(t, "id", victim.Instance)
 		why := t.runs.explainPreemption(victim, waiting, reason)
+
+		// The victims are stopped together. So if one still needs a warning, the others' warnings move to the same end.
 		warning := victim.Warnings.Of(rule.StopReason)
 		needsWarning := !allWarned && (warning == nil || !warning.EndsAt.Equal(end))
 		switch {
@@ -194,7 +198,7 @@ func PreemptionEnd(reason model.PreemptReason, victims []*model.Run, now time.Ti
 const reasonPreemptionRefused = "reclaim_refused"
 
 // checkPreemption returns the victims of a run or gang, including every rank of a victim's own gang. If the
-// preemption isn't allowed, it returns a reason and a message instead.
+// preemption isn't allowed, it returns a refusal (a code for why the run keeps waiting) and a message instead.
 func (t placer) checkPreemption(ranks []Placement) (victims []*model.Run, reason, message string) {
 	added := int64(0) // what these ranks would add to the workspace's guaranteed usage, in thousandths of a GPU
 	for i := range ranks {
@@ -240,8 +244,8 @@ func (t placer) checkPreemption(ranks []Placement) (victims []*model.Run, reason
 	return victims, "", ""
 }
 
-// checkStartWithout returns why a run or gang still couldn't start once the leaving runs are gone. The reason is
-// empty if it could start.
+// checkStartWithout returns why a run or gang still couldn't start once the leaving runs are gone. refusal is empty if
+// it could start.
 func (t placer) checkStartWithout(ranks []Placement, leaving []*model.Run) (reason, message string) {
 	t.flushBooks() // so that the view includes this entry's charges
 	books := t.view().booksWithout(leaving, t.at)

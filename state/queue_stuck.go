@@ -46,7 +46,7 @@ func (t runRules) announceIfStuck(run *model.Run) {
 	run.StuckReason = run.Reason
 
 	// A job can have many runs, if it is an array or spans several nodes. Announce only the first run that gets stuck
-	// for this reason.
+	// for this reason. This run isn't in the "stuck" index for it yet, because the caller hasn't stored it.
 	job := instances.Get(t, "id", cmp.Or(run.JobID(), run.Instance))
 	if job != nil && memdb.First(runs.Scan(t, "stuck", job.ID, run.Reason)) == nil {
 		t.addEventOf("instance.never_starts", job, run.Reason, run.Message)

@@ -387,7 +387,8 @@ func countedGPUs(n int, gpuType string) string {
 }
 
 // WithReservation returns a copy of d for display, with its current or next reservation filled in. A free GPU is shown
-// as gpu.Unavailable if its node is configured to take no runs, or else as gpu.Reserved if its reservation is active.
+// in a different state in two cases: as gpu.Unavailable if its node is configured to take no runs, and as gpu.Reserved
+// if the node does take runs but the GPU's reservation is active.
 func WithReservation(in memdb.Reader, d *gpu.Device) *gpu.Device {
 	shown := *d
 	if n := nodes.Get(in, "id", d.Node); n != nil && n.NoRuns && d.State == gpu.Free {

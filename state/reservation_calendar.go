@@ -99,8 +99,8 @@ func occupantOf(in memdb.Reader, run *model.Run, placed time.Time) fit.Occupant 
 func (t calendarRules) check(
 	run *model.Run, node *model.Node, want []model.DeviceAllocation, leaving ...*model.Run,
 ) (reason, message string) {
-	// A run that has an Epoch before it is placed is adopting an existing container (see AdoptOrphan). The container is
-	// already on the node, so the run is allowed here, and is later warned like any other run that is in the way.
+	// Normally a run gets its Epoch when it is placed. One that already has it is adopting a container that is on the
+	// node (see AdoptOrphan), so it is allowed here, and is later warned like any other run that is in the way.
 	c := CalendarOf(t, node)
 	if c == nil || run.Epoch != (gpu.Epoch{}) {
 		return "", ""

@@ -35,8 +35,8 @@ func (t calendarRules) isWorking(d *gpu.Device) bool {
 		return false
 	}
 
-	// Conditions that pass quickly don't count as problems: cleanup after a run (DeviceReleasing), a test in progress
-	// and NVSwitch initialization. Nor does a run that is using more than its fraction of the GPU.
+	// Short-lived conditions don't count as problems: cleanup after a run (DeviceReleasing), a test in progress and
+	// NVSwitch initialization. A run that is using more than its fraction of the GPU doesn't count either.
 	problems := fit.DeviceStatus(d) &^ (fit.DeviceReleasing | fit.DeviceDrained)
 	if d.IsBeingTested() || d.Reason == gpu.ReasonFabricStarting {
 		problems &^= fit.DeviceUnhealthy | fit.DeviceFaulty
@@ -46,6 +46,8 @@ func (t calendarRules) isWorking(d *gpu.Device) bool {
 	if problems != 0 || !node.FencedAt.IsZero() {
 		return false
 	}
+
+	// The node must be up, or have been away for less than maxNodeAbsence.
 	moveAt := absenceEnd(node)
 	return moveAt.IsZero() || moveAt.After(t.at)
 }
@@ -67,7 +69,7 @@ func (t calendarRules) isReservable(r *model.Reservation, d *gpu.Device) bool {
 		return false
 	}
 
-	// Likewise, a slice can't be reserved while its parent GPU is usable, because another run could take the parent.
+	// A MIG slice can't be reserved while its parent GPU is usable, because another run could take the parent.
 	if parent := devices.Get(t, "id", d.Parent); parent != nil && parent.Unusable == "" {
 		return false
 	}
@@ -149,7 +151,8 @@ func (t calendarRules) findTakenGPUs(r *model.Reservation) (uuids []string) {
 func (t calendarRules) chooseGPUs(r *model.Reservation, preferred []string) error {
 	taken := t.findTakenGPUs(r)
 
-	// Note which GPUs are on the reservation's current nodes, and whether the search is limited to one node.
+	// r.Node is the node that was requested, if any, and r.Nodes is where the reservation is now. Search only the
+	// requested node, unless a failure has already moved the reservation to another one.
 	onlyNode := r.Node // empty if any node will do
 	var onCurrentNodes []string
 	for _, reserved := range r.Nodes {
@@ -162,7 +165,7 @@ func (t calendarRules) chooseGPUs(r *model.Reservation, preferred []string) erro
 		}
 	}
 
-	// Start with the current GPUs that the holder is using.
+	// Of the current GPUs that the reservation can keep, start with those that the holder is using.
 	current := slices.DeleteFunc(reservedGPUs(r), func(uuid string) bool {
 		return !t.canKeepGPU(r, devices.Get(t, "id", uuid)) || slices.Contains(taken, uuid)
 	})

@@ -40,7 +40,8 @@ func fitsInReservations(in memdb.Reader, run *model.Run, at time.Time) bool {
 		return false
 	}
 
-	// Count how many ranks fit. A rank can't span nodes, so track what is left over on each node separately.
+	// Count how many ranks fit, in thousandths of a GPU. Add one GPU at a time to its node's remainder, and take out as
+	// many ranks as possible. Each node has its own remainder, because a rank can't span nodes.
 	var ranks int64
 	leftoverMilli := map[string]int64{} // keyed by node ID
 	for _, d := range ownReservedGPUs(in, run, at) {

@@ -158,7 +158,8 @@ func (t runRules) start(inst *model.Instance, id string) error {
 	request.exempt = fitsInReservations(t, run, t.at) && (run.Kind == model.KindJob || t.hasFreeReservedGPUs(run))
 	denial := t.admit(request)
 
-	// A denial doesn't always reject the start. Some runs are queued anyway, to be admitted later.
+	// admit returns a denial if a limit or budget is in the way. That doesn't always reject the start. Some runs are
+	// queued anyway, to be admitted later.
 	t.dependencies.hold(inst, run) // sets run.AwaitsDependencies if the run must wait for other jobs
 	if run.AwaitsDependencies && denial != nil && denial.Code == model.CodeConcurrency {
 		// The jobs that the run depends on may be what is filling the limit.
@@ -318,9 +319,12 @@ func (t runRules) setWaitingReason(run *model.Run, reason string, why message.Te
 	t.addEventOf("run.waiting", &n, reason, why.Message)
 }
 
-// updateStartTimeout sets or clears the time at which run n fails because admission keeps denying it. Only interactive
-// runs time out, counting from their first denial, and not while they are just waiting for a GPU. If n's reason differs
-// from oldReason, updateStartTimeout also counts the denial in the workspace's usage. The caller must store n.
+// updateStartTimeout sets or clears n.ExpiresAt, the time at which a pending run fails because a limit or budget keeps
+// denying it admission. Only interactive runs time out, counting from their first denial. Waiting for a GPU isn't a
+// denial.
+//
+// It also counts each new kind of denial in the workspace's usage. oldReason is why n was waiting before. The caller
+// must store n.
 func (t runRules) updateStartTimeout(n *model.Run, oldReason string) {
 	code := model.Code(n.Reason)
 	if code.IsAdmission() && code != model.Code(oldReason) {
@@ -423,7 +427,7 @@ func (t runRules) endAt(run *model.Run, livedMS int64, phase model.Phase, reason
 		}
 	}
 
-	// Once rank 0 has finished the gang's work, it doesn't matter how the other ranks exit.
+	// Once a gang's launcher (rank 0) has finished the work, it doesn't matter how the other ranks exit.
 	if run.StopReason == model.ReasonLauncherEnded {
 		phase = model.PhaseSucceeded
 		reason = run.StopReason

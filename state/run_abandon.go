@@ -119,9 +119,9 @@ func (t runRules) tickAbandonment(run *model.Run) {
 	t.end(run, model.PhaseStopped, model.ReasonNodeUnreachable, "node "+nodeName(t, run.Node)+" is unreachable")
 }
 
-// setAside detaches inst's volume and keeps it regardless of its storage policy, because the volume may hold files that
-// the instance won't have from now on. It returns a phrase that says what will happen to the volume. The caller must
-// store inst.
+// setAside detaches inst's volume and keeps it regardless of its storage policy, because the instance goes on without
+// the volume, which may hold the only copy of some files. It returns a phrase that says what will happen to the volume.
+// The caller must store inst.
 func (t volumeRules) setAside(inst *model.Instance) (fate string) {
 	volume := *volumes.Get(t, "id", inst.Volume)
 	node := nodes.Get(t, "id", volume.Node)
@@ -153,7 +153,7 @@ func (t volumeRules) setAside(inst *model.Instance) (fate string) {
 // announceReturned notifies the owners of the volumes that were set aside while node was unreachable, and starts the
 // retention period of those volumes.
 func (t volumeRules) announceReturned(node *model.Node) {
-	// Volumes that were set aside don't expire with a job, so they are all in the "lasting" index.
+	// The "lasting" index holds the volumes that don't expire with a job, which includes all that were set aside.
 	for v := range volumes.Scan(t, "lasting") {
 		if v.Node != node.ID || !v.AwaitsNode || v.Purging {
 			continue

@@ -32,14 +32,15 @@ func isStartedByUser(run *model.Run) bool {
 	return run.Restarts == 0 && run.Timeouts == 0 && run.Array == ""
 }
 
-// countCrash updates Instance.CrashLoop after a run of inst, or its whole gang, has finished.
+// countCrash updates Instance.CrashLoop after a run of inst, or its whole gang, has finished. It first forgets the
+// earlier crashes if the run shows that the loop is over, and then counts the run itself if it crashed.
 func (t restarter) countCrash(inst *model.Instance, ended *model.Run) {
 	holder := crashLoopHolder(t, ended)
 	if holder == nil || ended.Node == "" { // a run that was never placed can't have crashed
 		return
 	}
 
-	ranLong := resetsCounts(inst, ended)
+	ranLong := resetsCounts(inst, ended) // long enough to reset the counts of consecutive failures
 	completed := ended.Phase == model.PhaseSucceeded && !inst.RestartPolicy.ShouldRestart(ended.Phase)
 
 	updated := *holder
@@ -106,6 +107,7 @@ func sparedFromCrashes(loop model.CrashLoop, waiting, victim *model.Run) time.Ti
 		return time.Time{}
 	}
 
+	// The time counts from the victim's placement or from the last crash, whichever came first.
 	spareTime := minSpareTime << (loop.Count - 1)
 	return earliest(victim.Times.Assigned, loop.LastAt).Add(spareTime)
 }

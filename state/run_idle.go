@@ -92,6 +92,8 @@ func (t runRules) applyIdle(node string, report *model.RunIdle) {
 		updated := *rank
 		updated.IsIdleInBusyGang = inUse && !isBusy(rank)
 		warned := updated.Warnings.Of(model.ReasonIdle) != nil
+
+		// Each case stores updated.
 		switch {
 		case inUse && warned:
 			t.withdrawWarning(&updated, model.ReasonIdle, "idle stop canceled: activity resumed")
@@ -130,7 +132,8 @@ func (t runRules) warnIdle(run *model.Run) {
 	updated := *run
 	updated.IdleWarningTerm = t.term // the current Raft term, which stopIdle checks
 
-	// KeepCommand counts from IdleWarnedAt only if the run has an idle warning, so add a placeholder first.
+	// The warning's text needs KeepCommand, whose result depends on whether the run has an idle warning (see
+	// keepDeadline). So add an empty warning first, which t.warn replaces below.
 	updated.Warnings = updated.Warnings.With(model.Warning{Reason: model.ReasonIdle})
 	text := message.New("GPUs are idle")
 	if keep := t.view().KeepCommand(&updated, end); keep != "" {

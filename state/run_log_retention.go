@@ -66,9 +66,9 @@ func (t runRules) releaseLog(run *model.Run, at time.Time) {
 	t.put(&updated)
 }
 
-// limitLogTime returns when a log that no job holds should expire. That is normally the given time, but it is sooner if
-// the run's user has nearly used up their quota for finished jobs and runs. Users have no way to delete such a log, so
-// they would otherwise have to wait out the whole retention period to free up quota.
+// limitLogTime returns when a log that no job holds should expire. That is normally at, but it is sooner if the run's
+// user has nearly used up their quota for finished jobs and runs. Users have no way to delete such a log, so they would
+// otherwise have to wait out the whole retention period to free up quota.
 func (t runRules) limitLogTime(run *model.Run, at time.Time) time.Time {
 	used, limit := historySpaceOf(t, spaceUse{workspace: run.Workspace, user: run.User})
 	if isNearlyFull(used, limit) {

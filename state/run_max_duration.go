@@ -152,9 +152,8 @@ func (v View) waitsForGPUsOf(waiting, active *model.Run) bool {
 	return false
 }
 
-// isLarger reports whether a needs more of some resource than b. The runs are compared twice, and a must need more both
-// times: by what they requested, and by their current resources, which include the values that a placed run's node
-// filled in. A run that is part of a gang (a group of runs that start together) always counts as larger.
+// isLarger reports whether a needs more of some resource than b. If a is part of a gang (a group of runs that start
+// together), it always counts as larger.
 func isLarger(a, b *model.Run) bool {
 	inGang := a.Size > 0
 	if inGang {

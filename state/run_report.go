@@ -21,8 +21,8 @@ func (t runRules) applyReport(node string, r *model.RunReport, late bool) {
 	}
 
 	// Whatever the phase, follow up on a stop for overuse, charge for the run time and count the node's own restarts.
-	run = t.followOveruseStop(run, r)
 	// livedMS is how long the run has lasted, and unused is the time that went to startup or to broken or idle GPUs.
+	run = t.followOveruseStop(run, r)
 	livedMS, unused := billing.Meters.Get(t, run.ID).ClampTimes(r.LivedMS, r.Unused, t.at)
 	t.books().Charge(run.ID, livedMS, unused)
 	run = t.noteLocalRestarts(run, r.LocalRestarts)

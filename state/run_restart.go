@@ -35,7 +35,7 @@ func (t restarter) restart(inst *model.Instance, ended *model.Run) {
 	defer t.countCrash(inst, ended)
 
 	// Handle the causes that have rules of their own: a run that was abandoned on an unreachable node, a failed GPU, a
-	// lost node, and GPU memory that another run took.
+	// lost node, and GPU memory that another run took (restartNeighbor). Each helper reports whether it handled the run.
 	if ended.Reason == model.ReasonAbandoned && ended.Phase == model.PhaseLost {
 		t.requeue(inst, ended, "because node "+nodeName(t, ended.Node)+" is unreachable")
 		return
@@ -50,7 +50,6 @@ func (t restarter) restart(inst *model.Instance, ended *model.Run) {
 		return
 	}
 
-	// Requeue a run that never got the chance to start.
 	policy := inst.RestartPolicy.WithDefault(inst.Kind)
 	moveFailed := ended.Reason == model.ReasonMoveFailed && !hasStarted(ended)
 	lostEarly := policy.Mode == model.RestartNever && wasLostBeforeStart(t, ended)
@@ -78,7 +77,6 @@ func (t restarter) restart(inst *model.Instance, ended *model.Run) {
 			return
 		}
 	}
-
 	if t.restartAfterTimeout(inst, ended) {
 		return
 	}
@@ -195,8 +193,8 @@ func (t restarter) addNextRuns(
 		next.NotBefore = notBefore
 		next.Message = message
 
-		// Run.User pays for the run, and may not be the instance's owner. That user only agreed to the old settings, so
-		// if the owner has changed them, the owner pays.
+		// Run.User pays for the run, and can be someone other than the instance's owner. That user only agreed to the
+		// old settings, so if the owner has changed them, the owner pays.
 		next.User = user
 		changed := next.Resources != *ended.RequestedResources() || next.Spec.MaxDuration != ended.Spec.MaxDuration
 		if changed && rank.IsChangedByOwner {

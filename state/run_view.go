@@ -37,7 +37,6 @@ func (v View) InstanceRuns(id string) iter.Seq[*model.Run] {
 		slices.SortFunc(found, func(a, b *model.Run) int { return strings.Compare(a.ID, b.ID) })
 		return slices.Values(found)
 	}
-
 	if _, _, isTask := model.SplitTaskRef(id); isTask {
 		return runs.Scan(v.txn, "task", id)
 	}

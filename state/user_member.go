@@ -294,8 +294,8 @@ func (t *entryTx) workspacesOf(user string) (slugs []string) {
 
 // checkNewMember checks that the caller can add user to w. Only cluster admins can introduce a new name to the cluster.
 //
-// newLogin is true if the caller is about to create an API key for the user. In that case an existing user is rejected,
-// because someone who needs a new login probably isn't the person who already has that name.
+// newLogin is true if the caller is about to create an API key for the user. A cluster admin then can't add an existing
+// user, because someone who needs a new login probably isn't the person who already has that name.
 func (t workspaceRules) checkNewMember(w *model.Workspace, user string, newLogin bool) error {
 	if isServiceUser(t, user) {
 		return nil

@@ -248,8 +248,7 @@ const reasonUserRemoved = "user_removed"
 func (r *removal) disownRuns(w *model.Workspace, user string) {
 	former := model.FormerUserPrefix + user
 
-	// ScanMentioning skips the rows in cold storage that mention none of these strings. Include deleted jobs, because
-	// one of the user's runs may still be stopping.
+	// Ask for deleted jobs too, because one of the user's runs may still be stopping.
 	mentions := []string{user, string(model.StatusDeleted)}
 	for old := range memdb.ScanMentioning(instances, r, mentions, "workspace", w.ID) {
 		// Rename the user for runs that haven't been created yet: a requested restart, or an array's remaining tasks.
@@ -268,7 +267,6 @@ func (r *removal) disownRuns(w *model.Workspace, user string) {
 			continue
 		}
 
-		// Rename the user of a pending run. Only flag an active run, because its budget is reserved under the old name.
 		updated := *run
 		updated.IsUserRemoved = updated.Phase.IsActive()
 		if !updated.IsUserRemoved {

@@ -391,7 +391,7 @@ func (t volumeRules) keepWithJob(v *model.Volume) {
 
 	kept := *v
 	kept.Detached = true
-	kept.AwaitsMember = false // an array task that starts again won't get this volume back
+	kept.AwaitsMember = false // stop saving the volume for its array task, in case that task is started again
 	kept.Policy = model.PolicyWithJob
 	t.put(&kept)
 	t.addDetachedEvent(&kept, "will be kept until the job is deleted")
@@ -481,7 +481,8 @@ func (t volumeRules) put(v *model.Volume) {
 
 	volumes.Put(t, v)
 	if v.IsLost() && !v.Purging {
-		// The volume may have changed owners. If so, an earlier backup may be all that the new owner can still get.
+		// When a volume changes owners, its earlier backups are withdrawn, so that the new owner can't use them. But
+		// now that the volume is lost, the last of them may be all that's left of it.
 		t.offerWithdrawnBackup(v)
 	}
 }

@@ -35,9 +35,9 @@ func (t restorer) restoreNewVolumes(current View) {
 			BackupsKeptUntil: v.BackupsKeptUntil,
 		}
 
-		// If the volume's job isn't in the snapshot either, keep Job set anyway. Each user has a quota for stored
-		// state, and a volume with Job set counts toward a separate quota for job history. That way, the many volumes
-		// of a large array job don't block new work.
+		// Job is copied only if the job is missing from the snapshot too. It decides which of the owner's quotas for
+		// stored state the volume counts toward. With Job set, that's the separate quota for job history, so the many
+		// volumes of a large array job don't block new work.
 		if instances.Get(t, "id", v.Job) == nil {
 			found.Job = v.Job
 		}
@@ -81,7 +81,7 @@ const maxFoundVolumes = 2000
 
 // applyFound adds a found volume, using the label that its node reported.
 func (t volumeRules) applyFound(node string, r *model.VolumeReport) {
-	// A node that joined after the restore can't have a volume from before it.
+	// A node that joined after the latest restore (at IncarnationSince) can't have a volume from before it.
 	joinedAfterRestore := nodes.Get(t, "id", node).CreatedAt.After(t.cluster().IncarnationSince)
 	if r.ID == "" || joinedAfterRestore {
 		return

@@ -10,8 +10,11 @@ import (
 	"berth/state/memdb"
 )
 
-// A move copies a volume's data to a node, either from another node or from a backup (a restore). Volume.Incoming is
-// set in both cases, but Volume.IsMoving is true only in the first. A server transfers the data (see cluster/transfer).
+// A move copies a volume's data to a node. A server transfers the data (see cluster/transfer). There are two kinds of
+// move, and Volume.Incoming is set during both:
+//   - A move between nodes. Only this kind makes Volume.IsMoving true, and the volume a "moving volume".
+//   - A restore, which fills the volume from a backup. It's unrelated to a cluster restore, which resets the whole
+//     cluster state to a snapshot.
 //
 // A moving volume belongs to its old node until the EndMove command changes Volume.Node and Volume.File together. Every
 // move between nodes creates a file with a new ID, so no node can mount an outdated copy.
@@ -113,7 +116,7 @@ func (t volumeRules) finishMove(v *model.Volume) {
 		t.instances.put(&restored)
 	}
 
-	// Mark the volume as idle.
+	// Mark the volume as idle, by setting IdleMiB to the space that it takes up rather than to idleMiBInUse.
 	arrived.IdleMiB = max(minIdleMiB, move.DataMiB)
 	wasInUse := v.IdleMiB == idleMiBInUse
 	if wasInUse {
@@ -216,7 +219,8 @@ func whyMoveIsObsolete(in memdb.Reader, v *model.Volume) string {
 }
 
 // forgetMoves drops all moves after the cluster is restored or recovered. It deletes no files, because a move may have
-// succeeded in log entries that were lost. Nodes will report any complete files as found volumes.
+// succeeded in log entries that were lost. A node that has a complete file will report it as a found volume, meaning
+// one that's on its disk but that the restored state may not know about.
 func (t restorer) forgetMoves() {
 	for {
 		v := memdb.First(volumes.Scan(t, "incoming"))

@@ -7,14 +7,12 @@ import (
 	"berth/model"
 )
 
-// applyReport applies a node's report about a volume. r.Deleted and r.OnDisk say whether the volume's file is gone or
-// present. A nonzero r.IdleMiB is the disk space that the volume takes up now that no run is using it.
+// applyReport applies a node's report about a volume. late is true if a newer report has already been applied.
 //
-// late is true if a newer report has already been applied. A late report can still announce a found volume, or confirm
-// an operation that the cluster asked for: a purge, which deletes the volume, or a trim, which deletes unneeded files
-// from it.
+// A late report can still announce a volume from before a cluster restore, or confirm an operation that the cluster
+// asked for: a purge, which deletes the volume, or a trim, which deletes unneeded files from it.
 func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) {
-	// A found volume is one that was created before a cluster restore, so the restored state may not know about it.
+	// The volume was created before a cluster restore, so the restored state may not know about it.
 	if r.Found != nil {
 		t.applyFound(node, r)
 		return
@@ -96,7 +94,7 @@ func (t volumeRules) finishPurge(v *model.Volume) {
 	t.addEventOf("volume.purged", v, "", fmt.Sprintf("volume %s deleted from node %s", v.Name, nodeName(t, v.Node)))
 }
 
-// markOnDisk records that the node has created a volume, or found a lost one.
+// markOnDisk records that the node has created a volume, or that a lost volume is back.
 func (t volumeRules) markOnDisk(v *model.Volume, r *model.VolumeReport) {
 	updated := *v
 	updated.OnDisk = true

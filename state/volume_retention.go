@@ -39,7 +39,8 @@ func (t volumeRules) release(v *model.Volume, inst *model.Instance) (fate string
 	detached.Detached = true
 	detached.Policy = storagePolicy(inst)
 
-	// If the job continues without this volume, the volume no longer expires with the job.
+	// If the job continues without this volume, the volume no longer expires with the job. That doesn't apply to the
+	// volume of a task in a job array.
 	if inst.Desired != model.DesiredDeleted && v.Array == "" {
 		detached.Job = ""
 	}
@@ -126,7 +127,8 @@ func (t volumeRules) detachForEmptyVolume(inst *model.Instance) error {
 	updated.FromBackup = ""
 
 	// If the volume is lost or on an unreachable node, its owner has had no chance to save the files. Set such a volume
-	// aside, which means keeping it regardless of the storage policy.
+	// aside, which means keeping it regardless of the storage policy. Skip that if it belongs to a task in a job array,
+	// or if there's nothing to keep, either on the disk or in a backup.
 	v := volumes.Get(t, "id", updated.Volume)
 	outOfReach := v != nil && v.Array == "" && IsOutOfReach(t, v)
 	if outOfReach && (v.OnDisk || LastBackup(t, v.ID) != nil) {

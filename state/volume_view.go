@@ -28,15 +28,18 @@ func (v View) NodeVolumes(node string) iter.Seq[*model.Volume] {
 // with several parts (an array's tasks or a gang's ranks), it returns the volumes of all parts. To stay fast, it
 // doesn't read other jobs' volumes.
 func (v View) VolumesOf(workspaceID, instance string) []*model.Volume {
+	// The "job" index is keyed by the job's ID and then the task's.
 	job, _, isTask := model.SplitTaskRef(instance)
 	jobVolumes := volumes.Scan(v, "job", instance)
 	if isTask {
 		jobVolumes = volumes.Scan(v, "job", job, instance)
 	}
 
-	// Add the workspace's "lasting" volumes, which don't expire with a job, and drop those of other instances.
+	// The "lasting" index holds a workspace's volumes that don't expire with a job, whichever instance they belong to.
 	found := slices.Collect(jobVolumes)
 	found = slices.AppendSeq(found, volumes.Scan(v, "lasting", workspaceID))
+
+	// Keep only this instance's volumes, and those of its tasks.
 	found = slices.DeleteFunc(found, func(vol *model.Volume) bool {
 		belongs := vol.Workspace == workspaceID && (vol.Instance == instance || vol.Array == instance)
 		return !belongs

@@ -306,8 +306,8 @@ func (t workspaceRules) liveRuns(workspace string) []*model.Run {
 }
 
 // changeSlug checks that w's slug is available if it has changed, and updates w.SlugUnconfirmed. unconfirmed is the
-// value that the caller asked for, or nil. Unless the caller changes that value, a new slug is confirmed only if a
-// cluster admin chose it.
+// value that the caller asked for, or nil. A request to change that value takes precedence. Without one, a new slug is
+// confirmed if a cluster admin chose it, and unconfirmed if anyone else did.
 func (t workspaceRules) changeSlug(w, old *model.Workspace, unconfirmed *bool) error {
 	switch {
 	case unconfirmed != nil && *unconfirmed != old.SlugUnconfirmed:

@@ -31,6 +31,7 @@ func (t workspaceRules) changeLimits(w *model.Workspace, plan *model.Plan, limit
 		t.limitToPlan(w)
 	}
 
+	// Apply the new limits. ChangeLimits calls its last argument to check each change.
 	oldSpendingLimit := w.Limits.SpendingLimit
 	oldGuarantee := w.GuaranteedMilli()
 	changes := withoutUnchanged(limits, &w.Limits.LimitTable)
@@ -41,6 +42,7 @@ func (t workspaceRules) changeLimits(w *model.Workspace, plan *model.Plan, limit
 	if err := t.checkGuarantee(w, oldGuarantee); err != nil {
 		return err
 	}
+
 	if err := model.ChangeLimits(&w.Limits.Ceilings, ceilings, "ceilings.", checkCeiling); err != nil {
 		return err
 	}
@@ -54,6 +56,7 @@ func withoutUnchanged(changes *model.LimitChanges, current *model.LimitValues) *
 		// LimitIn returns a pointer to the table's field for limit l.
 		change := model.LimitIn(&filtered, l)
 		old := *model.LimitIn(current, l)
+		// Two limits are equal if neither is above the other. IsAbove treats nil as unlimited.
 		unchanged := !model.IsAbove(change.Value, old) && !model.IsAbove(old, change.Value)
 		if unchanged {
 			*change = model.Optional[int64]{}
@@ -70,7 +73,7 @@ func (t workspaceRules) checkLimit(w *model.Workspace, l *model.Limit, value *in
 		return errNotAdmin
 	}
 
-	// If the plan doesn't include this limit, the limit is either fixed by the plan or can't be set at all.
+	// l.Plan is the lowest plan that can configure the limit. On lower plans, it's either fixed or can't be set at all.
 	if !w.Plan.Includes(l.Plan) {
 		planLimits := w.Plan.Limits()
 		if fixed := *model.LimitIn(&planLimits, l); fixed != nil {
@@ -194,9 +197,9 @@ func (t workspaceRules) changeSpendingLimit(w *model.Workspace, oldLimit *int64)
 	return nil
 }
 
-// nominalLimit returns a workspace's nominal limit after c changes its spending limit, or nil if it has none. A nominal
-// limit is a spending limit that is too high to enforce (above model.MaxMoney). It never blocks anything, and is stored
-// only so that clients can read it back.
+// nominalLimit returns a workspace's nominal limit after c changes its spending limit, or nil if it has none. When a
+// client asks for a spending limit that is too high to enforce (above model.MaxMoney), the workspace gets a nominal
+// limit instead. That never blocks anything, and is stored only so that clients can read it back.
 func (t workspaceRules) nominalLimit(old *model.Workspace, c *UpdateWorkspace) *model.NominalLimit {
 	if c.NominalLimit <= 0 || c.Limits.SpendingLimit.Value != nil {
 		return nil

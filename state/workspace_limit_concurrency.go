@@ -143,9 +143,9 @@ type GPUShortfall struct {
 	MissingMilli int64
 }
 
-// FindGPUShortfall returns the shortfall that holds back a run and its whole gang. It returns nil if no limit holds the
-// run back, or if one of the limits that do isn't a shortfall. That is the case for a limit that is per user, counts
-// runs rather than GPUs, is completely used up, or is too low for the run to ever fit.
+// FindGPUShortfall returns the first shortfall that holds back a run and its whole gang. It returns nil if no limit
+// holds the run back, or if any limit that does isn't a shortfall. To be a shortfall, a limit must count GPUs, be
+// shared by all users, have some room left, and be high enough for the run to fit eventually.
 func FindGPUShortfall(in memdb.Reader, run *model.Run) (shortfall *GPUShortfall) {
 	var needs RunTotals
 	needs.Add(&run.Resources, int64(max(1, run.Size)))
@@ -170,9 +170,11 @@ func FindGPUShortfall(in memdb.Reader, run *model.Run) (shortfall *GPUShortfall)
 	return shortfall
 }
 
-// waitsForJobs reports whether a new interactive run that exceeds a limit should be queued instead of rejected. The run
-// is queued if it would fit without the runs that it can preempt and the jobs that would keep the limit full. Rejecting
-// it would be unfair: every retry would fail too, because the next job would take each GPU as soon as it became free.
+// waitsForJobs reports whether a new interactive run that exceeds a limit should be queued instead of rejected. It's
+// queued if it would fit once these active runs are gone:
+//   - the runs that it can preempt;
+//   - the jobs that would keep the limit full. Rejecting the run because of them would be unfair: every retry would
+//     fail too, because the next job would take each GPU as soon as it became free.
 func (t runRules) waitsForJobs(run *model.Run) bool {
 	isOwnJob := func(r *model.Run) bool { return r.Kind == model.KindJob && r.User == run.User }
 	const heldBackByLimit = true
@@ -212,7 +214,8 @@ func (t runRules) waitsForJobs(run *model.Run) bool {
 	return checkActiveLimits(t, t.workspace(run.Workspace), run.User, runTotalsOf(&run.Resources), held) == nil
 }
 
-// checkLimitsWithout checks the concurrency limits for run, as if the run named replaced had already finished.
+// checkLimitsWithout checks the concurrency limits for run, as if replaced had already finished. The two can be the
+// same run.
 func (v View) checkLimitsWithout(run, replaced *model.Run) *model.Error {
 	if isExemptFromLimits(v, run, run.Devices, v.At()) {
 		return nil

@@ -79,8 +79,8 @@ func Annotate(s State, events []model.Event) {
 			}
 		}
 
-		// Within the entry, only the first of several duplicates is sent. But if only a later one reports a failure, it
-		// replaces the first one's content. That happens when a later rank was the only unfinished one.
+		// Within the entry, only the first of several duplicates is sent. But if a later one reports a failure and the
+		// first doesn't, the later one's content is used. In a gang, that happens when only a later rank was cut short.
 		original := sent[key]
 		if original == nil {
 			sent[key] = n

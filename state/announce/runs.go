@@ -184,7 +184,7 @@ func (in entry) gangRuns(inst *model.Instance, run *model.Run) (runs []*model.Ru
 // are announced.
 func runEnded(in entry, e *model.Event, inst *model.Instance) *model.Notification {
 	ranks := in.gangRuns(inst, in.Run(e.Run))
-	run := inst.FindEndCause(ranks)
+	run := inst.FindEndCause(ranks) // the rank whose outcome stands for the whole gang
 	if run == nil {
 		return nil // some ranks are still active
 	}
@@ -200,6 +200,7 @@ func runEnded(in entry, e *model.Event, inst *model.Instance) *model.Notificatio
 		return nil
 	}
 
+	// It's no failure if the run was stopped only to start again, either now or, for a sleeping service, on demand.
 	requeued := (run.Phase == model.PhaseStopped && startsAgain) || inst.IsSleeping()
 	failed := run.Phase != model.PhaseSucceeded && !requeued
 	reason := cmp.Or(run.StopReason, run.Reason)
@@ -283,6 +284,7 @@ func arrayEnded(_ entry, e *model.Event, inst *model.Instance) *model.Notificati
 		return nil
 	}
 
+	// A canceled array counts as failed if it was stopped or interrupted. The owner's own stops were handled above.
 	cutShort := canceled && (array.StopReason != "" || array.Interruption != "")
 	failed := e.Reason == "failed" || cutShort
 	n := &model.Notification{Kinds: endKinds(inst.Reason, failed), Title: e.Reason, Text: inst.Message}

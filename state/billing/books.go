@@ -43,7 +43,7 @@ type Books struct {
 	// Caches.
 	scopes    map[[2]string]*budgetScope   // each user's budgets, keyed by workspace and user
 	lastScope *budgetScope                 // the scope used last, which saves lookups in scopes and totals
-	forecasts map[budget]*Shortfall        // used by ShortfallsOf, and only set in read-only books
+	forecasts map[budget]*Shortfall        // the results of ShortfallsOf; nil unless the books are read-only
 	months    map[totalsKey][]*DailyTotals // used by sumTotals, keyed by the first day of the month
 
 	// Working copies of rows, which Flush writes.
@@ -77,8 +77,8 @@ func ReadWithout(state State, at time.Time, stopped []*model.Run) *Books {
 		// Free the money that's set aside for the job to finish (its commitment).
 		b.countCommitment(m, -1 /* sign */)
 
-		// Free whatever is reserved beyond the time that the run takes to stop. Stored meters are immutable, so pass
-		// a copy.
+		// Free whatever is reserved beyond the time that the run takes to stop. releaseAfter modifies the meter, and
+		// stored meters are immutable, so pass a copy.
 		stopsAtMS := min(m.GrantedMS, m.ChargedMS+unchargedMS+m.GraceMS)
 		b.releaseAfter(new(*m), stopsAtMS)
 	}

@@ -239,9 +239,9 @@ func (l *budget) leftWithCommitted(b *Books, day model.Day, committed int64) int
 	spent, reserved := l.used(b, day)
 	left := l.limit - spent - reserved - committed
 
-	// External runs (work outside the cluster) report their own costs, which berth can't verify. So they can use only
-	// half of what a shared budget would have left without them, and what they've already used counts against that
-	// half. See Claim.
+	// External runs (work outside the cluster) report their own costs, which berth can't verify. So they get only half
+	// of what a shared budget would have left without them (see Claim). If they've already used u, their remainder is
+	// (left+u)/2 - u, which equals (left-u)/2.
 	if l.isHalved(b) {
 		return (left - l.usedByExternalRuns(b, day)) / 2
 	}
@@ -250,6 +250,9 @@ func (l *budget) leftWithCommitted(b *Books, day model.Day, committed int64) int
 
 // affordableUntil returns the lifetime up to which the budget can pay for s. It returns s.to if the budget covers all
 // of s.
+//
+// It walks through s in pieces, from one lifetime (from) to the next (end). A piece ends with its day, or where the
+// run's committed time ends, because the money available changes at those points.
 func (l *budget) affordableUntil(b *Books, s span) int64 {
 	// Walk through s day by day. periodDay is the first day of the budget period that the walk has reached, and
 	// periodFrom is the lifetime at which s entered that period.
@@ -262,6 +265,7 @@ func (l *budget) affordableUntil(b *Books, s span) int64 {
 			periodDay = firstDay
 		}
 
+		// Work out how much money is left for this piece.
 		left := l.left(b, day)
 		if from < s.committedMS {
 			// The money for this time is already committed. All the commitments fit in the budget together when they

@@ -170,7 +170,7 @@ func (l *budget) describeBalance(b *Books, w *model.Workspace, day model.Day) st
 	}
 
 	switch {
-	case l.isHalved(b):
+	case l.isHalved(b): // external runs can use only half of a shared budget
 		return fmt.Sprintf("external runs have %s left under %s", left, l.title(w))
 	case l.job != nil:
 		return fmt.Sprintf("job %s has %s left", l.job.Name, left)

@@ -8,6 +8,8 @@ import (
 // report their own costs, and berth can't verify them. To limit the damage that a false report can do, external runs
 // can use only half of what's left of a shared budget. The limit doesn't apply if the caller is an owner or admin who
 // controls that budget.
+//
+// Where the limit applies, budget.left returns only what remains of that half.
 type Claim struct {
 	Workspace, User string // who pays for the run
 
@@ -35,14 +37,13 @@ func (l *budget) isHalved(b *Books) bool {
 	}
 }
 
-// usedByExternalRuns returns how much of the budget external runs have already spent or reserved. For the cluster's
-// budgets and for a workspace's spending limit (the budget that never resets), that includes everyone's external runs.
-// For other budgets, it includes only the runs of the user in the current claim.
+// usedByExternalRuns returns how much of the budget external runs have already spent or reserved. Whose runs count
+// depends on the kind of budget.
 func (l *budget) usedByExternalRuns(b *Books, day model.Day) int64 {
 	switch {
-	case l.period == forever:
+	case l.period == forever: // a workspace's spending limit, which never resets: everyone's runs in the workspace
 		return b.openAccount(l.workspace).GenerationExternal
-	case l.level == ClusterLevel:
+	case l.level == ClusterLevel: // everyone's runs in the cluster
 		return b.sumTotals(totalsKey{level: ClusterLevel, day: day}, l.period).External
 	}
 	return b.sumTotals(totalsKey{UserLevel, b.claim.Workspace, b.claim.User, day}, l.period).External

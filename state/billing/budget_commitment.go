@@ -12,9 +12,10 @@ import (
 // A commitment is money that the budgets set aside so that a running job can finish. A run without a commitment, such
 // as a notebook, is called open-ended.
 //
-// Positions within a run are given as its lifetime, which is its billable time in ms (see Meter). The time up to
-// Meter.ChargedMS has been paid for, and the time up to Meter.GrantedMS is reserved for the run's current lease. A
-// commitment covers the time from there to Commitment.EndMS.
+// Positions within a run are given as its lifetime, which is its billable time in ms (see Meter). A lease is the time
+// that the run has been granted in advance.
+//
+//	0 ---- paid ---- Meter.ChargedMS ---- leased ---- Meter.GrantedMS ---- committed ---- Commitment.EndMS
 //
 // Commitments are summed by budget and period, so that admission doesn't have to read every active run.
 
@@ -44,7 +45,7 @@ type CommittedSum struct {
 	Amount int64  `cbor:"2,keyasint,omitempty"` // in micro-USD
 
 	// The combined rates of the active runs, in micro-USD per hour. Rates don't belong to a period, so they're stored
-	// only in the budget's row with FirstDay 0.
+	// only in the budget's row with FirstDay 0. An open-ended job counts toward all three.
 	OpenRate    int64 `cbor:"3,keyasint,omitempty"` // all open-ended runs
 	JobRate     int64 `cbor:"4,keyasint,omitempty"` // all jobs
 	OpenJobRate int64 `cbor:"5,keyasint,omitempty"` // open-ended jobs
@@ -72,7 +73,8 @@ var CommittedSums = memdb.NewTable("commitments", func(s *CommittedSum) []byte {
 	return memdb.Key(s.Of.Kind, s.Of.Workspace, s.Of.Holder, DayKey(s.Of.FirstDay))
 })
 
-// committedSum returns the working copy of the row that sums the budget's commitments in the period that contains day.
+// committedSum returns the row that sums the budget's commitments in the period that contains day. The row is a copy
+// cached in b, which the caller can modify. flushCommittedSums stores it.
 func (l *budget) committedSum(b *Books, day model.Day) *CommittedSum {
 	k := SumKey{Kind: l.kind, Workspace: l.workspace, Holder: l.user}
 	k.FirstDay, _ = l.period.bounds(day)
@@ -155,7 +157,7 @@ func (l *budget) countCommitment(b *Books, m *Meter, sign int64) {
 func (b *Books) updateCommitment(m *Meter, startedAtMS int64) {
 	c := &m.Commitment
 
-	// An open-ended run only has to be added to the sums once, and only if a budget limits it.
+	// An open-ended run has nothing to trim. Only its rate goes into the sums, once, and only if a budget limits it.
 	if c.isOpenEnded() && (c.isCounted() || !b.isLimited(m)) {
 		return
 	}
@@ -180,7 +182,7 @@ func (b *Books) extendCommitment(m *Meter, ms int64) {
 		return
 	}
 
-	// Check that the budgets can pay for the added time. Time that's already committed or granted isn't added.
+	// Check that the budgets can pay for the added time, which starts after whatever is already committed or leased.
 	end := min(c.EndMS+ms, m.ChargedMS+maxCommitmentMS)
 	added := span{
 		rate:                    m.Rate,
@@ -200,7 +202,7 @@ func (b *Books) extendCommitment(m *Meter, ms int64) {
 	b.countCommitment(m, 1 /* sign */)
 }
 
-// costOfOpenEndedRuns estimates what the open-ended runs will cost while a new job runs for the given span. It counts
+// costOfOpenEndedRuns estimates what the open-ended runs will cost while a new job runs for the span newJob. It counts
 // only the budget period that contains day.
 //
 // The runs' leases already cover about an hour, so the estimate starts an hour from now. It stops when the new job

@@ -150,9 +150,12 @@ func (f *Forecast) findSpenders(expenses []Expense) {
 
 // addUnplanned tops up each workspace's cost for day to its usual amount. The difference is divided among the users
 // whose expenses are below their own usual cost.
+//
+// For example, Ann and Bob each usually spend $10 a day, and have expenses of $4 and $12. Their workspace is $4 short
+// of its usual $20, so Ann's unplanned cost is $4, and Bob's is 0.
 func (f *Forecast) addUnplanned(day model.Day) {
 	// A user's gap is how far their expenses fall below their usual cost, and is negative if they spend more than
-	// usual. For each workspace, netGap adds up all the gaps, and sumOfGaps adds up only the positive ones.
+	// usual. For each workspace, netGap adds up all the gaps, and positiveGaps adds up only the positive ones.
 	netGap := map[string]int64{}
 	sumOfGaps := map[string]int64{}
 	for _, s := range f.spenders {
@@ -324,7 +327,7 @@ func (f *Forecast) sumPeriod(workspaces []*model.Workspace, p period) model.Spen
 		spending = workspaces
 	}
 
-	// Report the lowest limit that applies to those workspaces together.
+	// Report the lowest limit that applies to those workspaces together. sum.Limit starts as nil, which is unlimited.
 	for _, k := range budgetKinds {
 		if k.period != p || k.level == UserLevel || len(spending) == 0 {
 			continue

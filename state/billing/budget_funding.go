@@ -19,8 +19,8 @@ import (
 //   - If waiting would help, because other jobs are using a budget or a daily one resets at midnight, the job waits.
 //   - Otherwise the job starts without a commitment, and runs as long as the money lasts.
 //
-// An array is a job that runs as many separate tasks. A gang is a job whose containers (ranks) start together. Lengths
-// are in ms, and rates are in micro-USD per hour.
+// An array is a job that runs as many separate tasks. A gang is a job whose containers (ranks) start together. A run is
+// open-ended if it has no known end, like a notebook. Lengths are in ms, and rates are in micro-USD per hour.
 
 const (
 	// maxCommitmentMS is the longest time that money is set aside for.
@@ -134,8 +134,8 @@ func (f *funding) plan() (committedMS int64, denial *model.Error) {
 		return 0, err
 	}
 
-	// Otherwise the job starts without a commitment. The exception is an array task, which waits if a budget that
-	// doesn't reset daily can't even pay for the array's shortest task so far.
+	// Third, the job is an array task, and a budget that doesn't reset daily can't pay for even the array's shortest
+	// task so far. For any other job, shortestTask is 0.
 	notDaily := func(l *budget) bool { return l.period != daily }
 	return 0, f.findDenial(shortest, notDaily)
 }
@@ -144,7 +144,7 @@ func (f *funding) plan() (committedMS int64, denial *model.Error) {
 func (f *funding) checkOtherJobs(length int64) *model.Error {
 	// First reduce length to what's worth waiting for.
 	for _, l := range f.budgets {
-		// If this budget could never pay for the whole length, ask for at most a day.
+		// If this budget could never pay for that long, ask for at most a day.
 		if !f.canPayLater(&l, length) {
 			length = min(length, msPerDay)
 		}

@@ -105,8 +105,7 @@ func (b *Books) limitToPortion(m *Meter, lifetime, end int64) int64 {
 	unspent := *inst.Budget - b.openJobAccount(m.Job).Spent
 	portion := unspent / int64(runs)
 
-	// The grant can exceed the portion if money is already set aside for the task to finish (its commitment). It never
-	// ends earlier than the current grant.
+	// The grant can exceed the portion if money is already set aside for the task to finish (its commitment).
 	longestGrant := max(minPortionMS, m.Commitment.EndMS-lifetime, model.MaxAffordableMS(m.Rate, portion))
 	return max(m.GrantedMS, lifetime+min(end-lifetime, longestGrant))
 }
@@ -120,7 +119,7 @@ func (l *budget) firstGrantMS(b *Books, run *model.Run, minGrantMS int64) int64 
 		return minGrantMS
 	}
 	if b.findPlacedRank(run.Group) != nil {
-		return minGrantMS // the first rank has decided for the gang
+		return minGrantMS // the gang's first rank is already placed, and has decided for the others
 	}
 
 	taskMS := NewDemand(0 /* rate */, l.job.Spec.MaxDuration).LeftMS // a year if there's no max duration

@@ -49,6 +49,7 @@ func (m *Meter) demandAt(at time.Time) Demand {
 	}
 
 	// The time left is the rest of the current lease, plus the part of the max duration that lies beyond the lease.
+	// A run's last lease ends with a few seconds of slack, which don't count.
 	restOfLease := m.Lease.PaidUntil.Sub(at).Milliseconds() - m.leaseSlackMS()
 	afterLease := m.MaxDurationMS - m.leasedMS()
 	return Demand{Rate: m.Rate, LeftMS: restOfLease + afterLease}
@@ -61,7 +62,7 @@ func (b *Books) ShortfallsOf(run string) []Shortfall {
 		return nil
 	}
 	if m.MaxDurationMS > 0 && m.GrantedMS >= m.MaxDurationMS {
-		return nil // the whole run is already reserved
+		return nil // money is already reserved for the run's whole max duration
 	}
 
 	// A job whose whole length is committed is safe from any budget that still covers its commitments. In all other
@@ -90,7 +91,7 @@ func (b *Books) ShortfallsOf(run string) []Shortfall {
 }
 
 // coversCommitments reports whether the budget still covers the money that it has set aside for jobs today and
-// tomorrow. It may not if its limit was lowered.
+// tomorrow. That can stop being true when its limit is lowered.
 func (l *budget) coversCommitments(b *Books) bool {
 	today := model.DayOf(b.at)
 	return l.left(b, today) >= 0 && l.left(b, today+1) >= 0
@@ -163,7 +164,7 @@ func (l *budget) forecast(b *Books, w *model.Workspace, demands []Demand) *Short
 	// Find when the money runs out, assuming that the budget doesn't reset.
 	end := usedUpAfter(demands, 0 /* from */, l.limit-used)
 	if l.committedSum(b, day).Amount > 0 {
-		// Money is set aside for jobs, so the other runs may run out sooner.
+		// Money is set aside for jobs, so the open-ended runs may run out sooner.
 		end = min(end, usedUpAfter(openEnded, 0 /* from */, leftForOpenEnded))
 	}
 

@@ -108,22 +108,24 @@ func (b *Books) ExhaustedUsers(workspace string, limit int64) int {
 // scanning.
 func usersWithMoney(in memdb.Reader, workspace string, day model.Day) iter.Seq[*DailyTotals] {
 	return func(yield func(*DailyTotals) bool) {
-		user := ""
+		user := "" // sorts before every name
 		for {
+			// Seek to the first row at or after (user, day).
 			totals := memdb.First(Totals.ScanFrom(in, "id", string(UserLevel), workspace, user, DayKey(day)))
 			if totals == nil || totals.Level != UserLevel || totals.Workspace != workspace {
 				return
 			}
 			if totals.User != user {
-				// This is the next user's first row, which may be for another day. Seek again.
+				// The seek landed on the next user's oldest row. Seek again, to that user's row for day.
 				user = totals.User
 				continue
 			}
 
+			// This is the user's row for day or, if they have none, for a later day.
 			if totals.Day == day && !yield(totals) {
 				return
 			}
-			user += "\x01" // the next seek starts just past this user's rows
+			user += "\x01" // sorts just after this user's name, so the next seek skips the rest of their rows
 		}
 	}
 }

@@ -10,9 +10,12 @@ import (
 
 // This file decides how long a run can continue.
 //   - A run's lifetime is its billable time so far, in ms (see Meter).
-//   - A grant gives the run more lifetime, and reserves the cost in the budgets.
-//   - The lease says when the granted time ends, on the node's boot clock, which counts from when the node booted.
-//     Renewing the lease makes another grant.
+//   - A grant gives the run more lifetime, and reserves the cost in the budgets. Meter.GrantedMS is the lifetime up to
+//     which money is reserved.
+//   - The lease says when the run's time ends, on the node's boot clock, which counts from when the node booted.
+//     Renewing the lease makes another grant. Lease.GrantedMS is a length: how long the lease had left at that moment.
+//   - An extension lets the lease run past the grant, with no money reserved, so that the run can outlast an outage.
+//     Meter.leasedMS is the lifetime at which the lease ends, including any extension.
 //   - A heartbeat is a node's periodic report. It carries the boot clock's reading and each run's lifetime.
 //
 // If a budget applies, or the run can fail over (restart on another node), the lease is a deadline: the guard, a
@@ -106,8 +109,8 @@ func (b *Books) planRenewal(m *Meter, lifetime int64) renewal {
 	return r
 }
 
-// unrenewedRanksRate returns the combined hourly rate of the other ranks in m's gang that haven't been renewed yet.
-// Those are the ranks whose grant ends closer to m's old grant, m.GrantedMS, than to its new one, end.
+// unrenewedRanksRate returns the combined hourly rate of the other ranks in m's gang that haven't been renewed yet,
+// while m's grant is being moved from m.GrantedMS to end.
 func (b *Books) unrenewedRanksRate(m *Meter, end int64) (rate int64) {
 	for _, run := range b.state.Gang(m.Gang) {
 		other := Meters.Get(b.state, run.ID)
@@ -122,8 +125,7 @@ func (b *Books) unrenewedRanksRate(m *Meter, end int64) (rate int64) {
 }
 
 // isRenewalDue reports whether it's time to apply the renewal r in response to heartbeat, either to move the lease's
-// end or to tell the run's owner why it can't be moved. A heartbeat that's older than the last renewal never renews a
-// lease.
+// end or to tell the run's owner why it can't be moved.
 func (m *Meter) isRenewalDue(heartbeat model.BootTimestamp, lifetime int64, r *renewal) bool {
 	lease := &m.Lease
 	if lease.End.BootID != heartbeat.BootID {
@@ -133,7 +135,7 @@ func (m *Meter) isRenewalDue(heartbeat model.BootTimestamp, lifetime int64, r *r
 	grantedAt := lease.End.BoottimeMS - lease.GrantedMS
 	elapsed := heartbeat.BoottimeMS - grantedAt
 	if elapsed <= 0 {
-		return false
+		return false // the heartbeat is no newer than the last renewal
 	}
 	if r.isDeadline != lease.IsDeadline {
 		return true
@@ -266,13 +268,14 @@ func (m *Meter) leaseEndMS(heartbeat model.BootTimestamp, lifetime int64) int64 
 	return heartbeat.BoottimeMS + m.leasedMS() + m.leaseSlackMS() - lifetime
 }
 
-// grant renews m's lease according to plan, or records which budget denied the renewal.
+// grant renews m's lease according to plan. If a budget denied the renewal, grant records the denial and reserves
+// nothing more, and the lease usually keeps its end.
 func (b *Books) grant(m *Meter, plan renewal, heartbeat model.BootTimestamp, lifetime int64) {
 	lease := &m.Lease
 	sameBoot := lease.End.BootID == heartbeat.BootID
 	denied := plan.deniedBy != nil
 	if denied {
-		plan.span.to = m.GrantedMS // reserve nothing more
+		plan.span.to = m.GrantedMS
 	}
 
 	// A new plan can take back time beyond the grant, because no money was reserved for that time.
@@ -334,13 +337,13 @@ type LeaseState struct {
 	model.RunLifetime
 	Node      string
 	Lease     model.Lease
-	GrantedMS int64
+	GrantedMS int64 // Meter.GrantedMS
 
 	// IsDue reports whether RenewLeases has anything to do. That's the case when a quarter of the grant has been used,
 	// the lease has no end yet, a budget has just been set, or the guard has just confirmed the deadline.
 	IsDue bool
 
-	// IsRenewable reports whether the budgets can pay for more time.
+	// IsRenewable reports whether the budgets can pay for more time, or the lease needs a new end even if they can't.
 	IsRenewable bool
 
 	// ChangesState reports whether RenewLeases would change the state even if the budgets can't pay.

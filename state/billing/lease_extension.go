@@ -13,7 +13,14 @@ import (
 //
 // An extension goes only as far as the money is certain to be there. If a budget applies, that's the end of the job's
 // commitment (money set aside so that the job can finish). An extension also ends when the run would be restarted on
-// another node (Meter.FailoverMS). All positions are given as the run's lifetime, which is its billable time in ms.
+// another node (Meter.FailoverMS).
+//
+// Points in time are given as the run's lifetime, which is its billable time in ms:
+//
+//	0 ------ lifetime now ------ GrantedMS ------ ExtendedMS
+//	   used              reserved        extension
+//
+// ExtendedMS is 0 if there's no extension.
 
 // leasedMS returns the lifetime up to which the lease lets the run continue.
 func (m *Meter) leasedMS() int64 { return max(m.GrantedMS, m.ExtendedMS) }
@@ -21,7 +28,7 @@ func (m *Meter) leasedMS() int64 { return max(m.GrantedMS, m.ExtendedMS) }
 // leasedMS returns what Meter.leasedMS would be after the renewal.
 func (r *renewal) leasedMS() int64 { return max(r.span.to, r.extendedMS) }
 
-// reservedUntil returns when the granted time ends.
+// reservedUntil returns when the granted time ends. Lease.PaidUntil is later if the lease has an extension.
 func (m *Meter) reservedUntil() time.Time {
 	return m.Lease.PaidUntil.Add(millis(m.GrantedMS - m.leasedMS()))
 }
@@ -30,7 +37,7 @@ func (m *Meter) reservedUntil() time.Time {
 func (b *Books) planExtension(m *Meter, lifetime int64, grant span) int64 {
 	end := lifetime + model.MaxOfflineLimit.Milliseconds()
 	if m.FailoverMS > 0 {
-		end = lifetime + m.FailoverMS + m.GraceMS
+		end = lifetime + m.FailoverMS + m.GraceMS // GraceMS is the time that the run gets to stop
 	}
 	if m.MaxDurationMS > 0 {
 		end = min(end, m.MaxDurationMS)

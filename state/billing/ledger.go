@@ -230,7 +230,7 @@ func (b *Books) Ledger(workspace string, since, until model.Day) iter.Seq[*model
 	}
 }
 
-// RunLedger returns the final ledger entries of a run.
+// RunLedger returns a run's entries in the Ledger table. That leaves out the open entry in its meter.
 func (b *Books) RunLedger(run string) iter.Seq[*model.LedgerEntry] {
 	return Ledger.Scan(b.state, "id", run)
 }

@@ -41,7 +41,7 @@ func (b *Books) Usage(q model.UsageQuery) []model.UsageRow {
 	}
 
 	// The stored sums are daily, so hourly usage has to be computed from the ledger entries. Daily usage is the stored
-	// sums plus the active runs' latest entries, which are still in their meters.
+	// sums plus each active run's open entry: its latest charges, which are still in its meter.
 	if slices.Contains(q.By, "hour") {
 		for e := range b.Ledger(q.Workspace, q.Since, q.Until) {
 			for u := range hourlyUsage(e, b.state.Run(e.Run)) {

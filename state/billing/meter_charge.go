@@ -85,6 +85,7 @@ func (b *Books) reserve(m *Meter, s span) {
 // reserveThrough extends the grant to lifetime, as far as the budgets allow. The added time follows the granted time on
 // the calendar, so it counts toward the days on which it's used, however late it's reported.
 func (b *Books) reserveThrough(m *Meter, lifetime int64) {
+	// Keep the calendar of the last reservation, unless that would put time that's already charged in the future.
 	startedAtMS := min(m.StartedAtMS, b.at.UnixMilli()-m.ChargedMS)
 	s := m.spanUntil(lifetime, 0 /* lifetime at startedAtMS */, time.UnixMilli(startedAtMS))
 	s.to, _ = b.affordableUntil(b.budgetsOf(m.Workspace, m.User, m.Job), s, 0 /* minEnd */)
@@ -99,7 +100,7 @@ func (b *Books) releaseAfter(m *Meter, lifetime int64) {
 	var kept []ReservedPeriod
 	from := m.ChargedMS
 	for _, p := range m.Reservations {
-		// Keep the part of p from its start to cut, and release the rest. Either part can be empty.
+		// p runs from "from" to p.EndMS. Keep the part before cut, and release the rest. Either part can be empty.
 		cut := min(max(from, lifetime), p.EndMS)
 		b.addMoney(m, p.Day, p.Generation, -m.Cost(cut, p.EndMS), 0)
 		if cut > from {
@@ -126,8 +127,8 @@ func (b *Books) chargeReserved(m *Meter, lifetime int64) {
 	}
 }
 
-// chargeLifetime is like chargeReserved, but first reserves any time that the run has used beyond its grant. A run can
-// outlive its grant if its lease isn't renewed in time, and the lease either extends past the grant or isn't enforced.
+// chargeLifetime is like chargeReserved, but first reserves any time that the run has used beyond its grant. That
+// happens when a renewal is late and nothing stops the run, because its lease extends past the grant or isn't enforced.
 func (b *Books) chargeLifetime(m *Meter, lifetime int64) {
 	if m.Lease.IsDeadline {
 		lifetime = min(lifetime, m.leasedMS()) // never charge for time past an enforced lease

@@ -7,7 +7,8 @@ import (
 
 // A meter tracks an active run's time and cost. When the run ends, the meter is closed: the time that the run used is
 // charged, and the rest of the money reserved for the run goes back to the budgets. Parameters named lifetime are the
-// run's total billable time, in ms.
+// run's total billable time, in ms. A run's lease says how long its node may keep it running, and the part of that time
+// for which money is reserved is "granted" (Meter.GrantedMS).
 
 // Unsettled holds the meters of runs that the cluster gave up on while their node was unreachable, keyed by node and
 // run. Only the node knows how long they really ran, so their money stays reserved until the node reports back.
@@ -38,7 +39,7 @@ func (b *Books) close(m *Meter, run *model.Run, lifetime int64) {
 // stopMeter frees any money that was set aside for a job to finish, records the run's charges in the ledger, and copies
 // their totals to run. It leaves the reserved money alone.
 func (b *Books) stopMeter(m *Meter, run *model.Run) {
-	b.countCommitment(m, -1 /* sign */)
+	b.countCommitment(m, -1 /* sign */) // takes the run out of the budgets' sums
 	m.Commitment = Commitment{}
 	run.Cost = b.closeEntries(m)
 	run.ChargedMS = m.ChargedMS
@@ -51,6 +52,8 @@ func (b *Books) stopMeter(m *Meter, run *model.Run) {
 // the money reserved.
 func (b *Books) CloseUnsettled(run *model.Run) {
 	m := *Meters.Get(b.state, run.ID)
+
+	// Remember the ledger entry that the run's charges currently go to, before stopMeter closes it.
 	openEntry := m.LedgerEntry()
 	hadOpenEntry := m.hasOpenEntry()
 

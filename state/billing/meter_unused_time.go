@@ -11,13 +11,14 @@ import (
 // which a run holds GPUs without using them (model.UnusedTime):
 //   - Broken time, when a GPU isn't working. It's free, so it isn't part of the lifetime.
 //   - Idle time, when the workload isn't using the GPUs. It's charged like any other time, but shown separately.
-//   - Startup time, before the process starts. Anything beyond model.FreeStartupTime is charged.
+//   - Startup time, before the process starts. It's free up to model.FreeStartupTime. The rest, the "charged startup
+//     time" (StartupMS), is part of the lifetime.
 
 // maxClockError is how far the cluster's clock is allowed to lag behind a node's.
 const maxClockError = 24 * time.Hour
 
 // ClampTimes limits the times that a node reports for a run to plausible values, and computes the run's lifetime from
-// them: the charged startup time, plus the age of the process, minus the broken time. All times are in ms.
+// them: the charged startup time, plus the age of the process (ageMS), minus the broken time. All times are in ms.
 //
 // The lifetime is capped at the time since placement plus maxClockError. Otherwise a single wrong number could reserve
 // money for years.
@@ -28,20 +29,23 @@ func (m *Meter) ClampTimes(
 ) (lifetime int64, clamped model.UnusedTime) {
 	longestMS := (at.Sub(m.AssignedAt) + maxClockError).Milliseconds()
 
-	// If the run adopted a running container, the time before that doesn't count.
+	// A run can adopt a container that's already running. The time before the adoption doesn't count.
+	// AgeAtAdoptionMS is 0 for a run that started its own container.
 	age := max(ageMS, m.AgeAtAdoptionMS) - m.AgeAtAdoptionMS
 	age = min(age, longestMS)
 
+	// Count the lifetime of the process first. Idle time is part of that.
 	clamped.BrokenMS = max(0, min(unused.BrokenMS, age))
 	lifetime = age - clamped.BrokenMS
 	clamped.IdleMS = max(0, min(unused.IdleMS, lifetime))
 
-	// A node's agent forgets the startup time when it restarts, so never go below what it reported earlier. A run that
-	// adopted a running container (AgeAtAdoptionMS isn't 0) had no startup to pay for.
+	// A node's agent forgets the startup time when it restarts, so never go below what it reported earlier.
 	clamped.StartupMS = m.Unused.StartupMS
-	if m.AgeAtAdoptionMS == 0 {
+	if m.AgeAtAdoptionMS == 0 { // an adopted container had no startup to pay for
 		clamped.StartupMS = max(clamped.StartupMS, min(unused.StartupMS, longestMS))
 	}
+
+	// The run's lifetime also includes the startup.
 	return min(lifetime+clamped.StartupMS, longestMS), clamped
 }
 
@@ -74,7 +78,7 @@ func (m *Meter) ExplainBrokenTime() string {
 
 // chargeTimes charges a run up to lifetime, and adds any new unused time to the ledger.
 func (b *Books) chargeTimes(m *Meter, lifetime int64, unused model.UnusedTime) {
-	if m.isBehind(lifetime, unused) {
+	if m.isBehind(lifetime, unused) { // the report has time that the meter hasn't counted yet
 		m.ReportedAtMS = b.at.UnixMilli()
 	}
 
@@ -129,8 +133,10 @@ func (b *Books) addBroken(m *Meter, brokenMS int64) {
 	}
 }
 
-// isPostponed reports whether a broken GPU has delayed the run so much that its reserved time now lasts at least
-// MinGrantMS past the end of its lease. Such a lease is extended even if the budgets can't pay for more time.
+// isPostponed reports whether the run's lease should be extended even if the budgets can't pay for more time.
+//
+// While a GPU is broken, the lease (the node's deadline for the run) draws nearer, but the run uses none of the time
+// that it has paid for. The run counts as postponed once that time outlasts the lease by the shortest possible renewal.
 func (m *Meter) isPostponed(heartbeat model.BootTimestamp, lifetime int64) bool {
 	return m.Unused.BrokenMS > 0 && m.leaseEndMS(heartbeat, lifetime) >= m.Lease.End.BoottimeMS+m.MinGrantMS()
 }

@@ -61,7 +61,8 @@ const (
 	minUsefulTime = time.Minute
 
 	// maxUnbrokenTime caps the uninterrupted time that a job is promised. A job with a max duration needs all of that
-	// time in one piece, because it may not save checkpoints. But GPUs may sit idle while it waits for so long a gap.
+	// time in one piece, because it might not save checkpoints. Without the cap, GPUs could sit idle while a long job
+	// waits for a large enough gap between reservations.
 	maxUnbrokenTime = 12 * time.Hour
 
 	// maxStartupAllowance caps the time that Term.End allows for a run to start.
@@ -120,8 +121,8 @@ func (c *Calendar) conflicts(o *Occupant, now time.Time) iter.Seq[Booking] {
 	}
 
 	// During its own reservation, a run only needs the time until that reservation ends. Otherwise, if Anna had the
-	// GPUs today and Bob tomorrow, Anna couldn't start a long job. This no longer applies once there's too little time
-	// left for a warning and the grace period, because the run would keep the next holder waiting.
+	// GPUs today and Bob tomorrow, Anna couldn't start a long job. The reservation must last long enough to warn the
+	// run and stop it, though, or the run would keep the next holder waiting.
 	earliestStop := now.Add(model.PreemptWarningTime + o.StopGrace)
 	for _, b := range c.Bookings {
 		if b.Covers(now) && b.Covers(earliestStop) && b.IsHeldBy(o) {
@@ -275,7 +276,7 @@ func compareRightToStay(a, b *Occupant, at, now time.Time) int {
 // findDisplacer returns the reservation that o has to make way for, given that the other runs stay. It returns nil if o
 // can stay too. If o is only in the way because of CPU or memory, the reservation that started last is blamed.
 func (c *Calendar) findDisplacer(active []Booking, others []Occupant, o *Occupant) *model.Reservation {
-	var newest *model.Reservation
+	var newest *model.Reservation // the last one that o doesn't hold; active is sorted by start time
 	for _, b := range active {
 		if b.IsHeldBy(o) {
 			continue

@@ -80,7 +80,8 @@ func (p GPUPart) Kept(active []*model.Resources, freeMiB int64) Capacity {
 	return kept
 }
 
-// MinFreeStorage returns how much storage, in MiB, is reserved for runs with GPUs no matter how full the disk is.
+// MinFreeStorage returns how much storage, in MiB, must stay free for runs with GPUs no matter how full the disk is.
+// That's MinStorageMiB, minus the shares of it that the active runs already use.
 func (p GPUPart) MinFreeStorage(active []*model.Resources) int64 {
 	p.Total.StorageMiB = p.MinStorageMiB // p is a copy, so this only affects UsedBy below
 	mib := p.MinStorageMiB
@@ -155,7 +156,6 @@ func (p GPUPart) Grant(r model.Resources) model.Resources {
 		return r
 	}
 
-	// With unified memory, the memory limit must also cover the GPU memory that the run asked for.
 	defaults := p.defaults(&r)
 	withGPU := r.GPUMemoryMiB*r.GPUMilli()/gpu.MilliPerDevice + model.DefaultMemoryMiB
 	defaults.MemoryMiB = max(defaults.MemoryMiB, min(withGPU, p.UnifiedMiB))

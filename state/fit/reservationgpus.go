@@ -26,7 +26,7 @@ func ChooseGPUs(r *model.Reservation, nodes []FreeNode, count int, now time.Time
 		for i := range nodes {
 			provided := min(count-len(uuids), len(nodes[i].GPUs))
 			if provided < len(best.uuids) {
-				continue
+				continue // fewer GPUs lose, whatever they cost
 			}
 
 			c := nodes[i].choose(r, provided, stopped, now)
@@ -119,6 +119,7 @@ func (c choiceCost) compare(o choiceCost) int {
 	)
 }
 
+// plus adds up the costs of GPUs on the same node. It keeps c's nodeAway.
 func (c choiceCost) plus(o choiceCost) choiceCost {
 	c.lostWork += o.lostWork
 	c.busyGPUs += o.busyGPUs
@@ -130,8 +131,8 @@ func (c choiceCost) plus(o choiceCost) choiceCost {
 // gpuOption is a GPU and what it would cost to choose it.
 type gpuOption struct {
 	FreeGPU
-	inTheWay stops      // other users' runs that would still be on the GPU at the start
-	cost     choiceCost // doesn't include stopping those runs
+	inTheWay stops      // the stops needed to clear other users' runs off the GPU by the reservation's start
+	cost     choiceCost // doesn't include those stops
 }
 
 // choice is the GPUs chosen on one node, and the additional stops that they require.
@@ -144,7 +145,7 @@ type choice struct {
 // choose picks count of the node's GPUs for the reservation r. stopped holds the stops that are already required for
 // the GPUs chosen on other nodes. Those stops cost nothing extra here.
 func (n *FreeNode) choose(r *model.Reservation, count int, stopped stops, now time.Time) (c choice) {
-	// Rank the GPUs, starting with those that no run has to be stopped for.
+	// Sort the GPUs from best to worst. Those that need no stops come first.
 	var options []gpuOption
 	for _, g := range n.GPUs {
 		options = append(options, n.newOption(r, g, now))

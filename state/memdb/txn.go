@@ -145,8 +145,8 @@ func (t *Txn) pinTree(tree int) (root *treeNode, release func()) {
 		return pinned.root, func() {} // writes already copy every node
 	}
 
-	// A write modifies a node in place only if the node has the same owner as the tree, so clear the tree's owner. The
-	// release function restores it, unless a write has given the tree a new owner in the meantime.
+	// A write modifies a node in place only if the node and the tree have the same owner token. Clearing the tree's
+	// token therefore makes writes copy. release restores it, unless a write has given the tree a new one by then.
 	pinned.owner = nil
 	return pinned.root, func() {
 		if pinned.owner == nil {

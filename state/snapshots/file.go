@@ -67,7 +67,7 @@ func releaseOf(view state.View) string {
 	var oldest model.NodeFacts
 	for n := range view.Nodes() {
 		if n.Role != model.NodeServer || n.Facts.ClusterVersion < view.Cluster().Version {
-			continue
+			continue // a worker, or a server whose reported version is unknown or too old for this cluster
 		}
 		noneYet := oldest.ClusterVersion == 0
 		if noneYet || n.Facts.ClusterVersion < oldest.ClusterVersion {
