@@ -209,31 +209,9 @@ func (u *arrayUpdate) removeEndedTasks() {
 
 		succeeded := run.Phase == model.PhaseSucceeded
 		if succeeded {
-			ms := max(1, run.ChargedMS)
-			if u.ShortestMS == 0 || ms < u.ShortestMS {
-				u.ShortestMS = ms
-			}
-			u.LongestMS = max(u.LongestMS, ms)
+			u.recordTaskDuration(run)
 		}
-
-		position, _ := u.layout.Position(task.ID)
-		switch {
-		case succeeded:
-			u.States[position] = model.TaskSucceeded
-		case run.Reason == reasonMaxParallel:
-			u.States[position] = model.TaskWaiting
-		case run.Phase == model.PhaseStopped && task.Desired == model.DesiredStopped: // the stop was requested
-			u.cancelTask(position, run.Reason, task.StoppedBy)
-		case run.Phase == model.PhaseStopped: // e.g. by a drain or a budget
-			u.cancelTask(position, run.Reason, "")
-		default:
-			u.States[position] = model.TaskFailed
-			exitCode := 0
-			if run.ExitCode != nil {
-				exitCode = *run.ExitCode
-			}
-			u.ExitCode = max(u.ExitCode, exitCode)
-		}
+		u.recordTaskOutcome(task, run)
 
 		if run.Reason == string(model.CodeJobBudget) {
 			u.outOfMoney = true
@@ -251,6 +229,40 @@ func (u *arrayUpdate) removeEndedTasks() {
 			u.runs.put(&ended)
 		}
 		instances.Delete(u, task)
+	}
+}
+
+// recordTaskDuration updates the durations of the shortest and longest successful task.
+func (u *arrayUpdate) recordTaskDuration(run *model.Run) {
+	ms := max(1, run.ChargedMS) // 0 would mean that no task has succeeded
+	if u.ShortestMS == 0 || ms < u.ShortestMS {
+		u.ShortestMS = ms
+	}
+	u.LongestMS = max(u.LongestMS, ms)
+}
+
+// recordTaskOutcome sets a task's entry in States according to how its latest run ended.
+func (u *arrayUpdate) recordTaskOutcome(task *model.Instance, run *model.Run) {
+	position, _ := u.layout.Position(task.ID)
+	switch {
+	case run.Phase == model.PhaseSucceeded:
+		u.States[position] = model.TaskSucceeded
+	case run.Reason == reasonMaxParallel: // stopped by withdrawSurplusTasks, to be queued again later
+		u.States[position] = model.TaskWaiting
+	case run.Phase == model.PhaseStopped:
+		// Nobody is named unless the stop was requested, rather than caused by a drain or a budget, for example.
+		stoppedBy := ""
+		if task.Desired == model.DesiredStopped {
+			stoppedBy = task.StoppedBy
+		}
+		u.cancelTask(position, run.Reason, stoppedBy)
+	default:
+		u.States[position] = model.TaskFailed
+		exitCode := 0
+		if run.ExitCode != nil {
+			exitCode = *run.ExitCode
+		}
+		u.ExitCode = max(u.ExitCode, exitCode)
 	}
 }
 
@@ -373,11 +385,12 @@ func addEarlierRuns(in memdb.Reader, task *model.Instance) (ranks []*model.Insta
 func (u *arrayUpdate) stopTasks() {
 	u.States = bytes.ReplaceAll(u.States, []byte{model.TaskWaiting}, []byte{model.TaskCancelled})
 
+	stopActive := u.inst.Desired != model.DesiredRunning
 	for task := range storedTasks(u, u.inst.ID) {
 		if task.Desired != model.DesiredRunning {
 			continue // already stopping
 		}
-		if u.inst.Desired != model.DesiredRunning || u.latestRun(task).Phase == model.PhasePending {
+		if stopActive || u.latestRun(task).Phase == model.PhasePending {
 			u.instances.stop(task, u.StopReason, "array ended: "+u.StopMessage)
 		}
 	}

@@ -49,8 +49,8 @@ func (u *arrayUpdate) resume() error {
 
 	// Point the array at the newest jobs that it depends on, and make it wait for them if necessary. In a partial
 	// rerun, some tasks keep what they computed from the old inputs.
-	keepsTasks := slices.Contains(u.States, model.TaskSucceeded) || slices.Contains(u.States, model.TaskStored)
-	u.inst = u.dependencies.renew(u.inst, keepsTasks)
+	isPartialRerun := slices.Contains(u.States, model.TaskSucceeded) || slices.Contains(u.States, model.TaskStored)
+	u.inst = u.dependencies.renew(u.inst, isPartialRerun)
 	if err := u.dependencies.holdArray(u.inst); err != nil {
 		return err
 	}
@@ -102,12 +102,12 @@ func (t arrayRules) changeUnstored(id string, desired model.Desired, imageDigest
 
 	t.result.Object = id
 	u := t.edit(withDigest(array, imageDigest))
-	waiting := array.JobArray.States[position] == model.TaskWaiting
-	switch {
-	case desired == model.DesiredRunning && !waiting:
+	waiting := array.JobArray.States[position] == model.TaskWaiting // otherwise the task has ended
+	if desired == model.DesiredRunning && !waiting {
 		u.States[position] = model.TaskWaiting
 		return true, u.resume()
-	case desired == model.DesiredStopped && waiting:
+	}
+	if desired == model.DesiredStopped && waiting {
 		u.cancelTask(position, model.ReasonStopRequested, t.env.Principal)
 		t.instances.put(u.inst)
 	}

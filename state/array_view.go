@@ -40,9 +40,7 @@ func describeUnstored(in memdb.Reader, array, task *model.Instance, state model.
 	addEarlierRuns(in, task) // sets task.Run to the latest run, if there is one
 
 	run := runs.Get(in, "id", task.Run)
-	outcome := &deletedRun // the source of the reason and message for a task that succeeded or failed
 	if run != nil {
-		outcome = run
 		task.Resources = run.Resources
 		task.Since = run.Since
 	}
@@ -51,40 +49,62 @@ func describeUnstored(in memdb.Reader, array, task *model.Instance, state model.
 		task.Volume = v.ID
 	}
 
-	switch {
-	case state == model.TaskWaiting:
-		task.Status = model.StatusPending
-		task.Reason = "waiting_in_array"
-		task.Message = "waiting for earlier tasks"
-		task.Run = ""
-		if limit := array.JobArray.MaxParallel(); limit > 0 {
-			task.Message += fmt.Sprintf(" (max %d at a time). To change the limit: berth set %s --max-parallel NUMBER",
-				limit, array.Name)
-		}
-	case state == model.TaskCancelled && (run == nil || run.Phase != model.PhaseStopped):
-		// No run was stopped, so there's no more specific reason to show.
-		task.Desired = model.DesiredStopped
-		task.Status = model.StatusStopped
-		task.Reason = model.ReasonStopRequested
-		task.Message = "canceled"
-	case state == model.TaskCancelled:
-		task.Desired = model.DesiredStopped
-		task.Status = model.StatusStopped
-		task.Reason = run.Reason
-		task.Message = run.Message
-	case task.Group != "" && run != nil:
-		// This is one rank of a gang, so its status comes from its own run.
-		task.Status, task.Reason, task.Message = deriveStatus(task, run)
-	case state == model.TaskSucceeded:
-		task.Status = model.StatusStopped
-		task.Reason = model.ReasonExited
-		task.Message = outcome.Message
+	switch state {
+	case model.TaskWaiting:
+		describeWaitingTask(array, task)
+	case model.TaskCancelled:
+		describeCanceledTask(task, run)
 	default:
-		task.Status = model.StatusFailed
-		task.Reason = outcome.Reason
-		task.Message = outcome.Message
+		describeEndedTask(task, run, state)
 	}
 	return task
+}
+
+// describeWaitingTask sets the status of a task that hasn't entered the queue yet.
+func describeWaitingTask(array, task *model.Instance) {
+	task.Status = model.StatusPending
+	task.Reason = "waiting_in_array"
+	task.Message = "waiting for earlier tasks"
+	task.Run = ""
+	if limit := array.JobArray.MaxParallel(); limit > 0 {
+		task.Message += fmt.Sprintf(" (max %d at a time). To change the limit: berth set %s --max-parallel NUMBER",
+			limit, array.Name)
+	}
+}
+
+// describeCanceledTask sets the status of a canceled task. run is its latest run, or nil if it has none.
+func describeCanceledTask(task *model.Instance, run *model.Run) {
+	task.Desired = model.DesiredStopped
+	task.Status = model.StatusStopped
+	if run != nil && run.Phase == model.PhaseStopped {
+		task.Reason = run.Reason
+		task.Message = run.Message
+		return
+	}
+
+	// No run was stopped, so there's no more specific reason to show.
+	task.Reason = model.ReasonStopRequested
+	task.Message = "canceled"
+}
+
+// describeEndedTask sets the status of a task that succeeded or failed. run is its latest run, or nil if that's gone.
+func describeEndedTask(task *model.Instance, run *model.Run, state model.TaskState) {
+	if run == nil {
+		run = &deletedRun
+	} else if task.Group != "" {
+		// This is one rank of a gang, so its status comes from its own run, not from the state of the whole task.
+		task.Status, task.Reason, task.Message = deriveStatus(task, run)
+		return
+	}
+
+	task.Message = run.Message
+	if state == model.TaskSucceeded {
+		task.Status = model.StatusStopped
+		task.Reason = model.ReasonExited
+	} else {
+		task.Status = model.StatusFailed
+		task.Reason = run.Reason
+	}
 }
 
 // deletedRun is a placeholder for a task's run that no longer exists, because the run expired or the array was

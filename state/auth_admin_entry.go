@@ -51,18 +51,20 @@ func (c *EnterInstance) apply(t *entryTx) error {
 // task is logged as its array. A volume is logged as its instance, if both have the same owner. id is empty if the
 // object doesn't exist.
 func (v View) EnteredObject(objectID string) (id string, ownership model.Ownership) {
-	instanceID := objectID
-	if volume := v.Volume(objectID); volume != nil {
-		id = volume.ID
-		ownership = volume.Ownership()
-		instanceID = volume.Instance
-	}
-
-	inst := InstanceOrTask(v, instanceID)
-	isVolume := id != ""
-	if inst != nil && (!isVolume || inst.Owner == ownership.Owner) {
+	volume := v.Volume(objectID)
+	if volume == nil {
+		inst := InstanceOrTask(v, objectID)
+		if inst == nil {
+			return "", model.Ownership{}
+		}
 		job := JobOf(v, inst)
 		return job.ID, job.Ownership()
 	}
-	return id, ownership
+
+	ownership = volume.Ownership()
+	if inst := InstanceOrTask(v, volume.Instance); inst != nil && inst.Owner == ownership.Owner {
+		job := JobOf(v, inst)
+		return job.ID, job.Ownership()
+	}
+	return volume.ID, ownership
 }

@@ -43,25 +43,8 @@ func (u *removedUser) hasIssued(workspace string, people []string) bool {
 // revokeIssuedBy revokes the access that a removed user may still have under other users' names.
 func (r *removal) revokeIssuedBy(u *removedUser) {
 	for k := range keys.Scan(r, "id") {
-		if !u.hasIssued(k.Workspace, k.IssuedBy) {
-			continue
-		}
-
-		w := r.workspace(k.Workspace)
-		switch {
-		case u.Scope != scopeCluster && !isServiceUser(r, k.User):
-			// If the user is only leaving the workspace, a key that they issued for a colleague stays valid.
-		case k.ID == r.env.Key:
-			// Don't lock out the caller who is removing the user.
-			r.notes = append(r.notes,
-				u.User+" may know your API key, which is still valid. To rotate it: berth key rotate "+k.ID)
-		case k.Service && w != nil:
-			// The removed user could have submitted work with this service key, so remove the key's own user too.
-			r.record(k.User, w.ID)
-			r.leaveWorkspace(w, k.User)
-			r.revokeKey(k.ID)
-		default:
-			r.revokeKey(k.ID)
+		if u.hasIssued(k.Workspace, k.IssuedBy) {
+			r.revokeIssuedKey(k, u)
 		}
 	}
 
@@ -79,6 +62,32 @@ func (r *removal) revokeIssuedBy(u *removedUser) {
 	r.count("notification target", removedTargets)
 
 	r.closeInstances(u)
+}
+
+// revokeIssuedKey revokes k, an API key that the removed user u issued, unless it's one that should stay valid.
+func (r *removal) revokeIssuedKey(k *model.Key, u *removedUser) {
+	w := r.workspace(k.Workspace)
+
+	// If the user is only leaving a workspace, a key that they issued for a colleague stays valid.
+	staysInCluster := u.Scope != scopeCluster
+	if staysInCluster && !isServiceUser(r, k.User) {
+		return
+	}
+
+	// Don't lock out the caller who is removing the user.
+	if k.ID == r.env.Key {
+		r.notes = append(r.notes,
+			u.User+" may know your API key, which is still valid. To rotate it: berth key rotate "+k.ID)
+		return
+	}
+
+	// A service key acts as a user of its own. The removed user could have submitted work under that name, so remove
+	// the key's user from the workspace too.
+	if k.Service && w != nil {
+		r.record(k.User, w.ID)
+		r.leaveWorkspace(w, k.User)
+	}
+	r.revokeKey(k.ID)
 }
 
 // closeInstances expires the SSH keys that a removed user may have added to instances, and closes the web apps that

@@ -70,10 +70,12 @@ func (t keyRules) revokeIssuedWith(issuers []*model.Key) (sshKeys, joinTokens, e
 //   - keys that the caller isn't allowed to revoke, so that a former admin can't lock a team out
 //   - the caller's own key, so that a new key can revoke the key that created it
 func (t keyRules) findRevocable(root *model.Key) []*model.Key {
-	return root.Family(memdb.Filter(keys.Scan(t, "id"), func(k *model.Key) bool {
-		_, err := t.require(k.ID)
-		return err == nil && k.ID != t.env.Key
-	}))
+	mayRevoke := func(k *model.Key) bool {
+		_, err := t.require(k.ID) // fails unless the caller is allowed to revoke k
+		isCallersKey := k.ID == t.env.Key
+		return err == nil && !isCallersKey
+	}
+	return root.Family(memdb.Filter(keys.Scan(t, "id"), mayRevoke))
 }
 
 // describeRevocation returns a notice that says how many credentials were revoked along with root, and how many keys in

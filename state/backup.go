@@ -214,11 +214,12 @@ func (c *EndBackup) apply(t *entryTx) error {
 	completed.HasMetrics = c.HasMetrics
 
 	readFromOriginal := open.From == "" // as opposed to copied from another target
-	if !source.IsDisk() {
-		t.deleteReplacedBackups(&completed, source)
-	} else if readFromOriginal {
+	if source.IsDisk() && readFromOriginal {
 		completed.SizeMiB = volumes.Get(t, "id", source.ID).SizeMiB // the volume may have grown
 		completed.CapturedAt = t.at.Add(-time.Duration(c.AgeMS) * time.Millisecond)
+	}
+	if !source.IsDisk() { // only volumes keep a history
+		t.deleteReplacedBackups(&completed, source)
 	}
 
 	backups.Put(t, &completed)
@@ -338,7 +339,9 @@ func (c *ForgetBackup) apply(t *entryTx) error {
 	isNext := func(b *model.Backup) bool { return b.Target == old.Target && b.Number > old.Number && b.Head != "" }
 	next := memdb.First(memdb.Filter(backupRowsOf(t, old.Subject), isNext))
 	if next != nil && old.Subject.IsDisk() {
-		sharedMiB := min(old.StoredMiB-c.FreedMiB, next.DataMiB-next.StoredMiB)
+		notFreedMiB := old.StoredMiB - c.FreedMiB
+		uncountedMiB := next.DataMiB - next.StoredMiB // the part of next's data that its StoredMiB leaves out
+		sharedMiB := min(notFreedMiB, uncountedMiB)
 		updated := *next
 		updated.StoredMiB += max(0, sharedMiB)
 		backups.Put(t, &updated)

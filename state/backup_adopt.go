@@ -86,22 +86,38 @@ func (c *AdoptBackup) apply(t *entryTx) error {
 		t.restorer.adoptEndOfRun(c.Run, c.Volume)
 	}
 
-	source := FindSource(t, b.Subject, t.at)
-	switch {
-	case source != nil && c.Volume != nil && !isSamePerson(source.Owner, c.Volume.Owner):
-		// The volume was transferred after the snapshot, so the backup contains someone else's files.
-	case source != nil || isLogOfActiveRun(t, b.Subject):
-		t.insertBackup(&b)
-	case c.Volume != nil && volumes.Get(t, "id", c.Volume.ID) == nil && !leftover:
-		// The volume is newer than the snapshot. Insert the backup first, because a volume without a node is only added
-		// if it has a backup, and take it out again if the volume wasn't added after all.
-		t.insertBackup(&b)
-		t.volumes.adopt(c.Volume, b.Subject)
-		if volumes.Get(t, "id", c.Volume.ID) == nil {
-			backups.Delete(t, &b)
-		}
-	}
+	c.insertIfWanted(t, &b, leftover)
 	return nil
+}
+
+// insertIfWanted stores b if its subject exists in the state, or is a volume that can be added along with it. leftover
+// says that b predates the snapshot, so a missing volume isn't added for it.
+func (c *AdoptBackup) insertIfWanted(t *entryTx, b *model.Backup, leftover bool) {
+	if source := FindSource(t, b.Subject, t.at); source != nil { // the subject exists
+		// If the volume was transferred after the snapshot, the backup contains someone else's files.
+		transferred := c.Volume != nil && !isSamePerson(source.Owner, c.Volume.Owner)
+		if !transferred {
+			t.insertBackup(b)
+		}
+		return
+	}
+	if isLogOfActiveRun(t, b.Subject) {
+		t.insertBackup(b)
+		return
+	}
+
+	volumeIsMissing := c.Volume != nil && volumes.Get(t, "id", c.Volume.ID) == nil
+	if !volumeIsMissing || leftover {
+		return
+	}
+
+	// The volume is newer than the snapshot. Insert the backup first, because a volume without a node is only added if
+	// it has a backup, and take it out again if the volume wasn't added after all.
+	t.insertBackup(b)
+	t.volumes.adopt(c.Volume, b.Subject)
+	if volumes.Get(t, "id", c.Volume.ID) == nil {
+		backups.Delete(t, b)
+	}
 }
 
 // isReplaced reports whether the state has an intact backup that makes b unnecessary: either a newer one, or the same
@@ -182,9 +198,9 @@ func (t arrayRules) adoptRunOfTask(ended *model.Run, v *model.Volume) {
 		return
 	}
 
-	u := t.edit(array)
-	position, exists := u.layout.Position(ended.Instance)
-	if !exists || u.StopReason != "" || u.WaitReason != "" {
+	edit := t.edit(array)
+	position, exists := edit.layout.Position(ended.Instance)
+	if !exists || edit.StopReason != "" || edit.WaitReason != "" {
 		return
 	}
 
@@ -192,21 +208,22 @@ func (t arrayRules) adoptRunOfTask(ended *model.Run, v *model.Volume) {
 	// because the backup of the log is stored under the ID that the task really ran with.
 	if task := instances.Get(t, "id", ended.Instance); task != nil {
 		queued := t.latestRun(task)
-		if queued.Phase != model.PhasePending || queued.Attempt != 1 || task.Volume != "" {
+		neverStarted := queued.Phase == model.PhasePending && queued.Attempt == 1 && task.Volume == ""
+		if !neverStarted {
 			return
 		}
 		runs.Delete(t, queued)
 		instances.Delete(t, task)
-		u.States[position] = model.TaskWaiting
+		edit.States[position] = model.TaskWaiting
 	}
 
 	hasRun := memdb.First(runs.Scan(t, "task", ended.Instance)) != nil
-	if u.States[position] != model.TaskWaiting || hasRun {
+	if edit.States[position] != model.TaskWaiting || hasRun {
 		return
 	}
 
-	_ = u.addTask(position, ended.ID) // after an error the task keeps waiting, and addTasks reports the problem
-	t.instances.put(u.inst)
+	_ = edit.addTask(position, ended.ID) // after an error the task keeps waiting, and addTasks reports the problem
+	t.instances.put(edit.inst)
 }
 
 // adoptEndOfRun ends a run that's queued or active in the snapshot, but has since finished and left its results on v.

@@ -60,27 +60,30 @@ func isSuperseded(in memdb.Reader, b *model.Backup, v *model.Volume, now time.Ti
 		return false
 	}
 
-	lastOfDay := !isSameDay(b, newer[0])
-	switch {
-	case lastOfDay && now.Sub(b.CreatedAt) < backupDay:
-		// b will soon be the day-old last resort. If b were deleted, the current last resort would never be replaced.
+	if isExtra := isSameDay(b, newer[0]); isExtra {
+		if b.IsPeriodic {
+			// A periodic extra is deleted once there are enough newer backups, or as soon as its space is needed.
+			return len(newer) >= recentPeriodicBackups || isSpaceShort(in, b, newer[len(newer)-1])
+		}
+		// For any other extra, only the newer backups that aren't periodic count.
+		if memdb.Count(slices.Values(newer), isNotPeriodic) >= recentBackups {
+			return true
+		}
+	} else if now.Sub(b.CreatedAt) < backupDay {
+		// This daily backup will soon be the day-old last resort. Without it, the current one would never be replaced.
 		return false
-	case !lastOfDay && b.IsPeriodic:
-		// A periodic extra is deleted once there are enough newer backups, or as soon as its space is needed.
-		return len(newer) >= recentPeriodicBackups || isSpaceShort(in, b, newer[len(newer)-1])
-	case !lastOfDay && memdb.Count(slices.Values(newer), isNotPeriodic) >= recentBackups:
-		// Any other extra is deleted only once there are enough newer backups that aren't periodic.
-		return true
 	}
 
-	// Everything else is kept unless the owner's quota is nearly full. Then the oldest backup is deleted first.
-	if !isQuotaNearlyFull(in, b) {
-		return false
-	}
+	// b is worth keeping, so it's deleted only to free up its owner's quota, oldest first.
+	return isQuotaNearlyFull(in, b) && isOldestEvictableBackup(in, b, v, now) && isFirstBackupToEvict(in, b, now)
+}
+
+// isOldestEvictableBackup reports whether b is v's oldest backup in b's target, not counting last resorts.
+func isOldestEvictableBackup(in memdb.Reader, b *model.Backup, v *model.Volume, now time.Time) bool {
 	isOlder := func(x *model.Backup) bool {
 		return x.Target == b.Target && x.Number < b.Number && !isLastResort(in, x, now)
 	}
-	return newestBackup(in, v.Subject(), isOlder) == nil && isFirstBackupToEvict(in, b, now)
+	return newestBackup(in, v.Subject(), isOlder) == nil
 }
 
 func isNotPeriodic(b *model.Backup) bool { return !b.IsPeriodic }
@@ -97,9 +100,8 @@ func isSpaceShort(in memdb.Reader, b, newest *model.Backup) bool {
 // owner's backups in b's target. b has to wait if one of them is being deleted or is about to be, or if another volume
 // takes more space there and has a backup to spare.
 func isFirstBackupToEvict(in memdb.Reader, b *model.Backup, now time.Time) bool {
-	storedMiB := map[string]int64{} // keyed by volume ID
-	hasSpare := map[string]bool{}   // keyed by volume ID
-	var largestMiB int64            // among the volumes with a backup to spare
+	storedMiB := map[string]int64{} // the total size of each volume's backups, keyed by volume ID
+	var withSpare []string          // the IDs of the volumes with a backup to spare, possibly repeated
 
 	for other := range backups.Scan(in, "disks", b.Target, b.Owner) {
 		// A deletion that's already under way may free enough space.
@@ -111,23 +113,29 @@ func isFirstBackupToEvict(in memdb.Reader, b *model.Backup, now time.Time) bool 
 		storedMiB[id] += other.StoredMiB
 
 		v := volumes.Get(in, "id", id)
-		if v != nil && other.IsUsable() && !isLastResort(in, other, now) {
-			newer := newerBackups(in, other, v)
-			extra := len(newer) > 0 && isSameDay(other, newer[0])
-			if extra && other.IsPeriodic && !IsOutOfReach(in, v) && !isBackupNeeded(in, other) {
-				return false // this periodic extra is deleted first
-			}
+		if v == nil || !other.IsUsable() || isLastResort(in, other, now) {
+			continue // not a candidate for eviction
+		}
 
-			// Any backup can be spared, except for a daily one that's about to become the day-old last resort.
-			nextLastResort := !extra && now.Sub(other.CreatedAt) < backupDay
-			if !nextLastResort {
-				hasSpare[id] = true
+		newer := newerBackups(in, other, v)
+		extra := len(newer) > 0 && isSameDay(other, newer[0])
+		if extra && other.IsPeriodic {
+			deletable := !IsOutOfReach(in, v) && !isBackupNeeded(in, other)
+			if deletable {
+				return false // periodic extras go first
 			}
 		}
 
-		if hasSpare[id] {
-			largestMiB = max(largestMiB, storedMiB[id])
+		// Any candidate can be spared, except for a daily backup that's about to become the day-old last resort.
+		nextLastResort := !extra && now.Sub(other.CreatedAt) < backupDay
+		if !nextLastResort {
+			withSpare = append(withSpare, id)
 		}
+	}
+
+	var largestMiB int64
+	for _, id := range withSpare {
+		largestMiB = max(largestMiB, storedMiB[id])
 	}
 	return storedMiB[b.Subject.ID] >= largestMiB
 }

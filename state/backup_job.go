@@ -77,24 +77,35 @@ func findResumeSet(in memdb.Reader, gangVolumes []*model.Volume) []*model.Backup
 
 	// Every set includes a backup of the first volume, so try each of those.
 	for _, anchor := range candidates[0] {
-		isInSet := func(b *model.Backup) bool { return b.CreatedAt.Equal(anchor.CreatedAt) }
-
-		var set []*model.Backup
-		earliest := anchor.CapturedAt
-		latest := anchor.CapturedAt
-		for _, own := range candidates {
-			if i := slices.IndexFunc(own, isInSet); i >= 0 {
-				set = append(set, own[i])
-				earliest = earliestKnown(earliest, own[i].CapturedAt)
-				latest = latestOf(latest, own[i].CapturedAt)
-			}
-		}
-
-		if len(set) == len(gangVolumes) && latest.Sub(earliest) <= maxSetSkew {
+		if set := completeSetOf(anchor, candidates); set != nil {
 			return set
 		}
 	}
 	return nil
+}
+
+// completeSetOf returns the set that anchor belongs to. candidates holds a list of backups for each volume. It returns
+// nil if a volume has no backup in the set, or if the set's backups were captured more than maxSetSkew apart.
+func completeSetOf(anchor *model.Backup, candidates [][]*model.Backup) (set []*model.Backup) {
+	// The backups in a set were started by the same log entry, so they have the same creation time.
+	isInSet := func(b *model.Backup) bool { return b.CreatedAt.Equal(anchor.CreatedAt) }
+
+	earliest := anchor.CapturedAt
+	latest := anchor.CapturedAt
+	for _, own := range candidates {
+		i := slices.IndexFunc(own, isInSet)
+		if i < 0 {
+			return nil
+		}
+		set = append(set, own[i])
+		earliest = earliestKnown(earliest, own[i].CapturedAt)
+		latest = latestOf(latest, own[i].CapturedAt)
+	}
+
+	if latest.Sub(earliest) > maxSetSkew {
+		return nil
+	}
+	return set
 }
 
 // gangPlan says whether a gang needs a new set of backups, and whether all of its ranks can start one.
@@ -120,9 +131,9 @@ func (p *backupPlanner) planGang(rank *model.Instance) gangPlan {
 
 		// A set is due if any rank's backup is. It's also due if the latest backups didn't form a usable set, which
 		// shows in a backup that is newer than the set that the gang would resume from.
-		skewed := last != nil && (set == nil || set[0].CreatedAt.Before(last.CreatedAt))
-		retrySkewed := skewed && p.now.Sub(last.CreatedAt) >= skewedSetRetry
-		plan.due = plan.due || retrySkewed || isDueBy(backupDueAt(p.in, s), p.now)
+		lastIsOutsideSet := last != nil && (set == nil || set[0].CreatedAt.Before(last.CreatedAt))
+		retryDue := lastIsOutsideSet && p.now.Sub(last.CreatedAt) >= skewedSetRetry
+		plan.due = plan.due || retryDue || isDueBy(backupDueAt(p.in, s), p.now)
 
 		// A set can start only if every rank's backup can.
 		next, _ := p.planBackup(s, nil)
@@ -153,8 +164,11 @@ func isJobBackupExpired(in memdb.Reader, b *model.Backup, v *model.Volume) bool 
 	}
 
 	// From here on, b is an older backup.
-	if v.Detached {
-		return v.AwaitsMember
+	if v.Detached { // its instance was deleted, or now uses a different volume
+		// If the volume is only waiting for its task of a job array to start again, b can go. Otherwise the job has
+		// left the volume behind, and may have resumed from b.
+		awaitsArrayTask := v.AwaitsMember
+		return awaitsArrayTask
 	}
 
 	// An older backup is only worth keeping if it's part of the set that the gang would resume from.

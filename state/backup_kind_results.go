@@ -121,12 +121,16 @@ func (v View) SavedResults(volume *model.Volume) *model.Backup {
 		return nil
 	}
 
+	if !b.IsWithdrawn {
+		return b
+	}
+
 	// A withdrawn backup is from before the volume was transferred to its current owner. That owner can only read it if
 	// the volume itself was lost, and isn't being deleted.
-	if b.IsWithdrawn && (!isLostOrFenced(v, volume) || volume.Purging) {
-		return nil
+	if isLostOrFenced(v, volume) && !volume.Purging {
+		return b
 	}
-	return b
+	return nil
 }
 
 // OutdateBackups records that a user is copying files to a volume outside of a run, so both the volume and its results

@@ -76,15 +76,22 @@ func (volumeKind) dueAt(in memdb.Reader, s *Source, last *model.Backup) time.Tim
 		return time.Time{}
 	}
 
-	switch {
-	case last == nil && v.RestoredFrom != "":
-		// Don't rely on the backup that it was restored from, which may be on the same node now, or may expire.
+	// Back up a restored volume right away. The backup that it came from may be on the same node now, or may expire.
+	if last == nil && v.RestoredFrom != "" {
 		return v.CreatedAt
-	case !mayBeInUse(v):
+	}
+	if !mayBeInUse(v) {
 		return cmp.Or(v.IdleSince, v.CreatedAt).Add(backupDelayAfterStop)
-	case last == nil:
+	}
+	return dueWhileInUse(in, v, last, interval)
+}
+
+// dueWhileInUse is dueAt for a volume that a run may be writing to. interval is the cluster's backup interval.
+func dueWhileInUse(in memdb.Reader, v *model.Volume, last *model.Backup, interval time.Duration) time.Time {
+	if last == nil {
 		return v.CreatedAt.Add(min(firstBackupAfter, interval))
-	case v.Job != "":
+	}
+	if v.Job != "" {
 		return endOfBackup(last).Add(min(jobBackupInterval, interval))
 	}
 

@@ -85,8 +85,9 @@ func quotaOf(in memdb.Reader, b *model.Backup, node *model.Node) (quota, used in
 
 	// Only volumes (disks) keep a history of backups. Any other backup replaces its earlier ones, which frees their
 	// space.
+	replacesEarlier := !b.Subject.IsDisk()
 	for old := range backupsOf(in, b.Subject) {
-		if !b.Subject.IsDisk() && old.Target == node.ID && old.Owner == b.Owner {
+		if replacesEarlier && old.Target == node.ID && old.Owner == b.Owner {
 			own.add(old, -1)
 		}
 	}

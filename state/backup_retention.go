@@ -25,13 +25,18 @@ func (t volumeRules) protectBackups(v *model.Volume) {
 		job = instances.Get(t, "id", v.Instance)
 	}
 
-	switch {
-	case job != nil && !job.EndedAt.IsZero() && !isExemptFromExpiry(gangOf(t, job)):
-		// Deleting a finished job must not make its data last longer than it would have anyway.
+	if job == nil {
+		// If the volume had a job, deleting that job set PurgeAt to the end of the job's retention period.
+		if v.Job != "" && !v.PurgeAt.IsZero() {
+			v.BackupsKeptUntil = earliest(v.BackupsKeptUntil, v.PurgeAt)
+		}
+		return
+	}
+
+	// Deleting a finished job must not make its data last longer than it would have anyway.
+	willExpire := !job.EndedAt.IsZero() && !isExemptFromExpiry(gangOf(t, job))
+	if willExpire {
 		v.BackupsKeptUntil = earliest(v.BackupsKeptUntil, job.EndedAt.Add(retention))
-	case job == nil && v.Job != "" && !v.PurgeAt.IsZero():
-		// The job was already deleted, which set PurgeAt to the end of the job's retention period.
-		v.BackupsKeptUntil = earliest(v.BackupsKeptUntil, v.PurgeAt)
 	}
 }
 

@@ -59,8 +59,9 @@ func (v View) LateBackups(now time.Time) (late []*Risk) {
 		return nil
 	}
 
+	overdue := func(k subjectKind) iter.Seq[string] { return k.overdue(v) }
 	noBackups := slices.Values([]*model.Backup{})
-	subjects := listSubjects(v, noBackups, func(k subjectKind) iter.Seq[string] { return k.overdue(v) })
+	subjects := listSubjects(v, noBackups, overdue) // always includes the subjects whose latest backup failed
 	for risk := range findRisks(v, now, subjects, func(s *Source) string { return s.Node }) {
 		if risk.IsLate && len(late) < MaxLateBackups {
 			late = append(late, risk)
@@ -104,64 +105,62 @@ func findRisks(
 	}
 }
 
-// assess describes how a subject depends on a node, or returns nil if it doesn't.
-func (p *backupPlanner) assess(s *Source, node string) *Risk {
-	// Find out whether the subject is missing a backup.
-	backup := p.locate(s.Subject, node)
-	next, problem := p.findMissing(s)
-	failure := BackupFailure(p.in, s.Subject)
-	dueAt := backupDueAt(p.in, s)
-	failing := failure != nil
-	needsRetry := failing && !dueAt.IsZero()
-	missing := next != nil || problem != "" || needsRetry
-
-	// The subject doesn't depend on the node if it has no data there, or is up to date elsewhere. But it always does if
-	// an instance is about to start from a backup on the node.
-	hasDataHere := s.Node == node || backup.isHere
-	safeElsewhere := backup.elsewhere && !missing
-	independent := !hasDataHere || safeElsewhere
-	if independent && !backup.awaited {
-		return nil
-	}
-
-	if missing && failing {
-		problem = failure.Message
-	}
-
-	// Find out whether the missing backup is on its way, or late.
-	due := p.isDue(s)
-	readableSoon := due && !s.IsReadable() && !s.away // the original is busy, but its node is reachable
-	pastDeadline := !dueAt.IsZero() && !p.now.Before(dueAt.Add(backupPatience))
-	overdue := due && !s.lost && pastDeadline
-	blocked := due && next == nil && p.lacksSpace(s)
-
-	return &Risk{
-		Source:     s,
-		Problem:    problem,
-		IsOnlyCopy: hasOnlyCopy(node, s, backup),
-		IsPending:  !failing && (next != nil || readableSoon),
-		IsLate:     problem != "" && (overdue || failing || blocked),
-	}
-}
-
-// hasOnlyCopy reports whether losing a node would lose a subject. An empty node stands for the bucket.
-func hasOnlyCopy(node string, s *Source, backup backupLocation) bool {
-	switch {
-	case backup.awaited:
-		return true
-	case backup.elsewhere:
-		return false
-	case backup.isHere && s.away: // the node has the only backup, and the original is unavailable
-		return true
-	}
-	return node != "" && s.Node == node && !s.lost // the node has the original
-}
-
 // backupLocation says where a subject's newest data is backed up, as seen from one node.
 type backupLocation struct {
 	isHere    bool // it's backed up on this node
 	elsewhere bool // it's backed up on another reachable target, or there's no data to lose
 	awaited   bool // an instance is going to start from a backup on this node, even if it isn't the newest
+}
+
+// assess describes how a subject depends on a node, or returns nil if it doesn't.
+func (p *backupPlanner) assess(s *Source, node string) *Risk {
+	backup := p.locate(s.Subject, node)
+
+	// The subject needs a backup if one is planned, if one is called for but can't be made, or if one must be retried.
+	planned, whyImpossible := p.findMissing(s)
+	failure := BackupFailure(p.in, s.Subject)
+	dueAt := backupDueAt(p.in, s) // zero if the original needs no further backup
+	failing := failure != nil
+	needsRetry := failing && !dueAt.IsZero()
+	needsBackup := planned != nil || whyImpossible != "" || needsRetry
+
+	hasDataHere := s.Node == node || backup.isHere
+	safeElsewhere := backup.elsewhere && !needsBackup
+	dependsOnNode := backup.awaited || (hasDataHere && !safeElsewhere)
+	if !dependsOnNode {
+		return nil
+	}
+
+	risk := &Risk{Source: s, Problem: whyImpossible, IsOnlyCopy: hasOnlyCopy(node, s, backup)}
+	if needsBackup && failing {
+		risk.Problem = failure.Message
+	}
+
+	// A backup is on its way if it's planned, or only waits for an original that's busy on a reachable node.
+	due := p.isDue(s)
+	waitsForOriginal := due && !s.IsReadable() && !s.away
+	risk.IsPending = !failing && (planned != nil || waitsForOriginal)
+
+	// A backup that has no problem is never late, however long it waits in line.
+	pastDeadline := !dueAt.IsZero() && !p.now.Before(dueAt.Add(backupPatience))
+	overdue := due && !s.lost && pastDeadline
+	outOfSpace := due && planned == nil && p.lacksSpace(s)
+	risk.IsLate = risk.Problem != "" && (overdue || failing || outOfSpace)
+	return risk
+}
+
+// hasOnlyCopy reports whether losing a node would lose a subject. An empty node stands for the bucket.
+func hasOnlyCopy(node string, s *Source, backup backupLocation) bool {
+	if backup.awaited {
+		return true // the instance needs this very backup
+	}
+	if backup.elsewhere {
+		return false
+	}
+
+	hasOriginal := node != "" && s.Node == node && !s.lost
+	standsInForOriginal := backup.isHere && s.away // the original is lost, or on an unreachable node
+	return hasOriginal || standsInForOriginal
 }
 
 // locate reports where a subject's newest undamaged data is backed up, relative to node. It ignores backups on other
@@ -176,7 +175,8 @@ func (p *backupPlanner) locate(subject model.Subject, node string) backupLocatio
 		if !isComplete(b) || b.Problem != "" {
 			continue
 		}
-		if b.Target != node && b.HasData() && !isStoreReachable(p.in, b.Target) {
+		outOfReach := b.Target != node && b.HasData() && !isStoreReachable(p.in, b.Target)
+		if outOfReach {
 			continue
 		}
 

@@ -147,8 +147,10 @@ func (p *backupPlanner) isSettled(subject model.Subject, source *Source) bool {
 		return count == 0 && BackupFailure(p.in, subject) == nil
 	}
 
-	next, _ := p.findMissing(source)
-	if next != nil || openBackupOf(p.in, subject) != nil {
+	if missing, _ := p.findMissing(source); missing != nil {
+		return false
+	}
+	if beingWritten := openBackupOf(p.in, subject); beingWritten != nil {
 		return false
 	}
 
@@ -162,8 +164,12 @@ func (p *backupPlanner) isSettled(subject model.Subject, source *Source) bool {
 		return count == 1 && last != nil && !isBackupExpired(p.in, last, p.now)
 	}
 
-	// If a subject has no backup and its data is temporarily busy, it may need a backup as soon as the data is
-	// readable, so keep watching it.
+	if count > 0 {
+		return true
+	}
+
+	// The subject has no backup. If its data is only busy (unreadable, but neither lost nor on an unreachable node), it
+	// may need one as soon as the data is readable, so keep watching it.
 	busy := !source.IsReadable() && !source.away
-	return count > 0 || !busy
+	return !busy
 }

@@ -188,8 +188,11 @@ func (p *backupPlanner) findMissing(s *Source) (next *model.Backup, why string) 
 	due := p.isDue(s)
 
 	// Copy an existing backup, unless a new one is due, can be read from the original, and would hold newer data.
-	if from != nil && (!due || !s.IsReadable() || p.isUpToDate(from, s)) {
-		return p.planBackup(s, from)
+	if from != nil {
+		originalIsBetter := due && s.IsReadable() && !p.isUpToDate(from, s)
+		if !originalIsBetter {
+			return p.planBackup(s, from)
+		}
 	}
 	if due {
 		return p.planBackup(s, nil)
@@ -218,7 +221,10 @@ func backupDueAt(in memdb.Reader, s *Source) time.Time {
 	kind := kindOf(s.Subject)
 	last := newestBackup(in, s.Subject, isComplete)
 	dueWithoutBackup := kind.dueAt(in, s, nil)
-	if last == nil || dueWithoutBackup.IsZero() { // zero means that the subject is never backed up automatically
+	if dueWithoutBackup.IsZero() {
+		return time.Time{} // not due even without any backup, so the subject isn't backed up automatically
+	}
+	if last == nil {
 		return dueWithoutBackup
 	}
 
@@ -266,8 +272,8 @@ func isIntact(b *model.Backup) bool { return b.HasData() && b.Problem == "" }
 
 // isSafe reports whether a backup counts as one of the two places where its subject should exist.
 func isSafe(in memdb.Reader, b *model.Backup, s *Source, now time.Time) bool {
-	end := givenUpAt(in, b.Target, s)
-	return isIntact(b) && isStoreSafe(in, b.Target, s.Node) && (end.IsZero() || now.Before(end))
+	givenUp := isDueBy(givenUpAt(in, b.Target, s), now)
+	return isIntact(b) && isStoreSafe(in, b.Target, s.Node) && !givenUp
 }
 
 // needsSecondBackup reports whether a second backup has to stand in for an original that's gone, so that losing one

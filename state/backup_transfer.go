@@ -87,8 +87,12 @@ func isWithdrawnBackupExpired(in memdb.Reader, b *model.Backup, now time.Time) b
 
 	// When the quota is nearly full, the volumes that the user still owns matter more than one that they gave away. So
 	// delete a withdrawn backup early, but only if it's their oldest of this volume on this backup target.
+	if !isQuotaNearlyFull(in, b) {
+		return false
+	}
 	isOlder := func(x *model.Backup) bool { return x.Owner == b.Owner && x.Target == b.Target && x.Number < b.Number }
-	return isQuotaNearlyFull(in, b) && newestBackup(in, b.Subject, isOlder) == nil
+	isOldest := newestBackup(in, b.Subject, isOlder) == nil
+	return isOldest
 }
 
 func hasWithdrawnBackup(in memdb.Reader, v *model.Volume) bool {

@@ -55,9 +55,11 @@ func (t runRules) limitStartup(r *model.RunLifetime) {
 	}
 
 	// In a multi-node job, a run that's ready is only waiting for the runs on slower nodes, so it doesn't time out.
-	multiNode := run.Group != ""
-	if multiNode && readinessOf(t, run) != rankUnprepared {
-		return
+	if run.Group != "" {
+		ready := readinessOf(t, run) != rankUnprepared
+		if ready {
+			return
+		}
 	}
 
 	// StartupMS only counts billable time, so add the free part of startup.
@@ -165,9 +167,10 @@ func (v View) estimateLifetime(m *billing.Meter, now time.Time) (lifetime, rate 
 
 	// If the run has had a broken GPU, a GPU that works now may have been broken until its last state change. Only
 	// count the time since then.
+	hadBrokenGPU := m.BrokenReason != ""
 	for _, a := range run.Devices {
 		d := v.Device(a.UUID)
-		if d != nil && m.BrokenReason != "" && d.Since.After(from) {
+		if hadBrokenGPU && d != nil && d.Since.After(from) {
 			from = d.Since
 		}
 	}

@@ -220,9 +220,9 @@ func (t *entryTx) checkExternalRuns(run *model.Run, w *model.Workspace) *model.E
 
 // halfError returns the error for exceeding the half that claimOf allows. held is the number of external runs that
 // holder already has, and left is the number of free slots.
-func halfError(code model.Code, who string, own, left int64, remedy string) *model.Error {
+func halfError(code model.Code, holder string, held, left int64, remedy string) *model.Error {
 	return model.Errorf(code, "external run limit reached: %s already has %d, with only %s left",
-		who, own, words.Count(left, "run slot")).
+		holder, held, words.Count(left, "run slot")).
 		Advise("External runs can use at most half of the available slots. %s, or ask an admin to start this one",
 			remedy)
 }

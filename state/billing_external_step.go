@@ -87,9 +87,11 @@ func (t runRules) setStepsExpiry(run *model.Run, at time.Time) {
 func (t runRules) closeMeter(run *model.Run, lifetime int64, endedAt time.Time) {
 	m := billing.Meters.Get(t, run.ID)
 	deadline := endedAt.Add(model.StepReservation)
-	clockSetBack := endedAt.After(t.at)
+	clockSetBack := endedAt.After(t.at) // if so, the deadline could be arbitrarily far away
+	hasOpenSteps := m != nil && len(m.Steps) > 0
+	canStillWait := t.at.Before(deadline) && !clockSetBack
 
-	if m != nil && len(m.Steps) > 0 && t.at.Before(deadline) && !clockSetBack {
+	if hasOpenSteps && canStillWait {
 		nextRelease := t.books().ExpireSteps(run.ID)
 		run.StepsExpireAt = earliestKnown(nextRelease, deadline)
 		run.Cost = m.Spent()
@@ -165,7 +167,10 @@ func (t *entryTx) checkReportedCost(run *model.Run, s *billing.Step, cost int64)
 	// A step can take at most half of what's left in a shared budget. Workspace owners and admins are exempt for their
 	// workspace's budgets, and cluster admins for all budgets.
 	limit := t.claimBooks(run).MaxCost(s)
-	if ordinaryMember := t.claimOf(run).HalfOfWorkspace; ordinaryMember {
+
+	// An ordinary member also can't report a cost that's far above the estimate.
+	isOrdinaryMember := t.claimOf(run).HalfOfWorkspace
+	if isOrdinaryMember {
 		limit = min(limit, model.MaxReportedCost(s.Estimate()))
 	}
 	if cost <= limit {

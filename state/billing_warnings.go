@@ -51,16 +51,12 @@ func (m Costs) BudgetWarning(run *model.Run, by Caller) *model.Warning {
 // adviseRaise returns a command line that raises the budgets that would stop a run, and whom to ask if the caller can't
 // run it. shortfalls lists those budgets, earliest first, and rate is the run's hourly price.
 func (m Costs) adviseRaise(w *model.Workspace, rate int64, shortfalls []billing.Shortfall, by Caller) model.Fix {
-	const usd = 1_000_000
 	// A budget belongs to a job, a workspace or the cluster, and each of those has its own command.
 	var jobCommand, workspaceCommand, clusterCommand string
 	needsClusterAdmin := false
 
 	for _, s := range shortfalls {
-		// Add a minute's cost to cover the shortest lease, and round up to the next whole dollar.
-		needed := max(s.Needed, s.Limit) + rate/60
-		amount := min(needed/usd+1, model.MaxMoney/usd) * usd
-
+		amount := suggestedBudgetFor(s, rate)
 		if s.Job != nil {
 			jobCommand = "berth set " + s.Job.Name + " --budget " + words.FlagMoney(amount)
 			continue
@@ -73,21 +69,23 @@ func (m Costs) adviseRaise(w *model.Workspace, rate int64, shortfalls []billing.
 		// Find the setting that holds this budget, and the ceiling up to which the workspace may raise it (nil if a
 		// cluster admin hasn't set one).
 		i := slices.IndexFunc(model.Limits, func(l *model.Limit) bool { return l.Flag == s.Flag })
-		limit := model.Limits[i]
+		setting := model.Limits[i]
+		ceiling := *model.LimitIn(&w.Limits.Ceilings, setting)
 
-		// Workspace owners can only raise a limit up to the ceiling that a cluster admin has set. The ceiling is too
-		// low if it allows neither the suggested amount nor one more hour of the run.
-		ceiling := *model.LimitIn(&w.Limits.Ceilings, limit)
 		if !by.isClusterAdmin() {
-			ceilingTooLow := ceiling != nil && *ceiling < min(amount, s.Limit+rate)
-			if s.Level == billing.ClusterLevel || limit.IsForAdmins || ceilingTooLow {
+			adminsOnly := s.Level == billing.ClusterLevel || setting.IsForAdmins
+
+			// A raise is only useful if it reaches the suggested amount or pays for one more hour of the run.
+			leastUseful := min(amount, s.Limit+rate)
+			ceilingTooLow := ceiling != nil && *ceiling < leastUseful
+			if adminsOnly || ceilingTooLow {
 				needsClusterAdmin = true
 			} else if ceiling != nil {
 				amount = min(amount, *ceiling)
 			}
 		}
 
-		flag := " --" + limit.Flag + " " + words.FlagMoney(amount)
+		flag := " --" + setting.Flag + " " + words.FlagMoney(amount)
 		if s.Level == billing.ClusterLevel {
 			clusterCommand = "berth admin cluster set" + flag
 			continue
@@ -102,13 +100,23 @@ func (m Costs) adviseRaise(w *model.Workspace, rate int64, shortfalls []billing.
 	commands = slices.DeleteFunc(commands, func(c string) bool { return c == "" })
 	command := strings.Join(commands, " && ")
 
-	switch {
-	case needsClusterAdmin:
+	if needsClusterAdmin {
 		return model.Fix{Command: command, Ask: "a cluster admin"}
-	case command == jobCommand || roleOf(m, by, w.ID).IsManager(): // the caller can run the command
+	}
+	onlyJobBudget := command == jobCommand
+	if onlyJobBudget || roleOf(m, by, w.ID).IsManager() { // the caller can run the command
 		return model.Fix{Command: command}
 	}
 	return model.Fix{Command: command, Ask: cmp.Or(m.nameManagers(w.ID), "a cluster admin")}
+}
+
+// suggestedBudgetFor returns the amount to raise a budget to, for a run whose hourly price is rate.
+func suggestedBudgetFor(s billing.Shortfall, rate int64) int64 {
+	const usd = 1_000_000
+
+	// Add a minute's cost to cover the shortest lease, and round up to the next whole dollar.
+	needed := max(s.Needed, s.Limit) + rate/60
+	return min(needed/usd+1, model.MaxMoney/usd) * usd
 }
 
 // nameManagers names a few of a workspace's owners and admins, such as "anna or bob".
@@ -130,12 +138,14 @@ func (m Costs) nameManagers(workspace string) string {
 // renewal is denied.
 func (t runRules) warnOfBudgets(costs Costs, before, after *billing.Meter) {
 	run := runs.Get(t, "id", after.Run)
-	switch after.DenialCode { // empty if the budgets paid for the renewal
-	case before.DenialCode: // no change, but a run that's still denied may have a later stop time
+	denied := after.DenialCode != ""
+	if after.DenialCode == before.DenialCode {
+		// If the run is still denied, its stop time may have moved. Otherwise it has no warning to move.
 		t.moveWarning(run, after.Lease.PaidUntil)
-	case "": // no longer denied
+	} else if !denied {
 		t.withdrawWarning(run, model.ReasonAnyBudget, "stop canceled: budget is available again")
-	default: // newly denied
+	} else {
+		// The denial is new, or has a new cause.
 		warned := *run
 		warned.Warnings = warned.Warnings.With(model.Warning{
 			Reason: string(after.DenialCode),
@@ -146,17 +156,20 @@ func (t runRules) warnOfBudgets(costs Costs, before, after *billing.Meter) {
 		t.putWarned(&warned, costs.BudgetWarning(&warned, callerOf(&warned)))
 	}
 
-	if after.DenialCode != "" {
-		return
+	if !denied {
+		t.warnOfBudgetForecast(costs, after.Run)
 	}
+}
 
-	// The lease was renewed, so check the forecast. Without a shortfall, the time left is unlimited.
-	left := time.Duration(math.MaxInt64)
-	if shortfalls := costs.ShortfallsOf(after.Run); len(shortfalls) > 0 {
+// warnOfBudgetForecast gives the early warning, if a run whose lease was just renewed is predicted to run out of budget
+// soon. Run.IsBudgetEndAnnounced keeps it from warning at every renewal.
+func (t runRules) warnOfBudgetForecast(costs Costs, runID string) {
+	left := time.Duration(math.MaxInt64) // unlimited, unless there is a shortfall
+	if shortfalls := costs.ShortfallsOf(runID); len(shortfalls) > 0 {
 		left = shortfalls[0].EndsAt.Sub(t.at)
 	}
 
-	updated := *runs.Get(t, "id", after.Run) // read the run again, since the switch above may have changed it
+	updated := *runs.Get(t, "id", runID)
 	switch {
 	case !updated.IsBudgetEndAnnounced && left <= model.BudgetWarningTime:
 		updated.IsBudgetEndAnnounced = true

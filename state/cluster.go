@@ -103,18 +103,7 @@ func (c *UpdateCluster) apply(t *entryTx) error {
 	}
 
 	if c.Bucket != nil {
-		// A new store has no snapshot of the state yet, so ask for one right away.
-		t.position.UrgentIndex = t.index
-
-		// Schedule a read of the store's backup list if that list may differ from the one in the state. If another
-		// cluster owned the store, it may have created and deleted backups there. If the store is a directory, it may
-		// be on a new disk or contain older backups.
-		takesOver := c.Bucket.Claim.Replaces != ""
-		if takesOver || c.Bucket.IsDirectory() {
-			const bucketTarget = "" // the Backup.Target that stands for the bucket
-			otherStores := withoutTarget(updated.Recovery.UnreadStores, bucketTarget)
-			updated.Recovery.UnreadStores = append(otherStores, bucketTarget)
-		}
+		c.noteNewStore(t, &updated)
 	}
 
 	updated.ModifyIndex = t.index
@@ -142,6 +131,23 @@ func (c *UpdateCluster) apply(t *entryTx) error {
 		}
 	}
 	return nil
+}
+
+// noteNewStore schedules the work that follows from setting c.Bucket, the cluster's backup store. The store is either
+// an object storage bucket or a directory.
+func (c *UpdateCluster) noteNewStore(t *entryTx, cluster *model.Cluster) {
+	// A new store has no snapshot of the state yet, so ask for one right away.
+	t.position.UrgentIndex = t.index
+
+	// Schedule a read of the store's backup list if that list may differ from the one in the state. If another cluster
+	// owned the store, it may have created and deleted backups there. If the store is a directory, it may be on a new
+	// disk or contain older backups.
+	takesOver := c.Bucket.Claim.Replaces != ""
+	if takesOver || c.Bucket.IsDirectory() {
+		const bucketTarget = "" // the Backup.Target that stands for the bucket
+		otherStores := withoutTarget(cluster.Recovery.UnreadStores, bucketTarget)
+		cluster.Recovery.UnreadStores = append(otherStores, bucketTarget)
+	}
 }
 
 // merge validates the command's general settings and limits, and applies them to cluster.

@@ -42,15 +42,17 @@ type LoadSnapshot struct {
 func (c *LoadSnapshot) apply(t *entryTx) error {
 	stored := memdb.First(parts.Scan(t, "id"))
 	sameRestore := stored != nil && stored.Restore == c.Restore
-	switch {
-	case len(c.Data) == 0: // a request to cancel
+
+	if cancels := len(c.Data) == 0; cancels {
 		if sameRestore || c.Restore == "" {
 			parts.DeleteAll(t, "id")
 		}
 		return nil
-	case c.Number == 0: // a new restore starts
+	}
+
+	if startsRestore := c.Number == 0; startsRestore {
 		parts.DeleteAll(t, "id")
-	case !sameRestore:
+	} else if !sameRestore {
 		return model.Errorf(model.CodeConflict,
 			"restore interrupted by another restore or a leader change; nothing was restored").
 			Advise("Try again")
@@ -173,6 +175,13 @@ func (t restorer) replaceState(db *database, txn *memdb.Txn) {
 	t.position.OutcomeCursor = "" // the cursor pointed into the replaced state's table of request results
 	t.at = time.UnixMicro(t.position.At).UTC()
 
+	t.restoreClusterRow(replaced)
+	parts.DeleteAll(t, "id")
+}
+
+// restoreClusterRow copies the settings that a restore must not roll back from the replaced cluster row to the restored
+// one, and starts a new incarnation.
+func (t restorer) restoreClusterRow(replaced *model.Cluster) {
 	// The servers stay the same, so the cluster keeps its version and Raft group.
 	restored := *t.cluster()
 	incarnation := nextIncarnation(replaced, &restored)
@@ -196,7 +205,6 @@ func (t restorer) replaceState(db *database, txn *memdb.Txn) {
 		// The other cluster's latest state is lost, so only the backup stores know which backups exist.
 		t.startReadingStores()
 	}
-	parts.DeleteAll(t, "id")
 }
 
 // reconcile carries over from the replaced state whatever a restore can't or must not undo, such as finished runs,
@@ -236,8 +244,12 @@ func (t restorer) reconcile(present View) {
 	}
 
 	t.restoreAudits(present)
+	t.quarantineUnknownContainers(present)
+}
 
-	// Quarantine the containers that aren't in the snapshot.
+// quarantineUnknownContainers records each node's containers that aren't in the snapshot as orphans, and keeps new runs
+// off their GPUs.
+func (t restorer) quarantineUnknownContainers(present View) {
 	for old := range nodes.Scan(t, "id") {
 		if present.Node(old.ID) == nil {
 			continue

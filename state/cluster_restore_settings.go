@@ -87,11 +87,17 @@ func (t restorer) mergeWorkspace(present View, w model.Workspace, current *model
 		t.retention.followWorkspace(w.ID)
 	}
 
-	// Give each member the lesser of their two roles, and keep them blocked if either state blocks them. The roles
-	// passed to firstAmong are in order of increasing rights, where "" is no role. Users who have been removed since
-	// the snapshot are handled by repeatRemovals.
+	t.mergeWorkspaceMembers(present, &w)
+}
+
+// mergeWorkspaceMembers gives each member the lesser of their two roles, and keeps them blocked if either state blocks
+// them. Users who have been removed since the snapshot are handled by repeatRemovals.
+func (t restorer) mergeWorkspaceMembers(present View, w *model.Workspace) {
 	for currentMember := range present.Members(w.ID) {
-		restored := t.workspaces.copyMember(&w, currentMember.User)
+		restored := t.workspaces.copyMember(w, currentMember.User)
+
+		// A member who has no role ("") in the present state keeps the snapshot's. firstAmong picks the role that's
+		// listed first, and they're listed in order of increasing rights.
 		currentRole := cmp.Or(currentMember.Role, restored.Role)
 		role := firstAmong(restored.Role, currentRole, "", model.RoleMember, model.RoleAdmin)
 		newlyBlocked := currentMember.Blocked && !restored.Blocked
@@ -160,9 +166,12 @@ func (t restorer) mergeInstance(present View, old *model.Instance) {
 	merged.Spec.IdleTimeout = longerLimit(merged.Spec.IdleTimeout, current.Spec.IdleTimeout)
 
 	// Use whichever storage policy keeps the volume longer, since a purge can't be undone.
-	savedPurge, _ := model.PurgeTime(storagePolicy(old), t.at)
-	currentPurge, purgesAtOnce := model.PurgeTime(storagePolicy(current), t.at)
-	if !purgesAtOnce && (merged.StoragePolicy == "delete" || isLaterEnd(currentPurge, savedPurge)) {
+	// PurgeTime returns the zero time for both "never" and "at once", so "at once" has to be checked separately.
+	oldPurgeAt, _ := model.PurgeTime(storagePolicy(old), t.at)
+	oldPurgesAtOnce := old.StoragePolicy == "delete"
+	currentPurgeAt, currentPurgesAtOnce := model.PurgeTime(storagePolicy(current), t.at)
+	currentKeepsLonger := !currentPurgesAtOnce && (oldPurgesAtOnce || isLaterEnd(currentPurgeAt, oldPurgeAt))
+	if currentKeepsLonger {
 		merged.StoragePolicy = current.StoragePolicy
 	}
 

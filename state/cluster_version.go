@@ -145,17 +145,15 @@ func (v View) FitToVersion(cmd Command, by Caller) (Command, Caller, error) {
 	fromUser := by.Role != model.RoleNode && by.Role != model.RoleSystem
 	commandTooNew := cmd == nil
 	for _, f := range append(removed, removedFromCaller...) {
-		canOmit := !fromUser || f.IsOptional
-		if canOmit && !commandTooNew {
-			continue
+		userNeedsField := fromUser && !f.IsOptional
+		if commandTooNew || userNeedsField {
+			if v.Cluster() == nil {
+				return nil, by, errNotInitialized()
+			}
+			return nil, by, model.Errorf(model.CodeConflict,
+				"%s requires cluster version %d, but this cluster is at version %d", f.Name, f.Since, cluster.Version).
+				Advise("First, %s", v.nextUpgradeStep(f.Since))
 		}
-
-		if v.Cluster() == nil {
-			return nil, by, errNotInitialized()
-		}
-		return nil, by, model.Errorf(model.CodeConflict,
-			"%s requires cluster version %d, but this cluster is at version %d", f.Name, f.Since, cluster.Version).
-			Advise("First, %s", v.nextUpgradeStep(f.Since))
 	}
 	return cmd, by, nil
 }

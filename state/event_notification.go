@@ -101,9 +101,13 @@ func (t *entryTx) enqueue(target model.NotificationTarget, q *QueuedNotification
 // the target's user, and the credential that added the target must still be able to read the event.
 func (v View) MayReceive(target *model.NotificationTarget, e *model.Event, at time.Time) bool {
 	by := Caller{Principal: target.User, Role: model.RoleMember, Workspace: target.Workspace}
-	addressed := target.IsAdmin || e.Notification.User == target.User
+	aboutUser := e.Notification.User == target.User
+
+	var addressed bool
 	if e.Notification.IsForMembers {
-		addressed = v.RoleOf(by, e.Workspace) != ""
+		addressed = v.RoleOf(by, e.Workspace) != "" // checked as a plain member, even for an admin's target
+	} else {
+		addressed = target.IsAdmin || aboutUser
 	}
 	if !addressed || target.HasExpired(at) {
 		return false
@@ -112,7 +116,7 @@ func (v View) MayReceive(target *model.NotificationTarget, e *model.Event, at ti
 	// As an exception, users hear about their own removal from a workspace, although they can no longer read the event.
 	removesAccess := e.Type == eventRolledBack || e.Type == "member.removed"
 	inScope := target.Workspace == "" || target.Workspace == e.Workspace
-	if removesAccess && inScope && e.Notification.User == target.User {
+	if removesAccess && inScope && aboutUser {
 		return true
 	}
 

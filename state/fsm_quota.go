@@ -113,14 +113,14 @@ func (t *entryTx) checkSpace() error {
 
 // checkSpaceOf returns an error if any of the quotas that s counts toward is exceeded.
 func checkSpaceOf(in memdb.Reader, s spaceUse) error {
-	switch s.kind {
-	case spaceHistory:
-		return checkHistory(in, s)
-	case spaceRuns:
-		// Every run ends up in the history, so check that quota too.
+	// Every run ends up in the history, so a run must fit that quota as well as its own.
+	if s.kind == spaceHistory || s.kind == spaceRuns {
 		if err := checkHistory(in, s); err != nil {
 			return err
 		}
+	}
+	if s.kind == spaceHistory {
+		return nil // history is only enforced per user (see historySpaceOf)
 	}
 
 	// An ordinary member must stay within their own share, and everyone within the owner's overall quota.
@@ -353,11 +353,12 @@ func (v View) NearlyFullSpaces(workspace string) iter.Seq2[string, string] {
 			sum, limit := spaceOf(v, s, row.User)
 
 			// Every user has a history quota. For the other kinds, only ordinary members have a quota of their own.
-			isUserTotal := row.User != ""
-			if isUserTotal && row.Kind == spaceHistory {
-				sum, limit = historySpaceOf(v, s)
-			} else if row.User != limitedMember(v, s) {
-				continue // the user is an owner or admin, and has no personal quota of this kind
+			if row.User != "" {
+				if row.Kind == spaceHistory {
+					sum, limit = historySpaceOf(v, s)
+				} else if limitedMember(v, s) == "" {
+					continue
+				}
 			}
 			if !isNearlyFull(sum, limit) {
 				continue

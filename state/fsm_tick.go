@@ -165,13 +165,27 @@ func (t runRules) tick(r *model.Run) {
 		t.failUnreadyRanks(r)
 	case !idleStopAt(r).IsZero():
 		t.stopIdle(r)
-	case !r.Phase.IsTerminal() && r.ExpiresAt.After(t.at):
-		// The run is still valid, but the cost of a step wasn't reported in time.
+	case r.Phase.IsTerminal():
+		t.tickEndedRun(r)
+	default: // only external runs have other work due while they're active
+		t.tickActiveExternalRun(r)
+	}
+}
+
+// tickActiveExternalRun expires an active external run that its client didn't renew. If the run is still valid, what
+// came due is a step whose cost wasn't reported in time.
+func (t runRules) tickActiveExternalRun(r *model.Run) {
+	if r.ExpiresAt.After(t.at) {
 		nextExpiry := t.books().ExpireSteps(r.ID)
 		t.setStepsExpiry(r, nextExpiry)
-	case !r.Phase.IsTerminal():
-		// The client of an external run didn't renew it.
-		t.end(r, model.PhaseLost, model.ReasonLeaseExpired, "expired: not renewed in time")
+		return
+	}
+	t.end(r, model.PhaseLost, model.ReasonLeaseExpired, "expired: not renewed in time")
+}
+
+// tickEndedRun does the cleanup that has come due for a run that has ended.
+func (t runRules) tickEndedRun(r *model.Run) {
+	switch {
 	case !r.StepsExpireAt.IsZero():
 		// The cost of some steps was never reported.
 		t.settleSteps(r)

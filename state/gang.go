@@ -159,15 +159,16 @@ func (t instanceRules) eachRank(
 ) error {
 	resultRun := t.result.Run // each call to do may overwrite t.result.Run
 	for _, rank := range gangRanks(t, named) {
+		isNamed := rank.Rank == named.Rank // a gang's own Rank is 0
 		id := runID
-		if rank.Rank != named.Rank {
+		if !isNamed {
 			id = t.derivedID()
 		}
 		if err := do(rank, id); err != nil {
 			return err
 		}
 
-		if rank.Rank == named.Rank {
+		if isNamed {
 			resultRun = t.result.Run
 		}
 	}

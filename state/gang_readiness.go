@@ -109,34 +109,47 @@ func (t runRules) advanceGang(run *model.Run) {
 		}
 	}
 
-	wait := run.GangWait
-	if wait == "" {
+	if run.GangWait == "" {
 		return // the gang has already been allowed to start
 	}
 
+	wait := nextGangWait(run.GangWait, slowest, fastest, lacksVolume)
+
 	// The timeout starts when the first rank is ready, but not while a volume is moving, which can take hours.
 	deadline := run.GangDeadline
-	if fastest > rankUnprepared && deadline.IsZero() && !lacksVolume {
-		deadline = t.at.Add(model.GangStartTimeout)
-	}
-
-	switch {
-	case slowest >= rankConnected || fastest == rankStarted:
-		// The wait is over once all ranks are connected. It's also over if any rank has started, which can happen if a
-		// restore lost the log entry that ended the wait.
-		wait = ""
+	anyRankReady := fastest > rankUnprepared
+	if wait == "" {
 		deadline = time.Time{}
-	case slowest == rankCreated:
-		wait = model.GangAwaitsPings
-	case lacksVolume:
-		wait = model.GangAwaitsVolumes
-	case wait == model.GangAwaitsVolumes: // the last volume has arrived
-		wait = model.GangAwaitsContainers
+	} else if deadline.IsZero() && anyRankReady && !lacksVolume {
+		deadline = t.at.Add(model.GangStartTimeout)
 	}
 
 	if wait != run.GangWait || !deadline.Equal(run.GangDeadline) {
 		t.setGangWait(run, wait, deadline)
 	}
+}
+
+// nextGangWait returns the stage that a waiting gang should be in, or "" if its wait is over. slowest and fastest are
+// the lowest and highest readiness among its ranks, and lacksVolume says whether any rank's volume is still moving.
+func nextGangWait(current model.GangWait, slowest, fastest readiness, lacksVolume bool) model.GangWait {
+	if fastest == rankStarted {
+		return "" // the wait must have ended before, in a log entry that a restore has lost
+	}
+	if slowest >= rankConnected {
+		return "" // all ranks are connected
+	}
+	if slowest == rankCreated {
+		return model.GangAwaitsPings // all containers exist
+	}
+
+	// At least one rank is unprepared.
+	if lacksVolume {
+		return model.GangAwaitsVolumes
+	}
+	if current == model.GangAwaitsVolumes {
+		return model.GangAwaitsContainers // the last volume has arrived
+	}
+	return current
 }
 
 // setGangWait stores the stage and deadline of the wait on every rank of a run's gang.

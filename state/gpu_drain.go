@@ -106,16 +106,17 @@ func (t deviceRules) drain(d *gpu.Device, drain gpu.Drain) {
 		drain.Since = previous.Since
 		drain.Reason = cmp.Or(drain.Reason, previous.Reason)
 
-		// If the request allows the runs as much time as before, keep the original deadline.
-		if drain.DeadlineSeconds == previous.DeadlineSeconds && drain.Deadline.IsZero() == previous.Deadline.IsZero() {
+		// Repeating a request must not postpone its deadline. A drain without a deadline has DeadlineSeconds 0, as does
+		// one that stops runs now, so the seconds alone don't show that the request is the same.
+		sameTimeAllowed := drain.DeadlineSeconds == previous.DeadlineSeconds &&
+			drain.Deadline.IsZero() == previous.Deadline.IsZero()
+		if sameTimeAllowed {
 			drain.Deadline = previous.Deadline
 			drain.DeadlinePassed = previous.DeadlinePassed
 		}
 		updated.Drains[i] = drain
 
-		// Add an event only if something changed other than the drain being extended.
-		sameOrExtended := drain.Until.IsZero() == previous.Until.IsZero() && !drain.Until.Before(previous.Until)
-		announce = drain.Reason != previous.Reason || !drain.Deadline.Equal(previous.Deadline) || !sameOrExtended
+		announce = isNotableDrainChange(&previous, &drain)
 	}
 
 	t.putDrained(&updated)
@@ -124,6 +125,16 @@ func (t deviceRules) drain(d *gpu.Device, drain gpu.Drain) {
 			t.name(&updated)+" has been drained "+drain.Describe())
 	}
 	t.enforceDeadlines(&updated)
+}
+
+// isNotableDrainChange reports whether an update to a drain deserves an event. Merely moving Until later doesn't.
+func isNotableDrainChange(old, updated *gpu.Drain) bool {
+	if updated.Reason != old.Reason || !updated.Deadline.Equal(old.Deadline) {
+		return true
+	}
+	endAddedOrRemoved := updated.Until.IsZero() != old.Until.IsZero()
+	endsSooner := updated.Until.Before(old.Until)
+	return endAddedOrRemoved || endsSooner
 }
 
 // putDrained stores a GPU whose drains have changed. It also stores the GPU's slices again, which makes put copy the
@@ -185,8 +196,12 @@ func (v View) GPUDrainMessage(inst *model.Instance) string {
 		return describeDrain(v.txn, drained)
 	}
 
-	// Let the fault's message take precedence if the drain won't stop the run, or if the fault is about to.
-	if drained.DrainDeadline().IsZero() || wantsEviction(v.txn, run) {
+	// The run also has a faulty GPU. Mention the drain only if it's what will stop the run.
+	drainHasDeadline := !drained.DrainDeadline().IsZero()
+	if !drainHasDeadline {
+		return ""
+	}
+	if wantsEviction(v.txn, run) { // the fault is about to stop the run
 		return ""
 	}
 	return describeFault(v.txn, faulty[0]) + "; " + describeDrain(v.txn, drained)
@@ -219,7 +234,8 @@ func (t deviceRules) enforceDeadlines(d *gpu.Device) {
 	for i := range updated.Drains {
 		drain := &updated.Drains[i]
 		due := !drain.Deadline.IsZero() && !drain.Deadline.After(t.at)
-		if !due || drain.DeadlinePassed || drain.HasEnded(t.at) {
+		alreadyEnforced := drain.DeadlinePassed
+		if !due || alreadyEnforced || drain.HasEnded(t.at) {
 			continue
 		}
 

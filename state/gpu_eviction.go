@@ -69,16 +69,15 @@ func wantsEviction(in memdb.Reader, run *model.Run) bool {
 		return false
 	}
 
-	worst := faulty[0]
-	switch {
-	case !hasStarted(run):
+	if !hasStarted(run) {
 		return true // nothing new may start on a faulty GPU, and no work is lost
-	case !worst.Problem().Severity.IsBroken():
+	}
+	worst := faulty[0]
+	if !worst.Problem().Severity.IsBroken() {
 		return false // the GPU needs repair, but still works
-	case runPolicy != "":
-		return runPolicy == model.FaultEvict
-	case nodePolicy != "":
-		return nodePolicy == model.FaultEvict
+	}
+	if policy := cmp.Or(runPolicy, nodePolicy); policy != "" {
+		return policy == model.FaultEvict
 	}
 	return run.Kind == model.KindJob && worst.IsLost()
 }

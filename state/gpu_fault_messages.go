@@ -123,11 +123,13 @@ func (t deviceRules) setBrokenReasons(d *gpu.Device) {
 		return
 	}
 
-	reason := t.name(d) + " was lost"
+	var reason string
 	switch {
 	case d.Reason == gpu.ReasonDriverUnresponsive:
 		reason = "the driver for " + t.name(d) + " was unresponsive"
-	case !d.IsLost():
+	case d.IsLost():
+		reason = t.name(d) + " was lost"
+	default:
 		reason = fmt.Sprintf("%s failed (%s)", t.name(d), words.Reason(d.Reason))
 	}
 

@@ -33,9 +33,12 @@ func (t restarter) restartAfterGPUFailure(inst *model.Instance, ended *model.Run
 	// A run that berth evicted (stopped in order to move it off the GPU) always restarts.
 	evicted := ended.StopReason == model.ReasonGPUFailed
 	node := nodes.Get(t, "id", ended.Node)
-	avoidsFaultyGPU := node != nil && !node.Facts.OnFault.AcceptsFaults(ended.Spec.OnFault)
-	if !evicted && (counts.gpuFailures > maxGPUFailures || !avoidsFaultyGPU) {
-		return false
+	if !evicted {
+		mayBeWorkloadsFault := counts.gpuFailures > maxGPUFailures
+		mayGetSameGPU := node == nil || node.Facts.OnFault.AcceptsFaults(ended.Spec.OnFault)
+		if mayBeWorkloadsFault || mayGetSameGPU {
+			return false
+		}
 	}
 
 	notBefore, when := t.delayAfterUnusableGPUs(ended)

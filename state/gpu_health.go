@@ -55,7 +55,7 @@ func (t deviceRules) setHealth(node string, report *model.DeviceHealth) {
 
 	// A node reports a device as unhealthy while it's being tested. That alone isn't a fault, so store the device as
 	// healthy. A device that already had a fault stays unhealthy until the test is over.
-	hadFault := old.Health != gpu.Healthy && (old.IsBeingTested() || !gpu.IsRoutine(old.Reason))
+	hadFault := hasStoredFault(old)
 	if updated.IsBeingTested() && !hadFault {
 		updated.Health = gpu.Healthy
 	}
@@ -76,15 +76,27 @@ func (t deviceRules) setHealth(node string, report *model.DeviceHealth) {
 	t.setBrokenReasons(&updated) // tells billing why the device's runs aren't being charged, if it's broken
 
 	// Announce a new fault or the recovery from one, but not a routine wait, such as for a test.
-	healthy := report.Health == gpu.Healthy
-	if !gpu.IsRoutine(report.Reason) && (hadFault || !healthy) {
-		message := t.name(&updated) + ": " + report.Message
-		if healthy {
-			message = t.name(&updated) + " is healthy again"
+	if !gpu.IsRoutine(report.Reason) {
+		event := "device." + string(report.Health)
+		if report.Health != gpu.Healthy {
+			t.addEventOf(event, &updated, report.Reason, t.name(&updated)+": "+report.Message)
+		} else if hadFault {
+			t.addEventOf(event, &updated, report.Reason, t.name(&updated)+" is healthy again")
 		}
-		t.addEventOf("device."+string(report.Health), &updated, report.Reason, message)
 	}
 	t.addRunFaultEvents(&updated)
+}
+
+// hasStoredFault reports whether a stored device has a real fault, as opposed to being healthy or in a routine wait,
+// such as for its NVLinks to come up.
+func hasStoredFault(d *gpu.Device) bool {
+	if d.Health == gpu.Healthy {
+		return false
+	}
+	if d.IsBeingTested() {
+		return true // setHealth stores a device under test as unhealthy only if it had a fault before the test
+	}
+	return !gpu.IsRoutine(d.Reason)
 }
 
 // setNotices stores a device's notices and returns the updated device. A notice is a minor problem that doesn't keep

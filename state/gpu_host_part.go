@@ -74,7 +74,8 @@ func keptFrom(in memdb.Reader, node *model.Node, granted *model.Resources, previ
 	}
 
 	kept := keptForGPUs(in, node)
-	if previous == nil || previous.Node != node.ID || previous.Resources.GPUCount > 0 {
+	takesOverRunWithoutGPUs := previous != nil && previous.Node == node.ID && previous.Resources.GPUCount <= 0
+	if !takesOverRunWithoutGPUs {
 		return kept
 	}
 

@@ -115,24 +115,24 @@ func (t deviceRules) markMissing(node *model.Node, listed map[string]bool, added
 
 		// A GPU can only be removed while the machine is off, so it's gone if it hasn't been listed since the last
 		// boot. An empty list proves nothing, because the driver may be broken.
-		removed := len(listed) > 0 && d.ListedAtBoot != node.Stamp.BootID
-		if d.Missing && d.LeftHost == removed {
-			continue // nothing new
+		leftHost := len(listed) > 0 && d.ListedAtBoot != node.Stamp.BootID
+		if d.Missing && d.LeftHost == leftHost {
+			continue // already recorded
 		}
 
 		updated := *d
 		updated.Missing = true
-		updated.LeftHost = removed
+		updated.LeftHost = leftHost
 
 		// A new GPU at the same PCI address is this GPU's replacement. MIG slices are never replaced.
-		if removed && d.Parent == "" && d.PCIBusID != "" {
+		isWholeGPU := d.Parent == ""
+		if leftHost && isWholeGPU && d.PCIBusID != "" {
 			updated.ReplacedBy = added[d.PCIBusID]
 		}
 		t.put(&updated)
 		t.setBrokenReasons(&updated)
 
-		switch {
-		case updated.ReplacedBy != "":
+		if updated.ReplacedBy != "" {
 			t.nodes.revokeGPU(&updated)
 			t.addEvent(model.Event{
 				Type:    "device.replaced",
@@ -142,7 +142,12 @@ func (t deviceRules) markMissing(node *model.Node, listed map[string]bool, added
 				Message: fmt.Sprintf("%s was replaced by %s (previously %s)",
 					t.name(&updated), updated.ReplacedBy, updated.UUID),
 			})
-		case !d.Missing && devices.Get(t, "id", d.UUID) != nil: // newly missing, and put didn't delete it
+			continue
+		}
+
+		// put deletes a missing device that isn't worth remembering, such as an unused MIG slice. Don't announce those.
+		newlyMissing := !d.Missing
+		if newlyMissing && devices.Get(t, "id", d.UUID) != nil {
 			missing = append(missing, &updated)
 			names = append(names, t.name(&updated))
 		}

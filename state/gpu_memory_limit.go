@@ -63,15 +63,17 @@ func (t runRules) countOveruse(run *model.Run, warning *model.Warning, countedBy
 	countedByNodeMS = min(countedByNodeMS, model.MaxOveruseTime.Milliseconds())
 	updated.Overuse.TotalMS = max(updated.Overuse.TotalMS, countedByNodeMS)
 
-	switch {
-	case warning == nil && oldWarning == nil:
-		// The run was within its limits and still is.
-	case warning == nil:
-		t.withdrawWarning(&updated, oldWarning.Reason, "GPU memory usage is back within the limit")
-	case oldWarning != nil && oldWarning.Reason == warning.Reason:
-		// The warning still applies, so only store the time.
-		t.put(&updated)
-	default:
+	if warning == nil {
+		if wasOverLimit {
+			t.withdrawWarning(&updated, oldWarning.Reason, "GPU memory usage is back within the limit")
+		}
+		return
+	}
+
+	stillOverSameLimit := wasOverLimit && oldWarning.Reason == warning.Reason
+	if stillOverSameLimit {
+		t.put(&updated) // the warning still applies, so only store the time
+	} else {
 		// The run has just gone over a limit, or is now over a different one.
 		replaced := cmp.Or(oldWarning, warning)
 		updated.Warnings = updated.Warnings.Without(replaced.Reason)
@@ -79,7 +81,7 @@ func (t runRules) countOveruse(run *model.Run, warning *model.Warning, countedBy
 		t.warn(&updated, *warning)
 	}
 
-	if warning != nil && updated.Overuse.Left() == 0 {
+	if updated.Overuse.Left() == 0 {
 		t.instances.stop(instances.Get(t, "id", updated.Instance), warning.Reason, warning.Message)
 	}
 }

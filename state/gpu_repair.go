@@ -197,18 +197,20 @@ func (t deviceRules) advanceRepair(d *gpu.Device) {
 	order := *d.RepairOrder
 	node := nodes.Get(t, "id", d.Node)
 
-	// First react to what has happened since the last call.
-	switch {
-	case order.Epoch.Incarnation != t.epoch().Incarnation:
-		// The order predates a cluster restore, so the repair may have been canceled after the snapshot was taken.
+	// An order from before a cluster restore may have been canceled after the snapshot was taken.
+	if order.Epoch.Incarnation != t.epoch().Incarnation {
 		t.endRepair(d, order, gpu.RepairCanceled, "canceled by a cluster restore")
 		return
-	case order.BootID != node.Stamp.BootID:
-		// Any reboot resets the GPU, no matter who caused it.
+	}
+
+	// First react to what has happened since the last call.
+	if order.BootID != node.Stamp.BootID {
+		// The node has rebooted. That resets the GPU, no matter who caused it.
 		order.Step = gpu.RepairTesting
 		order.BootID = node.Stamp.BootID
 		order.HasRebooted = true
-	case order.Step == gpu.RepairWaiting && order.MayReboot && d.NeedsReboot():
+	} else if order.Step == gpu.RepairWaiting && order.MayReboot && d.NeedsReboot() {
+		// A reset won't be enough, so empty the whole node for a reboot.
 		order.Step = gpu.RepairDraining
 		order.DrainsHost = true
 	}
@@ -286,8 +288,12 @@ func (t deviceRules) whyNoReboot(node *model.Node, order *gpu.RepairOrder) strin
 	if !isServer(node) {
 		return ""
 	}
+	return t.whyNoServerReboot(node)
+}
 
-	// Servers reboot one at a time, and only if the others still have a quorum.
+// whyNoServerReboot returns what a server's reboot is waiting for, or "" if it can go ahead. Servers reboot one at a
+// time, and only if the others still have a quorum.
+func (t deviceRules) whyNoServerReboot(node *model.Node) string {
 	isRebooting := func(d *gpu.Device) bool { return d.RepairOrder.IsRebootInProgress() }
 	servers := 1 // this one
 	unreachable := []string{}
@@ -305,15 +311,21 @@ func (t deviceRules) whyNoReboot(node *model.Node, order *gpu.RepairOrder) strin
 		}
 	}
 
-	// This node is about to go down too, so it must wait if the unreachable servers already use up all the failures
-	// that Raft tolerates. Assume the worst case, in which all of them are voters.
+	if servers == 1 {
+		return "" // waiting can't help the only server
+	}
+
+	// This node is about to go down too, so Raft must tolerate one more failure than there are unreachable servers.
+	// Assume the worst case, in which all of them are voters.
 	voters := min(servers, maxVoters)
 	tolerated := (voters - 1) / 2
-	if servers > 1 && len(unreachable) >= tolerated {
-		needed := cmp.Or(strings.Join(unreachable, ", "), "a third server")
-		return needed + " to come online (needed for quorum)"
+	if len(unreachable) < tolerated {
+		return ""
 	}
-	return ""
+
+	// With two servers, no failure is tolerated, so this can be reached even though none is unreachable.
+	needed := cmp.Or(strings.Join(unreachable, ", "), "a third server")
+	return needed + " to come online (needed for quorum)"
 }
 
 // describeWait describes the unreachable node or the runs that a repair is waiting for. It returns "" if there are

@@ -100,7 +100,8 @@ func hasWorkingRun(in memdb.Reader, p runPlace, at time.Time) bool {
 		if run.Phase != model.PhaseRunning || !p.includes(run) {
 			continue
 		}
-		if p.device == nil && !hasWorked(run, at) {
+		isNode := p.device == nil
+		if isNode && !hasWorked(run, at) {
 			continue
 		}
 		if firstFailed == nil || run.Times.Assigned.After(firstFailed.Times.Assigned) {
@@ -132,7 +133,8 @@ func areIndependent(in memdb.Reader, p runPlace, failed []*model.Run) bool {
 		}
 		return true
 	}
-	if p.device == nil && slices.ContainsFunc(failed[0].Devices, usedByAll) {
+	isNode := p.device == nil
+	if isNode && slices.ContainsFunc(failed[0].Devices, usedByAll) {
 		return false
 	}
 

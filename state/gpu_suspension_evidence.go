@@ -175,15 +175,16 @@ func addFailure(in memdb.Reader, failures gpu.RunFailures, run *model.Run) gpu.R
 	kept := gpu.RunFailures{{Run: run.ID}}
 	for i, f := range slices.Backward(failures) {
 		failed := runs.Get(in, "id", f.Run)
-		samePerson := failed != nil && personBehind(in, failed) == person
+		runExists := failed != nil
+		samePerson := runExists && personBehind(in, failed) == person
 		if samePerson {
 			personsFailures++
 		}
 
-		overPersonLimit := samePerson && personsFailures > maxFailuresPerPerson
-		fits := failed != nil && len(kept) < maxFailures-1 && !overPersonLimit
-		isOldest := i == 0
-		if isOldest || fits {
+		isFirstFailure := i == 0
+		hasRoom := len(kept) < maxFailures-1 // one slot is saved for the first failure
+		withinPersonLimit := !samePerson || personsFailures <= maxFailuresPerPerson
+		if isFirstFailure || (runExists && hasRoom && withinPersonLimit) {
 			kept = append(kept, f)
 		}
 	}
@@ -332,7 +333,7 @@ func nextProof(in memdb.Reader) (place runPlace, at time.Time) {
 			}
 
 			marked := markFailures(in, p, run)
-			if !slices.Equal(marked, p.failures()) {
+			if provesMore := !slices.Equal(marked, p.failures()); provesMore {
 				place = p
 				at = provenAt
 			}

@@ -271,6 +271,9 @@ func (v View) canReturnTo(inst *model.Instance, origin model.BackupOrigin) bool 
 	}
 
 	// Otherwise both versions must come from a registry, so that the earlier one can be pulled again.
-	fromRegistry := !v.IsImportedImage(current, inst.Workspace, inst.Owner)
-	return fromRegistry && memdb.First(imageNames.Scan(v, "digest", earlier)) == nil
+	if v.IsImportedImage(current, inst.Workspace, inst.Owner) {
+		return false
+	}
+	importedByAnyone := memdb.First(imageNames.Scan(v, "digest", earlier)) != nil
+	return !importedByAnyone
 }

@@ -97,7 +97,8 @@ func (t *entryTx) removeImageName(name *model.ImageName) error {
 		if t.view().IsImportedImage(name.Digest, inst.Workspace, inst.Owner) {
 			continue // the instance has the image under another name
 		}
-		if publisher == "" || inst.Owner == publisher {
+		ownedByColleague := publisher != "" && inst.Owner != publisher
+		if !ownedByColleague {
 			return model.Errorf(model.CodeConflict,
 				"image %s is in use by %s (owned by %s)", shown, inst.Name, inst.Owner).
 				Advise("Delete %s or change its image first", inst.Name)
@@ -110,9 +111,15 @@ func (t *entryTx) removeImageName(name *model.ImageName) error {
 	}
 
 	// No instance needs the image, but a volume backup may need it in order to be restored.
-	if !isLastNameForBackup(t, name) {
-		return nil
+	if isLastNameForBackup(t, name) {
+		return t.keepImageForBackups(name, shown, publisher)
 	}
+	return nil
+}
+
+// keepImageForBackups keeps the image of a deleted name for the volume backups that need it, or returns an error if
+// those backups block the removal. shown is the name as users see it, and publisher is the result of publisherOf.
+func (t *entryTx) keepImageForBackups(name *model.ImageName, shown, publisher string) error {
 	if IsImageBackedUp(t, name) {
 		t.keepReplacedImage(name)
 		t.result.Notice = "a backup of image " + shown + " will be kept as long as a volume backup needs it"
@@ -120,10 +127,14 @@ func (t *entryTx) removeImageName(name *model.ImageName) error {
 	}
 
 	// If only colleagues' backups need a published image, keep it for them rather than blocking the publisher.
-	publishersOwn := &model.ImageName{Digest: name.Digest, Workspace: name.Workspace, Owner: publisher}
-	if publisher != "" && !isLastNameForBackup(t, publishersOwn) {
-		t.keepForColleagues(name)
-		return nil
+	if publisher != "" {
+		// Narrow the name's scope to the publisher, so that only the publisher's backups count.
+		narrowed := &model.ImageName{Digest: name.Digest, Workspace: name.Workspace, Owner: publisher}
+		publisherNeedsIt := isLastNameForBackup(t, narrowed)
+		if !publisherNeedsIt {
+			t.keepForColleagues(name)
+			return nil
+		}
 	}
 
 	return model.Errorf(model.CodeConflict,
@@ -139,8 +150,9 @@ func isLastNameForBackup(t *entryTx, name *model.ImageName) bool {
 		if v == nil {
 			return true // there's no telling whose backup it is, so assume that it's needed
 		}
-		if isImageFor(name, v.Workspace, v.Owner) && !t.view().IsImportedImage(name.Digest, v.Workspace, v.Owner) {
-			return true
+		usedName := isImageFor(name, v.Workspace, v.Owner)
+		if usedName && !t.view().IsImportedImage(name.Digest, v.Workspace, v.Owner) {
+			return true // the backup's owner has no name left for the image
 		}
 	}
 	return false
@@ -171,19 +183,26 @@ func NeededImages(in memdb.Reader, node *model.Node, scope oci.Scope) (digests [
 		return nil
 	}
 
+	isMemberScope := scope.Owner != ""
 	workspace := oci.Scope{Workspace: scope.Workspace}
 	for _, image := range node.Images {
 		if oci.WorkspaceOf(image.Reference) != scope.Workspace {
 			continue
 		}
 
-		oldSharedVersion := workspace.Has(image.Reference) && oci.IsReplaced(image.Reference, image.Digest)
-		leftOver := scope.Owner != "" && oldSharedVersion && !isImageNeededIn(in, workspace, image.Digest)
+		leftOver := isMemberScope && isLeftOverImage(in, workspace, image)
 		if leftOver || isImageNeededIn(in, scope, image.Digest) {
 			digests = append(digests, image.Digest)
 		}
 	}
 	return digests
+}
+
+// isLeftOverImage reports whether a node's image is an old version of a workspace-wide image that nobody needs anymore,
+// but that the node hasn't deleted yet.
+func isLeftOverImage(in memdb.Reader, workspace oci.Scope, image model.NodeImage) bool {
+	oldSharedVersion := workspace.Has(image.Reference) && oci.IsReplaced(image.Reference, image.Digest)
+	return oldSharedVersion && !isImageNeededIn(in, workspace, image.Digest)
 }
 
 // ImagesToKeep returns the digests of the images that a node must keep, under their oci.ReplacedName, when it removes
@@ -200,7 +219,9 @@ func ImagesToKeep(in memdb.Reader, node *model.Node, stored string) (digests []s
 		if kept == nil || kept.Workspace == "" { // not needed, or not a workspace's name
 			continue
 		}
-		if memdb.First(ImageUsers(in, kept)) != nil || !IsImageBackedUp(in, kept) {
+
+		usedByInstance := memdb.First(ImageUsers(in, kept)) != nil
+		if usedByInstance || !IsImageBackedUp(in, kept) {
 			digests = append(digests, image.Digest)
 		}
 	}

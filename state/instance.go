@@ -29,7 +29,8 @@ var instances = &memdb.Table[model.Instance]{
 			if i.IsPendingJob() {
 				return memdb.Key(i.Workspace, string(model.StatusPending), i.ID)
 			}
-			return memdb.KeyIf(!i.IsEndedJob() || i.Array != "", i.Workspace, "", i.ID)
+			isTask := i.Array != ""
+			return memdb.KeyIf(!i.IsEndedJob() || isTask, i.Workspace, "", i.ID)
 		}},
 		// A deleted instance's name is free immediately, even though its row stays until the container is gone.
 		{Name: "name", Key: func(i *model.Instance) []byte {
@@ -135,23 +136,40 @@ func (c *StartInstance) start(t *entryTx) error {
 		return err
 	}
 
-	// Detach the old volumes if asked to. For an array task without an active run, apply does that afterward.
-	if c.FreshVolume && (inst.Array == "" || t.latestRun(inst).Phase.IsActive()) {
-		for _, rank := range gangRanks(t, inst) {
-			// If the user named a single rank, the other ranks keep their volumes.
-			if !inst.IsGang() && rank.ID != inst.ID {
-				continue
-			}
-			if err := t.volumes.detachForEmptyVolume(instances.Get(t, "id", rank.ID)); err != nil {
+	if c.FreshVolume {
+		// An array task without an active run is waiting, so apply replaces its volume afterward.
+		isWaitingTask := inst.Array != "" && !t.latestRun(inst).Phase.IsActive()
+		if !isWaitingTask {
+			if err := c.detachVolumes(t, inst); err != nil {
 				return err
 			}
+			inst = instances.Get(t, "id", inst.ID) // detaching may have changed the row
 		}
-		inst = instances.Get(t, "id", inst.ID)
 	}
 
 	t.result.Object = c.ID
+	return c.startRanks(t, inst)
+}
 
-	// There are three cases: no rank has a live run, the runs are stopping, or the instance has already been started.
+// detachVolumes detaches an instance's volume or, for a gang, the volumes of all its ranks.
+func (c *StartInstance) detachVolumes(t *entryTx, inst *model.Instance) error {
+	for _, rank := range gangRanks(t, inst) {
+		// If the user named a single rank, the other ranks keep their volumes.
+		if !inst.IsGang() && rank.ID != inst.ID {
+			continue
+		}
+		if err := t.volumes.detachForEmptyVolume(instances.Get(t, "id", rank.ID)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// startRanks makes sure that each of an instance's ranks has a run, or is promised one. There are three cases:
+//   - No rank has a live run. New runs are created now.
+//   - A live run is stopping. New runs are promised.
+//   - The instance has already been started. It keeps its runs, unless the command asks for a different image.
+func (c *StartInstance) startRanks(t *entryTx, inst *model.Instance) error {
 	live := slices.DeleteFunc(gangRanks(t, inst), func(rank *model.Instance) bool { return !t.isLive(rank) })
 	stopping := slices.ContainsFunc(live, func(rank *model.Instance) bool {
 		return t.latestRun(rank).Desired != model.RunDesiredRunning
@@ -215,10 +233,12 @@ func withDigest(inst *model.Instance, digest string) *model.Instance {
 func (t instanceRules) promiseNextRun(inst *model.Instance, run, digest string) error {
 	// If the user or workspace is blocked from starting runs, reject the request, unless it's for a job that can wait
 	// in the queue until the block is lifted.
-	denial := checkBlocked(t, t.workspace(inst.Workspace), t.env.Principal)
-	if denial != nil && (inst.Kind != model.KindJob || denial.Code == model.CodeWorkspaceArchived) {
-		t.deniedWorkspace = inst.Workspace
-		return denial
+	if denial := checkBlocked(t, t.workspace(inst.Workspace), t.env.Principal); denial != nil {
+		canWait := inst.Kind == model.KindJob && denial.Code != model.CodeWorkspaceArchived
+		if !canWait {
+			t.deniedWorkspace = inst.Workspace
+			return denial
+		}
 	}
 
 	updated := withDigest(inst, digest)
@@ -311,16 +331,21 @@ func (c *RestartInstance) apply(t *entryTx) error {
 	}
 
 	t.result.Object = c.ID
-	switch {
-	case inst.JobArray != nil:
+	if inst.JobArray != nil {
 		return t.arrays.restart(inst, c)
-	case !t.isLive(inst):
+	}
+
+	// With no run to stop, a restart is just a start.
+	if !t.isLive(inst) {
 		start := &StartInstance{ID: c.ID, Run: c.Run, ImageDigest: c.ImageDigest}
 		return start.start(t)
-	case inst.Group != "": // a rank
+	}
+
+	if isRank := inst.Group != ""; isRank {
 		return model.Errorf(model.CodeConflict, "can't restart %s on its own: it's part of a gang", inst.Name).
 			Advise("To restart the whole gang: `berth restart %s`", inst.TaskName())
-	case !inst.Spec.Stoppable:
+	}
+	if !inst.Spec.Stoppable {
 		return model.Errorf(model.CodeConflict, "can't restart %s: its template sets stoppable = false", inst.Name)
 	}
 	return t.instances.restartInPlace(inst, c.Run, c.ImageDigest)
@@ -419,20 +444,18 @@ func (t instanceRules) afterRunEnded(id string) {
 	t.runs.resetIdleParent(inst)
 
 	run := t.latestRun(inst)
-	if run == nil || run.Phase.IsTerminal() {
-		switch {
-		case inst.Desired == model.DesiredDeleted:
-			isRank := inst.Group != ""
-			if !isRank { // updateGang removes all ranks together
-				t.remove(inst)
-			}
-		case inst.NextRun != "":
-			// The promised run, which starts below, takes the place of a restart.
-		case inst.IsSleeping():
-			// A sleeping service stays down until it's woken.
-		case run != nil && inst.Desired == model.DesiredRunning:
-			t.restarter.restart(inst, run)
-		}
+	isDown := run == nil || run.Phase.IsTerminal()
+
+	// A deleted rank stays for now, because updateGang removes all of a gang's ranks together.
+	isRank := inst.Group != ""
+	if isDown && inst.Desired == model.DesiredDeleted && !isRank {
+		t.remove(inst)
+	}
+
+	// A promised run takes the place of a restart, and a sleeping service stays down until it's woken.
+	wantsRestart := inst.Desired == model.DesiredRunning && inst.NextRun == "" && !inst.IsSleeping()
+	if isDown && wantsRestart && run != nil {
+		t.restarter.restart(inst, run)
 	}
 
 	t.startPromisedRuns(gangRanks(t, inst))

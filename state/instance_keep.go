@@ -39,27 +39,42 @@ func (c *KeepInstance) apply(t *entryTx) error {
 	}
 
 	timedRuns := t.runsWithIdleTimeout(StoredContainers(t, inst))
+	hasIdleStop := len(timedRuns) > 0
+
+	// A part, which is an array's task or a gang's rank, has no deletion of its own to postpone.
 	hasDeletion := !inst.IsPart() && (inst.Kind == model.KindJob || !inst.ToBeDeletedAt.IsZero())
-	switch {
-	case len(timedRuns) > 0:
+
+	if !hasIdleStop && !hasDeletion {
+		if err := c.checkNothingToKeep(t, inst); err != nil {
+			return err
+		}
+	}
+
+	if hasIdleStop {
 		t.result.Run = timedRuns[0].ID
 		if err := c.keepRuns(t, inst, timedRuns, hasDeletion); err != nil {
 			return err
 		}
-	case inst.IsPart():
-		if err := t.instances.refusePart(c.ID); err != nil {
-			return err
-		}
-	case !hasDeletion && inst.Spec.IdleTimeout > 0 && !c.Until.IsZero():
-		// The owner probably meant to prevent an idle stop that has already happened.
-		return model.Errorf(model.CodeConflict, "instance %s isn't running", inst.Name).
-			Advise("To start it: `berth start %s`", inst.Name)
 	}
 	if !inst.IsPart() {
 		c.postponeDeletion(t, instances.Get(t, "id", c.ID))
 	}
 
 	t.result.Object = c.ID
+	return nil
+}
+
+// checkNothingToKeep is for an instance that has neither an idle stop nor a deletion to postpone. It returns an error
+// if the request looks like a mistake.
+func (c *KeepInstance) checkNothingToKeep(t *entryTx, inst *model.Instance) error {
+	if inst.IsPart() {
+		return t.instances.refusePart(c.ID) // advises naming the whole job
+	}
+	if inst.Spec.IdleTimeout > 0 && !c.Until.IsZero() {
+		// The owner probably meant to prevent an idle stop that has already happened.
+		return model.Errorf(model.CodeConflict, "instance %s isn't running", inst.Name).
+			Advise("To start it: `berth start %s`", inst.Name)
+	}
 	return nil
 }
 
@@ -93,14 +108,11 @@ func (t *entryTx) runsWithIdleTimeout(containers []*model.Instance) (found []*mo
 	return found
 }
 
-// keepRuns postpones the idle stop of the given runs as far as the limits allow. Asking for more is an error, unless
-// the instance also has a deletion to postpone (hasDeletion), since the requested time may be meant for that.
-func (c *KeepInstance) keepRuns(t *entryTx, inst *model.Instance, timedRuns []*model.Run, hasDeletion bool) error {
-	until := cmp.Or(c.Until, t.at.Add(model.DefaultIdleKeep)).UTC()
-
-	// Find the latest time allowed, and which limit sets it.
-	latest := t.at.Add(model.MaxIdleTimeout * time.Second)
-	limit := "the max idle timeout is " + words.Seconds(model.MaxIdleTimeout)
+// idleKeepLimit returns the latest time to which the runs' idle stop can be postponed, and a phrase that names the
+// limit which sets that time.
+func (t *entryTx) idleKeepLimit(timedRuns []*model.Run) (latest time.Time, limit string) {
+	latest = t.at.Add(model.MaxIdleTimeout * time.Second)
+	limit = "the max idle timeout is " + words.Seconds(model.MaxIdleTimeout)
 	for _, run := range timedRuns {
 		if deadline := t.view().keepDeadline(run, t.at); !deadline.IsZero() && deadline.Before(latest) {
 			w := t.workspace(run.Workspace)
@@ -109,7 +121,14 @@ func (c *KeepInstance) keepRuns(t *entryTx, inst *model.Instance, timedRuns []*m
 				w.Slug, words.Seconds(*w.Limits.IdleTimeout))
 		}
 	}
+	return latest, limit
+}
 
+// keepRuns postpones the idle stop of the given runs as far as the limits allow or, for Undo, takes the postponement
+// back. hasDeletion says whether the instance also has a deletion to postpone.
+func (c *KeepInstance) keepRuns(t *entryTx, inst *model.Instance, timedRuns []*model.Run, hasDeletion bool) error {
+	until := cmp.Or(c.Until, t.at.Add(model.DefaultIdleKeep)).UTC()
+	latest, limit := t.idleKeepLimit(timedRuns)
 	if until.After(latest) && !c.Undo {
 		text := fmt.Sprintf("%s can only stay idle until %s because %s",
 			inst.TaskName(), words.ExactTime(latest), limit)
@@ -239,12 +258,14 @@ func (c *KeepVolume) apply(t *entryTx) error {
 // it's recomputed from the policy when the volume changes owner or its node comes back.
 func (c *KeepVolume) retention(v *model.Volume, now time.Time) (policy string, purgeAt time.Time) {
 	if c.Undo {
-		// Undo can make the deletion happen sooner, but no sooner than the default policy would.
-		byDefault, _ := model.PurgeTime(model.DefaultStoragePolicy, now)
-		switch {
-		case v.AwaitsNode: // the retention period starts when the node comes back
+		if v.AwaitsNode { // the retention period starts when the node comes back
 			return model.DefaultStoragePolicy, v.PurgeAt
-		case v.Policy != model.PolicyWithJob && isLaterEnd(v.PurgeAt, byDefault):
+		}
+
+		// Undo brings the deletion forward to the default policy's time. It leaves a volume alone that expires with
+		// its job, or that will be deleted by that time anyway.
+		byDefault, _ := model.PurgeTime(model.DefaultStoragePolicy, now)
+		if v.Policy != model.PolicyWithJob && isLaterEnd(v.PurgeAt, byDefault) {
 			return model.DefaultStoragePolicy, byDefault
 		}
 		return v.Policy, v.PurgeAt

@@ -37,18 +37,24 @@ func (l Lookup) Find(in memdb.Reader, ref string) (*model.Instance, *model.Error
 	if len(candidates) == 0 {
 		return nil, nil
 	}
-	if own := inScope(candidates, l.Scope); own != nil && l.Scope != "" {
-		return own, nil
+	inRepository := l.Scope != ""
+	if inRepository {
+		if job := inScope(candidates, l.Scope); job != nil {
+			return job, nil
+		}
 	}
 
 	// Prefer instances that weren't submitted from inside a container, so that a container can't make its owner's
 	// names ambiguous.
-	if slices.ContainsFunc(candidates, func(i *model.Instance) bool { return i.Parent == "" }) {
-		candidates = slices.DeleteFunc(candidates, func(i *model.Instance) bool { return i.Parent != "" })
+	fromContainer := func(i *model.Instance) bool { return i.Parent != "" }
+	fromUser := func(i *model.Instance) bool { return i.Parent == "" }
+	if slices.ContainsFunc(candidates, fromUser) {
+		candidates = slices.DeleteFunc(candidates, fromContainer)
 	}
 
 	// The user is in a repository that has no such job, so only an instance that belongs to no repository can match.
-	if l.Scope != "" && owner == l.User {
+	// JobScope is empty for those, which include all interactive instances.
+	if inRepository && owner == l.User {
 		for _, inst := range candidates {
 			if inst.JobScope() == "" {
 				return inst, nil

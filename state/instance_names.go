@@ -33,14 +33,17 @@ func nameHolders(in memdb.Reader, inst *model.Instance, name string) []*model.In
 
 // InstancesNamed returns every owner's instances with the given name. It finds an array task, such as train_3, even if
 // the task has no row of its own.
-func (v View) InstancesNamed(workspaceID, name string) (tasks []*model.Instance) {
+func (v View) InstancesNamed(workspaceID, name string) []*model.Instance {
 	arrayName, _, isTask := model.SplitTaskRef(name)
 	if !isTask {
 		return instancesNamed(v, workspaceID, name)
 	}
 
+	// A task's ID is its array's ID with the same suffix as its name, such as _3.
+	var tasks []*model.Instance
+	taskSuffix := name[len(arrayName):]
 	for array := range instances.Scan(v, "name", workspaceID, arrayName) {
-		if job := InstanceOrTask(v, array.ID+name[len(arrayName):]); job != nil {
+		if job := InstanceOrTask(v, array.ID+taskSuffix); job != nil {
 			tasks = append(tasks, job)
 		}
 	}

@@ -84,14 +84,13 @@ func (t runRules) applyServiceIdle(run *model.Run, idle bool) {
 //   - IdleWarningTerm is the Raft term of this update, which lets putToSleep notice a change of leader.
 //   - IsIdleInBusyGang means that only its busy jobs keep the service in use.
 func (t runRules) setUnusedSince(run *model.Run, since time.Time) {
+	keptAwakeByJobs := !since.IsZero() && t.view().hasBusyChildren(run)
+
 	updated := *run
 	updated.UnusedSince = since
-	updated.IdleWarningTerm = t.term // the Raft term, which lets putToSleep notice a change of leader
-
-	// A service counts as in use while jobs that it submitted are busy. IsIdleInBusyGang is reused to record that case,
-	// even though no gang is involved.
-	updated.IsIdleInBusyGang = !since.IsZero() && t.view().hasBusyChildren(run)
-	if updated.IsIdleInBusyGang {
+	updated.IdleWarningTerm = t.term
+	updated.IsIdleInBusyGang = keptAwakeByJobs
+	if keptAwakeByJobs {
 		updated.UnusedSince = time.Time{}
 	}
 	t.put(&updated)
@@ -110,7 +109,8 @@ func (t runRules) putToSleep(run *model.Run) {
 	// node another minute, by moving the last use so that the timeout expires then.
 	if run.IdleWarningTerm != t.term {
 		timeout := time.Duration(run.Spec.IdleTimeout) * time.Second
-		t.setUnusedSince(run, t.at.Add(time.Minute-timeout))
+		sleepAt := t.at.Add(time.Minute)
+		t.setUnusedSince(run, sleepAt.Add(-timeout))
 		return
 	}
 

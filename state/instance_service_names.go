@@ -57,7 +57,10 @@ func (t instanceRules) reserveReleasedNames(old, updated *model.Instance) {
 	counts := map[string]int{}
 	reserved = slices.DeleteFunc(reserved, func(r model.ReservedName) bool {
 		counts[r.Owner]++
-		return slices.Contains(newNames, r.Key) || r.Until.Before(t.at) || counts[r.Owner] > maxReservedNames
+		inUse := slices.Contains(newNames, r.Key)
+		expired := r.Until.Before(t.at)
+		overLimit := counts[r.Owner] > maxReservedNames
+		return inUse || expired || overLimit
 	})
 
 	if !slices.Equal(reserved, w.ReservedNames) {

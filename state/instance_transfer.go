@@ -123,7 +123,8 @@ func (c *TransferInstance) replace(t *entryTx, old, successor *model.Instance) {
 // skips dependencies that are already met, because the replacement has never run and so wouldn't meet them.
 func (t dependencyRules) followOwnershipTransfer(job *model.Instance, newID string) {
 	id := job.ID
-	if judgeDependency(t, model.Dependency{ID: id, Condition: model.AfterOK}).State == model.DependencyMet {
+	succeeded := judgeDependency(t, model.Dependency{ID: id, Condition: model.AfterOK}).State == model.DependencyMet
+	if succeeded {
 		return
 	}
 
@@ -218,7 +219,13 @@ func (c *TransferInstance) newInstance(t *entryTx, old *model.Instance) *model.I
 		successor.Spec.Ports[i].Publish = false
 	}
 
-	// The template may have put the old owner's SSH key into the command line. Remove it.
+	c.removeOldSSHKeys(old, successor)
+	return successor
+}
+
+// removeOldSSHKeys removes the old owner's SSH keys from successor's command line, where the template may have put
+// them. A key stays if its template variable still has a value for the new owner.
+func (c *TransferInstance) removeOldSSHKeys(old, successor *model.Instance) {
 	successor.Spec.Command = slices.Clone(old.Spec.Command)
 	successor.Spec.Entrypoint = slices.Clone(old.Spec.Entrypoint)
 	for _, name := range slices.Sorted(maps.Keys(old.Template.Variables)) {
@@ -232,7 +239,6 @@ func (c *TransferInstance) newInstance(t *entryTx, old *model.Instance) *model.I
 			}
 		}
 	}
-	return successor
 }
 
 // renameImage changes a new instance's image name, both in its spec and in the template variable that selected it.

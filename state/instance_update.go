@@ -296,25 +296,42 @@ func (c *UpdateInstance) checkIdleTimeout(old, updated *model.Instance) error {
 // checkChangeable rejects changes that don't apply to the instance, or that the caller isn't allowed to make.
 func (t instanceRules) checkChangeable(old, updated *model.Instance, changed []model.InstanceField) error {
 	for _, field := range changed {
-		switch {
-		case !field.CanChange:
+		if !field.CanChange {
 			return model.InvalidField(field.Name, "can't be changed on an existing instance").
 				Advise("To recreate the instance and keep its volume: `berth up --recreate`")
-		case field.Name == "keep" && old.Kind != model.KindJob:
-			return model.InvalidField(field.Name, "only applies to jobs, and %s is an interactive instance", old.Name)
-		case field.Name == "port_access" && t.env.Principal != old.Owner && opensPort(old, updated):
-			return t.deniedError("only " + old.Owner + " can make a port of instance " + old.Name + " public")
-		case field.Name == "api" && model.LesserAPI(old.Spec.API, updated.Spec.API) == updated.Spec.API:
-			t.addNotice("the reduced API access applies immediately")
-		case field.Name == "api" && t.env.Principal != old.Owner:
-			return t.deniedError("only " + old.Owner + " can give instance " + old.Name + " API access")
-		case field.Name == "secrets" && t.env.Principal != old.Owner:
-			return t.deniedError("only " + old.Owner + " can change the secrets for instance " + old.Name)
-		case field.Name == "secrets":
-			if err := t.checkSecrets(updated); err != nil {
-				return err
-			}
 		}
+		if err := t.checkChangeOfField(old, updated, field.Name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkChangeOfField applies the rules for changing the named field, if it has any. Admins can change other people's
+// instances, but only the owner can widen an instance's access or change its secrets.
+func (t instanceRules) checkChangeOfField(old, updated *model.Instance, field string) error {
+	isOwner := t.env.Principal == old.Owner
+	switch field {
+	case "keep":
+		if old.Kind != model.KindJob {
+			return model.InvalidField(field, "only applies to jobs, and %s is an interactive instance", old.Name)
+		}
+	case "port_access":
+		if !isOwner && opensPort(old, updated) {
+			return t.deniedError("only " + old.Owner + " can make a port of instance " + old.Name + " public")
+		}
+	case "api":
+		reducesAccess := model.LesserAPI(old.Spec.API, updated.Spec.API) == updated.Spec.API
+		if reducesAccess {
+			t.addNotice("the reduced API access applies immediately")
+		} else if !isOwner {
+			return t.deniedError("only " + old.Owner + " can give instance " + old.Name + " API access")
+		}
+	case "secrets":
+		if !isOwner {
+			return t.deniedError("only " + old.Owner + " can change the secrets for instance " + old.Name)
+		}
+		return t.checkSecrets(updated)
 	}
 	return nil
 }
@@ -373,7 +390,10 @@ func (t instanceRules) checkUpdate(old, updated *model.Instance) error {
 // specific resources and time limits, so from then on only cluster admins can change those.
 func (t instanceRules) checkChangeAtPriority(old, updated *model.Instance) error {
 	denial := t.checkPriority(updated.Priority)
-	if denial == nil || updated.Priority != old.Priority {
+	if denial == nil {
+		return nil // the caller is allowed to set this priority
+	}
+	if updated.Priority != old.Priority {
 		return denial
 	}
 
@@ -459,8 +479,11 @@ func (c *UpdateInstance) changeRuns(t *entryTx, gang []*model.Instance) error {
 		if blocker != "" || c.Spec.MaxDuration == nil {
 			updated.Spec.MaxDuration = old.Spec.MaxDuration
 		}
-		if updated.Resources.GPUCount > 0 && inst.Resources.GPUCount == 0 && c.Spec.IdleTimeout == nil {
-			// Only the next run loses its GPUs, so this one keeps its idle timeout.
+
+		// An instance that loses its GPUs loses its idle timeout too (see merge). But a run that still has GPUs keeps
+		// its timeout, unless the update sets one.
+		onlyNextRunLosesGPUs := updated.Resources.GPUCount > 0 && inst.Resources.GPUCount == 0
+		if onlyNextRunLosesGPUs && c.Spec.IdleTimeout == nil {
 			updated.Spec.IdleTimeout = old.Spec.IdleTimeout
 		}
 
@@ -490,15 +513,17 @@ func (t runRules) changePending(inst *model.Instance, old, updated *model.Run) e
 		updated.User = inst.Owner
 	}
 
-	asksForMore := !updated.Resources.IsWithin(&old.Resources) || updated.Priority < old.Priority
-	needsOtherPlace := updated.Resources != old.Resources || updated.Spec.MaxDuration != old.Spec.MaxDuration
-	if asksForMore { // the place was reserved for the old settings
+	// The reserved place was earned with the old size and priority.
+	growsOrLosesPriority := !updated.Resources.IsWithin(&old.Resources) || updated.Priority < old.Priority
+	if growsOrLosesPriority {
 		updated.PlaceReserved = false
 	}
 
+	needsOtherPlace := updated.Resources != old.Resources || updated.Spec.MaxDuration != old.Spec.MaxDuration
+
 	// A run that has been queued for model.OverdueAfter is overdue, and takes precedence over others. Restart that
 	// clock, or the owner could keep changing the run to preempt the same runs again and again without ever starting.
-	restartsWait := asksForMore || (needsOtherPlace && old.IsPreempting())
+	restartsWait := growsOrLosesPriority || (needsOtherPlace && old.IsPreempting())
 	if restartsWait && !updated.OverdueSince.IsZero() {
 		updated.OverdueSince = t.at.Add(model.OverdueAfter)
 	}

@@ -334,8 +334,8 @@ func (t dependencyRules) keepResult(inst *model.Instance) {
 
 		// If the dependent has used results that are now gone, track the job's name, so that a new job with that name
 		// can take its place.
-		hasLink := dependencyLinks.Get(t, "id", freedName(inst), dependent.ID) != nil
-		if d.IsUsed && d.AreResultsLost && !hasLink {
+		tracksNameAlready := dependencyLinks.Get(t, "id", freedName(inst), dependent.ID) != nil
+		if d.IsUsed && d.AreResultsLost && !tracksNameAlready {
 			d.FreedName = freedName(inst)
 		}
 		t.instances.put(&dependent)
@@ -373,6 +373,9 @@ func dependencyFactsOf(i *model.Instance) dependencyFacts {
 	return f
 }
 
+// noInstance stands in for a missing row. It must not be modified.
+var noInstance model.Instance
+
 // noteInstance is called for every write of an instance. It queues the affected dependents for updateAll. before is nil
 // for a new row, and after is nil for a deleted one.
 func (t dependencyRules) noteInstance(before, after *model.Instance) {
@@ -398,9 +401,6 @@ func (t dependencyRules) noteInstance(before, after *model.Instance) {
 	}
 }
 
-// noInstance stands in for a missing row. It must not be modified.
-var noInstance model.Instance
-
 // updateAll updates the dependents that this log entry affects, and then their own dependents. It runs after the
 // command, so that any runs that are restarted automatically already exist.
 func (t dependencyRules) updateAll() {
@@ -423,33 +423,45 @@ func latestRunsOf(in memdb.Reader, inst *model.Instance) (latest []*model.Run) {
 	return latest
 }
 
+// unplacedWorkOf reports whether a dependent has a run or tasks that are waiting to be placed on a node. heldReason is
+// the reason they are currently kept out of the queue, or empty if they aren't. An array that has been stopped isn't
+// pending, but may still have a heldReason.
+func (t dependencyRules) unplacedWorkOf(inst *model.Instance) (pending bool, heldReason string) {
+	latest := t.latestRun(inst)
+	if array := inst.JobArray; array != nil {
+		pending = array.Counts.Waiting > 0 && array.StopReason == "" && inst.Desired == model.DesiredRunning
+		return pending, array.WaitReason
+	}
+
+	if latest == nil || latest.Phase != model.PhasePending {
+		return false, ""
+	}
+	if latest.AwaitsDependencies {
+		return true, latest.Reason
+	}
+	return true, ""
+}
+
 // update makes the unplaced runs or tasks of a dependent match its dependencies. It holds them back, releases them, or
 // refreshes the reason they're waiting.
 func (t dependencyRules) update(inst *model.Instance) {
-	// Find out whether a run or task is still waiting to be placed, and the reason it has been held back, if any.
-	array := inst.JobArray
-	latest := t.latestRun(inst)
-	pending := latest != nil && latest.Phase == model.PhasePending
-	oldReason := ""
-	if array != nil {
-		oldReason = array.WaitReason
-		pending = array.Counts.Waiting > 0 && array.StopReason == "" && inst.Desired == model.DesiredRunning
-	} else if pending && latest.AwaitsDependencies {
-		oldReason = latest.Reason
+	pending, oldReason := t.unplacedWorkOf(inst)
+	if released := oldReason == ""; released {
+		// A released dependent is only held back again if it loses an input before it is placed.
+		lostInput := pending && lacksInputs(t, inst)
+		if !lostInput {
+			return
+		}
 	}
 
-	// Once released, a dependent is only held back again if it loses an input before it is placed.
-	wasHeld := oldReason != ""
-	if !wasHeld && (!pending || !lacksInputs(t, inst)) {
-		return
-	}
-
+	// An empty reason ends the wait: either all dependencies are met, or there is nothing left to hold back.
 	var reason string
 	var why message.Text
 	if pending {
 		reason, why = explainDependencies(t, inst)
 	}
 
+	array := inst.JobArray
 	if array != nil && (reason != oldReason || why.Message != array.WaitMessage) {
 		updated := *inst
 		updated.JobArray = array.Clone()

@@ -50,21 +50,29 @@ func judgeDependency(in memdb.Reader, d model.Dependency) verdict {
 	}
 
 	ended, succeeded := resultOf(in, job)
-	restartsForever := job.Desired == model.DesiredRunning &&
-		job.RestartPolicy == model.RestartPolicy{Mode: model.RestartAlways}
-	switch {
-	case job.Attempts == 0 && job.JobArray == nil:
+	if job.Attempts == 0 && job.JobArray == nil {
 		return result(model.DependencyWaiting, job, "was never started", "berth start "+job.Name)
-	case job.AwaitsDependencies() && job.Reason == model.ReasonDependencyFailed: // one of its own dependencies failed
+	}
+	if job.AwaitsDependencies() && job.Reason == model.ReasonDependencyFailed {
+		// The job is itself blocked by a failed dependency.
 		return result(model.DependencyFailed, job, "", "")
-	case needsSuccess && hasUnsuccessfulTasks(job): // no need to wait for the rest of the array
+	}
+	if needsSuccess && hasUnsuccessfulTasks(job) {
+		// There is no need to wait for the rest of the array.
 		return result(model.DependencyFailed, job, "has failed or canceled tasks", "berth start "+job.Name)
-	case needsSuccess && !ended && restartsForever:
-		command := "berth set " + job.Name + " --restart on-failure"
-		return result(model.DependencyFailed, job, "is set to always restart", command)
-	case !ended:
+	}
+
+	if !ended {
+		restartsForever := job.Desired == model.DesiredRunning &&
+			job.RestartPolicy == model.RestartPolicy{Mode: model.RestartAlways}
+		if needsSuccess && restartsForever {
+			command := "berth set " + job.Name + " --restart on-failure"
+			return result(model.DependencyFailed, job, "is set to always restart", command)
+		}
 		return result(model.DependencyWaiting, job, "", "")
-	case needsSuccess && !succeeded:
+	}
+
+	if needsSuccess && !succeeded {
 		run := runs.Get(in, "id", job.Run)
 		return result(model.DependencyFailed, job, describeEnd(run), "berth start "+job.Name)
 	}

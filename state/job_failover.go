@@ -35,17 +35,23 @@ func failoverReason(in memdb.Reader, run *model.Run) string {
 
 	node := nodes.Get(in, "id", v.Node)
 	due := failoverDueAt(in, run)
-	timedOut := !due.IsZero() && !isFailoverAhead(run, due)
-	switch {
-	case node == nil:
+	timedOut := !due.IsZero() && !isFailoverAhead(run, due) // the node has been down for Instance.FailoverAfter
+
+	// If the node was removed or fenced, the job moves on even without failover enabled.
+	if node == nil {
 		return "was removed from the cluster"
-	case !node.FencedAt.IsZero(): // an operator has confirmed that the node is off
+	}
+	if !node.FencedAt.IsZero() {
 		return "is fenced"
-	case !FailsOver(in, run):
-		// The problems below may be temporary, so a job gives up its files for them only if it has failover enabled.
+	}
+
+	// The remaining problems may be temporary. A job gives up its files for them only if it has failover enabled, and
+	// only once there's no hope of saving the files by moving the volume.
+	if !FailsOver(in, run) || awaitsNextMove(in, run, v) {
 		return ""
-	case awaitsNextMove(in, run, v): // the files may still be saved
-		return ""
+	}
+
+	switch {
 	case v.IsLost():
 		return "lost the volume"
 	case node.Draining || node.Cordoned:
@@ -88,7 +94,9 @@ func isPendingJobRerun(run *model.Run) bool {
 	if run.Kind != model.KindJob || run.Phase != model.PhasePending {
 		return false
 	}
-	return isPendingJobRestart(run) || run.Replaces != "" || run.Group != ""
+	hasPreviousRun := run.Replaces != ""
+	isGangRank := run.Group != ""
+	return isPendingJobRestart(run) || hasPreviousRun || isGangRank
 }
 
 // replaceableVolume returns the run's volume if it was created for this job, and nil otherwise. Any other volume may
@@ -193,14 +201,19 @@ func CanFollowGang(in memdb.Reader, run *model.Run) bool {
 
 	inst := instances.Get(in, "id", run.Instance)
 	return slices.ContainsFunc(gangRanks(in, inst), func(rank *model.Instance) bool {
-		other := *runs.Get(in, "id", rank.Run)
-		if awaitsVolume(in, &other) {
-			// This log entry has already placed the rank on another node, perhaps only for lack of capacity. To find
-			// out whether it's really failing over, evaluate the copy as if it were still pending.
-			other.Phase = model.PhasePending
-		}
-		return other.ReplacedVolume != "" || failoverReason(in, &other) != ""
+		return isRankFailingOver(in, *runs.Get(in, "id", rank.Run))
 	})
+}
+
+// isRankFailingOver reports whether a rank's run has left its volume behind, or is allowed to. It takes a copy of the
+// run, which it may modify.
+func isRankFailingOver(in memdb.Reader, run model.Run) bool {
+	if awaitsVolume(in, &run) {
+		// This log entry has already placed the rank on another node, perhaps only for lack of capacity. failoverReason
+		// only answers for pending runs, so evaluate the run as if it were still pending.
+		run.Phase = model.PhasePending
+	}
+	return run.ReplacedVolume != "" || failoverReason(in, &run) != ""
 }
 
 // isReleasing reports whether a finished run's GPUs will be free soon. It takes a while after a run ends for its node

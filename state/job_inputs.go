@@ -140,9 +140,10 @@ func (t runRules) whyInputsHaveChanged(run *model.Run) string {
 	}
 
 	for _, input := range inputs {
-		// Ignore a finish time in the future, which is possible after a clock reset.
-		ended := input.Job.Since // the job has finished, so that was its last change of status
-		if ended.After(run.Times.Assigned) && !ended.After(t.at) {
+		finished := input.Job.Since // the job's last change of status
+		isAfterPlacement := finished.After(run.Times.Assigned)
+		isInFuture := finished.After(t.at) // possible after a clock reset
+		if isAfterPlacement && !isInFuture {
 			return input.Job.Name + " has new results"
 		}
 	}
@@ -153,7 +154,8 @@ func (t runRules) whyInputsHaveChanged(run *model.Run) string {
 // is unreachable. It reports whether it ended the run. The next run waits for the inputs without holding GPUs.
 func (t runRules) requeueForInputs(run *model.Run, r *model.RunReport) bool {
 	fetchFailed := r.Reason == model.ReasonInputsFailed
-	if !fetchFailed && r.Phase != model.PhaseStarting {
+	isStarting := r.Phase == model.PhaseStarting
+	if !fetchFailed && !isStarting {
 		return false
 	}
 	if !isPreparing(run) || !hasNeverStarted(t, run) {

@@ -175,8 +175,10 @@ func (t dependencyRules) followReplacement(dependent *model.Instance, d *model.D
 	if at < 0 {
 		return false
 	}
+	newJob := named[at]
 
-	next, err := findDependency(t, dependent, named[at].ID)
+	// Keep the old job unless the new one is a valid dependency.
+	next, err := findDependency(t, dependent, newJob.ID)
 	if err != nil {
 		return false
 	}
@@ -184,7 +186,7 @@ func (t dependencyRules) followReplacement(dependent *model.Instance, d *model.D
 	if duplicate || t.checkNoCycle(dependent, []model.Dependency{next}) != nil {
 		return false
 	}
-	if job := named[at]; job.Kind != model.KindJob || job.Owner != dependent.Owner {
+	if newJob.Kind != model.KindJob || newJob.Owner != dependent.Owner {
 		return false
 	}
 
@@ -204,8 +206,13 @@ func (t dependencyRules) followNewJob(job *model.Instance) {
 	if job.Kind != model.KindJob {
 		return
 	}
+	t.updateDependentsOfDeletedJob(job)
+	t.updateDependentsOfRenamedJob(job)
+}
 
-	// If the previous job was deleted, its dependents are linked to its name. Tell them about the new job.
+// updateDependentsOfDeletedJob handles the case that job took its name from a deleted job. That job's dependents, which
+// are linked to the name, record job as the replacement but don't switch to it yet.
+func (t dependencyRules) updateDependentsOfDeletedJob(job *model.Instance) {
 	for link := range dependencyLinks.Scan(t, "id", freedName(job)) {
 		dependent := *instances.Get(t, "id", link.Dependent)
 		dependent.After = slices.Clone(dependent.After)
@@ -213,8 +220,11 @@ func (t dependencyRules) followNewJob(job *model.Instance) {
 		dependent.After[at].ReplacedBy = model.OwnedRef(job.Owner, job.Name)
 		t.instances.put(&dependent)
 	}
+}
 
-	// If the previous job still exists, it has been renamed to make way for the new one.
+// updateDependentsOfRenamedJob handles the case that an older job was renamed to make way for job, as "train" becomes
+// "train-v2". Its dependents record job as the replacement, and those that haven't started switch to it right away.
+func (t dependencyRules) updateDependentsOfRenamedJob(job *model.Instance) {
 	if job.EarlierJobs == 0 {
 		return
 	}
@@ -235,11 +245,8 @@ func (t dependencyRules) followNewJob(job *model.Instance) {
 		d.ReplacedBy = model.OwnedRef(job.Owner, job.Name)
 
 		hasYetToRead := !d.IsUsed && d.NeedsResults && !dependent.IsEndedJob()
-		followed := false
-		if dependent.AwaitsDependencies() || hasYetToRead {
-			followed = t.followReplacement(&dependent, d)
-		}
-		if followed {
+		switchesNow := dependent.AwaitsDependencies() || hasYetToRead
+		if switchesNow && t.followReplacement(&dependent, d) {
 			t.result.Notice = fmt.Sprintf("renamed the previous job %s to %s; its dependents now wait for the new job",
 				job.Name, old.Name)
 			t.addEventOf("instance.updated", &dependent, "", dependent.Name+" now depends on the new job "+job.Name)

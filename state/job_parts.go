@@ -87,10 +87,14 @@ func (t instanceRules) putWithParts(old, updated *model.Instance) {
 // before is nil for a new row, and after is nil for a deleted one.
 func (t instanceRules) noteInstance(before, after *model.Instance) {
 	inst := cmp.Or(after, before)
-	newlyDeleted := before != nil && before.Desired != inst.Desired && inst.Desired == model.DesiredDeleted
-	isRank := inst.Group != ""
-	if isRank || (inst.IsGang() && newlyDeleted) {
-		t.staleGangs.add(cmp.Or(inst.Group, inst.ID))
+
+	// A gang needs an update when one of its ranks changes, or when the gang itself has just been marked for deletion.
+	isRank := inst.Group != "" // Group is the ID of the rank's gang
+	newlyDeleted := before != nil && before.Desired != model.DesiredDeleted && inst.Desired == model.DesiredDeleted
+	if isRank {
+		t.staleGangs.add(inst.Group)
+	} else if inst.IsGang() && newlyDeleted {
+		t.staleGangs.add(inst.ID)
 	}
 
 	// A job that's waiting for its own budget may have to be stopped, because that budget never refills. Parts and

@@ -28,7 +28,8 @@ func (t retentionRules) noteInstance(inst *model.Instance) {
 	if inst.Kind != model.KindJob || inst.IsPart() {
 		return
 	}
-	if hasRunAndEnded(inst) || !inst.EndedAt.IsZero() {
+	hasExpiry := !inst.EndedAt.IsZero() // it must be cleared if the job has been started again
+	if hasRunAndEnded(inst) || hasExpiry {
 		t.staleJobs.add(inst.ID)
 	}
 }
@@ -47,14 +48,22 @@ func (t retentionRules) updateAll() {
 			continue
 		}
 
-		switch {
-		case !hasRunAndEnded(job): // it has been started again
+		if !hasRunAndEnded(job) { // it has been started again
 			t.put(job, model.Expiry{})
-		case isExemptFromExpiry(job):
-			t.put(job, model.Expiry{EndedAt: job.Since})
-		case job.ExpiresAt.IsZero() || job.Since.After(job.EndedAt) || job.KeptUntil.After(job.ExpiresAt):
-			// The job has no expiry yet, has finished again since, or has been kept for longer.
-			t.put(job, t.expiryAfter(job, job.Since, time.Time{}))
+			continue
+		}
+
+		finishedAt := job.Since // when the job's current status began
+		if isExemptFromExpiry(job) {
+			t.put(job, model.Expiry{EndedAt: finishedAt})
+			continue
+		}
+
+		unscheduled := job.ExpiresAt.IsZero()
+		finishedAgain := finishedAt.After(job.EndedAt)
+		keptLonger := job.KeptUntil.After(job.ExpiresAt)
+		if unscheduled || finishedAgain || keptLonger {
+			t.put(job, t.expiryAfter(job, finishedAt, time.Time{} /* notBefore */))
 		}
 	}
 }
@@ -174,7 +183,7 @@ func (t retentionRules) warn(first *model.Instance) {
 	})
 
 	var names []string
-	var from time.Time
+	var firstExpiry time.Time
 	for job := range dueSoon {
 		if job.Workspace != first.Workspace || job.Owner != first.Owner || job.ExpiresSoon() {
 			continue
@@ -184,11 +193,11 @@ func (t retentionRules) warn(first *model.Instance) {
 		e := model.Expiry{EndedAt: job.EndedAt, ExpiresAt: latestOf(job.ExpiresAt, horizon)}
 		t.put(job, e)
 		names = append(names, job.Name)
-		from = earliestKnown(from, e.ExpiresAt)
+		firstExpiry = earliestKnown(firstExpiry, e.ExpiresAt)
 	}
 
 	slices.Sort(names)
-	t.addEventOf("instance.expires_soon", first, "", describeExpiry(names, len(names), from))
+	t.addEventOf("instance.expires_soon", first, "", describeExpiry(names, len(names), firstExpiry))
 }
 
 // ExpiringJobs yields one pair for each owner in the workspace who has been warned about expiring jobs: the first job
@@ -259,10 +268,11 @@ func (t retentionRules) releaseFiles(job *model.Instance) {
 			continue
 		}
 
+		belongsToTask := v.Array != "" // a task of a job array
 		switch {
-		case v.Array == "" && v.Policy == model.PolicyWithJob:
+		case !belongsToTask && v.Policy == model.PolicyWithJob:
 			t.volumes.release(v, job)
-		case v.Array != "" && hasBackup(t, v):
+		case belongsToTask && hasBackup(t, v):
 			// A task's volume is deleted once the array's row is gone, so only its backups need protecting here.
 			updated := *v
 			t.volumes.protectBackups(&updated)

@@ -78,10 +78,10 @@ func (c *DrainNode) apply(t *entryTx) error {
 
 	n := *old
 	n.IsDrainedForRepair = false // the operator takes over the drain, so it won't end when a GPU repair does
-	n.DrainsVolumes = !c.Off && (c.Volumes || old.DrainsVolumes)
 	if c.Off {
 		if old.Draining {
 			n.Draining = false
+			n.DrainsVolumes = false
 			n.DrainDeadline = time.Time{}
 			n.DrainDeadlinePassed = false
 			t.nodes.put(&n)
@@ -97,6 +97,7 @@ func (c *DrainNode) apply(t *entryTx) error {
 	}
 
 	n.Draining = true
+	n.DrainsVolumes = c.Volumes || old.DrainsVolumes // draining again doesn't cancel an earlier request to move them
 	n.DrainDeadline = t.at.Add(time.Duration(c.Seconds) * time.Second)
 	n.DrainDeadlinePassed = false
 	t.nodes.put(&n)

@@ -80,17 +80,36 @@ func (t nodeRules) reviewOffers(n *model.Node, r *model.Report) {
 	}
 
 	policy := t.cluster().AutoAccept
-	stillJoining := !t.at.After(n.CreatedAt.Add(model.JoiningTime))
-	var partsToAccept model.ReportParts
-	if policy != model.AutoAcceptNever && stillJoining {
-		partsToAccept = reported.Unreported & r.Parts()
-	}
+	partsToAccept := t.partsAcceptedOnJoin(n, policy, reported.Unreported&r.Parts())
+
+	// Each part gets only one chance to be accepted on join, and all chances end once the worker is ready.
 	reported.Unreported &^= r.Parts()
 	if n.Ready {
 		reported.Unreported = 0
 	}
 
 	n = t.storeOffers(n, reported, partsToAccept)
+	t.announceOrAcceptOffers(n, &previous, policy)
+}
+
+// partsAcceptedOnJoin returns the report parts whose offers count as hardware that the worker joined with, and so need
+// no approval. A worker reports its hardware in parts, such as the GPUs and the shared directories. firstReported are
+// those that it has just sent for the first time. They count only within JoiningTime, or else a worker could withhold
+// a part in order to slip in other hardware later.
+func (t nodeRules) partsAcceptedOnJoin(
+	n *model.Node, policy model.AutoAccept, firstReported model.ReportParts,
+) model.ReportParts {
+	stillJoining := !t.at.After(n.CreatedAt.Add(model.JoiningTime))
+	if policy != model.AutoAcceptNever && stillJoining {
+		return firstReported
+	}
+	return 0
+}
+
+// announceOrAcceptOffers adds events that say how a worker's offers differ from previous. Under AutoAcceptAlways, it
+// accepts the waiting offers instead of announcing them.
+func (t nodeRules) announceOrAcceptOffers(n *model.Node, previous *model.Offers, policy model.AutoAccept) {
+	// fit.Accepted serves as a set of offers here. Uncovered returns the offers that the set doesn't cover.
 	newlyAccepted := fit.NewAccepted(previous.Accepted).Uncovered(n.Offers.Accepted)
 	if len(newlyAccepted) > 0 {
 		t.addAcceptedEvent(n, "on join", newlyAccepted)

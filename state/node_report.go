@@ -189,18 +189,8 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 		n.Shares = *r.Shares
 	}
 
-	// Record and announce a change in the node's readiness.
-	if r.Ready != nil && (n.Ready != r.Ready.Ready || n.Reason != r.Ready.Reason || n.Message != r.Ready.Message) {
-		n.Ready = r.Ready.Ready
-		n.Reason = r.Ready.Reason
-		n.Since = t.at
-		n.Text = withSafeCommand(t, n.ID, r.Ready.Text)
-
-		kind := "node.not_ready"
-		if n.Ready {
-			kind = "node.ready"
-		}
-		t.addEventOf(kind, &n, n.Reason, n.Message)
+	if r.Ready != nil {
+		t.applyReadiness(&n, r)
 	}
 
 	nodes.Put(t, &n)
@@ -215,6 +205,24 @@ func (t nodeRules) applyReport(old *model.Node, r *model.Report) {
 	if rebooted || r.Orphans != nil {
 		t.orphans.pruneReapRequests(&n)
 	}
+}
+
+// applyReadiness records and announces a change in a node's readiness. r.Ready must not be nil.
+func (t nodeRules) applyReadiness(n *model.Node, r *model.Report) {
+	if n.Ready == r.Ready.Ready && n.Reason == r.Ready.Reason && n.Message == r.Ready.Message {
+		return
+	}
+
+	n.Ready = r.Ready.Ready
+	n.Reason = r.Ready.Reason
+	n.Since = t.at
+	n.Text = withSafeCommand(t, n.ID, r.Ready.Text)
+
+	kind := "node.not_ready"
+	if n.Ready {
+		kind = "node.ready"
+	}
+	t.addEventOf(kind, n, n.Reason, n.Message)
 }
 
 // setFacts replaces a node's facts (what its agent has found out about the machine), and adds events for problems that

@@ -28,19 +28,15 @@ func (c *SetNodeRole) apply(t *entryTx) error {
 		return invalidRole(c.Role)
 	}
 
+	if err := t.nodes.checkRoleRequest(old, c.Role); err != nil {
+		return err
+	}
+
 	nextRole := c.Role
 	verb := " will become a "
-	switch {
-	case c.Role == old.Role: // cancel any pending change
+	if c.Role == old.Role { // cancel any pending change
 		nextRole = ""
 		verb = " will remain a "
-	case c.Role == model.NodeWorker: // demotion
-		if err := t.nodes.checkDemotion(old); err != nil {
-			return err
-		}
-	case !old.Reachable: // promotion
-		return model.Errorf(model.CodeConflict, "can't make node %s a server: it's unreachable", old.Name).
-			Advise("Start berthd on the node first")
 	}
 
 	unchanged := nextRole == old.NextRole && old.RoleProblem == ""
@@ -53,6 +49,23 @@ func (c *SetNodeRole) apply(t *entryTx) error {
 	n.RoleProblem = ""
 	t.nodes.put(&n)
 	t.addEventOf("node.role_ordered", &n, "", "node "+n.Name+verb+c.Role+" (requested by "+t.env.Principal+")")
+	return nil
+}
+
+// checkRoleRequest returns an error if a node can't be given the role right now.
+func (t nodeRules) checkRoleRequest(n *model.Node, role string) error {
+	if role == n.Role {
+		return nil
+	}
+	if role == model.NodeWorker {
+		return t.checkDemotion(n)
+	}
+
+	// The request is for a promotion.
+	if !n.Reachable {
+		return model.Errorf(model.CodeConflict, "can't make node %s a server: it's unreachable", n.Name).
+			Advise("Start berthd on the node first")
+	}
 	return nil
 }
 

@@ -169,7 +169,7 @@ func (v View) booksWithout(leaving []*model.Run, at time.Time) *billing.Books {
 // findAffordablePlace looks for a node and GPUs, whether in use or not, whose price the budgets can cover for a new
 // run. If every candidate is too expensive, it returns one anyway, so that admission rejects the run right away. It
 // returns nil if no budget applies, or if no node has the requested GPUs.
-func (t runRules) findAffordablePlace(run *model.Run) (place *Suggestion) {
+func (t runRules) findAffordablePlace(run *model.Run) *Suggestion {
 	if !run.HasBudget && !t.books().HasBudget(run.Workspace, run.User) {
 		return nil
 	}
@@ -177,6 +177,7 @@ func (t runRules) findAffordablePlace(run *model.Run) (place *Suggestion) {
 	needs := &run.Resources
 	volume := VolumeOf(t, run)
 	rule := NodeRuleOf(t, run.Workspace, needs)
+	var tooExpensive *Suggestion
 	for node := range memdb.Filter(nodes.Scan(t, "id"), rule.Allows) {
 		// Pick the first GPUs on this node that match the request.
 		s := &Suggestion{Node: node.ID}
@@ -194,13 +195,13 @@ func (t runRules) findAffordablePlace(run *model.Run) (place *Suggestion) {
 			continue
 		}
 
-		place = s // returned in the end if no candidate is affordable
 		q := newAdmissionRequest(t, run, s, t.at)
-		if t.books().CheckBudgets(run.Workspace, run.User, q.quote, q.minGrantMS) == nil {
+		if denial := t.books().CheckBudgets(run.Workspace, run.User, q.quote, q.minGrantMS); denial == nil {
 			return s
 		}
+		tooExpensive = s
 	}
-	return place
+	return tooExpensive
 }
 
 // waitsForCommittedMoney reports whether a denied run would be admitted if it weren't for the money committed to active

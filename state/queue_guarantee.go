@@ -114,13 +114,7 @@ func (t *entryTx) noteGuaranteeChange(before, after any) {
 		workspace = updated.ID
 	case *model.Run:
 		old, _ := before.(*model.Run) // nil for a new run
-
-		// Stopping a run counts too, because the rest of its gang may then fit within the guarantee.
-		stopped := old != nil && old.Desired != updated.Desired
-		wasActive := old != nil && old.Phase.IsActive()
-		changesGPUUse := updated.Resources.GPUCount > 0 && (stopped || updated.Phase.IsActive() != wasActive)
-		wasPreempting := old != nil && old.Guaranteed && !wasActive
-		if changesGPUUse || wasPreempting {
+		if runWriteAffectsGuarantee(old, updated) {
 			workspace = updated.Workspace
 		}
 	}
@@ -130,23 +124,36 @@ func (t *entryTx) noteGuaranteeChange(before, after any) {
 	}
 }
 
+// runWriteAffectsGuarantee reports whether replacing old with updated could change which of the workspace's runs are
+// guaranteed. old is nil for a new run.
+func runWriteAffectsGuarantee(old, updated *model.Run) bool {
+	usesGPUs := updated.Resources.GPUCount > 0
+	if old == nil {
+		return usesGPUs && updated.Phase.IsActive()
+	}
+
+	// A pending run that was preempting others may have stopped doing so.
+	if old.Guaranteed && !old.Phase.IsActive() {
+		return true
+	}
+
+	// A request to stop counts too, because the rest of the run's gang may then fit within the guarantee.
+	startedOrEnded := old.Phase.IsActive() != updated.Phase.IsActive()
+	askedToStop := old.Desired != updated.Desired
+	return usesGPUs && (startedOrEnded || askedToStop)
+}
+
 // applyGuarantees updates Run.Guaranteed in the workspaces that this log entry has changed. It hands out each guarantee
 // in order of precedence. A gang gets it for all its ranks or for none.
 func (t runRules) applyGuarantees() {
 	for _, workspace := range t.staleGuarantees {
 		left := t.workspace(workspace).GuaranteedMilli()
-		hasGuarantee := left > 0
-		for _, gang := range t.competingRuns(workspace, hasGuarantee) {
+		includesOthers := left > 0 // without a guarantee, the only work is to clear the existing marks
+		for _, gang := range t.competingRuns(workspace, includesOthers) {
 			firstRank := gang[0]
 			needs := firstRank.Resources.GPUMilli() * int64(len(gang))
 
-			// A pending run or gang stays within the guarantee only while all its ranks are waiting for borrowed GPUs
-			// to be returned.
-			hasAllRanks := len(gang) == max(1, firstRank.Size) // Size is 0 outside a gang
-			hasOtherReason := func(r *model.Run) bool { return r.Reason != model.ReasonWaitingForBorrowedGPUs }
-			preempting := hasAllRanks && !slices.ContainsFunc(gang, hasOtherReason)
-
-			fits := (firstRank.Phase.IsActive() || preempting) && needs <= left
+			fits := canHoldGuarantee(gang) && needs <= left
 			if fits {
 				left -= needs
 			}
@@ -157,6 +164,23 @@ func (t runRules) applyGuarantees() {
 		}
 	}
 	t.staleGuarantees = nil
+}
+
+// canHoldGuarantee reports whether a group from competingRuns is eligible for the guarantee. An active group always is.
+// A pending one is eligible only while all its ranks are waiting for borrowed GPUs to be returned.
+func canHoldGuarantee(gang []*model.Run) bool {
+	firstRank := gang[0]
+	if firstRank.Phase.IsActive() {
+		return true
+	}
+
+	for _, r := range gang {
+		if r.Reason != model.ReasonWaitingForBorrowedGPUs {
+			return false
+		}
+	}
+	hasAllRanks := len(gang) == max(1, firstRank.Size) // Size is 0 outside a gang
+	return hasAllRanks
 }
 
 // competingRuns returns the runs that compete for a workspace's guarantee, grouped by gang, in order of precedence. A

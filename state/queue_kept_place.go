@@ -36,8 +36,8 @@ const (
 func freeHoldAfter(old *model.Run) int64 {
 	// The old run's free time is however long it held the place without being charged, within fixed bounds.
 	held := old.Times.Ended.Sub(old.Times.Assigned)
-	free := held - time.Duration(old.ChargedMS)*time.Millisecond
-	free = max(free, minFreeHold)
+	charged := time.Duration(old.ChargedMS) * time.Millisecond
+	free := max(held-charged, minFreeHold)
 	free = min(free, model.FreeStartupTime)
 
 	// Its free time adds to the balance from earlier restarts, and its charged time pays the balance down.
@@ -84,7 +84,7 @@ func (t instanceRules) whyPlaceIsLost(inst *model.Instance, run *model.Run) stri
 	w := t.workspace(inst.Workspace)
 	inst = inst.WithTimeLimits(w) // the settings that the next run will get
 	node := nodes.Get(t, "id", run.Node)
-	limit := w.Limits.MaxDuration
+	maxSeconds := w.Limits.MaxDuration
 	switch {
 	case needsMoreGPUs(inst, run):
 		return "it now needs more GPUs"
@@ -95,22 +95,38 @@ func (t instanceRules) whyPlaceIsLost(inst *model.Instance, run *model.Run) stri
 		return "its node or GPU isn't accepting new runs"
 	case run.Warnings.Of(model.ReasonGPUsReclaimed) != nil:
 		return "it's using borrowed GPUs that a queued run needs"
-	case run.FreeHoldMS-billing.Meters.Get(t, run.ID).ChargedMS > maxFreeHold.Milliseconds():
+	case t.exceedsFreeHold(run):
 		return "it was restarted too many times in quick succession"
-	case limit != nil && heldTime(run, t.at) >= time.Duration(*limit)*time.Second:
-		return "it reached the workspace's max duration (" + words.Seconds(*limit) + ")"
+	case maxSeconds != nil && heldTime(run, t.at) >= time.Duration(*maxSeconds)*time.Second:
+		// heldTime includes the earlier runs that held the same place.
+		return "it reached the workspace's max duration (" + words.Seconds(*maxSeconds) + ")"
+	}
+	return t.whyRestartCannotExtend(inst, run)
+}
+
+// exceedsFreeHold reports whether the restarts that led to an active run have had too much free time, even after
+// subtracting the time that the run has been charged for so far.
+func (t instanceRules) exceedsFreeHold(run *model.Run) bool {
+	chargedMS := billing.Meters.Get(t, run.ID).ChargedMS
+	return run.FreeHoldMS-chargedMS > maxFreeHold.Milliseconds()
+}
+
+// whyRestartCannotExtend treats a restart as a request to extend the current run, because it resets the clock on the
+// max duration. It returns why the caller wouldn't be allowed that extension, or "" if they would.
+func (t instanceRules) whyRestartCannotExtend(inst *model.Instance, run *model.Run) string {
+	if run.Spec.MaxDuration == 0 {
+		return "" // the run is already unlimited
 	}
 
-	if run.Spec.MaxDuration == 0 { // unlimited
-		return ""
-	}
-
-	// A restart resets the clock on the max duration, which amounts to extending the current run. So the place is kept
-	// only if the caller would be allowed that extension.
+	// The extended run would last for the time so far, plus the next run's max duration.
 	var extended int64 // in seconds; zero means unlimited
 	if inst.Spec.MaxDuration != 0 {
 		elapsed := int64(t.at.Sub(run.Times.Assigned) / time.Second)
-		extended = max(elapsed+inst.Spec.MaxDuration, run.Spec.MaxDuration+1) // always count as an extension
+		extended = elapsed + inst.Spec.MaxDuration
+
+		// Even if the next run is much shorter, make the result longer than the current run's max duration, so that
+		// it's checked as an extension.
+		extended = max(extended, run.Spec.MaxDuration+1)
 	}
 	return t.view().MaxDurationBlocker(run, extended, t.env.Caller, t.at)
 }
@@ -123,8 +139,9 @@ func hasCapacityToGrow(in memdb.Reader, node *model.Node, run *model.Run, next m
 
 	// A run without GPUs can't use the CPU and memory set aside for GPUs, including the GPUs that it's giving up.
 	if next.GPUCount == 0 {
-		free = free.Minus(keptFrom(in, node, &next, run))
-		free = free.Minus(gpuPartOf(in, node).UsedBy(&run.Resources))
+		setAside := keptFrom(in, node, &next, run)
+		givenUp := gpuPartOf(in, node).UsedBy(&run.Resources)
+		free = free.Minus(setAside).Minus(givenUp)
 	}
 	return next.CPUMilli <= free.CPUMilli && next.MemoryMiB <= free.MemoryMiB
 }

@@ -167,19 +167,21 @@ func competesWith(in memdb.Reader, run, waiting *model.Run) bool {
 	w := workspaces.Get(in, "id", waiting.Workspace)
 	for _, limit := range activeLimitsOf(in, w, waiting.User) {
 		// Work out the usage if the waiting run started and all the runs that overtook it were preempted.
-		held := CountRuns(in, limit.scope, RunsActive).plus(needs)
+		usage := CountRuns(in, limit.scope, RunsActive).plus(needs)
 		for r := range runs.Scan(in, "overtaking") {
 			if limit.scope.includes(r) && r.HasOvertaken(waiting) {
-				held.Add(&r.Resources, -1)
+				usage.Add(&r.Resources, -1)
 			}
 		}
 
-		if held.milli(limit.Limit) > limit.value*1000 { // both in thousandths
-			if limit.scope.includes(run) {
-				return true
-			}
-			blockedByOtherLimit = true
+		stillExceeded := usage.milli(limit.Limit) > limit.value*1000 // both in thousandths
+		if !stillExceeded {
+			continue
 		}
+		if limit.scope.includes(run) {
+			return true // both runs are subject to this limit
+		}
+		blockedByOtherLimit = true
 	}
 	return !blockedByOtherLimit
 }

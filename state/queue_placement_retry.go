@@ -51,9 +51,7 @@ func (v View) FailedPlaces(run *model.Run) *FailedPlaces {
 		return nil
 	}
 
-	// If this is an automatic restart after a run that failed quickly, wait a while for a different place.
-	restartOutsideGang := run.Restarts > 0 && inst.Group == ""
-	if restartOutsideGang && !hasWorked(failed.Latest, v.At()) && !isArrayIdle(v, run) {
+	if shouldWaitForOtherPlace(v, run, inst, failed.Latest) {
 		failed.WaitUntil = map[string]time.Time{}
 		for _, p := range placesOf(v.txn, failed.Latest) {
 			failed.WaitUntil[p.id()] = waitUntil(v.txn, p.failures(), failed.Latest)
@@ -62,8 +60,22 @@ func (v View) FailedPlaces(run *model.Run) *FailedPlaces {
 	return failed
 }
 
-// isArrayIdle reports whether run belongs to an array that has no active tasks. In such an array, a retry that waits
-// for a better place could hold up every task.
+// shouldWaitForOtherPlace reports whether run, a run of inst, should stay queued for a while rather than go back to a
+// suspect place (see waitUntil) where failedRun ran.
+func shouldWaitForOtherPlace(v View, run *model.Run, inst *model.Instance, failedRun *model.Run) bool {
+	isAutomaticRestart := run.Restarts > 0
+	isRank := inst.Group != ""
+	if !isAutomaticRestart || isRank {
+		return false
+	}
+	if hasWorked(failedRun, v.At()) {
+		return false // it ran for at least gpu.QuickFailureTime, so the place seems to work
+	}
+	return !isArrayIdle(v, run)
+}
+
+// isArrayIdle reports whether run belongs to an array (a job of independent tasks) that has no active tasks. In such an
+// array, a retry that waits for a better place could hold up every task.
 func isArrayIdle(in memdb.Reader, run *model.Run) bool {
 	if run.Array == "" {
 		return false
@@ -126,7 +138,9 @@ func waitUntil(in memdb.Reader, failures gpu.RunFailures, failedRun *model.Run) 
 		if other == nil || other.Instance == failedRun.Instance {
 			return false
 		}
-		return failures.AreSuspicious() || failedRun.Times.Ended.Sub(other.Times.Ended) < model.MaxRestartDelay
+		isLongSeries := failures.AreSuspicious()
+		isRecent := failedRun.Times.Ended.Sub(other.Times.Ended) < model.MaxRestartDelay
+		return isLongSeries || isRecent
 	}
 	if !slices.ContainsFunc(failures, implicatesPlace) {
 		return time.Time{}

@@ -109,24 +109,33 @@ func (t placer) preempt(ranks []Placement) {
 		run := runs.Get(t, "id", ranks[i].Run)
 		if refusal != "" {
 			t.runs.setWaiting(run, refusal, refusalMessage)
-			continue
-		}
-
-		const placeReserved = true
-		why := message.Plain(ranks[i].Suggestion.Message)
-		t.runs.setWaitingReason(run, model.ReasonWaitingForBorrowedGPUs, why, placeReserved)
-
-		updated := *runs.Get(t, "id", run.ID)
-		guaranteed := reason == model.PreemptForGuarantee
-		if updated.PreemptReason != reason || updated.Guaranteed != guaranteed {
-			updated.PreemptReason = reason
-			updated.Guaranteed = guaranteed
-			t.runs.put(&updated)
+		} else {
+			t.markAsPreempting(run, reason, message.Plain(ranks[i].Suggestion.Message))
 		}
 	}
 
-	// Warn the victims, or stop them if their warning has run out. If the preemption was refused, there are none.
+	// If the preemption was refused, there are no victims.
+	t.warnOrStopVictims(victims, waiting, reason)
+}
+
+// markAsPreempting records that a pending run has a place reserved, and is waiting for its victims to leave it.
+func (t placer) markAsPreempting(run *model.Run, reason model.PreemptReason, why message.Text) {
+	const placeReserved = true
+	t.runs.setWaitingReason(run, model.ReasonWaitingForBorrowedGPUs, why, placeReserved)
+
+	updated := *runs.Get(t, "id", run.ID)
+	guaranteed := reason == model.PreemptForGuarantee
+	if updated.PreemptReason != reason || updated.Guaranteed != guaranteed {
+		updated.PreemptReason = reason
+		updated.Guaranteed = guaranteed
+		t.runs.put(&updated)
+	}
+}
+
+// warnOrStopVictims warns the victims of the waiting run, or stops them if their warning has run out.
+func (t placer) warnOrStopVictims(victims []*model.Run, waiting *model.Run, reason model.PreemptReason) {
 	end, allWarned := PreemptionEnd(reason, victims, t.at)
+	timeIsUp := !end.After(t.at)
 	rule := reason.Rule()
 	for _, victim := range victims {
 		inst := instances.Get(t, "id", victim.Instance)
@@ -134,12 +143,16 @@ func (t placer) preempt(ranks []Placement) {
 
 		// The victims are stopped together. So if one still needs a warning, the others' warnings move to the same end.
 		warning := victim.Warnings.Of(rule.StopReason)
-		needsWarning := !allWarned && (warning == nil || !warning.EndsAt.Equal(end))
-		switch {
-		case needsWarning:
+		warnedOfThisEnd := warning != nil && warning.EndsAt.Equal(end)
+		if !allWarned && !warnedOfThisEnd {
 			t.runs.warn(victim, model.Warning{Reason: rule.StopReason, EndsAt: end, Text: message.Plain(why)})
-		case end.After(t.at):
-			// The warning hasn't run out yet.
+			continue
+		}
+		if !timeIsUp {
+			continue
+		}
+
+		switch {
 		case reason == model.PreemptForPriority && victim.IsIdleService():
 			t.runs.stop(victim, model.ReasonIdle, "preempted by another run while idle")
 		case rule.Requeues(inst) || victim.Spec.IsService():
@@ -151,8 +164,7 @@ func (t placer) preempt(ranks []Placement) {
 		}
 	}
 
-	stoppedVictims := len(victims) > 0 && !end.After(t.at)
-	if stoppedVictims {
+	if len(victims) > 0 && timeIsUp {
 		t.restarter.notePreemption(waiting)
 	}
 }
@@ -199,7 +211,7 @@ const reasonPreemptionRefused = "reclaim_refused"
 
 // checkPreemption returns the victims of a run or gang, including every rank of a victim's own gang. If the
 // preemption isn't allowed, it returns a refusal (a code for why the run keeps waiting) and a message instead.
-func (t placer) checkPreemption(ranks []Placement) (victims []*model.Run, reason, message string) {
+func (t placer) checkPreemption(ranks []Placement) (victims []*model.Run, refusal, message string) {
 	added := int64(0) // what these ranks would add to the workspace's guaranteed usage, in thousandths of a GPU
 	for i := range ranks {
 		run := runs.Get(t, "id", ranks[i].Run)
@@ -237,16 +249,16 @@ func (t placer) checkPreemption(ranks []Placement) (victims []*model.Run, reason
 		}
 	}
 
-	reason, message = t.checkStartWithout(ranks, t.leavingRuns(victims))
-	if reason != "" {
-		return nil, reason, message
+	refusal, message = t.checkStartWithout(ranks, t.leavingRuns(victims))
+	if refusal != "" {
+		return nil, refusal, message
 	}
 	return victims, "", ""
 }
 
 // checkStartWithout returns why a run or gang still couldn't start once the leaving runs are gone. refusal is empty if
 // it could start.
-func (t placer) checkStartWithout(ranks []Placement, leaving []*model.Run) (reason, message string) {
+func (t placer) checkStartWithout(ranks []Placement, leaving []*model.Run) (refusal, message string) {
 	t.flushBooks() // so that the view includes this entry's charges
 	books := t.view().booksWithout(leaving, t.at)
 
@@ -269,9 +281,9 @@ func (t placer) checkStartWithout(ranks []Placement, leaving []*model.Run) (reas
 		if !t.fitsWithout(&run, leaving, planned) {
 			return reasonPreemptionRefused, "preempting other runs wouldn't free enough resources"
 		}
-		reason, message = t.calendar.check(&run, nodes.Get(t, "id", s.Node), s.Devices, leaving...)
-		if reason != "" {
-			return reason, message
+		refusal, message = t.calendar.check(&run, nodes.Get(t, "id", s.Node), s.Devices, leaving...)
+		if refusal != "" {
+			return refusal, message
 		}
 		planned = append(planned, &run)
 	}
@@ -296,9 +308,12 @@ func (t placer) victimsOf(run *model.Run, s *Suggestion) (victims []*model.Run, 
 	if s.PreemptReason != model.PreemptForGuarantee {
 		return victims, true
 	}
+	return victims, t.canPreemptForGuarantee(run, s.Node, victims)
+}
 
-	// To be preempted for a guarantee, a victim must either count against a cluster limit that is full, or hold GPUs
-	// on the node where the run will go.
+// canPreemptForGuarantee reports whether stopping each of the victims would help run to claim its guarantee. A victim
+// must either count against a cluster limit that is full, or hold GPUs on nodeID, the node where run will go.
+func (t placer) canPreemptForGuarantee(run *model.Run, nodeID string, victims []*model.Run) bool {
 	fullLimits := t.fullClusterLimits(run)
 	var onNode []*model.Run
 	for _, v := range victims {
@@ -308,17 +323,17 @@ func (t placer) victimsOf(run *model.Run, s *Suggestion) (victims []*model.Run, 
 		if fillsLimit {
 			continue
 		}
-		if v.Node != s.Node || v.Resources.GPUCount == 0 {
-			return nil, false
+		if v.Node != nodeID || v.Resources.GPUCount == 0 {
+			return false
 		}
 		onNode = append(onNode, v)
 	}
 	if len(onNode) == 0 {
-		return victims, true
+		return true
 	}
 
-	node := nodes.Get(t, "id", s.Node)
-	return victims, gpuPartOf(t, node).CanPreemptFrom(&run.Resources, onNode)
+	node := nodes.Get(t, "id", nodeID)
+	return gpuPartOf(t, node).CanPreemptFrom(&run.Resources, onNode)
 }
 
 // fullClusterLimits returns the cluster-wide limits that run and its gang would exceed, counting both the active runs

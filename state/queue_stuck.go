@@ -15,24 +15,33 @@ func (t runRules) isStuck(run *model.Run) bool {
 		model.CodeCostTooHigh, model.ReasonVolumeLost, model.ReasonWaitingForAcceptance:
 		return true
 	case model.CodeConcurrency:
-		request := admissionRequest{
-			workspace: t.workspace(run.Workspace),
-			user:      run.User,
-			needs:     runTotalsOf(&run.Resources),
-			gangSize:  run.Size,
-		}
-		denial := checkSizeLimits(t, request)
-		if denial == nil {
-			return false
-		}
-
-		// The run exceeds a limit all by itself, so it can only start in a reservation, now or later.
-		// withLaterReservation returns a different denial only if it finds a later one.
-		fitsLater := withLaterReservation(t, denial, run, t.at) != denial
-		return !fitsLater && !fitsInReservations(t, run, t.at)
+		return t.isTooLargeForLimits(run)
 	default:
 		return code.IsImpossible()
 	}
+}
+
+// isTooLargeForLimits reports whether concurrency limits would block a run even if nothing else were running.
+func (t runRules) isTooLargeForLimits(run *model.Run) bool {
+	request := admissionRequest{
+		workspace: t.workspace(run.Workspace),
+		user:      run.User,
+		needs:     runTotalsOf(&run.Resources),
+		gangSize:  run.Size,
+	}
+	denial := checkSizeLimits(t, request)
+	if denial == nil {
+		return false
+	}
+
+	// The run exceeds a limit all by itself. But reserved GPUs are exempt from the limits, so it can still start if it
+	// fits in an upcoming reservation, or in the current ones. withLaterReservation returns denial itself unless it
+	// finds such an upcoming reservation.
+	fitsUpcomingReservation := withLaterReservation(t, denial, run, t.at) != denial
+	if fitsUpcomingReservation {
+		return false
+	}
+	return !fitsInReservations(t, run, t.at)
 }
 
 // announceIfStuck notifies the owner if a run is stuck, once per job and reason. A run with a start timeout is skipped,

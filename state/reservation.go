@@ -228,12 +228,14 @@ func (t calendarRules) explainShortfall(r *model.Reservation, free int) error {
 
 	// No other reservation is to blame, so say whether the GPUs don't exist or just can't be reserved.
 	existing := memdb.Count(devices.Scan(t, "id"), isWanted)
+	anyNode := r.Node == "" // if so, existing is the count for the whole cluster
+	someUnreservable := existing > free
 	switch {
-	case existing == 0 && r.Node == "":
+	case anyNode && existing == 0:
 		text = "the cluster has no " + cmp.Or(r.GPUType, "GPUs")
-	case existing > free && existing < r.GPUCount && r.Node == "":
+	case anyNode && someUnreservable && existing < r.GPUCount: // even all of them wouldn't be enough
 		text += fmt.Sprintf(" (the cluster has %d in total)", existing)
-	case existing > free:
+	case someUnreservable:
 		text += " (not counting GPUs that are faulty, drained, split into MIG slices, or on nodes this workspace can't use)"
 	}
 	return model.Errorf(model.CodeConflict, "%s", text).Advise("To list GPUs: `berth admin device ls`")

@@ -47,36 +47,42 @@ func (t calendarRules) updateRuns() (changed bool) {
 	return changed
 }
 
+// displacementDeadline returns when a displaced run must be gone. That's neededAt, when the reservation needs the run's
+// resources, unless that would give the run too little notice, as when a reservation starts immediately or has just
+// moved here from a broken GPU. oldWarning is the run's current warning, or nil.
+func (t calendarRules) displacementDeadline(
+	neededAt time.Time, grace time.Duration, oldWarning *model.Warning,
+) time.Time {
+	noticeEnds := t.at.Add(model.PreemptWarningTime + grace)
+	if oldWarning != nil {
+		noticeEnds = earliest(noticeEnds, oldWarning.EndsAt) // the notice period doesn't start over
+	}
+	if neededAt.Before(noticeEnds) {
+		return noticeEnds
+	}
+	return neededAt
+}
+
 // displace warns or stops a run that is in the way of a reservation, and reports whether it did either. The run is
 // warned right away, and again when the start of the reservation is endWarning away. It is stopped early enough that
 // its grace period (from SIGTERM to SIGKILL) is over when the reservation starts.
 func (t calendarRules) displace(run *model.Run, d fit.Displacement) (changed bool) {
 	grace := stopGrace(run)
 	oldWarning := run.Warnings.Of(model.ReasonReserved)
-
-	// d.At is when the run must be gone. Postpone that if necessary to give the run the minimum warning time, even if
-	// the reservation starts immediately or has just moved here from a broken GPU. If the run was warned before, the
-	// time given in that warning is late enough.
-	soonest := t.at.Add(model.PreemptWarningTime + grace)
-	if oldWarning != nil {
-		soonest = earliest(soonest, oldWarning.EndsAt)
-	}
-	if d.At.Before(soonest) {
-		d.At = soonest
-	}
+	deadline := t.displacementDeadline(d.At, grace, oldWarning)
 
 	w := model.Warning{
 		Reason: model.ReasonReserved,
-		EndsAt: d.At,
+		EndsAt: deadline,
 		Text:   message.New("reservation %s needs this run's resources on %s", d.For.Name, nodeName(t, run.Node)),
 	}
 	w.Message += ", so the run will be requeued" + describeGrace(run, grace)
-	endsSoon := !t.at.Before(d.At.Add(-endWarning))
+	endsSoon := !t.at.Before(deadline.Add(-endWarning))
 	if endsSoon {
 		w.Text = w.Advise("Save your work now")
 	}
 
-	stopNow := !t.at.Before(d.At.Add(-grace))
+	stopNow := !t.at.Before(deadline.Add(-grace))
 	if stopNow {
 		w.EndsAt = t.at.Add(grace)
 	}

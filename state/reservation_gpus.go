@@ -154,12 +154,12 @@ func (t calendarRules) chooseGPUs(r *model.Reservation, preferred []string) erro
 	// r.Node is the node that was requested, if any, and r.Nodes is where the reservation is now. Search only the
 	// requested node, unless a failure has already moved the reservation to another one.
 	onlyNode := r.Node // empty if any node will do
-	var onCurrentNodes []string
+	if slices.ContainsFunc(r.Nodes, func(h model.ReservedHost) bool { return h.Node != r.Node }) {
+		onlyNode = ""
+	}
+
+	var onCurrentNodes []string // GPU UUIDs
 	for _, reserved := range r.Nodes {
-		// If a failure has already moved the reservation off the requested node, any node will do.
-		if reserved.Node != r.Node {
-			onlyNode = ""
-		}
 		for d := range devices.Scan(t, "node", reserved.Node) {
 			onCurrentNodes = append(onCurrentNodes, d.UUID)
 		}

@@ -327,14 +327,17 @@ func (t runRules) setWaitingReason(run *model.Run, reason string, why message.Te
 // must store n.
 func (t runRules) updateStartTimeout(n *model.Run, oldReason string) {
 	code := model.Code(n.Reason)
-	if code.IsAdmission() && code != model.Code(oldReason) {
+	denied := code.IsAdmission()
+	if denied && code != model.Code(oldReason) {
 		t.countDenial(n.Workspace, code)
 	}
 
-	switch {
-	case !code.IsAdmission() || n.Kind != model.KindInteractive || t.replacesPreemptedRun(n):
+	canTimeOut := denied && n.Kind == model.KindInteractive && !t.replacesPreemptedRun(n)
+	if !canTimeOut {
 		n.ExpiresAt = time.Time{}
-	case n.ExpiresAt.IsZero():
+		return
+	}
+	if n.ExpiresAt.IsZero() {
 		n.ExpiresAt = t.at.Add(model.StartTimeout)
 	}
 }

@@ -99,11 +99,12 @@ func SparedUntil(in memdb.Reader, waiting *model.Run, victims []*model.Run, now 
 // sparedFromCrashes returns the time until which victim is protected from a job that keeps crashing, or the zero time
 // if it isn't protected.
 func sparedFromCrashes(loop model.CrashLoop, waiting, victim *model.Run) time.Time {
-	// If the waiting run has itself crashed more than once, every victim is protected. If it has crashed only once, or
-	// the crashes were in other tasks of its array, a victim is protected only if it has already had to start over.
-	victimRestarted := loop.Count > 0 && victim.Attempt > 1
+	// With a single crash, or crashes in other tasks of the array, only a victim that has already had to start over is
+	// protected. Once the waiting run itself has crashed more than once, every victim is.
+	victimRestarted := victim.Attempt > 1
 	crashedRepeatedly := loop.Count > 1 && waiting.Restarts+waiting.Timeouts > 1
-	if !victimRestarted && !crashedRepeatedly {
+	protected := (loop.Count > 0 && victimRestarted) || crashedRepeatedly
+	if !protected {
 		return time.Time{}
 	}
 
@@ -115,8 +116,9 @@ func sparedFromCrashes(loop model.CrashLoop, waiting, victim *model.Run) time.Ti
 // sparedFromShortTasks returns the time until which victim is protected from an array of short tasks, or the zero time
 // if it isn't protected. Only a victim that has restarted since the array first preempted a run is protected.
 func sparedFromShortTasks(job *model.Instance, victim *model.Run) time.Time {
-	since := job.CrashLoop.PreemptingSince
-	if since.IsZero() || victim.Attempt < 2 || victim.Times.Created.Before(since) {
+	since := job.CrashLoop.PreemptingSince // zero unless job is an array that has preempted a run
+	restartedSince := victim.Attempt > 1 && !victim.Times.Created.Before(since)
+	if since.IsZero() || !restartedSince {
 		return time.Time{}
 	}
 	shortestMS := job.JobArray.ShortestMS // zero if not known yet
@@ -129,7 +131,9 @@ func sparedFromShortTasks(job *model.Instance, victim *model.Run) time.Time {
 	restarts := min(victim.Attempt-1, maxCountedCrashes)
 	spareTime := minSpareTime << (restarts - 1)
 
-	// Cap the time, so that restarts from before the array started preempting don't count.
-	spareTime = min(spareTime, minSpareTime+victim.Times.Created.Sub(since))
+	// restarts also includes those from before the array started preempting. To keep them from inflating the time, cap
+	// it by how long the array had been preempting when the victim restarted.
+	preemptingFor := victim.Times.Created.Sub(since)
+	spareTime = min(spareTime, minSpareTime+preemptingFor)
 	return victim.Times.Assigned.Add(spareTime)
 }

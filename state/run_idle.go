@@ -75,29 +75,39 @@ func (t runRules) applyIdle(node string, report *model.RunIdle) {
 		return
 	}
 
-	// A gang is a job whose runs, called ranks, stop together. So a gang is idle only while all of its ranks are. A run
-	// that isn't in a gang is treated as a gang of one.
+	t.updateIdleWarnings(run, report.IsIdle)
+}
+
+// updateIdleWarnings adds or withdraws the idle warnings of a run and the rest of its gang, after the run's node has
+// reported that isIdle has changed.
+//
+// A gang is a job whose runs, called ranks, stop together. A run that isn't in a gang is treated as a gang of one.
+// Afterward, each rank is in one of three states:
+//   - busy;
+//   - idle while the gang is in use, which sets IsIdleInBusyGang instead of a warning;
+//   - idle and warned, along with all the other ranks.
+func (t runRules) updateIdleWarnings(run *model.Run, isIdle bool) {
 	gang := WithGangs(t, []*model.Run{run})
 	isBusy := func(rank *model.Run) bool {
 		if rank.ID == run.ID {
-			return !report.IsIdle
+			return !isIdle // the stored run doesn't reflect the report yet
 		}
 		return !rank.IsIdle()
 	}
 
-	// Jobs that the run has submitted (its children) also keep it from counting as idle.
-	inUse := slices.ContainsFunc(gang, isBusy) || t.view().hasBusyChildren(run)
+	// The gang is in use if any rank is, or if the run has submitted jobs (its children) that are busy.
+	gangInUse := slices.ContainsFunc(gang, isBusy) || t.view().hasBusyChildren(run)
 
 	for _, rank := range gang {
 		updated := *rank
-		updated.IsIdleInBusyGang = inUse && !isBusy(rank)
+		updated.IsIdleInBusyGang = gangInUse && !isBusy(rank)
 		warned := updated.Warnings.Of(model.ReasonIdle) != nil
 
 		// Each case stores updated.
 		switch {
-		case inUse && warned:
+		case gangInUse && warned:
 			t.withdrawWarning(&updated, model.ReasonIdle, "idle stop canceled: activity resumed")
-		case !inUse && !warned:
+		case !gangInUse && !warned:
 			updated.IdleWarnedAt = t.at
 			t.warnIdle(&updated)
 		case updated.IsIdleInBusyGang != rank.IsIdleInBusyGang:

@@ -30,7 +30,8 @@ func (v View) MaxDurationBlocker(run *model.Run, seconds int64, by Caller, now t
 	// Shortening is allowed as long as there's still time to stop the run gracefully.
 	if isShorterTime(seconds, current) {
 		end := changed.LatestEnd()
-		if !end.IsZero() && !end.Add(-changed.Spec.MaxDurationGrace()).After(now) {
+		graceStart := end.Add(-changed.Spec.MaxDurationGrace())
+		if !end.IsZero() && !graceStart.After(now) {
 			return "the shorter limit would stop the run without a grace period"
 		}
 		return ""
@@ -138,14 +139,18 @@ func (v View) waitsForGPUsOf(waiting, active *model.Run) bool {
 
 	needs := waiting.Resources.GPUMilli() * int64(max(1, waiting.Size))
 	for _, limit := range activeLimitsOf(v, v.Workspace(waiting.Workspace), waiting.User) {
+		sharedGPULimit := limit.Holds == "gpus" && !limit.IsPerUser()
 		coversActive := limit.scope.Workspace == "" || limit.scope.Workspace == active.Workspace
-		if limit.Holds != "gpus" || limit.IsPerUser() || !coversActive {
+		if !sharedGPULimit || !coversActive {
 			continue
 		}
 
-		// A run that exceeds the limit all by itself isn't waiting for other runs.
-		allowed := limit.value * 1000 // in thousandths of a GPU
-		if needs <= allowed && needs+CountRuns(v, limit.scope, RunsActive).milli(limit.Limit) > allowed {
+		allowed := limit.value * milliPerUnit
+		if needs > allowed {
+			continue // the run exceeds the limit all by itself, so it isn't waiting for other runs
+		}
+		used := CountRuns(v, limit.scope, RunsActive).milli(limit.Limit)
+		if used+needs > allowed {
 			return true
 		}
 	}
@@ -159,7 +164,13 @@ func isLarger(a, b *model.Run) bool {
 	if inGang {
 		return true
 	}
-	return !a.Resources.IsWithin(&b.Resources) && !a.RequestedResources().IsWithin(b.RequestedResources())
+
+	// Resources include the values that a placed run's node filled in, and RequestedResources don't. a only counts as
+	// larger if it's larger by both measures.
+	if a.Resources.IsWithin(&b.Resources) {
+		return false
+	}
+	return !a.RequestedResources().IsWithin(b.RequestedResources())
 }
 
 // runWarningDueAt returns when to warn a run that it is about to reach its max duration, or the zero time if no warning

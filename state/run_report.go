@@ -32,18 +32,21 @@ func (t runRules) applyReport(node string, r *model.RunReport, late bool) {
 		return
 	}
 
-	switch {
-	case run.Phase == r.Phase:
+	if run.Phase == r.Phase {
 		t.applySamePhaseReport(run, r, late)
-	case !run.Phase.CanBecome(r.Phase):
-		// A run never goes back to an earlier phase.
-	case r.Phase.IsTerminal():
-		t.applyFinalReport(run, r, livedMS)
-	default:
-		n := *run
-		t.publishAccess(&n, r)
-		t.setPhase(&n, r.Phase, r.Reason, r.Message)
+		return
 	}
+	if !run.Phase.CanBecome(r.Phase) {
+		return // a run never goes back to an earlier phase
+	}
+	if r.Phase.IsTerminal() {
+		t.applyFinalReport(run, r, livedMS)
+		return
+	}
+
+	updated := *run
+	t.publishAccess(&updated, r)
+	t.setPhase(&updated, r.Phase, r.Reason, r.Message)
 }
 
 // applySamePhaseReport applies a report that leaves the run in its current phase, but may change its reason, its

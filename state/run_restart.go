@@ -51,31 +51,11 @@ func (t restarter) restart(inst *model.Instance, ended *model.Run) {
 	}
 
 	policy := inst.RestartPolicy.WithDefault(inst.Kind)
-	moveFailed := ended.Reason == model.ReasonMoveFailed && !hasStarted(ended)
-	lostEarly := policy.Mode == model.RestartNever && wasLostBeforeStart(t, ended)
-	if isRefusedByNode(ended) || moveFailed || lostEarly {
-		t.requeue(inst, ended, "before it started: "+ended.Message)
+	if t.requeueUnstarted(inst, ended, policy) {
 		return
 	}
-
-	// Requeue a run that the cluster stopped. Do the same for a rank that failed during such a stop, because a rank can
-	// crash when its peers exit, before the stop reaches its own node.
-	failedRank := ended.Phase == model.PhaseFailed && ended.Group != ""
-	if ended.Phase == model.PhaseStopped || failedRank {
-		switch ended.StopReason {
-		case model.ReasonReserved:
-			t.requeue(inst, ended, "for a reservation")
-			return
-		case model.ReasonNodeDrained, model.ReasonGPUDrained:
-			t.restartDrained(inst, ended, policy)
-			return
-		case model.ReasonPreempted:
-			t.requeue(inst, ended, "for a higher-priority run")
-			return
-		case model.ReasonGPUsReclaimed:
-			t.requeue(inst, ended, "to return borrowed GPUs")
-			return
-		}
+	if t.requeueAfterClusterStop(inst, ended, policy) {
+		return
 	}
 	if t.restartAfterTimeout(inst, ended) {
 		return
@@ -89,6 +69,43 @@ func (t restarter) restart(inst *model.Instance, ended *model.Run) {
 		return
 	}
 	t.restartCounted(inst, ended, policy)
+}
+
+// requeueUnstarted requeues a run that never got the chance to start, and reports whether that was the case.
+func (t restarter) requeueUnstarted(inst *model.Instance, ended *model.Run, policy model.RestartPolicy) bool {
+	moveFailed := ended.Reason == model.ReasonMoveFailed && !hasStarted(ended)
+	// Even a run that must never restart gets another try if it never had a process. Under the other policies, a lost
+	// run follows the policy.
+	lostEarly := policy.Mode == model.RestartNever && wasLostBeforeStart(t, ended)
+	if isRefusedByNode(ended) || moveFailed || lostEarly {
+		t.requeue(inst, ended, "before it started: "+ended.Message)
+		return true
+	}
+	return false
+}
+
+// requeueAfterClusterStop handles a run that the cluster stopped for a reservation, a drain or another run, and reports
+// whether that was the case. A rank that failed during such a stop counts too, because a rank can crash when its peers
+// exit, before the stop reaches its own node.
+func (t restarter) requeueAfterClusterStop(inst *model.Instance, ended *model.Run, policy model.RestartPolicy) bool {
+	failedRank := ended.Phase == model.PhaseFailed && ended.Group != ""
+	if ended.Phase != model.PhaseStopped && !failedRank {
+		return false
+	}
+
+	switch ended.StopReason {
+	case model.ReasonReserved:
+		t.requeue(inst, ended, "for a reservation")
+	case model.ReasonNodeDrained, model.ReasonGPUDrained:
+		t.restartDrained(inst, ended, policy)
+	case model.ReasonPreempted:
+		t.requeue(inst, ended, "for a higher-priority run")
+	case model.ReasonGPUsReclaimed:
+		t.requeue(inst, ended, "to return borrowed GPUs")
+	default:
+		return false
+	}
+	return true
 }
 
 // restartAfterTimeout handles a job that reached its max duration and asked to be requeued, and reports whether that
@@ -289,8 +306,9 @@ func resetsCounts(inst *model.Instance, ended *model.Run) bool {
 		return false
 	}
 	if inst.IsLostJobRun(ended) || ended.LocalRestarts.Total > 0 {
-		reportedMS := ended.ChargedMS - ended.Unused.StartupMS - ended.LocalRestarts.EarlierMS
-		return reportedMS >= model.RestartCountResetAfter.Milliseconds()
+		// The charged time is what the node reported. It includes the startup and any earlier processes.
+		lastProcessMS := ended.ChargedMS - ended.Unused.StartupMS - ended.LocalRestarts.EarlierMS
+		return lastProcessMS >= model.RestartCountResetAfter.Milliseconds()
 	}
 	return true
 }

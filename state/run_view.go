@@ -22,26 +22,15 @@ func (v View) Runs(workspaceID, from string) iter.Seq[*model.Run] {
 // InstanceRuns returns all runs of an instance, oldest first. Gangs and arrays are jobs made up of several parts, which
 // are called ranks and tasks respectively. For such a job, InstanceRuns returns the runs of all its parts.
 func (v View) InstanceRuns(id string) iter.Seq[*model.Run] {
-	var found []*model.Run
-	// A gang or an array has no runs of its own, so collect those of its ranks or tasks.
 	if job := InstanceOrTask(v, id); job != nil && job.HasParts() {
-		if job.IsGang() {
-			for rank := range job.Size {
-				found = slices.AppendSeq(found, v.InstanceRuns(model.RankRef(id, rank)))
-			}
-		} else {
-			fromFirstTask := runs.ScanFrom(v.txn, "task", model.TaskRef(id, 0))
-			inArray := func(r *model.Run) bool { return r.Array == id }
-			found = slices.Collect(takeWhile(fromFirstTask, inArray))
-		}
-		slices.SortFunc(found, func(a, b *model.Run) int { return strings.Compare(a.ID, b.ID) })
-		return slices.Values(found)
+		return slices.Values(v.runsOfJobParts(id, job))
 	}
 	if _, _, isTask := model.SplitTaskRef(id); isTask {
 		return runs.Scan(v.txn, "task", id)
 	}
 
 	// The runs table has no index by instance, to save memory. Walk back from the latest run instead.
+	var found []*model.Run
 	if inst := v.Instance(id); inst != nil {
 		for run := v.Run(inst.Run); run != nil; run = v.Run(run.Replaces) {
 			found = append(found, run)
@@ -49,6 +38,23 @@ func (v View) InstanceRuns(id string) iter.Seq[*model.Run] {
 	}
 	slices.Reverse(found)
 	return slices.Values(found)
+}
+
+// runsOfJobParts returns the runs of the ranks or tasks of job, the gang or array with the given ID, oldest first. Such
+// a job has no runs of its own.
+func (v View) runsOfJobParts(id string, job *model.Instance) []*model.Run {
+	var found []*model.Run
+	if job.IsGang() {
+		for rank := range job.Size {
+			found = slices.AppendSeq(found, v.InstanceRuns(model.RankRef(id, rank)))
+		}
+	} else {
+		fromFirstTask := runs.ScanFrom(v.txn, "task", model.TaskRef(id, 0))
+		inArray := func(r *model.Run) bool { return r.Array == id }
+		found = slices.Collect(takeWhile(fromFirstTask, inArray))
+	}
+	slices.SortFunc(found, func(a, b *model.Run) int { return strings.Compare(a.ID, b.ID) })
+	return found
 }
 
 // AllRuns returns every run in the cluster, including finished ones.

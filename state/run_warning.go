@@ -163,25 +163,36 @@ func (t runRules) updatePlaceWarnings() {
 // whole gang, so every rank gets the earliest warning of any of them.
 func (t runRules) warnOfPlaces(gang []*model.Run) {
 	for _, kind := range placeWarnings {
-		var soonest model.Warning
-		for _, rank := range gang {
-			// Keep the earliest warning. isLaterEnd treats the zero time, which means no warning, as the latest.
-			if w := kind.find(t, rank); isLaterEnd(soonest.EndsAt, w.EndsAt) {
-				soonest = w
-			}
-		}
+		soonest := soonestPlaceWarning(t, gang, kind.find)
 		soonest.Reason = kind.reason
 		needsWarning := !soonest.EndsAt.IsZero()
 
 		for _, rank := range gang {
 			run := runs.Get(t, "id", rank.ID)
 			old := run.Warnings.Of(kind.reason)
-			switch {
-			case !needsWarning && old != nil:
-				t.withdrawWarning(run, kind.reason, kind.withdrawn)
-			case needsWarning && (old == nil || !old.EndsAt.Equal(soonest.EndsAt)):
+			if !needsWarning {
+				if old != nil {
+					t.withdrawWarning(run, kind.reason, kind.withdrawn)
+				}
+				continue
+			}
+			if old == nil || !old.EndsAt.Equal(soonest.EndsAt) {
 				t.warn(run, soonest)
 			}
 		}
 	}
+}
+
+// soonestPlaceWarning returns the earliest warning that find returns for any run in gang. Its EndsAt is zero if no run
+// needs one.
+func soonestPlaceWarning(
+	in memdb.Reader, gang []*model.Run, find func(memdb.Reader, *model.Run) model.Warning,
+) (soonest model.Warning) {
+	for _, rank := range gang {
+		// isLaterEnd treats the zero time, which means no warning, as the latest.
+		if w := find(in, rank); isLaterEnd(soonest.EndsAt, w.EndsAt) {
+			soonest = w
+		}
+	}
+	return soonest
 }

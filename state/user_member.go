@@ -303,18 +303,25 @@ func (t workspaceRules) checkNewMember(w *model.Workspace, user string, newLogin
 
 	exists := userExists(t, user)
 	name := model.ShellWord(user)
-	switch {
-	case t.env.isClusterAdmin() && exists && newLogin:
+	if !t.env.isClusterAdmin() {
+		if !exists {
+			return model.Errorf(model.CodeNotFound, "user %q not found", user).
+				Advise("Only cluster admins can create users. Ask one to add %s to workspace %s", name, w.Slug)
+		}
+		return nil
+	}
+	if !exists {
+		return nil
+	}
+
+	// A cluster admin may have meant to create a user, without knowing that the name is taken.
+	if newLogin {
 		return model.Errorf(model.CodeConflict, "user %s already exists", user).
 			Advise("If this is the same person, add them without a new key. Otherwise, choose another name or "+
 				"remove the old user first: `berth admin user rm %s`", name)
-	case t.env.isClusterAdmin() && exists:
-		t.result.Notice = fmt.Sprintf("user %s already exists. If you meant someone else, choose another name or "+
-			"remove the old user first: berth admin user rm %s", user, name)
-	case !t.env.isClusterAdmin() && !exists:
-		return model.Errorf(model.CodeNotFound, "user %q not found", user).
-			Advise("Only cluster admins can create users. Ask one to add %s to workspace %s", name, w.Slug)
 	}
+	t.result.Notice = fmt.Sprintf("user %s already exists. If you meant someone else, choose another name or "+
+		"remove the old user first: berth admin user rm %s", user, name)
 	return nil
 }
 

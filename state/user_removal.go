@@ -165,11 +165,24 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 	r.endMembership(w, user)
 	r.reapOrphans(w, user)
 	why := user + " was removed from the workspace"
-	former := model.FormerUserPrefix + user
+	r.removeFromInstances(w, user, why)
+	r.disownRuns(w, user)
+	r.endExternalRuns(w, user, why)
 
-	// Stop the user's instances, and close their access to other people's web apps. ScanMentioning may skip rows that
-	// contain none of the given strings. Look for public instances too, because a task of an array can have a public
-	// web app without mentioning the user who made it public.
+	for old := range memdb.ScanMentioning(volumes, r, []string{user}, "workspace", w.ID) {
+		if old.Owner == user {
+			r.keepVolume(*old)
+		}
+	}
+
+	r.disownImages(w, user)
+	r.disownBackups(w, user)
+}
+
+// removeFromInstances retires the user's instances in w, and closes other people's web apps that the user made public.
+func (r *removal) removeFromInstances(w *model.Workspace, user, why string) {
+	// ScanMentioning is a faster Scan that can skip the rows that contain none of the given strings. Ask for public
+	// instances too, because a task of an array can have a public web app without mentioning who made it public.
 	for old := range memdb.ScanMentioning(instances, r, []string{user, string(model.WebPublic)}, "workspace", w.ID) {
 		// Read the instance again, because stopping an earlier one may have changed it.
 		inst := instances.Get(r, "id", old.ID)
@@ -182,44 +195,43 @@ func (r *removal) leaveWorkspace(w *model.Workspace, user string) {
 			r.closeWebApp(inst, &removedUser{User: user, Scope: w.ID})
 		}
 	}
+}
 
-	r.disownRuns(w, user)
-
-	// External runs execute outside the cluster and have no instance, so the loop above didn't stop them.
+// endExternalRuns ends the user's external runs in w. They execute outside the cluster, and have no instance to stop.
+func (r *removal) endExternalRuns(w *model.Workspace, user, why string) {
 	for run := range runs.Scan(r, "live", w.ID, RunsActive) {
 		if run.Kind == model.KindExternal && run.User == user {
 			r.runs.end(run, model.PhaseStopped, reasonUserRemoved, why)
 			r.count("external run", 1)
 		}
 	}
+}
 
-	for old := range memdb.ScanMentioning(volumes, r, []string{user}, "workspace", w.ID) {
-		if old.Owner == user {
-			r.keepVolume(*old)
-		}
-	}
-
-	// Rename the user in the workspace's saved images.
+// disownImages replaces the user's name with "former:NAME" in w's saved images.
+func (r *removal) disownImages(w *model.Workspace, user string) {
+	former := model.FormerUserPrefix + user
 	for old := range imageNames.Scan(r, "workspace", w.ID) {
 		renamed := *old
-		switch user {
-		case renamed.Owner:
+		if old.Owner == user {
 			renamed.Owner = former
 			imageNames.Put(r, &renamed)
-		case renamed.User:
+		} else if old.User == user {
 			// The user gave this image to the workspace, which keeps it. A later user with the same name must not be
 			// able to replace the image.
 			renamed.User = former
 			imageNames.Put(r, &renamed)
 		}
 	}
+}
 
-	// Rename the owner of the backups, so that they don't count against a later user with the same name.
+// disownBackups makes "former:NAME" the owner of the user's backups, so that they don't count against a later user with
+// the same name. It covers the backups whose original (source) is in w, or no longer exists.
+func (r *removal) disownBackups(w *model.Workspace, user string) {
 	for old := range memdb.ScanMentioning(backups, r, []string{user}, "id") {
 		source := FindSource(r, old.Subject, r.at)
 		if old.Owner == user && (source == nil || source.Workspace == w.ID) {
 			renamed := *old
-			renamed.Owner = former
+			renamed.Owner = model.FormerUserPrefix + user
 			backups.Put(r, &renamed)
 		}
 	}
@@ -268,8 +280,10 @@ func (r *removal) disownRuns(w *model.Workspace, user string) {
 		}
 
 		updated := *run
-		updated.IsUserRemoved = updated.Phase.IsActive()
-		if !updated.IsUserRemoved {
+		updated.IsUserRemoved = run.Phase.IsActive()
+		if isPending := !run.Phase.IsActive(); isPending {
+			// Only a pending run is renamed. An active one is just flagged, because its budget is reserved under the
+			// old name.
 			updated.User = former
 		}
 		r.runs.put(&updated)

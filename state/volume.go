@@ -148,6 +148,12 @@ func runUsingVolume(in memdb.Reader, v *model.Volume) *model.Run {
 	return nil
 }
 
+// mustResumeFromBackup reports whether a restarting run has to change nodes, can't take its volume along, and has a
+// backup to continue from instead.
+func mustResumeFromBackup(in memdb.Reader, run *model.Run) bool {
+	return resumeSetOf(in, run) != nil
+}
+
 // VolumeBlocker returns why a run can't use its volume or its inputs (the results of other jobs) right now, no matter
 // which node it goes to. The reason is empty if nothing is in the way.
 func VolumeBlocker(in View, run *model.Run) (reason, message string) {
@@ -158,15 +164,14 @@ func VolumeBlocker(in View, run *model.Run) (reason, message string) {
 		}
 	}
 
-	resumesFromBackup := resumeSetOf(in, run) != nil
-	if resumesFromBackup {
+	if mustResumeFromBackup(in, run) {
 		return reasonVolume, aboutToResume
 	}
 
 	// A job that is failing over doesn't wait for a volume that can't be moved along with it.
 	v := instanceVolume(in, run)
-	leavingNode := v != nil && v.Incoming == nil && failoverReason(in, run) != ""
-	if leavingNode && (whySourceIsUnusable(in, v) != "" || isHeldByStuckRun(in, v)) {
+	failsOver := v != nil && v.Incoming == nil && failoverReason(in, run) != ""
+	if failsOver && (whySourceIsUnusable(in, v) != "" || isHeldByStuckRun(in, v)) {
 		v = nil // the job will get a new volume
 	}
 	return whyVolumeIsUnusable(in, v, run)
@@ -212,8 +217,7 @@ func (t volumeRules) plan(node *model.Node, run *model.Run) (v *model.Volume, re
 	if inst == nil || !needsVolume(run) {
 		return nil, "", ""
 	}
-	resumesFromBackup := resumeSetOf(t, run) != nil
-	if resumesFromBackup {
+	if mustResumeFromBackup(t, run) {
 		return nil, reasonVolume, aboutToResume
 	}
 
@@ -224,30 +228,52 @@ func (t volumeRules) plan(node *model.Node, run *model.Run) (v *model.Volume, re
 	if current == nil {
 		return t.planNew(inst, node, run, canTransfer)
 	}
-
-	planned := *current
-	planned.SizeMiB = max(planned.SizeMiB, run.Resources.StorageMiB)
-	elsewhere := current.Node != node.ID
-	switch {
-	case current.Incoming != nil:
-		// A move is in progress. whyVolumeIsUnusable, below, makes the run wait for it.
-	case elsewhere && canTransfer && CanMove(t, current, t.at) && !isHeldByStuckRun(t, current):
-		// The volume follows the run to node.
-		planned.Incoming = &model.Move{Node: node.ID, Run: run.ID, DataMiB: current.PromisedMiB()}
-	case (elsewhere || current.IsLost()) && (failoverReason(t, run) != "" || CanFollowGang(t, run)):
-		// The job can't get its volume on this node, and is allowed to continue with a new one.
-		return t.planNew(inst, node, run, canTransfer)
-	case elsewhere && removedNodes.Get(t, "id", current.Node) == nil:
-		return nil, reasonVolume, fmt.Sprintf("waiting for node %s, which has the volume", nodeName(t, current.Node))
-	default:
-		planned.IdleMiB = idleMiBInUse
+	if current.Incoming != nil { // the run must wait for the move or restore that's in progress
+		reason, message = whyVolumeIsUnusable(t, current, run)
+		return nil, reason, message
 	}
 
+	// If the volume is on another node, the first choice is to move it here.
+	elsewhere := current.Node != node.ID
+	if elsewhere && canTransfer && CanMove(t, current, t.at) && !isHeldByStuckRun(t, current) {
+		moved := *current
+		moved.Incoming = &model.Move{Node: node.ID, Run: run.ID, DataMiB: current.PromisedMiB()}
+		return t.planReuse(current, &moved, run)
+	}
+
+	// The volume stays where it is. If that's of no use on this node, a job may be allowed to start with a new one.
+	unavailableHere := elsewhere || current.IsLost()
+	if unavailableHere && mayLeaveVolumeBehind(t, run) {
+		return t.planNew(inst, node, run, canTransfer)
+	}
+
+	// Otherwise the run has to start where its volume is. If that node was removed, there's no point in waiting for
+	// it, and planReuse reports the lost volume instead.
+	if elsewhere && removedNodes.Get(t, "id", current.Node) == nil {
+		return nil, reasonVolume, fmt.Sprintf("waiting for node %s, which has the volume", nodeName(t, current.Node))
+	}
+	inUse := *current
+	inUse.IdleMiB = idleMiBInUse
+	return t.planReuse(current, &inUse, run)
+}
+
+// planReuse finishes the plan for a run that keeps its current volume. It returns planned, the caller's modified copy
+// of current, grown to the size that the run requests. If the run can't use current right now, it says why instead.
+func (t volumeRules) planReuse(
+	current, planned *model.Volume, run *model.Run,
+) (v *model.Volume, reason, message string) {
 	reason, message = whyVolumeIsUnusable(t, current, run)
 	if reason != "" {
 		return nil, reason, message
 	}
-	return &planned, "", ""
+	planned.SizeMiB = max(planned.SizeMiB, run.Resources.StorageMiB)
+	return planned, "", ""
+}
+
+// mayLeaveVolumeBehind reports whether a run is allowed to continue with a new volume, because either its job or
+// another rank of its gang is failing over. A gang is a job with several runs, called ranks, that start together.
+func mayLeaveVolumeBehind(in memdb.Reader, run *model.Run) bool {
+	return failoverReason(in, run) != "" || CanFollowGang(in, run)
 }
 
 // awaitsVolume reports whether a placed run is waiting for its volume to arrive.

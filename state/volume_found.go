@@ -55,11 +55,15 @@ func (t restorer) attachNewVolumes(current View) {
 		inst := instances.Get(t, "id", v.Instance)
 		holder := runUsingVolume(current, v)
 
+		// The volume of an array's finished task is detached, but is kept for a rerun of that task (AwaitsMember).
+		belongsToInstance := !v.Detached || v.AwaitsMember
 		inUse := holder != nil && holder.Phase.IsActive()
-		belongsToInstance := !v.Detached || v.AwaitsMember // a finished array task gets its volume back on a rerun
 		usable := v.OnDisk && !v.Purging && belongsToInstance && !inUse
 		lacksVolume := inst != nil && inst.Volume == "" && inst.Desired != model.DesiredDeleted
-		if usable && lacksVolume && inst.Owner == v.Owner && volumes.Get(t, "id", v.ID) == nil {
+		if !usable || !lacksVolume || inst.Owner != v.Owner {
+			continue
+		}
+		if newerThanSnapshot := volumes.Get(t, "id", v.ID) == nil; newerThanSnapshot {
 			t.attachNewVolume(inst, v)
 		}
 	}
@@ -143,7 +147,21 @@ func (t volumeRules) putFound(v model.Volume) {
 		return
 	}
 
-	// Build a message that tells the owner how to reach the files.
+	message := t.describeFound(&v, w)
+
+	v.Owner = restoredOwner(t, v.Workspace, v.Owner)
+	v.Workspace = w.ID
+	v.Detached = true
+	v.Policy = "retain"
+	t.put(&v)
+	if !v.Purging {
+		t.addEventOf("volume.detached", &v, "restored", message)
+	}
+}
+
+// describeFound returns the event message for a found volume that goes into w. It tells the owner how to reach the
+// files.
+func (t volumeRules) describeFound(v *model.Volume, w *model.Workspace) string {
 	advice := "To open it: berth up NAME --volume " + v.ID
 	hasResultsBackup := BackupToRead(t, ResultsOf(v.ID)) != nil
 	if hasResultsBackup && v.Job != "" {
@@ -154,17 +172,9 @@ func (t volumeRules) putFound(v model.Volume) {
 		}
 		advice = "To download its results: berth job results " + ref
 	}
-	message := fmt.Sprintf("found a volume for instance %s (%s) that's newer than the restored snapshot; keeping it until someone deletes it. %s",
+	return fmt.Sprintf(
+		"found a volume for instance %s (%s) that's newer than the restored snapshot; keeping it until someone deletes it. %s",
 		v.Name, v.Owner, advice)
-
-	v.Owner = restoredOwner(t, v.Workspace, v.Owner)
-	v.Workspace = w.ID
-	v.Detached = true
-	v.Policy = "retain"
-	t.put(&v)
-	if !v.Purging {
-		t.addEventOf("volume.detached", &v, "restored", message)
-	}
 }
 
 // restoredOwner returns the owner to record for an object that is newer than the snapshot. If the user isn't a member

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"iter"
+	"time"
 
 	"berth/internal/words"
 	"berth/model"
@@ -147,22 +148,25 @@ func (t volumeRules) cancelMove(v *model.Volume, why string) {
 // volume that was being restored is deleted, since it holds nothing that isn't in the backup.
 func (t volumeRules) dropMove(v *model.Volume, why string) {
 	message := describeMove(t, v) + " didn't complete: " + why
-	phase := model.PhaseStopped
-	reason := model.ReasonMoveFailed
 	if v.IsMoving() {
 		unmoved := *v
 		unmoved.Incoming = nil
 		t.put(&unmoved)
-	} else {
-		t.removeFromInstance(v)
-		volumes.Delete(t, v)
-		phase = model.PhaseFailed
-		reason = model.ReasonRestoreFailed
+		t.addEventOf("volume.move_failed", v, model.ReasonMoveFailed, message)
+		t.endRunAwaitingMove(v.Incoming.Run, model.PhaseStopped, model.ReasonMoveFailed, message)
+		return
 	}
 
-	t.addEventOf("volume.move_failed", v, reason, message)
+	t.removeFromInstance(v)
+	volumes.Delete(t, v)
+	t.addEventOf("volume.move_failed", v, model.ReasonRestoreFailed, message)
+	t.endRunAwaitingMove(v.Incoming.Run, model.PhaseFailed, model.ReasonRestoreFailed, message)
+}
 
-	waiting := runs.Get(t, "id", v.Incoming.Run)
+// endRunAwaitingMove takes the volume away from the run that was waiting for a dropped move, if there is one, and ends
+// the run with the given outcome. A run that was already being stopped keeps its own reason.
+func (t volumeRules) endRunAwaitingMove(runID string, phase model.Phase, reason, message string) {
+	waiting := runs.Get(t, "id", runID)
 	if waiting == nil {
 		return
 	}
@@ -245,24 +249,7 @@ func (t restorer) restoreVolumeLocations(current View) {
 			continue
 		}
 
-		merged := *snapshot
-		if latest.File != snapshot.File {
-			// The volume has moved since the snapshot.
-			merged.Node = latest.Node
-			merged.File = latest.File
-			merged.IdleMiB = latest.IdleMiB
-			merged.OnDisk = latest.OnDisk
-			merged.Reason = latest.Reason
-			merged.Message = latest.Message
-		}
-
-		merged.SizeMiB = max(merged.SizeMiB, latest.SizeMiB)
-		merged.IdleSince = latest.IdleSince
-		wasInUse := latest.IdleMiB == idleMiBInUse
-		idleNow := merged.IdleMiB != idleMiBInUse
-		if wasInUse && idleNow {
-			merged.IdleSince = t.at // a run was using the volume until just now
-		}
+		merged := withLatestDiskState(snapshot, latest, t.at)
 		if merged != *snapshot {
 			t.volumes.put(&merged)
 		}
@@ -281,6 +268,30 @@ func (t restorer) restoreVolumeLocations(current View) {
 	c.BackupSettings = current.Cluster().BackupSettings
 	c.Recovery = current.Cluster().Recovery
 	clusters.Put(t, &c)
+}
+
+// withLatestDiskState returns a copy of a volume from a snapshot, with the location, size and idle time of latest,
+// which is the same volume just before the cluster restore.
+func withLatestDiskState(snapshot, latest *model.Volume, now time.Time) model.Volume {
+	merged := *snapshot
+	movedSinceSnapshot := latest.File != snapshot.File
+	if movedSinceSnapshot {
+		merged.Node = latest.Node
+		merged.File = latest.File
+		merged.IdleMiB = latest.IdleMiB
+		merged.OnDisk = latest.OnDisk
+		merged.Reason = latest.Reason
+		merged.Message = latest.Message
+	}
+
+	merged.SizeMiB = max(merged.SizeMiB, latest.SizeMiB)
+	merged.IdleSince = latest.IdleSince
+	inUseBeforeRestore := latest.IdleMiB == idleMiBInUse
+	idleAfterRestore := merged.IdleMiB != idleMiBInUse
+	if inUseBeforeRestore && idleAfterRestore {
+		merged.IdleSince = now
+	}
+	return merged
 }
 
 // AssignedVolume returns what a run's node needs to know about its volume, or nil if the run has none.

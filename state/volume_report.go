@@ -32,36 +32,68 @@ func (t volumeRules) applyReport(node string, r *model.VolumeReport, late bool) 
 		return // EndMove records the outcome
 	}
 
-	updated := *v
-	reportedIdle := r.IdleMiB != 0
-	switch {
-	case r.Deleted && v.KeepsBackups() && v.IsLost():
-		// This deletion has already been recorded, and only the volume's backups remain.
-	case r.Deleted && v.Purging:
-		t.finishPurge(v)
-	case r.TrimIndex != 0:
-		// The node has finished a trim.
-		t.applyTrim(v, r)
-	case late:
-		// The remaining cases record the volume's current state, so a late report is out of date for them.
-	case r.Deleted:
-		t.markLost(&updated, r.Message)
-	case r.OnDisk && v.OnDisk && !v.IsLost() && reportedIdle:
-		// The node has measured an unused volume. Record the size, unless a run has started using the volume since. A
-		// run that is still waiting for the volume to move doesn't count as using it.
-		if t.isIdle(v) || v.IsMoving() {
-			updated.IdleMiB = r.IdleMiB
-			updated.IdleSince = t.at
-			t.put(&updated)
+	if r.Deleted && v.Purging {
+		// After a purge, a volume whose backups are kept stays in the state, marked as lost.
+		alreadyRecorded := v.KeepsBackups() && v.IsLost()
+		if !alreadyRecorded {
+			t.finishPurge(v)
 		}
-	case r.OnDisk && (!v.OnDisk || v.IsLost()):
-		t.markOnDisk(v, r)
-	case !r.OnDisk && v.Purging && !v.IsLost() && r.Message != v.Message:
-		// The node can't delete the volume yet, and has given a new reason.
+		return
+	}
+	if r.TrimIndex != 0 { // the node has finished a trim
+		t.applyTrim(v, r)
+		return
+	}
+
+	// Any other report describes the volume's current state, so it's out of date if it's late.
+	if !late {
+		t.applyFileState(v, r)
+	}
+}
+
+// applyFileState records what a node currently sees of v's file: that it's gone, that it's present, or that it can't
+// be deleted yet.
+func (t volumeRules) applyFileState(v *model.Volume, r *model.VolumeReport) {
+	if r.Deleted {
+		t.markLost(new(*v), r.Message)
+		return
+	}
+
+	if r.OnDisk {
+		knownOnDisk := v.OnDisk && !v.IsLost()
+		if knownOnDisk {
+			t.recordIdleSize(v, r.IdleMiB)
+		} else {
+			t.markOnDisk(v, r)
+		}
+		return
+	}
+
+	// A report with neither flag says why the node can't delete the volume yet. Record each new reason.
+	awaitsPurge := v.Purging && !v.IsLost()
+	if awaitsPurge && r.Message != v.Message {
+		updated := *v
 		updated.Reason = "purge_waits"
 		updated.Message = r.Message
 		t.put(&updated)
 		t.addEventOf("volume.purge_waits", &updated, updated.Reason, updated.Message)
+	}
+}
+
+// recordIdleSize records the disk space that v takes up now that no run is using it. idleMiB is 0 if the node has no
+// new measurement.
+func (t volumeRules) recordIdleSize(v *model.Volume, idleMiB int64) {
+	if idleMiB == 0 {
+		return
+	}
+
+	// The size is out of date if a run has started using the volume since. A run that is still waiting for the volume
+	// to move doesn't count as using it.
+	if t.isIdle(v) || v.IsMoving() {
+		updated := *v
+		updated.IdleMiB = idleMiB
+		updated.IdleSince = t.at
+		t.put(&updated)
 	}
 }
 

@@ -41,7 +41,9 @@ func (t volumeRules) release(v *model.Volume, inst *model.Instance) (fate string
 
 	// If the job continues without this volume, the volume no longer expires with the job. That doesn't apply to the
 	// volume of a task in a job array.
-	if inst.Desired != model.DesiredDeleted && v.Array == "" {
+	continuesWithout := inst.Desired != model.DesiredDeleted
+	isTaskVolume := v.Array != ""
+	if continuesWithout && !isTaskVolume {
 		detached.Job = ""
 	}
 
@@ -222,21 +224,26 @@ func (c *RemoveVolume) apply(t *entryTx) error {
 
 	t.result.Object = v.ID
 	why := "removed by " + t.env.Principal
-	switch {
-	case c.Purge && !t.env.isClusterAdmin():
-		return t.deniedError("purging backups requires cluster admin rights")
-	case c.Purge:
+	if c.Purge {
+		if !t.env.isClusterAdmin() {
+			return t.deniedError("purging backups requires cluster admin rights")
+		}
+
 		// Also delete any temporary volumes that were made for browsing those backups, or the files would survive.
 		t.volumes.deleteShownBackups(v, func(b *model.Backup) bool { return b.Subject == v.Subject() })
 		t.volumes.dropBackups(v, why)
-	case v.Purging:
+		return nil
+	}
+
+	if v.Purging {
 		// The deletion is already under way, so just tell the caller about any backup that is kept.
 		t.result.Notice = describeKeptBackup(t, v)
-	default:
-		n := *v
-		t.volumes.protectBackups(&n)
-		t.volumes.purge(&n, why)
+		return nil
 	}
+
+	n := *v
+	t.volumes.protectBackups(&n)
+	t.volumes.purge(&n, why)
 	return nil
 }
 

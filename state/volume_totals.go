@@ -41,29 +41,38 @@ func StorageOn(in memdb.Reader, target string) StorageSums {
 }
 
 // storageOfRow returns what a volume or backup contributes to the totals. Any other row contributes nothing.
-func storageOfRow(row any) (s StorageSums) {
+func storageOfRow(row any) StorageSums {
 	switch r := row.(type) {
 	case *model.Volume:
-		s = StorageSums{Target: r.Node, PromisedMiB: r.PromisedMiB(), IdleMiB: min(r.IdleMiB, r.SizeMiB)}
-		thisVolume := VolumeSum{Count: 1, SizeMiB: r.SizeMiB}
-		// AwaitsMember marks the detached volume of a finished array task, which needs the volume if it is rerun.
-		neededByInstance := !r.Detached || r.AwaitsMember
-		switch {
-		case r.IsLost() && !neededByInstance:
-			// The volume's instance was deleted or has another volume now, so the loss is no longer cause for alarm.
-			s.PromisedMiB = 0
-			s.Detached = thisVolume
-		case r.IsLost():
-			s.PromisedMiB = 0
-			s.Lost = thisVolume
-		case r.Detached:
-			s.DetachedMiB = s.PromisedMiB
-			s.Detached = thisVolume
-		default:
-			s.Attached = thisVolume
-		}
+		return storageSumsOfVolume(r)
 	case *model.Backup:
-		s = StorageSums{Target: r.Target, BackupsMiB: r.StoredMiB}
+		return StorageSums{Target: r.Target, BackupsMiB: r.StoredMiB}
+	}
+	return StorageSums{}
+}
+
+// storageSumsOfVolume returns what a volume contributes to its node's totals.
+func storageSumsOfVolume(v *model.Volume) StorageSums {
+	s := StorageSums{Target: v.Node, IdleMiB: min(v.IdleMiB, v.SizeMiB)}
+	thisVolume := VolumeSum{Count: 1, SizeMiB: v.SizeMiB}
+
+	if v.IsLost() {
+		// A finished task of an array is detached from its volume, but needs it again if the task is rerun.
+		keptForRerun := v.AwaitsMember
+		if v.Detached && !keptForRerun {
+			s.Detached = thisVolume // nothing needs the volume, so its loss is no cause for alarm
+		} else {
+			s.Lost = thisVolume
+		}
+		return s
+	}
+
+	s.PromisedMiB = v.PromisedMiB()
+	if v.Detached {
+		s.DetachedMiB = s.PromisedMiB
+		s.Detached = thisVolume
+	} else {
+		s.Attached = thisVolume
 	}
 	return s
 }

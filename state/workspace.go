@@ -236,9 +236,15 @@ func (c *UpdateWorkspace) apply(t *entryTx) error {
 	t.result.Object = w.ID
 	t.addEventOf("workspace.updated", &w, "", "workspace "+w.Slug+" updated")
 
-	// Pass the changes on to the workspace's jobs and runs, and tell the caller about the effects.
+	t.workspaces.propagateUpdate(old, &w)
+	return nil
+}
+
+// propagateUpdate passes the changes from old to w on to the workspace's jobs and runs, and tells the caller about the
+// effects.
+func (t workspaceRules) propagateUpdate(old, w *model.Workspace) {
 	if !slices.Equal(w.Pools, old.Pools) {
-		t.addNotice(describePoolChange(t, old, &w))
+		t.addNotice(describePoolChange(t, old, w))
 	}
 	if w.Retention.Duration() != old.Retention.Duration() {
 		// Apply the new retention period to the jobs that have already finished.
@@ -247,18 +253,17 @@ func (c *UpdateWorkspace) apply(t *entryTx) error {
 	}
 	// Comparing pointers is enough, because an unchanged limit keeps its pointer.
 	if w.Limits.MaxDuration != old.Limits.MaxDuration || w.Limits.IdleTimeout != old.Limits.IdleTimeout {
-		t.workspaces.propagateTimeLimits(&w)
+		t.propagateTimeLimits(w)
 	}
 	if w.OnFault != old.OnFault {
-		t.workspaces.propagateFaultPolicy(&w)
+		t.propagateFaultPolicy(w)
 	}
 
 	t.addKillSwitchEvent(w.ID, w.ID, "workspace "+w.Slug, old.KillSwitch, w.KillSwitch)
 	if w.KillSwitch && !old.KillSwitch {
 		why := "kill switch for workspace " + w.Slug + " turned on by " + t.env.Principal
-		t.workspaces.stopRuns(w.ID, model.ReasonKillSwitch, why)
+		t.stopRuns(w.ID, model.ReasonKillSwitch, why)
 	}
-	return nil
 }
 
 // propagateFaultPolicy applies w's new fault policy, which says what happens to a run whose GPU fails, to w's pending
@@ -471,16 +476,16 @@ func (c *DeleteWorkspace) apply(t *entryTx) error {
 		}
 	}
 
-	n := *w
-	n.DeletedAt = t.at
-	n.UpdatedAt = t.at
-	n.ModifyIndex = t.index
-	workspaces.Put(t, &n)
+	deleted := *w
+	deleted.DeletedAt = t.at
+	deleted.UpdatedAt = t.at
+	deleted.ModifyIndex = t.index
+	workspaces.Put(t, &deleted)
 
-	t.workspaces.deleteObjects(n.ID)
-	t.removeTargets(func(target *model.NotificationTarget) bool { return target.Workspace == n.ID })
-	t.addEventOf("workspace.deleted", &n, "",
-		"workspace "+n.Slug+" deleted by "+t.env.Principal+"; its cost history is kept")
+	t.workspaces.deleteObjects(deleted.ID)
+	t.removeTargets(func(target *model.NotificationTarget) bool { return target.Workspace == deleted.ID })
+	t.addEventOf("workspace.deleted", &deleted, "",
+		"workspace "+deleted.Slug+" deleted by "+t.env.Principal+"; its cost history is kept")
 	return nil
 }
 

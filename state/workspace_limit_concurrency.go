@@ -160,7 +160,8 @@ func FindGPUShortfall(in memdb.Reader, run *model.Run) (shortfall *GPUShortfall)
 		}
 
 		sharedGPULimit := limit.Holds == "gpus" && !limit.IsPerUser()
-		if !sharedGPULimit || free <= 0 || needed > allowed {
+		isShortfall := sharedGPULimit && free > 0 && needed <= allowed
+		if !isShortfall {
 			return nil
 		}
 		if shortfall == nil {

@@ -56,22 +56,32 @@ func (m Costs) limitGap(run *model.Run) string {
 	// placed now, and withoutGPUs.Rate is the part of that price that isn't for GPUs.
 	current := quoteFor(m, &run.Resources, &Suggestion{Node: run.Node, Devices: run.Devices})
 	withoutGPUs := quoteFor(m, &run.Resources, &Suggestion{Node: run.Node})
-	free := run.Rate == 0
+	isFree := run.Rate == 0
+
+	// Look for a price that was set after the run was placed.
+	if isFree && current.Rate > 0 {
+		if hasBudget {
+			return "started before pricing was set up; not billed or limited by budgets until restarted"
+		}
+		return "started before pricing was set up; not billed until restarted"
+	}
+	paysNothingForGPUs := run.Rate == withoutGPUs.Rate
+	if paysNothingForGPUs && run.Rate < current.Rate {
+		return "started before the GPU price was set; GPUs aren't billed until the next restart"
+	}
+
+	// The remaining gaps let a run escape a budget.
+	if !hasBudget {
+		return ""
+	}
 
 	// A budget stops a run through a deadline that the run's node enforces. An unreachable node may never have received
 	// the deadline.
 	missedDeadline := meter != nil && !meter.DeadlineConfirmed && node != nil && !node.Reachable
-
-	switch {
-	case free && current.Rate > 0 && hasBudget:
-		return "started before pricing was set up; not billed or limited by budgets until restarted"
-	case free && current.Rate > 0:
-		return "started before pricing was set up; not billed until restarted"
-	case run.Rate == withoutGPUs.Rate && run.Rate < current.Rate:
-		return "started before the GPU price was set; GPUs aren't billed until the next restart"
-	case run.Rate > 0 && hasBudget && missedDeadline:
+	if run.Rate > 0 && missedDeadline {
 		return fmt.Sprintf("may exceed the budget because node %s was unreachable when the budget was set", node.Name)
-	case free && current.UnpricedType != "" && hasBudget:
+	}
+	if isFree && current.UnpricedType != "" {
 		return fmt.Sprintf("budgets don't apply because GPU type %s has no price. Set one (berth admin price set gpu %s AMOUNT) and restart the instance",
 			current.UnpricedType, model.ShellWord(current.UnpricedType))
 	}

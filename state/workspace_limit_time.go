@@ -52,22 +52,7 @@ func (t workspaceRules) propagateTimeLimits(w *model.Workspace) {
 			shorterIdleTimeout = append(shorterIdleTimeout, inst.Name)
 		}
 
-		if run.Phase == model.PhasePending {
-			// Guaranteed lets the run preempt others to get its workspace's guaranteed GPUs. With a different max
-			// duration, that right must be checked again.
-			if run.Spec.MaxDuration != old.Spec.MaxDuration {
-				run.Guaranteed = false
-			}
-			t.runs.put(&run)
-			continue
-		}
-
-		t.runs.changeActive(old, &run)
-
-		// If the run has already been warned that it's idle, warn it again with the new stop time.
-		if run.Warnings.Of(model.ReasonIdle) != nil && !run.KeptUntil.Equal(old.KeptUntil) {
-			t.runs.warnIdle(&run)
-		}
+		t.storeWithNewTimeLimits(old, &run)
 	}
 
 	if len(shorterMaxDuration) > 0 {
@@ -76,6 +61,26 @@ func (t workspaceRules) propagateTimeLimits(w *model.Workspace) {
 	if len(shorterIdleTimeout) > 0 {
 		t.addNotice("idle timeout shortened for these runs (those already idle will get a warning immediately): " +
 			shortList(shorterIdleTimeout))
+	}
+}
+
+// storeWithNewTimeLimits replaces old, which is pending or active, with run, which has different time limits.
+func (t workspaceRules) storeWithNewTimeLimits(old, run *model.Run) {
+	if run.Phase == model.PhasePending {
+		// Guaranteed lets the run preempt others to get its workspace's guaranteed GPUs. With a different max
+		// duration, that right must be checked again.
+		if run.Spec.MaxDuration != old.Spec.MaxDuration {
+			run.Guaranteed = false
+		}
+		t.runs.put(run)
+		return
+	}
+
+	t.runs.changeActive(old, run)
+
+	// If the run has already been warned that it's idle, warn it again with the new stop time.
+	if run.Warnings.Of(model.ReasonIdle) != nil && !run.KeptUntil.Equal(old.KeptUntil) {
+		t.runs.warnIdle(run)
 	}
 }
 

@@ -295,7 +295,8 @@ func memberRemoved(in entry, e *model.Event) *model.Notification {
 		return other.Workspace == e.Workspace && owner == e.Object && aboutWork
 	}
 
-	if e.Principal == e.Object || !slices.ContainsFunc(in.events, isStop) {
+	removedThemselves := e.Principal == e.Object // e.Object is the removed user
+	if removedThemselves || !slices.ContainsFunc(in.events, isStop) {
 		return nil
 	}
 

@@ -125,15 +125,8 @@ func runEndsSoon(in entry, e *model.Event, inst *model.Instance) *model.Notifica
 		return nil // the owner has just changed the stop time
 	}
 
-	// Stay quiet if an earlier log entry has already warned about any rank of the gang. A budget event can be a mere
-	// forecast that leaves no warning on the run, in which case IsBudgetEndAnnounced says whether it was sent before.
-	budgetForecast := isBudgetReason(e.Reason) && in.Run(e.Run).Warnings.Of(e.Reason) == nil
-	for _, rank := range in.gangRuns(inst, in.Run(e.Run)) {
-		hasWarning := slices.ContainsFunc(rank.Warnings, func(w model.Warning) bool { return w.Reason == e.Reason })
-		warned := hasWarning || (budgetForecast && rank.IsBudgetEndAnnounced)
-		if warned && !in.hasEvent(e.Type, rank.ID) {
-			return nil
-		}
+	if in.wasGangWarnedEarlier(e, inst) {
+		return nil
 	}
 
 	return &model.Notification{
@@ -141,6 +134,25 @@ func runEndsSoon(in entry, e *model.Event, inst *model.Instance) *model.Notifica
 		Title: "will stop soon",
 		Text:  e.Message,
 	}
+}
+
+// wasGangWarnedEarlier reports whether an earlier log entry has already given the warning in e, a "run.ends_soon"
+// event, for any rank of inst's gang.
+func (in entry) wasGangWarnedEarlier(e *model.Event, inst *model.Instance) bool {
+	// Most warnings are recorded in Run.Warnings. A mere forecast that the budget will run out isn't, so for that kind
+	// of event, Run.IsBudgetEndAnnounced is the record.
+	budgetForecast := isBudgetReason(e.Reason) && in.Run(e.Run).Warnings.Of(e.Reason) == nil
+
+	for _, rank := range in.gangRuns(inst, in.Run(e.Run)) {
+		hasWarning := slices.ContainsFunc(rank.Warnings, func(w model.Warning) bool { return w.Reason == e.Reason })
+		warned := hasWarning || (budgetForecast && rank.IsBudgetEndAnnounced)
+
+		// The state already includes this entry, so a rank's warning is an earlier one only if it has no event here.
+		if warned && !in.hasEvent(e.Type, rank.ID) {
+			return true
+		}
+	}
+	return false
 }
 
 // runStopping tells the owner that a run is being stopped, unless a warning has already said that it would stop by
@@ -190,9 +202,10 @@ func runEnded(in entry, e *model.Event, inst *model.Instance) *model.Notificatio
 	}
 
 	// Stay quiet in the middle of a restart loop, and about stops that the owner expects.
-	next := in.Run(inst.Run)
-	startsAgain := next != nil && next.ID != e.Run
-	inRestartLoop := startsAgain && run.Restarts > 0 && next.Restarts > run.Restarts && wasShort(run)
+	latest := in.Run(inst.Run)
+	startsAgain := latest != nil && latest.ID != e.Run // the instance already has a newer run
+	wasRestart := run.Restarts > 0
+	inRestartLoop := startsAgain && wasRestart && latest.Restarts > run.Restarts && wasShort(run)
 	rankStoppedOnRequest := slices.ContainsFunc(ranks, func(r *model.Run) bool {
 		return isStopIntended(in.Instance(r.Instance), r)
 	})

@@ -254,10 +254,8 @@ func (l *budget) leftWithCommitted(b *Books, day model.Day, committed int64) int
 // It walks through s in pieces, from one lifetime (from) to the next (end). A piece ends with its day, or where the
 // run's committed time ends, because the money available changes at those points.
 func (l *budget) affordableUntil(b *Books, s span) int64 {
-	// Walk through s day by day. periodDay is the first day of the budget period that the walk has reached, and
-	// periodFrom is the lifetime at which s entered that period.
-	periodFrom := s.from
-	periodDay := model.Day(0)
+	periodDay := model.Day(0) // the first day of the budget period that the walk has reached
+	periodFrom := s.from      // the lifetime at which s entered that period
 	for from := s.from; from < s.to; {
 		day, end := s.segment(from)
 		if firstDay, _ := l.period.bounds(day); firstDay > periodDay {
@@ -267,15 +265,15 @@ func (l *budget) affordableUntil(b *Books, s span) int64 {
 
 		// Work out how much money is left for this piece.
 		left := l.left(b, day)
-		if from < s.committedMS {
-			// The money for this time is already committed. All the commitments fit in the budget together when they
-			// were made, so none of them is subtracted here.
+		if isCommitted := from < s.committedMS; isCommitted {
+			// This piece may use committed money. All the commitments fit in the budget together when they were made,
+			// so none of them is subtracted here.
 			left = l.leftWithCommitted(b, day, 0)
 			end = min(end, s.committedMS)
 		}
 
-		// Subtract what the earlier days of s take from the same period.
-		left -= model.Cost(s.rate, from) - model.Cost(s.rate, periodFrom)
+		costSoFar := model.Cost(s.rate, from)              // of the run's whole lifetime before this piece
+		left -= costSoFar - model.Cost(s.rate, periodFrom) // what the earlier pieces take from the same period
 		if s.leavesMoneyForOpenEnded {
 			// A new commitment must leave money for active runs without a known end, such as notebooks.
 			left -= l.costOfOpenEndedRuns(b, day, s)
@@ -284,7 +282,8 @@ func (l *budget) affordableUntil(b *Books, s span) int64 {
 			return from
 		}
 
-		paidUntil := model.MaxAffordableMS(s.rate, model.Cost(s.rate, from)+left)
+		// Stop if that money runs out within the piece.
+		paidUntil := model.MaxAffordableMS(s.rate, costSoFar+left)
 		if paidUntil < end {
 			return max(from, paidUntil)
 		}

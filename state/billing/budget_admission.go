@@ -22,32 +22,12 @@ func (b *Books) CheckBudgets(workspace, user string, q Quote, minGrantMS int64) 
 	scope := b.budgetScope(workspace, user)
 	budgets := b.budgetsOf(workspace, user, q.Job)
 	rate := q.Rate + q.OtherRanksRate // for a job with several containers (ranks), the rate of all unplaced ones
-	free := q.Rate == 0
-	today := model.DayOf(b.at)
 
 	for i := range budgets {
 		l := &budgets[i]
-		firstGrant := span{rate: rate, to: l.firstGrantMS(b, q.Run, minGrantMS), startedAtMS: b.at.UnixMilli()}
-		left := l.left(b, today)
-
-		// Count committed money as available if the caller asks for that. Do the same for a free run, which takes
-		// nothing away from the jobs.
-		if q.IgnoresCommitments || free {
-			left = l.leftWithCommitted(b, today, 0)
-			firstGrant.committedMS = firstGrant.to
-		}
-
-		// A free run on a node can also count reserved money as available. An external run (work outside the cluster)
-		// can't: it has no hourly rate, but the calls that it makes cost money.
-		external := q.Run == nil
-		if free && !external {
-			_, reserved := l.used(b, today)
-			left += reserved
-		}
-
-		exhausted := left <= 0
-		if exhausted || (q.Rate > 0 && l.affordableUntil(b, firstGrant) < firstGrant.to) {
-			return l.denial(b, scope.workspace, rate, firstGrant.to)
+		grantMS := l.firstGrantMS(b, q.Run, minGrantMS)
+		if !l.paysForFirstGrant(b, q, rate, grantMS) {
+			return l.denial(b, scope.workspace, rate, grantMS)
 		}
 	}
 
@@ -58,6 +38,35 @@ func (b *Books) CheckBudgets(workspace, user string, q Quote, minGrantMS int64) 
 	// Finally, a job may have to wait until the budgets can pay for its whole length.
 	_, denial := b.planCommitment(q.Run, rate)
 	return denial
+}
+
+// paysForFirstGrant reports whether the budget has any money available to the quoted run and, unless the run is free,
+// enough for grantMS at the given rate.
+func (l *budget) paysForFirstGrant(b *Books, q Quote, rate, grantMS int64) bool {
+	today := model.DayOf(b.at)
+	free := q.Rate == 0
+	firstGrant := span{rate: rate, to: grantMS, startedAtMS: b.at.UnixMilli()}
+	available := l.left(b, today) // the limit, minus what's spent, reserved and committed
+
+	// Count committed money as available if the caller asks for that. Do the same for a free run, which takes nothing
+	// away from the jobs.
+	if q.IgnoresCommitments || free {
+		available = l.leftWithCommitted(b, today, 0 /* committed */)
+		firstGrant.committedMS = grantMS // lets affordableUntil use committed money for the whole grant
+	}
+
+	// A free run on a node can also count reserved money as available. An external run (work outside the cluster)
+	// can't: it has no hourly rate, but the calls that it makes cost money.
+	external := q.Run == nil
+	if free && !external {
+		_, reserved := l.used(b, today)
+		available += reserved
+	}
+
+	if available <= 0 {
+		return false
+	}
+	return q.Rate <= 0 || l.affordableUntil(b, firstGrant) >= grantMS
 }
 
 // CheckPeriod returns an error if a user's budgets couldn't pay the quoted price for the given period, even if nothing

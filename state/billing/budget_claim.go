@@ -45,8 +45,9 @@ func (l *budget) usedByExternalRuns(b *Books, day model.Day) int64 {
 		return b.openAccount(l.workspace).GenerationExternal
 	case l.level == ClusterLevel: // everyone's runs in the cluster
 		return b.sumTotals(totalsKey{level: ClusterLevel, day: day}, l.period).External
+	default: // only the runs of the user in the current claim
+		return b.sumTotals(totalsKey{UserLevel, b.claim.Workspace, b.claim.User, day}, l.period).External
 	}
-	return b.sumTotals(totalsKey{UserLevel, b.claim.Workspace, b.claim.User, day}, l.period).External
 }
 
 // stepMarginDivisor sets the safety margin in leftForStep to 5% of the budget.

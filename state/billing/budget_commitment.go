@@ -143,9 +143,9 @@ func (l *budget) countCommitment(b *Books, m *Meter, sign int64) {
 	}
 
 	// Add the committed cost to the periods that it falls in, day by day.
-	s := span{to: c.EndMS, startedAtMS: c.StartedAtMS}
-	for from := c.FromMS; from < s.to; {
-		day, end := s.segment(from)
+	committed := span{to: c.EndMS, startedAtMS: c.StartedAtMS}
+	for from := c.FromMS; from < c.EndMS; {
+		day, end := committed.segment(from) // the part of the commitment on one day
 		l.committedSum(b, day).Amount += sign * m.Cost(from, end)
 		from = end
 	}
@@ -158,8 +158,11 @@ func (b *Books) updateCommitment(m *Meter, startedAtMS int64) {
 	c := &m.Commitment
 
 	// An open-ended run has nothing to trim. Only its rate goes into the sums, once, and only if a budget limits it.
-	if c.isOpenEnded() && (c.isCounted() || !b.isLimited(m)) {
-		return
+	if c.isOpenEnded() {
+		needsCounting := !c.isCounted() && b.isLimited(m)
+		if !needsCounting {
+			return
+		}
 	}
 
 	// Take the run out of the sums while its commitment changes.
@@ -184,15 +187,16 @@ func (b *Books) extendCommitment(m *Meter, ms int64) {
 
 	// Check that the budgets can pay for the added time, which starts after whatever is already committed or leased.
 	end := min(c.EndMS+ms, m.ChargedMS+maxCommitmentMS)
+	alreadyCoveredUntil := max(c.EndMS, m.GrantedMS)
 	added := span{
 		rate:                    m.Rate,
-		from:                    min(end, max(c.EndMS, m.GrantedMS)),
+		from:                    min(end, alreadyCoveredUntil),
 		to:                      end,
 		startedAtMS:             c.StartedAtMS,
 		leavesMoneyForOpenEnded: true,
 	}
 	budgets := b.budgetsOf(m.Workspace, m.User, m.Job)
-	if _, short := b.affordableUntil(budgets, added, end); short != nil {
+	if _, shortBudget := b.affordableUntil(budgets, added, end); shortBudget != nil {
 		return
 	}
 
@@ -204,11 +208,9 @@ func (b *Books) extendCommitment(m *Meter, ms int64) {
 
 // costOfOpenEndedRuns estimates what the open-ended runs will cost while a new job runs for the span newJob. It counts
 // only the budget period that contains day.
-//
-// The runs' leases already cover about an hour, so the estimate starts an hour from now. It stops when the new job
-// ends, but looks at most a day ahead. Open-ended runs that are themselves jobs are assumed to last at least
-// assumedLengthMS.
-func (l *budget) costOfOpenEndedRuns(b *Books, day model.Day, job span) int64 {
+func (l *budget) costOfOpenEndedRuns(b *Books, day model.Day, newJob span) int64 {
+	// Choose the window to estimate, in Unix ms. The runs' leases already cover about an hour, so it starts an hour
+	// from now. It looks at most a day ahead, and stays within the period.
 	now := b.at.UnixMilli()
 	from := now + msPerHour
 	to := now + msPerDay
@@ -218,11 +220,12 @@ func (l *budget) costOfOpenEndedRuns(b *Books, day model.Day, job span) int64 {
 		to = min(to, next.StartMS())
 	}
 
-	jobEnd := job.startedAtMS + job.to
-	openJobsEnd := max(jobEnd, now+assumedLengthMS)
+	// Count every open-ended run until the new job ends. Those that are jobs count for at least assumedLengthMS.
+	newJobEnd := newJob.startedAtMS + newJob.to
+	openJobsEnd := max(newJobEnd, now+assumedLengthMS)
 
 	active := l.activeRates(b)
-	costOfJobs := model.Cost(active.OpenJobRate, min(to, openJobsEnd)-from)
-	costOfOthers := model.Cost(active.OpenRate-active.OpenJobRate, min(to, jobEnd)-from)
-	return costOfJobs + costOfOthers
+	costOfOpenJobs := model.Cost(active.OpenJobRate, min(to, openJobsEnd)-from)
+	costOfOthers := model.Cost(active.OpenRate-active.OpenJobRate, min(to, newJobEnd)-from)
+	return costOfOpenJobs + costOfOthers
 }

@@ -157,18 +157,18 @@ func (f *Forecast) addUnplanned(day model.Day) {
 	// A user's gap is how far their expenses fall below their usual cost, and is negative if they spend more than
 	// usual. For each workspace, netGap adds up all the gaps, and positiveGaps adds up only the positive ones.
 	netGap := map[string]int64{}
-	sumOfGaps := map[string]int64{}
-	for _, s := range f.spenders {
+	positiveGaps := map[string]int64{}
+	gaps := make([]int64, len(f.spenders))
+	for i, s := range f.spenders {
 		s.unplanned = 0 // so that costBetween counts only the expenses
-		gap := s.usual - s.costBetween(day.Start(), (day+1).Start())
-		s.unplanned = max(0, gap)
-		netGap[s.workspace] += gap
-		sumOfGaps[s.workspace] += s.unplanned
+		gaps[i] = s.usual - s.costBetween(day.Start(), (day+1).Start())
+		netGap[s.workspace] += gaps[i]
+		positiveGaps[s.workspace] += max(0, gaps[i])
 	}
 
-	// Shrink each user's gap so that a workspace's gaps add up to its net gap.
-	for _, s := range f.spenders {
-		s.unplanned = scale(s.unplanned, max(0, netGap[s.workspace]), sumOfGaps[s.workspace])
+	// Divide each workspace's net gap in proportion to the positive gaps.
+	for i, s := range f.spenders {
+		s.unplanned = scale(max(0, gaps[i]), max(0, netGap[s.workspace]), positiveGaps[s.workspace])
 	}
 }
 
@@ -219,8 +219,8 @@ func (f *Forecast) limitCosts(l budget, spenders []*spender, from, until time.Ti
 
 	// Record the first time that the budget runs out. For a daily budget, only today is of interest.
 	_, recorded := f.usedUpAt[l]
-	today := from.Equal(f.actual.at)
-	if !recorded && (l.period != daily || today) {
+	isToday := from.Equal(f.actual.at) // every later day starts at midnight instead
+	if !recorded && (l.period != daily || isToday) {
 		f.usedUpAt[l] = timeToSpend(left, spenders, from, until)
 	}
 
@@ -312,27 +312,31 @@ func (f *Forecast) sumPeriod(workspaces []*model.Workspace, p period) model.Spen
 	first, next := p.bounds(today)
 	sum := model.SpendingPeriod{From: first.Start(), Until: next.Start()}
 
-	// The limit that's reported comes from the workspaces that are expected to spend anything this month, or from all
-	// of them if none is.
-	var spending []*model.Workspace
+	var spendingWorkspaces []*model.Workspace // those that are expected to spend anything this month
 	for _, w := range workspaces {
 		key := totalsKey{level: WorkspaceLevel, workspace: w.ID, day: today}
 		sum.Spent += f.actual.sumTotals(key, p).Spent
 		sum.Forecast += f.predicted.sumTotals(key, p).Spent
 		if f.predicted.sumTotals(key, monthly).Spent > 0 {
-			spending = append(spending, w)
+			spendingWorkspaces = append(spendingWorkspaces, w)
 		}
 	}
-	if len(spending) == 0 {
-		spending = workspaces
+
+	// The limit comes from the workspaces that spend, or from all of them if none does.
+	limitSources := spendingWorkspaces
+	if len(limitSources) == 0 {
+		limitSources = workspaces
+	}
+	if len(limitSources) == 0 {
+		return sum
 	}
 
 	// Report the lowest limit that applies to those workspaces together. sum.Limit starts as nil, which is unlimited.
 	for _, k := range budgetKinds {
-		if k.period != p || k.level == UserLevel || len(spending) == 0 {
+		if k.period != p || k.level == UserLevel {
 			continue
 		}
-		limit, usedUpAt := f.jointLimit(k, spending)
+		limit, usedUpAt := f.jointLimit(k, limitSources)
 		if limit != nil && model.IsAbove(sum.Limit, limit) {
 			sum.Limit = limit
 			sum.UsedUpAt = usedUpAt
@@ -347,9 +351,8 @@ func (f *Forecast) sumPeriod(workspaces []*model.Workspace, p period) model.Spen
 // The limit is nil if one of the workspaces has no such budget, or if k is a cluster budget that other workspaces draw
 // on too.
 func (f *Forecast) jointLimit(k *budgetKind, workspaces []*model.Workspace) (limit *int64, usedUpAt time.Time) {
-	var sum, spent int64
+	var sum int64
 	someRemains := false
-	today := model.DayOf(f.actual.at)
 	for _, w := range workspaces {
 		l, ok := k.budgetOf(f.actual.state, w, "")
 		if !ok {
@@ -361,7 +364,6 @@ func (f *Forecast) jointLimit(k *budgetKind, workspaces []*model.Workspace) (lim
 		} else {
 			sum = min(sum+l.limit, model.MaxMoney)
 		}
-		spent += f.predicted.sumTotals(totalsKey{level: WorkspaceLevel, workspace: w.ID, day: today}, monthly).Spent
 
 		at := f.usedUpAt[l]
 		if at.IsZero() {
@@ -371,14 +373,22 @@ func (f *Forecast) jointLimit(k *budgetKind, workspaces []*model.Workspace) (lim
 		}
 	}
 
-	if k.level == ClusterLevel {
-		cluster := f.predicted.sumTotals(totalsKey{level: ClusterLevel, day: today}, monthly)
-		if spent < cluster.Spent {
-			return nil, time.Time{} // other workspaces spend the rest
-		}
+	if k.level == ClusterLevel && f.hasSpendingOutside(workspaces) {
+		return nil, time.Time{}
 	}
 	if someRemains {
 		return &sum, time.Time{}
 	}
 	return &sum, usedUpAt
+}
+
+// hasSpendingOutside reports whether this month's forecast includes spending by any workspace besides the given ones.
+func (f *Forecast) hasSpendingOutside(workspaces []*model.Workspace) bool {
+	today := model.DayOf(f.actual.at)
+	var inside int64
+	for _, w := range workspaces {
+		inside += f.predicted.sumTotals(totalsKey{level: WorkspaceLevel, workspace: w.ID, day: today}, monthly).Spent
+	}
+	cluster := f.predicted.sumTotals(totalsKey{level: ClusterLevel, day: today}, monthly)
+	return inside < cluster.Spent
 }

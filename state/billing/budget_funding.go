@@ -99,62 +99,80 @@ func (f *funding) planRestart() int64 {
 
 // plan decides whether a job starts with a commitment, starts without one, or waits.
 func (f *funding) plan() (committedMS int64, denial *model.Error) {
-	// The job's length is its max duration, or else what earlier tasks of its array suggest. It's 0 if unknown.
-	shortest, expected := f.measuredLengths()
-	length := cmp.Or(f.requestedMS(f.run), expected)
-
-	// A budget may be unable to pay for the max duration even if the job waits, because there are no other jobs to
-	// wait for or the budget is too small. In that case, an array task asks only for its expected length.
-	waitIsUseless := func(l *budget) bool { return !f.hasOtherJobs(l) || !f.canPayLater(l, length) }
-	if expected > 0 && f.findShortBudget(length, waitIsUseless) != nil {
-		length = expected
+	shortestTask, expectedTask := f.measuredLengths()
+	wanted := f.wantedCommitmentMS(expectedTask)
+	if wanted > 0 && f.canAllBudgetsPay(wanted) {
+		return wanted, nil
 	}
 
-	// Start with a commitment if every budget can pay for that length.
-	anyBudget := func(*budget) bool { return true }
-	if length > 0 && f.findShortBudget(length, anyBudget) == nil {
-		return length, nil
-	}
-
-	// The job can't get a commitment now. It waits if other jobs are using the money.
-	if err := f.checkOtherJobs(cmp.Or(length, assumedLengthMS)); err != nil {
+	// The job can't get a commitment now. It starts without one, unless it has one of three reasons to wait.
+	//
+	// First, other jobs are using the money.
+	if err := f.checkOtherJobs(cmp.Or(wanted, assumedLengthMS)); err != nil {
 		return 0, err
 	}
 
-	// The job also waits if today's daily budget can't pay for its length (or even its first hour), but tomorrow's
-	// could. It never waits for next month, because a max duration is often far above the actual length.
-	hasMaxDuration := f.requestedMS(f.run) != 0
-	if !hasMaxDuration {
-		length = cmp.Or(shortest, msPerHour)
+	// Second, a daily budget will have the money tomorrow. The job never waits for next month, because a max duration
+	// is often far above the actual length.
+	neededToday := wanted
+	if hasMaxDuration := f.requestedMS(f.run) != 0; !hasMaxDuration {
+		neededToday = cmp.Or(shortestTask, msPerHour)
 	}
-	if err := f.checkNextDay(length); err != nil {
+	if err := f.checkNextDay(neededToday); err != nil {
 		return 0, err
 	}
-	if err := f.checkNextDay(min(length, msPerHour)); err != nil {
+	// That check lets a job through if it's too long for tomorrow's budget as well, so repeat it for the first hour.
+	if err := f.checkNextDay(min(neededToday, msPerHour)); err != nil {
 		return 0, err
 	}
 
 	// Third, the job is an array task, and a budget that doesn't reset daily can't pay for even the array's shortest
 	// task so far. For any other job, shortestTask is 0.
 	notDaily := func(l *budget) bool { return l.period != daily }
-	return 0, f.findDenial(shortest, notDaily)
+	return 0, f.findDenial(shortestTask, notDaily)
+}
+
+// wantedCommitmentMS returns the length that the job asks the budgets to commit to. That's normally its max duration,
+// or else expectedTask, the estimate from measuredLengths. It's 0 if the job has neither.
+func (f *funding) wantedCommitmentMS(expectedTask int64) int64 {
+	full := cmp.Or(f.requestedMS(f.run), expectedTask)
+	if expectedTask <= 0 {
+		return full
+	}
+
+	// An array task settles for the estimate if a budget can't pay for the full length now, and waiting won't help.
+	waitingWontHelp := func(l *budget) bool {
+		helps := f.hasOtherJobs(l) && f.canPayLater(l, full)
+		return !helps
+	}
+	if staysShort := f.findShortBudget(full, waitingWontHelp); staysShort != nil {
+		return expectedTask
+	}
+	return full
+}
+
+// canAllBudgetsPay reports whether every budget can pay for length right now.
+func (f *funding) canAllBudgetsPay(length int64) bool {
+	anyBudget := func(*budget) bool { return true }
+	return f.findShortBudget(length, anyBudget) == nil
 }
 
 // checkOtherJobs returns a reason to wait if a budget that the job shares with other jobs can't pay for its length.
 func (f *funding) checkOtherJobs(length int64) *model.Error {
-	// First reduce length to what's worth waiting for.
+	worthWaitingFor := length
 	for _, l := range f.budgets {
 		// If this budget could never pay for that long, ask for at most a day.
-		if !f.canPayLater(&l, length) {
-			length = min(length, msPerDay)
+		if !f.canPayLater(&l, worthWaitingFor) {
+			worthWaitingFor = min(worthWaitingFor, msPerDay)
 		}
 
 		// If no other job uses this budget, waiting won't make it last longer, so ask only for what it can pay.
 		if !f.hasOtherJobs(&l) {
-			length = l.affordableUntil(f.Books, span{rate: f.rate, to: length, startedAtMS: f.at.UnixMilli()})
+			fromNow := span{rate: f.rate, to: worthWaitingFor, startedAtMS: f.at.UnixMilli()}
+			worthWaitingFor = l.affordableUntil(f.Books, fromNow)
 		}
 	}
-	return f.findDenial(length, f.hasOtherJobs)
+	return f.findDenial(worthWaitingFor, f.hasOtherJobs)
 }
 
 // checkNextDay returns a reason to wait if a daily budget can't pay for length now, but can after midnight.
@@ -163,7 +181,8 @@ func (f *funding) checkNextDay(length int64) *model.Error {
 	canPayTomorrow := func(l *budget) bool {
 		active := l.activeRates(f.Books)
 		costOfJobs := model.Cost(active.JobRate, msPerDay)
-		costOfOthers := l.costInPeriod(active.OpenRate-active.OpenJobRate, max(length, msPerHour))
+		othersRate := active.OpenRate - active.OpenJobRate // the open-ended runs that aren't jobs
+		costOfOthers := l.costInPeriod(othersRate, max(length, msPerHour))
 		return l.period == daily && l.costInPeriod(f.rate, length)+costOfJobs+costOfOthers <= l.limit
 	}
 	return f.findDenial(length, canPayTomorrow)

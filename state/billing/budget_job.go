@@ -106,8 +106,12 @@ func (b *Books) limitToPortion(m *Meter, lifetime, end int64) int64 {
 	portion := unspent / int64(runs)
 
 	// The grant can exceed the portion if money is already set aside for the task to finish (its commitment).
-	longestGrant := max(minPortionMS, m.Commitment.EndMS-lifetime, model.MaxAffordableMS(m.Rate, portion))
-	return max(m.GrantedMS, lifetime+min(end-lifetime, longestGrant))
+	portionMS := model.MaxAffordableMS(m.Rate, portion)
+	committedMS := m.Commitment.EndMS - lifetime
+	longestGrantMS := max(minPortionMS, committedMS, portionMS)
+
+	limitedEnd := lifetime + min(end-lifetime, longestGrantMS)
+	return max(m.GrantedMS, limitedEnd) // never take back time that was already granted
 }
 
 // firstGrantMS returns how much time the budget must be able to pay for before run can start. That's usually

@@ -123,24 +123,31 @@ func (b *Books) shortfalls(
 	return found
 }
 
-// forecast predicts when the budget will run out, given its active runs and the demands of any additional runs. It
-// returns nil if the budget will last. Active runs draw on their reserved money until their leases end, and on
-// unreserved money after that.
-func (l *budget) forecast(b *Books, w *model.Workspace, demands []Demand) *Shortfall {
+// budgetOutlook is the input to a budget's forecast: the money used so far, and the runs that will spend the rest.
+//
+// Reserved money that prepays future time is counted as still available, because the runs' demands start now and so
+// include that time. For example, if $10 is spent and $2 is reserved for the coming hour, used is $10.
+type budgetOutlook struct {
+	used    int64    // in micro-USD
+	demands []Demand // of all runs
+
+	// Open-ended runs can't spend committed money, so they're also tracked separately.
+	openEnded        []Demand
+	leftForOpenEnded int64 // in micro-USD
+}
+
+// outlook returns the outlook for the budget's active runs, plus the added runs, which count as open-ended. reset is
+// the time in ms from now at which the budget's current period ends.
+func (l *budget) outlook(b *Books, added []Demand, reset int64) budgetOutlook {
 	day := model.DayOf(b.at)
-	_, next := l.period.bounds(day)
-	_, afterNext := l.period.bounds(next)
-
-	// All times are in ms from now. The current period ends at reset, and the following one at nextReset.
-	reset := next.Start().Sub(b.at).Milliseconds()
-	nextReset := afterNext.Start().Sub(b.at).Milliseconds()
-
-	// Collect the demands of the active runs. Money that they've reserved for the future is still theirs to spend, so
-	// it doesn't count as used. Open-ended runs are also tracked separately, since they can't spend committed money.
 	spent, reserved := l.used(b, day)
-	used := spent + reserved
-	openEnded := slices.Clone(demands)
-	leftForOpenEnded := l.left(b, day)
+	o := budgetOutlook{
+		used:             spent + reserved,
+		demands:          added,
+		openEnded:        slices.Clone(added),
+		leftForOpenEnded: l.left(b, day),
+	}
+
 	for m := range b.activeMeters(l.workspace) {
 		if m.Rate == 0 || !l.covers(m.Workspace, m.User, m.Job) {
 			continue
@@ -153,38 +160,56 @@ func (l *budget) forecast(b *Books, w *model.Workspace, demands []Demand) *Short
 		prepaid := model.Cost(m.Rate, prepaidMS)
 		demand := m.demandAt(b.at)
 
-		used -= prepaid
-		demands = append(demands, demand)
+		o.used -= prepaid
+		o.demands = append(o.demands, demand)
 		if m.Commitment.isOpenEnded() {
-			openEnded = append(openEnded, demand)
-			leftForOpenEnded += prepaid
+			o.openEnded = append(o.openEnded, demand)
+			o.leftForOpenEnded += prepaid
 		}
 	}
+	return o
+}
+
+// forecast predicts when the budget will run out, given its active runs and the demands of any added runs. It returns
+// nil if the budget will last.
+func (l *budget) forecast(b *Books, w *model.Workspace, added []Demand) *Shortfall {
+	day := model.DayOf(b.at)
+	_, next := l.period.bounds(day)
+	_, afterNext := l.period.bounds(next)
+
+	// All times are in ms from now. The current period ends at reset, and the following one at nextReset.
+	reset := next.Start().Sub(b.at).Milliseconds()
+	nextReset := afterNext.Start().Sub(b.at).Milliseconds()
 
 	// Find when the money runs out, assuming that the budget doesn't reset.
-	end := usedUpAfter(demands, 0 /* from */, l.limit-used)
+	o := l.outlook(b, added, reset)
+	end := usedUpAfter(o.demands, 0 /* from */, l.limit-o.used)
 	if l.committedSum(b, day).Amount > 0 {
 		// Money is set aside for jobs, so the open-ended runs may run out sooner.
-		end = min(end, usedUpAfter(openEnded, 0 /* from */, leftForOpenEnded))
+		end = min(end, usedUpAfter(o.openEnded, 0 /* from */, o.leftForOpenEnded))
 	}
 
 	s := &Shortfall{
-		Kind:   l.kind,
-		Flag:   l.flag,
-		Level:  l.level,
-		Code:   l.code,
-		Title:  l.title(w),
-		Job:    l.job,
-		Limit:  l.limit,
-		Needed: used + costBetween(demands, 0, end+msPerDay),
+		Kind:  l.kind,
+		Flag:  l.flag,
+		Level: l.level,
+		Code:  l.code,
+		Title: l.title(w),
+		Job:   l.job,
+		Limit: l.limit,
 	}
 
-	// A daily or monthly budget is short only if it runs out in this period or the next.
-	if l.period != forever {
-		s.Needed = max(used+costBetween(demands, 0, reset), costBetween(demands, reset, nextReset))
+	if l.period == forever {
+		s.Needed = o.used + costBetween(o.demands, 0, end+msPerDay)
+	} else {
+		neededThisPeriod := o.used + costBetween(o.demands, 0, reset)
+		neededNextPeriod := costBetween(o.demands, reset, nextReset)
+		s.Needed = max(neededThisPeriod, neededNextPeriod)
+
+		// A daily or monthly budget is short only if it runs out in this period or the next.
 		if end >= reset {
 			// The money lasts until the budget resets, so look at the next period.
-			end = usedUpAfter(demands, reset, l.limit)
+			end = usedUpAfter(o.demands, reset, l.limit)
 		}
 		if end >= nextReset {
 			return nil

@@ -73,16 +73,16 @@ func (l *budget) usage(b *Books, hasLimit bool) model.BudgetUsage {
 	day := model.DayOf(b.at)
 	u.Spent, u.Reserved = l.used(b, day)
 
-	switch {
-	case l.period != forever:
+	if l.period != forever {
+		// The budget resets, so show its current period.
 		first, next := l.period.bounds(day)
 		u.Day = first
 		u.ResetsAt = next.Start()
-	case hasLimit:
-		// A spending limit counts from when it was set. Each such count is numbered, and called a generation.
+	} else if hasLimit {
+		// A spending limit only counts the money spent since it was set. Generation says which such count this is.
 		u.Generation = b.state.Workspace(l.workspace).Generation
-	default:
-		// Without a spending limit, show the all-time totals.
+	} else {
+		// No spending limit is set, so show the workspace's all-time totals instead.
 		a := b.openAccount(l.workspace)
 		u.Spent = a.Spent
 		u.Reserved = a.Reserved
@@ -112,7 +112,8 @@ func usersWithMoney(in memdb.Reader, workspace string, day model.Day) iter.Seq[*
 		for {
 			// Seek to the first row at or after (user, day).
 			totals := memdb.First(Totals.ScanFrom(in, "id", string(UserLevel), workspace, user, DayKey(day)))
-			if totals == nil || totals.Level != UserLevel || totals.Workspace != workspace {
+			pastWorkspace := totals == nil || totals.Level != UserLevel || totals.Workspace != workspace
+			if pastWorkspace {
 				return
 			}
 			if totals.User != user {

@@ -38,15 +38,15 @@ func (b *Books) Start(m *Meter, heartbeat *model.BootTimestamp, bootID string) {
 	b.reserve(m, r.span)
 	m.ExtendedMS = r.extendedMS
 
-	granted := m.leasedMS() + m.leaseSlackMS()
+	lengthMS := m.leasedMS() + m.leaseSlackMS()
 	m.Lease = model.Lease{
 		GrantNumber: 1,
-		GrantedMS:   granted,
-		PaidUntil:   b.at.Add(millis(granted)),
+		GrantedMS:   lengthMS,
+		PaidUntil:   b.at.Add(millis(lengthMS)),
 		IsDeadline:  r.isDeadline,
 	}
 	if heartbeat != nil && heartbeat.BootID == bootID {
-		m.Lease.End = model.BootTimestamp{BootID: bootID, BoottimeMS: heartbeat.BoottimeMS + granted}
+		m.Lease.End = model.BootTimestamp{BootID: bootID, BoottimeMS: heartbeat.BoottimeMS + lengthMS}
 	}
 
 	m.AssignedAt = b.at
@@ -81,8 +81,8 @@ func (b *Books) planRenewal(m *Meter, lifetime int64) renewal {
 	budgets := b.budgetsOf(m.Workspace, m.User, m.Job)
 	end := b.limitToPortion(m, lifetime, m.nextGrantEnd(lifetime))
 	canFailOver := m.FailoverMS > 0 && b.state.HasSeveralNodes()
-	limited := m.Rate > 0 && len(budgets) > 0
-	r := renewal{span: m.spanUntil(end, lifetime, b.at), isDeadline: canFailOver || limited}
+	hasBudget := m.Rate > 0 && len(budgets) > 0
+	r := renewal{span: m.spanUntil(end, lifetime, b.at), isDeadline: canFailOver || hasBudget}
 
 	// The containers (ranks) of a gang need each other. So a rank gets only as much time as the budgets can give to all
 	// ranks, and they all run out together.
@@ -117,7 +117,11 @@ func (b *Books) unrenewedRanksRate(m *Meter, end int64) (rate int64) {
 		if other == nil || other.Run == m.Run {
 			continue
 		}
-		if other.GrantedMS-m.GrantedMS < end-other.GrantedMS {
+
+		// The ranks' grants don't end at exactly the same lifetime, so go by which of m's two ends is closer.
+		pastOldEnd := other.GrantedMS - m.GrantedMS
+		beforeNewEnd := end - other.GrantedMS
+		if pastOldEnd < beforeNewEnd {
 			rate += other.Rate
 		}
 	}
@@ -271,8 +275,6 @@ func (m *Meter) leaseEndMS(heartbeat model.BootTimestamp, lifetime int64) int64 
 // grant renews m's lease according to plan. If a budget denied the renewal, grant records the denial and reserves
 // nothing more, and the lease usually keeps its end.
 func (b *Books) grant(m *Meter, plan renewal, heartbeat model.BootTimestamp, lifetime int64) {
-	lease := &m.Lease
-	sameBoot := lease.End.BootID == heartbeat.BootID
 	denied := plan.deniedBy != nil
 	if denied {
 		plan.span.to = m.GrantedMS
@@ -281,30 +283,48 @@ func (b *Books) grant(m *Meter, plan renewal, heartbeat model.BootTimestamp, lif
 	// A new plan can take back time beyond the grant, because no money was reserved for that time.
 	shortened := plan.leasedMS() < m.ExtendedMS // a budget or a limit was lowered
 	m.ExtendedMS = plan.extendedMS
+	b.recordRenewalDenial(m, plan.deniedBy)
 
-	// Record the denial, or clear the previous one.
-	if !denied {
-		m.DenialCode = ""
-		m.DenialMessage = ""
-	} else if m.DenialCode != plan.deniedBy.code {
-		denial := plan.deniedBy.denial(b, b.state.Workspace(m.Workspace), m.Rate, m.MinGrantMS())
-		m.DenialCode = denial.Code
-		m.DenialMessage = denial.Message
-	}
-
-	// A denied renewal normally leaves the lease's end as it is. The end is still recomputed from this heartbeat if the
-	// node has rebooted or the lease was shortened. It's also recomputed if the run hasn't used up its reserved time,
-	// because it's still starting or has lost time to a broken GPU.
-	keepsEnd := denied && sameBoot && lifetime > 0 && !shortened && !m.isPostponed(heartbeat, lifetime)
-	if keepsEnd {
-		if lease.IsDeadline != plan.isDeadline {
-			lease.IsDeadline = plan.isDeadline
-			m.LeaseIndex = b.index
-		}
+	if !denied || shortened || m.hasOutdatedLeaseEnd(heartbeat, lifetime) {
+		b.reserve(m, plan.span)
+		b.replaceLease(m, heartbeat, lifetime, plan.isDeadline, shortened)
 		return
 	}
 
-	b.reserve(m, plan.span)
+	// The lease keeps its end. All that can change is whether it's enforced.
+	if m.Lease.IsDeadline != plan.isDeadline {
+		m.Lease.IsDeadline = plan.isDeadline
+		m.LeaseIndex = b.index
+	}
+}
+
+// recordRenewalDenial records in m which budget denied its renewal. If deniedBy is nil, it clears the previous denial.
+func (b *Books) recordRenewalDenial(m *Meter, deniedBy *budget) {
+	if deniedBy == nil {
+		m.DenialCode = ""
+		m.DenialMessage = ""
+		return
+	}
+	if m.DenialCode != deniedBy.code {
+		denial := deniedBy.denial(b, b.state.Workspace(m.Workspace), m.Rate, m.MinGrantMS())
+		m.DenialCode = denial.Code
+		m.DenialMessage = denial.Message
+	}
+}
+
+// hasOutdatedLeaseEnd reports whether the lease's end must be recomputed even if the run gets no more time. That's the
+// case if the lease has no end in the node's current boot, or if the run would reach that end with reserved time left,
+// because it's still starting or has lost time to a broken GPU (isPostponed).
+func (m *Meter) hasOutdatedLeaseEnd(heartbeat model.BootTimestamp, lifetime int64) bool {
+	otherBoot := m.Lease.End.BootID != heartbeat.BootID
+	stillStarting := lifetime <= 0
+	return otherBoot || stillStarting || m.isPostponed(heartbeat, lifetime)
+}
+
+// replaceLease gives m a new lease, whose end is computed from heartbeat and the time that m has left. shortened says
+// that some of the old lease's extension was taken back.
+func (b *Books) replaceLease(m *Meter, heartbeat model.BootTimestamp, lifetime int64, isDeadline, shortened bool) {
+	lease := &m.Lease
 
 	// The end moves earlier only if the lease was shortened, and then the node has to confirm it.
 	end := model.BootTimestamp{BootID: heartbeat.BootID, BoottimeMS: m.leaseEndMS(heartbeat, lifetime)}
@@ -312,21 +332,21 @@ func (b *Books) grant(m *Meter, plan renewal, heartbeat model.BootTimestamp, lif
 		end.BoottimeMS = max(end.BoottimeMS, heartbeat.BoottimeMS)
 		m.DeadlineConfirmed = false
 		m.MayHaveLaterDeadline = true
-	} else if sameBoot {
+	} else if lease.End.BootID == heartbeat.BootID {
 		end.BoottimeMS = max(end.BoottimeMS, lease.End.BoottimeMS)
 	}
 
 	// Nodes are only told about leases that are deadlines.
-	if lease.IsDeadline || plan.isDeadline {
+	if lease.IsDeadline || isDeadline {
 		m.LeaseIndex = b.index
 	}
 
-	granted := end.BoottimeMS - heartbeat.BoottimeMS
+	lengthMS := end.BoottimeMS - heartbeat.BoottimeMS
 	*lease = model.Lease{
 		GrantNumber: lease.GrantNumber + 1,
-		GrantedMS:   granted,
-		PaidUntil:   b.at.Add(millis(granted)),
-		IsDeadline:  plan.isDeadline,
+		GrantedMS:   lengthMS,
+		PaidUntil:   b.at.Add(millis(lengthMS)),
+		IsDeadline:  isDeadline,
 		End:         end,
 		IsShortened: shortened || (lease.IsShortened && !m.DeadlineConfirmed),
 	}

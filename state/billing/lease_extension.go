@@ -30,7 +30,8 @@ func (r *renewal) leasedMS() int64 { return max(r.span.to, r.extendedMS) }
 
 // reservedUntil returns when the granted time ends. Lease.PaidUntil is later if the lease has an extension.
 func (m *Meter) reservedUntil() time.Time {
-	return m.Lease.PaidUntil.Add(millis(m.GrantedMS - m.leasedMS()))
+	extensionMS := m.leasedMS() - m.GrantedMS
+	return m.Lease.PaidUntil.Add(millis(-extensionMS))
 }
 
 // planExtension returns the lifetime to which the lease can extend after grant, or 0 if it must end with the grant.
@@ -60,13 +61,13 @@ func (b *Books) planExtension(m *Meter, lifetime int64, grant span) int64 {
 // a day on which a budget has been lowered below its commitments.
 func (b *Books) fundedUntil(m *Meter, s span) int64 {
 	for from := s.from; from < s.to; {
-		day, end := s.segment(from)
-		for _, l := range b.budgetsOf(m.Workspace, m.User, m.Job) {
-			if l.left(b, day) < 0 {
+		day, dayEnd := s.segment(from)
+		for _, limit := range b.budgetsOf(m.Workspace, m.User, m.Job) {
+			if overcommitted := limit.left(b, day) < 0; overcommitted {
 				return from
 			}
 		}
-		from = end
+		from = dayEnd
 	}
 	return s.to
 }

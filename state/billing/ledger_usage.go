@@ -137,30 +137,23 @@ func hourlyUsage(e *model.LedgerEntry, run *model.Run) iter.Seq[*Usage] {
 	}
 
 	return func(yield func(*Usage) bool) {
-		// charged is the position within the run's lifetime (its billable time, in ms). It starts at the beginning of
-		// the entry, and advances an hour at a time.
-		charged := e.ChargedThrough - e.MS
+		// from and to are positions in the run's lifetime, which is its billable time in ms. The entry covers the e.MS
+		// that end at e.ChargedThrough. Cut that range at each full hour, and yield one Usage per piece.
+		from := e.ChargedThrough - e.MS
+		offset := lifetimeToUnixOffset(e, run)
+		amountLeft := e.Amount
+		for from < e.ChargedThrough {
+			hour := (offset + from) / msPerHour // in hours since 1970
+			endOfHour := (hour+1)*msPerHour - offset
+			to := min(e.ChargedThrough, endOfHour)
 
-		// Work out when the entry's time began. A run's recorded start comes from its node's report, so it's a little
-		// later than the actual start. If that error pushes the entry outside its day, move the entry back in.
-		runStart := cmp.Or(run.Times.Running, run.Times.Ended, run.Times.Assigned)
-		entryStart := runStart.UnixMilli() - run.Unused.StartupMS + charged
-		latestStart := (e.Day + 1).StartMS() - e.MS
-		entryStart = max(e.Day.StartMS(), min(entryStart, latestStart))
-		offset := entryStart - charged // add this to a lifetime to get Unix time, in ms
-
-		// Yield one Usage for each hour that the entry overlaps.
-		left := e.Amount
-		for charged < e.ChargedThrough {
-			hour := (offset + charged) / msPerHour
-			end := min(e.ChargedThrough, (hour+1)*msPerHour-offset)
-			cost := left // the last hour gets whatever remains
-			if end < e.ChargedThrough {
-				cost = min(left, model.Cost(e.Rate, end)-model.Cost(e.Rate, charged))
+			cost := amountLeft // the last hour gets whatever remains
+			if to < e.ChargedThrough {
+				cost = min(amountLeft, model.Cost(e.Rate, to)-model.Cost(e.Rate, from))
 			}
 
-			idleBefore := idleUntil(e, charged)
-			idle := idleUntil(e, end)
+			idleBefore := idleUntil(e, from)
+			idleAfter := idleUntil(e, to)
 			u := &Usage{
 				Workspace: e.Workspace,
 				Day:       e.Day,
@@ -168,21 +161,36 @@ func hourlyUsage(e *model.LedgerEntry, run *model.Run) iter.Seq[*Usage] {
 				Project:   e.Project,
 				GPUType:   e.GPUType,
 				Spent:     cost,
-				MS:        end - charged,
-				GPUMS:     GPUTime(end-charged, gpuMilli),
+				MS:        to - from,
+				GPUMS:     GPUTime(to-from, gpuMilli),
 				Runs:      1,
 				hour:      time.UnixMilli(hour * msPerHour).UTC(),
-				IdleGPUMS: GPUTime(idle, gpuMilli) - GPUTime(idleBefore, gpuMilli),
-				IdleSpent: model.Cost(e.Rate, idle) - model.Cost(e.Rate, idleBefore),
+				IdleGPUMS: GPUTime(idleAfter, gpuMilli) - GPUTime(idleBefore, gpuMilli),
+				IdleSpent: model.Cost(e.Rate, idleAfter) - model.Cost(e.Rate, idleBefore),
 			}
 			if !yield(u) {
 				return
 			}
 
-			charged = end
-			left -= cost
+			from = to
+			amountLeft -= cost
 		}
 	}
+}
+
+// lifetimeToUnixOffset returns the number to add to a position in run's lifetime, within entry e, to get Unix time in
+// ms.
+func lifetimeToUnixOffset(e *model.LedgerEntry, run *model.Run) int64 {
+	// The lifetime begins with the billable part of startup, before the run's recorded start.
+	runStart := cmp.Or(run.Times.Running, run.Times.Ended, run.Times.Assigned)
+	chargedBefore := e.ChargedThrough - e.MS
+	entryStart := runStart.UnixMilli() - run.Unused.StartupMS + chargedBefore
+
+	// The recorded start comes from the node's report, so it's a little later than the actual start. If that error
+	// pushes the entry outside its day, move the entry back in.
+	latestStart := (e.Day + 1).StartMS() - e.MS
+	entryStart = max(e.Day.StartMS(), min(entryStart, latestStart))
+	return entryStart - chargedBefore
 }
 
 // idleUntil returns how much of e's idle time falls before the given point in the run's lifetime. It assumes that the

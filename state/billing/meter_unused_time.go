@@ -117,9 +117,12 @@ func (b *Books) addBroken(m *Meter, brokenMS int64) {
 	}
 
 	m.Unused.BrokenMS = brokenMS
-	s := span{to: added, startedAtMS: b.at.UnixMilli() - added}
-	for from := int64(0); from < s.to; {
-		day, end := s.segment(from)
+
+	// Split the new time at midnight, because each ledger entry covers a single day. OpenEntry is the current entry.
+	// from and end are offsets into the new time.
+	broken := span{to: added, startedAtMS: b.at.UnixMilli() - added}
+	for from := int64(0); from < added; {
+		day, end := broken.segment(from)
 		if day > m.OpenEntry.Day {
 			b.switchEntry(m, day, b.budgetScope(m.Workspace, m.User).generation())
 		}
@@ -138,7 +141,11 @@ func (b *Books) addBroken(m *Meter, brokenMS int64) {
 // While a GPU is broken, the lease (the node's deadline for the run) draws nearer, but the run uses none of the time
 // that it has paid for. The run counts as postponed once that time outlasts the lease by the shortest possible renewal.
 func (m *Meter) isPostponed(heartbeat model.BootTimestamp, lifetime int64) bool {
-	return m.Unused.BrokenMS > 0 && m.leaseEndMS(heartbeat, lifetime) >= m.Lease.End.BoottimeMS+m.MinGrantMS()
+	if m.Unused.BrokenMS <= 0 {
+		return false
+	}
+	paidUntilMS := m.leaseEndMS(heartbeat, lifetime) // on the node's boot clock
+	return paidUntilMS >= m.Lease.End.BoottimeMS+m.MinGrantMS()
 }
 
 // SetBrokenReason records which of an active run's GPUs is broken.

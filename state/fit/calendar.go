@@ -106,18 +106,16 @@ func (b Booking) Reaches(end, now time.Time) bool {
 	return started || end.IsZero() || end.After(b.From)
 }
 
-// conflicts returns the reservations that would stop the new run o too early. Those are other holders' reservations
-// that overlap the time that o needs.
-func (c *Calendar) conflicts(o *Occupant, now time.Time) iter.Seq[Booking] {
-	// end is the end of the time that o needs, or zero if that's unlimited. endBy moves it earlier.
+// neededEnd returns the end of the time that the new run o needs undisturbed, or zero if that time is unlimited.
+func (c *Calendar) neededEnd(o *Occupant, now time.Time) time.Time {
 	end := o.End
-	endBy := func(at time.Time) {
+	shortenTo := func(at time.Time) {
 		if end.IsZero() || at.Before(end) {
 			end = at
 		}
 	}
 	if !o.NeedsUntil.IsZero() {
-		endBy(o.NeedsUntil)
+		shortenTo(o.NeedsUntil)
 	}
 
 	// During its own reservation, a run only needs the time until that reservation ends. Otherwise, if Anna had the
@@ -126,10 +124,16 @@ func (c *Calendar) conflicts(o *Occupant, now time.Time) iter.Seq[Booking] {
 	earliestStop := now.Add(model.PreemptWarningTime + o.StopGrace)
 	for _, b := range c.Bookings {
 		if b.Covers(now) && b.Covers(earliestStop) && b.IsHeldBy(o) {
-			endBy(b.Until)
+			shortenTo(b.Until)
 		}
 	}
+	return end
+}
 
+// conflicts returns the reservations that would stop the new run o too early. Those are other holders' reservations
+// that overlap the time that o needs.
+func (c *Calendar) conflicts(o *Occupant, now time.Time) iter.Seq[Booking] {
+	end := c.neededEnd(o, now)
 	return func(yield func(Booking) bool) {
 		for _, b := range c.Bookings {
 			if b.Reaches(end, now) && !b.IsHeldBy(o) && !yield(b) {
@@ -154,9 +158,8 @@ func (c *Calendar) CheckCapacity(o *Occupant, now time.Time) *model.Reservation 
 	for b := range c.conflicts(o, now) {
 		// Check against the runs that will still be there when the reservation starts.
 		at := latest(b.From, now)
-		others := slices.DeleteFunc(slices.Clone(c.Runs), func(r Occupant) bool {
-			return !r.runningAt(at, now) || r.isStoppedBy(at)
-		})
+		isGone := func(r Occupant) bool { return !r.runningAt(at, now) || r.isStoppedBy(at) }
+		others := slices.DeleteFunc(slices.Clone(c.Runs), isGone)
 		if !c.hasCapacity(c.activeAt(at), others, o) {
 			return b.Reservation
 		}

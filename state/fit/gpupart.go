@@ -68,25 +68,27 @@ func (p GPUPart) partOf(total, perRun int64) int64 {
 // with GPUs.
 func (p GPUPart) Kept(active []*model.Resources, freeMiB int64) Capacity {
 	kept := p.Total
-	leftMiB := freeMiB
+	availableMiB := freeMiB // storage that is free, or that belongs to active runs without GPUs
 	for _, r := range active {
 		kept = kept.Minus(p.UsedBy(r))
 		if r.GPUCount == 0 {
-			leftMiB += r.StorageMiB
+			availableMiB += r.StorageMiB
 		}
 	}
 
-	kept.StorageMiB = max(p.MinFreeStorage(active), p.partOf(leftMiB, model.DefaultStorageMiB))
+	kept.StorageMiB = max(p.MinFreeStorage(active), p.partOf(availableMiB, model.DefaultStorageMiB))
 	return kept
 }
 
 // MinFreeStorage returns how much storage, in MiB, must stay free for runs with GPUs no matter how full the disk is.
 // That's MinStorageMiB, minus the shares of it that the active runs already use.
 func (p GPUPart) MinFreeStorage(active []*model.Resources) int64 {
-	p.Total.StorageMiB = p.MinStorageMiB // p is a copy, so this only affects UsedBy below
+	minimal := p // the part as it would be with only the minimum storage
+	minimal.Total.StorageMiB = p.MinStorageMiB
+
 	mib := p.MinStorageMiB
 	for _, r := range active {
-		mib -= p.UsedBy(r).StorageMiB
+		mib -= minimal.UsedBy(r).StorageMiB
 	}
 	return max(0, mib)
 }
@@ -157,8 +159,12 @@ func (p GPUPart) Grant(r model.Resources) model.Resources {
 	}
 
 	defaults := p.defaults(&r)
-	withGPU := r.GPUMemoryMiB*r.GPUMilli()/gpu.MilliPerDevice + model.DefaultMemoryMiB
-	defaults.MemoryMiB = max(defaults.MemoryMiB, min(withGPU, p.UnifiedMiB))
+
+	// With unified memory, the memory limit must also cover the GPU memory that the run asked for. On other nodes,
+	// UnifiedMiB is 0, so this changes nothing.
+	gpuMemoryMiB := r.GPUMemoryMiB * r.GPUMilli() / gpu.MilliPerDevice
+	neededIfUnified := min(gpuMemoryMiB+model.DefaultMemoryMiB, p.UnifiedMiB)
+	defaults.MemoryMiB = max(defaults.MemoryMiB, neededIfUnified)
 
 	r.CPUMilli = cmp.Or(r.CPUMilli, defaults.CPUMilli)
 	r.MemoryMiB = cmp.Or(r.MemoryMiB, defaults.MemoryMiB)

@@ -137,12 +137,15 @@ func joinOffers(offers []model.Offer) (joined []model.Offer) {
 // Accept returns the union of the offers that were already accepted and the added ones. current lists everything that
 // the worker offers right now. The result keeps at most maxPastOffers offers that the worker no longer makes.
 func Accept(accepted, added, current []model.Offer) []model.Offer {
-	reported := NewAccepted(current).largest // used only as a set
+	stillOffered := make(map[model.Offer]bool, len(current))
+	for _, o := range current {
+		stillOffered[withoutAmounts(o)] = true
+	}
 	union := joinOffers(slices.Concat(added, accepted))
 
 	past := 0
 	return slices.DeleteFunc(union, func(o model.Offer) bool {
-		if _, ok := reported[withoutAmounts(o)]; ok {
+		if stillOffered[withoutAmounts(o)] {
 			return false
 		}
 		past++
@@ -225,18 +228,7 @@ func (a Accepted) LimitShares(shares []model.Share) (limited []model.Share) {
 			continue
 		}
 
-		// Keep the workspaces that are both offered and accepted. If the offered list is empty, the share is offered
-		// to all workspaces.
-		offered := s.Workspaces
-		s.Workspaces = nil
-		for _, o := range a.offers {
-			if o.Kind != model.OfferShare || o.Name != s.Name {
-				continue
-			}
-			if len(offered) == 0 || slices.Contains(offered, o.Workspace) {
-				s.Workspaces = append(s.Workspaces, o.Workspace)
-			}
-		}
+		s.Workspaces = a.acceptedWorkspaces(&s)
 		if len(s.Workspaces) > 0 {
 			limited = append(limited, s)
 		}
@@ -244,23 +236,38 @@ func (a Accepted) LimitShares(shares []model.Share) (limited []model.Share) {
 	return limited
 }
 
+// acceptedWorkspaces returns the workspaces that share s is both offered to and accepted for.
+func (a Accepted) acceptedWorkspaces(s *model.Share) (workspaces []string) {
+	offeredToAll := len(s.Workspaces) == 0
+	for _, o := range a.offers {
+		isThisShare := o.Kind == model.OfferShare && o.Name == s.Name
+		if isThisShare && (offeredToAll || slices.Contains(s.Workspaces, o.Workspace)) {
+			workspaces = append(workspaces, o.Workspace)
+		}
+	}
+	return workspaces
+}
+
 // UncoveredDevices returns the UUIDs of the devices that a cluster admin has yet to accept. If a GPU has more slices of
 // one type than were accepted, the ones that were accepted before stay accepted.
 func (a Accepted) UncoveredDevices(devices []*gpu.Device) map[string]bool {
 	uncovered := map[string]bool{}
 	counter := sliceCounter{}
+	check := func(d *gpu.Device) {
+		if !a.coversAll(counter.offersOf(d)) {
+			uncovered[d.UUID] = true
+		}
+	}
 
 	// Count the previously accepted devices first, so that they're the ones that fit within the accepted count.
-	for _, wasUnaccepted := range []bool{false, true} {
-		for _, d := range devices {
-			if d.Unaccepted != wasUnaccepted {
-				continue
-			}
-
-			offers := counter.offersOf(d)
-			if !a.coversAll(offers) {
-				uncovered[d.UUID] = true
-			}
+	for _, d := range devices {
+		if !d.Unaccepted {
+			check(d)
+		}
+	}
+	for _, d := range devices {
+		if d.Unaccepted {
+			check(d)
 		}
 	}
 	return uncovered

@@ -164,19 +164,23 @@ func (n *FreeNode) choose(r *model.Reservation, count int, stopped stops, now ti
 		reserved.MemoryMiB += o.Portion.MemoryMiB
 	}
 
-	// The reserved CPU and memory can displace more runs, so find the actual stops by comparing the calendar with and
-	// without the reservation.
-	booked := n.Calendar
-	booked.Bookings = append(slices.Clone(booked.Bookings), Booking{Reservation: r, Host: reserved})
-	SortBookings(booked.Bookings)
-	stopsAfter := n.stopsFor(&booked, now)
-	stopsBefore := n.stopsFor(&n.Calendar, now)
-
 	c.uuids = reserved.GPUs
-	c.stops = stopsAfter.without(stopsBefore).without(stopped)
+	c.stops = n.stopsAddedBy(Booking{Reservation: r, Host: reserved}, now).without(stopped)
 	c.cost.nodeAway = n.IsAway
 	c.cost.lostWork = c.stops.lostWork()
 	return c
+}
+
+// stopsAddedBy returns the stops that adding b to the node's calendar would cause. Those aren't limited to the runs on
+// b's GPUs, because the CPU and memory that b reserves can displace other runs too.
+func (n *FreeNode) stopsAddedBy(b Booking, now time.Time) stops {
+	booked := n.Calendar
+	booked.Bookings = append(slices.Clone(booked.Bookings), b)
+	SortBookings(booked.Bookings)
+
+	stopsAfter := n.stopsFor(&booked, now)
+	stopsBefore := n.stopsFor(&n.Calendar, now)
+	return stopsAfter.without(stopsBefore)
 }
 
 // stopsFor returns the stops that the reservations in c would require on this node.

@@ -77,8 +77,8 @@ func (t *Txn) DiscardUndo() {
 // updateIndexes updates a table's secondary indexes after previous was replaced by row. Either one can be nil. stored
 // is what the indexes hold for row: either row itself or, if it's cold, a wrapper.
 func (t *Txn) updateIndexes(table AnyTable, previous, row, stored any) {
-	first, trees := table.treeRange()
-	for i := 1; i < trees; i++ {
+	first, count := table.treeRange()
+	for i := 1; i < count; i++ { // index 0 is the primary one
 		var oldKey, newKey []byte
 		if previous != nil {
 			oldKey = table.indexKey(i, previous)
