@@ -31,7 +31,7 @@ func HostPath(spec runtime.Spec, path string) string {
 }
 
 // createMountSources creates the mount directories that the real runtime would fill from the image. If spec.Code names
-// a directory, a new mount starts as a copy of it, where the real runtime would use an overlay.
+// a directory, a new mount starts as a copy of it. (The real runtime uses an overlay instead of a copy.)
 func createMountSources(spec runtime.Spec) (err error) {
 	for _, mount := range spec.Mounts {
 		if !mount.FromImage {

@@ -201,8 +201,8 @@ func (b *bestEffort) divide(free uint, n int) (bestTotal int, chosen uint) {
 
 	// Try every subset that contains the lowest free GPU, and divide the rest recursively.
 	bestTotal = -1
-	lowest := free & -free
-	for set := free; set > 0; set = (set - 1) & free {
+	lowest := free & -free                             // the lowest bit that's set
+	for set := free; set > 0; set = (set - 1) & free { // visits every non-empty subset of free
 		// If n doesn't divide the number of free GPUs, one set holds the remainder.
 		count := bits.OnesCount(set)
 		validSize := count == n || count == size%n
@@ -216,6 +216,7 @@ func (b *bestEffort) divide(free uint, n int) (bestTotal int, chosen uint) {
 			continue
 		}
 
+		// This is the best division so far. Choose its best set of n GPUs: either this one or the best of the rest.
 		bestTotal = restTotal + setScore
 		chosen = restChosen
 		if count == n && (restChosen == 0 || setScore >= b.scoreOf(indexesOf(restChosen))) {

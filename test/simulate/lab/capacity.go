@@ -14,9 +14,12 @@ import (
 // gpuCounts holds a GPU count for each node, in the order of lab.nodes.
 type gpuCounts []int
 
-// findFreeGPUs counts the working GPUs that no run holds. It leaves out GPUs that someone other than user has reserved
-// from reservedBy or earlier. So an empty user respects everyone's reservations, and a zero reservedBy ignores them
-// all. If isGone isn't nil, the runs it selects are treated as finished.
+// findFreeGPUs counts the working GPUs that no run holds and that user could take.
+//
+// It leaves out the GPUs of other users' reservations that start at or before reservedBy. With an empty user, every
+// reservation is another user's. With a zero reservedBy, no reservation counts.
+//
+// If isGone isn't nil, the runs that it selects are treated as finished.
 func (l *lab) findFreeGPUs(user string, reservedBy time.Time, isGone func(*model.Run) bool) gpuCounts {
 	var reserved []string
 	for r := range state.Reservations(l.View()) {

@@ -108,7 +108,7 @@ func (l *lab) findIdlePool() *idlePool {
 // takeIdleGPUs pretends to place a run on idle GPUs. It returns the reason why berth hasn't placed the run there, or ""
 // if the run doesn't fit. It prefers GPUs that no reservation needs, so that a reservation explains only its own GPUs.
 func (l *lab) takeIdleGPUs(idle *idlePool, w *waitingRun) (cause string) {
-	fitsFree := l.take(slices.Clone(idle.free), w)
+	fitsFree := l.take(slices.Clone(idle.free), w) // take subtracts the run's GPUs, so try it on a copy
 	if !fitsFree {
 		if l.take(idle.reserved, w) {
 			return activeReservation

@@ -221,6 +221,7 @@ func (l *lab) nextWakeUp() time.Time {
 	}
 
 	for _, s := range l.services {
+		// Wake up when the service would become idle, unless a request arrives first.
 		if at := l.idleAt(s); !s.hasRequestBy(at) {
 			consider(at)
 		}

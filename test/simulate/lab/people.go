@@ -127,7 +127,7 @@ func (l *lab) addPeople() {
 		})
 
 		for range w.people {
-			greedy := len(l.people) < greedyPeople
+			greedy := len(l.people) < greedyPeople // the open workspace comes first
 			p := l.join(w, greedy)
 			l.people = append(l.people, p)
 		}
@@ -240,9 +240,9 @@ func (l *lab) describe(j *job) *state.CreateInstance {
 	return c
 }
 
-// openNotebook opens a notebook for j's owner, and closes it j.duration after it starts. It reuses the owner's most
-// recently stopped notebook. If there is none, or if wantsNew is set, it submits j in place of that notebook. If
-// restartsOnce is set, the owner restarts the notebook halfway through.
+// openNotebook opens a notebook for wanted's owner, and closes it wanted.duration after it starts. It reuses the
+// owner's most recently stopped notebook. If there is none, or if wantsNew is set, it submits wanted in place of that
+// notebook. If restartsOnce is set, the owner restarts the notebook halfway through.
 func (l *lab) openNotebook(j *job, wantsNew, restartsOnce bool) {
 	p := j.owner
 	duration := j.duration

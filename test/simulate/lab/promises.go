@@ -108,7 +108,7 @@ func (l *lab) checkWarned(run *model.Run, reason string) {
 		return // a person asked for the stop, or there is no owner left to warn
 	}
 
-	// A warning about the max duration doesn't cover a stop for any other reason.
+	// The warning must have come before now. One about the max duration doesn't cover a stop for any other reason.
 	isWarning := func(e model.Event) bool {
 		return e.At.Before(l.now) && (e.Reason != model.ReasonMaxDuration || reason == model.ReasonMaxDuration)
 	}
@@ -171,6 +171,7 @@ func (l *lab) countMoney(elapsed time.Duration) {
 			continue // time with a broken GPU is free
 		}
 
+		// Whatever part of the interval was prepaid is charged to the day of the placement, and the rest to today.
 		rate := gpuPrice * float64(j.gpus)
 		prepaidLeft := max(c.prepaid-c.age(l.now), 0)
 		prepaid := min(prepaidLeft, elapsed)
@@ -228,14 +229,15 @@ func (l *lab) checkNotebookRefusal(p *person, code model.Code) {
 }
 
 // checkVictims checks the scheduler's choice of victims: the runs that it's about to preempt so that a workspace can
-// have its guaranteed GPUs. It's a violation if victims on some node would free enough by stopping fewer GPUs and
-// losing much less work.
+// have its guaranteed GPUs. It's a violation if some node has cheaper victims (see hasCheaperVictims).
 //
 // That is only a near miss if a rival may need the node. A rival is a run with an older claim, or one that the same
 // scheduler round places there.
 //
-// Only the simple case is judged: one new run that preempts others on nodes without reservations.
+// Only the simple case is judged: the round has a single claim, it's for a run's first attempt, and no run has been
+// warned yet that its GPUs are being reclaimed.
 func (l *lab) checkVictims(placements []state.Placement) {
+	// A claim is a preemption for any reason other than priority.
 	claims := slices.DeleteFunc(slices.Clone(placements), func(p state.Placement) bool {
 		return p.Suggestion.Kind != state.SuggestPreempt || p.Suggestion.PreemptReason == model.PreemptForPriority
 	})

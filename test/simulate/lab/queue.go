@@ -13,6 +13,10 @@ import (
 // This file measures how long runs wait in the queue, and checks that they wait fairly. A run is overtaken when it
 // would fit if it weren't for runs that started later. berth allows that until the run has waited long enough to be
 // overdue. The file also checks forecasts, the expected start times that berth shows for queued runs.
+//
+// The lab works out for itself when a run is overdue. waitingRun's lowercase fields are the lab's records, and the
+// capitalized ones, such as OverdueSince, are berth's. A broken rule is a violation, and a case that is only counted is
+// a near miss.
 
 const (
 	// overdueAfter is how long a run can be its user's oldest queued run before later runs must make way for it.
@@ -203,6 +207,7 @@ func (l *lab) judgeForecast(w *waitingRun) {
 // A run with a priority above 0 is immediately overdue with respect to lower priorities. Once a person has an active
 // run that waited for a day, their next run doesn't become overdue until a day after that one finishes.
 func (l *lab) checkOverdueRuns() {
+	// Note who has an active run that waited for a day.
 	for c := range l.containers() {
 		if c.run.Times.Assigned.Sub(c.run.Times.Created) >= overdueAfter {
 			c.task.job.owner.lateRunAt = l.now.Add(3 * tick) // until the next check
@@ -303,7 +308,7 @@ func (l *lab) startedByReservation(run *model.Run, w *waitingRun) bool {
 	if from.IsZero() {
 		return false
 	}
-	if !from.After(run.Times.Assigned) {
+	if !from.After(run.Times.Assigned) { // the reservation had begun when the run was placed
 		return true
 	}
 

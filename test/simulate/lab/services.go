@@ -84,7 +84,7 @@ func (l *lab) addServices() {
 		s.priority = ServiceModes[l.Services].priority
 
 		for d := range l.Days {
-			// Counting exponential gaps gives a Poisson-distributed number of sessions.
+			// Draw a Poisson-distributed number of sessions: one for each random gap that fits within meanSessions.
 			meanSessions := activityOn(d) * use.sessionsPerDay
 			for n := plans.random.ExpFloat64(); n < meanSessions; n += plans.random.ExpFloat64() {
 				timeOfDay := plans.between(use.from, use.until)
@@ -172,13 +172,14 @@ func (l *lab) serveRequests(until time.Time) {
 				continue
 			}
 			if !servedAt.Before(until) {
-				break
+				break // this request and the later ones stay for the next call
 			}
 
 			if servedAt.After(sentAt) {
 				u.Waited++
 			}
 
+			// A request uses the GPU for requestInterval. Don't count the time that overlaps the previous request.
 			end := servedAt.Add(requestInterval)
 			u.UsedGPUHours += end.Sub(latest(servedAt, s.usedUntil)).Hours()
 			s.usedUntil = end

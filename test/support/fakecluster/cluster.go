@@ -359,7 +359,7 @@ func (c *cluster) RemoveImage(_ context.Context, reference string, _ ...string) 
 	return c.report(model.Report{Images: &images})
 }
 
-// images returns a copy of the node's images, except for the one with the given reference.
+// images returns a copy of the node's images, leaving out the one whose reference is except.
 func (c *cluster) images(reference string) []model.NodeImage {
 	images := slices.Clone(c.View().Node(NodeID).Images)
 	return slices.DeleteFunc(images, func(i model.NodeImage) bool { return i.Reference == reference })
