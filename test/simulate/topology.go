@@ -168,20 +168,27 @@ func (b *bestEffort) Place(id string, r Request) (Place, error) {
 		return Place{}, nil
 	}
 
-	key := [2]uint{b.free, uint(r.NumGPU)}
-	set, known := b.chosenSets[key]
-	switch {
-	case r.NumGPU == 1:
-		free := indexesOf(b.free)
-		set = 1 << free[b.random.IntN(len(free))]
-	case !known:
-		_, set = b.divide(b.free, r.NumGPU)
-		b.chosenSets[key] = set
-	}
+	set := b.choose(r.NumGPU)
 
 	b.free &^= set
 	b.runs[id] = set
 	return Place{Node: "its own", GPUs: indexesOf(set)}, nil // any non-empty node name means that the request fits
+}
+
+// choose returns n of the free GPUs as a bit mask. At least n must be free.
+func (b *bestEffort) choose(n int) uint {
+	if n == 1 {
+		free := indexesOf(b.free)
+		return 1 << free[b.random.IntN(len(free))]
+	}
+
+	key := [2]uint{b.free, uint(n)}
+	set, known := b.chosenSets[key]
+	if !known {
+		_, set = b.divide(b.free, n)
+		b.chosenSets[key] = set
+	}
+	return set
 }
 
 func (b *bestEffort) Release(id string) bool {
@@ -219,7 +226,8 @@ func (b *bestEffort) divide(free uint, n int) (bestTotal int, chosen uint) {
 		// This is the best division so far. Choose its best set of n GPUs: either this one or the best of the rest.
 		bestTotal = restTotal + setScore
 		chosen = restChosen
-		if count == n && (restChosen == 0 || setScore >= b.scoreOf(indexesOf(restChosen))) {
+		beatsRest := restChosen == 0 || setScore >= b.scoreOf(indexesOf(restChosen))
+		if count == n && beatsRest {
 			chosen = set
 		}
 	}

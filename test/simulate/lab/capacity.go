@@ -60,16 +60,7 @@ func (l *lab) findFreeGPUs(user string, reservedBy time.Time, isGone func(*model
 func (l *lab) ownReservationStart(run *model.Run) time.Time {
 	var allReservedFrom time.Time
 	for _, d := range run.Devices {
-		hasGPU := func(n model.ReservedHost) bool { return slices.Contains(n.GPUs, d.UUID) }
-
-		var reservedFrom time.Time // the start of the user's earliest reservation of this GPU
-		for r := range state.Reservations(l.View()) {
-			isOwn := r.User == run.User && r.Until.After(l.now) && slices.ContainsFunc(r.Nodes, hasGPU)
-			if isOwn && (reservedFrom.IsZero() || r.From.Before(reservedFrom)) {
-				reservedFrom = r.From
-			}
-		}
-
+		reservedFrom := l.gpuReservationStart(run.User, d.UUID)
 		if reservedFrom.IsZero() {
 			return time.Time{}
 		}
@@ -78,6 +69,19 @@ func (l *lab) ownReservationStart(run *model.Run) time.Time {
 		}
 	}
 	return allReservedFrom
+}
+
+// gpuReservationStart returns the start of user's earliest reservation of a GPU, or the zero time if there is none.
+// Reservations that have ended don't count.
+func (l *lab) gpuReservationStart(user, uuid string) (earliest time.Time) {
+	hasGPU := func(n model.ReservedHost) bool { return slices.Contains(n.GPUs, uuid) }
+	for r := range state.Reservations(l.View()) {
+		isOwn := r.User == user && r.Until.After(l.now) && slices.ContainsFunc(r.Nodes, hasGPU)
+		if isOwn && (earliest.IsZero() || r.From.Before(earliest)) {
+			earliest = r.From
+		}
+	}
+	return earliest
 }
 
 // take subtracts a queued run's GPUs from free, choosing the fullest node that has enough. For a gang, whose w.Size

@@ -55,18 +55,7 @@ func (l *lab) watchIdleGPUs() {
 	idle := l.findIdlePool()
 	gpuUsage := l.findUsage()
 	for _, w := range l.queue.runs {
-		// Hand out GPUs once for each run that w represents. A gang, whose runs (ranks) start together, is handled as a
-		// whole through rank 0.
-		firstCause := ""
-		for left := l.countRepresentedRuns(w); left > 0 && w.Rank == 0 && !l.isHeld(w, gpuUsage); left-- {
-			cause := l.takeIdleGPUs(idle, w)
-			if cause == "" {
-				break
-			}
-			firstCause = cmp.Or(firstCause, cause)
-			l.idle.gpus[cause] += w.gpus()
-			gpuUsage.add(w.Run, w.gpus())
-		}
+		firstCause := l.handOutIdleGPUs(idle, gpuUsage, w)
 
 		unjustified := firstCause == noPromise || firstCause == farReservation
 		if !unjustified {
@@ -84,17 +73,40 @@ func (l *lab) watchIdleGPUs() {
 	}
 }
 
-// findIdlePool returns a pool of all the GPUs that are idle now.
-func (l *lab) findIdlePool() *idlePool {
-	idle := &idlePool{
-		free:     l.findFreeGPUs("", l.now, nil),
-		taken:    make(gpuCounts, len(l.nodes)),
-		reserved: l.findFreeGPUs("", time.Time{}, nil),
+// handOutIdleGPUs hands out idle GPUs once for each run that w represents, and counts them in l.idle and gpuUsage. It
+// returns why the first of those runs isn't running, or "" if it got no GPUs.
+func (l *lab) handOutIdleGPUs(idle *idlePool, gpuUsage usage, w *waitingRun) (firstCause string) {
+	// A gang, whose runs (ranks) start together, is handled as a whole through rank 0.
+	if w.Rank != 0 {
+		return ""
 	}
 
-	// So far, reserved counts all idle GPUs. Subtract those outside active reservations.
-	for i := range idle.reserved {
-		idle.reserved[i] -= idle.free[i]
+	for range l.countRepresentedRuns(w) {
+		if l.isHeld(w, gpuUsage) { // by a limit, for example, so it couldn't start even on an empty node
+			break
+		}
+		cause := l.takeIdleGPUs(idle, w)
+		if cause == "" {
+			break // the run doesn't fit
+		}
+		firstCause = cmp.Or(firstCause, cause)
+		l.idle.gpus[cause] += w.gpus()
+		gpuUsage.add(w.Run, w.gpus())
+	}
+	return firstCause
+}
+
+// findIdlePool returns a pool of all the GPUs that are idle now.
+func (l *lab) findIdlePool() *idlePool {
+	outsideReservations := l.findFreeGPUs("", l.now, nil)
+	all := l.findFreeGPUs("", time.Time{}, nil) // the zero time ignores reservations
+	idle := &idlePool{
+		free:     outsideReservations,
+		taken:    make(gpuCounts, len(l.nodes)),
+		reserved: make(gpuCounts, len(all)),
+	}
+	for i := range all {
+		idle.reserved[i] = all[i] - outsideReservations[i]
 	}
 
 	for _, w := range l.queue.runs {
@@ -116,22 +128,29 @@ func (l *lab) takeIdleGPUs(idle *idlePool, w *waitingRun) (cause string) {
 		return ""
 	}
 
-	// Avoid upcoming reservations, looking less and less far ahead until the run fits. Only the call that succeeds
-	// takes any GPUs.
-	switch {
-	case l.takeUnreserved(idle, w, w.job.maxDuration+time.Hour):
-		// No reservation is in the way.
-	case l.takeUnreserved(idle, w, time.Hour):
-		cause = laterReservation
-	case l.takeUnreserved(idle, w, 0):
-		cause = nearReservation
-	}
+	reservationCause := l.takeAvoidingReservations(idle, w)
 
-	cause = cmp.Or(l.findOtherWait(w), cause, l.findPromise(w, idle.promised > 0))
+	// If several causes apply, the first of these wins.
+	cause = cmp.Or(l.findOtherWait(w), reservationCause, l.findPromise(w, idle.promised > 0))
 	if cause == reservedPlace {
 		idle.promised -= w.gpus()
 	}
 	return cause
+}
+
+// takeAvoidingReservations puts a run on idle GPUs, looking less and less far ahead for reservations until it fits. It
+// returns the kind of upcoming reservation that it couldn't avoid, or "" if there is none.
+func (l *lab) takeAvoidingReservations(idle *idlePool, w *waitingRun) (cause string) {
+	if l.takeUnreserved(idle, w, w.job.maxDuration+time.Hour) {
+		return ""
+	}
+	if l.takeUnreserved(idle, w, time.Hour) {
+		return laterReservation
+	}
+	if l.takeUnreserved(idle, w, 0) {
+		return nearReservation
+	}
+	return ""
 }
 
 // takeUnreserved puts a run on idle GPUs that nobody else's reservation needs within the given time. It reports whether
@@ -148,8 +167,9 @@ func (l *lab) takeUnreserved(idle *idlePool, w *waitingRun, within time.Duration
 	}
 
 	for i := range rest {
-		idle.free[i] -= usable[i] - rest[i]
-		idle.taken[i] += usable[i] - rest[i]
+		taken := usable[i] - rest[i]
+		idle.free[i] -= taken
+		idle.taken[i] += taken
 	}
 	return true
 }
@@ -190,18 +210,30 @@ func (l *lab) findPromise(w *waitingRun, hasReservedPlaces bool) string {
 	isOwnLarger := func(o *waitingRun) bool { return o.User == w.User && isLarger(o) }
 
 	code := scheduler.Code(w.Reason)
-	switch {
-	case code == scheduler.CodeWaitingForReservation && w.job.maxDuration == 0 && !l.isReservationNear():
+	awaitsReservation := code == scheduler.CodeWaitingForReservation
+	hasMaxDuration := w.job.maxDuration > 0
+
+	// A distant reservation doesn't justify holding back a run that has no max duration. That's a violation even if
+	// reserved places could explain the idle GPUs.
+	if awaitsReservation && !hasMaxDuration && !l.isReservationNear() {
 		return farReservation
-	case hasReservedPlaces:
+	}
+	if hasReservedPlaces {
 		return reservedPlace
-	case code == scheduler.CodeWaitingForReservation && w.job.maxDuration > 0:
-		return laterReservation
-	case code == scheduler.CodeWaitingForReservation:
+	}
+	if awaitsReservation {
+		if hasMaxDuration {
+			return laterReservation
+		}
 		return nearReservation
-	case w.job.owner.workspace.gpus > 0 && anyRun(isLarger):
+	}
+
+	// The GPUs may be kept for a larger run in the queue.
+	hasGPULimit := w.job.owner.workspace.gpus > 0
+	if hasGPULimit && anyRun(isLarger) {
 		return limitHeadroom
-	case code == scheduler.CodeWaitingForTurn && anyRun(isOwnLarger):
+	}
+	if code == scheduler.CodeWaitingForTurn && anyRun(isOwnLarger) {
 		return ownLargerRun
 	}
 	return noPromise

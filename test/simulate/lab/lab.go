@@ -198,15 +198,16 @@ func (l *lab) every(d time.Duration, do func()) {
 // nextWakeUp returns the time of the next event. While runs are queued, the real scheduler runs a round every 20
 // seconds. Here it runs one per tick, or one per minute while GPUs are idle for no good reason.
 func (l *lab) nextWakeUp() time.Time {
+	if !l.agenda[0].at.After(l.now) { // the agenda is never empty, because the periodic checks reschedule themselves
+		return l.now
+	}
+
+	// Start with the next tick, and move it up for each future event that comes sooner.
 	next := l.now.Truncate(tick).Add(tick)
 	consider := func(t time.Time) {
 		if t.After(l.now) && t.Before(next) {
 			next = t
 		}
-	}
-
-	if !l.agenda[0].at.After(l.now) {
-		return l.now
 	}
 
 	consider(l.agenda[0].at)

@@ -207,21 +207,13 @@ func (l *lab) syncRun(n *node, run *model.Run, r *model.Report) bool {
 		return false
 	}
 
-	if at < 0 {
-		// The run was just placed, so create its container.
-		lease := time.Duration(l.View().Meter(run.ID).GrantedMS) * time.Millisecond
-		midnight := (model.DayOf(run.Times.Assigned) + 1).Start()
-		untilMidnight := midnight.Sub(run.Times.Assigned)
-		t := l.taskOf(run)
-
+	isNew := at < 0
+	if isNew {
 		at = len(n.containers)
-		n.containers = append(n.containers, &container{task: t, prepaid: min(lease, untilMidnight)})
-		n.logs[run.ID] = t.job
-		t.reservedFrom = l.ownReservationStart(run)
+		l.addContainer(n, run)
 	}
 
 	c := n.containers[at]
-	isNew := c.run == nil
 	c.run = run
 	if isNew || !c.paidUntil.IsZero() { // an enforced lease may have been renewed
 		l.readLease(n, c)
@@ -230,24 +222,7 @@ func (l *lab) syncRun(n *node, run *model.Run, r *model.Report) bool {
 	// End the container if its time has come.
 	end, phase, reason := c.plannedEnd()
 	if !end.IsZero() && !end.After(l.now) {
-		report := model.RunReport{
-			Run:     run.ID,
-			Epoch:   run.Epoch,
-			Phase:   phase,
-			Reason:  reason,
-			Message: run.StopMessage,
-			LivedMS: c.age(l.now).Milliseconds(),
-		}
-
-		if reason == model.ReasonExited {
-			exitCode := l.exit(c, phase)
-			report.ExitCode = &exitCode
-		} else {
-			l.checkWarned(run, reason)
-		}
-
-		r.Runs = append(r.Runs, report)
-		l.removeContainer(n, c, reason)
+		l.endContainer(n, c, phase, reason, r)
 		return false
 	}
 
@@ -255,6 +230,41 @@ func (l *lab) syncRun(n *node, run *model.Run, r *model.Report) bool {
 		l.start(n, c, r)
 	}
 	return true
+}
+
+// addContainer appends a container to n.containers for a run that was just placed. It doesn't start the process.
+func (l *lab) addContainer(n *node, run *model.Run) {
+	lease := time.Duration(l.View().Meter(run.ID).GrantedMS) * time.Millisecond
+	midnight := (model.DayOf(run.Times.Assigned) + 1).Start()
+	untilMidnight := midnight.Sub(run.Times.Assigned)
+	t := l.taskOf(run)
+
+	n.containers = append(n.containers, &container{task: t, prepaid: min(lease, untilMidnight)})
+	n.logs[run.ID] = t.job
+	t.reservedFrom = l.ownReservationStart(run)
+}
+
+// endContainer removes a container, and adds its run's final report to r.
+func (l *lab) endContainer(n *node, c *container, phase model.Phase, reason string, r *model.Report) {
+	run := c.run
+	report := model.RunReport{
+		Run:     run.ID,
+		Epoch:   run.Epoch,
+		Phase:   phase,
+		Reason:  reason,
+		Message: run.StopMessage,
+		LivedMS: c.age(l.now).Milliseconds(),
+	}
+
+	if reason == model.ReasonExited {
+		exitCode := l.exit(c, phase)
+		report.ExitCode = &exitCode
+	} else {
+		l.checkWarned(run, reason)
+	}
+
+	r.Runs = append(r.Runs, report)
+	l.removeContainer(n, c, reason)
 }
 
 // readLease updates c.paidUntil if the run's lease is enforced as a deadline.

@@ -243,31 +243,10 @@ func (l *lab) describe(j *job) *state.CreateInstance {
 // openNotebook opens a notebook for wanted's owner, and closes it wanted.duration after it starts. It reuses the
 // owner's most recently stopped notebook. If there is none, or if wantsNew is set, it submits wanted in place of that
 // notebook. If restartsOnce is set, the owner restarts the notebook halfway through.
-func (l *lab) openNotebook(j *job, wantsNew, restartsOnce bool) {
-	p := j.owner
-	duration := j.duration
-	var stopped *job
-	if last := len(p.notebooks) - 1; last >= 0 && p.removedAt.IsZero() {
-		stopped = p.notebooks[last]
-		p.notebooks = p.notebooks[:last]
-	}
-
-	var code model.Code
-	if stopped != nil && !wantsNew {
-		j = stopped // from here on, j is the notebook that was actually opened
-		j.kind = "notebook, started again"
-		code = l.request(j.kind, p.caller(), &state.StartInstance{ID: j.id, Run: l.newID()})
-		if code == "" {
-			l.noteSubmitted(j)
-		} else {
-			p.notebooks = append(p.notebooks, j)
-		}
-	} else {
-		if stopped != nil {
-			l.delete(stopped)
-		}
-		code = l.submit(j)
-	}
+func (l *lab) openNotebook(wanted *job, wantsNew, restartsOnce bool) {
+	p := wanted.owner
+	duration := wanted.duration
+	j, code := l.reuseOrSubmitNotebook(wanted, wantsNew)
 	l.checkNotebookRefusal(p, code)
 
 	j.onStart = func() {
@@ -289,6 +268,32 @@ func (l *lab) openNotebook(j *job, wantsNew, restartsOnce bool) {
 			}
 		})
 	}
+}
+
+// reuseOrSubmitNotebook returns the notebook that it tried to start for openNotebook, which is either a stopped one or
+// wanted. It also returns the error code if the start was refused.
+func (l *lab) reuseOrSubmitNotebook(wanted *job, wantsNew bool) (*job, model.Code) {
+	p := wanted.owner
+	if len(p.notebooks) == 0 || !p.removedAt.IsZero() {
+		return wanted, l.submit(wanted)
+	}
+
+	last := len(p.notebooks) - 1
+	stopped := p.notebooks[last]
+	p.notebooks = p.notebooks[:last]
+	if wantsNew {
+		l.delete(stopped)
+		return wanted, l.submit(wanted)
+	}
+
+	stopped.kind = "notebook, started again"
+	code := l.request(stopped.kind, p.caller(), &state.StartInstance{ID: stopped.id, Run: l.newID()})
+	if code == "" {
+		l.noteSubmitted(stopped)
+	} else {
+		p.notebooks = append(p.notebooks, stopped) // it's still stopped, so put it back
+	}
+	return stopped, code
 }
 
 // ask sends a command about a job on behalf of its owner, unless the owner or the job is gone.

@@ -110,7 +110,8 @@ func (l *lab) checkWarned(run *model.Run, reason string) {
 
 	// The warning must have come before now. One about the max duration doesn't cover a stop for any other reason.
 	isWarning := func(e model.Event) bool {
-		return e.At.Before(l.now) && (e.Reason != model.ReasonMaxDuration || reason == model.ReasonMaxDuration)
+		coversStop := e.Reason != model.ReasonMaxDuration || reason == model.ReasonMaxDuration
+		return e.At.Before(l.now) && coversStop
 	}
 	if l.wasTold(run.ID, "run.ends_soon", isWarning) {
 		return
@@ -239,7 +240,8 @@ func (l *lab) checkNotebookRefusal(p *person, code model.Code) {
 func (l *lab) checkVictims(placements []state.Placement) {
 	// A claim is a preemption for any reason other than priority.
 	claims := slices.DeleteFunc(slices.Clone(placements), func(p state.Placement) bool {
-		return p.Suggestion.Kind != state.SuggestPreempt || p.Suggestion.PreemptReason == model.PreemptForPriority
+		isClaim := p.Suggestion.Kind == state.SuggestPreempt && p.Suggestion.PreemptReason != model.PreemptForPriority
+		return !isClaim
 	})
 	if len(claims) != 1 || claims[0].Suggestion.PreemptReason != model.PreemptForGuarantee {
 		return

@@ -141,16 +141,16 @@ func (l *lab) noteStart(c *container) {
 	}
 
 	kind := j.kind
-	switch {
-	case j.owner.greedy:
-		// Work of greedy people stays under its own kind.
-	case j.hasStarted && c.run.Attempt > 1:
-		kind = "run after a stop or a failure"
-	case j.arraySize > 0 && j.hasStarted:
-		kind = "sweep, other tasks"
-		since = j.submittedAt
-	case j.arraySize > 0:
-		kind = "sweep, first task"
+	if !j.owner.greedy { // the work of greedy people stays under its own kind
+		switch {
+		case j.hasStarted && c.run.Attempt > 1:
+			kind = "run after a stop or a failure"
+		case j.arraySize > 0 && j.hasStarted:
+			kind = "sweep, other tasks"
+			since = j.submittedAt
+		case j.arraySize > 0:
+			kind = "sweep, first task"
+		}
 	}
 
 	l.queue.waits[kind] = append(l.queue.waits[kind], l.now.Sub(since).Hours())
@@ -209,7 +209,7 @@ func (l *lab) judgeForecast(w *waitingRun) {
 func (l *lab) checkOverdueRuns() {
 	// Note who has an active run that waited for a day.
 	for c := range l.containers() {
-		if c.run.Times.Assigned.Sub(c.run.Times.Created) >= overdueAfter {
+		if waitedUntilOverdue(c.run) {
 			c.task.job.owner.lateRunAt = l.now.Add(3 * tick) // until the next check
 		}
 	}
@@ -222,11 +222,7 @@ func (l *lab) checkOverdueRuns() {
 		}
 
 		if !w.OverdueSince.IsZero() {
-			for _, other := range l.queue.runs {
-				if other.User == w.User && other.OverdueSince.IsZero() {
-					other.firstSince = time.Time{} // a person has one overdue run at a time
-				}
-			}
+			l.queue.restartClocksOf(w.User) // a person has one overdue run at a time
 		}
 
 		// The queue is sorted oldest first, so the first run seen for a user is that user's oldest.
@@ -235,31 +231,55 @@ func (l *lab) checkOverdueRuns() {
 			w.firstSince = cmp.Or(w.firstSince, l.now)
 		}
 
-		countFrom := latest(cmp.Or(w.firstSince, l.now), w.job.owner.lateRunAt)
-		overdueAt := countFrom.Add(overdueAfter)
-		isLater := func(run *model.Run) bool { return l.mustMakeWay(run, w, overdueAt) }
-		l.noteFullLimits(w, isLater)
-
-		overdue := w.Priority > 0 || l.now.After(overdueAt)
-		hasPassed := func(run *model.Run) bool { return isLater(run) && !w.startedOutsideFullLimit(run) }
-		overtaken := overdue && !l.isHeld(w, gpuUsage) && l.isOvertaken(w, hasPassed)
-		l.judgeOvertaking(w, overtaken)
+		l.checkOvertaking(w, gpuUsage)
 	}
 }
 
-// mustMakeWay reports whether an active run counts as a later run that may not keep w waiting. overdueAt is when w
-// becomes overdue.
+// waitedUntilOverdue reports whether a run spent at least overdueAfter in the queue before it was placed.
+func waitedUntilOverdue(run *model.Run) bool {
+	return run.Times.Assigned.Sub(run.Times.Created) >= overdueAfter
+}
+
+// restartClocksOf clears firstSince on a user's queued runs that berth doesn't consider overdue, so that the time they
+// have waited so far doesn't count.
+func (q *queueWatch) restartClocksOf(user string) {
+	for _, w := range q.runs {
+		if w.User == user && w.OverdueSince.IsZero() {
+			w.firstSince = time.Time{}
+		}
+	}
+}
+
+// checkOvertaking checks that w, if it's overdue, isn't kept waiting by later runs.
+func (l *lab) checkOvertaking(w *waitingRun, gpuUsage usage) {
+	// The clock starts once w is its user's oldest queued run, and the user has no active run that waited for a day.
+	countFrom := latest(cmp.Or(w.firstSince, l.now), w.job.owner.lateRunAt)
+	overdueAt := countFrom.Add(overdueAfter)
+	isLater := func(run *model.Run) bool { return l.mustMakeWay(run, w, overdueAt) }
+	l.noteFullLimits(w, isLater)
+
+	overdue := w.Priority > 0 || l.now.After(overdueAt)
+	tookItsPlace := func(run *model.Run) bool { return isLater(run) && !w.startedOutsideFullLimit(run) }
+	overtaken := overdue && !l.isHeld(w, gpuUsage) && l.isOvertaken(w, tookItsPlace)
+	l.judgeOvertaking(w, overtaken)
+}
+
+// mustMakeWay reports whether an active run counts as a later run, which isn't allowed to keep w waiting. overdueAt is
+// when w becomes overdue.
 func (l *lab) mustMakeWay(run *model.Run, w *waitingRun, overdueAt time.Time) bool {
 	placedAt := run.Times.Assigned
 
 	// A run that waited for a day itself, or was preempted before, may have the older claim. Even if w has a higher
 	// priority, such a run has to make way only if it has fewer GPUs than w needs.
-	senior := placedAt.Sub(run.Times.Created) >= overdueAfter || l.taskOf(run).wasPreempted
+	senior := waitedUntilOverdue(run) || l.taskOf(run).wasPreempted
 	if senior && len(run.Devices) >= w.job.gpus {
 		return false
 	}
-	if run.Guaranteed || l.startedByReservation(run, w) || !placedAt.After(w.heldAt) {
-		return false
+	if run.Guaranteed || l.startedByReservation(run, w) {
+		return false // the run has a right to its GPUs
+	}
+	if !placedAt.After(w.heldAt) {
+		return false // a budget has held w back since, so w couldn't have had those GPUs
 	}
 
 	passedOverdueRun := run.Priority <= w.Priority && placedAt.After(overdueAt) && !senior
@@ -359,12 +379,13 @@ func (l *lab) hasOlderClaimQueued(run *model.Run) bool {
 
 // isOvertaken reports whether a run doesn't fit now but would fit without the later runs.
 func (l *lab) isOvertaken(w *waitingRun, isLater func(*model.Run) bool) bool {
-	soon := w.neededUntil(l.now)
-	withoutLater := l.findFreeGPUs("", soon, isLater)
-	if !l.take(withoutLater, w) {
+	until := w.neededUntil(l.now)
+	freeWithoutLater := l.findFreeGPUs("", until, isLater)
+	if fits := l.take(freeWithoutLater, w); !fits {
 		return false
 	}
 
-	free := l.findFreeGPUs("", soon, nil)
-	return !l.take(free, w)
+	freeNow := l.findFreeGPUs("", until, nil)
+	fitsNow := l.take(freeNow, w)
+	return !fitsNow
 }

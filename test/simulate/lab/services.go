@@ -86,7 +86,7 @@ func (l *lab) addServices() {
 		for d := range l.Days {
 			// Draw a Poisson-distributed number of sessions: one for each random gap that fits within meanSessions.
 			meanSessions := activityOn(d) * use.sessionsPerDay
-			for n := plans.random.ExpFloat64(); n < meanSessions; n += plans.random.ExpFloat64() {
+			for gaps := plans.random.ExpFloat64(); gaps < meanSessions; gaps += plans.random.ExpFloat64() {
 				timeOfDay := plans.between(use.from, use.until)
 				length := plans.between(use.shortest, use.longest)
 				start := firstDay.AddDate(0, 0, d).Add(timeOfDay)

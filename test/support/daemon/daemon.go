@@ -425,9 +425,8 @@ func (d *Daemon) RunFailing(args ...string) string {
 // FinalError returns the error and advice that berthd printed on exit, without the log lines before them.
 func FinalError(output string) string {
 	const prefix = "\nberthd: "
-	// The added newline lets the prefix match on the first line too. It also shifts the index by one, so that in output
-	// the index points just past the newline.
-	start := strings.LastIndex("\n"+output, prefix)
+	output = "\n" + output // lets the prefix match on the first line too
+	start := strings.LastIndex(output, prefix)
 	if start < 0 {
 		return ""
 	}

@@ -360,9 +360,9 @@ func (c *cluster) RemoveImage(_ context.Context, reference string, _ ...string) 
 }
 
 // images returns a copy of the node's images, leaving out the one whose reference is except.
-func (c *cluster) images(reference string) []model.NodeImage {
+func (c *cluster) images(except string) []model.NodeImage {
 	images := slices.Clone(c.View().Node(NodeID).Images)
-	return slices.DeleteFunc(images, func(i model.NodeImage) bool { return i.Reference == reference })
+	return slices.DeleteFunc(images, func(i model.NodeImage) bool { return i.Reference == except })
 }
 
 func digest(text string) string {

@@ -24,11 +24,12 @@ func parseEvents(events string) (pkg *record, tests []*record) {
 		}
 
 		earlier := byName[event.Test]
-		switch {
-		case earlier != nil && event.Action == "run" && earlier.end == "pass":
+		startsTest := event.Action == "run"
+		repeatsPass := startsTest && earlier != nil && earlier.end == "pass"
+		if repeatsPass {
 			// With -count, a test runs repeatedly. Reuse the record of a pass, so that the test counts only once.
 			*earlier = record{name: event.Test}
-		case earlier == nil || event.Action == "run":
+		} else if startsTest || earlier == nil {
 			// This is a new test, or a rerun of one that didn't pass, whose earlier record must be kept.
 			byName[event.Test] = &record{name: event.Test}
 			tests = append(tests, byName[event.Test])
