@@ -24,8 +24,8 @@ export function workspaceOption(workspace: string): string {
 type Named = Pick<Instance, "name" | "owner" | "needs_id"> & { id?: string };
 
 /**
- * Returns how a command refers to an instance: by ID if several repositories use its name, by name if it's the
- * user's own, and otherwise as owner/name.
+ * Returns how a command refers to an instance: by ID if the server says that the name isn't enough (needs_id), by name
+ * if it's the user's own, and otherwise as owner/name.
  */
 export function refOf({ name, owner, id, needs_id }: Named): string {
   if (needs_id && id) return id;
@@ -60,16 +60,20 @@ export function withWorkspace(workspace: string | undefined, message: string | u
  */
 const namedArgument = /\b(berth (?:-w \S+ )?(?:(?:job|volume) )?[a-z-]+ (?:-f |(?:-a )?--array |NAME --volume )?)([\w/-]+)/g;
 
+/** Reports whether argument is an instance's name, or the name of one of its jobs, such as "train-0" or "train_3". */
+function refersTo(name: string, argument: string): boolean {
+  const withoutIndex = argument.replace(/[-_]\d+$/, "");
+  const beforeUnderscore = argument.split("_")[0];
+  return [argument, withoutIndex, beforeUnderscore].includes(name);
+}
+
 /**
- * Rewrites the commands in text so that they refer to an instance as refOf does, for example as owner/name.
- * It also rewrites the names of the individual jobs in a group, which are the group's name plus a suffix.
+ * Rewrites the commands in text so that they refer to an instance and its jobs as refOf does. For example,
+ * "berth logs train_3" becomes "berth logs ana/train_3" if train belongs to another user, ana.
  */
 export function withOwner({ name, owner, id, needs_id }: Named, text: string): string {
   return text.replace(namedArgument, (command, words: string, argument: string) => {
-    const withoutIndex = argument.replace(/[-_]\d+$/, "");
-    const beforeUnderscore = argument.split("_")[0];
-    const refersToInstance = [argument, withoutIndex, beforeUnderscore].includes(name);
-    if (!refersToInstance) return command;
+    if (!refersTo(name, argument)) return command;
 
     const suffix = argument.slice(name.length);
     const ref = refOf({ name: argument, owner, needs_id, id: id ? id + suffix : undefined });

@@ -1,7 +1,7 @@
 // Describes the state of GPUs for display.
 //
 // A run is a container that holds GPUs. A drain takes a GPU out of use: new runs avoid the GPU, and the runs that
-// already hold it are stopped at a deadline.
+// already hold it are stopped at a deadline. A MIG slice is a part of a GPU, and is listed as a device of its own.
 import type { Tone } from "./components/badges";
 import { inLocalTime, when, withAdvice } from "./format";
 import type { Device } from "./model";

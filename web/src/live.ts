@@ -103,24 +103,30 @@ const publish: Listener = (event) => {
   listeners.forEach((listener) => listener(event));
 };
 
-/** Whether checkConnection found the connection lost although the stream reported no error. */
+/**
+ * Whether the data is stale because checkConnection got no answer, rather than because the stream reported an error.
+ * In that case the stream doesn't reconnect, so it's up to checkConnection to notice when the server is back.
+ */
 let lostSilently = false;
 
 /** Checks that the server still responds. The stream reports no error if the network or server just goes quiet. */
 async function checkConnection() {
   if (listeners.size === 0) return;
-  if (isStale.value && !lostSilently) return; // the stream is already reconnecting
 
+  const isStreamReconnecting = isStale.value && !lostSilently;
+  if (isStreamReconnecting) return;
+
+  // Checks can overlap. Only an answer to a check that started after the loss shows that the server is back.
+  const startedAfterLoss = lostSilently;
   const startedAt = Date.now();
-  const wasLost = lostSilently;
   const reachable = await isServerAnswering(connectionTimeoutMs);
 
-  if (!reachable && !isStale.value) {
+  const isNewlyLost = !reachable && !isStale.value;
+  const isBack = reachable && startedAfterLoss;
+  if (isNewlyLost) {
     lostSilently = true;
     staleSince.value = startedAt;
-  }
-
-  if (reachable && wasLost) {
+  } else if (isBack) {
     lostSilently = false;
     staleSince.value = undefined;
     publish("reconnected");

@@ -20,6 +20,9 @@ interface Session {
 
 const path = "/ui/session";
 
+/** The name of the channel that tells every tab, including this one, about a sign-out. */
+const signOuts = "sign-out";
+
 /** The current session, or undefined until the server first responds. */
 export const session = signal<Session | undefined>();
 
@@ -93,9 +96,11 @@ export async function signIn(credential: { key: string } | { code: string }): Pr
  */
 function continueToWebApp() {
   const query = new URLSearchParams(location.search);
-  if (location.pathname !== "/ui/open" || query.get("again") === "page") return;
+  const isOpeningWebApp = location.pathname === "/ui/open";
+  const hasAlreadyRetried = query.get("again") === "page";
+  if (!isOpeningWebApp || hasAlreadyRetried) return;
 
-  query.set("again", "page"); // prevents a loop if the server refuses the session
+  query.set("again", "page"); // marks the retry, which prevents a loop if the server refuses the session
   location.replace(`${location.pathname}?${query}`);
 }
 
@@ -109,9 +114,6 @@ export async function signOut() {
   session.value = { ...signedOut, provider: session.value?.provider ?? "", problem };
   new BroadcastChannel(signOuts).postMessage(null);
 }
-
-/** The channel that tells every tab, including this one, about a sign-out. */
-const signOuts = "sign-out";
 
 /**
  * Clears the tab's storage on sign-out or when the user changes, so that the next user can't see something like a

@@ -36,7 +36,7 @@ interface MoreActionsProps extends LifecycleProps {
 export function Lifecycle({ instance, onChange, extra }: MoreActionsProps) {
   if (!canChange(instance) || instance.deleted_at) return null;
 
-  // If the server suggests a remedy, such as more memory, then GiveMore is the primary button instead.
+  // If the server suggests a remedy, such as more memory, the button that applies it (GiveMore) is primary instead.
   const startIsPrimary = instance.kind !== "job" && !instance.remedy && !isSleeping(instance);
   return (
     <>
@@ -58,6 +58,7 @@ const isStarted = ({ desired, status }: Instance) =>
  * its results. "Rerun…" submits a copy instead.
  */
 function StartOrStop({ instance, onChange, isPrimary }: LifecycleProps & { isPrimary?: boolean }) {
+  // An array has a Retry button instead of Start, which runs its failed and canceled tasks again.
   const arrayCounts = instance.job_array?.counts;
   const unfinished = arrayCounts ? arrayCounts.failed + arrayCounts.cancelled : 0;
 

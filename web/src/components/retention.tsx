@@ -29,7 +29,8 @@ export const deletionTime = ({ to_be_deleted_at, expires_at }: Instance) => to_b
 /** Says how long a finished job is kept, with a button to keep it forever or let it expire. */
 export function Retention({ instance, onChange }: RetentionProps) {
   const { ended_at, expires_at, keep, to_be_deleted_at, deleted_at } = instance;
-  if (!ended_at || deleted_at || to_be_deleted_at) return null;
+  if (!ended_at || deleted_at) return null;
+  if (to_be_deleted_at) return null; // the lifetime that the user set applies instead
   if (!expires_at && !keep) return null; // the job never expires anyway
 
   const expiresSoon = !!expires_at && Date.parse(expires_at) - Date.now() < warningMs;
@@ -58,8 +59,8 @@ export function Lifetime({ instance, onClose, onChange }: RetentionProps & { onC
   const isJob = instance.kind === "job";
   const subjectToRetention = isJob && !instance.keep;
 
-  // Postpones the deletion by some hours, or cancels it if hours is undefined. To be kept forever, a job must also
-  // be exempted from retention.
+  // Postpones the deletion by some hours, or cancels it if hours is undefined. For a job, canceling also sets keep,
+  // which exempts it from retention, and postponing clears keep.
   const extend = async (hours: number | undefined) => {
     const from = deletesAt ? Date.parse(deletesAt) : Date.now();
     const to_be_deleted_at = hours ? new Date(from + hours * hourMs).toISOString() : null;

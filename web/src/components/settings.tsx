@@ -35,7 +35,10 @@ export async function update(
 
 const secondsPerHour = 3600;
 
-/** The resource inputs. The API field is the typed number times scale, and unit is its suffix on the command line. */
+/**
+ * The resource inputs. The typed number is multiplied by scale to get the value of the API field. On the command line,
+ * it's followed by unit.
+ */
 const amounts = [
   { flag: "gpus", label: "GPUs", field: "gpu_count", scale: 1, unit: "" },
   { flag: "cpus", label: "CPUs (0 for auto)", field: "cpu_milli", scale: 1000, unit: "" },
@@ -79,7 +82,7 @@ export function Settings({ instance, onClose, onChange }: SettingsProps) {
     },
   });
 
-  const { name, description, secret, "removed-secret": removed } = typed.value;
+  const { name, description, secret: addedSecret, "removed-secret": removedSecret } = typed.value;
   const changedAmounts = amounts.filter(({ flag }) => typed.value[flag]);
   const changedLimits = limits.filter(({ flag }) => typed.value[flag]);
 
@@ -93,8 +96,8 @@ export function Settings({ instance, onClose, onChange }: SettingsProps) {
   if (description !== undefined) flags.push(`--description ${quote(description)}`);
   for (const { flag, unit } of changedAmounts) flags.push(`--${flag} ${typed.value[flag]}${unit}`);
   for (const { flag } of changedLimits) flags.push(`--${flag} ${typed.value[flag]}h`);
-  if (secret) flags.push(`--secret ${secret}`);
-  if (removed) flags.push(`--env ${removed}=`);
+  if (addedSecret) flags.push(`--secret ${addedSecret}`);
+  if (removedSecret) flags.push(`--env ${removedSecret}=`);
 
   const save = async () => {
     const scaled = (flag: string, scale: number) => Math.round(Number(typed.value[flag]) * scale);
@@ -107,8 +110,8 @@ export function Settings({ instance, onClose, onChange }: SettingsProps) {
       resources,
       ...seconds,
       // Setting a variable removes the secret of the same name.
-      env: removed ? [{ name: removed, value: "" }] : undefined,
-      secrets: secret ? [{ name: secret }] : undefined,
+      env: removedSecret ? [{ name: removedSecret, value: "" }] : undefined,
+      secrets: addedSecret ? [{ name: addedSecret }] : undefined,
     });
     if (notice) toast("Changes saved", { detail: notice });
 

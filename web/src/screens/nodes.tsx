@@ -81,7 +81,7 @@ function NodeList() {
 }
 
 function titleOf(allNodes: Node[]): string {
-  // A node that is configured not to run workloads isn't a problem, so count those only if there are no others.
+  // Nodes that are configured not to run workloads are left out of the count, unless they're the only nodes.
   const workloadNodes = allNodes.filter((node) => !node.no_runs);
   const nodes = workloadNodes.length > 0 ? workloadNodes : allNodes;
   const ready = nodes.filter((node) => nodeState(node).isReady).length;

@@ -93,6 +93,34 @@ function useWidth() {
   return [ref, width.value] as const;
 }
 
+/**
+ * Returns the chart's scales: x and y convert a time and an amount to pixels, and highest is the amount at the top.
+ * limitY is the y coordinate of the budget (limit), or undefined if there is none or it's off the chart.
+ */
+function scalesOf(period: Period, width: number, forecast: number, limit: number | undefined) {
+  // The y-axis leaves some headroom. It excludes a budget far above the forecast, which would flatten the areas.
+  const limitInScale = limit !== undefined && (limit <= 4 * forecast || forecast === 0);
+  const highest = Math.max(forecast * 1.18, limitInScale ? limit * 1.07 : 0) || emptyScale;
+
+  const duration = period.until - period.from;
+  const x = (time: number) => ((Math.min(time, period.until) - period.from) / duration) * width;
+  const y = (amount: number) => baseline - (amount / highest) * (baseline - topMargin);
+  return { x, y, highest, limitY: limitInScale ? y(limit) : undefined };
+}
+
+/** Positions the total's label to the left of the current time's marker, or above it if there's no space there. */
+function totalPositionOf(endX: number, totalY: number, width: number) {
+  if (endX < 180) return { top: `${totalY - 46}px`, left: 0 };
+  return { top: `${totalY - 28}px`, right: `${width - endX + 8}px` };
+}
+
+/** Positions the legend to the right of the areas, which end at endX. Returns undefined if it doesn't fit there. */
+function legendPositionOf(endX: number, totalY: number, width: number, rows: number) {
+  const fits = width - endX >= legend.width + 12 && baseline - totalY >= rows * legend.rowHeight - 4;
+  if (!fits) return undefined;
+  return { left: `${endX + 10}px`, bottom: `${height - baseline + 2}px`, width: `${legend.width}px` };
+}
+
 export function Chart({ period, present, groups, outlook, rate, pointed }: ChartProps) {
   const [ref, width] = useWidth();
   const hoveredStep = useSignal<number | undefined>(undefined);
@@ -102,20 +130,12 @@ export function Chart({ period, present, groups, outlook, rate, pointed }: Chart
   const forecast = Math.max(total, outlook?.forecast_micro_usd ?? 0);
   const limit = outlook?.limit_micro_usd ?? undefined;
   const ongoing = present < period.until;
-
-  // The y-axis leaves some headroom. It excludes a budget far above the forecast, which would flatten the areas.
-  const limitInScale = limit !== undefined && (limit <= 4 * forecast || forecast === 0);
-  const highest = Math.max(forecast * 1.18, limitInScale ? limit * 1.07 : 0) || emptyScale;
-
-  const duration = period.until - period.from;
-  const x = (time: number) => ((Math.min(time, period.until) - period.from) / duration) * width;
-  const y = (amount: number) => baseline - (amount / highest) * (baseline - topMargin);
+  const { x, y, highest, limitY } = scalesOf(period, width, forecast, limit);
 
   // The areas stop at the current time, or at the end of a past period.
   const end = Math.min(present, period.until);
   const endX = x(end);
   const totalY = y(total);
-  const limitY = limitInScale ? y(limit) : undefined;
 
   // A grid line that is close to the budget line is hidden, so that their labels don't overlap.
   const crowdsLimit = (amount: number) => limitY !== undefined && Math.abs(y(amount) - limitY) < 32;
@@ -133,17 +153,9 @@ export function Chart({ period, present, groups, outlook, rate, pointed }: Chart
     return [...pointsOf(upper), ...pointsOf(lower).reverse()].join(" ");
   };
 
-  // The total's label goes to the left of the current time's marker, or above the marker if there's no space there.
-  const totalPosition =
-    endX < 180 ? { top: `${totalY - 46}px`, left: 0 } : { top: `${totalY - 28}px`, right: `${width - endX + 8}px` };
-
-  // The legend goes to the right of the areas if it fits there, and otherwise below the chart.
-  const legendFits = width - endX >= legend.width + 12 && baseline - totalY >= layers.length * legend.rowHeight - 4;
-  const legendPosition = { left: `${endX + 10}px`, bottom: `${height - baseline + 2}px`, width: `${legend.width}px` };
-
   const hover = (event: PointerEvent) => {
     const fraction = (event.clientX - ref.current!.getBoundingClientRect().left) / width;
-    const step = Math.floor((fraction * duration) / period.step);
+    const step = Math.floor((fraction * (period.until - period.from)) / period.step);
     const stepCount = layers[0]?.steps.length ?? 0;
     hoveredStep.value = step >= 0 && step < stepCount ? step : undefined;
   };
@@ -198,11 +210,11 @@ export function Chart({ period, present, groups, outlook, rate, pointed }: Chart
         ))}
       </svg>
       {groups && (total > 0 || ongoing) && (
-        <b class="costs-now" style={totalPosition}>
+        <b class="costs-now" style={totalPositionOf(endX, totalY, width)}>
           {ongoing ? <LiveAmount micro={total} perHour={rate} /> : money(total)} {ongoing ? "so far" : "total"}
         </b>
       )}
-      <Legend layers={layers} position={legendFits ? legendPosition : undefined} />
+      <Legend layers={layers} position={legendPositionOf(endX, totalY, width, layers.length)} />
       {hoveredStep.value !== undefined && (
         <Tip
           period={period}

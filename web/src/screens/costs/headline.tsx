@@ -25,11 +25,11 @@ export function headline({ period, present, outlook, groups, hasFailed }: Facts)
   const name = nameOf(period, present);
   const ongoing = present < period.until;
 
-  const awaitingForecast = ongoing && period.unit !== "year" && !outlook && !hasFailed;
-  if (!groups || awaitingForecast) {
-    if (hasFailed) return { title: "Costs" };
-    return { title: <span class="soft">{name}</span>, sentence: <Skeleton width={420} /> };
-  }
+  // Wait for the costs, and for the forecast too if the period has one. After a failure, the costs alone will do.
+  const expectsForecast = ongoing && period.unit !== "year";
+  const loading = { title: <span class="soft">{name}</span>, sentence: <Skeleton width={420} /> };
+  if (!groups) return hasFailed ? { title: "Costs" } : loading;
+  if (expectsForecast && !outlook && !hasFailed) return loading;
 
   const cost = sumOf(groups, (group) => group.cost);
   const idleCost = sumOf(groups, (group) => group.idleCost);

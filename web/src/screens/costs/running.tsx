@@ -38,8 +38,8 @@ export function ActiveRuns({ scope }: { scope: string }) {
   const devices = useDevices().value.value;
   const samples = useDeviceMetrics().value.value;
 
-  // Some jobs have parts, which the API lists as instances too. Parts with a group are left out, because the job that
-  // they belong to already includes them. The tasks of a job array appear in the idle list, but not in the running one.
+  // A job that runs on several nodes already includes its members, which have group set, so they're left out. The tasks
+  // of a job array, which have array set, can appear under "Idle GPUs", but "Running now" only lists the array itself.
   const active = instances.value.value?.filter(({ group }) => !group);
   const running = active?.filter(({ array }) => !array).sort(byRelevance);
   const hasRunning = !!running?.length;

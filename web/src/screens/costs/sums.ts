@@ -13,9 +13,10 @@ export interface Sums {
   steps: number[];
 }
 
-/** Sums with a name and a color for display. The color's shades are a fill (load), a pale fill (held) and an edge. */
+/** Sums with a name and a color for display. */
 export interface Group extends Sums {
   name: string;
+  /** Returns one shade of the color: "load" is the strong fill, "held" is the pale fill, and "edge" is for lines. */
   color: (use?: "load" | "held" | "edge") => string;
 }
 
@@ -50,8 +51,8 @@ export function sumRows(
 }
 
 /**
- * Returns the upper edge of each group's area in a stacked chart. An edge is a list of amounts: 0, and then one for
- * each step. That amount is the total cost up to the end of the step, for the group and all groups below it.
+ * Returns the upper edge of each group's area in a stacked chart of cumulative costs. An edge starts at 0, and then has
+ * an amount for each step. For example, the steps [1, 2] and [10, 10] give the edges [0, 1, 3] and [0, 11, 23].
  */
 export function stackEdges(groups: Pick<Sums, "steps">[]): number[][] {
   const edges: number[][] = [];

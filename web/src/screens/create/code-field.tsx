@@ -118,18 +118,18 @@ function explainStaleFolder(error: unknown): never {
 
 /** Tracks the code that the user selected in the form, and uploads it on request. */
 export function useCode({ flags }: Draft, set: FormProps["set"]): Code {
-  // The draft holds the form's values. code is fromComputer, an instance's ID, or empty for code in the image.
-  const { code, "code-path": path } = flags;
+  // origin is where the code comes from: fromComputer, an instance's ID, or empty for code that's already in the image.
+  const { code: origin, "code-path": path } = flags;
   const folder = useSignal<Entry[] | undefined>(undefined);
 
   const readSource = async () => {
-    if (code === fromComputer) {
+    if (origin === fromComputer) {
       if (!folder.value) return undefined;
       return readFolder(folder.value).catch(explainStaleFolder);
     }
-    return code && path ? readDirectory(code, path) : undefined;
+    return origin && path ? readDirectory(origin, path) : undefined;
   };
-  const source = useResource(readSource, [code, path, folder.value]);
+  const source = useResource(readSource, [origin, path, folder.value]);
 
   // "code-toggled" lists the items whose checkbox differs from its default. Slashes separate them, because a file
   // name can't contain one.
@@ -152,7 +152,7 @@ export function useCode({ flags }: Draft, set: FormProps["set"]): Code {
   };
 
   const upload = async () => {
-    if (!code) return {};
+    if (!origin) return {};
 
     const current = await readSource(); // files may have been added since the list was shown
     const names = current?.items.map(({ name }) => name).filter(isChecked) ?? [];
@@ -166,7 +166,7 @@ export function useCode({ flags }: Draft, set: FormProps["set"]): Code {
       const uploaded = await uploadCode(flags.workspace || undefined, name, entries);
       return { work_dir: name, upload: uploaded };
     } catch (error) {
-      if (code === fromComputer) explainStaleFolder(error);
+      if (origin === fromComputer) explainStaleFolder(error);
       throw error;
     }
   };
@@ -199,7 +199,8 @@ export function CodeField({ form, code, defaultImage }: CodeFieldProps) {
 
   // Suggest an image that suits the code, but never replace one that the user entered. The draft remembers the last
   // suggestion, so an image that differs from it must be the user's.
-  const suggested = fromInstance ? instance?.image : origin && defaultImage;
+  const imageForFolder = isUploaded ? defaultImage : "";
+  const suggested = fromInstance ? instance?.image : imageForFolder;
   useEffect(() => {
     const { "suggested-image": previous = "" } = form.draft.flags;
     const userChoseImage = image && image !== previous;

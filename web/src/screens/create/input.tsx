@@ -48,6 +48,9 @@ export function Text(props: InputProps & { required?: boolean; list?: string; pa
   );
 }
 
+/** An empty min attribute sets no lower bound. */
+const noMinimum = "";
+
 /** A numeric input. min defaults to 0. Set min to noMinimum to allow negative numbers too. */
 export function NumberInput(props: InputProps & { step: string; min?: string }) {
   const { field, input } = bind(props);
@@ -57,9 +60,6 @@ export function NumberInput(props: InputProps & { step: string; min?: string }) 
     </Field>
   );
 }
-
-/** An empty min attribute sets no lower bound. */
-const noMinimum = "";
 
 /** A dropdown. */
 export function Choice({ options, ...props }: InputProps & { options: [value: string, text: string][] }) {

@@ -89,7 +89,7 @@ function Connect({ instance, details: { endpoints, run } }: AsideProps) {
 type Values = (number | null)[] | null | undefined;
 
 /** Adds up several series, sample by sample. A sample is left out if it's missing from any of the series. */
-function sumOf(series: Values[]): number[] {
+function sumSeries(series: Values[]): number[] {
   return (series[0] ?? []).flatMap((_, index) => {
     const isComplete = series.every((values) => values?.[index] != null);
     if (!isComplete) return [];
@@ -109,7 +109,8 @@ function describePeriod(lengthMs: number): string | false {
 
 function Utilization({ instance, metrics }: { instance: Instance; metrics: MetricsHistory }) {
   const { times, values, gpus } = metrics;
-  const sumOverGpus = (name: string) => sumOf((gpus ?? []).map((gpu) => gpu.values?.[name]));
+  const sumOverGpus = (name: string) => sumSeries((gpus ?? []).map((gpu) => gpu.values?.[name]));
+  const withoutGaps = (series: Values) => sumSeries([series]);
   const { cpu_milli = 0, memory_mib = 0 } = resourcesInUse(instance);
   const lengthMs = (times.at(-1)! - times[0]) * 1000;
 
@@ -129,11 +130,11 @@ function Utilization({ instance, metrics }: { instance: Instance; metrics: Metri
       />
       <Gauge
         name="CPU"
-        values={sumOf([values.cpu])}
+        values={withoutGaps(values.cpu)}
         whole={cpu_milli / 1000}
         format={(part, whole) => `${short(part)} of ${short(whole)} ${whole === 1 ? "CPU" : "CPUs"}`}
       />
-      <Gauge name="Memory" values={sumOf([values.memory_used])} whole={memory_mib * bytesPerMib} format={partOf} />
+      <Gauge name="Memory" values={withoutGaps(values.memory_used)} whole={memory_mib * bytesPerMib} format={partOf} />
     </Section>
   );
 }

@@ -90,11 +90,14 @@ export function postpone(instance: Instance, run: Run | undefined, until: number
   const limitSeconds = run?.spec?.max_duration_seconds ?? 0;
   const startedAt = Date.parse(run?.times?.starting ?? run?.times?.running ?? "");
   const neededSeconds = Math.ceil((until - startedAt) / minuteMs) * 60;
-  const isDeletedTooSoon = Date.parse(instance.to_be_deleted_at ?? "") < until;
+  const hasStarted = !Number.isNaN(startedAt);
+  const isLimitTooShort = limitSeconds !== 0 && hasStarted && neededSeconds > limitSeconds;
+
+  const isDeletedTooSoon = !!instance.to_be_deleted_at && Date.parse(instance.to_be_deleted_at) < until;
 
   return {
     isIdleAllowed: !!run?.spec?.idle_timeout_seconds,
-    max_duration_seconds: limitSeconds && neededSeconds > limitSeconds ? neededSeconds : undefined,
+    max_duration_seconds: isLimitTooShort ? neededSeconds : undefined,
     to_be_deleted_at: isDeletedTooSoon ? new Date(until).toISOString() : undefined,
   };
 }

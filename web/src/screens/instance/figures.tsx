@@ -118,6 +118,13 @@ function titleOf({ budget, user = "" }: BudgetUsage): string {
   return `${budget.startsWith("cluster") ? "Cluster" : "Workspace"} budget${period}`;
 }
 
+/** Returns the budget with the least money left, or undefined if none of them has a limit. */
+function tightestBudget(budgets: BudgetUsage[]): BudgetUsage | undefined {
+  const limited = budgets.filter(({ limit_micro_usd }) => limit_micro_usd != null);
+  const remaining = (budget: BudgetUsage) => Math.max(0, budget.limit_micro_usd! - budget.spent_micro_usd);
+  return limited.sort((a, b) => remaining(a) - remaining(b))[0];
+}
+
 /** Shows the budget with the least money left. If no budget has a limit, it shows what the owner has spent today. */
 function Budget({ instance: { workspace, owner } }: { instance: Instance }) {
   const found = findWorkspace(workspace);
@@ -125,9 +132,7 @@ function Budget({ instance: { workspace, owner } }: { instance: Instance }) {
   if (!usage) return null;
 
   const applicable = usage.budgets?.filter(({ user }) => !user || user === owner) ?? [];
-  const limited = applicable.filter(({ limit_micro_usd }) => limit_micro_usd != null);
-  const remaining = (budget: BudgetUsage) => Math.max(0, budget.limit_micro_usd! - budget.spent_micro_usd);
-  const [budget] = limited.sort((a, b) => remaining(a) - remaining(b));
+  const budget = tightestBudget(applicable);
 
   // Returns the hourly spend of one user, or of the whole workspace if no user is given.
   const rate = (user?: string) => {

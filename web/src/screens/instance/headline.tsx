@@ -72,16 +72,37 @@ function nounOf(instance: Instance): string {
   return "instance";
 }
 
-/** Describes the instance's current state. Several cases can apply at once, and the first one wins. */
-function describe(instance: Instance, { idleSince, queue, run: fullRun }: Details): ComponentChildren {
-  const { owner, reason, status, latest_run: run } = instance;
-  const whose = isMe(owner) ? "Your" : `${owner}'s`;
-  const subject = `${whose} ${nounOf(instance)}`;
-  const node = <b>{nodeNames(instance) || "its node"}</b>;
-  const gpus = resourcesInUse(instance).gpu_count ?? 0;
+/** The phrases that the descriptions below are built from. */
+interface Phrases {
+  /** Such as "Your job". */
+  subject: string;
+  /** The reason for the instance's status, to follow a colon. */
+  why: string;
+}
 
-  // The full message also suggests a remedy. A button already offers that remedy, so prefer the shorter cause.
-  const why = clause(instance.cause ?? instance.message, instance);
+/** Describes the instance's current state. */
+function describe(instance: Instance, details: Details): ComponentChildren {
+  const whose = isMe(instance.owner) ? "Your" : `${instance.owner}'s`;
+  const phrases = {
+    subject: `${whose} ${nounOf(instance)}`,
+    // The full message also suggests a remedy. A button already offers that remedy, so prefer the shorter cause.
+    why: clause(instance.cause ?? instance.message, instance),
+  };
+
+  // A state of the instance as a whole matters more than the phase of its latest run.
+  return (
+    describeInstanceState(instance, phrases) ??
+    describeEndedRun(instance, details, phrases) ??
+    describeCurrentRun(instance, details, phrases)
+  );
+}
+
+/**
+ * Describes an instance that is deleted, asleep or unreachable, is a stopped service, or has no run. Returns undefined
+ * for any other instance.
+ */
+function describeInstanceState(instance: Instance, { subject, why }: Phrases): ComponentChildren {
+  const { reason, status, latest_run: run } = instance;
 
   if (status === "DELETED") return `${subject} is being deleted.`;
   if (isSleeping(instance)) {
@@ -95,8 +116,8 @@ function describe(instance: Instance, { idleSince, queue, run: fullRun }: Detail
     return `${subject} is stopped (${phrase(instance.message, instance)}). Requests won't start it.`;
   }
   if (!run) {
-    if (instance.attempts || reason !== "never_started") return `${subject}: ${why}`;
-    return `${subject} hasn't been started. It costs nothing until it runs.`;
+    const isNeverStarted = reason === "never_started" && !instance.attempts;
+    return isNeverStarted ? `${subject} hasn't been started. It costs nothing until it runs.` : `${subject}: ${why}`;
   }
   if (reason === "node_unreachable") {
     return (
@@ -105,8 +126,12 @@ function describe(instance: Instance, { idleSince, queue, run: fullRun }: Detail
       </>
     );
   }
+  return undefined;
+}
 
-  // The run has finished.
+/** Describes how the latest run ended, or returns undefined if it hasn't. The instance must have a run. */
+function describeEndedRun(instance: Instance, details: Details, { subject, why }: Phrases): ComponentChildren {
+  const run = instance.latest_run!;
   if (run.phase === "lost") {
     return (
       <>
@@ -129,9 +154,9 @@ function describe(instance: Instance, { idleSince, queue, run: fullRun }: Detail
     );
   }
   if (run.phase === "stopped") {
-    const cause = fullRun?.stop_message || instance.message;
+    const cause = details.run?.stop_message || instance.message;
     const files = instance.volume ? " Its files are kept." : "";
-    return isStoppedByUser(reason, instance) ? (
+    return isStoppedByUser(instance.reason, instance) ? (
       <>
         {subject} stopped at {boldTime(run.ended_at)} ({cause}).{files}
       </>
@@ -141,6 +166,16 @@ function describe(instance: Instance, { idleSince, queue, run: fullRun }: Detail
       </>
     );
   }
+  return undefined;
+}
+
+/** Describes a latest run that hasn't ended. The instance must have a run. */
+function describeCurrentRun(instance: Instance, details: Details, { subject, why }: Phrases): ComponentChildren {
+  const { reason, status } = instance;
+  const { idleSince, queue } = details;
+  const run = instance.latest_run!;
+  const node = <b>{nodeNames(instance) || "its node"}</b>;
+  const gpus = resourcesInUse(instance).gpu_count ?? 0;
 
   // The run is stopping.
   if (reason === "restarting") return `${subject} is restarting.`;

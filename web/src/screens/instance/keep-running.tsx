@@ -43,8 +43,9 @@ interface KeepProps {
 export function Keep({ instance, details: { run, end }, onChange, onClose }: KeepProps) {
   // The suggested times normally come after the scheduled end. But if that end is more than a day away and the run has
   // an idle timeout, the user presumably wants to pause the timeout, so the suggestions start from now.
-  const postponesEnd = end && (end.at < now.value + 24 * hourMs || !run?.spec?.idle_timeout_seconds);
-  const after = postponesEnd ? Math.max(end.at, now.value) : now.value;
+  const hasIdleTimeout = !!run?.spec?.idle_timeout_seconds;
+  const suggestsFromNow = !end || (hasIdleTimeout && end.at >= now.value + 24 * hourMs);
+  const after = suggestsFromNow ? now.value : Math.max(end.at, now.value);
 
   // The signal keeps its initial value, so the suggestions don't change while the dialog is open.
   const choices = useSignal(suggestTimes(after)).value;
@@ -54,8 +55,9 @@ export function Keep({ instance, details: { run, end }, onChange, onClose }: Kee
   const isInRange = until > now.value && until < now.value + maxExtensionMs;
   const problem = isInRange ? undefined : "Choose a time within the next 30 days.";
 
-  const { isIdleAllowed, ...change } = postpone(instance, run, until);
-  const hasChange = !!(change.max_duration_seconds || change.to_be_deleted_at);
+  // Work out what it takes to run until then: pausing the idle timeout, raising the time limit, deleting it later.
+  const { isIdleAllowed: pausesIdleTimeout, ...change } = postpone(instance, run, until);
+  const hasChange = !!(pausesIdleTimeout || change.max_duration_seconds || change.to_be_deleted_at);
 
   // Raising the time limit takes one request. A second one pauses the idle timeout and postpones the deletion.
   const keep = async () => {
@@ -63,7 +65,7 @@ export function Keep({ instance, details: { run, end }, onChange, onClose }: Kee
     let notice = "";
     if (max_duration_seconds) notice = await update(instance, { max_duration_seconds });
 
-    if (isIdleAllowed || change.to_be_deleted_at) {
+    if (pausesIdleTimeout || change.to_be_deleted_at) {
       const request = api.POST("/berth/v1/instances/{id}/keep", {
         params: { path: { id: instance.id } },
         body: { until: new Date(until).toISOString() },
@@ -107,14 +109,14 @@ export function Keep({ instance, details: { run, end }, onChange, onClose }: Kee
         </Field>
         {!problem && (
           <div class="stack">
-            {isIdleAllowed && <p>The idle timeout is paused until then.</p>}
+            {pausesIdleTimeout && <p>The idle timeout is paused until then.</p>}
             {change.max_duration_seconds && (
               <p>The time limit increases to {span(change.max_duration_seconds * 1000)} for this and future runs.</p>
             )}
             {change.to_be_deleted_at && (
               <p>It will be deleted at that time instead of {when(instance.to_be_deleted_at)}.</p>
             )}
-            {!isIdleAllowed && !hasChange && <p>No change needed. It can already run until then.</p>}
+            {!hasChange && <p>No change needed. It can already run until then.</p>}
             {unavoidableEnd && (
               <p class="warn">
                 It will still stop around {when(unavoidableEnd)} due to a budget, node issue, or preemption.
@@ -129,7 +131,7 @@ export function Keep({ instance, details: { run, end }, onChange, onClose }: Kee
           </div>
         )}
         <footer>
-          <Action kind="primary" disabled={!!problem || !(isIdleAllowed || hasChange)} run={keep}>
+          <Action kind="primary" disabled={!!problem || !hasChange} run={keep}>
             Keep running
           </Action>
         </footer>

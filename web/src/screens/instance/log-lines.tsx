@@ -25,9 +25,10 @@ interface LinesProps {
 
 /** Removes and returns the notes that belong before line, based on its time. It returns none if line has no time. */
 function takeNotes(notes: Note[], line: Line | undefined): Note[] {
-  const lineTime = Date.parse(line?.time ?? "");
-  const isDue = ({ time }: Note) => Date.parse(time) <= lineTime;
+  if (!line?.time) return [];
 
+  const lineTime = Date.parse(line.time);
+  const isDue = ({ time }: Note) => Date.parse(time) <= lineTime;
   const firstLater = notes.findIndex((note) => !isDue(note));
   return notes.splice(0, firstLater < 0 ? notes.length : firstLater);
 }

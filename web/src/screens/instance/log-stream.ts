@@ -34,29 +34,32 @@ export function followLog(options: Options): () => void {
   return () => stop.abort();
 }
 
-/** Error codes that are worth a retry. A conflict means that the run has no container yet. */
-const temporaryErrors = ["unreachable", "unavailable", "conflict"];
+/** Error codes that mean the server couldn't be reached or couldn't answer, and are worth a retry. */
+const temporaryErrors = ["unreachable", "unavailable"];
+
+/** The error code for a run that has no container. It isn't shown, because an active run may still get one. */
+const noContainer = "conflict";
 
 /** Reads the log and reconnects as needed, until the run has ended, an error is permanent, or signal aborts. */
 async function readWithRetries(options: Options, signal: AbortSignal) {
   const seen: Position = { time: "", count: 0 };
   for (;;) {
-    let code: string | undefined;
+    let mayHaveUnreadOutput = false;
     try {
       await readOnce(options, signal, seen);
     } catch (error) {
       if (signal.aborted) return;
       if (!(error instanceof ApiError)) throw error;
 
-      code = error.code;
-      if (code !== "conflict") options.onError(error);
-      if (!temporaryErrors.includes(code)) return;
+      if (error.code !== noContainer) {
+        options.onError(error);
+        if (!temporaryErrors.includes(error.code)) return;
+        mayHaveUnreadOutput = true;
+      }
     }
 
-    // There's nothing left to read if the stream ended normally or the run has no container. After any other error,
-    // some output may still be unread, so retry even if the run has ended.
-    const isComplete = code === undefined || code === "conflict";
-    if (isComplete && !options.isActive()) return;
+    const expectsMore = mayHaveUnreadOutput || options.isActive();
+    if (!expectsMore) return;
 
     await new Promise((resolve) => setTimeout(resolve, retryDelayMs));
     if (signal.aborted) return;

@@ -17,6 +17,7 @@ const maxLength = 16_384;
 /** Only this many characters at the start of a line are searched for its level. */
 const levelSearchLength = 400;
 
+/** Matches the start of a line from the server, such as "12 2026-01-05T15:09:08Z ". The line number is optional. */
 const prefix = /^(?:(\d+) )?(\d{4}-\d\d-\d\dT[\d:.]+Z) ?/;
 
 /** Parses a line from the server, which adds a line number and a time. levelBefore is the previous line's level. */
@@ -177,28 +178,37 @@ interface MarkedPiece extends Piece {
 export function markMatches(pieces: Piece[], search: string): MarkedPiece[] {
   if (!search) return pieces.map((piece) => ({ ...piece, isMatch: false }));
 
-  // Search the whole line, because a match can span several pieces. borders lists the start and end offset of each
-  // match in turn.
-  const text = pieces.reduce((all, piece) => all + piece.text, "").toLowerCase();
-  const borders: number[] = [];
-  let matchStart = text.indexOf(search);
-  while (matchStart >= 0) {
-    const matchEnd = matchStart + search.length;
-    borders.push(matchStart, matchEnd);
-    matchStart = text.indexOf(search, matchEnd);
-  }
+  // Search the whole line, because a match can span several pieces.
+  const line = pieces.reduce((all, piece) => all + piece.text, "");
+  const matches = findMatches(line.toLowerCase(), search);
+  const borders = matches.flatMap(({ start, end }) => [start, end]);
+  const isInMatch = (offset: number) => matches.some(({ start, end }) => start <= offset && offset < end);
 
+  // All offsets count from the start of the line.
   const marked: MarkedPiece[] = [];
   let pieceStart = 0;
-  for (const { text: part, style } of pieces) {
-    const innerCuts = borders.map((border) => border - pieceStart).filter((cut) => cut > 0 && cut < part.length);
-    const cuts = [0, ...innerCuts, part.length];
-    for (let i = 1; i < cuts.length; i++) {
-      // Text is inside a match if an odd number of borders come before it.
-      const bordersBefore = borders.filter((border) => border <= pieceStart + cuts[i - 1]).length;
-      marked.push({ text: part.slice(cuts[i - 1], cuts[i]), style, isMatch: bordersBefore % 2 === 1 });
+  for (const { text, style } of pieces) {
+    const pieceEnd = pieceStart + text.length;
+    const innerBorders = borders.filter((border) => pieceStart < border && border < pieceEnd);
+
+    let from = pieceStart;
+    for (const to of [...innerBorders, pieceEnd]) {
+      marked.push({ text: line.slice(from, to), style, isMatch: isInMatch(from) });
+      from = to;
     }
-    pieceStart += part.length;
+    pieceStart = pieceEnd;
   }
   return marked;
+}
+
+/** Returns the offsets at which search starts and ends in text, from left to right. Matches don't overlap. */
+function findMatches(text: string, search: string) {
+  const matches: { start: number; end: number }[] = [];
+  let start = text.indexOf(search);
+  while (start >= 0) {
+    const end = start + search.length;
+    matches.push({ start, end });
+    start = text.indexOf(search, end);
+  }
+  return matches;
 }

@@ -30,6 +30,8 @@ export function Logs({ instance, isShown }: TabProps) {
   const run = chosenRun || instance.run;
   if (!run) return <Empty>No logs yet. Output will appear here once {instance.name} starts.</Empty>;
 
+  // The key makes choosing another run start with an empty log. A restart changes run but not chosenRun, so it keeps
+  // the lines that are already shown.
   return (
     <RunLog
       key={chosenRun}
@@ -57,7 +59,8 @@ function RunLog({ instance, run, search, level, isShown }: RunLogProps) {
   // The start of the log is missing if old blocks were dropped, or if the server only sent the tail.
   const firstBlock = blocks.value[0];
   const isTruncated = !!firstBlock && (firstBlock.first > 0 || (firstBlock.lines[0].number ?? 1) > 1);
-  const notes = useNotes(instance, run, isTruncated ? firstBlock.lines[0].time : "");
+  const truncatedAt = isTruncated ? firstBlock.lines[0].time : "";
+  const notes = useNotes(instance, run, truncatedAt);
   const counts = useMemo(() => countLevels(blocks.value), [blocks.value]);
   const isLevelEmpty = (level === "warning" || level === "error") && !counts[level];
 
@@ -67,7 +70,8 @@ function RunLog({ instance, run, search, level, isShown }: RunLogProps) {
     current.value = undefined;
   }, [search]);
 
-  // Stepping wraps around at both ends. With nothing selected, stepping back goes to the last match.
+  // position is the selected match's index in matches, or -1 if there is none. Stepping wraps around at both ends.
+  // With nothing selected, stepping back goes to the last match.
   const position = current.value === undefined ? -1 : matches.indexOf(current.value);
   const stepToMatch = (step: number) => {
     const next = position < 0 && step < 0 ? matches.length - 1 : position + step;
@@ -138,38 +142,52 @@ function useNotes(instance: Instance, run: string, since: string): Note[] {
 
   return useMemo(() => {
     const runEvents = (events ?? []).filter((event) => shownRuns.has(event.run) && event.type.startsWith("run."));
-    const isTooOld = (at: string) => Date.parse(at) < Date.parse(since);
+    const isBeforeSince = (at: string) => since !== "" && Date.parse(at) < Date.parse(since);
     return runEvents
-      .filter((event) => !isTooOld(event.at))
+      .filter((event) => !isBeforeSince(event.at))
       .map((event) => ({ id: event.id, time: event.at, text: describeEvent(event, instance) }));
   }, [events, run, since]);
 }
 
 const phasesWithoutContainer = ["pending", "assigned", "pulling"];
 
-/** Streams a run's output to the add callback. When run changes, it adds a separator and streams the new run. */
+/**
+ * Returns the run to stream. That's normally run, but a new run has no output until it has a container. Until then,
+ * it's the run that was returned before, or "" if there was none.
+ */
+function useRunToStream(instance: Instance, run: string): string {
+  const runToStream = useRef("");
+  const awaitsContainer = run === instance.run && phasesWithoutContainer.includes(instance.latest_run?.phase ?? "");
+  if (!awaitsContainer) runToStream.current = run;
+  return runToStream.current;
+}
+
+/**
+ * Streams a run's output to the add callback. When run changes, it adds a separator and streams the new run.
+ * In the result, isActive says whether the run can still produce output.
+ */
 function useOutput(instance: Instance, run: string, add: (lines: Line[]) => void) {
   const error = useSignal<ApiError | undefined>(undefined);
-  const isLatest = run === instance.run;
-  const isActive = useRef(false);
-  isActive.current = isLatest && ["RUNNING", "PENDING"].includes(instance.status);
 
-  // Don't switch to a new run until it has a container.
-  const followedRun = useRef("");
-  const previousRun = useRef("");
-  const awaitsContainer = isLatest && phasesWithoutContainer.includes(instance.latest_run?.phase ?? "");
-  if (!awaitsContainer) followedRun.current = run;
+  // This is a ref so that a stream opened by an earlier render sees the current value.
+  const isActive = useRef(false);
+  isActive.current = run === instance.run && ["RUNNING", "PENDING"].includes(instance.status);
+
+  const runToStream = useRunToStream(instance, run);
+  const hasStreamedBefore = useRef(false);
 
   useEffect(() => {
-    if (!followedRun.current) return;
+    if (!runToStream) return;
 
-    // "\x1b[2m" dims the separator.
-    if (previousRun.current) add([{ time: "", level: "info", text: `\x1b[2m── ${instance.name} restarted ──` }]);
-    previousRun.current = followedRun.current;
+    if (hasStreamedBefore.current) {
+      // "\x1b[2m" dims the separator.
+      add([{ time: "", level: "info", text: `\x1b[2m── ${instance.name} restarted ──` }]);
+    }
+    hasStreamedBefore.current = true;
 
     return followLog({
       instance: instance.id,
-      run: followedRun.current,
+      run: runToStream,
       onLines: add,
       onError: (problem) => {
         // The page already shows a notice when the connection is lost.
@@ -177,7 +195,7 @@ function useOutput(instance: Instance, run: string, add: (lines: Line[]) => void
       },
       isActive: () => isActive.current,
     });
-  }, [followedRun.current]);
+  }, [runToStream]);
 
   return { error: error.value, isActive: isActive.current };
 }

@@ -59,9 +59,9 @@ export function Restore({ instance, backup, onClose }: { instance: Instance; bac
       api.POST("/berth/v1/instances/{id}/restore", { params: { path: { id } }, body: { backup: backup.id } }),
     );
 
-    // The restore has already succeeded, so a failed start is only reported in a toast.
-    let startError: Error | undefined;
-    if (restored.status !== "PENDING") startError = await tryStart(instance);
+    // A PENDING instance is already starting. If the start fails, the restore has still succeeded, so the error only
+    // goes in a toast.
+    const startError = restored.status === "PENDING" ? undefined : await tryStart(instance);
     if (startError) {
       toast(`${name} will use the backup, but couldn't start`, { detail: startError.message });
     } else {

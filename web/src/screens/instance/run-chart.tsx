@@ -48,44 +48,68 @@ export function RunChart({ instance, details }: RunChartProps) {
 
 const timeOf = (text: string | undefined) => (text ? Date.parse(text) : undefined);
 
-/**
- * Returns the times needed to draw the band, in ms since the epoch:
- * - created, placed and ended are when the run was queued, was assigned to a node, and ended.
- * - last is when the run ended, or the current time if it hasn't. That time stops while the page is disconnected.
- * - expected is the estimated start of a queued run.
- * - next is when the run is expected to stop.
- * - from and to are the edges of the band, which includes the expected stop only if it's near.
- */
-function bandTimes(run: Run, { queue, end }: Details, isWide: boolean) {
+/** The milestones of a run, in ms since the epoch. */
+interface RunTimes {
+  /** When the run was queued. */
+  created: number;
+  /** When it was assigned to a node, if it was. */
+  placed: number | undefined;
+  ended: number | undefined;
+  /** When it ended, or else the current time, which stands still while the page is disconnected. */
+  last: number;
+  expectedStart: number | undefined;
+  expectedStop: number | undefined;
+}
+
+function timesOf(run: Run, { queue, end }: Details): RunTimes {
   const created = timeOf(run.times?.created) ?? now.value;
   const placed = timeOf(run.times?.assigned);
   const ended = timeOf(run.times?.ended);
   const last = ended ?? Math.max(staleSince.value ?? now.value, placed ?? created);
-  const expected = placed || ended ? undefined : timeOf(queue?.starts_at);
+  const times = { created, placed, ended, last, expectedStart: undefined, expectedStop: undefined };
 
-  let next: number | undefined;
-  if (placed && !ended) next = end?.at;
-  if (expected) next = timeOf(queue?.ends_at);
+  if (ended) return times;
+  if (placed) return { ...times, expectedStop: end?.at };
 
-  // If the wait was longer than the run, it would take up most of the band. Show only the end of the wait, a quarter
-  // as long as the run.
-  let contentStart = created;
-  if (placed && placed - created > last - placed) contentStart = placed - (last - placed) / 4;
-  const pastLength = Math.max(last - contentStart, ended ? 1000 : minActiveMs);
+  // The run is queued, and the queue may have an estimate for it.
+  const expectedStart = timeOf(queue?.starts_at);
+  if (!expectedStart) return times;
+  return { ...times, expectedStart, expectedStop: timeOf(queue?.ends_at) };
+}
 
-  // Decide how far into the future the band goes, measured from the expected start or else from now. It extends to
-  // the expected stop if that's within the lookahead. Otherwise it covers half of the lookahead.
-  const lookaheadStart = Math.max(last, expected ?? last);
-  let lookahead = 0;
-  if (!ended) lookahead = expected ? Math.max(pastLength, lookaheadStart - contentStart) : pastLength / 2;
-  const edge = next && next - lookaheadStart <= lookahead ? Math.max(next, last) : lookaheadStart + lookahead / 2;
+/** Returns the times at the left and right edges of the band. */
+function rangeOf(times: RunTimes, isWide: boolean) {
+  const start = contentStart(times);
+  const pastLength = Math.max(times.last - start, times.ended ? 1000 : minActiveMs);
+  const length = Math.max(contentEnd(times, start, pastLength) - start, pastLength);
 
   // Add a margin on both sides.
-  const length = Math.max(edge - contentStart, pastLength);
-  const from = contentStart - length * 0.04;
-  const to = contentStart + length * (isWide ? 1.09 : 1.05);
+  return { from: start - length * 0.04, to: start + length * (isWide ? 1.09 : 1.05) };
+}
 
-  return { created, placed, ended, last, expected, next, from, to };
+/**
+ * Returns the earliest time to show, normally when the run was queued. A wait that was longer than the run would take
+ * up most of the band, so it's cut to a quarter of the run's length.
+ */
+function contentStart({ created, placed, last }: RunTimes): number {
+  if (!placed) return created;
+
+  const waited = placed - created;
+  const ran = last - placed;
+  return waited > ran ? placed - ran / 4 : created;
+}
+
+/** Returns the latest time to show. The longer the past that's shown, the further the band looks ahead. */
+function contentEnd({ ended, last, expectedStart, expectedStop }: RunTimes, start: number, pastLength: number): number {
+  if (ended) return last;
+
+  // Look ahead from the expected start, or else from now.
+  const origin = Math.max(last, expectedStart ?? last);
+  const lookahead = expectedStart ? Math.max(pastLength, origin - start) : pastLength / 2;
+
+  // Include the expected stop if it's that near.
+  if (expectedStop && expectedStop - origin <= lookahead) return Math.max(expectedStop, last);
+  return origin + lookahead / 2;
 }
 
 // These sizes are in pixels.
@@ -98,7 +122,9 @@ const maxSpokenSpans = 10;
 
 function Band({ instance, details, run, width }: RunChartProps & { run: Run; width: number }) {
   const isWide = width > minWideWidth;
-  const { created, placed, ended, last, expected, next, from, to } = bandTimes(run, details, isWide);
+  const times = timesOf(run, details);
+  const { created, placed, ended, last, expectedStart, expectedStop } = times;
+  const { from, to } = rangeOf(times, isWide);
 
   // x converts a time to a pixel position. box returns the rectangle for a period, hanging from the top of the band.
   const x = (at: number) => {
@@ -155,9 +181,14 @@ function Band({ instance, details, run, width }: RunChartProps & { run: Run; wid
     );
   };
 
-  const heldUntil = ended ?? Math.max(last, next ?? to);
-  const hasUpcomingEnd = placed && next && next > last;
-  const nextWord = details.end?.cause === "deletion" ? "expires" : "stops";
+  const heldUntil = ended ?? Math.max(last, expectedStop ?? to);
+  const startsAt = expectedStart && Math.max(last, expectedStart); // an overdue start is drawn at the current time
+
+  // A stop that lies beyond the band's right edge is noted next to the current time instead.
+  const renderStop = (at: number) => {
+    if (at >= to) return <Mark x={x(last)} width={width} word="until" at={at} />;
+    return <Mark x={x(at)} width={width} word={details.end?.cause === "deletion" ? "expires" : "stops"} at={at} />;
+  };
   const endedWord = run.phase === "failed" || run.phase === "lost" ? "failed" : "ended";
 
   return (
@@ -176,9 +207,7 @@ function Band({ instance, details, run, width }: RunChartProps & { run: Run; wid
       </defs>
       <rect {...box(from, to)} rx="6" fill="var(--lane)" />
       {placed && <rect {...box(placed, heldUntil)} fill={held} />}
-      {expected && (
-        <rect {...box(Math.max(last, expected), next || to)} rx="3" fill={held} fill-opacity="0.5" stroke={edge} />
-      )}
+      {startsAt && <rect {...box(startsAt, expectedStop || to)} rx="3" fill={held} fill-opacity="0.5" stroke={edge} />}
       {placed &&
         loadLayers.map(({ series, ink, opacity }) => (
           <path
@@ -198,10 +227,8 @@ function Band({ instance, details, run, width }: RunChartProps & { run: Run; wid
         />
       ))}
       {ticks.map(renderTick)}
-      {expected && <Mark x={x(Math.max(last, expected))} width={width} word="est. start" at={expected} />}
-      {hasUpcomingEnd && (
-        <Mark x={next < to ? x(next) : x(last)} width={width} word={next < to ? nextWord : "until"} at={next} />
-      )}
+      {startsAt && <Mark x={x(startsAt)} width={width} word="est. start" at={expectedStart} />}
+      {placed && expectedStop && expectedStop > last && renderStop(expectedStop)}
       {ended ? <Mark x={x(ended)} width={width} word={endedWord} at={ended} /> : <Now x={x(last)} at={last} />}
     </svg>
   );

@@ -43,7 +43,11 @@ export function findLanes(timeline: Timeline, id: string): Lanes | undefined {
 
     const points: [number, number][] = [];
     for (let step = 0; step < steps; step++) {
-      const known = loads.map((bytes) => bytes.charCodeAt(step)).filter((value) => value < unknownLoad);
+      // Skip the lanes whose series ends before this step, and those whose load is unknown.
+      const known = loads
+        .filter((bytes) => step < bytes.length)
+        .map((bytes) => bytes.charCodeAt(step))
+        .filter((value) => value < unknownLoad);
       if (!known.length) continue;
 
       const middleOfStep = Date.parse(timeline.from) + (step + 0.5) * timeline.step_seconds * 1000;
@@ -85,6 +89,13 @@ export interface Span {
 
 /** Splits a run wherever its GPUs become idle, busy or broken, and divides its total cost among the spans. */
 export function cutSpans(from: number, until: number, cost: number, lanes: Lanes | undefined): Span[] {
+  const spans = splitByState(from, until, lanes);
+  spreadActiveCost(spans, cost, lanes?.gpus.length || 1);
+  return spans;
+}
+
+/** Splits the time between from and until into spans. Only idle spans get a cost. */
+function splitByState(from: number, until: number, lanes: Lanes | undefined): Span[] {
   const clip = (parts: Stretch[] = []) =>
     parts
       .map((part) => ({ ...part, from: Math.max(from, part.from), until: Math.min(until, part.until) }))
@@ -119,12 +130,18 @@ export function cutSpans(from: number, until: number, cost: number, lanes: Lanes
       spans.push(span);
     }
   }
+  return spans;
+}
 
-  // Spread the rest of the cost over the time when GPUs were in use. A partly idle span counts toward that time, but
-  // keeps only its idle cost.
+/**
+ * Sets the cost of the spans in which all GPUs were active. What's left of the total cost after the idle costs is
+ * divided in proportion to used time. A partly idle span's busy GPUs count as used time, but their share isn't added
+ * to that span, so the spans can add up to less than the total.
+ */
+function spreadActiveCost(spans: Span[], cost: number, gpuCount: number) {
   const usedTime = (span: Span) => {
     if (span.isBroken) return 0;
-    const busyShare = 1 - span.idleGpus / (lanes?.gpus.length || 1);
+    const busyShare = 1 - span.idleGpus / gpuCount;
     return (span.until - span.from) * busyShare;
   };
   const totalUsedTime = spans.reduce((sum, span) => sum + usedTime(span), 0);
@@ -134,8 +151,6 @@ export function cutSpans(from: number, until: number, cost: number, lanes: Lanes
     const isActive = !span.idleGpus && !span.isBroken;
     if (isActive) span.cost = (activeCost * usedTime(span)) / totalUsedTime;
   }
-
-  return spans;
 }
 
 /** The possible distances between ticks, from one minute to four weeks. */

@@ -19,7 +19,7 @@ import { type Details, isNotebook } from "./details";
 
 interface ShareProps {
   instance: Instance;
-  /** It's undefined for a sweep (a set of jobs with different parameters), which can only share its results. */
+  /** Undefined for a sweep (a set of jobs with different parameters), which can only share its results. */
   details?: Details;
   onChange: () => Promise<void>;
   onClose: () => void;

@@ -113,14 +113,20 @@ const maxRetryMs = 5000;
 
 const leaveAlternateScreen = "\x1b[?1049l";
 const resetStyleAndShowCursor = "\x1b[0m\x1b[?25h";
-const resetTerminal = "\x18\x1bc";
+const resetTerminal = "\x18\x1bc"; // cancels any unfinished escape sequence, then resets the emulator
 
-/** Connects an emulator to a persistent terminal, and reconnects whenever the connection breaks. */
+/**
+ * Connects an emulator to a persistent terminal, and reconnects whenever the connection breaks.
+ *
+ * A connection starts with connect, and accepts input once the "replayed" mark arrives. When it ends, onEnd calls
+ * either stop, which waits for the user, or retryLater, which connects again. Each of the three first calls disconnect,
+ * so there's at most one connection or one pending retry at a time.
+ */
 function keepConnected(terminal: Terminal, instance: string, number: number, onState: Handlers["onState"]) {
-  let process: Process | undefined;
-  let mark = ""; // this connection's latest mark, or empty during the replay
-  let retryTimer: ReturnType<typeof setTimeout> | undefined;
-  let failures = 0;
+  let process: Process | undefined; // the current connection, if any
+  let mark = ""; // that connection's latest mark, or empty during the replay
+  let retryTimer: ReturnType<typeof setTimeout> | undefined; // set while a retry is pending
+  let failures = 0; // retries since the last complete replay; each doubles the delay
 
   const disconnect = () => {
     clearTimeout(retryTimer);
@@ -149,21 +155,10 @@ function keepConnected(terminal: Terminal, instance: string, number: number, onS
     onState("lost");
   };
 
-  // Decides what to do when the connection ends, based on the last mark and on how it ended.
   const onEnd = (end: End) => {
-    if (mark === "moved") {
-      stop("moved");
-    } else if (mark.startsWith("ended;")) {
-      const exitCode = Number(mark.slice("ended;".length));
-      stop({ ended: `Shell exited with code ${exitCode}.` });
-    } else if ("problem" in end && !end.isTemporary) {
-      stop({ ended: sentence(end.problem) });
-    } else if ("code" in end && end.code !== 0 && !mark) {
-      // The process failed before the replay finished. Its output already shows the reason.
-      stop({ ended: "Couldn't open the terminal." });
-    } else {
-      retryLater();
-    }
+    const state = finalState(mark, end);
+    if (state) stop(state);
+    else retryLater();
   };
 
   const connect = () => {
@@ -220,17 +215,36 @@ function keepConnected(terminal: Terminal, instance: string, number: number, onS
       disconnect();
 
       // Opening the terminal without a command ends its shell. If that fails, reattach to it.
-      const onEnd = (end: End) => {
+      const onClosed = (end: End) => {
         if ("problem" in end) connect();
         else stop({ ended: "Shell closed." });
       };
-      process = openTerminal(instance, number, { command: [] }, { onOutput: (_, done) => done(), onEnd });
+      process = openTerminal(instance, number, { command: [] }, { onOutput: (_, done) => done(), onEnd: onClosed });
     },
     close() {
       removeEventListener("online", retryNow);
       disconnect();
     },
   };
+}
+
+/**
+ * Returns the state to stay in after a connection has ended, or undefined if it's worth reconnecting. lastMark is the
+ * connection's last mark, and end holds either a problem with the connection or the exit code of its process.
+ */
+function finalState(lastMark: string, end: End): ShellState | undefined {
+  // If the container said why the connection ended, that takes precedence.
+  if (lastMark === "moved") return "moved";
+  if (lastMark.startsWith("ended;")) {
+    const exitCode = Number(lastMark.slice("ended;".length));
+    return { ended: `Shell exited with code ${exitCode}.` };
+  }
+
+  if ("problem" in end && !end.isTemporary) return { ended: sentence(end.problem) };
+
+  // The process's own output already shows why it failed.
+  const failedDuringReplay = "code" in end && end.code !== 0 && !lastMark;
+  return failedDuringReplay ? { ended: "Couldn't open the terminal." } : undefined;
 }
 
 const sentence = (message: string) => `${message.charAt(0).toUpperCase()}${message.slice(1)}.`;

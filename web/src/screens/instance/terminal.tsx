@@ -44,6 +44,17 @@ export function Terminal({ instance }: TabProps) {
   return <Emulator instance={instance} isRunning={isRunning} number={number.value} onNumber={choose} />;
 }
 
+const statusTexts = {
+  connecting: "Connecting…",
+  open: "Your shell keeps running if you close this page.",
+  lost: "Connection lost. Your shell is still running. Reconnecting…",
+  moved: "This shell is open in another window.",
+};
+
+// A ShellState is either a key of statusTexts, or { ended: message } once the shell has ended.
+const kindOf = (state: ShellState) => (typeof state === "string" ? state : "ended");
+const textOf = (state: ShellState) => (typeof state === "string" ? statusTexts[state] : state.ended);
+
 interface EmulatorProps extends Pick<TabProps, "instance"> {
   isRunning: boolean;
   /** Which of the user's shells to show, from 1 to 4. */
@@ -85,25 +96,30 @@ function Emulator({ instance, isRunning, number, onNumber }: EmulatorProps) {
     shell.current?.setControl(hasControl.value);
   };
 
-  const kind = typeof state.value === "string" ? state.value : "ended";
+  const kind = kindOf(state.value);
   const status = !isRunning && kind !== "open" ? `${instance.name} isn't running.` : textOf(state.value);
 
-  // The same button closes the shell while it's attached, and reconnects once the shell has ended or moved to another
-  // window.
-  const isDetached = kind === "moved" || kind === "ended";
-  const isButtonEnabled = isDetached ? isRunning : kind === "open";
-  const onButtonClick = () => {
-    if (isDetached) shell.current?.connect();
-    else shell.current?.end();
+  const connect = () => shell.current?.connect();
+  const end = () => shell.current?.end();
+  const buttonFor = () => {
+    switch (kind) {
+      case "moved":
+        return { label: "Use here", isEnabled: isRunning, onClick: connect };
+      case "ended":
+        return { label: "New shell", isEnabled: isRunning, onClick: connect };
+      default:
+        return { label: "Close shell", isEnabled: kind === "open", onClick: end };
+    }
   };
+  const button = buttonFor();
 
   return (
     <div class="terminal-frame" data-state={kind}>
       <div class="terminal-bar">
         <Segments label="Shell sessions" options={shellChoices} value={number} onChange={onNumber} />
         <span role="status">{status}</span>
-        <button type="button" disabled={!isButtonEnabled} onClick={onButtonClick}>
-          {buttonLabel(kind)}
+        <button type="button" disabled={!button.isEnabled} onClick={button.onClick}>
+          {button.label}
         </button>
       </div>
       <div class="terminal-screen">
@@ -118,20 +134,6 @@ function Emulator({ instance, isRunning, number, onNumber }: EmulatorProps) {
     </div>
   );
 }
-
-function buttonLabel(kind: string): string {
-  if (kind === "moved") return "Use here";
-  if (kind === "ended") return "New shell";
-  return "Close shell";
-}
-
-const statusTexts = {
-  connecting: "Connecting…",
-  open: "Your shell keeps running if you close this page.",
-  lost: "Connection lost. Your shell is still running. Reconnecting…",
-  moved: "This shell is open in another window.",
-};
-const textOf = (state: ShellState) => (typeof state === "string" ? statusTexts[state] : state.ended);
 
 const isMac = /Mac/.test(navigator.platform);
 const clipboardHint = isMac ? "⌘C to copy, ⌘V to paste" : "Ctrl+C to copy a selection, Ctrl+Shift+V to paste";

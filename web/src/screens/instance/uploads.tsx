@@ -24,10 +24,12 @@ interface UploadsProps {
 const maxListedConflicts = 5;
 
 export function Uploads({ address, folder, isShown, list, onEnd }: UploadsProps) {
-  const unconfirmed = useSignal<Entry[]>([]); // an upload that needs the user's confirmation
+  // An upload that's waiting for the user's confirmation, and the names that it would overwrite.
+  const unconfirmed = useSignal<Entry[]>([]);
+  const conflicts = useSignal<string[]>([]);
+
   const isDraggingOver = useSignal(false);
   const { progress, error, start } = useUpload(address, folder, onEnd);
-  const conflicts = useSignal<string[]>([]);
 
   // Never overwrite files without asking. If the listing fails, every name counts as a conflict.
   const choose = async (entries: Entry[]) => {
@@ -50,16 +52,16 @@ export function Uploads({ address, folder, isShown, list, onEnd }: UploadsProps)
   useEffect(cancel, [address]);
   useDrop(isDraggingOver, choose, isShown);
 
-  const names = unconfirmed.value.length ? conflicts.value : [];
   const renderContent = () => {
     if (progress) return <Progress {...progress} />;
 
-    if (names.length) {
-      const unlisted = names.length - maxListedConflicts;
+    const needsConfirmation = unconfirmed.value.length > 0 && conflicts.value.length > 0;
+    if (needsConfirmation) {
+      const unlisted = conflicts.value.length - maxListedConflicts;
       return (
         <>
           <span role="alert">
-            {folder} already contains {names.slice(0, maxListedConflicts).join(", ")}
+            {folder} already contains {conflicts.value.slice(0, maxListedConflicts).join(", ")}
             {unlisted > 0 && ` and ${unlisted} more`}. Replace existing files?
           </span>
           <button type="button" class="danger" onClick={replace}>

@@ -36,6 +36,16 @@ export interface Activity {
 /** A run isn't shown as idle until its GPUs have been idle for this long. */
 const minIdleMs = 10 * 60_000;
 
+/** Returns when the last of some GPUs went idle, or undefined unless all of them have been idle for minIdleMs. */
+function allIdleSince(samples: (Sample | undefined)[], at: number): number | undefined {
+  let latest = -Infinity;
+  for (const sample of samples) {
+    if (!sample?.idle_since) return undefined; // this GPU is busy, or has no sample
+    latest = Math.max(latest, Date.parse(sample.idle_since));
+  }
+  return at - latest >= minIdleMs ? latest : undefined;
+}
+
 /** Summarizes the GPUs that each run holds, keyed by run ID. samples is keyed by GPU UUID. at is the current time. */
 function heldGpus(devices: Device[], samples: Map<string, Sample> | undefined, at: number): Activity["gpus"]["value"] {
   const holdings: { run: string; device: Device }[] = [];
@@ -47,11 +57,8 @@ function heldGpus(devices: Device[], samples: Map<string, Sample> | undefined, a
 
   const held = new Map<string | undefined, HeldGpus>();
   for (const [run, runHoldings] of groupBy(holdings, ({ run }) => run)) {
-    // A busy GPU has no idle_since, which parses as NaN. That makes the maximum NaN too, so isIdle is false.
-    const idleTimes = runHoldings.map(({ device }) => Date.parse(samples?.get(device.uuid)?.idle_since ?? ""));
-    const since = Math.max(...idleTimes);
-    const isIdle = at - since >= minIdleMs;
-    held.set(run, { type: runHoldings[0].device.type, idleSince: isIdle ? since : undefined });
+    const runSamples = runHoldings.map(({ device }) => samples?.get(device.uuid));
+    held.set(run, { type: runHoldings[0].device.type, idleSince: allIdleSince(runSamples, at) });
   }
   return held;
 }

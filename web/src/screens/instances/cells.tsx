@@ -105,10 +105,13 @@ export function StatusCell({ instance, activity }: CellProps & { activity?: Acti
   const expectedStart = status === "PENDING" ? activity?.starts.value?.get(instance.id) : undefined;
   const idleSince = status === "RUNNING" && activity && idleSinceOf(instance, activity);
 
-  // in_the_way says who is waiting for the run's resources. borrowed means that the run can be preempted.
+  // in_the_way says who is waiting for the run's resources.
   const warning = readable(instance, warnings?.[0]?.message ?? instance.in_the_way);
-  const reason = warning || explainStatus(instance, expectedStart);
-  const tooltip = warning || (borrowed && !reason ? borrowedText : readable(instance, instance.message));
+  const detail = warning || explainStatus(instance, expectedStart);
+
+  // borrowed means that the run can be preempted. The tooltip explains that if there's nothing else to explain.
+  const explainsBorrowing = borrowed && !detail;
+  const tooltip = explainsBorrowing ? borrowedText : warning || readable(instance, instance.message);
 
   return (
     <span class="two-lines">
@@ -118,7 +121,7 @@ export function StatusCell({ instance, activity }: CellProps & { activity?: Acti
       </span>
       <small class={warning && "warn"} title={tooltip}>
         {borrowed && !warning && "borrowed GPUs, "}
-        {reason || statusAge(instance)}
+        {detail || statusAge(instance)}
       </small>
     </span>
   );

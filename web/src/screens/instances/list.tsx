@@ -186,10 +186,10 @@ const columnsOf = (activity: Activity, hasActions: boolean): Column<Instance>[] 
     sort: ({ cost_micro_usd }) => cost_micro_usd ?? 0,
     cell: (instance) => <CostCell instance={instance} />,
   },
-  ...(hasActions ? [actions] : []),
+  ...(hasActions ? [actionsColumn] : []),
 ];
 
-const actions: Column<Instance> = {
+const actionsColumn: Column<Instance> = {
   title: "Actions",
   isTitleHidden: true,
   width: "116px",

@@ -53,21 +53,21 @@ export function useInstances(kind: Kind, workspace: string) {
   const finished = sumOf(serverCounts) - queued - sumOf(serverCounts, "RUNNING");
   const isTruncated = kind === "job" && Math.max(queued, finished) > limit.value;
 
-  // If the list is truncated, a second request loads older jobs that match the URL's filters. Without filters, it
-  // loads the user's own queued jobs, which could otherwise be cut off.
-  const ownQueued: Filter | undefined =
-    queued > limit.value ? { owner: session.value?.user, status: "PENDING" } : undefined;
-  const filter = filterFromUrl() ?? ownQueued;
   const resource = useRows(kind, workspace, {}, limit.value);
-  const older = useRows(kind, workspace, isTruncated ? filter : undefined, limit.value);
 
-  const recent = resource.value.value;
-  const matching = older.value.value;
-  const cacheKey = JSON.stringify([session.value?.user, session.value?.workspace, kind, workspace]);
+  // If the list is truncated, a second request looks among the older jobs too.
+  const olderFilter = filterForOlderJobs(queued > limit.value);
+  const older = useRows(kind, workspace, isTruncated ? olderFilter : undefined, limit.value);
+
+  const recentRows = resource.value.value;
+  const olderRows = older.value.value;
   const sorted = useMemo(() => {
-    if (!recent) return undefined;
-    return ownWorkFirst(withOlder(recent, matching), session.value?.user);
-  }, [recent, matching]);
+    if (!recentRows) return undefined;
+    return ownWorkFirst(withOlder(recentRows, olderRows), session.value?.user);
+  }, [recentRows, olderRows]);
+
+  // Until the rows arrive, show the ones from the last visit.
+  const cacheKey = JSON.stringify([session.value?.user, session.value?.workspace, kind, workspace]);
   if (sorted) cachedRows.set(cacheKey, sorted);
   const all = cachedRows.get(cacheKey);
 
@@ -82,6 +82,16 @@ export function useInstances(kind: Kind, workspace: string) {
 }
 
 type Filter = Pick<Parameters<typeof readRecentInstances>[0], "search" | "owner" | "status">;
+
+/**
+ * Returns which older jobs to add to a truncated list, or undefined for none. They're the ones that match the URL's
+ * filters. Without filters, they're the user's own queued jobs, which a long queue could otherwise hide.
+ */
+function filterForOlderJobs(isQueueTruncated: boolean): Filter | undefined {
+  const fromUrl = filterFromUrl();
+  if (fromUrl) return fromUrl;
+  return isQueueTruncated ? { owner: session.value?.user, status: "PENDING" } : undefined;
+}
 
 /** Returns the URL's filters in the form that the server takes, or undefined if there are none. */
 function filterFromUrl(): Filter | undefined {
@@ -109,7 +119,7 @@ function useCounts(kind: Kind, workspace: string): Count[] {
 
 /** Loads the rows that match filter and keeps them up to date. {} matches every row, and undefined loads nothing. */
 function useRows(kind: Kind, workspace: string, filter: Filter | undefined, jobLimit: number) {
-  // A job array or a gang is a single row that stands for several jobs, so an event about one of them updates that row.
+  // A job array, or a gang of jobs that run together, has a single row. An event about any of its jobs updates it.
   const rowOf = (id: string | undefined) => rows.value.value?.find((row) => standsFor(row, id))?.id ?? id;
   const rows: Resource<Instance[]> = useCollection<Instance>(
     {
@@ -129,6 +139,6 @@ async function readOne(id: string, kind: Kind, workspace: string): Promise<Insta
   if (instance?.kind !== kind || instance.status === "DELETED") return undefined;
 
   // The workspace filter is "*", a slug or an ID.
-  const isInWorkspace = ["*", findWorkspace(instance.workspace)?.slug, instance.workspace].includes(workspace);
-  return isInWorkspace ? instance : undefined;
+  const filtersThatMatch = ["*", findWorkspace(instance.workspace)?.slug, instance.workspace];
+  return filtersThatMatch.includes(workspace) ? instance : undefined;
 }

@@ -51,7 +51,8 @@ export function OwnWork({ all, noun, activity }: { all: Instance[]; noun: string
   const sortKey = (instance: Instance) => startOf(instance) ?? "z";
   const [nextToStart] = withStatus(own, "PENDING").sort((a, b) => sortKey(a).localeCompare(sortKey(b)));
 
-  const recentFailure = withStatus(own, "FAILED").find(({ since }) => now.value - Date.parse(since ?? "") < dayMs);
+  const isRecent = ({ since }: Instance) => !!since && now.value - Date.parse(since) < dayMs;
+  const recentFailure = withStatus(own, "FAILED").find(isRecent);
   const hasRunningJobs = noun === "job" && running.length > 0;
 
   const price = rate > 0 && (

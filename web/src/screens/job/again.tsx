@@ -37,9 +37,9 @@ export function AgainButton({ job, usualTime, kind }: AgainProps & { kind?: "pri
 
 /** Returns how long the latest run took, in ms, if it succeeded. */
 function timeOfSuccess({ latest_run: run }: Instance): number | undefined {
-  if (run?.phase !== "succeeded") return undefined;
+  if (run?.phase !== "succeeded" || !run.started_at || !run.ended_at) return undefined;
 
-  const duration = Date.parse(run.ended_at ?? "") - Date.parse(run.started_at ?? "");
+  const duration = Date.parse(run.ended_at) - Date.parse(run.started_at);
   return duration || undefined;
 }
 
@@ -111,6 +111,7 @@ function Form({ job, usualTime, command, hasCode, onClose }: FormProps) {
   const texts = { ...initialTexts, ...edits.value };
 
   const changed = Object.entries(edits.value).filter(([name, text]) => text !== initialTexts[name]);
+  // line is the equivalent CLI command, and mistake says what's wrong with the input, if anything.
   const { request, line, mistake } = requestOf(job, command, Object.fromEntries(changed));
   const { plan, error } = usePlan(job, mistake ? undefined : request);
 

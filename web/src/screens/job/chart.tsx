@@ -133,6 +133,55 @@ function anchorAt(x: number, width: number) {
   return "middle";
 }
 
+/** A line that shows its label, and the point that the label belongs to, in pixels. */
+interface Label {
+  line: Line;
+  x: number;
+  y: number;
+}
+
+/** Picks the labels to show. Where two would overlap, the later line wins. endOf returns a curve's last point. */
+function placeLabels(lines: Line[], endOf: (curve: MetricCurve) => number[] | undefined): Label[] {
+  const placed: Label[] = [];
+  for (const line of lines.toReversed()) {
+    const end = line.label && endOf(line.curve);
+    if (!end) continue;
+
+    const [x, y] = end;
+    const overlaps = (other: Label) =>
+      Math.abs(other.x - x) < labelSize.width && Math.abs(other.y - y) < labelSize.height;
+    if (!placed.some(overlaps)) placed.push({ line, x, y });
+  }
+  return placed;
+}
+
+/** Draws a dot with its label on the right. A label that doesn't fit there goes above and to the left. */
+function drawLabel({ line: { id, color, label }, x, y }: Label, chartWidth: number) {
+  const isLeft = x + labelGap + labelCharacterWidth * label!.length > chartWidth;
+  return (
+    <g key={id}>
+      <circle cx={x} cy={y} r="3.5" fill={color} />
+      <text
+        x={isLeft ? x - labelGap : x + labelGap}
+        y={Math.max(11, y + (isLeft ? -6 : 4))}
+        text-anchor={isLeft ? "end" : "start"}
+        class="end"
+        style={{ fill: color }}
+      >
+        {label}
+      </text>
+    </g>
+  );
+}
+
+/** Returns the steps that get a tick on the x-axis. Named steps start at 0, and have no ticks between them. */
+function stepTicks([first, last]: Zoom, plotWidth: number, areNamed: boolean) {
+  if (areNamed) return ticksBetween(Math.max(first, 0), last, Math.max(2, plotWidth / stepSpacing.named), 1);
+
+  const hasWholeSteps = last - first >= 1;
+  return ticksBetween(first, last, Math.max(2, plotWidth / stepSpacing.numbered), hasWholeSteps ? 1 : 0);
+}
+
 /** The SVG itself, which also handles hovering, clicking and dragging. */
 function Drawing(props: ChartProps & { zoom?: Zoom; onZoom: (zoom: Zoom) => void }) {
   const { label, lines, scale, height, margin = 4, stepNames, onPoint, onOpen, zoom, onZoom } = props;
@@ -147,7 +196,7 @@ function Drawing(props: ChartProps & { zoom?: Zoom; onZoom: (zoom: Zoom) => void
   const [first, last] = zoom ?? fullRange(lines, stepNames);
   const x = (step: number) => ((step - first) / (last - first || 1)) * right;
   const y = (value: number) => {
-    const place = scale.place(value) || 0;
+    const place = scale.place(value) || 0; // 0 is the bottom of the plot, and 1 is the top
     const clamped = Math.max(-maxOvershoot, Math.min(maxOvershoot, place));
     return top + (1 - clamped) * plotHeight;
   };
@@ -224,11 +273,7 @@ function Drawing(props: ChartProps & { zoom?: Zoom; onZoom: (zoom: Zoom) => void
   // Work out what to draw: the dragged range, the grid lines, the x-axis ticks and the line labels.
   const dragged = drag.value?.toSorted((a, b) => a - b);
   const levels = levelsOf(scale, Math.max(3, Math.round(height / levelSpacing)));
-
-  const firstTick = stepNames ? Math.max(first, 0) : first;
-  const tickCount = Math.max(2, right / (stepNames ? stepSpacing.named : stepSpacing.numbered));
-  const hasWholeSteps = stepNames || last - first >= 1;
-  const ticks = ticksBetween(firstTick, last, tickCount, hasWholeSteps ? 1 : 0);
+  const ticks = stepTicks([first, last], right, !!stepNames);
 
   // A label goes at the line's last visible point, moved into the chart if that point is an outlier.
   const endOf = (curve: MetricCurve) => {
@@ -238,21 +283,7 @@ function Drawing(props: ChartProps & { zoom?: Zoom; onZoom: (zoom: Zoom) => void
     const [endX, endY] = end;
     return [endX, Math.max(2, Math.min(height - bottom, endY))];
   };
-
-  // Where labels would overlap, the later line keeps its label.
-  const labeled: Line[] = [];
-  const taken: number[][] = [];
-  for (const line of lines.toReversed()) {
-    const end = line.label && endOf(line.curve);
-    if (!end) continue;
-
-    const overlaps = ([x, y]: number[]) =>
-      Math.abs(x - end[0]) < labelSize.width && Math.abs(y - end[1]) < labelSize.height;
-    if (taken.some(overlaps)) continue;
-
-    taken.push(end);
-    labeled.push(line);
-  }
+  const labels = placeLabels(lines, endOf);
 
   return (
     <div ref={box} class="metric-chart fades" style={{ height: `${height}px` }}>
@@ -304,25 +335,7 @@ function Drawing(props: ChartProps & { zoom?: Zoom; onZoom: (zoom: Zoom) => void
             const dot = dotAt !== undefined && pointsOf(curve)[dotAt];
             return dot && <circle key={id} cx={dot[0]} cy={dot[1]} r="3" fill={color} />;
           })}
-          {labeled.map(({ id, curve, color, label }) => {
-            // A label that doesn't fit on the right goes above and to the left of its dot.
-            const [endX, endY] = endOf(curve)!;
-            const isLeft = endX + labelGap + labelCharacterWidth * label!.length > width;
-            return (
-              <g key={id}>
-                <circle cx={endX} cy={endY} r="3.5" fill={color} />
-                <text
-                  x={isLeft ? endX - labelGap : endX + labelGap}
-                  y={Math.max(11, endY + (isLeft ? -6 : 4))}
-                  text-anchor={isLeft ? "end" : "start"}
-                  class="end"
-                  style={{ fill: color }}
-                >
-                  {label}
-                </text>
-              </g>
-            );
-          })}
+          {labels.map((placed) => drawLabel(placed, width))}
         </svg>
       )}
     </div>

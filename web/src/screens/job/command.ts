@@ -39,24 +39,38 @@ export function linesOf(command: string[]): string {
 }
 
 /**
+ * Matches one piece of a shell word. For example, --name='a b' has the pieces --name= and 'a b'. Exactly one of the
+ * four groups captures the piece's text.
+ */
+const wordPiece = new RegExp(
+  [
+    /'([^']*)'/, // single-quoted
+    /"([^"$`\\]*)"/, // double-quoted, without expansions
+    /\\(.)/, // escaped with a backslash
+    /((?:[\w@%+=:,./-]|\{[\w.-]+\}|[^\0-\x7f])+)/, // bare: safe characters, placeholders and non-ASCII text
+  ]
+    .map(({ source }) => source)
+    .join("|"),
+  "g",
+);
+
+/**
  * Parses an edited line into a command. The line is wrapped in a shell if the original command was, or if it uses
  * shell syntax such as pipes or variables.
  */
 export function commandOf(line: string, original: string[]): string[] {
   if (isShellLine(original)) return [...original.slice(0, -1), line];
 
-  // Each part of a word is single-quoted, double-quoted without expansions, escaped with a backslash, or bare.
-  const part = /'([^']*)'|"([^"$`\\]*)"|\\(.)|((?:[\w@%+=:,./-]|\{[\w.-]+\}|[^\0-\x7f])+)/g;
   const joined = line.replaceAll("\\\n", " ").trim();
 
-  // Anything other than those parts and blanks is shell syntax.
-  const hasShellSyntax = /[^ \t]/.test(joined.replace(part, ""));
+  // Anything other than pieces of words and blanks is shell syntax.
+  const hasShellSyntax = /[^ \t]/.test(joined.replace(wordPiece, ""));
   const setsVariable = /^\w+=/.test(joined);
   if (hasShellSyntax || setsVariable) return [...shellPrefix, line];
 
-  const words = joined.match(new RegExp(`(?:${part.source})+`, "g")) ?? [];
+  const words = joined.match(new RegExp(`(?:${wordPiece.source})+`, "g")) ?? [];
   const unquote = (word: string) =>
-    word.replace(part, (_, single, double, escaped, bare) => single ?? double ?? escaped ?? bare);
+    word.replace(wordPiece, (_, single, double, escaped, bare) => single ?? double ?? escaped ?? bare);
   return words.map(unquote);
 }
 

@@ -18,20 +18,13 @@ const collapsedLimits = { curves: 3, values: 8, files: 6 };
 /** The server stops counting result files at this number. */
 const maxFileCount = 1000;
 
-export function JobResults({ job }: { job: Instance }) {
-  const resource = useMetrics(job, () => readMetrics(job.id, "*"));
-  const showsAll = useSignal(false);
-  const reports = resource.value.value;
-  const report: Report | undefined = reports?.[0];
-
-  // A report lists the job's metrics and result files. A job can have a volume but no report, for example after a
-  // transfer to another owner. A job that hasn't started has neither, so it shows nothing.
-  const hasOnlyVolume = !!reports && !report && !!job.volume;
-  const isAwaitingReport = !reports && !!job.latest_run?.started_at;
-  if (!report && !hasOnlyVolume && !isAwaitingReport) return null;
-
-  // The most important metrics that have a curve get a chart. The rest are listed as plain values.
-  const limits = showsAll.value ? undefined : collapsedLimits;
+/**
+ * Picks what to show of a report. The most important metrics that have a curve get a chart (withCurves), and the rest
+ * are listed as plain values. Unless showsAll is set, each list is cut to collapsedLimits. hasMore says whether that
+ * left anything out.
+ */
+function selectResults(report: Report | undefined, showsAll: boolean) {
+  const limits = showsAll ? undefined : collapsedLimits;
   const metrics = (report?.metrics ?? []).toSorted((a, b) => importanceOf(b.name) - importanceOf(a.name));
   const withCurves = metrics.filter(({ curve }) => curve).slice(0, limits?.curves);
   const values = metrics.filter((metric) => !withCurves.includes(metric)).slice(0, limits?.values);
@@ -40,7 +33,24 @@ export function JobResults({ job }: { job: Instance }) {
   const hasMoreCurves = values.some(({ curve }) => curve);
   const hasMoreValues = withCurves.length + values.length < metrics.length;
   const hasMoreFiles = files.length < (report?.files?.length ?? 0);
-  const hasMore = hasMoreCurves || hasMoreValues || hasMoreFiles;
+  return { metrics, withCurves, values, files, hasMore: hasMoreCurves || hasMoreValues || hasMoreFiles };
+}
+
+export function JobResults({ job }: { job: Instance }) {
+  const resource = useMetrics(job, () => readMetrics(job.id, "*"));
+  const showsAll = useSignal(false);
+
+  // A report lists the job's metrics and result files.
+  const isLoaded = !!resource.value.value;
+  const report: Report | undefined = resource.value.value?.[0];
+
+  // A job can have a volume but no report, for example after a transfer to another owner.
+  const hasOnlyVolume = isLoaded && !report && !!job.volume;
+  const isAwaitingReport = !isLoaded && !!job.latest_run?.started_at;
+  const hasSomethingToShow = !!report || hasOnlyVolume || isAwaitingReport;
+  if (!hasSomethingToShow) return null;
+
+  const { metrics, withCurves, values, files, hasMore } = selectResults(report, showsAll.value);
   const unlisted = (report?.file_count ?? 0) - files.length;
 
   const hasEarlierRuns = (job.latest_run?.attempt ?? 0) > 1;
@@ -71,7 +81,7 @@ export function JobResults({ job }: { job: Instance }) {
     <Section title="Results" class="job-results" end={buttons}>
       <Problem of={resource} />
       {hasOnlyVolume && <p class="soft">Any results from earlier runs will be listed here after the next start.</p>}
-      {!reports && !resource.error.value && <Skeleton width="60%" />}
+      {!isLoaded && !resource.error.value && <Skeleton width="60%" />}
       {report?.problem && <p class="warn">{asSentence(report.problem)}</p>}
       {hasNoMetrics && (
         <p class="soft">

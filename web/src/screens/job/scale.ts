@@ -16,11 +16,13 @@ const maxTicks = 20;
 /** Returns a scale that fits the curves. Curves that diverge can run off it, so they don't flatten the rest. */
 export function scaleOf(curves: (number | null)[][]): Scale {
   const finite = curves.map((values) => values.filter((value) => value !== null)).filter((values) => values.length > 0);
+
+  // Each curve's highest and lowest value. Both lists are sorted so that the most extreme value comes last.
   const highs = finite.map((values) => Math.max(...values)).sort((a, b) => a - b);
   const lows = finite.map((values) => Math.min(...values)).sort((a, b) => b - a);
 
-  // The usual range covers the highs and lows of three quarters of the curves. A value is an outlier if it's more
-  // than half the range's size outside the range.
+  // Three quarters of the curves stay at or below usualHigh, and three quarters stay at or above usualLow. A high or
+  // low that's beyond these by more than tolerance is an outlier, and the scale doesn't stretch to include it.
   const usualIndex = Math.floor((finite.length - 1) * 0.75);
   const usualHigh = highs[usualIndex];
   const usualLow = lows[usualIndex];

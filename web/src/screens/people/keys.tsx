@@ -15,7 +15,10 @@ import { LoginLines } from "./login";
 
 const readKeys = () => listAll<Key>((page) => api.GET("/berth/v1/keys", { params: { query: page } }));
 
-const hasExpired = (key: Key) => Date.parse(key.expires_at ?? "") <= now.value;
+function hasExpired({ expires_at }: Key): boolean {
+  const expiry = expires_at ? Date.parse(expires_at) : Infinity;
+  return expiry <= now.value;
+}
 
 export function Keys({ workspace }: { workspace: OwnWorkspace }) {
   const keys = useResource(readKeys, [], { changedBy: eventsOf("key.") });

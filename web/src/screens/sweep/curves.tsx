@@ -18,6 +18,16 @@ const maxDots = 1000;
 /** A parameter with more values than this isn't used as the x axis. */
 const maxAxisValues = 60;
 
+/**
+ * Thins out runs to about max, evenly from best to worst. Running ones are always kept, and so are the worst run, the
+ * worst one that didn't fail, and the best one that did.
+ */
+function sampleRuns(bestFirst: SweepRun[], max: number, hasFailed: (run: SweepRun) => boolean): SweepRun[] {
+  const stride = Math.ceil(bestFirst.length / max);
+  const extremes = [bestFirst.at(-1), bestFirst.findLast((run) => !hasFailed(run)), bestFirst.find(hasFailed)];
+  return bestFirst.filter((run, at) => at % stride === 0 || run.kind === "running" || extremes.includes(run));
+}
+
 export function Curves({ view }: { view: SweepView }) {
   const { runs, parameters, goal, best, pointed } = view;
   const hasCurves = runs.some(({ curve }) => curve);
@@ -26,24 +36,16 @@ export function Curves({ view }: { view: SweepView }) {
 
   // Returns what to draw for a run, or undefined if there is nothing. A dot is a curve with a single point.
   const curveOf = (run: SweepRun | undefined) => {
-    const isDot = !hasCurves && run?.value !== undefined;
-    if (!isDot) return run?.curve;
+    if (hasCurves || run?.value === undefined) return run?.curve;
 
     const x = xParameter ? xParameter.values.indexOf(run.values[xParameter.name]) : run.number;
-    return { steps: [x], values: [run.value!] };
+    return { steps: [x], values: [run.value] };
   };
 
   // Choose the runs to draw and the y scale. This is memoized because the chart rerenders on every hover.
   const { shown, total, scale } = useMemo(() => {
     const bestFirst = runs.filter(curveOf).sort(byMerit);
-
-    // If there are too many runs, sample them evenly, but always keep the running ones and the extremes.
-    const stride = Math.ceil(bestFirst.length / (hasCurves ? maxLines : maxDots));
-    const worst = bestFirst.at(-1);
-    const worstGood = bestFirst.findLast((run) => !hasFailed(run));
-    const firstFailed = bestFirst.find(hasFailed);
-    const isAlwaysKept = (run: SweepRun) => run.kind === "running" || [worst, worstGood, firstFailed].includes(run);
-    const sampled = bestFirst.filter((run, at) => at % stride === 0 || isAlwaysKept(run));
+    const sampled = sampleRuns(bestFirst, hasCurves ? maxLines : maxDots, hasFailed);
 
     // Later lines are drawn on top, so put the best last.
     const shown = sampled.reverse();

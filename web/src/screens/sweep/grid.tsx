@@ -44,15 +44,7 @@ export function Grid({ view, layout }: { view: SweepView; layout: Layout }) {
   const width = useWidth(box) || sizes.initialWidth;
   const focusedIndex = useSignal(0);
 
-  // Size the cells, and decide whether they can show text. Cells with captions are always made large enough.
-  const labelWidth = axes ? rowLabelWidth(axes.y.values, width) : 0;
-  const hasCaptions = !axes && cells.length <= maxCellsWithCaptions;
-  const columns = columnCount(layout, width, hasCaptions);
-  const rows = Math.ceil(cells.length / columns);
-  const cellWidth = (width - labelWidth) / columns - sizes.gap;
-  const fitsText = cellWidth >= sizes.textWidth - 4 && rows <= maxRowsWithText; // allow for 4 pixels of slack
-  const hasText = hasCaptions || (!!axes && fitsText);
-  const height = cellHeight(rows, width, { hasCaptions, hasText });
+  const { labelWidth, columns, cellWidth, height, hasCaptions, hasText } = measureGrid(layout, width);
 
   // When the cells are small, only every nth column and row is labeled.
   const labelStride = {
@@ -119,6 +111,23 @@ export function Grid({ view, layout }: { view: SweepView; layout: Layout }) {
       {columnLabels}
     </div>
   );
+}
+
+/** Sizes the cells for a grid of the given width, and decides whether they show captions and text. */
+function measureGrid(layout: Layout, gridWidth: number) {
+  const { cells, axes } = layout;
+  const labelWidth = axes ? rowLabelWidth(axes.y.values, gridWidth) : 0;
+  const hasCaptions = !axes && cells.length <= maxCellsWithCaptions;
+  const columns = columnCount(layout, gridWidth, hasCaptions);
+  const rows = Math.ceil(cells.length / columns);
+  const cellWidth = (gridWidth - labelWidth) / columns - sizes.gap;
+
+  // With axes, cells show text if it fits. Without axes, only cells with captions do, and those are made large enough.
+  const fitsText = cellWidth >= sizes.textWidth - 4 && rows <= maxRowsWithText; // allow for 4 pixels of slack
+  const hasText = axes ? fitsText : hasCaptions;
+
+  const height = cellHeight(rows, gridWidth, { hasCaptions, hasText });
+  return { labelWidth, columns, cellWidth, height, hasCaptions, hasText };
 }
 
 /** Returns the width needed for the longest row label, up to a fifth of the grid. */

@@ -29,10 +29,9 @@ export function Sentence({ array, view: { runs, best, goal, parameters } }: { ar
     return at === shown.length - 1 ? " and" : ",";
   };
 
-  // The count of finished tasks is left out when there's something more useful to say. That's the case if the sweep is
-  // still going, has a best run, and has either pending tasks or an expected finish time.
-  const hasOutlook = waiting > 0 || !!forecast;
-  const hasBetterNews = !!best && isLive(array) && hasOutlook;
+  // While a live sweep can report its best run and what's still to come, the count of finished tasks is left out.
+  const saysWhatIsToCome = waiting > 0 || !!forecast;
+  const omitsProgress = !!best && isLive(array) && saysWhatIsToCome;
 
   return (
     <>
@@ -47,7 +46,7 @@ export function Sentence({ array, view: { runs, best, goal, parameters } }: { ar
           in <a href={instanceHref(best.task)}>task {best.number}</a>.{" "}
         </>
       )}
-      {!hasBetterNews && `${progressOf(array)}. `}
+      {!omitsProgress && `${progressOf(array)}. `}
       {waiting > 0 && `${count(waiting, "task")} pending. `}
       {forecast && (
         <>

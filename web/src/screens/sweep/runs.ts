@@ -113,26 +113,21 @@ export function runsOf(
   return runs;
 }
 
-/** Failed runs sort after the others, and waiting runs after those. */
-const stateOrder: Record<StateKind, number> = {
-  done: 0,
-  running: 0,
-  idle: 0,
-  sleeping: 0,
-  stopped: 0,
-  failed: 1,
-  waiting: 2,
-};
+/** Returns a run's group in the order of byMerit. Lower groups come first. */
+function meritGroup({ merit, kind }: SweepRun): number {
+  const hasValue = merit !== undefined;
+  if (kind === "failed") return hasValue ? 1 : 3;
+  if (kind === "waiting") return hasValue ? 2 : 4;
+  return hasValue ? 0 : 2;
+}
 
 /**
  * Sorts runs from best to worst. Runs with a value come first, and among those, failed runs come last. So a failed
- * run can only be the best if every run with a value has failed.
+ * run can only be the best if every run with a value has failed. Among runs without a value, failed runs come after
+ * the others, and waiting runs come last. Ties are broken by task number.
  */
 export function byMerit(a: SweepRun, b: SweepRun): number {
-  // Compare by group, then by merit, and then by task number.
-  const noValuePenalty = 2; // more than stateOrder.failed
-  const group = ({ merit, kind }: SweepRun) => stateOrder[kind] + (merit === undefined ? noValuePenalty : 0);
-  return group(a) - group(b) || (b.merit ?? 0) - (a.merit ?? 0) || a.number - b.number;
+  return meritGroup(a) - meritGroup(b) || (b.merit ?? 0) - (a.merit ?? 0) || a.number - b.number;
 }
 
 /** Returns the best run, or undefined if no run has a value. */

@@ -1,7 +1,8 @@
 // The table of a sweep's parameters and results, with one row per run: a task and the metrics that it reported.
 //
 // The table's state is kept in the URL: "sort" is the order, "show" the status filter, "q" the search, "columns" the
-// columns that the user toggled, and "rows" the number of rows shown.
+// columns that the user toggled, and "rows" the number of rows shown. The URL names columns by key: "p.NAME" for a
+// parameter, "m.NAME" for a metric, and "run" for the task number.
 import { useComputed } from "@preact/signals";
 import { State } from "../../components/badges";
 import { Segments } from "../../components/controls";

@@ -19,8 +19,7 @@ function ongoingOutages({ blocks }: ChartNode) {
 }
 
 export function Attention({ nodes, status, now }: { nodes: ChartNode[]; status: Overview | undefined; now: number }) {
-  // Find the runs that are idle right now, meaning they have an idle span with no end time. Hidden runs belong to other
-  // workspaces. Other users' idle runs are only mentioned if the current user has none.
+  // A run is idle right now if it has an idle span with no end time. Runs in other workspaces (hidden) are left out.
   const idle = activeRuns(nodes)
     .map((run) => ({ run, spans: (run.idle ?? []).filter(({ until }) => !until) }))
     .filter(({ run, spans }) => spans.length > 0 && !run.hidden);
@@ -34,6 +33,7 @@ export function Attention({ nodes, status, now }: { nodes: ChartNode[]; status: 
       {own.length > 0 && <OwnIdle idle={own} now={now} />}
       <Faults faults={faults} status={status} now={now} />
       <EndingSoon status={status} runs={activeRuns(nodes)} now={now} />
+      {/* Other users' idle runs are only mentioned if the current user has none. */}
       {own.length === 0 && others.length > 0 && <OthersIdle idle={others} now={now} />}
     </ul>
   );
@@ -59,7 +59,7 @@ function EndingSoon({ status, runs, now }: { status: Overview | undefined; runs:
     <DialogButton text="Details" title="Ending soon">
       <ul class="advice">
         {ending.map((entry) => {
-          // about adds flags for the run's workspace and owner to any commands in the text.
+          // about() adds the run's workspace and owner to any commands in the text.
           const subject = { name: "", owner: "", ...entry };
           return (
             <li key={entry.instance ?? entry.run}>

@@ -83,30 +83,8 @@ export function buildNodes(
     };
 
     const runs = runBlocks(node, source, now);
-    const outages = source.outages.flatMap((outage): Block[] =>
-      lanesOf(node, outage.gpus).map((lanes) => ({
-        ...lanes,
-        kind: "outage",
-        node,
-        outage,
-        key: `${node.id} ${outage.kind} ${outage.from} ${lanes.first}`,
-        from: Date.parse(outage.from),
-        to: timeOr(outage.until, Infinity),
-      })),
-    );
-    const reserved = source.reservations.flatMap((reservation): Block[] =>
-      lanesOf(node, reservation.gpus).map((lanes) => ({
-        ...lanes,
-        kind: "reserved",
-        node,
-        reservation,
-        key: `${node.id} ${reservation.id} ${lanes.first}`,
-        from: Date.parse(reservation.from),
-        to: Date.parse(reservation.until),
-      })),
-    );
-
-    const planned = [...reserved, ...expectedBlocks(node, expected.get(node.id) ?? [], now)];
+    const outages = outageBlocks(node, source);
+    const planned = [...reservedBlocks(node, source), ...expectedBlocks(node, expected.get(node.id) ?? [], now)];
     node.blocks = [...freeBlocks(node, planned, runs, freeSlices, now), ...outages, ...planned, ...runs];
     node.sweeps = findSweeps(runs, now);
     return node;
@@ -130,6 +108,34 @@ export function lanesOf({ lanes }: ChartNode, gpus: number[]): { first: number; 
 }
 
 export const sharesLane = (a: Area, b: Area) => a.first <= b.last && b.first <= a.last;
+
+function outageBlocks(node: ChartNode, { outages }: NodeLanes): Block[] {
+  return outages.flatMap((outage): Block[] =>
+    lanesOf(node, outage.gpus).map((lanes) => ({
+      ...lanes,
+      kind: "outage",
+      node,
+      outage,
+      key: `${node.id} ${outage.kind} ${outage.from} ${lanes.first}`,
+      from: Date.parse(outage.from),
+      to: timeOr(outage.until, Infinity),
+    })),
+  );
+}
+
+function reservedBlocks(node: ChartNode, { reservations }: NodeLanes): Block[] {
+  return reservations.flatMap((reservation): Block[] =>
+    lanesOf(node, reservation.gpus).map((lanes) => ({
+      ...lanes,
+      kind: "reserved",
+      node,
+      reservation,
+      key: `${node.id} ${reservation.id} ${lanes.first}`,
+      from: Date.parse(reservation.from),
+      to: Date.parse(reservation.until),
+    })),
+  );
+}
 
 function runBlocks(node: ChartNode, { runs }: NodeLanes, now: number): RunBlock[] {
   const blocks = runs.flatMap((run) => {
@@ -275,7 +281,12 @@ function mostlyOverlap(a: Span, b: Span): boolean {
 
 /** Finds the groups of adjacent tasks that belong to the same job array. */
 function findSweeps(runs: RunBlock[], now: number): Sweep[] {
-  // First, join tasks that run back to back on the same lanes into rows.
+  const rows = joinIntoRows(runs, now);
+  return mergeRows(rows).filter(({ tasks }) => tasks.length > 1);
+}
+
+/** Joins an array's tasks that run back to back on the same lanes into rows. Runs that share a GPU are left out. */
+function joinIntoRows(runs: RunBlock[], now: number): Sweep[] {
   const rows: Sweep[] = [];
   const openRows = new Map<number, Sweep>(); // the rows that can still be extended, keyed by their first lane
   for (const block of runs.filter(({ band }) => !band)) {
@@ -290,11 +301,18 @@ function findSweeps(runs: RunBlock[], now: number): Sweep[] {
       rows.push(newRow);
       openRows.set(block.first, newRow);
     } else {
+      // A run that's not part of an array ends the row on its lane.
       openRows.delete(block.first);
     }
   }
+  return rows;
+}
 
-  // Then merge each row into the one above it if they cover about the same time, keeping only the time they share.
+/**
+ * Merges each row into the one above it if they're from the same array and cover about the same time. The result
+ * keeps only the time that they share. It modifies rows.
+ */
+function mergeRows(rows: Sweep[]): Sweep[] {
   rows.sort((a, b) => a.first - b.first);
   const sweeps: Sweep[] = [];
   for (const row of rows) {
@@ -312,8 +330,7 @@ function findSweeps(runs: RunBlock[], now: number): Sweep[] {
     above.to = Math.min(above.to, row.to);
     above.tasks = [...above.tasks, ...row.tasks];
   }
-
-  return sweeps.filter(({ tasks }) => tasks.length > 1);
+  return sweeps;
 }
 
 /** Returns the user that a block belongs to, or "" if there is none or they're in another workspace. */

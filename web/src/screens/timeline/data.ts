@@ -28,21 +28,29 @@ async function readQueue() {
   return items.map(asGang);
 }
 
+/** How far the server's clock is ahead of the browser's, in ms. Differences of up to a minute are ignored. */
+let clockOffset = 0;
+export const serverTime = () => Date.now() + clockOffset;
+
 const maxPhoneWidth = 640;
 
 /** Returns how much time the timeline normally shows, in ms. */
 const usualLength = () => (innerWidth <= maxPhoneWidth ? 12 * hour : 2 * day);
 
-/**
- * When the earliest run started, or Infinity if there are no runs.
- * It's only updated from responses that cover at least as much of the past as usualLength shows.
- */
+/** When the earliest run on the timeline started, or Infinity if there are no runs. learnFrom keeps it up to date. */
 const firstStart = signal(Infinity);
 
 /** Returns how much time to show until the user picks a range. A short history is zoomed in so its runs are visible. */
 export function defaultLength() {
   if (firstStart.value < Infinity) return fittingLength(serverTime() - firstStart.value, usualLength());
   return usualLength();
+}
+
+interface Responses {
+  /** The timeline for the span that the user is looking at. */
+  shown: Timeline;
+  /** A timeline that includes the current time, for the headline. It's usually the same object as shown. */
+  present: Timeline;
 }
 
 /**
@@ -75,17 +83,6 @@ export function useTimeline(range: Range) {
     now: responses ? Date.parse(responses.shown.now) : serverTime(),
   };
 }
-
-interface Responses {
-  /** The timeline for the span that the user is looking at. */
-  shown: Timeline;
-  /** A timeline that includes the current time, for the headline. It's usually the same object as shown. */
-  present: Timeline;
-}
-
-/** How far the server's clock is ahead of the browser's, in ms. Differences of up to a minute are ignored. */
-let clockOffset = 0;
-export const serverTime = () => Date.now() + clockOffset;
 
 const maxPlaceholderLanes = 64;
 
@@ -121,18 +118,22 @@ async function readResponses(range: Range): Promise<Responses> {
     span.to <= now ? readSpan({ from: now - minute, to: now + day }, 3600) : undefined,
   ]);
 
-  // Record what this response tells us about the server's clock, the cluster's size and the length of its history.
-  const offset = Date.parse(shown.now) - Date.now();
-  clockOffset = Math.abs(offset) > minute ? offset : 0;
-  laneCounts.write(shown);
+  learnFrom(shown, span, now);
+  return { shown, present: present ?? shown };
+}
 
+/** Records what the response for a span reveals: the server's clock, the cluster's size and the age of its history. */
+function learnFrom(timeline: Timeline, span: Span, now: number) {
+  const offset = Date.parse(timeline.now) - Date.now();
+  clockOffset = Math.abs(offset) > minute ? offset : 0;
+  laneCounts.write(timeline);
+
+  // A span that's zoomed in or panned away could miss the earliest run of the usual view.
   const coversUsualPast = span.from <= now - usualLength() / 2 && now < span.to;
   if (coversUsualPast) {
-    const runs = shown.nodes.flatMap((node) => node.runs);
+    const runs = timeline.nodes.flatMap((node) => node.runs);
     firstStart.value = runs.reduce((earliest, { from }) => Math.min(earliest, Date.parse(from)), Infinity);
   }
-
-  return { shown, present: present ?? shown };
 }
 
 /** The latest responses are kept while the user is on another screen, so that going back shows the chart right away. */
@@ -155,7 +156,10 @@ function useResponses(range: Range) {
   return { resource, responses: remembered?.user === user ? remembered?.responses : undefined };
 }
 
-/** A GPU may be split into MIG slices if it isn't free, yet has neither an outage nor a run on the whole GPU. */
+/**
+ * Reports whether any of a node's GPUs might be split into MIG slices, which are smaller GPUs for separate runs. The
+ * sign is a GPU that isn't free, although it has neither an outage nor a run that uses all of it.
+ */
 function mayHaveSlices({ lanes, runs, outages }: Timeline["nodes"][number]): boolean {
   const wholeGpuRuns = runs.filter((run) => !run.slice);
   const ongoing = [...wholeGpuRuns, ...outages].filter(({ until }) => !until);

@@ -3,6 +3,10 @@
 // A lane is one GPU's row, and a block is a rectangle on the lanes, such as a run or free time. Each person's color
 // comes in three shades: "held" is a run's pale background, "load" shows utilization, and "edge" is for lines.
 // A row holds all of one node's lanes. A sweep is a group of adjacent tasks from the same job array. An ink is a color.
+// Runs that share a GPU each get a band, which is a part of the lane's height.
+//
+// Labels adapt to their space: pen.choose returns the first of several texts that fits a width, pen.shorten truncates a
+// text to fit, and pen.write returns the width of what it wrote.
 import { clock, count, money, span as duration, when } from "../../format";
 import type { Lane, Timeline } from "../../model";
 import { initials, isMe, youOr } from "../../people";
@@ -379,14 +383,17 @@ class Painter {
     pen.write(text, x, y, style);
   }
 
-  /** Labels a run with its name and, if it's still active, its end time. past is the space for a label before now. */
-  private labelRun(block: RunBlock, row: Row, box: Box, past: Box) {
+  /**
+   * Labels a run with its name and, if it's still active, its end time. pastGap is the best space for the name in the
+   * part of the run's box that's before now.
+   */
+  private labelRun(block: RunBlock, row: Row, box: Box, pastGap: Box) {
     const { pen, inks } = this;
 
     // The name normally goes to the left of now, but a run that just started or is idle has more space to the right.
     const future = { ...box, left: Math.max(box.left, this.nowX), right: Math.min(box.right, this.layout.width) };
-    const fitsBetterInFuture = widthOf(past) < 64 && widthOf(future) > Math.max(48, widthOf(past));
-    const labelEnd = this.label(row, block, fitsBetterInFuture ? future : past, runName(block.run), block);
+    const fitsBetterInFuture = widthOf(pastGap) < 64 && widthOf(future) > Math.max(48, widthOf(pastGap));
+    const labelEnd = this.label(row, block, fitsBetterInFuture ? future : pastGap, runName(block.run), block);
     if (block.run.until) return;
 
     const style: TextStyle = { ink: inks.soft, align: "right" };

@@ -1,4 +1,4 @@
-// The home screen: a timeline of who has which GPU when, what's free and what's next. DESIGN.md explains the parts.
+// The home screen: a timeline of who has which GPU when, what's free and what's next.
 //
 // A block is a rectangle on the timeline, such as a run, a reservation or free time. nodes holds the nodes for the time
 // range being viewed, and presentNodes holds the nodes as they are right now.
@@ -44,9 +44,13 @@ export function Home() {
 
   const span = spanOf(range, now);
   const waiting = queue.value.value ?? [];
+
+  // In a large cluster, nodes can be folded into thin lines, and filtered down to those with free GPUs.
   const isFoldable = isLarge(nodes);
-  const isFiltered = isFoldable && !!timeline && query("nodes") === "free";
+  const canFilter = isFoldable && !!timeline;
+  const isFiltered = canFilter && query("nodes") === "free";
   const shownNodes = useMemo(() => (isFiltered ? nodes.filter(({ free }) => free > 0) : nodes), [nodes, isFiltered]);
+
   const isNew = isNewCluster(timeline, status);
   const coloring = useMemo(() => coloringOf(timeline), [timeline]);
   const isTable = query("view") === "table";
@@ -86,7 +90,7 @@ export function Home() {
           setRange={setRange}
           now={now}
           nodes={nodes}
-          isFoldable={isFoldable && !!timeline}
+          isFoldable={canFilter}
           coloring={coloring}
         >
           {buttons}

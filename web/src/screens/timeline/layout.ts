@@ -85,7 +85,7 @@ export function layOut(nodes: ChartNode[], span: Span, { width, height, isFoldab
   const rows: Row[] = [];
   let top = 0;
   for (const node of nodes) {
-    // On phones, the node's name goes above its lanes.
+    // On phones, the node's name goes above its lanes, unless the chart is foldable and so has a column for names.
     if (isNarrow && !isFoldable) top += oneLineName;
 
     const isFolded = isFoldable && !isOpen(node);
@@ -171,39 +171,60 @@ export function neighbor(
   );
   const nowX = clamp(xOf(layout, now), 0, layout.width);
 
-  // Without a current block, search downward from just above the chart.
   const currentIndex = candidates.findIndex(({ block }) => block.key === current?.key);
-  const hasCurrent = currentIndex >= 0;
-  const from = hasCurrent ? candidates[currentIndex].box : { left: nowX, right: nowX, top: -1, bottom: -1 };
-  const way = hasCurrent ? direction : "down";
 
-  // These measure how far ahead a box is in the direction of the move, or return Infinity if it isn't ahead at all.
-  // The sideways offset is scaled down so that it only breaks ties.
-  const horizontalDistance = (box: Box, index: number) => {
-    // Blocks that start at the same x are visited in list order.
-    const toTheRight = box.left !== from.left ? box.left - from.left : (index - currentIndex) / candidates.length;
-    const ahead = way === "right" ? toTheRight : -toTheRight;
-    const isOnSameLanes = box.top < from.bottom && from.top < box.bottom;
-    const tieBreaker = Math.abs(box.top - from.top) / 1000;
-    return ahead > 0 && isOnSameLanes ? ahead + tieBreaker : Infinity;
-  };
-  const verticalDistance = (box: Box) => {
-    const roundingError = 0.01;
-    const ahead = way === "down" ? box.top - from.bottom : from.top - box.bottom;
-    const anchor = clamp(nowX, from.left, from.right);
-    const tieBreaker = Math.max(0, box.left - anchor, anchor - box.right) / layout.width;
-    return ahead > -roundingError ? ahead + tieBreaker : Infinity;
-  };
-  const distanceTo = way === "left" || way === "right" ? horizontalDistance : verticalDistance;
+  if (currentIndex < 0) {
+    // Search downward from just above the chart.
+    const above = { left: nowX, right: nowX, top: -1, bottom: -1 };
+    return nearest(candidates, (box) => verticalDistance(above, box, "down", nowX, layout.width)) ?? current;
+  }
 
-  let nearest = current;
+  const from = candidates[currentIndex].box;
+  if (direction === "up" || direction === "down") {
+    return nearest(candidates, (box) => verticalDistance(from, box, direction, nowX, layout.width)) ?? current;
+  }
+
+  const listOffset = (index: number) => (index - currentIndex) / candidates.length;
+  return nearest(candidates, (box, index) => horizontalDistance(from, box, direction, listOffset(index))) ?? current;
+}
+
+/** Returns the block with the shortest distance, or undefined if every distance is Infinity. */
+function nearest(candidates: { block: Block; box: Box }[], distanceTo: (box: Box, index: number) => number) {
+  let found: Block | undefined;
   let shortest = Infinity;
   for (const [index, { block, box }] of candidates.entries()) {
     const distance = distanceTo(box, index);
     if (distance < shortest) {
-      nearest = block;
+      found = block;
       shortest = distance;
     }
   }
-  return nearest;
+  return found;
+}
+
+/**
+ * Returns the length of a move to the left or right, or Infinity if the target isn't in that direction or shares no
+ * lane with the origin. listOffset, between -1 and 1, is how far the target comes after the origin in the list of
+ * blocks. It stands in for the distance if both start at the same x, so that such blocks are visited in list order.
+ */
+function horizontalDistance(from: Box, to: Box, direction: "left" | "right", listOffset: number): number {
+  const toTheRight = to.left === from.left ? listOffset : to.left - from.left;
+  const ahead = direction === "right" ? toTheRight : -toTheRight;
+  const sharesLane = to.top < from.bottom && from.top < to.bottom;
+
+  // The vertical offset is scaled down so that it only breaks ties.
+  const tieBreaker = Math.abs(to.top - from.top) / 1000;
+  return ahead > 0 && sharesLane ? ahead + tieBreaker : Infinity;
+}
+
+/** Returns the length of a move up or down, or Infinity if the target isn't in that direction. */
+function verticalDistance(from: Box, to: Box, direction: "up" | "down", nowX: number, chartWidth: number): number {
+  const roundingError = 0.01;
+  const ahead = direction === "down" ? to.top - from.bottom : from.top - to.bottom;
+
+  // The move starts at the origin's point that's closest to now. The horizontal gap between that point and the target
+  // is scaled down so that it only breaks ties.
+  const startX = clamp(nowX, from.left, from.right);
+  const tieBreaker = Math.max(0, to.left - startX, startX - to.right) / chartWidth;
+  return ahead > -roundingError ? ahead + tieBreaker : Infinity;
 }

@@ -93,7 +93,8 @@ export class Pen {
     const startY = isRising ? box.bottom : box.top;
     const endY = isRising ? box.top : box.bottom;
 
-    // Align the lines to a grid that covers the whole canvas, and start far enough left to fill the box's corner.
+    // Each line runs from (x, startY) to (x + height, endY). phase shifts the lines onto a grid that covers the whole
+    // canvas. The first one starts more than height to the left of the box, so that the box's corner is filled.
     const phase = (isRising ? -startY : startY) % spacing;
     const firstX = (Math.floor((box.left - height) / spacing) - 1) * spacing + phase;
 

@@ -122,12 +122,23 @@ interface PointerProps extends Handlers {
   children: ComponentChildren;
 }
 
+/**
+ * Wraps the lanes, and turns input on them into tooltips, selections and navigation. A mouse gesture has four steps:
+ *
+ * 1. press records the starting point in pressedAt, and dismisses any earlier selection.
+ * 2. move keeps selection up to date, once the pointer is shortestDrag to the left or right of the starting point.
+ * 3. release clears pressedAt. It zooms to the selection, or keeps it for the user to confirm as a reservation.
+ * 4. click opens whatever is under the pointer. The browser also fires it after a drag, and after a press that
+ *    dismissed a selection, so those two set ignoresClick.
+ *
+ * Outside of a gesture, move and the arrow keys set target, the block that has the tooltip.
+ */
 export function Pointer({ layout, now, children, setRange, dragRange, onChoose, onDraft, onReserved }: PointerProps) {
   const target = useSignal<Target | undefined>(undefined);
   const selection = useSignal<Selection | undefined>(undefined);
   const surface = useRef<HTMLDivElement>(null);
-  const pressed = useRef<Point | undefined>(undefined); // where the mouse button went down, while it's held
-  const isClick = useRef(true); // false after a drag, or after a press that only dismissed a selection
+  const pressedAt = useRef<Point | undefined>(undefined);
+  const ignoresClick = useRef(false);
 
   const targetRow = target.value && rowOf(layout, target.value.nodeId);
   const block = targetRow?.node.blocks.find(({ key }) => key === target.value!.key);
@@ -150,29 +161,31 @@ export function Pointer({ layout, now, children, setRange, dragRange, onChoose, 
   };
 
   const cancelDrag = () => {
-    pressed.current = undefined;
+    pressedAt.current = undefined;
     selection.value = undefined;
   };
 
   const press = (event: PointerEvent) => {
-    isClick.current = !selection.value;
+    ignoresClick.current = !!selection.value;
     selection.value = undefined;
     if (event.button !== 0 || event.pointerType === "touch") return; // dragging with a finger scrolls the page
 
-    pressed.current = pointOf(event);
+    pressedAt.current = pointOf(event);
     surface.current!.setPointerCapture(event.pointerId);
   };
 
   const move = (event: PointerEvent) => {
     const point = pointOf(event);
-    const start = pressed.current;
+    const start = pressedAt.current;
     const isDragging = start && (selection.value || Math.abs(point.x - start.x) >= shortestDrag);
     if (isDragging) {
-      isClick.current = false;
+      ignoresClick.current = true;
       target.value = undefined;
       selection.value = selectionOf(layout, start, point, now);
       return;
     }
+
+    // Hovering does nothing while a selection is waiting to be confirmed, or on a touch screen.
     if (selection.value || event.pointerType === "touch") return;
 
     const hovered = blockAt(layout, point.x, point.y);
@@ -181,8 +194,8 @@ export function Pointer({ layout, now, children, setRange, dragRange, onChoose, 
   };
 
   const release = () => {
-    const dragged = pressed.current && selection.value;
-    pressed.current = undefined;
+    const dragged = pressedAt.current ? selection.value : undefined;
+    pressedAt.current = undefined;
     if (!dragged) return;
 
     // An area to reserve stays selected, so that the user can confirm it.
@@ -192,7 +205,7 @@ export function Pointer({ layout, now, children, setRange, dragRange, onChoose, 
   };
 
   const click = (event: MouseEvent) => {
-    if (!isClick.current) return;
+    if (ignoresClick.current) return;
 
     // Touch screens can't hover, so a tap is the only way to get the tooltip there.
     const point = pointOf(event);
@@ -239,9 +252,11 @@ export function Pointer({ layout, now, children, setRange, dragRange, onChoose, 
   };
 
   const box = block && boxOf(layout, targetRow!, block);
-  const point = target.value?.point;
+  const targetPoint = target.value?.point;
+
+  // Leaving hides a tooltip that came from hovering, but not one from the keyboard or a tap.
   const leave = (event: PointerEvent) => {
-    if (point && event.pointerType !== "touch") target.value = undefined;
+    if (targetPoint && event.pointerType !== "touch") target.value = undefined;
   };
 
   return (
@@ -264,9 +279,9 @@ export function Pointer({ layout, now, children, setRange, dragRange, onChoose, 
       >
         {children}
       </div>
-      {box && !point && <FocusRing key={block.key} box={box} />}
+      {box && !targetPoint && <FocusRing key={block.key} box={box} />}
       {box && (
-        <Floating {...tooltipPosition(box, point)}>
+        <Floating {...tooltipPosition(box, targetPoint)}>
           <Tip block={block} now={now} />
         </Floating>
       )}

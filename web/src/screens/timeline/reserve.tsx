@@ -61,7 +61,8 @@ type Holder = Pick<CreateReservationRequest, "user" | "workspace" | "name">;
 const ownHolder = (): Holder => ({ user: me.value?.user, workspace: defaultWorkspace() });
 
 function requestOf({ node, gpus, preferred, from, to }: ReservationDraft, holder: Holder): CreateReservationRequest {
-  // A start time that passed while the dialog was open means "now". The server rejects one that's long past.
+  // A start time within the past hour probably passed while the dialog was open, so it's left out, which means "now".
+  // An earlier one is sent as is, for the server to reject.
   const isNow = from <= serverTime() && from > serverTime() - hour;
   return {
     ...holder,

@@ -54,7 +54,7 @@ export function BlockTable({ nodes, span, now, coloring, onChoose }: Props) {
     .flatMap(({ blocks }) => blocks)
     .filter((block) => overlaps(block, span) && isChosen(block, only, coloring));
 
-  // Keep one row for each source.
+  // Blocks that represent the same object, such as the parts of one run, share a row.
   const bySource = new Map(inTableOrder(blocks, nodes, now).map((block) => [sourceOf(block), block]));
   const rows = [...bySource.values()];
 

@@ -94,8 +94,8 @@ interface OwnerFilterProps {
 function OwnerFilter({ nodes, span, coloring: { isByProject, keyOf, colorOf } }: OwnerFilterProps) {
   const only = query("only"); // the selected person or project, if any
 
-  // Each key names a person or a project. The selected key always has a button. So does the current user if they have
-  // anything in the span, even when colors are by project.
+  // There is one button for each key, which names a person or a project. The selected key always has a button. The
+  // current user has one if they own a block in the span, even when the other buttons are for projects.
   const keys = new Set([only]);
   for (const block of nodes.flatMap(({ blocks }) => blocks)) {
     if (!overlaps(block, span)) continue;

@@ -17,8 +17,8 @@ import { clamp } from "./span";
 import { anotherWorkspace, entryHref, needsOf } from "./words";
 
 /**
- * One line of the queue: a run, or a gang, which is a multi-node job whose members (ranks) start together. All the
- * tasks of a job array share the first task's line, and runs says how many there are.
+ * One line of the queue: a single job, or a whole job array, in which case runs is its number of queued tasks.
+ * ranks is the number of queue entries that each job has. It's more than 1 for a gang, which runs on several nodes.
  */
 type Line = WaitingJob & { runs: number };
 
@@ -133,8 +133,7 @@ export function Waiting({ queue, layout, now, isByProject }: WaitingProps) {
   const isTooTight = nowX < labelWidth + 20 || nowX > maxEndX;
   if (isTooTight) return <WaitingList queue={queue} now={now} isComplete={false} />;
 
-  const isComplete = false;
-  const { shown, omittedRuns } = linesOf(queue, isComplete);
+  const { shown, omittedRuns } = linesOf(queue, /* isComplete */ false);
 
   // The labels line up just to the left of the longest wait.
   const queuedX = (line: Line) => xOf(layout, Date.parse(line.since));
@@ -156,7 +155,8 @@ export function Waiting({ queue, layout, now, isByProject }: WaitingProps) {
           // A line stops short of the expected start if that's unknown or would leave no space for the reason.
           const lineLeft = clamp(queuedX(line), labelEnd + labelGap, nowX);
           const startX = line.starts_at ? Math.max(nowX, xOf(layout, Date.parse(line.starts_at))) : Infinity;
-          const lineRight = startX === Infinity ? nowX + stubWidth : Math.min(startX, maxEndX);
+          const lineRight = line.starts_at ? Math.min(startX, maxEndX) : nowX + stubWidth;
+          const reachesStart = lineRight === startX;
 
           return (
             <li key={line.run || at} class={isMe(line.user) ? "own" : undefined} style={{ "--c": colorOf(line) }}>
@@ -167,7 +167,7 @@ export function Waiting({ queue, layout, now, isByProject }: WaitingProps) {
                 <span class="soft right">{needsOf(line)}</span>
               </span>
               <i
-                class={lineRight === startX ? "wait ends fades" : "wait fades"}
+                class={reachesStart ? "wait ends fades" : "wait fades"}
                 title={`Queued for ${span(now - Date.parse(line.since))}`}
                 style={{ marginLeft: `${lineLeft - labelEnd}px`, width: `${lineRight - lineLeft}px` }}
               />
