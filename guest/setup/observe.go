@@ -150,10 +150,17 @@ func (s *snapshot) has(name string) bool {
 // fileTest matches a shell test such as [ -f extras.txt ].
 var fileTest = regexp.MustCompile(`(?:^|\s)-[defrsx]\s+["']?([^\s"'\];&|]+)`)
 
-// mentionedPaths returns the paths whose existence a script may test.
+// filePattern matches a shell pattern with an extension, such as bin/*.sh.
+var filePattern = regexp.MustCompile(`[\w./*-]*\*[\w./*-]*\.\w+`)
+
+// mentionedPaths returns the paths and patterns whose existence a script may test without reading them.
 func mentionedPaths(script string) (names []string) {
 	for _, match := range fileTest.FindAllStringSubmatch(script, -1) {
 		names = append(names, path.Clean(match[1]))
+	}
+	for _, pattern := range filePattern.FindAllString(script, -1) {
+		// The script may have changed directories, so the pattern counts in all of them.
+		names = append(names, "**/"+path.Base(pattern))
 	}
 	return slices.DeleteFunc(names, func(name string) bool { return !filepath.IsLocal(name) })
 }

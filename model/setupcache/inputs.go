@@ -1,7 +1,6 @@
 package setupcache
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"io"
@@ -10,60 +9,156 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"unicode/utf8"
 )
 
-// Tree maps the slash-separated paths of an upload's files and symlinks to functions that return their FileVersion or
-// LinkVersion. As in git, directories exist only through their files.
+// Tree describes an upload. It maps the slash-separated path of each file and symlink to a function that returns its
+// FileVersion or LinkVersion. As in git, a directory exists only if it contains a file.
 type Tree map[string]func() string
 
-// FileVersion identifies a regular file's content.
-func FileVersion(content io.Reader, isExecutable bool) (string, error) {
+// FileVersion returns a string that identifies a regular file's content and whether it's executable.
+func FileVersion(content io.Reader, executable bool) (string, error) {
 	sum := sha256.New()
-	_, err := io.Copy(sum, content)
-	return fmt.Sprintf("%x %t", sum.Sum(nil), isExecutable), err
+	if _, err := io.Copy(sum, content); err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("%x %t", sum.Sum(nil), executable), nil
 }
 
-// LinkVersion identifies a symlink.
+// LinkVersion returns a string that identifies a symlink by its target.
 func LinkVersion(target string) string { return "-> " + target }
 
-// Inputs selects the parts of a Tree that a setup depends on. A path that doesn't exist must stay that way.
+// Inputs selects the parts of an upload that a setup depends on. A path doesn't have to exist: then the setup depends
+// on its absence.
 type Inputs struct {
 	Read     []string `json:"read,omitempty" cbor:"1,keyasint,omitempty" doc:"files, or whole directories, whose content matters"`
-	Listed   []string `json:"listed,omitempty" cbor:"2,keyasint,omitempty" doc:"directories whose entry names matter"`
-	Probed   []string `json:"probed,omitempty" cbor:"3,keyasint,omitempty" doc:"paths whose existence matters"`
+	Listed   []string `json:"listed,omitempty" cbor:"2,keyasint,omitempty" doc:"directories whose subdirectories and kinds of files matter"`
+	Probed   []string `json:"probed,omitempty" cbor:"3,keyasint,omitempty" doc:"paths whose existence matters, which may have the wildcard *"`
 	Patterns []string `json:"patterns,omitempty" cbor:"4,keyasint,omitempty" doc:"like read, with the wildcards *, ? and **"`
 }
 
-// Everything selects the whole upload.
+// Everything returns the inputs that select the whole upload.
 func Everything() Inputs { return Inputs{Read: []string{"."}} }
 
-// ProjectFiles are files that package managers look for. Looking for a missing file leaves no trace, so every setup
-// counts as having probed these.
+// ProjectFiles returns the names of the files that package managers look for. Looking for a missing file leaves no
+// trace, so every setup counts as having probed these.
 func ProjectFiles() []string {
 	return []string{
-		".python-version", "GNUmakefile", "MANIFEST.in", "Pipfile.lock", "environment.yaml", "environment.yml", "package-lock.json", "pixi.lock",
-		"pixi.toml", "poetry.lock", "poetry.toml", "pyproject.toml", "requirements.txt", "setup.cfg", "setup.py", "uv.lock", "uv.toml",
+		".python-version", "GNUmakefile", "MANIFEST.in", "Pipfile.lock", "environment.yaml", "environment.yml",
+		"package-lock.json", "pixi.lock", "pixi.toml", "poetry.lock", "poetry.toml", "pyproject.toml",
+		"requirements.txt", "setup.cfg", "setup.py", "uv.lock", "uv.toml",
 	}
 }
 
-// Digest returns a checksum of the selected parts of a tree. It asks only for the versions of selected files.
+// fileKind stands for all files in one directory that have the same extension.
+type fileKind struct{ dir, extension string }
+
+func kindOf(name string) fileKind {
+	return fileKind{dir: path.Dir(name), extension: path.Ext(name)}
+}
+
+// Digest returns a checksum of the parts of tree that the inputs select. A setup's image is valid for every upload with
+// the same digest. Digest asks only for the versions of the files whose content matters.
+//
+// Python's build tools list most of a project's directories just to find its packages. So that a new source file
+// doesn't rerun the setup, a file in a listed directory normally counts by its extension rather than its name: adding
+// plot.py next to train.py changes nothing, but the first .cu file does.
 func (in Inputs) Digest(tree Tree) string {
-	read, listed, probed, pattern := setOf(in.Read), setOf(in.Listed), setOf(in.Probed), compile(in.Patterns)
+	s := newSelector(in)
 	facts := map[string]bool{}
+	addFact := func(format string, args ...any) { facts[fmt.Sprintf(format, args...)] = true }
+
+	// If the setup read a file that it may have found by its extension, it would probably read a new one too.
+	readKinds := map[fileKind]bool{}
+	var unread []string
 	for name, version := range tree {
-		isRead := read["."]
-		for at := name; at != "."; at = path.Dir(at) {
-			isRead = isRead || read[at] || pattern.MatchString(at)
-			if listed[path.Dir(at)] || probed[at] {
-				facts[fmt.Sprintf("%q exists, is a file: %t", at, at == name)] = true
-			}
+		if !s.isRead(name) {
+			unread = append(unread, name)
+			continue
 		}
-		if isRead {
-			facts[fmt.Sprintf("%q is %q", name, version())] = true
+
+		addFact("%q is %q", name, version())
+		if !hasConventionalName(name) {
+			readKinds[kindOf(name)] = true
 		}
 	}
-	return fmt.Sprintf("%x", sha256.Sum256([]byte(strings.Join(slices.Sorted(maps.Keys(facts)), "\n"))))
+
+	for _, name := range unread {
+		kind := kindOf(name)
+		listed := s.listed[kind.dir]
+		if listed {
+			addFact("%q has unread files that end in %q", kind.dir, kind.extension)
+		}
+
+		// A name without an extension, such as Makefile or a symlink to a directory, isn't one of a kind.
+		nameMatters := readKinds[kind] || hasConventionalName(name) || kind.extension == ""
+		if (listed && nameMatters) || s.isProbed(name) {
+			addFact("%q is a file", name)
+		}
+	}
+
+	for name := range tree {
+		for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
+			if s.listed[path.Dir(dir)] || s.isProbed(dir) {
+				addFact("%q is a directory", dir)
+			}
+		}
+	}
+
+	text := strings.Join(slices.Sorted(maps.Keys(facts)), "\n")
+	return fmt.Sprintf("%x", sha256.Sum256([]byte(text)))
+}
+
+// conventionalNames holds the names by which build tools look up files.
+var conventionalNames = setOf(append(ProjectFiles(),
+	"__init__.py", "__about__.py", "__version__.py", "_version.py", "version.py"))
+
+// hasConventionalName reports whether build tools look for the file by its exact name. Such a file matters even if it
+// isn't read, and reading it says nothing about other files with the same extension.
+func hasConventionalName(name string) bool {
+	base := path.Base(name)
+	if base == "requirements.txt" {
+		return false // it's often one of several that a script finds with requirements*.txt
+	}
+	return conventionalNames[base]
+}
+
+// selector holds Inputs in a form that's quick to match paths against.
+type selector struct {
+	read, listed, probed map[string]bool
+
+	readPatterns, probedPatterns *regexp.Regexp
+}
+
+func newSelector(in Inputs) *selector {
+	var probedPatterns []string
+	for _, name := range in.Probed {
+		if strings.Contains(name, "*") {
+			probedPatterns = append(probedPatterns, name)
+		}
+	}
+
+	return &selector{
+		read:           setOf(in.Read),
+		listed:         setOf(in.Listed),
+		probed:         setOf(in.Probed),
+		readPatterns:   compilePatterns(in.Patterns),
+		probedPatterns: compilePatterns(probedPatterns),
+	}
+}
+
+// isRead reports whether a file's content matters, either by itself or as part of a directory.
+func (s *selector) isRead(name string) bool {
+	for ; name != "."; name = path.Dir(name) {
+		if s.read[name] || s.readPatterns.MatchString(name) {
+			return true
+		}
+	}
+	return s.read["."]
+}
+
+// isProbed reports whether a path's existence matters.
+func (s *selector) isProbed(name string) bool {
+	return s.probed[name] || s.probedPatterns.MatchString(name)
 }
 
 func setOf(names []string) map[string]bool {
@@ -74,56 +169,18 @@ func setOf(names []string) map[string]bool {
 	return set
 }
 
+// wildcards translates the wildcards in a pattern that has gone through regexp.QuoteMeta.
 var wildcards = strings.NewReplacer(`\*\*/`, `(.*/)?`, `\*\*`, `.*`, `\*`, `[^/]*`, `\?`, `[^/]`)
 
-func compile(patterns []string) *regexp.Regexp {
+// compilePatterns returns a regular expression for the paths that match any of the patterns.
+func compilePatterns(patterns []string) *regexp.Regexp {
 	var choices []string
 	for _, pattern := range patterns {
-		if pattern = path.Clean(strings.ToValidUTF8(pattern, "?")); pattern == "." {
+		pattern = path.Clean(strings.ToValidUTF8(pattern, "?"))
+		if pattern == "." {
 			pattern = "*"
 		}
 		choices = append(choices, wildcards.Replace(regexp.QuoteMeta(pattern)))
 	}
 	return regexp.MustCompile(`^(?s:` + strings.Join(choices, "|") + `)$`)
-}
-
-func (in Inputs) paths() []string { return slices.Concat(in.Read, in.Listed, in.Probed) }
-
-// maxPathsSize leaves room for the rest of an Observation.
-const maxPathsSize = MaxObservationSize * 2 / 3
-
-// Compact returns sorted inputs that can be stored. It replaces too many paths, and those that aren't valid UTF-8, by
-// whole directories. That can cause an extra rebuild, but never a stale image.
-func (in Inputs) Compact() Inputs {
-	for _, name := range in.paths() {
-		if !utf8.ValidString(name) {
-			for !utf8.ValidString(name) {
-				name = path.Dir(name)
-			}
-			in = in.withWhole(name)
-		}
-	}
-	for sizeOf(in.paths()) > maxPathsSize {
-		in = in.withWhole(in.busiestDir())
-	}
-	sorted := func(names []string) []string { return slices.Sorted(maps.Keys(setOf(names))) }
-	return Inputs{sorted(in.Read), sorted(in.Listed), sorted(in.Probed), in.Patterns}
-}
-
-// busiestDir returns the deepest of the subdirectories that contain the most paths, or "." if there is none.
-func (in Inputs) busiestDir() string {
-	counts := map[string]int{".": 0}
-	for _, name := range in.paths() {
-		for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
-			counts[dir]++
-		}
-	}
-	return slices.MaxFunc(slices.Collect(maps.Keys(counts)), func(a, b string) int { return cmp.Or(counts[a]-counts[b], cmp.Compare(a, b)) })
-}
-
-func (in Inputs) withWhole(dir string) Inputs {
-	outside := func(names []string) []string {
-		return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return dir == "." || strings.HasPrefix(name+"/", dir+"/") })
-	}
-	return Inputs{append(outside(in.Read), dir), outside(in.Listed), outside(in.Probed), in.Patterns}
 }

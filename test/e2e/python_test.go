@@ -83,15 +83,22 @@ func (project pythonProject) try(p *person, dir string) {
 	guide := strings.Split(strings.ReplaceAll(codeOf(p.T, pythonGuide, "sh"), "#", "$TRUST #"), "\n")
 	job, notebook := "TRUST=--trust; "+guide[1], "TRUST=--trust; "+guide[2]
 	p.write(dir+"/src/lab/__init__.py", "version = 'first'")
+	p.write(dir+"/src/lab/model.py", "layers = 1")
 	// A single argument is a single write, so a shell's prompt on stderr can't land in the middle of it.
 	p.write(dir+"/train.py", "import sys, humanize, lab\nprint(f'{lab.version} in {sys.prefix}.')")
-	p.write(dir+"/train.ipynb", trainNotebook) // builds list this directory, so adding a file later would rerun the setup
+	p.write(dir+"/train.ipynb", trainNotebook) // the first file of a kind would rerun the setup
 	run(guide[0], false, "for a "+project.tool+" project")
 	run(job, true, "first in "+project.prefix+".")
 
 	p.write(dir+"/src/lab/__init__.py", "version = 'edited'")
 	want := "edited in " + project.prefix + "."
 	run(job, false, want)
+
+	// New source files can be imported without another setup.
+	p.write(dir+"/plot.py", "import lab.loss")
+	p.write(dir+"/src/lab/loss.py", "print('a new module')")
+	run("berth run --trust -- python plot.py", false, "a new module")
+
 	if project.files["fast.c"] != "" {
 		const show = "berth run --trust -- python -c 'import lab.fast; print(lab.fast.__doc__)'"
 		run(show, false, "first build")
