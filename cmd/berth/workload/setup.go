@@ -12,7 +12,6 @@ import (
 	"berth/cmd/berth/local"
 	"berth/internal/message"
 	"berth/model"
-	"berth/model/process"
 	"berth/model/setupcache"
 )
 
@@ -84,6 +83,7 @@ func (n *createFlags) useSetup(ctx context.Context, a *cli.App, cl *client.Clien
 			if n.upload.setup = &found.Observation; round > 0 {
 				noteInputs(a, found.Image, found.Inputs)
 			}
+			n.noteIgnoredVariables(a, s.request)
 			n.replaceImage(base.Image, found.Image)
 			return nil
 		}
@@ -111,7 +111,7 @@ func noteInputs(a *cli.App, image string, in setupcache.Inputs) {
 	}
 	a.PrintNote("It reruns when any of these change: %s", summarizeNames(slices.Concat([]string{"its settings"}, in.Patterns, in.Read)))
 	if len(in.Listed) > 0 {
-		a.PrintNote("It also reruns when you add or remove files in: %s", summarizeNames(in.Listed))
+		a.PrintNote("It also reruns when you add a directory or a new kind of file in: %s", summarizeNames(in.Listed))
 	}
 }
 
@@ -135,22 +135,6 @@ func (n *createFlags) setupRequest(base *model.RunSpec) (*model.CreateInstanceRe
 		r.Resources.GPUType = cmp.Or(r.Resources.GPUType, of.Resources.GPUType)
 	}
 	return r, nil
-}
-
-func (n *createFlags) setupEnv(shared *requestFlags) []process.EnvVar {
-	var spec model.Spec
-	add := func(v process.EnvVar) { model.Overlay(&spec, &model.Spec{Env: []process.EnvVar{v}}) }
-	for _, v := range n.request.Env { // these values come from this machine
-		if slices.Contains(shared.env.variables, v.Name) || len(shared.env.files) > 0 && slices.Contains(n.fromFile.env.fromFiles, v.Name) {
-			add(v)
-		}
-	}
-	for _, text := range shared.env.variables {
-		if name, value, hasValue := strings.Cut(text, "="); hasValue {
-			add(process.EnvVar{Name: name, Value: value, Expand: hasReferences(text, true)})
-		}
-	}
-	return spec.Env
 }
 
 // isSetupOf reports whether an image is the result of a setup on base.

@@ -45,7 +45,7 @@ func (n *createFlags) runSetup(ctx context.Context, a *cli.App, cl *client.Clien
 	case err != nil && (!isOwn || isDeleted(ctx, cl, job)):
 		return nil
 	case err != nil:
-		return s.failure(n.request.Name, err)
+		return explainSetupFailure(ctx, cl, job, n.request.Name, err)
 	}
 	if _, err := cl.SaveImage(ctx, job.ID, model.SaveImageRequest{}); err != nil && !isDeleted(ctx, cl, job) {
 		return message.Errorf("save setup image: %w", err).Advise("Run the same command to retry. To start over, add --rebuild")
@@ -65,13 +65,32 @@ func deleteSetupJob(ctx context.Context, cl *client.Client, job *model.Instance)
 	return nil
 }
 
-func (s *setup) failure(instance string, cause error) error {
+// settingByReason maps the reason of a run that ran out of a resource to the setup's setting for that resource.
+var settingByReason = map[string]string{
+	model.ReasonOOM:         "memory",
+	model.ReasonChildOOM:    "memory",
+	model.ReasonShmFull:     "memory", // /dev/shm gets half of it
+	model.ReasonPidsLimit:   "cpus",   // the limit on processes grows with them
+	model.ReasonStorageFull: "storage",
+	model.ReasonMaxDuration: "max-duration",
+}
+
+// explainSetupFailure returns the error for the instance that can't be created because its setup job failed with cause.
+func explainSetupFailure(
+	ctx context.Context, cl *client.Client, job *model.Instance, instance string, cause error,
+) error {
 	if exit, ok := errors.AsType[*cli.ProcessExitError](cause); ok {
 		cause = fmt.Errorf("exit code %d", exit.Code)
 	}
-	err := message.Errorf("can't create %s: setup failed (%s)", instance, cli.ErrorText(cause)).
-		Advise("If it needs more resources, set cpus, memory, storage, gpus or max-duration under setup in %s", berthFileName)
-	return err.Advise("To see the logs: `berth logs %s`", s.jobName())
+	failure := message.Errorf("can't create %s: setup failed (%s)", instance, cli.ErrorText(cause))
+
+	// Suggest more resources only if the job ran out of one. Otherwise its output says what's wrong.
+	if ended, err := cl.Instances.Get(ctx, job.ID); err == nil {
+		if setting, ok := settingByReason[ended.Reason]; ok {
+			failure = failure.Advise("To raise the limit, set %s under setup in %s", setting, berthFileName)
+		}
+	}
+	return failure.Advise("To see the logs: `berth logs %s`", job.Name)
 }
 
 // startSetup returns the setup's job, and whether this command created it. The job is nil if another command got ahead.
