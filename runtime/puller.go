@@ -60,7 +60,8 @@ type CheckDepth int
 const (
 	// CheckQuick finds missing, truncated and overwritten files, and damaged manifests and configs.
 	CheckQuick CheckDepth = iota
-	// CheckFull also reads every file and compressed layer.
+	// CheckFull also reads every file and compressed layer. It can skip the layers that this process has written or
+	// read in the last day, for any image.
 	CheckFull
 )
 

@@ -13,8 +13,9 @@ import (
 // Local images can become corrupted, so they're checked in two ways. A quick check (see Check) runs before an image is
 // used. A scrub is a full check, which runs in the background.
 
-// scrubInterval is the minimum time between scrubs of the same image.
-const scrubInterval = 24 * time.Hour
+// scrubInterval is the minimum time between scrubs of the same image. The runtime reads each layer only once a day (see
+// runtime.CheckFull), so this is much shorter. Otherwise, a layer that a scrub skipped could go unread for two days.
+const scrubInterval = time.Hour
 
 // IsChecked reports whether an image can be used without calling Check.
 func (s *Store) IsChecked(digest string) bool {

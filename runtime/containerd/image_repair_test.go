@@ -7,12 +7,14 @@ import (
 	"path/filepath"
 	"strconv"
 	"testing"
+	"time"
 
 	"github.com/containerd/containerd/v2/core/images"
 	"github.com/containerd/platforms"
 	"github.com/opencontainers/go-digest"
 
 	"berth/runtime"
+	"berth/runtime/containerd/imagestore"
 	"berth/runtime/containerd/registry"
 	"berth/test/support/ociarchive"
 )
@@ -58,6 +60,12 @@ func zeroFile(path string) error {
 	return errors.Join(os.WriteFile(path, make([]byte, info.Size()), 0), os.Chtimes(path, info.ModTime(), info.ModTime()))
 }
 
+// advanceClock moves the image store's clock forward, and stops it there.
+func (f *fixture) advanceClock(d time.Duration) {
+	now := f.Now().Add(d)
+	f.Now = func() time.Time { return now }
+}
+
 var imageDamages = []struct {
 	name   string
 	depth  runtime.CheckDepth
@@ -82,6 +90,7 @@ func TestRepairPulledImage(t *testing.T) {
 	want, err := os.ReadFile(f.findFiles(reference).token)
 	f.must(err)
 	for _, test := range imageDamages {
+		f.advanceClock(imagestore.RecheckInterval)
 		f.must(test.damage(f.findFiles(reference)))
 		if list, err := f.Images(t.Context()); len(list) != 1 {
 			t.Fatalf("%s: Images = %v, %v", test.name, list, err)

@@ -41,12 +41,16 @@ func (s *Store) checkImage(ctx context.Context, image images.Image, depth runtim
 		if seen[part.Digest] {
 			continue
 		}
-		if depth == runtime.CheckQuick && images.IsLayerType(part.MediaType) {
-			continue
-		}
-
 		seen[part.Digest] = true
-		if err := s.checkBlob(ctx, part); connection.IgnoreNotFound(err) != nil {
+
+		var err error
+		switch {
+		case !images.IsLayerType(part.MediaType): // documents are small, so they're always read
+			err = s.checkBlob(ctx, part)
+		case depth == runtime.CheckFull:
+			err = s.checkLayerBlob(ctx, part)
+		}
+		if connection.IgnoreNotFound(err) != nil {
 			return err
 		}
 	}
@@ -105,6 +109,7 @@ func (s *Store) checkBlob(ctx context.Context, blob ocispec.Descriptor) error {
 	verifier := blob.Digest.Verifier()
 	_, err = io.CopyBuffer(verifier, content.NewReader(reader), make([]byte, maxWrite))
 	if verifier.Verified() {
+		s.verifiedBlobs.add(blob.Digest.String(), s.Now())
 		return err
 	}
 	if err != nil && !isLostData(err) {
@@ -112,6 +117,7 @@ func (s *Store) checkBlob(ctx context.Context, blob ocispec.Descriptor) error {
 	}
 
 	s.cfg.Log.Warn("image blob is damaged; deleting it", "blob", blob.Digest)
+	s.distrustLayers()
 	if err := store.Delete(ctx, blob.Digest); err != nil {
 		return err
 	}
@@ -170,8 +176,8 @@ func (s *Store) readLayers(ctx context.Context, image images.Image) (layers []im
 }
 
 // isDamaged reports whether a layer's files differ from the checksums recorded when it was unpacked. A quick check
-// reads the files' contents only if their listing (names, modes, sizes and times) has changed. Layers unpacked by other
-// tools have no checksums, so they always pass.
+// reads the files' contents only if their listing (names, modes, sizes and times) has changed, and so does a full check
+// of a recently verified layer. Layers unpacked by other tools have no checksums, so they always pass.
 func (s *Store) isDamaged(ctx context.Context, layer imageLayer, depth runtime.CheckDepth) (bool, error) {
 	unlock, err := s.layerLocks.Lock(ctx, layer.snapshot)
 	if err != nil {
@@ -184,7 +190,7 @@ func (s *Store) isDamaged(ctx context.Context, layer imageLayer, depth runtime.C
 		return false, err
 	}
 
-	if depth == runtime.CheckQuick {
+	if depth == runtime.CheckQuick || s.verifiedSnapshots.has(layer.snapshot, s.Now()) {
 		sums, err := sumLayer(ctx, dir, listingOnly)
 		if err == nil && sums[labelListingSum] == info.Labels[labelListingSum] {
 			return false, nil
@@ -196,8 +202,11 @@ func (s *Store) isDamaged(ctx context.Context, layer imageLayer, depth runtime.C
 		return false, err
 	}
 	if err == nil && sums[labelContentsSum] == info.Labels[labelContentsSum] {
+		s.verifiedSnapshots.add(layer.snapshot, s.Now())
 		return false, nil
 	}
+
+	s.distrustLayers()
 
 	// Invalidate the listing checksum, so that later quick checks find the damage too.
 	return true, s.snapshotter().setLabels(ctx, layer.snapshot, map[string]string{labelListingSum: "damaged"})

@@ -16,7 +16,8 @@ const maxWrite = 512 << 10
 
 // contentStore returns containerd's content store, wrapped for writing blobs.
 func (s *Store) contentStore() content.Store {
-	return replacingStore{Store: splittingStore{s.client.ContentStore()}, images: s}
+	verifying := verifyingStore{Store: splittingStore{s.client.ContentStore()}, images: s}
+	return replacingStore{Store: verifying, images: s}
 }
 
 // replacingStore lets a write replace a damaged blob. Without it, containerd would refuse the write because the blob

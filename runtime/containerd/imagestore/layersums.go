@@ -29,10 +29,13 @@ const (
 )
 
 // durableSnapshotter commits a layer only after its files are on disk, and records their checksums.
-type durableSnapshotter struct{ snapshots.Snapshotter }
+type durableSnapshotter struct {
+	snapshots.Snapshotter
+	images *Store
+}
 
 func (s *Store) snapshotter() durableSnapshotter {
-	return durableSnapshotter{s.client.SnapshotService(Snapshotter)}
+	return durableSnapshotter{Snapshotter: s.client.SnapshotService(Snapshotter), images: s}
 }
 
 // Prepare implements snapshots.Snapshotter. It retries once if the snapshot's directory already exists. A power failure
@@ -63,7 +66,12 @@ func (s durableSnapshotter) Commit(ctx context.Context, name, key string, option
 	labels[labelDirectory] = filepath.Base(filepath.Dir(dir)) // dir ends in snapshots/N/fs
 
 	options = append(slices.Clone(options), snapshots.WithLabels(labels))
-	return s.Snapshotter.Commit(ctx, name, key, options...)
+	if err := s.Snapshotter.Commit(ctx, name, key, options...); err != nil {
+		return err
+	}
+
+	s.images.verifiedSnapshots.add(name, s.images.Now())
+	return nil
 }
 
 // setLabels sets labels on a snapshot, and leaves its other labels alone. It ignores a snapshot that no longer exists.

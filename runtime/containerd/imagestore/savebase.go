@@ -93,7 +93,7 @@ func (s *Store) completeBase(
 func (s *Store) fetchMissingLayers(ctx context.Context, layers []ocispec.Descriptor, source runtime.ImageSource) error {
 	var missing []ocispec.Descriptor
 	for _, layer := range layers {
-		if err := s.checkBlob(ctx, layer); err != nil {
+		if err := s.checkLayerBlob(ctx, layer); err != nil {
 			missing = append(missing, layer)
 		}
 	}

@@ -56,6 +56,7 @@ type Policy struct {
 type Store struct {
 	// Only tests change these values.
 	Statfs                func(path string, stat *unix.Statfs_t) error
+	Now                   func() time.Time
 	UnpackTimeout         time.Duration
 	MaxAllWorkspaceImages int // across all workspaces
 
@@ -75,6 +76,9 @@ type Store struct {
 	pullLocks   keylock.Locks // keyed by the image's full name
 	layerLocks  keylock.Locks // keyed by snapshot, and held while its files are checked or replaced
 
+	verifiedBlobs     verifiedSet // keyed by digest
+	verifiedSnapshots verifiedSet // keyed by name
+
 	pullMeters sync.Map // maps an image's full name to the *progressMeter of its running pull
 	unfinished sync.Map // set of *unfinishedImage, one for each pull that's fetching layers
 }
@@ -83,6 +87,7 @@ type Store struct {
 func New(cfg Config) *Store {
 	s := &Store{
 		Statfs:                unix.Statfs,
+		Now:                   time.Now,
 		UnpackTimeout:         unpackTimeout,
 		MaxAllWorkspaceImages: maxAllWorkspaceImages,
 		cfg:                   cfg,
