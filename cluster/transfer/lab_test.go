@@ -32,6 +32,9 @@ type lab struct {
 	files    map[string]*chunks.List // by the id of the move
 	complete map[string]bool
 	received int // chunks
+
+	blob      []byte // the content of every image blob
+	blobReads int    // parts that nodes have sent
 }
 
 // fault is called at each step of a node. stream is nil except for the steps of a sender.

@@ -15,6 +15,7 @@ import (
 	"berth/internal/retry"
 	"berth/model"
 	"berth/model/jobmetrics"
+	"berth/runtime/imagearchive"
 	"berth/state"
 )
 
@@ -25,6 +26,9 @@ import (
 type original struct {
 	metrics *jobmetrics.Summary // set only for logs
 	send    func(io.Writer) error
+
+	// storedMiB is the space that the data will take up in a store, rounded down, or 0 if that's not known in advance.
+	storedMiB int64
 }
 
 // originals maps each kind of subject to the function that opens it on its node.
@@ -121,7 +125,23 @@ func (a *attempt) openBlob(ctx context.Context, _ model.NodeService) (original, 
 		}
 		return reader.readPart(ctx, offset)
 	}
-	return original{send: func(w io.Writer) error { return sendVerified(w, digest.Digest(blob.Digest), read) }}, nil
+	data := original{send: func(w io.Writer) error { return sendVerified(w, digest.Digest(blob.Digest), read) }}
+
+	mib := blob.Bytes >> 20
+	if mib == 0 {
+		return data, nil // always fits
+	}
+
+	// The store compresses what it gets, so a plain tar layer may take up far less than its size. Go by the content,
+	// since a manifest's media types can be wrong.
+	head, err := read(0)
+	if err != nil {
+		return original{}, err
+	}
+	if imagearchive.IsCompressed(head) {
+		data.storedMiB = mib
+	}
+	return data, nil
 }
 
 // blobPartReader reads an image blob, part by part, from the nodes that have its image.

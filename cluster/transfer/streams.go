@@ -2,9 +2,11 @@ package transfer
 
 import (
 	"context"
+	"fmt"
 	"io"
 
 	"berth/backupstore"
+	"berth/internal/words"
 	"berth/model"
 	"berth/state"
 )
@@ -32,9 +34,15 @@ func (f streamFormat) save(ctx context.Context, objects model.ObjectStore, s *st
 		return nil, f.blame(f.from, err)
 	}
 
+	// Don't send gigabytes on every retry, only to run out of space near the end.
+	freeMiB := state.SpaceForBackup(f.view, f.backup, f.to)
+	if data.storedMiB > freeMiB {
+		return nil, fmt.Errorf("%w, but %s is needed", backupstore.NoSpaceError(freeMiB), words.Size(data.storedMiB))
+	}
+
 	stored, err := backupstore.OpenOutputs(objects, f.cluster).Save(ctx, backupstore.OutputRequest{
 		ID:           f.id,
-		MaxStoredMiB: state.SpaceForBackup(f.view, f.backup, f.to),
+		MaxStoredMiB: freeMiB,
 		MaxMiB:       2 * s.SizeMiB, // sparse files and hard links make an archive larger than its volume
 		OutputDescription: backupstore.OutputDescription{
 			Kind:      s.Kind,
@@ -60,7 +68,7 @@ func (f streamFormat) openSource(ctx context.Context) (original, error) {
 			return original{}, err
 		}
 		send := func(w io.Writer) error { return saved.Load(ctx, w) }
-		return original{metrics: saved.Metrics, send: send}, nil
+		return original{metrics: saved.Metrics, send: send, storedMiB: f.backupToRead.StoredMiB}, nil
 	}
 
 	node, err := f.cluster.Node(f.from)

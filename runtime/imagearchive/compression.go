@@ -2,6 +2,7 @@ package imagearchive
 
 import (
 	"bufio"
+	"bytes"
 	"compress/gzip"
 	"fmt"
 	"io"
@@ -38,6 +39,11 @@ func detectCompression(stream *bufio.Reader) compression {
 		return xzCompressed
 	}
 	return uncompressed
+}
+
+// IsCompressed reports whether a stream that starts with head is compressed.
+func IsCompressed(head []byte) bool {
+	return detectCompression(bufio.NewReader(bytes.NewReader(head))) != uncompressed
 }
 
 // Decompress returns a reader for the decompressed contents of stream, which may also be uncompressed. The caller must
