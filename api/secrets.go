@@ -1,6 +1,8 @@
 package api
 
 import (
+	"iter"
+	"slices"
 	"strings"
 
 	"berth/internal/secretscan"
@@ -8,6 +10,7 @@ import (
 	"berth/model"
 	"berth/model/process"
 	"berth/model/redact"
+	"berth/state/memdb"
 )
 
 // PrivateValues returns the secret values to scan for before a user's files are shared with others, keyed by secret
@@ -19,8 +22,23 @@ import (
 // The workspace's shared secrets aren't included, because every member can use them.
 func (v *View) PrivateValues(workspace, user string, variables map[string]model.SealedSecret,
 	env []process.EnvVar) (map[string][]string, error) {
+	return v.privateValues(v.Secrets(workspace, user), variables, env)
+}
+
+// ReceivedValues is like PrivateValues for an instance, but leaves out the owner's secrets that spec doesn't ask for.
+// That isn't enough before files are shared, because a secret can also get into them by other routes.
+func (v *View) ReceivedValues(inst *model.Instance, spec *model.RunSpec,
+	env []process.EnvVar) (map[string][]string, error) {
+	received := memdb.Filter(v.Secrets(inst.Workspace, inst.Owner), func(s *model.NamedSecret) bool {
+		return slices.ContainsFunc(spec.Secrets, func(ref model.SecretRef) bool { return ref.Name == s.Name })
+	})
+	return v.privateValues(received, inst.Secrets, env)
+}
+
+func (v *View) privateValues(secrets iter.Seq[*model.NamedSecret], variables map[string]model.SealedSecret,
+	env []process.EnvVar) (map[string][]string, error) {
 	sealed := map[string][]model.SealedSecret{}
-	for s := range v.Secrets(workspace, user) {
+	for s := range secrets {
 		if personal := s.Owner != ""; personal {
 			sealed[s.Name] = append([]model.SealedSecret{s.Value}, s.Earlier...)
 		}

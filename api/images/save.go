@@ -70,16 +70,9 @@ func save(ctx context.Context, v *api.View, c Container, reference oci.Reference
 		return nil, err
 	}
 
-	// Have the node search the image for the owner's secrets.
-	instanceEnv := slices.Concat(c.Instance.Spec.Env, c.Spec.Env)
-	values, err := v.PrivateValues(c.Instance.Workspace, c.Instance.Owner, c.Instance.Secrets, instanceEnv)
+	values, err := valuesToSearchFor(v, c, setup != nil)
 	if err != nil {
 		return nil, err
-	}
-	if v.Caller.Run != "" {
-		// The caller is a process in a container, and could use the findings to confirm a guess at a secret. Skipping
-		// the search is safe, because an image is searched again when it's published.
-		values = nil
 	}
 	instruction.Search = secretscan.NewSearch(values)
 
@@ -104,6 +97,23 @@ func save(ctx context.Context, v *api.View, c Container, reference oci.Reference
 		}
 		return saved.Image, nil
 	})
+}
+
+// valuesToSearchFor returns the secrets that the node should look for in a container's changes while it saves them. It
+// can leave some out, because an image is searched for all of its owner's secrets before it's published or transferred.
+func valuesToSearchFor(v *api.View, c Container, isSetup bool) (map[string][]string, error) {
+	env := slices.Concat(c.Instance.Spec.Env, c.Spec.Env)
+	switch {
+	case v.Caller.Run != "":
+		// The caller is a process in a container, and could use the findings to confirm a guess at a secret.
+		return nil, nil
+	case isSetup:
+		// Searching gigabytes of packages is slow, and most setups get no secrets, so they skip the search.
+		return v.ReceivedValues(c.Instance, c.Spec, env)
+	default:
+		// The user may have pasted any of their secrets into the instance.
+		return v.PrivateValues(c.Instance.Workspace, c.Instance.Owner, c.Instance.Secrets, env)
+	}
 }
 
 // reusesDigest reports whether the digest that a node returned for a newly saved image belongs to an existing image. An
