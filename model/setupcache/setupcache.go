@@ -1,5 +1,11 @@
-// Package setupcache describes the cached result of a berth.yaml setup: what the setup read, and what its image is
-// called. The client, the server and berth-helper share it. guest/setup/DESIGN.md has the whole design.
+// Package setupcache describes the cached result of a setup.
+//
+// A setup is a job that runs the install scripts from a project's berth.yaml on the upload, which is the project
+// directory that the client sent. The job's container is then saved as an image, and the image is reused for every
+// upload in which the files that the scripts used are the same.
+//
+// This package defines how those files are recorded and how the images are named. The client, the server and
+// berth-helper share it. guest/setup/DESIGN.md has the whole design.
 package setupcache
 
 import (
@@ -11,28 +17,37 @@ import (
 
 // Paths in a setup's container and image.
 const (
-	Dir        = "/opt/berth"
-	ReportPath = Dir + "/report.json" // a Report
-	// BuiltDir holds the files that the setup wrote to the project and data directories, under their absolute paths.
+	// Dir holds all the files that berth adds for a setup.
+	Dir = "/opt/berth"
+
+	// ReportPath is the file that holds the setup's Report, as JSON.
+	ReportPath = Dir + "/report.json"
+
+	// BuiltDir holds the files that the setup wrote to the project directory and the container's volume. Each is stored
+	// under its full original path.
 	BuiltDir = Dir + "/built"
 )
 
+// Environment variables in a setup's container and image.
 const (
-	// ImageVariable is set in the images of setups, and in images derived from them.
+	// ImageVariable marks an image that a setup built, or one derived from such an image.
 	ImageVariable = "BERTH_SETUP"
-	// UserVariable passes the image's user to a setup, which starts as root. The format is UID,GID[,GROUP...].
+
+	// UserVariable tells a setup job, which starts as root, who the image's user is. The format is UID,GID[,GROUP...].
 	UserVariable = "BERTH_SETUP_USER"
-	// PathVariable is the PATH that the user gave a setup, before expansion. The image has it if the setup changed PATH.
+
+	// PathVariable holds the PATH that the user requested for a setup job, before any variables in it were expanded.
+	// It's stored in the image only if the setup changed PATH.
 	PathVariable = "BERTH_SETUP_PATH"
 )
 
-// Command returns the command of a setup job. It runs rootScript as root, then script as the image's user. Either may
-// be empty. patterns become Inputs.Patterns.
+// Command returns the command line for a setup job, which runs rootScript as root and then script as the image's user.
+// Either script may be empty. patterns lists extra files that the setup depends on, and becomes Inputs.Patterns.
 func Command(rootScript, script string, patterns []string) []string {
 	return append([]string{process.HelperPath, "setup", rootScript, script}, patterns...)
 }
 
-// IsCommand reports whether args came from Command.
+// IsCommand reports whether args is a command line that Command returned.
 func IsCommand(args []string) bool {
 	return len(args) >= 4 && args[0] == process.HelperPath && args[1] == "setup"
 }
@@ -40,18 +55,23 @@ func IsCommand(args []string) bool {
 // Report is what a successful setup leaves at ReportPath.
 type Report struct {
 	Observation
-	Env []string `json:"env"` // the variables it exported, as NAME=VALUE
+	Env []string `json:"env"` // the variables that the setup exported, as NAME=VALUE
 }
 
-// Observation says which uploads a setup's image is valid for.
+// Observation records what a setup used while it ran. The setup's image is valid for any upload for which
+// Inputs.Digest returns the same Digest.
 type Observation struct {
 	Inputs Inputs `json:"inputs" cbor:"1,keyasint" doc:"parts of the upload that the setup used"`
 	Digest string `json:"digest" cbor:"2,keyasint" doc:"checksum of the inputs"`
-	// An instance's volume would hide later versions of these, so such an instance needs a setup of its own.
+
+	// ChangedDirs lists the directories that the setup changed in the image, and where other containers may mount their
+	// volume. A long-lived volume mounted there would hide the changes that later setups make, so an instance with such
+	// a volume doesn't use this image and runs its own setup.
 	ChangedDirs []string `json:"changed_dirs,omitempty" cbor:"3,keyasint,omitempty" doc:"directories that the setup changed in the image and that other templates may use as their data directory"`
 }
 
-// MaxObservationSize limits Observation.Size, since observations are stored in the cluster's state.
+// MaxObservationSize is the limit for Observation.Size, in bytes. It's needed because observations are stored in the
+// cluster's replicated state.
 const MaxObservationSize = 48 << 10
 
 // Size returns the approximate encoded size in bytes.
@@ -61,23 +81,24 @@ func (o *Observation) Size() int {
 
 func sizeOf(texts []string) int { return len(strings.Join(texts, "  ")) }
 
-// CachedSetup is the image of an earlier setup.
+// CachedSetup is the image that an earlier setup built, along with what's needed to decide whether to reuse it.
 type CachedSetup struct {
 	Image string `json:"image" doc:"image name"`
 	Observation
 }
 
-// registry starts the names of setup images. It's never contacted.
+// registry is the prefix of every setup image's name. It looks like a registry's address, but is never contacted.
 const registry = "berth.setup/"
 
-// ImageName names the image of a setup job. base is the slug of its base image. With an empty jobID, the result is a
-// prefix of all such names.
+// ImageName returns the name of the image that a setup job builds. base is the name of the image that the job started
+// from, as a slug. If jobID is empty, the result is the prefix shared by all setup images with that base.
 func ImageName(base, jobID string) string {
 	return registry + base + ":" + jobID
 }
 
-// IsImage reports whether an image name, without a scope, belongs to a setup.
+// IsImage reports whether name is the name of a setup image. The name must not include the scope prefix that says who
+// owns the image.
 func IsImage(name string) bool { return strings.HasPrefix(name, registry) }
 
-// JobOf returns the job ID in an ImageName.
+// JobOf returns the ID of the job that built a setup image, given a name that ImageName returned.
 func JobOf(name string) string { return name[strings.LastIndex(name, ":")+1:] }
