@@ -79,7 +79,8 @@ func (o *Observation) Size() int {
 	return sizeOf(slices.Concat(o.Inputs.paths(), o.Inputs.Patterns, o.ChangedDirs)) + len(o.Digest)
 }
 
-func sizeOf(texts []string) int { return len(strings.Join(texts, "  ")) }
+// sizeOf estimates the encoded size of a list of strings, allowing two bytes of overhead between them.
+func sizeOf(values []string) int { return len(strings.Join(values, "  ")) }
 
 // CachedSetup is the image that an earlier setup built, along with what's needed to decide whether to reuse it.
 type CachedSetup struct {
