@@ -2,10 +2,12 @@ package setup
 
 import (
 	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"io"
 	"io/fs"
 	"os"
+	"path"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -16,53 +18,111 @@ import (
 
 func statOf(info fs.FileInfo) *syscall.Stat_t { return info.Sys().(*syscall.Stat_t) }
 
+// exists reports whether anything is at the path name, even a dangling symlink.
 func exists(name string) bool {
 	_, err := os.Lstat(name)
 	return err == nil
 }
 
-func isFileOrLink(info fs.FileInfo) bool { return info.Mode().Type()&^fs.ModeSymlink == 0 }
+func isSymlink(info fs.FileInfo) bool { return info.Mode().Type() == fs.ModeSymlink }
 
-// versionOf returns the version of a file or symlink, as in a setupcache.Tree. Anything else has the version "other".
+func isFileOrLink(info fs.FileInfo) bool { return info.Mode().IsRegular() || isSymlink(info) }
+
+// isMountPoint reports whether dir is on a different filesystem from its parent, as a mounted network share is.
+func isMountPoint(dir string) bool {
+	var own, parent syscall.Stat_t
+	if err := syscall.Lstat(dir, &own); err != nil {
+		return false
+	}
+	if err := syscall.Lstat(path.Dir(dir), &parent); err != nil {
+		return false
+	}
+	return own.Dev != parent.Dev
+}
+
+// versionOf returns the version of the file at name, which is a string that identifies its content. For a regular file
+// that's a hash and the executable bit, and for a symlink it's the target. Anything else, including a directory, has
+// the version "other".
 func versionOf(name string) (string, error) {
 	info, err := os.Lstat(name)
-	switch {
-	case err != nil:
+	if err != nil {
 		return "", err
-	case !isFileOrLink(info):
-		return "other", nil
-	case !info.Mode().IsRegular():
+	}
+	if isSymlink(info) {
 		target, err := os.Readlink(name)
 		return setupcache.LinkVersion(target), err
 	}
+	if !info.Mode().IsRegular() {
+		return "other", nil
+	}
+
 	file, err := os.Open(name) // #nosec G304 -- inside the user's container
 	if err != nil {
 		return "", err
 	}
 	defer file.Close()
-	return setupcache.FileVersion(file, info.Mode()&0o100 != 0)
+
+	executable := info.Mode()&0o100 != 0
+	return setupcache.FileVersion(file, executable)
 }
 
-// replace atomically replaces a file or symlink with the one that create makes.
+// replace creates or replaces the file at name in one step. It calls create to make the new file at a temporary path,
+// and then renames that. If name is a symlink, the symlink itself is replaced rather than followed.
 func replace(name string, create func(temp string) error) error {
 	temp := filepath.Join(filepath.Dir(name), ".berth-"+rand.Text())
 	defer os.Remove(temp) //nolint:errcheck // gone after the rename
+
 	if err := create(temp); err != nil {
 		return err
 	}
 	return os.Rename(temp, name)
 }
 
-// move moves a file or directory, also between filesystems.
-func move(from, to string) error {
-	if err := os.Rename(from, to); !errors.Is(err, syscall.EXDEV) {
+// link makes name a symlink to target, unless it already is one. It replaces any other file or symlink at name.
+func link(target, name string) error {
+	current, _ := os.Readlink(name) // empty if name isn't a symlink
+	if current == target {
+		return nil
+	}
+	return replace(name, func(temp string) error {
+		return os.Symlink(target, temp)
+	})
+}
+
+// writeJSON atomically writes value to the named file as JSON.
+func writeJSON(name string, value any) error {
+	data, err := json.Marshal(value)
+	if err != nil {
 		return err
 	}
-	err := filepath.Walk(from, func(name string, info fs.FileInfo, err error) error {
+	return replace(name, func(temp string) error {
+		return os.WriteFile(temp, data, 0o644) // #nosec G306 -- for the image's user
+	})
+}
+
+func readJSON(name string, value any) error {
+	data, err := os.ReadFile(name) // #nosec G304 -- inside the user's container
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(data, value)
+}
+
+// move moves a file or directory. Unlike os.Rename, it also works across filesystems.
+func move(from, to string) error {
+	err := os.Rename(from, to)
+	crossesFilesystems := errors.Is(err, syscall.EXDEV)
+	if !crossesFilesystems {
+		return err
+	}
+
+	// Copy the tree, and delete the original only once all of it has been copied.
+	err = filepath.Walk(from, func(name string, info fs.FileInfo, err error) error {
 		if err != nil {
 			return err
 		}
-		return copyEntry(name, to+strings.TrimPrefix(name, from), info.ModTime())
+		target := to + strings.TrimPrefix(name, from)
+		return copyEntry(name, target, info.ModTime())
 	})
 	if err != nil {
 		return err
@@ -70,8 +130,9 @@ func move(from, to string) error {
 	return os.RemoveAll(from)
 }
 
-// copyEntry copies a file, a symlink, or a directory without its entries. Only root can keep the owner.
-func copyEntry(from, to string, modified time.Time) error {
+// copyEntry copies a regular file, a symlink, or a directory without its contents. The copy has the same permissions
+// and, if this process is root, the same owner. modTime becomes the copy's modification time if it's a regular file.
+func copyEntry(from, to string, modTime time.Time) error {
 	info, err := os.Lstat(from)
 	if err != nil {
 		return err
@@ -92,10 +153,10 @@ func copyEntry(from, to string, modified time.Time) error {
 		if err := os.Chmod(to, info.Mode().Perm()); err != nil {
 			return err
 		}
-		if err := os.Chtimes(to, modified, modified); err != nil {
+		if err := os.Chtimes(to, modTime, modTime); err != nil {
 			return err
 		}
-	case isFileOrLink(info):
+	case isSymlink(info):
 		target, err := os.Readlink(from)
 		if err != nil {
 			return err
@@ -104,21 +165,25 @@ func copyEntry(from, to string, modified time.Time) error {
 			return err
 		}
 	default:
-		return nil // sockets and pipes end with their programs
+		// Skip special files. Sockets and pipes are useless without the processes that created them.
+		return nil
 	}
 
 	if os.Getuid() != 0 {
-		return nil
+		return nil // only root can change a file's owner
 	}
-	return os.Lchown(to, int(statOf(info).Uid), int(statOf(info).Gid))
+	stat := statOf(info)
+	return os.Lchown(to, int(stat.Uid), int(stat.Gid))
 }
 
+// copyContent copies a regular file's bytes to a new file. It fails if the destination already exists.
 func copyContent(from, to string) error {
 	source, err := os.Open(from) // #nosec G304 -- inside the user's container
 	if err != nil {
 		return err
 	}
 	defer source.Close()
+
 	target, err := os.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600) // #nosec G304 -- as above
 	if err != nil {
 		return err
@@ -130,13 +195,17 @@ func copyContent(from, to string) error {
 	return target.Close()
 }
 
-// copyParents creates the missing parents of to, like those of from.
+// copyParents creates any missing directories above the path to. Each one takes its permissions and owner from the
+// corresponding directory above the path from.
 func copyParents(from, to string) error {
-	if from, to = filepath.Dir(from), filepath.Dir(to); exists(to) {
+	fromDir := filepath.Dir(from)
+	toDir := filepath.Dir(to)
+	if exists(toDir) {
 		return nil
 	}
-	if err := copyParents(from, to); err != nil {
+
+	if err := copyParents(fromDir, toDir); err != nil {
 		return err
 	}
-	return copyEntry(from, to, time.Time{})
+	return copyEntry(fromDir, toDir, time.Time{}) // the time is ignored for directories
 }

@@ -2,7 +2,6 @@ package setup
 
 import (
 	"errors"
-	"io/fs"
 	"os"
 	"path"
 	"path/filepath"
@@ -10,157 +9,138 @@ import (
 	"slices"
 	"strings"
 	"syscall"
-	"time"
-
-	"golang.org/x/sys/unix"
 
 	"berth/model/setupcache"
 )
 
-// timestampTick is longer than a tick of the kernel's coarse clock (at most 10 ms), which stamps files.
-const timestampTick = 20 * time.Millisecond
+// This file works out a setup's inputs: the uploaded files that its scripts read, the directories that they listed, and
+// the paths whose existence they may have checked. A needless input only causes an extra rebuild, while a missed one
+// lets a stale image be reused, so anything doubtful counts as an input.
 
-// snapshot describes a directory before the setup. Like a setupcache.Tree, it omits directories without files.
-type snapshot struct {
-	dir     string
-	entries map[string]entry // by path relative to dir
-}
-
-type entry struct {
-	syscall.Stat_t
-	version string // empty for a directory
-}
-
-// takeSnapshot hashes a directory's files and resets all access times, so that the next read updates them.
-func takeSnapshot(dir string) (*snapshot, error) {
-	versions := map[string]string{".": ""}
-	err := filepath.Walk(dir, func(name string, info fs.FileInfo, err error) error {
-		if err == nil && info.IsDir() && name != dir && isMountPoint(name) {
-			return filepath.SkipDir
-		} else if err != nil || !isFileOrLink(info) {
-			return err
+// usedInputs returns the files that were read and the directories that were listed since the snapshot was taken. opened
+// is the set of paths that watchOpens saw. Call usedInputs before this process reads anything in the tree, or its own
+// reads will count too.
+func (s *snapshot) usedInputs(opened map[string]bool) setupcache.Inputs {
+	var used setupcache.Inputs
+	for name, e := range s.entries {
+		if e.isDir() {
+			if s.wasUsed(name) {
+				used.Listed = append(used.Listed, name)
+			}
+			continue
 		}
-		below := name[len(dir)+1:]
-		for parent := path.Dir(below); parent != "."; parent = path.Dir(parent) {
-			versions[parent] = ""
+
+		read := opened[name] || s.wasUsed(name)
+		if !read && e.Size == 0 {
+			// tar archives an empty file without opening it, so listing the file's directory counts as reading it.
+			read = s.wasUsed(path.Dir(name))
 		}
-		versions[below], err = versionOf(name)
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
-	s := &snapshot{dir, map[string]entry{}}
-	for name, version := range versions {
-		e := entry{version: version}
-		if e.Stat_t, err = resetAccessTime(path.Join(dir, name)); err != nil {
-			return nil, &fs.PathError{Op: "reset access time of", Path: name, Err: err}
-		}
-		s.entries[name] = e
-	}
-	return s, nil
-}
-
-// isMountPoint reports whether a directory is on another filesystem than its parent, as a share is.
-func isMountPoint(dir string) bool {
-	var own, parent syscall.Stat_t
-	return syscall.Lstat(dir, &own) == nil && syscall.Lstat(path.Dir(dir), &parent) == nil && own.Dev != parent.Dev
-}
-
-func resetAccessTime(name string) (stat syscall.Stat_t, err error) {
-	if err = unix.UtimesNanoAt(unix.AT_FDCWD, name, []unix.Timespec{{Sec: 1}, {Nsec: unix.UTIME_OMIT}}, unix.AT_SYMLINK_NOFOLLOW); err == nil {
-		err = syscall.Lstat(name, &stat)
-	}
-	return stat, err
-}
-
-// checkRecording checks that opening a file, following a symlink and listing a directory are all visible under dir.
-// Mount options such as noatime hide some of them.
-func checkRecording(dir string) error {
-	dir, err := os.MkdirTemp(dir, "")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(dir)                                                               //nolint:errcheck // harmless if it stays
-	_, _ = os.WriteFile(dir+"/file", []byte("x"), 0o600), os.Symlink("file", dir+"/link") // after any error, a read is missing below
-	s, err := takeSnapshot(dir)
-	if err != nil {
-		return err
-	}
-	stop := s.watchOpens()
-	if file, err := os.Open(dir + "/link"); err == nil { // #nosec G304 -- created above
-		file.Close()
-	}
-	_, _ = os.ReadDir(dir)
-	opened, err := stop()
-	if used := s.usedInputs(opened); err == nil && len(used.Read)+len(used.Listed) != 3 {
-		return errors.New("the filesystem doesn't record reads")
-	}
-	return err
-}
-
-// usedInputs returns what was opened, read or listed since the snapshot. Call it before reading anything else.
-func (s *snapshot) usedInputs(opened map[string]bool) (used setupcache.Inputs) {
-	for name, was := range s.entries {
-		switch {
-		case was.version == "" && s.wasUsed(name):
-			used.Listed = append(used.Listed, name)
-		case was.version == "":
-		case opened[name], s.wasUsed(name), was.Size == 0 && s.wasUsed(path.Dir(name)): // tar doesn't open empty files
+		if read {
 			used.Read = append(used.Read, name)
 		}
 	}
 	return used
 }
 
-// wasUsed also checks a file's change time, which programs can't set. That catches hard links, renames and restored
-// access times.
+// wasUsed reports whether the metadata of a file or directory shows that it was used since the snapshot was taken.
 func (s *snapshot) wasUsed(name string) bool {
-	var now syscall.Stat_t
-	was, err := s.entries[name], syscall.Lstat(path.Join(s.dir, name), &now)
-	return err != nil || now.Atim != was.Atim || now.Ino != was.Ino || was.version != "" && now.Ctim != was.Ctim
-}
+	before := s.entries[name]
 
-func (s *snapshot) tree() setupcache.Tree {
-	tree := setupcache.Tree{}
-	for name, e := range s.entries {
-		if e.version != "" {
-			tree[name] = func() string { return e.version }
-		}
+	var after syscall.Stat_t
+	if err := syscall.Lstat(path.Join(s.dir, name), &after); err != nil {
+		return true // it was deleted or moved away
 	}
-	return tree
+
+	accessed := after.Atim != before.Atim
+	replaced := after.Ino != before.Ino
+	if accessed || replaced {
+		return true
+	}
+
+	// A directory's change time moves whenever a file is created in it, which doesn't mean that it was listed.
+	if before.isDir() {
+		return false
+	}
+
+	// A hostile script could read a file and then put the access time back. That updates the change time, which no
+	// process can set. Renaming the file or hard-linking it updates the change time too.
+	return after.Ctim != before.Ctim
 }
 
-// newPaths returns the topmost paths that the setup created. An upload that has them needs another setup.
-func (s *snapshot) newPaths(built *manifest) (names []string) {
+// checkRecording returns an error unless usedInputs can detect all three kinds of use on the filesystem that holds
+// parent: opening a file, following a symlink and listing a directory. Mount options such as noatime hide some of them.
+// It tries each one in a temporary directory.
+func checkRecording(parent string) error {
+	dir, err := os.MkdirTemp(parent, "")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir) //nolint:errcheck // harmless if it stays
+
+	// Errors from creating or using the test files are ignored, because any failure shows up as a missing use below.
+	_ = os.WriteFile(dir+"/file", []byte("x"), 0o600)
+	_ = os.Symlink("file", dir+"/link")
+	s, err := takeSnapshot(dir)
+	if err != nil {
+		return err
+	}
+
+	// Open the file through the symlink, and list the directory.
+	stopWatching := s.watchOpens()
+	if file, err := os.Open(dir + "/link"); err == nil { // #nosec G304 -- created above
+		file.Close()
+	}
+	_, _ = os.ReadDir(dir)
+	opened, err := stopWatching()
+	if err != nil {
+		return err
+	}
+
+	const wantUses = 3 // the file, the symlink and the directory
+	used := s.usedInputs(opened)
+	if len(used.Read)+len(used.Listed) != wantUses {
+		return errors.New("the filesystem doesn't record reads")
+	}
+	return nil
+}
+
+// newPaths returns the relative paths that the scripts created in the snapshot's tree. A new directory stands for
+// everything in it. These paths are inputs because the scripts might behave differently if an upload already contained
+// them, as it might a lock file.
+func (s *snapshot) newPaths(built *manifest) []string {
+	var names []string
 	for _, out := range built.Outputs {
-		name, inside := strings.CutPrefix(string(out.Path), s.dir+"/")
-		if inside && !s.has(name) && s.has(path.Dir(name)) {
+		name, inTree := strings.CutPrefix(string(out.Path), s.dir+"/")
+		if !inTree || s.has(name) {
+			continue
+		}
+
+		parentExisted := s.has(path.Dir(name))
+		if parentExisted {
 			names = append(names, name)
 		}
 	}
 	return names
 }
 
-func (s *snapshot) has(name string) bool {
-	_, ok := s.entries[name]
-	return ok
-}
-
-// fileTest matches a shell test such as [ -f extras.txt ].
+// fileTest matches a shell test such as [ -f extras.txt ], and captures the path.
 var fileTest = regexp.MustCompile(`(?:^|\s)-[defrsx]\s+["']?([^\s"'\];&|]+)`)
 
-// filePattern matches a shell pattern with an extension, such as bin/*.sh.
+// filePattern matches a shell wildcard pattern that ends in an extension, such as bin/*.sh.
 var filePattern = regexp.MustCompile(`[\w./*-]*\*[\w./*-]*\.\w+`)
 
-// mentionedPaths returns the paths and patterns whose existence a script may test without reading them.
-func mentionedPaths(script string) (names []string) {
+// mentionedPaths searches a script's text for paths and wildcard patterns whose existence it may check without reading
+// the files. Such checks can't be observed while the script runs.
+func mentionedPaths(script string) []string {
+	var names []string
 	for _, match := range fileTest.FindAllStringSubmatch(script, -1) {
 		names = append(names, path.Clean(match[1]))
 	}
 	for _, pattern := range filePattern.FindAllString(script, -1) {
-		// The script may have changed directories, so the pattern counts in all of them.
+		// The script may have changed its working directory, so match the pattern in every directory.
 		names = append(names, "**/"+path.Base(pattern))
 	}
-	return slices.DeleteFunc(names, func(name string) bool { return !filepath.IsLocal(name) })
+
+	outsideProject := func(name string) bool { return !filepath.IsLocal(name) }
+	return slices.DeleteFunc(names, outsideProject)
 }

@@ -11,106 +11,200 @@ import (
 	"berth/model/setupcache"
 )
 
-// manifest lists a setup's changes to the project and data directories. Deletions come first, and parents precede
-// their entries.
+// manifest lists a setup's outputs, which are the changes that its scripts made to the project directory and the data
+// directory (the container's volume). Later containers bring their own project and volume, so the changed files are
+// stored separately in the image, and Restore uses the manifest to apply the changes again.
 type manifest struct {
-	ID      string
+	// ID is a random string that tells one run of a setup from another.
+	ID string
+
+	// Outputs is in the order in which to apply the changes. For each of the two directories, deletions come first, and
+	// a new subdirectory comes before its contents.
 	Outputs []output
 }
 
+// output is one path that the setup scripts created, changed or deleted.
 type output struct {
-	Path     []byte // absolute; JSON strings can't hold every file name
-	Kind     outputKind
-	Version  string `json:",omitempty"` // once restored
-	Original string `json:",omitempty"` // version before the setup; empty if the file is new
+	// Path is the absolute path. It's a byte slice because a JSON string can't hold a name that isn't valid UTF-8.
+	Path []byte
+
+	Kind outputKind
+
+	// Version is what versionOf returns for Path once it's restored. It's empty for directories and deletions.
+	Version string `json:",omitempty"`
+
+	// Original is what versionOf returned for Path before the scripts ran, or empty if they created it.
+	Original string `json:",omitempty"`
 }
 
+// createdBySetup reports whether the scripts created the output, rather than changing or deleting an existing file.
+func (o output) createdBySetup() bool { return o.Original == "" }
+
+// outputKind says how an output is restored.
 type outputKind string
 
 const (
-	kindFile        outputKind = "file"
-	kindDirectory   outputKind = "directory"
-	kindEnvironment outputKind = "environment" // restored as a link into the image
-	kindDeleted     outputKind = "deleted"
+	kindFile        outputKind = "file"        // a file or symlink, which is copied
+	kindDirectory   outputKind = "directory"   // a new directory; its contents are separate outputs
+	kindEnvironment outputKind = "environment" // a directory of installed packages, restored as a symlink into the image
+	kindDeleted     outputKind = "deleted"     // a file or symlink that the scripts deleted
 )
 
-// isEnvironment reports whether a directory holds installed packages. These are too large to copy for every job, and
-// nobody keeps work in them.
+// isEnvironment reports whether dir holds installed packages. Such directories are too large to copy for every job, and
+// it's safe to leave them off the volume because nobody keeps their work in them.
 func isEnvironment(dir string) bool {
-	return exists(dir+"/pyvenv.cfg") || exists(dir+"/conda-meta") || path.Base(dir) == "site-packages" || path.Base(dir) == "node_modules" ||
-		strings.HasSuffix(path.Dir(dir), "/uv/python")
+	if isVirtualEnv(dir) || isCondaEnv(dir) {
+		return true
+	}
+	if base := path.Base(dir); base == "site-packages" || base == "node_modules" {
+		return true
+	}
+	return strings.HasSuffix(path.Dir(dir), "/uv/python") // a Python interpreter that uv installed
 }
 
-// keepOutputs moves what the setup built into the image, and removes the rest of the upload.
+func isVirtualEnv(dir string) bool { return exists(dir + "/pyvenv.cfg") }
+
+func isCondaEnv(dir string) bool { return exists(dir + "/conda-meta") }
+
+// keepOutputs finds everything that has changed since the snapshots were taken, moves it to b.built so that it becomes
+// part of the image, and returns the manifest. It then deletes what's left of the uploaded project.
 func (b *build) keepOutputs(snapshots ...*snapshot) (*manifest, error) {
 	m := &manifest{ID: rand.Text()}
+
+	// Start empty, discarding anything that the base image or the scripts put here.
+	builtProject := b.built + b.project
 	if err := os.RemoveAll(b.built); err != nil {
 		return nil, err
 	}
-	if err := os.MkdirAll(b.built+b.project, 0o755); err != nil { // #nosec G301 -- for the image's user
+	if err := os.MkdirAll(builtProject, 0o755); err != nil { // #nosec G301 -- for the image's user
 		return nil, err
 	}
+
 	for _, s := range snapshots {
-		for name, was := range s.entries {
-			if info, err := os.Lstat(path.Join(s.dir, name)); was.version != "" && (err != nil || info.IsDir()) {
-				m.Outputs = append(m.Outputs, output{Path: []byte(path.Join(s.dir, name)), Kind: kindDeleted, Original: was.version})
-			}
-		}
-		err := filepath.Walk(s.dir, func(name string, info fs.FileInfo, err error) error {
-			if err != nil || name == s.dir {
-				return err
-			}
-			was, existed := s.entries[name[len(s.dir)+1:]]
-			if info.IsDir() {
-				return b.keepDir(m, name, info, existed && was.version == "")
-			}
-			return b.keepFile(m, name, info, was)
-		})
-		if err != nil {
+		m.Outputs = append(m.Outputs, s.deletions()...)
+		if err := b.saveChanges(m, s); err != nil {
 			return nil, err
 		}
 	}
+
+	// The image will be reused for other uploads, so it must not contain this one's files. They're only a copy of what
+	// the user has on their own machine.
 	if err := os.RemoveAll(b.project); err != nil {
 		return nil, err
 	}
-	// With this link, the environment also works in a container without an upload.
-	return m, os.Symlink(b.built+b.project, b.project)
+
+	// This symlink keeps installed environments working in a container that has no upload. In a container that has one,
+	// Restore points the symlink at the upload instead.
+	if err := os.Symlink(builtProject, b.project); err != nil {
+		return nil, err
+	}
+	return m, nil
 }
 
+// deletions returns an output for each file or symlink in the snapshot that is now gone, or replaced by a directory.
+func (s *snapshot) deletions() []output {
+	var deleted []output
+	for relative, before := range s.entries {
+		if before.isDir() {
+			continue
+		}
+
+		name := path.Join(s.dir, relative)
+		info, err := os.Lstat(name)
+		if err != nil || info.IsDir() {
+			deleted = append(deleted, output{Path: []byte(name), Kind: kindDeleted, Original: before.version})
+		}
+	}
+	return deleted
+}
+
+// saveChanges saves everything in the snapshot's tree that is new or changed to b.built, and adds it to m.
+func (b *build) saveChanges(m *manifest, s *snapshot) error {
+	return filepath.Walk(s.dir, func(name string, info fs.FileInfo, err error) error {
+		if err != nil {
+			return err
+		}
+		if name == s.dir {
+			return nil
+		}
+
+		relative := name[len(s.dir)+1:]
+		before, existed := s.entries[relative]
+		if info.IsDir() {
+			dirExisted := existed && before.isDir()
+			return b.keepDir(m, name, info, dirExisted)
+		}
+		return b.keepFile(m, name, info, before)
+	})
+}
+
+// keepDir saves the directory name and adds it to m, unless it existed before the scripts ran. It returns
+// filepath.SkipDir if the walk shouldn't descend into the directory.
 func (b *build) keepDir(m *manifest, name string, info fs.FileInfo, existed bool) error {
-	switch {
-	case info.Name() == "__pycache__" || isMountPoint(name):
+	// Python regenerates its bytecode caches, and the files on another filesystem, such as a share, must stay there.
+	if info.Name() == "__pycache__" || isMountPoint(name) {
 		return filepath.SkipDir
-	case existed:
+	}
+	if existed {
 		return nil
-	case isEnvironment(name):
-		m.Outputs = append(m.Outputs, output{Path: []byte(name), Kind: kindEnvironment, Version: setupcache.LinkVersion(b.built + name)})
-		if err := copyParents(name, b.built+name); err != nil {
+	}
+
+	saved := b.built + name
+
+	// An environment is a single output, and is moved as a whole.
+	if isEnvironment(name) {
+		m.Outputs = append(m.Outputs, output{
+			Path:    []byte(name),
+			Kind:    kindEnvironment,
+			Version: setupcache.LinkVersion(saved),
+		})
+		if err := copyParents(name, saved); err != nil {
 			return err
 		}
-		if err := move(name, b.built+name); err != nil {
+		if err := move(name, saved); err != nil {
 			return err
 		}
 		return filepath.SkipDir
 	}
+
+	// Any other directory is saved empty. The walk goes on to save its contents one by one.
 	m.Outputs = append(m.Outputs, output{Path: []byte(name), Kind: kindDirectory})
-	if err := copyParents(name, b.built+name); err != nil {
+	if err := copyParents(name, saved); err != nil {
 		return err
 	}
-	return copyEntry(name, b.built+name, info.ModTime())
+	return copyEntry(name, saved, info.ModTime())
 }
 
-func (b *build) keepFile(m *manifest, name string, info fs.FileInfo, was entry) error {
-	if now := statOf(info); !isFileOrLink(info) || now.Ino == was.Ino && now.Ctim == was.Ctim {
+// keepFile saves the file or symlink name and adds it to m, if it's new or its content has changed. before is the
+// file's entry in the snapshot, or the zero value if it has none.
+func (b *build) keepFile(m *manifest, name string, info fs.FileInfo, before entry) error {
+	if !isFileOrLink(info) {
 		return nil
 	}
+
+	// Every write updates the change time, so most files can be ruled out without hashing them again.
+	after := statOf(info)
+	if after.Ino == before.Ino && after.Ctim == before.Ctim {
+		return nil
+	}
+
 	version, err := versionOf(name)
-	if err != nil || version == was.version {
+	if err != nil {
 		return err
 	}
-	m.Outputs = append(m.Outputs, output{Path: []byte(name), Kind: kindFile, Version: version, Original: was.version})
-	if err := copyParents(name, b.built+name); err != nil {
+	if version == before.version {
+		return nil
+	}
+
+	m.Outputs = append(m.Outputs, output{
+		Path:     []byte(name),
+		Kind:     kindFile,
+		Version:  version,
+		Original: before.version,
+	})
+	saved := b.built + name
+	if err := copyParents(name, saved); err != nil {
 		return err
 	}
-	return move(name, b.built+name)
+	return move(name, saved)
 }

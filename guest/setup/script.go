@@ -1,7 +1,6 @@
 package setup
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"os"
@@ -15,10 +14,15 @@ import (
 	"berth/model/setupcache"
 )
 
-const startDirVariable = "BERTH_START_DIR"
-
-// wrapper runs the script in $1 and writes its final environment to the file $2, even if it calls exit or sets a trap of
-// its own. It also provides what scripts written for an interactive shell expect: conda activate, and sudo for root.
+// wrapper is the shell code that runs a setup script. It takes the script's text as $1, stops at the first command that
+// fails, and writes the script's final environment variables to the file $2.
+//
+// berth_save writes that file. It runs both as an exit trap, in case the script calls exit, and after the script, in
+// case the script sets its own trap.
+//
+// The rest lets commands that were written for an interactive shell work. berth_conda loads the shell hook of conda,
+// mamba or micromamba the first time that the script calls its "activate" command. And if the script runs as root (the
+// owner of /proc/1) in an image without sudo, a sudo function simply runs its arguments.
 const wrapper = `berth_script=$1 berth_file=$2; set --
 berth_save() { { set +x; } 2>/dev/null; command -p cat /proc/self/environ >|"$berth_file"; }
 berth_conda() {
@@ -34,121 +38,167 @@ set -e
 eval "$berth_script"
 berth_status=$?; berth_save; exit $berth_status`
 
-// defaults keep downloads out of the image, avoid prompts, and put Poetry's environment where activate finds it.
-var defaults = []string{"PIP_NO_CACHE_DIR=1", "UV_NO_CACHE=1", "DEBIAN_FRONTEND=noninteractive", "POETRY_VIRTUALENVS_IN_PROJECT=true"}
+// oneLine joins the wrapper's lines into one, so that the line numbers in the shell's error messages match the user's
+// script.
+var oneLine = strings.NewReplacer("{\n", "{ ", "\n", "; ")
 
-// shellVariables describe a shell, not the project.
-var shellVariables = []string{"_", "OLDPWD", "PS1", "PWD", "SHLVL", "berth_status"}
-
-type environment map[string]string
-
-func parseEnvironment(variables ...string) environment {
-	env := environment{}
-	for _, variable := range variables {
-		if name, value, ok := strings.Cut(variable, "="); ok && !slices.Contains(shellVariables, name) && !strings.HasPrefix(name, "BASH_FUNC_") {
-			env[name] = value
-		}
-	}
-	return env
+// defaults are set for the scripts unless the container already defines them.
+var defaults = []string{
+	// Keep download caches out of the image.
+	"PIP_NO_CACHE_DIR=1",
+	"UV_NO_CACHE=1",
+	// Nobody is there to answer apt's prompts.
+	"DEBIAN_FRONTEND=noninteractive",
+	// Make Poetry create its environment in .venv, where it's found and activated after the scripts finish.
+	"POETRY_VIRTUALENVS_IN_PROJECT=true",
 }
 
-func (env environment) list() (variables []string) {
-	for _, name := range slices.Sorted(maps.Keys(env)) {
-		variables = append(variables, name+"="+env[name])
-	}
-	return variables
-}
-
-// runScripts returns the variables that the scripts changed. A failed script is an *exec.ExitError.
+// runScripts runs the root script and then the user script. It returns the environment variables to store in the image,
+// as NAME=VALUE strings. If a script fails, the error is an *exec.ExitError.
 func (b *build) runScripts() ([]string, error) {
-	initial := parseEnvironment(slices.Concat(defaults, os.Environ(), []string{startDirVariable + "=" + b.project})...)
-	env, home := maps.Clone(initial), initial["HOME"]
+	startDir := []string{startDirVariable + "=" + b.project}
+	variables := slices.Concat(defaults, os.Environ(), startDir)
+	initial := parseEnvironment(variables...)
+
+	// Run the root script with root's home directory. It needs no credential, since this process is already root.
+	env := maps.Clone(initial)
 	env["HOME"] = "/root"
 	env, err := b.runScript(b.rootScript, nil, env)
 	if err != nil {
 		return nil, err
 	}
-	env["HOME"] = home
-	if env, err = b.runScript(b.script, b.user, env); err != nil {
-		if b.user != nil && b.user.Uid != 0 && b.rootScript == "" {
-			note(`the setup ran as user %d. Commands that need root, such as apt-get, go under "root:" in the setup`, b.user.Uid)
+
+	// Run the user script. It inherits whatever the root script exported, except for HOME.
+	env["HOME"] = initial["HOME"]
+	env, err = b.runScript(b.script, b.user, env)
+	if err != nil {
+		unprivileged := b.user != nil && b.user.Uid != 0
+		if unprivileged && b.rootScript == "" {
+			note(`the setup ran as user %d. Commands that need root, such as apt-get, go under "root:" in the setup`,
+				b.user.Uid)
 		}
 		return nil, err
 	}
-	if env["VIRTUAL_ENV"] == initial["VIRTUAL_ENV"] && env["CONDA_PREFIX"] == initial["CONDA_PREFIX"] {
-		b.activate(env)
-	}
-	if home == b.dataDir() && exists(home+"/.local/lib") { // with another template, HOME may be elsewhere
-		env["PYTHONUSERBASE"] = cmp.Or(env["PYTHONUSERBASE"], home+"/.local")
-	}
-	maps.DeleteFunc(env, func(name, value string) bool {
-		was, existed := initial[name]
-		return existed && value == was
-	})
-	if given := initial[setupcache.PathVariable]; given != "" && env["PATH"] != "" {
-		env[setupcache.PathVariable] = given
-	}
-	env[setupcache.ImageVariable] = "1"
-	return env.list(), nil
+
+	return b.imageVariables(initial, env), nil
 }
 
-// runScript returns the script's final environment.
+// imageVariables returns the variables to store in the image, given the environment before and after the scripts ran.
+// These are the ones that the scripts changed, plus a few that later containers need. It modifies env.
+func (b *build) imageVariables(initial, env environment) []string {
+	// If the scripts didn't activate a Python environment, look for one that they may have created.
+	activated := env["VIRTUAL_ENV"] != initial["VIRTUAL_ENV"] || env["CONDA_PREFIX"] != initial["CONDA_PREFIX"]
+	if !activated {
+		b.activate(env)
+	}
+
+	// Python finds packages from "pip install --user" through HOME. Pin their location, because HOME may be different
+	// in a later container.
+	home := initial["HOME"]
+	hasUserPackages := home == b.dataDir() && exists(home+"/.local/lib")
+	if hasUserPackages && env["PYTHONUSERBASE"] == "" {
+		env["PYTHONUSERBASE"] = home + "/.local"
+	}
+
+	// Drop the variables that haven't changed.
+	maps.DeleteFunc(env, func(name, value string) bool {
+		initialValue, existed := initial[name]
+		return existed && value == initialValue
+	})
+
+	// If PATH changed, record the PATH that the user requested for this job. A later container that requests the same
+	// one then keeps the image's PATH instead of overriding it.
+	requestedPath := initial[setupcache.PathVariable]
+	pathChanged := env["PATH"] != ""
+	if requestedPath != "" && pathChanged {
+		env[setupcache.PathVariable] = requestedPath
+	}
+
+	// Mark the image as coming from a setup, so that its containers call Restore when they start.
+	env[setupcache.ImageVariable] = "1"
+	return env.list()
+}
+
+// runScript runs a script in the project directory, and returns the environment that it ended with. If user is nil, the
+// script runs as the same user as this process.
 func (b *build) runScript(script string, user *syscall.Credential, env environment) (environment, error) {
 	if script == "" {
 		return env, nil
 	}
-	file := b.report + ".env"
-	defer os.Remove(file) //nolint:errcheck // only the script can prevent it
-	if err := os.WriteFile(file, nil, 0o600); err != nil {
+
+	// Create the file that the wrapper writes the variables to. The script's user must be able to write it, and Chmod
+	// isn't subject to the umask.
+	envFile := b.report + ".env"
+	defer os.Remove(envFile) //nolint:errcheck // only the script can prevent it
+	if err := os.WriteFile(envFile, nil, 0o600); err != nil {
 		return nil, err
 	}
-	if err := os.Chmod(file, 0o622); err != nil { // #nosec G302 -- for the image's user
+	if err := os.Chmod(envFile, 0o622); err != nil { // #nosec G302 -- for the image's user
 		return nil, err
 	}
-	// On one line, so that errors have the script's line numbers.
-	cmd := exec.Command(account.FindShell(), "-c", oneLine.Replace(wrapper), "setup", script, file) // #nosec G204 -- the user's script in the user's container
-	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = b.project, env.list(), os.Stdout, os.Stderr
+
+	// "setup" becomes $0, which the shell prints at the start of its error messages.
+	args := []string{"-c", oneLine.Replace(wrapper), "setup", script, envFile}
+	cmd := exec.Command(account.FindShell(), args...) // #nosec G204 -- the user's script in the user's container
+	cmd.Dir = b.project
+	cmd.Env = env.list()
+	cmd.Stdout = os.Stdout
+	cmd.Stderr = os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: user}
 	if err := cmd.Run(); err != nil {
 		return nil, err
 	}
-	text, err := os.ReadFile(file) // #nosec G304 -- created above
-	if err == nil && len(text) == 0 {
+
+	data, err := os.ReadFile(envFile) // #nosec G304 -- created above
+	if err != nil {
+		return nil, err
+	}
+	if len(data) == 0 {
 		note("can't keep the variables that the setup exported, because it ended with exec or in its own trap")
 		return env, nil
 	}
-	return parseEnvironment(strings.Split(string(text), "\x00")...), err
+	variables := strings.Split(string(data), "\x00")
+	return parseEnvironment(variables...), nil
 }
 
-var oneLine = strings.NewReplacer("{\n", "{ ", "\n", "; ")
-
-// activate makes an environment with a conventional name the default.
+// activate looks for a Python virtual environment or a conda environment in the usual places, and updates env to
+// activate the first one that it finds.
 func (b *build) activate(env environment) {
-	for _, dir := range []string{env["UV_PROJECT_ENVIRONMENT"], ".venv", "venv", "env", ".env", ".conda", ".pixi/envs/default"} {
+	candidates := []string{env["UV_PROJECT_ENVIRONMENT"], ".venv", "venv", "env", ".env", ".conda", ".pixi/envs/default"}
+	for _, dir := range candidates {
 		if !strings.HasPrefix(dir, "/") {
 			dir = b.project + "/" + dir
 		}
+
 		switch {
-		case exists(dir + "/pyvenv.cfg"):
+		case isVirtualEnv(dir):
 			env["VIRTUAL_ENV"] = dir
-		case exists(dir + "/conda-meta"):
+		case isCondaEnv(dir):
 			env["CONDA_PREFIX"] = dir
 		default:
 			continue
 		}
+
 		env["PATH"] = dir + "/bin:" + env["PATH"]
 		note("%s is now the default environment", strings.TrimPrefix(dir, b.project+"/"))
 		return
 	}
 }
 
-// parseUser parses setupcache.UserVariable.
-func parseUser(text string) (*syscall.Credential, error) {
+// parseUser parses the value of setupcache.UserVariable, which has the form UID,GID[,GROUP...].
+func parseUser(value string) (*syscall.Credential, error) {
+	errInvalid := fmt.Errorf("invalid %s %q", setupcache.UserVariable, value)
+
+	fields := strings.Split(value, ",")
+	if len(fields) < 2 {
+		return nil, errInvalid
+	}
+
 	var ids []uint32
-	for field := range strings.SplitSeq(text, ",") {
+	for _, field := range fields {
 		id, err := strconv.ParseUint(field, 10, 32)
-		if err != nil || field == text {
-			return nil, fmt.Errorf("invalid %s %q", setupcache.UserVariable, text)
+		if err != nil {
+			return nil, errInvalid
 		}
 		ids = append(ids, uint32(id))
 	}

@@ -1,13 +1,22 @@
-// Package setup runs a berth.yaml setup in its container, observes which files it uses, and restores what it built in
-// later containers. See DESIGN.md.
+// Package setup runs the setup scripts from a project's berth.yaml, such as "pip install -e .", so that their result
+// can be cached as a container image. The code runs inside the user's containers, as part of berth-helper.
+//
+// [Run] is the main process of a setup job. It runs the scripts on the upload, which is the project directory that the
+// client sent. Then it records two things in the container's filesystem, which is later saved as the image:
+//
+//   - The inputs are the uploaded files that the scripts used. The image is reused as long as these don't change.
+//   - The outputs are the files that the scripts wrote to the project or to the data directory, which is where the
+//     container's volume is mounted.
+//
+// [Restore] runs when a later container starts from that image, and puts the outputs back in place.
+//
+// The scripts aren't trusted. Projects with the same setup command share a cache, so a hostile project that hid some
+// of its inputs could get its image used for other projects. See DESIGN.md.
 package setup
 
 import (
-	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -21,62 +30,81 @@ import (
 	"berth/runtime/diagnose"
 )
 
-// layout has the paths that a setup uses. Tests move them.
-type layout struct {
-	project  string // the private copy of the upload; later, a link to the working directory
-	built    string
-	manifest string
-	report   string
-	workDir  string // the upload, directly in the data directory
-}
+// startDirVariable is the environment variable that holds the container's working directory.
+const startDirVariable = "BERTH_START_DIR"
 
-func newLayout(root, workDir string) layout {
-	return layout{
-		project: root + setupcache.Dir + "/project", built: root + setupcache.BuiltDir,
-		manifest: root + setupcache.Dir + "/built.json", report: root + setupcache.ReportPath, workDir: workDir,
-	}
-}
+// timestampTick is longer than one tick (at most 10 ms) of the coarse clock that the kernel uses for file timestamps.
+const timestampTick = 20 * time.Millisecond
 
-func (l layout) dataDir() string { return filepath.Dir(l.workDir) }
-
-// build is one run of a setup.
+// build is one run of a project's setup scripts.
 type build struct {
 	layout
-	rootScript, script string
-	patterns           []string
-	user               *syscall.Credential // nil: this process's user
-	killLeftovers      func()
+
+	rootScript string   // runs first, as root
+	script     string   // runs second, as user
+	patterns   []string // the extra inputs that berth.yaml lists
+
+	// user is the image's user. If it's nil, script runs as the same user as this process.
+	user *syscall.Credential
+
+	// killLeftovers kills any processes that the scripts left running. Tests replace it with a no-op.
+	killLeftovers func()
 }
 
-// Run is `berth-helper setup`, with the arguments of setupcache.Command. It must run as root and PID 1, in the uploaded
-// directory. It returns the exit code.
+// Run implements `berth-helper setup`, and returns its exit code. If a script fails, that is the script's exit code.
+// The arguments are the ones passed to setupcache.Command. Run must be called as root and as PID 1, in the uploaded
+// directory.
 func Run(rootScript, script string, patterns []string) int {
-	b := &build{layout: newLayout("", os.Getenv(startDirVariable)), rootScript: rootScript, script: script, patterns: patterns, killLeftovers: killAll}
-	user, err := parseUser(os.Getenv(setupcache.UserVariable))
-	if os.Getpid() != 1 || len(b.dataDir()) < 2 {
-		err = errors.New("not started as a setup job")
+	b := &build{
+		layout:        newLayout("", os.Getenv(startDirVariable)),
+		rootScript:    rootScript,
+		script:        script,
+		patterns:      patterns,
+		killLeftovers: killAll,
 	}
-	if err == nil {
-		// The scripts may be hostile, and must not reach this process's memory to forge the report.
-		err = unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0)
+
+	err := b.runAsJob()
+	if scriptErr, ok := errors.AsType[*exec.ExitError](err); ok {
+		status := scriptErr.Sys().(syscall.WaitStatus)
+		return diagnose.ShellCode(unix.WaitStatus(status))
 	}
-	if err == nil {
-		b.user = user
-		err = b.run()
-	}
-	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
-		return diagnose.ShellCode(unix.WaitStatus(exit.Sys().(syscall.WaitStatus)))
-	} else if err != nil {
+	if err != nil {
 		note("setup failed: %v", err)
 		return 1
 	}
 	return 0
 }
 
+// runAsJob checks that this process is a setup job, protects the process from the scripts, and then calls run.
+func (b *build) runAsJob() error {
+	// A setup moves the working directory and kills every other process, so refuse to run anywhere else.
+	hasDataDir := len(b.dataDir()) > 1 // neither "/" nor ".", which an unset working directory yields
+	if os.Getpid() != 1 || !hasDataDir {
+		return errors.New("not started as a setup job")
+	}
+
+	user, err := parseUser(os.Getenv(setupcache.UserVariable))
+	if err != nil {
+		return err
+	}
+	b.user = user
+
+	// A hostile script could forge the report by writing to this process's memory. Making the process non-dumpable
+	// blocks access through ptrace and /proc.
+	if err := unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0); err != nil {
+		return err
+	}
+
+	return b.run()
+}
+
+// run runs the scripts, saves their outputs, and writes the report that lists their inputs.
 func (b *build) run() error {
 	if err := b.moveUpload(); err != nil {
 		return fmt.Errorf("copy the uploaded files: %w", err)
 	}
+
+	// Record the state of the files before the scripts run. The snapshots stay in memory, out of the scripts' reach.
 	project, err := takeSnapshot(b.project)
 	if err != nil {
 		return err
@@ -85,107 +113,94 @@ func (b *build) run() error {
 	if err != nil {
 		return err
 	}
-	recordingErr, stopWatching, start := checkRecording(filepath.Dir(b.project)), project.watchOpens(), time.Now()
+
+	// Start tracking reads. If that doesn't work, the setup still runs, and trackingErr is handled below.
+	trackingErr := checkRecording(filepath.Dir(b.project))
+	stopWatching := project.watchOpens()
+
+	// Let the clock advance, so that whatever the scripts change gets a later timestamp than those recorded so far.
+	start := time.Now()
 	time.Sleep(timestampTick)
-	env, err := b.runScripts()
+
+	// Kill background processes before looking at the results. Otherwise one of them could read a file after the
+	// inputs have been collected, or overwrite the report.
+	env, scriptErr := b.runScripts()
 	b.killLeftovers()
 	opened, watchErr := stopWatching()
-	if err != nil {
-		return err
+	if scriptErr != nil {
+		return scriptErr
+	}
+	if trackingErr == nil {
+		trackingErr = watchErr
 	}
 
+	// Collect the inputs first, because saving the outputs reads and moves the project's files.
 	inputs := project.usedInputs(opened)
 	built, err := b.keepOutputs(project, data)
 	if err != nil {
 		return fmt.Errorf("save the files it built: %w", err)
 	}
-	inputs.Probed = slices.Concat(project.newPaths(built), setupcache.ProjectFiles(), mentionedPaths(b.rootScript+"\n"+b.script))
+
+	// Checking whether a path exists leaves no trace, so add the paths that the scripts are likely to have checked.
+	inputs.Probed = slices.Concat(
+		project.newPaths(built),
+		setupcache.ProjectFiles(),
+		mentionedPaths(b.rootScript+"\n"+b.script),
+	)
 	inputs.Patterns = b.patterns
-	if err := cmp.Or(recordingErr, watchErr); err != nil {
-		note("can't tell which files the setup used (%v), so it reruns when any file changes", err)
+
+	// A missed input would let a stale image be reused. When in doubt, depend on the whole upload.
+	if trackingErr != nil {
+		note("can't tell which files the setup used (%v), so it reruns when any file changes", trackingErr)
 		inputs = setupcache.Everything()
 	}
 	inputs = inputs.Compact()
-	seen := setupcache.Observation{Inputs: inputs, Digest: inputs.Digest(project.tree()), ChangedDirs: b.changedDirs(start)}
-	return b.writeReport(setupcache.Report{Observation: seen, Env: env}, built)
+
+	observation := setupcache.Observation{
+		Inputs:      inputs,
+		Digest:      inputs.Digest(project.tree()),
+		ChangedDirs: b.changedDirs(start),
+	}
+	return b.writeReport(setupcache.Report{Observation: observation, Env: env}, built)
 }
 
-// moveUpload moves the upload to a path that's the same for every directory name and template, because environments and
-// editable installs record absolute paths.
+// moveUpload moves the upload to the fixed project path, and leaves a symlink in its place. Virtual environments and
+// editable installs record absolute paths, so the path must not depend on what the user's directory is called or where
+// the volume is mounted.
 func (b *build) moveUpload() error {
+	// This process started in the directory that's about to move.
 	if err := os.Chdir("/"); err != nil {
 		return err
 	}
+
+	// If the base image came from another setup, it already has something at the project path.
 	if err := os.RemoveAll(b.project); err != nil {
 		return err
 	}
 	if err := os.MkdirAll(filepath.Dir(b.project), 0o755); err != nil { // #nosec G301 -- for the image's user
 		return err
 	}
+
 	if err := move(b.workDir, b.project); err != nil {
 		return err
 	}
 	return os.Symlink(b.project, b.workDir)
 }
 
-func (b *build) writeReport(report setupcache.Report, built *manifest) error {
-	// Through a link, a script could send this report to a place that isn't saved, and have its own read instead.
-	dir := filepath.Dir(b.report)
-	if real, err := filepath.EvalSymlinks(dir); err != nil || real != dir {
-		return fmt.Errorf("%s must be a directory, not a symlink", dir)
-	}
-	if err := writeJSON(b.manifest, built); err != nil {
-		return err
-	}
-	return writeJSON(b.report, report)
-}
-
-// killAll kills and reaps all other processes in the container.
+// killAll kills and reaps all other processes in the container. The caller must be PID 1, which inherits every orphan,
+// so that having no children means that no other process is left.
 func killAll() {
 	for {
-		_ = unix.Kill(-1, unix.SIGKILL) // ESRCH: there are none
-		if _, err := unix.Wait4(-1, nil, 0, nil); errors.Is(err, unix.ECHILD) {
+		_ = unix.Kill(-1, unix.SIGKILL) // fails with ESRCH if there is nothing to kill
+
+		_, err := unix.Wait4(-1, nil, 0, nil)
+		if errors.Is(err, unix.ECHILD) {
 			return
 		}
 	}
 }
 
-// changedDirs implements setupcache.Observation.ChangedDirs.
-func (b *build) changedDirs(since time.Time) []string {
-	return slices.DeleteFunc([]string{os.Getenv("HOME"), "/workspace"}, func(dir string) bool {
-		return dir == b.dataDir() || dir == "/" || !hasChanged(dir, since)
-	})
+// note prints a message for the user to the container's log.
+func note(format string, args ...any) {
+	fmt.Fprintf(os.Stderr, "berth: "+format+"\n", args...)
 }
-
-func hasChanged(dir string, since time.Time) (changed bool) {
-	_ = filepath.Walk(dir, func(name string, info fs.FileInfo, err error) error { // the function returns no error
-		switch {
-		case err != nil || name == dir+"/.conda/environments.txt":
-		case info.IsDir() && name == dir+"/.cache":
-			return filepath.SkipDir
-		case !info.IsDir() && statOf(info).Ctim.Nano() > since.UnixNano():
-			changed = true
-			return filepath.SkipAll
-		}
-		return nil
-	})
-	return changed
-}
-
-func writeJSON(name string, value any) error {
-	text, err := json.Marshal(value)
-	if err != nil {
-		return err
-	}
-	return replace(name, func(temp string) error { return os.WriteFile(temp, text, 0o644) }) // #nosec G306 -- for the image's user
-}
-
-func readJSON(name string, value any) error {
-	text, err := os.ReadFile(name) // #nosec G304 -- inside the user's container
-	if err != nil {
-		return err
-	}
-	return json.Unmarshal(text, value)
-}
-
-func note(format string, args ...any) { fmt.Fprintf(os.Stderr, "berth: "+format+"\n", args...) }

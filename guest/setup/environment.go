@@ -1,0 +1,40 @@
+package setup
+
+import (
+	"maps"
+	"slices"
+	"strings"
+)
+
+// shellVariables are the variables that describe the state of a shell rather than the project. berth_status belongs to
+// the shell code that wraps each setup script.
+var shellVariables = []string{"_", "OLDPWD", "PS1", "PWD", "SHLVL", "berth_status"}
+
+// environment is a set of environment variables, keyed by name.
+type environment map[string]string
+
+// parseEnvironment parses NAME=VALUE strings. If a name appears twice, the later value wins. It drops shellVariables
+// and exported bash functions, since neither belongs in an image.
+func parseEnvironment(variables ...string) environment {
+	env := environment{}
+	for _, variable := range variables {
+		name, value, ok := strings.Cut(variable, "=")
+		if !ok {
+			continue
+		}
+		if slices.Contains(shellVariables, name) || strings.HasPrefix(name, "BASH_FUNC_") {
+			continue
+		}
+		env[name] = value
+	}
+	return env
+}
+
+// list returns the variables as NAME=VALUE strings, sorted by name.
+func (env environment) list() []string {
+	var variables []string
+	for _, name := range slices.Sorted(maps.Keys(env)) {
+		variables = append(variables, name+"="+env[name])
+	}
+	return variables
+}

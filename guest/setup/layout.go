@@ -1,0 +1,43 @@
+package setup
+
+import (
+	"path/filepath"
+
+	"berth/model/setupcache"
+)
+
+// layout holds the absolute paths that are used to run a setup and to restore its outputs.
+type layout struct {
+	// project is the fixed path at which the setup scripts see the uploaded project. In containers that start from the
+	// setup's image, it's a symlink to workDir.
+	project string
+
+	// built is the directory in the image that stores the files that the scripts built. Each is stored under its full
+	// original path, so /workspace/a.so is at built + "/workspace/a.so".
+	built string
+
+	// manifest is the JSON file that lists what the scripts built, changed or deleted.
+	manifest string
+
+	// report is the JSON file that holds the setupcache.Report, which the server reads when it saves the image.
+	report string
+
+	// workDir is the container's working directory, where the project was uploaded.
+	workDir string
+}
+
+// newLayout returns the layout for a container. root is a prefix for every path but workDir, and is empty except in
+// tests.
+func newLayout(root, workDir string) layout {
+	return layout{
+		project:  root + setupcache.Dir + "/project",
+		built:    root + setupcache.BuiltDir,
+		manifest: root + setupcache.Dir + "/built.json",
+		report:   root + setupcache.ReportPath,
+		workDir:  workDir,
+	}
+}
+
+// dataDir returns the directory where the container's volume is mounted. A project is always uploaded to a direct
+// subdirectory of it.
+func (l layout) dataDir() string { return filepath.Dir(l.workDir) }
