@@ -66,9 +66,9 @@ func versionOf(name string) (string, error) {
 	return setupcache.FileVersion(file, executable)
 }
 
-// replace creates or replaces the file at name in one step. It calls create to make the new file at a temporary path,
-// and then renames that. If name is a symlink, the symlink itself is replaced rather than followed.
-func replace(name string, create func(temp string) error) error {
+// replaceAtomically creates or replaces the file at name in one step. It calls create to make the new file at a
+// temporary path, and then renames that. If name is a symlink, the symlink itself is replaced rather than followed.
+func replaceAtomically(name string, create func(temp string) error) error {
 	temp := filepath.Join(filepath.Dir(name), ".berth-"+rand.Text())
 	defer os.Remove(temp) //nolint:errcheck // gone after the rename
 
@@ -78,13 +78,14 @@ func replace(name string, create func(temp string) error) error {
 	return os.Rename(temp, name)
 }
 
-// link makes name a symlink to target, unless it already is one. It replaces any other file or symlink at name.
-func link(target, name string) error {
+// ensureSymlink makes name a symlink to target, unless it already is one. It replaces any other file or symlink at
+// name.
+func ensureSymlink(target, name string) error {
 	current, _ := os.Readlink(name) // empty if name isn't a symlink
 	if current == target {
 		return nil
 	}
-	return replace(name, func(temp string) error {
+	return replaceAtomically(name, func(temp string) error {
 		return os.Symlink(target, temp)
 	})
 }
@@ -95,7 +96,7 @@ func writeJSON(name string, value any) error {
 	if err != nil {
 		return err
 	}
-	return replace(name, func(temp string) error {
+	return replaceAtomically(name, func(temp string) error {
 		return os.WriteFile(temp, data, 0o644) // #nosec G306 -- for the image's user
 	})
 }

@@ -8,19 +8,19 @@ import (
 
 // layout holds the absolute paths that are used to run a setup and to restore its outputs.
 type layout struct {
-	// project is the fixed path at which the setup scripts see the uploaded project. In containers that start from the
-	// setup's image, it's a symlink to workDir.
-	project string
+	// projectDir is the fixed path at which the setup scripts see the uploaded project. In containers that start from
+	// the setup's image, it's a symlink to workDir.
+	projectDir string
 
-	// built is the directory in the image that stores the files that the scripts built. Each is stored under its full
-	// original path, so /workspace/a.so is at built + "/workspace/a.so".
-	built string
+	// builtDir is the directory in the image that stores the files that the scripts built. Each is stored under its
+	// full original path, so /workspace/a.so is at builtDir + "/workspace/a.so".
+	builtDir string
 
-	// manifest is the JSON file that lists what the scripts built, changed or deleted.
-	manifest string
+	// manifestPath is the JSON file that lists what the scripts built, changed or deleted.
+	manifestPath string
 
-	// report is the JSON file that holds the setupcache.Report, which the server reads when it saves the image.
-	report string
+	// reportPath is the JSON file that holds the setupcache.Report, which the server reads when it saves the image.
+	reportPath string
 
 	// workDir is the container's working directory, where the project was uploaded.
 	workDir string
@@ -30,11 +30,11 @@ type layout struct {
 // tests.
 func newLayout(root, workDir string) layout {
 	return layout{
-		project:  root + setupcache.Dir + "/project",
-		built:    root + setupcache.BuiltDir,
-		manifest: root + setupcache.Dir + "/built.json",
-		report:   root + setupcache.ReportPath,
-		workDir:  workDir,
+		projectDir:   root + setupcache.Dir + "/project",
+		builtDir:     root + setupcache.BuiltDir,
+		manifestPath: root + setupcache.Dir + "/built.json",
+		reportPath:   root + setupcache.ReportPath,
+		workDir:      workDir,
 	}
 }
 

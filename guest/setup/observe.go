@@ -67,10 +67,10 @@ func (s *snapshot) wasUsed(name string) bool {
 	return after.Ctim != before.Ctim
 }
 
-// checkRecording returns an error unless usedInputs can detect all three kinds of use on the filesystem that holds
+// checkReadTracking returns an error unless usedInputs can detect all three kinds of use on the filesystem that holds
 // parent: opening a file, following a symlink and listing a directory. Mount options such as noatime hide some of them.
 // It tries each one in a temporary directory.
-func checkRecording(parent string) error {
+func checkReadTracking(parent string) error {
 	dir, err := os.MkdirTemp(parent, "")
 	if err != nil {
 		return err
@@ -104,10 +104,10 @@ func checkRecording(parent string) error {
 	return nil
 }
 
-// newPaths returns the relative paths that the scripts created in the snapshot's tree. A new directory stands for
+// createdPaths returns the relative paths that the scripts created in the snapshot's tree. A new directory stands for
 // everything in it. These paths are inputs because the scripts might behave differently if an upload already contained
-// them, as it might a lock file.
-func (s *snapshot) newPaths(built *manifest) []string {
+// them. A generated lock file is one example.
+func (s *snapshot) createdPaths(built *manifest) []string {
 	var names []string
 	for _, out := range built.Outputs {
 		name, inTree := strings.CutPrefix(string(out.Path), s.dir+"/")

@@ -46,7 +46,7 @@ type outputKind string
 const (
 	kindFile        outputKind = "file"        // a file or symlink, which is copied
 	kindDirectory   outputKind = "directory"   // a new directory; its contents are separate outputs
-	kindEnvironment outputKind = "environment" // a directory of installed packages, restored as a symlink into the image
+	kindEnvironment outputKind = "environment" // installed packages, restored as a symlink into the image
 	kindDeleted     outputKind = "deleted"     // a file or symlink that the scripts deleted
 )
 
@@ -66,14 +66,14 @@ func isVirtualEnv(dir string) bool { return exists(dir + "/pyvenv.cfg") }
 
 func isCondaEnv(dir string) bool { return exists(dir + "/conda-meta") }
 
-// keepOutputs finds everything that has changed since the snapshots were taken, moves it to b.built so that it becomes
-// part of the image, and returns the manifest. It then deletes what's left of the uploaded project.
-func (b *build) keepOutputs(snapshots ...*snapshot) (*manifest, error) {
+// saveOutputs finds everything that has changed since the snapshots were taken, moves it to b.builtDir so that it
+// becomes part of the image, and returns the manifest. It then deletes what's left of the uploaded project.
+func (b *build) saveOutputs(snapshots ...*snapshot) (*manifest, error) {
 	m := &manifest{ID: rand.Text()}
 
 	// Start empty, discarding anything that the base image or the scripts put here.
-	builtProject := b.built + b.project
-	if err := os.RemoveAll(b.built); err != nil {
+	builtProject := b.builtDir + b.projectDir
+	if err := os.RemoveAll(b.builtDir); err != nil {
 		return nil, err
 	}
 	if err := os.MkdirAll(builtProject, 0o755); err != nil { // #nosec G301 -- for the image's user
@@ -89,13 +89,13 @@ func (b *build) keepOutputs(snapshots ...*snapshot) (*manifest, error) {
 
 	// The image will be reused for other uploads, so it must not contain this one's files. They're only a copy of what
 	// the user has on their own machine.
-	if err := os.RemoveAll(b.project); err != nil {
+	if err := os.RemoveAll(b.projectDir); err != nil {
 		return nil, err
 	}
 
 	// This symlink keeps installed environments working in a container that has no upload. In a container that has one,
 	// Restore points the symlink at the upload instead.
-	if err := os.Symlink(builtProject, b.project); err != nil {
+	if err := os.Symlink(builtProject, b.projectDir); err != nil {
 		return nil, err
 	}
 	return m, nil
@@ -118,7 +118,7 @@ func (s *snapshot) deletions() []output {
 	return deleted
 }
 
-// saveChanges saves everything in the snapshot's tree that is new or changed to b.built, and adds it to m.
+// saveChanges saves everything in the snapshot's tree that is new or changed to b.builtDir, and adds it to m.
 func (b *build) saveChanges(m *manifest, s *snapshot) error {
 	return filepath.Walk(s.dir, func(name string, info fs.FileInfo, err error) error {
 		if err != nil {
@@ -132,15 +132,15 @@ func (b *build) saveChanges(m *manifest, s *snapshot) error {
 		before, existed := s.entries[relative]
 		if info.IsDir() {
 			dirExisted := existed && before.isDir()
-			return b.keepDir(m, name, info, dirExisted)
+			return b.saveDir(m, name, info, dirExisted)
 		}
-		return b.keepFile(m, name, info, before)
+		return b.saveFile(m, name, info, before)
 	})
 }
 
-// keepDir saves the directory name and adds it to m, unless it existed before the scripts ran. It returns
+// saveDir saves the directory name and adds it to m, unless it existed before the scripts ran. It returns
 // filepath.SkipDir if the walk shouldn't descend into the directory.
-func (b *build) keepDir(m *manifest, name string, info fs.FileInfo, existed bool) error {
+func (b *build) saveDir(m *manifest, name string, info fs.FileInfo, existed bool) error {
 	// Python regenerates its bytecode caches, and the files on another filesystem, such as a share, must stay there.
 	if info.Name() == "__pycache__" || isMountPoint(name) {
 		return filepath.SkipDir
@@ -149,7 +149,7 @@ func (b *build) keepDir(m *manifest, name string, info fs.FileInfo, existed bool
 		return nil
 	}
 
-	saved := b.built + name
+	saved := b.builtDir + name
 
 	// An environment is a single output, and is moved as a whole.
 	if isEnvironment(name) {
@@ -175,9 +175,9 @@ func (b *build) keepDir(m *manifest, name string, info fs.FileInfo, existed bool
 	return copyEntry(name, saved, info.ModTime())
 }
 
-// keepFile saves the file or symlink name and adds it to m, if it's new or its content has changed. before is the
+// saveFile saves the file or symlink name and adds it to m, if it's new or its content has changed. before is the
 // file's entry in the snapshot, or the zero value if it has none.
-func (b *build) keepFile(m *manifest, name string, info fs.FileInfo, before entry) error {
+func (b *build) saveFile(m *manifest, name string, info fs.FileInfo, before entry) error {
 	if !isFileOrLink(info) {
 		return nil
 	}
@@ -202,7 +202,7 @@ func (b *build) keepFile(m *manifest, name string, info fs.FileInfo, before entr
 		Version:  version,
 		Original: before.version,
 	})
-	saved := b.built + name
+	saved := b.builtDir + name
 	if err := copyParents(name, saved); err != nil {
 		return err
 	}

@@ -15,16 +15,16 @@ import (
 func (b *build) writeReport(report setupcache.Report, built *manifest) error {
 	// By replacing the directory with a symlink, a hostile script could divert this report to a place that isn't saved,
 	// and have a forged one read instead.
-	dir := filepath.Dir(b.report)
+	dir := filepath.Dir(b.reportPath)
 	resolved, err := filepath.EvalSymlinks(dir)
 	if err != nil || resolved != dir {
 		return fmt.Errorf("%s must be a directory, not a symlink", dir)
 	}
 
-	if err := writeJSON(b.manifest, built); err != nil {
+	if err := writeJSON(b.manifestPath, built); err != nil {
 		return err
 	}
-	return writeJSON(b.report, report)
+	return writeJSON(b.reportPath, report)
 }
 
 // changedDirs looks at the directories where other containers may mount their volume, and returns those that the
@@ -37,16 +37,16 @@ func (b *build) changedDirs(since time.Time) []string {
 		if dir == b.dataDir() || dir == "/" {
 			continue
 		}
-		if hasChanged(dir, since) {
+		if hasChangedFiles(dir, since) {
 			changed = append(changed, dir)
 		}
 	}
 	return changed
 }
 
-// hasChanged reports whether any file under dir was created or changed after since. It ignores files that it can't
+// hasChangedFiles reports whether any file under dir was created or changed after since. It ignores files that it can't
 // examine, and those that installers write as a side effect: .cache and conda's list of environments.
-func hasChanged(dir string, since time.Time) bool {
+func hasChangedFiles(dir string, since time.Time) bool {
 	changed := false
 
 	// Walk can't fail, because the callback never returns a real error.

@@ -40,7 +40,7 @@ func (l layout) restore() error {
 	err = fmt.Errorf("can't restore the files that the setup built: %w", err)
 	restoredBefore := previous.ID != ""
 	if restoredBefore {
-		note("%v", err)
+		printNote("%v", err)
 		return nil
 	}
 	return err
@@ -62,11 +62,11 @@ func (l layout) readRecord() *manifest {
 // applyManifest restores the outputs in the image's manifest, and updates the record. previous is the current record.
 func (l layout) applyManifest(previous *manifest) error {
 	var built manifest
-	readErr := readJSON(l.manifest, &built)
+	readErr := readJSON(l.manifestPath, &built)
 
 	// The outputs refer to the project by the fixed path where the setup ran, so point that path at the upload. Do so
 	// even if the manifest can't be read, because the instance may start despite the error.
-	linkErr := link(l.workDir, l.project)
+	linkErr := ensureSymlink(l.workDir, l.projectDir)
 	if readErr != nil {
 		return readErr
 	}
@@ -75,13 +75,13 @@ func (l layout) applyManifest(previous *manifest) error {
 	}
 
 	r := &restorer{
-		layout:  l,
-		earlier: map[string]string{},
-		isNew:   previous.ID != built.ID,
-		now:     time.Now(),
+		layout:           l,
+		recordedVersions: map[string]string{},
+		firstRestore:     previous.ID != built.ID,
+		now:              time.Now(),
 	}
 	for _, out := range slices.Backward(previous.Outputs) {
-		r.earlier[string(out.Path)] = out.Version
+		r.recordedVersions[string(out.Path)] = out.Version
 	}
 
 	removeObsolete(previous, &built)
@@ -90,7 +90,7 @@ func (l layout) applyManifest(previous *manifest) error {
 			return err
 		}
 	}
-	if !r.isNew {
+	if !r.firstRestore {
 		return nil // the record is already up to date
 	}
 
@@ -130,11 +130,12 @@ func removeObsolete(previous, current *manifest) {
 type restorer struct {
 	layout
 
-	// earlier holds the versions in the volume's record, keyed by path.
-	earlier map[string]string
+	// recordedVersions holds the versions in the volume's record, keyed by path.
+	recordedVersions map[string]string
 
-	// isNew is true if this setup hasn't been restored to the volume yet: the record is missing, or from another setup.
-	isNew bool
+	// firstRestore is true if this setup hasn't been restored to the volume yet: the record is missing, or from another
+	// setup.
+	firstRestore bool
 
 	// now becomes the modification time of every restored file, so that make doesn't consider any of them older than
 	// the uploaded sources or each other.
@@ -144,7 +145,7 @@ type restorer struct {
 // restoreOutput applies one output to the volume, unless that would destroy a file of the user's.
 func (r *restorer) restoreOutput(out output) error {
 	name := string(out.Path)
-	source := r.built + name
+	source := r.builtDir + name
 
 	// Credential files are left out when an image is saved, so the image may lack a file that the manifest lists.
 	if out.Kind != kindDeleted && !exists(source) {
@@ -164,7 +165,7 @@ func (r *restorer) restoreOutput(out output) error {
 		}
 		// On a restart, a file that the setup created is either still as restored or has been edited by the user. It
 		// stays in both cases, so there's no need to hash it.
-		if !r.isNew && out.createdBySetup() {
+		if !r.firstRestore && out.createdBySetup() {
 			return nil
 		}
 	}
@@ -184,9 +185,9 @@ func (r *restorer) restoreOutput(out output) error {
 	}
 
 	if r.belongsToUser(out, current) {
-		if r.isNew { // tell the user once, not on every restart
-			note("keeping your version of %s. To get the setup's version, delete it and restart",
-				strings.TrimPrefix(name, r.project+"/"))
+		if r.firstRestore { // tell the user once, not on every restart
+			printNote("keeping your version of %s. To get the setup's version, delete it and restart",
+				strings.TrimPrefix(name, r.projectDir+"/"))
 		}
 		return nil
 	}
@@ -199,9 +200,9 @@ func (r *restorer) restoreOutput(out output) error {
 		return err
 	}
 	if out.Kind == kindEnvironment {
-		return link(source, name) // installed packages are too large to copy
+		return ensureSymlink(source, name) // installed packages are too large to copy
 	}
-	return replace(name, func(temp string) error {
+	return replaceAtomically(name, func(temp string) error {
 		return copyEntry(source, temp, r.now)
 	})
 }
@@ -216,7 +217,7 @@ func (r *restorer) belongsToUser(out output, version string) bool {
 	case out.Original:
 		// The setup changed or deleted this very content, and would do the same if it ran here.
 		return false
-	case r.earlier[string(out.Path)]:
+	case r.recordedVersions[string(out.Path)]:
 		// An earlier restore wrote the file, and nobody has changed it since.
 		return false
 	default:

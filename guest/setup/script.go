@@ -14,8 +14,8 @@ import (
 	"berth/model/setupcache"
 )
 
-// wrapper is the shell code that runs a setup script. It takes the script's text as $1, stops at the first command that
-// fails, and writes the script's final environment variables to the file $2.
+// shellWrapper is the shell code that runs a setup script. It takes the script's text as $1, stops at the first command
+// that fails, and writes the script's final environment variables to the file $2.
 //
 // berth_save writes that file. It runs both as an exit trap, in case the script calls exit, and after the script, in
 // case the script sets its own trap.
@@ -23,7 +23,7 @@ import (
 // The rest lets commands that were written for an interactive shell work. berth_conda loads the shell hook of conda,
 // mamba or micromamba the first time that the script calls its "activate" command. And if the script runs as root (the
 // owner of /proc/1) in an image without sudo, a sudo function simply runs its arguments.
-const wrapper = `berth_script=$1 berth_file=$2; set --
+const shellWrapper = `berth_script=$1 berth_file=$2; set --
 berth_save() { { set +x; } 2>/dev/null; command -p cat /proc/self/environ >|"$berth_file"; }
 berth_conda() {
 	[ "${3-}" = activate ] || { shift; command "$@"; return; }
@@ -42,8 +42,8 @@ berth_status=$?; berth_save; exit $berth_status`
 // script.
 var oneLine = strings.NewReplacer("{\n", "{ ", "\n", "; ")
 
-// defaults are set for the scripts unless the container already defines them.
-var defaults = []string{
+// defaultVariables are set for the scripts unless the container already defines them.
+var defaultVariables = []string{
 	// Keep download caches out of the image.
 	"PIP_NO_CACHE_DIR=1",
 	"UV_NO_CACHE=1",
@@ -56,8 +56,8 @@ var defaults = []string{
 // runScripts runs the root script and then the user script. It returns the environment variables to store in the image,
 // as NAME=VALUE strings. If a script fails, the error is an *exec.ExitError.
 func (b *build) runScripts() ([]string, error) {
-	startDir := []string{startDirVariable + "=" + b.project}
-	variables := slices.Concat(defaults, os.Environ(), startDir)
+	startDir := []string{startDirVariable + "=" + b.projectDir}
+	variables := slices.Concat(defaultVariables, os.Environ(), startDir)
 	initial := parseEnvironment(variables...)
 
 	// Run the root script with root's home directory. It needs no credential, since this process is already root.
@@ -74,7 +74,8 @@ func (b *build) runScripts() ([]string, error) {
 	if err != nil {
 		unprivileged := b.user != nil && b.user.Uid != 0
 		if unprivileged && b.rootScript == "" {
-			note(`the setup ran as user %d. Commands that need root, such as apt-get, go under "root:" in the setup`,
+			printNote(
+				`the setup ran as user %d. Commands that need root, such as apt-get, go under "root:" in the setup`,
 				b.user.Uid)
 		}
 		return nil, err
@@ -89,7 +90,7 @@ func (b *build) imageVariables(initial, env environment) []string {
 	// If the scripts didn't activate a Python environment, look for one that they may have created.
 	activated := env["VIRTUAL_ENV"] != initial["VIRTUAL_ENV"] || env["CONDA_PREFIX"] != initial["CONDA_PREFIX"]
 	if !activated {
-		b.activate(env)
+		b.activatePythonEnv(env)
 	}
 
 	// Python finds packages from "pip install --user" through HOME. Pin their location, because HOME may be different
@@ -128,7 +129,7 @@ func (b *build) runScript(script string, user *syscall.Credential, env environme
 
 	// Create the file that the wrapper writes the variables to. The script's user must be able to write it, and Chmod
 	// isn't subject to the umask.
-	envFile := b.report + ".env"
+	envFile := b.reportPath + ".env"
 	defer os.Remove(envFile) //nolint:errcheck // only the script can prevent it
 	if err := os.WriteFile(envFile, nil, 0o600); err != nil {
 		return nil, err
@@ -138,9 +139,9 @@ func (b *build) runScript(script string, user *syscall.Credential, env environme
 	}
 
 	// "setup" becomes $0, which the shell prints at the start of its error messages.
-	args := []string{"-c", oneLine.Replace(wrapper), "setup", script, envFile}
+	args := []string{"-c", oneLine.Replace(shellWrapper), "setup", script, envFile}
 	cmd := exec.Command(account.FindShell(), args...) // #nosec G204 -- the user's script in the user's container
-	cmd.Dir = b.project
+	cmd.Dir = b.projectDir
 	cmd.Env = env.list()
 	cmd.Stdout = os.Stdout
 	cmd.Stderr = os.Stderr
@@ -154,20 +155,23 @@ func (b *build) runScript(script string, user *syscall.Credential, env environme
 		return nil, err
 	}
 	if len(data) == 0 {
-		note("can't keep the variables that the setup exported, because it ended with exec or in its own trap")
+		printNote("can't keep the variables that the setup exported, because it ended with exec or in its own trap")
 		return env, nil
 	}
 	variables := strings.Split(string(data), "\x00")
 	return parseEnvironment(variables...), nil
 }
 
-// activate looks for a Python virtual environment or a conda environment in the usual places, and updates env to
-// activate the first one that it finds.
-func (b *build) activate(env environment) {
-	candidates := []string{env["UV_PROJECT_ENVIRONMENT"], ".venv", "venv", "env", ".env", ".conda", ".pixi/envs/default"}
+// activatePythonEnv looks for a Python virtual environment or a conda environment in the usual places, and updates env
+// to activate the first one that it finds.
+func (b *build) activatePythonEnv(env environment) {
+	candidates := []string{
+		env["UV_PROJECT_ENVIRONMENT"],
+		".venv", "venv", "env", ".env", ".conda", ".pixi/envs/default",
+	}
 	for _, dir := range candidates {
 		if !strings.HasPrefix(dir, "/") {
-			dir = b.project + "/" + dir
+			dir = b.projectDir + "/" + dir
 		}
 
 		switch {
@@ -180,7 +184,7 @@ func (b *build) activate(env environment) {
 		}
 
 		env["PATH"] = dir + "/bin:" + env["PATH"]
-		note("%s is now the default environment", strings.TrimPrefix(dir, b.project+"/"))
+		printNote("%s is now the default environment", strings.TrimPrefix(dir, b.projectDir+"/"))
 		return
 	}
 }

@@ -69,7 +69,7 @@ func Run(rootScript, script string, patterns []string) int {
 		return diagnose.ShellCode(unix.WaitStatus(status))
 	}
 	if err != nil {
-		note("setup failed: %v", err)
+		printNote("setup failed: %v", err)
 		return 1
 	}
 	return 0
@@ -105,7 +105,7 @@ func (b *build) run() error {
 	}
 
 	// Record the state of the files before the scripts run. The snapshots stay in memory, out of the scripts' reach.
-	project, err := takeSnapshot(b.project)
+	project, err := takeSnapshot(b.projectDir)
 	if err != nil {
 		return err
 	}
@@ -115,7 +115,7 @@ func (b *build) run() error {
 	}
 
 	// Start tracking reads. If that doesn't work, the setup still runs, and trackingErr is handled below.
-	trackingErr := checkRecording(filepath.Dir(b.project))
+	trackingErr := checkReadTracking(filepath.Dir(b.projectDir))
 	stopWatching := project.watchOpens()
 
 	// Let the clock advance, so that whatever the scripts change gets a later timestamp than those recorded so far.
@@ -136,14 +136,14 @@ func (b *build) run() error {
 
 	// Collect the inputs first, because saving the outputs reads and moves the project's files.
 	inputs := project.usedInputs(opened)
-	built, err := b.keepOutputs(project, data)
+	built, err := b.saveOutputs(project, data)
 	if err != nil {
 		return fmt.Errorf("save the files it built: %w", err)
 	}
 
 	// Checking whether a path exists leaves no trace, so add the paths that the scripts are likely to have checked.
 	inputs.Probed = slices.Concat(
-		project.newPaths(built),
+		project.createdPaths(built),
 		setupcache.ProjectFiles(),
 		mentionedPaths(b.rootScript+"\n"+b.script),
 	)
@@ -151,7 +151,7 @@ func (b *build) run() error {
 
 	// A missed input would let a stale image be reused. When in doubt, depend on the whole upload.
 	if trackingErr != nil {
-		note("can't tell which files the setup used (%v), so it reruns when any file changes", trackingErr)
+		printNote("can't tell which files the setup used (%v), so it reruns when any file changes", trackingErr)
 		inputs = setupcache.Everything()
 	}
 	inputs = inputs.Compact()
@@ -174,17 +174,17 @@ func (b *build) moveUpload() error {
 	}
 
 	// If the base image came from another setup, it already has something at the project path.
-	if err := os.RemoveAll(b.project); err != nil {
+	if err := os.RemoveAll(b.projectDir); err != nil {
 		return err
 	}
-	if err := os.MkdirAll(filepath.Dir(b.project), 0o755); err != nil { // #nosec G301 -- for the image's user
+	if err := os.MkdirAll(filepath.Dir(b.projectDir), 0o755); err != nil { // #nosec G301 -- for the image's user
 		return err
 	}
 
-	if err := move(b.workDir, b.project); err != nil {
+	if err := move(b.workDir, b.projectDir); err != nil {
 		return err
 	}
-	return os.Symlink(b.project, b.workDir)
+	return os.Symlink(b.projectDir, b.workDir)
 }
 
 // killAll kills and reaps all other processes in the container. The caller must be PID 1, which inherits every orphan,
@@ -200,7 +200,7 @@ func killAll() {
 	}
 }
 
-// note prints a message for the user to the container's log.
-func note(format string, args ...any) {
+// printNote prints a message for the user to the container's log.
+func printNote(format string, args ...any) {
 	fmt.Fprintf(os.Stderr, "berth: "+format+"\n", args...)
 }

@@ -50,7 +50,7 @@ func newBuild(t *testing.T, root, script string) *build {
 func (b *build) mustRun(t *testing.T) (report setupcache.Report) {
 	t.Helper()
 	must(t, b.run())
-	must(t, readJSON(b.report, &report))
+	must(t, readJSON(b.reportPath, &report))
 	return report
 }
 
@@ -159,7 +159,7 @@ func TestEnvironment(t *testing.T) {
 	} {
 		t.Setenv("PATH", "/usr/bin:/bin")
 		b := newBuild(t, t.TempDir(), script)
-		if got := strings.ReplaceAll(strings.Join(b.mustRun(t).Env, " "), b.project, "P"); got != want {
+		if got := strings.ReplaceAll(strings.Join(b.mustRun(t).Env, " "), b.projectDir, "P"); got != want {
 			t.Errorf("%s: got %q, want %q", script, got, want)
 		}
 	}
@@ -183,8 +183,8 @@ func TestRestore(t *testing.T) {
 	b := newBuild(t, root, "V=1; touch old.so; echo 1 >$DATA/rc; "+script)
 	t.Setenv("DATA", b.dataDir())
 	b.mustRun(t)
-	shell(t, dir, "mkdir -p .venv/bin; ! grep -r train "+b.built)
-	restore("test -L .venv -a -d out -a ! -L out -a ! -e other/a.c; cat .venv/* lib/a.so deps.txt $DATA/rc "+b.project+"/train.py", "1 1 1 1 train")
+	shell(t, dir, "mkdir -p .venv/bin; ! grep -r train "+b.builtDir)
+	restore("test -L .venv -a -d out -a ! -L out -a ! -e other/a.c; cat .venv/* lib/a.so deps.txt $DATA/rc "+b.projectDir+"/train.py", "1 1 1 1 train")
 	shell(t, dir, "echo mine | tee config out/model")
 	restore("cat config", "mine")
 
@@ -204,8 +204,8 @@ func TestRestoreIsNotRecordedAfterFailedSync(t *testing.T) {
 	root := t.TempDir()
 	// Syncing fails because the working directory is missing. A manifest without outputs doesn't need it otherwise.
 	l := newLayout(root, filepath.Join(t.TempDir(), "missing"))
-	must(t, os.MkdirAll(filepath.Dir(l.manifest), 0o755))
-	must(t, writeJSON(l.manifest, manifest{ID: "new"}))
+	must(t, os.MkdirAll(filepath.Dir(l.manifestPath), 0o755))
+	must(t, writeJSON(l.manifestPath, manifest{ID: "new"}))
 
 	// A record from the first attempt would make the second one skip the sync and succeed.
 	for attempt := 1; attempt <= 2; attempt++ {
