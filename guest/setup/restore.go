@@ -119,8 +119,8 @@ func removeObsolete(previous, current *manifest) {
 
 		// Delete the file only if the user hasn't edited it. A directory's version never matches, so directories stay,
 		// along with anything that the user put in them.
-		version, _ := versionOf(name) // empty if the file is missing or unreadable
-		if version == out.Version {
+		version, err := versionOf(name)
+		if err == nil && version == out.Version {
 			_ = os.Remove(name) // a leftover file is no reason to fail the start
 		}
 	}

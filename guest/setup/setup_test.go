@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	goruntime "runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -215,5 +216,23 @@ func TestRestoreIsNotRecordedAfterFailedSync(t *testing.T) {
 		if exists(filepath.Join(l.dataDir(), ".berth-setup.json")) {
 			t.Errorf("attempt %d was recorded without a sync", attempt)
 		}
+	}
+}
+
+func TestUnreadableFileInPlaceOfAnOutputStays(t *testing.T) {
+	t.Chdir(t.TempDir())
+	must(t, os.Chmod(".", 0o777))
+	must(t, os.WriteFile("out", []byte("mine"), 0))
+
+	// Root can read any file, so let this thread access files as another user. It ends with the test.
+	goruntime.LockOSThread()
+	if os.Getuid() == 0 {
+		must(t, unix.Setfsuid(65534))
+		defer unix.Setfsuid(0) //nolint:errcheck // the call never reports an error
+	}
+
+	removeObsolete(&manifest{Outputs: []output{{Path: []byte("out"), Kind: kindDirectory}}}, &manifest{})
+	if !exists("out") {
+		t.Error("the user's file was deleted")
 	}
 }
