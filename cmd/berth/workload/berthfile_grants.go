@@ -29,19 +29,26 @@ type grant struct {
 // entry returns the string that records the user's approval of one of the grant's names.
 func (g grant) entry(name string) string { return g.kind + ": " + name }
 
+// entries returns the strings that record the user's approval of the whole grant.
+func (g grant) entries() []string { return output.Map(g.names, g.entry) }
+
+// isCommand reports whether the grant is for running commands.
+func (g grant) isCommand() bool { return g.kind == setupGrant || g.kind == taskGrant }
+
 const (
 	filesGrant   = "files"
 	setupGrant   = "setup commands"
 	taskGrant    = "task command"
 	envFileGrant = "env-file variables"
+	jobCostGrant = "job resources"
 
 	// maxGrantText is the longest list of names that an approval prompt will show, in bytes.
 	maxGrantText = 800
 )
 
 // obtainGrants shows the grants that haven't been approved for image yet, asks question, and saves the approval. The
-// grants are those from fileGrants, plus extra. answered reports whether the user was asked, which doesn't happen if
-// nothing is new or with --trust.
+// grants are those from fileGrants, plus extra. answered reports whether the user was asked, which doesn't happen with
+// --trust, or if nothing needs approval.
 func (n *createFlags) obtainGrants(ctx context.Context, a *cli.App, cl *client.Client, image, question string,
 	extra ...grant) (answered bool, err error) {
 	if n.file == nil {
@@ -59,7 +66,17 @@ func (n *createFlags) obtainGrants(ctx context.Context, a *cli.App, cl *client.C
 	if len(unapproved) == 0 {
 		return false, nil
 	}
-	if err := n.showGrants(a, image, unapproved, len(granted) > 0); err != nil {
+
+	// Commands that get nothing private can do no more than the project's own code, which changes without approval.
+	// Only --trust records them as approved, so the user still sees them once they do get something private.
+	approvedBefore := len(granted) > 0
+	onlyCommands := !slices.ContainsFunc(unapproved, func(g grant) bool { return !g.isCommand() })
+	harmless := approvedBefore && onlyCommands && !n.commandsGetPrivateData(t)
+	if harmless && !n.trust {
+		return false, nil
+	}
+
+	if err := n.showGrants(a, image, unapproved, approvedBefore); err != nil {
 		return false, err
 	}
 
@@ -75,7 +92,7 @@ func (n *createFlags) obtainGrants(ctx context.Context, a *cli.App, cl *client.C
 	}
 
 	for _, g := range unapproved {
-		granted = append(granted, output.Map(g.names, g.entry)...)
+		granted = append(granted, g.entries()...)
 	}
 	return !n.trust, n.file.folder.Grant(image, granted)
 }
@@ -115,7 +132,7 @@ func (n *createFlags) showGrants(a *cli.App, image string, unapproved []grant, a
 // lists. Commands are printed in full, because fileGrants puts them first.
 func (n *createFlags) showGrant(a *cli.App, g grant) error {
 	text := strings.Join(g.names, ", ")
-	if g.kind == setupGrant || g.kind == taskGrant {
+	if g.isCommand() {
 		a.PrintNote("  %s:", g.kind)
 		for line := range strings.SplitSeq(text, "\n") {
 			a.PrintNote("    | %s", line)
@@ -373,5 +390,5 @@ func (n *createFlags) jobCostGrants(a *cli.App, planned *model.Instance) []grant
 	if len(parts) == 0 || a.Yes || !a.IsInteractive() {
 		return nil
 	}
-	return []grant{{kind: "job resources", names: []string{strings.Join(parts, " and ")}}}
+	return []grant{{kind: jobCostGrant, names: []string{strings.Join(parts, " and ")}}}
 }

@@ -13,8 +13,8 @@ import (
 	"berth/model"
 )
 
-// flagsOf parses flags such as "access=web=public priority=1".
-func flagsOf(t *testing.T, settings string) requestFlags {
+// parseFlags parses flags such as "access=web=public priority=1".
+func parseFlags(t *testing.T, settings string) *requestFlags {
 	t.Helper()
 	r := &requestFlags{}
 	flags := taskLevel.flags(r)
@@ -24,6 +24,13 @@ func flagsOf(t *testing.T, settings string) requestFlags {
 			t.Fatal(err)
 		}
 	}
+	return r
+}
+
+// flagsOf is like parseFlags, but also adds the template variables to the request.
+func flagsOf(t *testing.T, settings string) requestFlags {
+	t.Helper()
+	r := parseFlags(t, settings)
 	if err := r.variables.mergeInto(&cli.App{}, &r.request); err != nil {
 		t.Fatal(err)
 	}
