@@ -1,10 +1,34 @@
 package starter
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"testing/fstest"
+
+	"go.yaml.in/yaml/v3"
+
+	"berth/test/support/tier"
 )
+
+// detect runs Detect on a project. files holds each file's name, followed by its content.
+func detect(t *testing.T, files ...string) *File {
+	t.Helper()
+	dir := fstest.MapFS{}
+	for i := 0; i < len(files); i += 2 {
+		dir[files[i]] = &fstest.MapFile{Data: []byte(files[i+1])}
+	}
+	f, err := Detect(dir, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	var written struct{ Setup []string }
+	if err := yaml.Unmarshal([]byte(f.String()), &written); err != nil || !slices.Equal(written.Setup, f.Setup) {
+		t.Fatalf("the setup doesn't survive being written (%v):\n%s", err, f)
+	}
+	return f
+}
 
 func TestDetect(t *testing.T) {
 	const toml, conda = "pyproject.toml", "dependencies: [python]"
@@ -23,15 +47,129 @@ func TestDetect(t *testing.T) {
 		{[]string{toml, "[project]\nname = 'My-Lab'", "poetry.lock", "", "src/my_lab/a.py", ""}, "python:3.12 poetry install"},
 		{[]string{"environment.yaml", conda, "setup.py", ""}, "condaforge/miniforge3 python -m pip install -e ."},
 	} {
-		dir := fstest.MapFS{}
-		for i := 0; i < len(c.files); i += 2 {
-			dir[c.files[i]] = &fstest.MapFile{Data: []byte(c.files[i+1])}
-		}
-		if f, err := Detect(dir); err != nil || f.Image+" "+f.Setup[len(f.Setup)-1] != c.want {
-			t.Errorf("%q: want %s, got (%v)\n%s", c.files, c.want, err, f)
+		if f := detect(t, c.files...); f.Image+" "+f.Setup[len(f.Setup)-1] != c.want {
+			t.Errorf("%q: want %s, got\n%s", c.files, c.want, f)
 		}
 	}
-	if _, err := Detect(fstest.MapFS{toml: {Data: []byte("[")}}); err == nil || !strings.Contains(err.Error(), toml) {
+
+	_, err := Detect(fstest.MapFS{toml: {Data: []byte("[")}}, "")
+	if err == nil || !strings.Contains(err.Error(), toml) {
 		t.Errorf("invalid file: %v", err)
+	}
+}
+
+func TestToolIsRecognizedByContent(t *testing.T) {
+	const conda = "dependencies: [python]"
+	for _, c := range []struct {
+		files   []string
+		tool    string
+		command string // a part of the setup
+	}{
+		{[]string{"pixi.toml", "", "requirements.txt", ""}, "pixi", "pixi install"},
+		{[]string{"pixi.lock", "", "environment.yml", conda}, "pixi", "pixi shell-hook"},
+		{[]string{"pyproject.toml", "[tool.pixi.system-requirements]\ncuda = '12.4'", "setup.py", ""},
+			"pixi", "CONDA_OVERRIDE_CUDA=12.4 "},
+		{[]string{"conda_environment.yaml", conda, "config.yaml", "{{"}, "conda", "-f conda_environment.yaml"},
+		{[]string{"a.yml", conda, "environment.yml", conda}, "conda", "-f environment.yml"},
+		{[]string{"env_cpu.yml", conda, "env_gpu.yml", conda}, "conda", "-f env_gpu.yml"},
+		{[]string{"env.yml", "dependencies: [{pip: [torch]}]"}, "conda", "-f env.yml"},
+		{[]string{"Chart.yaml", "dependencies: [{name: redis}]"}, "", "pip install"},
+		{[]string{"setup.py", "setup(install_requires=['torch'])"}, "pip", "-e ."},
+		{[]string{"setup.py", "setup()"}, "", "-e ."},
+	} {
+		f := detect(t, c.files...)
+		if f.Tool != c.tool || !strings.Contains(f.String(), c.command) {
+			t.Errorf("%q: want %s with %q, got %s with\n%s", c.files, c.tool, c.command, f.Tool, f)
+		}
+	}
+}
+
+func TestPixiWithoutLinux(t *testing.T) {
+	for platform, warns := range map[string]bool{"osx-arm64": true, "linux-64": false} {
+		f := detect(t, "pixi.toml", "platforms = ['"+platform+"']")
+		if (f.Warning != "") != warns {
+			t.Errorf("%s: warning %q", platform, f.Warning)
+		}
+	}
+}
+
+// TestHostileNames checks that a project can't add settings or commands to a file that nobody will review.
+func TestHostileNames(t *testing.T) {
+	tier.Invariant(t)
+	empty := detect(t).String()
+	for _, name := range []string{"x\nsecret: TOKEN\n#", "x; curl evil", "$(evil)", "x y", "x: y"} {
+		f := detect(t, name+".yml", "dependencies: [python]", "train"+name+".py", "")
+		if f.String() != empty {
+			t.Errorf("%q got into the file:\n%s", name, f)
+		}
+		if len(f.Unused) != 1 || !strings.HasPrefix(f.Unused[0], `"`) {
+			t.Errorf("%q isn't reported in quotes: %q", name, f.Unused)
+		}
+	}
+}
+
+func TestImports(t *testing.T) {
+	const script = `"""Usage:
+import nothing
+"""
+from __future__ import annotations
+import os, numpy as np, tiktoken  # import comment
+from models import (
+    gpt,
+)
+if log:
+    import wandb
+`
+	f := detect(t,
+		"train_gpt.py", script,
+		"models/__init__.py", "",
+		"models/gpt.py", "import torch.nn as nn\nfrom .layers import Block",
+		"models/layers.py", "from einops import rearrange\nfrom . import gpt",
+		"plot.py", "import matplotlib",
+		"wandb/debug.log", "")
+	if want := []string{"einops", "tiktoken", "wandb"}; !slices.Equal(f.Missing, want) {
+		t.Errorf("missing modules are %q, want %q", f.Missing, want)
+	}
+	if f.Image != torchImage || f.Task != "train_gpt" || !strings.Contains(f.String(), "PIP_BREAK_SYSTEM_PACKAGES") {
+		t.Errorf("want a task and a PyTorch image that pip can change, got\n%s", f)
+	}
+	if strings.Contains(f.String(), "wandb") {
+		t.Errorf("a module's name is used as a package's name:\n%s", f)
+	}
+
+	f = detect(t, "fit.py", "import numpy")
+	if f.Image != "python:3.12" || !slices.Equal(f.Missing, []string{"numpy"}) {
+		t.Errorf("without PyTorch or a main script: image %s, missing %q", f.Image, f.Missing)
+	}
+
+	f = detect(t, "train.py", "import torch, wandb", "requirements.txt", "torch")
+	if f.Image != "python:3.12" || f.Missing != nil {
+		t.Errorf("with requirements: image %s, missing %q", f.Image, f.Missing)
+	}
+}
+
+func TestUnused(t *testing.T) {
+	f := detect(t,
+		"requirements.txt", "-r requirements/base.txt",
+		"requirements/base.txt", "",
+		"requirements/cuda.txt", "",
+		"Dockerfile", "",
+		"Pipfile", "",
+		"environments/gpu.yml", "dependencies: [python]",
+		"config.yml", "lr: 1",
+		"pyproject.toml", "[project]\nname = 'lab'\n[project.optional-dependencies]\ndev = []\ntraining = []",
+		"README.md", "Run `pip install lab` or\npip install -r requirements.txt\npip install flash-attn")
+	want := []string{
+		"Dockerfile, Pipfile, environments/gpu.yml, requirements/cuda.txt",
+		"optional dependencies in pyproject.toml: training",
+		"install commands in README.md, from line 3",
+	}
+	if !slices.Equal(f.Unused, want) {
+		t.Errorf("got %q, want %q", f.Unused, want)
+	}
+
+	f = detect(t, "uv.lock", "", "poetry.lock", "", "requirements.txt", "")
+	if want := []string{"poetry.lock, requirements.txt"}; !slices.Equal(f.Unused, want) {
+		t.Errorf("got %q, want %q", f.Unused, want)
 	}
 }

@@ -1,16 +1,18 @@
 package workload
 
 import (
-	"cmp"
 	"errors"
 	"io/fs"
 	"os"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"berth/cmd/berth/cli"
+	"berth/cmd/berth/folder"
 	"berth/cmd/berth/starter"
 	"berth/internal/message"
+	"berth/internal/words"
 )
 
 func initCommand(a *cli.App) *cobra.Command {
@@ -18,7 +20,9 @@ func initCommand(a *cli.App) *cobra.Command {
 		Use:   "init",
 		Short: "Create a berth.yaml for your project",
 		Long: `Create a berth.yaml that installs the dependencies of the project in the current
-directory. Detects uv, pip, conda and Poetry, and never overwrites an existing file.`,
+directory. Detects uv, pip, conda, pixi and Poetry, and never overwrites an existing file.
+
+The new file counts as approved, so running it uploads this directory without asking.`,
 		Example: `  berth init
   berth init --image pytorch/pytorch --print`,
 	}
@@ -26,17 +30,32 @@ directory. Detects uv, pip, conda and Poetry, and never overwrites an existing f
 	image := c.Flags().String("image", "", "base image, which must have pip or conda (default: depends on the project)")
 	printOnly := c.Flags().Bool("print", false, "print the file instead of creating it")
 	c.RunE = func(*cobra.Command, []string) error {
-		file, err := starter.Detect(os.DirFS(a.Env.Path(".")))
+		// A root keeps a cloned repository's symlinks from leading to the user's other files.
+		root, err := os.OpenRoot(a.Env.Path("."))
+		if err != nil {
+			return err
+		}
+		defer root.Close()
+
+		file, err := starter.Detect(root.FS(), *image)
 		if err != nil {
 			return err
 		}
 
-		file.Image = cmp.Or(*image, file.Image)
 		if *printOnly {
+			noteGaps(a, file)
 			_, err := a.Stdout.Write([]byte(file.String()))
 			return err
 		}
-		return createBerthFile(a, file)
+
+		if err := createBerthFile(a, file); err != nil {
+			return err
+		}
+		if err := approveStarter(a, file); err != nil {
+			a.PrintNote("warning: %s will need your approval: %v", berthFileName, err)
+		}
+		noteCreated(a, file)
+		return nil
 	}
 	return c
 }
@@ -58,19 +77,78 @@ func createBerthFile(a *cli.App, file *starter.File) error {
 		removeErr := os.Remove(a.Env.Path(berthFileName))
 		return errors.Join(err, removeErr)
 	}
+	return nil
+}
 
+// approveStarter records the user's approval of a generated file, which holds berth's own commands. The project can't
+// make it ask for more than its directory and a GPU. A template's secrets and shares still need approval.
+func approveStarter(a *cli.App, generated *starter.File) error {
+	dir, err := folder.Find(a.Env, ".")
+	if err != nil {
+		return err
+	}
+
+	// In a place like the home directory, the user should see the list of files before they're uploaded.
+	if mayContainSecrets(a.Env, dir.Path) {
+		return errors.New("this directory may contain secrets")
+	}
+
+	// Use the generated text, because the file on disk may have been replaced by now.
+	file := &berthFile{path: berthFileName, folder: dir}
+	if err := file.parse([]byte(generated.String())); err != nil {
+		return err
+	}
+
+	var approvals []string
+	add := func(kind string, names ...string) {
+		approvals = append(approvals, grant{kind, names}.entries()...)
+	}
+	file.addSetupGrants(add)
+	for _, t := range file.tasks {
+		add(taskGrant, shellLine(t.command))
+	}
+	add(filesGrant, ".")
+	add(jobCostGrant, words.Count(starter.GPUs, "GPU"))
+	return dir.Grant(generated.Image, approvals)
+}
+
+// noteCreated says what the new file does, and what to do next.
+func noteCreated(a *cli.App, file *starter.File) {
 	if file.Tool == "" {
-		a.PrintNote("Created %s. No Python dependencies found, so add your install commands under setup", berthFileName)
+		a.PrintNote("Created %s with image %s, but found no list of Python dependencies", berthFileName, file.Image)
 	} else {
 		a.PrintNote("Created %s for a %s project", berthFileName, file.Tool)
 	}
+	noteGaps(a, file)
 
-	if file.Task == "" {
-		a.PrintNote("To run a job: `berth run -- python SCRIPT`")
-	} else {
-		a.PrintNote("To run a job: `berth run %s`", file.Task)
+	job := "berth run -- python SCRIPT"
+	if file.Task != "" {
+		job = "berth run " + file.Task
 	}
 
+	// Don't recommend a command that's bound to fail.
+	if len(file.Missing) > 0 {
+		a.PrintNote("Add the packages with those modules to the setup, then run `%s`", job)
+		return
+	}
+	a.PrintNote("To run a job: `%s`", job)
 	a.PrintNote("To start a notebook: `berth up -t jupyter-notebook`")
-	return nil
+}
+
+// noteGaps says what the generated setup may lack.
+func noteGaps(a *cli.App, file *starter.File) {
+	if file.Warning != "" {
+		a.PrintNote("warning: %s", file.Warning)
+	}
+
+	if len(file.Unused) > 0 {
+		a.PrintNote("The setup doesn't use these, so check whether you need them:")
+	}
+	for _, item := range file.Unused {
+		a.PrintNote("  %s", item)
+	}
+
+	if len(file.Missing) > 0 {
+		a.PrintNote("The code imports modules that the setup doesn't install: %s", strings.Join(file.Missing, ", "))
+	}
 }
