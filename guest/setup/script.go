@@ -47,6 +47,8 @@ var defaultVariables = []string{
 	// Keep download caches out of the image.
 	"PIP_NO_CACHE_DIR=1",
 	"UV_NO_CACHE=1",
+	// The image belongs to the project, so let pip add to a Python that came from the Linux distribution.
+	"PIP_BREAK_SYSTEM_PACKAGES=1",
 	// Nobody is there to answer apt's prompts.
 	"DEBIAN_FRONTEND=noninteractive",
 	// Make Poetry create its environment in .venv, where it's found and activated after the scripts finish.

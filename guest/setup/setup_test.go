@@ -171,6 +171,14 @@ func TestEnvironment(t *testing.T) {
 	}
 }
 
+// Debian's and Ubuntu's pip otherwise fails with "externally-managed-environment", as in the pytorch/pytorch images.
+func TestPipCanChangeTheSystemPython(t *testing.T) {
+	report := newBuild(t, t.TempDir(), `test "$PIP_BREAK_SYSTEM_PACKAGES" = 1`).mustRun(t)
+	if strings.Contains(strings.Join(report.Env, " "), "PIP_") {
+		t.Errorf("the image keeps the setup's defaults: %q", report.Env)
+	}
+}
+
 func TestRestore(t *testing.T) {
 	root, dir := t.TempDir(), upload(t, nil)
 	restore := func(check, want string) {

@@ -32,9 +32,6 @@ type File struct {
 	Task   string   // the name of the task that runs script, or empty if no script was found
 	script string   // the path of the project's main script, such as train.py
 
-	// systemPython is set if the image's Python may belong to its Linux distribution.
-	systemPython bool
-
 	// Missing lists the modules that the project imports, but that the setup may not install.
 	Missing []string
 	// Unused describes the project's installation instructions that the setup doesn't follow.
@@ -84,7 +81,6 @@ func Detect(dir fs.FS, image string) (*File, error) {
 // useImage replaces the tool's usual image.
 func (f *File) useImage(image string) {
 	f.Image = image
-	f.systemPython = true
 
 	if repository, _, _ := strings.Cut(image, ":"); strings.HasSuffix(repository, torchImage) {
 		f.Missing = slices.DeleteFunc(f.Missing, isInTorchImage)
@@ -95,12 +91,6 @@ func (f *File) useImage(image string) {
 func (f *File) String() string {
 	image, _ := yaml.Marshal(f.Image) // strings always encode
 	text := fmt.Sprintf("image: %sgpus: %d\n", image, GPUs)
-
-	// Without this, pip fails with "externally-managed-environment". Old versions of pip ignore the variable, but would
-	// reject the equivalent flag.
-	if f.systemPython {
-		text += "env: {PIP_BREAK_SYSTEM_PACKAGES: 1} # lets pip add to the image's own Python\n"
-	}
 
 	text += "\n# Runs once, and again when a file that it reads changes. Only notebooks need Jupyter.\nsetup:\n"
 	for _, command := range f.Setup {

@@ -130,8 +130,8 @@ if log:
 	if want := []string{"einops", "tiktoken", "wandb"}; !slices.Equal(f.Missing, want) {
 		t.Errorf("missing modules are %q, want %q", f.Missing, want)
 	}
-	if f.Image != torchImage || f.Task != "train_gpt" || !strings.Contains(f.String(), "PIP_BREAK_SYSTEM_PACKAGES") {
-		t.Errorf("want a task and a PyTorch image that pip can change, got\n%s", f)
+	if f.Image != torchImage || f.Task != "train_gpt" {
+		t.Errorf("want a task and a PyTorch image, got\n%s", f)
 	}
 	if strings.Contains(f.String(), "wandb") {
 		t.Errorf("a module's name is used as a package's name:\n%s", f)
