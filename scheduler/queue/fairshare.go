@@ -184,9 +184,9 @@ func getOrCreate[T any](all map[state.RunScope]*T, key state.RunScope) *T {
 // add adds usage to both the user's person and their account.
 func (u *user) add(more use) {
 	u.person.own.add(more)
-	u.person.use.add(more)
+	u.person.add(more)
 	if u.account != u.person {
-		u.account.use.add(more)
+		u.account.add(more)
 	}
 }
 
