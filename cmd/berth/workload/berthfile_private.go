@@ -34,7 +34,7 @@ func (f *berthFile) requestsPrivateData() bool {
 	})
 }
 
-// flagsPassSecretValues reports whether the command line has a variable like the one in -e HF_TOKEN=$HF_TOKEN, or a
+// flagsPassSecretValues reports whether the command line sets a variable whose name looks like a secret's, or a
 // template variable whose value comes from this machine, which is the only way to set a secret one.
 func (n *createFlags) flagsPassSecretValues() bool {
 	return slices.ContainsFunc(n.env.variables, redact.IsSecretVariable) || anyLacksValue(n.variables)
