@@ -17,6 +17,11 @@ func placesKept(before, after View, cmd Command) error {
 		isPlain := restarted && i.Size == 0 && i.Resources == old.Resources && old.Spec.MaxDuration == 0 && len(old.Warnings) == 0 &&
 			old.FreeHoldMS <= maxFreeHold.Milliseconds() &&
 			fit.NodeStatus(after.Node(old.Node)) == 0 && drainedGPUOf(after, old) == nil && len(faultyDevicesOf(after, old)) == 0
+		if isPlain {
+			// A workspace can get a max duration after a run has started without one.
+			limit := after.Workspace(i.Workspace).Limits.MaxDuration
+			isPlain = limit == nil || heldTime(old, after.At()).Seconds() < float64(*limit)
+		}
 		switch {
 		case isPlain && kept != run:
 			return fmt.Errorf("I47: the restart of %s has lost its place", i.ID)
