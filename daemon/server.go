@@ -140,6 +140,7 @@ func (d *Daemon) serverServices() []Service {
 	watchBackupDir := func(ctx context.Context) error { return d.backupDir.Run(ctx, d.Server) }
 	services := []Service{
 		d.API.Run,
+		d.WhenReady(d.API.SaveSetups),
 		d.WhenReady(recorder.Run),
 		d.WhenReady(transfers.Run),
 		d.WhenReady(watchBackupDir),

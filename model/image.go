@@ -98,6 +98,8 @@ type ImageName struct {
 type SetupImage struct {
 	Key         string                 `cbor:"1,keyasint"` // checksum of the setup's settings
 	Observation setupcache.Observation `cbor:"2,keyasint"`
+	// Notice is what the user should know about the save, such as which files were left out.
+	Notice string `cbor:"3,keyasint,omitempty"`
 }
 
 // outOfImageSpace is the message prefix that IsOutOfImageSpace looks for.
@@ -189,7 +191,7 @@ type BlobRequest struct {
 
 // SaveImageRequest saves an instance's root file system, including its changes, as a new image owned by the caller.
 type SaveImageRequest struct {
-	Reference string `json:"reference,omitempty" doc:"name for the new image, e.g. env:1; replaces the caller's existing image with this name. Omit it only for a successful setup job, to cache its result"`
+	Reference string `json:"reference,omitempty" doc:"name for the new image, e.g. env:1; replaces the caller's existing image with this name"`
 }
 
 // PublishImageRequest makes one of the caller's images available to all members of a workspace.

@@ -50,6 +50,7 @@ type InstancePlan struct {
 	Placement Placement `json:"placement"`
 	Changes   []Change  `json:"changes,omitempty" doc:"differences from the instance being replaced"`
 
+	SetupKey     string                   `json:"setup_key,omitempty" doc:"for a setup job: checksum of its settings"`
 	CachedSetups []setupcache.CachedSetup `json:"cached_setups,omitempty" doc:"for a setup job: images of earlier setups with the same settings, newest first"`
 }
 

@@ -78,6 +78,9 @@ func (i *Instance) bareStatusPhrase(run *RunSummary) string {
 	}
 
 	if i.Status == StatusPending {
+		if i.Reason == ReasonSavingImage {
+			return "is finishing"
+		}
 		if run == nil || run.Phase == PhasePending {
 			return "is pending"
 		}

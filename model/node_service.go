@@ -36,7 +36,8 @@ type NodeService interface {
 	// ReadBlob returns part of an image blob, starting at offset. It fails with CodeNotFound if the node doesn't have
 	// the blob.
 	ReadBlob(ctx context.Context, blob oci.Blob, offset int64) (oci.BlobPart, error)
-	// Pulling returns the progress of a run's image pull, or false if no pull is in progress.
+	// Pulling returns the progress of a run's image pull, or false if no pull is in progress. Given the
+	// SaveInstruction.Name of a save instead of a run, it returns the bytes saved so far in DoneBytes.
 	Pulling(run string) (oci.PullProgress, bool)
 
 	// StoreUpload stores the archive of a user's upload on the node. uploader comes from UploaderID.

@@ -55,6 +55,8 @@ type SaveSpec struct {
 	Search secretscan.Search
 	// Env holds NAME=VALUE pairs that override Base's environment.
 	Env []string
+	// Progress, if not nil, is called with the uncompressed size of what has been saved so far.
+	Progress func(bytes int64)
 }
 
 // Saved describes a saved image, including files that the user might expect it to contain but that were left out. The

@@ -175,6 +175,7 @@ var commandKinds = map[Type]commandKind{
 
 	700: forAdmins(&WithdrawImage{}),
 	701: forAdmins(&ReinstateImage{}),
+	702: forSystem(&FinishSetup{}),
 
 	710: forSystem(&LoseBucket{}),
 	711: forSystem(&BeginRecovery{}),

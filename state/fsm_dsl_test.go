@@ -391,7 +391,7 @@ func (w *world) buildCreate(l *line) *CreateInstance {
 	if indexes := l.get("array", ""); indexes != "" {
 		array = &model.ArraySpec{Indexes: indexes}
 	}
-	return &CreateInstance{
+	c := &CreateInstance{
 		JobArray: array, Budget: l.money("budget").Value,
 		ID: id, Workspace: l.get("in", "w0"), Project: l.get("project", ""), Name: l.get("name", id), Template: model.TemplateRef{Name: l.get("template", "shell")},
 		Kind: model.RunKind(l.get("kind", "interactive")),
@@ -411,6 +411,8 @@ func (w *world) buildCreate(l *line) *CreateInstance {
 		Volume: l.get("volume", ""),
 		Start:  start, Run: l.get("run", ""), Impossible: impossible, After: l.dependencies(),
 	}
+	l.addSetup(c)
+	return c
 }
 
 // suggestion parses on=NODE/GPU,GPU:milli, why=reason|message or impossible=reason|message; nil

@@ -300,6 +300,8 @@ func sampleCommands() []Command {
 		&SignOut{User: "bob", Workspace: "w1", Session: "s1"},
 		&RecordSnapshot{At: time.Unix(1_700_000_000, 0).UTC(), FolderInBucket: "f"},
 		&RereadBucket{},
+		&FinishSetup{Job: "j1", Run: "r1", Digest: "sha256:1", Blobs: []model.ImageBlob{{Digest: "sha256:2", Bytes: 1}},
+			Setup: model.SetupImage{Key: "k", Notice: "n"}, Failure: "m"},
 	}
 }
 

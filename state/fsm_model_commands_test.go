@@ -20,7 +20,8 @@ func (m *modelRun) actions() map[string]func(*rapid.T) {
 	var all []func(*rapid.T)
 	for often, some := range [][]func(*rapid.T){
 		1: {m.cluster, m.restore, m.changePrice, m.changeClusterLimits, m.people, m.projects,
-			m.secrets, m.sshKeys, m.fold, m.workspaces, m.recovery, m.join, m.issue, m.claimMoney, m.repairGPU, m.drainGPU, m.exceedFraction},
+			m.secrets, m.sshKeys, m.fold, m.workspaces, m.recovery, m.join, m.issue, m.claimMoney, m.repairGPU, m.drainGPU, m.exceedFraction,
+			m.setups},
 		2: {m.host, m.volumes, m.changeExternal, m.changeReachability, m.again, m.tick, m.operate, m.faults},
 		3: {m.dependents, m.change, m.changeLimits, m.arrays, m.guarantees, m.keepOrPrune},
 		5: {m.create, m.place, m.runs, m.gangs},

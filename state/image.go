@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -99,6 +100,11 @@ func (c *SetWorkspaceImageNames) apply(t *entryTx) error {
 
 // setImageName points a name in the given scope at image.Digest, or removes the name if the digest is empty.
 func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
+	return t.setImageNameFor(t.env.Caller, scope, image)
+}
+
+// setImageNameFor is like setImageName, but records by as the one who saved the image.
+func (t *entryTx) setImageNameFor(by Caller, scope oci.Scope, image NamedImage) error {
 	reference, err := oci.ParseReference(image.Reference)
 	if err != nil {
 		return model.InvalidField("reference", "%v", err)
@@ -106,7 +112,7 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 
 	name := reference.String()
 	stored := scope.StoredName(name)
-	if err := t.view().CheckImageReplacement(t.env.Caller, stored); err != nil {
+	if err := t.view().CheckImageReplacement(by, stored); err != nil {
 		return err
 	}
 
@@ -131,7 +137,7 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 			Type:      "image.unnamed",
 			Object:    shown,
 			Workspace: scope.Workspace,
-			Message:   fmt.Sprintf("image name %s removed by %s", shown, t.env.Principal),
+			Message:   fmt.Sprintf("image name %s removed by %s", shown, cmp.Or(by.Principal, "berth")),
 		})
 		return nil
 	}
@@ -163,22 +169,22 @@ func (t *entryTx) setImageName(scope oci.Scope, image NamedImage) error {
 	row := &model.ImageName{
 		Reference:    stored,
 		Digest:       image.Digest,
-		User:         t.env.Principal,
+		User:         by.Principal,
 		UpdatedAt:    t.at,
 		ModifyIndex:  t.index,
 		Workspace:    scope.Workspace,
 		Owner:        scope.Owner,
 		Setup:        image.Setup,
 		Blobs:        image.Blobs,
-		SavedBy:      t.env.Instance,
-		SavedInScope: t.view().NameScope(t.env.Run, ""),
+		SavedBy:      by.Instance,
+		SavedInScope: t.view().NameScope(by.Run, ""),
 	}
 	imageNames.Put(t, row)
 	t.renewSetupImage(row) // gives a setup image its expiry time
 
-	message := fmt.Sprintf("image %s now points to %s (set by %s)", name, image.Digest, t.env.Principal)
+	message := fmt.Sprintf("image %s now points to %s (set by %s)", name, image.Digest, by.Principal)
 	if scope.Owner != "" {
-		message = fmt.Sprintf("private image %s saved by %s", shown, t.env.Principal)
+		message = fmt.Sprintf("private image %s saved by %s", shown, by.Principal)
 	}
 	t.addEvent(model.Event{Type: "image.named", Object: shown, Workspace: scope.Workspace, Message: message})
 	return nil

@@ -73,6 +73,13 @@ var instances = &memdb.Table[model.Instance]{
 		{Name: "awaiting", Key: func(i *model.Instance) []byte {
 			return memdb.KeyIf(i.AwaitsDependencies() && !i.IsGang(), i.Workspace, i.Owner, i.ID)
 		}},
+		// Instances whose image has yet to be built, by setup job.
+		{Name: "setup", Key: func(i *model.Instance) []byte {
+			job := i.Spec.AwaitedSetup()
+			return memdb.KeyIf(job != "" && !i.IsPart() && i.Desired != model.DesiredDeleted, job, i.ID)
+		}},
+		// Setup jobs whose image the leader must save.
+		{Name: "saving", Key: func(i *model.Instance) []byte { return memdb.KeyIf(i.IsSavingImage(), i.ID) }},
 		// Instances by when their expiry warning or scheduled deletion is due.
 		{Name: "due", Key: func(i *model.Instance) []byte { return dueKey(instanceDueAt(i), i.ID) }},
 		// Instances that still need their image, by digest.
@@ -131,6 +138,9 @@ func (c *StartInstance) start(t *entryTx) error {
 	inst, err := t.instances.require(c.ID)
 	if err != nil {
 		return err
+	}
+	if inst.IsSetup() && inst.Run != "" && !t.isLive(inst) {
+		return t.instances.resumeSetup(inst)
 	}
 	if err := t.instances.checkBudgetLeft(JobOf(t, inst)); err != nil {
 		return err
@@ -306,6 +316,10 @@ func (c *StopInstance) apply(t *entryTx) error {
 		why = "stop " + why
 	}
 
+	if isSaving(inst, t.latestRun(inst)) {
+		t.instances.failSave(inst, "canceled by "+t.env.Principal)
+		return nil
+	}
 	if inst.Desired == model.DesiredRunning {
 		t.instances.stop(gangOf(t, inst), model.ReasonStopRequested, why)
 	}

@@ -110,6 +110,11 @@ func (c *CreateInstance) create(t *entryTx) error {
 	inst.LocalFolder.Scope = t.view().NameScope(t.env.Run, c.LocalFolder.Scope)
 	inst.RestartPolicy = inst.RestartPolicy.WithDefault(inst.Kind)
 
+	// This can pin the image, which checkNewChild must see.
+	if err := t.instances.bindSetup(inst); err != nil {
+		return err
+	}
+
 	// checkNewChild limits what a caller inside a container may create. It has to run after the dependencies are bound.
 	// But its error must be returned before settingsErr and bindErr, or such a caller could probe which secrets exist.
 	settingsErr := t.instances.prepareNewSettings(inst)

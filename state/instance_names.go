@@ -133,6 +133,14 @@ func (t instanceRules) freeName(inst *model.Instance, name string) (number int, 
 		if old.ID == inst.ID {
 			continue
 		}
+
+		// Submitting a job again is how users retry after a failed setup.
+		if !old.IsPart() && !old.IsEndedJob() && hasFailedSetup(t, old) {
+			t.stop(old, model.ReasonStopRequested, "replaced after its setup failed")
+			number = t.retireName(instances.Get(t, "id", old.ID))
+			continue
+		}
+
 		if old.IsPart() || !old.IsEndedJob() {
 			return 0, t.nameTakenError(old, inst)
 		}

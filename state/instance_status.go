@@ -15,6 +15,10 @@ func deriveStatus(inst *model.Instance, run *model.Run) (s model.Status, reason,
 		return inst.ArrayStatus()
 	case run == nil:
 		return model.StatusStopped, "never_started", "never started"
+	case isSaving(inst, run):
+		return model.StatusPending, model.ReasonSavingImage, model.MessageSavingImage
+	case hasFinishedSetup(inst, run):
+		return model.StatusFailed, model.ReasonSaveFailed, "image wasn't saved: " + inst.SaveFailure
 	}
 
 	reason = run.Reason

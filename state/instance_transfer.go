@@ -274,6 +274,10 @@ func describeLeftBehind(old, successor *model.Instance) string {
 func (t instanceRules) checkTransferable(inst *model.Instance) error {
 	run := t.latestRun(inst)
 	switch {
+	case inst.IsSetup(): // its image would end up in the new owner's cache
+		return model.Errorf(model.CodeConflict, "can't transfer %s: it's a setup job", inst.Name)
+	case inst.Spec.AwaitedSetup() != "":
+		return model.Errorf(model.CodeConflict, "can't transfer %s: its setup hasn't built an image", inst.Name)
 	case inst.JobArray != nil && !inst.JobArray.HasEnded():
 		return model.Errorf(model.CodeConflict, "can't transfer array %s until it finishes", inst.Name).
 			Advise("To stop it now: `berth stop %s --wait`", inst.Name)

@@ -16,6 +16,8 @@ import (
 // A failed dependency doesn't end the wait. The dependent's reason becomes dependency_failed, but it can still start if
 // the failed job is rerun.
 //
+// An instance whose setup image has yet to be built waits in the same way (image_setup_job.go).
+//
 // A dependent's inputs are the results of the jobs that it waits for. If an input becomes unavailable while the
 // dependent's run is in the queue, the run leaves the queue again.
 
@@ -351,6 +353,7 @@ type dependencyFacts struct {
 	policy                            model.RestartPolicy
 	readers                           model.ResultsAccess
 	hasUnsuccessfulTasks, stale       bool
+	awaitsSetup                       bool
 }
 
 func dependencyFactsOf(i *model.Instance) dependencyFacts {
@@ -365,6 +368,7 @@ func dependencyFactsOf(i *model.Instance) dependencyFacts {
 		readers:              i.ResultsAccess,
 		hasUnsuccessfulTasks: hasUnsuccessfulTasks(i),
 		stale:                i.HasStaleInputs(),
+		awaitsSetup:          i.Spec.AwaitedSetup() != "",
 	}
 
 	if i.Reason == model.ReasonDependencyFailed {
@@ -385,7 +389,9 @@ func (t dependencyRules) noteInstance(before, after *model.Instance) {
 	changed := dependencyFactsOf(before) != dependencyFactsOf(after)
 
 	// The instance may itself be a dependent.
-	if (changed && len(after.After) > 0) || !slices.Equal(before.After, after.After) {
+	awaitsSetup := before.Spec.AwaitedSetup() != "" || after.Spec.AwaitedSetup() != ""
+	isDependent := len(after.After) > 0 || (awaitsSetup && !inst.IsPart())
+	if (changed && isDependent) || !slices.Equal(before.After, after.After) {
 		t.staleDependents.add(inst.ID)
 	}
 	if !changed {
@@ -398,6 +404,11 @@ func (t dependencyRules) noteInstance(before, after *model.Instance) {
 	}
 	for link := range dependencyLinks.Scan(t, "id", inst.ID) {
 		t.staleDependents.add(link.Dependent)
+	}
+	if inst.IsSetup() {
+		for dependent := range instances.Scan(t, "setup", inst.ID) {
+			t.staleDependents.add(dependent.ID)
+		}
 	}
 }
 

@@ -102,7 +102,10 @@ func expectedState(v View, inst *model.Instance, depth int) model.DependencyStat
 	if depth == 0 {
 		return "part of a cycle"
 	}
-	state := model.DependencyMet
+	state := expectedSetupState(v, inst)
+	if state == model.DependencyFailed {
+		return state
+	}
 	for _, d := range gangOf(v, inst).After {
 		if d.NeedsResults && d.AreResultsLost {
 			return model.DependencyFailed
@@ -150,7 +153,7 @@ func dependenciesHold(before, after View, cmd Command) error {
 			}
 		}
 		run, old := after.Run(inst.Run), before.Run(inst.Run)
-		if run == nil || len(inst.After) == 0 && !run.AwaitsDependencies {
+		if run == nil || len(inst.After) == 0 && !run.AwaitsDependencies && inst.Spec.AwaitedSetup() == "" {
 			continue
 		}
 		_, adopts := cmd.(*AdoptOrphan)

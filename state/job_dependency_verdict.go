@@ -138,6 +138,9 @@ func judgeDependencies(in memdb.Reader, dependent *model.Instance) (verdicts []v
 func explainDependencies(in memdb.Reader, dependent *model.Instance) (reason string, why message.Text) {
 	verdicts, failed := judgeDependencies(in, dependent)
 	if failed == nil {
+		if reason, why := explainSetup(in, dependent); reason != "" {
+			return reason, why
+		}
 		return explainWait(verdicts, dependent.Owner)
 	}
 

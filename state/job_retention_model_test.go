@@ -100,6 +100,9 @@ func oneClockHolds(_, v View, _ Command) error {
 		live := slices.ContainsFunc(gangRanks(v, job), func(m *model.Instance) bool {
 			return m.Desired != model.DesiredDeleted && (m.JobArray != nil && !m.JobArray.HasEnded() || m.Run != "" && !v.Run(m.Run).Phase.IsTerminal())
 		})
+		if run := v.Run(job.Run); job.IsSetup() && run != nil && run.Phase == model.PhaseSucceeded {
+			live = job.SaveFailure == "" // a setup isn't over until its image is saved
+		}
 		hasEnded := job.Kind == model.KindJob && !live && (job.Run != "" || job.JobArray != nil)
 		hasClock := hasEnded && !job.IsPart() && !job.Keep && job.ToBeDeletedAt.IsZero() && !strings.HasPrefix(job.Owner, model.FormerUserPrefix)
 		if hasEnded == job.EndedAt.IsZero() || hasClock == job.ExpiresAt.IsZero() ||

@@ -279,6 +279,10 @@ func (t runRules) next(inst *model.Instance, id string) *model.Run {
 
 // add stores run and makes it the latest run of inst.
 func (t runRules) add(inst *model.Instance, run *model.Run, message string) {
+	// However the run came about, it stays out of the queue until it has an image.
+	if run.Spec.AwaitedSetup() != "" {
+		t.dependencies.hold(inst, run)
+	}
 	runs.Put(t, run)
 
 	n := *inst

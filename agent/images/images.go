@@ -56,7 +56,7 @@ type Store struct {
 
 	mu     sync.Mutex
 	images []runtime.Image             // the latest list, or nil if it isn't known
-	pulls  map[string]oci.PullProgress // keyed by run ID
+	pulls  map[string]oci.PullProgress // keyed by run ID, or by image name for a save
 }
 
 // New returns a Store.

@@ -20,8 +20,7 @@ func (s *Service) SaveContainer(ctx context.Context, instruction model.SaveInstr
 	}
 	defer unlock()
 
-	// A setup cache image stores the result of a setup step, and several clients may have been waiting to save the same
-	// one. If another client has already saved it, return the existing image.
+	// A new leader repeats the save of a setup's image if the old one didn't record it. The image may exist by now.
 	_, name := oci.CutScope(instruction.Name)
 	if setupcache.IsImage(name) {
 		images, err := s.store.cfg.Runtime.Images(ctx)
@@ -39,6 +38,9 @@ func (s *Service) SaveContainer(ctx context.Context, instruction model.SaveInstr
 		return model.SavedImage{}, err
 	}
 
+	defer s.store.setProgress(instruction.Name, nil)
+	progress := func(bytes int64) { s.store.setProgress(instruction.Name, &oci.PullProgress{DoneBytes: bytes}) }
+
 	saved, err := s.store.cfg.Runtime.Save(ctx, runtime.SaveSpec{
 		Container: instruction.Container,
 		Base:      base,
@@ -47,6 +49,7 @@ func (s *Service) SaveContainer(ctx context.Context, instruction model.SaveInstr
 		Needed:    instruction.Needed,
 		Search:    instruction.Search,
 		Env:       instruction.Env,
+		Progress:  progress,
 	})
 	if err != nil {
 		return model.SavedImage{}, s.saveError(instruction.Name, err)

@@ -13,13 +13,14 @@ import (
 // maxPoll is the longest that the daemon holds a long-polling request open.
 const maxPoll = 60 * time.Second
 
-// pullPollInterval replaces maxPoll while an image is being pulled or a volume is being transferred. Their progress
-// isn't stored in the instance, so it wouldn't end a long poll.
+// pullPollInterval replaces maxPoll while an image is being pulled or saved, or a volume is being transferred. Their
+// progress isn't stored in the instance, so it wouldn't end a long poll.
 const pullPollInterval = 500 * time.Millisecond
 
 // pollTime returns how long the daemon should hold the next request while waiting for inst to change.
 func pollTime(inst *model.Instance) time.Duration {
-	if inst.Reason == model.ReasonPulling || inst.Reason == model.ReasonVolumeIncoming {
+	switch inst.Reason {
+	case model.ReasonPulling, model.ReasonSavingImage, model.ReasonVolumeIncoming:
 		return pullPollInterval
 	}
 	return maxPoll

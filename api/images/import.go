@@ -64,7 +64,7 @@ func importImage(ctx context.Context, v *api.View, in *importInput) (*importResp
 		return nil, err
 	}
 
-	if err := nameImages(ctx, v, agent, scope, nil /* setup */, images); err != nil {
+	if err := nameImages(ctx, v, agent, scope, images); err != nil {
 		return nil, err
 	}
 	if err := awaitImages(ctx, v, node.ID, images); err != nil {
@@ -94,13 +94,13 @@ func admitImport(ctx context.Context, v *api.View, node *model.Node, workspace s
 }
 
 // nameImages records in the state which digest each image's name refers to within a scope. The names and digests must
-// come from an archive that a server has read. setup is nil unless a setup job built the images. nameImages keeps going
-// if the client disconnects.
+// come from an archive that a server has read. nameImages keeps going if the client disconnects.
 //
 // If the state rejects the names, for example because the user has since left the workspace, nameImages removes the
 // images from the node, unless they were imported for the whole cluster.
-func nameImages(ctx context.Context, v *api.View, agent model.NodeService, scope oci.Scope, setup *model.SetupImage,
-	images []model.NodeImage) error {
+func nameImages(
+	ctx context.Context, v *api.View, agent model.NodeService, scope oci.Scope, images []model.NodeImage,
+) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), imageReportTimeout)
 	defer cancel()
 
@@ -112,7 +112,7 @@ func nameImages(ctx context.Context, v *api.View, agent model.NodeService, scope
 				return err
 			}
 			_, reference := oci.CutScope(image.Reference)
-			names[i] = state.NamedImage{Reference: reference, Digest: image.Digest, Setup: setup, Blobs: blobs}
+			names[i] = state.NamedImage{Reference: reference, Digest: image.Digest, Blobs: blobs}
 		}
 		_, err := v.Propose(ctx, setImageNames(scope, names))
 		return err

@@ -27,7 +27,8 @@ import (
 // the owner's scope, followed by the workspace's and the cluster's.
 
 // Pin returns the digest that an image name currently refers to for an owner's instances in a workspace. If the
-// registry is unreachable, it falls back to the last digest known for the name.
+// registry is unreachable, it falls back to the last digest known for the name. The digest is empty for a setup image
+// that's still being built.
 func Pin(ctx context.Context, v *api.View, workspace, owner, image string) (string, error) {
 	return pin(ctx, v, scopesOf(workspace, owner), image, true /* allowStale */)
 }
@@ -63,7 +64,7 @@ func resolve(ctx context.Context, v *api.View, scopes []oci.Scope, image string,
 		return digest, err
 	}
 	if setupcache.IsImage(image) { // built by a setup job, so no registry has it
-		return "", newExpiredSetupError()
+		return "", resolveUnbuiltSetup(v, scopes[0], image)
 	}
 
 	if digests := digestsOnServers(v, reference, false /* pulled */); len(digests) > 1 {

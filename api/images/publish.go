@@ -66,7 +66,7 @@ func publishImage(ctx context.Context, v *api.View, in *publishInput) (*model.Im
 		_, err := agent.PublishImage(ctx, ownImage.Reference, workspaceScope.StoredName(published.String()), needed...)
 		return ownImage, err // ignore the digest that the node returned, since worker nodes aren't trusted
 	}
-	return storeImage(ctx, v, node, agent, workspaceScope, published, nil /* setup */, publish)
+	return storeImage(ctx, v, node, agent, workspaceScope, published, publish)
 }
 
 // checkForSecrets returns an error if an image contains one of the caller's secrets, or if the search that ran when the

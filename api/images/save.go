@@ -29,13 +29,8 @@ type Container struct {
 	Open func(context.Context) (string, error)
 }
 
-// Save saves a container as an image owned by the caller, who must be allowed to read the instance's files. If the
-// container belongs to a setup job, which builds an image for later jobs to reuse, the request can omit the name.
+// Save saves a container as an image owned by the caller, who must be allowed to read the instance's files.
 func Save(ctx context.Context, v *api.View, c Container, r model.SaveImageRequest) (*model.ImageOnNode, error) {
-	if r.Reference == "" && setupcache.IsCommand(c.Spec.Command) {
-		return saveSetup(ctx, v, c)
-	}
-
 	reference, err := parseNewName(r.Reference)
 	if err != nil {
 		return nil, err
@@ -43,53 +38,12 @@ func Save(ctx context.Context, v *api.View, c Container, r model.SaveImageReques
 	if setupcache.IsImage(r.Reference) {
 		return nil, model.InvalidField("reference", "%.80s is reserved for setup images", r.Reference)
 	}
-	return save(ctx, v, c, reference, nil /* setup */, nil /* env */)
-}
-
-// save saves a container under the given name, and adds env to the image's environment variables. setup is nil unless
-// the container belongs to a setup job.
-func save(ctx context.Context, v *api.View, c Container, reference oci.Reference, setup *model.SetupImage,
-	env []string) (_ *model.ImageOnNode, err error) {
-	// If a cluster admin has withdrawn (banned) the container's image, refuse: the saved image would contain it.
-	if err := v.CheckNotWithdrawn(c.Spec.Image, c.Spec.ImageDigest); err != nil {
-		return nil, err
-	}
 
 	scope := oci.Scope{Workspace: c.Instance.Workspace, Owner: v.Caller.User}
-	instruction := model.SaveInstruction{
-		Owner: oci.Scope{
-			Workspace: scope.Workspace,
-			Owner:     strings.TrimPrefix(c.Instance.Owner, model.FormerUserPrefix),
-		},
-		Name:   scope.StoredName(reference.String()),
-		Needed: state.NeededImages(v, c.Node, scope),
-		Env:    env,
-	}
-	instruction.Base, err = SourceWithPass(v, c.Node.ID, c.Spec, instruction.Owner)
-	if err != nil {
-		return nil, err
-	}
-
-	values, err := valuesToSearchFor(v, c, setup != nil)
-	if err != nil {
-		return nil, err
-	}
-	instruction.Search = secretscan.NewSearch(values)
-
-	return storeImage(ctx, v, c.Node, c.Agent, scope, reference, setup, func() (model.NodeImage, error) {
-		instruction.Container, err = c.Open(ctx)
-		if err != nil {
-			return model.NodeImage{}, err
-		}
-
-		saved, err := c.Agent.SaveImage(ctx, instruction)
+	return storeImage(ctx, v, c.Node, c.Agent, scope, reference, func() (model.NodeImage, error) {
+		saved, err := saveOnNode(ctx, v, c, scope.StoredName(reference.String()), nil /* env */)
 		if err != nil {
 			return saved.Image, err
-		}
-
-		if reusesDigest(v, saved.Image.Digest, instruction.Name, setup != nil) {
-			return saved.Image, model.Errorf(model.CodeInternal,
-				"node %s returned an existing image instead of the newly saved one", c.Node.Name)
 		}
 
 		if notice := noticeForSave(&saved, c.Spec.DataDir()); notice != "" {
@@ -99,12 +53,62 @@ func save(ctx context.Context, v *api.View, c Container, reference oci.Reference
 	})
 }
 
+// saveOnNode has a container's node save it under a stored name (a reference with the caller's scope prefix), and adds
+// env to the image's environment variables. It doesn't record the name in the state.
+func saveOnNode(
+	ctx context.Context, v *api.View, c Container, stored string, env []string,
+) (saved model.SavedImage, err error) {
+	// If a cluster admin has withdrawn (banned) the container's image, refuse: the saved image would contain it.
+	if err := v.CheckNotWithdrawn(c.Spec.Image, c.Spec.ImageDigest); err != nil {
+		return saved, err
+	}
+
+	scope := oci.Scope{Workspace: c.Instance.Workspace, Owner: v.Caller.User}
+	instruction := model.SaveInstruction{
+		Owner: oci.Scope{
+			Workspace: scope.Workspace,
+			Owner:     strings.TrimPrefix(c.Instance.Owner, model.FormerUserPrefix),
+		},
+		Name:   stored,
+		Needed: state.NeededImages(v, c.Node, scope),
+		Env:    env,
+	}
+	instruction.Base, err = SourceWithPass(v, c.Node.ID, c.Spec, instruction.Owner)
+	if err != nil {
+		return saved, err
+	}
+
+	_, name := oci.CutScope(stored)
+	isSetup := setupcache.IsImage(name)
+	values, err := valuesToSearchFor(v, c, isSetup)
+	if err != nil {
+		return saved, err
+	}
+	instruction.Search = secretscan.NewSearch(values)
+
+	instruction.Container, err = c.Open(ctx)
+	if err != nil {
+		return saved, err
+	}
+	saved, err = c.Agent.SaveImage(ctx, instruction)
+	if err != nil {
+		return saved, err
+	}
+
+	if reusesDigest(v, saved.Image.Digest, stored, isSetup) {
+		return saved, model.Errorf(model.CodeInternal,
+			"node %s returned an existing image instead of the newly saved one", c.Node.Name)
+	}
+	saved.Image.Reference = stored // don't trust the value from the node
+	return saved, nil
+}
+
 // valuesToSearchFor returns the secrets that the node should look for in a container's changes while it saves them. It
 // can leave some out, because an image is searched for all of its owner's secrets before it's published or transferred.
 func valuesToSearchFor(v *api.View, c Container, isSetup bool) (map[string][]string, error) {
 	env := slices.Concat(c.Instance.Spec.Env, c.Spec.Env)
 	switch {
-	case v.Caller.Run != "":
+	case v.Caller.Instance != "":
 		// The caller is a process in a container, and could use the findings to confirm a guess at a secret.
 		return nil, nil
 	case isSetup:
@@ -144,7 +148,7 @@ func parseNewName(name string) (oci.Reference, error) {
 // storeImage calls store to put an image on a node, and then records the image's name in the scope. If the request is a
 // retry of one that already succeeded, storeImage just returns the existing image.
 func storeImage(ctx context.Context, v *api.View, node *model.Node, agent model.NodeService, scope oci.Scope,
-	reference oci.Reference, setup *model.SetupImage, store func() (model.NodeImage, error),
+	reference oci.Reference, store func() (model.NodeImage, error),
 ) (*model.ImageOnNode, error) {
 	stored := scope.StoredName(reference.String())
 	earlier, err := v.ReplayedResult(ctx)
@@ -174,7 +178,7 @@ func storeImage(ctx context.Context, v *api.View, node *model.Node, agent model.
 	}
 
 	image.Reference = stored // don't trust the value from the node
-	if err := nameImages(ctx, v, agent, scope, setup, []model.NodeImage{image}); err != nil {
+	if err := nameImages(ctx, v, agent, scope, []model.NodeImage{image}); err != nil {
 		return nil, err
 	}
 	if err := awaitImages(ctx, v, node.ID, []model.NodeImage{image}); err != nil {

@@ -13,6 +13,7 @@ import (
 	"berth/model"
 	"berth/model/oci"
 	"berth/model/process"
+	"berth/model/setupcache"
 	"berth/state"
 	"berth/state/statetest"
 	"berth/test/support/tier"
@@ -71,16 +72,16 @@ func viewWithSecrets(t *testing.T) (v *api.View, workspace string) {
 
 func TestSaveSearchesForSecrets(t *testing.T) {
 	tier.Invariant(t)
-	setup := &model.SetupImage{}
+	setup := setupcache.ImageName("demo", "job")
 	withSecret := model.RunSpec{Secrets: []model.SecretRef{{Name: "HF", Env: "OTHER_NAME"}}}
 	withToken := model.RunSpec{Env: []process.EnvVar{{Name: "PIP_TOKEN", Value: "value-1234-of-pip"}}}
 
 	for name, test := range map[string]struct {
-		setup *model.SetupImage
+		image string
 		spec  model.RunSpec
 		want  []string
 	}{
-		"instance":                {nil, withToken, []string{"HF", "PIP_TOKEN", "WANDB"}},
+		"instance":                {"env", withToken, []string{"HF", "PIP_TOKEN", "WANDB"}},
 		"setup":                   {setup, model.RunSpec{}, nil},
 		"setup with a secret":     {setup, withSecret, []string{"HF"}},
 		"setup with a credential": {setup, withToken, []string{"PIP_TOKEN"}},
@@ -97,9 +98,9 @@ func TestSaveSearchesForSecrets(t *testing.T) {
 				Spec:     &test.spec,
 				Open:     func(context.Context) (string, error) { return "id", nil },
 			}
-			reference, _ := oci.ParseReference("env")
+			stored := oci.Scope{Workspace: workspace, Owner: apitest.Admin}.StoredName(test.image)
 
-			_, err := save(t.Context(), v, container, reference, test.setup, nil /* env */)
+			_, err := saveOnNode(t.Context(), v, container, stored, nil /* env */)
 			if !errors.Is(err, errNotSaved) {
 				t.Fatal(err)
 			}

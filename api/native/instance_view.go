@@ -31,6 +31,7 @@ func presentWithRanks(
 	out.ChangeableOptions = inst.WithTimeLimits(v.Workspace(inst.Workspace)).Spec.Changeable()
 	out.IsService = inst.Spec.IsService()
 	out.After = state.DescribeDependencies(v.View, inst)
+	out.SetupJob = inst.Spec.AwaitedSetup()
 	addJobFields(v, &out)
 	if inst.Parent != "" {
 		if parent := v.Instance(inst.Parent); parent != nil {
@@ -52,6 +53,7 @@ func presentWithRanks(
 
 	// Each of these can replace the message, so the order matters.
 	addPullProgress(v, &out)
+	addSaveProgress(v, inst, &out)
 	addMissingRanks(v, &out)
 	addWaitMessage(v, &out)
 	addMoveProgress(v, &out)

@@ -95,9 +95,12 @@ func planInstance(v *api.View, cmd *state.CreateInstance, replaced string) (*mod
 
 	// Look for images cached by earlier setup jobs. The match depends on the secrets, which the response must not
 	// include, so use a copy.
-	withSecrets := *inst
-	withSecrets.Secrets = cmd.Secrets
-	inst.Plan.CachedSetups = images.CachedSetups(v, &withSecrets)
+	if inst.IsSetup() {
+		withSecrets := *inst
+		withSecrets.Secrets = cmd.Secrets
+		inst.Plan.SetupKey = images.SetupKey(v, &withSecrets, &inst.Spec)
+		inst.Plan.CachedSetups = images.CachedSetups(v, w.ID, inst.Plan.SetupKey)
+	}
 
 	waitMessage, err := state.BindDependencies(v.View, inst, cmd.After)
 	if err != nil {

@@ -94,6 +94,9 @@ func New(c api.Config) (*API, error) {
 // Run periodically records in the Raft log when each API key was last used, until ctx is done.
 func (a *API) Run(ctx context.Context) error { return a.Gate.Run(ctx) }
 
+// SaveSetups saves the images of finished setup jobs whenever this server is the leader, until ctx is done.
+func (a *API) SaveSetups(ctx context.Context) error { return native.SaveSetups(ctx, a.Service) }
+
 // Handler returns the handler for all routes. It identifies the caller from the request's context (WithPrincipal) or
 // from a credential in the request.
 func (a *API) Handler() http.Handler { return a.handler }

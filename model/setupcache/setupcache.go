@@ -84,7 +84,8 @@ func sizeOf(values []string) int { return len(strings.Join(values, "  ")) }
 
 // CachedSetup is the image that an earlier setup built, along with what's needed to decide whether to reuse it.
 type CachedSetup struct {
-	Image string `json:"image" doc:"image name"`
+	Image  string `json:"image" doc:"image name"`
+	Notice string `json:"notice,omitempty" doc:"what the user should know about the save, such as files that were left out"`
 	Observation
 }
 

@@ -60,6 +60,9 @@ func (r *Runtime) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Save
 	var report layerdiff.Report
 	writeChanges := func(ctx context.Context, layer io.Writer, limit imagestore.Limit) (err error) {
 		request.MaxBytes = limit.Bytes
+		if spec.Progress != nil {
+			layer = &progressWriter{w: layer, report: spec.Progress}
+		}
 		report, err = r.writeLayer(ctx, spec.Container, request, layer)
 		switch {
 		case err != nil:
@@ -115,4 +118,18 @@ func (r *Runtime) checkRunning(ctx context.Context, id string) error {
 		return fmt.Errorf("container %s: %w", id, runtime.ErrNotRunning)
 	}
 	return nil
+}
+
+// progressWriter reports the total number of bytes written to w.
+type progressWriter struct {
+	w      io.Writer
+	report func(bytes int64)
+	total  int64
+}
+
+func (p *progressWriter) Write(data []byte) (int, error) {
+	n, err := p.w.Write(data)
+	p.total += int64(n)
+	p.report(p.total)
+	return n, err
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -65,6 +66,25 @@ func TestSetupFollowsWhatItRead(t *testing.T) {
 	anna.train("lab", "b3", true)
 }
 
+// The client is gone before the setup ends, and berthd is killed before it can save the image.
+func TestServerFinishesASetup(t *testing.T) {
+	anna := newSetupUser(t)
+	anna.write("lab/berth.yaml", cloned+`setup: until [ -e /tmp/go ]; do sleep 0.1; done; echo built >/installed
+tasks:
+  train: grep built /installed
+`)
+	anna.sh("lab", "berth run -d train --trust --array 0-1")
+	setup := regexp.MustCompile(`setup-[0-9a-f]+`).FindString(anna.must("ps").Stdout)
+	anna.must("wait", setup, "--for", "running")
+
+	anna.must("exec", setup, "--", "sh", "-c", "(sleep 1; touch /tmp/go) >/dev/null 2>&1 &")
+	anna.Kill()
+	anna.Up()
+
+	anna.sh("lab", "berth wait train")
+	equal(t, "the number of setup jobs", strings.Count(anna.must("ps", "-a").Stdout, setup), 0)
+}
+
 func TestSetupKey(t *testing.T) {
 	tier.Full(t, "python")
 	anna := newSetupUser(t)
@@ -93,13 +113,13 @@ func TestSimultaneousRunsShareASetup(t *testing.T) {
 	results := make([]testdaemon.Result, 4)
 	for i := range results {
 		ci := anna.onNewMachine()
-		ci.checkOut("lab", fmt.Sprint(i/3), fmt.Sprint(i)) // the last one needs another image
+		ci.checkOut("lab", fmt.Sprint(i/3), "") // the last one needs another image
 		runs.Go(func() { results[i] = ci.berth("lab", "run", "train", "--trust", "--name", fmt.Sprint("job", i)) })
 	}
 	runs.Wait()
 	setups := 0
 	for i, r := range results {
-		if setups += strings.Count(r.Stderr, runningSetup); r.Code != 0 || strings.TrimSpace(r.Stdout) != fmt.Sprintf("%d%d", i/3, i) {
+		if setups += strings.Count(r.Stderr, runningSetup); r.Code != 0 || strings.TrimSpace(r.Stdout) != fmt.Sprint(i/3) {
 			t.Errorf("run %d: %+v", i, r)
 		}
 	}

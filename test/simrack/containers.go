@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"berth/cmd/berth/local"
+	"berth/internal/retry"
 	"berth/runtime"
 	"berth/runtime/runtimetest"
 	"berth/test/support/tier"
@@ -27,6 +28,8 @@ type Containers struct {
 	programs map[string]Program // keyed by the first word of the container's command
 	sharing  string             // the GPU sharing mode from Config.Sharing, or empty if sharing is off
 
+	saveTime time.Duration // from Config.SaveTime
+
 	mu         sync.Mutex
 	specs      map[string]runtime.Spec  // keyed by container ID
 	started    []runtime.Spec           // oldest first
@@ -39,6 +42,7 @@ func newContainers(t *testing.T, config Config) *Containers {
 		t:        t,
 		programs: map[string]Program{"sleep": sleep},
 		sharing:  config.Sharing,
+		saveTime: config.SaveTime,
 		specs:    map[string]runtime.Spec{},
 	}
 	maps.Copy(c.programs, config.Programs)
@@ -57,6 +61,15 @@ func (c *Containers) Create(ctx context.Context, spec runtime.Spec) (runtime.Cre
 	defer c.mu.Unlock()
 	c.specs[spec.ID] = spec
 	return created, createMountSources(spec)
+}
+
+// Save implements runtime.Saver. It reports one MiB of progress, and then takes Config.SaveTime.
+func (c *Containers) Save(ctx context.Context, spec runtime.SaveSpec) (runtime.Saved, error) {
+	spec.Progress(1 << 20)
+	if c.saveTime > 0 && !retry.Sleep(ctx, c.saveTime, nil) {
+		return runtime.Saved{}, ctx.Err()
+	}
+	return c.Fake.Save(ctx, spec)
 }
 
 // FailStarts makes a container's start fail if check returns an error. Calls to check are serialized.

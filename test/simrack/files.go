@@ -1,6 +1,7 @@
 package simrack
 
 import (
+	"archive/tar"
 	"bufio"
 	"compress/gzip"
 	"context"
@@ -13,6 +14,7 @@ import (
 	"slices"
 
 	"berth/model/listing"
+	"berth/model/setupcache"
 	"berth/runtime"
 	"berth/runtime/archive"
 	"berth/runtime/listdir"
@@ -68,6 +70,11 @@ func (c *Containers) runHelper(_ context.Context, call runtimetest.ExecCall) int
 	case "tar-in":
 		err = unpack(call.Stdin, HostPath(spec, args[1]))
 	case "tar-out":
+		if args[1] == setupcache.ReportPath {
+			err = writeSetupReport(call.Stdout)
+			break
+		}
+
 		var readErr error
 		source := archive.Source{Path: HostPath(spec, args[1]), Name: filepath.Base(args[1]), ContainerPath: args[1]}
 		_, err = archive.Pack(call.Stdout, func(err error) { readErr = err }, source)
@@ -81,6 +88,20 @@ func (c *Containers) runHelper(_ context.Context, call runtimetest.ExecCall) int
 		return 1
 	}
 	return 0
+}
+
+// writeSetupReport writes an archive with the report of a setup that matches no upload.
+func writeSetupReport(w io.Writer) error {
+	const report = "{}"
+	packed := tar.NewWriter(w)
+	header := &tar.Header{Name: filepath.Base(setupcache.ReportPath), Mode: 0o644, Size: int64(len(report))}
+	if err := packed.WriteHeader(header); err != nil {
+		return err
+	}
+	if _, err := io.WriteString(packed, report); err != nil {
+		return err
+	}
+	return packed.Close()
 }
 
 // unpack extracts an archive into dir. Uploads are compressed, while berth cp sends a plain archive.

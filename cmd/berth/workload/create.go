@@ -35,6 +35,9 @@ type createFlags struct {
 	file     *berthFile                  // nil if there is no berth.yaml
 	fromFile fileSettings                // the file's top-level settings, combined with the task's
 
+	// build is the setup job that the request's image will come from, or nil if the image already exists.
+	build *setupBuild
+
 	// hasKeptSecrets is set if berth up is reusing an earlier --env value that looks like a secret.
 	hasKeptSecrets bool
 }
@@ -197,8 +200,8 @@ func (n *createFlags) printPlan(ctx context.Context, a *cli.App, cl *client.Clie
 	if err != nil {
 		return err
 	}
-	if len(setup.usable) == 0 || n.rebuild {
-		a.PrintNote("The setup in %s would run first, as job %s", berthFileName, setup.jobName())
+	if setup.usable == nil || n.rebuild {
+		a.PrintNote("The setup in %s would run first, as job %s", berthFileName, setup.jobName(checksumOf(setup.files)))
 	}
 	return printPlacementPlan(ctx, a, cl, inst)
 }

@@ -117,6 +117,10 @@ func reasonText(i *model.Instance) string {
 		return fmt.Sprintf("%s %d%%", words.Reason(i.Reason), *run.PullPercent)
 	}
 
+	if i.Reason == model.ReasonSavingImage {
+		return i.Message // includes the progress
+	}
+
 	if jobs := awaitedJobsText(i); jobs != "" {
 		return words.Reason(i.Reason) + " " + jobs
 	}

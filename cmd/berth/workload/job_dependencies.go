@@ -84,6 +84,9 @@ func awaitedJobsText(i *model.Instance) string {
 
 	switch len(names) {
 	case 0:
+		if i.SetupJob != "" {
+			return "setup"
+		}
 		return ""
 	case 1:
 		return names[0]

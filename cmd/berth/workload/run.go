@@ -337,19 +337,16 @@ func (r *runFlags) submit(ctx context.Context, a *cli.App, cl *client.Client) er
 		}
 	}
 
-	// Run berth.yaml's setup commands, unless their result is cached. This looks up the image, so it must come after
-	// the user's approval.
+	// The setup needs the image that the job would use. Looking it up must come after the user's approval.
+	var base model.RunSpec
 	if r.file != nil {
 		planned, err := r.tryRequest(ctx, cl, r.request, true /* findsImage */)
 		if err != nil {
 			return err
 		}
-		if err := r.useSetup(ctx, a, cl, &planned.Plan.Spec); err != nil {
-			return err
-		}
+		base = planned.Plan.Spec
 	}
-
-	if err := r.upload.send(ctx, a, cl, &r.request); err != nil {
+	if err := r.uploadWithSetup(ctx, a, cl, &base); err != nil {
 		return err
 	}
 
@@ -366,6 +363,9 @@ func (r *runFlags) follow(ctx context.Context, a *cli.App, cl *client.Client, jo
 	if !r.detach {
 		if price := arrayPriceText(job); price != "" {
 			a.PrintNote("%s", price)
+		}
+		if err := r.awaitSetup(ctx, a, cl, job); err != nil {
+			return err
 		}
 		return waitForJob(ctx, a, cl, job, jobWaitFlags{
 			logs:    a.IsForPeople() && job.JobArray == nil,

@@ -3,7 +3,7 @@ package workload
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
+	"maps"
 	"slices"
 	"strings"
 
@@ -15,86 +15,147 @@ import (
 	"berth/model/setupcache"
 )
 
-// The setup in berth.yaml runs as a job, whose result is saved as an image. The server finds the images of setups with the
-// same settings, and this file picks the one with the same files. See guest/setup/DESIGN.md.
+// The setup in berth.yaml runs as a job, whose result the server saves as an image. The server finds the images of
+// setups with the same settings, and this file picks the one with the same files. If there is none, setup_job.go starts
+// the job. See guest/setup/DESIGN.md.
 
-// setup is the state of the cache for the local files.
+// setup is a berth.yaml's setup, along with the state of the cache for the local files.
 type setup struct {
 	request *model.CreateInstanceRequest // for its job, without a name or an upload
-	refusal error                        // why no node could run that job
+	planned *model.Instance              // the result of a dry run of request
 	files   setupcache.Tree
-	cached  []setupcache.CachedSetup // newest first
-	usable  []string                 // the images in cached that match the files
+
+	// usable is the newest cached image that matches the files, or nil if there is none.
+	usable *setupcache.CachedSetup
 }
 
-// maxSetupRounds limits how often a command waits for a setup that turns out to be for other files.
-const maxSetupRounds = 8
-
-// findSetup looks up the setup for the planned spec of the request.
-func (n *createFlags) findSetup(ctx context.Context, env local.Env, cl *client.Client, base *model.RunSpec) (*setup, error) {
+// findSetup looks up the setup in the cache. base is the planned spec of the request.
+func (n *createFlags) findSetup(
+	ctx context.Context, env local.Env, cl *client.Client, base *model.RunSpec,
+) (*setup, error) {
 	request, err := n.setupRequest(base)
 	if err != nil {
 		return nil, err
 	}
-	if request.Resources.StorageMiB == nil {
-		request.Resources.StorageMiB = setupStorage(ctx, cl, n.request.Resources.StorageMiB)
-	}
-	probe := *request
-	probe.Name = model.Slugify("setup-" + rand.Text())
-	planned, err := planInstance(ctx, cl, probe, true /* findsImage */)
+	planned, err := planSetup(ctx, cl, request, n.request.Resources.StorageMiB)
 	if err != nil {
-		return nil, message.Errorf("%s: setup: %w", n.file.setup.place, err)
+		return nil, n.setupError(err)
 	}
+	files, err := n.projectFiles(env)
+	if err != nil {
+		return nil, err
+	}
+
+	s := &setup{request: request, planned: planned, files: files}
+	keepsVolume := model.KeepsVolume(n.request.Kind, n.request.Volume != "")
+	for _, cached := range planned.Plan.CachedSetups {
+		// A volume that outlives the image would hide what later setups write to its directory.
+		hidden := keepsVolume && slices.Contains(cached.ChangedDirs, base.DataDir())
+		if !hidden && cached.Inputs.Digest(files) == cached.Digest {
+			s.usable = &cached
+			break
+		}
+	}
+	return s, nil
+}
+
+// setupError adds the setup's place in berth.yaml to err.
+func (n *createFlags) setupError(err error) error {
+	return message.Errorf("%s: setup: %w", n.file.setup.place, err)
+}
+
+// projectFiles returns the files that an upload would contain now.
+func (n *createFlags) projectFiles(env local.Env) (setupcache.Tree, error) {
 	files, _, err := n.upload.selectFiles(env)
 	if err != nil {
 		return nil, err
 	}
-	s := &setup{request: request, files: files.Tree(), cached: planned.Plan.CachedSetups, refusal: refuseImpossible(planned)}
-	for _, c := range s.cached {
-		hidden := n.keepsVolume() && slices.Contains(c.ChangedDirs, base.DataDir())
-		if !hidden && c.Inputs.Digest(s.files) == c.Digest {
-			s.usable = append(s.usable, c.Image)
-		}
+	return files.Tree(), files.Sources[0].Root.Close()
+}
+
+// uploadWithSetup uploads the files and gives the request the image of berth.yaml's setup, if it has one. base is the
+// request's planned spec.
+//
+// If the image isn't cached, uploadWithSetup starts its job with the same upload, and doesn't wait for it. The server
+// holds the instance back until the image exists.
+func (n *createFlags) uploadWithSetup(ctx context.Context, a *cli.App, cl *client.Client, base *model.RunSpec) error {
+	if !n.hasSetup() {
+		return n.upload.send(ctx, a, cl, &n.request)
 	}
-	return s, files.Sources[0].Root.Close()
+
+	s, err := n.findSetup(ctx, a.Env, cl, base)
+	if err != nil {
+		return err
+	}
+	n.noteIgnoredVariables(a, s.request)
+
+	if s.usable != nil && !n.rebuild {
+		n.useCachedSetup(base, s.usable)
+		return n.upload.send(ctx, a, cl, &n.request)
+	}
+
+	n.build, err = n.startSetup(ctx, a, cl, s, &n.upload, &n.request)
+	if err != nil {
+		return err
+	}
+	n.replaceImage(base.Image, n.build.image)
+	return nil
 }
 
-// keepsVolume reports whether the request's volume can outlive its image.
-func (n *createFlags) keepsVolume() bool {
-	return n.request.Kind != model.KindJob || n.request.Volume != ""
-}
-
-// useSetup gives the request the image of the setup, which it runs first if necessary. base is the request's planned spec.
-func (n *createFlags) useSetup(ctx context.Context, a *cli.App, cl *client.Client, base *model.RunSpec) error {
+// completeSetup gives the request the image of berth.yaml's setup, if it has one. Unlike uploadWithSetup, it waits
+// until the image exists, and leaves the upload to the caller. It's for replacing an instance, which a failed setup
+// must leave untouched.
+func (n *createFlags) completeSetup(ctx context.Context, a *cli.App, cl *client.Client, base *model.RunSpec) error {
 	if !n.hasSetup() {
 		return nil
 	}
-	var rejected []string
-	for round := range maxSetupRounds {
-		s, err := n.findSetup(ctx, a.Env, cl, base)
-		if err != nil {
-			return err
-		}
-		if n.rebuild && round == 0 {
-			rejected = s.usable
-		}
-		if usable := without(s.usable, rejected); len(usable) > 0 {
-			found := s.cached[slices.IndexFunc(s.cached, func(c setupcache.CachedSetup) bool { return c.Image == usable[0] })]
-			if n.upload.setup = &found.Observation; round > 0 {
-				noteInputs(a, found.Image, found.Inputs)
-			}
-			n.noteIgnoredVariables(a, s.request)
-			n.replaceImage(base.Image, found.Image)
-			return nil
-		}
-		if err := n.runSetup(ctx, a, cl, s, base); err != nil {
-			return err
-		}
+
+	s, err := n.findSetup(ctx, a.Env, cl, base)
+	if err != nil {
+		return err
 	}
-	return message.Errorf("can't create %s: the files that the setup uses keep changing", n.request.Name).
-		Advise("Add logs and other generated files to .berthignore")
+	n.noteIgnoredVariables(a, s.request)
+
+	if s.usable != nil && !n.rebuild {
+		n.useCachedSetup(base, s.usable)
+		return nil
+	}
+
+	upload := n.upload // a copy, because the record of the upload belongs to the instance
+	build, err := n.startSetup(ctx, a, cl, s, &upload, s.request)
+	if err != nil {
+		return err
+	}
+
+	err = build.follow(ctx, a, cl, "can't recreate "+n.request.Name)
+	if ctx.Err() != nil {
+		return message.Errorf("interrupted before %s was recreated", n.request.Name).
+			Advise("The setup continues in the background. Run the same command again to resume")
+	}
+	if err != nil {
+		return err
+	}
+
+	// The user may have edited the files in the meantime.
+	s, err = n.findSetup(ctx, a.Env, cl, base)
+	if err != nil {
+		return err
+	}
+	if s.usable == nil {
+		return message.Errorf("can't recreate %s: the setup was deleted, or its files have changed", n.request.Name).
+			Advise("Run the same command again. Add logs and other generated files to .berthignore")
+	}
+	n.useCachedSetup(base, s.usable)
+	return nil
 }
 
+// useCachedSetup gives the request a cached image, and makes the upload check that the files still match it.
+func (n *createFlags) useCachedSetup(base *model.RunSpec, cached *setupcache.CachedSetup) {
+	n.upload.setup = &cached.Observation
+	n.replaceImage(base.Image, cached.Image)
+}
+
+// replaceImage changes the request's image from base to image.
 func (n *createFlags) replaceImage(base, image string) {
 	n.request.Image = image
 	for name, value := range n.request.Template.Variables {
@@ -104,35 +165,43 @@ func (n *createFlags) replaceImage(base, image string) {
 	}
 }
 
-func noteInputs(a *cli.App, image string, in setupcache.Inputs) {
-	a.PrintNote("Setup saved as image %s", image)
-	if slices.Contains(in.Read, ".") {
-		in.Read = []string{"any file"}
-	}
-	a.PrintNote("It reruns when any of these change: %s", summarizeNames(slices.Concat([]string{"its settings"}, in.Patterns, in.Read)))
-	if len(in.Listed) > 0 {
-		a.PrintNote("It also reruns when you add a directory or a new kind of file in: %s", summarizeNames(in.Listed))
-	}
-}
-
-// setupRequest uses only the file's top-level settings, so that all tasks get the same image, whichever runs first.
+// setupRequest returns the request for the setup's job. It uses only the file's top-level settings, so that all tasks
+// get the same image, whichever runs first.
 func (n *createFlags) setupRequest(base *model.RunSpec) (*model.CreateInstanceRequest, error) {
-	var own, shared requestFlags
+	var own, topLevel requestFlags
 	if err := n.file.apply(n.file.setup, &own); err != nil {
 		return nil, err
 	}
-	if err := n.file.apply(&n.file.shared, &shared); err != nil {
+	if err := n.file.apply(&n.file.shared, &topLevel); err != nil {
 		return nil, err
 	}
-	r, of := &own.request, &n.request
-	r.Description, r.Project, r.StoragePolicy = setupDescription, of.Project, "delete"
-	r.Template, r.Kind, r.Image = of.Template, model.KindJob, base.Image // the template decides the data directory
-	r.Command = setupcache.Command(strictScript(own.setup.rootScript()), strictScript(strings.Join(n.file.setup.command, "")), own.setup.inputs)
-	r.Entrypoint, r.Init = []string{""}, new(false)
-	r.Secrets, r.Shares, r.ResultsAccess, r.Env = shared.request.Secrets, shared.request.Shares, of.ResultsAccess, n.setupEnv(&shared)
-	r.Resources.GPUCount, r.Resources.NodeSelector = cmp.Or(r.Resources.GPUCount, new(0)), of.Resources.NodeSelector
+
+	r := &own.request
+	r.Kind = model.KindJob
+	r.Description = setupDescription
+	r.StoragePolicy = "delete"
+	r.Image = base.Image
+
+	// berth-helper runs the scripts, and must be PID 1 to observe them.
+	rootScript := strictScript(own.setup.rootScript())
+	script := strictScript(strings.Join(n.file.setup.command, ""))
+	r.Command = setupcache.Command(rootScript, script, own.setup.inputs)
+	r.Entrypoint = []string{""}
+	r.Init = new(false)
+
+	r.Env = n.setupEnv(&topLevel)
+	r.Secrets = topLevel.request.Secrets
+	r.Shares = topLevel.request.Shares
+
+	// The rest follows the instance that needs the image.
+	r.Template = n.request.Template // decides the data directory
+	r.Template.Variables = maps.Clone(r.Template.Variables)
+	r.Project = n.request.Project
+	r.ResultsAccess = n.request.ResultsAccess
+	r.Resources.NodeSelector = n.request.Resources.NodeSelector
+	r.Resources.GPUCount = cmp.Or(r.Resources.GPUCount, new(0))
 	if *r.Resources.GPUCount > 0 {
-		r.Resources.GPUType = cmp.Or(r.Resources.GPUType, of.Resources.GPUType)
+		r.Resources.GPUType = cmp.Or(r.Resources.GPUType, n.request.Resources.GPUType)
 	}
 	return r, nil
 }

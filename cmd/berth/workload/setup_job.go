@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
@@ -18,51 +17,175 @@ import (
 // setupDescription tells setup jobs from other jobs with the same name.
 const setupDescription = berthFileName + " setup"
 
-// jobName is the same for commands that probably need the same image, so the name works as a lock. If that guess is
-// wrong, a command only waits longer.
-func (s *setup) jobName() string {
-	files := setupcache.Inputs{Read: setupcache.ProjectFiles()}.Digest(s.files)
-	return fmt.Sprintf("setup-%.4x", sha256.Sum256(fmt.Appendf(nil, "%q %q %q", s.request.Image, s.request.Command, files)))
+// setupBuild is a setup job that this command has started or joined. The server finishes it without the client's help.
+type setupBuild struct {
+	job     *model.Instance
+	image   string                      // the name that the job's image will have
+	request model.CreateInstanceRequest // finds the image in the cache
 }
 
-// runSetup starts or joins a setup job, shows its logs and saves its image. The caller must then look again, because
-// the job may have had other files, or another command may have dealt with it. A failed job stays, with its log.
-func (n *createFlags) runSetup(ctx context.Context, a *cli.App, cl *client.Client, s *setup, base *model.RunSpec) error {
-	if s.refusal != nil {
-		return message.Errorf("%s: setup: %w", n.file.setup.place, s.refusal)
+// jobName returns the name of the job that runs the setup on the upload with the given checksum. Jobs with the same
+// name have the same settings and files, so it's always valid to join one.
+func (s *setup) jobName(upload string) string {
+	plan := s.planned.Plan
+	text := fmt.Appendf(nil, "%q %q %q", plan.SetupKey, plan.Spec.DataDir(), upload)
+	return fmt.Sprintf("setup-%.8x", sha256.Sum256(text))
+}
+
+// checksumOf returns a checksum of all files. Unlike an upload's ID, it's the same for every checkout.
+func checksumOf(files setupcache.Tree) string { return setupcache.Everything().Digest(files) }
+
+// startSetup uploads the files, adds the upload to the request to, and starts or joins the setup job for that upload.
+func (n *createFlags) startSetup(
+	ctx context.Context, a *cli.App, cl *client.Client, s *setup, upload *uploadFlags, to *model.CreateInstanceRequest,
+) (*setupBuild, error) {
+	if err := refuseImpossible(s.planned); err != nil {
+		return nil, n.setupError(err)
 	}
-	job, isOwn, err := n.startSetup(ctx, a, cl, s, base)
+
+	checksum := checksumOf(s.files)
+	if err := upload.send(ctx, a, cl, to); err != nil {
+		return nil, err
+	}
+
+	// If a file changed in the meantime, the checksum may not describe what was sent.
+	filesNow, err := n.projectFiles(a.Env)
 	if err != nil {
-		return fmt.Errorf("start setup: %w", err)
-	} else if job == nil {
-		return nil
+		return nil, err
 	}
-	err = waitForJob(ctx, a.WithOutputAsNotes(), cl, job, jobWaitFlags{logs: true})
+	if checksumOf(filesNow) != checksum {
+		checksum = to.Upload.ID
+	}
+
+	r := *s.request
+	r.Name = s.jobName(checksum)
+	r.Upload = to.Upload
+	r.WorkDir = to.WorkDir
+	r.Provenance = nil // other commits reuse the image, so the setup must not see this one
+
+	job, err := n.createOrJoinSetup(ctx, a, cl, &r)
+	if err != nil {
+		return nil, fmt.Errorf("start setup: %w", err)
+	}
+
+	image := setupcache.ImageName(model.Slugify(s.planned.Plan.Spec.Image), job.ID)
+	return &setupBuild{job: job, image: image, request: r}, nil
+}
+
+// createOrJoinSetup returns the setup job with r's name, which it creates unless one is in progress.
+func (n *createFlags) createOrJoinSetup(
+	ctx context.Context, a *cli.App, cl *client.Client, r *model.CreateInstanceRequest,
+) (*model.Instance, error) {
+	job, err := n.joinSetup(ctx, a, cl, r.Name)
+	if job != nil || err != nil {
+		return job, err
+	}
+
+	job, createErr := n.canceler.create(ctx, cl, r)
+	if createErr == nil {
+		a.PrintNote("Running the setup in %s with image %s, as job %s", berthFileName, r.Image, job.Name)
+		return job, nil
+	}
+	if model.CodeOf(createErr) != model.CodeExists {
+		return nil, createErr
+	}
+
+	// Another command has just created it.
+	job, err = n.joinSetup(ctx, a, cl, r.Name)
+	if job != nil || err != nil {
+		return job, err
+	}
+	return nil, createErr
+}
+
+// joinSetup returns the setup job with the given name if it can still produce an image, or else nil. A failed job stays
+// for the sake of its logs, and is renamed when a new one takes its name.
+func (n *createFlags) joinSetup(
+	ctx context.Context, a *cli.App, cl *client.Client, name string,
+) (*model.Instance, error) {
+	job, err := findOwn(ctx, cl, name)
+	if job == nil || err != nil {
+		return nil, err
+	}
+
 	switch {
-	case ctx.Err() != nil:
-		return message.Errorf("interrupted before %s was created", n.request.Name).
-			Advise("Setup continues in the background. Run the same command again to resume")
-	case err != nil && (!isOwn || isDeleted(ctx, cl, job)):
+	case job.Description != setupDescription:
+		return nil, model.Errorf(model.CodeExists, "the name %s is taken", name).
+			Advise("To free it: `berth set %s --name NAME`", name)
+	case job.Reason == model.ReasonSaveFailed && !n.rebuild:
+		a.PrintNote("Trying again to save the image of %s. To start over, add --rebuild", name)
+		return cl.StartInstance(ctx, job.ID)
+	case job.IsEndedJob():
+		return nil, nil
+	}
+
+	a.PrintNote("Using the setup that's already in progress. To cancel it: berth stop %s", name)
+	return job, nil
+}
+
+// awaitSetup follows the setup that a new instance is waiting for, if this command started or joined one.
+func (n *createFlags) awaitSetup(ctx context.Context, a *cli.App, cl *client.Client, inst *model.Instance) error {
+	if n.build == nil {
 		return nil
-	case err != nil:
-		return explainSetupFailure(ctx, cl, job, n.request.Name, err)
 	}
-	if _, err := cl.SaveImage(ctx, job.ID, model.SaveImageRequest{}); err != nil && !isDeleted(ctx, cl, job) {
-		return message.Errorf("save setup image: %w", err).Advise("Run the same command to retry. To start over, add --rebuild")
+
+	err := n.build.follow(ctx, a, cl, "can't start "+inst.Name)
+	if ctx.Err() != nil {
+		return message.Errorf("interrupted").
+			Advise("The setup continues in the background, and then %s starts", inst.Name).
+			Advise("To check on it: `berth get %s`", inst.Name)
 	}
-	return deleteSetupJob(ctx, cl, job)
+	return err
 }
 
-func isDeleted(ctx context.Context, cl *client.Client, job *model.Instance) bool {
-	now, err := cl.Instances.Get(ctx, job.ID)
-	return model.CodeOf(err) == model.CodeNotFound || err == nil && now.Desired == model.DesiredDeleted
-}
+// follow shows the job's logs and the progress of the save, until the image exists or the setup has failed. whatFailed
+// begins the error in that case.
+func (b *setupBuild) follow(ctx context.Context, a *cli.App, cl *client.Client, whatFailed string) error {
+	// A successful setup is deleted, so the wait ends with an error either way.
+	waitErr := waitForJob(ctx, a.WithOutputAsNotes(), cl, b.job, jobWaitFlags{logs: true})
+	if ctx.Err() != nil || model.CodeOf(waitErr) == model.CodeUnavailable {
+		return waitErr
+	}
 
-func deleteSetupJob(ctx context.Context, cl *client.Client, job *model.Instance) error {
-	if _, err := cl.DeleteInstance(ctx, job.ID); model.CodeOf(err) != model.CodeNotFound {
+	ended, err := cl.Instances.Get(ctx, b.job.ID)
+	if err != nil && model.CodeOf(err) != model.CodeNotFound {
 		return err
 	}
+	if err == nil && ended.Desired != model.DesiredDeleted {
+		return explainSetupFailure(ended, whatFailed, waitErr)
+	}
+
+	// If someone deleted the job instead, there's no image, which the instance's own status then explains.
+	r := b.request
+	r.Upload = nil // the server may have deleted it along with the job
+	planned, err := planUnnamed(ctx, cl, r)
+	if err != nil {
+		return err
+	}
+	for _, cached := range planned.Plan.CachedSetups {
+		if cached.Image == b.image {
+			noteSavedSetup(a, cached)
+		}
+	}
 	return nil
+}
+
+// noteSavedSetup tells the user about a new setup image, and what will make the setup run again.
+func noteSavedSetup(a *cli.App, saved setupcache.CachedSetup) {
+	a.PrintNote("Setup saved as image %s", saved.Image)
+	if saved.Notice != "" {
+		a.PrintNote("Note: %s", saved.Notice)
+	}
+
+	in := saved.Inputs
+	if slices.Contains(in.Read, ".") {
+		in.Read = []string{"any file"}
+	}
+	triggers := slices.Concat([]string{"its settings"}, in.Patterns, in.Read)
+	a.PrintNote("It reruns when any of these change: %s", summarizeNames(triggers))
+	if len(in.Listed) > 0 {
+		a.PrintNote("It also reruns when you add a directory or a new kind of file in: %s", summarizeNames(in.Listed))
+	}
 }
 
 // settingByReason maps the reason of a run that ran out of a resource to the setup's setting for that resource.
@@ -75,80 +198,42 @@ var settingByReason = map[string]string{
 	model.ReasonMaxDuration: "max-duration",
 }
 
-// explainSetupFailure returns the error for the instance that can't be created because its setup job failed with cause.
-func explainSetupFailure(
-	ctx context.Context, cl *client.Client, job *model.Instance, instance string, cause error,
-) error {
-	if exit, ok := errors.AsType[*cli.ProcessExitError](cause); ok {
-		cause = fmt.Errorf("exit code %d", exit.Code)
+// explainSetupFailure returns the error for a setup job that ended without an image. cause is waitForJob's result.
+func explainSetupFailure(job *model.Instance, whatFailed string, cause error) error {
+	if job.Reason == model.ReasonSaveFailed {
+		return message.Errorf("%s: setup %s", whatFailed, job.Message).
+			Advise("Run the same command to retry the save. To start over, add --rebuild")
 	}
-	failure := message.Errorf("can't create %s: setup failed (%s)", instance, cli.ErrorText(cause))
+
+	detail := stateText(job)
+	if exit, ok := errors.AsType[*cli.ProcessExitError](cause); ok {
+		detail = fmt.Sprintf("exit code %d", exit.Code)
+	} else if cause != nil {
+		detail = cli.ErrorText(cause)
+	}
+	failure := message.Errorf("%s: setup failed (%s)", whatFailed, detail)
 
 	// Suggest more resources only if the job ran out of one. Otherwise its output says what's wrong.
-	if ended, err := cl.Instances.Get(ctx, job.ID); err == nil {
-		if setting, ok := settingByReason[ended.Reason]; ok {
-			failure = failure.Advise("To raise the limit, set %s under setup in %s", setting, berthFileName)
-		}
+	if setting, ok := settingByReason[job.Reason]; ok {
+		failure = failure.Advise("To raise the limit, set %s under setup in %s", setting, berthFileName)
 	}
 	return failure.Advise("To see the logs: `berth logs %s`", job.Name)
 }
 
-// startSetup returns the setup's job, and whether this command created it. The job is nil if another command got ahead.
-func (n *createFlags) startSetup(ctx context.Context, a *cli.App, cl *client.Client, s *setup, base *model.RunSpec) (job *model.Instance, isOwn bool, err error) {
-	r, upload := *s.request, n.upload // the record of the upload belongs to the instance
-	r.Name = s.jobName()
-	if job, err = n.joinSetup(ctx, a, cl, r.Name); job != nil || err != nil {
-		return job, false, err
+// isBuilding reports whether an instance is waiting for the job that runs the setup on the current files.
+func isBuilding(ctx context.Context, cl *client.Client, inst *model.Instance, s *setup) bool {
+	if inst.SetupJob == "" {
+		return false
 	}
-	if err := upload.send(ctx, a, cl, &r); err != nil {
-		return nil, false, err
-	}
-	r.Provenance = nil // other commits reuse the image, so the setup must not see this one
-	// A whole setup can run during the upload.
-	if job, err = n.joinSetup(ctx, a, cl, r.Name); job != nil || err != nil {
-		return job, false, err
-	}
-	if now, err := n.findSetup(ctx, a.Env, cl, base); err != nil || !slices.Equal(now.usable, s.usable) {
-		return nil, false, err
-	}
-	if job, err = n.canceler.create(ctx, cl, &r); model.CodeOf(err) == model.CodeExists {
-		return nil, false, nil
-	} else if err == nil {
-		a.PrintNote("Running the setup in %s with image %s", berthFileName, base.Image)
-	}
-	return job, true, err
+	job, err := cl.Instances.Get(ctx, inst.SetupJob)
+	return err == nil && job.Name == s.jobName(checksumOf(s.files))
 }
 
-// joinSetup returns the job of a concurrent or interrupted command, or nil. It deletes a job that's of no use.
-func (n *createFlags) joinSetup(ctx context.Context, a *cli.App, cl *client.Client, name string) (*model.Instance, error) {
-	job, err := findOwn(ctx, cl, name)
-	switch {
-	case job == nil || err != nil:
-		return nil, err
-	case job.Description != setupDescription:
-		return nil, model.Errorf(model.CodeExists, "the name %s is taken", name).Advise("To free it: `berth set %s --name NAME`", name)
-	case job.Desired == model.DesiredDeleted:
-		_, err := cl.Wait(ctx, job.ID, "deleted", time.Minute, nil)
-		return nil, err
-	case job.IsEndedJob() && (job.JobStatus() != model.JobSucceeded || n.rebuild):
-		return nil, deleteSetupJob(ctx, cl, job)
+// hasFailedSetup reports whether an instance never got its image, because its setup failed or was deleted.
+func hasFailedSetup(ctx context.Context, cl *client.Client, inst *model.Instance) bool {
+	if inst == nil || inst.SetupJob == "" {
+		return false
 	}
-	a.PrintNote("Waiting for the setup that's already in progress. To cancel it: berth stop %s", name)
-	return job, nil
-}
-
-// setupStorage returns the instance's storage (nil: the default), or less if no node has that much for a run without GPUs.
-func setupStorage(ctx context.Context, cl *client.Client, mib *int64) *int64 {
-	if mib == nil {
-		return nil
-	}
-	nodes, err := cl.Nodes.List(ctx, client.ListOptions{})
-	if err != nil { // the server still checks the request
-		return mib
-	}
-	most := int64(model.DefaultStorageMiB)
-	for _, node := range nodes.Items {
-		most = max(most, node.FreeWithoutGPUs.StorageMiB)
-	}
-	return new(min(*mib, most))
+	job, err := cl.Instances.Get(ctx, inst.SetupJob)
+	return model.CodeOf(err) == model.CodeNotFound || (err == nil && job.IsEndedJob())
 }

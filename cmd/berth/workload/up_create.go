@@ -73,6 +73,11 @@ func (u *upFlags) create(ctx context.Context, a *cli.App, cl *client.Client, old
 	}
 
 	saveOrigin(a, inst, u.upload.origin) // tells later syncs which local directory to use
+	if !u.detach && !u.noStart {
+		if err := u.awaitSetup(ctx, a, cl, inst); err != nil {
+			return err
+		}
+	}
 	return u.await(ctx, a, cl, inst)
 }
 
@@ -137,7 +142,14 @@ func (u *upFlags) prepare(ctx context.Context, a *cli.App, cl *client.Client, ol
 	if err := u.checkImageExists(ctx, a, cl, old); err != nil {
 		return err
 	}
-	if err := u.useSetup(ctx, a, cl, &plan.Spec); err != nil {
+
+	// The old instance and its files must stay as they are until the setup has succeeded.
+	hasNothingToLose := old == nil || (old.SetupJob != "" && u.request.Volume == "")
+	if hasNothingToLose && u.hasSetup() {
+		u.upload.synced = true // prepare the instance for later syncs
+		return u.uploadWithSetup(ctx, a, cl, &plan.Spec)
+	}
+	if err := u.completeSetup(ctx, a, cl, &plan.Spec); err != nil {
 		return err
 	}
 	return u.sendFiles(ctx, a, cl, old)

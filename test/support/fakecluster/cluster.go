@@ -118,8 +118,10 @@ func (c *cluster) bootstrap(conf Config) error {
 // nodes, and processes backups and volume moves.
 func (c *cluster) Propose(ctx context.Context, cmd state.Command, by state.Caller) (state.Result, error) {
 	res, err := c.apply(cmd, by)
-	// The follow-up work proposes its own commands as the system, and those must not trigger it again.
-	if err == nil && by.Role != model.RoleSystem {
+	// The follow-up work proposes its own commands as the system, and those must not trigger it again. FinishSetup
+	// also comes from the system, but it releases runs.
+	_, finishesSetup := cmd.(*state.FinishSetup)
+	if err == nil && (by.Role != model.RoleSystem || finishesSetup) {
 		err = errors.Join(c.placeRuns(ctx), c.disks.afterCommand())
 	}
 	return res, err

@@ -81,6 +81,8 @@ func Start(adminSocket, deniedSocket string, c Config) (*Server, error) {
 		return nil, err
 	}
 
+	s.served.Go(func() { _ = s.api.SaveSetups(s.api.Shutdown) }) // never fails
+
 	admin := access.WithPrincipal(context.Background(), access.Principal{User: "root", Role: model.RoleClusterAdmin})
 	denied := model.Errorf(model.CodeDenied, "user mallory isn't allowed to use this socket").
 		Advise("%s", model.LoginAdvice("mallory"))
@@ -140,6 +142,7 @@ func (s *Server) Close() {
 	if s.port != nil {
 		s.closePort()
 	}
+	s.api.StartShutdown()
 	s.served.Wait()
 }
 

@@ -1,0 +1,159 @@
+package native
+
+import (
+	"context"
+	"fmt"
+	"runtime/debug"
+	"sync"
+	"time"
+
+	"berth/api"
+	"berth/api/access"
+	"berth/api/images"
+	"berth/internal/retry"
+	"berth/internal/words"
+	"berth/model"
+	"berth/model/oci"
+	"berth/state"
+)
+
+// The leader saves the images of finished setup jobs. This is a duty of the API rather than of package leader, because
+// it shares nearly all of its code with `berth image save`. The state alone says what's left to do, so a new leader
+// simply starts over.
+
+const (
+	// leaderCheckInterval is how soon SaveSetups notices that this server has gained or lost the leadership.
+	leaderCheckInterval = 2 * time.Second
+
+	// saveRetryDelay is the pause between attempts to save an image.
+	saveRetryDelay = time.Second
+
+	// maxSaveAttempts limits the failures of one save. An unavailable node or leader doesn't count.
+	maxSaveAttempts = 3
+)
+
+// SaveSetups saves the images of finished setup jobs whenever this server is the leader, until ctx is done.
+func SaveSetups(ctx context.Context, s *api.Service) error {
+	var savers sync.WaitGroup
+	defer savers.Wait()
+
+	cancels := map[string]context.CancelFunc{} // of the current savers, by saveKey
+	for ctx.Err() == nil {
+		view := s.Cluster.View()
+
+		wanted := map[string]*model.Instance{}
+		if s.Cluster.Status().Leader == s.NodeID {
+			for job := range view.SetupsToSave() {
+				wanted[saveKey(job)] = job
+			}
+		}
+
+		for key, cancel := range cancels {
+			if wanted[key] == nil {
+				cancel()
+				delete(cancels, key)
+			}
+		}
+		for key, job := range wanted {
+			if cancels[key] == nil {
+				saveCtx, cancel := context.WithCancel(ctx)
+				cancels[key] = cancel
+				savers.Go(func() { finishSetup(saveCtx, s, job) })
+			}
+		}
+
+		waitCtx, cancel := context.WithTimeout(ctx, leaderCheckInterval)
+		_ = view.Wait(waitCtx, state.TopicInstances) // a timeout is a reason to look again too
+		cancel()
+	}
+	return nil
+}
+
+// saveKey identifies a request to save a job. Retrying a failed save changes the job's status, and so the key.
+func saveKey(job *model.Instance) string { return fmt.Sprint(job.Run, " ", job.Since.UnixNano()) }
+
+// finishSetup tries to save a job's image until the state has recorded the outcome, or ctx is done.
+func finishSetup(ctx context.Context, s *api.Service, job *model.Instance) {
+	submitter := access.Principal{
+		User:      job.Owner,
+		Role:      model.RoleMember,
+		Workspace: job.Workspace,
+		Instance:  job.Parent,
+	}
+
+	failures := 0
+	for {
+		v := &api.View{View: s.Cluster.View(), Service: s, Caller: submitter}
+		err := saveSetup(ctx, v, job)
+		if err == nil || ctx.Err() != nil {
+			return
+		}
+
+		problem := model.ErrorOf(err)
+		if problem.Code != model.CodeUnavailable {
+			s.Log.Warn("can't save setup image", "job", job.ID, "err", err)
+			failures++
+		}
+
+		// SaveSetup has already freed all the space that it could, so another attempt would only fail again.
+		if failures >= maxSaveAttempts || model.IsOutOfImageSpace(err) {
+			failure := &state.FinishSetup{Job: job.ID, Run: job.Run, Failure: problem.Message}
+			if err := images.ProposeAsLeader(ctx, v, failure); err == nil {
+				return
+			}
+		}
+
+		if !retry.Sleep(ctx, saveRetryDelay, nil) {
+			return
+		}
+	}
+}
+
+// saveSetup makes one attempt to save a job's image.
+func saveSetup(ctx context.Context, v *api.View, job *model.Instance) (err error) {
+	// Otherwise a bug would crash each new leader in turn.
+	defer func() {
+		if p := recover(); p != nil {
+			v.Log.Error("panic while saving a setup image", "job", job.ID, "panic", p, "stack", string(debug.Stack()))
+			err = model.Errorf(model.CodeInternal, "internal error: %v", p)
+		}
+	}()
+
+	files, err := findFilesOnDisk(v, job)
+	if err != nil {
+		return err
+	}
+	return images.SaveSetup(ctx, v, images.Container{
+		Instance: job,
+		Node:     v.Node(v.Volume(files.objectID).Node),
+		Agent:    files.agent,
+		Spec:     &files.run.Spec,
+		Open:     files.open,
+	})
+}
+
+// addSaveProgress adds the progress of a save to the message of a setup job, or of an instance that's waiting for one.
+// inst is the stored instance, and out is the copy for the client.
+func addSaveProgress(v *api.View, inst, out *model.Instance) {
+	job := inst
+	if inst.Reason == model.ReasonWaitingForDependency && inst.JobArray == nil {
+		job = v.Instance(inst.Spec.AwaitedSetup())
+	}
+	if job == nil || !job.IsSavingImage() {
+		return
+	}
+
+	volume := v.Volume(job.Volume)
+	if volume == nil {
+		return
+	}
+	if node := v.Node(volume.Node); node != nil && !node.Reachable {
+		out.Message += " (waiting for unreachable node " + node.Name + ")"
+		return
+	}
+
+	owner := oci.Scope{Workspace: job.Workspace, Owner: job.Owner}
+	if p, saving := askPullProgress(v, volume.Node, owner.StoredName(job.SetupImageName())); saving {
+		out.Message += " (" + words.Bytes(p.DoneBytes) + " written)"
+	}
+}
