@@ -96,10 +96,12 @@ type ImageName struct {
 
 // SetupImage records what is needed to decide whether the cached result of a berth.yaml setup can be reused.
 type SetupImage struct {
-	Key         string                 `cbor:"1,keyasint"` // checksum of the setup's settings
+	Key         string                 `cbor:"1,keyasint"` // SetupBuild.Key or ScopedKey; empty if the setup failed
 	Observation setupcache.Observation `cbor:"2,keyasint"`
 	// Notice is what the user should know about the save, such as which files were left out.
 	Notice string `cbor:"3,keyasint,omitempty"`
+	// Step is set for a starting image. An incremental setup can start from it if Step is among its SetupBuild.Steps.
+	Step string `cbor:"4,keyasint,omitempty"`
 }
 
 // outOfImageSpace is the message prefix that IsOutOfImageSpace looks for.
@@ -216,6 +218,9 @@ type SaveInstruction struct {
 	Search secretscan.Search `json:"search"`
 	// Env holds NAME=VALUE pairs that override the environment of Base.
 	Env []string `json:"env,omitempty"`
+
+	// ReplacesSetupEnv drops the variables that the base image got from its setup.
+	ReplacesSetupEnv bool `json:"replaces_setup_env,omitempty"`
 }
 
 // SavedImage is the result of a SaveInstruction.

@@ -1,8 +1,12 @@
 package model
 
-import "berth/model/setupcache"
+import (
+	"cmp"
 
-// Reasons for a setup job whose commands have succeeded. Once its image is saved, the job is deleted.
+	"berth/model/setupcache"
+)
+
+// Reasons for a setup job whose commands have ended. If they succeeded, the job is deleted once its image is saved.
 const (
 	ReasonSavingImage = "saving_image"
 	ReasonSaveFailed  = "save_failed"
@@ -10,6 +14,53 @@ const (
 
 // MessageSavingImage is the message that goes with ReasonSavingImage. The API adds the progress.
 const MessageSavingImage = "saving image"
+
+// IncrementalSetup asks for a setup job to start from the image of an earlier one. See package setupcache.
+type IncrementalSetup struct {
+	Steps   []string `json:"steps" minItems:"1" maxItems:"200" doc:"a checksum of each step's commands"`
+	Rebuild bool     `json:"rebuild,omitempty" doc:"start from the base image anyway"`
+}
+
+// SetupBuild says how a setup job relates to the cache. The server computes it when the job is created, so a secret
+// that changes afterward can't make the image pass for one that was built with the new value.
+type SetupBuild struct {
+	// Key is a checksum of everything that the setup depends on, except its files.
+	Key string `json:"-" cbor:"1,keyasint,omitempty"`
+
+	// Steps is empty unless the setup is incremental and has a cache. Each item is a checksum of the settings, the
+	// cache's scope, and the commands up to that step.
+	Steps []string `json:"-" cbor:"2,keyasint,omitempty"`
+
+	// BaseImage and BaseDigest are set during an update, when the job's own image is its starting image.
+	BaseImage  string `json:"base_image,omitempty" cbor:"3,keyasint,omitempty" doc:"the image that a clean build would start from"`
+	BaseDigest string `json:"-" cbor:"4,keyasint,omitempty"`
+
+	// FailureHandled is set once the leader has saved what a failed incremental setup left, or has given up on that.
+	FailureHandled bool `json:"-" cbor:"5,keyasint,omitempty"`
+}
+
+// IsUpdate reports whether the job runs on a starting image.
+func (b *SetupBuild) IsUpdate() bool { return b.BaseImage != "" }
+
+// Mode returns the job's value for setupcache.ModeVariable, or "" if it isn't incremental.
+func (b *SetupBuild) Mode() string {
+	switch {
+	case b.IsUpdate():
+		return setupcache.ModeUpdate
+	case len(b.Steps) > 0:
+		return setupcache.ModeClean
+	}
+	return ""
+}
+
+// ScopedKey returns the key for an update's image. It inherits files that its inputs don't explain, so unlike a clean
+// build, it's only valid within the cache's scope. If the setup isn't incremental, ScopedKey returns Key.
+func (b *SetupBuild) ScopedKey() string {
+	if len(b.Steps) == 0 {
+		return b.Key
+	}
+	return b.Key + "-" + b.Steps[len(b.Steps)-1]
+}
 
 // IsSetup reports whether the instance is a job that runs the setup of a berth.yaml.
 func (i *Instance) IsSetup() bool {
@@ -24,8 +75,12 @@ func (i *Instance) IsSavingImage() bool {
 
 // SetupImageName returns the name of the image that a setup job builds.
 func (i *Instance) SetupImageName() string {
-	return setupcache.ImageName(Slugify(i.Spec.Image), i.ID)
+	return setupcache.ImageName(Slugify(cmp.Or(i.Setup.BaseImage, i.Spec.Image)), i.ID)
 }
+
+// PartialImageName returns the name for what a setup job has built if it fails. It differs from SetupImageName, so
+// that the instances that wait for the job can never get it.
+func (i *Instance) PartialImageName() string { return setupcache.ImageName("partial.build", i.ID) }
 
 // AwaitedSetup returns the ID of the setup job that has yet to build the spec's image, or "" if there is none.
 func (s *RunSpec) AwaitedSetup() string {

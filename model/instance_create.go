@@ -36,6 +36,8 @@ type CreateInstanceRequest struct {
 	HasLauncher   bool            `json:"launcher,omitempty" doc:"with gang_size, run the command (e.g. mpirun) only on rank 0; the other ranks run an SSH server and exit with rank 0"`
 	JobArray      *ArraySpec      `json:"job_array,omitempty" doc:"create an array of similar tasks (name_0, name_1, …). {index} and sweep parameters are substituted in the command and environment"`
 	Budget        *int64          `json:"budget_micro_usd,omitempty" doc:"max total cost of the job, across all tasks, ranks and attempts"`
+
+	Incremental *IncrementalSetup `json:"incremental,omitempty" doc:"for a setup job whose commands are safe to run again on their own result"`
 }
 
 // TemplateChoice names a template and the values of its variables, including secrets in plaintext.

@@ -3,8 +3,6 @@ package model
 import (
 	"slices"
 	"strings"
-
-	"berth/model/setupcache"
 )
 
 // A cache is a disk that is mounted at ~/.cache and kept on the node between jobs, so that they don't download the same
@@ -24,8 +22,6 @@ func (i *Instance) CacheScope() string {
 		return "" // Other instances keep their home directory anyway.
 	case i.Spec.Cache == NoCache:
 		return ""
-	case setupcache.IsCommand(i.Spec.Command):
-		return "" // A setup job builds an image, and whatever it downloads belongs in that image.
 	case i.Spec.Cache != "":
 		return "name " + i.Spec.Cache
 	case i.LocalFolder.Repository == "":

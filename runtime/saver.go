@@ -55,6 +55,8 @@ type SaveSpec struct {
 	Search secretscan.Search
 	// Env holds NAME=VALUE pairs that override Base's environment.
 	Env []string
+	// ReplacesSetupEnv drops the variables that Base got from its setup.
+	ReplacesSetupEnv bool
 	// Progress, if not nil, is called with the uncompressed size of what has been saved so far.
 	Progress func(bytes int64)
 }

@@ -29,6 +29,9 @@ type FinishSetup struct {
 
 	// Failure says why the image couldn't be saved.
 	Failure string `cbor:"6,keyasint,omitempty"`
+
+	// StartOver is set if the run was an update that must be discarded.
+	StartOver bool `cbor:"7,keyasint,omitempty"`
 }
 
 func (c *FinishSetup) apply(t *entryTx) error {
@@ -40,8 +43,18 @@ func (c *FinishSetup) apply(t *entryTx) error {
 		t.instances.failSave(job, c.Failure)
 		return nil
 	}
+	if c.StartOver {
+		return t.instances.startOver(job)
+	}
 
-	if err := c.nameImage(t, job); err != nil {
+	if hasPartialBuild(job, t.latestRun(job)) {
+		t.instances.finishPartialBuild(job)
+
+		// The report of a failed run may be forged, so its image must never count as a result.
+		return c.nameImage(t, job, job.PartialImageName(), model.SetupImage{Step: c.Setup.Step})
+	}
+
+	if err := c.nameImage(t, job, job.SetupImageName(), c.Setup); err != nil {
 		return err
 	}
 
@@ -60,7 +73,7 @@ func (c *FinishSetup) apply(t *entryTx) error {
 }
 
 // nameImage records the image as if whoever submitted the job had saved it.
-func (c *FinishSetup) nameImage(t *entryTx, job *model.Instance) error {
+func (c *FinishSetup) nameImage(t *entryTx, job *model.Instance, name string, setup model.SetupImage) error {
 	if denial := checkArchived(t.workspace(job.Workspace)); denial != nil {
 		return denial
 	}
@@ -71,11 +84,10 @@ func (c *FinishSetup) nameImage(t *entryTx, job *model.Instance) error {
 		return model.InvalidField("digest", "is required")
 	}
 
-	setup := c.Setup
 	setup.Notice = fmt.Sprintf("%.*s", maxSetupNotice, setup.Notice)
 
 	scope := oci.Scope{Workspace: job.Workspace, Owner: job.Owner}
-	image := NamedImage{Reference: job.SetupImageName(), Digest: c.Digest, Setup: &setup, Blobs: c.Blobs}
+	image := NamedImage{Reference: name, Digest: c.Digest, Setup: &setup, Blobs: c.Blobs}
 	return t.setImageNameFor(Caller{Principal: job.Owner, Instance: job.Parent}, scope, image)
 }
 
@@ -86,7 +98,7 @@ func hasFinishedSetup(inst *model.Instance, run *model.Run) bool {
 
 // isSaving reports whether the leader must save the image of inst. run is its latest run, or nil.
 func isSaving(inst *model.Instance, run *model.Run) bool {
-	return hasFinishedSetup(inst, run) && inst.SaveFailure == ""
+	return (hasFinishedSetup(inst, run) && inst.SaveFailure == "") || hasPartialBuild(inst, run)
 }
 
 // SetupsToSave returns the setup jobs whose images the leader must save.
@@ -104,6 +116,11 @@ const (
 
 // failSave marks a setup job as failed because its image wasn't saved.
 func (t instanceRules) failSave(job *model.Instance, why string) {
+	if hasPartialBuild(job, t.latestRun(job)) { // the run's own failure matters more
+		t.finishPartialBuild(job)
+		return
+	}
+
 	failed := *job
 	failed.SaveFailure = fmt.Sprintf("%.*s", maxSaveFailure, why)
 	t.put(&failed)
@@ -111,8 +128,8 @@ func (t instanceRules) failSave(job *model.Instance, why string) {
 		"image of "+job.Name+" wasn't saved: "+failed.SaveFailure)
 }
 
-// resumeSetup starts a setup job whose latest run has ended. Only the save can be retried. The commands would run among
-// the files that they left behind, and the image wouldn't record everything that it was built from.
+// resumeSetup starts a setup job whose latest run has ended. Only the save can be retried, because the
+// name of an image must never change its meaning.
 func (t instanceRules) resumeSetup(job *model.Instance) error {
 	if !hasFinishedSetup(job, t.latestRun(job)) {
 		return model.Errorf(model.CodeConflict, "can't start %s: a setup only runs once", job.Name).

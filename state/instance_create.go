@@ -43,6 +43,11 @@ type CreateInstance struct {
 	Ranks []string `cbor:"931,keyasint,omitempty"`
 	// HasLauncher makes rank 0 the only rank that runs the job's command line.
 	HasLauncher bool `cbor:"340,keyasint,omitempty"`
+
+	// Setup holds the keys of a setup job.
+	Setup model.SetupBuild `cbor:"1210,keyasint,omitzero"`
+	// StartingImage is the setup image that a setup job should update, if any.
+	StartingImage string `cbor:"1211,keyasint,omitempty"`
 }
 
 func (c *CreateInstance) apply(t *entryTx) error {
@@ -102,6 +107,7 @@ func (c *CreateInstance) create(t *entryTx) error {
 		JobArray:           model.NewArray(c.JobArray),
 		Budget:             c.Budget,
 		WebUsers:           model.SortedUsers(c.WebUsers),
+		Setup:              c.Setup,
 		CreatedAt:          t.at,
 		UpdatedAt:          t.at,
 	}
@@ -159,6 +165,8 @@ func (c *CreateInstance) create(t *entryTx) error {
 			return err
 		}
 	}
+
+	t.instances.useStartingImage(inst, c.StartingImage)
 
 	t.result.Object = inst.ID
 	t.instances.put(inst)

@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"berth/model"
+	"berth/model/setupcache"
 	"berth/state/memdb"
 )
 
@@ -38,12 +39,27 @@ func (c *ClearCaches) apply(t *entryTx) error {
 	return nil
 }
 
-// CacheID returns the ID of the cache for a run of inst, or "" if the run has no cache. The ID changes when:
+// CacheID returns the ID of the cache for a run of inst, or "" if the run has no cache.
+func (v View) CacheID(inst *model.Instance, run *model.Run) string {
+	// A setup job builds an image, and whatever it downloads belongs in that image.
+	if setupcache.IsCommand(inst.Spec.Command) {
+		return ""
+	}
+	return v.cacheID(inst, run.Epoch.Incarnation)
+}
+
+// SetupCacheID returns the scope within which a new setup job shares starting images, or "" if it shares none. That's
+// the ID of the cache that any other job in its place would get.
+func (v View) SetupCacheID(job *model.Instance) string {
+	return v.cacheID(job, v.Cluster().Incarnation)
+}
+
+// cacheID returns the ID of a job's cache, or "" if it has none. The ID changes when:
 //
 //   - the owner runs ClearCaches
 //   - the owner is removed, because someone else may later get the same user name
 //   - the cluster is restored from a snapshot, because a restore may lose a ClearCaches
-func (v View) CacheID(inst *model.Instance, run *model.Run) string {
+func (v View) cacheID(inst *model.Instance, incarnation uint64) string {
 	scope := inst.CacheScope()
 	if scope == "" {
 		return ""
@@ -62,7 +78,7 @@ func (v View) CacheID(inst *model.Instance, run *model.Run) string {
 
 	// Mix in the cluster's incarnation, which every restore increases, and the log indexes at which the owner was last
 	// removed from the cluster and from the workspace.
-	changes := []uint64{run.Epoch.Incarnation}
+	changes := []uint64{incarnation}
 	for _, from := range []string{scopeCluster, inst.Workspace} {
 		var removedAt uint64
 		if removed := removedUsers.Get(v.txn, "id", inst.Owner, from); removed != nil {

@@ -258,6 +258,7 @@ func (t runRules) next(inst *model.Instance, id string) *model.Run {
 	if w := t.workspace(inst.Workspace); w != nil {
 		run.FollowWorkspace(w)
 	}
+	addSetupMode(run, inst)
 
 	run.Times.SetPhaseTime(model.PhasePending, t.at)
 	if prev := t.latestRun(inst); prev != nil {
@@ -279,6 +280,8 @@ func (t runRules) next(inst *model.Instance, id string) *model.Run {
 
 // add stores run and makes it the latest run of inst.
 func (t runRules) add(inst *model.Instance, run *model.Run, message string) {
+	inst = t.volumes.discardSetupVolume(inst, run)
+
 	// However the run came about, it stays out of the queue until it has an image.
 	if run.Spec.AwaitedSetup() != "" {
 		t.dependencies.hold(inst, run)

@@ -42,14 +42,15 @@ func (s *Service) SaveContainer(ctx context.Context, instruction model.SaveInstr
 	progress := func(bytes int64) { s.store.setProgress(instruction.Name, &oci.PullProgress{DoneBytes: bytes}) }
 
 	saved, err := s.store.cfg.Runtime.Save(ctx, runtime.SaveSpec{
-		Container: instruction.Container,
-		Base:      base,
-		Source:    s.store.sourceWithPeers(instruction.Base),
-		Name:      instruction.Name,
-		Needed:    instruction.Needed,
-		Search:    instruction.Search,
-		Env:       instruction.Env,
-		Progress:  progress,
+		Container:        instruction.Container,
+		Base:             base,
+		Source:           s.store.sourceWithPeers(instruction.Base),
+		Name:             instruction.Name,
+		Needed:           instruction.Needed,
+		Search:           instruction.Search,
+		Env:              instruction.Env,
+		ReplacesSetupEnv: instruction.ReplacesSetupEnv,
+		Progress:         progress,
 	})
 	if err != nil {
 		return model.SavedImage{}, s.saveError(instruction.Name, err)

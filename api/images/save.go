@@ -80,6 +80,8 @@ func saveOnNode(
 
 	_, name := oci.CutScope(stored)
 	isSetup := setupcache.IsImage(name)
+	instruction.ReplacesSetupEnv = isSetup && c.Instance.Setup.IsUpdate()
+
 	values, err := valuesToSearchFor(v, c, isSetup)
 	if err != nil {
 		return saved, err

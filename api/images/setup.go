@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 
@@ -17,10 +18,55 @@ import (
 
 // This file finds the cached results of setups, and setup_save.go adds new ones. See guest/setup/DESIGN.md.
 
-// SetupKey returns a checksum of everything that a setup job depends on, except its files. The owner and the workspace
-// aren't included, because they are the image's scope.
-func SetupKey(v *api.View, job *model.Instance, spec *model.RunSpec) string {
-	var parts []string
+// PlanSetup adds the cache keys to a command that creates a setup job, and chooses its starting image. incremental is
+// nil if the setup isn't. PlanSetup does nothing for other commands.
+func PlanSetup(v *api.View, cmd *state.CreateInstance, incremental *model.IncrementalSetup) {
+	if cmd.Kind != model.KindJob || !setupcache.IsCommand(cmd.Spec.Command) {
+		return
+	}
+
+	job := &model.Instance{
+		Workspace:   cmd.Workspace,
+		Owner:       v.Caller.User,
+		Parent:      v.Caller.Instance,
+		Kind:        cmd.Kind,
+		Spec:        cmd.Spec,
+		Secrets:     cmd.Secrets,
+		Resources:   cmd.Resources,
+		LocalFolder: cmd.LocalFolder,
+	}
+	settings := describeSettings(v, job)
+	cmd.Setup.Key = fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q %q", settings, job.Spec.Command)))
+
+	cache := v.SetupCacheID(job)
+	if incremental == nil || cache == "" || len(cmd.Ranks) > 0 || cmd.JobArray != nil {
+		return
+	}
+
+	// Each checksum covers the earlier steps too, so that a single one identifies a prefix of the commands.
+	sum := sha256.New()
+	fmt.Fprintf(sum, "%q %q", settings, cache)
+	for _, step := range incremental.Steps {
+		fmt.Fprintf(sum, " %q", step)
+		cmd.Setup.Steps = append(cmd.Setup.Steps, fmt.Sprintf("%.16x", sum.Sum(nil)))
+	}
+
+	if incremental.Rebuild {
+		return
+	}
+	for image, name := range usableSetups(v, cmd.Workspace) {
+		if state.CanStartFrom(&cmd.Setup, name) {
+			cmd.StartingImage = image
+			return
+		}
+	}
+}
+
+// describeSettings lists everything that a setup job depends on, except its commands and files. The owner and the
+// workspace aren't included, because they are the image's scope.
+func describeSettings(v *api.View, job *model.Instance) []string {
+	spec := &job.Spec
+	parts := []string{"image " + spec.ImageDigest}
 	for _, variable := range spec.Env {
 		if !isGenerated(job, variable) {
 			parts = append(parts, fmt.Sprintf("%#v", variable))
@@ -45,8 +91,7 @@ func SetupKey(v *api.View, job *model.Instance, spec *model.RunSpec) string {
 	}
 
 	slices.Sort(parts)
-	text := fmt.Appendf(nil, "%q %q %q", spec.ImageDigest, spec.Command, parts)
-	return fmt.Sprintf("%x", sha256.Sum256(text))
+	return parts
 }
 
 // isGenerated reports whether a variable comes from berth or holds one of the template's secrets, such as a login
@@ -61,17 +106,11 @@ func isGenerated(job *model.Instance, variable process.EnvVar) bool {
 	return isReference && isSecret
 }
 
-// CachedSetups returns the caller's usable images of earlier setups with the given SetupKey, newest first. Only the
-// client can tell whether their files match too.
-func CachedSetups(v *api.View, workspace, key string) (found []setupcache.CachedSetup) {
-	owner := oci.Scope{Workspace: workspace, Owner: v.Caller.User}
-	for _, name := range v.SetupImages(owner) {
-		if name.Setup.Key != key || !v.TrustsSetupImage(v.Caller.StateCaller(), name) {
-			continue
-		}
-
-		_, image := oci.CutScope(name.Reference)
-		if v.CanCopyImage(owner, &model.RunSpec{Image: image, ImageDigest: name.Digest}) {
+// CachedSetups returns the caller's usable images of earlier setups with the same settings and commands, newest first.
+// Only the client can tell whether their files match too.
+func CachedSetups(v *api.View, workspace string, build *model.SetupBuild) (found []setupcache.CachedSetup) {
+	for image, name := range usableSetups(v, workspace) {
+		if name.Setup.Key == build.Key || name.Setup.Key == build.ScopedKey() {
 			found = append(found, setupcache.CachedSetup{
 				Image:       image,
 				Notice:      name.Setup.Notice,
@@ -80,6 +119,22 @@ func CachedSetups(v *api.View, workspace, key string) (found []setupcache.Cached
 		}
 	}
 	return found
+}
+
+// usableSetups returns the caller's setup images that it can trust and that a node can get, newest first. Each comes
+// with the name that a request would use for it.
+func usableSetups(v *api.View, workspace string) iter.Seq2[string, *model.ImageName] {
+	owner := oci.Scope{Workspace: workspace, Owner: v.Caller.User}
+	return func(yield func(string, *model.ImageName) bool) {
+		for _, name := range v.SetupImages(owner) {
+			_, image := oci.CutScope(name.Reference)
+			trusted := v.TrustsSetupImage(v.Caller.StateCaller(), name)
+			available := v.CanCopyImage(owner, &model.RunSpec{Image: image, ImageDigest: name.Digest})
+			if trusted && available && !yield(image, name) {
+				return
+			}
+		}
+	}
 }
 
 // resolveUnbuiltSetup is the part of resolve for a setup image that no node has. If the image has yet to be built, it

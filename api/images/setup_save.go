@@ -31,6 +31,9 @@ func SaveSetup(ctx context.Context, v *api.View, c Container) error {
 	if err != nil {
 		return err
 	}
+	if report.StartOver {
+		return ProposeAsLeader(ctx, v, &state.FinishSetup{Job: job.ID, Run: job.Run, StartOver: true})
+	}
 
 	release, err := admitImport(ctx, v, c.Node, job.Workspace)
 	if err != nil {
@@ -57,12 +60,35 @@ func SaveSetup(ctx context.Context, v *api.View, c Container) error {
 		Run:    job.Run,
 		Digest: image.Digest,
 		Blobs:  blobs,
-		Setup: model.SetupImage{
-			Key:         SetupKey(v, job, c.Spec),
-			Observation: report.Observation,
-			Notice:      strings.Join(notices, "; "),
-		},
+		Setup:  describeSetup(&job.Setup, report, notices),
 	})
+}
+
+// describeSetup returns the record for a setup's image.
+func describeSetup(build *model.SetupBuild, report *setupcache.Report, notices []string) model.SetupImage {
+	image := model.SetupImage{Key: build.Key, Observation: report.Observation, Notice: strings.Join(notices, "; ")}
+	if build.IsUpdate() {
+		image.Key = build.ScopedKey()
+	}
+	if shared := report.SharedSteps; shared > 0 && shared <= len(build.Steps) {
+		image.Step = build.Steps[shared-1]
+	}
+	return image
+}
+
+// NameBeingSaved returns the stored name of the image that the leader saves for a setup job.
+func NameBeingSaved(v *api.View, job *model.Instance) string {
+	owner := oci.Scope{Workspace: job.Workspace, Owner: job.Owner}
+	if HasFailedRun(v, job) {
+		return owner.StoredName(job.PartialImageName())
+	}
+	return owner.StoredName(job.SetupImageName())
+}
+
+// HasFailedRun reports whether a setup job's commands have failed, so that its image can only be a starting image.
+func HasFailedRun(v *api.View, job *model.Instance) bool {
+	run := v.Run(job.Run)
+	return run != nil && run.Phase == model.PhaseFailed
 }
 
 // ProposeAsLeader proposes a command on behalf of the cluster rather than v's caller.
@@ -77,7 +103,7 @@ func saveWithEviction(
 	ctx context.Context, v *api.View, c Container, env []string,
 ) (image model.NodeImage, notices []string, err error) {
 	owner := oci.Scope{Workspace: c.Instance.Workspace, Owner: c.Instance.Owner}
-	stored := owner.StoredName(c.Instance.SetupImageName())
+	stored := NameBeingSaved(v, c.Instance)
 
 	var saved model.SavedImage
 	var stranded []string

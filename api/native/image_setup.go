@@ -13,7 +13,6 @@ import (
 	"berth/internal/retry"
 	"berth/internal/words"
 	"berth/model"
-	"berth/model/oci"
 	"berth/state"
 )
 
@@ -89,14 +88,17 @@ func finishSetup(ctx context.Context, s *api.Service, job *model.Instance) {
 			return
 		}
 
+		// A failed setup often has nothing to save, and its user is waiting to hear of the failure.
+		optional := images.HasFailedRun(v, job)
+
 		problem := model.ErrorOf(err)
-		if problem.Code != model.CodeUnavailable {
+		if problem.Code != model.CodeUnavailable && !optional {
 			s.Log.Warn("can't save setup image", "job", job.ID, "err", err)
 			failures++
 		}
 
 		// SaveSetup has already freed all the space that it could, so another attempt would only fail again.
-		if failures >= maxSaveAttempts || model.IsOutOfImageSpace(err) {
+		if optional || failures >= maxSaveAttempts || model.IsOutOfImageSpace(err) {
 			failure := &state.FinishSetup{Job: job.ID, Run: job.Run, Failure: problem.Message}
 			if err := images.ProposeAsLeader(ctx, v, failure); err == nil {
 				return
@@ -152,8 +154,7 @@ func addSaveProgress(v *api.View, inst, out *model.Instance) {
 		return
 	}
 
-	owner := oci.Scope{Workspace: job.Workspace, Owner: job.Owner}
-	if p, saving := askPullProgress(v, volume.Node, owner.StoredName(job.SetupImageName())); saving {
+	if p, saving := askPullProgress(v, volume.Node, images.NameBeingSaved(v, job)); saving {
 		out.Message += " (" + words.Bytes(p.DoneBytes) + " written)"
 	}
 }

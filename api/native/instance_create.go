@@ -51,6 +51,8 @@ func CreateInstance(
 	if err != nil {
 		return nil, err
 	}
+	images.PlanSetup(v, cmd, req.Incremental)
+
 	if req.DryRun {
 		return planInstance(v, cmd, req.Replaces)
 	}

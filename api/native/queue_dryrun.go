@@ -93,13 +93,9 @@ func planInstance(v *api.View, cmd *state.CreateInstance, replaced string) (*mod
 	placement := planPlacement(v, run, w, max(1, inst.Size))
 	inst.Plan = &model.InstancePlan{Spec: inst.Spec, Placement: placement}
 
-	// Look for images cached by earlier setup jobs. The match depends on the secrets, which the response must not
-	// include, so use a copy.
 	if inst.IsSetup() {
-		withSecrets := *inst
-		withSecrets.Secrets = cmd.Secrets
-		inst.Plan.SetupKey = images.SetupKey(v, &withSecrets, &inst.Spec)
-		inst.Plan.CachedSetups = images.CachedSetups(v, w.ID, inst.Plan.SetupKey)
+		inst.Plan.SetupKey = cmd.Setup.ScopedKey()
+		inst.Plan.CachedSetups = images.CachedSetups(v, w.ID, &cmd.Setup)
 	}
 
 	waitMessage, err := state.BindDependencies(v.View, inst, cmd.After)

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -170,8 +171,18 @@ func copyEntry(from, to string, modTime time.Time) error {
 		return nil
 	}
 
+	return copyOwner(from, to)
+}
+
+// copyOwner gives the file or symlink to the same owner as from. It does nothing unless this process is root.
+func copyOwner(from, to string) error {
 	if os.Getuid() != 0 {
-		return nil // only root can change a file's owner
+		return nil
+	}
+
+	info, err := os.Lstat(from)
+	if err != nil {
+		return err
 	}
 	stat := statOf(info)
 	return os.Lchown(to, int(stat.Uid), int(stat.Gid))
@@ -210,3 +221,29 @@ func copyParents(from, to string) error {
 	}
 	return copyEntry(fromDir, toDir, time.Time{}) // the time is ignored for directories
 }
+
+// removeAllExcept deletes name and everything under it, except the paths in kept and the directories that lead to them.
+func removeAllExcept(name string, kept []string) error {
+	if slices.Contains(kept, name) {
+		return nil
+	}
+
+	info, err := os.Lstat(name)
+	leadsToKept := slices.ContainsFunc(kept, func(path string) bool { return isInside(path, name) })
+	if err != nil || !info.IsDir() || !leadsToKept {
+		return os.RemoveAll(name)
+	}
+
+	entries, err := os.ReadDir(name)
+	if err != nil {
+		return err
+	}
+	for _, entry := range entries {
+		if err := removeAllExcept(filepath.Join(name, entry.Name()), kept); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func isInside(name, dir string) bool { return strings.HasPrefix(name, dir+"/") }

@@ -8,6 +8,9 @@ import (
 
 // layout holds the absolute paths that are used to run a setup and to restore its outputs.
 type layout struct {
+	// rootDir is the top of the container's filesystem.
+	rootDir string
+
 	// projectDir is the fixed path at which the setup scripts see the uploaded project. In containers that start from
 	// the setup's image, it's a symlink to workDir.
 	projectDir string
@@ -22,6 +25,9 @@ type layout struct {
 	// reportPath is the JSON file that holds the setupcache.Report, which the server reads when it saves the image.
 	reportPath string
 
+	// stepsDir records which steps have finished while the scripts run.
+	stepsDir string
+
 	// workDir is the container's working directory, where the project was uploaded.
 	workDir string
 }
@@ -30,6 +36,8 @@ type layout struct {
 // tests.
 func newLayout(root, workDir string) layout {
 	return layout{
+		rootDir:      filepath.Join("/", root),
+		stepsDir:     root + setupcache.Dir + "/steps",
 		projectDir:   root + setupcache.Dir + "/project",
 		builtDir:     root + setupcache.BuiltDir,
 		manifestPath: root + setupcache.Dir + "/built.json",

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"berth/model/setupcache"
@@ -21,6 +22,9 @@ type manifest struct {
 	// Outputs is in the order in which to apply the changes. For each of the two directories, deletions come first, and
 	// a new subdirectory comes before its contents.
 	Outputs []output
+
+	// FinishedSteps is how many of the setup's steps succeeded.
+	FinishedSteps int `json:",omitempty"`
 }
 
 // output is one path that the setup scripts created, changed or deleted.
@@ -68,21 +72,28 @@ func isCondaEnv(dir string) bool { return exists(dir + "/conda-meta") }
 
 // saveOutputs finds everything that has changed since the snapshots were taken, moves it to b.builtDir so that it
 // becomes part of the image, and returns the manifest. It then deletes what's left of the uploaded project.
-func (b *build) saveOutputs(snapshots ...*snapshot) (*manifest, error) {
+//
+// linked lists the environments that are symlinks to where they're already saved.
+func (b *build) saveOutputs(linked []string, snapshots ...*snapshot) (*manifest, error) {
 	m := &manifest{ID: rand.Text()}
 
-	// Start empty, discarding anything that the base image or the scripts put here.
-	builtProject := b.builtDir + b.projectDir
-	if err := os.RemoveAll(b.builtDir); err != nil {
+	// Discard anything else that the image or the scripts put here.
+	var kept []string
+	for _, name := range linked {
+		kept = append(kept, b.builtDir+name)
+	}
+	if err := removeAllExcept(b.builtDir, kept); err != nil {
 		return nil, err
 	}
+
+	builtProject := b.builtDir + b.projectDir
 	if err := os.MkdirAll(builtProject, 0o755); err != nil { // #nosec G301 -- for the image's user
 		return nil, err
 	}
 
 	for _, s := range snapshots {
 		m.Outputs = append(m.Outputs, s.deletions()...)
-		if err := b.saveChanges(m, s); err != nil {
+		if err := b.saveChanges(m, s, linked); err != nil {
 			return nil, err
 		}
 	}
@@ -119,12 +130,16 @@ func (s *snapshot) deletions() []output {
 }
 
 // saveChanges saves everything in the snapshot's tree that is new or changed to b.builtDir, and adds it to m.
-func (b *build) saveChanges(m *manifest, s *snapshot) error {
+func (b *build) saveChanges(m *manifest, s *snapshot, linked []string) error {
 	return filepath.Walk(s.dir, func(name string, info fs.FileInfo, err error) error {
 		if err != nil {
 			return err
 		}
 		if name == s.dir {
+			return nil
+		}
+		if slices.Contains(linked, name) {
+			m.Outputs = append(m.Outputs, b.environmentOutput(name))
 			return nil
 		}
 
@@ -153,11 +168,7 @@ func (b *build) saveDir(m *manifest, name string, info fs.FileInfo, existed bool
 
 	// An environment is a single output, and is moved as a whole.
 	if isEnvironment(name) {
-		m.Outputs = append(m.Outputs, output{
-			Path:    []byte(name),
-			Kind:    kindEnvironment,
-			Version: setupcache.LinkVersion(saved),
-		})
+		m.Outputs = append(m.Outputs, b.environmentOutput(name))
 		if err := copyParents(name, saved); err != nil {
 			return err
 		}
@@ -169,10 +180,18 @@ func (b *build) saveDir(m *manifest, name string, info fs.FileInfo, existed bool
 
 	// Any other directory is saved empty. The walk goes on to save its contents one by one.
 	m.Outputs = append(m.Outputs, output{Path: []byte(name), Kind: kindDirectory})
+	if exists(saved) { // it leads to a linked environment
+		return nil
+	}
 	if err := copyParents(name, saved); err != nil {
 		return err
 	}
 	return copyEntry(name, saved, info.ModTime())
+}
+
+// environmentOutput returns the output for the environment at name.
+func (b *build) environmentOutput(name string) output {
+	return output{Path: []byte(name), Kind: kindEnvironment, Version: setupcache.LinkVersion(b.builtDir + name)}
 }
 
 // saveFile saves the file or symlink name and adds it to m, if it's new or its content has changed. before is the

@@ -24,6 +24,9 @@ func (b *build) writeReport(report setupcache.Report, built *manifest) error {
 	if err := writeJSON(b.manifestPath, built); err != nil {
 		return err
 	}
+
+	// Mark the image as coming from a setup, so that its containers call Restore when they start.
+	report.Env = append([]string{setupcache.ImageVariable + "=1"}, report.Env...)
 	return writeJSON(b.reportPath, report)
 }
 

@@ -20,10 +20,16 @@ import (
 // berth_save writes that file. It runs both as an exit trap, in case the script calls exit, and after the script, in
 // case the script sets its own trap.
 //
+// berth_checkpoint implements setupcache.Checkpoint. It creates a file in the directory $3, and then waits for
+// timestampTick, so that the next step's files are newer.
+//
 // The rest lets commands that were written for an interactive shell work. berth_conda loads the shell hook of conda,
 // mamba or micromamba the first time that the script calls its "activate" command. And if the script runs as root (the
 // owner of /proc/1) in an image without sudo, a sudo function simply runs its arguments.
-const shellWrapper = `berth_script=$1 berth_file=$2; set --
+const shellWrapper = `berth_script=$1 berth_file=$2 berth_steps=$3; set --
+berth_checkpoint() {
+	{ berth_status=$?; : >"$berth_steps/$1"; command -p sleep 0.02 || :; return $berth_status; } 2>/dev/null
+}
 berth_save() { { set +x; } 2>/dev/null; command -p cat /proc/self/environ >|"$berth_file"; }
 berth_conda() {
 	[ "${3-}" = activate ] || { shift; command "$@"; return; }
@@ -67,6 +73,9 @@ func (b *build) runScripts() ([]string, error) {
 	env["HOME"] = "/root"
 	env, err := b.runScript(b.rootScript, nil, env)
 	if err != nil {
+		return nil, err
+	}
+	if err := b.finishRootStep(); err != nil {
 		return nil, err
 	}
 
@@ -117,8 +126,7 @@ func (b *build) imageVariables(initial, env environment) []string {
 		env[setupcache.PathVariable] = requestedPath
 	}
 
-	// Mark the image as coming from a setup, so that its containers call Restore when they start.
-	env[setupcache.ImageVariable] = "1"
+	delete(env, setupcache.ImageVariable) // the report adds it
 	return env.list()
 }
 
@@ -141,7 +149,7 @@ func (b *build) runScript(script string, user *syscall.Credential, env environme
 	}
 
 	// "setup" becomes $0, which the shell prints at the start of its error messages.
-	args := []string{"-c", oneLine.Replace(shellWrapper), "setup", script, envFile}
+	args := []string{"-c", oneLine.Replace(shellWrapper), "setup", script, envFile, b.stepsDir}
 	cmd := exec.Command(account.FindShell(), args...) // #nosec G204 -- the user's script in the user's container
 	cmd.Dir = b.projectDir
 	cmd.Env = env.list()

@@ -44,6 +44,9 @@ type build struct {
 	script     string   // runs second, as user
 	patterns   []string // the extra inputs that berth.yaml lists
 
+	// mode is the value of setupcache.ModeVariable. It's empty unless the setup is incremental.
+	mode string
+
 	// user is the image's user. If it's nil, script runs as the same user as this process.
 	user *syscall.Credential
 
@@ -60,6 +63,7 @@ func Run(rootScript, script string, patterns []string) int {
 		rootScript:    rootScript,
 		script:        script,
 		patterns:      patterns,
+		mode:          os.Getenv(setupcache.ModeVariable),
 		killLeftovers: killAll,
 	}
 
@@ -98,70 +102,141 @@ func (b *build) runAsJob() error {
 	return b.run()
 }
 
-// run runs the scripts, saves their outputs, and writes the report that lists their inputs.
+// run runs the scripts, saves their outputs, and writes the report that lists their inputs. If an incremental setup
+// fails, run still does all that for the steps that have finished.
 func (b *build) run() error {
 	if err := b.moveUpload(); err != nil {
 		return fmt.Errorf("copy the uploaded files: %w", err)
 	}
+	start, err := b.readStartingImage()
+	if err != nil {
+		return fmt.Errorf("read the earlier setup's image: %w", err)
+	}
 
+	result, err := b.observeScripts(start)
+	if err != nil {
+		return err
+	}
+
+	// Even a failed update starts over, because the old files may be the cause.
+	if err := b.checkRewrite(start, result.steps); err != nil {
+		printNote("%v. Starting over with a clean build, so that nothing stays compiled against old packages", err)
+		return b.writeReport(setupcache.Report{StartOver: true}, &manifest{})
+	}
+
+	sharedSteps := b.sharedSteps(start, result.steps)
+	if result.scriptErr == nil {
+		return b.saveResult(start, result, sharedSteps)
+	}
+
+	if sharedSteps > 0 {
+		printNote("keeping what the setup has installed so far, to speed up the next try")
+		if err := b.saveResult(start, result, sharedSteps); err != nil {
+			printNote("%v", err)
+		}
+	} else if b.mode == setupcache.ModeUpdate {
+		printNote("the setup ran on top of an earlier one. If its leftovers are the cause, try --rebuild")
+	}
+	return result.scriptErr
+}
+
+// scriptResult is what a run of the scripts did.
+type scriptResult struct {
+	// project and data are the two directories as they were before the scripts ran.
+	project, data *snapshot
+
+	scriptErr error
+	steps     *progress
+	env       []string // the variables to store in the image
+
+	// inputs holds the files that the scripts used. It's incomplete if trackingErr is set.
+	inputs      setupcache.Inputs
+	trackingErr error
+}
+
+// observeScripts runs the scripts, and records what they did. The failure of a script is part of the result.
+func (b *build) observeScripts(start *startingImage) (*scriptResult, error) {
 	// Record the state of the files before the scripts run. The snapshots stay in memory, out of the scripts' reach.
 	project, err := takeSnapshot(b.projectDir)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	data, err := takeSnapshot(b.dataDir())
 	if err != nil {
-		return err
+		return nil, err
 	}
+	result := &scriptResult{project: project, data: data}
 
-	// Start tracking reads. If that doesn't work, the setup still runs, and trackingErr is handled below.
-	trackingErr := checkReadTracking(filepath.Dir(b.projectDir))
+	if err := b.linkEnvironments(start); err != nil {
+		return nil, fmt.Errorf("reuse the earlier setup's environment: %w", err)
+	}
+	if err := b.createStepsDir(); err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(b.stepsDir) //nolint:errcheck // harmless if it stays
+
+	// Start tracking reads. If that doesn't work, the setup still runs.
+	result.trackingErr = checkReadTracking(filepath.Dir(b.projectDir))
 	stopWatching := project.watchOpens()
 
 	// Let the clock advance, so that whatever the scripts change gets a later timestamp than those recorded so far.
-	start := time.Now()
+	started := time.Now()
 	time.Sleep(timestampTick)
 
 	// Kill background processes before looking at the results. Otherwise one of them could read a file after the
 	// inputs have been collected, or overwrite the report.
-	env, scriptErr := b.runScripts()
+	result.env, result.scriptErr = b.runScripts()
 	b.killLeftovers()
 	opened, watchErr := stopWatching()
-	if scriptErr != nil {
-		return scriptErr
-	}
-	if trackingErr == nil {
-		trackingErr = watchErr
+	if result.trackingErr == nil {
+		result.trackingErr = watchErr
 	}
 
-	// Collect the inputs first, because saving the outputs reads and moves the project's files.
-	inputs := project.usedInputs(opened)
-	built, err := b.saveOutputs(project, data)
+	// Collect the inputs right away, because all later steps read or move the project's files.
+	result.inputs = project.usedInputs(opened)
+	result.steps = b.readProgress(started, result.scriptErr == nil)
+	return result, nil
+}
+
+// saveResult moves the scripts' outputs into the image, and writes the report.
+func (b *build) saveResult(start *startingImage, result *scriptResult, sharedSteps int) error {
+	built, err := b.saveOutputs(b.linkedEnvironments(start), result.project, result.data)
 	if err != nil {
 		return fmt.Errorf("save the files it built: %w", err)
+	}
+	built.FinishedSteps = result.steps.finished()
+
+	// An update depends on its starting image's inputs too, because a tool may skip what it has already installed.
+	inputs := setupcache.Inputs{
+		Read:     slices.Concat(result.inputs.Read, start.Inputs.Read),
+		Listed:   slices.Concat(result.inputs.Listed, start.Inputs.Listed),
+		Patterns: b.patterns,
 	}
 
 	// Checking whether a path exists leaves no trace, so add the paths that the scripts are likely to have checked.
 	inputs.Probed = slices.Concat(
-		project.createdPaths(built),
+		result.project.createdPaths(built),
 		setupcache.ProjectFiles(),
 		mentionedPaths(b.rootScript+"\n"+b.script),
+		start.Inputs.Probed,
 	)
-	inputs.Patterns = b.patterns
 
 	// A missed input would let a stale image be reused. When in doubt, depend on the whole upload.
-	if trackingErr != nil {
-		printNote("can't tell which files the setup used (%v), so it reruns when any file changes", trackingErr)
+	if err := result.trackingErr; err != nil {
+		printNote("can't tell which files the setup used (%v), so it reruns when any file changes", err)
 		inputs = setupcache.Everything()
 	}
 	inputs = inputs.Compact()
 
+	changedDirs := slices.Concat(b.changedDirs(result.steps.started), start.ChangedDirs)
+	slices.Sort(changedDirs)
+
 	observation := setupcache.Observation{
 		Inputs:      inputs,
-		Digest:      inputs.Digest(project.tree()),
-		ChangedDirs: b.changedDirs(start),
+		Digest:      inputs.Digest(result.project.tree()),
+		ChangedDirs: slices.Compact(changedDirs),
 	}
-	return b.writeReport(setupcache.Report{Observation: observation, Env: env}, built)
+	return b.writeReport(setupcache.Report{Observation: observation, Env: result.env, SharedSteps: sharedSteps}, built)
 }
 
 // moveUpload moves the upload to the fixed project path, and leaves a symlink in its place. Virtual environments and

@@ -152,9 +152,9 @@ func TestManyInputs(t *testing.T) {
 
 func TestEnvironment(t *testing.T) {
 	for script, want := range map[string]string{
-		"export A='1\n2'; B=3; cd lib":         "A=1\n2 BERTH_SETUP=1",
-		"export A=1; exit 0":                   "A=1 BERTH_SETUP=1",
-		"trap true EXIT; export A= # comment":  "A= BERTH_SETUP=1",
+		"export A='1\n2'; B=3; cd lib":         "BERTH_SETUP=1 A=1\n2",
+		"export A=1; exit 0":                   "BERTH_SETUP=1 A=1",
+		"trap true EXIT; export A= # comment":  "BERTH_SETUP=1 A=",
 		"mkdir .venv; touch .venv/pyvenv.cfg":  "BERTH_SETUP=1 PATH=P/.venv/bin:/usr/bin:/bin VIRTUAL_ENV=P/.venv",
 		"mkdir -p env/conda-meta; PATH=/other": "BERTH_SETUP=1 CONDA_PREFIX=P/env PATH=P/env/bin:/other",
 	} {

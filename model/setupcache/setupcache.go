@@ -52,10 +52,19 @@ func IsCommand(args []string) bool {
 	return len(args) >= 4 && args[0] == process.HelperPath && args[1] == "setup"
 }
 
-// Report is what a successful setup leaves at ReportPath.
+// Report is what a setup leaves at ReportPath. A failed setup leaves one only if its image can be a starting image.
 type Report struct {
 	Observation
-	Env []string `json:"env"` // the variables that the setup exported, as NAME=VALUE
+
+	// Env holds ImageVariable, followed by the variables that the setup exported, as NAME=VALUE.
+	Env []string `json:"env"`
+
+	// SharedSteps is how many of the setup's steps a later setup must have in order to start from its image. It's zero
+	// if the image is no starting image.
+	SharedSteps int `json:"shared_steps,omitempty"`
+
+	// StartOver is set if an update must be discarded, and the setup run on its base image.
+	StartOver bool `json:"start_over,omitempty"`
 }
 
 // Observation records what a setup used while it ran. The setup's image is valid for any upload for which

@@ -38,6 +38,11 @@ func environment(image *imageDetails, spec runtime.Spec) ([]string, error) {
 	}
 
 	imageEnv := mergeEnv(defaults, image.config.Env)
+	if envValue(spec.Env, setupcache.ModeVariable) == setupcache.ModeUpdate {
+		// A setup that runs on an earlier setup's image must see the same variables as a clean build.
+		imageEnv = mergeEnv(defaults, setupcache.WithoutSetupVariables(image.config.Env))
+	}
+
 	pwd := "PWD=" + workDir(image, spec)
 	requested, err := expandEnv(append([]string{pwd}, imageEnv...), spec)
 	if err != nil {

@@ -184,7 +184,16 @@ func (n *createFlags) setupRequest(base *model.RunSpec) (*model.CreateInstanceRe
 
 	// berth-helper runs the scripts, and must be PID 1 to observe them.
 	rootScript := strictScript(own.setup.rootScript())
-	script := strictScript(strings.Join(n.file.setup.command, ""))
+	commands := strings.Join(n.file.setup.command, "")
+	script := strictScript(commands)
+	if own.setup.incremental {
+		r.Incremental = &model.IncrementalSetup{Rebuild: n.rebuild}
+		script, r.Incremental.Steps = splitIntoSteps(rootScript, commands)
+
+		// Starting images are shared among the same jobs as caches are.
+		r.Cache = n.request.Cache
+		r.LocalFolder.Repository = n.request.LocalFolder.Repository
+	}
 	r.Command = setupcache.Command(rootScript, script, own.setup.inputs)
 	r.Entrypoint = []string{""}
 	r.Init = new(false)

@@ -8,13 +8,18 @@ import (
 )
 
 // setupFlags are the settings that only the setup in berth.yaml has.
-type setupFlags struct{ root, inputs []string }
+type setupFlags struct {
+	root, inputs []string
+	incremental  bool
+}
 
 const rootKey = "root"
 
 func (s *setupFlags) addFlags(f *pflag.FlagSet) {
 	f.StringArrayVar(&s.root, rootKey, nil, "commands to run first, as root, e.g. to install system packages")
 	f.StringArrayVar(&s.inputs, "inputs", nil, "files, directories or patterns that trigger a rebuild even if the setup doesn't read them")
+	f.BoolVar(&s.incremental, "incremental", false,
+		"the commands are safe to rerun on their own result, so update the last environment instead of rebuilding it")
 }
 
 func (s *setupFlags) rootScript() string { return joinCommands(s.root) }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"berth/api/client"
 	"berth/cmd/berth/cli"
@@ -59,6 +60,9 @@ func (n *createFlags) startSetup(
 
 	r := *s.request
 	r.Name = s.jobName(checksum)
+	if r.Incremental != nil && r.Incremental.Rebuild {
+		r.Name += "-clean" // a rebuild must not join an update
+	}
 	r.Upload = to.Upload
 	r.WorkDir = to.WorkDir
 	r.Provenance = nil // other commits reuse the image, so the setup must not see this one
@@ -112,9 +116,6 @@ func (n *createFlags) joinSetup(
 	case job.Description != setupDescription:
 		return nil, model.Errorf(model.CodeExists, "the name %s is taken", name).
 			Advise("To free it: `berth set %s --name NAME`", name)
-	case job.Reason == model.ReasonSaveFailed && !n.rebuild:
-		a.PrintNote("Trying again to save the image of %s. To start over, add --rebuild", name)
-		return cl.StartInstance(ctx, job.ID)
 	case job.IsEndedJob():
 		return nil, nil
 	}
@@ -202,7 +203,7 @@ var settingByReason = map[string]string{
 func explainSetupFailure(job *model.Instance, whatFailed string, cause error) error {
 	if job.Reason == model.ReasonSaveFailed {
 		return message.Errorf("%s: setup %s", whatFailed, job.Message).
-			Advise("Run the same command to retry the save. To start over, add --rebuild")
+			Advise("To retry only the save: `berth start %s`", job.Name)
 	}
 
 	detail := stateText(job)
@@ -226,7 +227,7 @@ func isBuilding(ctx context.Context, cl *client.Client, inst *model.Instance, s 
 		return false
 	}
 	job, err := cl.Instances.Get(ctx, inst.SetupJob)
-	return err == nil && job.Name == s.jobName(checksumOf(s.files))
+	return err == nil && strings.HasPrefix(job.Name, s.jobName(checksumOf(s.files)))
 }
 
 // hasFailedSetup reports whether an instance never got its image, because its setup failed or was deleted.

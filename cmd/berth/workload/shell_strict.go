@@ -33,13 +33,17 @@ var (
 
 // strictScript rewrites a script that runs with set -e, so that it also stops if the first command in "a && b" or
 // "a | b" fails. Line numbers don't change.
-func strictScript(script string) string {
+func strictScript(script string) string { return editScript(script, nil) }
+
+// editScript is like strictScript, but also inserts code before some top-level statements. before maps their offsets to
+// the code, which only runs if the previous statement didn't stop the script.
+func editScript(script string, before map[uint]string) string {
 	file, err := syntax.NewParser().Parse(strings.NewReader(script), "")
 	if err != nil {
 		return script // the shell will report the syntax error
 	}
 
-	e := &scriptEditor{script: script, inserts: make([]string, len(script)+1)}
+	e := &scriptEditor{script: script, inserts: make([]string, len(script)+1), before: before}
 	syntax.Walk(file, e.visit)
 
 	var out strings.Builder
@@ -57,7 +61,8 @@ func strictScript(script string) string {
 // scriptEditor walks a script's syntax tree and collects the text that strictScript inserts.
 type scriptEditor struct {
 	script        string
-	inserts       []string // inserts[i] goes before byte i of the script
+	inserts       []string        // inserts[i] goes before byte i of the script
+	before        map[uint]string // as passed to editScript
 	needsPipefail bool
 }
 
@@ -75,6 +80,9 @@ func (e *scriptEditor) visit(node syntax.Node) bool {
 	switch n := node.(type) {
 	case *syntax.File:
 		e.checkLists(n.Stmts, syntax.Pos{})
+		for offset, code := range e.before {
+			e.inserts[offset] += code
+		}
 	case *syntax.Subshell:
 		e.checkLists(n.Stmts, syntax.Pos{})
 	case *syntax.CaseItem:

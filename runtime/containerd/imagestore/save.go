@@ -18,6 +18,7 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"berth/model/oci"
+	"berth/model/setupcache"
 	"berth/runtime"
 	"berth/runtime/containerd/connection"
 )
@@ -54,6 +55,10 @@ func (s *Store) AddLayer(
 		// The base's compressed layers may have been deleted to save space, so restore them.
 		if err := s.completeBase(ctx, parts, spec.Source, space); err != nil {
 			return nil, err
+		}
+
+		if spec.ReplacesSetupEnv {
+			parts.config.Config.Env = setupcache.WithoutSetupVariables(parts.config.Config.Env)
 		}
 
 		// If a variable is set twice, the last value wins.

@@ -1,0 +1,55 @@
+package setupcache
+
+import (
+	"fmt"
+	"strings"
+)
+
+// An incremental setup is one whose commands are safe to run again on their own result. So instead of the base image,
+// it can start from a starting image, which an earlier setup with the same first commands has built. Such a run is
+// called an update.
+//
+// Its progress is counted in steps. The root script is the first step, if there is one. Each top-level command of the
+// user's script is another.
+
+// ModeVariable tells an incremental setup job which kind of run it is. Other setups don't have it.
+const ModeVariable = "BERTH_SETUP_MODE"
+
+// Values of ModeVariable.
+const (
+	ModeClean  = "clean"
+	ModeUpdate = "update"
+)
+
+// MaxSteps limits the steps of an incremental setup, which are stored in the cluster's replicated state.
+const MaxSteps = 200
+
+// checkpointCommand is the shell function that berth-helper provides for Checkpoint.
+const checkpointCommand = "berth_checkpoint "
+
+// Checkpoint returns the shell code that goes before a top-level command, to record that the given number of steps have
+// finished. It doesn't change $? or trigger set -e.
+func Checkpoint(steps int) string { return fmt.Sprintf("%s%d && :; ", checkpointCommand, steps) }
+
+// CountSteps returns the number of steps in a setup's two scripts, either of which may be empty.
+func CountSteps(rootScript, script string) int {
+	steps := 0
+	if rootScript != "" {
+		steps++
+	}
+	if script != "" {
+		steps += strings.Count(script, checkpointCommand) + 1
+	}
+	return steps
+}
+
+// WithoutSetupVariables returns the environment that a setup's image had before the setup added to it. It relies on
+// two facts: a save appends Report.Env to the image's list, and Report.Env starts with ImageVariable.
+func WithoutSetupVariables(imageEnv []string) []string {
+	for i := len(imageEnv) - 1; i >= 0; i-- {
+		if strings.HasPrefix(imageEnv[i], ImageVariable+"=") {
+			return imageEnv[:i:i]
+		}
+	}
+	return imageEnv
+}

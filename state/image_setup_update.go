@@ -1,0 +1,101 @@
+package state
+
+import (
+	"slices"
+	"time"
+
+	"berth/model"
+	"berth/model/oci"
+	"berth/model/process"
+	"berth/model/setupcache"
+)
+
+// An incremental setup job can run on a starting image instead of its base image. Such an update is like any other
+// setup, except that it may have to start over. And if an incremental setup fails, the leader saves it anyway, as a
+// starting image for the next try.
+
+// useStartingImage turns a new setup job into an update of the named image. If the image is gone, or the name is empty,
+// the job stays a clean build. The caller must write job.
+func (t instanceRules) useStartingImage(job *model.Instance, image string) {
+	if image == "" {
+		return
+	}
+
+	scope := oci.Scope{Workspace: job.Workspace, Owner: job.Owner}
+	name := t.view().ImageName(scope.StoredName(image))
+	if name == nil || !CanStartFrom(&job.Setup, name) || t.view().WithdrawnImage(name.Digest) != nil {
+		return
+	}
+
+	job.Setup.BaseImage = job.Spec.Image
+	job.Setup.BaseDigest = job.Spec.ImageDigest
+	job.Spec.Image = image
+	job.Spec.ImageDigest = name.Digest
+}
+
+// CanStartFrom reports whether one of its owner's images is a starting image for a setup.
+func CanStartFrom(build *model.SetupBuild, name *model.ImageName) bool {
+	return name.Setup != nil && slices.Contains(build.Steps, name.Setup.Step)
+}
+
+// addSetupMode tells a new run of an incremental setup whether it's an update.
+func addSetupMode(run *model.Run, inst *model.Instance) {
+	if mode := inst.Setup.Mode(); mode != "" {
+		variable := process.EnvVar{Name: setupcache.ModeVariable, Value: mode}
+		run.Spec.Env = append(slices.Clone(run.Spec.Env), variable)
+	}
+}
+
+// startOver discards the finished run of an update, and queues a clean build in its place.
+func (t instanceRules) startOver(job *model.Instance) error {
+	if !job.Setup.IsUpdate() {
+		return model.Errorf(model.CodeConflict, "%s asked to start over, but is already a clean build", job.Name)
+	}
+
+	clean := *job
+	clean.Spec.Image = job.Setup.BaseImage
+	clean.Spec.ImageDigest = job.Setup.BaseDigest
+	clean.Setup.BaseImage = ""
+	clean.Setup.BaseDigest = ""
+
+	t.restarter.addNextRuns(&clean, t.latestRun(job), failureCounts{}, time.Time{}, "starting over with a clean build")
+	return nil
+}
+
+// discardSetupVolume makes a setup job's next run start on a new volume, and returns the updated job. Otherwise the
+// commands would run among their own leftovers, and the report would miss what those were built from. It does nothing
+// for other instances.
+func (t volumeRules) discardSetupVolume(job *model.Instance, next *model.Run) *model.Instance {
+	adoptsContainer := next.Volume != ""
+	old := volumes.Get(t, "id", job.Volume)
+	if !job.IsSetup() || old == nil || adoptsContainer {
+		return job
+	}
+
+	t.discard(old, "the setup is starting over")
+	fresh := *job
+	fresh.Volume = ""
+	return &fresh
+}
+
+// hasPartialBuild reports whether inst is a failed incremental setup that the leader has yet to save. run is its latest
+// run, or nil.
+func hasPartialBuild(inst *model.Instance, run *model.Run) bool {
+	if len(inst.Setup.Steps) == 0 || inst.Setup.FailureHandled || inst.Desired != model.DesiredRunning {
+		return false
+	}
+	if run == nil || run.Phase != model.PhaseFailed || inst.NextRun != "" {
+		return false
+	}
+
+	// A command must have reported its own failure, or that of a compiler that ran out of memory. After a timeout or
+	// with a full disk, packages may be half installed.
+	return run.Reason == model.ReasonExited || run.Reason == model.ReasonChildOOM
+}
+
+// finishPartialBuild lets a failed setup end, whether or not its image was saved.
+func (t instanceRules) finishPartialBuild(job *model.Instance) {
+	ended := *job
+	ended.Setup.FailureHandled = true
+	t.put(&ended)
+}
