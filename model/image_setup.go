@@ -39,6 +39,22 @@ type SetupBuild struct {
 	FailureHandled bool `json:"-" cbor:"5,keyasint,omitempty"`
 }
 
+// Validate checks the keys of a new setup job.
+func (b *SetupBuild) Validate() error {
+	if b.BaseImage != "" || b.BaseDigest != "" {
+		return InvalidField("setup", "can't start as an update")
+	}
+	if len(b.Steps) > setupcache.MaxSteps {
+		return InvalidField("incremental.steps", "too many steps (max %d)", setupcache.MaxSteps)
+	}
+	for _, checksum := range append([]string{b.Key}, b.Steps...) {
+		if err := validateName("setup", checksum, MaxName); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // IsUpdate reports whether the job runs on a starting image.
 func (b *SetupBuild) IsUpdate() bool { return b.BaseImage != "" }
 

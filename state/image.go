@@ -150,7 +150,8 @@ func (t *entryTx) setImageNameFor(by Caller, scope oci.Scope, image NamedImage) 
 		return err
 	}
 	if setup := image.Setup; setup != nil {
-		if len(setup.Key) > model.MaxName || setup.Observation.Size() > setupcache.MaxObservationSize {
+		hasLongKey := len(setup.Key) > model.MaxName || len(setup.Step) > model.MaxName
+		if hasLongKey || setup.Observation.Size() > setupcache.MaxObservationSize {
 			return model.InvalidField("inputs", "too many paths (max %d bytes)", setupcache.MaxObservationSize)
 		}
 	}

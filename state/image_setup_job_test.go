@@ -3,18 +3,25 @@ package state
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"pgregory.net/rapid"
 
 	"berth/model"
+	"berth/model/oci"
 	"berth/model/setupcache"
+	"berth/state/memdb"
 )
 
 // addSetup makes c a setup job for the flag setup, or an instance that needs the image of one for built-by=JOB.
 func (l *line) addSetup(c *CreateInstance) {
 	if l.has("setup") {
 		c.Spec.Command = setupcache.Command("", "make", nil)
+	}
+	if steps := l.get("steps", ""); steps != "" {
+		c.Setup = model.SetupBuild{Key: "key", Steps: strings.Split(steps, ",")}
+		c.StartingImage = l.get("start-from", "")
 	}
 	if job := l.get("built-by", ""); job != "" {
 		c.Spec.Image = setupcache.ImageName(model.Slugify(c.Spec.Image), job)
@@ -46,6 +53,12 @@ func (m *modelRun) setups(t *rapid.T) {
 			return
 		}
 		c := create(other.Workspace, model.RunSpec{Image: "i", Command: setupcache.Command("", "make", nil)})
+		if rapid.Bool().Draw(t, "incremental") {
+			c.Setup = model.SetupBuild{Key: "key", Steps: []string{"step"}}
+			if name := memdb.First(imageNames.Scan(m.view(), "workspace", other.Workspace)); name != nil {
+				_, c.StartingImage = oci.CutScope(name.Reference)
+			}
+		}
 		m.do(t, c, rootCaller)
 		m.placeStarted(t, c.ID)
 		if job = m.view().Instance(c.ID); job == nil {
@@ -64,13 +77,16 @@ func (m *modelRun) setups(t *rapid.T) {
 	m.do(t, dependent, rootCaller)
 
 	if run := m.view().Run(job.Run); run != nil && run.Phase.IsActive() && m.boots[run.Node] != nil {
+		phase := one(t, []model.Phase{model.PhaseSucceeded, model.PhaseSucceeded, model.PhaseFailed}, "phase")
 		m.report(t, run.Node, func(r *model.Report) {
-			r.Runs = []model.RunReport{{Run: run.ID, Epoch: run.Epoch, Phase: model.PhaseSucceeded}}
+			r.Runs = []model.RunReport{{Run: run.ID, Epoch: run.Epoch, Phase: phase, Reason: model.ReasonExited}}
 		})
 	}
 	if rapid.Bool().Draw(t, "finishes") {
 		failure := one(t, []string{"", "", "disk full"}, "failure")
 		finish := &FinishSetup{Job: job.ID, Run: job.Run, Digest: fmt.Sprintf("sha256:%064d", 7), Failure: failure}
+		finish.Setup.Step = "step"
+		finish.StartOver = job.Setup.IsUpdate() && rapid.Bool().Draw(t, "starts over")
 		m.do(t, finish, Caller{Role: model.RoleSystem})
 	}
 }
@@ -84,6 +100,9 @@ func expectedSetupState(v View, inst *model.Instance) model.DependencyState {
 	job := v.Instance(setupcache.JobOf(inst.Spec.Image))
 	if job == nil || job.Desired == model.DesiredDeleted || job.SaveFailure != "" || job.Owner != inst.Owner {
 		return model.DependencyFailed
+	}
+	if job.IsSavingImage() { // even a failed run may be an update that starts over
+		return model.DependencyWaiting
 	}
 	if run := v.Run(job.Run); run != nil && run.Phase.IsTerminal() && run.Phase != model.PhaseSucceeded {
 		return model.DependencyFailed
@@ -122,7 +141,10 @@ func startSetupWorld(t *testing.T, commands ...string) *world {
 }
 
 func (w *world) mustFinishSetup(setup model.SetupImage) {
-	finish := &FinishSetup{Job: "s", Run: "rs", Digest: fmt.Sprintf("sha256:%064d", 7), Setup: setup}
+	w.mustApplyAsLeader(&FinishSetup{Job: "s", Run: "rs", Digest: fmt.Sprintf("sha256:%064d", 7), Setup: setup})
+}
+
+func (w *world) mustApplyAsLeader(finish *FinishSetup) {
 	w.index++
 	result := must(w.store.Apply(w.index, must(Encode(finish, Caller{Role: model.RoleSystem}, w.clock))))
 	if result.Err != nil {

@@ -83,6 +83,9 @@ func (c *CreateInstance) create(t *entryTx) error {
 	if err := c.Overrides.Validate(); err != nil {
 		return err
 	}
+	if err := c.Setup.Validate(); err != nil {
+		return err
+	}
 
 	inst := &model.Instance{
 		ID:                 c.ID,

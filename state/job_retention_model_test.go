@@ -103,6 +103,9 @@ func oneClockHolds(_, v View, _ Command) error {
 		if run := v.Run(job.Run); job.IsSetup() && run != nil && run.Phase == model.PhaseSucceeded {
 			live = job.SaveFailure == "" // a setup isn't over until its image is saved
 		}
+		if run := v.Run(job.Run); len(job.Setup.Steps) > 0 && run != nil && run.Phase == model.PhaseFailed {
+			live = run.Reason == model.ReasonExited && !job.Setup.FailureHandled // nor is a failed incremental one
+		}
 		hasEnded := job.Kind == model.KindJob && !live && (job.Run != "" || job.JobArray != nil)
 		hasClock := hasEnded && !job.IsPart() && !job.Keep && job.ToBeDeletedAt.IsZero() && !strings.HasPrefix(job.Owner, model.FormerUserPrefix)
 		if hasEnded == job.EndedAt.IsZero() || hasClock == job.ExpiresAt.IsZero() ||
