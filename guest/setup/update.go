@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"berth/internal/words"
 	"berth/model/setupcache"
 )
 
@@ -112,7 +113,7 @@ func (b *build) checkRewrite(start *startingImage, steps *progress) error {
 	})
 
 	if rewritten > kept/maxRewrittenFraction {
-		return fmt.Errorf("the update rewrote %d MiB", rewritten>>20)
+		return fmt.Errorf("the update rewrote %s", words.Bytes(rewritten))
 	}
 	return nil
 }
