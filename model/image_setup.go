@@ -2,7 +2,9 @@ package model
 
 import (
 	"cmp"
+	"slices"
 
+	"berth/model/process"
 	"berth/model/setupcache"
 )
 
@@ -58,15 +60,18 @@ func (b *SetupBuild) Validate() error {
 // IsUpdate reports whether the job runs on a starting image.
 func (b *SetupBuild) IsUpdate() bool { return b.BaseImage != "" }
 
-// Mode returns the job's value for setupcache.ModeVariable, or "" if it isn't incremental.
-func (b *SetupBuild) Mode() string {
-	switch {
-	case b.IsUpdate():
-		return setupcache.ModeUpdate
-	case len(b.Steps) > 0:
-		return setupcache.ModeClean
+// AddSetupMode tells a run whether it's an update, if its instance is an incremental setup. Call it whenever the run has
+// copied the instance's variables.
+func (r *Run) AddSetupMode(inst *Instance) {
+	if len(inst.Setup.Steps) == 0 {
+		return
 	}
-	return ""
+
+	mode := process.EnvVar{Name: setupcache.ModeVariable, Value: setupcache.ModeClean}
+	if inst.Setup.IsUpdate() {
+		mode.Value = setupcache.ModeUpdate
+	}
+	r.Spec.Env = append(slices.Clone(r.Spec.Env), mode)
 }
 
 // ScopedKey returns the key for an update's image. It inherits files that its inputs don't explain, so unlike a clean

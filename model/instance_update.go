@@ -176,6 +176,7 @@ func (r *Run) WithSettingsOf(i *Instance) *Run {
 	updated.Priority = i.Priority
 	updated.Preemptible = i.Preemptible
 	if pending {
+		updated.AddSetupMode(i)
 		updated.Resources = i.Resources
 		updated.Project = i.Project
 		updated.InheritsOnFault = false // Spec.OnFault now holds the instance's value, not the workspace's.

@@ -51,7 +51,9 @@ func (c *FinishSetup) apply(t *entryTx) error {
 		t.instances.finishPartialBuild(job)
 
 		// The report of a failed run may be forged, so its image must never count as a result.
-		return c.nameImage(t, job, job.PartialImageName(), model.SetupImage{Step: c.Setup.Step})
+		partial := c.Setup
+		partial.Key = ""
+		return c.nameImage(t, job, job.PartialImageName(), partial)
 	}
 
 	if err := c.nameImage(t, job, job.SetupImageName(), c.Setup); err != nil {
@@ -142,6 +144,19 @@ func (t instanceRules) resumeSetup(job *model.Instance) error {
 	t.result.Object = job.ID
 	t.result.Run = job.Run
 	return nil
+}
+
+// checkSetupUnchanged refuses to change what a setup job's image is built from. The image is cached under a key that
+// was computed from the original settings.
+func checkSetupUnchanged(old, updated *model.Instance) error {
+	sameVariables := slices.Equal(old.Spec.Env, updated.Spec.Env) && slices.Equal(old.Spec.Secrets, updated.Spec.Secrets)
+	sameShares := slices.Equal(old.Spec.Shares, updated.Spec.Shares)
+	sameGPUs := old.Resources.GPUCount == updated.Resources.GPUCount && old.Resources.GPUType == updated.Resources.GPUType
+	if !old.IsSetup() || (sameVariables && sameShares && sameGPUs) {
+		return nil
+	}
+	return model.Errorf(model.CodeConflict, "can't change the variables, secrets, shares or GPUs of setup %s", old.Name).
+		Advise("Change them in berth.yaml, and repeat `berth run` or `berth up`")
 }
 
 // isSetupFor reports whether job, which may be nil, is a setup whose image dependent can trust. A setup's report can

@@ -6,8 +6,6 @@ import (
 
 	"berth/model"
 	"berth/model/oci"
-	"berth/model/process"
-	"berth/model/setupcache"
 )
 
 // An incremental setup job can run on a starting image instead of its base image. Such an update is like any other
@@ -36,14 +34,6 @@ func (t instanceRules) useStartingImage(job *model.Instance, image string) {
 // CanStartFrom reports whether one of its owner's images is a starting image for a setup.
 func CanStartFrom(build *model.SetupBuild, name *model.ImageName) bool {
 	return name.Setup != nil && slices.Contains(build.Steps, name.Setup.Step)
-}
-
-// addSetupMode tells a new run of an incremental setup whether it's an update.
-func addSetupMode(run *model.Run, inst *model.Instance) {
-	if mode := inst.Setup.Mode(); mode != "" {
-		variable := process.EnvVar{Name: setupcache.ModeVariable, Value: mode}
-		run.Spec.Env = append(slices.Clone(run.Spec.Env), variable)
-	}
 }
 
 // startOver discards the finished run of an update, and queues a clean build in its place.
@@ -88,8 +78,8 @@ func hasPartialBuild(inst *model.Instance, run *model.Run) bool {
 		return false
 	}
 
-	// A command must have reported its own failure, or that of a compiler that ran out of memory. After a timeout or
-	// with a full disk, packages may be half installed.
+	// After a timeout or with a full disk, packages may be half installed. Running out of memory is common for
+	// compilers, so the leader looks at the report in that case.
 	return run.Reason == model.ReasonExited || run.Reason == model.ReasonChildOOM
 }
 

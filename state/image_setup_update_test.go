@@ -1,10 +1,12 @@
 package state
 
 import (
+	"fmt"
 	"testing"
 
 	"berth/model"
 	"berth/model/oci"
+	"berth/model/process"
 	"berth/model/setupcache"
 )
 
@@ -57,4 +59,22 @@ func TestUpdateStartsOverOnANewVolume(t *testing.T) {
 	expectEqual(t, "second mode", modeOf(clean), setupcache.ModeClean)
 	expectEqual(t, "volume", v.Instance("u").Volume, "")
 	expectEqual(t, "the dependent's reason", v.Instance("next").Reason, model.ReasonWaitingForDependency)
+}
+
+func TestQueuedSetupKeepsItsSettings(t *testing.T) {
+	w, image := failIncrementalSetup(t)
+	w.play("create u kind=job setup steps=a,c run=ru start-from=" + image)
+	update := func(c *UpdateInstance) *model.Error {
+		w.index++
+		return must(w.store.Apply(w.index, must(Encode(c, rootCaller, w.clock)))).Err
+	}
+
+	expectEqual(t, "error for a new description", update(&UpdateInstance{ID: "u", Description: new("urgent")}), nil)
+	env := w.store.View().Run("ru").Spec.Env
+	expectEqual(t, "variables", fmt.Sprint(env), fmt.Sprint([]process.EnvVar{
+		{Name: setupcache.ModeVariable, Value: setupcache.ModeUpdate},
+	}))
+
+	withVariable := &UpdateInstance{ID: "u", Spec: model.Spec{Env: []process.EnvVar{{Name: "A", Value: "1"}}}}
+	expectEqual(t, "a new variable is refused", update(withVariable) != nil, true)
 }

@@ -81,6 +81,9 @@ func (c *UpdateInstance) change(t *entryTx, old *model.Instance) error {
 	if err := t.instances.checkChangeable(old, updated, changed); err != nil {
 		return err
 	}
+	if err := checkSetupUnchanged(old, updated); err != nil {
+		return err
+	}
 	if err := updated.Validate(); err != nil {
 		return err
 	}

@@ -258,7 +258,7 @@ func (t runRules) next(inst *model.Instance, id string) *model.Run {
 	if w := t.workspace(inst.Workspace); w != nil {
 		run.FollowWorkspace(w)
 	}
-	addSetupMode(run, inst)
+	run.AddSetupMode(inst)
 
 	run.Times.SetPhaseTime(model.PhasePending, t.at)
 	if prev := t.latestRun(inst); prev != nil {

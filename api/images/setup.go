@@ -55,7 +55,9 @@ func PlanSetup(v *api.View, cmd *state.CreateInstance, incremental *model.Increm
 		return
 	}
 	for image, name := range usableSetups(v, cmd.Workspace) {
-		if state.CanStartFrom(&cmd.Setup, name) {
+		// The job's volume would hide what the earlier setup wrote to that directory.
+		hidden := slices.Contains(name.Setup.Observation.ChangedDirs, cmd.Spec.DataDir())
+		if state.CanStartFrom(&cmd.Setup, name) && !hidden {
 			cmd.StartingImage = image
 			return
 		}

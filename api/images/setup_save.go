@@ -21,6 +21,9 @@ import (
 // maxUnusedSetups is how many setup images a member keeps in a workspace, besides those that instances need.
 const maxUnusedSetups = 10
 
+// maxPartialSetups is how many images of failed setups a member keeps in a workspace.
+const maxPartialSetups = 3
+
 // SaveSetup saves the container of a setup job as an image, and has the state release the instances that wait for it.
 // It evicts older setup images to make space. v's caller must be the job's submitter.
 //
@@ -33,6 +36,9 @@ func SaveSetup(ctx context.Context, v *api.View, c Container) error {
 	}
 	if report.StartOver {
 		return ProposeAsLeader(ctx, v, &state.FinishSetup{Job: job.ID, Run: job.Run, StartOver: true})
+	}
+	if err := checkWorthSaving(v, job, report); err != nil {
+		return err
 	}
 
 	release, err := admitImport(ctx, v, c.Node, job.Workspace)
@@ -64,13 +70,28 @@ func SaveSetup(ctx context.Context, v *api.View, c Container) error {
 	})
 }
 
+// checkWorthSaving returns an error if a setup's image couldn't be trusted.
+func checkWorthSaving(v *api.View, job *model.Instance, report *setupcache.Report) error {
+	// If the process that was killed was an installer rather than a compiler, a package is half installed.
+	run := v.Run(job.Run)
+	if run != nil && run.Reason == model.ReasonChildOOM && report.StartingImage.HasLeftovers {
+		return model.Errorf(model.CodeConflict, "%s ran out of memory while installing files", job.Name)
+	}
+
+	// An update contains its base image, though it doesn't run under that image's digest.
+	if job.Setup.IsUpdate() {
+		return v.CheckNotWithdrawn(job.Setup.BaseImage, job.Setup.BaseDigest)
+	}
+	return nil
+}
+
 // describeSetup returns the record for a setup's image.
 func describeSetup(build *model.SetupBuild, report *setupcache.Report, notices []string) model.SetupImage {
 	image := model.SetupImage{Key: build.Key, Observation: report.Observation, Notice: strings.Join(notices, "; ")}
 	if build.IsUpdate() {
 		image.Key = build.ScopedKey()
 	}
-	if shared := report.SharedSteps; shared > 0 && shared <= len(build.Steps) {
+	if shared := report.StartingImage.SharedSteps(); shared > 0 && shared <= len(build.Steps) {
 		image.Step = build.Steps[shared-1]
 	}
 	return image
@@ -109,6 +130,12 @@ func saveWithEviction(
 	var stranded []string
 	unused := unusedSetups(v, owner)
 	keep := maxUnusedSetups - 1 // the new image is unused too
+	if HasFailedRun(v, c.Instance) {
+		// The remains of a failed setup must not push out an image that jobs can use.
+		unused = slices.DeleteFunc(unused, func(n *model.ImageName) bool { return n.Setup.Key != "" })
+		keep = maxPartialSetups - 1
+	}
+
 	for {
 		for len(unused) > keep {
 			stranded = append(stranded, evict(ctx, v, c.Agent, owner, unused[0])...)

@@ -23,8 +23,8 @@ type manifest struct {
 	// a new subdirectory comes before its contents.
 	Outputs []output
 
-	// FinishedSteps is how many of the setup's steps succeeded.
-	FinishedSteps int `json:",omitempty"`
+	// baseline is only set for a starting image.
+	baseline
 }
 
 // output is one path that the setup scripts created, changed or deleted.
@@ -88,6 +88,9 @@ func (b *build) saveOutputs(linked []string, snapshots ...*snapshot) (*manifest,
 
 	builtProject := b.builtDir + b.projectDir
 	if err := os.MkdirAll(builtProject, 0o755); err != nil { // #nosec G301 -- for the image's user
+		return nil, err
+	}
+	if err := copyOwner(b.projectDir, builtProject); err != nil { // so that an update can recreate an environment there
 		return nil, err
 	}
 

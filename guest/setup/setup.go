@@ -105,12 +105,12 @@ func (b *build) runAsJob() error {
 // run runs the scripts, saves their outputs, and writes the report that lists their inputs. If an incremental setup
 // fails, run still does all that for the steps that have finished.
 func (b *build) run() error {
-	if err := b.moveUpload(); err != nil {
-		return fmt.Errorf("copy the uploaded files: %w", err)
-	}
-	start, err := b.readStartingImage()
+	start, err := b.takeStartingImage()
 	if err != nil {
 		return fmt.Errorf("read the earlier setup's image: %w", err)
+	}
+	if err := b.moveUpload(); err != nil {
+		return fmt.Errorf("copy the uploaded files: %w", err)
 	}
 
 	result, err := b.observeScripts(start)
@@ -118,20 +118,19 @@ func (b *build) run() error {
 		return err
 	}
 
-	// Even a failed update starts over, because the old files may be the cause.
-	if err := b.checkRewrite(start, result.steps); err != nil {
-		printNote("%v. Starting over with a clean build, so that nothing stays compiled against old packages", err)
+	if err := b.checkUpdate(start, result); err != nil {
+		printNote("%v, so the setup starts over with a clean build", err)
 		return b.writeReport(setupcache.Report{StartOver: true}, &manifest{})
 	}
 
-	sharedSteps := b.sharedSteps(start, result.steps)
+	next := b.describeAsStartingImage(start, result.steps)
 	if result.scriptErr == nil {
-		return b.saveResult(start, result, sharedSteps)
+		return b.saveResult(start, result, next)
 	}
 
-	if sharedSteps > 0 {
+	if next.FinishedSteps > 0 {
 		printNote("keeping what the setup has installed so far, to speed up the next try")
-		if err := b.saveResult(start, result, sharedSteps); err != nil {
+		if err := b.saveResult(start, result, next); err != nil {
 			printNote("%v", err)
 		}
 	} else if b.mode == setupcache.ModeUpdate {
@@ -198,13 +197,16 @@ func (b *build) observeScripts(start *startingImage) (*scriptResult, error) {
 	return result, nil
 }
 
-// saveResult moves the scripts' outputs into the image, and writes the report.
-func (b *build) saveResult(start *startingImage, result *scriptResult, sharedSteps int) error {
+// saveResult moves the scripts' outputs into the image, and writes the report. next says whether later setups can start
+// from the image.
+func (b *build) saveResult(start *startingImage, result *scriptResult, next setupcache.StartingImage) error {
 	built, err := b.saveOutputs(b.linkedEnvironments(start), result.project, result.data)
 	if err != nil {
 		return fmt.Errorf("save the files it built: %w", err)
 	}
-	built.FinishedSteps = result.steps.finished()
+	if next.FinishedSteps > 0 {
+		built.baseline = b.measureBaseline(start, result)
+	}
 
 	// An update depends on its starting image's inputs too, because a tool may skip what it has already installed.
 	inputs := setupcache.Inputs{
@@ -236,7 +238,7 @@ func (b *build) saveResult(start *startingImage, result *scriptResult, sharedSte
 		Digest:      inputs.Digest(result.project.tree()),
 		ChangedDirs: slices.Compact(changedDirs),
 	}
-	return b.writeReport(setupcache.Report{Observation: observation, Env: result.env, SharedSteps: sharedSteps}, built)
+	return b.writeReport(setupcache.Report{Observation: observation, Env: result.env, StartingImage: next}, built)
 }
 
 // moveUpload moves the upload to the fixed project path, and leaves a symlink in its place. Virtual environments and

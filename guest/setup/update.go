@@ -15,8 +15,26 @@ import (
 // An update runs all commands of an incremental setup again, on the image that an earlier setup built. This file
 // prepares such a run, and decides whether its result is as good as a clean build.
 
-// maxRewrittenFraction is the inverse of how much of its starting image an update can rewrite.
-const maxRewrittenFraction = 10
+// These limit how much an update can differ from its starting image.
+const (
+	// An update can add or replace a tenth.
+	maxChangeDivisor = 10
+
+	// It can always replace this much, because the libraries that extensions are compiled against are larger.
+	smallChangeBytes = 10 << 20
+)
+
+// baseline is the part of an incremental setup's manifest that later updates are compared with.
+type baseline struct {
+	// FinishedSteps is how many of the setup's steps succeeded.
+	FinishedSteps int
+
+	// TotalBytes is the size of the files in the image, and BaseBytes is the part that came from the base image.
+	TotalBytes, BaseBytes int64
+
+	// Versions holds the versions of the uploaded files that the setup read, by relative path.
+	Versions map[string]string
+}
 
 // startingImage is what an update needs to know about the setup that built its image. It's zero in a clean build.
 type startingImage struct {
@@ -24,23 +42,19 @@ type startingImage struct {
 	manifest
 }
 
-// readStartingImage returns the records of the earlier setup, if this is an update. In any case it deletes the image's
+// takeStartingImage returns the records of the earlier setup, if this is an update. In any case it deletes the image's
 // report, so that the server can't mistake it for this setup's.
-func (b *build) readStartingImage() (*startingImage, error) {
+func (b *build) takeStartingImage() (*startingImage, error) {
 	var start startingImage
+	var readErr error
 	if b.mode == setupcache.ModeUpdate {
-		if err := readJSON(b.reportPath, &start.Observation); err != nil {
-			return nil, err
-		}
-		if err := readJSON(b.manifestPath, &start.manifest); err != nil {
-			return nil, err
-		}
+		readErr = errors.Join(readJSON(b.reportPath, &start.Observation), readJSON(b.manifestPath, &start.manifest))
 	}
 
 	if err := os.Remove(b.reportPath); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	return &start, nil
+	return &start, readErr
 }
 
 // linkEnvironments makes the starting image's environments appear where the scripts created them. Moving one out of
@@ -52,11 +66,8 @@ func (b *build) linkEnvironments(start *startingImage) error {
 		name := string(out.Path)
 		saved := b.builtDir + name
 
-		// A bare site-packages directory is only part of an installation. Its scripts are among the other outputs, and
-		// pip wouldn't create them again.
-		selfContained := out.Kind == kindEnvironment && filepath.Base(name) != "site-packages"
-		visible := isInside(name, b.projectDir) || isInside(name, b.dataDir())
-		if !selfContained || !visible {
+		// An environment in a directory of credentials isn't saved with the image.
+		if out.Kind != kindEnvironment || !exists(saved) || !b.canLink(name) {
 			continue
 		}
 
@@ -77,6 +88,22 @@ func (b *build) linkEnvironments(start *startingImage) error {
 	return nil
 }
 
+// canLink reports whether an update should find the starting image's environment at name.
+func (b *build) canLink(name string) bool {
+	switch {
+	case filepath.Base(name) == "site-packages":
+		// This is only part of an installation. Its scripts are among the other outputs, and pip wouldn't create them
+		// again.
+		return false
+	case isInside(name, b.projectDir+"/.pixi"), isInside(name, b.dataDir()+"/.local"):
+		return true
+	case isInside(name, b.projectDir), isInside(name, b.dataDir()):
+		// If the scripts created the parent, perhaps with git clone, they must not find it there already.
+		return exists(filepath.Dir(name))
+	}
+	return false // it's in another template's data directory
+}
+
 // linkedEnvironments returns the paths of the environments that are still as linkEnvironments left them: the scripts
 // haven't replaced or deleted either the symlink or its target.
 func (b *build) linkedEnvironments(start *startingImage) []string {
@@ -92,52 +119,92 @@ func (b *build) linkedEnvironments(start *startingImage) []string {
 	return linked
 }
 
-// checkRewrite returns an error if an update has rewritten so much that it can't be trusted. Most likely a large
-// package such as PyTorch has changed, and installers don't recompile the extensions that were built against it.
-//
-// Only the steps that the starting image had finished count. Later steps do the same work as in a clean build.
-func (b *build) checkRewrite(start *startingImage, steps *progress) error {
+// checkUpdate returns an error if an update must be discarded, because a clean build might end differently.
+func (b *build) checkUpdate(start *startingImage, result *scriptResult) error {
 	if b.mode != setupcache.ModeUpdate {
 		return nil
 	}
 
-	until := steps.endOf(start.FinishedSteps)
-	var kept, rewritten int64
+	// Steps that the starting image hadn't finished do the same work as in a clean build, so they can add anything.
+	oldStepsEnded := result.steps.endOf(start.FinishedSteps)
+	var kept, added int64
 	b.walkInstalledFiles(func(size int64, changed time.Time) {
 		switch {
-		case !changed.After(steps.started):
+		case !changed.After(result.steps.started):
 			kept += size
-		case !changed.After(until):
-			rewritten += size
+		case !changed.After(oldStepsEnded):
+			added += size
 		}
 	})
 
-	if rewritten > kept/maxRewrittenFraction {
-		return fmt.Errorf("the update rewrote %s", words.Bytes(rewritten))
+	// A large package such as PyTorch has changed, and installers don't recompile the extensions that depend on it.
+	replaced := start.TotalBytes - kept
+	if replaced > max((start.TotalBytes-start.BaseBytes)/maxChangeDivisor, smallChangeBytes) {
+		return fmt.Errorf("the update replaced or removed %s", words.Bytes(replaced))
+	}
+
+	// Updates don't build on each other, so every later one would have to add these files again.
+	if added > max(start.TotalBytes/maxChangeDivisor, smallChangeBytes) {
+		return fmt.Errorf("the update added %s", words.Bytes(added))
+	}
+
+	// For example, "python -m venv" refuses a symlink, and "git clone" refuses an existing directory.
+	failedOldStep := result.scriptErr != nil && result.steps.finished() < start.FinishedSteps
+	if failedOldStep && !result.readChangedFiles(start) {
+		return errors.New("a command that worked in a clean build fails in an update")
 	}
 	return nil
 }
 
-// sharedSteps returns how many of this setup's steps a later one must have in order to start from its image. It's zero
-// if the image is no starting image.
-func (b *build) sharedSteps(start *startingImage, steps *progress) int {
+// readChangedFiles reports whether the scripts read a file that's different from what the starting image was built from.
+func (r *scriptResult) readChangedFiles(start *startingImage) bool {
+	for name, version := range r.readVersions() {
+		if start.Versions[name] != version {
+			return true
+		}
+	}
+	return false
+}
+
+// readVersions returns the versions of the uploaded files that the scripts read, by relative path.
+func (r *scriptResult) readVersions() map[string]string {
+	versions := map[string]string{}
+	for _, name := range r.inputs.Read {
+		versions[name] = r.project.entries[name].version
+	}
+	return versions
+}
+
+// describeAsStartingImage returns what the report says about the use of this setup's image as a starting image.
+func (b *build) describeAsStartingImage(start *startingImage, steps *progress) setupcache.StartingImage {
 	// If every update were a starting image, layers would pile up. This way there's at most one for each step.
 	finished := steps.finished()
 	if b.mode == "" || finished <= start.FinishedSteps {
-		return 0
-	}
-	if steps.succeeded {
-		return finished
+		return setupcache.StartingImage{}
 	}
 
-	// If the failed step left files behind, they're only right for a setup that still has that step.
-	leftFiles := false
-	failedStepStarted := steps.endOf(finished)
-	b.walkInstalledFiles(func(_ int64, changed time.Time) {
-		leftFiles = leftFiles || changed.After(failedStepStarted)
-	})
-	if leftFiles {
-		return finished + 1
+	image := setupcache.StartingImage{FinishedSteps: finished}
+	if !steps.succeeded {
+		failedStepStarted := steps.endOf(finished)
+		b.walkInstalledFiles(func(_ int64, changed time.Time) {
+			image.HasLeftovers = image.HasLeftovers || changed.After(failedStepStarted)
+		})
 	}
-	return finished
+	return image
+}
+
+// measureBaseline returns the baseline for a new starting image. Call it after the outputs are saved.
+func (b *build) measureBaseline(start *startingImage, result *scriptResult) baseline {
+	measured := baseline{FinishedSteps: result.steps.finished(), Versions: result.readVersions()}
+	b.walkInstalledFiles(func(size int64, changed time.Time) {
+		measured.TotalBytes += size
+		if !changed.After(result.steps.started) {
+			measured.BaseBytes += size
+		}
+	})
+
+	if b.mode == setupcache.ModeUpdate { // the unchanged files include what the starting image installed
+		measured.BaseBytes = start.BaseBytes
+	}
+	return measured
 }

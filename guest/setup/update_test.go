@@ -1,7 +1,6 @@
 package setup
 
 import (
-	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -20,7 +19,7 @@ type imageRoot struct {
 func newImageRoot(t *testing.T) *imageRoot {
 	root := &imageRoot{t: t, dir: t.TempDir(), mode: setupcache.ModeClean}
 	t.Setenv("ROOT", root.dir)
-	shell(t, root.dir, "head -c 1000000 /dev/zero >base")
+	shell(t, root.dir, "truncate -s 2G base")
 	return root
 }
 
@@ -50,7 +49,8 @@ const createVenv = "mkdir -p .venv; [ -e .venv/pyvenv.cfg ] || touch .venv/pyven
 
 func TestUpdateKeepsOnlyEnvironments(t *testing.T) {
 	root := newImageRoot(t)
-	const install = "mkdir -p a/node_modules lib/site-packages out; for f in .venv/log a/node_modules/log " +
+	const install = "mkdir -p node_modules clone/node_modules lib/site-packages out; " +
+		"for f in .venv/log node_modules/log clone/node_modules/log " +
 		"lib/site-packages/log out/log; do echo x >>$f; done"
 	_, clean, err := root.build(createVenv+"; touch $ROOT/installed", install, "[ -e $ROOT/updated ] || touch old.so")
 	must(t, err)
@@ -58,7 +58,7 @@ func TestUpdateKeepsOnlyEnvironments(t *testing.T) {
 	shell(t, root.dir, "touch updated")
 	_, update, err := root.build(createVenv, install, "test -L .venv")
 	must(t, err)
-	if clean.SharedSteps != 3 || update.SharedSteps != 0 || update.StartOver {
+	if clean.StartingImage.SharedSteps() != 3 || update.StartingImage.SharedSteps() != 0 || update.StartOver {
 		t.Errorf("clean build: %+v, update: %+v", clean, update)
 	}
 	if !slices.ContainsFunc(update.Env, func(v string) bool { return strings.HasPrefix(v, "VIRTUAL_ENV=") }) {
@@ -67,8 +67,8 @@ func TestUpdateKeepsOnlyEnvironments(t *testing.T) {
 
 	dir := upload(t, nil)
 	must(t, newLayout(root.dir, dir).restore())
-	got := shell(t, dir, "test ! -e old.so; for f in .venv a/node_modules lib/site-packages out; do wc -l <$f/log; done")
-	if want := "2 2 1 1"; got != want {
+	got := shell(t, dir, "test ! -e old.so; for f in .venv node_modules clone/* lib/site-* out; do wc -l <$f/log; done")
+	if want := "2 2 1 1 1"; got != want {
 		t.Errorf("got %q lines, want %q", got, want)
 	}
 }
@@ -102,27 +102,32 @@ func TestUpdateInheritsInputs(t *testing.T) {
 	}
 }
 
-func TestLargeUpdateStartsOver(t *testing.T) {
-	write := func(name string, size int) string { return fmt.Sprintf("head -c %d /dev/zero >%s", size, name) }
+func TestUpdateStartsOver(t *testing.T) {
 	for _, test := range []struct {
 		commands    []string
 		startOver   bool
 		sharedSteps int
 	}{
-		{commands: []string{write(".venv/package", 50_000)}},
-		{commands: []string{write("download", 200_000)}}, // the next update wouldn't get it anyway
-		{commands: []string{write(".venv/torch", 200_000)}, startOver: true},
-		{commands: []string{write("$ROOT/torch", 200_000)}, startOver: true},
-		{commands: []string{write(".venv/torch", 200_000), "false"}, startOver: true},
-		{commands: []string{"true", write(".venv/torch", 200_000)}, sharedSteps: 2}, // a new step
+		{commands: []string{"truncate -s 100M .venv/package"}},
+		{commands: []string{"truncate -s 1G download"}}, // the next update wouldn't get it anyway
+		{commands: []string{"truncate -s 1G .venv/jax"}, startOver: true},
+		{commands: []string{"truncate -s 1G $ROOT/jax"}, startOver: true},
+		{commands: []string{"truncate -s 1G .venv/jax", "false"}, startOver: true},
+		{commands: []string{"true", "truncate -s 1G .venv/jax"}, sharedSteps: 2},
+
+		// torch is small next to the base image, but not next to what the setup installed.
+		{commands: []string{"truncate -s 101M .venv/torch"}, startOver: true},
+		{commands: []string{"true", "rm .venv/torch"}, startOver: true},
+
+		{commands: []string{"cat deps.txt; mkdir .venv"}, startOver: true},
 	} {
 		root := newImageRoot(t)
-		_, _, err := root.build(createVenv)
+		_, _, err := root.build(createVenv + "; cat deps.txt; truncate -s 100M .venv/torch")
 		must(t, err)
 
 		_, report, err := root.build(test.commands...)
 		must(t, err)
-		if report.StartOver != test.startOver || report.SharedSteps != test.sharedSteps {
+		if report.StartOver != test.startOver || report.StartingImage.SharedSteps() != test.sharedSteps {
 			t.Errorf("%q: got %+v", test.commands, report)
 		}
 	}
@@ -143,7 +148,7 @@ func TestFailedBuildKeepsFinishedSteps(t *testing.T) {
 		if err == nil {
 			t.Errorf("%q succeeded", test.commands)
 		}
-		if (report == nil) != (test.sharedSteps == 0) || (report != nil && report.SharedSteps != test.sharedSteps) {
+		if (report == nil) != (test.sharedSteps == 0) || (report != nil && report.StartingImage.SharedSteps() != test.sharedSteps) {
 			t.Errorf("%q: got %+v, want %d shared steps", test.commands, report, test.sharedSteps)
 		}
 	}
@@ -155,5 +160,16 @@ func TestFailedUpdateLeavesNoReport(t *testing.T) {
 	b, _, err := root.build(createVenv, "false")
 	if _, statErr := os.Stat(b.reportPath); err == nil || statErr == nil {
 		t.Errorf("the setup returned %v, and looking for the report returned %v", err, statErr)
+	}
+}
+
+// A mistake in a file would fail a clean build too, after a large download.
+func TestUpdateThatFailsOnAChangedFileDoesNotStartOver(t *testing.T) {
+	root := newImageRoot(t)
+	_, _, err := root.build(createVenv)
+	must(t, err)
+
+	if _, report, err := root.build("cat deps.txt; false"); err == nil || report != nil {
+		t.Errorf("got %+v and the error %v", report, err)
 	}
 }

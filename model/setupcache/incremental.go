@@ -24,6 +24,23 @@ const (
 // MaxSteps limits the steps of an incremental setup, which are stored in the cluster's replicated state.
 const MaxSteps = 200
 
+// StartingImage says how far the setup that built a starting image got.
+type StartingImage struct {
+	FinishedSteps int `json:"finished_steps"`
+
+	// HasLeftovers is set if the next step installed some files before it failed.
+	HasLeftovers bool `json:"has_leftovers,omitempty"`
+}
+
+// SharedSteps returns how many of the setup's steps a later setup must have in order to start from the image. A failed
+// step's leftovers are only right for a setup that still has that step.
+func (s StartingImage) SharedSteps() int {
+	if s.HasLeftovers {
+		return s.FinishedSteps + 1
+	}
+	return s.FinishedSteps
+}
+
 // checkpointCommand is the shell function that berth-helper provides for Checkpoint.
 const checkpointCommand = "berth_checkpoint "
 

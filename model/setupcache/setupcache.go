@@ -59,9 +59,8 @@ type Report struct {
 	// Env holds ImageVariable, followed by the variables that the setup exported, as NAME=VALUE.
 	Env []string `json:"env"`
 
-	// SharedSteps is how many of the setup's steps a later setup must have in order to start from its image. It's zero
-	// if the image is no starting image.
-	SharedSteps int `json:"shared_steps,omitempty"`
+	// StartingImage is zero unless later setups can start from this one's image.
+	StartingImage StartingImage `json:"starting_image,omitzero"`
 
 	// StartOver is set if an update must be discarded, and the setup run on its base image.
 	StartOver bool `json:"start_over,omitempty"`
