@@ -230,7 +230,8 @@ func (i *Instance) ArrayStatus() (s Status, reason, message string) {
 
 	// If the array as a whole was stopped, it reports why. A user's stop is never a failure, even if some tasks failed.
 	if a.StopReason != "" {
-		somethingFailed := a.Counts.Failed > 0 || a.StopReason == ReasonTaskRefused
+		couldNotStart := a.StopReason == ReasonTaskRefused || a.StopReason == ReasonSetupFailed
+		somethingFailed := a.Counts.Failed > 0 || couldNotStart
 		if somethingFailed && a.StopReason != ReasonStopRequested {
 			return StatusFailed, a.StopReason, message
 		}

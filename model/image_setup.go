@@ -14,6 +14,9 @@ const (
 	ReasonSaveFailed  = "save_failed"
 )
 
+// ReasonSetupFailed means that an instance failed before it started, because its setup ended without an image.
+const ReasonSetupFailed = "setup_failed"
+
 // MessageSavingImage is the message that goes with ReasonSavingImage. The API adds the progress.
 const MessageSavingImage = "saving image"
 

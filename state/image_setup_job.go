@@ -16,6 +16,8 @@ import (
 //
 // When the job's run succeeds, its reason becomes saving_image. The leader saves the image and proposes FinishSetup,
 // which names the image, pins the waiting instances to it and deletes the job, all in one log entry.
+//
+// If the job ends in any other way, the waiting instances fail. They only outlast a failed save, which can be retried.
 
 // FinishSetup records the outcome of saving a setup job's image.
 type FinishSetup struct {
@@ -218,27 +220,57 @@ func explainSetup(in memdb.Reader, dependent *model.Instance) (reason string, wh
 	if id == "" {
 		return "", message.Text{}
 	}
+	if why, hopeless := explainHopelessSetup(in, dependent); hopeless {
+		return model.ReasonDependencyFailed, why
+	}
+
+	job := instances.Get(in, "id", id)
+	switch {
+	case job.SaveFailure != "":
+		why = message.New("the setup image of %s wasn't saved: %s", dependent.JobName(), job.SaveFailure)
+		return model.ReasonDependencyFailed, why.Advise("To retry the save: `berth start %s`", job.Name)
+	case job.IsSavingImage():
+		return model.ReasonWaitingForDependency, message.New("waiting for %s: %s", job.Name, model.MessageSavingImage)
+	}
+	return model.ReasonWaitingForDependency, message.New("waiting for %s to build its image", job.Name)
+}
+
+// explainHopelessSetup reports whether a dependent's setup has ended with nothing to save, and if so, how.
+func explainHopelessSetup(in memdb.Reader, dependent *model.Instance) (why message.Text, hopeless bool) {
+	id := dependent.Spec.AwaitedSetup()
+	if id == "" {
+		return message.Text{}, false
+	}
 
 	name := dependent.JobName()
 	job := instances.Get(in, "id", id)
 	if !isSetupFor(job, dependent) {
 		why = message.New("the setup of %s is gone, and left no image that it can use", name)
-		return model.ReasonDependencyFailed, adviseNewSetup(why, dependent)
+		return adviseNewSetup(why, dependent), true
 	}
 
 	run := runs.Get(in, "id", job.Run)
-	switch {
-	case job.SaveFailure != "":
-		why = message.New("the setup image of %s wasn't saved: %s", name, job.SaveFailure)
-		return model.ReasonDependencyFailed, why.Advise("To retry the save: `berth start %s`", job.Name)
-	case isSaving(job, run):
-		return model.ReasonWaitingForDependency, message.New("waiting for %s: %s", job.Name, model.MessageSavingImage)
-	case run != nil && run.Phase.IsTerminal():
-		why = message.New("the setup of %s %s", name, describeEnd(run)).
-			Advise("To see why: `berth logs %s`", job.Name)
-		return model.ReasonDependencyFailed, adviseNewSetup(why, dependent)
+	if run == nil || !run.Phase.IsTerminal() || run.Phase == model.PhaseSucceeded {
+		return message.Text{}, false
 	}
-	return model.ReasonWaitingForDependency, message.New("waiting for %s to build its image", job.Name)
+	why = message.New("the setup of %s %s", name, describeEnd(run)).Advise("To see why: `berth logs %s`", job.Name)
+	return adviseNewSetup(why, dependent), true
+}
+
+// failForSetup ends the wait of a dependent whose setup is hopeless. Unlike a job in --after, a setup is replaced
+// rather than rerun, so the dependent would wait forever.
+func (t dependencyRules) failForSetup(dependent *model.Instance, why message.Text) {
+	if dependent.JobArray != nil {
+		t.instances.stop(dependent, model.ReasonSetupFailed, why.Message)
+		return
+	}
+
+	for _, run := range latestRunsOf(t, dependent) {
+		failed := *run
+		failed.Advice = why.Advice
+		t.runs.end(&failed, model.PhaseFailed, model.ReasonSetupFailed, why.Message)
+	}
+	t.instances.updateGang(dependent.ID)
 }
 
 // adviseNewSetup adds how to get a new setup for a dependent.
@@ -249,7 +281,7 @@ func adviseNewSetup(why message.Text, dependent *model.Instance) message.Text {
 	return why.Advise("To try again, repeat `berth up` in the project directory")
 }
 
-// hasFailedSetup reports whether inst is a job that's waiting for a setup that has failed.
+// hasFailedSetup reports whether inst is a job whose setup, or the save of its image, has failed.
 func hasFailedSetup(in memdb.Reader, inst *model.Instance) bool {
 	reason, _ := explainSetup(in, inst)
 	return inst.Kind == model.KindJob && reason == model.ReasonDependencyFailed

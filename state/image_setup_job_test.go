@@ -111,7 +111,7 @@ func expectedSetupState(v View, inst *model.Instance) model.DependencyState {
 }
 
 // setupImagesArePinned requires that no run is queued or placed without the digest of its setup image, and that no
-// setup job claims to have succeeded.
+// setup job claims to have succeeded. Nothing may wait for a setup that has nothing left to run or save.
 func setupImagesArePinned(_, after View, _ Command) error {
 	for run := range after.AllRuns() {
 		unpinned := setupcache.IsImage(run.Spec.Image) && run.Spec.ImageDigest == ""
@@ -124,6 +124,13 @@ func setupImagesArePinned(_, after View, _ Command) error {
 	for inst := range instances.Scan(after, "id") {
 		if inst.IsSetup() && inst.JobStatus() == model.JobSucceeded {
 			return fmt.Errorf("setup %s has succeeded, but nothing saves it", inst.ID)
+		}
+
+		if id := inst.Spec.AwaitedSetup(); id != "" && inst.AwaitsDependencies() {
+			job := after.Instance(id)
+			if job == nil || (hasRunAndEnded(job) && job.SaveFailure == "") {
+				return fmt.Errorf("%s waits for setup %s, which has ended", inst.ID, id)
+			}
 		}
 	}
 	return nil
@@ -164,7 +171,7 @@ func TestSetupIsNotUsedUnderAVolume(t *testing.T) {
 	for id, want := range map[string]bool{"job": true, "hiding": false, "elsewhere": true} {
 		expectEqual(t, id+" is pinned", w.store.View().Instance(id).Spec.ImageDigest != "", want)
 	}
-	expectEqual(t, "reason", w.store.View().Instance("hiding").Reason, model.ReasonDependencyFailed)
+	expectEqual(t, "reason", w.store.View().Instance("hiding").Reason, model.ReasonSetupFailed)
 }
 
 func TestSetupIsOnlyForItsSubmitter(t *testing.T) {

@@ -134,7 +134,7 @@ func (t instanceRules) freeName(inst *model.Instance, name string) (number int, 
 			continue
 		}
 
-		// Submitting a job again is how users retry after a failed setup.
+		// Submitting a job again is how users retry after a failed save, which leaves the old job waiting.
 		if !old.IsPart() && !old.IsEndedJob() && hasFailedSetup(t, old) {
 			t.stop(old, model.ReasonStopRequested, "replaced after its setup failed")
 			number = t.retireName(instances.Get(t, "id", old.ID))

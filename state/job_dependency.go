@@ -457,6 +457,11 @@ func (t dependencyRules) unplacedWorkOf(inst *model.Instance) (pending bool, hel
 // refreshes the reason they're waiting.
 func (t dependencyRules) update(inst *model.Instance) {
 	pending, oldReason := t.unplacedWorkOf(inst)
+	if why, hopeless := explainHopelessSetup(t, inst); hopeless && pending {
+		t.failForSetup(inst, why)
+		return
+	}
+
 	if released := oldReason == ""; released {
 		// A released dependent is only held back again if it loses an input before it is placed.
 		lostInput := pending && lacksInputs(t, inst)

@@ -1,0 +1,57 @@
+package state
+
+import (
+	"testing"
+
+	"berth/model"
+)
+
+// newSetupWorld returns a world in which ann's setup job s is running.
+func newSetupWorld(t *testing.T) arrayWorld {
+	w := arrayWorld{newWorld(t)}
+	w.play("init\nreport n1 facts ready\nmember w0 ann")
+	w.want("create s kind=job setup home=/data policy=delete run=rs by=ann on=n1", "ok s")
+	w.want("report n1 run=rs:running", "run.running")
+	return w
+}
+
+// waitingShapes holds a command for each shape of instance that can wait for a setup. All of them create d.
+var waitingShapes = map[string]string{
+	"job":      "create d kind=job built-by=s run=rd by=ann",
+	"array":    "create d kind=job built-by=s array=0-1 run=rd by=ann",
+	"gang":     "gang d kind=job members=2 built-by=s run=rd by=ann",
+	"notebook": "create d built-by=s run=rd by=ann",
+}
+
+func TestWaitEndsWithItsSetup(t *testing.T) {
+	endings := map[string]string{
+		"failed":   "report n1 run=rs:failed",
+		"canceled": "stop s by=ann\nreport n1 run=rs:stopped",
+		"deleted":  "delete s by=ann",
+	}
+	for shape, create := range waitingShapes {
+		for ending, commands := range endings {
+			t.Run(shape+" "+ending, func(t *testing.T) {
+				w := newSetupWorld(t)
+				w.want(create, "ok d")
+				w.play(commands)
+
+				d := w.store.View().Instance("d")
+				expectEqual(t, "status", d.Status, model.StatusFailed)
+				expectEqual(t, "reason", d.Reason, "setup_failed")
+				w.want("start d run=again by=ann", "can't start d: the setup of d")
+			})
+		}
+	}
+}
+
+func TestJobOutlastsAFailedSave(t *testing.T) {
+	for _, shape := range []string{"job", "array", "gang"} {
+		w := newSetupWorld(t)
+		w.want(waitingShapes[shape], "ok d")
+		w.play("report n1 run=rs:succeeded\nstop s by=ann")
+		expectEqual(t, shape+" waits", w.store.View().Instance("d").AwaitsDependencies(), true)
+
+		w.want("create new name=d kind=job run=rn by=ann", "replaced after its setup failed", "renamed to d-v1")
+	}
+}
