@@ -55,3 +55,34 @@ func TestJobOutlastsAFailedSave(t *testing.T) {
 		w.want("create new name=d kind=job run=rn by=ann", "replaced after its setup failed", "renamed to d-v1")
 	}
 }
+
+func TestFailedSetupExpiresAfterADay(t *testing.T) {
+	for name, commands := range map[string]string{
+		"failed run":   "report n1 run=rs:failed",
+		"failed save":  "report n1 run=rs:succeeded\nstop s by=ann",
+		"removed user": "report n1 run=rs:succeeded\nRemoveUser User=ann",
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newSetupWorld(t)
+			w.play(commands)
+
+			w.play("clock 19h\ntick")
+			expectEqual(t, "status before its day is over", w.store.View().Instance("s").Status, model.StatusFailed)
+
+			w.play("clock 6h\ntick")
+			expectEqual(t, "the setup is gone", w.store.View().Instance("s") == nil, true)
+			expectEqual(t, "its volume is being deleted", w.store.View().Volume("rs").Purging, true)
+		})
+	}
+}
+
+// One warning covers several jobs, but each has its own notice period.
+func TestWarningDoesNotPostponeASetup(t *testing.T) {
+	w := newSetupWorld(t)
+	w.play("create old kind=job run=ro by=ann\nstop old by=ann")
+	w.play("clock 1992h\nreport n1 run=rs:failed") // a week before old expires
+	expiry := w.store.View().Instance("s").ExpiresAt
+
+	w.want("tick", "instance.expires_soon old")
+	expectEqual(t, "expiry", w.store.View().Instance("s").ExpiresAt, expiry)
+}

@@ -70,15 +70,29 @@ func (t retentionRules) updateAll() {
 
 // isExemptFromExpiry reports whether the retention period doesn't apply to a finished job. That's true if its owner has
 // chosen to keep it or has set a deletion time. A removed user's job also stays until it is transferred, because a
-// warning wouldn't reach anyone.
+// warning wouldn't reach anyone. A setup can't be transferred, so it doesn't stay.
 func isExemptFromExpiry(job *model.Instance) bool {
-	return job.Keep || !job.ToBeDeletedAt.IsZero() || strings.HasPrefix(job.Owner, model.FormerUserPrefix)
+	awaitsTransfer := strings.HasPrefix(job.Owner, model.FormerUserPrefix) && !job.IsSetup()
+	return job.Keep || !job.ToBeDeletedAt.IsZero() || awaitsTransfer
+}
+
+// maxSetupRetention limits how long a failed setup is kept. Its volume can hold gigabytes, and each attempt to fix it
+// leaves another one.
+var maxSetupRetention = model.Retention{Unit: model.RetentionDays, Value: 1}
+
+// periodOf returns how long a job is kept once it has finished.
+func (t retentionRules) periodOf(job *model.Instance) model.Retention {
+	period := t.workspace(job.Workspace).Retention
+	if job.IsSetup() && period.Duration() > maxSetupRetention.Duration() {
+		return maxSetupRetention
+	}
+	return period
 }
 
 // expiryAfter returns the expiry for a job that finished at end. The job is deleted no earlier than notBefore, and no
 // earlier than one warning period from now, so that its owner has time to react.
 func (t retentionRules) expiryAfter(job *model.Instance, end, notBefore time.Time) model.Expiry {
-	r := t.workspace(job.Workspace).Retention
+	r := t.periodOf(job)
 	due := latestOf(end.Add(r.Duration()), job.KeptUntil)
 	return model.Expiry{
 		EndedAt:   end,
@@ -177,7 +191,7 @@ func (t retentionRules) tick(job *model.Instance) {
 // warning within one warning period, so even someone with thousands of jobs gets only one message per period. first is
 // the job whose warning is due now.
 func (t retentionRules) warn(first *model.Instance) {
-	horizon := t.at.Add(t.workspace(first.Workspace).Retention.WarningTime())
+	horizon := t.at.Add(t.periodOf(first).WarningTime())
 	dueSoon := takeWhile(instances.Scan(t, "expiring"), func(job *model.Instance) bool {
 		return !jobDueAt(job).After(horizon)
 	})
@@ -190,7 +204,8 @@ func (t retentionRules) warn(first *model.Instance) {
 		}
 
 		// Clearing WarnAt marks the job as warned. Every job gets a full warning period.
-		e := model.Expiry{EndedAt: job.EndedAt, ExpiresAt: latestOf(job.ExpiresAt, horizon)}
+		noticeEnds := t.at.Add(t.periodOf(job).WarningTime())
+		e := model.Expiry{EndedAt: job.EndedAt, ExpiresAt: latestOf(job.ExpiresAt, noticeEnds)}
 		t.put(job, e)
 		names = append(names, job.Name)
 		firstExpiry = earliestKnown(firstExpiry, e.ExpiresAt)

@@ -52,6 +52,15 @@ func savedFilesReturn(before, after View, cmd Command) error {
 	return nil
 }
 
+// expectedRetention returns the workspace's retention period, or at most a day for a setup.
+func expectedRetention(v View, job *model.Instance) model.Retention {
+	period := v.Workspace(job.Workspace).Retention
+	if job.IsSetup() && period.Duration().Hours() > 24 {
+		return model.Retention{Unit: model.RetentionHours, Value: 24}
+	}
+	return period
+}
+
 // deletionsAnnounced checks I42: files are deleted only at the request of a user, or after a warning that has left time.
 func deletionsAnnounced(before, after View, cmd Command) error {
 	switch cmd.(type) {
@@ -60,7 +69,7 @@ func deletionsAnnounced(before, after View, cmd Command) error {
 	}
 	for old, job := range changes(before, after, instances) {
 		warned := old != nil && job != nil && !old.ExpiresSoon() && job.ExpiresSoon()
-		if warned && job.ExpiresAt.Sub(after.At()) < after.Workspace(job.Workspace).Retention.WarningTime() {
+		if warned && job.ExpiresAt.Sub(after.At()) < expectedRetention(after, job).WarningTime() {
 			return fmt.Errorf("I42: job %s is warned at %s, and expires at %s", job.ID, after.At(), job.ExpiresAt)
 		}
 	}
@@ -107,9 +116,10 @@ func oneClockHolds(_, v View, _ Command) error {
 			live = run.Reason == model.ReasonExited && !job.Setup.FailureHandled // nor is a failed incremental one
 		}
 		hasEnded := job.Kind == model.KindJob && !live && (job.Run != "" || job.JobArray != nil)
-		hasClock := hasEnded && !job.IsPart() && !job.Keep && job.ToBeDeletedAt.IsZero() && !strings.HasPrefix(job.Owner, model.FormerUserPrefix)
+		awaitsTransfer := strings.HasPrefix(job.Owner, model.FormerUserPrefix) && !job.IsSetup()
+		hasClock := hasEnded && !job.IsPart() && !job.Keep && job.ToBeDeletedAt.IsZero() && !awaitsTransfer
 		if hasEnded == job.EndedAt.IsZero() || hasClock == job.ExpiresAt.IsZero() ||
-			hasClock && job.ExpiresAt.Sub(job.Since) < v.Workspace(job.Workspace).Retention.Duration() {
+			hasClock && job.ExpiresAt.Sub(job.Since) < expectedRetention(v, job).Duration() {
 			return fmt.Errorf("I43: %s is %s since %s, and has the clock %+v", job.ID, job.Status, job.Since, job.Expiry)
 		}
 	}

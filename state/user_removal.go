@@ -353,6 +353,11 @@ func (r *removal) retireInstance(old *model.Instance, why string) {
 	}
 
 	run := r.latestRun(old)
+	if isSaving(old, run) {
+		r.instances.failSave(&retired, why)
+		return
+	}
+
 	unfinishedRun := run != nil && !run.Phase.IsTerminal()
 	unfinishedArray := retired.JobArray != nil && !retired.JobArray.HasEnded()
 	live := retired.NextRun != "" || retired.IsSleeping() || unfinishedRun || unfinishedArray
