@@ -33,7 +33,7 @@ type workLists struct {
 	// withdrawImage fill it for cancelWithdrawnStarts.
 	withdrawnStarts idQueue
 
-	// The next five lists are for updateJobs.
+	// The next six lists are for updateJobs.
 
 	// gangEndingRuns holds the runs whose stop or end also ends their gang. runRules.put fills it. Unlike the IDs on
 	// the other lists, these aren't checked again, so a rollback must remove them.
@@ -46,6 +46,8 @@ type workLists struct {
 	staleArrays []string
 	// staleDependents holds the instances whose dependencies may have changed state.
 	staleDependents idQueue
+	// abandonedSetups holds the setup jobs that a job has stopped waiting for.
+	abandonedSetups idQueue
 
 	// staleJobs holds the jobs that may have finished or started again, for retentionRules.updateAll.
 	staleJobs idQueue
@@ -88,7 +90,7 @@ func (t *entryTx) noteWrite(table memdb.AnyTable, oldRow, newRow any) {
 	case instances:
 		before := rowAs[model.Instance](oldRow)
 		after := rowAs[model.Instance](newRow)
-		t.dependencies.noteInstance(before, after)                // staleDependents
+		t.dependencies.noteInstance(before, after)                // staleDependents and abandonedSetups
 		t.instances.noteInstance(before, after)                   // staleGangs, unfundedJobs and staleArrays
 		t.noteImageUse(neededDigest(before), neededDigest(after)) // staleImages
 		t.retention.noteInstance(cmp.Or(after, before))           // staleJobs
@@ -138,7 +140,7 @@ func (t *entryTx) followUp() error {
 	t.instances.cancelWithdrawnStarts()
 
 	// 4. Bring gangs, arrays and dependent jobs up to date, and stop the jobs that have used up their budget. Each of
-	// these can affect the others, so updateJobs loops until all five of its lists are empty.
+	// these can affect the others, so updateJobs loops until all six of its lists are empty.
 	t.instances.updateJobs()
 
 	// 5. Start the retention timer of each job that has finished, and clear it for each job that has started again.

@@ -86,3 +86,47 @@ func TestWarningDoesNotPostponeASetup(t *testing.T) {
 	w.want("tick", "instance.expires_soon old")
 	expectEqual(t, "expiry", w.store.View().Instance("s").ExpiresAt, expiry)
 }
+
+func TestCancelingTheLastJobCancelsItsSetup(t *testing.T) {
+	for _, shape := range []string{"job", "array", "gang"} {
+		for _, cancel := range []string{"stop", "delete"} {
+			w := newSetupWorld(t)
+			w.want(waitingShapes[shape], "ok d")
+			w.want("create other kind=job built-by=s run=ro by=ann", "ok other")
+
+			w.want(cancel+" other by=ann", "ok other")
+			expectEqual(t, "the setup that d needs", w.store.View().Instance("s").Desired, model.DesiredRunning)
+
+			w.want(cancel+" d by=ann", "also canceled s", "run.stop_requested rs")
+		}
+	}
+}
+
+func TestSetupOutlastsItsDependents(t *testing.T) {
+	const job = "create d kind=job built-by=s run=rd by=ann\n"
+	for name, commands := range map[string]string{
+		"restarted job":          job + "restart d run=again by=ann",
+		"only the save is left":  job + "report n1 run=rs:succeeded\nstop d by=ann",
+		"a stopped notebook":     job + "create nb built-by=s by=ann\nstop d by=ann",
+		"notebook gets replaced": "create nb built-by=s run=rn by=ann\ndelete nb by=ann",
+	} {
+		w := newSetupWorld(t)
+		w.play(commands)
+
+		setup := w.store.View().Instance("s")
+		expectEqual(t, name, setup.Desired == model.DesiredRunning && !setup.IsEndedJob(), true)
+	}
+}
+
+func TestNewSetupTakesTheNameOfOneThatIsEnding(t *testing.T) {
+	const create = "create new name=s kind=job setup run=rn by=ann"
+	for _, ending := range []string{"stop s by=ann", "report n1 run=rs:succeeded"} {
+		w := newSetupWorld(t)
+		w.want(create, "exists")
+
+		w.play(ending)
+		w.want("create plain name=s kind=job run=rp by=ann", "exists")
+		w.want(create, "ok new", "renamed to s-v1")
+		expectEqual(t, "the old setup has ended", w.store.View().Instance("s").IsEndedJob(), false)
+	}
+}

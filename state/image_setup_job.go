@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"slices"
@@ -159,6 +160,37 @@ func checkSetupUnchanged(old, updated *model.Instance) error {
 	}
 	return model.Errorf(model.CodeConflict, "can't change the variables, secrets, shares or GPUs of setup %s", old.Name).
 		Advise("Change them in berth.yaml, and repeat `berth run` or `berth up`")
+}
+
+// needsSetup reports whether inst has a use for the image that its setup has yet to build.
+func needsSetup(inst *model.Instance) bool {
+	ended := inst.Desired == model.DesiredDeleted || hasRunAndEnded(inst)
+	return inst.Spec.AwaitedSetup() != "" && !inst.IsPart() && !ended
+}
+
+// cancelUnneededSetup stops a setup once the last job that needed it has been canceled. A save goes on, because the
+// expensive part is over.
+//
+// Only a job's end leads here. `berth up --recreate` deletes a waiting instance just before it creates the next one.
+func (t instanceRules) cancelUnneededSetup(id string) {
+	job := instances.Get(t, "id", id)
+	if job == nil || job.Desired != model.DesiredRunning || !t.isLive(job) {
+		return
+	}
+	if memdb.Count(instances.Scan(t, "setup", id), needsSetup) > 0 {
+		return
+	}
+
+	t.stop(job, model.ReasonStopRequested, "its last job was canceled by "+cmp.Or(t.env.Principal, "berth"))
+	t.addNotice("also canceled " + job.Name + ", because nothing else needs that setup")
+}
+
+// isReplaceableSetup reports whether a new setup can take the name of old, although old hasn't finished. The name is
+// only there for others to join, which they may not want once old is stopping or has run its commands.
+func isReplaceableSetup(old, setup *model.Instance) bool {
+	sameSubmitter := old.Parent == setup.Parent
+	ending := old.Desired == model.DesiredStopped || old.IsSavingImage()
+	return old.IsSetup() && setup.IsSetup() && sameSubmitter && ending
 }
 
 // isSetupFor reports whether job, which may be nil, is a setup whose image dependent can trust. A setup's report can

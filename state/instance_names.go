@@ -141,7 +141,8 @@ func (t instanceRules) freeName(inst *model.Instance, name string) (number int, 
 			continue
 		}
 
-		if old.IsPart() || !old.IsEndedJob() {
+		canRetire := old.IsEndedJob() || isReplaceableSetup(old, inst)
+		if old.IsPart() || !canRetire {
 			return 0, t.nameTakenError(old, inst)
 		}
 		number = t.retireName(old)

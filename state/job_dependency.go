@@ -388,6 +388,10 @@ func (t dependencyRules) noteInstance(before, after *model.Instance) {
 	after = cmp.Or(after, &noInstance)
 	changed := dependencyFactsOf(before) != dependencyFactsOf(after)
 
+	if before.Kind == model.KindJob && needsSetup(before) && !needsSetup(after) {
+		t.abandonedSetups.add(before.Spec.AwaitedSetup())
+	}
+
 	// The instance may itself be a dependent.
 	awaitsSetup := before.Spec.AwaitedSetup() != "" || after.Spec.AwaitedSetup() != ""
 	isDependent := len(after.After) > 0 || (awaitsSetup && !inst.IsPart())

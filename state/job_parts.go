@@ -126,6 +126,8 @@ func (t instanceRules) updateJobs() {
 			t.arrays.updateAll()
 		case len(t.staleDependents.ids) > 0:
 			t.dependencies.updateAll()
+		case len(t.abandonedSetups.ids) > 0:
+			t.cancelUnneededSetup(t.abandonedSetups.next())
 		default:
 			return
 		}

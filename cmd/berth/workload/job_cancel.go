@@ -22,8 +22,8 @@ import (
 type jobCanceler struct {
 	enabled bool
 
-	// jobs are the jobs to cancel. A setup job that another berth command started is never included, even if this
-	// command is waiting for it.
+	// jobs are the jobs to cancel. A setup job is never included, because others may be waiting for it. The server
+	// cancels it along with the last of them.
 	jobs []*model.Instance
 }
 

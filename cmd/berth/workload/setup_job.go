@@ -28,8 +28,17 @@ type setupBuild struct {
 // jobName returns the name of the job that runs the setup on the upload with the given checksum. Jobs with the same
 // name have the same settings and files, so it's always valid to join one.
 func (s *setup) jobName(upload string) string {
-	plan := s.planned.Plan
-	text := fmt.Appendf(nil, "%q %q %q", plan.SetupKey, plan.Spec.DataDir(), upload)
+	job := s.planned
+	parts := []string{
+		job.Plan.SetupKey,
+		job.Plan.Spec.DataDir(),
+		upload,
+		job.Plan.Spec.Image,        // the key only has the digest, but the image is named after this spelling
+		job.Parent,                 // only the same submitter can wait for a setup
+		job.Project,                // pays for the job
+		job.Resources.NodeSelector, // a job that's queued for a full node must not hold up other nodes
+	}
+	text := fmt.Appendf(nil, "%q", parts)
 	return fmt.Sprintf("setup-%.8x", sha256.Sum256(text))
 }
 
@@ -85,7 +94,7 @@ func (n *createFlags) createOrJoinSetup(
 		return job, err
 	}
 
-	job, createErr := n.canceler.create(ctx, cl, r)
+	job, createErr := cl.Instances.Create(ctx, r)
 	if createErr == nil {
 		a.PrintNote("Running the setup in %s with image %s, as job %s", berthFileName, r.Image, job.Name)
 		return job, nil
@@ -116,12 +125,24 @@ func (n *createFlags) joinSetup(
 	case job.Description != setupDescription:
 		return nil, model.Errorf(model.CodeExists, "the name %s is taken", name).
 			Advise("To free it: `berth set %s --name NAME`", name)
-	case job.IsEndedJob():
+	case !canJoinSetup(job, n.rebuild):
 		return nil, nil
 	}
 
 	a.PrintNote("Using the setup that's already in progress. To cancel it: berth stop %s", name)
 	return job, nil
+}
+
+// canJoinSetup reports whether a setup job will produce the image that the command asks for. If not, the server lets
+// a new job take its name.
+func canJoinSetup(job *model.Instance, rebuild bool) bool {
+	if job.IsEndedJob() || job.Desired != model.DesiredRunning {
+		return false
+	}
+
+	// A rebuild is also the way around a save that's stuck.
+	commandsHaveRun := job.Reason == model.ReasonSavingImage
+	return !rebuild || !commandsHaveRun
 }
 
 // awaitSetup follows the setup that a new instance is waiting for, if this command started or joined one.
@@ -235,6 +256,14 @@ func hasFailedSetup(ctx context.Context, cl *client.Client, inst *model.Instance
 	if inst == nil || inst.SetupJob == "" {
 		return false
 	}
+
 	job, err := cl.Instances.Get(ctx, inst.SetupJob)
-	return model.CodeOf(err) == model.CodeNotFound || (err == nil && job.IsEndedJob())
+	gone := model.CodeOf(err) == model.CodeNotFound || (err == nil && job.Desired == model.DesiredDeleted)
+	if !gone {
+		return err == nil && job.IsEndedJob()
+	}
+
+	// A setup is also deleted when it succeeds, which may have happened since inst was read.
+	current, err := cl.Instances.Get(ctx, inst.ID)
+	return err == nil && current.SetupJob != ""
 }
