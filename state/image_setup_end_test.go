@@ -130,3 +130,11 @@ func TestNewSetupTakesTheNameOfOneThatIsEnding(t *testing.T) {
 		expectEqual(t, "the old setup has ended", w.store.View().Instance("s").IsEndedJob(), false)
 	}
 }
+
+// The instance got its image and started after the snapshot was taken.
+func TestOrphanWithoutItsSetupImageIsNotAdopted(t *testing.T) {
+	w := newSetupWorld(t)
+	w.play("create d built-by=s gpus=1 run=rd by=ann\nsave\nrestore-saved")
+	w.play("report n1 facts ready gpus=GPU-0 orphans=later@1.9/d:GPU-0 started=2")
+	w.want("adopt n1 later", "can't adopt container later: d has no setup image")
+}

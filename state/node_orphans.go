@@ -128,6 +128,8 @@ func (t orphanRules) instanceToAdopt(n *model.Node, o *model.Orphan) (*model.Ins
 	case inst.Group != "": // the instance is one rank (member) of a gang, which is a multi-node job
 		return refuse(model.CodeConflict,
 			"%s is part of a gang, whose ranks must start together. %s", inst.Name, advice)
+	case inst.Spec.AwaitedSetup() != "": // the restore went back to before the image was saved
+		return refuse(model.CodeConflict, "%s has no setup image anymore. %s", inst.Name, advice)
 	case runs.Get(t, "id", o.Container) != nil: // a container has the same ID as its run
 		return refuse(model.CodeConflict,
 			"its run is already marked as finished. To start a new one: berth start %s", inst.Name)
