@@ -133,12 +133,12 @@ func (t *entryTx) setImageNameFor(by Caller, scope oci.Scope, image NamedImage) 
 		if err := t.removeImageName(old); err != nil {
 			return err
 		}
-		t.addEvent(model.Event{
-			Type:      "image.unnamed",
-			Object:    shown,
-			Workspace: scope.Workspace,
-			Message:   fmt.Sprintf("image name %s removed by %s", shown, cmp.Or(by.Principal, "berth")),
-		})
+
+		message := fmt.Sprintf("image name %s removed by %s", shown, cmp.Or(by.Principal, "berth"))
+		if stranded := t.view().describeStrandedJobs(old); stranded != "" {
+			message += "; " + stranded
+		}
+		t.addEvent(model.Event{Type: "image.unnamed", Object: shown, Workspace: scope.Workspace, Message: message})
 		return nil
 	}
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"berth/internal/words"
 	"berth/model"
 	"berth/model/oci"
 	"berth/model/setupcache"
@@ -43,6 +44,25 @@ func (v View) FinishedJobsOf(name *model.ImageName) iter.Seq[*model.Instance] {
 		finished := !i.EndedAt.IsZero() && i.Desired != model.DesiredDeleted
 		return finished && i.Spec.ImageDigest == name.Digest && i.Owner == name.Owner
 	})
+}
+
+// describeStrandedJobs says which finished jobs can't restart without a setup image. It returns "" if there are none,
+// and for other images.
+func (v View) describeStrandedJobs(name *model.ImageName) string {
+	if name.Setup == nil {
+		return ""
+	}
+
+	var jobs []string
+	for job := range v.FinishedJobsOf(name) {
+		if !job.IsPart() {
+			jobs = append(jobs, job.Name)
+		}
+	}
+	if len(jobs) == 0 {
+		return ""
+	}
+	return words.Count(len(jobs), "finished job") + " can no longer be restarted: " + shortList(jobs)
 }
 
 // expireSetupImage deletes the name of a setup image that has expired. If an instance, backup or finished job

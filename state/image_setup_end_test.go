@@ -1,6 +1,7 @@
 package state
 
 import (
+	"strings"
 	"testing"
 
 	"berth/model"
@@ -137,4 +138,21 @@ func TestOrphanWithoutItsSetupImageIsNotAdopted(t *testing.T) {
 	w.play("create d built-by=s gpus=1 run=rd by=ann\nsave\nrestore-saved")
 	w.play("report n1 facts ready gpus=GPU-0 orphans=later@1.9/d:GPU-0 started=2")
 	w.want("adopt n1 later", "can't adopt container later: d has no setup image")
+}
+
+func TestRemovingASetupImageNamesTheJobsThatLoseIt(t *testing.T) {
+	w := arrayWorld{startSetupWorld(t, "create train kind=job built-by=s run=rt")}
+	w.mustFinishSetup(model.SetupImage{})
+	w.play("stop train")
+
+	job := w.store.View().Instance("train")
+	removal := &SetWorkspaceImageNames{
+		Workspace: job.Workspace,
+		Owner:     job.Owner,
+		Images:    []NamedImage{{Reference: job.Spec.Image}},
+	}
+	out := w.propose(removal, Caller{Role: model.RoleSystem})
+	if !strings.Contains(out, "1 finished job can no longer be restarted: train") {
+		t.Errorf("the event doesn't name the job:\n%s", out)
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"berth/model"
@@ -22,14 +23,18 @@ func (s *Service) SaveContainer(ctx context.Context, instruction model.SaveInstr
 
 	// A new leader repeats the save of a setup's image if the old one didn't record it. The image may exist by now.
 	_, name := oci.CutScope(instruction.Name)
-	if setupcache.IsImage(name) {
+	isSetup := setupcache.IsImage(name)
+	if isSetup {
 		images, err := s.store.cfg.Runtime.Images(ctx)
 		if err != nil {
 			return model.SavedImage{}, s.saveError(instruction.Name, err)
 		}
+
 		at := slices.IndexFunc(images, func(i runtime.Image) bool { return i.Reference == instruction.Name })
 		if at >= 0 {
-			return model.SavedImage{Image: nodeImage(images[at])}, s.report(ctx)
+			result := s.setups.get(instruction.Name)
+			result.Image = nodeImage(images[at])
+			return result, s.report(ctx)
 		}
 	}
 
@@ -62,11 +67,48 @@ func (s *Service) SaveContainer(ctx context.Context, instruction model.SaveInstr
 		Packages: saved.Packages,
 		Secrets:  saved.Secrets,
 	}
+	if isSetup {
+		s.setups.add(instruction.Name, result)
+	}
 
 	// The image exists now, so the call must not fail just because the container stops and ctx is canceled.
 	reportCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), saveReportTimeout)
 	defer cancel()
 	return result, s.report(reportCtx)
+}
+
+// maxRecentSaves limits recentSaves. A save is normally repeated within seconds.
+const maxRecentSaves = 64
+
+// recentSaves remembers what the latest saves left out or found, which can't be told from their images. It's safe for
+// concurrent use.
+type recentSaves struct {
+	mu      sync.Mutex
+	names   []string           // oldest first
+	results []model.SavedImage // in the order of names
+}
+
+func (r *recentSaves) add(name string, result model.SavedImage) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	if len(r.names) == maxRecentSaves {
+		r.names = r.names[1:]
+		r.results = r.results[1:]
+	}
+	r.names = append(r.names, name)
+	r.results = append(r.results, result)
+}
+
+// get returns the result of the save with the given name, or the zero value if it has been forgotten.
+func (r *recentSaves) get(name string) model.SavedImage {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	if at := slices.Index(r.names, name); at >= 0 {
+		return r.results[at]
+	}
+	return model.SavedImage{}
 }
 
 // saveReportTimeout limits the wait for the cluster to record a saved image.

@@ -19,6 +19,8 @@ type Service struct {
 	store *Store
 	saves keylock.Locks // keyed by image name
 	reads atomic.Int64  // number of ReadBlob calls in progress
+
+	setups recentSaves // the saves of setup images
 }
 
 // NewService returns a Service.
