@@ -121,3 +121,25 @@ func TestPublishSearchesForAllSecrets(t *testing.T) {
 		t.Errorf("searched for %q", got)
 	}
 }
+
+func TestSetupIsNotSavedInAnArchivedWorkspace(t *testing.T) {
+	v, _ := viewWithSecrets(t)
+	propose := func(cmd state.Command) string {
+		result, err := v.Service.Cluster.Propose(t.Context(), cmd, statetest.Admin(apitest.Admin))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return result.Object
+	}
+	workspace := propose(&state.CreateWorkspace{Slug: "old"})
+	propose(&state.ArchiveWorkspace{ID: workspace})
+	v.View = v.Service.Cluster.View()
+
+	err := SaveSetup(t.Context(), v, Container{
+		Instance: &model.Instance{Workspace: workspace, Owner: apitest.Admin},
+		Open:     func(context.Context) (string, error) { return "", errNotSaved },
+	})
+	if model.CodeOf(err) != model.CodeWorkspaceArchived {
+		t.Errorf("got %v, want a refusal before any work", err)
+	}
+}

@@ -29,7 +29,12 @@ const maxPartialSetups = 3
 //
 // It's safe to call again after an interruption, because a node that already has the image just returns it.
 func SaveSetup(ctx context.Context, v *api.View, c Container) error {
+	// FinishSetup would refuse too, but only after the eviction and the save.
 	job := c.Instance
+	if err := checkNotArchived(v.Workspace(job.Workspace)); err != nil {
+		return err
+	}
+
 	report, err := readReport(ctx, c)
 	if err != nil {
 		return err

@@ -29,6 +29,10 @@ const (
 
 	// maxSaveAttempts limits the failures of one save. An unavailable node or leader doesn't count.
 	maxSaveAttempts = 3
+
+	// maxUnavailable is how long a save is retried after it first finds its node or the leader unavailable. That's
+	// enough for a reboot.
+	maxUnavailable = 15 * time.Minute
 )
 
 // SaveSetups saves the images of finished setup jobs whenever this server is the leader, until ctx is done.
@@ -80,7 +84,7 @@ func finishSetup(ctx context.Context, s *api.Service, job *model.Instance) {
 		Instance:  job.Parent,
 	}
 
-	failures := 0
+	var attempts saveAttempts
 	for {
 		v := &api.View{View: s.Cluster.View(), Service: s, Caller: submitter}
 		err := saveSetup(ctx, v, job)
@@ -91,15 +95,18 @@ func finishSetup(ctx context.Context, s *api.Service, job *model.Instance) {
 		// A failed setup often has nothing to save, and its user is waiting to hear of the failure.
 		optional := images.HasFailedRun(v, job)
 
-		problem := model.ErrorOf(err)
-		if problem.Code != model.CodeUnavailable && !optional {
+		// A node that's down causes the same error every second.
+		repeated := model.CodeOf(err) == model.CodeUnavailable && !attempts.unavailableSince.IsZero()
+		if !optional && !repeated {
 			s.Log.Warn("can't save setup image", "job", job.ID, "err", err)
-			failures++
 		}
 
-		// SaveSetup has already freed all the space that it could, so another attempt would only fail again.
-		if optional || failures >= maxSaveAttempts || model.IsOutOfImageSpace(err) {
-			failure := &state.FinishSetup{Job: job.ID, Run: job.Run, Failure: problem.Message}
+		why := attempts.add(err, time.Now())
+		if optional {
+			why = model.ErrorOf(err).Message
+		}
+		if why != "" {
+			failure := &state.FinishSetup{Job: job.ID, Run: job.Run, Failure: why}
 			if err := images.ProposeAsLeader(ctx, v, failure); err == nil {
 				return
 			}
@@ -111,6 +118,33 @@ func finishSetup(ctx context.Context, s *api.Service, job *model.Instance) {
 	}
 }
 
+// saveAttempts decides when to give up on a save.
+type saveAttempts struct {
+	failures         int       // errors other than CodeUnavailable
+	unavailableSince time.Time // time of the first CodeUnavailable, or zero
+}
+
+// add records a failed attempt. It returns why the save has failed, or "" if it's worth another attempt.
+func (a *saveAttempts) add(err error, now time.Time) (why string) {
+	problem := model.ErrorOf(err)
+	if problem.Code == model.CodeUnavailable {
+		if a.unavailableSince.IsZero() {
+			a.unavailableSince = now
+		}
+		if now.Sub(a.unavailableSince) < maxUnavailable {
+			return ""
+		}
+		return "gave up after " + words.Duration(maxUnavailable) + ": " + problem.Message
+	}
+
+	// SaveSetup has already freed all the space that it could, so another attempt would only fail again.
+	a.failures++
+	if a.failures >= maxSaveAttempts || model.IsOutOfImageSpace(err) {
+		return problem.Message
+	}
+	return ""
+}
+
 // saveSetup makes one attempt to save a job's image.
 func saveSetup(ctx context.Context, v *api.View, job *model.Instance) (err error) {
 	// Otherwise a bug would crash each new leader in turn.
@@ -120,6 +154,11 @@ func saveSetup(ctx context.Context, v *api.View, job *model.Instance) (err error
 			err = model.Errorf(model.CodeInternal, "internal error: %v", p)
 		}
 	}()
+
+	// A fenced node would only count as unavailable, but an operator has confirmed that it's off.
+	if node := nodeOfSetup(v, job); node != nil && !node.Reachable && !node.FencedAt.IsZero() {
+		return model.Errorf(model.CodeConflict, "node %s was fenced", node.Name)
+	}
 
 	files, err := findFilesOnDisk(v, job)
 	if err != nil {
@@ -134,27 +173,45 @@ func saveSetup(ctx context.Context, v *api.View, job *model.Instance) (err error
 	})
 }
 
+// nodeOfSetup returns the node that has a setup job's files, or nil if there is none.
+func nodeOfSetup(v *api.View, job *model.Instance) *model.Node {
+	volume := v.Volume(job.Volume)
+	if volume == nil {
+		return nil
+	}
+	return v.Node(volume.Node)
+}
+
 // addSaveProgress adds the progress of a save to the message of a setup job, or of an instance that's waiting for one.
 // inst is the stored instance, and out is the copy for the client.
 func addSaveProgress(v *api.View, inst, out *model.Instance) {
 	job := inst
-	if inst.Reason == model.ReasonWaitingForDependency && inst.JobArray == nil {
+	if inst.Reason == model.ReasonWaitingForDependency {
 		job = v.Instance(inst.Spec.AwaitedSetup())
 	}
 	if job == nil || !job.IsSavingImage() {
 		return
 	}
 
-	volume := v.Volume(job.Volume)
-	if volume == nil {
-		return
+	progress := describeSaveProgress(v, job)
+	out.Message += progress
+	if out.Cause != "" {
+		out.Cause += progress
 	}
-	if node := v.Node(volume.Node); node != nil && !node.Reachable {
-		out.Message += " (waiting for unreachable node " + node.Name + ")"
-		return
+}
+
+// describeSaveProgress returns the text to append to the message of a save, or "" if nothing is known.
+func describeSaveProgress(v *api.View, job *model.Instance) string {
+	node := nodeOfSetup(v, job)
+	if node == nil {
+		return ""
+	}
+	if !node.Reachable {
+		return " (waiting for unreachable node " + node.Name + ")"
 	}
 
-	if p, saving := askPullProgress(v, volume.Node, images.NameBeingSaved(v, job)); saving {
-		out.Message += " (" + words.Bytes(p.DoneBytes) + " written)"
+	if p, saving := askPullProgress(v, node.ID, images.NameBeingSaved(v, job)); saving {
+		return " (" + words.Bytes(p.DoneBytes) + " written)"
 	}
+	return ""
 }

@@ -41,6 +41,7 @@ func presentWithRanks(
 
 	if inst.IsGang() {
 		addRanks(v, &out, presentRank)
+		addSaveProgress(v, inst, &out)
 		addIDs(v, inst, &out)
 		return &out
 	}
@@ -53,13 +54,13 @@ func presentWithRanks(
 
 	// Each of these can replace the message, so the order matters.
 	addPullProgress(v, &out)
-	addSaveProgress(v, inst, &out)
 	addMissingRanks(v, &out)
 	addWaitMessage(v, &out)
 	addMoveProgress(v, &out)
 	addGPUFault(v, &out)
 	addNodeProblem(v, &out)
 	addArrayProgress(v, &out)
+	addSaveProgress(v, inst, &out)
 
 	// Append the remedy's advice, unless one of the steps above found a different reason to show.
 	if remedy := out.Remedy; remedy != nil && out.Reason == inst.Reason {

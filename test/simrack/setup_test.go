@@ -49,3 +49,39 @@ func TestNewLeaderFinishesASetup(t *testing.T) {
 		}
 	})
 }
+
+func TestSaveFailsWithoutItsNode(t *testing.T) {
+	programs := map[string]Program{runtime.HelperPath: runSetup}
+	config := Config{Servers: 1, Workers: 1, Programs: programs, SaveTime: time.Hour}
+
+	// loseNode switches the worker off in the middle of a save.
+	loseNode := func(t *testing.T, r *Rack) (anna *User) {
+		anna = r.Leader().AddMember("anna")
+		r.env.Dir = t.TempDir()
+		r.Must(os.WriteFile(filepath.Join(r.env.Dir, "berth.yaml"), []byte("setup: make\n"), 0o644))
+
+		worker := r.Workers()[0]
+		anna.Berth("run", "-d", "sweep", "--trust", "--image", Image, "--on", worker.Name, "--array", "0-1", "--", "true")
+		anna.Await(`saving image \(1(\.0)? MiB written\)`, "get", "sweep")
+
+		r.PowerOff(worker)
+		time.Sleep(10 * time.Minute)
+		anna.Await(`saving image \(waiting for unreachable node`, "get", "sweep")
+		return anna
+	}
+
+	t.Run("unreachable", func(t *testing.T) {
+		Run(t, config, func(t *testing.T, r *Rack) {
+			anna := loseNode(t, r)
+			time.Sleep(6 * time.Minute)
+			anna.Await(`wasn't saved: gave up after 15m`, "get", "sweep")
+		})
+	})
+	t.Run("fenced", func(t *testing.T) {
+		Run(t, config, func(t *testing.T, r *Rack) {
+			anna := loseNode(t, r)
+			r.Leader().Berth("admin", "node", "fence", r.Workers()[0].Name, "--yes")
+			anna.Await(`wasn't saved: node \S+ was fenced`, "get", "sweep")
+		})
+	})
+}
