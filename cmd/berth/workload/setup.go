@@ -141,7 +141,8 @@ func (n *createFlags) completeSetup(ctx context.Context, a *cli.App, cl *client.
 	if err != nil {
 		return err
 	}
-	if s.usable == nil {
+	missing := s.usable == nil || (n.rebuild && s.usable.Image != build.image)
+	if missing {
 		return message.Errorf("can't recreate %s: the setup was deleted, or its files have changed", n.request.Name).
 			Advise("Run the same command again. Add logs and other generated files to .berthignore")
 	}

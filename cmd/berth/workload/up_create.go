@@ -52,8 +52,7 @@ func (u *upFlags) create(ctx context.Context, a *cli.App, cl *client.Client, old
 	}
 
 	if old != nil {
-		// It's fine if someone has deleted the instance since the user confirmed. Its files are still on the volume.
-		if _, err := cl.DeleteInstance(ctx, old.ID); err != nil && model.CodeOf(err) != model.CodeNotFound {
+		if err := u.deleteOld(ctx, cl, old); err != nil {
 			return err
 		}
 	}
@@ -81,6 +80,30 @@ func (u *upFlags) create(ctx context.Context, a *cli.App, cl *client.Client, old
 	return u.await(ctx, a, cl, inst)
 }
 
+// deleteOld deletes the instance to replace, provided that the request still takes over its volume. The preparation can
+// last minutes, in which an instance that had no files may have started.
+func (u *upFlags) deleteOld(ctx context.Context, cl *client.Client, old *model.Instance) error {
+	// It's fine if someone has deleted the instance since the user confirmed. Its files are still on the volume.
+	current, err := cl.Instances.Get(ctx, old.ID)
+	if model.CodeOf(err) == model.CodeNotFound || (err == nil && current.Desired == model.DesiredDeleted) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+
+	if volumeToKeep(ctx, cl, current) != u.request.Volume {
+		return model.Errorf(model.CodeConflict, "can't recreate %s: its volume has changed in the meantime", old.Name).
+			Advise("Run the same command again")
+	}
+
+	_, err = cl.DeleteInstance(ctx, old.ID)
+	if model.CodeOf(err) == model.CodeNotFound {
+		return nil
+	}
+	return err
+}
+
 // takeOver ties the request to berth.yaml's directory, if any. If old isn't nil, it also copies old's name and volume
 // into the request.
 func (u *upFlags) takeOver(ctx context.Context, cl *client.Client, old *model.Instance) error {
@@ -103,11 +126,17 @@ func (u *upFlags) takeOver(ctx context.Context, cl *client.Client, old *model.In
 	u.request.Volume = volumeToKeep(ctx, cl, old)
 
 	// With this policy, deleting the old instance would also delete its volume.
-	if old.StoragePolicy == "delete" {
+	if old.StoragePolicy == "delete" && !hasNeverHadFiles(old, u.request.Volume) {
 		return cli.Usagef(`can't recreate %s: its storage policy is "delete", so its files would be lost`, old.Name).
 			Advise("Save the files, then run `berth rm %s` and `%s`", old.Name, u.upLine(u.typed.Name))
 	}
 	return nil
+}
+
+// hasNeverHadFiles reports whether an instance has neither had its setup image nor been given a volume. volume is the
+// result of volumeToKeep.
+func hasNeverHadFiles(inst *model.Instance, volume string) bool {
+	return inst.SetupJob != "" && volume == ""
 }
 
 // prepare checks the plan, asks the user for confirmation, runs the setup and uploads the files.
@@ -144,7 +173,7 @@ func (u *upFlags) prepare(ctx context.Context, a *cli.App, cl *client.Client, ol
 	}
 
 	// The old instance and its files must stay as they are until the setup has succeeded.
-	hasNothingToLose := old == nil || (old.SetupJob != "" && u.request.Volume == "")
+	hasNothingToLose := old == nil || hasNeverHadFiles(old, u.request.Volume)
 	if hasNothingToLose && u.hasSetup() {
 		u.upload.synced = true // prepare the instance for later syncs
 		return u.uploadWithSetup(ctx, a, cl, &plan.Spec)
