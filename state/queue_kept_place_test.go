@@ -17,13 +17,18 @@ func placesKept(before, after View, cmd Command) error {
 		isPlain := restarted && i.Size == 0 && i.Resources == old.Resources && old.Spec.MaxDuration == 0 && len(old.Warnings) == 0 &&
 			old.FreeHoldMS <= maxFreeHold.Milliseconds() &&
 			fit.NodeStatus(after.Node(old.Node)) == 0 && drainedGPUOf(after, old) == nil && len(faultyDevicesOf(after, old)) == 0
-		if isPlain {
-			// A workspace can get a max duration after a run has started without one.
+
+		// A workspace can get a max duration after a run has started without one.
+		outOfTime := false
+		if restarted {
 			limit := after.Workspace(i.Workspace).Limits.MaxDuration
-			isPlain = limit == nil || heldTime(old, after.At()).Seconds() < float64(*limit)
+			outOfTime = limit != nil && heldTime(old, after.At()).Seconds() >= float64(*limit)
 		}
+
 		switch {
-		case isPlain && kept != run:
+		case outOfTime && kept != nil:
+			return fmt.Errorf("I47: the restart of %s keeps its place beyond the max duration", i.ID)
+		case isPlain && !outOfTime && kept != run:
 			return fmt.Errorf("I47: the restart of %s has lost its place", i.ID)
 		case kept == nil:
 		case cmd != nil && before.Instance(i.ID).KeptPlace != kept.ID && !restarted:
