@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"berth/cmd/berth/input"
+	"berth/internal/retry"
 	"berth/model"
 	"berth/test/support/daemon"
 	"berth/test/support/ports"
@@ -57,7 +58,13 @@ func TestSecretsInArguments(t *testing.T) {
 		if _, err := io.WriteString(stdin, c.secret+"\n"); err != nil {
 			t.Error(err)
 		}
-		seen, err := readAsNobody(t.Context(), cmd.Process.Pid, "cmdline")
+
+		// Start returns during the exec, when the kernel may not have set up the command line yet.
+		var seen string
+		retry.Poll(t.Context(), 10*time.Millisecond, time.Minute, func() bool {
+			seen, err = readAsNobody(t.Context(), cmd.Process.Pid, "cmdline")
+			return err != nil || seen != ""
+		})
 		if err != nil || !strings.Contains(seen, c.args[0]) || strings.Contains(seen, c.secret) {
 			t.Errorf("%s %s: nobody reads the command line %q: %v", c.program, c.args[0], seen, err)
 		}
