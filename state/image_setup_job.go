@@ -285,6 +285,12 @@ func explainHopelessSetup(in memdb.Reader, dependent *model.Instance) (why messa
 	if run == nil || !run.Phase.IsTerminal() || run.Phase == model.PhaseSucceeded {
 		return message.Text{}, false
 	}
+
+	// A failed update may still start over. Any other partial build is saved first, so that the next try can use it.
+	if hasPartialBuild(job, run) {
+		return message.Text{}, false
+	}
+
 	why = message.New("the setup of %s %s", name, describeEnd(run)).Advise("To see why: `berth logs %s`", job.Name)
 	return adviseNewSetup(why, dependent), true
 }
